@@ -25,7 +25,8 @@ import (
 const adminHost = "admin"
 
 // standIns are the shell scripts that replace ssh, scp and systemctl. $SITE is the site's
-// directory, and $HOST the current host.
+// directory, and $HOST the current host. A host with a directory named disk has that directory
+// mounted at /var/lib/coordd. $UNREACHABLE and $INTERRUPT inject faults into ssh.
 var standIns = map[string]string{
 	// `ip netns exec` also creates a mount namespace, so only the command sees the bind mounts.
 	"on-host": `HOST=$1; shift
@@ -33,10 +34,16 @@ cd "$SITE/$HOST/root"
 umask 022
 exec ip netns exec "$HOST" sh -ec '
   for dir in etc usr/local/bin var/lib var/log; do mount -n --bind "../$dir" "/$dir"; done
+  if [ -d ../disk ]; then mkdir -p /var/lib/coordd; mount -n --bind ../disk /var/lib/coordd; fi
   exec "$@"' sh env -i SITE="$SITE" HOST="$HOST" HOME="$PWD" \
   PATH="$SITE/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin" "$@"`,
 
-	"ssh": `host=$1; shift
+	"ssh": `if [ -n "$INTERRUPT" ]; then
+  # The script leads its own process group.
+  case $* in $INTERRUPT*) echo "interrupted before ssh $*"; kill -KILL 0 ;; esac
+fi
+host=$1; shift
+if [ "$host" = "$UNREACHABLE" ]; then echo "ssh: connect to host $host: No route to host" >&2; exit 255; fi
 exec on-host "$host" sh -c "$*"`,
 
 	"scp": `for target; do :; done
@@ -88,8 +95,9 @@ func newSite(t *testing.T, binary string, nodes ...string) *site {
 	}
 	s.serveSystemctl()
 
-	const unitFile = "deploy/systemd/coordd.service"
-	s.write(adminHost+"/root/"+unitFile, readRepoFile(t, unitFile), 0o644)
+	for _, file := range []string{"deploy/systemd/coordd.service", "deploy/systemd/setup.sh"} {
+		s.write(adminHost+"/root/"+file, readRepoFile(t, file), 0o644)
+	}
 	s.write(adminHost+"/root/.environment", "export PATH=$HOME/bin:$PATH\n", 0o600)
 	s.setBinary(binary)
 	return s
@@ -171,7 +179,7 @@ func (u *systemdUnit) systemctl(command string) error {
 	defer u.mu.Unlock()
 	var steps []func() error
 	switch command {
-	case "daemon-reload", "enable coordd":
+	case "daemon-reload", "enable coordd", "cat coordd":
 	case "start --no-block coordd":
 		steps = append(steps, u.start)
 	case "start coordd":
