@@ -26,7 +26,7 @@ var allowedImports = map[string][]string{
 	"internal/natsserver":            {"internal/verb", "api/coordd/v1", "api/coordd/v1/subjects", "internal/files", "internal/natsconn", "internal/yamlfile"},
 	"internal/hold":                  {"internal/verb", "internal/session", "pkg/client/lease", "api/coordd/v1"},
 	"internal/gateway":               {"internal/verb", "internal/rolling", "internal/hold", "internal/retry", "internal/session", "internal/document", "internal/memberevent", "pkg/client", "api/coordd/v1", "api/coordd/v1/subjects", "internal/duration"},
-	"internal/service":               {"internal/fenceset", "internal/verb", "internal/natsserver", "internal/versiongate", "internal/document", "internal/memberevent", "internal/ring", "internal/latency", "pkg/client/lease", "internal/machine", "internal/service/handler", "internal/service/policy", "pkg/raft/node", "pkg/raft", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
+	"internal/service":               {"internal/fenceset", "internal/verb", "internal/natsserver", "internal/versiongate", "internal/document", "internal/memberevent", "internal/ring", "internal/latency", "pkg/client/lease", "internal/machine", "internal/service/handler", "internal/service/policy", "pkg/raft/node", "pkg/raft", "pkg/transport", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
 	"internal/console":               {"internal/service", "internal/machine", "pkg/raft/node", "pkg/raft", "pkg/raft/redirect", "api/coordd/v1"},
 	"internal/document":              {"api/coordd/v1"},
 	"internal/verb":                  {"api/coordd/v1", "api/coordd/v1/subjects"},
