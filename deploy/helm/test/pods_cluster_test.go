@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -48,7 +49,8 @@ type cluster struct {
 	dnsDelay time.Duration // from the creation of a pod until its name resolves
 	dnsFails bool
 
-	broken sync.Map // the names of pods whose containers cannot start
+	broken            sync.Map            // the names of pods whose containers cannot start
+	preferredEndpoint atomic.Pointer[pod] // if set, receives all new connections to a Service
 
 	frozenHosts map[string]zone // by the address of the pod that queries
 }
@@ -358,6 +360,9 @@ func (k *cluster) proxy(s *corev1.Service) {
 		forward := func(in net.Conn) {
 			defer in.Close()
 			pods := k.endpoints(s)
+			if p := k.preferredEndpoint.Load(); p != nil {
+				pods = []*pod{p}
+			}
 			if len(pods) == 0 {
 				return
 			}

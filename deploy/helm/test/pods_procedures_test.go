@@ -56,6 +56,24 @@ func (s *site) requireKeepsRunning(p *pod) {
 	}
 }
 
+// holdLockAt returns a holder that the Service has connected to the given pod.
+func (s *site) holdLockAt(ordinal int) *holder {
+	s.t.Helper()
+	s.preferredEndpoint.Store(s.pod(podName(ordinal)))
+	defer s.preferredEndpoint.Store(nil)
+	return s.holdLock("held-at-" + podName(ordinal))
+}
+
+// requireRenewed is requireHeld after the current lease would have expired without a renewal.
+func requireRenewed(holders ...*holder) {
+	const defaultTTL = 15 * time.Second
+	sleep(holders[0].lock.Context(), defaultTTL)
+	for _, h := range holders {
+		h.t.Helper()
+		h.requireHeld()
+	}
+}
+
 func imageTag(tag string) map[string]any { return map[string]any{"image": map[string]any{"tag": tag}} }
 
 func TestPodsUpgradeWithMemberDown(t *testing.T) {
@@ -186,9 +204,11 @@ func TestPodsScaleAndReplaceWithMemberDown(t *testing.T) {
 	change["preflight"] = false
 	s.rejects(change, "start or replace coordd-0")
 	s.awaitVoters(5)
+	h.requireHeld()
+	holders := []*holder{h, s.holdLockAt(3), s.holdLockAt(4)}
 	testenv.Must(t, s.helm(map[string]any{"replicas": 3}))
 	s.awaitVoters(3)
-	h.requireHeld()
+	requireRenewed(holders...)
 	repair()
 	s.awaitRollout()
 	s.requireUndisturbed(pods[1:])
@@ -232,10 +252,11 @@ func TestPodsResumeInterruptedScaling(t *testing.T) {
 	change := imageTag("2")
 	change["replicas"] = 3
 	s.kubectlExec(0, "leader", "transfer", podName(0))
+	holders := []*holder{h, s.holdLockAt(3), s.holdLockAt(4)}
 	s.kubectlExec(0, "member", "remove", podName(3))
 	_, err := s.prepare(change)
 	testenv.Must(t, err)
-	h.requireHeld()
+	requireRenewed(holders...)
 	s.deploy(change)
 	s.awaitVoters(3)
 	h.requireHeld()
