@@ -1,10 +1,13 @@
 package config
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/pkg/transport/credentials"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
@@ -72,5 +75,22 @@ func TestDistrustOfLocalCallersRequiresTLS(t *testing.T) {
 	cfg.Insecure = true
 	if err := cfg.Complete(); err != nil {
 		t.Errorf("Complete with --insecure returned %v, want no error", err)
+	}
+}
+
+func TestTrustFlagsReachTheConfig(t *testing.T) {
+	t.Parallel()
+	for args, distrust := range map[string]bool{"--node-tls-ca-dir=cas": false, "--node-tls-ca-dir=cas --http-trust-local=false": true} {
+		set := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+		flags := NewFlags(set)
+		if err := errors.Join(set.Parse(strings.Fields(args)), flags.Resolve()); err != nil {
+			t.Fatalf("parsing %q returned %v, want no error", args, err)
+		}
+		if got := flags.Config.HTTPDistrustLocal; got != distrust {
+			t.Errorf("%q sets HTTPDistrustLocal to %v, want %v", args, got, distrust)
+		}
+		if got := flags.Config.Credentials().AuthorityDir; got != "cas" {
+			t.Errorf("%q sets AuthorityDir to %q, want cas", args, got)
+		}
 	}
 }

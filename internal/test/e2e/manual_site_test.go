@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -184,6 +185,8 @@ func (u *systemdUnit) systemctl(command string) error {
 		steps = append(steps, u.start)
 	case "start coordd":
 		steps = append(steps, u.start, u.waitReady)
+	case "reload coordd":
+		steps = append(steps, u.reload)
 	case "restart coordd":
 		steps = append(steps, u.stop, u.start, u.waitReady)
 	case "stop coordd", "disable --now coordd":
@@ -264,6 +267,13 @@ func (u *systemdUnit) waitReady() error {
 	case <-time.After(testenv.Timeout):
 		return errors.New("timed out waiting for the node to become ready")
 	}
+}
+
+func (u *systemdUnit) reload() error {
+	if u.proc == nil || !u.proc.Running() {
+		return errors.New("the unit is not active")
+	}
+	return u.proc.Signal(syscall.SIGHUP)
 }
 
 func (u *systemdUnit) stop() error {
