@@ -84,6 +84,9 @@ backup:
   existingClaim: ""
   size: 8Gi
   storageClass: ""
+  # Render a pod for listing, verifying and copying the snapshots. Set this value only for
+  # `helm template`; see docs/kubernetes-backup.md.
+  toolbox: false
 
 # While `file` is set, the release runs a restore Job instead of the cluster.
 restore:

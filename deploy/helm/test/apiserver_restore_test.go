@@ -2,33 +2,117 @@
 
 package helmtest
 
-import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+import (
+	"context"
+	"sync"
+	"time"
+
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/wait"
+)
 
 // checkRestore runs the restore procedure of the manual on an installed release.
 func (s *apiServer) checkRestore() {
-	t, claims := s.t, s.typed.CoreV1().PersistentVolumeClaims(releaseNamespace)
+	s.createToolbox()
 	s.deploy("StatefulSet coordd exists", setRestore)
-	s.helm("", "uninstall", "coordd")
+	s.helm("", "uninstall", "coordd", "--ignore-not-found")
+	s.helm("", "uninstall", "coordd", "--ignore-not-found")
 	s.deploy("of the old cluster exists", setRestore)
-	old, err := claims.List(t.Context(), metav1.ListOptions{LabelSelector: "app.kubernetes.io/instance=coordd,app.kubernetes.io/component=server"})
-	noError(t, err)
+	s.deleteDataClaims()
+	s.expectClaim("coordd-backup")
+
+	s.deploy("", setRestore+",restore.file=mistyped.snap,restore.domain=40000")
+	s.setRestoreStatus("coordd-restore", batchv1.JobStatus{Failed: 1})
+	s.deploy("has not completed", "bootstrap.joinOnly=true")
+	s.deploy("", setRestore+",preflight=false")
+	s.setRestoreStatus("coordd-restore-2", batchv1.JobStatus{Failed: 1})
+	s.deploy("", setRestore)
+	s.setRestoreStatus("coordd-restore-3", batchv1.JobStatus{Succeeded: 1})
+	s.deploy("", setRestore)
+
+	s.deploy("keep bootstrap.joinOnly=true", "replicas=3")
+	s.deploy("", "bootstrap.joinOnly=true") // revision 5
+	s.expectRejectedRollbackToRestore()
+	s.expectReplicas(3)
+	s.deploy("another operation", "bootstrap.joinOnly=true")
+	s.helm("", "rollback", "coordd", "5", "--no-hooks")
+	s.deploy("", "bootstrap.joinOnly=true")
+	s.expectClaim("data-coordd-0")
+}
+
+func (s *apiServer) createToolbox() {
+	out, err := runHelm(s.t, "template", "coordd", chartDir, "--namespace", releaseNamespace,
+		"--set", setSecure+",backup.toolbox=true", "--show-only", "templates/toolbox.yaml")
+	noError(s.t, err)
+	objects, err := decodeStrictly(out)
+	noError(s.t, err)
+	if len(objects) != 1 {
+		s.t.Fatalf("helm template rendered %d objects, want only the toolbox", len(objects))
+	}
+	noError(s.t, s.create(objects[0]))
+}
+
+func (s *apiServer) deleteDataClaims() {
+	claims := s.typed.CoreV1().PersistentVolumeClaims(releaseNamespace)
+	old, err := claims.List(s.t.Context(), metav1.ListOptions{LabelSelector: "app.kubernetes.io/instance=coordd,app.kubernetes.io/component=server"})
+	noError(s.t, err)
 	for _, claim := range old.Items {
 		claim.Finalizers = nil // no controller removes them
-		_, err := claims.Update(t.Context(), &claim, metav1.UpdateOptions{})
-		noError(t, err)
+		_, err := claims.Update(s.t.Context(), &claim, metav1.UpdateOptions{})
+		noError(s.t, err)
 		if claim.DeletionTimestamp == nil {
-			noError(t, claims.Delete(t.Context(), claim.Name, metav1.DeleteOptions{}))
+			noError(s.t, claims.Delete(s.t.Context(), claim.Name, metav1.DeleteOptions{}))
 		}
 	}
-	expectKept := func(name string) {
-		if claim, err := claims.Get(t.Context(), name, metav1.GetOptions{}); err != nil || claim.DeletionTimestamp != nil {
-			t.Errorf("the claim %s was deleted: %v", name, err)
-		}
+}
+
+func (s *apiServer) expectClaim(name string) {
+	s.t.Helper()
+	claim, err := s.typed.CoreV1().PersistentVolumeClaims(releaseNamespace).Get(s.t.Context(), name, metav1.GetOptions{})
+	noError(s.t, err)
+	if claim.DeletionTimestamp != nil {
+		s.t.Errorf("the claim %s is being deleted, want it retained", name)
 	}
-	expectKept("coordd-backup")
-	s.deploy("", setRestore)
-	s.deploy("keep bootstrap.joinOnly=true", "replicas=3")
-	s.deploy("", "bootstrap.joinOnly=true")
-	s.expectReplicas(3)
-	expectKept("data-coordd-0")
+}
+
+// setRestoreStatus acts as the Job controller. The named Job must be the only restore Job.
+func (s *apiServer) setRestoreStatus(name string, status batchv1.JobStatus) {
+	s.t.Helper()
+	jobs := s.typed.BatchV1().Jobs(releaseNamespace)
+	found, err := jobs.List(s.t.Context(), metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=restore"})
+	noError(s.t, err)
+	if len(found.Items) != 1 || found.Items[0].Name != name {
+		s.t.Fatalf("the restore Jobs are %v, want only %s", found.Items, name)
+	}
+	job := &found.Items[0]
+	job.Status = status
+	_, err = jobs.UpdateStatus(s.t.Context(), job, metav1.UpdateOptions{})
+	noError(s.t, err)
+}
+
+// expectRejectedRollbackToRestore acts as the kubelet, which reports that the hook's pod has failed.
+func (s *apiServer) expectRejectedRollbackToRestore() {
+	const name = "coordd-cannot-roll-back-to-a-restore"
+	pods := s.typed.CoreV1().Pods(releaseNamespace)
+	var kubelet sync.WaitGroup
+	defer kubelet.Wait()
+	ctx, cancel := context.WithCancel(s.t.Context())
+	defer cancel()
+	kubelet.Go(func() {
+		var hook *corev1.Pod
+		err := wait.PollUntilContextCancel(ctx, 50*time.Millisecond, true, func(ctx context.Context) (_ bool, err error) {
+			hook, err = pods.Get(ctx, name, metav1.GetOptions{})
+			return err == nil, nil
+		})
+		if err == nil {
+			hook.Status.Phase = corev1.PodFailed
+			_, err = pods.UpdateStatus(s.t.Context(), hook, metav1.UpdateOptions{})
+		}
+		if err != nil {
+			s.t.Errorf("failed to set the status of %s: %v", name, err)
+		}
+	})
+	s.helm(name, "rollback", "coordd")
 }

@@ -49,7 +49,7 @@ const missingTag = "missing"
 // knownFields lists the fields of a pod that the kubelet implements, then those that it ignores
 // because they concern the scheduler, cgroups, seccomp or the API server. A name covers its subtree.
 var knownFields = strings.Fields(`
-	hostname subdomain restartPolicy terminationGracePeriodSeconds enableServiceLinks
+	hostname subdomain restartPolicy terminationGracePeriodSeconds enableServiceLinks activeDeadlineSeconds
 	securityContext.runAsUser securityContext.runAsGroup securityContext.runAsNonRoot
 	securityContext.fsGroup securityContext.fsGroupChangePolicy
 	volumes.name volumes.emptyDir volumes.persistentVolumeClaim.claimName volumes.secret volumes.configMap
@@ -57,7 +57,7 @@ var knownFields = strings.Fields(`
 	containers.name containers.command containers.args containers.ports.name containers.ports.containerPort
 	containers.ports.protocol containers.env.name containers.env.value containers.env.valueFrom.fieldRef
 	containers.env.valueFrom.secretKeyRef.name containers.env.valueFrom.secretKeyRef.key
-	containers.volumeMounts.name containers.volumeMounts.mountPath containers.volumeMounts.readOnly
+	containers.volumeMounts.name containers.volumeMounts.mountPath containers.volumeMounts.readOnly containers.stdin
 	containers.securityContext.readOnlyRootFilesystem containers.securityContext.allowPrivilegeEscalation
 	containers.securityContext.capabilities.drop containers.lifecycle.preStop.sleep containers.lifecycle.preStop.exec
 	probe.httpGet.path probe.httpGet.port probe.httpGet.scheme probe.initialDelaySeconds
@@ -151,6 +151,9 @@ func (p *pod) log() string {
 // run is the life cycle of the pod.
 func (p *pod) run() {
 	defer close(p.done)
+	if deadline := p.Spec.ActiveDeadlineSeconds; deadline != nil {
+		defer time.AfterFunc(seconds(*deadline), p.delete).Stop()
+	}
 	for err := p.mountVolumes(); err != nil; err = p.mountVolumes() {
 		if p.pending.Store(err.Error()); !sleep(p.ctx, syncPeriod) {
 			return
@@ -180,7 +183,12 @@ func (p *pod) runContainer(c corev1.Container) bool {
 			return false
 		}
 	}
-	process, err := testenv.Launch(config.command(), filepath.Join(p.dir, "log"))
+	cmd := config.command()
+	if c.Stdin {
+		_, err := cmd.StdinPipe() // stays open until the process exits
+		p.k.check(err)
+	}
+	process, err := testenv.Launch(cmd, filepath.Join(p.dir, "log"))
 	if p.k.check(err); err != nil {
 		return false
 	}

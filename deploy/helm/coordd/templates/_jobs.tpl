@@ -1,5 +1,5 @@
 {{/*
-These templates take .root and .component. Under --reuse-values, the values jobPodLabels,
+The first two templates take .root and .component. Under --reuse-values, the values jobPodLabels,
 jobPodAnnotations and jobAffinity can be absent.
 */}}
 
@@ -21,9 +21,24 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- if and .root.Values.nodeAffinity (not (hasKey $affinity "nodeAffinity")) -}}
   {{- $_ := set $affinity "nodeAffinity" .root.Values.nodeAffinity -}}
 {{- end -}}
+{{- if and (has .component (list "backup" "restore")) (not (hasKey $affinity "podAffinity")) -}}
+  {{- $_ := set $affinity "podAffinity" (include "coordd.toolboxAffinity" .root | fromYaml) -}}
+{{- end -}}
 {{ include "coordd.pod" .root }}
 restartPolicy: Never
 {{- with $affinity }}
 affinity: {{- toYaml . | nindent 2 }}
 {{- end }}
+{{- end -}}
+
+{{/* While the toolbox runs, only its node can mount the backup volume. */}}
+{{- define "coordd.toolboxAffinity" -}}
+preferredDuringSchedulingIgnoredDuringExecution:
+  - weight: 100
+    podAffinityTerm:
+      topologyKey: kubernetes.io/hostname
+      labelSelector:
+        matchLabels:
+          {{- include "coordd.instanceLabels" . | nindent 10 }}
+          app.kubernetes.io/component: toolbox
 {{- end -}}

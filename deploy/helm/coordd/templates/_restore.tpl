@@ -1,3 +1,76 @@
+{{/* The pod template of the restore Job. */}}
+{{- define "coordd.restorePod" -}}
+{{- $pod := printf "%s-0" (include "coordd.name" .) -}}
+{{- $job := dict "root" . "component" "restore" -}}
+metadata: {{- include "coordd.jobPodMetadata" $job | nindent 2 }}
+spec:
+  {{- include "coordd.jobPodSpec" $job | nindent 2 }}
+  containers:
+    - name: restore
+      {{- include "coordd.container" . | nindent 6 }}
+      args:
+        - snapshot
+        - restore
+        - /backup/{{ .Values.restore.file }}
+        - --name={{ $pod }}
+        - --cluster={{ .Values.cluster }}
+        - --data-dir=/var/lib/coordd/data
+        - --peer-advertise={{ $pod }}.{{ include "coordd.podDomain" . }}:8410
+        - --domain={{ int .Values.restore.domain }}
+      resources: {{- toYaml .Values.resources | nindent 8 }}
+      volumeMounts:
+        - {name: data, mountPath: /var/lib/coordd}
+        - {name: backup, mountPath: /backup, readOnly: true}
+  volumes:
+    - name: data
+      persistentVolumeClaim: {claimName: data-{{ $pod }}}
+    - name: backup
+      persistentVolumeClaim: {claimName: {{ include "coordd.backupClaim" . | quote }}}
+{{- end -}}
+
+{{/*
+The newest restore Job as JSON, or {} if none is known:
+  name, attempt
+  state      new, pending, running, failed or complete
+  unchanged  whether the values produce the Job's pod template
+*/}}
+{{- define "coordd.lastRestore" -}}
+{{- $last := dict -}}
+{{- $prefix := printf "%s-restore" (include "coordd.name" .) -}}
+{{- $checksum := include "coordd.restorePod" . | sha256sum -}}
+{{- if include "coordd.connected" . -}}
+  {{- range (lookup "batch/v1" "Job" .Release.Namespace "").items -}}
+    {{- $attempt := trimPrefix (print $prefix "-") .metadata.name | atoi | max 1 -}}
+    {{- if and (regexMatch (printf "^%s(-[0-9]+)?$" $prefix) .metadata.name) (gt $attempt (int $last.attempt)) -}}
+      {{- $state := "new" -}}
+      {{- if .status }}{{ $state = "pending" }}{{ end -}}
+      {{- if dig "status" "ready" 0 . }}{{ $state = "running" }}{{ end -}}
+      {{- if or (dig "status" "failed" 0 .) .metadata.deletionTimestamp }}{{ $state = "failed" }}{{ end -}}
+      {{- if dig "status" "succeeded" 0 . }}{{ $state = "complete" }}{{ end -}}
+      {{- range dig "status" "conditions" list . -}}
+        {{- if and (eq .status "True") (has .type (list "Complete" "Failed")) }}{{ $state = lower .type }}{{ end -}}
+      {{- end -}}
+      {{- $unchanged := eq (dig "metadata" "annotations" "coordd-pod-checksum" "" .) $checksum -}}
+      {{- $last = dict "name" .metadata.name "attempt" $attempt "state" $state "unchanged" $unchanged -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- toJson $last -}}
+{{- end -}}
+
+{{/* A Job is immutable and runs once, so each further attempt needs a new name. */}}
+{{- define "coordd.restoreJobName" -}}
+{{- $name := include "coordd.name" . -}}
+{{- $attempt := int .Release.Revision -}}
+{{- if include "coordd.connected" . -}}
+  {{- $last := include "coordd.lastRestore" . | fromJson -}}
+  {{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name) -}}
+  {{- $attempt = int $last.attempt -}}
+  {{- if not (and $claim $last.unchanged (ne $last.state "failed")) }}{{ $attempt = add1 $attempt }}{{ end -}}
+{{- end -}}
+{{ $name }}-restore{{ if gt $attempt 1 }}-{{ $attempt }}{{ end }}
+{{- end -}}
+
 {{- define "coordd.checkRestoreValues" -}}
 {{- $v := .Values -}}
 {{- if and $v.restore.file (or (lt (int $v.restore.domain) 32768) (not $v.bootstrap.joinOnly)) -}}
@@ -6,34 +79,74 @@
 {{- end -}}
 
 {{- define "coordd.checkRestore" -}}
-{{- $v := .Values -}}
+{{- if .Values.restore.file -}}
+  {{- include "coordd.checkBeforeRestore" . -}}
+{{- else -}}
+  {{- include "coordd.checkAfterRestore" . -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Fails if a part of the old cluster remains, or if an earlier attempt must not be replaced. */}}
+{{- define "coordd.checkBeforeRestore" -}}
 {{- $name := include "coordd.name" . -}}
-{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
-{{- if and $v.restore.file $set -}}
-  {{- fail (printf "restore.file is set, but StatefulSet %s exists: uninstall the release and delete its data volumes first" $name) -}}
+{{- $kubectl := printf "kubectl -n %s" .Release.Namespace -}}
+{{- $last := include "coordd.lastRestore" . | fromJson -}}
+{{- if lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+  {{- fail (printf "restore.file is set, but StatefulSet %s exists: verify the backup, then uninstall the release and delete its data volumes first (see docs/kubernetes-backup.md)" $name) -}}
 {{- end -}}
 {{- range $i := until 9 -}}
   {{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name $i) -}}
-    {{- $restored := dig "metadata" "labels" "coordd-restored-domain" "" . -}}
-    {{- if and $v.restore.file (ne $restored (toString (int $v.restore.domain))) -}}
-      {{- fail (printf "restore.file is set, but the claim %s of the old cluster exists: delete all data claims first, or old members could form a second cluster" .metadata.name) -}}
+    {{- $domain := dig "metadata" "labels" "coordd-restored-domain" "" . -}}
+    {{- if .metadata.deletionTimestamp -}}
+      {{- fail (printf "restore.file is set, but the claim %s of the old cluster exists and is still being deleted, so its member may be running: retry when the claim is gone; to find the pod that uses it, run: %s describe pvc %s" .metadata.name $kubectl .metadata.name) -}}
     {{- end -}}
-    {{- if and $restored (not $v.bootstrap.joinOnly) -}}
-      {{- fail "this cluster was restored from a backup: keep bootstrap.joinOnly=true" -}}
+    {{- /* The Job exists only until the cluster starts, and until then a retry may correct the domain. */ -}}
+    {{- if not (and $domain (or $last (eq $domain (toString (int $.Values.restore.domain))))) -}}
+      {{- fail (printf "restore.file is set, but the claim %s of the old cluster exists: verify the backup, then delete all data claims first, or old members could form a second cluster (see docs/kubernetes-backup.md)" .metadata.name) -}}
+    {{- end -}}
+    {{- if and $last (not $last.unchanged) (eq $last.state "complete") -}}
+      {{- fail (printf "the Job %s has completed a restore with other values: unset restore.file to start that cluster, or discard it with: %s delete job/%s pvc/%s" $last.name $kubectl $last.name .metadata.name) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- if and $last (not $last.unchanged) (eq $last.state "running") -}}
+  {{- fail (printf "the Job %s is running a restore with other values: wait for its result, or cancel it with: %s delete job %s --cascade=foreground" $last.name $kubectl $last.name) -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Fails if the pods would start without the restored data, or could form another cluster. */}}
+{{- define "coordd.checkAfterRestore" -}}
+{{- $name := include "coordd.name" . -}}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name) -}}
+{{- if dig "metadata" "labels" "coordd-restored-domain" "" $claim -}}
+  {{- if not .Values.bootstrap.joinOnly -}}
+    {{- fail "this cluster was restored from a backup: keep bootstrap.joinOnly=true" -}}
+  {{- end -}}
+  {{- if not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
+    {{- $last := include "coordd.lastRestore" . | fromJson -}}
+    {{- if has $last.state (list "pending" "running" "failed") -}}
+      {{- fail (printf "cannot start the cluster: the restore Job %s has not completed (state: %s); wait for the Job, or retry with restore.file set; for details, run: kubectl -n %s logs job/%s" $last.name $last.state .Release.Namespace $last.name) -}}
     {{- end -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
 
 {{- define "coordd.restoreNotes" -}}
-{{- $name := include "coordd.name" . -}}
+{{- $job := include "coordd.restoreJobName" . -}}
+{{- $claim := include "coordd.backupClaim" . -}}
 {{- $kubectl := printf "kubectl -n %s" .Release.Namespace -}}
 Wait for the restore, and read its report:
 
-  {{ $kubectl }} wait --for=condition=complete --timeout=10m job/{{ $name }}-restore
-  {{ $kubectl }} logs job/{{ $name }}-restore
+  {{ $kubectl }} wait --for=condition=complete --timeout=10m job/{{ $job }}
+  {{ $kubectl }} logs job/{{ $job }}
 
-Then start the cluster: run `helm upgrade` with --reuse-values --set restore.file=
+If the Job fails, correct the cause and run the same `helm upgrade --install` command again.
+When the Job has completed, start the cluster: run `helm upgrade` with --reuse-values --set restore.file=
+{{- if and (include "coordd.connected" .) (not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim)) }}
+
+WARNING: the backup claim {{ $claim }} did not exist, so the Job cannot find {{ .Values.restore.file }}.
+See "Load an off-site copy" in docs/kubernetes-backup.md.
+{{- end }}
 {{- end -}}
 
 {{/* Only a warning, because moving a stopped member to a copy of its volume is safe. */}}

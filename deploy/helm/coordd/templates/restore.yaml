@@ -17,35 +17,33 @@ spec: {{- include "coordd.claim" .Values.persistence | nindent 2 }}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "coordd.name" . }}-restore
+  name: {{ include "coordd.restoreJobName" . }}
   namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "coordd.labels" . | nindent 4 }}
+  labels:
+    {{- include "coordd.labels" . | nindent 4 }}
+    app.kubernetes.io/component: restore
+  annotations:
+    coordd-pod-checksum: {{ include "coordd.restorePod" . | sha256sum | quote }}
+    # Under Argo CD, every attempt has the same name.
+    argocd.argoproj.io/sync-options: Force=true,Replace=true
 spec:
   backoffLimit: 0
-  template:
-    {{- $job := dict "root" . "component" "restore" }}
-    metadata: {{- include "coordd.jobPodMetadata" $job | nindent 6 }}
-    spec:
-      {{- include "coordd.jobPodSpec" $job | nindent 6 }}
-      containers:
-        - name: restore
-          {{- include "coordd.container" . | nindent 10 }}
-          args:
-            - snapshot
-            - restore
-            - /backup/{{ .Values.restore.file }}
-            - --name={{ $pod }}
-            - --cluster={{ .Values.cluster }}
-            - --data-dir=/var/lib/coordd/data
-            - --peer-advertise={{ $pod }}.{{ include "coordd.podDomain" . }}:8410
-            - --domain={{ int .Values.restore.domain }}
-          resources: {{- toYaml .Values.resources | nindent 12 }}
-          volumeMounts:
-            - {name: data, mountPath: /var/lib/coordd}
-            - {name: backup, mountPath: /backup, readOnly: true}
-      volumes:
-        - name: data
-          persistentVolumeClaim: {claimName: data-{{ $pod }}}
-        - name: backup
-          persistentVolumeClaim: {claimName: {{ include "coordd.backupClaim" . | quote }}}
+  template: {{- include "coordd.restorePod" . | nindent 4 }}
+---
+# A rollback to this revision would delete the StatefulSet. A rollback renders no template, so only
+# a failing hook can reject it. Helm reports the pod's name.
+apiVersion: v1
+kind: Pod
+{{- $hook := dict "root" . "component" "no-rollback" }}
+{{- $metadata := dict "name" (printf "%s-cannot-roll-back-to-a-restore" (include "coordd.name" .)) "namespace" .Release.Namespace }}
+{{- $_ := set $metadata "annotations" (dict "helm.sh/hook" "pre-rollback" "helm.sh/hook-delete-policy" "before-hook-creation,hook-failed") }}
+metadata: {{- merge $metadata (include "coordd.jobPodMetadata" $hook | fromYaml) | toYaml | nindent 2 }}
+spec:
+  {{- include "coordd.jobPodSpec" $hook | nindent 2 }}
+  containers:
+    - name: reject
+      {{- include "coordd.container" . | nindent 6 }}
+      # The image has no `false`, but an unknown command fails too.
+      args: [cannot-roll-back-to-a-restore]
+      resources: {{- toYaml .Values.jobResources | nindent 8 }}
 {{- end }}
