@@ -287,7 +287,7 @@ lint-clients: ## flake8 and eslint on the clients, their tests, and the end-to-e
 	cd clients/js && NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs . && tsc
 
 lint-shell: ## shellcheck on the scripts for CI, benchmarks, releases and packages
-	shellcheck .ci/run internal/tools/*.sh bench/peers/*.sh
+	shellcheck .ci/run internal/tools/*.sh bench/peers/*.sh deploy/helm/*.sh
 	shellcheck internal/tools/dist/*.sh deploy/packages/*.sh deploy/systemd/*.sh
 
 lint-workflows: ## actionlint on .github/workflows, with shellcheck if it is installed
@@ -428,6 +428,9 @@ test-helm-apiserver: ## install, scale and roll back the chart on a real kube-ap
 	cd deploy/helm/test/apiserver && $(GO) build -o ../../../../bin/kube-apiserver \
 	  -ldflags "-s -w -X k8s.io/component-base/version.gitVersion=$$($(GO) list -m -f '{{.Version}}' k8s.io/kubernetes)" k8s.io/kubernetes/cmd/kube-apiserver
 	cd deploy/helm/test && $(GO) test -tags apiserver -vet=off -count=1 -timeout 30m -run '^TestAPIServer' . -args -apiserver=../../../bin/kube-apiserver -etcd='$(ETCD)'
+
+kind: ## the chart on a temporary kind cluster: install, upgrade from RELEASED, scale, back up and restore (needs Docker, kind, jq)
+	deploy/helm/kind.sh $(RELEASED)
 
 test-compose: ## the cluster of deploy/compose: containers killed, partitioned, paused and replaced under load (needs a Docker engine)
 	MAKE='$(MAKE)' internal/test/e2e/compose.sh $(GO) test -tags compose -count=1 -timeout 60m -v -run '^TestCompose' ./internal/test/e2e \
