@@ -91,6 +91,7 @@ renews a CA, so the Secrets can hold different CAs for months.
 helm.sh/hook: {{ .events }}
 helm.sh/hook-weight: {{ quote .weight }}
 helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+helm.sh/hook-output-log-policy: hook-failed
 {{- end -}}
 
 {{- define "coordd.backupClaim" -}}
