@@ -101,6 +101,7 @@ install_unit() {
 # reset_host deletes the data, the mounts and the user, and leaves an empty file system at /disk.
 reset_host() {
   inside systemctl stop coordd
+  # shellcheck disable=SC2016 # the inner shell expands the variable
   inside sh -ec 'for dir in /var/lib/private/coordd /var/lib/coordd /disk; do
       if mountpoint -q $dir; then umount $dir; fi
       rm -rf $dir
