@@ -230,6 +230,9 @@ func (j *clusterChecker) members() {
 			troubles, result = append(troubles, withReason(n.GetName()+" is running, but the leader cannot reach it", how)), checkFail
 		}
 	}
+	if len(troubles) == 0 && len(j.st.Active) == 0 {
+		troubles = append(troubles, "no reachable node knows the members")
+	}
 	advice := "run `coordd check` on the affected host and read the node's log"
 	if len(silent) > 0 && j.st.led() { // replacing a member requires a leader
 		advice += "; if " + enumerate(silent, "or") + " is permanently lost, run `coordd member replace`"

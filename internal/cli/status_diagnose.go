@@ -111,7 +111,7 @@ func (st *clusterStatus) outage() outage {
 	case len(e.eligible) == 0 && e.rejectedOutage().what != "":
 		return e.rejectedOutage()
 	case e.voters == 0:
-		return outage{what: "none of the reachable nodes has joined a cluster yet"}
+		return st.notJoinedOutage()
 	case len(e.eligible) < e.need:
 		return e.noQuorumOutage()
 	}
@@ -142,6 +142,18 @@ func (st *clusterStatus) outage() outage {
 	}
 	return outage{transient: true, what: "election in progress: " + enumerate(namesIn(e.eligible), "and") + " are up and connected",
 		advice: "if this persists and the terms in `coordd status` keep rising, the election timeouts are too short for the hosts or the network"}
+}
+
+// notJoinedOutage diagnoses the case where only nodes without data are reachable.
+func (st *clusterStatus) notJoinedOutage() outage {
+	o := outage{what: "none of the reachable nodes has joined a cluster yet"}
+	for _, n := range st.Nodes {
+		if n.GetJoining() != "" {
+			o.what += "; " + n.GetName() + ": " + n.GetJoining()
+			o.advice = "joining requires a leader: start the existing members on their data directories, or correct --join"
+		}
+	}
+	return o
 }
 
 // unknownJoinOutage diagnoses a bootstrap that waits for the result of a join request. The node's

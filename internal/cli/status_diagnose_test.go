@@ -86,6 +86,9 @@ func TestDiagnoseMissingLeader(t *testing.T) {
 			n[1].Joining = "join request sent to n4:8410: server misbehaving"
 			return n
 		}, "n2: join request sent to n4:8410: server misbehaving", "", false},
+		"only a node without data is up": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			return []*coorddv1.NodeStatus{{Name: "n3", Version: "v1", Reachable: true, Blank: true, Joining: "join request sent to n1:8410: i/o timeout"}}
+		}, "n3: join request sent to n1:8410: i/o timeout", "start the existing members", false},
 		"no join result is reported yet": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			for _, x := range n {
 				x.Blank = true
@@ -182,6 +185,9 @@ func TestDiagnoseMissingLeader(t *testing.T) {
 				t.Errorf("%+v\nwant %q, %q, %t", o, test.what, test.advice, test.passing)
 			}
 			for _, c := range checkCluster(st, nil, time.Now()).Checks {
+				if c.Message == "" {
+					t.Errorf("%s: got the result %s without a message, want a message", c.Name, c.Result)
+				}
 				if strings.Contains(c.Advice, "recover") {
 					t.Errorf("%s: %s", c.Name, c.Advice)
 				}

@@ -57,10 +57,34 @@ func TestConsoleLoginWithoutQuorum(t *testing.T) {
 
 	c.fail(syscall.SIGKILL, survivor)
 	c.resume(survivor)
-	testenv.Eventually(t, "the restarted node to serve HTTP", func() bool {
-		code, _ := testenv.Get("http://" + survivor.HTTP + "/api/v1/health")
-		return code == 200
-	})
+	awaitAPI(t, survivor.Node)
 	t.Run("restarted", func(t *testing.T) { checkLogins(t, "no leader since it started") })
 	c.resume(c.Members...) // the holder would otherwise wait for its timeout when it closes
+}
+
+// TestConsoleOnNodeWithoutData covers a node that lost its disk while all other members are down.
+func TestConsoleOnNodeWithoutData(t *testing.T) {
+	p := testenv.Production(t)
+	addresses := testenv.Addresses(t, 5)
+	n := testenv.Node{Name: "n2", DataDir: t.TempDir(), Peer: addresses[0], NATS: addresses[1], HTTP: addresses[2]}
+	flags, err := p.Flags(n)
+	testenv.Must(t, err)
+	flags = append(flags, "--nats-cluster-listen", addresses[3], "--join", addresses[4])
+	testenv.Start(t, n.Command(testenv.Binary(t), flags...))
+	awaitAPI(t, n)
+
+	b := openAs(t, p.Operator, p.HTTPURL(n.HTTP))
+	b.shows("#members h1", "this node has not joined a cluster")
+	b.shows("#members", "join request sent to "+addresses[4])
+	b.shows("#totals", "this node has no data")
+	b.shows("#view", "No leader is available")
+}
+
+// awaitAPI waits for a node that cannot become ready.
+func awaitAPI(t *testing.T, n testenv.Node) {
+	t.Helper()
+	testenv.Eventually(t, n.Name+" to serve the API", func() bool {
+		code, _ := testenv.Get("http://" + n.HTTP + "/api/v1/health")
+		return code == 200
+	})
 }

@@ -47,6 +47,9 @@ export function assess(state, st) {
     troubles.unshift({ text: `${bootstrap.first_start}.` })
     return result('down', 'No quorum', 'waiting for bootstrap', 'Locks cannot be acquired until the cluster has formed.')
   }
+  if (st && !leader && st.active.length === 0) {
+    return result('down', 'No quorum', 'this node has not joined a cluster', 'The state of the other nodes is unknown. Open this page on a member.')
+  }
   if (state === 'PARTITIONED' || state === 'NO_QUORUM' && leader) {
     return result('down', 'Node partitioned', leader ? `${leader.name} is the leader` : 'the cluster has a leader',
       'This node cannot reach the other nodes reliably, so requests to this node may fail. Use another node.')
@@ -91,6 +94,7 @@ function about(n, st) {
   report(n.commit_stall, `has seen no commit for ${span(seconds(n.commit_stall))}, although entries are waiting. Check the disks and the network:`, 'coordd check cluster')
   report(n.recovering, 'is recovering entries lost from the end of its log. It returns to normal once it has caught up.')
   report(n.blank && !n.first_start, 'has an empty data directory, and cannot vote until a leader admits it.')
+  report(n.blank && n.joining && !n.first_start, `has not joined: ${n.joining}.`)
   report(n.removed, 'was removed from the cluster. It can rejoin with an empty data directory and --join.')
   report(n.told_by, `is running according to ${n.told_by}, but is unreachable over NATS from this node.`)
   report(!n.nats_connected && st.nodes.some(m => m.role === 'leader'), 'has lost its connection to NATS.')

@@ -50,6 +50,8 @@ async function read(path, params, signal, onStale) {
     }
   }
   const data = await request(`/stale${path}`, params, { signal })
+  // A node that has applied nothing would show every lock as free.
+  if (data.index === '0') throw new APIError('NOT_LEADER', 'this node has no data', 503)
   onStale(seconds(data.age))
   return data
 }
