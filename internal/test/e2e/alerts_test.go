@@ -104,14 +104,14 @@ func (w *alertMonitor) report(missing map[string]string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var b strings.Builder
-	fmt.Fprintf(&b, "durations divided by %v\n%-28s %-80s %s", *flagAlertsFaster, "ALERT", "FAULT", "SECONDS UNTIL IT FIRED")
+	fmt.Fprintf(&b, "durations divided by %v\n%-30s %-80s %s", *flagAlertsFaster, "ALERT", "FAULT", "SECONDS UNTIL IT FIRED")
 	for _, r := range rules(w.p.t) {
 		i := slices.IndexFunc(w.fired, func(b *firedAlert) bool { return b.alert == r.Alert })
 		switch why, excused := missing[r.Alert]; {
 		case i >= 0:
-			fmt.Fprintf(&b, "\n%-28s %-80s %.1f", r.Alert, w.fired[i].fault, w.fired[i].after.Seconds())
+			fmt.Fprintf(&b, "\n%-30s %-80s %.1f", r.Alert, w.fired[i].fault, w.fired[i].after.Seconds())
 		case notCaused[r.Alert] != "":
-			fmt.Fprintf(&b, "\n%-28s NOT CAUSED: %s", r.Alert, why)
+			fmt.Fprintf(&b, "\n%-30s NOT CAUSED: %s", r.Alert, why)
 		case excused:
 			fmt.Printf("SKIPPED: no fault caused %s: %s\n", r.Alert, why) // .ci/run reads this line
 		default:
