@@ -46,8 +46,11 @@ func (s *Saver) ToDirectory(ctx context.Context, dir string, keep int) (*datadir
 	old = slices.DeleteFunc(old, func(c candidate) bool { return c.Path == path }) // save replaces this file
 	saved, err := s.save(ctx, path)
 	if isFull(err) {
+		if identifyErr := s.identify(ctx); identifyErr != nil {
+			return nil, errors.Join(err, identifyErr)
+		}
 		// Delete what a successful run would delete, except for the newest backup.
-		if excess := expired(old, s.clusterID, keep-1); len(excess) > 0 {
+		if excess := expired(old, s.clusterID, s.index, keep-1); len(excess) > 0 {
 			s.Warn(fmt.Sprintf("%s is full; deleting old backups before the next attempt", dir))
 			if err := removeAll(excess); err != nil {
 				s.Warn(err.Error())
@@ -146,17 +149,19 @@ func (s *Saver) prune(old []candidate, saved *datadir.SnapshotSummary, keep int)
 			s.Warn(fmt.Sprintf("%s has index %d, but the cluster is at index %d; a cluster that was started from disk copies reissues fencing tokens", newest.Path, newest.Index, own.Index))
 		}
 	}
-	return removeAll(slices.DeleteFunc(expired(all, own.ClusterID, keep), func(c candidate) bool { return c.Path == own.Path }))
+	return removeAll(slices.DeleteFunc(expired(all, own.ClusterID, own.Index, keep), func(c candidate) bool { return c.Path == own.Path }))
 }
 
 // expired returns the backups beyond the keep most useful ones, except for the newest backup of
-// each cluster.
-func expired(all []candidate, clusterID string, keep int) []candidate {
+// each cluster. Backups beyond the cluster's current index predate a start from disk copies, and
+// count as those of another cluster.
+func expired(all []candidate, clusterID string, index uint64, keep int) []candidate {
+	isOtherHistory := func(c candidate) bool { return c.ClusterID != clusterID || c.Index > index }
 	rank := func(c candidate) int {
 		switch {
 		case c.Status != Valid:
 			return 2
-		case c.ClusterID != clusterID:
+		case isOtherHistory(c):
 			return 1
 		}
 		return 0
@@ -164,7 +169,8 @@ func expired(all []candidate, clusterID string, keep int) []candidate {
 	sorted := slices.SortedFunc(slices.Values(all), func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), newestFirst(a, b))
 	})
-	protected := newestPerCluster(all)
+	current := slices.DeleteFunc(slices.Clone(all), isOtherHistory)
+	protected := append(newestPerCluster(all), newestPerCluster(current)...)
 	return slices.DeleteFunc(sorted[min(keep, len(sorted)):], func(c candidate) bool { return slices.Contains(protected, c) })
 }
 

@@ -35,6 +35,8 @@ func TestRotationChecksWhatItDeletes(t *testing.T) {
 		"damaged before valid":    {files: byYear{2001: first, 2002: flipped(second, -1), 2003: nil}, keep: 2, want: []int{2001}},
 		"wrong clocks":            {files: byYear{2999: first, 2001: second, 1970: third}, keep: 2, want: []int{1970}},
 		"rolled back cluster":     {files: byYear{2001: snapshot(t, 1, 9)}, keep: 1, want: []int{2001}},
+		"after a rollback":        {files: byYear{2001: snapshot(t, 1, 8), 2002: snapshot(t, 1, 9), 2003: first}, keep: 2, want: []int{2002, 2003}},
+		"full after a rollback":   {files: byYear{2001: snapshot(t, 1, 9), 2002: first}, keep: 1, failures: []error{full, full}, wantErr: full, want: []int{2001, 2002}},
 		"unknown contents":        {files: byYear{2001: laterState(t), 2002: flipped(first, 9), 2003: []byte("encrypted"), 2004: first}, keep: 2, want: []int{2001, 2002, 2003, 2004}},
 		"failed download":         {files: byYear{2001: first, 2002: second}, keep: 1, failures: []error{io.ErrClosedPipe}, wantErr: io.ErrClosedPipe, want: []int{2001, 2002}},
 		"full volume":             {files: byYear{2001: first, 2002: second, 2003: third}, keep: 2, failures: []error{full}, want: []int{2003}},

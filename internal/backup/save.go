@@ -25,7 +25,9 @@ type Saver struct {
 	// Warn receives problems that do not prevent the backup.
 	Warn func(message string)
 
-	clusterID string // from the latest download, even a failed one
+	// From the latest download, even a failed one.
+	clusterID string
+	index     uint64
 }
 
 // ToFile saves a verified snapshot at path. ToFile replaces an existing file, but keeps a backup
@@ -64,12 +66,7 @@ func (s *Saver) save(ctx context.Context, path string) (saved *datadir.SnapshotS
 func (s *Saver) download(ctx context.Context, f *os.File) error {
 	var writeErr error
 	size, err := s.Download(ctx, writerAtFunc(func(chunk []byte, offset int64) error {
-		if offset == 0 {
-			// Verification reports an invalid header.
-			if meta, _, err := snapstore.OpenStream(bytes.NewReader(chunk), f.Name()); err == nil {
-				s.clusterID = meta.Config.ClusterID.String()
-			}
-		}
+		s.noteHeader(chunk, offset)
 		if writeErr == nil {
 			_, writeErr = f.WriteAt(chunk, offset)
 		}
@@ -82,6 +79,29 @@ func (s *Saver) download(ctx context.Context, f *os.File) error {
 		return writeErr
 	}
 	return f.Truncate(size) // a download from the previous leader may have been longer
+}
+
+// noteHeader records which state is being downloaded. Verification reports an invalid header.
+func (s *Saver) noteHeader(chunk []byte, offset int64) {
+	if offset != 0 {
+		return
+	}
+	if meta, _, err := snapstore.OpenStream(bytes.NewReader(chunk), "snapshot"); err == nil {
+		s.clusterID = meta.Config.ClusterID.String()
+		s.index = meta.Index
+	}
+}
+
+// identify learns the cluster's ID and index if the volume was too full to start a download.
+func (s *Saver) identify(ctx context.Context) error {
+	if s.clusterID != "" {
+		return nil
+	}
+	_, err := s.Download(ctx, writerAtFunc(func(chunk []byte, offset int64) error {
+		s.noteHeader(chunk, offset)
+		return nil
+	}), s.Progress)
+	return err
 }
 
 // keepOtherCluster renames the file at path if the file is a backup of another cluster. After the
@@ -97,11 +117,37 @@ func (s *Saver) keepOtherCluster(ctx context.Context, path, clusterID string) er
 	case old.ClusterID == "":
 		kept += "unknown"
 	}
-	if err := os.Rename(path, kept); err != nil {
+	kept, err = renameAside(path, kept)
+	if errors.Is(err, fs.ErrNotExist) { // a concurrent run has renamed the file
+		return nil
+	}
+	if err != nil {
 		return fmt.Errorf("failed to keep the previous backup: %w", err)
 	}
 	s.Warn(fmt.Sprintf("renamed the previous %s to %s, because its cluster ID is unknown or differs from %s", path, kept, clusterID))
 	return nil
+}
+
+// renameAside renames path to name, or to name.N if that name is taken, and returns the new name.
+func renameAside(path, name string) (string, error) {
+	target := name
+	for n := 2; ; n++ {
+		placeholder, err := os.OpenFile(target, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+		if errors.Is(err, fs.ErrExist) {
+			target = fmt.Sprintf("%s.%d", name, n)
+			continue
+		}
+		if err != nil {
+			return "", err
+		}
+		if err = placeholder.Close(); err == nil {
+			err = os.Rename(path, target)
+		}
+		if err != nil {
+			return "", errors.Join(err, os.Remove(target))
+		}
+		return target, nil
+	}
 }
 
 type writerAtFunc func(chunk []byte, offset int64) error

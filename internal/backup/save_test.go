@@ -28,6 +28,16 @@ func TestToFileKeepsBackupOfAnotherCluster(t *testing.T) {
 	}
 }
 
+func TestToFileNeverReplacesKeptBackup(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	kept := "b." + raft.ClusterID{2}.String()
+	write(t, dir, kept, snapshot(t, 2, 9))
+	_, err := saverOf(t, snapshot(t, 1, 1)).ToFile(t.Context(), write(t, dir, "b", snapshot(t, 2, 3)))
+	testenv.Must(t, err)
+	wantFiles(t, dir, "b", kept, kept+".2")
+}
+
 func TestToFileRejectsDamagedDownload(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
