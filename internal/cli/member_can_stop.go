@@ -128,6 +128,8 @@ func voterProblem(list *coorddv1.MemberListReply, m *coorddv1.Member, n *coorddv
 	switch {
 	case n == nil:
 		return "is unreachable"
+	case n.GetStopping():
+		return "is stopping"
 	case n.GetToldBy() != "" || !n.GetNatsConnected():
 		return "is unreachable over NATS"
 	case !m.GetReachable() || !memberNamed(list, n.GetLeader()).GetLeader():

@@ -31,6 +31,7 @@ func TestMemberCanStopRequiresHealthyQuorum(t *testing.T) {
 		{"vvl", "n2", healthy, "cannot elect a leader"},
 		{"vss", "n1", healthy, "cannot elect a leader"},
 		{"vvv", "n1", down, "n3 is unreachable"},
+		{"vvv", "n1", func(_ member, n status) { n.Stopping = true }, "n3 is stopping"},
 		{"vvvv", "n1", down, "n4 is unreachable"},
 		{"vsssv", "n1", down, "n5 is unreachable"},
 		{"vvv", "n1", func(_ member, n status) { n.Cluster = &coorddv1.ClusterInfo{Id: "other"} }, "n3 is unreachable"},

@@ -258,6 +258,7 @@ func (d *Daemon) describe(st *coorddv1.NodeStatus) {
 		st.NatsEmbedded, st.NatsRoutes = true, d.nats.Remotes()
 	}
 	st.Tls = d.tlsStatus()
+	st.Stopping = d.stopping.Load()
 	st.Settings = d.cfg.Shared()
 	st.Uptime = durationpb.New(time.Since(d.started).Round(time.Millisecond))
 }

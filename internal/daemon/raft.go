@@ -106,7 +106,7 @@ func (d *Daemon) leave(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	err := service.CheckQuorumWithout(ctx, d.node.Status, d.node, d.node.Status().ID)
+	err := d.svc.CheckLeave(ctx)
 	if err == nil {
 		err = d.node.Leave(ctx)
 	}

@@ -205,7 +205,12 @@ func TestNodeServesDuringShutdownDelay(t *testing.T) {
 
 	go stop()
 	node.ExpectPage("/readyz", http.StatusServiceUnavailable, "[-]shutdown failed")
-	nodetest.WaitLeader(others)
+	leader := nodetest.WaitLeader(others)
+	follower := nodetest.Without(others, leader)[0].Config().Name
+	response := fmt.Sprint(nodetest.Admin(leader, "member.remove", fmt.Sprintf(`{"name":%q}`, follower)))
+	if !strings.Contains(response, "would lose its quorum") {
+		t.Fatalf("removing %s while n1 stops: got %s, want a rejection", follower, response)
+	}
 	node.ExpectPage("/readyz?exclude=shutdown", http.StatusOK)
 	node.ExpectPage("/api/v1/locks", http.StatusOK)
 	if _, err := nodetest.TryLock(t, "nats://"+cfg.NATSListen); err != nil {

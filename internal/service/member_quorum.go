@@ -12,7 +12,6 @@ import (
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/pkg/raft"
-	"github.com/coordd/coordd/pkg/raft/node"
 )
 
 const (
@@ -21,16 +20,37 @@ const (
 	quorumProbeBackoff = 100 * time.Millisecond
 )
 
-// CheckQuorumWithout returns an error unless the voters other than id could commit and elect a
+// CheckLeave returns an error if the quorum needs this member. Other stopping members count,
+// because they may leave next.
+func (s *Service) CheckLeave(ctx context.Context) error {
+	return s.checkQuorumWithout(ctx, s.node.Status().ID, canCommit)
+}
+
+func canCommit(n *coorddv1.NodeStatus) bool {
+	return !n.GetDiskStalled() && !n.GetBlank() && !n.GetRecovering()
+}
+
+func keepsCommitting(n *coorddv1.NodeStatus) bool { return canCommit(n) && !n.GetStopping() }
+
+// probeVoter reports whether a voter responds with a healthy status.
+func (s *Service) probeVoter(ctx context.Context, id raft.MemberID, healthy func(*coorddv1.NodeStatus) bool) bool {
+	if s.cfg.RequestPeer == nil {
+		return s.cfg.Members.Answers(ctx, id)
+	}
+	status, err := s.peerStatus(ctx, id)
+	return err == nil && healthy(status)
+}
+
+// checkQuorumWithout returns an error unless the voters other than id could commit and elect a
 // leader as a configuration of their own. A configuration takes effect before it commits, so the
 // cluster could not undo a change that fails this check.
-func CheckQuorumWithout(ctx context.Context, status func() node.Status, members Members, id raft.MemberID) error {
+func (s *Service) checkQuorumWithout(ctx context.Context, id raft.MemberID, healthy func(*coorddv1.NodeStatus) bool) error {
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	ctx, cancel := context.WithTimeout(ctx, quorumProbeTimeout)
 	defer cancel()
 
-	st := status()
+	st := s.node.Status()
 	voters := configOf(&st).Voters()
 	responses := make(chan raft.MemberID, len(voters))
 	for _, voter := range voters {
@@ -38,7 +58,7 @@ func CheckQuorumWithout(ctx context.Context, status func() node.Status, members 
 			continue
 		}
 		probes.Go(func() {
-			for !members.Answers(ctx, voter) {
+			for !s.probeVoter(ctx, voter, healthy) {
 				select {
 				case <-ctx.Done():
 					return
@@ -50,7 +70,7 @@ func CheckQuorumWithout(ctx context.Context, status func() node.Status, members 
 	}
 	responded := []raft.MemberID{st.ID}
 	for {
-		st = status() // another change may have been proposed during the probes
+		st = s.node.Status() // another change may have been proposed during the probes
 		err := checkRemainingVoters(configOf(&st), id, responded)
 		if err == nil {
 			return nil
@@ -88,7 +108,7 @@ func checkRemainingVoters(c *raft.Configuration, leaving raft.MemberID, responde
 	case len(down) == 0: // Raft itself protects the last voter
 		return nil
 	case up < quorum:
-		return fmt.Errorf("the cluster would lose its quorum, with %d of %d voters responding and %d required; %s", up, voters, quorum, remedy)
+		return fmt.Errorf("the cluster would lose its quorum, with %d of %d voters healthy and %d required; %s", up, voters, quorum, remedy)
 	case !canLead:
 		return fmt.Errorf("the cluster could not elect a leader, because only standbys respond; %s", remedy)
 	}
@@ -97,7 +117,7 @@ func checkRemainingVoters(c *raft.Configuration, leaving raft.MemberID, responde
 
 // checkDispensable rejects the removal or replacement of a voter that the quorum needs.
 func (s *Service) checkDispensable(ctx context.Context, what string, m *raft.Member) *coorddv1.Error {
-	if err := CheckQuorumWithout(ctx, s.node.Status, s.cfg.Members, m.ID); err != nil {
+	if err := s.checkQuorumWithout(ctx, m.ID, keepsCommitting); err != nil {
 		return handler.Errorf(coorddv1.CodeLastVoter, "cannot %s %s: %v", what, document.Quote(m.Name), err)
 	}
 	return nil

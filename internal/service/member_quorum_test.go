@@ -18,9 +18,9 @@ func TestRemainingVotersMustKeepQuorum(t *testing.T) {
 		"vVV":   "<nil>",
 		"VVVv":  "<nil>",
 		"LVv":   "<nil>",
-		"VVv":   "1 of 2 voters responding and 2 required; start, replace or remove n3 first",
-		"VVvL":  "1 of 2 voters responding",
-		"VVVvv": "2 of 4 voters responding and 3 required; start, replace or remove n4, n5 first",
+		"VVv":   "1 of 2 voters healthy and 2 required; start, replace or remove n3 first",
+		"VVvL":  "1 of 2 voters healthy",
+		"VVVvv": "2 of 4 voters healthy and 3 required; start, replace or remove n4, n5 first",
 		"VSSv":  "only standbys respond",
 	} {
 		var c raft.Configuration

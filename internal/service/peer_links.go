@@ -55,7 +55,7 @@ func (s *Service) checkLink(ctx context.Context, m *raft.Member) error {
 }
 
 // peerStatus requests a member's status over the Raft transport. The status is empty if the member
-// rejects the request, as release 0.1.0 does.
+// rejects the request, as release 0.1.0 does. A starting member does too, and checks the link itself.
 func (s *Service) peerStatus(ctx context.Context, id raft.MemberID) (*coorddv1.NodeStatus, error) {
 	status := new(coorddv1.NodeStatus)
 	body, err := s.cfg.RequestPeer(ctx, id, statusRequest)

@@ -35,7 +35,8 @@ func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body [
 		return document.Encode(health, false)
 	case string(statusRequest):
 		st := s.Status()
-		// Messages between members carry only the fields that all released nodes know.
+		// Messages between members carry only the fields that all released nodes know. The exception
+		// is Stopping, with which an old member regards this node as down a little early.
 		st.BroadcastP99, st.CommitStall = nil, nil
 		st.Tls = nil
 		// The leader compares this clock with the one that stamps its entries.

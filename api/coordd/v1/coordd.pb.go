@@ -12965,7 +12965,8 @@ type NodeStatus struct {
 	// set only if the node has a leader, and the wait exceeds both 2 s and four election timeouts. It
 	// is never sent to another member.
 	CommitStall   *durationpb.Duration `protobuf:"bytes,49,opt,name=commit_stall,json=commitStall,proto3" json:"commit_stall,omitempty"`
-	Tls           *TLSStatus           `protobuf:"bytes,50,opt,name=tls,proto3" json:"tls,omitempty"` // unset without TLS; never sent to another member
+	Tls           *TLSStatus           `protobuf:"bytes,50,opt,name=tls,proto3" json:"tls,omitempty"`            // unset without TLS; never sent to another member
+	Stopping      bool                 `protobuf:"varint,51,opt,name=stopping,proto3" json:"stopping,omitempty"` // the node is shutting down, but may still serve
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13348,6 +13349,13 @@ func (x *NodeStatus) GetTls() *TLSStatus {
 		return x.Tls
 	}
 	return nil
+}
+
+func (x *NodeStatus) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
 }
 
 // TLSStatus describes the certificates that a node has loaded.
@@ -15075,7 +15083,7 @@ const file_coordd_proto_rawDesc = "" +
 	"catchingUp\x88\x01\x01B\x0e\n" +
 	"\f_catching_up\"+\n" +
 	"\rStatusRequest\x12\x1a\n" +
-	"\bactivity\x18\x01 \x01(\bR\bactivity\"\xd5\x0e\n" +
+	"\bactivity\x18\x01 \x01(\bR\bactivity\"\xf1\x0e\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -15136,7 +15144,8 @@ const file_coordd_proto_rawDesc = "" +
 	"\bactivity\x18/ \x01(\v2\x13.coordd.v1.ActivityR\bactivity\x12>\n" +
 	"\rbroadcast_p99\x180 \x01(\v2\x19.google.protobuf.DurationR\fbroadcastP99\x12<\n" +
 	"\fcommit_stall\x181 \x01(\v2\x19.google.protobuf.DurationR\vcommitStall\x12&\n" +
-	"\x03tls\x182 \x01(\v2\x14.coordd.v1.TLSStatusR\x03tls\x1a;\n" +
+	"\x03tls\x182 \x01(\v2\x14.coordd.v1.TLSStatusR\x03tls\x12\x1a\n" +
+	"\bstopping\x183 \x01(\bR\bstopping\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf2\x01\n" +
