@@ -203,8 +203,11 @@ func (s *apiServer) finishJobs(name string, outcome batchv1.JobConditionType, ru
 	go func() {
 		defer close(done)
 		err := wait.PollUntilContextCancel(ctx, 50*time.Millisecond, true, func(context.Context) (bool, error) {
-			if name != "coordd-quorum-check" {
-				if _, err := s.finishNewJob("coordd-quorum-check", batchv1.JobComplete); err != nil {
+			for _, check := range []string{"coordd-quorum-check", "coordd-quorum-check-3"} {
+				if check == name {
+					break
+				}
+				if _, err := s.finishNewJob(check, batchv1.JobComplete); err != nil {
 					return false, err
 				}
 			}

@@ -89,6 +89,9 @@ func TestPodsUpgradeWithMemberDown(t *testing.T) {
 	h.requireHeld()
 	change["preflight"] = false
 	s.rejects(change, "start or replace coordd-0")
+	change["replicas"] = 5
+	s.rejects(change, "start or replace coordd-0")
+	change["replicas"] = 3
 	requireContains(t, fmt.Sprint(s.rollback(1)), "would lose the quorum", "start or replace coordd-0")
 	s.requireUndisturbed(pods[1:])
 

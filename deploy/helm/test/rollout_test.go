@@ -226,11 +226,24 @@ func TestHooksValidateBeforeRemovingMembers(t *testing.T) {
 	} {
 		m := upgradeOf(t, set, five).mustRender(t)
 		expectHooks(t, m, "pre-upgrade", want)
-		expectHooks(t, m, "pre-rollback", "quorum-check scale-down")
+		if set == "replicas=5" {
+			expectHooks(t, m, "pre-rollback", "quorum-check-3 quorum-check scale-down")
+		} else {
+			expectHooks(t, m, "pre-rollback", "quorum-check scale-down")
+		}
 	}
 	check := objectNamed[*appsv1.StatefulSet](t, upgradeOf(t, "", five).mustRender(t), "coordd-check").Spec
 	if component := check.Selector.MatchLabels["app.kubernetes.io/component"]; *check.Replicas != 0 || component != "check" {
 		t.Errorf("the copy has %d replicas of the component %q, want 0 of check", *check.Replicas, component)
+	}
+}
+
+func TestGracePeriodCoversShutdownDelay(t *testing.T) {
+	t.Parallel()
+	for set, want := range map[string]int64{"": 660, "config.shutdown-delay=1m30s,rollout.quorumWaitSeconds=0": 150} {
+		if got := *installedSet(t, set).Spec.Template.Spec.TerminationGracePeriodSeconds; got != want {
+			t.Errorf("with %q, the grace period is %d, want %d", set, got, want)
+		}
 	}
 }
 

@@ -191,7 +191,7 @@ therefore a risk, and an upgrade can still repair a failed rollout or a complete
   {{- with get $.pods (toString .) }}{{ $specs = append $specs .spec }}{{ end -}}
 {{- end -}}
 {{- if and .live (not $specs) }}{{ $specs = list .live.spec.template.spec }}{{ end -}}
-{{- $together := "to accept an outage, set rollout.force=true and then delete all pods at once" -}}
+{{- $together := "to accept an outage, set rollout.force=true and then delete all pods at once with --grace-period=30" -}}
 {{- range $specs -}}
   {{- $old := include "coordd.peerSettings" . | fromJson -}}
   {{- if and $old.domain (ne $old.domain $new.domain) $.ready -}}

@@ -10,21 +10,25 @@ the later state.
 {{- if and $connected (not (include "coordd.shrinks" .)) }}
 {{- $events = "pre-rollback" }}
 {{- end }}
-{{- include "coordd.memberHook" (dict "root" . "component" "scale-down" "events" $events "weight" 0 "members" $replicas "flag" "--wait=1m") }}
+{{- include "coordd.memberHook" (dict "root" . "component" "scale-down" "events" $events "weight" 0 "members" (until $replicas) "flag" "--wait=1m") }}
 {{- /*
 The quorum check replaces coordd.checkQuorum where that template cannot run. A rollout starts with
 the last pod. With an odd number of members, that pod can stop exactly if its removal would keep the
-quorum. A dry run tests this condition for the members that remain after a scale-down.
+quorum. A dry run tests this condition for the members that remain after a scale-down. During a
+scale-up, the last pod is not a member yet, so each smaller cluster size has a check of its own.
 */}}
 {{- if gt $replicas 1 }}
 {{- if or $connected (include "coordd.forced" .) }}
 {{- $events = "pre-rollback" }}
 {{- end }}
-{{- include "coordd.memberHook" (dict "root" . "component" "quorum-check" "events" $events "weight" -1 "members" (sub $replicas 1) "flag" "--dry-run") }}
+{{- range $last := untilStep (max 2 (sub .Values.bootstrap.size 1) | int) $replicas 2 }}
+{{- $component := ternary "quorum-check" (printf "quorum-check-%d" (add1 $last)) (eq (add1 $last) $replicas) }}
+{{- include "coordd.memberHook" (dict "root" $ "component" $component "events" $events "weight" -1 "members" (without (until $replicas) $last) "flag" "--dry-run") }}
+{{- end }}
 {{- end }}
 {{- end }}
 
-{{- /* A hook Job that runs `member apply --remove-only` with .flag for the first .members pods. */}}
+{{- /* A hook Job that runs `member apply --remove-only` with .flag for the ordinals .members. */}}
 {{- define "coordd.memberHook" }}
 {{- $root := .root }}
 {{- $name := include "coordd.name" $root }}
@@ -39,7 +43,7 @@ metadata:
 data:
   members.yaml: |
     members:
-      {{- range $i := until (int .members) }}
+      {{- range $i := .members }}
       - {name: {{ $name }}-{{ $i }}, address: "{{ $name }}-{{ $i }}.{{ include "coordd.podDomain" $root }}:8410"}
       {{- end }}
 ---

@@ -49,8 +49,10 @@ metadata:
   {{- end }}
 spec:
   {{- include "coordd.pod" . | nindent 2 }}
-  # Beyond the wait: the hook's last poll, the shutdown delay and the shutdown.
-  terminationGracePeriodSeconds: {{ add $wait 60 }}
+  {{- /* Helm parses durations only as offsets of a date. */}}
+  {{- $delay := toDate "2006Z07" "1970Z" | dateModify (get (.Values.config | default dict) "shutdown-delay" | toString) | unixEpoch }}
+  # The extra minute covers the hook's last poll, the default shutdown delay and the shutdown.
+  terminationGracePeriodSeconds: {{ add $wait $delay 60 }}
   {{- if or .Values.nodeAffinity (ne .Values.podAntiAffinity "none") }}
   affinity:
     {{- with .Values.nodeAffinity }}
@@ -143,8 +145,11 @@ spec:
         {{- list . | toYaml | nindent 8 }}
         {{- end }}
         - {name: TMPDIR, value: /var/lib/coordd}
-        {{- with .Values.extraEnv }}
-        {{- toYaml . | nindent 8 }}
+        {{- range .Values.extraEnv }}
+        {{- /* A member does not use the system's CAs, and server-side apply rejects a duplicate. */}}
+        {{- if not (and (include "coordd.memberCAs" $) (has .name (list "SSL_CERT_FILE" "SSL_CERT_DIR"))) }}
+        {{- list . | toYaml | nindent 8 }}
+        {{- end }}
         {{- end }}
       ports:
         - {name: nats, containerPort: 4222}
