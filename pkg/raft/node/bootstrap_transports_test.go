@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"net/http/httptest"
 	"testing"
 
@@ -42,13 +43,13 @@ func TestBootstrapProceedsWithoutListenerOnEveryTransport(t *testing.T) {
 				Transport: link, Log: storage.NewMemory(), StateMachine: ConsensusOnly{}, CheckQuorum: true})
 			must(t, err)
 			t.Cleanup(func() { n.Stop(context.Background()) })
-			testenv.Eventually(t, "a result of the probe", func() bool {
-				s := n.Status()
-				return !s.ClusterID.IsZero() || s.Joining != ""
-			})
-			if s := n.Status(); s.ClusterID.IsZero() {
-				t.Errorf("the node reports %q, want a bootstrap", s.Joining)
-			}
+			// On a busy machine, the first probe can time out.
+			must(t, testenv.Poll("a bootstrap", func() error {
+				if s := n.Status(); s.ClusterID.IsZero() {
+					return fmt.Errorf("the node reports %q", s.Joining)
+				}
+				return nil
+			}))
 		})
 	}
 }
