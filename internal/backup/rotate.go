@@ -59,7 +59,9 @@ func (s *Saver) ToDirectory(ctx context.Context, dir string, keep int) (*datadir
 		}
 	}
 	if isFull(err) {
-		return nil, fmt.Errorf("%s has no space for another backup: %w; lower --keep or enlarge the volume", dir, err)
+		var errno syscall.Errno
+		errors.As(err, &errno) // the full error has advice for a node
+		return nil, fmt.Errorf("failed to save another backup in %s: %w; the volume must hold --keep backups, and at least two", dir, errno)
 	}
 	if err != nil {
 		return nil, err

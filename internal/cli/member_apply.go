@@ -312,7 +312,7 @@ func (a *memberApplier) observe(ctx context.Context) (current []memberplan.Membe
 		// The leader's view is not enough: a new leader reports every member as reachable at first.
 		healthy := m.GetReachable() && slices.ContainsFunc(nodes, func(n *coorddv1.NodeStatus) bool {
 			rejected := len(n.GetRefusedBy()) > 0 && n.GetLeader() == ""
-			return n.GetName() == m.GetName() && n.GetToldBy() == "" && !rejected && !n.GetRecovering() && !n.GetBlank() && !n.GetDiskStalled()
+			return n.GetName() == m.GetName() && n.GetToldBy() == "" && !rejected && !n.GetRecovering() && !n.GetBlank() && !n.GetDiskStalled() && !n.GetStopping()
 		})
 		current = append(current, memberplan.Member{Name: m.GetName(), Address: m.GetAddress(), Role: memberplan.Role(m.GetRole()), Leader: m.GetLeader(), Healthy: healthy})
 	}

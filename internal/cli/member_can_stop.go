@@ -23,7 +23,7 @@ func memberCanStopCommand() *cobra.Command {
 			"of one or two voters needs every voter.\n\n" +
 			"Exit codes:\n" +
 			"  0  the node can stop\n" +
-			"  1  the cluster needs the node, or has no such member\n" +
+			"  1  the node is needed, has unusable certificate files, or is not a member\n" +
 			"  5  the cluster is unreachable or has no leader",
 		Example: "  coordd member can-stop n2 && ssh n2 systemctl restart coordd",
 	}
@@ -58,7 +58,21 @@ func stoppableMember(ctx context.Context, o *client.Operator, name string) (*coo
 	if err != nil {
 		return nil, err
 	}
-	return &coorddv1.MemberReply{Index: list.GetIndex(), Member: memberNamed(list, name)}, checkStop(list, nodes, name)
+	if err := checkStop(list, nodes, name); err != nil {
+		return nil, err
+	}
+	member := memberNamed(list, name)
+	return &coorddv1.MemberReply{Index: list.GetIndex(), Member: member}, checkRestart(statusOfMember(nodes, member))
+}
+
+// checkRestart returns a failure if a running node could not start again. n may be nil.
+func checkRestart(n *coorddv1.NodeStatus) error {
+	problem := n.GetTls().GetReloadError()
+	if problem == "" {
+		return nil
+	}
+	return &failure{exit: exitError, code: coorddv1.CodeBusy,
+		err: fmt.Errorf("cannot stop %s: the node could not start again with its certificate files: %s", n.GetName(), escapeControls(problem))}
 }
 
 // checkStop returns a failure unless the cluster keeps serving without the named member. The code

@@ -58,3 +58,14 @@ func TestMemberCanStopRequiresHealthyQuorum(t *testing.T) {
 		}
 	}
 }
+
+func TestMemberCanStopRequiresUsableCertificates(t *testing.T) {
+	t.Parallel()
+	if err := checkRestart(nil); err != nil {
+		t.Errorf("checkRestart of a stopped node = %v, want nil", err)
+	}
+	err := checkRestart(&coorddv1.NodeStatus{Name: "n1", Tls: &coorddv1.TLSStatus{ReloadError: "wrong key"}})
+	if !strings.Contains(fmt.Sprint(err), "wrong key") {
+		t.Errorf("checkRestart after a failed reload = %v, want the reload error", err)
+	}
+}

@@ -138,6 +138,9 @@ func (st *clusterStatus) role(n *coorddv1.NodeStatus) string {
 	if st.isRemoved(n) {
 		role += ",removed"
 	}
+	if n.GetStopping() {
+		role += ",stopping"
+	}
 	if n.GetDiskStalled() {
 		role += ",disk-stalled"
 	}

@@ -19,10 +19,7 @@ func (d *Daemon) Tune(t config.Tunables) error {
 	d.access.mu.Lock()
 	defer d.access.mu.Unlock()
 	// Validate everything before changing anything.
-	if err := d.cfg.CheckTLS(); err != nil {
-		if creds := d.creds.Load(); creds != nil {
-			_ = creds.Reload() // records the same error for the metric and the status
-		}
+	if err := d.checkCertificateFiles(); err != nil {
 		return err
 	}
 	tokens, err := d.cfg.LoadTokens()
@@ -57,6 +54,15 @@ func (d *Daemon) Tune(t config.Tunables) error {
 	d.phi.Store(math.Float64bits(t.PhiThreshold))
 	d.log.Info("reloaded settings", "log_level", t.LogLevel, "phi_threshold", t.PhiThreshold)
 	return nil
+}
+
+// checkCertificateFiles reports unusable files, also in the metrics and the status.
+func (d *Daemon) checkCertificateFiles() error {
+	err := d.cfg.CheckTLS()
+	if creds := d.creds.Load(); err != nil && creds != nil {
+		_ = creds.Reload() // records the same error
+	}
+	return err
 }
 
 // readAccess reloads the users file. It returns nil if there is no running server to update.

@@ -158,6 +158,7 @@ func (d *Daemon) Reload(read func() (config.Tunables, error)) error {
 	}
 	t, err := read()
 	if err != nil {
+		_ = d.checkCertificateFiles() // read validates the same files, and has returned the first error
 		return err
 	}
 	return d.Tune(t)

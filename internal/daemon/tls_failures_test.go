@@ -78,8 +78,8 @@ func TestFailedCertificateReloadIsVisible(t *testing.T) {
 	r := startProtected(t, a, true)
 	tunables := config.Tunables{LogLevel: "debug", PhiThreshold: 16}
 	testenv.Must(t, os.WriteFile(r.Config().NodeTLSCA, nil, 0o600))
-	if err := r.Tune(tunables); err == nil {
-		t.Error("Tune with an empty CA file succeeded, want an error")
+	if err := r.Reload(func() (config.Tunables, error) { return tunables, r.Config().CheckTLS() }); err == nil {
+		t.Error("Reload with an empty CA file succeeded, want an error")
 	}
 	if got := r.Service().Status().GetTls().GetReloadError(); !strings.Contains(got, "file is empty") {
 		t.Errorf("status has reload_error %q, want the empty file", got)

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// quorumProbeTimeout allows for a second probe of a member that is slow or reconnecting.
-	quorumProbeTimeout = 2 * time.Second
+	// quorumProbeTimeout ends before a client with the default timeout retries. After a retry, the
+	// client would report the rejection as an unknown outcome.
+	quorumProbeTimeout = 1300 * time.Millisecond
 	quorumProbeBackoff = 100 * time.Millisecond
 )
 
