@@ -360,7 +360,7 @@ func (k *cluster) proxy(s *corev1.Service) {
 		forward := func(in net.Conn) {
 			defer in.Close()
 			pods := k.endpoints(s)
-			if p := k.preferredEndpoint.Load(); p != nil {
+			if p := k.preferredEndpoint.Load(); slices.Contains(pods, p) {
 				pods = []*pod{p}
 			}
 			if len(pods) == 0 {

@@ -265,6 +265,25 @@ func TestPodsResumeInterruptedScaling(t *testing.T) {
 	h.requireHeld()
 }
 
+// A removed member stops advertising the other servers, so its clients depend on the Service. Here
+// the Service selects the removed pod for as long as possible.
+func TestPodsLeaveServiceBeforeLeasesEnd(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
+	s := newSite(t)
+	s.deploy(nil)
+	s.kubectlExec(0, "leader", "transfer", podName(0))
+	s.preferredEndpoint.Store(s.pod(podName(2)))
+	var holders []*holder
+	for i := range 5 {
+		holders = append(holders, s.holdLock(fmt.Sprint("held-", i)))
+		sleep(t.Context(), time.Second) // spreads the renewals over their interval
+	}
+	s.kubectlExec(0, "member", "remove", podName(2))
+	requireRenewed(holders...)
+}
+
 func TestPodsResumeInterruptedReplacement(t *testing.T) {
 	if !isolate(t) {
 		return

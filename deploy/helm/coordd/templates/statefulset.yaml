@@ -182,7 +182,9 @@ spec:
         terminationGracePeriodSeconds: 30
       readinessProbe:
         httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
-        periodSeconds: 5
+        # The clients of an isolated or removed pod reconnect through the Service, so the pod must
+        # leave the Service well within the 10 s that remain of a default lease.
+        periodSeconds: 2
         timeoutSeconds: 5
         failureThreshold: 3
       resources: {{- toYaml .Values.resources | nindent 8 }}
