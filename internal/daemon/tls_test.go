@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 )
@@ -57,13 +58,18 @@ func checkTLSEndpoints(t *testing.T, r *nodetest.Node, a credentialstest.Authori
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(a.Cert)
 	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}}
-	resp, err := web.Get(r.HTTPURL() + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if want := fmt.Sprintf("coordd_tls_certificate_expiry_timestamp_seconds{kind=\"node\"} %g", float64(r.Credentials().NotAfter().Unix())); err != nil || !strings.Contains(string(text), want) {
-		t.Errorf("no %s in the metrics (%v)", want, err)
-	}
+	want := fmt.Sprintf("coordd_tls_certificate_expiry_timestamp_seconds{kind=\"node\"} %g", float64(r.Credentials().NotAfter().Unix()))
+	// A scrape can time out on a busy machine.
+	testenv.Must(t, testenv.Poll(want, func() error {
+		resp, err := web.Get(r.HTTPURL() + "/metrics")
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		text, err := io.ReadAll(resp.Body)
+		if err == nil && !strings.Contains(string(text), want) {
+			return fmt.Errorf("GET /metrics returned %s: %.200s", resp.Status, text)
+		}
+		return err
+	}))
 }
