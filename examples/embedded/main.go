@@ -32,9 +32,10 @@ import (
 )
 
 var (
-	name     = flag.String("name", "a", "name of this copy; must be in -peers")
-	listen   = flag.String("listen", "127.0.0.1:8081", "HTTP address")
-	peers    = flag.String("peers", "a=127.0.0.1:8510,b=127.0.0.1:8520,c=127.0.0.1:8530", "all copies, with their peer addresses")
+	name   = flag.String("name", "a", "name of this copy; must be in -peers")
+	listen = flag.String("listen", "127.0.0.1:8081", "HTTP address")
+	peers  = flag.String("peers", "a=127.0.0.1:8510,b=127.0.0.1:8520,c=127.0.0.1:8530",
+		"all copies, with their peer addresses")
 	settings = make(map[string]string)
 
 	log = hclog.Default()
@@ -82,7 +83,13 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	web := &http.Server{Handler: routes(node, c), ReadHeaderTimeout: 5 * time.Second}
-	defer web.Close()
+	defer func() { // before Stop, which releases the locks of the requests in flight
+		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		defer cancel()
+		if err := web.Shutdown(ctx); err != nil {
+			log.Warn("failed to drain HTTP requests", "error", err)
+		}
+	}()
 	go web.Serve(listener)
 
 	log.Info("waiting for the other copies")

@@ -50,7 +50,9 @@ func run(ctx context.Context, path string) error {
 }
 
 // migrate applies the pending migrations, and stops if the lock is lost.
-func migrate(ctx context.Context, c *client.Client, db *sql.DB, opts ...goose.ProviderOption) ([]*goose.MigrationResult, error) {
+func migrate(
+	ctx context.Context, c *client.Client, db *sql.DB, opts ...goose.ProviderOption,
+) ([]*goose.MigrationResult, error) {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	opts = append(opts, goose.WithLocker(&locker{client: c, name: "migrations/app", abort: abort}))

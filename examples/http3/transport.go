@@ -56,7 +56,8 @@ func New(socket net.PacketConn, cfg peerhttp.Config) (*Transport, error) {
 		return nil, fmt.Errorf("http3: peers cannot reach the wildcard address %s: set TCP.Advertise", local)
 	case cfg.TCP.Credentials == nil || cfg.TCP.Plaintext:
 		return nil, errors.New("http3: QUIC requires TLS: set TCP.Credentials, and do not set TCP.Plaintext")
-	case cfg.TCP.Listen != "" || cfg.TCP.Listener != nil || cfg.RoundTripper != nil || cmp.Or(cfg.Version, peerhttp.Auto) != peerhttp.Auto:
+	case cfg.TCP.Listen != "" || cfg.TCP.Listener != nil || cfg.RoundTripper != nil ||
+		cmp.Or(cfg.Version, peerhttp.Auto) != peerhttp.Auto:
 		return nil, errors.New("http3: TCP.Listen, TCP.Listener, RoundTripper and Version must not be set")
 	}
 	t := &Transport{socket: &quic.Transport{Conn: socket}, tls: h3.ConfigureTLSConfig(cfg.TCP.Credentials.Peers())}

@@ -1,4 +1,4 @@
-"""Leads an election and runs a job once per scheduled time."""
+"""Leads an election and runs a job once per key."""
 import asyncio
 import coordd
 
@@ -11,7 +11,7 @@ async def report(job):
 async def lead(leadership):
     print("the leader is", (await election.leader()).text)
     for _ in range(2):
-        result = await c.once("report", report, cron="0 0 1 1 *", timezone="UTC")
+        result = await c.once("report", report, key="2026-12")
         print("ran" if result.ran else "already done")
 
 asyncio.run(election.run(lead, "10.0.0.1:8080"))

@@ -63,7 +63,8 @@ func all(ctx context.Context, c *client.Client, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintln(out, "both locks held, with different fencing tokens:", set.Fence("examples/account/1") != set.Fence("examples/account/2"))
+	fmt.Fprintln(out, "both locks held, with different fencing tokens:",
+		set.Fence("examples/account/1") != set.Fence("examples/account/2"))
 	return set.Unlock(ctx)
 }
 

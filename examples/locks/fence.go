@@ -41,7 +41,8 @@ func paused(ctx context.Context, out io.Writer) error {
 	if err := acc.set(first, 90); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "%2.0f s  a holds the lock with fencing token %d; balance %d\n", s.Now().Seconds(), first.Fence(), acc.balance)
+	fmt.Fprintf(out, "%2.0f s  a holds the lock with fencing token %d; balance %d\n",
+		s.Now().Seconds(), first.Fence(), acc.balance)
 
 	resume := s.Pause(a) // simulates a GC pause, a VM migration or a laptop suspend
 	fmt.Fprintf(out, "%2.0f s  a is paused\n", s.Now().Seconds())
@@ -54,9 +55,11 @@ func paused(ctx context.Context, out io.Writer) error {
 	if err := acc.set(second, 50); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "%2.0f s  a's lease has expired; b holds the lock with fencing token %d; balance %d\n", s.Now().Seconds(), second.Fence(), acc.balance)
+	fmt.Fprintf(out, "%2.0f s  a's lease has expired; b holds the lock with fencing token %d; balance %d\n",
+		s.Now().Seconds(), second.Fence(), acc.balance)
 
-	fmt.Fprintf(out, "%2.0f s  a, which checked its lock just before the pause, writes: %v\n", s.Now().Seconds(), acc.set(first, 80))
+	fmt.Fprintf(out, "%2.0f s  a, which checked its lock just before the pause, writes: %v\n",
+		s.Now().Seconds(), acc.set(first, 80))
 	resume()
 	fmt.Fprintf(out, "%2.0f s  a checks its lock: %v\n", s.Now().Seconds(), first.Valid())
 	fmt.Fprintf(out, "%2.0f s  balance %d\n", s.Now().Seconds(), acc.balance)

@@ -29,8 +29,8 @@ var demos = map[string]func(context.Context, *client.Client, io.Writer) error{
 	"latch": latch, "all": all, "reentrant": reentrant, "deadlock": deadlock,
 }
 
-// alone holds the demos that start their own test service, by name.
-var alone = map[string]func(context.Context, io.Writer) error{"paused": paused, "lost": lost}
+// standaloneDemos holds the demos that start their own test service, by name.
+var standaloneDemos = map[string]func(context.Context, io.Writer) error{"paused": paused, "lost": lost}
 
 func main() {
 	if err := run(os.Args[1:], os.Stdout); err != nil {
@@ -42,8 +42,8 @@ func main() {
 func run(args []string, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	if len(args) == 1 && alone[args[0]] != nil {
-		return alone[args[0]](ctx, out)
+	if len(args) == 1 && standaloneDemos[args[0]] != nil {
+		return standaloneDemos[args[0]](ctx, out)
 	}
 	if len(args) != 1 || demos[args[0]] == nil {
 		return fmt.Errorf("usage: locks %s", strings.Join(names(), "|"))
@@ -64,7 +64,7 @@ func names() (all []string) {
 	for name := range demos {
 		all = append(all, name)
 	}
-	for name := range alone {
+	for name := range standaloneDemos {
 		all = append(all, name)
 	}
 	slices.Sort(all)

@@ -41,7 +41,7 @@ func TestDemosRun(t *testing.T) {
 			t.Parallel()
 			var out bytes.Buffer
 			var err error
-			if f := alone[name]; f != nil {
+			if f := standaloneDemos[name]; f != nil {
 				err = f(t.Context(), &out)
 			} else {
 				s := coorddtest.New(t)

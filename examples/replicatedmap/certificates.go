@@ -43,7 +43,8 @@ func throwawayCredentials(dir string, s *settings) (*credentials.Credentials, er
 	if err != nil {
 		return nil, fmt.Errorf("failed to load the throwaway CA: %w; delete %s and restart all members", err, shared)
 	}
-	pair, err := authority.Issue(credentials.Name{Cluster: clusterName, Member: nameOf(s.id)}, nil, time.Now(), throwawayLifetime)
+	pair, err := authority.Issue(credentials.Name{Cluster: clusterName, Member: nameOf(s.id)}, nil, time.Now(),
+		throwawayLifetime)
 	if err != nil {
 		return nil, err
 	}

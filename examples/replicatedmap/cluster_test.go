@@ -124,7 +124,7 @@ func (c *cluster) start(id raft.MemberID, join []string) *member {
 		s.address = c.static[id-1].Address
 	}
 	if c.folder != "" {
-		s.folder = filepath.Join(c.folder, nameOf(id))
+		s.dataDir = filepath.Join(c.folder, nameOf(id))
 	}
 	s.transport = c.transport(&s)
 	m, err := start(s)
@@ -170,7 +170,7 @@ func (c *cluster) ready(id raft.MemberID) {
 	}
 	testenv.Eventually(c.t, fmt.Sprintf("URLs on node %d", id), func() bool {
 		s := m.node.Status()
-		conf := inEffect(&s)
+		conf := activeConfiguration(&s)
 		for id, o := range c.running {
 			if listed, ok := conf.Member(id); ok && listed.Metadata["http"] != o.url {
 				return false

@@ -36,7 +36,9 @@ func (m *member) routes() *http.ServeMux {
 	mux.HandleFunc("PUT /map/{key...}", m.put)
 	mux.HandleFunc("DELETE /map/{key...}", m.delete)
 	mux.HandleFunc("GET /members", m.members)
-	mux.HandleFunc("POST /members/{id}/replace", m.change(func(ctx context.Context, id raft.MemberID) error { return m.node.ReplaceMember(ctx, id, "") }))
+	mux.HandleFunc("POST /members/{id}/replace", m.change(func(ctx context.Context, id raft.MemberID) error {
+		return m.node.ReplaceMember(ctx, id, "")
+	}))
 	mux.HandleFunc("DELETE /members/{id}", m.change(m.node.RemoveMember))
 	mux.HandleFunc("POST /resign", m.do((*node.Node).Resign))
 	mux.HandleFunc("POST /snapshot", m.do((*node.Node).Compact))
@@ -59,11 +61,11 @@ func cleanPathsOnly(next http.Handler) http.Handler {
 // leader returns the leader's URL from its member metadata in the Raft configuration.
 func (m *member) leader() (redirect.Leader, bool) {
 	s := m.node.Status()
-	leader, _ := inEffect(&s).Member(s.Leader)
+	leader, _ := activeConfiguration(&s).Member(s.Leader)
 	return redirect.Leader{Self: s.Leader == s.ID, URL: leader.Metadata["http"]}, s.Leader != 0
 }
 
-func inEffect(s *node.Status) raft.Configuration {
+func activeConfiguration(s *node.Status) raft.Configuration {
 	if s.Proposed != nil {
 		return *s.Proposed
 	}
@@ -87,7 +89,7 @@ func (m *member) get(w http.ResponseWriter, r *http.Request) {
 	}
 	seen, err := m.node.Read(ctx, mode) // wait until the local state is safe to read
 	if err != nil {
-		notDone(w, err) // reads are always safe to retry
+		writeUnavailable(w, err) // reads are always safe to retry
 		return
 	}
 	value, ok := m.state.Get(r.PathValue("key"))
@@ -125,7 +127,8 @@ func write(w http.ResponseWriter, r *http.Request, propose func(context.Context,
 	if id.Client != "" {
 		var err error
 		if id.Sequence, err = strconv.ParseUint(r.Header.Get("Sequence"), 10, 64); err != nil {
-			http.Error(w, "the Client header requires a Sequence header: a number that increases with each write", http.StatusBadRequest)
+			http.Error(w, "the Client header requires a Sequence header: a number that increases with each write",
+				http.StatusBadRequest)
 			return
 		}
 	}
@@ -147,15 +150,16 @@ func write(w http.ResponseWriter, r *http.Request, propose func(context.Context,
 func failed(w http.ResponseWriter, err error) {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrBusy), errors.Is(err, node.ErrStopped):
-		notDone(w, err)
-	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		writeUnavailable(w, err)
+	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, context.DeadlineExceeded),
+		errors.Is(err, context.Canceled):
 		http.Error(w, err.Error(), http.StatusGatewayTimeout)
 	default:
 		http.Error(w, err.Error(), http.StatusConflict)
 	}
 }
 
-func notDone(w http.ResponseWriter, err error) {
+func writeUnavailable(w http.ResponseWriter, err error) {
 	w.Header().Set("Retry-After", "1")
 	http.Error(w, err.Error(), http.StatusServiceUnavailable)
 }
@@ -170,16 +174,16 @@ func (m *member) ready(w http.ResponseWriter, r *http.Request) {
 	case <-m.node.Ready():
 		fmt.Fprintln(w, "ready")
 	default:
-		notDone(w, errors.New("not ready"))
+		writeUnavailable(w, errors.New("not ready"))
 	}
 }
 
 // do returns a handler that runs a node operation and responds when the operation completes.
-func (m *member) do(what func(*node.Node, context.Context) error) http.HandlerFunc {
+func (m *member) do(action func(*node.Node, context.Context) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
-		if err := what(m.node, ctx); err != nil {
+		if err := action(m.node, ctx); err != nil {
 			failed(w, err)
 		}
 	}

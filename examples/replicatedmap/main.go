@@ -57,7 +57,7 @@ type commandLine struct {
 	throwaway            bool   // use throwaway certificates instead of the files
 	tlsDir               string // holds the throwaway CA
 
-	folder  string
+	dataDir string
 	members []int
 	join    []int
 	http    int
@@ -70,7 +70,8 @@ type commandLine struct {
 func parse(args []string) (l commandLine, err error) {
 	flags := pflag.NewFlagSet("replicatedmap", pflag.ContinueOnError)
 	flags.SetOutput(io.Discard)
-	flags.IntSliceVar(&l.members, "members", []int{3262, 3263, 3264}, "ports of the static members, used to bootstrap the cluster")
+	flags.IntSliceVar(&l.members, "members", []int{3262, 3263, 3264},
+		"ports of the static members, used to bootstrap the cluster")
 	flags.IntSliceVar(&l.join, "join", nil, "ports of existing cluster members to join through")
 	flags.Func("http", "`port` of the HTTP server (default PORT + 1000)", func(text string) (err error) {
 		l.http, err = strconv.Atoi(text) // decimal, like the other ports
@@ -79,49 +80,56 @@ func parse(args []string) (l commandLine, err error) {
 	flags.StringVar(&l.cert, "tls-cert", "", "member certificate file; enables TLS between members")
 	flags.StringVar(&l.key, "tls-key", "", "private key file for --tls-cert")
 	flags.StringVar(&l.authority, "tls-ca", "", "CA file used to verify member certificates")
-	flags.StringVar(&l.tlsDir, "tls-dir", "", "`directory` in which the members share the throwaway CA (default in the user's cache directory)")
-	flags.DurationVar(&l.writeInterval, "write-interval", 2*time.Second, "how often the leader increments "+counterKey+"; 0 disables the writes")
-	flags.BoolVar(&l.noReplace, "no-replace", false, "reject a member that restarts without its log, as the library does")
+	flags.StringVar(&l.tlsDir, "tls-dir", "",
+		"`directory` in which the members share the throwaway CA (default in the user's cache directory)")
+	flags.DurationVar(&l.writeInterval, "write-interval", 2*time.Second,
+		"how often the leader increments "+counterKey+"; 0 disables the writes")
+	flags.BoolVar(&l.noReplace, "no-replace", false,
+		"reject a member that restarts without its log, as the library does")
 	flags.BoolVarP(&l.verbose, "verbose", "v", false, "print the node's log to stderr")
-	wrong := func(err error) (commandLine, error) {
+	usageError := func(err error) (commandLine, error) {
 		return l, fmt.Errorf("%w\n\n%s\n%s", err, usage, flags.FlagUsages())
 	}
 	if err := flags.Parse(args); err != nil {
-		return wrong(err)
+		return usageError(err)
 	}
 	args = flags.Args()
 	if secure := l.cert != ""; secure != (l.key != "") || secure != (l.authority != "") {
-		return wrong(errors.New("--tls-cert, --tls-key and --tls-ca must be set together"))
+		return usageError(errors.New("--tls-cert, --tls-key and --tls-ca must be set together"))
 	}
 	if l.writeInterval < 0 {
-		return wrong(fmt.Errorf("invalid --write-interval %s: must not be negative", l.writeInterval))
+		return usageError(fmt.Errorf("invalid --write-interval %s: must not be negative", l.writeInterval))
 	}
 	switch {
 	case len(args) > 0 && len(args) <= 2 && (args[0] == "mem" || args[0] == "inmem"):
 		l.inMemory = true
-		l.folder = strings.Join(args[1:], "")
+		l.dataDir = strings.Join(args[1:], "")
 		if len(l.join) > 0 || l.http != 0 || l.cert != "" {
-			return wrong(errors.New("--join, --http and the TLS flags require the tcp, udp or http transport"))
+			return usageError(errors.New("--join, --http and the TLS flags require the tcp, udp or http transport"))
 		}
 	case len(args) >= 2 && len(args) <= 3 && socketTransport.MatchString(args[0]):
 		name, security, _ := strings.Cut(args[0], "+")
 		if security == "tls" && l.cert == "" {
-			return wrong(fmt.Errorf("%s requires --tls-cert, --tls-key and --tls-ca; use %s+ssl for throwaway certificates", args[0], name))
+			return usageError(fmt.Errorf(
+				"%s requires --tls-cert, --tls-key and --tls-ca; use %s+ssl for throwaway certificates", args[0], name))
 		}
 		l.throwaway = security == "ssl" && l.cert == ""
-		l.datagrams, l.overHTTP = name == "udp", name == "http"
+		l.datagrams = name == "udp"
+		l.overHTTP = name == "http"
 		if l.port, err = strconv.Atoi(args[1]); err != nil || l.port < 1 || l.port > 65535 {
-			return wrong(fmt.Errorf("invalid port %q", args[1]))
+			return usageError(fmt.Errorf("invalid port %q", args[1]))
 		}
-		l.folder = strings.Join(args[2:], "")
+		l.dataDir = strings.Join(args[2:], "")
 		if len(l.join) == 0 && !slices.Contains(l.members, l.port) {
-			return wrong(fmt.Errorf("port %d is not in the static member list %v; use --join PORT to add a member", l.port, l.members))
+			return usageError(fmt.Errorf("port %d is not in the static member list %v; use --join PORT to add a member",
+				l.port, l.members))
 		}
 	default:
-		return wrong(errors.New("missing or invalid arguments"))
+		return usageError(errors.New("missing or invalid arguments"))
 	}
 	if l.tlsDir != "" && !l.throwaway {
-		return wrong(errors.New("--tls-dir requires throwaway certificates: use a +ssl transport without --tls-cert"))
+		return usageError(
+			errors.New("--tls-dir requires throwaway certificates: use a +ssl transport without --tls-cert"))
 	}
 	return l, nil
 }
@@ -136,15 +144,17 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if l.verbose {
 		logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: os.Stderr})
 	}
-	all := []settings{l.alone()}
+	all := []settings{l.singleMember()}
 	if l.inMemory {
 		all = l.inOneProcess()
 	}
 	shared := &terminal{to: out}
 	var running []*member
 	for _, s := range all {
-		s.out, s.logger = shared, logger
-		s.writeInterval, s.autoReplace = l.writeInterval, !l.noReplace
+		s.out = shared
+		s.logger = logger
+		s.writeInterval = l.writeInterval
+		s.autoReplace = !l.noReplace
 		m, err := l.open(s)
 		if err != nil {
 			return errors.Join(err, stopAll(running))
@@ -197,10 +207,10 @@ func (l *commandLine) open(s settings) (*member, error) {
 	return m, nil
 }
 
-// alone returns the settings for a single-member process. The member must be in the static list or
-// join a running cluster.
-func (l *commandLine) alone() settings {
-	s := settings{id: raft.MemberID(l.port), address: loopback(l.port), folder: l.folder}
+// singleMember returns the settings for a single-member process. The member must be in the static
+// list or join a running cluster.
+func (l *commandLine) singleMember() settings {
+	s := settings{id: raft.MemberID(l.port), address: loopback(l.port), dataDir: l.dataDir}
 	for _, p := range l.join {
 		s.join = append(s.join, loopback(p))
 	}
@@ -216,8 +226,8 @@ func (l *commandLine) inOneProcess() (all []settings) {
 	for _, m := range static(l.members) {
 		s := settings{id: m.ID, members: static(l.members), address: m.Address,
 			transport: network.New(inmem.Config{Address: m.Address})}
-		if l.folder != "" {
-			s.folder = filepath.Join(l.folder, m.Name)
+		if l.dataDir != "" {
+			s.dataDir = filepath.Join(l.dataDir, m.Name)
 		}
 		all = append(all, s)
 	}

@@ -26,12 +26,12 @@ func TestCommandLines(t *testing.T) {
 	std := []int{3262, 3263, 3264}
 	for args, want := range map[string]*commandLine{
 		"tcp 3262":                     {port: 3262, members: std},
-		"tcp 3264 folder":              {port: 3264, folder: "folder", members: std},
-		"tcp 3265 folder --join 3262":  {port: 3265, folder: "folder", members: std, join: []int{3262}},
+		"tcp 3264 folder":              {port: 3264, dataDir: "folder", members: std},
+		"tcp 3265 folder --join 3262":  {port: 3265, dataDir: "folder", members: std, join: []int{3262}},
 		"tcp 3265 --join 3262,3263":    {port: 3265, members: std, join: []int{3262, 3263}},
 		"tcp 1 --members 1,2 --http 9": {port: 1, members: []int{1, 2}, http: 9},
 		"mem":                          {inMemory: true, members: std},
-		"inmem folder -v":              {inMemory: true, folder: "folder", members: std, verbose: true},
+		"inmem folder -v":              {inMemory: true, dataDir: "folder", members: std, verbose: true},
 		"":                             nil,
 		"tcp":                          nil,
 		"tcp x":                        nil,

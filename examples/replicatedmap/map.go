@@ -79,7 +79,11 @@ func NewMap() *Map {
 }
 
 func newContents() contents {
-	return contents{pairs: btree.NewMap[string, []byte](0), clients: btree.NewMap[string, lastWrite](0), recent: btree.NewMap[uint64, string](0)}
+	return contents{
+		pairs:   btree.NewMap[string, []byte](0),
+		clients: btree.NewMap[string, lastWrite](0),
+		recent:  btree.NewMap[uint64, string](0),
+	}
 }
 
 // Apply implements node.StateMachine. The node returns the outcome to the proposer. An error stops

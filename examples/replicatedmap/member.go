@@ -28,7 +28,7 @@ type settings struct {
 	id        raft.MemberID
 	members   []raft.Member // static member list for bootstrap
 	join      []string      // addresses of a running cluster to join instead
-	folder    string        // holds the log and snapshots; empty means in memory
+	dataDir   string        // holds the log and snapshots; empty means in memory
 	transport transport.Transport
 	address   string       // listen address of the transport
 	web       net.Listener // HTTP listener
@@ -90,7 +90,7 @@ func start(s settings) (*member, error) {
 	m.web = &http.Server{Handler: m.handler(), ReadHeaderTimeout: 5 * time.Second}
 	go m.web.Serve(s.web) // returns on Shutdown
 	status := m.node.Status()
-	m.printer.printf("serving %s; members: %s", m.url, namesOf(inEffect(&status).Members))
+	m.printer.printf("serving %s; members: %s", m.url, namesOf(activeConfiguration(&status).Members))
 	m.startPlayground(&s)
 	return m, nil
 }
@@ -107,15 +107,15 @@ func (m *member) stop(ctx context.Context) error {
 // openStorage opens the log and the snapshot store in the member's directory, or in memory if no
 // directory is set.
 func openStorage(s *settings) (storage.Log, storage.Snapshots, error) {
-	if s.folder == "" {
+	if s.dataDir == "" {
 		return storage.NewMemory(), snapstore.NewMemory(), nil
 	}
-	log, err := badgerlog.Open(badgerlog.Options{Dir: filepath.Join(s.folder, "log"), ClusterName: clusterName,
+	log, err := badgerlog.Open(badgerlog.Options{Dir: filepath.Join(s.dataDir, "log"), ClusterName: clusterName,
 		Member: s.id, MemberName: nameOf(s.id), Logger: s.logger})
 	if err != nil {
 		return nil, nil, err
 	}
-	snapshots, err := snapstore.Open(snapstore.Options{Dir: filepath.Join(s.folder, "snapshots"), Logger: s.logger})
+	snapshots, err := snapstore.Open(snapstore.Options{Dir: filepath.Join(s.dataDir, "snapshots"), Logger: s.logger})
 	if err != nil {
 		return nil, nil, errors.Join(err, log.Close())
 	}

@@ -49,8 +49,15 @@ func (m *member) members(w http.ResponseWriter, r *http.Request) {
 	s := m.node.Status()
 	var list []*memberInfo
 	var requests sync.WaitGroup
-	for _, o := range inEffect(&s).Members {
-		info := &memberInfo{ID: o.ID, Name: o.Name, Address: o.Address, HTTP: o.Metadata["http"], Learner: o.Learner, Leader: o.ID == s.Leader}
+	for _, o := range activeConfiguration(&s).Members {
+		info := &memberInfo{
+			ID:      o.ID,
+			Name:    o.Name,
+			Address: o.Address,
+			HTTP:    o.Metadata["http"],
+			Learner: o.Learner,
+			Leader:  o.ID == s.Leader,
+		}
 		list = append(list, info)
 		requests.Go(func() {
 			body, err := m.node.Request(ctx, o.ID, nil)
@@ -68,7 +75,7 @@ func (m *member) members(w http.ResponseWriter, r *http.Request) {
 
 // change returns a handler for a membership change. The handler responds once the change is
 // committed.
-func (m *member) change(what func(ctx context.Context, id raft.MemberID) error) http.HandlerFunc {
+func (m *member) change(action func(ctx context.Context, id raft.MemberID) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
@@ -77,7 +84,7 @@ func (m *member) change(what func(ctx context.Context, id raft.MemberID) error) 
 			http.Error(w, "invalid member ID: must be the member's port", http.StatusBadRequest)
 			return
 		}
-		if err := what(ctx, raft.MemberID(id)); err != nil {
+		if err := action(ctx, raft.MemberID(id)); err != nil {
 			failed(w, err)
 		}
 	}

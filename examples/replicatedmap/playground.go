@@ -66,7 +66,8 @@ func (m *member) reportProblems(ctx context.Context) {
 	every(ctx, reportInterval, func() {
 		problem := m.problem(ctx)
 		if problem == previous && problem != printed && ctx.Err() == nil {
-			if printed = problem; problem != "" {
+			printed = problem
+			if problem != "" {
 				m.printer.printf("%s", problem)
 			}
 		}
@@ -77,7 +78,7 @@ func (m *member) reportProblems(ctx context.Context) {
 // problem describes what keeps the cluster from being complete, or returns "".
 func (m *member) problem(ctx context.Context) string {
 	s := m.node.Status()
-	members := inEffect(&s).Members
+	members := activeConfiguration(&s).Members
 	switch {
 	case len(s.Awaited) > 0:
 		return describeBootstrap(s.Awaited)
@@ -93,7 +94,8 @@ func (m *member) problem(ctx context.Context) string {
 	if len(missing) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d of %d members are reachable; missing: %s", len(members)-len(missing), len(members), namesOf(missing))
+	return fmt.Sprintf("%d of %d members are reachable; missing: %s",
+		len(members)-len(missing), len(members), namesOf(missing))
 }
 
 func describeBootstrap(awaited []node.Awaited) string {

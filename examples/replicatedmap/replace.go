@@ -63,7 +63,7 @@ func (m *member) replaceRestarted(ctx context.Context) {
 
 func (m *member) replace(ctx context.Context, r restart) {
 	s := m.node.Status()
-	recorded, _ := inEffect(&s).Member(r.ID)
+	recorded, _ := activeConfiguration(&s).Member(r.ID)
 	if recorded.Incarnation.IsZero() || r.Incarnation == recorded.Incarnation || r.Incarnation == recorded.Former {
 		return // a new member, or one that has been replaced already
 	}

@@ -28,7 +28,8 @@ var errLate = errors.New("stale fencing token")
 type table struct{ db *sql.DB }
 
 func (t table) read(ctx context.Context, l *client.Lock, id string) (balance int, err error) {
-	err = t.db.QueryRowContext(ctx, "UPDATE accounts SET fence = $1 WHERE id = $2 AND fence <= $1 RETURNING balance", int64(l.Fence()), id).Scan(&balance)
+	err = t.db.QueryRowContext(ctx, "UPDATE accounts SET fence = $1 WHERE id = $2 AND fence <= $1 RETURNING balance",
+		int64(l.Fence()), id).Scan(&balance)
 	if errors.Is(err, sql.ErrNoRows) {
 		return 0, errLate // also returned if the account does not exist
 	}
@@ -36,7 +37,8 @@ func (t table) read(ctx context.Context, l *client.Lock, id string) (balance int
 }
 
 func (t table) write(ctx context.Context, l *client.Lock, id string, balance int) error {
-	done, err := t.db.ExecContext(ctx, "UPDATE accounts SET balance = $1, fence = $2 WHERE id = $3 AND fence <= $2", balance, int64(l.Fence()), id)
+	done, err := t.db.ExecContext(ctx, "UPDATE accounts SET balance = $1, fence = $2 WHERE id = $3 AND fence <= $2",
+		balance, int64(l.Fence()), id)
 	if err != nil {
 		return err
 	}
@@ -60,20 +62,20 @@ func newMemory() *memory {
 func (m *memory) read(_ context.Context, l *client.Lock, id string) (int, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.balances[id], m.pass(l, id)
+	return m.balances[id], m.checkFence(l, id)
 }
 
 func (m *memory) write(_ context.Context, l *client.Lock, id string, balance int) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err := m.pass(l, id); err != nil {
+	if err := m.checkFence(l, id); err != nil {
 		return err
 	}
 	m.balances[id] = balance
 	return nil
 }
 
-func (m *memory) pass(l *client.Lock, id string) error {
+func (m *memory) checkFence(l *client.Lock, id string) error {
 	if m.gates[id] == nil {
 		m.gates[id] = new(fence.Gate)
 	}

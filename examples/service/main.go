@@ -41,7 +41,11 @@ func run(ctx context.Context) error {
 	}
 	defer c.Close() // releases all locks without waiting for the lease to expire
 
-	server := &http.Server{Addr: cmp.Or(os.Getenv("LISTEN"), "127.0.0.1:8080"), Handler: handler(c, newMemory()), ReadHeaderTimeout: 5 * time.Second}
+	server := &http.Server{
+		Addr:              cmp.Or(os.Getenv("LISTEN"), "127.0.0.1:8080"),
+		Handler:           handler(c, newMemory()),
+		ReadHeaderTimeout: 5 * time.Second,
+	}
 	return serve(ctx, server)
 }
 
@@ -50,9 +54,9 @@ func serve(ctx context.Context, server *http.Server) error {
 	drained := make(chan struct{})
 	stopped := context.AfterFunc(ctx, func() {
 		defer close(drained)
-		quiet, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+		shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 		defer cancel()
-		_ = server.Shutdown(quiet) // makes ListenAndServe return
+		_ = server.Shutdown(shutdownCtx) // makes ListenAndServe return
 	})
 	defer stopped()
 	log.Println("listening on", server.Addr)
@@ -128,8 +132,8 @@ func errorResponse(err error) (status int, text string) {
 	case errors.Is(err, client.ErrLockLost), errors.Is(err, client.ErrForced), errors.Is(err, client.ErrSessionExpired):
 		// The lock was lost while the write was in flight.
 		return http.StatusGatewayTimeout, "outcome unknown: check the account balance"
-	case errors.Is(err, client.ErrWaitTimeout), errors.Is(err, client.ErrBusy), errors.Is(err, client.ErrNoLeader), errors.Is(err, client.ErrTimeout),
-		errors.Is(err, client.ErrOutcomeUnknown):
+	case errors.Is(err, client.ErrWaitTimeout), errors.Is(err, client.ErrBusy), errors.Is(err, client.ErrNoLeader),
+		errors.Is(err, client.ErrTimeout), errors.Is(err, client.ErrOutcomeUnknown):
 		// The lock was not acquired.
 		return http.StatusServiceUnavailable, "not applied: retry later"
 	case errors.As(err, &rejected) && rejected.Number == http.StatusBadRequest:

@@ -25,7 +25,9 @@ func CopyOut(ctx context.Context, out io.Writer, f *os.File) (*datadir.SnapshotS
 
 // CopyIn stores a verified snapshot at path. An existing file must be identical, which makes a
 // retry safe. name identifies the source in errors.
-func CopyIn(ctx context.Context, path string, from io.Reader, name string, warn func(string)) (copied *datadir.SnapshotSummary, err error) {
+func CopyIn(
+	ctx context.Context, path string, from io.Reader, name string, warn func(string),
+) (copied *datadir.SnapshotSummary, err error) {
 	sweepFile(path, warn)
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return compare(ctx, path, from, name)

@@ -109,7 +109,10 @@ func (file *File) verify(ctx context.Context) error {
 	}
 	s, err := datadir.Verify(ctx, r, file.Path)
 	if s != nil {
-		file.ClusterID, file.Wall, file.Index, file.Domain = s.ClusterID, s.Wall, s.Index, s.Domain
+		file.ClusterID = s.ClusterID
+		file.Wall = s.Wall
+		file.Index = s.Index
+		file.Domain = s.Domain
 	}
 	switch {
 	case err == nil:

@@ -61,7 +61,8 @@ func (s *Saver) ToDirectory(ctx context.Context, dir string, keep int) (*datadir
 	if isFull(err) {
 		var errno syscall.Errno
 		errors.As(err, &errno) // the full error has advice for a node
-		return nil, fmt.Errorf("failed to save another backup in %s: %w; the volume must hold --keep backups, and at least two", dir, errno)
+		return nil, fmt.Errorf(
+			"failed to save another backup in %s: %w; the volume must hold --keep backups, and at least two", dir, errno)
 	}
 	if err != nil {
 		return nil, err
@@ -80,7 +81,8 @@ func (s *Saver) awaitLock(ctx context.Context, dir *os.File) error {
 		select {
 		case <-time.After(lockPollInterval):
 		case <-timeout:
-			s.Warn(fmt.Sprintf("another process has locked %s for %v; continuing without the lock", dir.Name(), lockTimeout))
+			s.Warn(fmt.Sprintf("another process has locked %s for %v; continuing without the lock",
+				dir.Name(), lockTimeout))
 			return nil
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -113,7 +115,9 @@ func newCandidate(file File) (candidate, error) {
 
 // listRotated verifies the rotated backups, and omits files with unknown contents.
 func (s *Saver) listRotated(ctx context.Context, dir string) (found []candidate, err error) {
-	all, err := list(ctx, dir, func(entry fs.DirEntry) bool { return entry.Type().IsRegular() && isRotated(entry.Name()) })
+	all, err := list(ctx, dir, func(entry fs.DirEntry) bool {
+		return entry.Type().IsRegular() && isRotated(entry.Name())
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -146,12 +150,17 @@ func (s *Saver) prune(old []candidate, saved *datadir.SnapshotSummary, keep int)
 	all := append(old, own)
 	for _, newest := range newestPerCluster(all) {
 		if newest.ClusterID != own.ClusterID {
-			s.Warn(fmt.Sprintf("the cluster ID has changed from %s to %s; keeping %s, the newest backup of the other cluster", newest.ClusterID, own.ClusterID, newest.Path))
+			s.Warn(fmt.Sprintf(
+				"the cluster ID has changed from %s to %s; keeping %s, the newest backup of the other cluster",
+				newest.ClusterID, own.ClusterID, newest.Path))
 		} else if newest.Index > own.Index {
-			s.Warn(fmt.Sprintf("%s has index %d, but the cluster is at index %d; a cluster that was started from disk copies reissues fencing tokens", newest.Path, newest.Index, own.Index))
+			s.Warn(fmt.Sprintf("%s has index %d, but the cluster is at index %d; a cluster that was "+
+				"started from disk copies reissues fencing tokens", newest.Path, newest.Index, own.Index))
 		}
 	}
-	return removeAll(slices.DeleteFunc(expired(all, own.ClusterID, own.Index, keep), func(c candidate) bool { return c.Path == own.Path }))
+	return removeAll(slices.DeleteFunc(expired(all, own.ClusterID, own.Index, keep), func(c candidate) bool {
+		return c.Path == own.Path
+	}))
 }
 
 // expired returns the backups beyond the keep most useful ones, except for the newest backup of
@@ -173,7 +182,9 @@ func expired(all []candidate, clusterID string, index uint64, keep int) []candid
 	})
 	current := slices.DeleteFunc(slices.Clone(all), isOtherHistory)
 	protected := append(newestPerCluster(all), newestPerCluster(current)...)
-	return slices.DeleteFunc(sorted[min(keep, len(sorted)):], func(c candidate) bool { return slices.Contains(protected, c) })
+	return slices.DeleteFunc(sorted[min(keep, len(sorted)):], func(c candidate) bool {
+		return slices.Contains(protected, c)
+	})
 }
 
 // newestPerCluster returns the newest valid backup of each cluster, or the newest damaged one if

@@ -124,7 +124,8 @@ func (s *Saver) keepOtherCluster(ctx context.Context, path, clusterID string) er
 	if err != nil {
 		return fmt.Errorf("failed to keep the previous backup: %w", err)
 	}
-	s.Warn(fmt.Sprintf("renamed the previous %s to %s, because its cluster ID is unknown or differs from %s", path, kept, clusterID))
+	s.Warn(fmt.Sprintf("renamed the previous %s to %s, because its cluster ID is unknown or differs from %s",
+		path, kept, clusterID))
 	return nil
 }
 

@@ -19,7 +19,8 @@ const (
 	spoolReserve = 1 << 30
 )
 
-var errRestarted = errors.New("the download restarted after a part was written, because the leader changed or the reader stalled; discard the output and retry")
+var errRestarted = errors.New("the download restarted after a part was written, " +
+	"because the leader changed or the reader stalled; discard the output and retry")
 
 // ToStream writes a snapshot to out. spool is an empty temporary file, or nil. With a spool, the
 // download survives a leader change and a slow reader, and out receives only a verified snapshot.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -84,7 +83,7 @@ func benchCommand() *cobra.Command {
 		case o.warmUp < 0 || o.warmUp > time.Hour:
 			return usagef("invalid --warm-up %v: must be between 0 and 1h", o.warmUp)
 		}
-		return c.connected(cmd, func(cl *client.Client) error {
+		return c.withClient(cmd, func(cl *client.Client) error {
 			bar := newProgress(cmd, *c.format)
 			r, err := c.bench(cmd.Context(), cl, o, bar)
 			bar.end()
@@ -109,9 +108,10 @@ func benchCommand() *cobra.Command {
 
 func (r *benchResult) print(cmd *cobra.Command) error {
 	out := cmd.OutOrStdout()
-	err := table(out, []string{"WORKLOAD", "CLIENTS", "OPS", "OPS/S", "P50", "P99", "P99.9", "ERRORS", "CPU/OP"}, [][]string{{
-		r.Workload, fmt.Sprint(r.Clients), fmt.Sprint(r.Ops), fmt.Sprintf("%.0f", r.OpsPerS), micros(r.P50us), micros(r.P99us), micros(r.P999us),
-		fmt.Sprint(r.Errors), micros(r.CPUusPerOp)}})
+	err := table(out, []string{"WORKLOAD", "CLIENTS", "OPS", "OPS/S", "P50", "P99", "P99.9", "ERRORS", "CPU/OP"},
+		[][]string{{
+			r.Workload, fmt.Sprint(r.Clients), fmt.Sprint(r.Ops), fmt.Sprintf("%.0f", r.OpsPerS), micros(r.P50us),
+			micros(r.P99us), micros(r.P999us), fmt.Sprint(r.Errors), micros(r.CPUusPerOp)}})
 	if err != nil {
 		return err
 	}
@@ -211,24 +211,34 @@ func (c *clientFlags) bench(ctx context.Context, cl *client.Client, o benchFlags
 	}
 	if o.workload == "id" {
 		defer func() { // best effort: a leftover sequence is harmless
-			_ = cl.Operator().Execute(context.WithoutCancel(ctx), verb.IDDelete.Name, benchSequence+"-"+clients[0].run, &coorddv1.SequenceRequest{}, &coorddv1.SequenceReply{})
+			_ = cl.Operator().Execute(context.WithoutCancel(ctx), verb.IDDelete.Name, benchSequence+"-"+clients[0].run,
+				&coorddv1.SequenceRequest{}, &coorddv1.SequenceReply{})
 		}()
 	}
-	drive(ctx, clients, w, o.warmUp)
-	before := processorTimes(st.Nodes)
-	stop := bar.during("measuring", o.duration)
-	m := drive(ctx, clients, w, o.duration)
+	runWorkload(ctx, clients, w, o.warmUp)
+	before := cpuTimes(st.Nodes)
+	stop := bar.showElapsed("measuring", o.duration)
+	m := runWorkload(ctx, clients, w, o.duration)
 	stop()
-	after := processorTimes(st.Nodes)
+	after := cpuTimes(st.Nodes)
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	r := &benchResult{Workload: o.workload, Clients: o.clients, Ops: m.latencies.Count(), Errors: m.errors, firstError: m.firstError,
-		P50us: microseconds(m.latencies.Quantile(0.5)), P99us: microseconds(m.latencies.Quantile(0.99)), P999us: microseconds(m.latencies.Quantile(0.999)), Nodes: []benchNode{}}
-	r.OpsPerS = float64(r.Ops) / m.took.Seconds()
+	r := &benchResult{
+		Workload:   o.workload,
+		Clients:    o.clients,
+		Ops:        m.latencies.Count(),
+		Errors:     m.errors,
+		firstError: m.firstError,
+		P50us:      microseconds(m.latencies.Quantile(0.5)),
+		P99us:      microseconds(m.latencies.Quantile(0.99)),
+		P999us:     microseconds(m.latencies.Quantile(0.999)),
+		Nodes:      []benchNode{},
+	}
+	r.OpsPerS = float64(r.Ops) / m.elapsed.Seconds()
 	var used time.Duration
 	for _, n := range st.Nodes {
-		if endedBetween(n, before, after) {
+		if exitedBetween(n, before, after) {
 			continue
 		}
 		used += after[n.GetName()] - before[n.GetName()]
@@ -267,18 +277,18 @@ func (c *clientFlags) benchClients(ctx context.Context, o benchFlags, w *benchWo
 	return clients, ctx.Err()
 }
 
-// measure holds the results of one call to drive.
-type measure struct {
+// benchMeasurement holds the results of one call to runWorkload.
+type benchMeasurement struct {
 	latencies  latency.Histogram
 	errors     int64
 	firstError error
-	took       time.Duration
+	elapsed    time.Duration
 }
 
-// drive runs the workload in a closed loop on every client for d, then waits for the operations in
-// flight.
-func drive(ctx context.Context, clients []*benchClient, w *benchWorkload, d time.Duration) *measure {
-	m := &measure{}
+// runWorkload runs the workload in a closed loop on every client for d, then waits for the
+// operations in flight.
+func runWorkload(ctx context.Context, clients []*benchClient, w *benchWorkload, d time.Duration) *benchMeasurement {
+	m := &benchMeasurement{}
 	var errs atomic.Int64
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -302,7 +312,7 @@ func drive(ctx context.Context, clients []*benchClient, w *benchWorkload, d time
 					}
 					mu.Unlock()
 				}
-				if strings.Contains(err.Error(), client.ErrClosed.Error()) {
+				if errors.Is(err, client.ErrClosed) {
 					break
 				}
 				time.Sleep(time.Millisecond) // avoid a busy loop when operations fail immediately
@@ -314,7 +324,8 @@ func drive(ctx context.Context, clients []*benchClient, w *benchWorkload, d time
 		})
 	}
 	wg.Wait()
-	m.errors, m.took = errs.Load(), time.Since(begin)
+	m.errors = errs.Load()
+	m.elapsed = time.Since(begin)
 	return m
 }
 

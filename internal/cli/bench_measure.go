@@ -14,25 +14,25 @@ import (
 // supports.
 const clockTick = 10 * time.Millisecond
 
-// processorTimes returns the CPU time used so far by each node on this host.
-func processorTimes(nodes []*coorddv1.NodeStatus) map[string]time.Duration {
+// cpuTimes returns the CPU time used so far by each node on this host.
+func cpuTimes(nodes []*coorddv1.NodeStatus) map[string]time.Duration {
 	times := make(map[string]time.Duration)
 	for _, n := range nodes {
-		if runsHere(n) {
-			times[n.GetName()] = processorTime(n.GetPid())
+		if isLocalNode(n) {
+			times[n.GetName()] = cpuTime(n.GetPid())
 		}
 	}
 	return times
 }
 
-// endedBetween reports whether a local node exited between two samples, which makes its CPU time
+// exitedBetween reports whether a local node exited between two samples, which makes its CPU time
 // unavailable.
-func endedBetween(n *coorddv1.NodeStatus, before, after map[string]time.Duration) bool {
-	return runsHere(n) && after[n.GetName()] < before[n.GetName()]
+func exitedBetween(n *coorddv1.NodeStatus, before, after map[string]time.Duration) bool {
+	return isLocalNode(n) && after[n.GetName()] < before[n.GetName()]
 }
 
-// runsHere reports whether a node runs on this host, so that its PID can be looked up in /proc.
-func runsHere(n *coorddv1.NodeStatus) bool {
+// isLocalNode reports whether a node runs on this host, so that its PID can be looked up in /proc.
+func isLocalNode(n *coorddv1.NodeStatus) bool {
 	host, _, err := net.SplitHostPort(n.GetPeer())
 	if err != nil || n.GetPid() == 0 || !n.GetReachable() {
 		return false
@@ -53,8 +53,8 @@ func runsHere(n *coorddv1.NodeStatus) bool {
 	return false
 }
 
-// processorTime returns the user and system CPU time of a process, or 0 if unavailable.
-func processorTime(pid int64) time.Duration {
+// cpuTime returns the user and system CPU time of a process, or 0 if unavailable.
+func cpuTime(pid int64) time.Duration {
 	b, err := os.ReadFile("/proc/" + strconv.FormatInt(pid, 10) + "/stat")
 	if err != nil {
 		return 0
@@ -71,7 +71,7 @@ func processorTime(pid int64) time.Duration {
 
 // memoryOf returns the resident memory of a local node, or 0 for a remote one.
 func memoryOf(n *coorddv1.NodeStatus) int64 {
-	if !runsHere(n) {
+	if !isLocalNode(n) {
 		return 0
 	}
 	b, err := os.ReadFile("/proc/" + strconv.FormatInt(n.GetPid(), 10) + "/statm")

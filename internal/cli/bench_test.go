@@ -12,14 +12,14 @@ func TestBenchExcludesExitedNode(t *testing.T) {
 	const never = 1 << 30 // above the highest PID on Linux
 	n := &coorddv1.NodeStatus{Name: "n1", Peer: "127.0.0.1:8410", Pid: never, Reachable: true}
 	before := map[string]time.Duration{"n1": time.Second}
-	if after := processorTimes([]*coorddv1.NodeStatus{n}); !endedBetween(n, before, after) {
+	if after := cpuTimes([]*coorddv1.NodeStatus{n}); !exitedBetween(n, before, after) {
 		t.Errorf("%v after %v counts", after, before)
 	}
-	if endedBetween(n, before, map[string]time.Duration{"n1": time.Second}) {
+	if exitedBetween(n, before, map[string]time.Duration{"n1": time.Second}) {
 		t.Error("a running node was excluded")
 	}
 	n.Peer = "192.0.2.1:8410" // a remote node has no CPU samples
-	if endedBetween(n, nil, nil) {
+	if exitedBetween(n, nil, nil) {
 		t.Error("a remote node was excluded")
 	}
 }

@@ -41,7 +41,8 @@ type checkReport struct {
 
 func (r *checkReport) add(name string, result checkResult, message, advice string) {
 	r.Checks = append(r.Checks, namedCheck{name, result, message, advice})
-	if order := []checkResult{"", checkOK, checkWarn, checkFail}; slices.Index(order, result) > slices.Index(order, r.Result) {
+	order := []checkResult{"", checkOK, checkWarn, checkFail}
+	if slices.Index(order, result) > slices.Index(order, r.Result) {
 		r.Result = result
 	}
 }

@@ -20,10 +20,10 @@ import (
 const (
 	clockWarn       = time.Second
 	clockFail       = time.Minute
-	behindWarn      = 10_000 // in entries; a node that lags further also fails its readiness check
+	lagWarn         = 10_000 // in entries; a node that lags further also fails its readiness check
 	certificateWarn = 30 * 24 * time.Hour
-	tripWarn        = 10 // warn above 1/tripWarn of the minimum election timeout
-	tripFail        = 2
+	rttWarnDivisor  = 10 // warn above 1/rttWarnDivisor of the minimum election timeout
+	rttFailDivisor  = 2
 	// With the default settings, a broadcast time above a third of the minimum election timeout
 	// interrupts the leader's lease, and one above half can start an election.
 	broadcastWarn = 3
@@ -60,7 +60,7 @@ func checkClusterCommand() *cobra.Command {
 	}
 	c := addClientFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return c.connected(cmd, func(cl *client.Client) error {
+		return c.withClient(cmd, func(cl *client.Client) error {
 			st, err := c.settledStatus(cmd.Context(), cl)
 			if err != nil {
 				return err
@@ -78,7 +78,7 @@ func checkClusterCommand() *cobra.Command {
 func (c *clientFlags) settledStatus(ctx context.Context, cl *client.Client) (st *clusterStatus, err error) {
 	limited, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	_ = retry(limited, func() (again bool, _ error) {
+	_ = retry(limited, func() (retryable bool, _ error) {
 		next, nErr := c.clusterStatus(limited, cl)
 		if nErr == nil {
 			st = next
@@ -86,7 +86,7 @@ func (c *clientFlags) settledStatus(ctx context.Context, cl *client.Client) (st 
 			err = nErr
 			return false, nErr
 		}
-		if (st.node(st.leader()).GetReachable() || !st.led() && !st.outage().transient) && !st.routesPending() {
+		if (st.node(st.leader()).GetReachable() || !st.hasLeader() && !st.outage().transient) && !st.routesPending() {
 			return false, nil
 		}
 		return true, errUnsettled
@@ -98,17 +98,19 @@ var errUnsettled = errors.New("cluster state is still changing")
 
 // routesPending reports whether a recently started node is still missing a NATS route.
 func (st *clusterStatus) routesPending() bool {
-	const soon = 5 * time.Second
+	const startupWindow = 5 * time.Second
 	return slices.ContainsFunc(st.Nodes, func(n *coorddv1.NodeStatus) bool {
-		return n.GetReachable() && n.GetUptime().AsDuration() < soon && slices.ContainsFunc(st.Nodes, func(other *coorddv1.NodeStatus) bool {
-			return !st.isRemoved(n) && !st.isRemoved(other) && (lacksRoute(n, other) || lacksRoute(other, n))
-		})
+		return n.GetReachable() && n.GetUptime().AsDuration() < startupWindow &&
+			slices.ContainsFunc(st.Nodes, func(other *coorddv1.NodeStatus) bool {
+				return !st.isRemoved(n) && !st.isRemoved(other) && (lacksRoute(n, other) || lacksRoute(other, n))
+			})
 	})
 }
 
 // lacksRoute reports whether the NATS route from node n to node other is missing.
 func lacksRoute(n, other *coorddv1.NodeStatus) bool {
-	return n.GetNatsEmbedded() && other.GetNatsEmbedded() && n.GetName() != other.GetName() && !slices.Contains(n.GetNatsRoutes(), other.GetName())
+	return n.GetNatsEmbedded() && other.GetNatsEmbedded() && n.GetName() != other.GetName() &&
+		!slices.Contains(n.GetNatsRoutes(), other.GetName())
 }
 
 // clockOffsets returns each node's clock offset from the local clock. The offset is zero if the
@@ -132,10 +134,10 @@ func (c *clientFlags) clockOffsets(ctx context.Context, cl *client.Client, st *c
 			if err != nil || response.GetWallClock() == nil {
 				return // the members and nats checks report unreachable nodes
 			}
-			there := response.GetWallClock().AsTime()
+			nodeTime := response.GetWallClock().AsTime()
 			mu.Lock()
 			defer mu.Unlock()
-			offsets[n.GetName()] = min(there.Sub(sent), 0) + max(there.Sub(got), 0)
+			offsets[n.GetName()] = min(nodeTime.Sub(sent), 0) + max(nodeTime.Sub(got), 0)
 		})
 	}
 	requests.Wait()
@@ -165,10 +167,12 @@ func checkCluster(st *clusterStatus, clocks map[string]time.Duration, now time.T
 	j.leadership()
 	j.tolerance()
 	firstPerNode := len(j.Checks)
-	j.equal("versions", "finish the upgrade: restart the remaining nodes with the new binary, one at a time", func(n *coorddv1.NodeStatus) map[string]string {
-		return map[string]string{"version": n.GetVersion()}
-	})
-	j.equal("settings", "use the same settings on all members, and restart them one at a time", (*coorddv1.NodeStatus).GetSettings)
+	j.checkUniform("versions", "finish the upgrade: restart the remaining nodes with the new binary, one at a time",
+		func(n *coorddv1.NodeStatus) map[string]string {
+			return map[string]string{"version": n.GetVersion()}
+		})
+	j.checkUniform("settings", "use the same settings on all members, and restart them one at a time",
+		(*coorddv1.NodeStatus).GetSettings)
 	j.clocks(clocks)
 	j.lag()
 	j.commits()
@@ -188,66 +192,70 @@ func (j *clusterChecker) noteUnchecked(checks []namedCheck) {
 	down := namesIn(slices.DeleteFunc(slices.Clone(j.st.Nodes), (*coorddv1.NodeStatus).GetReachable))
 	for i := range checks {
 		if len(down) > 0 && checks[i].Result == checkOK {
-			checks[i].Message += " (" + enumerate(down, "and") + " not checked)"
+			checks[i].Message += " (" + joinNames(down, "and") + " not checked)"
 		}
 	}
 }
 
-// finding adds a check result that lists the problems in troubles. If troubles is empty, the check
-// passes with what as its message.
-func (j *clusterChecker) finding(name string, result checkResult, troubles []string, what, advice string) {
-	if len(troubles) == 0 {
-		j.add(name, checkOK, what, "")
+// addFinding adds a check result that lists the problems in problems. If problems is empty, the
+// check passes with summary as its message.
+func (j *clusterChecker) addFinding(name string, result checkResult, problems []string, summary, advice string) {
+	if len(problems) == 0 {
+		j.add(name, checkOK, summary, "")
 		return
 	}
-	j.add(name, result, strings.Join(troubles, "; "), advice)
+	j.add(name, result, strings.Join(problems, "; "), advice)
 }
 
 func (j *clusterChecker) members() {
-	var troubles, silent []string
+	var problems, unresponsive []string
 	result := checkWarn
 	for _, n := range j.st.Nodes {
 		switch {
 		case !n.GetReachable():
-			how, runs := j.st.linkProblem(n.GetName())
-			if !runs {
-				silent = append(silent, n.GetName())
+			detail, running := j.st.linkProblem(n.GetName())
+			if !running {
+				unresponsive = append(unresponsive, n.GetName())
 			}
-			troubles, result = append(troubles, withReason(n.GetName()+" is unreachable", how)), checkFail
+			problems = append(problems, withReason(n.GetName()+" is unreachable", detail))
+			result = checkFail
 		case j.st.isRemoved(n): // reported together below
 		case n.GetFirstStart() != "": // the leader check reports a pending bootstrap
 		case len(n.GetRefusedBy()) > 0:
-			troubles, result = append(troubles, n.GetName()+" is rejected by "+n.GetRefusedBy()[0]), checkFail
+			problems = append(problems, n.GetName()+" is rejected by "+n.GetRefusedBy()[0])
+			result = checkFail
 		case n.GetRecovering():
-			troubles = append(troubles, n.GetName()+" is recovering lost log entries")
-		case n.GetJoining() != "" && j.st.led(): // joining requires a leader
-			troubles = append(troubles, n.GetName()+": "+n.GetJoining())
+			problems = append(problems, n.GetName()+" is recovering lost log entries")
+		case n.GetJoining() != "" && j.st.hasLeader(): // joining requires a leader
+			problems = append(problems, n.GetName()+": "+n.GetJoining())
 			if !j.leaderReaches(n) {
 				result = checkFail
 			}
 		case !j.leaderReaches(n):
-			how, _ := j.st.linkProblem(n.GetName())
-			troubles, result = append(troubles, withReason(n.GetName()+" is running, but the leader cannot reach it", how)), checkFail
+			detail, _ := j.st.linkProblem(n.GetName())
+			problems = append(problems, withReason(n.GetName()+" is running, but the leader cannot reach it", detail))
+			result = checkFail
 		}
 	}
-	if len(troubles) == 0 && len(j.st.Active) == 0 {
-		troubles = append(troubles, "no reachable node knows the members")
+	if len(problems) == 0 && len(j.st.Active) == 0 {
+		problems = append(problems, "no reachable node knows the members")
 	}
 	advice := "run `coordd check` on the affected host and read the node's log"
-	if len(silent) > 0 && j.st.led() { // replacing a member requires a leader
-		advice += "; if " + enumerate(silent, "or") + " is permanently lost, run `coordd member replace`"
+	if len(unresponsive) > 0 && j.st.hasLeader() { // replacing a member requires a leader
+		advice += "; if " + joinNames(unresponsive, "or") + " is permanently lost, run `coordd member replace`"
 	}
 	if problem, remedy := j.st.removedNodes(); problem != "" {
-		if len(troubles) > 0 {
+		if len(problems) > 0 {
 			remedy = advice + "; " + remedy
 		}
-		troubles, advice = append(troubles, problem), remedy
+		problems = append(problems, problem)
+		advice = remedy
 	}
-	j.finding("members", result, troubles, strings.Join(j.st.Active, ", "), advice)
+	j.addFinding("members", result, problems, strings.Join(j.st.Active, ", "), advice)
 }
 
-// withReason appends why to what, unless why is empty.
-func withReason(what, why string) string { return strings.TrimSuffix(what+"; "+why, "; ") }
+// withReason appends reason to summary, unless reason is empty.
+func withReason(summary, reason string) string { return strings.TrimSuffix(summary+"; "+reason, "; ") }
 
 // leaderReaches returns false if there is a leader and it is not connected to member n. A
 // partitioned member must not count toward failure tolerance.
@@ -265,22 +273,24 @@ func (j *clusterChecker) leaderReaches(n *coorddv1.NodeStatus) bool {
 
 func (j *clusterChecker) leadership() {
 	if name := j.st.leader(); j.leader == nil && name != "" {
-		j.add("leader", checkFail, name+" is the last known leader, but is unreachable", "run `coordd check` on that host; if the node is down, the other members elect a new leader")
+		j.add("leader", checkFail, name+" is the last known leader, but is unreachable",
+			"run `coordd check` on that host; if the node is down, the other members elect a new leader")
 		return
 	}
 	if j.leader == nil {
 		o := j.st.outage()
-		j.add("leader", checkFail, "no leader: "+o.what, o.advice)
+		j.add("leader", checkFail, "no leader: "+o.summary, o.advice)
 		return
 	}
-	var troubles []string
+	var problems []string
 	for _, n := range j.up {
 		// The members check reports these states.
 		if n.GetLeader() != j.leader.GetName() && len(n.GetRefusedBy()) == 0 && n.GetJoining() == "" {
-			troubles = append(troubles, fmt.Sprintf("%s follows %s", n.GetName(), orText(n.GetLeader(), "no leader")))
+			problems = append(problems,
+				fmt.Sprintf("%s follows %s", n.GetName(), orDefault(n.GetLeader(), "no leader")))
 		}
 	}
-	j.finding("leader", checkWarn, troubles, fmt.Sprintf("%s, term %d", j.leader.GetName(), j.leader.GetTerm()),
+	j.addFinding("leader", checkWarn, problems, fmt.Sprintf("%s, term %d", j.leader.GetName(), j.leader.GetTerm()),
 		"an election may be in progress; if this persists, check the network between the members")
 }
 
@@ -295,18 +305,21 @@ func (j *clusterChecker) tolerance() {
 			up++
 		}
 	}
-	more := up - (voters/2 + 1)
-	text := fmt.Sprintf("%d/%d voters up, tolerates %s", up, voters, counted(uint64(max(more, 0)), "failure", "failures"))
+	tolerated := up - (voters/2 + 1)
+	text := fmt.Sprintf("%d/%d voters up, tolerates %s",
+		up, voters, countText(uint64(max(tolerated, 0)), "failure", "failures"))
 	switch {
-	case more < 0:
+	case tolerated < 0:
 		j.add("tolerance", checkFail, fmt.Sprintf("%d/%d voters up, no quorum", up, voters), "")
-	case j.st.bootstrapOutage().what != "" && up == voters:
-		j.add("tolerance", checkFail, fmt.Sprintf("%d/%d voters up, but the cluster has not bootstrapped", up, voters), "")
-	case j.st.bootstrapOutage().what != "":
-		j.add("tolerance", checkFail, fmt.Sprintf("%d/%d voters up, but bootstrap requires all of them", up, voters), "")
-	case !j.st.led():
+	case j.st.bootstrapOutage().summary != "" && up == voters:
+		j.add("tolerance", checkFail,
+			fmt.Sprintf("%d/%d voters up, but the cluster has not bootstrapped", up, voters), "")
+	case j.st.bootstrapOutage().summary != "":
+		j.add("tolerance", checkFail,
+			fmt.Sprintf("%d/%d voters up, but bootstrap requires all of them", up, voters), "")
+	case !j.st.hasLeader():
 		j.add("tolerance", checkWarn, fmt.Sprintf("%d/%d voters up, but no leader", up, voters), "")
-	case more > 0:
+	case tolerated > 0:
 		j.add("tolerance", checkOK, text, "")
 	case up == voters:
 		j.add("tolerance", checkWarn, text, "run three or five voters to tolerate the failure of a member")
@@ -315,9 +328,9 @@ func (j *clusterChecker) tolerance() {
 	}
 }
 
-// equal checks that a value is the same on all nodes. It skips nodes that do not report the value,
-// such as nodes running older versions.
-func (j *clusterChecker) equal(name, advice string, values func(*coorddv1.NodeStatus) map[string]string) {
+// checkUniform checks that a value is the same on all nodes. It skips nodes that do not report the
+// value, such as nodes running older versions.
+func (j *clusterChecker) checkUniform(name, advice string, values func(*coorddv1.NodeStatus) map[string]string) {
 	found := make(map[string]map[string][]string) // key -> value -> node names
 	for _, n := range j.up {
 		for k, v := range values(n) {
@@ -327,7 +340,7 @@ func (j *clusterChecker) equal(name, advice string, values func(*coorddv1.NodeSt
 			found[k][v] = append(found[k][v], n.GetName())
 		}
 	}
-	var troubles []string
+	var problems []string
 	same := "identical on all nodes"
 	for _, k := range slices.Sorted(maps.Keys(found)) {
 		if len(found[k]) == 1 {
@@ -340,9 +353,9 @@ func (j *clusterChecker) equal(name, advice string, values func(*coorddv1.NodeSt
 		for _, v := range slices.Sorted(maps.Keys(found[k])) {
 			parts = append(parts, v+" on "+strings.Join(found[k][v], " and "))
 		}
-		troubles = append(troubles, k+" is "+strings.Join(parts, ", "))
+		problems = append(problems, k+" is "+strings.Join(parts, ", "))
 	}
-	j.finding(name, checkWarn, troubles, same, advice)
+	j.addFinding(name, checkWarn, problems, same, advice)
 }
 
 func (j *clusterChecker) clocks(offsets map[string]time.Duration) {
@@ -350,54 +363,61 @@ func (j *clusterChecker) clocks(offsets map[string]time.Duration) {
 		j.add("clocks", checkWarn, "no node reported its clock", "")
 		return
 	}
-	names := slices.SortedFunc(maps.Keys(offsets), func(a, b string) int { return int(offsets[a]/time.Microsecond - offsets[b]/time.Microsecond) })
+	names := slices.SortedFunc(maps.Keys(offsets), func(a, b string) int {
+		return int(offsets[a]/time.Microsecond - offsets[b]/time.Microsecond)
+	})
 	first, last := names[0], names[len(names)-1]
-	apart := (offsets[last] - offsets[first]).Round(time.Millisecond)
-	text := fmt.Sprintf("%s is %v ahead of %s", last, apart, first)
-	const advice = "configure NTP to slew the clocks, not step them: a forward step can expire the locks of clients on that host; clock skew is safe for locks, but affects certificates and the timestamps in IDs"
+	skew := (offsets[last] - offsets[first]).Round(time.Millisecond)
+	text := fmt.Sprintf("%s is %v ahead of %s", last, skew, first)
+	const advice = "configure NTP to slew the clocks, not step them: a forward step can expire the locks of clients " +
+		"on that host; clock skew is safe for locks, but affects certificates and the timestamps in IDs"
 	switch {
-	case apart > clockFail:
+	case skew > clockFail:
 		j.add("clocks", checkFail, text, advice)
-	case apart > clockWarn:
+	case skew > clockWarn:
 		j.add("clocks", checkWarn, text, advice)
 	default:
-		j.add("clocks", checkOK, fmt.Sprintf("maximum skew %v", apart), "")
+		j.add("clocks", checkOK, fmt.Sprintf("maximum skew %v", skew), "")
 	}
 }
 
 func (j *clusterChecker) lag() {
-	var troubles []string
-	most := uint64(0)
+	var problems []string
+	maxLag := uint64(0)
 	for _, n := range j.up {
-		if most = max(most, n.GetLag()); n.GetLag() > behindWarn {
-			troubles = append(troubles, fmt.Sprintf("%s is %d entries behind", n.GetName(), n.GetLag()))
+		maxLag = max(maxLag, n.GetLag())
+		if n.GetLag() > lagWarn {
+			problems = append(problems, fmt.Sprintf("%s is %d entries behind", n.GetName(), n.GetLag()))
 		}
 	}
-	j.finding("lag", checkWarn, troubles, fmt.Sprintf("at most %d entries", most), "if the lag does not decrease, check the disk and CPU load on that host")
+	j.addFinding("lag", checkWarn, problems, fmt.Sprintf("at most %d entries", maxLag),
+		"if the lag does not decrease, check the disk and CPU load on that host")
 }
 
 func (j *clusterChecker) commits() {
-	var troubles []string
+	var problems []string
 	for _, n := range j.up {
 		if stall := n.GetCommitStall(); stall != nil {
-			troubles = append(troubles, fmt.Sprintf("%s has seen no commit for %v, although entries are waiting", n.GetName(), stall.AsDuration().Round(time.Second)))
+			problems = append(problems, fmt.Sprintf("%s has seen no commit for %v, although entries are waiting",
+				n.GetName(), stall.AsDuration().Round(time.Second)))
 		}
 	}
-	if len(troubles) == 0 && !j.st.led() {
+	if len(problems) == 0 && !j.st.hasLeader() {
 		j.add("commits", checkWarn, "no write can commit without a leader", "")
 		return
 	}
-	j.finding("commits", checkFail, troubles, "none stalled",
+	j.addFinding("commits", checkFail, problems, "none stalled",
 		"check the disks of all nodes with `coordd check disk`, and the network between them for packet loss or a wrong MTU")
 }
 
 func (j *clusterChecker) nats() {
-	if j.st.bootstrapOutage().what != "" {
+	if j.st.bootstrapOutage().summary != "" {
 		j.add("nats", checkWarn, "NATS routes are established after the cluster has bootstrapped", "")
 		return
 	}
-	var troubles []string
-	result, advice := checkWarn, "open the --nats-cluster-listen port (peer port + 2000) between the members, or check the external NATS server"
+	var problems []string
+	result := checkWarn
+	advice := "open the --nats-cluster-listen port (peer port + 2000) between the members, or check the external NATS server"
 	if !slices.ContainsFunc(j.up, func(n *coorddv1.NodeStatus) bool { return n.GetLeader() != "" }) {
 		// Blocked NATS ports alone do not prevent an election, so if there is no leader, defer to
 		// the leader check's advice.
@@ -408,37 +428,43 @@ func (j *clusterChecker) nats() {
 	}
 	for _, n := range j.up {
 		if n.GetToldBy() != "" {
-			troubles, result = append(troubles, fmt.Sprintf("%s is running according to %s, but is unreachable from here", n.GetName(), n.GetToldBy())), checkFail
+			problems = append(problems, fmt.Sprintf("%s is running according to %s, but is unreachable from here",
+				n.GetName(), n.GetToldBy()))
+			result = checkFail
 		}
 		if !n.GetNatsConnected() {
-			troubles, result = append(troubles, n.GetName()+" is not connected to NATS, or not to a quorum of members"), checkFail
+			problems = append(problems, n.GetName()+" is not connected to NATS, or not to a quorum of members")
+			result = checkFail
 		}
 		for _, other := range j.up {
 			if lacksRoute(n, other) {
-				troubles = append(troubles, fmt.Sprintf("%s has no route to %s", n.GetName(), other.GetName()))
+				problems = append(problems, fmt.Sprintf("%s has no route to %s", n.GetName(), other.GetName()))
 			}
 		}
 	}
-	j.finding("nats", result, troubles, "all connected", advice)
+	j.addFinding("nats", result, problems, "all connected", advice)
 }
 
 func (j *clusterChecker) disk() {
-	var troubles []string
-	result, least := checkWarn, uint64(1<<63)
+	var problems []string
+	result, minFree := checkWarn, uint64(1<<63)
 	for _, n := range j.up {
-		least = min(least, n.GetDiskFreeBytes())
+		minFree = min(minFree, n.GetDiskFreeBytes())
 		switch free := n.GetDiskFreeBytes(); {
 		case diskFull(n):
-			troubles, result = append(troubles, fmt.Sprintf("%s has a full disk (%s free)", n.GetName(), bytesText(free))), checkFail
+			problems = append(problems, fmt.Sprintf("%s has a full disk (%s free)", n.GetName(), bytesText(free)))
+			result = checkFail
 		case n.GetDiskStalled():
-			troubles, result = append(troubles, n.GetName()+" has a stalled disk write"), checkFail
+			problems = append(problems, n.GetName()+" has a stalled disk write")
+			result = checkFail
 		case free < spaceFail:
-			troubles, result = append(troubles, fmt.Sprintf("%s has only %s free", n.GetName(), bytesText(free))), checkFail
+			problems = append(problems, fmt.Sprintf("%s has only %s free", n.GetName(), bytesText(free)))
+			result = checkFail
 		case free < spaceWarn:
-			troubles = append(troubles, fmt.Sprintf("%s has only %s free", n.GetName(), bytesText(free)))
+			problems = append(problems, fmt.Sprintf("%s has only %s free", n.GetName(), bytesText(free)))
 		}
 	}
-	j.finding("disk", result, troubles, bytesText(least)+" or more free on each node", diskAdvice(j.up))
+	j.addFinding("disk", result, problems, bytesText(minFree)+" or more free on each node", diskAdvice(j.up))
 }
 
 func (j *clusterChecker) roundTrips() {
@@ -446,17 +472,18 @@ func (j *clusterChecker) roundTrips() {
 	if err != nil {
 		err = errors.New("no measurements from a leader")
 	}
-	var troubles []string
+	var problems []string
 	result, longest := checkWarn, time.Duration(0)
 	for _, p := range j.leader.GetPeers() {
 		if !p.GetConnected() { // the leader's last measurement is stale
 			continue
 		}
-		trip := p.GetRoundTrip().AsDuration()
-		longest = max(longest, trip)
-		if err == nil && trip > timeout/tripWarn {
-			troubles = append(troubles, fmt.Sprintf("%v to %s, with an election timeout of %v", trip.Round(10*time.Microsecond), p.GetName(), timeout))
-			if trip > timeout/tripFail {
+		rtt := p.GetRoundTrip().AsDuration()
+		longest = max(longest, rtt)
+		if err == nil && rtt > timeout/rttWarnDivisor {
+			problems = append(problems, fmt.Sprintf("%v to %s, with an election timeout of %v",
+				rtt.Round(10*time.Microsecond), p.GetName(), timeout))
+			if rtt > timeout/rttFailDivisor {
 				result = checkFail
 			}
 		}
@@ -465,7 +492,8 @@ func (j *clusterChecker) roundTrips() {
 		j.add("round-trips", checkWarn, err.Error(), "")
 		return
 	}
-	j.finding("round-trips", result, troubles, longest.Round(10*time.Microsecond).String()+" or less", timeoutAdvice(longest))
+	j.addFinding("round-trips", result, problems, longest.Round(10*time.Microsecond).String()+" or less",
+		timeoutAdvice(longest))
 }
 
 // broadcast checks the time in which a quorum responds to the leader's heartbeats. Unlike a round
@@ -493,7 +521,7 @@ func slowBroadcast(leader *coorddv1.NodeStatus) (p99 time.Duration, problem stri
 }
 
 // timeoutAdvice recommends election timeouts for a round-trip or broadcast time.
-func timeoutAdvice(trip time.Duration) string {
-	right := advisedTimeout(trip, 0)
-	return fmt.Sprintf("set --election-timeout-min %v --election-timeout-max %v on all members", right, 2*right)
+func timeoutAdvice(rtt time.Duration) string {
+	advised := advisedTimeout(rtt, 0)
+	return fmt.Sprintf("set --election-timeout-min %v --election-timeout-max %v on all members", advised, 2*advised)
 }

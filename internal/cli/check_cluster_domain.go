@@ -6,7 +6,8 @@ import (
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
-const domainAdvice = "with MariaDB, store these UUIDs as BINARY(16) or CHAR(36), or use the format uuid7; other databases are not affected"
+const domainAdvice = "with MariaDB, store these UUIDs as BINARY(16) or CHAR(36), or use the format uuid7; " +
+	"other databases are not affected"
 
 // domainProblem describes the limitation of an ID domain, or returns "" if it has none.
 func domainProblem(domain uint32) string {

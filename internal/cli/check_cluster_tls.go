@@ -12,11 +12,13 @@ import (
 
 // Remedies for certificate problems.
 const (
-	renewAdvice    = "replace the certificate files (with a CA from coordd: `coordd pki issue --name NAME --force`); nodes reload them without a restart"
+	renewAdvice = "replace the certificate files (with a CA from coordd: `coordd pki issue --name NAME --force`); " +
+		"nodes reload them without a restart"
 	rotateAdvice   = "renew or rotate the CA, as described in docs/security.md; new member certificates alone are not enough"
 	externalAdvice = "renew the certificates of the NATS servers, or the CA in --nats-ca"
 	reloadAdvice   = "correct the files before the node restarts, because the node cannot start with them"
-	trustAdvice    = "add the issuing CA to --node-tls-ca on all members before any restart; until then, new connections between these members fail"
+	trustAdvice    = "add the issuing CA to --node-tls-ca on all members before any restart; " +
+		"until then, new connections between these members fail"
 )
 
 // tlsProblem is a problem with the certificates of a node.
@@ -27,17 +29,19 @@ type tlsProblem struct {
 
 // tlsProblems returns the problems of nodes, including certificates that expire within notice.
 func tlsProblems(nodes []*coorddv1.NodeStatus, now time.Time, notice time.Duration) (problems []tlsProblem) {
-	checkExpiry := func(what string, end time.Time, advice string) {
+	checkExpiry := func(description string, end time.Time, advice string) {
 		if !end.After(now) {
-			problems = append(problems, tlsProblem{text: what + " expired on " + day(end), advice: advice, severe: true})
+			problems = append(problems,
+				tlsProblem{text: description + " expired on " + dateText(end), advice: advice, severe: true})
 		} else if end.Sub(now) < notice {
-			problems = append(problems, tlsProblem{text: what + " expires on " + day(end), advice: advice})
+			problems = append(problems, tlsProblem{text: description + " expires on " + dateText(end), advice: advice})
 		}
 	}
 	for _, n := range nodes {
 		name, state := n.GetName(), n.GetTls()
 		if ca := state.GetExpiringCa(); ca != "" {
-			checkExpiry(fmt.Sprintf("CA %q in the certificate chain of %s", ca, name), n.GetCertificateEnd().AsTime(), rotateAdvice)
+			checkExpiry(fmt.Sprintf("CA %q in the certificate chain of %s", ca, name),
+				n.GetCertificateEnd().AsTime(), rotateAdvice)
 		} else if n.GetCertificateEnd() != nil {
 			checkExpiry("certificate of "+name, n.GetCertificateEnd().AsTime(), renewAdvice)
 		}
@@ -58,7 +62,8 @@ func tlsProblems(nodes []*coorddv1.NodeStatus, now time.Time, notice time.Durati
 }
 
 func reloadFailure(n *coorddv1.NodeStatus) string {
-	return fmt.Sprintf("%s failed to reload its certificates: %s", n.GetName(), escapeControls(n.GetTls().GetReloadError()))
+	return fmt.Sprintf("%s failed to reload its certificates: %s",
+		n.GetName(), escapeControls(n.GetTls().GetReloadError()))
 }
 
 // distrusts reports whether verifier is known to trust none of the CAs in the chain of presenter.
@@ -71,10 +76,10 @@ func distrusts(verifier, presenter *coorddv1.TLSStatus) bool {
 }
 
 func (j *clusterChecker) certificates(now time.Time) {
-	var troubles, advice []string
+	var problems, advice []string
 	result := checkWarn
 	for _, p := range tlsProblems(j.up, now, certificateWarn) {
-		troubles = append(troubles, p.text)
+		problems = append(problems, p.text)
 		if !slices.Contains(advice, p.advice) {
 			advice = append(advice, p.advice)
 		}
@@ -91,11 +96,11 @@ func (j *clusterChecker) certificates(now time.Time) {
 			ends = append(ends, end.AsTime())
 		}
 	}
-	what := "not in use"
+	description := "not in use"
 	if len(ends) > 0 {
-		what = "valid until " + day(slices.MinFunc(ends, time.Time.Compare))
+		description = "valid until " + dateText(slices.MinFunc(ends, time.Time.Compare))
 	}
-	j.finding("certificates", result, troubles, what, strings.Join(advice, "; "))
+	j.addFinding("certificates", result, problems, description, strings.Join(advice, "; "))
 }
 
 // printTLSProblems prints the certificate problems that exist now. `check cluster` also gives

@@ -49,10 +49,11 @@ func diskAdvice(nodes []*coorddv1.NodeStatus) string {
 		}
 	}
 	if len(low) > 0 {
-		advice = append(advice, "free up space outside the data directory on "+enumerate(low, "and")+", or enlarge the volume")
+		advice = append(advice,
+			"free up space outside the data directory on "+joinNames(low, "and")+", or enlarge the volume")
 	}
 	if len(slow) > 0 {
-		advice = append(advice, "measure disk latency with `coordd check disk` on "+enumerate(slow, "and"))
+		advice = append(advice, "measure disk latency with `coordd check disk` on "+joinNames(slow, "and"))
 	}
 	return strings.Join(advice, "; ")
 }
@@ -112,7 +113,7 @@ func checkDiskCommand() *cobra.Command {
 		if !f.Changed("election-timeout-min") {
 			*timeoutMin = given.ElectionTimeoutMin
 		}
-		dir := orText(given.DataDir, ".")
+		dir := orDefault(given.DataDir, ".")
 		if len(args) > 0 {
 			dir = args[0]
 		}
@@ -130,17 +131,18 @@ func checkDiskCommand() *cobra.Command {
 		}
 		r.evaluate(*timeoutMin)
 		if *format == outputText {
-			fmt.Fprintf(cmd.OutOrStdout(), "%s (%s, %s free): %d writes, p50 %v, p99 %v, max %v\n\n", dir, orText(r.FileSystem, "unknown file system"),
-				bytesText(r.FreeBytes), r.Writes, r.p50, r.p99, r.worst)
+			fmt.Fprintf(cmd.OutOrStdout(), "%s (%s, %s free): %d writes, p50 %v, p99 %v, max %v\n\n",
+				dir, orDefault(r.FileSystem, "unknown file system"), bytesText(r.FreeBytes), r.Writes, r.p50,
+				r.p99, r.worst)
 		}
 		return r.print(cmd, *format, r)
 	}
 	return cmd
 }
 
-func orText(s, otherwise string) string {
+func orDefault(s, fallback string) string {
 	if s == "" {
-		return otherwise
+		return fallback
 	}
 	return s
 }
@@ -151,15 +153,17 @@ func (r *diskReport) measure(cmd *cobra.Command, dir string, d time.Duration, fo
 	if err := unix.Statfs(dir, &fs); err != nil {
 		return fmt.Errorf("failed to get the free space of %s: %w", dir, err)
 	}
-	r.FileSystem, r.FreeBytes = fileSystemOf(dir), fs.Bavail*uint64(fs.Bsize)
-	if err := roomToProbe(dir, r.FreeBytes); err != nil {
+	r.FileSystem = fileSystemOf(dir)
+	r.FreeBytes = fs.Bavail * uint64(fs.Bsize)
+	if err := checkProbeSpace(dir, r.FreeBytes); err != nil {
 		return err
 	}
-	begin, took := time.Now(), make([]time.Duration, 0, daemon.ProbeWrites)
+	begin, latencies := time.Now(), make([]time.Duration, 0, daemon.ProbeWrites)
 	bar := newProgress(cmd, format)
 	err := daemon.ProbeDisk(cmd.Context(), dir, d, func(t time.Duration) {
-		took = append(took, t)
-		bar.show("writing", max(float64(time.Since(begin))/float64(d), float64(len(took))/daemon.ProbeWrites), fmt.Sprintf("%d writes", len(took)))
+		latencies = append(latencies, t)
+		bar.show("writing", max(float64(time.Since(begin))/float64(d), float64(len(latencies))/daemon.ProbeWrites),
+			fmt.Sprintf("%d writes", len(latencies)))
 	})
 	bar.end()
 	if err == nil {
@@ -168,55 +172,69 @@ func (r *diskReport) measure(cmd *cobra.Command, dir string, d time.Duration, fo
 	if err != nil {
 		return localFailure(err)
 	}
-	slices.Sort(took)
-	r.Writes, r.p50, r.p99, r.worst = len(took), took[len(took)/2], took[len(took)*99/100], took[len(took)-1]
-	r.P50, r.P99, r.Max = r.p50.Microseconds(), r.p99.Microseconds(), r.worst.Microseconds()
+	slices.Sort(latencies)
+	r.Writes = len(latencies)
+	r.p50 = latencies[len(latencies)/2]
+	r.p99 = latencies[len(latencies)*99/100]
+	r.worst = latencies[len(latencies)-1]
+	r.P50 = r.p50.Microseconds()
+	r.P99 = r.p99.Microseconds()
+	r.Max = r.worst.Microseconds()
 	for _, t := range []*time.Duration{&r.p50, &r.p99, &r.worst} {
 		*t = t.Round(10 * time.Microsecond)
 	}
 	return nil
 }
 
-// roomToProbe returns an error if the probe could exhaust the space that a running node needs.
-func roomToProbe(dir string, free uint64) error {
+// checkProbeSpace returns an error if the probe could exhaust the space that a running node needs.
+func checkProbeSpace(dir string, free uint64) error {
 	if free >= daemon.ProbeSpace {
 		return nil
 	}
-	return localFailure(fmt.Errorf("%s has only %s free: the measurement could cause a node on this disk to reject writes; free up space first",
+	return localFailure(fmt.Errorf(
+		"%s has only %s free: the measurement could cause a node on this disk to reject writes; free up space first",
 		dir, bytesText(free)))
 }
 
 // evaluate adds the checks for fsync latency, free space and file system type.
 func (r *diskReport) evaluate(timeout time.Duration) {
-	right := advisedTimeout(r.p99, r.worst)
-	r.AdvisedMin, r.AdvisedMax = right.String(), (2 * right).String()
-	advice := fmt.Sprintf("set --election-timeout-min %v --election-timeout-max %v on all members, or use a faster disk", right, 2*right)
-	what := fmt.Sprintf("p99 %v, election timeout %v", r.p99, timeout)
+	advised := advisedTimeout(r.p99, r.worst)
+	r.AdvisedMin = advised.String()
+	r.AdvisedMax = (2 * advised).String()
+	advice := fmt.Sprintf("set --election-timeout-min %v --election-timeout-max %v on all members, "+
+		"or use a faster disk", advised, 2*advised)
+	summary := fmt.Sprintf("p99 %v, election timeout %v", r.p99, timeout)
 	switch {
 	case r.p99 > timeout/syncsFail:
-		r.add("sync", checkFail, what+": expect failed elections and unnecessary leader changes", advice)
+		r.add("sync", checkFail, summary+": expect failed elections and unnecessary leader changes", advice)
 	case r.p99 > timeout/syncsOK:
-		r.add("sync", checkWarn, what+": more than a tenth of the timeout", advice)
+		r.add("sync", checkWarn, summary+": more than a tenth of the timeout", advice)
 	case r.worst > timeout/2:
-		r.add("sync", checkWarn, fmt.Sprintf("p99 is acceptable, but the slowest write took %v, with an election timeout of %v", r.worst, timeout), advice)
+		r.add("sync", checkWarn, fmt.Sprintf("p99 is acceptable, but the slowest write took %v, "+
+			"with an election timeout of %v", r.worst, timeout), advice)
 	default:
-		r.add("sync", checkOK, what, "")
+		r.add("sync", checkOK, summary, "")
 	}
 	switch {
 	case r.FreeBytes < spaceFail:
-		r.add("space", checkFail, bytesText(r.FreeBytes)+" free", "a node needs at least "+bytesText(spaceFail)+", and rejects writes before the disk is full")
+		r.add("space", checkFail, bytesText(r.FreeBytes)+" free",
+			"a node needs at least "+bytesText(spaceFail)+", and rejects writes before the disk is full")
 	case r.FreeBytes < spaceWarn:
-		r.add("space", checkWarn, bytesText(r.FreeBytes)+" free", "the log and snapshots grow with the stored state; "+bytesText(spaceWarn)+" or more is recommended")
+		r.add("space", checkWarn, bytesText(r.FreeBytes)+" free",
+			"the log and snapshots grow with the stored state; "+bytesText(spaceWarn)+" or more is recommended")
 	default:
 		r.add("space", checkOK, bytesText(r.FreeBytes)+" free", "")
 	}
 	switch fs := r.FileSystem; {
 	case fs == "tmpfs" || fs == "ramfs":
-		r.add("file-system", checkWarn, fs+" is in memory: data is lost on reboot", "store the data on a persistent disk")
+		r.add("file-system", checkWarn, fs+" is in memory: data is lost on reboot",
+			"store the data on a persistent disk")
 	case fs == "overlay":
-		r.add("file-system", checkWarn, "overlay is the container's writable layer: data is lost when the container is removed", "store the data on a volume")
+		r.add("file-system", checkWarn, "overlay is the container's writable layer: "+
+			"data is lost when the container is removed", "store the data on a volume")
 	case strings.HasPrefix(fs, "nfs") || fs == "cifs" || fs == "smb3" || strings.HasPrefix(fs, "fuse"):
-		r.add("file-system", checkWarn, fs+" depends on an external service for writes and for the data directory lock", "store the data on a local disk")
+		r.add("file-system", checkWarn, fs+" depends on an external service for writes and for the data directory lock",
+			"store the data on a local disk")
 	default:
 		r.add("file-system", checkOK, fs, "")
 	}
@@ -250,13 +268,13 @@ func fileSystemOf(dir string) (kind string) {
 		}
 		at := strings.ReplaceAll(fields[4], `\040`, " ")
 		// A later mount at the same mount point hides the earlier one.
-		if within(dir, at) && len(at) >= longest {
+		if isUnderDir(dir, at) && len(at) >= longest {
 			longest, kind = len(at), rest[0]
 		}
 	}
 	return kind
 }
 
-func within(path, dir string) bool {
+func isUnderDir(path, dir string) bool {
 	return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
 }

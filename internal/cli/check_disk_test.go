@@ -40,10 +40,10 @@ func TestCheckDiskThresholds(t *testing.T) {
 
 func TestCheckDiskSkipsNearlyFullDisk(t *testing.T) {
 	t.Parallel()
-	if err := roomToProbe("data", 48<<20); err != nil {
+	if err := checkProbeSpace("data", 48<<20); err != nil {
 		t.Error(err)
 	}
-	if err := roomToProbe("data", 48<<20-1); err == nil || !strings.Contains(err.Error(), "to reject writes") {
+	if err := checkProbeSpace("data", 48<<20-1); err == nil || !strings.Contains(err.Error(), "to reject writes") {
 		t.Error(err)
 	}
 }

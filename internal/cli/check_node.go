@@ -20,6 +20,7 @@ import (
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/flagvalue"
 	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 func checkCommand() *cobra.Command {
@@ -43,7 +44,8 @@ func checkCommand() *cobra.Command {
 	}
 	var n nodeProbe
 	f := cmd.Flags()
-	f.StringVar(&n.url, "http-url", "", "HTTP URL of the node (default from the local node's settings, or http://"+config.DefaultHTTPListen+")")
+	f.StringVar(&n.url, "http-url", "",
+		"HTTP URL of the node (default from the local node's settings, or http://"+config.DefaultHTTPListen+")")
 	f.DurationVar(&n.timeout, "timeout", 5*time.Second, "request timeout")
 	f.StringVar(&n.tlsCA, "tls-ca", "", "CA certificate file for verifying the node")
 	f.StringVar(&n.tlsCert, "tls-cert", "", "client certificate file")
@@ -69,7 +71,8 @@ func checkCommand() *cobra.Command {
 		if err != nil && fileErr != nil {
 			// An invalid configuration file does not make a running node unhealthy, but it may
 			// explain why the node was not found.
-			return unreachablef("%w; the node's address may be in the configuration file, which failed to load: %w", err, fileErr)
+			return unreachablef("%w; the node's address may be in the configuration file, which failed to load: %w",
+				err, fileErr)
 		}
 		if err != nil {
 			return err
@@ -100,14 +103,14 @@ func (n *nodeProbe) findNode(path string) error {
 		}
 		return strings.TrimSpace(strings.Join(file[name].values, ","))
 	}
-	listen := orText(given("http-listen"), config.DefaultHTTPListen)
+	listen := orDefault(given("http-listen"), config.DefaultHTTPListen)
 	// Do not fall back to the default address, which could belong to another node.
 	if err := config.CheckAddress(listen, true); err != nil {
 		return usagef("http-listen: %w; correct the setting or use --http-url", err)
 	}
 	host, port, _ := net.SplitHostPort(listen) // validated above
 	ip, _ := netip.ParseAddr(host)
-	truth, _ := flagvalue.Truth(given("insecure")) // an invalid value counts as false
+	truth, _ := flagvalue.NormalizeBool(given("insecure")) // an invalid value counts as false
 	insecure := truth == "true"
 	switch {
 	case host == "", ip.IsUnspecified():
@@ -162,12 +165,14 @@ func (n *nodeProbe) fetch(ctx context.Context) (*checkReport, error) {
 	if err != nil {
 		return nil, n.explainNoResponse(err)
 	}
-	if resp.StatusCode == http.StatusBadRequest && strings.HasPrefix(string(body), "HTTPS required") {
+	if requiresTLS(resp, body) {
 		return nil, unreachablef("the node at %s requires TLS; use https:// in --http-url, and set --tls-ca", n.url)
 	}
-	report, whole := readReadiness(string(body))
-	if !whole || resp.StatusCode != map[checkResult]int{checkOK: http.StatusOK, checkFail: http.StatusServiceUnavailable}[report.Result] {
-		return nil, unreachablef("unexpected response from %s (%q): not a coordd node; set --http-url to the node's --http-listen address", n.url, resp.Status)
+	report, complete := readReadiness(string(body))
+	if !complete || resp.StatusCode != map[checkResult]int{checkOK: http.StatusOK,
+		checkFail: http.StatusServiceUnavailable}[report.Result] {
+		return nil, unreachablef("unexpected response from %s (%q): not a coordd node; "+
+			"set --http-url to the node's --http-listen address", n.url, resp.Status)
 	}
 	return report, nil
 }
@@ -189,25 +194,28 @@ func (n *nodeProbe) explainNoResponse(err error) error {
 	case strings.Contains(err.Error(), "malformed HTTP"), strings.Contains(err.Error(), "readLoopPeekFail"):
 		// The server sent something other than HTTP, or sent data first, as NATS does. net/http has
 		// no error types for these cases.
-		return unreachablef("the server at %s does not speak HTTP; set --http-url to the node's --http-listen address", n.url)
+		return unreachablef("the server at %s does not speak HTTP; set --http-url to the node's --http-listen address",
+			n.url)
 	}
 	// The certificate has expired or was issued for another host.
-	if bad := (*tls.CertificateVerificationError)(nil); errors.As(err, &bad) {
-		return unreachablef("failed to verify the certificate of %s: %w", n.url, bad.Err)
+	if verifyErr := (*tls.CertificateVerificationError)(nil); errors.As(err, &verifyErr) {
+		return unreachablef("failed to verify the certificate of %s: %w", n.url, verifyErr.Err)
 	}
-	return unreachablef("failed to connect to %s: %w; check that the node is running and that --http-url matches its --http-listen", n.url, err)
+	return unreachablef("failed to connect to %s: %w; "+
+		"check that the node is running and that --http-url matches its --http-listen", n.url, err)
 }
 
 // readinessAdvice has the remedies for failed checks. /readyz is public, so the node does not name
 // the members that are down.
 var readinessAdvice = map[string]string{
-	"read": "if this persists, the cluster has no quorum or this node is partitioned; `coordd check cluster` shows the cause, and needs no leader",
+	"read": "if this persists, the cluster has no quorum or this node is partitioned; " +
+		"`coordd check cluster` shows the cause, and needs no leader",
 }
 
 // readReadiness parses the body of /readyz, whose lines are "[+]name ok" or "[-]name failed:
-// reason". whole reports whether the body ends with a node's summary line. The body may come from
-// any server, so all text is escaped before it reaches the terminal.
-func readReadiness(body string) (r *checkReport, whole bool) {
+// reason". complete reports whether the body ends with a node's summary line. The body may come
+// from any server, so all text is escaped before it reaches the terminal.
+func readReadiness(body string) (r *checkReport, complete bool) {
 	r = &checkReport{Checks: []namedCheck{}}
 	for line := range strings.Lines(body) {
 		line = strings.TrimSpace(line)
@@ -215,8 +223,8 @@ func readReadiness(body string) (r *checkReport, whole bool) {
 			name, _, _ = strings.Cut(name, " ")
 			r.add(columnText(name), checkOK, "", "")
 		} else if failed, ok := strings.CutPrefix(line, "[-]"); ok {
-			name, why, _ := strings.Cut(failed, " failed: ")
-			r.add(columnText(name), checkFail, escapeControls(why), readinessAdvice[name])
+			name, reason, _ := strings.Cut(failed, " failed: ")
+			r.add(columnText(name), checkFail, escapeControls(reason), readinessAdvice[name])
 		}
 	}
 	return r, strings.HasSuffix(body, "\nreadyz check passed\n") || strings.HasSuffix(body, "\nreadyz check failed\n")
@@ -234,4 +242,13 @@ func escapeControls(s string) string {
 		}
 	}
 	return b.String()
+}
+
+// requiresTLS reports whether a node rejected a request because the request did not use TLS.
+func requiresTLS(resp *http.Response, body []byte) bool {
+	if reason := resp.Header.Get(verb.HeaderReason); reason != "" {
+		return reason == verb.ReasonTLSRequired
+	}
+	const legacyBody = "HTTPS required" // releases up to 0.3.0 send no reason
+	return resp.StatusCode == http.StatusBadRequest && strings.HasPrefix(string(body), legacyBody)
 }

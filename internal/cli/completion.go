@@ -16,7 +16,7 @@ import (
 // case-insensitively.
 func completeValues(cmd *cobra.Command, flag string, words ...string) {
 	f := cmd.Flag(flag)
-	flagvalue.Words(f, words)
+	flagvalue.Enum(f, words)
 	err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
 	if err != nil {
 		panic(err) // programming error: unknown or duplicate flag
@@ -54,12 +54,13 @@ func (c *clientFlags) completeFlag(list nameList) cobra.CompletionFunc {
 			return nil, nothing
 		}
 		// No progress output during completion.
-		c.timeout, c.format = min(c.timeout, time.Second), nil
+		c.timeout = min(c.timeout, time.Second)
+		c.format = nil
 		cl, err := c.connect(cmd.Context())
 		if err != nil {
 			return nil, nothing
 		}
-		defer closeSoon(cl)
+		defer closeWithTimeout(cl)
 		names, err := list(cmd.Context(), cl.Operator(), typed)
 		if err != nil {
 			return nil, nothing

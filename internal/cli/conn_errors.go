@@ -59,12 +59,16 @@ func (c *clientFlags) failureOf(ctx context.Context, cl *client.Client, err erro
 		if f.exit == exitUnreachable {
 			return c.explainNoResponse(ctx, cl, err)
 		}
+		if e.Code == coorddv1.CodeBusy && errors.Is(err, client.ErrTimeout) {
+			f.exit = exitUnreachable // scripts retry every acquire that timed out on this code
+		}
 		return f
 	case errors.Is(err, client.ErrDenied):
 		return &failure{exit: exitDenied, code: coorddv1.CodeDenied, err: err}
 	case errors.Is(err, client.ErrWaitTimeout):
 		return &failure{exit: exitConflict, code: coorddv1.CodeWaitTimeout, err: err}
-	case errors.Is(err, client.ErrNoLeader), errors.Is(err, client.ErrTimeout), errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, client.ErrNoLeader), errors.Is(err, client.ErrTimeout),
+		errors.Is(err, context.DeadlineExceeded):
 		return c.explainNoResponse(ctx, cl, err)
 	}
 	return err
@@ -88,18 +92,28 @@ func codeSuffix(code string) string { return " (" + code + ")" }
 
 // codesWithAdvice lists the sequence and pool errors whose messages lack a remedy. For these codes,
 // rejection appends the remedy from the error code table.
-var codesWithAdvice = map[string]bool{coorddv1.CodeSeqExhausted: true, coorddv1.CodeSeqConflict: true, coorddv1.CodeSeqBackward: true, coorddv1.CodePoolFull: true,
-	coorddv1.CodeTimeOverflow: true}
+var codesWithAdvice = map[string]bool{
+	coorddv1.CodeSeqExhausted: true,
+	coorddv1.CodeSeqConflict:  true,
+	coorddv1.CodeSeqBackward:  true,
+	coorddv1.CodePoolFull:     true,
+	coorddv1.CodeTimeOverflow: true,
+}
 
 // rejection converts the error response e into a failure, adding a remedy where one is missing.
 func rejection(err error, e *client.Error) *failure {
 	info, _ := coorddv1.LookupCode(e.Code)
-	f := &failure{exit: cmp.Or(info.Exit, exitError), err: err, body: &errorBody{Code: e.Code, Number: e.Number, Retryable: e.Retryable, Leader: e.Leader}}
+	f := &failure{
+		exit: cmp.Or(info.Exit, exitError),
+		err:  err,
+		body: &errorBody{Code: e.Code, Number: e.Number, Retryable: e.Retryable, Leader: e.Leader},
+	}
 	if e.Details != nil {
 		f.body.Details, _ = document.Options.Marshal(e.Details) // always encodable
 	}
 	text := strings.TrimSuffix(err.Error(), codeSuffix(e.Code))
-	text = strings.Replace(text, "or use different credentials", "or use different credentials (--user, --creds, --nkey)", 1)
+	text = strings.Replace(text, "or use different credentials",
+		"or use different credentials (--user, --creds, --nkey)", 1)
 	if codesWithAdvice[e.Code] && !strings.Contains(text, "coordd ") {
 		text += "; " + strings.ToLower(info.Action[:1]) + strings.TrimSuffix(info.Action[1:], ".")
 	}
@@ -120,24 +134,29 @@ func (c *clientFlags) explainNoResponse(ctx context.Context, cl *client.Client, 
 	defer cancel()
 	nodes, err := cl.Operator().Nodes(ctx)
 	if err != nil {
-		return c.noNode(err, cause)
+		return c.explainNoStatus(err, cause)
 	}
 	st := c.assemble(nodes)
 	if leader := st.leader(); leader != "" {
 		return unreachablef("%s", st.explainTimeout(leader, c.timeout))
 	}
-	return &failure{exit: exitUnreachable, code: coorddv1.CodeNotLeader, err: fmt.Errorf("no leader after %v: %s", c.timeout, st.outage())}
+	return &failure{
+		exit: exitUnreachable,
+		code: coorddv1.CodeNotLeader,
+		err:  fmt.Errorf("no leader after %v: %s", c.timeout, st.outage()),
+	}
 }
 
-// noNode explains why no node reported its status. err is the status request error, and cause is
-// the error being diagnosed. The two may be the same.
-func (c *clientFlags) noNode(err, cause error) error {
+// explainNoStatus explains why no node reported its status. err is the status request error, and
+// cause is the error being diagnosed. The two may be the same.
+func (c *clientFlags) explainNoStatus(err, cause error) error {
 	var denied *client.Error
 	switch {
 	case errors.As(cause, &denied) && denied.Code == coorddv1.CodeDenied:
 		return rejection(cause, denied)
 	case errors.Is(err, client.ErrDenied):
-		return unreachablef("no response from %s within %v, and this user lacks permission to read node status: %w", c.server(), c.timeout, cause)
+		return unreachablef("no response from %s within %v, and this user lacks permission to read node status: %w",
+			c.server(), c.timeout, cause)
 	case errors.Is(err, nats.ErrDisconnected):
 		return unreachablef("lost the connection to %s and failed to reconnect", c.server())
 	case errors.Is(err, nats.ErrNoResponders):
@@ -152,11 +171,14 @@ const unnamedOwner = "unknown"
 
 // lockedText describes the holder of a lock.
 func lockedText(l *client.LockedError) string {
-	who := l.Holder
-	if who == "" {
-		who = unnamedOwner
+	if l.Name == "" { // the conflict is not about one lock, as in `shard forget`
+		return l.Error()
 	}
-	text := fmt.Sprintf("lock %q is held by %s (fence %d", l.Name, columnText(who), l.Fence)
+	owner := l.Holder
+	if owner == "" {
+		owner = unnamedOwner
+	}
+	text := fmt.Sprintf("lock %q is held by %s (fence %d", l.Name, columnText(owner), l.Fence)
 	if l.ExpiresIn > 0 {
 		text += fmt.Sprintf(", expires in %.1f s", l.ExpiresIn.Seconds())
 	}

@@ -29,3 +29,12 @@ func TestUnknownOutcomeIsNotReportedAsRejection(t *testing.T) {
 		}
 	}
 }
+
+func TestThrottledAcquireKeepsTheExitCodeOfATimeout(t *testing.T) {
+	t.Parallel()
+	busy := &client.Error{Code: coorddv1.CodeBusy, Number: 429, Retryable: true}
+	err := new(clientFlags).clientFailure(t.Context(), nil, errors.Join(client.ErrTimeout, busy))
+	if exitCode(err) != exitUnreachable || !strings.Contains(err.Error(), coorddv1.CodeBusy) {
+		t.Errorf("clientFailure returned %q with exit code %d, want BUSY and %d", err, exitCode(err), exitUnreachable)
+	}
+}

@@ -23,7 +23,7 @@ func clientTLS(ca, cert, key string) (*tls.Config, error) {
 			cfg.RootCAs, err = files.CertPool(text)
 		}
 		if err != nil {
-			return nil, inFile("tls-ca", ca, err)
+			return nil, flagFileError("tls-ca", ca, err)
 		}
 	}
 	if cert == "" {
@@ -31,35 +31,35 @@ func clientTLS(ca, cert, key string) (*tls.Config, error) {
 	}
 	chain, err := readInput(cert)
 	if err != nil {
-		return nil, inFile("tls-cert", cert, err)
+		return nil, flagFileError("tls-cert", cert, err)
 	}
 	private, err := readInput(key)
 	if err != nil {
-		return nil, inFile("tls-key", key, err)
+		return nil, flagFileError("tls-key", key, err)
 	}
 	_, certErr := files.Certificates(chain)
 	_, keyErr := files.PrivateKey(private)
 	if certErr != nil && keyErr != nil {
 		if _, err := files.PrivateKey(chain); err == nil {
-			return nil, inFile("tls-cert", cert, errors.New("--tls-cert and --tls-key are swapped"))
+			return nil, flagFileError("tls-cert", cert, errors.New("--tls-cert and --tls-key are swapped"))
 		}
 	}
 	switch {
 	case certErr != nil:
-		return nil, inFile("tls-cert", cert, certErr)
+		return nil, flagFileError("tls-cert", cert, certErr)
 	case keyErr != nil:
-		return nil, inFile("tls-key", key, keyErr)
+		return nil, flagFileError("tls-key", key, keyErr)
 	}
 	pair, err := files.KeyPair(chain, private)
 	if err != nil {
-		return nil, inFile("tls-key", key, err)
+		return nil, flagFileError("tls-key", key, err)
 	}
 	cfg.Certificates = []tls.Certificate{pair}
 	return cfg, nil
 }
 
-// inFile wraps an error with the flag and the file that caused it.
-func inFile(flag, path string, err error) error {
+// flagFileError wraps an error with the flag and the file that caused it.
+func flagFileError(flag, path string, err error) error {
 	if p := (*fs.PathError)(nil); errors.As(err, &p) {
 		return localFailure(fmt.Errorf("--%s: %w", flag, err)) // err already includes the path
 	}

@@ -46,8 +46,10 @@ func devCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.IntVar(&o.Nodes, "nodes", 3, "number of nodes, 1 to 9")
 	f.StringVar(&o.DataDir, "data-dir", "", "data directory (default a temporary directory that is removed on exit)")
-	f.IntVar(&o.NATSPort, "nats-port", devNATSPort, "NATS port of the first node; the other nodes use consecutive ports")
-	f.IntVar(&o.HTTPPort, "http-port", devHTTPPort, "HTTP port of the first node; the other nodes use consecutive ports")
+	f.IntVar(&o.NATSPort, "nats-port", devNATSPort,
+		"NATS port of the first node; the other nodes use consecutive ports")
+	f.IntVar(&o.HTTPPort, "http-port", devHTTPPort,
+		"HTTP port of the first node; the other nodes use consecutive ports")
 	f.BoolVar(&o.NoRestart, "no-restart", false, "do not restart nodes that exit")
 	f.StringVar(&o.LogLevel, "log-level", "info", "log level of the nodes: trace, debug, info, warn, error or off")
 	f.StringVar(&o.Transport, "peer-transport", "tcp", "transport between the nodes: tcp, udp or http")
@@ -57,12 +59,14 @@ func devCommand() *cobra.Command {
 		if !slices.Contains(config.PeerTransports, o.Transport) {
 			return usagef("invalid --peer-transport %q: must be one of tcp, udp, http", o.Transport)
 		}
-		o.NATSPortFixed, o.HTTPPortFixed = f.Changed("nats-port"), f.Changed("http-port")
+		o.NATSPortFixed = f.Changed("nats-port")
+		o.HTTPPortFixed = f.Changed("http-port")
 		if o.Nodes < 1 || o.Nodes > 9 {
 			return usagef("invalid --nodes %d: must be between 1 and 9", o.Nodes)
 		}
 		if devcluster.Overlap(o.NATSPort, o.HTTPPort, o.Nodes) {
-			return usagef("--nats-port %d and --http-port %d overlap: %d nodes use consecutive ports, so the values must be at least %d apart",
+			return usagef("--nats-port %d and --http-port %d overlap: %d nodes use consecutive ports, "+
+				"so the values must be at least %d apart",
 				o.NATSPort, o.HTTPPort, o.Nodes, o.Nodes)
 		}
 		ctx, stop := devSignals(cmd.Context())
@@ -125,11 +129,12 @@ func devSignals(ctx context.Context) (context.Context, func()) {
 
 // printDev prints the nodes' addresses and some commands to try.
 func printDev(out io.Writer, plan *devcluster.Plan, pids map[string]int, roles map[string]string, temporary bool) {
-	where := plan.Dir
+	location := plan.Dir
 	if temporary {
-		where += " (temporary)"
+		location += " (temporary)"
 	}
-	fmt.Fprintf(out, "\n%d %s ready, data in %s\n\n", len(plan.Nodes), plural(len(plan.Nodes), "node is", "nodes are"), where)
+	fmt.Fprintf(out, "\n%d %s ready, data in %s\n\n",
+		len(plan.Nodes), plural(len(plan.Nodes), "node is", "nodes are"), location)
 	var rows [][]string
 	for _, n := range plan.Nodes {
 		rows = append(rows, []string{n.Name, fmt.Sprint(pids[n.Name]), roles[n.Name], n.NATSURL(), n.HTTPURL() + "/"})
@@ -138,7 +143,8 @@ func printDev(out io.Writer, plan *devcluster.Plan, pids map[string]int, roles m
 	_ = table(out, []string{"NAME", "PID", "ROLE", "NATS", "CONSOLE"}, rows)
 	fmt.Fprintln(out)
 	if plan.Nodes[0].NATSPort != devNATSPort {
-		fmt.Fprintf(out, "This cluster does not use the default port %d. To connect to it, run:\n\nexport COORDD_NATS_URL=%s\n\n", devNATSPort, plan.NATSURLs())
+		fmt.Fprintf(out, "This cluster does not use the default port %d. To connect to it, run:\n\n"+
+			"export COORDD_NATS_URL=%s\n\n", devNATSPort, plan.NATSURLs())
 	}
 	fmt.Fprintf(out, "Try:\n\n")
 	self := invocation()
@@ -157,10 +163,10 @@ func devRoles(ctx context.Context, plan *devcluster.Plan) map[string]string {
 	if err != nil {
 		return roles
 	}
-	defer closeSoon(cl)
+	defer closeWithTimeout(cl)
 	// Retry, because a node's subscriptions reach the other servers only shortly after the node
 	// becomes ready.
-	_ = retry(ctx, func() (again bool, err error) { // on timeout, the missing roles stay empty
+	_ = retry(ctx, func() (retryable bool, err error) { // on timeout, the missing roles stay empty
 		nodes, err := cl.Operator().Nodes(ctx)
 		for _, n := range nodes {
 			roles[n.GetName()] = n.GetRole()

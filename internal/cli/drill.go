@@ -44,9 +44,9 @@ type drillStep struct {
 	Message string `json:"message"`
 }
 
-// drillOwnTTL is the session TTL of holders b and c. The drill never waits for these sessions to
-// expire, so the TTL is generous to tolerate a busy host.
-const drillOwnTTL = 30 * time.Second
+// drillSuccessorTTL is the session TTL of holders b and c. The drill never waits for these sessions
+// to expire, so the TTL is generous to tolerate a busy host.
+const drillSuccessorTTL = 30 * time.Second
 
 func drillCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -81,7 +81,8 @@ func drillCommand() *cobra.Command {
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch dash := cmd.ArgsLenAtDash(); {
 			case dash != 0 && len(args) > 0:
-				return usagef("drill does not accept a lock name; put -- before the command: coordd drill -- COMMAND [ARGUMENT...]")
+				return usagef("drill does not accept a lock name; " +
+					"put -- before the command: coordd drill -- COMMAND [ARGUMENT...]")
 			case dash == 0 && len(args) == 0:
 				return usagef("missing command after --")
 			}
@@ -92,18 +93,22 @@ func drillCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.SetInterspersed(false) // if -- is missing, do not parse the command's flags as ours
 	f.DurationVar(&d.ttl, "ttl", 2*time.Second, "lease TTL of the paused holder, 1s to 1h")
-	f.BoolVar(&d.resource.NoCheck, "no-check", false, "disable the fencing check on the built-in test file, to demonstrate data loss")
+	f.BoolVar(&d.resource.NoCheck, "no-check", false,
+		"disable the fencing check on the built-in test file, to demonstrate data loss")
 	f.DurationVar(&d.resource.Timeout, "command-timeout", 30*time.Second, "timeout for each run of the command")
-	f.IntVar(&d.resource.RefusedCode, "refused-code", 0, "command exit code that indicates a rejected write (default any code from 1 to 123)")
+	f.IntVar(&d.resource.RefusedCode, "refused-code", 0,
+		"command exit code that indicates a rejected write (default any code from 1 to 123)")
 	f.IntVar(&d.acceptedCode, "accepted-code", exitError, "exit code when the stale write is accepted")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := d.check(cmd, args); err != nil {
 			return err
 		}
-		if d.out = cmd.OutOrStdout(); *d.flags.format != outputText {
+		d.out = cmd.OutOrStdout()
+		if *d.flags.format != outputText {
 			d.out = io.Discard
 		}
-		if err := d.flags.connected(cmd, func(cl *client.Client) error { return d.run(cmd.Context(), cl) }); err != nil {
+		err := d.flags.withClient(cmd, func(cl *client.Client) error { return d.run(cmd.Context(), cl) })
+		if err != nil {
 			return err
 		}
 		return d.conclude(cmd.OutOrStdout())
@@ -132,7 +137,8 @@ func (d *drill) check(cmd *cobra.Command, argv []string) (err error) {
 			return usagef("invalid --%s: must be a file, not a pipe, because two drill processes read it", flag)
 		}
 	}
-	if r.Argv = argv; len(argv) > 0 {
+	r.Argv = argv
+	if len(argv) > 0 {
 		if r.Path, err = exec.LookPath(argv[0]); err != nil {
 			return notStarted(argv[0], err)
 		}
@@ -145,13 +151,14 @@ func (d *drill) check(cmd *cobra.Command, argv []string) (err error) {
 // Each fencing token is used for exactly one write. If holder a also wrote before its pause, a
 // resource that merely rejects duplicates would pass.
 func (d *drill) run(ctx context.Context, cl *client.Client) error {
-	s, err := cl.NewSession(ctx, client.WithTTL(drillOwnTTL))
+	s, err := cl.NewSession(ctx, client.WithTTL(drillSuccessorTTL))
 	if err != nil {
 		return err
 	}
-	d.began, d.report.Lock = time.Now(), "drill/"+supervise.NewRunID()
+	d.began = time.Now()
+	d.report.Lock = "drill/" + supervise.NewRunID()
 	if d.resource.Path == "" {
-		if d.resource.file, err = namelessFile(); err != nil {
+		if d.resource.file, err = unlinkedTempFile(); err != nil {
 			return err
 		}
 		defer d.resource.file.Close()
@@ -161,7 +168,8 @@ func (d *drill) run(ctx context.Context, cl *client.Client) error {
 		return err
 	}
 	defer a.end()
-	d.reportStep("a", "locked", a.fence, "(process %d) acquired %s with fencing token %d and is about to write", a.cmd.Process.Pid, d.report.Lock, a.fence)
+	d.reportStep("a", "locked", a.fence, "(process %d) acquired %s with fencing token %d and is about to write",
+		a.cmd.Process.Pid, d.report.Lock, a.fence)
 	if err := a.stop(); err != nil {
 		return err
 	}
@@ -194,41 +202,46 @@ func (d *drill) run(ctx context.Context, cl *client.Client) error {
 
 // writeInTime acquires the lock, writes, and releases it. If the write fails, it records an
 // inconclusive verdict and returns false with a nil error.
-func (d *drill) writeInTime(ctx context.Context, s *client.Session, who, why string) (ok bool, err error) {
+func (d *drill) writeInTime(ctx context.Context, s *client.Session, holder, reason string) (ok bool, err error) {
 	// Wait for two TTLs, because a leader change restarts holder a's lease.
 	l, err := s.Lock(ctx, d.report.Lock, client.Wait(2*d.ttl+d.flags.timeout))
 	if err != nil {
 		return false, err
 	}
-	d.reportStep(who, "locked", l.Fence(), "acquired the lock with fencing token %d: %s", l.Fence(), why)
-	w, err := d.resource.write(ctx, who, d.flags.namespace, &holding{session: s, lock: l})
+	d.reportStep(holder, "locked", l.Fence(), "acquired the lock with fencing token %d: %s", l.Fence(), reason)
+	w, err := d.resource.write(ctx, holder, d.flags.namespace, &heldLock{session: s, lock: l})
 	if err != nil {
 		return false, err
 	}
 	if w.Outcome != drillAccepted {
-		d.reportStep(who, drillFailed, l.Fence(), "writes with fencing token %d: %s", l.Fence(), w.Detail)
-		d.evaluate(drillInconclusive, "the write failed for holder "+who+", which had the newest fencing token, so a failure does not prove that fencing works. "+
+		d.reportStep(holder, drillFailed, l.Fence(), "writes with fencing token %d: %s", l.Fence(), w.Detail)
+		d.evaluate(drillInconclusive, "the write failed for holder "+holder+
+			", which had the newest fencing token, so a failure does not prove that fencing works. "+
 			"First make sure that the command succeeds repeatedly under `coordd lock run`.")
 		return false, nil
 	}
-	d.reportStep(who, drillAccepted, l.Fence(), "writes with fencing token %d: %s", l.Fence(), w.Detail)
+	d.reportStep(holder, drillAccepted, l.Fence(), "writes with fencing token %d: %s", l.Fence(), w.Detail)
 	return true, l.Unlock(ctx)
 }
 
 // reportStep prints a step and records it in the report.
-func (d *drill) reportStep(who, event string, fence uint64, format string, args ...any) {
-	at, text := time.Since(d.began).Seconds(), who+" "+fmt.Sprintf(format, args...)
-	d.report.Steps = append(d.report.Steps, drillStep{At: fmt.Sprintf("%.3fs", at), Holder: who, Event: event, Fence: fence, Message: text})
+func (d *drill) reportStep(holder, event string, fence uint64, format string, args ...any) {
+	at, text := time.Since(d.began).Seconds(), holder+" "+fmt.Sprintf(format, args...)
+	d.report.Steps = append(d.report.Steps,
+		drillStep{At: fmt.Sprintf("%.3fs", at), Holder: holder, Event: event, Fence: fence, Message: text})
 	fmt.Fprintf(d.out, "%4.1f s  %s\n", at, text)
 }
 
 func (d *drill) evaluate(result, message string) {
-	d.report.Verdict, d.report.Message = result, message
+	d.report.Verdict = result
+	d.report.Message = message
 }
 
 // conclude writes the verdict and returns its exit code.
 func (d *drill) conclude(out io.Writer) error {
-	word, code, colour := d.report.Verdict, exitError, colourYellow
+	word := d.report.Verdict
+	code := exitError
+	colour := colourYellow
 	switch word {
 	case drillRejected:
 		code, colour = exitOK, colourGreen
@@ -250,7 +263,8 @@ func (d *drill) conclude(out io.Writer) error {
 	}
 	text := fmt.Sprintf("\n%s: %s\n", word, d.report.Message)
 	if d.report.Verdict == drillRejected && d.resource.Path == "" {
-		text += "Run `coordd drill --no-check` to see the data loss without fencing, or `coordd drill -- COMMAND` to test your own resource.\n"
+		text += "Run `coordd drill --no-check` to see the data loss without fencing, " +
+			"or `coordd drill -- COMMAND` to test your own resource.\n"
 	}
 	if _, err := io.WriteString(out, text); err != nil {
 		return err

@@ -41,14 +41,40 @@ type drillResponse struct {
 
 func (d *drill) plan() drillPlan {
 	c := d.flags
-	return drillPlan{URLs: c.urls, DefaultURLs: c.isDefault(), Prefix: c.prefix, Namespace: c.namespace, Timeout: c.timeout,
-		User: c.user, Password: c.password, Creds: c.creds, NKey: c.nkey, CA: c.tlsCA, Cert: c.tlsCert, Key: c.tlsKey,
-		TTL: d.ttl, Lock: d.report.Lock, Resource: d.resource}
+	return drillPlan{
+		URLs:        c.urls,
+		DefaultURLs: c.isDefault(),
+		Prefix:      c.prefix,
+		Namespace:   c.namespace,
+		Timeout:     c.timeout,
+		User:        c.user,
+		Password:    c.password,
+		Creds:       c.creds,
+		NKey:        c.nkey,
+		CA:          c.tlsCA,
+		Cert:        c.tlsCert,
+		Key:         c.tlsKey,
+		TTL:         d.ttl,
+		Lock:        d.report.Lock,
+		Resource:    d.resource,
+	}
 }
 
 func (p *drillPlan) clientFlags() *clientFlags {
-	return &clientFlags{urls: p.URLs, urlFlag: &pflag.Flag{Changed: !p.DefaultURLs}, prefix: p.Prefix, namespace: p.Namespace, timeout: p.Timeout,
-		user: p.User, password: p.Password, creds: p.Creds, nkey: p.NKey, tlsCA: p.CA, tlsCert: p.Cert, tlsKey: p.Key}
+	return &clientFlags{
+		urls:      p.URLs,
+		urlFlag:   &pflag.Flag{Changed: !p.DefaultURLs},
+		prefix:    p.Prefix,
+		namespace: p.Namespace,
+		timeout:   p.Timeout,
+		user:      p.User,
+		password:  p.Password,
+		creds:     p.Creds,
+		nkey:      p.NKey,
+		tlsCA:     p.CA,
+		tlsCert:   p.Cert,
+		tlsKey:    p.Key,
+	}
 }
 
 // drillHolder is the drill's handle to the holder process that it pauses.
@@ -83,7 +109,8 @@ func startDrillHolder(ctx context.Context, plan drillPlan) (h *drillHolder, err 
 	if h.watchdog, err = supervise.StartWatched(h.cmd, supervise.NewRunID()); err != nil {
 		return nil, fmt.Errorf("failed to start the drill's first holder: %w", err)
 	}
-	h.requests, h.responses = gob.NewEncoder(h.in), gob.NewDecoder(h.out)
+	h.requests = gob.NewEncoder(h.in)
+	h.responses = gob.NewDecoder(h.out)
 	a, err := h.request(ctx, plan)
 	if err != nil {
 		h.end()
@@ -165,7 +192,7 @@ func holdAndWriteLate(ctx context.Context, orders *gob.Decoder, responses *gob.E
 	if err != nil {
 		return err
 	}
-	defer closeSoon(h.client)
+	defer closeWithTimeout(h.client)
 	h.lock = frozenHold{h.lock, p.TTL}
 	if err := responses.Encode(drillResponse{Fence: h.lock.Fence()}); err != nil {
 		return err
@@ -184,8 +211,14 @@ func holdAndWriteLate(ctx context.Context, orders *gob.Decoder, responses *gob.E
 
 // acquire acquires the lock. It retries because, on a busy host, the drill's short lease can expire
 // before the grant arrives.
-func (p *drillPlan) acquire(ctx context.Context) (h *holding, err error) {
-	o := &lockRunFlags{ttl: p.TTL, waitForever: true, conflictCode: exitConflict, unreachableCode: exitUnreachable, deniedCode: exitDenied}
+func (p *drillPlan) acquire(ctx context.Context) (h *heldLock, err error) {
+	o := &lockRunFlags{
+		ttl:             p.TTL,
+		waitForever:     true,
+		conflictCode:    exitConflict,
+		unreachableCode: exitUnreachable,
+		deniedCode:      exitDenied,
+	}
 	for range 10 {
 		if h, err = p.clientFlags().acquire(ctx, p.Lock, o); !errors.Is(err, client.ErrSessionExpired) {
 			return h, err

@@ -45,9 +45,9 @@ type drillWrite struct{ Outcome, Detail string }
 
 // write performs one write. An error means that the drill failed, not that the resource rejected
 // the write.
-func (r *drillResource) write(ctx context.Context, who, namespace string, h *holding) (drillWrite, error) {
+func (r *drillResource) write(ctx context.Context, holder, namespace string, h *heldLock) (drillWrite, error) {
 	if r.Path == "" {
-		return r.writeFile(who+"'s work", h.lock.Fence())
+		return r.writeFile(holder+"'s work", h.lock.Fence())
 	}
 	return r.runCommand(ctx, namespace, h)
 }
@@ -59,13 +59,15 @@ func (r *drillResource) writeFile(value string, number uint64) (drillWrite, erro
 		Gate  fence.Gate
 		Value string
 	}
-	if err := json.NewDecoder(io.NewSectionReader(r.file, 0, math.MaxInt64)).Decode(&content); err != nil && !errors.Is(err, io.EOF) {
+	err := json.NewDecoder(io.NewSectionReader(r.file, 0, math.MaxInt64)).Decode(&content)
+	if err != nil && !errors.Is(err, io.EOF) {
 		return drillWrite{}, fmt.Errorf("failed to read the drill's temporary file: %w", err)
 	}
 	if !r.NoCheck {
 		var stale *fence.StaleError
 		if err := content.Gate.Check(fence.Exclusive(number)); errors.As(err, &stale) {
-			return drillWrite{drillRejected, fmt.Sprintf("rejected; the file has seen fence %d and still contains %q", stale.Seen, content.Value)}, nil
+			return drillWrite{drillRejected, fmt.Sprintf("rejected; the file has seen fence %d and still contains %q",
+				stale.Seen, content.Value)}, nil
 		} else if err != nil {
 			return drillWrite{}, err
 		}
@@ -80,13 +82,15 @@ func (r *drillResource) writeFile(value string, number uint64) (drillWrite, erro
 
 // runCommand runs the command and kills any processes that it leaves behind. Unlike `lock run`, it
 // ignores the loss of the lock.
-func (r *drillResource) runCommand(ctx context.Context, namespace string, h *holding) (drillWrite, error) {
+func (r *drillResource) runCommand(ctx context.Context, namespace string, h *heldLock) (drillWrite, error) {
 	limited, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
 	run := supervise.NewRunID()
 	cmd := exec.CommandContext(limited, r.Path)
-	cmd.Args, cmd.Env = r.Argv, runEnv(h.lock.Name(), namespace, h, run)
-	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr // stdout is reserved for the drill's report
+	cmd.Args = r.Argv
+	cmd.Env = runEnv(h.lock.Name(), namespace, h, run)
+	cmd.Stdout = os.Stderr
+	cmd.Stderr = os.Stderr // stdout is reserved for the drill's report
 	watchdog, err := supervise.StartWatched(cmd, run)
 	if err == nil {
 		err = cmd.Wait()
@@ -97,7 +101,8 @@ func (r *drillResource) runCommand(ctx context.Context, namespace string, h *hol
 	case ctx.Err() != nil:
 		return drillWrite{}, context.Cause(ctx)
 	case err != nil && limited.Err() != nil:
-		return drillWrite{drillFailed, fmt.Sprintf("the command timed out after %v (--command-timeout)", r.Timeout)}, nil
+		return drillWrite{drillFailed, fmt.Sprintf("the command timed out after %v (--command-timeout)",
+			r.Timeout)}, nil
 	case cmd.ProcessState == nil:
 		return drillWrite{}, notStarted(r.Argv[0], err)
 	}
@@ -110,7 +115,8 @@ func (r *drillResource) outcome(status syscall.WaitStatus) drillWrite {
 	detail := fmt.Sprintf("the command exited with code %d", code)
 	switch {
 	case status.Signaled():
-		return drillWrite{drillFailed, fmt.Sprintf("the command was killed by signal %d (%v)", status.Signal(), status.Signal())}
+		return drillWrite{drillFailed, fmt.Sprintf("the command was killed by signal %d (%v)",
+			status.Signal(), status.Signal())}
 	case code == 0:
 		return drillWrite{drillAccepted, detail}
 	case code == r.RefusedCode, r.RefusedCode == 0 && code <= highestRejectionCode:

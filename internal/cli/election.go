@@ -30,7 +30,8 @@ func electionCommand() *cobra.Command {
 			""}
 	parentCommand(cmd)
 	c := addClientFlags(cmd)
-	cmd.AddCommand(electionListCommand(c), electionCampaignCommand(c), electionObserveCommand(c), electionProclaimCommand(c), electionResignCommand(c), electionHandOverCommand(c))
+	cmd.AddCommand(electionListCommand(c), electionCampaignCommand(c), electionObserveCommand(c),
+		electionProclaimCommand(c), electionResignCommand(c), electionHandOverCommand(c))
 	return cmd
 }
 
@@ -53,7 +54,9 @@ func electionListCommand(c *clientFlags) *cobra.Command {
 			return err
 		}
 		return list(c, cmd, &p, &listing[*coorddv1.LockListReply]{
-			field: "locks", prefix: strings.Join(args, ""), header: []string{"NAME", "STATE", "LEADER", "SESSION", "FENCE", "EXPIRES", "CANDIDATES", "VALUE"},
+			field:   "locks",
+			prefix:  strings.Join(args, ""),
+			header:  []string{"NAME", "STATE", "LEADER", "SESSION", "FENCE", "EXPIRES", "CANDIDATES", "VALUE"},
 			request: listLocks(from, lockFilter{contains: *contains, elections: true}),
 			rows: func(r *coorddv1.LockListReply) (rows [][]string) {
 				for _, l := range r.GetLocks() {
@@ -72,8 +75,9 @@ func electionRow(l *coorddv1.Lock) []string {
 	if len(l.GetHolders()) > 0 {
 		h = l.GetHolders()[0]
 	}
-	return []string{columnText(l.GetName()), l.GetState().String(), columnText(h.GetOwner()), fmt.Sprint(h.GetSession()), fmt.Sprint(h.GetFence()),
-		seconds(h.GetExpiresIn().AsDuration()), fmt.Sprint(l.GetWaiting()), valueText(h.GetValue())}
+	return []string{columnText(l.GetName()), l.GetState().String(), columnText(h.GetOwner()),
+		fmt.Sprint(h.GetSession()), fmt.Sprint(h.GetFence()), seconds(h.GetExpiresIn().AsDuration()),
+		fmt.Sprint(l.GetWaiting()), valueText(h.GetValue())}
 }
 
 func electionCampaignCommand(c *clientFlags) *cobra.Command {
@@ -99,7 +103,7 @@ func electionCampaignCommand(c *clientFlags) *cobra.Command {
 			"  coordd election campaign reports --value 10.0.0.7:80 -- ./reporter\n\n" +
 			"  # Remain leader until interrupted\n" +
 			"  coordd election campaign reports --value blue --secret-file s -o json",
-		Annotations: map[string]string{annotationInterrupt: "own", annotationRuns: "yes"},
+		Annotations: map[string]string{annotationInterrupt: "own", annotationRunsChild: "yes"},
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch dash := cmd.ArgsLenAtDash(); {
 			case dash < 0 && len(args) == 1:
@@ -117,7 +121,7 @@ func electionCampaignCommand(c *clientFlags) *cobra.Command {
 	f.StringVar(&o.value, "value", "", "value to publish as leader")
 	f.StringVar(&o.secretFile, "secret-file", "", "write the session secret to this file while leader")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		path, err := c.beforeRun(cmd, args, "election", &o)
+		path, err := c.prepareRun(cmd, args, "election", &o)
 		switch {
 		case err != nil:
 			return err
@@ -141,10 +145,10 @@ func (c *clientFlags) campaign(name string, o *lockRunFlags, out, errOut io.Writ
 		return wait.explain(err)
 	}
 	stopped := wait.stop()
-	if err := o.keepSecret(h.session); err != nil {
+	if err := o.writeSecretFile(h.session); err != nil {
 		return errors.Join(err, h.client.Close())
 	}
-	defer o.dropSecret()
+	defer o.removeSecretFile()
 	if err := c.printLeadership(out, name, h); err != nil {
 		return errors.Join(err, h.client.Close())
 	}
@@ -154,21 +158,26 @@ func (c *clientFlags) campaign(name string, o *lockRunFlags, out, errOut io.Writ
 		case <-h.lock.Context().Done():
 		}
 	}
-	lost := h.lock.Context().Err() != nil
+	lost := h.verifyLost(sigs, errOut)
 	if lost {
 		acknowledgeForcedRelease(h, c.timeout)
 	}
-	err = closeBeforeExpiry(h.client, h.session, sigs)
+	err = h.close(sigs)
 	switch {
 	case lost:
-		return &failure{exit: o.lostCode, code: coorddv1.CodeNotHeld, err: fmt.Errorf("lost leadership of %q: %s", name, supervise.LossCause(h.lock.Context(), h.lossReason()))}
+		return &failure{
+			exit: o.lostCode,
+			code: coorddv1.CodeNotHeld,
+			err:  fmt.Errorf("lost leadership of %q: %s", name, supervise.LossCause(h.lock.Context(), h.lossReason())),
+		}
 	case err != nil:
-		fmt.Fprintf(errOut, "coordd: failed to confirm resignation from election %q (%v); leadership expires within %v\n", name, err, o.ttl)
+		fmt.Fprintf(errOut, "coordd: failed to confirm resignation from election %q (%v); "+
+			"leadership expires within %v\n", name, err, o.ttl)
 	}
 	return nil
 }
 
-func (c *clientFlags) printLeadership(out io.Writer, name string, h *holding) error {
+func (c *clientFlags) printLeadership(out io.Writer, name string, h *heldLock) error {
 	if *c.format == outputText {
 		_, err := fmt.Fprintln(out, h.lock.Fence())
 		return err
@@ -221,7 +230,7 @@ func electionObserveCommand(c *clientFlags) *cobra.Command {
 			return nil
 		}
 		if once { // a single read is limited by --timeout
-			return c.connected(cmd, func(cl *client.Client) error {
+			return c.withClient(cmd, func(cl *client.Client) error {
 				return show(cmd.Context(), cl, &streamWriter{out: cmd.OutOrStdout(), format: *c.format})
 			})
 		}
@@ -266,7 +275,9 @@ func valueText(v []byte) string {
 
 func electionProclaimCommand(c *clientFlags) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "proclaim NAME --value V --session ID --secret-file F --fence N", Short: "Update the value published by the leader", Args: exactly(1),
+		Use:               "proclaim NAME --value V --session ID --secret-file F --fence N",
+		Short:             "Update the value published by the leader",
+		Args:              exactly(1),
 		ValidArgsFunction: c.completeNames(lockNames),
 		Example:           "  coordd election proclaim reports --value green --session 7 --secret-file s --fence 12",
 	}
@@ -285,20 +296,25 @@ func electionProclaimCommand(c *clientFlags) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.ElectionProclaimReply, error) {
-			r := &coorddv1.ElectionProclaimReply{}
-			return r, o.ExecuteIn(ctx, session, verb.ElectionProclaim.Name, args[0], &coorddv1.ElectionProclaimRequest{Fence: h.fence, Value: []byte(value)}, r)
-		}, func(*coorddv1.ElectionProclaimReply) error {
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "election %q: value set to %s\n", args[0], strconv.Quote(value))
-			return err
-		})
+		return runRequest(c,
+			cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.ElectionProclaimReply, error) {
+				r := &coorddv1.ElectionProclaimReply{}
+				return r, o.ExecuteIn(ctx, session, verb.ElectionProclaim.Name, args[0],
+					&coorddv1.ElectionProclaimRequest{Fence: h.fence, Value: []byte(value)}, r)
+			}, func(*coorddv1.ElectionProclaimReply) error {
+				_, err := fmt.Fprintf(cmd.OutOrStdout(), "election %q: value set to %s\n",
+					args[0], strconv.Quote(value))
+				return err
+			})
 	}
 	return cmd
 }
 
 func electionResignCommand(c *clientFlags) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "resign NAME --session ID --secret-file F --fence N", Short: "Resign so that the next candidate becomes leader", Args: exactly(1),
+		Use:               "resign NAME --session ID --secret-file F --fence N",
+		Short:             "Resign so that the next candidate becomes leader",
+		Args:              exactly(1),
 		ValidArgsFunction: c.completeNames(lockNames),
 		Example:           "  coordd election resign reports --session 7 --secret-file s --fence 12",
 	}
@@ -314,7 +330,8 @@ func electionResignCommand(c *clientFlags) *cobra.Command {
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockReleaseReply, error) {
 			r := &coorddv1.LockReleaseReply{}
-			return r, o.ExecuteIn(ctx, session, verb.ElectionResign.Name, args[0], &coorddv1.LockReleaseRequest{Fence: h.fence}, r)
+			return r, o.ExecuteIn(ctx, session, verb.ElectionResign.Name, args[0],
+				&coorddv1.LockReleaseRequest{Fence: h.fence}, r)
 		}, func(*coorddv1.LockReleaseReply) error {
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "resigned from election %q\n", args[0])
 			return err
@@ -325,7 +342,9 @@ func electionResignCommand(c *clientFlags) *cobra.Command {
 
 func electionHandOverCommand(c *clientFlags) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "hand-over NAME --to SESSION --session ID --secret-file F --fence N", Aliases: []string{"handover"}, Args: exactly(1),
+		Use:               "hand-over NAME --to SESSION --session ID --secret-file F --fence N",
+		Aliases:           []string{"handover"},
+		Args:              exactly(1),
 		ValidArgsFunction: c.completeNames(lockNames),
 		Short:             "Transfer leadership to a specific candidate",
 		Long: "Transfer leadership to a waiting candidate, regardless of its position in\n" +
@@ -338,13 +357,14 @@ func electionHandOverCommand(c *clientFlags) *cobra.Command {
 	h.add(cmd)
 	var to uint64
 	cmd.Flags().Uint64Var(&to, "to", 0, "session ID of the new leader")
-	forThisCall(cmd.Flags(), "to")
+	commandLineOnly(cmd.Flags(), "to")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkName("election", args[0]); err != nil {
 			return err
 		}
 		if to == 0 {
-			return usagef("hand-over requires --to, the session ID of a candidate; list the candidates with `coordd lock get %s`", shellQuote(args[0]))
+			return usagef("hand-over requires --to, the session ID of a candidate; "+
+				"list the candidates with `coordd lock get %s`", shellQuote(args[0]))
 		}
 		session, err := h.check("hand-over", "")
 		if err != nil {
@@ -352,7 +372,8 @@ func electionHandOverCommand(c *clientFlags) *cobra.Command {
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockHandOverReply, error) {
 			r := &coorddv1.LockHandOverReply{}
-			return r, o.ExecuteIn(ctx, session, verb.ElectionHandOver.Name, args[0], &coorddv1.LockHandOverRequest{Fence: h.fence, To: to}, r)
+			return r, o.ExecuteIn(ctx, session, verb.ElectionHandOver.Name, args[0],
+				&coorddv1.LockHandOverRequest{Fence: h.fence, To: to}, r)
 		}, func(r *coorddv1.LockHandOverReply) error {
 			text := fmt.Sprintf("session %d is now the leader, with fencing token %d", to, r.GetFence())
 			if r.GetState() == coorddv1.LockHandOverReply_ASKED {
@@ -374,7 +395,7 @@ type holdFlags struct {
 func (h *holdFlags) add(cmd *cobra.Command) {
 	h.addSession(cmd)
 	cmd.Flags().Uint64Var(&h.fence, "fence", 0, "holder's fencing token")
-	forThisCall(cmd.Flags(), "fence")
+	commandLineOnly(cmd.Flags(), "fence")
 }
 
 // addSession adds only the flags that identify the session.
@@ -383,13 +404,14 @@ func (h *holdFlags) addSession(cmd *cobra.Command) {
 	f.Uint64Var(&h.session, "session", 0, "session ID")
 	f.Uint64Var(&h.generation, "generation", 0, "session generation, if the session was resumed")
 	f.StringVar(&h.secretFile, "secret-file", "", "file containing the session secret, as returned by session.open")
-	forThisCall(f, "session", "generation")
+	commandLineOnly(f, "session", "generation")
 }
 
 // checkSession validates the session flags and reads the secret.
 func (h *holdFlags) checkSession(command string) (s client.SessionRef, err error) {
 	if h.session == 0 || h.secretFile == "" {
-		return s, usagef("%s requires --session and --secret-file; create a session with `coordd session open`", command)
+		return s, usagef("%s requires --session and --secret-file; create a session with `coordd session open`",
+			command)
 	}
 	s = client.SessionRef{Session: h.session, Generation: h.generation}
 	s.Secret, err = readSecret(h.secretFile)
@@ -409,7 +431,8 @@ func (h *holdFlags) check(command, or string) (client.SessionRef, error) {
 		}
 	}
 	if len(missing) > 0 {
-		return client.SessionRef{}, usagef("%s requires --session, --secret-file and --fence%s (missing: %s)", command, or, strings.Join(missing, ", "))
+		return client.SessionRef{}, usagef("%s requires --session, --secret-file and --fence%s (missing: %s)",
+			command, or, strings.Join(missing, ", "))
 	}
 	return h.checkSession(command)
 }

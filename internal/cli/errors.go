@@ -65,7 +65,8 @@ func errorsCommand() *cobra.Command {
 				return usagef("unknown error code %q; run `coordd errors` to list all codes", args[0])
 			}
 			if *format == outputText {
-				_, err := fmt.Fprintf(out, "%s (number %d, exit code %d, %s)\n\nMeaning: %s\nRemedy:  %s\n", c.Code, c.Number, c.Exit, repeatable(c.Retryable), c.Meaning, c.Action)
+				_, err := fmt.Fprintf(out, "%s (number %d, exit code %d, %s)\n\nMeaning: %s\nRemedy:  %s\n",
+					c.Code, c.Number, c.Exit, retryableText(c.Retryable), c.Meaning, c.Action)
 				return err
 			}
 			b, err := json.Marshal(documentOf(c))
@@ -77,7 +78,8 @@ func errorsCommand() *cobra.Command {
 		if *format == outputText {
 			var rows [][]string
 			for _, c := range coorddv1.Codes() {
-				rows = append(rows, []string{c.Code, strconv.Itoa(int(c.Number)), strconv.Itoa(c.Exit), strconv.FormatBool(c.Retryable), c.GoName, c.Meaning})
+				rows = append(rows, []string{c.Code, strconv.Itoa(int(c.Number)), strconv.Itoa(c.Exit),
+					strconv.FormatBool(c.Retryable), c.GoName, c.Meaning})
 			}
 			return table(out, []string{"CODE", "NUMBER", "EXIT", "RETRYABLE", "GO", "MEANING"}, rows)
 		}
@@ -94,7 +96,7 @@ func errorsCommand() *cobra.Command {
 	return cmd
 }
 
-func repeatable(r bool) string {
+func retryableText(r bool) string {
 	if r {
 		return "retryable"
 	}

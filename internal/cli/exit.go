@@ -104,23 +104,23 @@ func exitCode(err error) int {
 
 // explainedError is a file error annotated with its likely cause.
 type explainedError struct {
-	err error
-	why *files.Error
+	err   error
+	cause *files.Error
 }
 
-func (e *explainedError) Error() string { return e.err.Error() + ": " + e.why.Error() }
+func (e *explainedError) Error() string { return e.err.Error() + ": " + e.cause.Error() }
 
 func (e *explainedError) Unwrap() error { return e.err }
 
-// explained annotates a file error with the reason that the file is inaccessible, unless the error
-// already includes the reason.
-func explained(err error) error {
+// explainFileError annotates a file error with the reason that the file is inaccessible, unless the
+// error already includes the reason.
+func explainFileError(err error) error {
 	var reported *files.Error
 	if errors.As(err, &reported) {
 		return err
 	}
-	if why := files.ExplainIn("", err); why != nil {
-		return &explainedError{err, why}
+	if cause := files.ExplainIn("", err); cause != nil {
+		return &explainedError{err, cause}
 	}
 	return err
 }

@@ -13,9 +13,11 @@ type readFlags struct {
 }
 
 func (f *readFlags) add(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.anyNode, "any-node", false, "allow a follower to serve the read; the result is still linearizable")
-	cmd.Flags().Uint64Var(&f.minIndex, "min-index", 0, "read from any node that has applied this log `index`, for example from an earlier response; later writes may be missing")
-	forThisCall(cmd.Flags(), "min-index")
+	cmd.Flags().BoolVar(&f.anyNode, "any-node", false,
+		"allow a follower to serve the read; the result is still linearizable")
+	cmd.Flags().Uint64Var(&f.minIndex, "min-index", 0, "read from any node that has applied this log `index`, "+
+		"for example from an earlier response; later writes may be missing")
+	commandLineOnly(cmd.Flags(), "min-index")
 }
 
 // addWithStale is like add, for reads that can also be served without a leader.
@@ -26,7 +28,8 @@ func (f *readFlags) addWithStale(cmd *cobra.Command) {
 
 // addStale adds only --stale, for reads that followers do not serve linearizably.
 func (f *readFlags) addStale(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.stale, "stale", false, "read from any node, even without a leader; the reported index and age show how stale the result is")
+	cmd.Flags().BoolVar(&f.stale, "stale", false,
+		"read from any node, even without a leader; the reported index and age show how stale the result is")
 }
 
 func (f *readFlags) check() error {

@@ -75,7 +75,9 @@ func synopsis(cmd *cobra.Command) (lines []string) {
 }
 
 func shownCommands(cmd *cobra.Command) []*cobra.Command {
-	return slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool { return !c.IsAvailableCommand() })
+	return slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool {
+		return !c.IsAvailableCommand()
+	})
 }
 
 // helpWidth is the wrap column for command and flag descriptions.
@@ -113,7 +115,8 @@ func wrap(text string, width int) (lines []string) {
 		case line == "":
 			line = word
 		case utf8.RuneCountInString(line+" "+word) > width:
-			lines, line = append(lines, line), word
+			lines = append(lines, line)
+			line = word
 		default:
 			line += " " + word
 		}

@@ -16,9 +16,9 @@ type helpGroup struct {
 var commandGroups = map[string][]helpGroup{
 	"coordd": {
 		{"Server", []string{"serve", "dev"}},
-		{"Coordination", []string{"lock", "election", "shard", "session"}},
+		{"Coordination", []string{"lock", "job", "election", "shard", "session"}},
 		{"ID", []string{"id", "seq", "worker"}},
-		{"Cluster Management", []string{"status", "member", "leader", "snapshot", "pki"}},
+		{"Cluster Management", []string{"status", "member", "leader", "quota", "fence", "snapshot", "pki"}},
 		{"Diagnostic", []string{"check", "drill", "bench", "errors"}},
 		{"Utility", []string{"version", "completion", "man"}},
 	},
@@ -31,15 +31,18 @@ var flagGroups = map[string][]helpGroup{
 		{"Clustering", []string{"peers", "join", "peer-listen", "peer-advertise", "leave-on-stop", "shutdown-delay",
 			"warmup-rounds", "failure-detector", "phi-threshold"}},
 		{"Client", []string{"nats-listen", "nats-advertise", "http-listen", "http-advertise", "http-origins",
-			"http-trusted-proxies", "client-rate"}},
-		{"Security", []string{"node-tls-cert", "node-tls-key", "node-tls-ca", "node-tls-ca-dir", "insecure", "nats-users",
-			"console-token-file", "console-operator-token-file", "http-trust-local"}},
-		{"Logging and Profiling", []string{"log-level", "log-format", "pprof"}},
+			"http-trusted-proxies", "client-rate", "namespace-rate"}},
+		{"Security",
+			[]string{"node-tls-cert", "node-tls-key", "node-tls-ca", "node-tls-ca-dir", "client-tls-ca",
+				"insecure", "nats-users",
+				"console-token-file", "console-operator-token-file", "http-trust-local"}},
+		{"Logging and Profiling", []string{"log-level", "log-format", "metrics-names", "pprof"}},
 		{"Embedded NATS Clustering", []string{"nats-cluster-listen", "nats-routes"}},
-		{"External NATS", []string{"nats-external", "subject-prefix", "nats-user", "nats-password-file",
+		{"External NATS", []string{"nats-external", "subject-prefix", "nats-user", "nats-password-file", "nats-verified-users",
 			"nats-nkey", "nats-creds", "nats-ca"}},
 		{"Raft Tuning", []string{"election-timeout-min", "election-timeout-max", "heartbeat-threshold",
-			"check-quorum", "clock-drift-bound", "lease-reads", "compaction", "compaction-bytes", "compaction-entries"}},
+			"check-quorum", "clock-drift-bound", "lease-reads", "compaction", "compaction-bytes",
+			"compaction-entries"}},
 		{"Peer Transport", []string{"peer-transport", "connect-timeout", "request-timeout", "graceful-stop-timeout",
 			"peer-backlog", "peer-ip-ttl", "journal-memory", "journal-expiry", "tcp-block-size", "tcp-linger"}},
 		{"UDP Peer Transport", []string{"udp-local", "udp-datagram-size", "udp-dont-fragment", "udp-client-backlog"}},
@@ -89,7 +92,8 @@ func sections(entries []helpEntry, groups []helpGroup) (all []helpSection) {
 				rest.entries = slices.Delete(rest.entries, i, i+1)
 			}
 		}
-		all, rest.title = append(all, s), otherGroup
+		all = append(all, s)
+		rest.title = otherGroup
 	}
 	return slices.DeleteFunc(append(all, rest), func(s helpSection) bool { return len(s.entries) == 0 })
 }

@@ -39,29 +39,35 @@ func idCommand() *cobra.Command {
 type idFormat struct {
 	name    string
 	purpose coorddv1.Purpose // sent with the allocation request
-	// write formats number n of range r. drawn is the allocation time in Unix milliseconds.
-	write func(n int64, r *coorddv1.SequenceAllocReply, drawn int64) (string, error)
+	// write formats number n of range r. allocatedAt is the allocation time in Unix milliseconds.
+	write func(n int64, r *coorddv1.SequenceAllocReply, allocatedAt int64) (string, error)
 }
 
 var idFormats = []idFormat{
 	{idgen.FormatUUID, coorddv1.Purpose_UUID, func(n int64, r *coorddv1.SequenceAllocReply, _ int64) (string, error) {
 		return idgen.V8(uint64(n), uint16(r.GetDomain()), uint32(r.GetSequenceId())).String(), nil
 	}},
-	{idgen.FormatUUID7, coorddv1.Purpose_UUID7, func(n int64, r *coorddv1.SequenceAllocReply, drawn int64) (string, error) {
-		u, err := idgen.V7(drawn, uint64(n), uint16(r.GetDomain()))
-		return u.String(), err
-	}},
-	{idgen.FormatInt, coorddv1.Purpose_NUMBER, plainly(idgen.EncodeInt)},
-	{idgen.FormatBase32, coorddv1.Purpose_NUMBER, plainly(func(n int64) string { return idgen.EncodeBase32(uint64(n)) })},
-	{idgen.FormatBase62, coorddv1.Purpose_NUMBER, plainly(func(n int64) string { return idgen.EncodeBase62(uint64(n)) })},
-	{idgen.FormatReversed, coorddv1.Purpose_NUMBER, func(n int64, _ *coorddv1.SequenceAllocReply, _ int64) (string, error) {
-		v, err := idgen.Reverse(n)
-		return v.String(), err
-	}},
+	{idgen.FormatUUID7, coorddv1.Purpose_UUID7,
+		func(n int64, r *coorddv1.SequenceAllocReply, allocatedAt int64) (string, error) {
+			u, err := idgen.V7(allocatedAt, uint64(n), uint16(r.GetDomain()))
+			return u.String(), err
+		}},
+	{idgen.FormatInt, coorddv1.Purpose_NUMBER, numberEncoder(idgen.EncodeInt)},
+	{idgen.FormatBase32, coorddv1.Purpose_NUMBER, numberEncoder(func(n int64) string {
+		return idgen.EncodeBase32(uint64(n))
+	})},
+	{idgen.FormatBase62, coorddv1.Purpose_NUMBER, numberEncoder(func(n int64) string {
+		return idgen.EncodeBase62(uint64(n))
+	})},
+	{idgen.FormatReversed, coorddv1.Purpose_NUMBER,
+		func(n int64, _ *coorddv1.SequenceAllocReply, _ int64) (string, error) {
+			v, err := idgen.Reverse(n)
+			return v.String(), err
+		}},
 }
 
-// plainly adapts an encoder that needs only the number.
-func plainly(encode func(int64) string) func(int64, *coorddv1.SequenceAllocReply, int64) (string, error) {
+// numberEncoder adapts an encoder that needs only the number.
+func numberEncoder(encode func(int64) string) func(int64, *coorddv1.SequenceAllocReply, int64) (string, error) {
 	return func(n int64, _ *coorddv1.SequenceAllocReply, _ int64) (string, error) { return encode(n), nil }
 }
 
@@ -103,7 +109,8 @@ func idNextCommand(c *clientFlags) *cobra.Command {
 	var count int64
 	f := cmd.Flags()
 	f.StringVar(&seq, "seq", "", "sequence to allocate from (default \"default\", which is created on first use)")
-	f.StringVar(&pool, "pool", "", "worker pool, created on first use (default \"default\" for snowflake, \"default-int53\" for int53)")
+	f.StringVar(&pool, "pool", "",
+		"worker pool, created on first use (default \"default\" for snowflake, \"default-int53\" for int53)")
 	f.Int64Var(&count, "count", 1, "number of IDs, 1 to 10,000,000")
 	f.StringVar(&format, "format", idgen.FormatUUID, "ID format: "+strings.Join(idgen.Formats(), ", "))
 	completeValues(cmd, "format", idgen.Formats()...)
@@ -130,26 +137,26 @@ func idNextCommand(c *clientFlags) *cobra.Command {
 		if timed {
 			return c.nextTimed(cmd, format, pool, f.Changed("pool"), count)
 		}
-		makeIt := !f.Changed("seq")
+		create := !f.Changed("seq")
 		switch {
 		case format == idgen.FormatUUID7:
-			seq, makeIt = uuid7Sequence, false
-		case makeIt:
+			seq, create = uuid7Sequence, false
+		case create:
 			seq = defaultSequence
 		}
 		if err := checkName("sequence", seq); err != nil {
 			return err
 		}
-		return c.connected(cmd, func(cl *client.Client) error {
-			ranges, err := c.drawAll(cmd.Context(), cl.Operator(), seq, count, idFormats[i].purpose, makeIt)
+		return c.withClient(cmd, func(cl *client.Client) error {
+			ranges, err := c.allocateAll(cmd.Context(), cl.Operator(), seq, count, idFormats[i].purpose, create)
 			if err != nil {
 				return err
 			}
-			drawn := time.Now().UnixMilli()
+			allocatedAt := time.Now().UnixMilli()
 			return c.writeIDs(cmd.OutOrStdout(), func(yield func(string, error) bool) {
 				for _, r := range ranges {
 					for n := range r.GetCount() {
-						if !yield(idFormats[i].write(r.GetLo()+n*r.GetStep(), r, drawn)) {
+						if !yield(idFormats[i].write(r.GetLo()+n*r.GetStep(), r, allocatedAt)) {
 							return
 						}
 					}
@@ -163,9 +170,13 @@ func idNextCommand(c *clientFlags) *cobra.Command {
 // writeIDs writes one ID per line, or the document {"ids":["…"]}. Escaping is unnecessary because
 // IDs contain only letters, digits and dashes.
 func (c *clientFlags) writeIDs(w io.Writer, ids iter.Seq2[string, error]) error {
-	before, between, after := "", "\n", "\n"
+	before := ""
+	between := "\n"
+	after := "\n"
 	if *c.format != outputText {
-		before, between, after = `{"ids":["`, `","`, `"]}`
+		before = `{"ids":["`
+		between = `","`
+		after = `"]}`
 	}
 	var doc bytes.Buffer // YAML is converted from the complete JSON document
 	out := bufio.NewWriterSize(w, 64<<10)
@@ -205,12 +216,14 @@ func idFailure(err error) error {
 	return &failure{exit: exitError, code: code, err: err}
 }
 
-// drawAll allocates exactly count numbers in as few ranges as possible. Allocating up front
+// allocateAll allocates exactly count numbers in as few ranges as possible. Allocating up front
 // prevents partial output on failure.
-func (c *clientFlags) drawAll(ctx context.Context, o *client.Operator, seq string, count int64, purpose coorddv1.Purpose, makeIt bool) ([]*coorddv1.SequenceAllocReply, error) {
+func (c *clientFlags) allocateAll(
+	ctx context.Context, o *client.Operator, seq string, count int64, purpose coorddv1.Purpose, create bool,
+) ([]*coorddv1.SequenceAllocReply, error) {
 	var ranges []*coorddv1.SequenceAllocReply
 	for count > 0 {
-		r, err := c.draw(ctx, o, seq, count, purpose, makeIt)
+		r, err := c.allocateRange(ctx, o, seq, count, purpose, create)
 		if err != nil {
 			return nil, err
 		}
@@ -220,7 +233,7 @@ func (c *clientFlags) drawAll(ctx context.Context, o *client.Operator, seq strin
 		// Older servers ignore the purpose field and allocate from a regular sequence with this
 		// name. Those numbers are unique only within the namespace.
 		if purpose == coorddv1.Purpose_UUID7 && (r.GetSequenceId() != 0 || r.GetStep() != 1) {
-			return nil, noUUID7()
+			return nil, uuid7UnsupportedError()
 		}
 		count -= r.GetCount()
 		ranges = append(ranges, r)
@@ -228,9 +241,11 @@ func (c *clientFlags) drawAll(ctx context.Context, o *client.Operator, seq strin
 	return ranges, nil
 }
 
-// draw allocates up to count numbers. The request has no session, so a retry after a lost response
-// allocates another range. That leaves a gap but never causes duplicates.
-func (c *clientFlags) draw(ctx context.Context, o *client.Operator, seq string, count int64, purpose coorddv1.Purpose, makeIt bool) (*coorddv1.SequenceAllocReply, error) {
+// allocateRange allocates up to count numbers. The request has no session, so a retry after a lost
+// response allocates another range. That leaves a gap but never causes duplicates.
+func (c *clientFlags) allocateRange(
+	ctx context.Context, o *client.Operator, seq string, count int64, purpose coorddv1.Purpose, create bool,
+) (*coorddv1.SequenceAllocReply, error) {
 	r := &coorddv1.SequenceAllocReply{}
 	req := &coorddv1.SequenceAllocRequest{Count: min(count, idgen.DefaultMaxRange), Purpose: purpose}
 	err := o.Ask(ctx, verb.IDAlloc.Name, seq, req, r)
@@ -240,7 +255,8 @@ func (c *clientFlags) draw(ctx context.Context, o *client.Operator, seq string, 
 		if gErr != nil {
 			return nil, gErr
 		}
-		if req.Count = min(req.Count/2, s.GetSequence().GetMaxRange()); req.Count < 1 {
+		req.Count = min(req.Count/2, s.GetSequence().GetMaxRange())
+		if req.Count < 1 {
 			return nil, err
 		}
 		err = o.Ask(ctx, verb.IDAlloc.Name, seq, req, r)
@@ -250,18 +266,19 @@ func (c *clientFlags) draw(ctx context.Context, o *client.Operator, seq string, 
 	}
 	switch {
 	case purpose == coorddv1.Purpose_UUID7:
-		return nil, noUUID7()
-	case !makeIt:
+		return nil, uuid7UnsupportedError()
+	case !create:
 		return nil, c.explainSequence(err, seq, "")
 	}
-	if err := o.Execute(ctx, verb.IDCreate.Name, seq, &coorddv1.SequenceCreateRequest{}, &coorddv1.SequenceReply{}); err != nil {
+	if err := o.Execute(ctx, verb.IDCreate.Name, seq, &coorddv1.SequenceCreateRequest{},
+		&coorddv1.SequenceReply{}); err != nil {
 		return nil, err
 	}
 	return r, o.Ask(ctx, verb.IDAlloc.Name, seq, req, r)
 }
 
-// noUUID7 returns the error for a cluster that is too old to support version 7 UUIDs.
-func noUUID7() error {
+// uuid7UnsupportedError returns the error for a cluster that is too old to support version 7 UUIDs.
+func uuid7UnsupportedError() error {
 	return &failure{exit: exitError, code: coorddv1.CodeSeqNotFound,
 		err: errors.New("the cluster does not support version 7 UUIDs; upgrade its nodes or use --format uuid")}
 }

@@ -67,15 +67,15 @@ func idInspectCommand(c *clientFlags) *cobra.Command {
 			c.timeout = min(c.timeout, inspectTimeout)
 		}
 		r := &coorddv1.IdInspectReply{Parts: parts}
-		why, err := c.inspect(cmd.Context(), &q, r)
+		reason, err := c.inspect(cmd.Context(), &q, r)
 		if err != nil {
 			return err
 		}
 		if *c.format == outputText {
-			return printParts(cmd, r, why)
+			return printParts(cmd, r, reason)
 		}
-		if why != "" && r.GetOrigin() == nil {
-			fmt.Fprintln(cmd.ErrOrStderr(), "coordd: origin unknown: "+why)
+		if reason != "" && r.GetOrigin() == nil {
+			fmt.Fprintln(cmd.ErrOrStderr(), "coordd: origin unknown: "+reason)
 		}
 		doc, err := inspectDocument(r)
 		if err != nil {
@@ -128,11 +128,11 @@ func (q *idQuery) read(text string, given func(flag string) bool) (*coorddv1.IdP
 		if !given(flag) {
 			continue
 		}
-		what := "sequence"
+		noun := "sequence"
 		if flag == "pool" {
-			what = "pool"
+			noun = "pool"
 		}
-		if err := checkName(what, name); err != nil {
+		if err := checkName(noun, name); err != nil {
 			return nil, err
 		}
 	}
@@ -150,8 +150,15 @@ func (q *idQuery) read(text string, given func(flag string) bool) (*coorddv1.IdP
 	case given("seq") && isUUID:
 		return nil, usagef("--seq cannot be used with a UUID, which already encodes its sequence ID")
 	}
-	m := &coorddv1.IdParts{Id: text, Layout: p.Layout, Number: p.Number, Domain: uint32(p.Domain), SequenceId: p.SequenceID,
-		Worker: uint32(p.Worker), Step: uint32(p.Step)}
+	m := &coorddv1.IdParts{
+		Id:         text,
+		Layout:     p.Layout,
+		Number:     p.Number,
+		Domain:     uint32(p.Domain),
+		SequenceId: p.SequenceID,
+		Worker:     uint32(p.Worker),
+		Step:       uint32(p.Step),
+	}
 	if !p.Time.IsZero() {
 		m.Time = milliText(p.Time.UnixMilli())
 	}
@@ -159,21 +166,22 @@ func (q *idQuery) read(text string, given func(flag string) bool) (*coorddv1.IdP
 }
 
 // inspect looks up the origin of an ID. If the cluster is unreachable, permission is denied or a
-// flag is missing, it returns the reason in why instead of an error.
-func (c *clientFlags) inspect(ctx context.Context, q *idQuery, r *coorddv1.IdInspectReply) (why string, err error) {
-	ask := q.originRequest(r)
+// flag is missing, it returns a reason instead of an error.
+func (c *clientFlags) inspect(ctx context.Context, q *idQuery, r *coorddv1.IdInspectReply) (reason string, err error) {
+	request := q.originRequest(r)
 	switch {
 	case q.offline:
 		return "", nil
-	case ask == nil && (r.GetParts().GetLayout() == idgen.FormatSnowflake || r.GetParts().GetLayout() == idgen.FormatInt53):
+	case request == nil &&
+		(r.GetParts().GetLayout() == idgen.FormatSnowflake || r.GetParts().GetLayout() == idgen.FormatInt53):
 		return "specify the worker pool with --pool", nil
-	case ask == nil:
+	case request == nil:
 		return "specify the sequence with --seq", nil
 	}
 	cl, err := c.connect(ctx)
 	if err == nil {
-		defer closeSoon(cl)
-		err = c.clientFailure(ctx, cl, c.explainSequence(ask(ctx, cl.Operator()), q.seq, ""))
+		defer closeWithTimeout(cl)
+		err = c.clientFailure(ctx, cl, c.explainSequence(request(ctx, cl.Operator()), q.seq, ""))
 	}
 	if code := exitCode(err); code == exitUnreachable || code == exitDenied {
 		return err.Error(), nil
@@ -185,13 +193,14 @@ func (c *clientFlags) inspect(ctx context.Context, q *idQuery, r *coorddv1.IdIns
 // pool is unknown.
 func (q *idQuery) originRequest(r *coorddv1.IdInspectReply) func(context.Context, *client.Operator) error {
 	p := r.GetParts()
-	whose := func(v *verb.Spec, name string, req proto.Message) func(context.Context, *client.Operator) error {
+	queryOrigin := func(v *verb.Spec, name string, req proto.Message) func(context.Context, *client.Operator) error {
 		return func(ctx context.Context, o *client.Operator) error {
 			var response coorddv1.IdWhoseReply
 			if err := o.Ask(ctx, v.Name, name, req, &response); err != nil {
 				return err
 			}
-			r.Index, r.Origin = response.GetIndex(), response.GetOrigin()
+			r.Index = response.GetIndex()
+			r.Origin = response.GetOrigin()
 			return nil
 		}
 	}
@@ -199,26 +208,30 @@ func (q *idQuery) originRequest(r *coorddv1.IdInspectReply) func(context.Context
 	case p.GetLayout() == idgen.LayoutUUID8 || p.GetLayout() == idgen.FormatUUID7:
 		return func(ctx context.Context, o *client.Operator) error {
 			var response coorddv1.IdInspectReply
-			if err := o.Ask(ctx, verb.IDInspect.Name, "", &coorddv1.IdInspectRequest{Id: p.GetId(), Format: q.format}, &response); err != nil {
+			if err := o.Ask(ctx, verb.IDInspect.Name, "", &coorddv1.IdInspectRequest{Id: p.GetId(), Format: q.format},
+				&response); err != nil {
 				return err
 			}
-			r.Index, r.Origin, p.OwnDomain = response.GetIndex(), response.GetOrigin(), response.GetParts().GetOwnDomain()
+			r.Index = response.GetIndex()
+			r.Origin = response.GetOrigin()
+			p.OwnDomain = response.GetParts().GetOwnDomain()
 			return nil
 		}
 	case q.seq != "":
-		return whose(verb.IDWhose, q.seq, &coorddv1.IdWhoseRequest{Number: p.GetNumber()})
+		return queryOrigin(verb.IDWhose, q.seq, &coorddv1.IdWhoseRequest{Number: p.GetNumber()})
 	case q.pool != "":
 		t, err := time.Parse(time.RFC3339, p.GetTime())
 		if err != nil { // cannot happen: formatted by milliText
 			return func(context.Context, *client.Operator) error { return err }
 		}
-		return whose(verb.WorkerWhose, q.pool, &coorddv1.WorkerWhoseRequest{Worker: p.GetWorker(), Timestamp: t.UnixMilli()})
+		return queryOrigin(verb.WorkerWhose, q.pool,
+			&coorddv1.WorkerWhoseRequest{Worker: p.GetWorker(), Timestamp: t.UnixMilli()})
 	}
 	return nil
 }
 
 // printParts prints the fields and the origin of an ID.
-func printParts(cmd *cobra.Command, r *coorddv1.IdInspectReply, why string) error {
+func printParts(cmd *cobra.Command, r *coorddv1.IdInspectReply, reason string) error {
 	p, o := r.GetParts(), r.GetOrigin()
 	rows := [][]string{{"layout", p.GetLayout()}}
 	add := func(key, value string) { rows = append(rows, []string{key, value}) }
@@ -240,11 +253,12 @@ func printParts(cmd *cobra.Command, r *coorddv1.IdInspectReply, why string) erro
 		add("sequence ID", fmt.Sprint(p.GetSequenceId()))
 	}
 	switch {
-	case why != "":
-		add("origin", "unknown: "+why)
+	case reason != "":
+		add("origin", "unknown: "+reason)
 	case o == nil: // --offline
 	case !o.GetKnown():
-		add("origin", "not in the cluster's history: allocated too long ago, allocated in another namespace, or never allocated")
+		add("origin",
+			"not in the cluster's history: allocated too long ago, allocated in another namespace, or never allocated")
 	default:
 		for _, row := range originRows(p, o) {
 			add(row[0], row[1])
@@ -267,7 +281,8 @@ func domainNote(r *coorddv1.IdInspectReply) string {
 func originRows(p *coorddv1.IdParts, o *coorddv1.IdOrigin) [][]string {
 	var rows [][]string
 	if o.GetTsHi() != 0 {
-		rows = append(rows, []string{"pool", columnText(o.GetName())}, []string{"window", milliText(o.GetTsLo()) + " to " + milliText(o.GetTsHi())})
+		rows = append(rows, []string{"pool", columnText(o.GetName())},
+			[]string{"window", milliText(o.GetTsLo()) + " to " + milliText(o.GetTsHi())})
 	} else {
 		name := columnText(o.GetName())
 		if p.GetLayout() == idgen.FormatUUID7 {
@@ -280,12 +295,12 @@ func originRows(p *coorddv1.IdParts, o *coorddv1.IdOrigin) [][]string {
 		}
 		rows = append(rows, []string{"sequence", name}, []string{"range", text})
 	}
-	who := "none (allocated without a session)"
+	owner := "none (allocated without a session)"
 	if o.GetSession() != 0 {
-		who = fmt.Sprint(o.GetSession())
+		owner = fmt.Sprint(o.GetSession())
 	}
-	rows = append(rows, []string{"session", who}, []string{"owner", columnText(o.GetOwner())}, []string{"log index", fmt.Sprint(o.GetIndex())},
-		[]string{"wall clock", o.GetWall()})
+	rows = append(rows, []string{"session", owner}, []string{"owner", columnText(o.GetOwner())},
+		[]string{"log index", fmt.Sprint(o.GetIndex())}, []string{"wall clock", o.GetWall()})
 	return rows
 }
 
@@ -293,7 +308,8 @@ func originRows(p *coorddv1.IdParts, o *coorddv1.IdOrigin) [][]string {
 func (c *clientFlags) explainSequence(err error, name, flags string) error {
 	if e := (*client.Error)(nil); errors.As(err, &e) && e.Code == coorddv1.CodeSeqNotFound {
 		f := rejection(err, e)
-		f.message = fmt.Sprintf("sequence %q not found in namespace %q; create it with `coordd seq create %s%s`", name, c.namespace, shellQuote(name), flags)
+		f.message = fmt.Sprintf("sequence %q not found in namespace %q; create it with `coordd seq create %s%s`",
+			name, c.namespace, shellQuote(name), flags)
 		return f
 	}
 	return err

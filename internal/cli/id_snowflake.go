@@ -24,15 +24,17 @@ type timedFormat struct {
 }
 
 var timedFormats = map[string]timedFormat{
-	idgen.FormatSnowflake: {defaultSequence, idgen.SnowflakeWorkers, idgen.SnowflakeSteps, func(millis int64, worker, step int) (string, error) {
-		id, err := idgen.NewSnowflake(millis, worker, step)
-		return strconv.FormatInt(int64(id), 10), err
-	}},
+	idgen.FormatSnowflake: {defaultSequence, idgen.SnowflakeWorkers, idgen.SnowflakeSteps,
+		func(millis int64, worker, step int) (string, error) {
+			id, err := idgen.NewSnowflake(millis, worker, step)
+			return strconv.FormatInt(int64(id), 10), err
+		}},
 	// int53 has 6 worker bits instead of 10, so it needs a separate pool.
-	idgen.FormatInt53: {defaultSequence + "-int53", idgen.Int53Workers, idgen.Int53Steps, func(millis int64, worker, step int) (string, error) {
-		id, err := idgen.NewInt53(millis, worker, step)
-		return strconv.FormatInt(int64(id), 10), err
-	}},
+	idgen.FormatInt53: {defaultSequence + "-int53", idgen.Int53Workers, idgen.Int53Steps,
+		func(millis int64, worker, step int) (string, error) {
+			id, err := idgen.NewInt53(millis, worker, step)
+			return strconv.FormatInt(int64(id), 10), err
+		}},
 }
 
 // Limits on a worker lease's time window.
@@ -41,9 +43,9 @@ const (
 	longestWindow  = time.Duration(idgen.MaxWindow)
 )
 
-// span returns the window length needed for count IDs. A longer window would push the timestamps of
-// the worker's next IDs into the future.
-func (f *timedFormat) span(count int64) time.Duration {
+// windowLength returns the window length needed for count IDs. A longer window would push the
+// timestamps of the worker's next IDs into the future.
+func (f *timedFormat) windowLength(count int64) time.Duration {
 	return time.Duration((count+f.steps-1)/f.steps) * time.Millisecond
 }
 
@@ -58,10 +60,10 @@ func (c *clientFlags) nextTimed(cmd *cobra.Command, format, pool string, named b
 	if err := checkName("pool", pool); err != nil {
 		return err
 	}
-	if most := f.steps * longestWindow.Milliseconds(); count > most {
-		return usagef("invalid --count %d: format %s fits at most %d IDs in one window", count, format, most)
+	if maxCount := f.steps * longestWindow.Milliseconds(); count > maxCount {
+		return usagef("invalid --count %d: format %s fits at most %d IDs in one window", count, format, maxCount)
 	}
-	return c.connected(cmd, func(cl *client.Client) error {
+	return c.withClient(cmd, func(cl *client.Client) error {
 		w, err := leaseWorker(cmd.Context(), cl.Operator(), pool, &f, count)
 		if err != nil {
 			return err
@@ -78,10 +80,15 @@ func (c *clientFlags) nextTimed(cmd *cobra.Command, format, pool string, named b
 
 // leaseWorker leases a window for count IDs and immediately releases the worker ID. The caller
 // keeps exclusive use of the window, because later windows for that worker ID never overlap it.
-func leaseWorker(ctx context.Context, o *client.Operator, pool string, f *timedFormat, count int64) (*coorddv1.WorkerReply, error) {
+func leaseWorker(
+	ctx context.Context, o *client.Operator, pool string, f *timedFormat, count int64,
+) (*coorddv1.WorkerReply, error) {
 	w := &coorddv1.WorkerReply{}
-	req := &coorddv1.WorkerAcquireRequest{Workers: f.workers, Window: durationpb.New(max(f.span(count), shortestWindow)),
-		FirstWindow: durationpb.New(f.span(count))}
+	req := &coorddv1.WorkerAcquireRequest{
+		Workers:     f.workers,
+		Window:      durationpb.New(max(f.windowLength(count), shortestWindow)),
+		FirstWindow: durationpb.New(f.windowLength(count)),
+	}
 	acquire := func() error {
 		err := o.Execute(ctx, verb.WorkerAcquire.Name, pool, req, w)
 		// Leaders running 0.2.0 or earlier reject first_window.
@@ -94,7 +101,7 @@ func leaseWorker(ctx context.Context, o *client.Operator, pool string, f *timedF
 	err := acquire()
 	// The pool already exists with a different size. Accept it if it is smaller.
 	if codeOf(err) == coorddv1.CodeLimitMismatch {
-		if err = fits(ctx, o, pool, f); err == nil {
+		if err = checkPoolFitsLayout(ctx, o, pool, f); err == nil {
 			req.Workers = 0
 			err = acquire()
 		}
@@ -103,22 +110,24 @@ func leaseWorker(ctx context.Context, o *client.Operator, pool string, f *timedF
 		return nil, err
 	}
 	// If the release fails, the lease expires with its window.
-	_ = o.Execute(ctx, verb.WorkerRelease.Name, pool, &coorddv1.WorkerReleaseRequest{Worker: w.GetWorker(), Lease: w.GetLease()}, &coorddv1.WorkerReleaseReply{})
-	if room := (w.GetTsHi() - w.GetTsLo()) * f.steps; room < count {
-		return nil, fmt.Errorf("pool %q leased a window for %d IDs, but %d were requested", pool, room, count)
+	_ = o.Execute(ctx, verb.WorkerRelease.Name, pool,
+		&coorddv1.WorkerReleaseRequest{Worker: w.GetWorker(), Lease: w.GetLease()}, &coorddv1.WorkerReleaseReply{})
+	if capacity := (w.GetTsHi() - w.GetTsLo()) * f.steps; capacity < count {
+		return nil, fmt.Errorf("pool %q leased a window for %d IDs, but %d were requested", pool, capacity, count)
 	}
 	return w, nil
 }
 
-// fits returns an error if the pool has more workers than the layout can encode.
-func fits(ctx context.Context, o *client.Operator, pool string, f *timedFormat) error {
+// checkPoolFitsLayout returns an error if the pool has more workers than the layout can encode.
+func checkPoolFitsLayout(ctx context.Context, o *client.Operator, pool string, f *timedFormat) error {
 	r, err := read(ctx, o, verb.WorkerGet, pool, &coorddv1.WorkerPoolRequest{}, &coorddv1.WorkerPoolReply{})
 	if err != nil {
 		return err
 	}
 	if n := r.GetPool().GetWorkers(); n > f.workers {
 		return &failure{exit: exitError, code: coorddv1.CodeLimitMismatch,
-			err: fmt.Errorf("pool %q has %d workers, but this format supports at most %d; choose another pool with --pool", pool, n, f.workers)}
+			err: fmt.Errorf("pool %q has %d workers, but this format supports at most %d; "+
+				"choose another pool with --pool", pool, n, f.workers)}
 	}
 	return nil
 }

@@ -29,7 +29,8 @@ func idTimestampCommand(c *clientFlags) *cobra.Command {
 			return usagef("invalid --count %d: must be between 1 and %d", count, verb.MaxTimestamps)
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.TimestampReply, error) {
-			return read(ctx, o, verb.TSWindow, "", &coorddv1.TimestampRequest{Count: uint32(count)}, &coorddv1.TimestampReply{})
+			return read(ctx, o, verb.TSWindow, "", &coorddv1.TimestampRequest{Count: uint32(count)},
+				&coorddv1.TimestampReply{})
 		}, func(r *coorddv1.TimestampReply) error {
 			out := bufio.NewWriter(cmd.OutOrStdout())
 			for i := range int64(r.GetCount()) {

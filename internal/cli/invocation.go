@@ -12,7 +12,8 @@ import (
 // startedByGoRun reports whether this process was started by `go run`.
 func startedByGoRun() bool {
 	path, err := os.Executable()
-	return err == nil && (strings.Contains(path, string(filepath.Separator)+"go-build") || strings.Contains(path, "-d"+string(filepath.Separator)+"coordd"))
+	return err == nil && (strings.Contains(path, string(filepath.Separator)+"go-build") ||
+		strings.Contains(path, "-d"+string(filepath.Separator)+"coordd"))
 }
 
 // invocation returns the shell-quoted command that the user runs to start this program.

@@ -23,14 +23,17 @@ func lockCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "lock", Short: "Run commands under a lock; inspect and manage locks"}
 	parentCommand(cmd)
 	c := addClientFlags(cmd)
-	cmd.AddCommand(lockRunCommand(c), lockListCommand(c), lockGetCommand(c), lockWatchCommand(c), lockWhyCommand(c), lockReleaseCommand(c), lockResizeCommand(c),
-		lockMarksCommand(c), lockUnmarkCommand(c), lockGuardCommand())
+	cmd.AddCommand(lockRunCommand(c), lockListCommand(c), lockGetCommand(c), lockWatchCommand(c), lockWhyCommand(c),
+		lockReleaseCommand(c), lockResizeCommand(c), lockMarksCommand(c), lockUnmarkCommand(c), lockGuardCommand())
 	return cmd
 }
 
 func lockListCommand(c *clientFlags) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "ls [PREFIX]", Aliases: []string{"list"}, Short: "List locks that have holders or waiters", Args: atMost(1),
+		Use:               "ls [PREFIX]",
+		Aliases:           []string{"list"},
+		Short:             "List locks that have holders or waiters",
+		Args:              atMost(1),
 		ValidArgsFunction: c.completeNames(lockNames),
 		Long: "List the locks, semaphores and elections that have holders or waiters.\n\n" +
 			"IN-USE shows a semaphore's acquired and total permits. VALUE is the value\n" +
@@ -46,9 +49,10 @@ func lockListCommand(c *clientFlags) *cobra.Command {
 	from.addWithStale(cmd)
 	contains := addContains(cmd, "name")
 	order := "name"
-	cmd.Flags().StringVar(&order, "order", order, "sort order: name, waiting (most waiters first) or age (longest held first)")
+	cmd.Flags().StringVar(&order, "order", order,
+		"sort order: name, waiting (most waiters first) or age (longest held first)")
 	completeValues(cmd, "order", "name", "waiting", "age")
-	forThisCall(cmd.Flags(), "order")
+	commandLineOnly(cmd.Flags(), "order")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := from.check(); err != nil {
 			return err
@@ -61,7 +65,9 @@ func lockListCommand(c *clientFlags) *cobra.Command {
 			p.size = largestPage
 		}
 		return list(c, cmd, &p, &listing[*coorddv1.LockListReply]{
-			field: "locks", prefix: strings.Join(args, ""), header: []string{"NAME", "STATE", "OWNER", "FENCE", "EXPIRES", "QUEUE", "MODE", "IN-USE", "VALUE"},
+			field:   "locks",
+			prefix:  strings.Join(args, ""),
+			header:  []string{"NAME", "STATE", "OWNER", "FENCE", "EXPIRES", "QUEUE", "MODE", "IN-USE", "VALUE"},
 			request: listLocks(from, lockFilter{order: coorddv1.LockListRequest_Order(by), contains: *contains}),
 			rows: func(r *coorddv1.LockListReply) (rows [][]string) {
 				for _, l := range r.GetLocks() {
@@ -77,10 +83,14 @@ func lockListCommand(c *clientFlags) *cobra.Command {
 
 // lockRow returns a row of `lock ls`.
 func lockRow(l *coorddv1.Lock) []string {
-	row := []string{columnText(l.GetName()), l.GetState().String(), "", "", "", strconv.FormatUint(l.GetWaiting(), 10), "", permitsText(l), ""}
+	row := []string{columnText(l.GetName()), l.GetState().String(), "", "", "", strconv.FormatUint(l.GetWaiting(), 10),
+		"", permitsText(l), ""}
 	if hs := l.GetHolders(); len(hs) > 0 {
-		row[2], row[3] = columnText(hs[0].GetOwner()), strconv.FormatUint(hs[0].GetFence(), 10)
-		row[4], row[6], row[8] = seconds(hs[0].GetExpiresIn().AsDuration()), hs[0].GetMode().String(), valueText(hs[0].GetValue())
+		row[2] = columnText(hs[0].GetOwner())
+		row[3] = strconv.FormatUint(hs[0].GetFence(), 10)
+		row[4] = seconds(hs[0].GetExpiresIn().AsDuration())
+		row[6] = hs[0].GetMode().String()
+		row[8] = valueText(hs[0].GetValue())
 		if len(hs) > 1 {
 			row[2] += fmt.Sprintf("(+%d)", len(hs)-1)
 		}
@@ -112,7 +122,8 @@ func seconds(d time.Duration) string { return fmt.Sprintf("%.1fs", d.Seconds()) 
 // reportAge prints the age of a stale read to stderr.
 func reportAge(cmd *cobra.Command, index uint64, age *durationpb.Duration) {
 	if age != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "coordd: stale read at index %d; last leader contact %s ago\n", index, seconds(age.AsDuration()))
+		fmt.Fprintf(cmd.ErrOrStderr(), "coordd: stale read at index %d; last leader contact %s ago\n",
+			index, seconds(age.AsDuration()))
 	}
 }
 
@@ -132,7 +143,8 @@ func lockGetCommand(c *clientFlags) *cobra.Command {
 				return err
 			}
 			return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockGetReply, error) {
-				return read(ctx, o, from.verb(verb.LockGet), args[0], &coorddv1.LockGetRequest{MinIndex: from.minIndex}, &coorddv1.LockGetReply{})
+				return read(ctx, o, from.verb(verb.LockGet), args[0], &coorddv1.LockGetRequest{MinIndex: from.minIndex},
+					&coorddv1.LockGetReply{})
 			}, func(r *coorddv1.LockGetReply) error {
 				reportAge(cmd, r.GetIndex(), r.GetAge())
 				clock := wallClock{r.GetNow(), time.Now()}
@@ -163,11 +175,14 @@ func printLock(cmd *cobra.Command, l *coorddv1.Lock, clock wallClock) error {
 			if h.GetDelayed() {
 				state = "delayed"
 			}
-			rows = append(rows, []string{columnText(h.GetOwner()), fmt.Sprint(h.GetSession()), fmt.Sprint(h.GetFence()), h.GetMode().String(), seconds(h.GetExpiresIn().AsDuration()),
-				fmt.Sprint(h.GetCount()), state, valueText(h.GetValue()), metadataText(h.GetMetadata()), clock.format(h.GetSince())})
+			rows = append(rows, []string{columnText(h.GetOwner()), fmt.Sprint(h.GetSession()), fmt.Sprint(h.GetFence()),
+				h.GetMode().String(), seconds(h.GetExpiresIn().AsDuration()), fmt.Sprint(h.GetCount()), state,
+				valueText(h.GetValue()), metadataText(h.GetMetadata()), clock.format(h.GetSince())})
 		}
 		fmt.Fprintln(out)
-		if err := table(out, []string{"HOLDER", "SESSION", "FENCE", "MODE", "EXPIRES", "COUNT", "STATE", "VALUE", "METADATA", "SINCE"}, rows); err != nil {
+		err := table(out, []string{"HOLDER", "SESSION", "FENCE", "MODE", "EXPIRES", "COUNT", "STATE", "VALUE",
+			"METADATA", "SINCE"}, rows)
+		if err != nil {
 			return err
 		}
 	}
@@ -176,15 +191,15 @@ func printLock(cmd *cobra.Command, l *coorddv1.Lock, clock wallClock) error {
 	}
 	var rows [][]string
 	for i, w := range l.GetQueue() {
-		rows = append(rows, []string{columnText(w.GetOwner()), fmt.Sprint(w.GetSession()), fmt.Sprint(w.GetTicket()), w.GetMode().String(),
-			strconv.Itoa(i + 1), fmt.Sprint(w.GetCount()), clock.format(w.GetSince())})
+		rows = append(rows, []string{columnText(w.GetOwner()), fmt.Sprint(w.GetSession()), fmt.Sprint(w.GetTicket()),
+			w.GetMode().String(), strconv.Itoa(i + 1), fmt.Sprint(w.GetCount()), clock.format(w.GetSince())})
 	}
 	fmt.Fprintln(out)
 	if err := table(out, []string{"WAITER", "SESSION", "TICKET", "MODE", "POSITION", "COUNT", "SINCE"}, rows); err != nil {
 		return err
 	}
-	if more := l.GetWaiting() - min(l.GetWaiting(), uint64(len(l.GetQueue()))); more > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "coordd: waiters not shown: %d\n", more)
+	if omitted := l.GetWaiting() - min(l.GetWaiting(), uint64(len(l.GetQueue()))); omitted > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "coordd: waiters not shown: %d\n", omitted)
 	}
 	return nil
 }
@@ -233,11 +248,12 @@ func lockReleaseCommand(c *clientFlags) *cobra.Command {
 			do = func(ctx context.Context, o *client.Operator) (r *coorddv1.LockReleaseReply, err error) {
 				fence := h.fence
 				if fence == 0 {
-					if fence, err = onlyFence(ctx, o, name); err != nil {
+					if fence, err = soleHolderFence(ctx, o, name); err != nil {
 						return nil, err
 					}
 				}
-				return o.ForceRelease(ctx, name, &coorddv1.LockForceReleaseRequest{Fence: fence, Reason: reason, Now: now})
+				return o.ForceRelease(ctx, name,
+					&coorddv1.LockForceReleaseRequest{Fence: fence, Reason: reason, Now: now})
 			}
 		} else {
 			if now || reason != "" {
@@ -264,16 +280,21 @@ func lockReleaseCommand(c *clientFlags) *cobra.Command {
 }
 
 func lockResizeCommand(c *clientFlags) *cobra.Command {
-	cmd := &cobra.Command{Use: "resize NAME --limit N", Short: "Change the limit of a semaphore that is in use", Args: exactly(1), ValidArgsFunction: c.completeNames(lockNames),
+	cmd := &cobra.Command{
+		Use:               "resize NAME --limit N",
+		Short:             "Change the limit of a semaphore that is in use",
+		Args:              exactly(1),
+		ValidArgsFunction: c.completeNames(lockNames),
 		Long: "Change the limit of a semaphore that has holders or waiters. Later requests must\n" +
 			"specify the new limit.\n\n" +
 			"Raising the limit grants the additional permits immediately. Lowering it revokes\n" +
 			"no permits; new requests wait until enough permits have been released.\n\n" +
 			"You do not need to resize an unused semaphore: the next request sets its limit.",
-		Example: "  coordd lock resize builders --limit 8"}
+		Example: "  coordd lock resize builders --limit 8",
+	}
 	var limit uint64
 	cmd.Flags().Uint64Var(&limit, "limit", 0, "new number of permits")
-	forThisCall(cmd.Flags(), "limit")
+	commandLineOnly(cmd.Flags(), "limit")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkName("semaphore", args[0]); err != nil {
 			return err
@@ -285,8 +306,10 @@ func lockResizeCommand(c *clientFlags) *cobra.Command {
 			r := &coorddv1.LockResizeReply{}
 			err := o.Execute(ctx, verb.LockResize.Name, args[0], &coorddv1.LockResizeRequest{Limit: limit}, r)
 			if codeOf(err) == coorddv1.CodeNotFound { // an unused semaphore has no stored limit
-				fmt.Fprintf(cmd.ErrOrStderr(), "coordd: semaphore %q has no holders or waiters; the next request sets its limit\n", args[0])
-				r.Limit, err = limit, nil
+				fmt.Fprintf(cmd.ErrOrStderr(),
+					"coordd: semaphore %q has no holders or waiters; the next request sets its limit\n", args[0])
+				r.Limit = limit
+				err = nil
 			}
 			return r, err
 		}, func(r *coorddv1.LockResizeReply) error {
@@ -312,7 +335,8 @@ func readSecret(path string) ([]byte, error) {
 		return nil, fmt.Errorf("--secret-file: %w", err)
 	}
 	text := strings.Trim(strings.TrimSpace(string(files.DecodeText(b))), `"`)
-	for _, enc := range []*base64.Encoding{base64.StdEncoding, base64.RawStdEncoding, base64.URLEncoding, base64.RawURLEncoding} {
+	for _, enc := range []*base64.Encoding{base64.StdEncoding, base64.RawStdEncoding, base64.URLEncoding,
+		base64.RawURLEncoding} {
 		if secret, err := enc.DecodeString(text); err == nil && len(secret) > 0 {
 			return secret, nil
 		}
@@ -324,19 +348,19 @@ func readSecret(path string) ([]byte, error) {
 }
 
 // checkName validates a name locally, using the same rules as the server.
-func checkName(what, name string) error {
+func checkName(noun, name string) error {
 	err := subjects.CheckName(name)
 	switch {
 	case err == nil:
 		return nil
 	case name == "": // usually an unset variable in a script
-		return usagef("%s name %w", what, err)
+		return usagef("%s name %w", noun, err)
 	}
-	return &failure{exit: exitError, code: coorddv1.CodeBadName, err: fmt.Errorf("%s name %w", what, err)}
+	return &failure{exit: exitError, code: coorddv1.CodeBadName, err: fmt.Errorf("%s name %w", noun, err)}
 }
 
-// onlyFence returns the fencing token of a lock's only holder.
-func onlyFence(ctx context.Context, o *client.Operator, name string) (uint64, error) {
+// soleHolderFence returns the fencing token of a lock's only holder.
+func soleHolderFence(ctx context.Context, o *client.Operator, name string) (uint64, error) {
 	r, err := read(ctx, o, verb.LockGet, name, &coorddv1.LockGetRequest{}, &coorddv1.LockGetReply{})
 	switch holders := r.GetLock().GetHolders(); {
 	case err != nil:
@@ -344,7 +368,8 @@ func onlyFence(ctx context.Context, o *client.Operator, name string) (uint64, er
 	case len(holders) == 0:
 		return 0, &failure{exit: exitError, code: coorddv1.CodeNotHeld, err: fmt.Errorf("lock %q is not held", name)}
 	case len(holders) > 1:
-		return 0, usagef("lock %q has %d holders; list them with `coordd lock get` and select one with --fence", name, len(holders))
+		return 0, usagef("lock %q has %d holders; list them with `coordd lock get` and select one with --fence",
+			name, len(holders))
 	default:
 		return holders[0].GetFence(), nil
 	}
@@ -358,9 +383,13 @@ type lockFilter struct {
 }
 
 func listLocks(from readFlags, f lockFilter) lister[*coorddv1.LockListReply] {
-	return func(ctx context.Context, o *client.Operator, prefix string, size uint32, token string) (*coorddv1.LockListReply, error) {
-		return read(ctx, o, from.verb(verb.LockList), "", &coorddv1.LockListRequest{Prefix: prefix, PageSize: size, PageToken: token,
-			Order: f.order, Contains: f.contains, Elections: f.elections, MinIndex: from.minIndex}, &coorddv1.LockListReply{})
+	return func(
+		ctx context.Context, o *client.Operator, prefix string, size uint32, token string,
+	) (*coorddv1.LockListReply, error) {
+		return read(ctx, o, from.verb(verb.LockList), "",
+			&coorddv1.LockListRequest{Prefix: prefix, PageSize: size, PageToken: token,
+				Order: f.order, Contains: f.contains, Elections: f.elections, MinIndex: from.minIndex},
+			&coorddv1.LockListReply{})
 	}
 }
 

@@ -5,56 +5,70 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/cli/supervise"
+	"github.com/coordd/coordd/internal/compat"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
 // onceFlags are the flags of `lock run` for run-once jobs.
 type onceFlags struct {
-	key            string // for per and cron, set from the first response
+	key            string // for per, set from the first response
 	cron, timezone string
 	per, keep      time.Duration
 	quiet          bool
+	byTime         bool
 
-	started   time.Time // command start time; selects the scheduled run for cron
-	on        bool
-	conflicts bool // exit with --conflict-code if the job is already running
+	started        time.Time // command start time; selects the scheduled run for cron
+	enabled        bool
+	byTimeGiven    bool
+	warnings       string // all printed warnings
+	exitOnConflict bool   // exit with --conflict-code if the job is already running
 }
 
 func (o *onceFlags) add(f *pflag.FlagSet) {
-	f.StringVar(&o.key, "once", "", "run the command only if this job key is not marked done, and mark it done on success")
-	f.StringVar(&o.cron, "once-cron", "", "cron expression, such as '0 2 * * *'; like --once, but keyed by the most recent scheduled time")
+	f.StringVar(&o.key, "once", "",
+		"run the command only if this job key is not marked done, and mark it done on success")
+	f.StringVar(&o.cron, "once-cron", "",
+		"cron expression, such as '0 2 * * *'; like --once, but keyed by the most recent scheduled time")
 	f.StringVar(&o.timezone, "timezone", "", "time zone for --once-cron, such as Europe/Berlin (default UTC)")
-	f.DurationVar(&o.per, "once-per", 0, "run at most once per interval (such as 1h or 1d), according to the cluster's clock")
-	f.DurationVar(&o.keep, "once-keep", 0, "how long to keep the completion record (default 35 days; with --once-cron or --once-per, 10 times the interval, minimum 1h)")
-	f.BoolVar(&o.quiet, "quiet", false, "print nothing if the job is already done or running")
-	forThisCall(f, "once", "once-cron", "timezone", "once-per", "once-keep", "quiet")
+	f.DurationVar(&o.per, "once-per", 0,
+		"run at most once per interval (such as 1h or 1d), according to the cluster's clock")
+	f.DurationVar(&o.keep, "once-keep", 0, "how long to keep the completion record (default 35 days; "+
+		"with --once-cron or --once-per, 10 times the interval, minimum 1h)")
+	f.BoolVar(&o.quiet, "quiet", false, "print only warnings if the job is already done or running")
+	f.BoolVar(&o.byTime, "once-by-time", false, "identify a run of --once-cron by its scheduled time alone, so that "+
+		"editing the schedule repeats no run; set to false if several schedules share the lock")
+	commandLineOnly(f, "once", "once-cron", "timezone", "once-per", "once-keep", "quiet", "once-by-time")
 }
 
 func (o *onceFlags) check(f *pflag.FlagSet, run *lockRunFlags) error {
-	keyed, periodic, scheduled := f.Changed("once"), f.Changed("once-per"), f.Changed("once-cron")
+	keyed := f.Changed("once")
+	periodic := f.Changed("once-per")
+	scheduled := f.Changed("once-cron")
 	o.started = time.Now()
-	o.on, o.conflicts = keyed || periodic || scheduled, f.Changed("conflict-code") || run.conflictCode != exitConflict
+	o.enabled = keyed || periodic || scheduled
+	o.byTimeGiven = f.Changed("once-by-time")
+	o.exitOnConflict = f.Changed("conflict-code") || run.conflictCode != exitConflict
 	switch {
-	case !o.on && (f.Changed("once-keep") || o.quiet):
+	case !o.enabled && (f.Changed("once-keep") || o.quiet):
 		return usagef("--once-keep and --quiet require --once, --once-cron or --once-per")
 	case !scheduled && f.Changed("timezone"):
 		return usagef("--timezone requires --once-cron")
-	case !o.on:
+	case o.byTimeGiven && !scheduled && !keyed: // --once can name a scheduled run by its key
+		return usagef("--once-by-time requires --once-cron or --once")
+	case !o.enabled:
 	case keyed && periodic:
 		return usagef("--once cannot be combined with --once-per")
 	case scheduled && (keyed || periodic):
@@ -72,7 +86,8 @@ func (o *onceFlags) check(f *pflag.FlagSet, run *lockRunFlags) error {
 	case run.shared || run.limit != 0:
 		return usagef("--shared and --limit cannot be used for a run-once job, which requires an exclusive lock")
 	case run.holdAtLeast != 0:
-		return usagef("--hold-at-least cannot be used for a run-once job: the completion record already prevents a second run")
+		return usagef(
+			"--hold-at-least cannot be used for a run-once job: the completion record already prevents a second run")
 	case run.onLost == "ignore":
 		return usagef("--on-lost ignore cannot be used for a run-once job: the next holder could run it concurrently")
 	}
@@ -80,16 +95,22 @@ func (o *onceFlags) check(f *pflag.FlagSet, run *lockRunFlags) error {
 }
 
 // begin acquires the lock, unless the job is already done.
-func (o *onceFlags) begin(ctx context.Context, s *client.Session, name string, opts []client.LockOption) (_ client.Hold, err error) {
-	switch {
-	case o.key != "": // a retry after an outage keeps the same key
-	case o.cron != "":
-		o.key, err = s.CronKey(ctx, name, o.cron, o.timezone, time.Since(o.started))
-	default:
+func (o *onceFlags) begin(
+	ctx context.Context, s *client.Session, name string, opts []client.LockOption,
+) (_ client.Hold, err error) {
+	ctx = verb.WithWarningHandler(ctx, func(warning string) { o.warn(name, warning) })
+	// A retry after an outage keeps the period's key and the schedule's start time.
+	if o.per != 0 && o.key == "" {
 		o.key, err = s.PeriodKey(ctx, name, o.per)
+		if err != nil {
+			return nil, err
+		}
 	}
-	if err != nil {
-		return nil, err
+	if o.cron != "" {
+		opts = append(opts, client.Cron(o.cron, o.timezone), client.StartedAgo(time.Since(o.started)))
+	}
+	if o.byTimeGiven {
+		opts = append(opts, client.ByTime(o.byTime))
 	}
 	if o.keep != 0 {
 		opts = append(opts, client.KeepMark(o.keep))
@@ -109,22 +130,21 @@ func (o *onceFlags) zoneWarning() string {
 	if o.cron == "" || o.timezone != "" || offset == 0 && otherSeason == 0 {
 		return ""
 	}
-	return "--once-cron is evaluated in UTC, but this machine uses another time zone; set --timezone to the zone of your scheduler"
+	return "--once-cron is evaluated in UTC, but this machine uses another time zone; " +
+		"set --timezone to the zone of your scheduler"
 }
 
-// boundaryLogger prints the client's warning about a period boundary, and discards all other
-// messages.
-type boundaryLogger struct {
-	hclog.Logger
-	out io.Writer
-}
-
-func newBoundaryLogger(out io.Writer) hclog.Logger { return boundaryLogger{hclog.NewNullLogger(), out} }
-
-func (l boundaryLogger) Warn(message string, _ ...any) {
-	if strings.Contains(message, "period boundary") {
-		fmt.Fprintf(l.out, "coordd: --once-per: %s; use --once-cron\n", message)
+// warn prints a warning of the leader once, also with --quiet.
+func (o *onceFlags) warn(name, warning string) {
+	if strings.Contains(o.warnings, warning) {
+		return
 	}
+	o.warnings += warning + "\n"
+	if o.per != 0 {
+		fmt.Fprintf(os.Stderr, "coordd: --once-per: %s; use --once-cron\n", warning)
+		return
+	}
+	fmt.Fprintf(os.Stderr, "coordd: warning: %s: %s\n", columnText(name), warning)
 }
 
 // jobSkipped describes why a job was skipped. It does not indicate a failure.
@@ -135,17 +155,21 @@ func (l jobSkipped) Error() string { return string(l) }
 // skipped returns a jobSkipped if err means that the job is done or running elsewhere, and nil
 // otherwise.
 func (o *onceFlags) skipped(name string, err error) error {
-	job := columnText(name) + " " + columnText(o.key)
+	job := func(key string) string { return columnText(name) + " " + columnText(key) }
 	if done, ok := errors.AsType[*client.DoneError](err); ok {
 		at, layout := done.Mark.DoneAt.Local(), time.TimeOnly
 		if at.Format(time.DateOnly) != time.Now().Format(time.DateOnly) {
 			layout += " on " + time.DateOnly
 		}
-		return jobSkipped(fmt.Sprintf("%s: already done by %s at %s", job, columnText(cmp.Or(done.Mark.Owner, unnamedOwner)), at.Format(layout)))
+		return jobSkipped(fmt.Sprintf("%s: already done by %s at %s",
+			job(done.Mark.Key), columnText(cmp.Or(done.Mark.Owner, unnamedOwner)), at.Format(layout)))
 	}
-	if locked, ok := errors.AsType[*client.LockedError](err); ok && errors.Is(err, client.ErrRunning) && !o.conflicts {
-		return jobSkipped(fmt.Sprintf("%s: already being run by %s (fence %d); use --wait to take over if that run fails", job,
-			columnText(cmp.Or(locked.Holder, unnamedOwner)), locked.Fence))
+	locked, ok := errors.AsType[*client.LockedError](err)
+	running, hasKey := errors.AsType[*verb.JobError](err)
+	if ok && hasKey && errors.Is(err, client.ErrRunning) && !o.exitOnConflict {
+		return jobSkipped(
+			fmt.Sprintf("%s: already being run by %s (fence %d); use --wait to take over if that run fails",
+				job(running.Key), columnText(cmp.Or(locked.Holder, unnamedOwner)), locked.Fence))
 	}
 	return nil
 }
@@ -156,12 +180,57 @@ func markJob(j *client.Job, end supervise.Result, sigs <-chan os.Signal) error {
 	if end.Interrupted {
 		return errors.New("the command was interrupted by a signal")
 	}
-	if end.KilledOrphans {
-		return errors.New("the command left background processes that had to be killed; make the command wait for them, or use --keep-daemons")
+	if end.KilledOrphans && !compat.JobOrphans.Enabled() {
+		return errors.New("the command left background processes that had to be killed; " +
+			"make the command wait for them, use --keep-daemons, or " + compat.JobOrphans.Hint("mark the job done"))
 	}
 	wait := newInterruptible(sigs) // only a second signal aborts the request
 	defer wait.stop()
 	return j.Done(context.Background())
+}
+
+// commandFailure is the failure report for a job's command.
+type commandFailure struct {
+	code   int // negative if the command has no exit code
+	reason string
+}
+
+func (f commandFailure) Error() string         { return f.reason }
+func (f commandFailure) FailureReason() string { return f.reason }
+func (f commandFailure) ExitCode() int         { return f.code }
+
+// commandFailureOf explains why a command with the given result did not complete its job.
+func commandFailureOf(end supervise.Result, err error, maxHoldReached bool) commandFailure {
+	_, signaled := errors.AsType[exitStatus](err)
+	switch {
+	case errors.Is(err, supervise.ErrNotStarted):
+		return commandFailure{exitCode(notStarted("", err)), "command could not be started"}
+	case signaled:
+		return commandFailure{-1, "interrupted before the command started"}
+	case err != nil:
+		return commandFailure{-1, "command could not be supervised"}
+	case end.Lost && maxHoldReached:
+		return commandFailure{end.Code, "--max-hold reached"}
+	case end.Lost:
+		return commandFailure{end.Code, "lock was about to expire"}
+	case end.Interrupted:
+		return commandFailure{end.Code, "interrupted by a signal"}
+	case end.Code == 0 && end.KilledOrphans && !compat.JobOrphans.Enabled():
+		return commandFailure{0, "background processes were killed"}
+	}
+	return commandFailure{end.Code, "command failed"}
+}
+
+// failJob reports a failure and releases the lock, unless the job has completed or lost its lock.
+func failJob(j *client.Job, s *client.Session, cause commandFailure, sigs <-chan os.Signal) error {
+	if j.Valid() != nil {
+		return nil
+	}
+	wait := newInterruptible(sigs) // only a second signal aborts the request
+	defer wait.stop()
+	ctx, cancel := context.WithTimeout(context.Background(), s.Remaining())
+	defer cancel()
+	return j.Fail(ctx, cause)
 }
 
 func lockMarksCommand(c *clientFlags) *cobra.Command {
@@ -174,11 +243,16 @@ func lockMarksCommand(c *clientFlags) *cobra.Command {
 	p.add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return list(c, cmd, &p, &listing[*coorddv1.LockMarksReply]{
-			field: "marks", prefix: strings.Join(args, ""), header: []string{"NAME", "KEY", "OWNER", "FENCE", "DONE", "EXPIRES"}, request: listMarks,
+			field:   "marks",
+			prefix:  strings.Join(args, ""),
+			header:  []string{"NAME", "KEY", "OWNER", "FENCE", "DONE", "EXPIRES"},
+			request: listMarks,
 			rows: func(r *coorddv1.LockMarksReply) (rows [][]string) {
 				for _, k := range r.GetMarks() {
-					rows = append(rows, []string{columnText(k.GetName()), columnText(k.GetKey()), columnText(k.GetOwner()), strconv.FormatUint(k.GetFence(), 10),
-						k.GetDoneAt().AsTime().Local().Format(time.RFC3339), k.GetExpiresIn().AsDuration().Round(time.Second).String()})
+					rows = append(rows, []string{columnText(k.GetName()), columnText(k.GetKey()),
+						columnText(k.GetOwner()), strconv.FormatUint(k.GetFence(), 10),
+						k.GetDoneAt().AsTime().Local().Format(time.RFC3339),
+						k.GetExpiresIn().AsDuration().Round(time.Second).String()})
 				}
 				return rows
 			},
@@ -187,8 +261,11 @@ func lockMarksCommand(c *clientFlags) *cobra.Command {
 	return cmd
 }
 
-func listMarks(ctx context.Context, o *client.Operator, prefix string, size uint32, token string) (*coorddv1.LockMarksReply, error) {
-	return read(ctx, o, verb.LockMarks, "", &coorddv1.LockMarksRequest{Prefix: prefix, PageSize: size, PageToken: token}, &coorddv1.LockMarksReply{})
+func listMarks(
+	ctx context.Context, o *client.Operator, prefix string, size uint32, token string,
+) (*coorddv1.LockMarksReply, error) {
+	return read(ctx, o, verb.LockMarks, "",
+		&coorddv1.LockMarksRequest{Prefix: prefix, PageSize: size, PageToken: token}, &coorddv1.LockMarksReply{})
 }
 
 // markedNames lists the locks that have completion records, for shell completion.
@@ -201,13 +278,23 @@ func markedNames(ctx context.Context, o *client.Operator, typed string) (names [
 }
 
 func lockUnmarkCommand(c *clientFlags) *cobra.Command {
-	cmd := &cobra.Command{Use: "unmark NAME [KEY]", Short: "Delete a completion record so that a job can run again", Args: atMost(2),
-		Example: "  coordd lock unmark nightly 2026-12-22\n  coordd lock unmark nightly --all", ValidArgsFunction: c.completeNames(markedNames)}
+	cmd := &cobra.Command{
+		Use:               "unmark NAME [KEY]",
+		Short:             "Delete a completion record so that a job can run again",
+		Args:              atMost(2),
+		Example:           "  coordd lock unmark nightly 2026-12-22\n  coordd lock unmark nightly --all",
+		ValidArgsFunction: c.completeNames(markedNames),
+	}
 	all := cmd.Flags().Bool("all", false, "delete all completion records for the lock")
-	forThisCall(cmd.Flags(), "all")
+	byTime := cmd.Flags().Bool("by-time", false,
+		"delete the completion records of all cron keys with the scheduled time of KEY")
+	commandLineOnly(cmd.Flags(), "all", "by-time")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 || *all == (len(args) == 2) {
 			return usagef("unmark requires a lock name and either a key or --all")
+		}
+		if *all && *byTime {
+			return usagef("--by-time cannot be combined with --all")
 		}
 		name, key := args[0], strings.Join(args[1:], "")
 		if err := checkName("lock", name); err != nil {
@@ -217,8 +304,13 @@ func lockUnmarkCommand(c *clientFlags) *cobra.Command {
 			return usagef("job key %w", err)
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockUnmarkReply, error) {
+			req := &coorddv1.LockUnmarkRequest{Key: key, All: *all, ByTime: *byTime}
 			r := &coorddv1.LockUnmarkReply{}
-			return r, o.Execute(ctx, verb.LockUnmark.Name, name, &coorddv1.LockUnmarkRequest{Key: key, All: *all}, r)
+			err := o.Execute(ctx, verb.LockUnmark.Name, name, req, r)
+			if e, ok := errors.AsType[*client.Error](err); ok && verb.IsUnknownField(e.Code, e.Message, e.Details) {
+				e.Message = "the leader does not support --by-time: finish upgrading the cluster"
+			}
+			return r, err
 		}, func(r *coorddv1.LockUnmarkReply) error {
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "completion records deleted: %d\n", r.GetDeleted())
 			return err

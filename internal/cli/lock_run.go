@@ -38,7 +38,8 @@ func lockRunCommand(c *clientFlags) *cobra.Command {
 			"  COORDD_SESSION    session ID\n" +
 			"  COORDD_DEADLINE   initial lock expiry, in Unix milliseconds; renewals\n" +
 			"                    extend the lock but do not update this value\n" +
-			"  COORDD_ONCE_KEY   job key, for run-once jobs\n\n" +
+			"  COORDD_ONCE_KEY   job key, for run-once jobs\n" +
+			"  COORDD_ONCE_TIME  scheduled time of a cron or period job (RFC 3339, UTC)\n\n" +
 			"If renewals fail, COMMAND receives SIGTERM shortly before the lock expires (see\n" +
 			"--grace) and SIGKILL at expiry, before another client can acquire the lock. If\n" +
 			"the lock has already been lost, COMMAND receives both signals immediately. It is\n" +
@@ -48,7 +49,8 @@ func lockRunCommand(c *clientFlags) *cobra.Command {
 			"The job is marked done if COMMAND exits with 0 and no leftover processes had to\n" +
 			"be killed. Otherwise the next invocation retries it. coordd exits with 0 if the\n" +
 			"job is done, or if it is running and neither --wait nor --conflict-code is set.\n" +
-			"For a scheduled job, pass the scheduler's expression to --once-cron.\n\n" +
+			"For a scheduled job, pass the scheduler's expression to --once-cron.\n" +
+			"`coordd job get` shows the recent attempts.\n\n" +
 			"The signals INT, TERM, HUP, QUIT, USR1, USR2, ALRM, WINCH and CONT are forwarded\n" +
 			"to COMMAND. Duplicate stop signals, such as those from timeout(1), are ignored.\n" +
 			"TSTP is forwarded only if there is no terminal. On a terminal, Ctrl-Z suspends\n" +
@@ -61,7 +63,7 @@ func lockRunCommand(c *clientFlags) *cobra.Command {
 			"  6         permission denied (--denied-code)\n" +
 			"  126, 127  COMMAND could not be started\n" +
 			"  128+n     COMMAND was killed by signal n",
-		Annotations: map[string]string{annotationInterrupt: "own", annotationRuns: "yes"},
+		Annotations: map[string]string{annotationInterrupt: "own", annotationRunsChild: "yes"},
 		Example: "  # Run now, or exit with code 3 if the lock is held\n" +
 			"  coordd lock run billing/42 -- ./nightly-report\n\n" +
 			"  # Wait up to ten minutes for the lock\n" +
@@ -75,7 +77,8 @@ func lockRunCommand(c *clientFlags) *cobra.Command {
 			"  # Run a job once per key\n" +
 			"  coordd lock run nightly --once 2026-12-22 -- ./nightly-report\n\n" +
 			"  # Run a cron job on only one of several hosts\n" +
-			"  coordd lock run nightly --once-cron '0 2 * * *' --timezone Europe/Berlin --wait 1h --quiet -- ./nightly-report",
+			"  coordd lock run nightly --once-cron '0 2 * * *' --timezone Europe/Berlin --once-by-time " +
+			"--wait 1h --quiet -- ./nightly-report",
 		Args:              nameAndCommand,
 		ValidArgsFunction: c.completeNames(lockNames),
 	}
@@ -86,7 +89,8 @@ func lockRunCommand(c *clientFlags) *cobra.Command {
 	f.BoolVar(&o.shared, "shared", false, "acquire the lock in shared (read) mode")
 	f.IntVar(&o.limit, "limit", 0, "use a semaphore with this many permits instead of a lock")
 	f.IntVar(&o.count, "count", 1, "number of permits to acquire; requires --limit")
-	f.DurationVar(&o.holdAtLeast, "hold-at-least", 0, "hold the lock for at least this long after the command starts, even if it exits sooner")
+	f.DurationVar(&o.holdAtLeast, "hold-at-least", 0,
+		"hold the lock for at least this long after the command starts, even if it exits sooner")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		// Reject an explicit 0, so that a script that computes the limit does not silently get a
 		// plain lock.
@@ -96,7 +100,7 @@ func lockRunCommand(c *clientFlags) *cobra.Command {
 		if err := o.once.check(f, &o); err != nil {
 			return err
 		}
-		path, err := c.beforeRun(cmd, args, "lock", &o)
+		path, err := c.prepareRun(cmd, args, "lock", &o)
 		if err != nil {
 			return err
 		}
@@ -110,7 +114,8 @@ func nameAndCommand(cmd *cobra.Command, args []string) error {
 	call := strings.TrimPrefix(cmd.CommandPath(), "coordd ")
 	switch dash := cmd.ArgsLenAtDash(); {
 	case dash < 0:
-		return usagef("missing -- before the command: coordd %s NAME%s -- COMMAND [ARGUMENT...]", call, requiredFlags(cmd))
+		return usagef("missing -- before the command: coordd %s NAME%s -- COMMAND [ARGUMENT...]",
+			call, requiredFlags(cmd))
 	case dash != 1:
 		return usagef("%s requires exactly one name before --, got %d", call, dash)
 	case len(args) < 2:
@@ -119,15 +124,17 @@ func nameAndCommand(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// beforeRun validates the flags and the name, and resolves the command's path. The path is empty if
-// no command was given.
-func (c *clientFlags) beforeRun(cmd *cobra.Command, args []string, what string, o *lockRunFlags) (path string, err error) {
+// prepareRun validates the flags and the name, and resolves the command's path. The path is empty
+// if no command was given.
+func (c *clientFlags) prepareRun(
+	cmd *cobra.Command, args []string, noun string, o *lockRunFlags,
+) (path string, err error) {
 	o.graceGiven = cmd.Flags().Changed("grace")
 	if err = o.check(); err == nil {
 		err = c.check()
 	}
 	if err == nil {
-		err = checkName(what, args[0])
+		err = checkName(noun, args[0])
 	}
 	if err != nil || len(args) == 1 {
 		return "", err
@@ -151,30 +158,40 @@ func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags,
 	wait := newInterruptible(sigs)
 	defer wait.stop()
 	h, err := c.acquire(wait.ctx, name, o)
-	if late, ok := errors.AsType[jobSkipped](err); ok {
+	if skipped, ok := errors.AsType[jobSkipped](err); ok {
 		if !o.once.quiet {
-			warn("%v", late)
+			warn("%v", skipped)
 		}
 		return nil
 	} else if err != nil {
 		return wait.explain(err)
 	}
 	stopped := wait.stop()
-	if err := o.keepSecret(h.session); err != nil {
+	if err := o.writeSecretFile(h.session); err != nil {
 		return errors.Join(err, h.client.Close())
 	}
-	defer o.dropSecret()
+	defer o.removeSecretFile()
 
 	run := supervise.NewRunID()
 	watchdog, err := supervise.WatchdogCommand(run)
 	if err != nil {
 		return errors.Join(err, h.client.Close())
 	}
-	opts := supervise.Options{Path: path, Argv: argv, Grace: o.grace, KeepOnLost: o.onLost == "ignore", KeepDaemons: o.keepDaemons, Warn: warn, Watchdog: watchdog,
+	opts := supervise.Options{
+		Path:        path,
+		Argv:        argv,
+		Grace:       o.grace,
+		KeepOnLost:  o.onLost == "ignore",
+		KeepDaemons: o.keepDaemons,
+		Warn:        warn,
+		Watchdog:    watchdog,
 		// Allow 10 ms of slack, because the two Remaining calls are not simultaneous.
-		MaxHoldReached: func() bool { return o.maxHold > 0 && h.session.Remaining()-h.lock.Remaining() > 10*time.Millisecond },
-		LossReason:     h.lossReason,
-		Env:            runEnv(name, c.namespace, h, run)}
+		MaxHoldReached: func() bool {
+			return o.maxHold > 0 && h.session.Remaining()-h.lock.Remaining() > 10*time.Millisecond
+		},
+		LossReason: h.lossReason,
+		Env:        runEnv(name, c.namespace, h, run),
+	}
 	var end supervise.Result
 	began := time.Now()
 	if stopped != nil { // a signal raced with the grant: do not start the command
@@ -182,18 +199,28 @@ func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags,
 	} else {
 		end, err = supervise.Run(h.lock, opts, sigs)
 	}
-	if job, ok := h.lock.(*client.Job); ok && err == nil && !end.Lost && end.Code == 0 {
-		if err := markJob(job, end, sigs); err != nil {
-			warn("the command succeeded, but the job was not marked done and may run again: %v", err)
-			end.Code = o.lostCode
+	if job, ok := h.lock.(*client.Job); ok {
+		cause := commandFailureOf(end, err, opts.MaxHoldReached())
+		if err == nil && !end.Lost && end.Code == 0 {
+			if err := markJob(job, end, sigs); err != nil {
+				warn("the command succeeded, but the job was not marked done and may run again: %v", err)
+				end.Code = o.lostCode
+			}
 		}
+		if err := failJob(job, h.session, cause, sigs); err != nil {
+			warn("failed to record the job's exit code: %v", err)
+		}
+	} else if err == nil && !end.Lost && h.verifyLost(sigs, errOut) {
+		end.Lost = true
+		warn("%s %q was lost before its release: %s",
+			o.noun(), name, supervise.LossCause(h.lock.Context(), h.lossReason()))
 	}
 	if end.Lost {
 		acknowledgeForcedRelease(h, c.timeout)
 	} else if err == nil && !end.Interrupted {
 		extendHold(h.lock, o.holdAtLeast-time.Since(began), sigs)
 	}
-	if cErr := closeBeforeExpiry(h.client, h.session, sigs); cErr != nil && !end.Lost {
+	if cErr := h.close(sigs); cErr != nil && !end.Lost {
 		warn("failed to confirm the release of %s %q (%v); it expires within %v", o.noun(), name, cErr, o.ttl)
 	}
 	switch {
@@ -211,11 +238,11 @@ func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags,
 // stop signal arrives. This prevents a short job from running twice when it is scheduled on two
 // hosts with slightly different clocks.
 func extendHold(l client.Hold, left time.Duration, sigs <-chan os.Signal) {
-	over := time.NewTimer(left)
-	defer over.Stop()
+	timer := time.NewTimer(left)
+	defer timer.Stop()
 	for {
 		select {
-		case <-over.C:
+		case <-timer.C:
 			return
 		case <-l.Context().Done():
 			return
@@ -227,25 +254,59 @@ func extendHold(l client.Hold, left time.Duration, sigs <-chan os.Signal) {
 	}
 }
 
+// verifyLost reports whether the lock was lost before the work ended. The event of a forced release
+// can be late or missing, and closing the session does not reveal the loss.
+func (h *heldLock) verifyLost(sigs <-chan os.Signal, errOut io.Writer) bool {
+	leaseEnd := time.Now().Add(h.lock.Remaining())
+	if h.lock.Valid() != nil {
+		return true
+	}
+	err := runBeforeExpiry(h.session, sigs, func() error { return h.lock.Verify(context.Background()) })
+	switch {
+	case errors.Is(err, errSecondSignal):
+		h.abandoned = true
+	case h.lock.Valid() != nil:
+		return time.Now().Before(leaseEnd) // an expiry during the check does not affect the work
+	case err != nil:
+		fmt.Fprintf(errOut, "coordd: the work ended within its lease, but a forced release is not ruled out: %v\n", err)
+	}
+	return false
+}
+
+// close releases the lock, unless the user has already interrupted the cleanup.
+func (h *heldLock) close(sigs <-chan os.Signal) error {
+	if h.abandoned {
+		return errSecondSignal
+	}
+	return closeBeforeExpiry(h.client, h.session, sigs)
+}
+
+var errSecondSignal = errors.New("interrupted by a second signal")
+
 // closeBeforeExpiry closes the client's session, which releases its locks. It stops waiting for the
 // response when the session expires or a second stop signal arrives.
 func closeBeforeExpiry(c *client.Client, s *client.Session, sigs <-chan os.Signal) error {
+	return runBeforeExpiry(s, sigs, c.Close)
+}
+
+// runBeforeExpiry returns the result of request, or nil if the session expires first.
+func runBeforeExpiry(s *client.Session, sigs <-chan os.Signal, request func() error) error {
 	// Read the remaining time first, because Close immediately invalidates the local session.
-	over := time.NewTimer(s.Remaining())
-	defer over.Stop()
-	closed := make(chan error, 1)
-	go func() { closed <- c.Close() }() // may run until the process exits
+	timer := time.NewTimer(s.Remaining())
+	defer timer.Stop()
+	result := make(chan error, 1)
+	go func() { result <- request() }() // may run until the process exits
 	var stop supervise.StopRequest
 	stop.Repeated() // record the first stop signal, so that duplicates are ignored
 	for {
 		select {
-		case err := <-closed:
+		case err := <-result:
 			return err
 		case s := <-sigs:
 			if supervise.IsStopSignal(s) && stop.Repeated() {
-				return errors.New("interrupted by a second signal")
+				return errSecondSignal
 			}
-		case <-over.C:
+		case <-timer.C:
 			return nil
 		}
 	}
@@ -253,18 +314,18 @@ func closeBeforeExpiry(c *client.Client, s *client.Session, sigs <-chan os.Signa
 
 // lossReason drains the session's events and returns the server's reason for the lock loss, or ""
 // if none was reported.
-func (h *holding) lossReason() (why string) {
+func (h *heldLock) lossReason() (reason string) {
 	for {
 		select {
 		case e, open := <-h.session.Events():
 			switch {
 			case !open:
-				return why
+				return reason
 			case e.Kind == client.EventLost && e.Fence == h.lock.Fence():
-				why = e.Reason
+				reason = e.Reason
 			}
 		default:
-			return why
+			return reason
 		}
 	}
 }
@@ -272,16 +333,17 @@ func (h *holding) lossReason() (why string) {
 // acknowledgeForcedRelease notifies the server that work under a force-released lock has stopped,
 // which makes the lock available again. It waits up to limit for the release to complete.
 // Otherwise, the server keeps the lock unavailable until the session would have expired.
-func acknowledgeForcedRelease(h *holding, limit time.Duration) {
+func acknowledgeForcedRelease(h *heldLock, limit time.Duration) {
 	if !errors.Is(context.Cause(h.lock.Context()), client.ErrForced) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	_ = h.lock.Unlock(ctx) // returns ErrForced
-	_ = retry(ctx, func() (again bool, err error) {
+	_ = retry(ctx, func() (retryable bool, err error) {
 		info, err := h.client.LockInfo(ctx, h.lock.Name())
-		if err == nil && slices.ContainsFunc(info.Holders, func(x client.HolderInfo) bool { return x.Fence == h.lock.Fence() }) {
+		if err == nil &&
+			slices.ContainsFunc(info.Holders, func(x client.HolderInfo) bool { return x.Fence == h.lock.Fence() }) {
 			return true, errors.New("lock is still held")
 		}
 		return false, err
@@ -291,11 +353,11 @@ func acknowledgeForcedRelease(h *holding, limit time.Duration) {
 // interruptible provides a context that is canceled by the first stop signal. Cleanup has no time
 // limit, but a second stop signal exits the process.
 type interruptible struct {
-	ctx    context.Context
-	cancel context.CancelFunc
-	ended  chan struct{}
-	done   chan struct{}
-	got    os.Signal // valid once ended is closed
+	ctx      context.Context
+	cancel   context.CancelFunc
+	ended    chan struct{}
+	done     chan struct{}
+	received os.Signal // valid once ended is closed
 }
 
 func newInterruptible(sigs <-chan os.Signal) *interruptible {
@@ -312,8 +374,8 @@ func newInterruptible(sigs <-chan os.Signal) *interruptible {
 				case !supervise.IsStopSignal(s):
 				case stop.Repeated():
 					supervise.ExitBy(s)
-				case i.got == nil:
-					i.got = s
+				case i.received == nil:
+					i.received = s
 					i.cancel()
 				}
 			case <-i.done:
@@ -333,7 +395,7 @@ func (i *interruptible) stop() os.Signal {
 	}
 	<-i.ended
 	i.cancel()
-	return i.got
+	return i.received
 }
 
 // explain replaces err with exit code 128+n if signal n interrupted the operation.
@@ -363,11 +425,15 @@ func notStarted(command string, err error) error {
 }
 
 // runEnv returns the environment for a command that runs under a lock.
-func runEnv(name, namespace string, h *holding, run string) []string {
+func runEnv(name, namespace string, h *heldLock, run string) []string {
 	set := lockVariables(name, namespace, h.lock)
 	set["COORDD_SESSION"] = strconv.FormatUint(h.session.ID(), 10)
 	if job, ok := h.lock.(*client.Job); ok {
 		set["COORDD_ONCE_KEY"] = job.Key()
+		set["COORDD_ONCE_TIME"] = "" // hides the time of an enclosing job
+		if at := job.ScheduledTime(); !at.IsZero() {
+			set["COORDD_ONCE_TIME"] = at.Format(time.RFC3339)
+		}
 	}
 	return supervise.Environ(run, set)
 }
@@ -391,10 +457,16 @@ func deadlineText(l supervise.Hold) string {
 
 // lockGuardCommand returns the hidden command `coordd lock guard RUN`, which runs the watchdog.
 func lockGuardCommand() *cobra.Command {
-	return &cobra.Command{Use: "guard RUN", Hidden: true, Args: exactly(1), PersistentPreRun: withoutSettings, RunE: func(cmd *cobra.Command, args []string) error {
-		if err := supervise.RunWatchdog(cmd.InOrStdin(), args[0]); err != nil {
-			return usagef("%w", err)
-		}
-		return nil
-	}}
+	return &cobra.Command{
+		Use:              "guard RUN",
+		Hidden:           true,
+		Args:             exactly(1),
+		PersistentPreRun: withoutSettings,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := supervise.RunWatchdog(cmd.InOrStdin(), args[0]); err != nil {
+				return usagef("%w", err)
+			}
+			return nil
+		},
+	}
 }

@@ -45,33 +45,40 @@ type lockRunFlags struct {
 	waitForever bool
 }
 
-// addRunning adds the flags shared by all commands that run a child process while holding a lock or
-// reservation.
-func (o *lockRunFlags) addRunning(cmd *cobra.Command, noun string) {
+// addChildFlags adds the flags shared by all commands that run a child process while holding a lock
+// or reservation.
+func (o *lockRunFlags) addChildFlags(cmd *cobra.Command, noun string) {
 	f := cmd.Flags()
-	f.DurationVar(&o.ttl, "ttl", 15*time.Second, "session TTL: the "+noun+" expires this long after its last renewal, 1s to 24h")
+	f.DurationVar(&o.ttl, "ttl", 15*time.Second,
+		"session TTL: the "+noun+" expires this long after its last renewal, 1s to 24h")
 	f.IntVar(&o.lostCode, "lost-code", exitLost, "exit code when the "+noun+" is lost")
-	f.IntVar(&o.unreachableCode, "unreachable-code", exitUnreachable, "exit code when the cluster is unreachable or has no leader")
+	f.IntVar(&o.unreachableCode, "unreachable-code", exitUnreachable,
+		"exit code when the cluster is unreachable or has no leader")
 	f.IntVar(&o.deniedCode, "denied-code", exitDenied, "exit code when permission is denied")
-	f.BoolVar(&o.keepDaemons, "keep-daemons", false, "do not kill background processes that the command leaves behind; they continue without the "+noun)
+	f.BoolVar(&o.keepDaemons, "keep-daemons", false,
+		"do not kill background processes that the command leaves behind; they continue without the "+noun)
 }
 
 // add adds the flags of the commands that acquire a lock.
 func (o *lockRunFlags) add(cmd *cobra.Command) {
-	o.addRunning(cmd, "lock")
+	o.addChildFlags(cmd, "lock")
 	f := cmd.Flags()
 	waitDefault := ""
 	if o.wait == "" {
 		waitDefault = " (default no wait)"
 	}
-	f.StringVar(&o.wait, "wait", o.wait, "how long to wait for the lock, including during outages: a duration or forever"+waitDefault)
-	f.DurationVar(&o.grace, "grace", 0, "time between SIGTERM and SIGKILL (default one fifth of --ttl or --max-hold, whichever is shorter, at most 5s)")
-	f.StringVar(&o.onLost, "on-lost", "term", "action when the lock is lost: term stops the command, ignore lets it continue")
+	f.StringVar(&o.wait, "wait", o.wait,
+		"how long to wait for the lock, including during outages: a duration or forever"+waitDefault)
+	f.DurationVar(&o.grace, "grace", 0,
+		"time between SIGTERM and SIGKILL (default one fifth of --ttl or --max-hold, whichever is shorter, at most 5s)")
+	f.StringVar(&o.onLost, "on-lost", "term",
+		"action when the lock is lost: term stops the command, ignore lets it continue")
 	completeValues(cmd, "on-lost", "term", "ignore")
 	completeValues(cmd, "wait", "forever", "10s")
 	f.StringVar(&o.owner, "owner", "", "holder name shown to other clients (default program, PID and host)")
 	f.DurationVar(&o.delay, "delay", 0, "lock-delay: how long the lock remains unavailable after it is lost")
-	f.DurationVar(&o.maxHold, "max-hold", 0, "maximum time to hold the lock, after which the command is stopped (default unlimited)")
+	f.DurationVar(&o.maxHold, "max-hold", 0,
+		"maximum time to hold the lock, after which the command is stopped (default unlimited)")
 	flagvalue.MetadataVar(f, &o.metadata, "metadata", "metadata to attach to the lock, visible to other clients")
 	f.IntVar(&o.conflictCode, "conflict-code", exitConflict, "exit code when the lock is not acquired")
 }
@@ -87,7 +94,8 @@ func checkOwnerAndMetadata(owner string, metadata map[string]string) error {
 	case len(owner) > verb.MaxOwnerBytes:
 		return usagef("invalid --owner: %d bytes exceeds the limit of %d", len(owner), verb.MaxOwnerBytes)
 	case size > verb.MaxMetadataBytes:
-		return usagef("invalid --metadata: %d bytes of keys and values exceeds the limit of %d", size, verb.MaxMetadataBytes)
+		return usagef("invalid --metadata: %d bytes of keys and values exceeds the limit of %d",
+			size, verb.MaxMetadataBytes)
 	}
 	return nil
 }
@@ -123,7 +131,8 @@ func (o *lockRunFlags) check() error {
 	if err := checkOwnerAndMetadata(o.owner, o.metadata); err != nil {
 		return err
 	}
-	for flag, code := range map[string]int{"conflict-code": o.conflictCode, "lost-code": o.lostCode, "unreachable-code": o.unreachableCode, "denied-code": o.deniedCode} {
+	for flag, code := range map[string]int{"conflict-code": o.conflictCode, "lost-code": o.lostCode,
+		"unreachable-code": o.unreachableCode, "denied-code": o.deniedCode} {
 		if code < 0 || code > 255 {
 			return usagef("invalid --%s %d: must be between 0 and 255", flag, code)
 		}
@@ -169,17 +178,19 @@ func (o *lockRunFlags) noun() string {
 	return "lock"
 }
 
-// holding is an acquired lock with its session and client.
-type holding struct {
+// heldLock is an acquired lock with its session and client.
+type heldLock struct {
 	client  *client.Client
 	session *client.Session
 	lock    client.Hold
+
+	abandoned bool // a second signal has interrupted the cleanup
 }
 
 // acquire opens a session and acquires the lock. With --wait, it retries during outages and reports
 // the first outage on stderr.
-func (c *clientFlags) acquire(ctx context.Context, name string, o *lockRunFlags) (*holding, error) {
-	opts := []client.Option{client.WithTTL(o.ttl), client.WithLogger(newBoundaryLogger(os.Stderr))}
+func (c *clientFlags) acquire(ctx context.Context, name string, o *lockRunFlags) (*heldLock, error) {
+	opts := []client.Option{client.WithTTL(o.ttl)}
 	if o.owner != "" {
 		opts = append(opts, client.WithOwner(o.owner))
 	}
@@ -188,44 +199,44 @@ func (c *clientFlags) acquire(ctx context.Context, name string, o *lockRunFlags)
 	if err != nil {
 		return nil, o.remapExitCode(err)
 	}
-	h := &holding{client: cl}
+	h := &heldLock{client: cl}
 	err = w.retry(ctx, func(ctx context.Context) error { return o.attempt(ctx, w, h, name) })
 	if err == nil {
 		return h, nil
 	}
-	defer closeSoon(cl)
+	defer closeWithTimeout(cl)
 	// Do not diagnose an interrupt.
 	if _, own := errors.AsType[*failure](err); own || ctx.Err() != nil {
 		return nil, err
 	}
-	if late := o.once.skipped(name, err); late != nil {
-		return nil, late
+	if skipped := o.once.skipped(name, err); skipped != nil {
+		return nil, skipped
 	}
 	return nil, o.notAcquired(ctx, cl, name, c.clientFailure(ctx, cl, err), err)
 }
 
 // attempt closes the previous attempt's session and acquires the lock in a new session.
-func (o *lockRunFlags) attempt(ctx context.Context, w *outageWait, h *holding, name string) (err error) {
-	opening, cancel := w.bound(ctx)
+func (o *lockRunFlags) attempt(ctx context.Context, w *outageWait, h *heldLock, name string) (err error) {
+	openCtx, cancel := w.attemptContext(ctx)
 	defer cancel()
 	if h.session != nil {
-		if err := retire(opening, h.client, h.session); err != nil {
+		if err := closeAbandonedSession(openCtx, h.client, h.session); err != nil {
 			return err
 		}
 	}
-	if h.session, err = h.client.NewSession(opening); err != nil {
+	if h.session, err = h.client.NewSession(openCtx); err != nil {
 		return err
 	}
 	if err := o.rejectSelfDeadlock(ctx, h.client, name); err != nil {
 		return err
 	}
-	h.lock, err = o.acquire(ctx, h.session, name, w.remainder())
+	h.lock, err = o.acquire(ctx, h.session, name, w.remaining())
 	return err
 }
 
 // acquireFailure diagnoses a failed acquisition and closes the client.
 func (c *clientFlags) acquireFailure(ctx context.Context, cl *client.Client, err error) error {
-	defer closeSoon(cl)
+	defer closeWithTimeout(cl)
 	if ctx.Err() != nil { // do not diagnose an interrupt
 		return err
 	}
@@ -255,7 +266,9 @@ func (o *lockRunFlags) rejectSelfDeadlock(ctx context.Context, cl *client.Client
 			continue
 		}
 		free -= h.Count
-		if info.Limit == 0 && o.shared && h.Mode == client.Shared || info.Limit != 0 && free >= needs {
+		bothShared := info.Limit == 0 && o.shared && h.Mode == client.Shared
+		enoughPermits := info.Limit != 0 && free >= needs
+		if bothShared || enoughPermits {
 			continue
 		}
 		code, _ := coorddv1.LookupCode(coorddv1.CodeDeadlock)
@@ -266,7 +279,9 @@ func (o *lockRunFlags) rejectSelfDeadlock(ctx context.Context, cl *client.Client
 }
 
 // acquire acquires the lock, semaphore, leadership or job that the flags select.
-func (o *lockRunFlags) acquire(ctx context.Context, s *client.Session, name string, wait time.Duration) (client.Hold, error) {
+func (o *lockRunFlags) acquire(
+	ctx context.Context, s *client.Session, name string, wait time.Duration,
+) (client.Hold, error) {
 	var opts []client.LockOption
 	if !o.waitForever {
 		opts = append(opts, client.Wait(wait)) // 0 means a single attempt
@@ -283,14 +298,14 @@ func (o *lockRunFlags) acquire(ctx context.Context, s *client.Session, name stri
 	var l *client.Lock
 	var err error
 	switch {
-	case o.once.on:
+	case o.once.enabled:
 		return o.once.begin(ctx, s, name, opts)
 	case o.election:
-		lead, err := s.Election(name).Campaign(ctx, []byte(o.value), opts...)
+		leadership, err := s.Election(name).Campaign(ctx, []byte(o.value), opts...)
 		if err != nil {
 			return nil, err
 		}
-		return lead, nil
+		return leadership, nil
 	case o.limit > 0:
 		l, err = s.Semaphore(name, o.limit).Acquire(ctx, o.count, opts...)
 	case o.shared:
@@ -326,7 +341,7 @@ func (o *lockRunFlags) notAcquired(ctx context.Context, cl *client.Client, name 
 	var f *failure
 	if codeOf(err) == coorddv1.CodeLimitMismatch && o.limit > 0 && errors.As(err, &f) {
 		if info, iErr := cl.LockInfo(ctx, name); iErr == nil && info.Limit > 0 {
-			f.message = otherLimit(info, o.limit)
+			f.message = limitMismatchText(info, o.limit)
 		}
 	}
 	if !errors.As(err, &f) || f.exit != exitConflict {
@@ -347,21 +362,24 @@ func (o *lockRunFlags) notAcquired(ctx context.Context, cl *client.Client, name 
 	return f
 }
 
-// otherLimit returns the message for a semaphore that is in use with a different limit.
-func otherLimit(l client.LockInfo, limit int) string {
+// limitMismatchText returns the message for a semaphore that is in use with a different limit.
+func limitMismatchText(l client.LockInfo, limit int) string {
 	const shown = 3
-	var who []string
+	var holders []string
 	for _, h := range l.Holders[:min(len(l.Holders), shown)] {
-		who = append(who, fmt.Sprintf("%s holds %d (fence %d)", columnText(cmp.Or(h.Owner, unnamedOwner)), h.Count, h.Fence))
+		holders = append(holders,
+			fmt.Sprintf("%s holds %d (fence %d)", columnText(cmp.Or(h.Owner, unnamedOwner)), h.Count, h.Fence))
 	}
-	if more := len(l.Holders) - shown; more > 0 {
-		who = append(who, fmt.Sprintf("%d more holding", more))
+	if omitted := len(l.Holders) - shown; omitted > 0 {
+		holders = append(holders, fmt.Sprintf("%d more holding", omitted))
 	}
 	if l.Waiting > 0 {
-		who = append(who, fmt.Sprintf("%d waiting", l.Waiting))
+		holders = append(holders, fmt.Sprintf("%d waiting", l.Waiting))
 	}
-	return fmt.Sprintf("semaphore %q is in use with a limit of %d, not %d: %s; run `coordd lock resize %s --limit %d`, or wait until it has no holders or waiters%s",
-		l.Name, l.Limit, limit, strings.Join(who, ", "), shellQuote(l.Name), limit, codeSuffix(coorddv1.CodeLimitMismatch))
+	return fmt.Sprintf("semaphore %q is in use with a limit of %d, not %d: %s; "+
+		"run `coordd lock resize %s --limit %d`, or wait until it has no holders or waiters%s",
+		l.Name, l.Limit, limit, strings.Join(holders, ", "), shellQuote(l.Name), limit,
+		codeSuffix(coorddv1.CodeLimitMismatch))
 }
 
 // waitTimeoutError adds the current state of the lock to a wait timeout error.
@@ -379,12 +397,15 @@ func (o *lockRunFlags) waitTimeoutError(f *failure, l client.LockInfo) {
 		text += "; it has since been released"
 	default:
 		h := l.Holders[0]
-		d.Holder, d.Fence, d.ExpiresIn = h.Owner, h.Fence, durationpb.New(max(h.ExpiresIn, 0))
-		who := h.Owner
-		if who == "" {
-			who = unnamedOwner
+		d.Holder = h.Owner
+		d.Fence = h.Fence
+		d.ExpiresIn = durationpb.New(max(h.ExpiresIn, 0))
+		owner := h.Owner
+		if owner == "" {
+			owner = unnamedOwner
 		}
-		text += fmt.Sprintf(": held by %s (fence %d, expires in %.1f s)", columnText(who), h.Fence, h.ExpiresIn.Seconds())
+		text += fmt.Sprintf(": held by %s (fence %d, expires in %.1f s)",
+			columnText(owner), h.Fence, h.ExpiresIn.Seconds())
 		if n := len(l.Holders) - 1; n > 0 {
 			text += fmt.Sprintf(" and %d more", n)
 		}
@@ -393,8 +414,8 @@ func (o *lockRunFlags) waitTimeoutError(f *failure, l client.LockInfo) {
 	f.message = text + codeSuffix(code.Code)
 }
 
-// keepSecret writes the session secret to --secret-file, if set.
-func (o *lockRunFlags) keepSecret(s *client.Session) error {
+// writeSecretFile writes the session secret to --secret-file, if set.
+func (o *lockRunFlags) writeSecretFile(s *client.Session) error {
 	if o.secretFile == "" {
 		return nil
 	}
@@ -408,7 +429,7 @@ func writeSecret(path string, secret []byte) error {
 		_, err := fmt.Println(base64.StdEncoding.EncodeToString(secret))
 		return err
 	}
-	if err := replaceable(path); err != nil {
+	if err := checkReplaceable(path); err != nil {
 		return fmt.Errorf("--secret-file: %w", err)
 	}
 	// A process that has the old file open must not see the new secret.
@@ -426,8 +447,8 @@ func writeSecret(path string, secret []byte) error {
 	return nil
 }
 
-// dropSecret removes the secret file once the session has ended.
-func (o *lockRunFlags) dropSecret() { removeSecret(o.secretFile) }
+// removeSecretFile removes the secret file once the session has ended.
+func (o *lockRunFlags) removeSecretFile() { removeSecret(o.secretFile) }
 
 func removeSecret(path string) {
 	if path != "" && path != dash {

@@ -56,7 +56,8 @@ func manualName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.Comma
 func manualPage(cmd *cobra.Command) string {
 	var b strings.Builder
 	name := manualName(cmd)
-	fmt.Fprintf(&b, ".TH \"%s\" 1 \"\" \"coordd %s\" \"coordd manual\"\n", roff(strings.ToUpper(name)), roff(daemon.Version))
+	fmt.Fprintf(&b, ".TH \"%s\" 1 \"\" \"coordd %s\" \"coordd manual\"\n",
+		roff(strings.ToUpper(name)), roff(daemon.Version))
 	b.WriteString(".nh\n.ad l\n") // hyphenation would break flag names
 	fmt.Fprintf(&b, ".SH NAME\n%s \\- %s\n.SH SYNOPSIS\n.nf\n", roff(name), roff(cmd.Short))
 	for _, line := range synopsis(cmd) {
@@ -76,16 +77,16 @@ func manualPage(cmd *cobra.Command) string {
 		writeText(&b, cmd.Example)
 	}
 	b.WriteString(".SH SEE ALSO\n")
-	var also []string
+	var seeAlso []string
 	if cmd.HasParent() {
-		also = append(also, manualName(cmd.Parent()))
+		seeAlso = append(seeAlso, manualName(cmd.Parent()))
 	}
 	for _, c := range shownCommands(cmd) {
-		also = append(also, manualName(c))
+		seeAlso = append(seeAlso, manualName(c))
 	}
-	for i, a := range also {
+	for i, a := range seeAlso {
 		comma := ","
-		if i == len(also)-1 {
+		if i == len(seeAlso)-1 {
 			comma = ""
 		}
 		fmt.Fprintf(&b, ".BR %s (1)%s\n", roff(a), comma)
@@ -153,7 +154,16 @@ func roff(s string) string {
 		b.WriteString(`\&`)
 	}
 	for _, r := range s {
-		if mark, ok := map[rune]string{'\\': `\e`, '-': `\-`, '\'': `\(aq`, '"': `\(dq`, '`': `\(ga`, '^': `\(ha`, '~': `\(ti`}[r]; ok {
+		mark, ok := map[rune]string{
+			'\\': `\e`,
+			'-':  `\-`,
+			'\'': `\(aq`,
+			'"':  `\(dq`,
+			'`':  `\(ga`,
+			'^':  `\(ha`,
+			'~':  `\(ti`,
+		}[r]
+		if ok {
 			b.WriteString(mark)
 		} else if r > unicode.MaxASCII {
 			fmt.Fprintf(&b, `\[u%04X]`, r)

@@ -33,8 +33,9 @@ func memberCommand() *cobra.Command {
 			"  coordd member remove n1",
 	}
 	parentCommand(cmd)
-	cmd.AddCommand(memberListCommand(), memberWatchCommand(), memberApplyCommand(), memberAddCommand(), memberRemoveCommand(), memberReplaceCommand(),
-		memberCanStopCommand(), memberPromoteCommand(), memberStandbyCommand(), memberRecoverCommand())
+	cmd.AddCommand(memberListCommand(), memberWatchCommand(), memberApplyCommand(), memberAddCommand(),
+		memberRemoveCommand(), memberReplaceCommand(), memberCanStopCommand(), memberPromoteCommand(),
+		memberStandbyCommand(), memberRecoverCommand())
 	return cmd
 }
 
@@ -60,8 +61,8 @@ func memberTable(cmd *cobra.Command, members []*coorddv1.Member) error {
 		for _, k := range slices.Sorted(maps.Keys(m.GetMetadata())) {
 			metadata = append(metadata, k+"="+m.GetMetadata()[k])
 		}
-		rows = append(rows, []string{m.GetName(), m.GetRole(), m.GetAddress(), strconv.FormatBool(m.GetLeader()), strconv.FormatBool(m.GetReachable()),
-			m.GetId(), columnText(strings.Join(metadata, ","))})
+		rows = append(rows, []string{m.GetName(), m.GetRole(), m.GetAddress(), strconv.FormatBool(m.GetLeader()),
+			strconv.FormatBool(m.GetReachable()), m.GetId(), columnText(strings.Join(metadata, ","))})
 	}
 	return table(cmd.OutOrStdout(), []string{"NAME", "ROLE", "ADDRESS", "LEADER", "REACHABLE", "ID", "METADATA"}, rows)
 }
@@ -85,7 +86,9 @@ func completeMember(c *clientFlags) cobra.CompletionFunc {
 }
 
 // awaitVoter waits up to --timeout for a learner to be promoted to voter.
-func (c *clientFlags) awaitVoter(ctx context.Context, cmd *cobra.Command, o *client.Operator, r *coorddv1.MemberReply, err error) (*coorddv1.MemberReply, error) {
+func (c *clientFlags) awaitVoter(
+	ctx context.Context, cmd *cobra.Command, o *client.Operator, r *coorddv1.MemberReply, err error,
+) (*coorddv1.MemberReply, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -111,17 +114,19 @@ func (c *clientFlags) awaitVoter(ctx context.Context, cmd *cobra.Command, o *cli
 			return nil, fmt.Errorf("member %q was removed before it became a voter", name)
 		}
 		if bar.due() {
-			share, more := catchUp(ctx, o, list, name)
-			bar.show(name+" is catching up", share, more)
+			fraction, detail := learnerProgress(ctx, o, list, name)
+			bar.show(name+" is catching up", fraction, detail)
 		}
 		r = &coorddv1.MemberReply{Index: list.GetIndex(), Member: m}
 	}
 	return r, nil
 }
 
-// catchUp queries the leader for a learner's progress. The completed fraction is negative if
-// unknown.
-func catchUp(ctx context.Context, o *client.Operator, list *coorddv1.MemberListReply, name string) (share float64, more string) {
+// learnerProgress queries the leader for a learner's progress. The completed fraction is negative
+// if unknown.
+func learnerProgress(
+	ctx context.Context, o *client.Operator, list *coorddv1.MemberListReply, name string,
+) (fraction float64, detail string) {
 	ctx, cancel := context.WithTimeout(ctx, progressPeriod)
 	defer cancel()
 	for _, m := range list.GetMembers() {
@@ -136,9 +141,11 @@ func catchUp(ctx context.Context, o *client.Operator, list *coorddv1.MemberListR
 			switch {
 			case p.GetName() != name:
 			case p.GetSnapshotSize() > 0:
-				return float64(p.GetSnapshotSent()) / float64(p.GetSnapshotSize()), "of snapshot, total " + bytesText(p.GetSnapshotSize())
+				return float64(p.GetSnapshotSent()) / float64(p.GetSnapshotSize()), "of snapshot, total " +
+					bytesText(p.GetSnapshotSize())
 			case p.GetMatch() > 0:
-				return float64(p.GetMatch()) / float64(max(st.GetLastIndex(), 1)), fmt.Sprintf("entry %d of %d", p.GetMatch(), st.GetLastIndex())
+				return float64(p.GetMatch()) / float64(max(st.GetLastIndex(), 1)), fmt.Sprintf("entry %d of %d",
+					p.GetMatch(), st.GetLastIndex())
 			}
 		}
 	}
@@ -152,7 +159,8 @@ func printChange(cmd *cobra.Command, format string, votesLater bool) func(*coord
 		x := r.GetMember()
 		_, err := fmt.Fprintf(cmd.OutOrStdout(), format+"\n", x.GetName(), x.GetRole(), x.GetAddress())
 		if err == nil && x.GetRole() == "learner" && votesLater {
-			fmt.Fprintf(cmd.ErrOrStderr(), "%s becomes a voter once its node is running and has caught up; run `coordd status` to see its progress.\n", x.GetName())
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s becomes a voter once its node is running and has caught up; "+
+				"run `coordd status` to see its progress.\n", x.GetName())
 		}
 		return err
 	}
@@ -186,10 +194,11 @@ func memberAddCommand() *cobra.Command {
 	f.StringVar(&req.Address, "address", "", "peer address of the new member, as host:port")
 	f.BoolVar(&req.Learner, "learner", false, "keep the member as a learner until 'coordd member promote'")
 	flagvalue.MetadataVar(f, &req.Metadata, "metadata", "metadata to attach to the member")
-	forThisCall(f, "address", "learner", "metadata")
+	commandLineOnly(f, "address", "learner", "metadata")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		votesLater := !req.Learner
-		if req.Name = args[0]; req.Address == "" {
+		req.Name = args[0]
+		if req.Address == "" {
 			return usagef("member add requires --address, the peer address of %s as host:port", args[0])
 		}
 		if err := checkMemberAddress(req.Address); err != nil {
@@ -244,7 +253,7 @@ func memberReplaceCommand() *cobra.Command {
 	req := &coorddv1.MemberReplaceRequest{}
 	cmd.Flags().StringVar(&req.Address, "address", "", "new peer address, as host:port (default unchanged)")
 	cmd.Flags().BoolVar(&req.Force, "force", false, "replace the member even if it is reachable")
-	forThisCall(cmd.Flags(), "address", "force")
+	commandLineOnly(cmd.Flags(), "address", "force")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req.Name = args[0]
 		if req.Address != "" {
@@ -262,7 +271,8 @@ func memberReplaceCommand() *cobra.Command {
 				r, err = o.ReplaceMember(ctx, req)
 			}
 			if err == nil && !req.Force && *c.format == outputText {
-				fmt.Fprintf(cmd.ErrOrStderr(), "The old node of %s is unreachable, so its state is unknown; stop it if it is still running.\n", req.Name)
+				fmt.Fprintf(cmd.ErrOrStderr(), "The old node of %s is unreachable, so its state is unknown; "+
+					"stop it if it is still running.\n", req.Name)
 			}
 			return c.awaitVoter(ctx, cmd, o, r, err)
 		}, printChange(cmd, "replaced member %s, now a %s at %s", true))
@@ -282,10 +292,12 @@ func reachableAddress(err error) string {
 // confirmReplaceHealthy prompts before replacing a reachable member. It returns nil if the user
 // confirms.
 func confirmReplaceHealthy(cmd *cobra.Command, name, at string) error {
-	if isInteractive(cmd) && confirmed(cmd, fmt.Sprintf("%s is reachable at %s. Replacing it permanently invalidates its data directory. Continue?", name, at)) {
+	if isInteractive(cmd) && confirmed(cmd, fmt.Sprintf(
+		"%s is reachable at %s. Replacing it permanently invalidates its data directory. Continue?", name, at)) {
 		return nil
 	}
-	return usagef("%s is reachable at %s and was not replaced; to replace its data directory, stop the node first or use --force; "+
+	return usagef("%s is reachable at %s and was not replaced; to replace its data directory, "+
+		"stop the node first or use --force; "+
 		"if a second node has the same name, rename that node", name, at)
 }
 
@@ -316,7 +328,7 @@ func memberStandbyCommand() *cobra.Command {
 	cmd.ValidArgsFunction = completeMember(c)
 	var off bool
 	cmd.Flags().BoolVar(&off, "off", false, "allow the member to become leader again")
-	forThisCall(cmd.Flags(), "off")
+	commandLineOnly(cmd.Flags(), "off")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.MemberReply, error) {
 			return o.SetStandby(ctx, args[0], !off)

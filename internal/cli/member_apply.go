@@ -45,9 +45,10 @@ func memberApplyCommand() *cobra.Command {
 	a := &memberApplier{}
 	f := cmd.Flags()
 	f.BoolVar(&a.dryRun, "dry-run", false, "print the plan and change nothing")
-	f.DurationVar(&a.wait, "wait", 5*time.Minute, "how long to wait for each step, such as a new node starting and catching up")
+	f.DurationVar(&a.wait, "wait", 5*time.Minute,
+		"how long to wait for each step, such as a new node starting and catching up")
 	f.BoolVar(&a.removeOnly, "remove-only", false, "only remove unlisted members; add no member and change no role")
-	forThisCall(f, "dry-run", "wait", "remove-only")
+	commandLineOnly(f, "dry-run", "wait", "remove-only")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if a.wait <= 0 {
 			return usagef("invalid --wait %v: must be positive", a.wait)
@@ -55,13 +56,15 @@ func memberApplyCommand() *cobra.Command {
 		if a.desired, err = readMemberList(args[0]); err != nil {
 			return localFailure(err)
 		}
-		if a.out, a.notes = cmd.OutOrStdout(), cmd.ErrOrStderr(); *c.format != outputText {
+		a.out = cmd.OutOrStdout()
+		a.notes = cmd.ErrOrStderr()
+		if *c.format != outputText {
 			a.out = a.notes
 		}
 		connect := func(ctx context.Context, opts ...client.Option) (*client.Client, error) {
 			return c.connect(ctx, append(opts, client.WithNATSOptions(nats.ConnectHandler(a.conn.Store)))...)
 		}
-		return c.connectedBy(cmd, connect, func(cl *client.Client) error {
+		return c.withClientFrom(cmd, connect, func(cl *client.Client) error {
 			a.operator = cl.Operator()
 			if err := a.run(cmd.Context()); err != nil || *c.format == outputText {
 				return err
@@ -90,20 +93,20 @@ type memberApplier struct {
 	wait       time.Duration
 	out, notes io.Writer // the plan and completed steps; warnings and reasons for waiting
 
-	operator  *client.Operator
-	conn      atomic.Pointer[nats.Conn] // the operator's connection
-	clusterID string
-	moves     int // reconnects since the last completed step
+	operator   *client.Operator
+	conn       atomic.Pointer[nats.Conn] // the operator's connection
+	clusterID  string
+	reconnects int // reconnects since the last completed step
 
 	plan    []memberplan.Step // as printed
 	pending *memberplan.Step  // the step in progress, if any
 	applied []memberplan.Step
 }
 
-// notYet is the reason why `member apply` must wait before it continues.
-type notYet struct{ error }
+// waitError is the reason why `member apply` must wait before it continues.
+type waitError struct{ error }
 
-func notYetf(format string, args ...any) error { return notYet{fmt.Errorf(format, args...)} }
+func waitErrorf(format string, args ...any) error { return waitError{fmt.Errorf(format, args...)} }
 
 func (a *memberApplier) run(ctx context.Context) error {
 	current, _, err := a.observe(ctx)
@@ -156,7 +159,9 @@ func (a *memberApplier) printPlan() error {
 			text += "Dry run: nothing was changed.\n"
 		}
 	}
-	voters := slices.DeleteFunc(slices.Clone(a.desired), func(m memberplan.Member) bool { return m.Role == memberplan.Learner })
+	voters := slices.DeleteFunc(slices.Clone(a.desired), func(m memberplan.Member) bool {
+		return m.Role == memberplan.Learner
+	})
 	if n := len(voters); n%2 == 0 {
 		fmt.Fprintf(a.notes, "warning: %d voters tolerate no more failures than %d; list an odd number\n", n, n-1)
 	}
@@ -166,7 +171,9 @@ func (a *memberApplier) printPlan() error {
 
 // completeStep retries for up to --wait until one more step is done or none is left.
 func (a *memberApplier) completeStep(ctx context.Context) (finished bool, err error) {
-	deadline, before, noted := time.Now().Add(a.wait), len(a.applied), ""
+	deadline := time.Now().Add(a.wait)
+	before := len(a.applied)
+	lastNote := ""
 	for sent := false; ; {
 		finished, err = a.advance(ctx)
 		if finished || err == nil && len(a.applied) > before {
@@ -186,9 +193,9 @@ func (a *memberApplier) completeStep(ctx context.Context) (finished bool, err er
 			return false, &failure{exit: exitError, code: coorddv1.CodeBusy,
 				err: fmt.Errorf("timed out after %v: %w; run the command again to continue", a.wait, err)}
 		}
-		if err.Error() != noted {
-			noted = err.Error()
-			fmt.Fprintln(a.notes, "waiting: "+noted)
+		if err.Error() != lastNote {
+			lastNote = err.Error()
+			fmt.Fprintln(a.notes, "waiting: "+lastNote)
 		}
 		select {
 		case <-ctx.Done():
@@ -204,7 +211,8 @@ func isTransient(err error) bool {
 	if errors.As(err, &e) && e.Retryable {
 		return true
 	}
-	return errors.As(err, new(notYet)) || errors.Is(err, client.ErrOutcomeUnknown) || errors.Is(err, client.ErrNoLeader) ||
+	return errors.As(err, new(waitError)) || errors.Is(err, client.ErrOutcomeUnknown) ||
+		errors.Is(err, client.ErrNoLeader) ||
 		errors.Is(err, client.ErrTimeout) || errors.Is(err, nats.ErrDisconnected)
 }
 
@@ -215,17 +223,19 @@ func (a *memberApplier) advance(ctx context.Context) (finished bool, err error) 
 		return false, err
 	}
 	if !committed {
-		return false, notYetf("a membership change is not committed yet")
+		return false, waitErrorf("a membership change is not committed yet")
 	}
 	if step := a.pending; step != nil && step.Done(current) {
-		a.applied, a.pending, a.moves = append(a.applied, *step), nil, 0
+		a.applied = append(a.applied, *step)
+		a.pending = nil
+		a.reconnects = 0
 		_, err := fmt.Fprintf(a.out, "done: %s\n", step)
 		return false, err
 	}
 	steps, err := memberplan.Plan(current, a.target(current))
 	switch {
 	case errors.Is(err, memberplan.ErrUnsafe):
-		return false, notYet{err}
+		return false, waitError{err}
 	case err != nil:
 		return false, localFailure(err)
 	case len(steps) == 0:
@@ -235,9 +245,9 @@ func (a *memberApplier) advance(ctx context.Context) (finished bool, err error) 
 	err = a.send(ctx, steps[0], current)
 	if code := codeOf(err); code == coorddv1.CodeNotFound || code == coorddv1.CodeMemberExists {
 		// For example, a new node has added itself.
-		err = notYetf("the members changed before %q; planning again", steps[0])
+		err = waitErrorf("the members changed before %q; planning again", steps[0])
 	} else if code == coorddv1.CodeLastVoter {
-		err = notYet{err} // a member has failed since the observation
+		err = waitError{err} // a member has failed since the observation
 	}
 	return false, err
 }
@@ -246,11 +256,13 @@ func (a *memberApplier) advance(ctx context.Context) (finished bool, err error) 
 func (a *memberApplier) send(ctx context.Context, step memberplan.Step, current []memberplan.Member) (err error) {
 	switch step.Action {
 	case memberplan.Add:
-		_, err = a.operator.AddMember(ctx, &coorddv1.MemberAddRequest{Name: step.Name, Address: step.Address, Learner: true})
+		_, err = a.operator.AddMember(ctx,
+			&coorddv1.MemberAddRequest{Name: step.Name, Address: step.Address, Learner: true})
 	case memberplan.Promote:
 		// A promotion requested now would stay pending after this command has ended.
 		if m, _ := memberplan.Find(current, step.Name); !m.Healthy {
-			return notYetf("%s is not running or not ready; start its node at %s with an empty data directory and --join, or see `coordd status`", m.Name, m.Address)
+			return waitErrorf("%s is not running or not ready; start its node at %s with an empty data directory and "+
+				"--join, or see `coordd status`", m.Name, m.Address)
 		}
 		_, err = a.operator.PromoteMember(ctx, step.Name)
 	case memberplan.StandbyOn, memberplan.StandbyOff:
@@ -260,7 +272,8 @@ func (a *memberApplier) send(ctx context.Context, step memberplan.Step, current 
 	case memberplan.Remove:
 		// A removal invalidates the member's data directory, so it must have been announced.
 		if !a.plansRemoval(step.Name) {
-			return localFailure(fmt.Errorf("member %s joined after the plan was printed and is not listed: list it, or run the command again to remove it", step.Name))
+			return localFailure(fmt.Errorf("member %s joined after the plan was printed and is not listed: list it, "+
+				"or run the command again to remove it", step.Name))
 		}
 		if err = a.avoidLeavingServer(); err == nil {
 			_, err = a.operator.RemoveMember(ctx, step.Name)
@@ -270,7 +283,9 @@ func (a *memberApplier) send(ctx context.Context, step memberplan.Step, current 
 }
 
 func (a *memberApplier) plansRemoval(name string) bool {
-	return slices.ContainsFunc(a.plan, func(s memberplan.Step) bool { return s.Action == memberplan.Remove && s.Name == name })
+	return slices.ContainsFunc(a.plan, func(s memberplan.Step) bool {
+		return s.Action == memberplan.Remove && s.Name == name
+	})
 }
 
 // avoidLeavingServer reconnects if the NATS server belongs to a member that the plan removes. Such a
@@ -282,14 +297,14 @@ func (a *memberApplier) avoidLeavingServer() error {
 		return nil
 	}
 	name, servers := nc.ConnectedServerName(), len(nc.Servers())
-	if !a.plansRemoval(name) || servers < 2 || a.moves >= servers {
+	if !a.plansRemoval(name) || servers < 2 || a.reconnects >= servers {
 		return nil
 	}
-	a.moves++
+	a.reconnects++
 	if err := nc.ForceReconnect(); err != nil {
 		return err
 	}
-	return notYetf("reconnecting, because the NATS server of %s is leaving the cluster", name)
+	return waitErrorf("reconnecting, because the NATS server of %s is leaving the cluster", name)
 }
 
 // observe returns the current members, and whether their configuration is committed.
@@ -306,15 +321,23 @@ func (a *memberApplier) observe(ctx context.Context) (current []memberplan.Membe
 	if id := nodes[0].GetCluster().GetId(); a.clusterID == "" {
 		a.clusterID = id
 	} else if id != a.clusterID {
-		return nil, false, notYetf("connected to cluster %s instead of %s; check --nats-url", orDash(id), a.clusterID)
+		return nil, false, waitErrorf("connected to cluster %s instead of %s; check --nats-url",
+			orDash(id), a.clusterID)
 	}
 	for _, m := range list.GetMembers() {
 		// The leader's view is not enough: a new leader reports every member as reachable at first.
 		healthy := m.GetReachable() && slices.ContainsFunc(nodes, func(n *coorddv1.NodeStatus) bool {
 			rejected := len(n.GetRefusedBy()) > 0 && n.GetLeader() == ""
-			return n.GetName() == m.GetName() && n.GetToldBy() == "" && !rejected && !n.GetRecovering() && !n.GetBlank() && !n.GetDiskStalled() && !n.GetStopping()
+			return n.GetName() == m.GetName() && n.GetToldBy() == "" && !rejected && !n.GetRecovering() &&
+				!n.GetBlank() && !n.GetDiskStalled() && !n.GetStopping()
 		})
-		current = append(current, memberplan.Member{Name: m.GetName(), Address: m.GetAddress(), Role: memberplan.Role(m.GetRole()), Leader: m.GetLeader(), Healthy: healthy})
+		current = append(current, memberplan.Member{
+			Name:    m.GetName(),
+			Address: m.GetAddress(),
+			Role:    memberplan.Role(m.GetRole()),
+			Leader:  m.GetLeader(),
+			Healthy: healthy,
+		})
 	}
 	return current, len(nodes[0].GetProposed()) == 0, nil
 }

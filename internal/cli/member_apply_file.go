@@ -39,12 +39,12 @@ func readMemberList(path string) ([]memberplan.Member, error) {
 // parseMemberList parses YAML or JSON. It is strict, because a member that it skipped would be
 // removed from the cluster.
 func parseMemberList(text []byte) (members []memberplan.Member, err error) {
-	var doc, more yaml.Node
+	var doc, extra yaml.Node
 	dec := yaml.NewDecoder(bytes.NewReader(text))
 	if err := dec.Decode(&doc); err != nil && !errors.Is(err, io.EOF) {
 		return nil, yamlfile.Explain(text, err)
 	}
-	if err := dec.Decode(&more); !errors.Is(err, io.EOF) {
+	if err := dec.Decode(&extra); !errors.Is(err, io.EOF) {
 		return nil, errors.New("text follows the first YAML document: list all members in one document")
 	}
 	var entries []*yaml.Node
@@ -61,7 +61,8 @@ func parseMemberList(text []byte) (members []memberplan.Member, err error) {
 		}
 	}
 	if len(entries) == 0 {
-		return nil, errors.New("the member list is empty: list every member under the key members, as `coordd member ls -o yaml` does")
+		return nil, errors.New(
+			"the member list is empty: list every member under the key members, as `coordd member ls -o yaml` does")
 	}
 	var peers []string
 	for _, entry := range entries {
@@ -98,7 +99,8 @@ func parseMember(entry *yaml.Node) (m memberplan.Member, err error) {
 	case m.Name == "" || m.Address == "":
 		return m, fmt.Errorf("line %d: a member requires a name and an address", entry.Line)
 	case m.Role != memberplan.Voter && m.Role != memberplan.Standby && m.Role != memberplan.Learner:
-		return m, fmt.Errorf("line %d: invalid role %q: must be one of voter, standby, learner", fields["role"].Line, m.Role)
+		return m, fmt.Errorf("line %d: invalid role %q: must be one of voter, standby, learner",
+			fields["role"].Line, m.Role)
 	}
 	return m, nil
 }
@@ -107,7 +109,8 @@ func parseMember(entry *yaml.Node) (m memberplan.Member, err error) {
 func mappingOf(n *yaml.Node, keys, ignored []string) (map[string]*yaml.Node, error) {
 	known := strings.Join(keys, ", ")
 	if n.Kind != yaml.MappingNode {
-		return nil, fmt.Errorf("line %d: expected a mapping with the %s %s", n.Line, plural(len(keys), "key", "keys"), known)
+		return nil, fmt.Errorf("line %d: expected a mapping with the %s %s",
+			n.Line, plural(len(keys), "key", "keys"), known)
 	}
 	values := make(map[string]*yaml.Node)
 	for pair := range slices.Chunk(n.Content, 2) {

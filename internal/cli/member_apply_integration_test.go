@@ -107,7 +107,7 @@ func (c *applyCluster) connect(first int) *client.Client {
 	cl, err := client.Connect(c.t.Context(), strings.Join(urls, ","), client.WithTimeout(testenv.Timeout/4), client.WithTTL(testenv.Timeout),
 		client.WithNATSOptions(nats.DontRandomize()))
 	check(c.t, err)
-	c.t.Cleanup(func() { closeSoon(cl) })
+	c.t.Cleanup(func() { closeWithTimeout(cl) })
 	return cl
 }
 

@@ -41,7 +41,8 @@ func memberCanStopCommand() *cobra.Command {
 			})
 			return r, err
 		}, func(r *coorddv1.MemberReply) error {
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s can stop: the other voters form a healthy quorum\n", r.GetMember().GetName())
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s can stop: the other voters form a healthy quorum\n",
+				r.GetMember().GetName())
 			return err
 		})
 	}
@@ -72,26 +73,35 @@ func checkRestart(n *coorddv1.NodeStatus) error {
 		return nil
 	}
 	return &failure{exit: exitError, code: coorddv1.CodeBusy,
-		err: fmt.Errorf("cannot stop %s: the node could not start again with its certificate files: %s", n.GetName(), escapeControls(problem))}
+		err: fmt.Errorf("cannot stop %s: the node could not start again with its certificate files: %s",
+			n.GetName(), escapeControls(problem))}
 }
 
 // checkStop returns a failure unless the cluster keeps serving without the named member. The code
 // is BUSY if a later check may pass. The most current status comes first in nodes.
 func checkStop(list *coorddv1.MemberListReply, nodes []*coorddv1.NodeStatus, name string) error {
 	reject := func(code, format string, args ...any) error {
-		return &failure{exit: exitError, code: code, err: fmt.Errorf("cannot stop %s: %s", name, fmt.Sprintf(format, args...))}
+		return &failure{
+			exit: exitError,
+			code: code,
+			err:  fmt.Errorf("cannot stop %s: %s", name, fmt.Sprintf(format, args...)),
+		}
 	}
 	if memberNamed(list, name) == nil {
-		return reject(coorddv1.CodeNotFound, "member not found; the members are %s", strings.Join(namesIn(list.GetMembers()), ", "))
+		return reject(coorddv1.CodeNotFound, "member not found; the members are %s",
+			strings.Join(namesIn(list.GetMembers()), ", "))
 	}
 	if len(nodes[0].GetProposed()) > 0 {
 		return reject(coorddv1.CodeBusy, "a membership change is not committed yet")
 	}
-	voters := slices.DeleteFunc(slices.Clone(list.GetMembers()), func(m *coorddv1.Member) bool { return m.GetRole() == "learner" })
+	voters := slices.DeleteFunc(slices.Clone(list.GetMembers()), func(m *coorddv1.Member) bool {
+		return m.GetRole() == "learner"
+	})
 	quorum := len(voters)/2 + 1
 	others := slices.DeleteFunc(voters, func(m *coorddv1.Member) bool { return m.GetName() == name })
 	if len(others) < quorum || !slices.ContainsFunc(others, canLead) {
-		return reject(coorddv1.CodeLastVoter, "the other members cannot elect a leader; add voters first, or accept an outage")
+		return reject(coorddv1.CodeLastVoter,
+			"the other members cannot elect a leader; add voters first, or accept an outage")
 	}
 
 	var healthy []*coorddv1.NodeStatus
@@ -121,7 +131,8 @@ func checkStop(list *coorddv1.MemberListReply, nodes []*coorddv1.NodeStatus, nam
 			return nil
 		}
 	}
-	return reject(coorddv1.CodeBusy, "the cluster would lose its quorum, because %s; run `coordd check cluster` for a remedy", enumerate(problems, "and"))
+	return reject(coorddv1.CodeBusy, "the cluster would lose its quorum, because %s; "+
+		"run `coordd check cluster` for a remedy", joinNames(problems, "and"))
 }
 
 func canLead(m *coorddv1.Member) bool { return m.GetRole() == "voter" }
@@ -150,7 +161,8 @@ func voterProblem(list *coorddv1.MemberListReply, m *coorddv1.Member, n *coorddv
 		return "has no contact with the leader"
 	case n.GetDiskStalled() || n.GetDiskFreeBytes() > 0 && n.GetDiskFreeBytes() < spaceFull: // 0 if unknown
 		return "has a stalled or full disk"
-	case n.GetBlank() || n.GetRecovering() || n.GetCommitStall() != nil || n.GetAppliedIndex()+behindWarn < list.GetIndex():
+	case n.GetBlank() || n.GetRecovering() || n.GetCommitStall() != nil ||
+		n.GetAppliedIndex()+lagWarn < list.GetIndex():
 		return "has not caught up"
 	}
 	return ""

@@ -44,7 +44,7 @@ func TestMemberCanStopRequiresHealthyQuorum(t *testing.T) {
 		{"vvv", "n1", func(_ member, n status) { n.AppliedIndex = 1 }, "n3 has not caught up"},
 		{"vvv", "n1", func(_ member, n status) { n.Links = []*coorddv1.PeerLink{{Name: "n2"}} }, "n2 is not connected with n3"},
 	} {
-		list := &coorddv1.MemberListReply{Index: 2 * behindWarn}
+		list := &coorddv1.MemberListReply{Index: 2 * lagWarn}
 		var nodes []status
 		for k, letter := range c.roles {
 			name := fmt.Sprint("n", k+1)

@@ -59,7 +59,8 @@ func writeMemberEvent(out *streamWriter, e *coorddv1.MemberEvent) error {
 	}
 	var rows [][]string
 	add := func(name, role, condition, address string) {
-		rows = append(rows, []string{time.Now().Format(time.TimeOnly), strconv.FormatUint(e.GetTerm(), 10), e.GetKind().String(), name, role, condition, address})
+		rows = append(rows, []string{time.Now().Format(time.TimeOnly), strconv.FormatUint(e.GetTerm(), 10),
+			e.GetKind().String(), name, role, condition, address})
 	}
 	first := e.GetKind() == coorddv1.MemberEvent_STATE
 	if first {

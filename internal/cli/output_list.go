@@ -31,13 +31,14 @@ type pageFlags struct {
 func (p *pageFlags) add(cmd *cobra.Command) {
 	cmd.Flags().Uint32Var(&p.size, "page-size", 0, "maximum number of results, up to 1000 (default all)")
 	cmd.Flags().StringVar(&p.token, "page-token", "", "continue from the token printed after the previous page")
-	forThisCall(cmd.Flags(), "page-token")
+	commandLineOnly(cmd.Flags(), "page-token")
 }
 
-// addContains adds --contains. what is the searched field.
-func addContains(cmd *cobra.Command, what string) *string {
-	contains := cmd.Flags().String("contains", "", "list only results whose "+what+" contains this `text`, ignoring case")
-	forThisCall(cmd.Flags(), "contains")
+// addContains adds --contains. noun is the searched field.
+func addContains(cmd *cobra.Command, noun string) *string {
+	contains := cmd.Flags().String("contains", "",
+		"list only results whose "+noun+" contains this `text`, ignoring case")
+	commandLineOnly(cmd.Flags(), "contains")
 	return contains
 }
 
@@ -62,14 +63,15 @@ type listing[R listReply] struct {
 
 // list prints the selected page, or all pages as a single list.
 func list[R listReply](c *clientFlags, cmd *cobra.Command, p *pageFlags, l *listing[R]) error {
-	return c.connected(cmd, func(cl *client.Client) error {
+	return c.withClient(cmd, func(cl *client.Client) error {
 		size, token := p.size, p.token
 		all := size == 0 && token == ""
 		if all {
 			size = largestPage
 		}
 		out := bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10)
-		doc, tab := documentList{out: out, format: *c.format, field: l.field}, streamWriter{out: out, format: outputText}
+		doc := documentList{out: out, format: *c.format, field: l.field}
+		tab := streamWriter{out: out, format: outputText}
 		for found := 0; ; {
 			page, err := l.request(cmd.Context(), cl.Operator(), l.prefix, size, token)
 			if err != nil {
@@ -81,7 +83,8 @@ func list[R listReply](c *clientFlags, cmd *cobra.Command, p *pageFlags, l *list
 				err = doc.page(page, last)
 			} else {
 				rows := l.rows(page)
-				if found += len(rows); found > 0 || last { // a search can begin with empty pages
+				found += len(rows)
+				if found > 0 || last { // a search can begin with empty pages
 					err = tab.page(l.header, rows)
 				}
 			}
@@ -139,11 +142,11 @@ func (w *streamWriter) page(header []string, rows [][]string) error {
 // documentList merges pages into one document. Fields before the list come from the first page, and
 // fields after the list come from the last page.
 type documentList struct {
-	out    io.Writer
-	format outputFormat
-	field  string
-	open   bool // a page has been written
-	any    bool // an element has been written
+	out         io.Writer
+	format      outputFormat
+	field       string
+	open        bool // a page has been written
+	hasElements bool // an element has been written
 }
 
 func (d *documentList) page(m proto.Message, last bool) error {
@@ -190,21 +193,24 @@ func elementsOf(list protoreflect.List) (json.RawMessage, error) {
 	return b.Bytes(), nil
 }
 
-func (d *documentList) json(before []document.Field, elements json.RawMessage, after []document.Field, last bool) error {
+func (d *documentList) json(
+	before []document.Field, elements json.RawMessage, after []document.Field, last bool,
+) error {
 	var b bytes.Buffer
 	if !d.open {
 		d.open = true
-		head, err := document.Object(append(slices.Clone(before), document.Field{Key: d.field, Value: json.RawMessage("[")}))
+		head, err := document.Object(
+			append(slices.Clone(before), document.Field{Key: d.field, Value: json.RawMessage("[")}))
 		if err != nil {
 			return err
 		}
 		b.Write(head[:len(head)-1])
 	}
 	if inner := elements[1 : len(elements)-1]; len(inner) > 0 {
-		if d.any {
+		if d.hasElements {
 			b.WriteByte(',')
 		}
-		d.any = true
+		d.hasElements = true
 		b.Write(inner)
 	}
 	if last {
@@ -225,7 +231,9 @@ func (d *documentList) json(before []document.Field, elements json.RawMessage, a
 
 // yaml encodes each part of the object separately. This works because block-style mappings can be
 // concatenated, and list elements can be appended after their key.
-func (d *documentList) yaml(before []document.Field, elements json.RawMessage, after []document.Field, last bool) error {
+func (d *documentList) yaml(
+	before []document.Field, elements json.RawMessage, after []document.Field, last bool,
+) error {
 	write := func(w io.Writer, fields ...document.Field) error {
 		if len(fields) == 0 {
 			return nil
@@ -242,16 +250,16 @@ func (d *documentList) yaml(before []document.Field, elements json.RawMessage, a
 			return err
 		}
 	}
-	if len(elements) > len("[]") || last && !d.any {
+	if len(elements) > len("[]") || last && !d.hasElements {
 		var b bytes.Buffer
 		if err := write(&b, document.Field{Key: d.field, Value: elements}); err != nil {
 			return err
 		}
 		text := b.Bytes()
-		if d.any {
+		if d.hasElements {
 			text = text[bytes.IndexByte(text, '\n')+1:]
 		}
-		d.any = true
+		d.hasElements = true
 		if _, err := d.out.Write(text); err != nil {
 			return err
 		}

@@ -43,42 +43,44 @@ func isTerminal(w io.Writer) bool {
 func (p *progress) due() bool { return p != nil && !time.Now().Before(p.next) }
 
 // show displays the current activity, its completed fraction (negative if unknown), and details.
-func (p *progress) show(doing string, share float64, more string) {
+func (p *progress) show(activity string, fraction float64, detail string) {
 	if !p.due() {
 		return
 	}
-	p.next, p.shown = time.Now().Add(progressPeriod), true
+	p.next = time.Now().Add(progressPeriod)
+	p.shown = true
 	bar := ""
-	if share >= 0 {
+	if fraction >= 0 {
 		const width = 30
-		share = min(share, 1)
-		full := int(share * width)
-		bar = fmt.Sprintf(" [%s%s] %3.0f%%", strings.Repeat("=", full), strings.Repeat(" ", width-full), 100*share)
+		fraction = min(fraction, 1)
+		full := int(fraction * width)
+		bar = fmt.Sprintf(" [%s%s] %3.0f%%", strings.Repeat("=", full), strings.Repeat(" ", width-full), 100*fraction)
 	}
-	fmt.Fprintf(p.out, "\r%s%s %s\x1b[K", doing, bar, more)
+	fmt.Fprintf(p.out, "\r%s%s %s\x1b[K", activity, bar, detail)
 }
 
-// bytes implements datadir.Progress.
-func (p *progress) bytes(doing string, done, of int64) {
+// showBytes implements datadir.Progress.
+func (p *progress) showBytes(activity string, done, total int64) {
 	if p.due() { // called for every block, so avoid formatting needlessly
-		p.show(doing, float64(done)/float64(max(of, 1)), bytesText(uint64(done)))
+		p.show(activity, float64(done)/float64(max(total, 1)), bytesText(uint64(done)))
 	}
 }
 
-// during shows the elapsed part of d until stop is called. Call stop before printing anything else.
-func (p *progress) during(doing string, d time.Duration) (stop func()) {
-	return p.each(func(passed time.Duration) {
-		p.show(doing, float64(passed)/float64(d), fmt.Sprintf("%v of %v", passed.Round(time.Second), d))
+// showElapsed shows the elapsed part of d until stop is called. Call stop before printing anything
+// else.
+func (p *progress) showElapsed(activity string, d time.Duration) (stop func()) {
+	return p.onTick(func(elapsed time.Duration) {
+		p.show(activity, float64(elapsed)/float64(d), fmt.Sprintf("%v of %v", elapsed.Round(time.Second), d))
 	})
 }
 
-// waiting shows a message after one second, and erases it when stop is called.
-func (p *progress) waiting(what string) (stop func()) {
-	done := p.each(func(passed time.Duration) {
-		if passed < time.Second {
+// showWaiting shows a message after one second, and erases it when stop is called.
+func (p *progress) showWaiting(message string) (stop func()) {
+	done := p.onTick(func(elapsed time.Duration) {
+		if elapsed < time.Second {
 			return
 		}
-		text := fmt.Sprintf("%s, %v", what, passed.Round(time.Second))
+		text := fmt.Sprintf("%s, %v", message, elapsed.Round(time.Second))
 		// Truncate the text, because a wrapped line cannot be erased.
 		if width, _, err := term.GetSize(int(p.out.(*os.File).Fd())); err == nil && width > 3 && len(text) > width-2 {
 			text = text[:width-3] + "…"
@@ -91,19 +93,19 @@ func (p *progress) waiting(what string) (stop func()) {
 	}
 }
 
-// each calls f every progressPeriod until stop is called.
-func (p *progress) each(f func(passed time.Duration)) (stop func()) {
+// onTick calls f every progressPeriod until stop is called.
+func (p *progress) onTick(f func(elapsed time.Duration)) (stop func()) {
 	if p == nil {
 		return func() {}
 	}
-	over, done := make(chan struct{}), make(chan struct{})
+	stopped, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
 		begin, tick := time.Now(), time.NewTicker(progressPeriod)
 		defer tick.Stop()
 		for {
 			select {
-			case <-over:
+			case <-stopped:
 				return
 			case <-tick.C:
 				f(time.Since(begin))
@@ -111,7 +113,7 @@ func (p *progress) each(f func(passed time.Duration)) (stop func()) {
 		}
 	}()
 	return func() {
-		close(over)
+		close(stopped)
 		<-done
 	}
 }

@@ -34,7 +34,8 @@ func pkiCommand() *cobra.Command {
 			"certificates. `pki init` and `pki issue` need no running node.\n\n" +
 			"You can use an existing CA instead; docs/security.md lists the certificate\n" +
 			"requirements.",
-		Example: "  coordd pki init --cluster prod\n  coordd pki issue --name n1 --host 10.0.0.1,n1.example.org\n  coordd pki issue --client prometheus",
+		Example: "  coordd pki init --cluster prod\n  coordd pki issue --name n1 --host 10.0.0.1,n1.example.org\n" +
+			"  coordd pki issue --client prometheus",
 	}
 	parentCommand(cmd)
 	cmd.AddCommand(pkiInitCommand(), pkiIssueCommand(), pkiCheckCommand())
@@ -55,7 +56,7 @@ func (p *pkiFlags) add(cmd *cobra.Command, valid time.Duration) {
 	f.DurationVar(&p.valid, "valid-for", valid, "validity period of the certificate")
 	f.BoolVar(&p.force, "force", false, "overwrite existing files")
 	p.format = outputFlag(cmd, f)
-	forThisCall(f, "force")
+	commandLineOnly(f, "force")
 }
 
 func (p *pkiFlags) check() error {
@@ -89,21 +90,23 @@ func pkiInitCommand() *cobra.Command {
 		if err := os.MkdirAll(p.dir, 0o700); err != nil {
 			return err
 		}
-		made := issued{Cluster: *cluster, ValidUntil: a.NotAfter()}
-		if err := p.write(&made, authorityName, pair); err != nil {
+		issued := issuedFiles{Cluster: *cluster, ValidUntil: a.NotAfter()}
+		if err := p.write(&issued, authorityName, pair); err != nil {
 			return err
 		}
-		return p.print(cmd, made, fmt.Sprintf("created a CA for cluster %s, valid until %s\n"+
-			"  %s  copy to every member and client\n  %s  keep secret and do not copy to members: it can be used to impersonate any member\n"+
+		return p.print(cmd, issued, fmt.Sprintf("created a CA for cluster %s, valid until %s\n"+
+			"  %s  copy to every member and client\n  %s  keep secret and do not copy to members: "+
+			"it can be used to impersonate any member\n"+
 			"to issue a member certificate, run:\n  coordd pki issue%s --name n1 --host HOST,…\n",
-			*cluster, day(made.ValidUntil), made.Certificate, made.Key, p.dirFlag()))
+			*cluster, dateText(issued.ValidUntil), issued.Certificate, issued.Key, p.dirFlag()))
 	}
 	return cmd
 }
 
 // hostName matches a DNS name that is valid in a certificate. It rejects ports, URLs and
 // whitespace.
-var hostName = regexp.MustCompile(`^(\*\.)?[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*$`)
+var hostName = regexp.MustCompile(
+	`^(\*\.)?[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*$`)
 
 func pkiIssueCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -123,7 +126,7 @@ func pkiIssueCommand() *cobra.Command {
 	member := f.String("name", "", "issue a member certificate; must match the member's --name")
 	client := f.String("client", "", "issue a client certificate with this name")
 	hosts := f.StringSlice("host", nil, "host names and IP addresses that clients use to reach the member")
-	forThisCall(f, "name", "client", "host")
+	commandLineOnly(f, "name", "client", "host")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := p.check(); err != nil {
 			return err
@@ -151,7 +154,7 @@ func pkiIssueCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		made := issued{Cluster: a.Cluster(), Name: *member, Client: *client}
+		issued := issuedFiles{Cluster: a.Cluster(), Name: *member, Client: *client}
 		file, kept := *member, ""
 		if *member != "" {
 			if p.force && !f.Changed("host") {
@@ -160,40 +163,42 @@ func pkiIssueCommand() *cobra.Command {
 				}
 				kept = strings.Join(*hosts, ",")
 			}
-			*hosts = append(*hosts, ownMachine...)
+			*hosts = append(*hosts, loopbackHosts...)
 		} else {
 			file = *client + ".client"
 		}
 		now := time.Now()
-		pair, err := a.Issue(credentials.Name{Cluster: a.Cluster(), Member: *member, Client: *client}, *hosts, now, p.valid)
+		pair, err := a.Issue(credentials.Name{Cluster: a.Cluster(), Member: *member, Client: *client},
+			*hosts, now, p.valid)
 		if err != nil {
 			return usagef("%w", err)
 		}
-		made.ValidUntil = now.Add(p.valid)
-		shortened := made.ValidUntil.After(a.NotAfter())
+		issued.ValidUntil = now.Add(p.valid)
+		shortened := issued.ValidUntil.After(a.NotAfter())
 		if shortened {
-			made.ValidUntil = a.NotAfter()
+			issued.ValidUntil = a.NotAfter()
 		}
-		if err := p.write(&made, file, pair); err != nil {
+		if err := p.write(&issued, file, pair); err != nil {
 			return err
 		}
-		text := made.howTo(p.path(authorityName + ".crt"))
+		text := issued.instructions(p.path(authorityName + ".crt"))
 		if kept != "" {
 			text += "kept the hosts of the previous certificate: " + kept + "\n"
 		}
 		if shortened {
-			text += "the certificate expires early, together with its CA; rotate the CA before then, as described in docs/security.md\n"
+			text += "the certificate expires early, together with its CA; " +
+				"rotate the CA before then, as described in docs/security.md\n"
 		}
-		made.Hosts = *hosts
-		return p.print(cmd, made, text)
+		issued.Hosts = *hosts
+		return p.print(cmd, issued, text)
 	}
 	return cmd
 }
 
-// ownMachine lists the loopback names that every member certificate includes.
-var ownMachine = []string{"localhost", "127.0.0.1", "::1"}
+// loopbackHosts lists the loopback names that every member certificate includes.
+var loopbackHosts = []string{"localhost", "127.0.0.1", "::1"}
 
-// hostsOf returns the hosts in a member certificate, excluding ownMachine. It returns nil if the
+// hostsOf returns the hosts in a member certificate, excluding loopbackHosts. It returns nil if the
 // file does not exist.
 func hostsOf(path string) (hosts []string, err error) {
 	text, err := files.Read(path)
@@ -210,11 +215,11 @@ func hostsOf(path string) (hosts []string, err error) {
 	for _, ip := range chain[0].IPAddresses {
 		hosts = append(hosts, ip.String())
 	}
-	return slices.DeleteFunc(hosts, func(h string) bool { return slices.Contains(ownMachine, h) }), nil
+	return slices.DeleteFunc(hosts, func(h string) bool { return slices.Contains(loopbackHosts, h) }), nil
 }
 
-// issued is the JSON output of `pki init` and `pki issue`.
-type issued struct {
+// issuedFiles is the JSON output of `pki init` and `pki issue`.
+type issuedFiles struct {
 	Cluster     string    `json:"cluster"`
 	Name        string    `json:"name"`
 	Client      string    `json:"client"`
@@ -224,18 +229,19 @@ type issued struct {
 	ValidUntil  time.Time `json:"valid_until"`
 }
 
-// howTo returns instructions for using the issued files.
-func (i *issued) howTo(authority string) string {
+// instructions returns instructions for using the issued files.
+func (i *issuedFiles) instructions(authority string) string {
 	if i.Client != "" {
-		return fmt.Sprintf("issued a certificate for client %s of cluster %s, valid until %s; use it with:\n  --tls-cert %s --tls-key %s --tls-ca %s\n",
-			i.Client, i.Cluster, day(i.ValidUntil), i.Certificate, i.Key, authority)
+		return fmt.Sprintf("issued a certificate for client %s of cluster %s, valid until %s; use it with:\n"+
+			"  --tls-cert %s --tls-key %s --tls-ca %s\n",
+			i.Client, i.Cluster, dateText(i.ValidUntil), i.Certificate, i.Key, authority)
 	}
 	return fmt.Sprintf("issued a certificate for member %s of cluster %s, valid until %s; start the node with:\n"+
 		"  --name %s --cluster %s --node-tls-cert %s --node-tls-key %s --node-tls-ca %s\n",
-		i.Name, i.Cluster, day(i.ValidUntil), i.Name, i.Cluster, i.Certificate, i.Key, authority)
+		i.Name, i.Cluster, dateText(i.ValidUntil), i.Name, i.Cluster, i.Certificate, i.Key, authority)
 }
 
-func day(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
+func dateText(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
 
 func (p *pkiFlags) path(file string) string { return filepath.Join(p.dir, file) }
 
@@ -247,13 +253,13 @@ func (p *pkiFlags) dirFlag() string {
 	return " --dir " + p.dir
 }
 
-func (p *pkiFlags) print(cmd *cobra.Command, made issued, text string) error {
+func (p *pkiFlags) print(cmd *cobra.Command, issued issuedFiles, text string) error {
 	if *p.format == outputText {
 		_, err := fmt.Fprint(cmd.OutOrStdout(), text)
 		return err
 	}
-	made.ValidUntil = made.ValidUntil.UTC().Truncate(time.Second)
-	b, err := json.Marshal(made)
+	issued.ValidUntil = issued.ValidUntil.UTC().Truncate(time.Second)
+	b, err := json.Marshal(issued)
 	if err != nil {
 		return err
 	}
@@ -264,7 +270,12 @@ func (p *pkiFlags) print(cmd *cobra.Command, made issued, text string) error {
 func (p *pkiFlags) authority() (*credentials.Authority, error) {
 	cert, err := files.Read(p.path(authorityName + ".crt"))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, &failure{exit: exitError, code: coorddv1.CodeNotFound, err: fmt.Errorf("no CA found in %s; create one with `coordd pki init%s --cluster NAME`", p.dir, p.dirFlag())}
+		return nil, &failure{
+			exit: exitError,
+			code: coorddv1.CodeNotFound,
+			err: fmt.Errorf("no CA found in %s; create one with `coordd pki init%s --cluster NAME`",
+				p.dir, p.dirFlag()),
+		}
 	} else if err != nil {
 		return nil, err
 	}
@@ -277,30 +288,33 @@ func (p *pkiFlags) authority() (*credentials.Authority, error) {
 		return nil, localFailure(fmt.Errorf("invalid CA in %s: %w", p.dir, err))
 	}
 	if time.Now().After(a.NotAfter()) {
-		return nil, localFailure(fmt.Errorf("the CA in %s expired on %s; create a new one with `coordd pki init --cluster %s --dir NEW`",
-			p.dir, day(a.NotAfter()), a.Cluster()))
+		return nil, localFailure(
+			fmt.Errorf("the CA in %s expired on %s; create a new one with `coordd pki init --cluster %s --dir NEW`",
+				p.dir, dateText(a.NotAfter()), a.Cluster()))
 	}
 	return a, nil
 }
 
-// write saves the certificate and the key (mode 0600), and records their paths in made. It
+// write saves the certificate and the key (mode 0600), and records their paths in issued. It
 // overwrites files only with --force.
-func (p *pkiFlags) write(made *issued, name string, pair credentials.Pair) error {
-	made.Certificate, made.Key = p.path(name+".crt"), p.path(name+".key")
+func (p *pkiFlags) write(issued *issuedFiles, name string, pair credentials.Pair) error {
+	issued.Certificate = p.path(name + ".crt")
+	issued.Key = p.path(name + ".key")
 	if !p.force {
-		for _, path := range []string{made.Key, made.Certificate} {
+		for _, path := range []string{issued.Key, issued.Certificate} {
 			switch _, err := os.Lstat(path); {
 			case err == nil:
-				return localFailure(fmt.Errorf("%s already exists; use --force to overwrite it, or choose another --dir", path))
+				return localFailure(
+					fmt.Errorf("%s already exists; use --force to overwrite it, or choose another --dir", path))
 			case !errors.Is(err, fs.ErrNotExist):
 				return localFailure(err)
 			}
 		}
 	}
-	if err := replaceFile(made.Key, pair.Key, 0o600); err != nil {
+	if err := replaceFile(issued.Key, pair.Key, 0o600); err != nil {
 		return err
 	}
-	return replaceFile(made.Certificate, pair.Cert, 0o644)
+	return replaceFile(issued.Certificate, pair.Cert, 0o644)
 }
 
 // replaceFile writes a file atomically.
@@ -315,7 +329,7 @@ func replaceFile(path string, content []byte, mode fs.FileMode) error {
 		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {
-		return errors.Join(err, removeIfThere(f.Name()))
+		return errors.Join(err, removeIfExists(f.Name()))
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/certchain"
+	"github.com/coordd/coordd/internal/remedy"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )
@@ -40,15 +41,15 @@ func pkiCheckCommand() *cobra.Command {
 	f.StringVar(&p.dir, "dir", "pki", "directory with the certificates and keys of all members")
 	f.StringVar(&p.ca, "ca", "", "file with the CAs for the members to trust (default ca.crt in --dir)")
 	f.BoolVar(&p.installed, "installed", false, "wait until every member has loaded the files")
-	forThisCall(f, "ca", "installed")
+	commandLineOnly(f, "ca", "installed")
 	c := addClientFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		p.ca = cmp.Or(p.ca, filepath.Join(p.dir, authorityName+".crt"))
-		return c.connected(cmd, func(cl *client.Client) error {
-			waiting, cancel := context.WithTimeout(cmd.Context(), reloadDelay+c.timeout)
+		return c.withClient(cmd, func(cl *client.Client) error {
+			waitCtx, cancel := context.WithTimeout(cmd.Context(), reloadDelay+c.timeout)
 			defer cancel()
 			var report *checkReport
-			err := retry(waiting, func() (again bool, _ error) {
+			err := retry(waitCtx, func() (retryable bool, _ error) {
 				report = nil
 				st, err := c.clusterStatus(cmd.Context(), cl)
 				if err != nil {
@@ -89,7 +90,9 @@ func (p *pkiCheck) check(st *clusterStatus) *checkReport {
 	return report
 }
 
-func (p *pkiCheck) checkMember(cluster string, n *coorddv1.NodeStatus, members []*coorddv1.NodeStatus) (result checkResult, message, advice string) {
+func (p *pkiCheck) checkMember(
+	cluster string, n *coorddv1.NodeStatus, members []*coorddv1.NodeStatus,
+) (result checkResult, message, advice string) {
 	name, loaded := n.GetName(), n.GetTls()
 	switch {
 	case !n.GetReachable() || n.GetToldBy() != "":
@@ -98,12 +101,19 @@ func (p *pkiCheck) checkMember(cluster string, n *coorddv1.NodeStatus, members [
 	case n.GetCertificateEnd() == nil:
 		return checkFail, name + " does not use TLS", "enable TLS first, as described in docs/security.md"
 	case loaded == nil:
-		return checkFail, fmt.Sprintf("%s runs version %s, which does not report its certificates", name, n.GetVersion()), "upgrade this member first"
+		return checkFail, fmt.Sprintf("%s runs version %s, which does not report its certificates",
+			name, n.GetVersion()), "upgrade this member first"
 	}
 	base := filepath.Join(p.dir, name)
-	creds, err := credentials.Load(credentials.Config{Cert: base + ".crt", Key: base + ".key", Authority: p.ca, Cluster: cluster, Member: name})
+	creds, err := credentials.Load(credentials.Config{
+		Cert:      base + ".crt",
+		Key:       base + ".key",
+		Authority: p.ca,
+		Cluster:   cluster,
+		Member:    name,
+	})
 	if err != nil {
-		return checkFail, err.Error(), ""
+		return checkFail, remedy.ForDaemon(err.Error()), ""
 	}
 	state := creds.State()
 	planned := &coorddv1.TLSStatus{
@@ -118,7 +128,7 @@ func (p *pkiCheck) checkMember(cluster string, n *coorddv1.NodeStatus, members [
 		}
 	}
 	inUse := loaded.GetFingerprint() == planned.Fingerprint && slices.Equal(loaded.GetTrustedCas(), planned.TrustedCas)
-	validity := ", valid until " + day(creds.NotAfter())
+	validity := ", valid until " + dateText(creds.NotAfter())
 	switch {
 	case len(rejecting) > 0:
 		return checkFail, fmt.Sprintf("the CA of %s.crt is not trusted by %s", base, strings.Join(rejecting, ", ")),
@@ -131,7 +141,8 @@ func (p *pkiCheck) checkMember(cluster string, n *coorddv1.NodeStatus, members [
 	case inUse:
 		return checkOK, "installed" + validity, ""
 	case p.installed:
-		return checkFail, name + " has not loaded these files", "copy the files to this member; systemd credentials also need a restart"
+		return checkFail, name + " has not loaded these files", "copy the files to this member; " +
+			"systemd credentials also need a restart"
 	}
 	return checkOK, "safe to install" + validity, ""
 }

@@ -25,7 +25,7 @@ func TestPKICheckRejectsUnsafeInstallation(t *testing.T) {
 	testenv.Must(t, os.WriteFile(ca, a.Cert, 0o600))
 	for _, name := range []string{"n1", "n2", "n3"} {
 		pair := a.Pair(t, credentials.Name{Cluster: "prod", Member: name}, time.Hour)
-		testenv.Must(t, (&pkiFlags{dir: dir}).write(&issued{}, name, pair))
+		testenv.Must(t, (&pkiFlags{dir: dir}).write(&issuedFiles{}, name, pair))
 	}
 	id := certchain.AuthorityIDs(a.Member(t, "n1").State().Authorities)[0]
 	for _, test := range []struct {
@@ -62,7 +62,7 @@ func TestPKIIssueRejectsExpiredCA(t *testing.T) {
 	_, pair, err := credentials.NewAuthority("prod", time.Now(), -time.Minute)
 	testenv.Must(t, err)
 	p := pkiFlags{dir: t.TempDir()}
-	testenv.Must(t, p.write(&issued{}, authorityName, pair))
+	testenv.Must(t, p.write(&issuedFiles{}, authorityName, pair))
 	if _, err := p.authority(); err == nil || !strings.Contains(err.Error(), "expired on") {
 		t.Errorf("loading an expired CA returned %v, want an error with the expiry date", err)
 	}

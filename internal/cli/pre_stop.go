@@ -34,7 +34,7 @@ func preStopCommand() *cobra.Command {
 	f := cmd.Flags()
 	wait := f.Duration("wait", 10*time.Minute, "how long to wait for the other members")
 	passwordFile := f.String("password-file", "", "file with the NATS password")
-	forThisCall(f, "wait", "password-file")
+	commandLineOnly(f, "wait", "password-file")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		// Kubernetes expands no variable in the arguments of a hook.
 		name := os.Getenv("POD_NAME")
@@ -46,13 +46,13 @@ func preStopCommand() *cobra.Command {
 			if *passwordFile != "" {
 				password, err := readInput(*passwordFile)
 				if err != nil {
-					return inFile("password-file", *passwordFile, err)
+					return flagFileError("password-file", *passwordFile, err)
 				}
 				c.password = string(password)
 			}
 			// Each poll reconnects, and therefore fails once an uninstall has deleted the DNS names.
 			var result error
-			err := c.connected(cmd, func(cl *client.Client) error {
+			err := c.withClient(cmd, func(cl *client.Client) error {
 				list, err := cl.Operator().Members(cmd.Context())
 				if err != nil {
 					return err

@@ -31,6 +31,7 @@ var atRestart = map[string]string{
 	"node-tls-cert":               "restart; file contents: automatically within 10 s",
 	"node-tls-key":                "restart; file contents: automatically within 10 s",
 	"node-tls-ca":                 "restart; file contents: automatically within 10 s",
+	"client-tls-ca":               "restart; file contents: automatically within 10 s",
 	"node-tls-ca-dir":             "restart; file contents: automatically within 10 s",
 }
 
@@ -86,7 +87,7 @@ func settingRow(f *pflag.Flag, allowed string, shared bool) []string {
 	}
 	after := atRestart[f.Name]
 	switch {
-	case slices.Contains(reloaded, f.Name):
+	case slices.Contains(reloadableFlags, f.Name):
 		after = "SIGHUP"
 	case after == "":
 		after = "restart"
@@ -105,7 +106,7 @@ func TestReferenceSettings(t *testing.T) {
 		"precedence. A key is the flag's name without `--`.")
 	p.Text("See [Command line](../cli.md#configuration) for the value syntax, [Deploy](../deploy.md) for a",
 		"complete configuration file, and [Tuning](../tuning.md) for choosing timeouts.",
-		"The [limits](limits.md) are not configurable.")
+		"The [limits](limits.md) are not settings, but [quotas](../quotas.md) can lower some of them.")
 	_, cfg, _ := newServe()
 	cmd := commandOf(newRoot(), "serve")
 	ranges, shared := allowed(t), cfg.Shared()

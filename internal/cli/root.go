@@ -15,6 +15,7 @@ import (
 
 	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/daemon"
+	"github.com/coordd/coordd/internal/remedy"
 )
 
 // Main runs the command given by args and returns the process exit code.
@@ -40,7 +41,7 @@ func Main(args []string, in io.Reader, out, errOut io.Writer) int {
 		}
 		err = exitStatus(128 + int(sig)) // do not print a message for an interrupt
 	}
-	err = explained(err)
+	err = remedy.DaemonError(explainFileError(err))
 	report(errOut, formatOf(cmd, args), err)
 	var status exitStatus // a child's exit code 2 is not a usage error
 	if exitCode(err) == exitUsage && !errors.As(err, &status) && formatOf(cmd, args) == outputText {
@@ -49,14 +50,14 @@ func Main(args []string, in io.Reader, out, errOut io.Writer) int {
 	return exitCode(err)
 }
 
-// annotationRuns marks commands that run a child command.
-const annotationRuns = "coordd_runs"
+// annotationRunsChild marks commands that run a child command.
+const annotationRunsChild = "coordd_runs"
 
 // withoutDashes returns an error if a child command is not preceded by --. It runs before flag
 // parsing, which would otherwise consume the child's flags and treat its -h as a request for help.
 func withoutDashes(root *cobra.Command, args []string) (*cobra.Command, error) {
 	cmd, rest, err := root.Find(args)
-	if err != nil || cmd.Annotations[annotationRuns] == "" {
+	if err != nil || cmd.Annotations[annotationRunsChild] == "" {
 		return cmd, nil // Cobra reports other usage errors
 	}
 	cmd.InheritedFlags() // merges the parents' flags into cmd.Flags
@@ -78,7 +79,8 @@ func withoutDashes(root *cobra.Command, args []string) (*cobra.Command, error) {
 	if len(words) < 2 {
 		return cmd, nil
 	}
-	return cmd, usagef("missing -- before the command: %s %s%s -- %s …", cmd.CommandPath(), shellQuote(words[0]), requiredFlags(cmd), shellQuote(words[1]))
+	return cmd, usagef("missing -- before the command: %s %s%s -- %s …",
+		cmd.CommandPath(), shellQuote(words[0]), requiredFlags(cmd), shellQuote(words[1]))
 }
 
 // requiredFlags returns the text between NAME and [flags] in the command's usage line.
@@ -151,10 +153,13 @@ func newRoot() *cobra.Command {
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.SetHelpCommand(helpCommand())
 	parentCommand(root)
-	root.AddCommand(serveCommand(), devCommand(), lockCommand(), electionCommand(), shardCommand(), sessionCommand(), idCommand(), seqCommand(), workerCommand(), statusCommand(), memberCommand(), leaderCommand(),
-		snapshotCommand(), benchCommand(), checkCommand(), drillCommand(), drillHolderCommand(), preStopCommand(), pkiCommand(),
-		errorsCommand(), versionCommand(), completionCommand(), manCommand())
-	readStrictly(root)
+	root.AddCommand(serveCommand(), devCommand(), lockCommand(), jobCommand(), electionCommand(), shardCommand(),
+		sessionCommand(),
+		idCommand(), seqCommand(), workerCommand(), statusCommand(), memberCommand(), leaderCommand(),
+		quotaCommand(), fenceCommand(),
+		snapshotCommand(), benchCommand(), checkCommand(), drillCommand(), drillHolderCommand(),
+		preStopCommand(), pkiCommand(), errorsCommand(), versionCommand(), completionCommand(), manCommand())
+	useStrictFlagValues(root)
 	showEnv(root)
 	return root
 }
@@ -182,8 +187,8 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 	}
 	text := fmt.Sprintf("unknown command %q for %q", args[0], cmd.CommandPath())
 	cmd.SuggestionsMinimumDistance = 2
-	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
-		text += "; did you mean " + strings.Join(near, " or ") + "?"
+	if suggestions := cmd.SuggestionsFor(args[0]); len(suggestions) > 0 {
+		text += "; did you mean " + strings.Join(suggestions, " or ") + "?"
 	}
 	return usagef("%s", text)
 }
@@ -194,11 +199,11 @@ func exactly(n int) cobra.PositionalArgs {
 		if len(args) == n {
 			return nil
 		}
-		want := "accepts no arguments"
+		expectation := "accepts no arguments"
 		if n > 0 {
-			want = "requires " + counted(uint64(n), "argument", "arguments")
+			expectation = "requires " + countText(uint64(n), "argument", "arguments")
 		}
-		return usagef("%s %s, got %d (usage: %s)", subcommand(cmd), want, len(args), cmd.UseLine())
+		return usagef("%s %s, got %d (usage: %s)", subcommand(cmd), expectation, len(args), cmd.UseLine())
 	}
 }
 
@@ -208,7 +213,8 @@ func atMost(n int) cobra.PositionalArgs {
 		if len(args) <= n {
 			return nil
 		}
-		return usagef("%s accepts at most %s, got %d (usage: %s)", subcommand(cmd), counted(uint64(n), "argument", "arguments"), len(args), cmd.UseLine())
+		return usagef("%s accepts at most %s, got %d (usage: %s)",
+			subcommand(cmd), countText(uint64(n), "argument", "arguments"), len(args), cmd.UseLine())
 	}
 }
 

@@ -24,8 +24,8 @@ func seqCommand() *cobra.Command {
 			""}
 	parentCommand(cmd)
 	c := addClientFlags(cmd)
-	cmd.AddCommand(seqCreateCommand(c), seqGetCommand(c, "seq"), seqListCommand(c), seqAdvanceCommand(c), seqDeleteCommand(c),
-		seqReserveCommand(c), seqConfirmCommand(c), seqRunCommand(c))
+	cmd.AddCommand(seqCreateCommand(c), seqGetCommand(c, "seq"), seqListCommand(c), seqAdvanceCommand(c),
+		seqDeleteCommand(c), seqReserveCommand(c), seqConfirmCommand(c), seqRunCommand(c))
 	return cmd
 }
 
@@ -48,10 +48,12 @@ func seqCreateCommand(c *clientFlags) *cobra.Command {
 	f.Int64Var(&o.step, "step", 1, "increment; negative for a descending sequence")
 	f.Int64Var(&o.start, "start", 0, "first value (default --min, or --max if descending)")
 	f.BoolVar(&o.cycle, "cycle", false, "wrap around when exhausted; a cycling sequence cannot issue UUIDs")
-	f.StringVar(&o.order, "order", "cached", "allocation mode: cached (clients prefetch ranges) or strict (one request per number)")
+	f.StringVar(&o.order, "order", "cached",
+		"allocation mode: cached (clients prefetch ranges) or strict (one request per number)")
 	completeValues(cmd, "order", "cached", "strict")
 	f.Int64Var(&o.maxRange, "max-range", 1_000_000, "maximum size of an allocated range")
-	f.BoolVar(&o.dense, "dense", false, "create a gapless sequence, whose numbers are reserved and confirmed individually")
+	f.BoolVar(&o.dense, "dense", false,
+		"create a gapless sequence, whose numbers are reserved and confirmed individually")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkName("sequence", args[0]); err != nil {
 			return err
@@ -112,7 +114,13 @@ func (o *seqFlags) request(given func(flag string) bool) (*coorddv1.SequenceCrea
 	for flag, field := range map[string]struct {
 		to   **int64
 		from int64
-	}{"min": {&req.Min, o.min}, "max": {&req.Max, o.max}, "step": {&req.Step, o.step}, "start": {&req.Start, o.start}, "max-range": {&req.MaxRange, o.maxRange}} {
+	}{
+		"min":       {&req.Min, o.min},
+		"max":       {&req.Max, o.max},
+		"step":      {&req.Step, o.step},
+		"start":     {&req.Start, o.start},
+		"max-range": {&req.MaxRange, o.maxRange},
+	} {
 		if given(flag) {
 			*field.to = &field.from
 		}
@@ -121,7 +129,9 @@ func (o *seqFlags) request(given func(flag string) bool) (*coorddv1.SequenceCrea
 }
 
 // changeSequence returns a function that executes verb v on a sequence.
-func changeSequence(v *verb.Spec, name string, req proto.Message) func(context.Context, *client.Operator) (*coorddv1.SequenceReply, error) {
+func changeSequence(
+	v *verb.Spec, name string, req proto.Message,
+) func(context.Context, *client.Operator) (*coorddv1.SequenceReply, error) {
 	return func(ctx context.Context, o *client.Operator) (*coorddv1.SequenceReply, error) {
 		r := &coorddv1.SequenceReply{}
 		return r, o.Execute(ctx, v.Name, name, req, r)
@@ -130,11 +140,15 @@ func changeSequence(v *verb.Spec, name string, req proto.Message) func(context.C
 
 // changeAndWarn advances or deletes a sequence, and warns that cached ranges are unaffected. The
 // warning goes to stderr, so that stdout remains machine-readable.
-func changeAndWarn(c *clientFlags, cmd *cobra.Command, v *verb.Spec, name string, req proto.Message, show func(*coorddv1.SequenceReply) error) error {
+func changeAndWarn(
+	c *clientFlags, cmd *cobra.Command, v *verb.Spec, name string, req proto.Message,
+	show func(*coorddv1.SequenceReply) error,
+) error {
 	if err := runRequest(c, cmd, changeSequence(v, name, req), show); err != nil {
 		return err
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "coordd: running clients keep their cached ranges of sequence %q and continue to issue numbers from them; restart the clients to discard the ranges\n", name)
+	fmt.Fprintf(cmd.ErrOrStderr(), "coordd: running clients keep their cached ranges of sequence %q and continue to "+
+		"issue numbers from them; restart the clients to discard the ranges\n", name)
 	return nil
 }
 
@@ -144,15 +158,18 @@ func printSequence(cmd *cobra.Command) func(*coorddv1.SequenceReply) error {
 	}
 }
 
-var sequenceHeader = []string{"NAME", "NEXT", "REMAINING", "MIN", "MAX", "STEP", "CYCLE", "ORDER", "MAXRANGE", "ID", "DENSE", "RESERVED", "RETURNED", "RESTORED"}
+var sequenceHeader = []string{"NAME", "NEXT", "REMAINING", "MIN", "MAX", "STEP", "CYCLE", "ORDER", "MAXRANGE", "ID",
+	"DENSE", "RESERVED", "RETURNED", "RESTORED"}
 
 func sequenceRows(seqs []*coorddv1.Sequence) (rows [][]string) {
 	for _, s := range seqs {
-		row := []string{columnText(s.GetName()), fmt.Sprint(s.GetNext()), fmt.Sprint(s.GetRemaining()), fmt.Sprint(s.GetMin()), fmt.Sprint(s.GetMax()),
-			fmt.Sprint(s.GetStep()), strconv.FormatBool(s.GetCycle()), s.GetOrder().String(), fmt.Sprint(s.GetMaxRange()), fmt.Sprint(s.GetSequenceId()),
+		row := []string{columnText(s.GetName()), fmt.Sprint(s.GetNext()), fmt.Sprint(s.GetRemaining()),
+			fmt.Sprint(s.GetMin()), fmt.Sprint(s.GetMax()), fmt.Sprint(s.GetStep()), strconv.FormatBool(s.GetCycle()),
+			s.GetOrder().String(), fmt.Sprint(s.GetMaxRange()), fmt.Sprint(s.GetSequenceId()),
 			strconv.FormatBool(s.GetDense()), "", "", strconv.FormatBool(s.GetRestored())}
 		if s.GetDense() {
-			row[11], row[12] = fmt.Sprint(s.GetReserved()), fmt.Sprint(s.GetReturned())
+			row[11] = fmt.Sprint(s.GetReserved())
+			row[12] = fmt.Sprint(s.GetReturned())
 		}
 		rows = append(rows, row)
 	}
@@ -164,7 +181,10 @@ func sequenceRows(seqs []*coorddv1.Sequence) (rows [][]string) {
 func seqGetCommand(c *clientFlags, parent string) *cobra.Command {
 	var from readFlags
 	cmd := &cobra.Command{
-		Use: "get NAME", Short: "Show the settings and state of a sequence", Args: exactly(1), Example: "  coordd " + parent + " get orders",
+		Use:               "get NAME",
+		Short:             "Show the settings and state of a sequence",
+		Args:              exactly(1),
+		Example:           "  coordd " + parent + " get orders",
 		ValidArgsFunction: c.completeNames(sequenceNames),
 		Long: "Show the settings and state of a sequence.\n\n" +
 			"For a gapless sequence, RESERVED counts the numbers that sessions currently\n" +
@@ -176,7 +196,8 @@ func seqGetCommand(c *clientFlags, parent string) *cobra.Command {
 				return err
 			}
 			return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SequenceReply, error) {
-				return read(ctx, o, from.verb(verb.IDGet), args[0], &coorddv1.SequenceRequest{MinIndex: from.minIndex}, &coorddv1.SequenceReply{})
+				return read(ctx, o, from.verb(verb.IDGet), args[0], &coorddv1.SequenceRequest{MinIndex: from.minIndex},
+					&coorddv1.SequenceReply{})
 			}, printSequence(cmd))
 		},
 	}
@@ -211,8 +232,12 @@ func getSequence(ctx context.Context, o *client.Operator, name string) (*coorddv
 }
 
 func listSequences(contains string) lister[*coorddv1.SequenceListReply] {
-	return func(ctx context.Context, o *client.Operator, prefix string, size uint32, token string) (*coorddv1.SequenceListReply, error) {
-		return read(ctx, o, verb.IDList, "", &coorddv1.SequenceListRequest{Prefix: prefix, Contains: contains, PageSize: size, PageToken: token}, &coorddv1.SequenceListReply{})
+	return func(
+		ctx context.Context, o *client.Operator, prefix string, size uint32, token string,
+	) (*coorddv1.SequenceListReply, error) {
+		return read(ctx, o, verb.IDList, "",
+			&coorddv1.SequenceListRequest{Prefix: prefix, Contains: contains, PageSize: size, PageToken: token},
+			&coorddv1.SequenceListReply{})
 	}
 }
 
@@ -223,7 +248,11 @@ func sequenceNames(ctx context.Context, o *client.Operator, typed string) ([]str
 }
 
 func seqAdvanceCommand(c *clientFlags) *cobra.Command {
-	cmd := &cobra.Command{Use: "advance NAME --to N", Short: "Advance a sequence to a given number", Args: exactly(1), ValidArgsFunction: c.completeNames(sequenceNames),
+	cmd := &cobra.Command{
+		Use:               "advance NAME --to N",
+		Short:             "Advance a sequence to a given number",
+		Args:              exactly(1),
+		ValidArgsFunction: c.completeNames(sequenceNames),
 		Long: "Advance a sequence so that --to is the next number that the cluster allocates. A\n" +
 			"sequence cannot move backward.\n\n" +
 			"Running clients keep their cached ranges and continue to issue earlier numbers\n" +
@@ -235,7 +264,8 @@ func seqAdvanceCommand(c *clientFlags) *cobra.Command {
 			"descending) plus the step. If no number was issued after the snapshot, use the\n" +
 			"sequence's NEXT value. A sequence created after the restore must also be\n" +
 			"advanced, unless it is created with --start.",
-		Example: "  coordd seq advance orders --to 1000000"}
+		Example: "  coordd seq advance orders --to 1000000",
+	}
 	var to int64
 	cmd.Flags().Int64Var(&to, "to", 0, "next number to issue")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -245,7 +275,8 @@ func seqAdvanceCommand(c *clientFlags) *cobra.Command {
 		if !cmd.Flags().Changed("to") {
 			return usagef("advance requires --to, the next number to issue")
 		}
-		return changeAndWarn(c, cmd, verb.IDAdvance, args[0], &coorddv1.SequenceAdvanceRequest{To: to}, printSequence(cmd))
+		return changeAndWarn(c, cmd, verb.IDAdvance, args[0], &coorddv1.SequenceAdvanceRequest{To: to},
+			printSequence(cmd))
 	}
 	return cmd
 }
@@ -265,10 +296,11 @@ func seqDeleteCommand(c *clientFlags) *cobra.Command {
 			if err := checkName("sequence", args[0]); err != nil {
 				return err
 			}
-			return changeAndWarn(c, cmd, verb.IDDelete, args[0], &coorddv1.SequenceRequest{}, func(*coorddv1.SequenceReply) error {
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "sequence %q deleted\n", args[0])
-				return err
-			})
+			return changeAndWarn(c, cmd, verb.IDDelete, args[0], &coorddv1.SequenceRequest{},
+				func(*coorddv1.SequenceReply) error {
+					_, err := fmt.Fprintf(cmd.OutOrStdout(), "sequence %q deleted\n", args[0])
+					return err
+				})
 		},
 	}
 }

@@ -40,18 +40,19 @@ func seqRunCommand(c *clientFlags) *cobra.Command {
 			"  6         permission denied (--denied-code)\n" +
 			"  126, 127  COMMAND could not be started\n" +
 			"  128+n     COMMAND was killed by signal n",
-		Example:           "  coordd seq create invoices --dense\n  coordd seq run invoices -- sh -c './write-invoice --number $COORDD_NUMBER --fence $COORDD_FENCE'",
-		Annotations:       map[string]string{annotationInterrupt: "own", annotationRuns: "yes"},
+		Example: "  coordd seq create invoices --dense\n" +
+			"  coordd seq run invoices -- sh -c './write-invoice --number $COORDD_NUMBER --fence $COORDD_FENCE'",
+		Annotations:       map[string]string{annotationInterrupt: "own", annotationRunsChild: "yes"},
 		Args:              nameAndCommand,
 		ValidArgsFunction: c.completeNames(sequenceNames),
 	}
 	o := lockRunFlags{count: 1, onLost: "term"}
-	o.addRunning(cmd, "reservation")
+	o.addChildFlags(cmd, "reservation")
 	f := cmd.Flags()
 	f.DurationVar(&o.grace, "grace", 0, "time between SIGTERM and SIGKILL (default one fifth of --ttl, at most 5s)")
 	f.StringVar(&o.owner, "owner", "", "session owner shown to other clients (default program, PID and host)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		path, err := c.beforeRun(cmd, args, "sequence", &o)
+		path, err := c.prepareRun(cmd, args, "sequence", &o)
 		if err != nil {
 			return err
 		}
@@ -76,7 +77,8 @@ func (c *clientFlags) seqRun(name, path string, argv []string, o *lockRunFlags, 
 	// Closing the session returns an unconfirmed number.
 	release := func() {
 		if err := closeBeforeExpiry(r.client, r.session, sigs); err != nil {
-			warn("number %d may not have been returned to sequence %q (%v); the reservation expires within %v", r.number.Number(), name, err, o.ttl)
+			warn("number %d may not have been returned to sequence %q (%v); the reservation expires within %v",
+				r.number.Number(), name, err, o.ttl)
 		}
 	}
 	run := supervise.NewRunID()
@@ -89,8 +91,15 @@ func (c *clientFlags) seqRun(name, path string, argv []string, o *lockRunFlags, 
 		release()
 		return exitStatus(128 + int(s.(syscall.Signal)))
 	}
-	l := holdOf(r.session)
-	end, err := supervise.Run(l, supervise.Options{Noun: "reservation", Path: path, Argv: argv, Grace: o.grace, KeepDaemons: o.keepDaemons, Warn: warn, Watchdog: watchdog,
+	l := newSessionHold(r.session)
+	end, err := supervise.Run(l, supervise.Options{
+		Noun:        "reservation",
+		Path:        path,
+		Argv:        argv,
+		Grace:       o.grace,
+		KeepDaemons: o.keepDaemons,
+		Warn:        warn,
+		Watchdog:    watchdog,
 		Env: supervise.Environ(run, map[string]string{
 			"COORDD_NUMBER":    strconv.FormatInt(r.number.Number(), 10),
 			"COORDD_FENCE":     strconv.FormatUint(r.number.Fence(), 10),
@@ -98,7 +107,8 @@ func (c *clientFlags) seqRun(name, path string, argv []string, o *lockRunFlags, 
 			"COORDD_SESSION":   strconv.FormatUint(r.session.ID(), 10),
 			"COORDD_NAMESPACE": c.namespace,
 			"COORDD_DEADLINE":  deadlineText(l),
-		})}, sigs)
+		}),
+	}, sigs)
 	switch {
 	case end.Lost:
 		_ = closeBeforeExpiry(r.client, r.session, sigs) // on failure, the session expires
@@ -127,33 +137,37 @@ func (c *clientFlags) seqRun(name, path string, argv []string, o *lockRunFlags, 
 
 // confirmNumber confirms the reserved number. The request can be retried while the session is
 // alive.
-func (c *clientFlags) confirmNumber(name string, r *numbered, o *lockRunFlags) error {
+func (c *clientFlags) confirmNumber(name string, r *heldNumber, o *lockRunFlags) error {
 	ctx, cancel := context.WithTimeout(context.Background(), c.timeout)
 	defer cancel()
 	err := r.number.Confirm(ctx)
-	what := fmt.Sprintf("number %d of sequence %q", r.number.Number(), name)
-	unknown := errors.Is(err, client.ErrOutcomeUnknown) || errors.Is(err, client.ErrTimeout) || errors.Is(err, client.ErrNoLeader) || errors.Is(err, context.DeadlineExceeded)
+	description := fmt.Sprintf("number %d of sequence %q", r.number.Number(), name)
+	unknown := errors.Is(err, client.ErrOutcomeUnknown) || errors.Is(err, client.ErrTimeout) ||
+		errors.Is(err, client.ErrNoLeader) || errors.Is(err, context.DeadlineExceeded)
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, client.ErrNotHeld), errors.Is(err, client.ErrSessionExpired) && !unknown:
 		return &failure{exit: o.lostCode, code: coorddv1.CodeNotHeld,
-			err: fmt.Errorf("%s was lost before it was confirmed and will be reissued; roll back any changes that the command made with it", what)}
+			err: fmt.Errorf("%s was lost before it was confirmed and will be reissued; "+
+				"roll back any changes that the command made with it", description)}
 	case unknown:
-		return fmt.Errorf("%s: the command succeeded, but the outcome of the confirmation is unknown: %w", what, c.clientFailure(ctx, r.client, err))
+		return fmt.Errorf("%s: the command succeeded, but the outcome of the confirmation is unknown: %w",
+			description, c.clientFailure(ctx, r.client, err))
 	}
-	return fmt.Errorf("the command succeeded, but %s was not confirmed: %w", what, c.clientFailure(ctx, r.client, err))
+	return fmt.Errorf("the command succeeded, but %s was not confirmed: %w",
+		description, c.clientFailure(ctx, r.client, err))
 }
 
-// numbered is a reservation with its session and client.
-type numbered struct {
+// heldNumber is a reservation with its session and client.
+type heldNumber struct {
 	client  *client.Client
 	session *client.Session
 	number  *client.Reservation
 }
 
 // reserveNumber opens a session and reserves a number in it.
-func (c *clientFlags) reserveNumber(ctx context.Context, name string, o *lockRunFlags) (*numbered, error) {
+func (c *clientFlags) reserveNumber(ctx context.Context, name string, o *lockRunFlags) (*heldNumber, error) {
 	opts := []client.Option{client.WithTTL(o.ttl)}
 	if o.owner != "" {
 		opts = append(opts, client.WithOwner(o.owner))
@@ -162,7 +176,7 @@ func (c *clientFlags) reserveNumber(ctx context.Context, name string, o *lockRun
 	if err != nil {
 		return nil, err
 	}
-	n := &numbered{client: cl}
+	n := &heldNumber{client: cl}
 	if err = c.requireSequence(ctx, cl.Operator(), name); err == nil {
 		n.session, err = cl.NewSession(ctx)
 	}
@@ -184,7 +198,8 @@ func (c *clientFlags) requireSequence(ctx context.Context, o *client.Operator, n
 	r, err := getSequence(ctx, o, name)
 	if err == nil && !r.GetSequence().GetDense() {
 		err = &failure{exit: exitError, code: coorddv1.CodeBadRequest,
-			err: fmt.Errorf("sequence %q is not gapless; use `coordd id next --seq %s`, or create a gapless sequence with `coordd seq create --dense`", name, shellQuote(name))}
+			err: fmt.Errorf("sequence %q is not gapless; use `coordd id next --seq %s`, "+
+				"or create a gapless sequence with `coordd seq create --dense`", name, shellQuote(name))}
 	}
 	return c.explainSequence(err, name, " --dense")
 }
@@ -195,7 +210,7 @@ type sessionHold struct {
 	session *client.Session
 }
 
-func holdOf(s *client.Session) sessionHold {
+func newSessionHold(s *client.Session) sessionHold {
 	ctx, end := context.WithCancelCause(context.Background())
 	go func() {
 		<-s.Done() // the caller closes the session

@@ -52,11 +52,14 @@ func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) 
 		Example: "  # Run a single node on loopback\n" +
 			"  coordd serve --name n1 --data-dir /var/lib/coordd\n\n" +
 			"  # Bootstrap a three-node cluster without TLS; repeat for n2 and n3\n" +
-			"  coordd serve --name n1 --data-dir /var/lib/coordd --peers n1=10.0.0.1:8410,n2=10.0.0.2:8410,n3=10.0.0.3:8410 --insecure\n\n" +
+			"  coordd serve --name n1 --data-dir /var/lib/coordd --peers " +
+			"n1=10.0.0.1:8410,n2=10.0.0.2:8410,n3=10.0.0.3:8410 --insecure\n\n" +
 			"  # Join a running cluster\n" +
-			"  coordd serve --name n4 --data-dir /var/lib/coordd --peer-listen 10.0.0.4:8410 --join 10.0.0.1:8410,10.0.0.2:8410 --insecure\n\n" +
+			"  coordd serve --name n4 --data-dir /var/lib/coordd --peer-listen 10.0.0.4:8410 --join " +
+			"10.0.0.1:8410,10.0.0.2:8410 --insecure\n\n" +
 			"  # Find the cluster through DNS SRV records, resolved again at every attempt\n" +
-			"  coordd serve --name n4 --data-dir /var/lib/coordd --peer-listen 10.0.0.4:8410 --join _coordd._tcp.example.com --insecure",
+			"  coordd serve --name n4 --data-dir /var/lib/coordd --peer-listen 10.0.0.4:8410 --join " +
+			"_coordd._tcp.example.com --insecure",
 		Args:        exactly(0),
 		Annotations: map[string]string{annotationInterrupt: "own"},
 	}
@@ -71,44 +74,47 @@ func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) 
 	for name, words := range config.Choices {
 		completeValues(cmd, name, words...)
 	}
-	readStrictly(cmd)
+	useStrictFlagValues(cmd)
 
 	// complete validates the combined settings before the node starts.
 	complete = func() error {
 		if err := flags.Resolve(); err != nil {
 			return configFailure(err)
 		}
-		names, empty := neverEmpty, givenEmpty(f, everyStart)
+		names, empty := nonEmptySettings, describeEmptySettings(f, perStartSettings)
 		if len(cfg.Peers)+len(cfg.Join) > 0 { // --peers may be empty if --join is set, and vice versa
-			names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "peers" || name == "join" })
+			names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+				return name == "peers" || name == "join"
+			})
 		} else {
-			empty = append(empty, emptyFile(f)...)
+			empty = append(empty, describeEmptyConfig(f)...)
 		}
 		if len(empty) > 0 {
 			return usagef("%s: %w", strings.Join(empty, ", "), config.ErrGivenEmpty)
 		}
-		cfg.GivenEmpty = givenEmpty(f, names)
+		cfg.GivenEmpty = describeEmptySettings(f, names)
 		if strings.Contains(cfg.NATSExternal, "@") && onCommandLine(f.Lookup("nats-external")) {
-			return usagef("invalid --nats-external: other users can see credentials on the command line; use --nats-user and --nats-password-file instead")
+			return usagef("invalid --nats-external: other users can see credentials on the command line; " +
+				"use --nats-user and --nats-password-file instead")
 		}
 		cfg.NATSLogin.Password = os.Getenv("COORDD_NATS_PASSWORD")
 		return configFailure(cfg.Complete())
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		signals, forget := catchSignals()
-		defer forget()
+		signals, stopSignals := catchSignals()
+		defer stopSignals()
 		settings := newReloader(f)
 		if err := complete(); err != nil {
 			return err
 		}
 		releaseStartupMemory(cmd, cfg.Pprof)
-		log := newLogQueue(cmd.ErrOrStderr())
+		log := newLogQueue(cmd.ErrOrStderr(), cfg.LogFormat == "json")
 		defer log.Close()
 		d := daemon.New(*cfg, log)
 		ctx, stop := serveSignals(cmd.Context(), signals, d, settings, log.Close)
 		defer stop()
 		if parentFD > 0 {
-			if err := endWithParent(parentFD); err != nil {
+			if err := exitWithParent(parentFD); err != nil {
 				return err
 			}
 		}
@@ -135,18 +141,20 @@ func releaseStartupMemory(serve *cobra.Command, profiled bool) {
 	}
 }
 
-// neverEmpty lists the settings that must not be set to an empty value. The everyStart subset
-// covers access control, the NATS server and the configuration file, and is enforced on every
-// start. The remaining settings apply only at bootstrap or are stored in the data directory.
+// nonEmptySettings lists the settings that must not be set to an empty value. The perStartSettings
+// subset covers access control, the NATS server and the configuration file, and is enforced on
+// every start. The remaining settings apply only at bootstrap or are stored in the data directory.
 var (
-	everyStart = []string{"config", "nats-external", "nats-users", "node-tls-cert", "node-tls-key", "node-tls-ca"}
-	neverEmpty = append([]string{"name", "cluster", "data-dir", "peers", "join", "nats-routes"}, everyStart...)
+	perStartSettings = []string{"config", "nats-external", "nats-users", "node-tls-cert", "node-tls-key", "node-tls-ca"}
+	nonEmptySettings = append([]string{"name", "cluster", "data-dir", "peers", "join", "nats-routes"},
+		perStartSettings...)
 )
 
-// givenEmpty returns the sources of the named settings that are set but empty, usually because of
-// an unset variable in a script or template. Treating them as unset would start a different node
-// than intended: standalone, misnamed, with an embedded NATS server, or without access control.
-func givenEmpty(f *pflag.FlagSet, names []string) (how []string) {
+// describeEmptySettings returns the sources of the named settings that are set but empty, usually
+// because of an unset variable in a script or template. Treating them as unset would start a
+// different node than intended: standalone, misnamed, with an embedded NATS server, or without
+// access control.
+func describeEmptySettings(f *pflag.FlagSet, names []string) (descriptions []string) {
 	for _, name := range names {
 		flag := f.Lookup(name)
 		if flag == nil { // --config belongs to the root command
@@ -156,42 +164,42 @@ func givenEmpty(f *pflag.FlagSet, names []string) (how []string) {
 		list, isList := flag.Value.(pflag.SliceValue)
 		switch {
 		case !flag.Changed && inEnvironment && value == "":
-			how = append(how, "$"+envName(name))
+			descriptions = append(descriptions, "$"+envName(name))
 		case !flag.Changed, isList && len(list.GetSlice()) > 0, !isList && flag.Value.String() != "":
 		case onCommandLine(flag):
-			how = append(how, "--"+name)
+			descriptions = append(descriptions, "--"+name)
 		default:
-			how = append(how, flag.Annotations[annotationFilled]...)
+			descriptions = append(descriptions, flag.Annotations[annotationFilled]...)
 		}
 	}
-	return how
+	return descriptions
 }
 
-// emptyFile describes the --config file if the file is empty, and returns nil otherwise.
-func emptyFile(f *pflag.FlagSet) (how []string) {
+// describeEmptyConfig describes the --config file if the file is empty, and returns nil otherwise.
+func describeEmptyConfig(f *pflag.FlagSet) (descriptions []string) {
 	path := configPath(f, os.Getenv)
 	if path == "" {
 		return nil
 	}
 	if text, err := readInput(path); err == nil && len(bytes.TrimSpace(files.DecodeText(text))) == 0 {
-		how = append(how, "the configuration file "+path)
+		descriptions = append(descriptions, "the configuration file "+path)
 	}
-	return how
+	return descriptions
 }
 
 // configFailure maps a configuration error to a usage error, unless the error is transient and a
 // restart may succeed.
 func configFailure(err error) error {
 	var c *config.Error
-	if errors.As(err, &c) && !c.Passes() {
+	if errors.As(err, &c) && !c.Transient() {
 		return usagef("%w", err)
 	}
 	return localFailure(err)
 }
 
-// endWithParent exits the process when the other end of the pipe is closed. It skips the graceful
+// exitWithParent exits the process when the other end of the pipe is closed. It skips the graceful
 // shutdown: the other nodes are exiting too, and the log is durable.
-func endWithParent(fd int) error {
+func exitWithParent(fd int) error {
 	pipe := os.NewFile(uintptr(fd), "parent")
 	if pipe == nil {
 		return usagef("invalid --parent-fd %d: not an open file descriptor", fd)

@@ -5,6 +5,10 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/coordd/coordd/internal/daemon"
 )
 
 const (
@@ -27,11 +31,28 @@ type logQueue struct {
 	closed bool
 }
 
-func newLogQueue(out io.Writer) *logQueue {
-	q := &logQueue{out: out, lines: make(chan []byte, queuedLines), ended: make(chan struct{})}
-	go q.run()
+func newLogQueue(out io.Writer, json bool) *logQueue {
+	q := &logQueue{out: &serialWriter{out: out}, lines: make(chan []byte, queuedLines), ended: make(chan struct{})}
+	go q.run(json)
 	return q
 }
+
+// serialWriter lets the queue and the audit log share an output.
+type serialWriter struct {
+	mu  sync.Mutex
+	out io.Writer
+}
+
+func (w *serialWriter) Write(line []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.out.Write(line)
+}
+
+var _ daemon.QueuedWriter = (*logQueue)(nil)
+
+// Unqueued returns a writer that blocks instead of dropping lines.
+func (q *logQueue) Unqueued() io.Writer { return q.out }
 
 // Write queues a line, or drops it if the queue is full. It never blocks or fails.
 func (q *logQueue) Write(line []byte) (int, error) {
@@ -48,14 +69,24 @@ func (q *logQueue) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func (q *logQueue) run() {
+func (q *logQueue) run(json bool) {
 	defer close(q.ended)
 	for line := range q.lines {
 		_, _ = q.out.Write(line) // a failed log write cannot be reported
 		if n := q.drainLost(); n > 0 {
-			_, _ = fmt.Fprintf(q.out, "dropped %d log lines: the log reader is too slow\n", n)
+			q.reportLost(n, json)
 		}
 	}
+}
+
+// reportLost writes the number of dropped lines. A text line would stop a reader of JSON records.
+func (q *logQueue) reportLost(n int, json bool) {
+	message := fmt.Sprintf("dropped %d log lines: the log reader is too slow", n)
+	if json {
+		hclog.New(&hclog.LoggerOptions{Name: "coordd", Output: q.out, JSONFormat: true}).Warn(message)
+		return
+	}
+	_, _ = fmt.Fprintln(q.out, message)
 }
 
 // drainLost returns and resets the number of dropped lines. It returns 0 while the queue is not

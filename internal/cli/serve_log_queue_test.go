@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"sync"
@@ -32,7 +33,7 @@ func TestLogQueueNeverBlocksWriter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) { // a blocking Write would deadlock
 		out := &blockedWriter{gate: make(chan struct{})}
-		q := newLogQueue(out)
+		q := newLogQueue(out, false)
 		const more = 10
 		fmt.Fprintln(q, "first")
 		synctest.Wait() // the first line is now blocked in the writer
@@ -58,7 +59,7 @@ func TestLogQueueCloseIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		out := &blockedWriter{gate: make(chan struct{})}
-		q := newLogQueue(out)
+		q := newLogQueue(out, false)
 		fmt.Fprintln(q, "stopping")
 		q.Close()
 		q.Close()
@@ -66,5 +67,21 @@ func TestLogQueueCloseIsBounded(t *testing.T) {
 			t.Error("got output from a blocked writer")
 		}
 		close(out.gate) // unblock the queue's goroutine
+	})
+}
+
+func TestLogQueueReportsDropsAsJSON(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		out := &blockedWriter{gate: make(chan struct{})}
+		q := newLogQueue(out, true)
+		for range queuedLines + 2 {
+			fmt.Fprintln(q)
+		}
+		close(out.gate)
+		q.Close()
+		if got := strings.TrimSpace(out.written()); !json.Valid([]byte(got)) || !strings.Contains(got, "dropped") {
+			t.Errorf("the queue wrote %q, want a JSON record of the dropped lines", got)
+		}
 	})
 }

@@ -20,7 +20,7 @@ import (
 
 // catchSignals starts buffering the signals that serveSignals handles. It also ignores SIGPIPE, so
 // that a closed log pipe does not kill the node.
-func catchSignals() (signals chan os.Signal, forget func()) {
+func catchSignals() (signals chan os.Signal, stop func()) {
 	signals = make(chan os.Signal, 4)
 	signal.Notify(signals, append(supervise.NotIgnored(os.Interrupt, syscall.SIGTERM), syscall.SIGHUP)...) // SIGHUP requests a reload
 	signal.Ignore(syscall.SIGPIPE)
@@ -29,7 +29,9 @@ func catchSignals() (signals chan os.Signal, forget func()) {
 
 // serveSignals cancels the returned context on the first SIGTERM or SIGINT, calls flush and exits
 // on a second stop signal, and reloads the configuration on SIGHUP.
-func serveSignals(ctx context.Context, signals <-chan os.Signal, d *daemon.Daemon, settings *reloader, flush func()) (context.Context, func()) {
+func serveSignals(
+	ctx context.Context, signals <-chan os.Signal, d *daemon.Daemon, settings *reloader, flush func(),
+) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	hangups := make(chan struct{}, 1) // a SIGHUP during a reload triggers one more reload
@@ -85,7 +87,7 @@ func reload(d *daemon.Daemon, settings *reloader) {
 		d.Logger().Error("failed to reload configuration; keeping the current settings", "error", err)
 		return
 	}
-	for _, r := range append(remembered, rememberedSetting{what: "changed settings take effect after a restart"}) {
+	for _, r := range append(persistedSettings, persistedSetting{warning: "changed settings take effect after a restart"}) {
 		var names []string
 		changed = slices.DeleteFunc(changed, func(name string) bool {
 			of := r.names == nil || slices.Contains(r.names, name)
@@ -95,39 +97,43 @@ func reload(d *daemon.Daemon, settings *reloader) {
 			return of
 		})
 		if len(names) > 0 {
-			d.Logger().Warn(r.what, "settings", strings.Join(names, ", "))
+			d.Logger().Warn(r.warning, "settings", strings.Join(names, ", "))
 		}
 	}
 }
 
-// rememberedSetting is the warning for changed settings that are overridden by the data directory
+// persistedSetting is the warning for changed settings that are overridden by the data directory
 // or the cluster.
-type rememberedSetting struct {
-	names []string // nil matches all remaining settings
-	what  string
+type persistedSetting struct {
+	names   []string // nil matches all remaining settings
+	warning string
 }
 
-var remembered = []rememberedSetting{
-	{[]string{"peers", "join"}, "membership is unchanged; use `coordd member` to change it; new addresses are tried after a restart"},
-	{[]string{"name", "cluster"}, "changed settings do not match the data directory; revert them, or the next start will fail or create a new member"},
-	{[]string{"data-dir"}, "data directory changed; stop the node and move its data, or the next start will use or create the member in the new directory"},
-	{[]string{"standby"}, "standby status is stored in the cluster; use `coordd member standby` to change it; a restart can set it but not clear it"},
+var persistedSettings = []persistedSetting{
+	{[]string{"peers", "join"},
+		"membership is unchanged; use `coordd member` to change it; new addresses are tried after a restart"},
+	{[]string{"name", "cluster"}, "changed settings do not match the data directory; " +
+		"revert them, or the next start will fail or create a new member"},
+	{[]string{"data-dir"}, "data directory changed; stop the node and move its data, " +
+		"or the next start will use or create the member in the new directory"},
+	{[]string{"standby"}, "standby status is stored in the cluster; use `coordd member standby` to change it; " +
+		"a restart can set it but not clear it"},
 }
 
-// reloaded lists the flags that SIGHUP updates. SIGHUP also rereads the certificate files and the
-// --nats-users file.
-var reloaded = []string{"log-level", "metadata", "phi-threshold"}
+// reloadableFlags lists the flags that SIGHUP updates. SIGHUP also rereads the certificate files
+// and the --nats-users file.
+var reloadableFlags = []string{"log-level", "metadata", "phi-threshold"}
 
 // reloader rereads the settings of a running node.
 type reloader struct {
-	given    *pflag.FlagSet    // the flags at startup
-	began    map[string]string // flag values before defaults were applied
-	metadata bool              // metadata was set at startup or at the last reload
+	startupFlags  *pflag.FlagSet    // the flags at startup
+	startupValues map[string]string // flag values before defaults were applied
+	metadata      bool              // metadata was set at startup or at the last reload
 }
 
 func newReloader(given *pflag.FlagSet) *reloader {
-	r := &reloader{given: given, began: make(map[string]string), metadata: given.Changed("metadata")}
-	given.VisitAll(func(f *pflag.Flag) { r.began[f.Name] = f.Value.String() })
+	r := &reloader{startupFlags: given, startupValues: make(map[string]string), metadata: given.Changed("metadata")}
+	given.VisitAll(func(f *pflag.Flag) { r.startupValues[f.Name] = f.Value.String() })
 	return r
 }
 
@@ -137,19 +143,19 @@ func (r *reloader) read() (t config.Tunables, changed []string, err error) {
 	cmd, cfg, complete := newServe()
 	fresh := cmd.Flags()
 	fresh.String("config", "", "")
-	r.given.VisitAll(func(f *pflag.Flag) {
+	r.startupFlags.VisitAll(func(f *pflag.Flag) {
 		// Keep command-line values, and reread all other values from the file and the environment.
 		if onCommandLine(f) && fresh.Lookup(f.Name) != nil && err == nil {
-			again := fresh.Lookup(f.Name)
+			freshFlag := fresh.Lookup(f.Name)
 			switch v := f.Value.(type) {
 			case *flagvalue.List:
-				err = again.Value.(*flagvalue.List).Replace(v.GetSlice())
+				err = freshFlag.Value.(*flagvalue.List).Replace(v.GetSlice())
 			case *flagvalue.Metadata:
-				*again.Value.(*flagvalue.Metadata).Pairs() = maps.Clone(*v.Pairs())
+				*freshFlag.Value.(*flagvalue.Metadata).Pairs() = maps.Clone(*v.Pairs())
 			default:
-				err = again.Value.Set(f.Value.String())
+				err = freshFlag.Value.Set(f.Value.String())
 			}
-			again.Changed = true
+			freshFlag.Changed = true
 		}
 	})
 	if err != nil {
@@ -164,7 +170,8 @@ func (r *reloader) read() (t config.Tunables, changed []string, err error) {
 		return t, nil, err
 	}
 	fresh.VisitAll(func(f *pflag.Flag) {
-		if was, ok := r.began[f.Name]; ok && !onCommandLine(f) && f.Value.String() != was && !slices.Contains(reloaded, f.Name) {
+		previous, ok := r.startupValues[f.Name]
+		if ok && !onCommandLine(f) && f.Value.String() != previous && !slices.Contains(reloadableFlags, f.Name) {
 			changed = append(changed, f.Name)
 		}
 	})

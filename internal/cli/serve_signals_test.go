@@ -24,8 +24,8 @@ func runHanging() {
 // TestServeSIGHUPListsExistingSettings verifies that the reload lists name only existing flags.
 func TestServeSIGHUPListsExistingSettings(t *testing.T) {
 	t.Parallel()
-	names := slices.Clone(reloaded)
-	for _, r := range remembered {
+	names := slices.Clone(reloadableFlags)
+	for _, r := range persistedSettings {
 		names = append(names, r.names...)
 	}
 	for _, name := range names {

@@ -28,12 +28,17 @@ func sessionCommand() *cobra.Command {
 }
 
 func sessionListCommand(c *clientFlags) *cobra.Command {
-	cmd := &cobra.Command{Use: "ls", Aliases: []string{"list"}, Short: "List the sessions in a namespace", Args: exactly(0),
-		Example: "  coordd session ls --owner worker-"}
+	cmd := &cobra.Command{
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List the sessions in a namespace",
+		Args:    exactly(0),
+		Example: "  coordd session ls --owner worker-",
+	}
 	var owner string
 	var p pageFlags
 	cmd.Flags().StringVar(&owner, "owner", "", "list only sessions whose owner has this prefix")
-	forThisCall(cmd.Flags(), "owner")
+	commandLineOnly(cmd.Flags(), "owner")
 	p.add(cmd)
 	contains := addContains(cmd, "owner")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -55,8 +60,8 @@ var sessionHeader = []string{"SESSION", "OWNER", "TTL", "EXPIRES", "GENERATION",
 
 func sessionRow(s *coorddv1.SessionInfo) []string {
 	return []string{strconv.FormatUint(s.GetSession(), 10), columnText(s.GetOwner()), seconds(s.GetTtl().AsDuration()),
-		seconds(s.GetExpiresIn().AsDuration()), strconv.FormatUint(s.GetGeneration(), 10), strconv.FormatUint(s.GetHolds(), 10),
-		strconv.FormatUint(s.GetWaits(), 10), metadataText(s.GetMetadata())}
+		seconds(s.GetExpiresIn().AsDuration()), strconv.FormatUint(s.GetGeneration(), 10),
+		strconv.FormatUint(s.GetHolds(), 10), strconv.FormatUint(s.GetWaits(), 10), metadataText(s.GetMetadata())}
 }
 
 // metadataText formats metadata for a table cell, sorted by key.
@@ -80,7 +85,8 @@ func sessionOpenCommand(c *clientFlags) *cobra.Command {
 			"Use this in scripts that reserve numbers from gapless sequences. For locks, use\n" +
 			"`coordd lock run`, which renews its session and stops the command before the\n" +
 			"lock expires.",
-		Example: "  session=$(coordd session open --ttl 10m --secret-file s)\n  coordd session close $session --secret-file s"}
+		Example: "  session=$(coordd session open --ttl 10m --secret-file s)\n" +
+			"  coordd session close $session --secret-file s"}
 	var secretFile, owner string
 	var ttl time.Duration
 	var metadata map[string]string
@@ -102,7 +108,13 @@ func sessionOpenCommand(c *clientFlags) *cobra.Command {
 			return err
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SessionOpenReply, error) {
-			req := &coorddv1.SessionOpenRequest{Ttl: durationpb.New(ttl), Owner: owner, Metadata: metadata, Nonce: randomBytes(16), Secret: randomBytes(16)}
+			req := &coorddv1.SessionOpenRequest{
+				Ttl:      durationpb.New(ttl),
+				Owner:    owner,
+				Metadata: metadata,
+				Nonce:    randomBytes(16),
+				Secret:   randomBytes(16),
+			}
 			if err := writeSecret(secretFile, req.Secret); err != nil {
 				return nil, err
 			}
@@ -120,7 +132,10 @@ func sessionOpenCommand(c *clientFlags) *cobra.Command {
 }
 
 func sessionCloseCommand(c *clientFlags) *cobra.Command {
-	cmd := &cobra.Command{Use: "close ID --secret-file F", Short: "Close a session and release its locks", Args: exactly(1),
+	cmd := &cobra.Command{
+		Use:               "close ID --secret-file F",
+		Short:             "Close a session and release its locks",
+		Args:              exactly(1),
 		ValidArgsFunction: c.completeNames(sessionNumbers),
 		Long: "Close a session, atomically releasing its locks and canceling its pending\n" +
 			"requests. Closing a session that has already ended is not an error.\n\n" +
@@ -128,19 +143,22 @@ func sessionCloseCommand(c *clientFlags) *cobra.Command {
 			"lost, the client detects the closure at its next renewal, within a third of the\n" +
 			"TTL. Other clients may acquire the locks before then, so only fencing\n" +
 			"tokens protect the resources during that time.",
-		Example: "  coordd session close 7 --secret-file s"}
+		Example: "  coordd session close 7 --secret-file s",
+	}
 	var secretFile string
 	var generation uint64
-	cmd.Flags().StringVar(&secretFile, "secret-file", "", "file containing the session secret, as returned by session.open")
+	cmd.Flags().StringVar(&secretFile, "secret-file", "",
+		"file containing the session secret, as returned by session.open")
 	cmd.Flags().Uint64Var(&generation, "generation", 0, "session generation, if the session was resumed")
-	forThisCall(cmd.Flags(), "generation")
+	commandLineOnly(cmd.Flags(), "generation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		id, err := parseSessionID(args[0])
 		if err != nil {
 			return err
 		}
 		if secretFile == "" {
-			return usagef("close requires --secret-file; without the secret, an operator can revoke a lock with `coordd lock release NAME --force --reason TEXT`")
+			return usagef("close requires --secret-file; without the secret, " +
+				"an operator can revoke a lock with `coordd lock release NAME --force --reason TEXT`")
 		}
 		secret, err := readSecret(secretFile)
 		if err != nil {
@@ -156,7 +174,8 @@ func sessionCloseCommand(c *clientFlags) *cobra.Command {
 			if codeOf(err) == coorddv1.CodeOutcomeUnknown {
 				r, err = read(ctx, o, verb.SessionClose, "", req, r)
 			}
-			if ended = codeOf(err) == coorddv1.CodeSessionExpired; ended {
+			ended = codeOf(err) == coorddv1.CodeSessionExpired
+			if ended {
 				err = nil // expired, or closed by an attempt whose response was lost
 			}
 			return r, err
@@ -184,8 +203,12 @@ func sessionNumbers(ctx context.Context, o *client.Operator, typed string) (numb
 }
 
 func listSessions(contains string) lister[*coorddv1.SessionListReply] {
-	return func(ctx context.Context, o *client.Operator, owner string, size uint32, token string) (*coorddv1.SessionListReply, error) {
-		return read(ctx, o, verb.SessionList, "", &coorddv1.SessionListRequest{Owner: owner, Contains: contains, PageSize: size, PageToken: token}, &coorddv1.SessionListReply{})
+	return func(
+		ctx context.Context, o *client.Operator, owner string, size uint32, token string,
+	) (*coorddv1.SessionListReply, error) {
+		return read(ctx, o, verb.SessionList, "",
+			&coorddv1.SessionListRequest{Owner: owner, Contains: contains, PageSize: size, PageToken: token},
+			&coorddv1.SessionListReply{})
 	}
 }
 

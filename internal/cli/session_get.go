@@ -21,7 +21,8 @@ func sessionGetCommand(c *clientFlags) *cobra.Command {
 			"command does not need the session's secret.\n\n" +
 			"SINCE is the time when the session acquired the lock or joined the queue. It is\n" +
 			"empty with --stale.\n\n" + wallClockNote,
-		Example:           "  # Find a worker's session, then show its locks\n  coordd session ls --contains worker-7\n  coordd session get 42",
+		Example: "  # Find a worker's session, then show its locks\n" +
+			"  coordd session ls --contains worker-7\n  coordd session get 42",
 		ValidArgsFunction: c.completeNames(sessionNumbers),
 	}
 	var from readFlags
@@ -58,12 +59,15 @@ func parseSessionID(text string) (uint64, error) {
 func getSession(ctx context.Context, o *client.Operator, v *verb.Spec, id uint64) (*coorddv1.SessionGetReply, error) {
 	var last *coorddv1.SessionGetReply
 	for {
-		r, err := read(ctx, o, v, "", &coorddv1.SessionGetRequest{Session: id, PageSize: largestPage, PageToken: last.GetNextPageToken()}, &coorddv1.SessionGetReply{})
+		r, err := read(ctx, o, v, "",
+			&coorddv1.SessionGetRequest{Session: id, PageSize: largestPage, PageToken: last.GetNextPageToken()},
+			&coorddv1.SessionGetReply{})
 		if err != nil {
 			return nil, err
 		}
 		r.Locks = append(last.GetLocks(), r.Locks...)
-		if last = r; r.NextPageToken == "" {
+		last = r
+		if r.NextPageToken == "" {
 			return r, nil
 		}
 	}
@@ -79,7 +83,8 @@ func printSession(out io.Writer, r *coorddv1.SessionGetReply, clock wallClock) e
 		if l.GetFence() != 0 {
 			fence = strconv.FormatUint(l.GetFence(), 10)
 		}
-		rows = append(rows, []string{columnText(l.GetName()), l.GetState().String(), l.GetMode().String(), fence, clock.format(l.GetSince())})
+		rows = append(rows, []string{columnText(l.GetName()), l.GetState().String(), l.GetMode().String(), fence,
+			clock.format(l.GetSince())})
 	}
 	fmt.Fprintln(out)
 	return table(out, []string{"LOCK", "STATE", "MODE", "FENCE", "SINCE"}, rows)

@@ -45,10 +45,10 @@ func showEnv(cmd *cobra.Command) {
 	}
 }
 
-// forThisCall restricts flags to the command line, because their environment variables can have
+// commandLineOnly restricts flags to the command line, because their environment variables can have
 // another meaning: `lock run` exports COORDD_FENCE and COORDD_SESSION to its child to describe its
 // own lock.
-func forThisCall(flags *pflag.FlagSet, names ...string) {
+func commandLineOnly(flags *pflag.FlagSet, names ...string) {
 	for _, name := range names {
 		f := flags.Lookup(name)
 		if f.Annotations == nil {
@@ -84,11 +84,11 @@ func fillSettings(flags *pflag.FlagSet, path string, getenv func(string) string)
 	if path != "" {
 		var err error
 		if file, err = readSettings(path); err != nil {
-			if e := files.ExplainIn("", err); e != nil && e.Passes {
+			if e := files.ExplainIn("", err); e != nil && e.Transient {
 				return localFailure(err)
 			}
-			if late := files.NotMounted(path); late != nil && errors.Is(err, fs.ErrNotExist) {
-				return localFailure(fmt.Errorf("failed to read the configuration file: %w", late))
+			if mountErr := files.NotMounted(path); mountErr != nil && errors.Is(err, fs.ErrNotExist) {
+				return localFailure(fmt.Errorf("failed to read the configuration file: %w", mountErr))
 			}
 			return &failure{exit: exitUsage, code: "BAD_REQUEST", err: err}
 		}
@@ -119,7 +119,8 @@ func fillSettings(flags *pflag.FlagSet, path string, getenv func(string) string)
 		if s, ok := file[f.Name]; ok {
 			markFilled(f, f.Name+" in the --config file")
 			if err := setFromFile(flags, f, s); err != nil {
-				errs = append(errs, usagef("%s:%d: invalid value for %s: %w", path, s.line, s.key, flagvalue.Cause(err)))
+				errs = append(errs,
+					usagef("%s:%d: invalid value for %s: %w", path, s.line, s.key, flagvalue.Cause(err)))
 			}
 		}
 	})
@@ -148,14 +149,14 @@ type setting struct {
 	line   int
 	values []string // a scalar, the items of a list, or the key=value pairs of a mapping
 	list   bool
-	none   bool // the key has no value
+	isNull bool // the key has no value
 }
 
 func setFromFile(flags *pflag.FlagSet, f *pflag.Flag, s setting) error {
-	// Empty neverEmpty settings are reported later, as an error at bootstrap and as a warning
+	// Empty nonEmptySettings settings are reported later, as an error at bootstrap and as a warning
 	// otherwise.
-	if s.none && !slices.Contains(neverEmpty, f.Name) {
-		return errShape
+	if s.isNull && !slices.Contains(nonEmptySettings, f.Name) {
+		return errValueType
 	}
 	if !s.list {
 		return flags.Set(f.Name, s.values[0])
@@ -187,8 +188,8 @@ func readSettings(path string) (map[string]setting, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, yamlfile.Explain(text, err))
 	}
-	var more yaml.Node
-	if err := dec.Decode(&more); !errors.Is(err, io.EOF) {
+	var extra yaml.Node
+	if err := dec.Decode(&extra); !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s: must contain only one YAML document", path)
 	}
 	root := doc.Content[0]
@@ -204,7 +205,7 @@ func readSettings(path string) (map[string]setting, error) {
 		if old, dup := out[k.Value]; dup {
 			return nil, fmt.Errorf("%s:%d: duplicate key %q, first set on line %d", path, k.Line, k.Value, old.line)
 		}
-		s := setting{key: k.Value, line: k.Line, none: v.Kind == yaml.ScalarNode && v.Tag == "!!null"}
+		s := setting{key: k.Value, line: k.Line, isNull: v.Kind == yaml.ScalarNode && v.Tag == "!!null"}
 		if s.values, s.list, err = scalars(v); err != nil {
 			return nil, fmt.Errorf("%s:%d: %s: %w", path, v.Line, k.Value, err)
 		}
@@ -213,7 +214,7 @@ func readSettings(path string) (map[string]setting, error) {
 	return out, nil
 }
 
-var errShape = errors.New("must be a value, a list of values or a mapping of names to values")
+var errValueType = errors.New("must be a value, a list of values or a mapping of names to values")
 
 // scalars returns the values of a YAML node, and whether the node is a list or mapping. A null node
 // yields one empty value.
@@ -226,7 +227,7 @@ func scalars(n *yaml.Node) (values []string, list bool, err error) {
 	}
 	scalar := func(n *yaml.Node) (string, error) {
 		if n.Kind != yaml.ScalarNode || n.Tag == "!!null" {
-			return "", errShape
+			return "", errValueType
 		}
 		return n.Value, nil
 	}
@@ -253,5 +254,5 @@ func scalars(n *yaml.Node) (values []string, list bool, err error) {
 		}
 		return values, true, nil
 	}
-	return nil, false, errShape
+	return nil, false, errValueType
 }

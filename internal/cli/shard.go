@@ -8,7 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -20,13 +22,14 @@ func shardCommand() *cobra.Command {
 			"and workers that use `coordd shard run` can share a group."}
 	parentCommand(cmd)
 	c := addClientFlags(cmd)
-	cmd.AddCommand(shardRunCommand(c), shardListCommand(c), shardOfCommand(c))
+	cmd.AddCommand(shardRunCommand(c), shardListCommand(c), shardForgetCommand(c), shardOfCommand(c))
 	return cmd
 }
 
 // addShardCount adds --count, and returns the function that validates it.
 func addShardCount(cmd *cobra.Command, count *int) (check func() error) {
-	cmd.Flags().IntVar(count, "count", 0, fmt.Sprintf("number of shards in the group, 1 to %d (required)", shard.MaxCount))
+	cmd.Flags().IntVar(count, "count", 0, fmt.Sprintf("number of shards in the group, 1 to %d (required)",
+		shard.MaxCount))
 	return func() error {
 		switch {
 		case !cmd.Flags().Changed("count"):
@@ -40,7 +43,10 @@ func addShardCount(cmd *cobra.Command, count *int) (check func() error) {
 
 func shardOfCommand(c *clientFlags) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "of KEY --count N", Short: "Print the shard of a key", Args: exactly(1), ValidArgsFunction: cobra.NoFileCompletions,
+		Use:               "of KEY --count N",
+		Short:             "Print the shard of a key",
+		Args:              exactly(1),
+		ValidArgsFunction: cobra.NoFileCompletions,
 		Long: "Print the shard that KEY belongs to, from 0 to N-1. The result is that of ShardOf\n" +
 			"in the Go client, and is the same in every version. No cluster is needed.",
 		Example: "  coordd shard of customer-42 --count 64\n\n" +
@@ -71,8 +77,44 @@ func shardOfCommand(c *clientFlags) *cobra.Command {
 	return cmd
 }
 
-// shardGroupNames lists the groups that have workers, for completion. A group has a lock for each
-// shard, so the names can be several pages apart.
+func shardForgetCommand(c *clientFlags) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:               "forget NAME",
+		Short:             "Delete the record of a group without workers",
+		SuggestFor:        []string{"rm", "delete", "remove"},
+		Args:              exactly(1),
+		ValidArgsFunction: c.completeNames(shardGroupNames),
+		Long: "Delete a group's recorded count and crash history, which clears its alerts. The\n" +
+			"next worker creates a new record, with any count. The exit code is 3 if the group\n" +
+			"has workers; a crashed worker counts until its session expires.",
+		Example: "  coordd shard forget orders",
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		name := args[0]
+		if err := checkName("group", name); err != nil {
+			return err
+		}
+		return c.withClient(cmd, func(cl *client.Client) error {
+			deleted, err := cl.ForgetShards(cmd.Context(), name)
+			if err != nil {
+				return err
+			}
+			if *c.format != outputText {
+				return writeDocument(cmd.OutOrStdout(), *c.format, fmt.Appendf(nil, `{"deleted":%t}`, deleted))
+			}
+			format := "group %q has no record\n"
+			if deleted {
+				format = "deleted the record of group %q\n"
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), format, name)
+			return err
+		})
+	}
+	return cmd
+}
+
+// shardGroupNames lists groups for completion. In a cluster without group records, the names come
+// from the member locks, which can be several pages apart.
 func shardGroupNames(ctx context.Context, o *client.Operator, typed string) (names []string, err error) {
 	const maxPages = 20
 	list, token := listLocks(readFlags{}, lockFilter{}), ""
@@ -81,12 +123,18 @@ func shardGroupNames(ctx context.Context, o *client.Operator, typed string) (nam
 		if err != nil {
 			return nil, err
 		}
+		if page.GetShardRecords() {
+			req := &coorddv1.ShardListRequest{Prefix: typed, PageSize: completionPage}
+			r, err := read(ctx, o, verb.ShardList, "", req, &coorddv1.ShardListReply{})
+			return namesIn(r.GetGroups()), err
+		}
 		for _, name := range namesIn(page.GetLocks()) {
 			if l, ok := shard.Parse(name); ok && l.Kind == shard.Member {
 				names = append(names, string(l.Group))
 			}
 		}
-		if token = page.GetNextPageToken(); token == "" {
+		token = page.GetNextPageToken()
+		if token == "" {
 			break
 		}
 	}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,28 +19,44 @@ import (
 
 func shardListCommand(c *clientFlags) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "ls NAME", Aliases: []string{"list"}, Short: "Show the workers of a group and the owners of its shards", Args: exactly(1),
+		Use:               "ls [NAME]",
+		Aliases:           []string{"list"},
+		Short:             "List the groups, or show the workers, shards and health of one group",
+		Args:              atMost(1),
 		ValidArgsFunction: c.completeNames(shardGroupNames),
-		Long: "Show the workers of a group with their shards, then the unowned shards and the\n" +
-			"stuck handovers. Long lists are shortened; --all prints one row for each shard\n" +
-			"instead. JSON and YAML output is always complete. A group exists only while it\n" +
-			"has workers, so an unknown name is no error.\n\n" +
+		Long: "Without NAME, list all groups and their states.\n\n" +
+			"With NAME, show the group's workers with their shards, the unowned shards and\n" +
+			"stuck handovers, then its state, unhealthy workers and errors. Long lists are\n" +
+			"shortened; --all prints one row for each shard instead. JSON and YAML output is\n" +
+			"not shortened. The exit code is 0 in every state, and for an unknown name.\n\n" +
+			"States of a group:\n" +
+			"  OK        every shard has a healthy owner\n" +
+			"  DEGRADED  shards are unowned, stuck, failing, or stalled on an unresponsive or\n" +
+			"            crash-looping worker\n" +
+			"  DOWN      the last worker crashed\n" +
+			"  STOPPED   the last worker exited cleanly\n\n" +
 			"States of a shard:\n" +
 			"  owned    the shard has an owner, and no worker waits for it\n" +
 			"  unowned  the shard has no owner\n" +
 			"  moving   the assigned worker waits for the owner to release the shard\n" +
-			"  stuck    the assigned worker has waited for 5 s or more",
-		Example: "  coordd shard ls orders\n\n" +
+			"  stuck    the assigned worker has waited for 5 s plus the owner's --drain",
+		Example: "  coordd shard ls\n  coordd shard ls orders\n\n" +
 			"  # Print the owner and fencing token of shard 7\n" +
 			"  coordd shard ls orders --all | awk '$1 == 7 {print $3, $4}'",
 	}
 	all := cmd.Flags().Bool("all", false, "print one row for each shard")
-	forThisCall(cmd.Flags(), "all")
+	commandLineOnly(cmd.Flags(), "all")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			if *all {
+				return usagef("--all requires the name of a group")
+			}
+			return c.withClient(cmd, func(cl *client.Client) error { return listShardGroups(cmd, cl, *c.format) })
+		}
 		if err := checkName("group", args[0]); err != nil {
 			return err
 		}
-		return c.connected(cmd, func(cl *client.Client) error {
+		return c.withClient(cmd, func(cl *client.Client) error {
 			info, err := cl.ShardsInfo(cmd.Context(), args[0])
 			if err != nil {
 				return err
@@ -54,6 +72,53 @@ func shardListCommand(c *clientFlags) *cobra.Command {
 		})
 	}
 	return cmd
+}
+
+// listShardGroups prints all groups of the namespace.
+func listShardGroups(cmd *cobra.Command, cl *client.Client, format outputFormat) error {
+	type groupDocument struct {
+		Name          string             `json:"name"`
+		State         client.ShardsState `json:"state"`
+		Count         int                `json:"count"`
+		RecordedCount int                `json:"recorded_count"`
+		Workers       int                `json:"workers"`
+		Unowned       int                `json:"unowned"`
+		Moving        int                `json:"moving"`
+		Stuck         int                `json:"stuck"`
+		Failing       int                `json:"failing"`
+		Stalled       int                `json:"stalled"`
+		Broken        int                `json:"broken"`
+		Crashes       int                `json:"crashes"`
+	}
+	groups := []groupDocument{}
+	for g, err := range cl.ListShards(cmd.Context(), "") {
+		if err != nil {
+			return err
+		}
+		groups = append(groups, groupDocument{g.Name, g.State, g.Count, g.RecordedCount, g.Workers,
+			g.Unowned, g.Moving, g.Stuck, g.Failing, g.Stalled, g.Broken, g.Crashes})
+	}
+	if format != outputText {
+		doc, err := json.Marshal(map[string]any{"groups": groups})
+		if err != nil {
+			return err
+		}
+		return writeDocument(cmd.OutOrStdout(), format, doc)
+	}
+	var rows [][]string
+	for _, g := range groups {
+		count := cmp.Or(g.Count, g.RecordedCount)
+		if g.Workers == 0 {
+			g.Unowned = count
+		}
+		row := []string{columnText(g.Name), string(g.State)}
+		for _, n := range []int{count, g.Workers, g.Unowned, g.Moving, g.Stuck, g.Failing, g.Stalled, g.Broken} {
+			row = append(row, strconv.Itoa(n))
+		}
+		rows = append(rows, row)
+	}
+	header := []string{"NAME", "STATE", "SHARDS", "WORKERS", "UNOWNED", "MOVING", "STUCK", "FAILING", "STALLED", "BROKEN"}
+	return table(cmd.OutOrStdout(), header, rows)
 }
 
 func shardState(s client.ShardInfo) string {
@@ -87,7 +152,7 @@ func shardTable(out io.Writer, shards []client.ShardInfo) error {
 func printShardSummary(out io.Writer, info client.ShardsInfo) error {
 	const stuckRows = 10
 	if len(info.Workers) == 0 {
-		_, err := fmt.Fprintf(out, "group %q has no workers\n", info.Name)
+		_, err := fmt.Fprintf(out, "group %q has no workers\n%s", info.Name, shardHealthText(info))
 		return err
 	}
 	byOwner, byState := make(map[string][]int), make(map[string][]client.ShardInfo)
@@ -99,13 +164,17 @@ func printShardSummary(out io.Writer, info client.ShardsInfo) error {
 	delete(byOwner, "")
 	var rows [][]string
 	addRow := func(name, state string, metadata map[string]string) {
-		rows = append(rows, []string{columnText(name), state, strconv.Itoa(len(byOwner[name])), shardRanges(byOwner[name]), metadataText(metadata)})
+		rows = append(rows, []string{columnText(name), state, strconv.Itoa(len(byOwner[name])),
+			shardRanges(byOwner[name]), metadataText(metadata)})
 		delete(byOwner, name)
 	}
+	reports := liveShardReports(info)
 	for _, w := range info.Workers {
 		state := "active"
 		if w.Leaving {
 			state = "leaving"
+		} else if reports[w.Name].Phase == client.ShardWaiting {
+			state = "waiting"
 		}
 		addRow(w.Name, state, w.Metadata)
 	}
@@ -114,20 +183,26 @@ func printShardSummary(out io.Writer, info client.ShardsInfo) error {
 	}
 
 	var b bytes.Buffer // writes to a Buffer cannot fail
-	fmt.Fprintf(&b, "group %q has %s and %s: %d unowned, %d moving, %d stuck\n", info.Name, counted(uint64(info.Count), "shard", "shards"),
-		counted(uint64(len(info.Workers)), "worker", "workers"), len(unowned), len(byState["moving"]), len(stuck))
+	fmt.Fprintf(&b, "group %q has %s and %s: %d unowned, %d moving, %d stuck\n",
+		info.Name, countText(uint64(info.Count), "shard", "shards"),
+		countText(uint64(len(info.Workers)), "worker", "workers"), len(unowned), len(byState["moving"]), len(stuck))
 	_ = table(&b, []string{"WORKER", "STATE", "OWNS", "SHARDS", "METADATA"}, rows)
 	if len(unowned) > 0 {
 		fmt.Fprintf(&b, "\nunowned shards: %s\n", shardRanges(unowned))
-		b.WriteString("if they stay unowned, check the log of the assigned worker (see --all)\n")
+		if slices.ContainsFunc(byState["unowned"], func(s client.ShardInfo) bool { return s.Assigned == "" }) {
+			b.WriteString("for shards without an assigned worker, add workers or raise --max-shards\n")
+		} else {
+			b.WriteString("if they stay unowned, check the log of the assigned worker (see --all)\n")
+		}
 	}
 	if len(stuck) > 0 {
 		b.WriteString("\nstuck handovers; stop the owner, or force-release the shard's lock:\n")
 		_ = shardTable(&b, stuck[:min(len(stuck), stuckRows)])
-		if more := len(stuck) - stuckRows; more > 0 {
-			fmt.Fprintf(&b, "and %d more; use --all to list them\n", more)
+		if omitted := len(stuck) - stuckRows; omitted > 0 {
+			fmt.Fprintf(&b, "and %d more; use --all to list them\n", omitted)
 		}
 	}
+	b.WriteString(shardHealthText(info))
 	_, err := out.Write(b.Bytes())
 	return err
 }
@@ -163,6 +238,9 @@ func writeShardsDocument(out io.Writer, format outputFormat, info client.ShardsI
 		Shards   int               `json:"shards"`
 		Leaving  bool              `json:"leaving"`
 		Metadata map[string]string `json:"metadata"`
+
+		Unresponsive bool `json:"unresponsive"`
+		CrashLooping bool `json:"crash_looping"`
 	}
 	type shardDocument struct {
 		Shard    int    `json:"shard"`
@@ -171,25 +249,32 @@ func writeShardsDocument(out io.Writer, format outputFormat, info client.ShardsI
 		Fence    uint64 `json:"fence,string"`
 		Assigned string `json:"assigned"`
 		Waiting  string `json:"waiting"`
+		Stalled  bool   `json:"stalled"`
 	}
 	doc := struct {
 		Name    string           `json:"name"`
 		Count   int              `json:"count"`
 		Workers []workerDocument `json:"workers"`
 		Shards  []shardDocument  `json:"shards"`
-	}{info.Name, info.Count, []workerDocument{}, []shardDocument{}}
+		shardHealthDocument
+	}{info.Name, info.Count, []workerDocument{}, []shardDocument{}, newShardHealthDocument(info)}
 	for _, w := range info.Workers {
 		metadata := make(map[string]string)
 		maps.Copy(metadata, w.Metadata)
-		doc.Workers = append(doc.Workers, workerDocument{w.Name, w.Shards, w.Leaving, metadata})
+		doc.Workers = append(doc.Workers,
+			workerDocument{w.Name, w.Shards, w.Leaving, metadata, w.Unresponsive, w.CrashLooping})
 	}
 	for _, s := range info.Shards {
-		waiting := strconv.FormatFloat(float64(s.Handover.Milliseconds())/1000, 'f', -1, 64) + "s"
-		doc.Shards = append(doc.Shards, shardDocument{s.Shard, shardState(s), s.Owner, s.Fence, s.Assigned, waiting})
+		doc.Shards = append(doc.Shards,
+			shardDocument{s.Shard, shardState(s), s.Owner, s.Fence, s.Assigned, jsonSeconds(s.Handover), s.Stalled})
 	}
 	b, err := json.Marshal(doc)
 	if err != nil {
 		return err
 	}
 	return writeDocument(out, format, b)
+}
+
+func jsonSeconds(d time.Duration) string {
+	return strconv.FormatFloat(float64(d.Milliseconds())/1000, 'f', -1, 64) + "s"
 }

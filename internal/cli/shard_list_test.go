@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -17,7 +19,8 @@ func TestShardSummaryShowsUnownedAndStuckShards(t *testing.T) {
 			{Shard: 0, Owner: "a", Fence: 10, Assigned: "b c", Handover: 7 * time.Second, Stuck: true},
 			{Shard: 1, Owner: "a", Fence: 11, Assigned: "b c", Handover: time.Second},
 			{Shard: 2, Owner: "b c", Fence: 12, Assigned: "b c"},
-			{Shard: 3}, {Shard: 4}, {Shard: 5}, {Shard: 6, Owner: "old", Fence: 9}, {Shard: 7},
+			{Shard: 3, Assigned: "b c"}, {Shard: 4, Assigned: "b c"}, {Shard: 5, Assigned: "b c"},
+			{Shard: 6, Owner: "old", Fence: 9}, {Shard: 7, Assigned: "b c"},
 		}}
 	const want = `group "orders" has 8 shards and 2 workers: 4 unowned, 1 moving, 1 stuck
 WORKER  STATE    OWNS  SHARDS  METADATA
@@ -62,5 +65,53 @@ func TestShardSummaryFitsOneScreen(t *testing.T) {
 		if len(line) > 80 {
 			t.Errorf("a line has %d characters: %s", len(line), line)
 		}
+	}
+}
+
+func TestShardSummaryShowsHealth(t *testing.T) {
+	t.Parallel()
+	crash := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
+	info := client.ShardsInfo{Name: "orders", Count: 3, State: client.ShardsDegraded, Failing: 1,
+		Workers: []client.ShardWorkerInfo{
+			{Name: "a"}, {Name: "b"}, {Name: "c", Unresponsive: true}, {Name: "d", CrashLooping: true},
+		},
+		Shards: []client.ShardInfo{
+			{Shard: 0, Owner: "b"}, {Shard: 1, Owner: "c", Stalled: true}, {Shard: 2, Owner: "d", Stalled: true},
+		},
+		Reports: []client.ShardReport{
+			{Worker: "d", Crashed: true, CrashedAt: crash, Failing: 1, Failures: []client.ShardFailure{{Error: "old"}}},
+			{Worker: "a", Phase: client.ShardWaiting, Broken: true, Failing: 1,
+				Failures: []client.ShardFailure{{Shard: 2, Error: "disk full"}}},
+			{Worker: "b", Phase: client.ShardActive, Failing: 1, Failures: []client.ShardFailure{{Error: "two\nlines"}}},
+			{Worker: "b", Phase: client.ShardWaiting}, // a replacement
+		}}
+	want := `group "orders" has 3 shards and 4 workers: 0 unowned, 0 moving, 0 stuck
+WORKER  STATE    OWNS  SHARDS  METADATA
+a       waiting  0     -       -
+b       active   1     0       -
+c       active   1     1       -
+d       active   1     2       -
+
+state: DEGRADED
+failing: 1 shard
+stalled shards: 1-2
+
+HEALTH         WORKER  FAILING
+broken         a       1
+failing        b       1
+unresponsive   c       0
+crash-looping  d       0
+
+SHARD  WORKER  ERROR
+0      b       "two\nlines"
+2      a       "disk full"
+
+`
+	at := crash.Format(time.RFC3339)
+	want += fmt.Sprintf("%-*s  WORKER\n%s  d\n", len(at), "CRASHED", at)
+	var b strings.Builder
+	check(t, printShardSummary(&b, info))
+	if diff := cmp.Diff(want, b.String()); diff != "" {
+		t.Errorf("printShardSummary wrote other text (-want +got):\n%s", diff)
 	}
 }

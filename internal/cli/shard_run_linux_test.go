@@ -185,10 +185,21 @@ func TestShardRunStopsWithoutWatchdog(t *testing.T) {
 	g := newShardGroup(t, 1)
 	w := g.start("a", `echo $$ >> pids; exec sleep 1000`)
 	command := w.WaitPIDs(1)[0]
+	killShardWatchdog(t, w, command)
+	if code := w.Code(); code != exitError || !strings.Contains(w.Output(), "the watchdog process exited") {
+		t.Errorf("code %d, want 1:\n%s", code, w.Output())
+	}
+	w.AllEnded(w.PIDs())
+	g.awaitOwners(nil)
+}
+
+// killShardWatchdog kills the worker's only child other than command.
+func killShardWatchdog(t *testing.T, w *clitest.Job, command int) {
+	t.Helper()
 	lists, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", w.PID()))
 	check(t, err)
 	if len(lists) == 0 {
-		g.stop(w, syscall.SIGTERM)
+		w.Kill()
 		t.Skip("the kernel does not list children")
 	}
 	for _, list := range lists {
@@ -199,9 +210,55 @@ func TestShardRunStopsWithoutWatchdog(t *testing.T) {
 			}
 		}
 	}
-	if code := w.Code(); code != exitError || !strings.Contains(w.Output(), "the watchdog process exited") {
-		t.Errorf("code %d, want 1:\n%s", code, w.Output())
+}
+
+// drains is a command that handles SIGTERM by working until the file "finish" exists.
+const drains = `trap 'echo term; until [ -e finish ]; do sleep 0.02; done; echo saved; exit 0' TERM
+echo $$ >> pids
+while :; do sleep 0.02; done`
+
+// beginDrain stops a worker with one shard, and waits until the command drains.
+func beginDrain(t *testing.T, w *clitest.Job) {
+	t.Helper()
+	w.WaitPIDs(1)
+	check(t, w.Signal(syscall.SIGTERM))
+	testenv.Eventually(t, "the command to handle SIGTERM", func() bool { return strings.Contains(w.Stdout(), "term") })
+}
+
+func checkShardLog(t *testing.T, w *clitest.Job, want string) {
+	t.Helper()
+	if got := w.Output(); !strings.Contains(got, want) {
+		t.Errorf("shard run logged %q, want %q", got, want)
 	}
-	w.AllEnded(w.PIDs())
+}
+
+func TestShardRunEndsDrainWithoutWatchdog(t *testing.T) {
+	t.Parallel()
+	g := newShardGroup(t, 1)
+	w := g.start("a", drains, "--drain", "1h")
+	beginDrain(t, w)
+	killShardWatchdog(t, w, w.PIDs()[0])
 	g.awaitOwners(nil)
+	w.AllEnded(w.PIDs())
+	checkShardLog(t, w, "ending the drain within 200ms (--grace)")
+}
+
+func TestShardRunReportsFailedStop(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct{ script, drain, want string }{
+		"checkpoint": {strings.Replace(drains, "echo term", "exit 9", 1), "1h", "exited with code 9 while stopping"},
+		"timeout":    {drains, "300ms", "did not exit within 300ms of SIGTERM (--drain)"},
+		"orphan": {`sh -c 'trap "" TERM; echo $$ >> pids; exec sleep 1000' & wait`, "2s",
+			"remaining processes were killed while stopping"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			g := newShardGroup(t, 1)
+			w := g.start("a", test.script, "--drain", test.drain)
+			w.WaitPIDs(1)
+			g.stop(w, syscall.SIGTERM)
+			checkShardLog(t, w, test.want)
+			checkShardLog(t, w, "shard=0")
+		})
+	}
 }

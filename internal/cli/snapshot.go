@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/audit"
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/datadir"
 	"github.com/coordd/coordd/pkg/client"
@@ -31,21 +32,23 @@ func snapshotCommand() *cobra.Command {
 			"  coordd snapshot restore backup.snap --name n1 --data-dir /var/lib/coordd --domain 40001",
 	}
 	parentCommand(cmd)
-	cmd.AddCommand(snapshotSaveCommand(), snapshotListCommand(), snapshotCopyCommand(), snapshotInspectCommand(), snapshotRestoreCommand(), snapshotCompactCommand())
+	cmd.AddCommand(snapshotSaveCommand(), snapshotListCommand(), snapshotCopyCommand(), snapshotInspectCommand(),
+		snapshotRestoreCommand(), snapshotCompactCommand())
 	return cmd
 }
 
-// replaceable returns an error if path exists and is not a regular file. A directory or a device
-// such as /dev/stdout must not be replaced by a file.
-func replaceable(path string) error {
+// checkReplaceable returns an error if path exists and is not a regular file. A directory or a
+// device such as /dev/stdout must not be replaced by a file.
+func checkReplaceable(path string) error {
 	info, err := os.Stat(path)
 	if err == nil && !info.Mode().IsRegular() {
-		return localFailure(fmt.Errorf("%s exists and is not a regular file; choose another path, or - for standard output", path))
+		return localFailure(
+			fmt.Errorf("%s exists and is not a regular file; choose another path, or - for standard output", path))
 	}
 	return nil // other problems surface when the file is written
 }
 
-func removeIfThere(path string) error {
+func removeIfExists(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -69,15 +72,17 @@ func snapshotCompactCommand() *cobra.Command {
 		if len(args) == 1 && args[0] == "" { // probably an unset variable
 			return usagef("NAME must not be empty; omit it to compact the logs of all members")
 		}
-		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SnapshotCompactReply, error) {
-			return o.Compact(ctx, &coorddv1.SnapshotCompactRequest{Member: strings.Join(args, "")})
-		}, func(r *coorddv1.SnapshotCompactReply) error {
-			var rows [][]string
-			for _, l := range r.GetLogs() {
-				rows = append(rows, []string{l.GetName(), fmt.Sprint(l.GetSnapshotIndex()), fmt.Sprint(l.GetRemovedEntries()), fmt.Sprint(l.GetLogEntries())})
-			}
-			return table(cmd.OutOrStdout(), []string{"NAME", "SNAPSHOT", "REMOVED", "LOG"}, rows)
-		})
+		return runRequest(c,
+			cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SnapshotCompactReply, error) {
+				return o.Compact(ctx, &coorddv1.SnapshotCompactRequest{Member: strings.Join(args, "")})
+			}, func(r *coorddv1.SnapshotCompactReply) error {
+				var rows [][]string
+				for _, l := range r.GetLogs() {
+					rows = append(rows, []string{l.GetName(), fmt.Sprint(l.GetSnapshotIndex()),
+						fmt.Sprint(l.GetRemovedEntries()), fmt.Sprint(l.GetLogEntries())})
+				}
+				return table(cmd.OutOrStdout(), []string{"NAME", "SNAPSHOT", "REMOVED", "LOG"}, rows)
+			})
 	}
 	return cmd
 }
@@ -110,7 +115,7 @@ func inspectSnapshot(cmd *cobra.Command, file string, format outputFormat) (*dat
 	}
 	bar := newProgress(cmd, format)
 	defer bar.end()
-	return datadir.Inspect(file, bar.bytes)
+	return datadir.Inspect(file, bar.showBytes)
 }
 
 // printSnapshot prints a snapshot summary.
@@ -124,10 +129,12 @@ func printSnapshot(out io.Writer, format outputFormat, s *datadir.SnapshotSummar
 	}
 	rows := [][]string{
 		{"file", s.File}, {"size", bytesText(uint64(s.Size))}, {"cluster ID", s.ClusterID},
-		{"index", fmt.Sprint(s.Index)}, {"term", fmt.Sprint(s.Term)}, {"cluster time", time.Duration(s.Time).Round(time.Millisecond).String()},
+		{"index", fmt.Sprint(s.Index)}, {"term", fmt.Sprint(s.Term)},
+		{"cluster time", time.Duration(s.Time).Round(time.Millisecond).String()},
 		{"wall clock", s.Wall}, {"domain", fmt.Sprint(s.Domain)}, {"fence", fmt.Sprint(s.Fence)},
-		{"sessions", fmt.Sprint(s.Sessions)}, {"locks", fmt.Sprint(s.Locks)}, {"waiters", fmt.Sprint(s.Waiters)}, {"sequences", fmt.Sprint(s.Sequences)},
-		{"numbers reserved", fmt.Sprint(s.Reserved)}, {"worker pools", fmt.Sprint(s.Pools)}, {"highest clock", s.ClockSeen}, {"timestamps below", stampText(s.Stamps)},
+		{"sessions", fmt.Sprint(s.Sessions)}, {"locks", fmt.Sprint(s.Locks)}, {"waiters", fmt.Sprint(s.Waiters)},
+		{"sequences", fmt.Sprint(s.Sequences)}, {"numbers reserved", fmt.Sprint(s.Reserved)}, {"worker pools",
+			fmt.Sprint(s.Pools)}, {"highest clock", s.ClockSeen}, {"timestamps below", timestampBoundText(s.Stamps)},
 	}
 	for _, m := range s.Members {
 		rows = append(rows, []string{"member", m.Name + " " + m.Role + " " + m.Address})
@@ -135,21 +142,24 @@ func printSnapshot(out io.Writer, format outputFormat, s *datadir.SnapshotSummar
 	return table(out, []string{"WHAT", "VALUE"}, rows)
 }
 
-// stampText formats the upper bound of the issued timestamps, or returns "" if none were issued.
-func stampText(ns int64) string {
+// timestampBoundText formats the upper bound of the issued timestamps, or returns "" if none were
+// issued.
+func timestampBoundText(ns int64) string {
 	if ns == 0 {
 		return ""
 	}
 	return strconv.FormatInt(ns, 10)
 }
 
-func counted(n uint64, one, many string) string {
+func countText(n uint64, one, many string) string {
 	return fmt.Sprintf("%d %s", n, plural(int(min(n, 2)), one, many))
 }
 
 func snapshotRestoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore FILE --data-dir DIR --name NAME --domain N", Short: "Restore a snapshot as the first member of a new cluster", Args: exactly(1),
+		Use:   "restore FILE --data-dir DIR --name NAME --domain N",
+		Short: "Restore a snapshot as the first member of a new cluster",
+		Args:  exactly(1),
 		Long: "Create a data directory from a snapshot, for the first member of a new cluster.\n" +
 			"Start that member, then join the other members with empty data directories.\n" +
 			"If FILE is -, read from stdin. After an interruption, run the command again.\n\n" +
@@ -167,20 +177,25 @@ func snapshotRestoreCommand() *cobra.Command {
 			"  coordd worker accept-clock  for timestamps\n" +
 			"  coordd worker confirm       for worker pools\n" +
 			"  coordd seq advance          for sequences that issue integer IDs",
-		Example: "  coordd snapshot restore backup.snap --name n1 --cluster prod --data-dir /var/lib/coordd --domain 40001\n" +
+		Example: "  coordd snapshot restore backup.snap --name n1 --cluster prod --data-dir /var/lib/coordd " +
+			"--domain 40001\n" +
 			"  coordd serve --name n1 --cluster prod --data-dir /var/lib/coordd --peer-listen 10.0.0.1:8410 --insecure",
 	}
 	var o datadir.RestoreOptions
 	f := cmd.Flags()
 	f.StringVar(&o.DataDir, "data-dir", "", "data directory to create; must be empty or not exist")
 	f.StringVar(&o.Name, "name", "", "name of the first member")
-	f.StringVar(&o.Cluster, "cluster", "coordd", "cluster name; must match the --cluster value passed to 'coordd serve'")
-	f.StringVar(&o.Address, "peer-advertise", config.DefaultPeerListen, "peer address to advertise to joining members; 'coordd serve' can override it")
-	f.Uint16Var(&o.Domain, "domain", 0, "ID domain of the new cluster: greater than the snapshot's, at most 65535, and never used before")
-	forThisCall(f, "domain")
+	f.StringVar(&o.Cluster, "cluster", "coordd",
+		"cluster name; must match the --cluster value passed to 'coordd serve'")
+	f.StringVar(&o.Address, "peer-advertise", config.DefaultPeerListen,
+		"peer address to advertise to joining members; 'coordd serve' can override it")
+	f.Uint16Var(&o.Domain, "domain", 0,
+		"ID domain of the new cluster: greater than the snapshot's, at most 65535, and never used before")
+	commandLineOnly(f, "domain")
 	format := outputFlag(cmd, f)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		for flag, v := range map[string]bool{"data-dir": o.DataDir == "", "name": o.Name == "", "domain": !f.Changed("domain")} {
+		for flag, v := range map[string]bool{"data-dir": o.DataDir == "", "name": o.Name == "",
+			"domain": !f.Changed("domain")} {
 			if v {
 				return usagef("snapshot restore requires --data-dir, --name and --domain (missing: --%s)", flag)
 			}
@@ -195,12 +210,13 @@ func snapshotRestoreCommand() *cobra.Command {
 			o.Input = in
 		}
 		bar := newProgress(cmd, *format)
-		o.Progress = bar.bytes
+		o.Progress = bar.showBytes
 		r, err := datadir.Restore(cmd.Context(), o)
 		bar.end()
 		if err != nil {
 			return configFailure(err)
 		}
+		auditNewCluster(cmd, *format, audit.Fields{"verb", "snapshot.restore"}.Text("file", o.File), r)
 		return printNewCluster(cmd, *format, r)
 	}
 	return cmd
@@ -216,26 +232,37 @@ func printNewCluster(cmd *cobra.Command, format outputFormat, r *datadir.NewClus
 		return writeDocument(cmd.OutOrStdout(), format, b)
 	}
 	out := cmd.OutOrStdout()
-	fmt.Fprintf(out, "%s now contains member %s of the new cluster %s (index %d, domain %d, first fence %d)\n", r.DataDir, r.Name, r.ClusterID, r.Index, r.Domain, r.Fence+1)
+	fmt.Fprintf(out, "%s now contains member %s of the new cluster %s (index %d, domain %d, first fence %d)\n",
+		r.DataDir, r.Name, r.ClusterID, r.Index, r.Domain, r.Fence+1)
 	if r.Backup != "" {
 		fmt.Fprintf(out, "The previous data was moved to %s\n", r.Backup)
 	}
-	fmt.Fprintf(out, "\nStart this member:\n  coordd serve --name %s --cluster %s --data-dir %s …\n", r.Name, r.Cluster, r.DataDir)
+	fmt.Fprintf(out, "\nStart this member:\n  coordd serve --name %s --cluster %s --data-dir %s …\n",
+		r.Name, r.Cluster, r.DataDir)
 	address, port, err := net.SplitHostPort(r.Address)
-	onlyHere := err == nil && (address == "localhost" || net.ParseIP(address).IsLoopback())
-	if address = r.Address; onlyHere {
+	isLoopback := err == nil && (address == "localhost" || net.ParseIP(address).IsLoopback())
+	address = r.Address
+	if isLoopback {
 		address = "HOST:" + port
 	}
-	fmt.Fprintf(out, "Then start each other member with an empty data directory:\n  coordd serve --name … --cluster %s --join %s …\n", r.Cluster, address)
-	if onlyHere {
-		fmt.Fprintf(out, "HOST is the address at which the other members reach this host. Start the first member with\n--peer-listen %s, because %s is a loopback address.\n", address, r.Address)
+	fmt.Fprintf(out, "Then start each other member with an empty data directory:\n"+
+		"  coordd serve --name … --cluster %s --join %s …\n", r.Cluster, address)
+	if isLoopback {
+		fmt.Fprintf(out, "HOST is the address at which the other members reach this host. "+
+			"Start the first member with\n--peer-listen %s, because %s is a loopback address.\n", address, r.Address)
 	}
-	fmt.Fprint(out, "\nUUIDs are available immediately. IDs that do not include the domain are blocked (RESTORED), because\n"+
-		"the old cluster may have issued more of them. Stop the old cluster and its clients, start the new\ncluster, and run:\n"+
-		"  timestamps      coordd worker accept-clock    (run first: also accepts a clock far ahead of the restored state)\n")
-	fmt.Fprintf(out, "  %-14s  coordd worker confirm POOL --floor TIME --old-cluster-stopped    (for each pool in `coordd worker ls`; if none, use any name)\n", counted(r.Pools, "worker pool", "worker pools"))
-	fmt.Fprintf(out, "  %-14s  coordd seq advance NAME --to N    (for each sequence in `coordd seq ls` that issues integer IDs; N is the highest issued number plus the step)\n", counted(r.Sequences, "sequence", "sequences"))
-	fmt.Fprint(out, "\nRestart or reconnect all clients: the new cluster rejects clients of the old one with WRONG_CLUSTER.\n")
+	fmt.Fprint(out,
+		"\nUUIDs are available immediately. IDs that do not include the domain are blocked (RESTORED), because\n"+
+			"the old cluster may have issued more of them. Stop the old cluster and its clients, start the new\n"+
+			"cluster, and run:\n"+
+			"  timestamps      coordd worker accept-clock    (run first: "+
+			"also accepts a clock far ahead of the restored state)\n")
+	fmt.Fprintf(out, "  %-14s  coordd worker confirm POOL --floor TIME --old-cluster-stopped    (for each pool in "+
+		"`coordd worker ls`; if none, use any name)\n", countText(r.Pools, "worker pool", "worker pools"))
+	fmt.Fprintf(out, "  %-14s  coordd seq advance NAME --to N    (for each sequence in `coordd seq ls` that issues "+
+		"integer IDs; N is the highest issued number plus the step)\n", countText(r.Sequences, "sequence", "sequences"))
+	fmt.Fprint(out,
+		"\nRestart or reconnect all clients: the new cluster rejects clients of the old one with WRONG_CLUSTER.\n")
 	if problem := domainProblem(uint32(r.Domain)); problem != "" {
 		fmt.Fprintf(out, "\nWarning: %s; %s.\n", problem, domainAdvice)
 	}
@@ -244,7 +271,9 @@ func printNewCluster(cmd *cobra.Command, format outputFormat, r *datadir.NewClus
 
 func memberRecoverCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "recover --data-dir DIR --accept-loss", Short: "Start a new cluster from one member after losing quorum", Args: exactly(0),
+		Use:   "recover --data-dir DIR --accept-loss",
+		Short: "Start a new cluster from one member after losing quorum",
+		Args:  exactly(0),
 		Long: "Convert the data directory of a stopped member into the first member of a new\n" +
 			"cluster. Use this only if a majority of the members is permanently lost. Writes\n" +
 			"stored only on the lost members are discarded. To confirm, pass\n" +
@@ -266,23 +295,27 @@ func memberRecoverCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&o.DataDir, "data-dir", "", "data directory of the stopped member")
 	f.BoolVar(&o.AcceptLoss, "accept-loss", false, "acknowledge that writes missing from this member will be lost")
-	f.StringVar(&o.Address, "peer-advertise", "", "peer address to advertise to joining members; 'coordd serve' can override it (default unchanged)")
-	f.Uint16Var(&o.Domain, "domain", 0, "ID domain of the new cluster: greater than the member's, at most 65535, and never used before (default random)")
+	f.StringVar(&o.Address, "peer-advertise", "",
+		"peer address to advertise to joining members; 'coordd serve' can override it (default unchanged)")
+	f.Uint16Var(&o.Domain, "domain", 0, "ID domain of the new cluster: greater than the member's, at most 65535, "+
+		"and never used before (default random)")
 	f.BoolVar(&o.Force, "force", false, "proceed even if a majority of the other members is reachable")
-	forThisCall(f, "accept-loss", "domain", "force")
+	commandLineOnly(f, "accept-loss", "domain", "force")
 	format := outputFlag(cmd, f)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.DataDir == "" {
 			return usagef("member recover requires --data-dir, the data directory of a stopped member")
 		}
 		if !o.AcceptLoss {
-			return usagef("member recover discards writes stored only on the other members; if those members are permanently lost, confirm with --accept-loss (nothing was changed)")
+			return usagef("member recover discards writes stored only on the other members; " +
+				"if those members are permanently lost, confirm with --accept-loss (nothing was changed)")
 		}
 		o.Warn = warningPrinter(cmd)
 		r, err := datadir.Recover(cmd.Context(), o)
 		if err != nil {
 			return configFailure(err)
 		}
+		auditNewCluster(cmd, *format, audit.Fields{"verb", "member.recover", "force", o.Force}, r)
 		return printNewCluster(cmd, *format, r)
 	}
 	return cmd

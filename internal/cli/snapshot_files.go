@@ -17,7 +17,10 @@ import (
 
 func snapshotListCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "ls DIR", Aliases: []string{"list"}, Short: "List and verify the snapshots in a directory", Args: exactly(1),
+		Use:     "ls DIR",
+		Aliases: []string{"list"},
+		Short:   "List and verify the snapshots in a directory",
+		Args:    exactly(1),
 		Long: "Verify every checksum and record of the files in DIR, without loading their\n" +
 			"state into memory. TIME is the time of a snapshot's last entry. STATUS is:\n" +
 			"  valid        the file is intact\n" +
@@ -75,7 +78,8 @@ func printBackups(out io.Writer, format outputFormat, list []backup.File) error 
 		if wall, err := time.Parse(time.RFC3339Nano, f.Wall); err == nil {
 			f.Wall = wall.Format(time.RFC3339)
 		}
-		rows = append(rows, []string{filepath.Base(f.Path), f.ClusterID, f.Wall, known(f.Index), known(uint64(f.Domain)), bytesText(uint64(f.Size)), string(f.Status)})
+		rows = append(rows, []string{filepath.Base(f.Path), f.ClusterID, f.Wall, known(f.Index),
+			known(uint64(f.Domain)), bytesText(uint64(f.Size)), string(f.Status)})
 	}
 	return table(out, []string{"FILE", "CLUSTER", "TIME", "INDEX", "DOMAIN", "SIZE", "STATUS"}, rows)
 }
@@ -88,7 +92,8 @@ func snapshotCopyCommand() *cobra.Command {
 			"command changes nothing, and succeeds only if the contents are identical.\n\n" +
 			"If FILE is -, read from stdin. If TARGET is -, the snapshot is written to\n" +
 			"stdout and its summary to stderr.",
-		Example: "  coordd snapshot cp - /backup/offsite.snap < backup.snap\n  coordd snapshot cp /backup/offsite.snap - > backup.snap",
+		Example: "  coordd snapshot cp - /backup/offsite.snap < backup.snap\n" +
+			"  coordd snapshot cp /backup/offsite.snap - > backup.snap",
 	}
 	format := outputFlag(cmd, cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -134,7 +139,7 @@ func checkSnapshotTarget(cmd *cobra.Command, target string) error {
 	if target == dash {
 		return rejectTerminal(cmd.OutOrStdout(), "a snapshot")
 	}
-	return replaceable(target)
+	return checkReplaceable(target)
 }
 
 // summaryOutput returns the stream for the summary of a snapshot that was written to target.

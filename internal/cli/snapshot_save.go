@@ -33,7 +33,7 @@ func snapshotSaveCommand() *cobra.Command {
 	}
 	c := addClientFlags(cmd)
 	keep := cmd.Flags().Int("keep", 0, "treat FILE as a directory, and retain this many snapshots in it")
-	forThisCall(cmd.Flags(), "keep")
+	commandLineOnly(cmd.Flags(), "keep")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := c.check(); err != nil {
 			return err
@@ -49,14 +49,15 @@ func snapshotSaveCommand() *cobra.Command {
 		} else if err := checkSnapshotTarget(cmd, target); err != nil {
 			return err
 		}
-		return c.connected(cmd, func(cl *client.Client) error {
+		return c.withClient(cmd, func(cl *client.Client) error {
 			saved, err := saveSnapshot(cmd, cl.Operator(), *c.format, target, *keep)
 			if saved == nil {
 				return err
 			}
 			if target != dash { // the reader of a pipe may still fail to store the snapshot
 				if err := confirmBackup(cmd.Context(), cl.Operator(), saved); err != nil {
-					warningPrinter(cmd)(fmt.Sprintf("the snapshot is saved, but the cluster's backup metric may be outdated: %v", err))
+					warningPrinter(cmd)(
+						fmt.Sprintf("the snapshot is saved, but the cluster's backup metric may be outdated: %v", err))
 				}
 			}
 			return errors.Join(err, printSnapshot(summaryOutput(cmd, target), *c.format, saved))
@@ -66,12 +67,14 @@ func snapshotSaveCommand() *cobra.Command {
 }
 
 // saveSnapshot returns a summary if the snapshot was saved, even if a later step failed.
-func saveSnapshot(cmd *cobra.Command, o *client.Operator, format outputFormat, target string, keep int) (*datadir.SnapshotSummary, error) {
+func saveSnapshot(
+	cmd *cobra.Command, o *client.Operator, format outputFormat, target string, keep int,
+) (*datadir.SnapshotSummary, error) {
 	bar := newProgress(cmd, format)
 	defer bar.end()
 	saver := backup.Saver{
 		Download: o.SaveSnapshot,
-		Progress: func(got, size int64) { bar.bytes("receiving", got, size) },
+		Progress: func(got, size int64) { bar.showBytes("receiving", got, size) },
 		Warn: func(message string) {
 			bar.end()
 			warningPrinter(cmd)(message)
@@ -83,7 +86,7 @@ func saveSnapshot(cmd *cobra.Command, o *client.Operator, format outputFormat, t
 	case target != dash:
 		return saver.ToFile(cmd.Context(), target)
 	}
-	spool, err := namelessFile()
+	spool, err := unlinkedTempFile()
 	if err != nil { // the spool is optional
 		return saver.ToStream(cmd.Context(), cmd.OutOrStdout(), nil)
 	}

@@ -15,7 +15,6 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
-	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -38,7 +37,7 @@ func statusCommand() *cobra.Command {
 	}
 	c := addClientFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return c.connected(cmd, func(cl *client.Client) error {
+		return c.withClient(cmd, func(cl *client.Client) error {
 			st, err := c.clusterStatus(cmd.Context(), cl)
 			if err != nil {
 				return err
@@ -64,11 +63,12 @@ func (c *clientFlags) clusterStatus(ctx context.Context, cl *client.Client) (*cl
 	nodes, err := cl.Operator().Nodes(ctx)
 	if denied, ok := errors.AsType[*client.Error](err); ok && denied.Code == coorddv1.CodeDenied {
 		f := rejection(err, denied)
-		f.message = withReason(strings.TrimSuffix(f.message, codeSuffix(denied.Code)), c.probeLeader(ctx, cl)) + codeSuffix(denied.Code)
+		f.message = withReason(strings.TrimSuffix(f.message, codeSuffix(denied.Code)), c.probeLeader(ctx, cl)) +
+			codeSuffix(denied.Code)
 		return nil, f
 	}
 	if err != nil {
-		return nil, c.noNode(err, err)
+		return nil, c.explainNoStatus(err, err)
 	}
 	return c.assemble(nodes), nil
 }
@@ -87,8 +87,9 @@ func (c *clientFlags) assemble(nodes []*coorddv1.NodeStatus) *clusterStatus {
 
 func (st *clusterStatus) print(cmd *cobra.Command) error {
 	out := cmd.OutOrStdout()
-	fmt.Fprintf(out, "cluster %s (%s), leader %s, term %d, fence %d, domain %d\n", orDash(st.Cluster.GetName()), orDash(st.Cluster.GetId()),
-		orDash(st.Cluster.GetLeader()), st.Cluster.GetTerm(), st.Cluster.GetFence(), st.Cluster.GetDomain())
+	fmt.Fprintf(out, "cluster %s (%s), leader %s, term %d, fence %d, domain %d\n",
+		orDash(st.Cluster.GetName()), orDash(st.Cluster.GetId()), orDash(st.Cluster.GetLeader()), st.Cluster.GetTerm(),
+		st.Cluster.GetFence(), st.Cluster.GetDomain())
 	fmt.Fprintf(out, "active %s\n", st.list(st.Active))
 	if st.Proposed != nil {
 		fmt.Fprintf(out, "proposed %s (not yet committed)\n", st.list(st.Proposed))
@@ -104,11 +105,15 @@ func (st *clusterStatus) print(cmd *cobra.Command) error {
 		if !n.GetNatsConnected() {
 			nats = "lost"
 		}
-		rows = append(rows, []string{n.GetName(), st.role(n), strconv.FormatInt(n.GetPid(), 10), fmt.Sprint(n.GetTerm()), fmt.Sprint(n.GetCommitIndex()),
-			fmt.Sprint(n.GetAppliedIndex()), fmt.Sprint(n.GetLag()), st.roundTrip(n.GetName()), fmt.Sprint(n.GetLogEntries()), snapshotText(n), n.GetVersion(),
-			bytesText(n.GetDbBytes()) + "/" + bytesText(n.GetDiskFreeBytes()), nats, n.GetUptime().AsDuration().Round(time.Second).String()})
+		rows = append(rows, []string{n.GetName(), st.role(n), strconv.FormatInt(n.GetPid(), 10),
+			fmt.Sprint(n.GetTerm()), fmt.Sprint(n.GetCommitIndex()), fmt.Sprint(n.GetAppliedIndex()),
+			fmt.Sprint(n.GetLag()), st.roundTrip(n.GetName()), fmt.Sprint(n.GetLogEntries()), snapshotText(n),
+			n.GetVersion(), bytesText(n.GetDbBytes()) + "/" + bytesText(n.GetDiskFreeBytes()), nats,
+			n.GetUptime().AsDuration().Round(time.Second).String()})
 	}
-	if err := table(out, []string{"NAME", "ROLE", "PID", "TERM", "COMMIT", "APPLIED", "LAG", "ROUNDTRIP", "LOG", "SNAPSHOT", "VERSION", "DB/FREE", "NATS", "UPTIME"}, rows); err != nil {
+	err := table(out, []string{"NAME", "ROLE", "PID", "TERM", "COMMIT", "APPLIED", "LAG", "ROUNDTRIP", "LOG",
+		"SNAPSHOT", "VERSION", "DB/FREE", "NATS", "UPTIME"}, rows)
+	if err != nil {
 		return err
 	}
 	return st.printProblems(out)
@@ -169,8 +174,9 @@ func snapshotText(n *coorddv1.NodeStatus) string {
 // during its removal still lists itself, but the members no longer list it and reject it.
 func (st *clusterStatus) isRemoved(n *coorddv1.NodeStatus) bool {
 	name := n.GetName()
-	return n.GetRemoved() || st.led() && len(n.GetRefusedBy()) > 0 && slices.Contains(n.GetActive(), name) &&
-		n.GetCluster().GetId() == st.Cluster.GetId() && !slices.Contains(st.Active, name) && !slices.Contains(st.Proposed, name)
+	return n.GetRemoved() || st.hasLeader() && len(n.GetRefusedBy()) > 0 && slices.Contains(n.GetActive(), name) &&
+		n.GetCluster().GetId() == st.Cluster.GetId() && !slices.Contains(st.Active, name) &&
+		!slices.Contains(st.Proposed, name)
 }
 
 // removedNodes describes the removed nodes that are still running. problem is empty if there are
@@ -188,19 +194,22 @@ func (st *clusterStatus) removedNodes() (problem, advice string) {
 	case 1:
 		problem = names[0] + " was removed from the cluster but is still running"
 	default:
-		problem = enumerate(names, "and") + " were removed from the cluster but are still running"
+		problem = joinNames(names, "and") + " were removed from the cluster but are still running"
 	}
-	return problem, "stop " + enumerate(names, "and") + "; a removed node can rejoin only with an empty data directory and --join"
+	return problem, "stop " + joinNames(names, "and") +
+		"; a removed node can rejoin only with an empty data directory and --join"
 }
 
 // printProblems prints the diagnostics that do not fit in the table.
 func (st *clusterStatus) printProblems(out io.Writer) error {
-	if !st.led() {
+	if !st.hasLeader() {
 		if _, err := fmt.Fprintf(out, "\nno leader: %s\n", st.outage()); err != nil {
 			return err
 		}
 	} else if leader := st.leader(); !st.node(leader).GetReachable() {
-		if _, err := fmt.Fprintf(out, "\n%s is the last known leader, but is unreachable; if it is down, another member takes over\n", leader); err != nil {
+		_, err := fmt.Fprintf(out,
+			"\n%s is the last known leader, but is unreachable; if it is down, another member takes over\n", leader)
+		if err != nil {
 			return err
 		}
 	}
@@ -213,23 +222,24 @@ func (st *clusterStatus) printProblems(out io.Writer) error {
 		if st.isRemoved(n) {
 			continue // the members reject a removed node, as expected
 		}
-		if by := n.GetToldBy(); by != "" && st.led() {
-			if _, err := fmt.Fprintf(out, "\n%s is running according to %s, but is unreachable over NATS from here\n", n.GetName(), by); err != nil {
+		if by := n.GetToldBy(); by != "" && st.hasLeader() {
+			if _, err := fmt.Fprintf(out, "\n%s is running according to %s, but is unreachable over NATS from here\n",
+				n.GetName(), by); err != nil {
 				return err
 			}
 		}
 		if n.GetFirstStart() != "" {
 			continue // the bootstrap diagnosis above includes any rejections
 		}
-		for _, why := range n.GetRefusedBy() {
-			if _, err := fmt.Fprintf(out, "\n%s is rejected by %s\n", n.GetName(), why); err != nil {
+		for _, reason := range n.GetRefusedBy() {
+			if _, err := fmt.Fprintf(out, "\n%s is rejected by %s\n", n.GetName(), reason); err != nil {
 				return err
 			}
 		}
 		// A node that is rejected because of its version still receives heartbeats, so it may
 		// report a leader.
-		tooOld := strings.Contains(n.GetJoining(), versiongate.ErrTooOld.Error())
-		if n.GetJoining() != "" && (n.GetLeader() == "" || tooOld) && st.led() {
+		tooOld := rejectedAsTooOld(n)
+		if n.GetJoining() != "" && (n.GetLeader() == "" || tooOld) && st.hasLeader() {
 			if _, err := fmt.Fprintf(out, "\n%s has not joined: %s\n", n.GetName(), n.GetJoining()); err != nil {
 				return err
 			}
@@ -250,8 +260,8 @@ func (st *clusterStatus) printTimeoutAdvice(out io.Writer) error {
 	}
 	longest, to := time.Duration(0), ""
 	for _, p := range st.Nodes[i].GetPeers() {
-		if trip := p.GetRoundTrip().AsDuration(); trip > longest && p.GetConnected() {
-			longest, to = trip, p.GetName()
+		if rtt := p.GetRoundTrip().AsDuration(); rtt > longest && p.GetConnected() {
+			longest, to = rtt, p.GetName()
 		}
 	}
 	if p99, problem := slowBroadcast(st.Nodes[i]); problem != "" && p99 > longest {
@@ -259,7 +269,7 @@ func (st *clusterStatus) printTimeoutAdvice(out io.Writer) error {
 		return err
 	}
 	timeout, _ := time.ParseDuration(st.Nodes[i].GetSettings()["election-timeout-min"]) // 0 if not reported
-	if timeout == 0 || longest <= timeout/tripWarn {
+	if timeout == 0 || longest <= timeout/rttWarnDivisor {
 		return nil
 	}
 	_, err := fmt.Fprintf(out, "\nround-trip time to %s is %v, with an election timeout of %v; if this persists, %s\n",

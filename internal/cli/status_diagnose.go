@@ -12,16 +12,16 @@ import (
 
 // outage is a diagnosis of why the cluster has no leader, with a remedy.
 type outage struct {
-	what, advice string
+	summary, advice string
 	// transient is true if an election is in progress and nothing blocks it.
 	transient bool
 }
 
 func (o outage) String() string {
 	if o.advice == "" {
-		return o.what
+		return o.summary
 	}
-	return o.what + "; " + o.advice
+	return o.summary + "; " + o.advice
 }
 
 // leader returns the leader reported for the highest term, or "" if no reachable node reports a
@@ -29,27 +29,29 @@ func (o outage) String() string {
 func (st *clusterStatus) leader() (name string) {
 	term := uint64(0)
 	for _, n := range st.Nodes {
-		says := n.GetLeader()
+		reported := n.GetLeader()
 		if n.GetRole() == "leader" {
-			says = n.GetName()
+			reported = n.GetName()
 		}
-		if n.GetReachable() && says != "" && n.GetTerm() >= term {
-			name, term = says, n.GetTerm()
+		if n.GetReachable() && reported != "" && n.GetTerm() >= term {
+			name, term = reported, n.GetTerm()
 		}
 	}
 	return name
 }
 
-func (st *clusterStatus) led() bool { return st.leader() != "" }
+func (st *clusterStatus) hasLeader() bool { return st.leader() != "" }
 
 // explainTimeout explains a request that timed out although the cluster has a leader.
 func (st *clusterStatus) explainTimeout(leader string, limit time.Duration) string {
 	switch n := st.node(leader); {
 	case !n.GetReachable():
-		return fmt.Sprintf("last known leader %s did not respond within %v; if it is down, another member takes over", leader, limit)
+		return fmt.Sprintf("last known leader %s did not respond within %v; if it is down, another member takes over",
+			leader, limit)
 	case n.GetToldBy() != "":
-		return fmt.Sprintf("leader %s is running according to %s, but is unreachable over NATS from here; add its URL to --nats-url, "+
-			"or open the --nats-cluster-listen port between the members", leader, n.GetToldBy())
+		return fmt.Sprintf(
+			"leader %s is running according to %s, but is unreachable over NATS from here; add its URL to --nats-url, "+
+				"or open the --nats-cluster-listen port between the members", leader, n.GetToldBy())
 	}
 	return fmt.Sprintf("leader %s did not respond within %v", leader, limit)
 }
@@ -103,12 +105,12 @@ func (st *clusterStatus) node(name string) *coorddv1.NodeStatus {
 // outage diagnoses why the cluster has no leader. It recommends starting a node only if the node is
 // unreachable.
 func (st *clusterStatus) outage() outage {
-	if o := st.bootstrapOutage(); o.what != "" {
+	if o := st.bootstrapOutage(); o.summary != "" {
 		return o
 	}
 	e := st.electorate()
 	switch {
-	case len(e.eligible) == 0 && e.rejectedOutage().what != "":
+	case len(e.eligible) == 0 && e.rejectedOutage().summary != "":
 		return e.rejectedOutage()
 	case e.voters == 0:
 		return st.notJoinedOutage()
@@ -123,16 +125,16 @@ func (st *clusterStatus) outage() outage {
 	}
 	reached, elected := 0, 0
 	for _, c := range candidates {
-		hears, votes := 1, 1
+		connected, votes := 1, 1
 		for _, v := range e.eligible {
 			if v != c && linked(c, v) && linked(v, c) {
-				hears++
+				connected++
 				if v.GetLastIndex() <= c.GetLastIndex() {
 					votes++
 				}
 			}
 		}
-		reached, elected = max(reached, hears), max(elected, votes)
+		reached, elected = max(reached, connected), max(elected, votes)
 	}
 	switch {
 	case reached < e.need:
@@ -140,16 +142,20 @@ func (st *clusterStatus) outage() outage {
 	case elected < e.need && len(e.standbys) > 0:
 		return e.standbyIsAhead(candidates)
 	}
-	return outage{transient: true, what: "election in progress: " + enumerate(namesIn(e.eligible), "and") + " are up and connected",
-		advice: "if this persists and the terms in `coordd status` keep rising, the election timeouts are too short for the hosts or the network"}
+	return outage{
+		transient: true,
+		summary:   "election in progress: " + joinNames(namesIn(e.eligible), "and") + " are up and connected",
+		advice: "if this persists and the terms in `coordd status` keep rising, " +
+			"the election timeouts are too short for the hosts or the network",
+	}
 }
 
 // notJoinedOutage diagnoses the case where only nodes without data are reachable.
 func (st *clusterStatus) notJoinedOutage() outage {
-	o := outage{what: "none of the reachable nodes has joined a cluster yet"}
+	o := outage{summary: "none of the reachable nodes has joined a cluster yet"}
 	for _, n := range st.Nodes {
 		if n.GetJoining() != "" {
-			o.what += "; " + n.GetName() + ": " + n.GetJoining()
+			o.summary += "; " + n.GetName() + ": " + n.GetJoining()
 			o.advice = "joining requires a leader: start the existing members on their data directories, or correct --join"
 		}
 	}
@@ -165,7 +171,7 @@ func (st *clusterStatus) unknownJoinOutage() (o outage) {
 	}
 	rejected := func(n *coorddv1.NodeStatus) bool { return len(n.GetRefusedBy()) > 0 }
 	if len(e.unreachable) == 0 && !slices.ContainsFunc(st.Nodes, rejected) { // no node has reported a reason yet
-		o = outage{transient: true, what: "bootstrap in progress: all members are up, and none has data yet",
+		o = outage{transient: true, summary: "bootstrap in progress: all members are up, and none has data yet",
 			advice: "if this persists, read /readyz?verbose on each node"}
 	}
 	for _, n := range st.Nodes {
@@ -173,7 +179,7 @@ func (st *clusterStatus) unknownJoinOutage() (o outage) {
 			return outage{}
 		}
 		if n.GetBlank() && n.GetJoining() != "" && !rejected(n) {
-			o = outage{what: n.GetName() + ": " + n.GetJoining()}
+			o = outage{summary: n.GetName() + ": " + n.GetJoining()}
 		}
 	}
 	return o
@@ -191,15 +197,22 @@ func (st *clusterStatus) bootstrapOutage() (o outage) {
 	if by == nil {
 		return st.unknownJoinOutage()
 	}
-	o.what, o.advice = by.GetFirstStart(), "start "+enumerate(by.GetMissing(), "and")+" with the same --peers and --cluster; after bootstrap, a quorum is sufficient"
-	if strings.Contains(o.what, "(--") { // a handshake error identifies the mismatched flag
+	o.summary = by.GetFirstStart()
+	o.advice = "start " + joinNames(by.GetMissing(), "and") + " with the same --peers and --cluster; " +
+		"after bootstrap, a quorum is sufficient"
+	if bootstrapFlagsDiffer(by) {
 		o.advice = "restart every member with the same --peers and --cluster"
 	}
-	reported := func(name string) bool { return strings.Contains(o.what, "; at "+linkTo(by, name).GetAddress()+": ") }
-	if explained := slices.ContainsFunc(by.GetMissing(), reported); explained && !strings.Contains(o.what, "(--") {
+	reported := func(name string) bool {
+		return bootstrapRejected(by, name)
+	}
+	if explained := slices.ContainsFunc(by.GetMissing(), reported); explained && !bootstrapFlagsDiffer(by) {
 		o.advice = "" // each rejection includes its own remedy
-		if absent := slices.DeleteFunc(slices.Clone(by.GetMissing()), func(name string) bool { return reported(name) || st.node(name).GetReachable() }); len(absent) > 0 {
-			o.advice = "start " + enumerate(absent, "and") + " if not already running"
+		absent := slices.DeleteFunc(slices.Clone(by.GetMissing()), func(name string) bool {
+			return reported(name) || st.node(name).GetReachable()
+		})
+		if len(absent) > 0 {
+			o.advice = "start " + joinNames(absent, "and") + " if not already running"
 		}
 		return o
 	}
@@ -209,7 +222,8 @@ func (st *clusterStatus) bootstrapOutage() (o outage) {
 		if !st.node(name).GetReachable() || reported(name) {
 			continue
 		}
-		o.what += fmt.Sprintf("; %s is running, but %s cannot reach it at %s%s", name, by.GetName(), l.GetAddress(), linkDownReason(l))
+		o.summary += fmt.Sprintf("; %s is running, but %s cannot reach it at %s%s",
+			name, by.GetName(), l.GetAddress(), linkDownReason(l))
 		down = append(down, l)
 	}
 	if len(down) > 0 {
@@ -224,10 +238,10 @@ func linkAdvice(down []*coorddv1.PeerLink, blocked string) string {
 	var remedies []string
 	for _, l := range down {
 		remedy := blocked
-		switch why := l.GetError(); {
-		case strings.Contains(why, "no such host"):
+		switch reason := l.GetError(); {
+		case strings.Contains(reason, "no such host"):
 			remedy = "create the missing DNS records, or correct the host names of the members"
-		case strings.Contains(why, "lookup "):
+		case strings.Contains(reason, "lookup "):
 			remedy = "check the name servers of the members"
 		}
 		if !slices.Contains(remedies, remedy) {
@@ -242,7 +256,7 @@ func linkAdvice(down []*coorddv1.PeerLink, blocked string) string {
 func (e *electorate) rejectedOutage() (o outage) {
 	for _, n := range e.st.Nodes {
 		if n.GetReachable() && len(n.GetRefusedBy()) > 0 {
-			o.what = "as seen from " + n.GetName() + ", which is rejected by " + n.GetRefusedBy()[0]
+			o.summary = "as seen from " + n.GetName() + ", which is rejected by " + n.GetRefusedBy()[0]
 		}
 	}
 	return o
@@ -250,34 +264,40 @@ func (e *electorate) rejectedOutage() (o outage) {
 
 // noQuorumOutage diagnoses the case where fewer than a quorum of voters can vote.
 func (e *electorate) noQuorumOutage() outage {
-	var why []string
+	var reasons []string
 	if len(e.unreachable) > 0 {
-		why = append(why, enumerate(e.unreachable, "and")+plural(len(e.unreachable), " is", " are")+" unreachable")
+		reasons = append(reasons,
+			joinNames(e.unreachable, "and")+plural(len(e.unreachable), " is", " are")+" unreachable")
 	}
 	for _, name := range e.uninitialized {
-		why = append(why, name+" has an empty data directory and cannot vote")
+		reasons = append(reasons, name+" has an empty data directory and cannot vote")
 	}
-	there := 0
+	numRunning := 0
 	for _, name := range e.unreachable {
-		how, refused := e.st.linkProblem(name)
-		if how != "" {
-			why = append(why, how)
+		detail, isRunning := e.st.linkProblem(name)
+		if detail != "" {
+			reasons = append(reasons, detail)
 		}
-		if refused {
-			there++
+		if isRunning {
+			numRunning++
 		}
 	}
-	o := outage{what: fmt.Sprintf("quorum requires %d of %d voters, but %s", e.need, e.voters, strings.Join(why, "; "))}
-	switch lacking := e.need - len(e.eligible); {
-	case there > 0 && there >= min(lacking, len(e.unreachable)):
+	o := outage{
+		summary: fmt.Sprintf("quorum requires %d of %d voters, but %s", e.need, e.voters, strings.Join(reasons, "; ")),
+	}
+	switch shortfall := e.need - len(e.eligible); {
+	case numRunning > 0 && numRunning >= min(shortfall, len(e.unreachable)):
 		o.advice = "resolve the rejections listed here"
-	case len(e.unreachable) > lacking:
-		o.advice = fmt.Sprintf("start %d of them or, if they are running, check the network; if members have moved, list all new addresses in --peers", lacking)
+	case len(e.unreachable) > shortfall:
+		o.advice = fmt.Sprintf("start %d of them or, if they are running, check the network; "+
+			"if members have moved, list all new addresses in --peers", shortfall)
 	case len(e.unreachable) > 0:
-		o.advice = "start " + enumerate(e.unreachable, "and") + " or, if already running, check the network; if members have moved, list all new addresses in --peers"
+		o.advice = "start " + joinNames(e.unreachable, "and") + " or, if already running, check the network; " +
+			"if members have moved, list all new addresses in --peers"
 	}
-	if lacking := e.need - len(e.eligible); len(e.unreachable) < lacking {
-		o.advice = strings.TrimPrefix(o.advice+"; restore the previous data directory of "+enumerate(e.uninitialized, "and"), "; ")
+	if shortfall := e.need - len(e.eligible); len(e.unreachable) < shortfall {
+		o.advice = strings.TrimPrefix(
+			o.advice+"; restore the previous data directory of "+joinNames(e.uninitialized, "and"), "; ")
 	}
 	return o
 }
@@ -285,24 +305,28 @@ func (e *electorate) noQuorumOutage() outage {
 // noCandidateOutage diagnoses the case where a quorum is reachable but none of its members can
 // become leader.
 func (e *electorate) noCandidateOutage() outage {
-	var why []string
+	var reasons []string
 	for _, n := range e.eligible {
 		switch {
 		case slices.Contains(e.standbys, n.GetName()):
-			why = append(why, n.GetName()+" is a standby")
+			reasons = append(reasons, n.GetName()+" is a standby")
 		case diskFull(n):
-			why = append(why, n.GetName()+" has a full disk")
+			reasons = append(reasons, n.GetName()+" has a full disk")
 		case n.GetDiskStalled():
-			why = append(why, n.GetName()+" has a stalled disk")
+			reasons = append(reasons, n.GetName()+" has a stalled disk")
 		default:
-			why = append(why, n.GetName()+" is missing log entries")
+			reasons = append(reasons, n.GetName()+" is missing log entries")
 		}
 	}
-	o := outage{what: "a quorum is reachable, but none of its members can become leader: " + strings.Join(why, ", ")}
+	o := outage{
+		summary: "a quorum is reachable, but none of its members can become leader: " + strings.Join(reasons, ", "),
+	}
 	if others := e.mayLead(); len(others) > 0 {
-		o.advice = "start " + enumerate(others, "or")
+		o.advice = "start " + joinNames(others, "or")
 	} else {
-		stalled := slices.DeleteFunc(slices.Clone(e.eligible), func(n *coorddv1.NodeStatus) bool { return !n.GetDiskStalled() })
+		stalled := slices.DeleteFunc(slices.Clone(e.eligible), func(n *coorddv1.NodeStatus) bool {
+			return !n.GetDiskStalled()
+		})
 		o.advice = cmp.Or(diskAdvice(stalled), "check the logs of these nodes")
 	}
 	return o
@@ -310,20 +334,22 @@ func (e *electorate) noCandidateOutage() outage {
 
 // mayLead returns the unreachable voters that are not standbys.
 func (e *electorate) mayLead() []string {
-	return slices.DeleteFunc(slices.Clone(e.unreachable), func(name string) bool { return slices.Contains(e.standbys, name) })
+	return slices.DeleteFunc(slices.Clone(e.unreachable), func(name string) bool {
+		return slices.Contains(e.standbys, name)
+	})
 }
 
 // partitionOutage diagnoses the case where a quorum is running but its members cannot reach each
 // other.
 func (e *electorate) partitionOutage() outage {
-	var why []string
+	var reasons []string
 	for _, n := range e.eligible {
 		for _, by := range n.GetRefusedBy() {
-			why = append(why, n.GetName()+" is rejected by "+by)
+			reasons = append(reasons, n.GetName()+" is rejected by "+by)
 		}
 	}
 	o := outage{advice: "resolve the rejections listed here"}
-	if len(why) == 0 {
+	if len(reasons) == 0 {
 		var down []*coorddv1.PeerLink
 		for i, a := range e.eligible {
 			for _, b := range e.eligible[i+1:] {
@@ -331,23 +357,28 @@ func (e *electorate) partitionOutage() outage {
 					a, b = b, a // report only one direction
 				}
 				if l := linkTo(a, b.GetName()); !linked(a, b) {
-					why = append(why, missed(a, l))
+					reasons = append(reasons, unreachableLinkText(a, l))
 					down = append(down, l)
 				}
 			}
 		}
-		o.advice = linkAdvice(down, "open the --peer-listen port between the members; if a member has moved, restart it with its new --peer-listen")
+		o.advice = linkAdvice(down, "open the --peer-listen port between the members; "+
+			"if a member has moved, restart it with its new --peer-listen")
 	}
-	o.what = enumerate(namesIn(e.eligible), "and") + " are running, but cannot form a quorum: " + strings.Join(why, "; ")
+	o.summary = joinNames(namesIn(e.eligible), "and") + " are running, but cannot form a quorum: " +
+		strings.Join(reasons, "; ")
 	return o
 }
 
 // standbyIsAhead diagnoses the case where no candidate can win because a standby, which never
 // campaigns, has the most recent log.
 func (e *electorate) standbyIsAhead(candidates []*coorddv1.NodeStatus) outage {
-	o := outage{what: enumerate(namesIn(candidates), "and") + plural(len(candidates), " lacks", " lack") + " log entries that a standby has, and a standby cannot become leader"}
+	o := outage{
+		summary: joinNames(namesIn(candidates), "and") + plural(len(candidates), " lacks", " lack") +
+			" log entries that a standby has, and a standby cannot become leader",
+	}
 	if others := e.mayLead(); len(others) > 0 {
-		o.advice = "start " + enumerate(others, "or") + ", which may have those entries"
+		o.advice = "start " + joinNames(others, "or") + ", which may have those entries"
 	}
 	return o
 }
@@ -369,30 +400,30 @@ func linkTo(from *coorddv1.NodeStatus, name string) *coorddv1.PeerLink {
 }
 
 // linkProblem describes the first reported connection failure to a member, or returns "" if none is
-// reported. runs is true for a handshake failure, which proves that the member is running.
-func (st *clusterStatus) linkProblem(name string) (how string, runs bool) {
+// reported. running is true for a handshake failure, which proves that the member is running.
+func (st *clusterStatus) linkProblem(name string) (detail string, running bool) {
 	for _, n := range st.Nodes {
 		if l := linkTo(n, name); l.GetError() != "" && !l.GetConnected() {
-			return missed(n, l), strings.HasPrefix(l.GetError(), "peer refused") || strings.Contains(l.GetError(), "TLS handshake with ")
+			return unreachableLinkText(n, l), handshakeFailed(l)
 		}
 	}
 	return "", false
 }
 
-func missed(from *coorddv1.NodeStatus, l *coorddv1.PeerLink) string {
+func unreachableLinkText(from *coorddv1.NodeStatus, l *coorddv1.PeerLink) string {
 	return fmt.Sprintf("%s cannot reach %s at %s%s", from.GetName(), l.GetName(), l.GetAddress(), linkDownReason(l))
 }
 
 // linkDownReason formats a link's error without the address, which the caller already prints.
 func linkDownReason(l *coorddv1.PeerLink) string {
-	why := l.GetError()
-	if i := strings.LastIndex(why, l.GetAddress()+": "); i >= 0 {
-		why = why[i+len(l.GetAddress())+2:]
+	reason := l.GetError()
+	if i := strings.LastIndex(reason, l.GetAddress()+": "); i >= 0 {
+		reason = reason[i+len(l.GetAddress())+2:]
 	}
-	if why == "" {
+	if reason == "" {
 		return ""
 	}
-	return " (" + why + ")"
+	return " (" + reason + ")"
 }
 
 // namesIn returns the name of each element.
@@ -403,8 +434,8 @@ func namesIn[T interface{ GetName() string }](all []T) (names []string) {
 	return names
 }
 
-// enumerate joins names as in "a, b and c", with last as the conjunction.
-func enumerate(names []string, last string) string {
+// joinNames joins names as in "a, b and c", with last as the conjunction.
+func joinNames(names []string, last string) string {
 	if len(names) < 2 {
 		return strings.Join(names, "")
 	}

@@ -181,7 +181,7 @@ func TestDiagnoseMissingLeader(t *testing.T) {
 			t.Parallel()
 			st := assembled(test.change(leaderless()))
 			o := st.outage()
-			if !strings.Contains(o.what, test.what) || !strings.Contains(o.advice, test.advice) || (test.advice == "") != (o.advice == "") || o.transient != test.passing {
+			if !strings.Contains(o.summary, test.what) || !strings.Contains(o.advice, test.advice) || (test.advice == "") != (o.advice == "") || o.transient != test.passing {
 				t.Errorf("%+v\nwant %q, %q, %t", o, test.what, test.advice, test.passing)
 			}
 			for _, c := range checkCluster(st, nil, time.Now()).Checks {

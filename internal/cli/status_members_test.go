@@ -31,6 +31,29 @@ func statusAt(t testing.TB, servers ...*nats.Conn) *clusterStatus {
 	return st
 }
 
+// statusOf returns a status that includes the responses of all given nodes. The client waits only
+// briefly for non-members, so a busy machine can require several attempts.
+func statusOf(t testing.TB, nodes ...*coorddv1.NodeStatus) *clusterStatus {
+	t.Helper()
+	nc := connectToFakeNodes(t, nodes...)
+	deadline := time.Now().Add(testenv.Timeout)
+	for {
+		st := statusAt(t, nc)
+		responded := 0
+		for _, n := range st.Nodes {
+			if n.GetReachable() {
+				responded++
+			}
+		}
+		if responded >= len(nodes) {
+			return st
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("status reported %d reachable nodes, want %d", responded, len(nodes))
+		}
+	}
+}
+
 func nodeStatus(name, role string, term uint64, active ...string) *coorddv1.NodeStatus {
 	return &coorddv1.NodeStatus{Name: name, Role: role, Term: term, Reachable: true, Active: active,
 		Cluster: &coorddv1.ClusterInfo{Name: "demo", Term: term}}
@@ -59,7 +82,7 @@ func TestStatusDoesNotWaitForRemovedNodes(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			st := statusAt(t, connectToFakeNodes(t, tt.nodes...))
+			st := statusOf(t, tt.nodes...)
 			if st.Cluster.GetLeader() != "n1" || !slices.Equal(st.Active, []string{"n1"}) {
 				t.Errorf("leader %q, active %v, want n1 and n1", st.Cluster.GetLeader(), st.Active)
 			}
@@ -83,7 +106,7 @@ func TestStatusWaitsForProposedMembers(t *testing.T) {
 	t.Parallel()
 	leader := nodeStatus("n1", "leader", 2, "n1")
 	leader.Proposed = []string{"n1", "n2", "n3"}
-	st := statusAt(t, connectToFakeNodes(t, nodeStatus("gone", "follower", 1, "gone"), leader, nodeStatus("n2", "follower", 2, "n1")))
+	st := statusOf(t, nodeStatus("gone", "follower", 1, "gone"), leader, nodeStatus("n2", "follower", 2, "n1"))
 	if got := namesOf(st.Nodes); got != "gone n1 n2 n3" {
 		t.Fatalf("nodes %q", got)
 	}
@@ -105,7 +128,7 @@ func TestStatusShowsDuplicateMember(t *testing.T) {
 		n.NatsConnected, n.NatsEmbedded, n.NatsRoutes = true, true, map[string][]string{"n1": {"n2"}, "n2": {"n1"}}[n.GetName()]
 	}
 	for _, responses := range [][]*coorddv1.NodeStatus{{leader, member, other}, {other, member, leader}} {
-		st := statusAt(t, connectToFakeNodes(t, responses...))
+		st := statusOf(t, responses...)
 		if len(st.Nodes) != 3 || st.node("n2").GetPid() != 1 || st.Nodes[2].GetPid() != 2 {
 			t.Errorf("%v", st.Nodes)
 		}

@@ -28,15 +28,17 @@ func (c *clientFlags) probeLeader(ctx context.Context, cl *client.Client) string
 	if err == nil {
 		return "the cluster has a leader and a quorum"
 	}
-	if !errors.Is(err, client.ErrNoLeader) && !errors.Is(err, client.ErrTimeout) && !errors.Is(err, context.DeadlineExceeded) {
+	if !errors.Is(err, client.ErrNoLeader) && !errors.Is(err, client.ErrTimeout) &&
+		!errors.Is(err, context.DeadlineExceeded) {
 		return "`coordd check --http-url URL` needs no permission, and shows whether a node has a leader"
 	}
-	silence := fmt.Sprintf("no leader responded within %v", timeout)
+	timeoutText := fmt.Sprintf("no leader responded within %v", timeout)
 	err = list(verb.StaleLockList)
 	age := reply.GetAge().AsDuration()
 	if err != nil || age < timeout {
-		return silence
+		return timeoutText
 	}
-	return fmt.Sprintf("%s, and a node has had no leader for at least %v: the cluster has no quorum, or that node is partitioned",
-		silence, age.Truncate(100*time.Millisecond))
+	return fmt.Sprintf(
+		"%s, and a node has had no leader for at least %v: the cluster has no quorum, or that node is partitioned",
+		timeoutText, age.Truncate(100*time.Millisecond))
 }

@@ -47,9 +47,9 @@ func cancelableInput(cmd *cobra.Command) io.ReadCloser {
 	return r
 }
 
-// namelessFile returns an unlinked temporary file, which cannot be left behind even after a crash.
-// The image has no /tmp, so the data directory is the fallback.
-func namelessFile() (*os.File, error) {
+// unlinkedTempFile returns an unlinked temporary file, which cannot be left behind even after a
+// crash. The image has no /tmp, so the data directory is the fallback.
+func unlinkedTempFile() (*os.File, error) {
 	f, err := os.CreateTemp("", ".coordd-*")
 	if dir := os.Getenv("COORDD_DATA_DIR"); err != nil && dir != "" && os.Getenv("TMPDIR") == "" {
 		f, err = os.CreateTemp(dir, ".coordd-*")
@@ -69,9 +69,9 @@ func warningPrinter(cmd *cobra.Command) func(message string) {
 }
 
 // rejectTerminal returns an error if binary output would go to a terminal.
-func rejectTerminal(out io.Writer, what string) error {
+func rejectTerminal(out io.Writer, noun string) error {
 	if f, ok := out.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		return usagef("cannot write %s to a terminal; redirect the output to a file or pipe", what)
+		return usagef("cannot write %s to a terminal; redirect the output to a file or pipe", noun)
 	}
 	return nil
 }
@@ -83,8 +83,8 @@ func isInteractive(cmd *cobra.Command) bool {
 }
 
 // confirmed prompts the user and reports whether the reply is yes.
-func confirmed(cmd *cobra.Command, question string) bool {
-	fmt.Fprint(cmd.ErrOrStderr(), question+" [y/N] ")
+func confirmed(cmd *cobra.Command, prompt string) bool {
+	fmt.Fprint(cmd.ErrOrStderr(), prompt+" [y/N] ")
 	response, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 	if err != nil {
 		fmt.Fprintln(cmd.ErrOrStderr()) // terminate the prompt line

@@ -22,7 +22,8 @@ func versionCommand() *cobra.Command {
 	}
 	format := outputFlag(cmd, cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		v := builtVersion{daemon.Version, daemon.Built.Revision, daemon.Built.Modified, daemon.Built.Time, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}
+		v := builtVersion{daemon.Version, daemon.Built.Revision, daemon.Built.Modified, daemon.Built.Time,
+			runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}
 		if *format == outputText {
 			_, err := fmt.Fprintln(cmd.OutOrStdout(), v)
 			return err

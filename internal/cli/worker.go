@@ -48,7 +48,8 @@ func workerListCommand(c *clientFlags) *cobra.Command {
 			request: listPools,
 			rows: func(r *coorddv1.WorkerPoolListReply) (rows [][]string) {
 				for _, w := range r.GetPools() {
-					rows = append(rows, []string{columnText(w.GetName()), fmt.Sprint(w.GetWorkers()), fmt.Sprint(w.GetLeased()), strconv.FormatBool(w.GetRestored())})
+					rows = append(rows, []string{columnText(w.GetName()), fmt.Sprint(w.GetWorkers()),
+						fmt.Sprint(w.GetLeased()), strconv.FormatBool(w.GetRestored())})
 				}
 				return rows
 			},
@@ -62,8 +63,12 @@ func workerListCommand(c *clientFlags) *cobra.Command {
 	return cmd
 }
 
-func listPools(ctx context.Context, o *client.Operator, prefix string, size uint32, token string) (*coorddv1.WorkerPoolListReply, error) {
-	return read(ctx, o, verb.WorkerList, "", &coorddv1.WorkerPoolListRequest{Prefix: prefix, PageSize: size, PageToken: token}, &coorddv1.WorkerPoolListReply{})
+func listPools(
+	ctx context.Context, o *client.Operator, prefix string, size uint32, token string,
+) (*coorddv1.WorkerPoolListReply, error) {
+	return read(ctx, o, verb.WorkerList, "",
+		&coorddv1.WorkerPoolListRequest{Prefix: prefix, PageSize: size, PageToken: token},
+		&coorddv1.WorkerPoolListReply{})
 }
 
 // poolNames lists pool names for shell completion.
@@ -74,7 +79,10 @@ func poolNames(ctx context.Context, o *client.Operator, typed string) ([]string,
 
 func workerGetCommand(c *clientFlags) *cobra.Command {
 	return &cobra.Command{
-		Use: "get POOL", Short: "Show a worker pool and its workers", Args: exactly(1), ValidArgsFunction: c.completeNames(poolNames),
+		Use:               "get POOL",
+		Short:             "Show a worker pool and its workers",
+		Args:              exactly(1),
+		ValidArgsFunction: c.completeNames(poolNames),
 		Long: "Show a worker pool and every worker ID that has been leased from it.\n\n" +
 			"FLOOR is the earliest start of the worker's next window. UNTIL is the cluster\n" +
 			"time (seconds since the cluster was created) when the worker ID becomes\n" +
@@ -97,16 +105,19 @@ func printPool(cmd *cobra.Command, p *coorddv1.WorkerPool) error {
 	out := cmd.OutOrStdout()
 	fmt.Fprintf(out, "pool %q has %d workers, %d leased\n", p.GetName(), p.GetWorkers(), p.GetLeased())
 	if p.GetRestored() {
-		fmt.Fprintf(out, "the pool was restored from a snapshot and is blocked until you run `coordd worker confirm %s`\n", shellQuote(p.GetName()))
+		fmt.Fprintf(out, "the pool was restored from a snapshot and is blocked until you run "+
+			"`coordd worker confirm %s`\n", shellQuote(p.GetName()))
 	}
 	if len(p.GetSlots()) == 0 {
 		return nil
 	}
 	var rows [][]string
 	for _, s := range p.GetSlots() {
-		row := []string{fmt.Sprint(s.GetWorker()), fmt.Sprint(s.GetLease()), milliText(s.GetFloor()), strconv.FormatBool(s.GetLeased()), "", "", ""}
+		row := []string{fmt.Sprint(s.GetWorker()), fmt.Sprint(s.GetLease()), milliText(s.GetFloor()),
+			strconv.FormatBool(s.GetLeased()), "", "", ""}
 		if s.GetSession() != 0 {
-			row[4], row[5] = fmt.Sprint(s.GetSession()), columnText(s.GetOwner())
+			row[4] = fmt.Sprint(s.GetSession())
+			row[5] = columnText(s.GetOwner())
 		}
 		if s.GetUntil() != 0 {
 			row[6] = fmt.Sprintf("%.3fs", time.Duration(s.GetUntil()).Seconds())
@@ -150,19 +161,22 @@ func workerAcceptClockCommand(c *clientFlags) *cobra.Command {
 			"Synchronize both with NTP first.",
 		Example: "  coordd worker accept-clock",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.WorkerAcceptClockReply, error) {
-				return o.AcceptClock(ctx, time.Now())
-			}, func(r *coorddv1.WorkerAcceptClockReply) error {
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "latest recorded time set to %s\n", r.GetClockSeen())
-				return err
-			})
+			return runRequest(c,
+				cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.WorkerAcceptClockReply, error) {
+					return o.AcceptClock(ctx, time.Now())
+				}, func(r *coorddv1.WorkerAcceptClockReply) error {
+					_, err := fmt.Fprintf(cmd.OutOrStdout(), "latest recorded time set to %s\n", r.GetClockSeen())
+					return err
+				})
 		},
 	}
 }
 
 func workerConfirmCommand(c *clientFlags) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "confirm POOL --floor TIME --old-cluster-stopped", Short: "Unblock a worker pool after a restore", Args: exactly(1),
+		Use:               "confirm POOL --floor TIME --old-cluster-stopped",
+		Short:             "Unblock a worker pool after a restore",
+		Args:              exactly(1),
 		ValidArgsFunction: c.completeNames(poolNames),
 		Long: "Allow a worker pool to lease worker IDs again after a restore.\n\n" +
 			"Snowflake IDs do not include the ID domain, and the old cluster may have leased\n" +
@@ -184,8 +198,9 @@ func workerConfirmCommand(c *clientFlags) *cobra.Command {
 	var stopped bool
 	f := cmd.Flags()
 	f.StringVar(&floor, "floor", "", "earliest start of new windows, as RFC 3339 or Unix milliseconds")
-	f.BoolVar(&stopped, "old-cluster-stopped", false, "confirm that the old cluster and its ID-generating clients are stopped")
-	forThisCall(f, "floor", "old-cluster-stopped")
+	f.BoolVar(&stopped, "old-cluster-stopped", false,
+		"confirm that the old cluster and its ID-generating clients are stopped")
+	commandLineOnly(f, "floor", "old-cluster-stopped")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkName("pool", args[0]); err != nil {
 			return err
@@ -198,12 +213,14 @@ func workerConfirmCommand(c *clientFlags) *cobra.Command {
 			return usagef("invalid --floor: %w", err)
 		}
 		if !stopped {
-			return usagef("confirm requires --old-cluster-stopped: if the old cluster is still running, it can lease the same worker IDs (nothing was changed)")
+			return usagef("confirm requires --old-cluster-stopped: if the old cluster is still running, " +
+				"it can lease the same worker IDs (nothing was changed)")
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.WorkerPoolReply, error) {
 			return o.ConfirmPool(ctx, args[0], time.UnixMilli(ms))
 		}, func(*coorddv1.WorkerPoolReply) error {
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "pool %q confirmed; new windows start at %s\n", args[0], milliText(ms))
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "pool %q confirmed; new windows start at %s\n",
+				args[0], milliText(ms))
 			return err
 		})
 	}

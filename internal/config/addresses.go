@@ -89,7 +89,8 @@ func (c *Config) completeAddresses() error {
 		orDefault(&c.PeerListen, me.Address)
 		orDefault(&c.PeerAdvertise, me.Address)
 		if c.PeerAdvertise != me.Address {
-			return Errorf("peer-advertise", "%s does not match the address of %q in --peers (%s)", c.PeerAdvertise, c.Name, me.Address)
+			return Errorf("peer-advertise", "%s does not match the address of %q in --peers (%s)",
+				c.PeerAdvertise, c.Name, me.Address)
 		}
 	}
 	orDefault(&c.PeerListen, DefaultPeerListen)
@@ -100,13 +101,15 @@ func (c *Config) completeAddresses() error {
 		}
 	} else {
 		if !c.NATSLogin.isZero() {
-			return Errorf("nats-external", "required by --nats-user, --nats-nkey, --nats-creds and --nats-ca, which apply only to an external NATS server")
+			return Errorf("nats-external", "required by --nats-user, --nats-nkey, --nats-creds and --nats-ca, "+
+				"which apply only to an external NATS server")
 		}
 		if _, err := c.LoadAccess(); err != nil {
 			return err
 		}
 		if c.SubjectPrefix != "" {
-			return Errorf("subject-prefix", "requires --nats-external: a prefix separates clusters that share an external NATS server")
+			return Errorf("subject-prefix",
+				"requires --nats-external: a prefix separates clusters that share an external NATS server")
 		}
 		if c.Embedded { // nats-server accepts routes only if it also listens for clients
 			orDefault(&c.NATSListen, "127.0.0.1:0")
@@ -138,10 +141,16 @@ func (c *Config) completeAddresses() error {
 			return err
 		}
 	}
-	if host, _, err := net.SplitHostPort(c.NATSAdvertise); err == nil && (strings.Contains(host, "*") || net.ParseIP(host) != nil && net.ParseIP(host).IsUnspecified()) {
-		return Errorf("nats-advertise", "invalid address %s: clients cannot connect to a wildcard address", c.NATSAdvertise)
+	if host, _, err := net.SplitHostPort(c.NATSAdvertise); err == nil &&
+		(strings.Contains(host, "*") || net.ParseIP(host) != nil && net.ParseIP(host).IsUnspecified()) {
+		return Errorf("nats-advertise", "invalid address %s: clients cannot connect to a wildcard address",
+			c.NATSAdvertise)
 	}
-	for setting, addr := range map[string]string{"peer-advertise": c.PeerAdvertise, "http-advertise": c.HTTPAdvertise, "nats-advertise": c.NATSAdvertise} {
+	for setting, addr := range map[string]string{
+		"peer-advertise": c.PeerAdvertise,
+		"http-advertise": c.HTTPAdvertise,
+		"nats-advertise": c.NATSAdvertise,
+	} {
 		if addr == "" {
 			continue
 		}

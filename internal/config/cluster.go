@@ -76,7 +76,9 @@ func checkMetadata(md map[string]string) error {
 
 // CompactionMode parses the value of --compaction.
 func CompactionMode(name string) (node.CompactionMode, error) {
-	for _, m := range []node.CompactionMode{node.CompactionBackground, node.CompactionForeground, node.CompactionSequential} {
+	for _, m := range []node.CompactionMode{
+		node.CompactionBackground, node.CompactionForeground, node.CompactionSequential,
+	} {
 		if m.String() == name {
 			return m, nil
 		}

@@ -49,6 +49,7 @@ type Config struct {
 	HeartbeatThreshold                     float64       // default: 0.5
 	ClockDriftBound                        float64       // default: 1.2
 	ClientRate                             float64       // requests per second per client; 0: unlimited
+	NamespaceRate                          float64       // requests per second per namespace; 0: unlimited
 	CheckQuorum                            bool
 	LeaseReads                             bool
 	ConnectTimeout                         time.Duration // default: half the minimum election timeout
@@ -76,6 +77,7 @@ type Config struct {
 	NATSClusterListen string   // default: the peer address with its port + 2000
 	NATSRoutes        []string // default: follow the cluster membership
 	NATSUsers         string   // users file of the embedded server; empty: no authentication
+	NATSVerifiedUsers bool     // external or JWT permissions restrict the user subjects
 	NATSExternal      string   // comma-separated URLs of an external NATS server
 	NATSAdvertise     string   // embedded server's address for clients; default: NATSListen
 	SubjectPrefix     string   // separates clusters that share an external NATS server
@@ -95,6 +97,8 @@ type Config struct {
 	NodeTLSCert, NodeTLSKey, NodeTLSCA string
 	NodeTLSCADir                       string // optional; more CAs, as *.crt files
 
+	ClientTLSCA string // path of the CAs of workload certificates; optional
+
 	// GivenEmpty lists the settings that were set to an empty value but are optional once the data
 	// directory is initialized. They cause an error at bootstrap and a warning on later starts.
 	GivenEmpty []string
@@ -103,10 +107,12 @@ type Config struct {
 	// and an empty NATSListen selects a free loopback port.
 	Embedded bool
 
-	Insecure  bool // allow remote plaintext connections, in addition to TLS if configured
-	Pprof     bool
-	LogLevel  string
-	LogFormat string // text or json
+	Insecure bool // allow remote plaintext connections, in addition to TLS if configured
+	Pprof    bool
+	// MetricsNames enables the metrics whose labels contain names that clients chose.
+	MetricsNames bool
+	LogLevel     string
+	LogFormat    string // text or json
 
 	// Complete sets the following fields.
 
@@ -137,6 +143,9 @@ func (c *Config) Complete() error {
 	if err := c.CheckTLS(); err != nil {
 		return err
 	}
+	if err := c.checkClientCA(); err != nil {
+		return err
+	}
 	if err := c.completeTiming(); err != nil {
 		return err
 	}
@@ -165,25 +174,33 @@ func (c *Config) completeTiming() error {
 	orDefault(&c.RequestTimeout, max(c.ElectionTimeoutMin/2, c.ConnectTimeout))
 	orDefault(&c.PeerBacklog, max(len(c.Peers), 1))
 	if c.GracefulStopTimeout == 0 {
-		c.GracefulStopTimeout, c.natsStopTimeout = c.ElectionTimeoutMin, max(c.ElectionTimeoutMin, 500*time.Millisecond)
+		c.GracefulStopTimeout = c.ElectionTimeoutMin
+		c.natsStopTimeout = max(c.ElectionTimeoutMin, 500*time.Millisecond)
 	}
 	switch {
 	case c.ElectionTimeoutMin < 10*time.Millisecond || c.ElectionTimeoutMin > time.Minute:
 		return Errorf("election-timeout-min", "invalid value %v: must be between 10ms and 1m", c.ElectionTimeoutMin)
 	case c.ElectionTimeoutMax <= c.ElectionTimeoutMin || c.ElectionTimeoutMax > 2*time.Minute:
-		return Errorf("election-timeout-max", "invalid value %v: must be greater than --election-timeout-min (%v) and at most 2m", c.ElectionTimeoutMax, c.ElectionTimeoutMin)
+		return Errorf("election-timeout-max",
+			"invalid value %v: must be greater than --election-timeout-min (%v) and at most 2m",
+			c.ElectionTimeoutMax, c.ElectionTimeoutMin)
 	case !(c.HeartbeatThreshold > 0 && c.HeartbeatThreshold < 1):
 		return Errorf("heartbeat-threshold", "invalid value %v: must be between 0 and 1", c.HeartbeatThreshold)
 	case !(c.ClientRate >= 0):
 		return Errorf("client-rate", "invalid value %v: must be 0 or greater", c.ClientRate)
+	case !(c.NamespaceRate >= 0):
+		return Errorf("namespace-rate", "invalid value %v: must be 0 or greater", c.NamespaceRate)
 	case !(c.ClockDriftBound >= 1 && c.ClockDriftBound <= 10):
 		return Errorf("clock-drift-bound", "invalid value %v: must be between 1 and 10", c.ClockDriftBound)
 	case !requestGiven && c.ConnectTimeout > c.ElectionTimeoutMin:
-		return Errorf("connect-timeout", "invalid value %v: must be between 0 and --election-timeout-min (%v)", c.ConnectTimeout, c.ElectionTimeoutMin)
+		return Errorf("connect-timeout", "invalid value %v: must be between 0 and --election-timeout-min (%v)",
+			c.ConnectTimeout, c.ElectionTimeoutMin)
 	case c.RequestTimeout <= 0 || c.RequestTimeout > c.ElectionTimeoutMin:
-		return Errorf("request-timeout", "invalid value %v: must be between 0 and --election-timeout-min (%v)", c.RequestTimeout, c.ElectionTimeoutMin)
+		return Errorf("request-timeout", "invalid value %v: must be between 0 and --election-timeout-min (%v)",
+			c.RequestTimeout, c.ElectionTimeoutMin)
 	case c.ConnectTimeout <= 0 || c.ConnectTimeout > c.RequestTimeout:
-		return Errorf("connect-timeout", "invalid value %v: must be between 0 and --request-timeout (%v)", c.ConnectTimeout, c.RequestTimeout)
+		return Errorf("connect-timeout", "invalid value %v: must be between 0 and --request-timeout (%v)",
+			c.ConnectTimeout, c.RequestTimeout)
 	case c.TCPLinger < 0 || c.TCPLinger > time.Minute:
 		return Errorf("tcp-linger", "invalid value %v: must be between 0 and 1m", c.TCPLinger)
 	case c.TCPBlockSize != 0 && (c.TCPBlockSize < 512 || c.TCPBlockSize > 16<<20):
@@ -228,10 +245,15 @@ func (c *Config) peerNames() []string {
 // Shared returns the settings that should match on all members, keyed by flag name.
 func (c *Config) Shared() map[string]string {
 	return map[string]string{
-		"election-timeout-min": c.ElectionTimeoutMin.String(), "election-timeout-max": c.ElectionTimeoutMax.String(),
-		"heartbeat-threshold": fmt.Sprint(c.HeartbeatThreshold), "clock-drift-bound": fmt.Sprint(c.ClockDriftBound),
-		"check-quorum": fmt.Sprint(c.CheckQuorum), "failure-detector": c.FailureDetector, "peer-transport": c.PeerTransport,
-		"tls": fmt.Sprint(c.HasTLS()), "nats-users": fmt.Sprint(c.NATSUsers != ""),
+		"election-timeout-min": c.ElectionTimeoutMin.String(),
+		"election-timeout-max": c.ElectionTimeoutMax.String(),
+		"heartbeat-threshold":  fmt.Sprint(c.HeartbeatThreshold),
+		"clock-drift-bound":    fmt.Sprint(c.ClockDriftBound),
+		"check-quorum":         fmt.Sprint(c.CheckQuorum),
+		"failure-detector":     c.FailureDetector,
+		"peer-transport":       c.PeerTransport,
+		"tls":                  fmt.Sprint(c.HasTLS()),
+		"nats-users":           fmt.Sprint(c.NATSUsers != ""),
 	}
 }
 

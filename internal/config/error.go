@@ -26,11 +26,11 @@ func (e *Error) Error() string {
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Passes reports whether the error may be transient, so that a later start could succeed with the
+// Transient reports whether the error may be transient, so that a later start could succeed with the
 // same settings: for example, a file does not exist yet or the clock is still behind.
-func (e *Error) Passes() bool {
+func (e *Error) Transient() bool {
 	f := files.ExplainIn("", e.Err)
-	return f != nil && f.Passes || errors.Is(e.Err, fs.ErrNotExist) || errors.Is(e.Err, credentials.ErrNotYetValid)
+	return f != nil && f.Transient || errors.Is(e.Err, fs.ErrNotExist) || errors.Is(e.Err, credentials.ErrNotYetValid)
 }
 
 // Errorf returns an [Error] for the setting, which is a flag name without dashes.

@@ -46,7 +46,9 @@ func readTokens(setting, path string) (tokens []string, err error) {
 		line, _, _ = strings.Cut(line, "#")
 		for _, token := range natsconn.SplitList(line) {
 			if len(token) < requiredTokenLength {
-				return nil, Errorf(setting, "%s contains a token of %d characters: use at least %d, for example from `openssl rand -hex 16`", path, len(token), requiredTokenLength)
+				return nil, Errorf(setting,
+					"%s contains a token of %d characters: use at least %d, for example from `openssl rand -hex 16`",
+					path, len(token), requiredTokenLength)
 			}
 			tokens = append(tokens, token)
 		}
@@ -62,7 +64,8 @@ func (c *Config) completeAPI() error {
 	for i, origin := range c.HTTPOrigins {
 		origin = strings.ToLower(strings.TrimSuffix(strings.TrimSpace(origin), "/"))
 		if !gateway.CheckOrigin(origin) {
-			return Errorf("http-origins", "invalid origin %q: must be scheme://host[:port], such as https://ops.example.org", c.HTTPOrigins[i])
+			return Errorf("http-origins",
+				"invalid origin %q: must be scheme://host[:port], such as https://ops.example.org", c.HTTPOrigins[i])
 		}
 		c.HTTPOrigins[i] = origin
 	}
@@ -78,7 +81,8 @@ func (c *Config) completeAPI() error {
 func (c *Config) RequiresLogin() bool {
 	l := c.NATSLogin
 	l.CAFile = "" // the CA authenticates the server, not the node
-	return c.NATSUsers != "" || c.NATSExternal != "" && (!l.isZero() || natsconn.WithoutUsers(c.NATSExternal) != c.NATSExternal)
+	return c.NATSUsers != "" ||
+		c.NATSExternal != "" && (!l.isZero() || natsconn.WithoutUsers(c.NATSExternal) != c.NATSExternal)
 }
 
 // ParseTrustedProxies parses the addresses and networks of --http-trusted-proxies.
@@ -90,7 +94,8 @@ func ParseTrustedProxies(list []string) (proxies []netip.Prefix, err error) {
 			network, err = addr.Prefix(addr.BitLen())
 		}
 		if err != nil {
-			return nil, Errorf("http-trusted-proxies", "invalid value %q: must be an IP address or a network such as 10.0.0.0/24", text)
+			return nil, Errorf("http-trusted-proxies",
+				"invalid value %q: must be an IP address or a network such as 10.0.0.0/24", text)
 		}
 		if addr := network.Addr(); addr.Is4In6() && network.Bits() >= 96 {
 			network = netip.PrefixFrom(addr.Unmap(), network.Bits()-96)

@@ -44,7 +44,9 @@ func (c *Config) completeIdentity() error {
 		return err
 	}
 	if len(c.Peers) > 0 && c.Peer(c.Name) == nil && len(c.Join) == 0 {
-		return Errorf("name", "%q is not listed in --peers (%s): correct the name, or add --join to join the cluster as a new member", c.Name, strings.Join(c.peerNames(), ", "))
+		return Errorf("name",
+			"%q is not listed in --peers (%s): correct the name, or add --join to join the cluster as a new member",
+			c.Name, strings.Join(c.peerNames(), ", "))
 	}
 	if c.Standby && len(c.Peers) == 0 && len(c.Join) == 0 {
 		return Errorf("standby", "requires --peers or --join: a single node must be eligible to become leader")
@@ -71,7 +73,9 @@ func checkRenamedHost(host string) error {
 	}
 	entries, err := os.ReadDir(".")
 	if err != nil {
-		return Errorf("name", "not set, and the search for a data directory of an earlier host name failed: %w; set --name or --data-dir", err)
+		return Errorf("name",
+			"not set, and the search for a data directory of an earlier host name failed: %w; set --name or --data-dir",
+			err)
 	}
 	var options []string
 	for _, entry := range entries {
@@ -82,7 +86,9 @@ func checkRenamedHost(host string) error {
 		switch id, err := badgerlog.Identify(dir); {
 		case errors.Is(err, badgerlog.ErrNoDirectory):
 		case err != nil:
-			return Errorf("name", "not set, and %s may hold this host's member under an earlier host name: %w; set --name or --data-dir", dir, err)
+			return Errorf("name",
+				"not set, and %s may hold this host's member under an earlier host name: %w; set --name or --data-dir",
+				dir, err)
 		case id.MemberName+dataDirSuffix == dir:
 			options = append(options, fmt.Sprintf("--name %s resumes the member in %s", id.MemberName, dir))
 		}
@@ -91,5 +97,7 @@ func checkRenamedHost(host string) error {
 		return nil
 	}
 	slices.Sort(options)
-	return Errorf("name", "not set, and no data directory matches the host name %q: %s; --name %s creates a new, empty member", host, strings.Join(options, ", "), host)
+	return Errorf("name",
+		"not set, and no data directory matches the host name %q: %s; --name %s creates a new, empty member",
+		host, strings.Join(options, ", "), host)
 }

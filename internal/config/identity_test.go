@@ -47,7 +47,7 @@ func TestDataDirOfAnotherMemberBlocksBootstrap(t *testing.T) {
 	beginMember(t, "old-host.coordd", "coordd", "old-host")
 	var refused *Error
 	err := (&Config{}).completeIdentity()
-	if !errors.As(err, &refused) || refused.Passes() || !strings.Contains(err.Error(), "--name old-host resumes the member in old-host.coordd") ||
+	if !errors.As(err, &refused) || refused.Transient() || !strings.Contains(err.Error(), "--name old-host resumes the member in old-host.coordd") ||
 		!strings.Contains(err.Error(), "creates a new") {
 		t.Errorf("%v", err)
 	}

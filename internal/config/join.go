@@ -37,7 +37,8 @@ func (c *Config) completeJoin() error {
 				return Errorf("join", "%w", err)
 			}
 		} else if !validSRVName.MatchString(entry) {
-			return Errorf("join", "invalid SRV name %q: must be _service._protocol.domain, as in _coordd._tcp.example.com", entry)
+			return Errorf("join",
+				"invalid SRV name %q: must be _service._protocol.domain, as in _coordd._tcp.example.com", entry)
 		}
 		if slices.Contains(c.Join[:i], entry) {
 			return Errorf("join", "%s is listed twice", entry)
@@ -50,7 +51,9 @@ func (c *Config) completeJoin() error {
 	c.Join = slices.Clone(c.Join) // other nodes may share the slice
 	for _, p := range c.Peers {
 		if p.Address == lowerHost(cmp.Or(c.PeerAdvertise, c.PeerListen)) {
-			return Errorf("name", "%q is not listed in --peers, but its address %s is listed for %q: correct the name or the address", c.Name, p.Address, p.Name)
+			return Errorf("name",
+				"%q is not listed in --peers, but its address %s is listed for %q: correct the name or the address",
+				c.Name, p.Address, p.Name)
 		}
 		if !slices.Contains(c.Join, p.Address) {
 			c.Join = append(c.Join, p.Address)
@@ -120,7 +123,8 @@ func resolveSRV(ctx context.Context, resolver SRVResolver, name string) (address
 	case err != nil && !dns.NotFound(err):
 		return addresses, fmt.Errorf("failed to resolve SRV name %s: %w", name, err)
 	case portless != "" && len(addresses) > 0:
-		return addresses, fmt.Errorf("SRV name %s has no port for %s: publish the peer address of each member", name, portless)
+		return addresses, fmt.Errorf("SRV name %s has no port for %s: publish the peer address of each member",
+			name, portless)
 	case portless != "":
 		return nil, fmt.Errorf("SRV name %s %s", name, noTarget)
 	case len(addresses) > 0:

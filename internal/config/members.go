@@ -71,7 +71,12 @@ func StaticMembers(c *Config, self string) []raft.Member {
 	}
 	var ms []raft.Member
 	for _, p := range c.Peers {
-		ms = append(ms, raft.Member{ID: MemberID(c.Cluster, p.Name), Name: p.Name, Address: p.Address, Standby: p.Name == c.Name && c.Standby})
+		ms = append(ms, raft.Member{
+			ID:      MemberID(c.Cluster, p.Name),
+			Name:    p.Name,
+			Address: p.Address,
+			Standby: p.Name == c.Name && c.Standby,
+		})
 	}
 	slices.SortFunc(ms, func(a, b raft.Member) int {
 		if a.ID < b.ID {

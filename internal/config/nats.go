@@ -30,8 +30,13 @@ type NATSLogin struct {
 
 // completeExternal validates the URLs and credentials of an external NATS server.
 func (c *Config) completeExternal() error {
-	for setting, given := range map[string]bool{"nats-listen": c.NATSListen != "", "nats-cluster-listen": c.NATSClusterListen != "",
-		"nats-routes": len(c.NATSRoutes) > 0, "nats-users": c.NATSUsers != "", "nats-advertise": c.NATSAdvertise != ""} {
+	for setting, given := range map[string]bool{
+		"nats-listen":         c.NATSListen != "",
+		"nats-cluster-listen": c.NATSClusterListen != "",
+		"nats-routes":         len(c.NATSRoutes) > 0,
+		"nats-users":          c.NATSUsers != "",
+		"nats-advertise":      c.NATSAdvertise != "",
+	} {
 		if given {
 			return Errorf("nats-external", "cannot be combined with --%s", setting)
 		}
@@ -47,10 +52,15 @@ func (c *Config) completeExternal() error {
 	for _, s := range servers {
 		u, _ := url.Parse(s) // validated by ParseURLs
 		if u.Scheme != "nats" && u.Scheme != "tls" {
-			return Errorf("nats-external", "invalid URL %q: must be like nats://host:4222 or tls://host:4222", natsconn.Redact(s))
+			return Errorf("nats-external", "invalid URL %q: must be like nats://host:4222 or tls://host:4222",
+				natsconn.Redact(s))
 		}
-		if (u.User != nil || c.NATSLogin.User != "") && u.Scheme != "tls" && !natsconn.IsLoopback(u.Hostname()) && !c.Insecure {
-			return Errorf("nats-external", "the password would be sent to %s in plaintext: use tls://%s, or set --insecure on a trusted network", u.Host, u.Host)
+		hasPassword := u.User != nil || c.NATSLogin.User != ""
+		exposed := u.Scheme != "tls" && !natsconn.IsLoopback(u.Hostname())
+		if hasPassword && exposed && !c.Insecure {
+			return Errorf("nats-external",
+				"the password would be sent to %s in plaintext: use tls://%s, or set --insecure on a trusted network",
+				u.Host, u.Host)
 		}
 	}
 	c.NATSExternal = strings.Join(servers, ",")
@@ -71,7 +81,11 @@ func (l *NATSLogin) check() error {
 	case l.User != "" && l.PasswordFile == "" && l.Password == "":
 		return Errorf("nats-user", "requires --nats-password-file or $COORDD_NATS_PASSWORD")
 	}
-	for setting, path := range map[string]string{"nats-password-file": l.PasswordFile, "nats-nkey": l.NKeyFile, "nats-creds": l.CredsFile} {
+	for setting, path := range map[string]string{
+		"nats-password-file": l.PasswordFile,
+		"nats-nkey":          l.NKeyFile,
+		"nats-creds":         l.CredsFile,
+	} {
 		if path == "" {
 			continue
 		}
@@ -125,7 +139,8 @@ func (l *NATSLogin) Options() (opts []nats.Option, err error) {
 			return nil, err
 		}
 		opts = append(opts, func(o *nats.Options) error {
-			o.Secure, o.RootCAsCB = true, pool
+			o.Secure = true
+			o.RootCAsCB = pool
 			return nil
 		})
 	}
@@ -153,6 +168,9 @@ func (c *Config) LoadAccess() (*natsserver.Access, error) {
 	a, err := access.Load(c.NATSUsers)
 	if err != nil {
 		return nil, Errorf("nats-users", "%w", err)
+	}
+	if err := c.checkCertificateUsers(a); err != nil {
+		return nil, err
 	}
 	return a, nil
 }

@@ -28,7 +28,8 @@ func (c *Config) completePeerTransport() error {
 	case c.PeerTransport != udp.Name:
 		return c.rejectUDPSettings()
 	case c.UDPDatagramSize < udp.MinDatagramSize || c.UDPDatagramSize > udp.MaxDatagramSize:
-		return Errorf("udp-datagram-size", "invalid value %d: must be between %d and %d; keep the default of %d, because larger sizes are probed automatically",
+		return Errorf("udp-datagram-size", "invalid value %d: must be between %d and %d; keep the default of %d, "+
+			"because larger sizes are probed automatically",
 			c.UDPDatagramSize, udp.MinDatagramSize, udp.MaxDatagramSize, udp.DefaultDatagramSize)
 	case c.UDPClientBacklog < 0 || c.UDPClientBacklog > 1024:
 		return Errorf("udp-client-backlog", "invalid value %d: must be between 1 and 1024", c.UDPClientBacklog)
@@ -36,7 +37,8 @@ func (c *Config) completePeerTransport() error {
 	orDefault(&c.UDPClientBacklog, min(runtime.NumCPU(), 1024))
 	local, err := netip.ParseAddrPort(c.UDPLocal)
 	if err != nil {
-		return Errorf("udp-local", "invalid value %q: must be an IP address and port, such as %s", c.UDPLocal, DefaultUDPLocal)
+		return Errorf("udp-local", "invalid value %q: must be an IP address and port, such as %s",
+			c.UDPLocal, DefaultUDPLocal)
 	}
 	if local.Port() == 0 && local.Addr().IsUnspecified() {
 		return nil // same as the peer listener, which is validated separately

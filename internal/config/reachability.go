@@ -35,24 +35,34 @@ func (c *Config) checkReachableWith(hosts string) error {
 			continue
 		}
 		ip := natsconn.InHosts(hosts, host)
-		if !natsconn.IsLoopback(ip.String()) || !slices.ContainsFunc(others, func(o string) bool { return isRemote(hosts, ip, o) }) {
+		remoteHost := func(o string) bool { return isRemote(hosts, ip, o) }
+		if !natsconn.IsLoopback(ip.String()) || !slices.ContainsFunc(others, remoteHost) {
 			continue
 		}
 		// Local clients can still connect.
 		if l.setting == "nats-listen" || l.setting == "http-listen" {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("%s resolves to %s in /etc/hosts, so other hosts cannot reach --%s: use an IP address or fix /etc/hosts", host, ip, l.setting))
+			c.Warnings = append(c.Warnings, fmt.Sprintf(
+				"%s resolves to %s in /etc/hosts, so other hosts cannot reach --%s: use an IP address or fix /etc/hosts",
+				host, ip, l.setting))
 			continue
 		}
-		return &Error{Err: fmt.Errorf("%s resolves to %s in /etc/hosts, so other members cannot reach this node: use --%s 0.0.0.0:%s or fix /etc/hosts", host, ip, l.setting, port)}
+		return &Error{Err: fmt.Errorf("%s resolves to %s in /etc/hosts, so other members cannot reach this node: "+
+			"use --%s 0.0.0.0:%s or fix /etc/hosts", host, ip, l.setting, port)}
 	}
 	if !slices.ContainsFunc(others, func(o string) bool { return isRemote(hosts, netip.Addr{}, o) }) {
 		return nil
 	}
-	for _, advertised := range []listen{{"peer-advertise", c.PeerAdvertise}, {"nats-advertise", c.NATSAdvertise}, {"http-advertise", c.HTTPAdvertise}} {
+	for _, advertised := range []listen{
+		{"peer-advertise", c.PeerAdvertise},
+		{"nats-advertise", c.NATSAdvertise},
+		{"http-advertise", c.HTTPAdvertise},
+	} {
 		// A published container port is on the loopback address of the browser's host.
 		published := advertised.setting == "http-advertise" && c.HTTPListen != "" && !IsLoopback(c.HTTPListen)
 		if IsLoopback(advertised.addr) && !published {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("this member advertises the loopback address %s: set --%s to an address that other hosts can reach", advertised.addr, advertised.setting))
+			c.Warnings = append(c.Warnings, fmt.Sprintf(
+				"this member advertises the loopback address %s: set --%s to an address that other hosts can reach",
+				advertised.addr, advertised.setting))
 		}
 	}
 	return nil
@@ -72,5 +82,6 @@ func isRemote(hosts string, ip netip.Addr, member string) bool {
 	case err != nil:
 		at = natsconn.InHosts(hosts, host)
 	}
-	return !natsconn.IsLoopback(at.String()) || ip.IsValid() && at.Unmap().Is4() && !localClusterPrefix.Contains(at.Unmap())
+	return !natsconn.IsLoopback(at.String()) ||
+		ip.IsValid() && at.Unmap().Is4() && !localClusterPrefix.Contains(at.Unmap())
 }

@@ -82,7 +82,8 @@ func RouteAddress(addr string) (string, error) {
 	if err != nil {
 		return "", Errorf("peers", "invalid address %q", addr)
 	}
-	if n += routePortOffset; n > 65535 {
+	n += routePortOffset
+	if n > 65535 {
 		n -= 2 * routePortOffset
 	}
 	return net.JoinHostPort(host, strconv.Itoa(n)), nil
@@ -104,7 +105,8 @@ func (c *Config) completeSingleNode() {
 			return
 		}
 	}
-	c.NATSClusterListen, c.RoutesOptional = addr, true
+	c.NATSClusterListen = addr
+	c.RoutesOptional = true
 }
 
 // RoutesTo returns the [RouteAddress] of each peer address.

@@ -72,7 +72,8 @@ func withCleanPath(next http.Handler) http.Handler {
 		}
 		if clean != r.URL.Path {
 			r = r.Clone(r.Context())
-			r.URL.Path, r.URL.RawPath = clean, ""
+			r.URL.Path = clean
+			r.URL.RawPath = ""
 		}
 		next.ServeHTTP(w, r)
 	})
@@ -103,7 +104,8 @@ func servePage(mux *http.ServeMux) {
 // notFound responds with a 404 in the API's error format, which API callers expect.
 func notFound(w http.ResponseWriter, r *http.Request) {
 	e := coorddv1.NewError(coorddv1.CodeNotFound, "path "+r.URL.Path+" not found")
-	body, err := json.Marshal(map[string]any{"error": map[string]any{"code": e.Code, "number": e.Number, "message": e.Message,
+	body, err := json.Marshal(map[string]any{"error": map[string]any{"code": e.Code, "number": e.Number,
+		"message":   e.Message,
 		"retryable": e.Retryable, "leader": "", "details": map[string]any{}}})
 	if err != nil {
 		http.NotFound(w, r)
@@ -116,8 +118,8 @@ func notFound(w http.ResponseWriter, r *http.Request) {
 
 // policy is the content security policy, which allows the console to access only its own node.
 // Trusted Types prevent text such as a lock name from being interpreted as markup or script.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; base-uri 'none'; form-action 'none'; " +
-	"frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; " +
+	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 // withSafeHeaders sets the security and caching headers.
 func withSafeHeaders(next http.Handler) http.Handler {

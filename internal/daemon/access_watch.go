@@ -22,6 +22,7 @@ const accessPollInterval = 5 * time.Second
 type accessWatch struct {
 	mu            sync.Mutex // serializes polls and Tune
 	users, tokens watchedFile
+	clientCAs     watchedFile
 	failed        atomic.Bool // a file is invalid, and its previous contents are in force
 }
 
@@ -29,7 +30,7 @@ type accessWatch struct {
 // also detects a swapped symlink, and a change in a file that the users file refers to.
 type fingerprint [sha256.Size]byte
 
-// watchedFile is the reload state of the users or the tokens.
+// watchedFile is the reload state of the users, the tokens or the client CAs.
 type watchedFile struct {
 	applied fingerprint // in force
 	seen    fingerprint // result of the previous poll
@@ -54,18 +55,22 @@ func (d *Daemon) watchAccess(ctx context.Context) {
 	})
 }
 
-// pollAccess checks the users file and the token files once.
+// pollAccess checks the users file, the token files and the client CAs once.
 func (d *Daemon) pollAccess() {
 	w := &d.access
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if d.cfg.ClientTLSCA != "" {
+		d.pollClientCAs()
+	}
 	if d.nats != nil && d.cfg.NATSUsers != "" {
 		users, err := d.cfg.LoadAccess()
 		d.reloadIfChanged("NATS users", &w.users, usersFingerprint(users), err, func() error {
-			if err := d.nats.SetAccess(users); err != nil {
+			if err := d.setAccess(users); err != nil {
 				return err
 			}
 			d.api.Load().ExpireRejections()
+			d.recheckHTTPCertificates()
 			return nil
 		})
 	}
@@ -82,7 +87,7 @@ func (d *Daemon) pollAccess() {
 // reloadIfChanged handles the result of loading a file. It acts only if two consecutive polls have
 // the same result, because a partly written file can be valid and would disconnect the users that
 // it lacks. Each error is logged once.
-func (d *Daemon) reloadIfChanged(what string, f *watchedFile, sum fingerprint, err error, apply func() error) {
+func (d *Daemon) reloadIfChanged(label string, f *watchedFile, sum fingerprint, err error, apply func() error) {
 	if err != nil {
 		sum = sha256.Sum256([]byte(err.Error()))
 	}
@@ -96,10 +101,10 @@ func (d *Daemon) reloadIfChanged(what string, f *watchedFile, sum fingerprint, e
 	}
 	switch {
 	case err == nil && (changed || f.failure != ""):
-		d.log.Info("reloaded " + what)
+		d.log.Info("reloaded " + label)
 		f.setApplied(sum)
 	case err != nil && err.Error() != f.failure:
-		d.log.Error("failed to reload "+what+"; keeping the previous ones", "error", err)
+		d.log.Error("failed to reload "+label+"; keeping the previous ones", "error", err)
 		f.failure = err.Error()
 	}
 }

@@ -40,9 +40,12 @@ type broadcastTimes struct {
 func (b *broadcastTimes) advance(now time.Time) {
 	switch age := now.Sub(b.began); {
 	case age >= 2*broadcastWindow:
-		b.began, b.current, b.previous = now, latency.Histogram{}, latency.Histogram{}
+		b.began = now
+		b.current = latency.Histogram{}
+		b.previous = latency.Histogram{}
 	case age >= broadcastWindow:
-		b.began, b.previous = b.began.Add(broadcastWindow), b.current
+		b.began = b.began.Add(broadcastWindow)
+		b.previous = b.current
 		b.current = latency.Histogram{}
 	}
 }

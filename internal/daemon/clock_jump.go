@@ -21,9 +21,9 @@ func watchClock(jumped func(), log hclog.Logger) (stop func()) {
 	return inBackground(func(ctx context.Context) {
 		every(ctx, clockCheckInterval, func() bool {
 			now, wall := time.Now(), wallClock().Round(0)
-			if apart := wall.Sub(lastWall) - now.Sub(last); apart > clockJump || apart < -clockJump {
+			if skew := wall.Sub(lastWall) - now.Sub(last); skew > clockJump || skew < -clockJump {
 				jumped()
-				log.Warn("wall clock jumped", "by", apart)
+				log.Warn("wall clock jumped", "by", skew)
 			}
 			last, lastWall = now, wall
 			return true

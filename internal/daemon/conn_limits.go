@@ -65,7 +65,8 @@ type connQueue struct {
 }
 
 func (q *connQueue) push(s *connState) {
-	s.queue, s.prev = q, q.last
+	s.queue = q
+	s.prev = q.last
 	if q.last == nil {
 		q.first = s
 	} else {
@@ -86,12 +87,14 @@ func (q *connQueue) remove(s *connState) {
 	} else {
 		s.next.prev = s.prev
 	}
-	s.queue, s.prev, s.next = nil, nil, nil
+	s.queue = nil
+	s.prev = nil
+	s.next = nil
 	q.len--
 }
 
-func newConnLimiter(most int) *connLimiter {
-	return &connLimiter{limit: most, open: make(map[net.Conn]*connState)}
+func newConnLimiter(limit int) *connLimiter {
+	return &connLimiter{limit: limit, open: make(map[net.Conn]*connState)}
 }
 
 // onStateChange implements http.Server.ConnState.

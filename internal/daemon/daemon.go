@@ -15,16 +15,19 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/remedy"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/audit"
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/datadir"
 	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/service"
+	"github.com/coordd/coordd/internal/usage"
 	"github.com/coordd/coordd/pkg/metrics"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -51,9 +54,12 @@ type Daemon struct {
 	cfg     config.Config
 	log     hclog.Logger
 	metrics *metrics.Metrics
+	audit   *audit.Log
+	usage   *usage.Namespaces
 	started time.Time
 	manager managerState
-	fatal   chan error // first failure of a background component
+	fatal   chan error            // first failure of a background component
+	failure atomic.Pointer[error] // the same failure, which remains after Wait has received it
 
 	apiTimeout time.Duration // gateway.Config.Timeout; only tests set it
 
@@ -82,25 +88,30 @@ type Daemon struct {
 	stopClockWatch func() // nil until the node has started
 	stopPeerWait   func() // stops awaitPeers; nil until the node has started
 
-	linked   atomic.Bool // checkPeers has passed
-	stopping atomic.Bool
+	peersChecked atomic.Bool
+	stopping     atomic.Bool
 
 	access          accessWatch
 	stopAccessWatch func() // stops watchAccess; may be nil
 
 	identifying atomic.Bool // set until the embedded NATS server reloads with the cluster ID
 
-	creds         atomic.Pointer[credentials.Credentials] // nil without TLS
-	stopCertWatch func()                                  // stops watching the files; may be nil
-	listed        atomic.Pointer[node.Node]               // node, for membership checks during startup
-	external      externalTLS
+	creds          atomic.Pointer[credentials.Credentials] // nil without TLS
+	stopCertWatch  func()                                  // stops watching the files; may be nil
+	membershipNode atomic.Pointer[node.Node]               // node, for membership checks during startup
+	external       externalTLS
+	trust          clientTrust
 }
 
 func newDaemon(cfg config.Config, log hclog.Logger) *Daemon {
+	log = remedy.DaemonLogger(log)
 	d := &Daemon{cfg: cfg, log: log.With("node", cfg.Name), started: time.Now(), fatal: make(chan error, 1),
 		metrics:   metrics.New(metrics.Build{Version: Version, Revision: Revision(), GoVersion: runtime.Version()}),
 		httpConns: newConnLimiter(httpConnections(descriptorLimit()))}
+	d.audit = audit.New(d.log.Named("audit"), d.metrics.AuditDropped)
 	d.phi.Store(math.Float64bits(cfg.PhiThreshold))
+	d.usage = usage.NewNamespaces(d.scanNamespaces)
+	d.metrics.MustRegister(d.usage, usage.Memory{})
 	return d
 }
 
@@ -112,7 +123,7 @@ func (d *Daemon) Logger() hclog.Logger { return d.log }
 func (d *Daemon) Start(ctx context.Context) error {
 	if err := d.start(ctx); err != nil {
 		_ = d.stop(context.Background(), false) // the startup error is the relevant one
-		return err
+		return remedy.DaemonError(err)
 	}
 	d.log.Info("serving", "cluster", d.cfg.Cluster, "version", Version, "pid", os.Getpid(), "data_dir", d.cfg.DataDir,
 		"peer", d.peers.Addr(), "nats", d.natsURL(), "http", d.httpURL())
@@ -135,7 +146,7 @@ func (d *Daemon) Wait(ctx context.Context) error {
 	case <-ctx.Done():
 		return nil
 	case <-d.node.Done():
-		return fmt.Errorf("node stopped: %w", d.node.Err())
+		return fmt.Errorf("node stopped: %w", remedy.DaemonError(d.node.Err()))
 	case err := <-d.fatal:
 		return err
 	}
@@ -181,6 +192,7 @@ func (d *Daemon) delayShutdown(ctx context.Context) error {
 
 // Fail reports the failure of a background component. Only the first failure is kept.
 func (d *Daemon) Fail(err error) {
+	d.failure.CompareAndSwap(nil, &err)
 	select {
 	case d.fatal <- err:
 	default:
@@ -203,8 +215,15 @@ func (d *Daemon) start(ctx context.Context) error {
 	}
 	id := config.MemberID(d.cfg.Cluster, d.cfg.Name)
 	var err error
-	d.store, err = badgerlog.Open(badgerlog.Options{Dir: d.cfg.DataDir, ClusterName: d.cfg.Cluster, Member: id, MemberName: d.cfg.Name,
-		Logger: d.log.Named("log"), Observer: d.metrics.Storage(), Fatal: func(err error) { d.Fail(fmt.Errorf("log: %w", err)) }})
+	d.store, err = badgerlog.Open(badgerlog.Options{
+		Dir:         d.cfg.DataDir,
+		ClusterName: d.cfg.Cluster,
+		Member:      id,
+		MemberName:  d.cfg.Name,
+		Logger:      d.log.Named("log"),
+		Observer:    d.metrics.Storage(),
+		Fatal:       func(err error) { d.Fail(fmt.Errorf("log: %w", remedy.DaemonError(err))) },
+	})
 	if err != nil {
 		return datadir.ExplainOpenError(ctx, &d.cfg, err)
 	}
@@ -259,15 +278,17 @@ func (d *Daemon) rejectEmptySettings() error {
 // --peers and --join are optional if the data directory already lists the members.
 func (d *Daemon) checkMemberSettings() error {
 	_, known := d.storedConfig()
-	for _, doubt := range d.cfg.Warnings {
-		d.log.Warn(doubt)
+	for _, warning := range d.cfg.Warnings {
+		d.log.Warn(warning)
 	}
 	if d.cfg.AdoptedOnHost != "" {
-		d.log.Info("--name not set; using the member name from the data directory", "host", d.cfg.AdoptedOnHost, "data_dir", d.cfg.DataDir)
+		d.log.Info("--name not set; using the member name from the data directory",
+			"host", d.cfg.AdoptedOnHost, "data_dir", d.cfg.DataDir)
 	}
 	switch {
 	case known && len(d.cfg.GivenEmpty) > 0:
-		d.log.Warn("ignoring empty settings; a new member would reject them", "settings", strings.Join(d.cfg.GivenEmpty, ", "))
+		d.log.Warn("ignoring empty settings; a new member would reject them",
+			"settings", strings.Join(d.cfg.GivenEmpty, ", "))
 	case known:
 	case len(d.cfg.GivenEmpty) > 0:
 		return d.rejectEmptySettings()
@@ -279,7 +300,10 @@ func (d *Daemon) checkMemberSettings() error {
 
 // openSnapshots opens the snapshot store and logs any unusable snapshots.
 func (d *Daemon) openSnapshots() (err error) {
-	d.snaps, err = snapstore.Open(snapstore.Options{Dir: filepath.Join(d.cfg.DataDir, datadir.SnapshotsDir), Logger: d.log.Named("snapshots")})
+	d.snaps, err = snapstore.Open(snapstore.Options{
+		Dir:    filepath.Join(d.cfg.DataDir, datadir.SnapshotsDir),
+		Logger: d.log.Named("snapshots"),
+	})
 	if err != nil {
 		return err
 	}
@@ -307,18 +331,46 @@ func (d *Daemon) startService() error {
 	var keepLocal func(string) (func() error, error)
 	if d.nats != nil {
 		keepLocal = d.nats.KeepLocal
-		interest, connect = d.nats.Interest, func(what string, unwanted func([]byte) bool) (*nats.Conn, error) {
-			return d.nats.Connect(natsserver.ConnOptions{Name: "coordd " + d.cfg.Name + " " + what, Logger: d.log.Named("nats"), Unwanted: unwanted})
+		interest, connect = d.nats.Interest, func(purpose string, shouldDrop func([]byte) bool) (*nats.Conn, error) {
+			return d.nats.Connect(natsserver.ConnOptions{
+				Name:       "coordd " + d.cfg.Name + " " + purpose,
+				Logger:     d.log.Named("nats"),
+				ShouldDrop: shouldDrop,
+			})
 		}
 	}
 	d.loadLastBackup()
 	var err error
-	d.svc, err = service.New(service.Config{Node: d.node, StateMachine: d.sm, Conn: d.conn, Connect: connect, Name: d.cfg.Name, ClusterName: d.cfg.Cluster,
-		ExternalNATS: d.cfg.NATSExternal != "", SubjectPrefix: subjects.Begin(d.cfg.SubjectPrefix), ElectionTimeoutMax: d.cfg.ElectionTimeoutMax, Version: Version,
-		CheckPeerAddress: d.checkPeerAddress,
-		Members:          d.node, MemberID: func(name string) raft.MemberID { return config.MemberID(d.cfg.Cluster, name) },
-		SaveSnapshot: d.saveSnapshot, Scratch: d.scratch, BackupStored: d.recordBackup, Compact: d.node.Compact, LeaseRead: d.leaseRead(), RequestPeer: d.node.Request,
-		Logger: d.log.Named("service"), Observer: d.metrics.Service(), Describe: d.describe, Limits: service.Limits{ClientRate: d.cfg.ClientRate}, Interest: interest, KeepLocal: keepLocal, WallClock: wallClock})
+	d.svc, err = service.New(service.Config{
+		Node:               d.node,
+		StateMachine:       d.sm,
+		Conn:               d.conn,
+		Connect:            connect,
+		Name:               d.cfg.Name,
+		ClusterName:        d.cfg.Cluster,
+		ExternalNATS:       d.cfg.NATSExternal != "",
+		SubjectPrefix:      subjects.Begin(d.cfg.SubjectPrefix),
+		ElectionTimeoutMax: d.cfg.ElectionTimeoutMax,
+		Version:            Version,
+		CheckPeerAddress:   d.checkPeerAddress,
+		Members:            d.node,
+		MemberID:           func(name string) raft.MemberID { return config.MemberID(d.cfg.Cluster, name) },
+		SaveSnapshot:       d.saveSnapshot,
+		Scratch:            d.scratch,
+		BackupStored:       d.recordBackup,
+		Compact:            d.node.Compact,
+		LeaseRead:          d.leaseRead(),
+		RequestPeer:        d.node.Request,
+		Logger:             d.log.Named("service"),
+		Observer:           d.metrics.Service(),
+		Audit:              d.audit,
+		UserSubjects:       d.userSubjects(),
+		Describe:           d.describe,
+		Limits:             service.Limits{ClientRate: d.cfg.ClientRate, RequestsPerSecond: d.cfg.NamespaceRate},
+		Interest:           interest,
+		KeepLocal:          keepLocal,
+		WallClock:          wallClock,
+	})
 	if err != nil {
 		return err
 	}
@@ -339,6 +391,7 @@ func (d *Daemon) startService() error {
 // stop stops the running components, client-facing ones first. If leave is set, it also removes
 // this member from the cluster.
 func (d *Daemon) stop(ctx context.Context, leave bool) error {
+	defer d.audit.Close(auditFlushTimeout)
 	timeout := stopTimeout + 3*min(d.cfg.GracefulStopTimeout, time.Hour) // HTTP, NATS and peers
 	if leave {
 		timeout += leaveTimeout

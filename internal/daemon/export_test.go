@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"io"
 	"math"
 	"net"
 
@@ -55,3 +56,6 @@ func (d *Daemon) CheckExternalCA() { d.checkExternalCA() }
 
 // PollAccess checks the users file and the token files once.
 func (d *Daemon) PollAccess() { d.pollAccess() }
+
+// SetAuditOutput redirects the audit log. The daemon must not have started.
+func (d *Daemon) SetAuditOutput(out io.Writer) { d.setAuditOutput(out) }

@@ -130,7 +130,8 @@ func checkTable(t *testing.T, s *server.Server) {
 			continue
 		}
 		found++
-		if !known[wildcards.ReplaceAllString(sub.Subject, "")] {
+		_, subject := verb.SplitUserSubject(sub.Subject)
+		if !known[wildcards.ReplaceAllString(subject, "")] {
 			t.Errorf("a node listens on %s, which is not in the table", sub.Subject)
 		}
 	}

@@ -14,8 +14,10 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/console"
+	"github.com/coordd/coordd/internal/remedy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
+	"github.com/coordd/coordd/pkg/transport"
 )
 
 // maxLag is the maximum number of committed but unapplied entries on a ready node.
@@ -41,7 +43,7 @@ func (d *Daemon) checks() []console.Check {
 // checkPeers makes a rolling restart wait until the other voters can use this node. After its first
 // success the check always passes, so that another member's restart cannot make this node unready.
 func (d *Daemon) checkPeers(ctx context.Context) error {
-	if d.linked.Load() {
+	if d.peersChecked.Load() {
 		return nil
 	}
 	st := d.node.Status()
@@ -51,7 +53,7 @@ func (d *Daemon) checkPeers(ctx context.Context) error {
 	if err := d.svc.CheckLinks(ctx, &st); err != nil {
 		return err
 	}
-	d.linked.Store(true)
+	d.peersChecked.Store(true)
 	return nil
 }
 
@@ -63,7 +65,7 @@ func (d *Daemon) awaitPeers(ctx context.Context) {
 		if err := d.checkPeers(ctx); err != nil {
 			d.log.Debug("waiting for peer connections", "error", err)
 		}
-		return !d.linked.Load()
+		return !d.peersChecked.Load()
 	})
 }
 
@@ -84,24 +86,26 @@ func isMember(st *node.Status) error {
 	m, listed := st.Active.Member(st.ID)
 	switch {
 	case st.Removed:
-		return fmt.Errorf("%s was removed from the cluster; to rejoin, start it with an empty data directory and --join", st.Name)
+		return fmt.Errorf(
+			"%s was removed from the cluster; to rejoin, start it with an empty data directory and --join", st.Name)
 	case len(st.Awaited) > 0: // includes the handshake results of the awaited peers
-		return errors.New(st.FirstStart())
-	case listed && st.ClusterID.IsZero() && strings.HasPrefix(st.Joining, "join request"): // the static members are irrelevant
-		return fmt.Errorf("not a member yet: %s", st.Joining)
+		return errors.New(remedy.ForDaemon(st.FirstStart()))
+	case listed && st.ClusterID.IsZero() && st.JoinPending: // the static members are irrelevant
+		return fmt.Errorf("not a member yet: %s", remedy.ForDaemon(st.Joining))
 	case len(st.RefusedBy) > 0 && st.Leader == 0:
-		return fmt.Errorf("rejected by %s", strings.Join(st.RefusedBy, "; "))
+		return fmt.Errorf("rejected by %s", remedy.ForDaemon(strings.Join(st.RefusedBy, "; ")))
 	case listed && st.Leader == 0 && isDropped(st):
 		return fmt.Errorf("%s was removed according to its log, but no leader has confirmed the removal; "+
 			"if `coordd member ls` omits it, start it with an empty data directory and --join", st.Name)
 	case listed:
 		return admitted(st, &m)
 	case st.Joining != "":
-		return fmt.Errorf("not a member yet: %s", st.Joining)
+		return fmt.Errorf("not a member yet: %s", remedy.ForDaemon(st.Joining))
 	case len(st.Active.Members) == 0:
 		return errors.New("cluster configuration is not known yet")
 	}
-	return fmt.Errorf("%s is not in the cluster configuration (%s)", st.Name, strings.Join(config.MemberNames(st.Active.Members), ", "))
+	return fmt.Errorf("%s is not in the cluster configuration (%s)",
+		st.Name, strings.Join(config.MemberNames(st.Active.Members), ", "))
 }
 
 // isDropped reports whether an uncommitted configuration omits the node. A node that stops right
@@ -119,11 +123,14 @@ func isDropped(st *node.Status) bool {
 func admitted(st *node.Status, m *raft.Member) error {
 	switch {
 	case m.Former != (raft.Incarnation{}) && m.Former == st.Incarnation:
-		return fmt.Errorf("%s was replaced, and this is its old data directory: start it with an empty data directory and --join", st.Name)
+		return fmt.Errorf(
+			"%s was replaced, and this is its old data directory: start it with an empty data directory and --join",
+			st.Name)
 	case m.Learner && m.Promote:
 		return errors.New("learner is still catching up with the leader")
 	case m.Incarnation != (raft.Incarnation{}) && m.Incarnation != st.Incarnation:
-		return fmt.Errorf("the cluster configuration lists an earlier data directory of %s, so peers reject this one", st.Name)
+		return fmt.Errorf("the cluster configuration lists an earlier data directory of %s, so peers reject this one",
+			st.Name)
 	case st.Blank:
 		return errors.New("log is empty, and no leader has admitted this node yet")
 	}
@@ -139,7 +146,8 @@ func (d *Daemon) checkApplied(context.Context) error {
 func hasApplied(st *node.Status) error {
 	switch lag := st.Commit - min(st.Applied, st.Commit); {
 	case st.Recovering && len(st.Active.Members) == 1 && st.Active.Members[0].ID == st.ID:
-		return errors.New("local log is missing entries that it once acknowledged, and no other member can resend them; " +
+		return errors.New("local log is missing entries that it once acknowledged, " +
+			"and no other member can resend them; " +
 			"stop the node and run `coordd member recover` to continue without them")
 	case st.Recovering:
 		return errors.New("local log is missing entries that it once acknowledged; waiting for the leader to resend them")
@@ -179,18 +187,19 @@ func (d *Daemon) checkCommit(context.Context) error {
 
 func isCommitting(st *node.Status) error {
 	if st.CommitStall > 0 {
-		return fmt.Errorf("no entry has been committed for %v, although %d are waiting", st.CommitStall.Round(time.Second), st.Last-st.Commit)
+		return fmt.Errorf("no entry has been committed for %v, although %d are waiting",
+			st.CommitStall.Round(time.Second), st.Last-st.Commit)
 	}
 	return nil
 }
 
 func (d *Daemon) checkNATS(ctx context.Context) error {
-	taken := d.svc.NATSYielded()
+	yielded := d.svc.NATSYielded()
 	switch {
 	case !d.conn.IsConnected():
 		return errors.New("not connected to NATS")
-	case taken != nil:
-		return taken
+	case yielded != nil:
+		return yielded
 	case d.nats != nil && d.node.Status().ClusterID.IsZero():
 		return errors.New("NATS routes are not established until the cluster has elected its first leader")
 	case d.NATSReloadPending():
@@ -227,16 +236,30 @@ func canWrite(st *node.Status, free uint64) error {
 	return nil
 }
 
+func peerLink(s *transport.PeerStats, awaited []node.Awaited) *coorddv1.PeerLink {
+	link := &coorddv1.PeerLink{Name: s.Name, Address: s.Address, Connected: s.Connected,
+		Error: remedy.ForDaemon(s.LastError)}
+	if s.HandshakeFailed {
+		link.HandshakeFailed = new(true)
+	}
+	if slices.ContainsFunc(awaited, func(a node.Awaited) bool { return a.Name == s.Name && a.Refusal != "" }) {
+		link.BootstrapRejected = new(true)
+	}
+	return link
+}
+
 // describe adds the daemon's own fields to a node status.
 func (d *Daemon) describe(st *coorddv1.NodeStatus) {
-	st.HttpUrl, st.NatsUrl = d.httpURL(), d.natsURL()
+	st.HttpUrl = d.httpURL()
+	st.NatsUrl = d.natsURL()
 	if st.Peer == "" {
 		st.Peer = d.cfg.PeerAdvertise
 	}
 	trips := make(map[string]time.Duration)
+	awaited := d.node.Status().Awaited
 	for _, s := range d.peers.Stats() {
 		trips[s.Name] = s.RoundTrip
-		st.Links = append(st.Links, &coorddv1.PeerLink{Name: s.Name, Address: s.Address, Connected: s.Connected, Error: s.LastError})
+		st.Links = append(st.Links, peerLink(&s, awaited))
 	}
 	slices.SortFunc(st.Links, func(a, b *coorddv1.PeerLink) int { return strings.Compare(a.Name, b.Name) })
 	for _, p := range st.GetPeers() {
@@ -247,7 +270,8 @@ func (d *Daemon) describe(st *coorddv1.NodeStatus) {
 	if p99, ok := d.state.broadcasts.p99(time.Now()); ok && st.GetRole() == raft.Leader.String() {
 		st.BroadcastP99 = durationpb.New(p99)
 	}
-	st.DbBytes, st.SnapshotBytes = d.metrics.DBBytes(), d.metrics.SnapshotBytes()
+	st.DbBytes = d.metrics.DBBytes()
+	st.SnapshotBytes = d.metrics.SnapshotBytes()
 	if free, err := freeBytes(d.cfg.DataDir); err == nil {
 		st.DiskFreeBytes = free
 	}
@@ -255,7 +279,8 @@ func (d *Daemon) describe(st *coorddv1.NodeStatus) {
 		st.CertificateEnd = timestamppb.New(creds.NotAfter())
 	}
 	if d.nats != nil {
-		st.NatsEmbedded, st.NatsRoutes = true, d.nats.Remotes()
+		st.NatsEmbedded = true
+		st.NatsRoutes = d.nats.Remotes()
 	}
 	st.Tls = d.tlsStatus()
 	st.Stopping = d.stopping.Load()

@@ -40,9 +40,12 @@ func TestReadinessConditions(t *testing.T) {
 			s.Recovering = true
 			s.Active.Members = append(slices.Clone(s.Active.Members), raft.Member{ID: 2})
 		}, room, "applied", "waiting for the leader"},
-		"waiting to bootstrap": {func(s *node.Status) { s.Joining = "join request sent to n4:8410: timeout" }, room, "member", "n4:8410"},
-		"removed":              {func(s *node.Status) { s.Removed = true }, room, "member", "was removed"},
-		"refused":              {func(s *node.Status) { s.Leader, s.RefusedBy = 0, []string{"n2: why"} }, room, "member", "rejected by n2: why"},
+		"waiting to bootstrap": {func(s *node.Status) {
+			s.Joining = "no response from n4:8410"
+			s.JoinPending = true
+		}, room, "member", "n4:8410"},
+		"removed": {func(s *node.Status) { s.Removed = true }, room, "member", "was removed"},
+		"refused": {func(s *node.Status) { s.Leader, s.RefusedBy = 0, []string{"n2: why"} }, room, "member", "rejected by n2: why"},
 		"removal in the log": {func(s *node.Status) {
 			s.Leader = 0
 			s.Proposed = &raft.Configuration{Members: []raft.Member{{ID: 2}}}

@@ -29,9 +29,16 @@ func (d *Daemon) startHTTP() {
 		d.httpConns.recordRequest(r)
 		(*d.pages.Load()).ServeHTTP(w, r)
 	}
-	d.httpServer = &http.Server{Handler: http.HandlerFunc(serve), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
-		MaxHeaderBytes: 16 << 10, ErrorLog: d.log.Named("http").StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug})}
-	d.httpServer.ConnState, d.httpServer.ConnContext = d.httpConns.onStateChange, withConn
+	d.httpServer = &http.Server{
+		Handler:           http.HandlerFunc(serve),
+		ReadHeaderTimeout: 5 * time.Second,
+		ReadTimeout:       10 * time.Second,
+		IdleTimeout:       2 * time.Minute,
+		MaxHeaderBytes:    16 << 10,
+		ErrorLog:          d.log.Named("http").StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
+	}
+	d.httpServer.ConnState = d.onConnState
+	d.httpServer.ConnContext = withConn
 	listener := d.httpListener
 	if d.cfg.HasTLS() {
 		listener = d.withOptionalTLS(listener)
@@ -47,8 +54,20 @@ func (d *Daemon) startHTTP() {
 
 // serveAll installs the real health checks and metrics once the state is loaded.
 func (d *Daemon) serveAll() {
-	d.servePages(&console.Config{Live: console.Check{Name: "process", Run: d.node.Alive}, Ready: d.checks(),
-		Metrics: promhttp.HandlerFor(d.metrics.Gatherer(), promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: 4, Timeout: 10 * time.Second})})
+	d.servePages(&console.Config{Live: console.Check{Name: "process", Run: d.alive}, Ready: d.checks(),
+		Metrics: promhttp.HandlerFor(d.metrics.Gatherer(), promhttp.HandlerOpts{
+			EnableOpenMetrics:   true,
+			MaxRequestsInFlight: 4,
+			Timeout:             10 * time.Second,
+		})})
+}
+
+// alive is the check of /livez. The process can outlive a failure of its node.
+func (d *Daemon) alive(ctx context.Context) error {
+	if failure := d.failure.Load(); failure != nil {
+		return *failure
+	}
+	return d.node.Alive(ctx)
 }
 
 func (d *Daemon) servePages(cfg *console.Config) {
@@ -62,7 +81,8 @@ func (d *Daemon) servePages(cfg *console.Config) {
 	}
 	if d.cfg.OnlyTLS() {
 		handler = &httpAccess{next: handler, log: d.log.Named("http"), trustLocal: !d.cfg.HTTPDistrustLocal,
-			requiresLogin: d.cfg.RequiresLogin(), metricsByToken: d.requireToken(handler)}
+			requiresLogin: d.cfg.RequiresLogin(), metricsByToken: d.requireToken(handler),
+			origins: d.cfg.HTTPOrigins, stillValid: d.isClusterCertificate}
 	}
 	d.pages.Store(&handler)
 }

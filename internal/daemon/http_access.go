@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/console"
 	"github.com/coordd/coordd/internal/gateway"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )
 
@@ -20,11 +22,14 @@ import (
 type httpAccess struct {
 	next       http.Handler
 	log        hclog.Logger
+	origins    []string
 	trustLocal bool // local callers need neither TLS nor a certificate
 	// requiresLogin is set if NATS authenticates clients. The API and the console then need no
 	// certificate.
 	requiresLogin  bool
 	metricsByToken http.Handler // serves /metrics without a certificate; may be nil
+	// stillValid verifies a certificate again, because a connection can outlive its certificate or CA.
+	stillValid func([]*x509.Certificate) bool
 
 	proxyWarning sync.Once
 }
@@ -38,10 +43,15 @@ func (a *httpAccess) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case c.local && a.trustLocal:
 		a.warnAboutProxy(r)
 	case !secure:
+		w.Header().Set(verb.HeaderReason, verb.ReasonTLSRequired)
 		http.Error(w, "HTTPS required", http.StatusBadRequest)
 		return
-	case c.certErr == nil:
 	case a.requiresLogin && (gateway.Serves(r) || console.Serves(r)):
+	case c.certErr == nil:
+		if !a.stillValid(c.chain) {
+			gateway.Reconnect(w, r, a.origins)
+			return
+		}
 	case r.URL.Path == "/metrics" && a.metricsByToken != nil:
 		if r.Header.Get("Authorization") == "" {
 			c.reportCertificate()

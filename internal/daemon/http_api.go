@@ -20,11 +20,31 @@ func (d *Daemon) startAPI() error {
 	if err != nil {
 		return err
 	}
-	api := gateway.New(gateway.Config{Connect: d.ConnectAs, Node: d.cfg.Name, Home: d.defaultNamespace, SubjectPrefix: d.cfg.SubjectPrefix, Origins: d.cfg.HTTPOrigins,
-		MaxLong: d.MaxLongRequests(), CutOff: d.svc.CutOff, Cluster: d.svc.Cluster, ForgetsResults: d.svc.ForgetsResults,
-		Applied: d.svc.Applied, Health: d.nodeHealth, LastSeen: d.svc.LastSeen, Replica: d.svc, ReadAccess: d.readableNamespaces,
-		NoQuorum: d.watchQuorum(), CheckSession: d.svc.CheckSession, Timeout: d.clusterTimeout(),
-		SessionEvents: d.sessionEvents, Version: Version, Logger: d.log.Named("api"), Observer: d.metrics.HTTP()})
+	api := gateway.New(gateway.Config{
+		Connect:          d.ConnectAs,
+		CertificateLogin: d.certificateLogin,
+		Node:             d.cfg.Name,
+		DefaultNamespace: d.defaultNamespace,
+		SubjectPrefix:    d.cfg.SubjectPrefix,
+		Origins:          d.cfg.HTTPOrigins,
+		MaxLong:          d.MaxLongRequests(),
+		CutOff:           d.svc.CutOff,
+		Cluster:          d.svc.Cluster,
+		ForgetsResults:   d.svc.ForgetsResults,
+		Applied:          d.svc.Applied,
+		Health:           d.nodeHealth,
+		LastSeen:         d.svc.LastSeen,
+		Replica:          d.svc,
+		ReadAccess:       d.readableNamespaces,
+		NoQuorum:         d.watchQuorum(),
+		CheckSession:     d.svc.CheckSession,
+		Timeout:          d.clusterTimeout(),
+		SessionEvents:    d.sessionEvents,
+		Version:          Version,
+		Logger:           d.log.Named("api"),
+		Audit:            d.audit,
+		Observer:         d.metrics.HTTP(),
+	})
 	api.SetTokens(tokens)
 	d.access.tokens.setApplied(tokensFingerprint(tokens))
 	d.api.Store(api)
@@ -33,7 +53,10 @@ func (d *Daemon) startAPI() error {
 }
 
 func (d *Daemon) nodeHealth() gateway.NodeHealth {
-	h := gateway.NodeHealth{HasLeader: d.svc.HasLeader(), HasUsers: d.cfg.NATSUsers != "" || d.nats == nil && d.svc.AuthRequired()}
+	h := gateway.NodeHealth{
+		HasLeader: d.svc.HasLeader(),
+		HasUsers:  d.cfg.NATSUsers != "" || d.nats == nil && d.svc.AuthRequired(),
+	}
 	h.LeaderContact, h.HadLeader = d.svc.LeaderContact()
 	h.Stalled = d.node.Status().CommitStall > 0
 	return h
@@ -48,6 +71,9 @@ func (d *Daemon) sessionEvents(ctx context.Context, ns string, session uint64) (
 // the caller. Console tokens map to dedicated users on the embedded server, and to the node's own
 // login on an external one.
 func (d *Daemon) ConnectAs(caller gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
+	if caller.Certificate {
+		return d.nats.ConnectAsCertificateUser(caller.User, opts...)
+	}
 	if d.nats != nil {
 		inner := ""
 		switch caller.Role {
@@ -64,7 +90,8 @@ func (d *Daemon) ConnectAs(caller gateway.Login, opts ...nats.Option) (*nats.Con
 		// credentials in the URL, which would override the caller's.
 		login, urls = config.NATSLogin{CAFile: login.CAFile}, natsconn.WithoutUsers(urls)
 		if caller.User != "" {
-			login.User, login.Password = caller.User, caller.Password
+			login.User = caller.User
+			login.Password = caller.Password
 		}
 	}
 	own, err := login.Options()
@@ -79,7 +106,7 @@ func (d *Daemon) defaultNamespace(user string) string {
 	if d.nats == nil {
 		return ""
 	}
-	return d.nats.Home(user)
+	return d.nats.DefaultNamespace(user)
 }
 
 func (d *Daemon) readableNamespaces(user string) (gateway.ReadAccess, bool) {
@@ -102,7 +129,7 @@ func (d *Daemon) withAPI(next http.Handler) http.Handler {
 		case api == nil:
 			gateway.Loading(w, r, d.cfg.HTTPOrigins)
 		default:
-			api.ServeHTTP(w, trustedProxies(proxies).resolve(r))
+			api.ServeHTTP(w, resolveCaller(proxies, r))
 		}
 	})
 }

@@ -14,6 +14,15 @@ func (t trustedProxies) contains(addr netip.Addr) bool {
 	return slices.ContainsFunc(t, func(p netip.Prefix) bool { return p.Contains(addr.Unmap().WithZone("")) })
 }
 
+// forwarded reports whether a trusted proxy sent the request on behalf of a client.
+func (t trustedProxies) forwarded(r *http.Request) bool {
+	if len(t) == 0 || len(r.Header["X-Forwarded-For"]) == 0 {
+		return false
+	}
+	peer, err := netip.ParseAddrPort(r.RemoteAddr)
+	return err == nil && t.contains(peer.Addr())
+}
+
 // resolve returns the request with the client's address in RemoteAddr. Each proxy appends its
 // peer's address to X-Forwarded-For, but the client can forge earlier entries. The client address
 // is therefore the last entry that is not a trusted proxy.

@@ -28,7 +28,8 @@ func checkHost(next http.Handler, addresses ...string) http.Handler {
 		_, err := netip.ParseAddr(host)
 		c, _ := r.Context().Value(connKey{}).(*optionalTLSConn)
 		secure := c != nil && c.secure.Load() != nil
-		if err == nil || secure || slices.Contains(names, host) || r.URL.Path == "/livez" || r.URL.Path == "/readyz" {
+		isProbe := r.URL.Path == "/livez" || r.URL.Path == "/readyz"
+		if err == nil || secure || slices.Contains(names, host) || isProbe {
 			next.ServeHTTP(w, r)
 			return
 		}

@@ -12,10 +12,6 @@ import (
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )
 
-// maxAuthorityNameBytes limits the CA names in a certificate request. Java rejects handshake
-// messages above 32 KiB.
-const maxAuthorityNameBytes = 16 << 10
-
 // optionalTLSListener accepts both TLS and plaintext connections, so that local probes need no
 // certificate or CA. httpAccess decides which requests each connection may send.
 type optionalTLSListener struct {
@@ -25,14 +21,12 @@ type optionalTLSListener struct {
 	failures handshakeReporter
 }
 
-// withOptionalTLS wraps the HTTP listener of a node that has a certificate. The handshake accepts
-// any client certificate, because some clients send an unrelated one to every server.
+// withOptionalTLS wraps the HTTP listener of a node that has a certificate.
 func (d *Daemon) withOptionalTLS(l net.Listener) net.Listener {
 	creds := d.creds.Load()
 	forClient := func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		cfg := serverTLS(creds)
-		cfg.ClientAuth = tls.RequestClientCert
-		cfg.ClientCAs = namedAuthorities(creds.State().Authorities)
+		d.trust.current.Load().Request(cfg, d.hasCertificateUsers())
 		return cfg, nil
 	}
 	return &optionalTLSListener{
@@ -43,28 +37,14 @@ func (d *Daemon) withOptionalTLS(l net.Listener) net.Listener {
 	}
 }
 
-// namedAuthorities returns the CAs to name in a certificate request, so that browsers and key
-// stores select the right certificate. The result is nil if the names do not fit.
-func namedAuthorities(authorities []*x509.Certificate) *x509.CertPool {
-	pool := x509.NewCertPool()
-	size := 0
-	for _, ca := range authorities {
-		pool.AddCert(ca)
-		size += len(ca.RawSubject)
-	}
-	if size > maxAuthorityNameBytes {
-		return nil
-	}
-	return pool
-}
-
 // Accept returns the next connection without reading from it.
 func (l *optionalTLSListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &optionalTLSConn{Conn: conn, listener: l, local: isLocal(conn), certErr: credentials.ErrNoCertificate}, nil
+	return &optionalTLSConn{Conn: conn, listener: l, local: isLocal(conn), accepted: time.Now(),
+		certErr: credentials.ErrNoCertificate}, nil
 }
 
 // optionalTLSConn detects TLS from the first byte: no HTTP request starts with the byte of a TLS
@@ -73,11 +53,17 @@ type optionalTLSConn struct {
 	net.Conn
 	listener *optionalTLSListener
 	local    bool
-	begun    bool                     // used only by Read
+	accepted time.Time
+	sniffed  bool                     // used only by Read
 	secure   atomic.Pointer[tls.Conn] // nil for plaintext
 	// certErr is nil if the client has presented a valid certificate of this cluster. The first Read
 	// sets it.
 	certErr error
+	chain   []*x509.Certificate // as presented, not verified; the first Read sets it
+
+	loggedIn atomic.Bool // a request has logged in with the certificate
+	revoked  atomic.Bool // after a reload, the certificate identifies no user
+	idle     atomic.Bool // between requests; maintained once loggedIn is set
 }
 
 const tlsHandshakeRecord = 0x16
@@ -87,14 +73,14 @@ func (c *optionalTLSConn) Read(b []byte) (int, error) {
 	if s := c.secure.Load(); s != nil {
 		return s.Read(b)
 	}
-	if c.begun || len(b) == 0 {
+	if c.sniffed || len(b) == 0 {
 		return c.Conn.Read(b)
 	}
 	n, err := c.Conn.Read(b[:1])
 	if n == 0 {
 		return n, err
 	}
-	c.begun = true
+	c.sniffed = true
 	if b[0] != tlsHandshakeRecord {
 		return n, err
 	}
@@ -104,6 +90,7 @@ func (c *optionalTLSConn) Read(b []byte) (int, error) {
 		c.listener.failures.report(c.RemoteAddr(), err)
 		return 0, err
 	}
+	c.chain = s.ConnectionState().PeerCertificates
 	c.certErr = c.listener.verify(s.ConnectionState())
 	return s.Read(b)
 }
@@ -136,12 +123,13 @@ func (c *optionalTLSConn) Close() error {
 // replayConn replays the TLS record byte that protocol detection consumed.
 type replayConn struct {
 	net.Conn
-	back bool
+	replayPending bool
 }
 
 func (r *replayConn) Read(b []byte) (int, error) {
-	if r.back && len(b) > 0 {
-		b[0], r.back = tlsHandshakeRecord, false
+	if r.replayPending && len(b) > 0 {
+		b[0] = tlsHandshakeRecord
+		r.replayPending = false
 		return 1, nil
 	}
 	return r.Conn.Read(b)

@@ -30,15 +30,16 @@ const (
 // releasePolicy decides when to force a garbage collection. The runtime collects only after the
 // heap has grown by a percentage, which takes minutes on an idle node, and returns freed memory to
 // the OS slowly.
-type releasePolicy struct{ last, returned uint64 }
+type releasePolicy struct{ last, atLastRelease uint64 }
 
 // due reports whether to release memory. allocated is the total allocated since process start.
 func (s *releasePolicy) due(allocated uint64) bool {
 	quiet := allocated-s.last < idleBytes
-	if s.last = allocated; !quiet || allocated-s.returned < releaseBytes {
+	s.last = allocated
+	if !quiet || allocated-s.atLastRelease < releaseBytes {
 		return false
 	}
-	s.returned = allocated
+	s.atLastRelease = allocated
 	return true
 }
 
@@ -48,7 +49,8 @@ func releaseMemory() (stop func()) {
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	return inBackground(func(ctx context.Context) {
 		every(ctx, memoryCheckInterval, func() bool {
-			if metrics.Read(sample); s.due(sample[0].Value.Uint64()) {
+			metrics.Read(sample)
+			if s.due(sample[0].Value.Uint64()) {
 				runtime.GC() // buffers in a sync.Pool survive one collection
 				debug.FreeOSMemory()
 			}

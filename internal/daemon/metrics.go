@@ -1,7 +1,7 @@
 package daemon
 
 import (
-	"sync"
+	"cmp"
 	"sync/atomic"
 	"time"
 
@@ -17,24 +17,30 @@ const inspectTimeout = time.Second
 
 // stateSource collects the node's state for a metrics scrape.
 type stateSource struct {
-	daemon *Daemon
-	found  uint64 // last log index at startup
+	daemon       *Daemon
+	startupIndex uint64 // last log index at startup
 
 	broadcasts broadcastTimes
 	lastBackup atomic.Int64 // Unix seconds
+	lastJobs   atomic.Pointer[metrics.Jobs]
+	lastShards atomic.Pointer[metrics.Shards]
+	lastStats  atomic.Pointer[machineStats] // from the last successful inspection
+}
 
-	mu     sync.Mutex
-	counts machine.Counts // from the last successful inspection
-	ratio  float64
-	marks  float64 // used fraction of the completion record quota
-	known  bool
+// machineStats holds the statistics of the replicated state.
+type machineStats struct {
+	counts            machine.Counts
+	jobs              machine.JobTotals
+	sequenceRemaining float64
+	markQuotaUsed     float64
 }
 
 // read returns the current state for a scrape.
 func (s *stateSource) read() metrics.State {
 	d := s.daemon
 	st := d.node.Status()
-	counts, ratio, marks := s.machine()
+	stats := s.machine()
+	counts := &stats.counts
 	free, err := freeBytes(d.cfg.DataDir)
 	if err != nil {
 		free = 0 // report an unreadable disk as full
@@ -42,20 +48,50 @@ func (s *stateSource) read() metrics.State {
 	d.registerPeerMetrics(st.Active.Members)
 	voters, unreachable := countVoters(&st, d.cfg.ElectionTimeoutMax)
 	return metrics.State{
-		HasLeader: st.Leader != 0, IsLeader: st.Leading && st.Lease, Term: st.Term,
-		CommitIndex: st.Commit, AppliedIndex: st.Applied, ProposalsPending: d.pending(&st),
-		LeaderLastContactSeconds: st.LeaderContact.Seconds(), ElectionTimeoutSeconds: d.cfg.ElectionTimeoutMin.Seconds(),
-		FailureTolerance: tolerance(&st, d.cfg.ElectionTimeoutMax),
-		Recovering:       st.Recovering, DBBytes: d.metrics.DBBytes(), SnapshotBytes: d.metrics.SnapshotBytes(), LogEntries: st.Last - min(st.First-1, st.Last),
-		LeaderChanges: st.Core.LeaderChanges, Voters: voters, MembersUnreachable: unreachable, StandbyRefusals: st.Core.StandbyRefusals,
-		DiskFreeBytes: free, DiskStalled: st.Stalled, CommitsStalled: st.CommitStall > 0, AccessReloadFailed: d.access.failed.Load(),
-		TLSReloadFailed: d.tlsReloadError() != nil,
-		NATSConnected:   d.conn.IsConnected() && d.svc.NATSHealthy(), NATSShared: d.svc.NATSShared() != nil,
-		CaughtUp:  s.found == 0 || st.Ready,
-		LocksHeld: counts.LocksHeld, LockWaiters: counts.LockWaiters, Sessions: counts.Sessions, Marks: counts.Marks, MarkQuotaUsed: marks,
-		LockGrants: counts.Grants, LockExpirations: counts.Expirations,
-		IDsAllocated: counts.IDsAllocated, IDRanges: counts.IDRanges, NumbersReserved: counts.Reserved, WorkerPools: counts.Pools, SequenceRemaining: ratio,
-		LastBackupSeconds: s.lastBackup.Load(),
+		HasLeader:                st.Leader != 0,
+		IsLeader:                 st.Leading && st.Lease,
+		Term:                     st.Term,
+		CommitIndex:              st.Commit,
+		AppliedIndex:             st.Applied,
+		ProposalsPending:         d.pending(&st),
+		LeaderLastContactSeconds: st.LeaderContact.Seconds(),
+		ElectionTimeoutSeconds:   d.cfg.ElectionTimeoutMin.Seconds(),
+		FailureTolerance:         tolerance(&st, d.cfg.ElectionTimeoutMax),
+		Recovering:               st.Recovering,
+		DBBytes:                  d.metrics.DBBytes(),
+		SnapshotBytes:            d.metrics.SnapshotBytes(),
+		LogEntries:               st.Last - min(st.First-1, st.Last),
+		LeaderChanges:            st.Core.LeaderChanges,
+		Voters:                   voters,
+		MembersUnreachable:       unreachable,
+		StandbyRefusals:          st.Core.StandbyRefusals,
+		DiskFreeBytes:            free,
+		DiskStalled:              st.Stalled,
+		CommitsStalled:           st.CommitStall > 0,
+		AccessReloadFailed:       d.access.failed.Load(),
+		TLSReloadFailed:          d.tlsReloadError() != nil,
+		NATSConnected:            d.conn.IsConnected() && d.svc.NATSHealthy(),
+		NATSShared:               d.svc.NATSShared() != nil,
+		CaughtUp:                 s.startupIndex == 0 || st.Ready,
+		LocksHeld:                counts.LocksHeld,
+		LockWaiters:              counts.LockWaiters,
+		Sessions:                 counts.Sessions,
+		Marks:                    counts.Marks,
+		MarkQuotaUsed:            stats.markQuotaUsed,
+		LockGrants:               counts.Grants,
+		LockExpirations:          counts.Expirations,
+		IDsAllocated:             counts.IDsAllocated,
+		IDRanges:                 counts.IDRanges,
+		NumbersReserved:          counts.Reserved,
+		WorkerPools:              counts.Pools,
+		SequenceRemaining:        stats.sequenceRemaining,
+		Jobs:                     s.jobs(st.Leading),
+		Shards:                   s.shards(st.Leading),
+		JobAttemptsOK:            stats.jobs.OK,
+		JobAttemptsFailed:        stats.jobs.Failed,
+		JobAttemptsLost:          stats.jobs.Lost,
+		JobRecordsDropped:        stats.jobs.Evicted + stats.jobs.Unrecorded,
+		LastBackupSeconds:        s.lastBackup.Load(),
 	}
 }
 
@@ -68,52 +104,40 @@ func (d *Daemon) pending(st *node.Status) int {
 }
 
 // machine reads the state machine's statistics on the applier goroutine.
-func (s *stateSource) machine() (counts machine.Counts, ratio, marks float64) {
-	type figures struct {
-		counts machine.Counts
-		ratio  float64
-		marks  float64
-	}
-	got := make(chan figures, 1)
-	asked := s.daemon.node.Inspect(func(uint64) {
+func (s *stateSource) machine() *machineStats {
+	got := make(chan *machineStats, 1)
+	accepted := s.daemon.node.Inspect(func(uint64) {
 		v := s.daemon.sm.Machine().Live()
-		got <- figures{v.Counts(), v.LowestRemainingRatio(), v.MarkQuotaUsed()}
+		got <- &machineStats{v.Counts(), v.JobTotals(), v.LowestRemainingRatio(), v.MarkQuotaUsed()}
 	})
-	if asked {
+	if accepted {
 		limit := time.NewTimer(inspectTimeout)
 		defer limit.Stop()
 		select {
-		case f := <-got:
-			s.mu.Lock()
-			s.counts, s.ratio, s.marks, s.known = f.counts, f.ratio, f.marks, true
-			s.mu.Unlock()
+		case stats := <-got:
+			s.lastStats.Store(stats)
 		case <-limit.C:
 		case <-s.daemon.node.Done():
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.known {
-		return s.counts, 1, 0
-	}
-	return s.counts, s.ratio, s.marks
+	return cmp.Or(s.lastStats.Load(), &machineStats{sequenceRemaining: 1})
 }
 
 // tolerance returns how many more voter failures the cluster tolerates. The leader counts the
 // voters that responded recently. Other nodes assume that all voters are healthy while a leader is
 // known.
 func tolerance(st *node.Status, recent time.Duration) int {
-	voters, well := 0, 0
+	voters, healthy := 0, 0
 	for _, m := range st.Active.Members {
 		if m.Learner {
 			continue
 		}
 		voters++
 		if m.ID == st.ID || (st.Role != raft.Leader && st.Leader != 0) || respondedRecently(st, m.ID, recent) {
-			well++
+			healthy++
 		}
 	}
-	return max(well-(voters/2+1), 0)
+	return max(healthy-(voters/2+1), 0)
 }
 
 // countVoters returns the number of voters and, on the leader, the number of unreachable members,

@@ -11,7 +11,11 @@ import (
 )
 
 func (d *Daemon) startNATS(ctx context.Context) error {
-	opts := natsserver.ConnOptions{Name: "coordd " + d.cfg.Name, Logger: d.log.Named("nats"), Observer: d.metrics.Service()}
+	opts := natsserver.ConnOptions{
+		Name:     "coordd " + d.cfg.Name,
+		Logger:   d.log.Named("nats"),
+		Observer: d.metrics.Service(),
+	}
 	var err error
 	if d.cfg.NATSExternal != "" {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
@@ -35,11 +39,15 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 	}
 	if d.cfg.RoutesOptional {
 		if err := checkListen("nats-cluster-listen", d.cfg.NATSClusterListen); err != nil {
-			d.log.Warn("NATS route listener disabled, so members that join later cannot connect to it; set --nats-cluster-listen", "error", err)
+			d.log.Warn("NATS route listener disabled, so members that join later cannot connect to it; "+
+				"set --nats-cluster-listen", "error", err)
 			d.cfg.NATSClusterListen = ""
 		}
 	}
-	for setting, addr := range map[string]string{"nats-listen": d.cfg.NATSListen, "nats-cluster-listen": d.cfg.NATSClusterListen} {
+	for setting, addr := range map[string]string{
+		"nats-listen":         d.cfg.NATSListen,
+		"nats-cluster-listen": d.cfg.NATSClusterListen,
+	} {
 		if err := checkListen(setting, addr); err != nil {
 			return err
 		}
@@ -51,11 +59,23 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 	d.access.mu.Lock()
 	d.access.users.setApplied(usersFingerprint(access))
 	d.access.mu.Unlock()
-	cfg := natsserver.Config{Name: d.cfg.Name, ClusterName: d.cfg.Cluster, Listen: d.cfg.NATSListen, Advertise: d.cfg.NATSAdvertise,
-		Access: access, MaxClients: clientConnections(descriptorLimit() - uint64(d.httpConns.limit)), StopTimeout: d.cfg.NATSStopTimeout(),
-		RouteListen: d.cfg.NATSClusterListen, Routes: d.cfg.NATSRoutes, Identified: true, Founder: len(d.cfg.Peers) == 0 && len(d.cfg.Join) == 0, Logger: d.log.Named("nats")}
+	cfg := natsserver.Config{
+		Name:         d.cfg.Name,
+		ClusterName:  d.cfg.Cluster,
+		Listen:       d.cfg.NATSListen,
+		Advertise:    d.cfg.NATSAdvertise,
+		Access:       access,
+		MaxClients:   clientConnections(descriptorLimit() - uint64(d.httpConns.limit)),
+		StopTimeout:  d.cfg.NATSStopTimeout(),
+		RouteListen:  d.cfg.NATSClusterListen,
+		Routes:       d.cfg.NATSRoutes,
+		Identified:   true,
+		MayBootstrap: len(d.cfg.Peers) == 0 && len(d.cfg.Join) == 0,
+		Logger:       d.log.Named("nats"),
+	}
 	if creds := d.creds.Load(); creds != nil {
 		cfg.ClientTLS = serverTLS(creds) // only the user grants access
+		cfg.Trust = d.trust.current.Load
 		cfg.ClientPlaintext = d.cfg.Insecure
 		cfg.HandshakeFailed = d.metrics.HandshakeFailed
 	}
@@ -66,6 +86,9 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if cfg.Trust != nil {
+		d.trust.nats.Store(d.nats)
+	}
 	d.conn, err = d.nats.Connect(opts)
 	return err
 }
@@ -75,7 +98,8 @@ func (d *Daemon) externalOptions() ([]nats.Option, error) {
 	opts, err := d.cfg.NATSLogin.Options()
 	if err == nil && d.cfg.HasTLS() { // in case the server requires a client certificate
 		opts = append(opts, func(o *nats.Options) error {
-			o.Secure, o.TLSCertCB = true, d.certificate
+			o.Secure = true
+			o.TLSCertCB = d.certificate
 			return nil
 		})
 	}

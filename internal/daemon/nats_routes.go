@@ -64,16 +64,16 @@ func (d *Daemon) NATSReloadPending() bool { return d.identifying.Load() }
 // followMembers updates the routes if the membership has changed, and returns the current routes.
 func (d *Daemon) followMembers(have []string) []string {
 	st := d.node.Status()
-	want, err := routesOf(configOf(&st).Members, st.ID)
-	if err != nil || len(want) == 0 || slices.Equal(want, have) {
+	desired, err := routesOf(configOf(&st).Members, st.ID)
+	if err != nil || len(desired) == 0 || slices.Equal(desired, have) {
 		return have // no other members yet: keep the configured routes
 	}
-	if err := d.nats.SetRoutes(want); err != nil {
-		d.log.Warn("failed to update NATS routes", "routes", want, "error", err)
+	if err := d.nats.SetRoutes(desired); err != nil {
+		d.log.Warn("failed to update NATS routes", "routes", desired, "error", err)
 		return have
 	}
-	d.log.Info("updated NATS routes", "routes", want)
-	return want
+	d.log.Info("updated NATS routes", "routes", desired)
+	return desired
 }
 
 // followNames reconnects the configured routes if a member has left since the last check; otherwise
@@ -96,24 +96,25 @@ func (d *Daemon) followNames(have []string) []string {
 func (d *Daemon) followTLS(secure bool) bool {
 	others, with := 0, 0
 	for _, s := range d.peers.Stats() {
-		switch others++; {
+		others++
+		switch {
 		case s.Secure:
 			with++
 		case !s.Connected:
 			return secure // the peer may be restarting with new settings
 		}
 	}
-	if want := others > 0 && with == others; want != secure {
+	if desired := others > 0 && with == others; desired != secure {
 		var cfg *tls.Config
-		if want {
+		if desired {
 			cfg = d.routeTLS()
 		}
 		if err := d.nats.SetRouteTLS(cfg); err != nil {
 			d.log.Warn("failed to switch TLS mode of NATS routes", "error", err)
 			return secure
 		}
-		d.log.Info("switched TLS mode of NATS routes", "tls", want)
-		return want
+		d.log.Info("switched TLS mode of NATS routes", "tls", desired)
+		return desired
 	}
 	return secure
 }

@@ -12,8 +12,14 @@ import (
 // New creates a daemon that owns its process and logs to out. cfg must have passed
 // [config.Config.Complete].
 func New(cfg config.Config, out io.Writer) *Daemon {
-	d := newDaemon(cfg, hclog.New(&hclog.LoggerOptions{Name: "coordd", Level: hclog.LevelFromString(cfg.LogLevel), Output: out,
-		JSONFormat: cfg.LogFormat == "json", TimeFormat: "2006-01-02T15:04:05.000Z07:00"}))
+	d := newDaemon(cfg, hclog.New(&hclog.LoggerOptions{
+		Name:       "coordd",
+		Level:      hclog.LevelFromString(cfg.LogLevel),
+		Output:     out,
+		JSONFormat: cfg.LogFormat == "json",
+		TimeFormat: "2006-01-02T15:04:05.000Z07:00",
+	}))
+	d.setAuditOutput(out)
 	d.findManager()
 	return d
 }

@@ -22,8 +22,9 @@ func (d *Daemon) startNode() error {
 		return err
 	}
 	d.sm = service.NewStateMachine(machine.New())
-	d.state.found = d.store.State().Last
-	d.sm.SetObserver(d.metrics.Apply(), d.state.found)
+	d.state.startupIndex = d.store.State().Last
+	d.sm.SetObserver(d.metrics.Apply(), d.state.startupIndex)
+	d.sm.SetNamespaceObserver(d.usage)
 	static := config.StaticMembers(&d.cfg, d.cfg.PeerAdvertise)
 	d.warnOfOtherMembers(static)
 	compaction, err := config.CompactionMode(d.cfg.Compaction)
@@ -31,19 +32,40 @@ func (d *Daemon) startNode() error {
 		return err
 	}
 	started, err := node.Start(node.Config{
-		ID: config.MemberID(d.cfg.Cluster, d.cfg.Name), Name: d.cfg.Name, Members: static, Standby: d.cfg.Standby,
-		Join: d.cfg.JoinAddresses(), Discover: d.cfg.JoinDiscovery(), Address: d.cfg.PeerAdvertise, Version: machine.CommandVersion, Metadata: d.cfg.Metadata,
-		WallClock: wallClock, Log: d.store, Snapshots: d.snaps, Transport: d.peers, StateMachine: d.sm, Compaction: compaction,
-		CompactionPolicy: node.LogSize{Bytes: d.cfg.CompactionBytes, Entries: uint64(d.cfg.CompactionEntries)},
-		WarmupRounds:     d.cfg.WarmupRounds, FailureDetector: d.failureDetector(), OnRequest: d.handlePeerRequest,
-		ElectionTimeoutMin: d.cfg.ElectionTimeoutMin, ElectionTimeoutMax: d.cfg.ElectionTimeoutMax,
-		HeartbeatThreshold: d.cfg.HeartbeatThreshold, CheckQuorum: d.cfg.CheckQuorum, DriftBound: d.cfg.ClockDriftBound,
-		ClusterHash: config.ClusterHash(&d.cfg), NameHash: transport.NameHash(d.cfg.Cluster), Logger: d.log.Named("raft"), Observer: nodeObserver{d.metrics.Node(), &d.state.broadcasts}})
+		ID:                 config.MemberID(d.cfg.Cluster, d.cfg.Name),
+		Name:               d.cfg.Name,
+		Members:            static,
+		Standby:            d.cfg.Standby,
+		Join:               d.cfg.JoinAddresses(),
+		Discover:           d.cfg.JoinDiscovery(),
+		Address:            d.cfg.PeerAdvertise,
+		Version:            machine.CommandVersion,
+		Metadata:           d.cfg.Metadata,
+		WallClock:          wallClock,
+		Log:                d.store,
+		Snapshots:          d.snaps,
+		Transport:          d.peers,
+		StateMachine:       d.sm,
+		Compaction:         compaction,
+		CompactionPolicy:   node.LogSize{Bytes: d.cfg.CompactionBytes, Entries: uint64(d.cfg.CompactionEntries)},
+		WarmupRounds:       d.cfg.WarmupRounds,
+		FailureDetector:    d.failureDetector(),
+		OnRequest:          d.handlePeerRequest,
+		ElectionTimeoutMin: d.cfg.ElectionTimeoutMin,
+		ElectionTimeoutMax: d.cfg.ElectionTimeoutMax,
+		HeartbeatThreshold: d.cfg.HeartbeatThreshold,
+		CheckQuorum:        d.cfg.CheckQuorum,
+		DriftBound:         d.cfg.ClockDriftBound,
+		ClusterHash:        config.ClusterHash(&d.cfg),
+		NameHash:           transport.NameHash(d.cfg.Cluster),
+		Logger:             d.log.Named("raft"),
+		Observer:           nodeObserver{d.metrics.Node(), &d.state.broadcasts},
+	})
 	if err != nil {
 		return fmt.Errorf("failed to start Raft node from data directory %s: %w", d.cfg.DataDir, err)
 	}
 	d.node = started
-	d.listed.Store(started)
+	d.membershipNode.Store(started)
 	return nil
 }
 

@@ -22,6 +22,14 @@ func (d *Daemon) Tune(t config.Tunables) error {
 	if err := d.checkCertificateFiles(); err != nil {
 		return err
 	}
+	clientCAs, err := d.cfg.LoadClientCAs(d.creds.Load())
+	if err == nil {
+		err = d.cfg.CheckClientCAFile() // the member CAs may change too
+	}
+	if err != nil {
+		d.trust.reloadErr.Store(new(err))
+		return err
+	}
 	tokens, err := d.cfg.LoadTokens()
 	if err != nil {
 		return err
@@ -32,12 +40,14 @@ func (d *Daemon) Tune(t config.Tunables) error {
 	}
 	if access != nil {
 		sum := usersFingerprint(access)
-		if err := d.nats.SetAccess(access); err != nil {
+		if err := d.setAccess(access); err != nil {
 			return config.Errorf("nats-users", "%w", err)
 		}
 		d.access.users.setApplied(sum)
+		d.recheckHTTPCertificates()
 		d.log.Info("reloaded NATS users", "file", d.cfg.NATSUsers, "users", len(access.Users))
 	}
+	d.setClientCAs(clientCAs)
 	if creds := d.creds.Load(); creds != nil {
 		if err := creds.Reload(); err != nil {
 			return config.TLSError(err)
@@ -50,7 +60,7 @@ func (d *Daemon) Tune(t config.Tunables) error {
 	if t.Metadata != nil && d.service.Load() != nil { // the Raft node has started
 		d.node.SetMetadata(t.Metadata)
 	}
-	d.log.SetLevel(hclog.LevelFromString(t.LogLevel))
+	d.setLogLevel(hclog.LevelFromString(t.LogLevel))
 	d.phi.Store(math.Float64bits(t.PhiThreshold))
 	d.log.Info("reloaded settings", "log_level", t.LogLevel, "phi_threshold", t.PhiThreshold)
 	return nil

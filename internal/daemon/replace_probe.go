@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/dialerr"
+	"github.com/coordd/coordd/internal/remedy"
 	"github.com/coordd/coordd/pkg/transport"
 )
 
@@ -24,7 +25,7 @@ func (d *Daemon) checkPeerAddress(ctx context.Context, address string) error {
 	_, err := d.peers.Announce(ctx, address, nil) // a node ignores an empty announcement
 	var rejection *transport.Refusal
 	if dialerr.Local(err) || errors.As(err, &rejection) && slices.Contains(handshakeFailures, rejection.Kind) {
-		return err
+		return remedy.DaemonError(err)
 	}
 	return nil
 }

@@ -33,29 +33,34 @@ func (d *Daemon) saveSnapshot(ctx context.Context, w io.Writer) (index uint64, e
 	if _, err := d.node.ReadBarrier(ctx); err != nil {
 		return 0, err
 	}
-	info, err := d.node.SaveSnapshot(ctx, &reserveWriter{w: w, free: func() (uint64, error) { return freeBytes(d.cfg.DataDir) }})
+	info, err := d.node.SaveSnapshot(ctx, &reserveWriter{
+		w:    w,
+		free: func() (uint64, error) { return freeBytes(d.cfg.DataDir) },
+	})
 	return info.Meta.Index, err
 }
 
 // reserveWriter fails before the disk fills up. It checks the free space every few MiB.
 type reserveWriter struct {
-	w     io.Writer
-	free  func() (uint64, error)
-	until int // bytes left until the next check
+	w               io.Writer
+	free            func() (uint64, error)
+	bytesUntilCheck int
 }
 
 const reserveCheckBytes = 4 << 20
 
 func (r *reserveWriter) Write(p []byte) (int, error) {
-	if r.until -= len(p); r.until <= 0 {
+	r.bytesUntilCheck -= len(p)
+	if r.bytesUntilCheck <= 0 {
 		free, err := r.free()
 		if err != nil {
 			return 0, err
 		}
 		if free < scratchReserve+reserveCheckBytes {
-			return 0, fmt.Errorf("%w: %d MiB free, but saving a snapshot must leave %d MiB", storage.ErrNoSpace, free>>20, scratchReserve>>20)
+			return 0, fmt.Errorf("%w: %d MiB free, but saving a snapshot must leave %d MiB",
+				storage.ErrNoSpace, free>>20, scratchReserve>>20)
 		}
-		r.until = reserveCheckBytes
+		r.bytesUntilCheck = reserveCheckBytes
 	}
 	return r.w.Write(p)
 }

@@ -17,7 +17,8 @@ func (d *Daemon) warnOfOtherMembers(static []raft.Member) {
 		return
 	}
 	if len(d.cfg.Join) > 0 {
-		d.log.Info("data directory is already initialized; --join is used only to discover peers", "members", memberList(logged.Members, true))
+		d.log.Info("data directory is already initialized; --join is used only to discover peers",
+			"members", memberList(logged.Members, true))
 		return
 	}
 	if len(d.cfg.Peers) == 0 && len(logged.Members) > 1 {
@@ -29,7 +30,8 @@ func (d *Daemon) warnOfOtherMembers(static []raft.Member) {
 	case memberList(logged.Members, false) != memberList(static, false):
 		d.log.Warn("--peers differs from the members in the log; using the log", "log", inLog, "peers", inSettings)
 	case inLog != inSettings:
-		d.log.Info("member addresses in --peers differ from the log; trying both until the log is updated", "log", inLog, "peers", inSettings)
+		d.log.Info("member addresses in --peers differ from the log; trying both until the log is updated",
+			"log", inLog, "peers", inSettings)
 	}
 }
 

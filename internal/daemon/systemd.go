@@ -25,8 +25,8 @@ const (
 
 // managerState records what the node has reported to the service manager (systemd).
 type managerState struct {
-	notifier  sdnotify.Manager
-	unreached atomic.Bool // the last notification failed
+	notifier     sdnotify.Manager
+	notifyFailed atomic.Bool // the last notification failed
 
 	mu       sync.Mutex // also held during a reload, so that readiness is reported after it
 	ready    bool
@@ -49,7 +49,7 @@ func (d *Daemon) findManager() {
 func (d *Daemon) notify(lines ...string) bool {
 	err := d.manager.notifier.Send(lines...)
 	// log once, not on every retry.
-	if failed := err != nil; d.manager.unreached.Swap(failed) != failed && failed {
+	if failed := err != nil; d.manager.notifyFailed.Swap(failed) != failed && failed {
 		d.log.Warn("failed to reach service manager", "error", err)
 	}
 	return err == nil
@@ -58,7 +58,7 @@ func (d *Daemon) notify(lines ...string) bool {
 // startNotifying reports readiness, status and liveness to the service manager until the returned
 // function is called.
 func (d *Daemon) startNotifying() (end func()) {
-	if !d.manager.notifier.Listens() {
+	if !d.manager.notifier.Enabled() {
 		return func() {}
 	}
 	return inBackground(func(ctx context.Context) {
@@ -66,7 +66,7 @@ func (d *Daemon) startNotifying() (end func()) {
 		every(ctx, servingInterval, func() bool { d.notifyState(); return true })
 	}, func(ctx context.Context) {
 		if limit := d.manager.notifier.Watchdog(); limit > 0 {
-			every(ctx, limit/feedsPerWatchdog, func() bool { d.feedWatchdog(ctx, d.node.Alive); return true })
+			every(ctx, limit/feedsPerWatchdog, func() bool { d.feedWatchdog(ctx, d.alive); return true })
 		}
 	})
 }

@@ -16,7 +16,7 @@ import (
 func (d *Daemon) Config() *config.Config { return &d.cfg }
 
 // Raft returns the Raft node, or nil before it has started.
-func (d *Daemon) Raft() *node.Node { return d.listed.Load() }
+func (d *Daemon) Raft() *node.Node { return d.membershipNode.Load() }
 
 // Service returns the NATS service, or nil before it exists.
 func (d *Daemon) Service() *service.Service { return d.service.Load() }

@@ -12,6 +12,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/certchain"
 	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/remedy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )
@@ -23,12 +24,23 @@ func (d *Daemon) startTLS() error {
 	}
 	cfg := d.cfg.Credentials()
 	cfg.Logger = d.log.Named("tls")
-	cfg.Changed = func(end time.Time) { d.metrics.CertificateEnds("node", end) }
+	cfg.ClientAuthorities = d.trust.clientAuthorities
+	cfg.Changed = func(end time.Time) {
+		d.metrics.CertificateEnds("node", end)
+		d.updateTrust()
+	}
 	creds, err := credentials.Load(cfg)
 	if err != nil {
 		return config.TLSError(err)
 	}
 	d.creds.Store(creds)
+	d.access.mu.Lock()
+	defer d.access.mu.Unlock()
+	clientCAs, err := d.cfg.LoadClientCAs(creds)
+	if err != nil {
+		return err
+	}
+	d.setClientCAs(clientCAs)
 	if d.cfg.Insecure {
 		d.log.Warn("accepting plaintext connections; remove --insecure once all members and clients use TLS")
 	}
@@ -46,11 +58,14 @@ func serverTLS(creds *credentials.Credentials) *tls.Config {
 
 // tlsReloadError returns the reason why a certificate, key or CA file is unusable, or nil.
 func (d *Daemon) tlsReloadError() error {
+	if err := d.trust.reloadErr.Load(); err != nil {
+		return *err
+	}
 	if err := d.external.caErr.Load(); err != nil {
 		return *err
 	}
 	if creds := d.creds.Load(); creds != nil {
-		return creds.State().ReloadError
+		return remedy.DaemonError(creds.State().ReloadError)
 	}
 	return nil
 }
@@ -85,9 +100,9 @@ func (d *Daemon) tlsStatus() *coorddv1.TLSStatus {
 // the Raft configuration are accepted.
 func (d *Daemon) routeTLS() *tls.Config {
 	cfg := d.creds.Load().Peers()
-	good := cfg.VerifyConnection
+	verify := cfg.VerifyConnection
 	cfg.VerifyConnection = func(s tls.ConnectionState) error {
-		if err := good(s); err != nil {
+		if err := verify(s); err != nil {
 			return err
 		}
 		if name := credentials.PeerOf(s); !d.isListed(name) {
@@ -101,7 +116,7 @@ func (d *Daemon) routeTLS() *tls.Config {
 // isListed reports whether name is a member of the configuration. While no configuration is known,
 // as on a joining node, it accepts every name, so that any certificate of the cluster suffices.
 func (d *Daemon) isListed(name string) bool {
-	n := d.listed.Load()
+	n := d.membershipNode.Load()
 	if n == nil {
 		return true
 	}

@@ -55,7 +55,8 @@ func (d *Daemon) watchExternalTLS(ctx context.Context) {
 		notice := min(externalExpiryWarning, first.NotAfter.Sub(first.NotBefore)/5)
 		if time.Until(first.NotAfter) < notice && time.Since(warned) >= 24*time.Hour {
 			warned = time.Now()
-			d.log.Warn("certificate chain of external NATS expires soon", "subject", first.Subject.String(), "valid_until", first.NotAfter)
+			d.log.Warn("certificate chain of external NATS expires soon",
+				"subject", first.Subject.String(), "valid_until", first.NotAfter)
 		}
 		return true
 	})
@@ -92,7 +93,9 @@ func (d *Daemon) probeExternalServers(ctx context.Context, servers map[string]*x
 	if len(servers) == 0 {
 		return nil
 	}
-	return slices.MinFunc(slices.Collect(maps.Values(servers)), func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+	return slices.MinFunc(slices.Collect(maps.Values(servers)), func(a, b *x509.Certificate) int {
+		return a.NotAfter.Compare(b.NotAfter)
+	})
 }
 
 // probeExternal opens a new connection, because the node's own connection outlasts renewals.
@@ -101,7 +104,8 @@ func (d *Daemon) probeExternal(ctx context.Context, url string) (*x509.Certifica
 	if err != nil {
 		return nil, err
 	}
-	opts = append(opts, nats.Name("coordd "+d.cfg.Name+" certificate check"), nats.NoReconnect(), nats.Timeout(externalPollInterval))
+	opts = append(opts, nats.Name("coordd "+d.cfg.Name+" certificate check"), nats.NoReconnect(),
+		nats.Timeout(externalPollInterval))
 	nc, err := natsconn.Dial(ctx, url, opts)
 	if err != nil {
 		return nil, err

@@ -59,12 +59,24 @@ func (d *Daemon) openPeers() error {
 		// Contains the actual port if port 0 was configured.
 		d.cfg.PeerAdvertise = listener.Addr().String()
 	}
-	peers, err := d.newPeers(tcp.Config{Listener: listener, Advertise: d.cfg.PeerAdvertise,
-		ConnectTimeout: d.cfg.ConnectTimeout, RequestTimeout: d.cfg.RequestTimeout, IdleTimeout: 10 * d.cfg.ElectionTimeoutMin,
-		Linger: d.cfg.TCPLinger, BlockSize: d.cfg.TCPBlockSize, Backlog: d.cfg.PeerBacklog, IPTTL: d.cfg.PeerIPTTL,
-		JournalBytes: int(d.cfg.JournalMemory), JournalExpiry: d.cfg.JournalExpiry, MaxFrameBytes: maxPeerFrameBytes,
-		Credentials: d.creds.Load(), Plaintext: d.cfg.Insecure,
-		Observer: d.metrics.Transport(), Logger: d.log.Named("peers")})
+	peers, err := d.newPeers(tcp.Config{
+		Listener:       listener,
+		Advertise:      d.cfg.PeerAdvertise,
+		ConnectTimeout: d.cfg.ConnectTimeout,
+		RequestTimeout: d.cfg.RequestTimeout,
+		IdleTimeout:    10 * d.cfg.ElectionTimeoutMin,
+		Linger:         d.cfg.TCPLinger,
+		BlockSize:      d.cfg.TCPBlockSize,
+		Backlog:        d.cfg.PeerBacklog,
+		IPTTL:          d.cfg.PeerIPTTL,
+		JournalBytes:   int(d.cfg.JournalMemory),
+		JournalExpiry:  d.cfg.JournalExpiry,
+		MaxFrameBytes:  maxPeerFrameBytes,
+		Credentials:    d.creds.Load(),
+		Plaintext:      d.cfg.Insecure,
+		Observer:       d.metrics.Transport(),
+		Logger:         d.log.Named("peers"),
+	})
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}
@@ -83,7 +95,12 @@ func (d *Daemon) newPeers(connections tcp.Config) (peerTransport, error) {
 		return tcp.New(connections)
 	}
 	connections.Listen = d.cfg.PeerListen // lets the transport detect an explicitly set port
-	cfg := udp.Config{TCP: connections, DatagramSize: d.cfg.UDPDatagramSize, Fragment: !d.cfg.UDPDontFragment, BacklogBytes: d.cfg.UDPClientBacklog << 20}
+	cfg := udp.Config{
+		TCP:          connections,
+		DatagramSize: d.cfg.UDPDatagramSize,
+		Fragment:     !d.cfg.UDPDontFragment,
+		BacklogBytes: d.cfg.UDPClientBacklog << 20,
+	}
 	if d.cfg.UDPLocal != config.DefaultUDPLocal {
 		cfg.Local = d.cfg.UDPLocal
 	}

@@ -60,7 +60,8 @@ func readBuild(info *debug.BuildInfo) (version string, src Source) {
 	}
 	version = info.Main.Version
 	if m := pseudoVersion.FindStringSubmatch(version); m != nil && src.Revision == "" {
-		src.Revision, src.Modified = m[1], m[2] != ""
+		src.Revision = m[1]
+		src.Modified = m[2] != ""
 	}
 	if version == "" || version == "(devel)" {
 		version = "dev"

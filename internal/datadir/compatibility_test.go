@@ -30,7 +30,7 @@ func TestDataDirWithStoredMarksAndTakesLoads(t *testing.T) {
 	if len(files) != 1 {
 		t.Fatalf("snapshots: %q", files)
 	}
-	_, m, err := datadir.ReadSnapshot(files[0], nil)
+	m, err := datadir.ReadSnapshot(files[0])
 	if err != nil {
 		t.Fatal(err)
 	}

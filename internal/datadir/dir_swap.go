@@ -29,7 +29,7 @@ const (
 
 // CheckFinished returns an error if dir holds an interrupted restore or recovery.
 func CheckFinished(dir string) error {
-	for name, what := range map[string]string{
+	for name, description := range map[string]string{
 		unfinishedRestore: "`coordd snapshot restore` was interrupted: run the command again",
 		unfinishedRecover: "`coordd member recover` was interrupted: run the command again to resume",
 	} {
@@ -38,7 +38,7 @@ func CheckFinished(dir string) error {
 			return explainUnreadable(dir, err)
 		}
 		if found {
-			return config.Errorf("data-dir", "%s contains %s: %s", dir, name, what)
+			return config.Errorf("data-dir", "%s contains %s: %s", dir, name, description)
 		}
 	}
 	return nil
@@ -117,7 +117,8 @@ func move(list []string, from, to string) error {
 		}
 		err := os.Rename(filepath.Join(from, n), filepath.Join(to, n))
 		if errors.Is(err, syscall.EBUSY) {
-			return fmt.Errorf("failed to move %s: %w; unmount %s and run the command again", n, err, filepath.Join(from, n))
+			return fmt.Errorf("failed to move %s: %w; unmount %s and run the command again",
+				n, err, filepath.Join(from, n))
 		}
 		if err != nil {
 			return fmt.Errorf("failed to move %s: %w", n, err)

@@ -1,18 +1,27 @@
 package datadir
 
+import "github.com/coordd/coordd/internal/machine"
+
 // The tests are external, because they run nodes and the daemon imports this package.
 
 const (
 	UnfinishedRecover = unfinishedRecover
-	RecoverMade       = recoverMade
+	RecoverMade       = recoverCreated
 	RecoverCleared    = recoverCleared
 	SidecarFile       = sidecarFile
 )
 
 var (
 	BeginRecovery = beginRecovery
-	DrawDomain    = drawDomain
+	DrawDomain    = randomDomainAbove
 	MoveOut       = moveOut
-	ReadSnapshot  = readSnapshot
 	WriteDurably  = writeDurably
 )
+
+func ReadSnapshot(path string) (*machine.Machine, error) {
+	s, err := readSnapshot(path, nil)
+	if err != nil {
+		return nil, err
+	}
+	return s.machine, nil
+}

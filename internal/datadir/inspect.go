@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -53,17 +52,32 @@ type SnapshotSummary struct {
 // storage.ErrSnapshotDamaged or machine.ErrSnapshot for a corrupt file, and
 // storage.ErrSnapshotVersion for an unsupported format version. progress may be nil.
 func Inspect(path string, progress Progress) (*SnapshotSummary, error) {
-	info, m, err := readSnapshot(path, progress)
+	s, err := readSnapshot(path, progress)
 	if err != nil {
 		return nil, err
 	}
-	return summarize(path, &info, new(m.Live().Summary())), nil
+	return s.summary(path), nil
 }
 
 func summarize(name string, info *storage.SnapshotInfo, state *machine.Summary) *SnapshotSummary {
-	s := &SnapshotSummary{File: name, Size: info.Size, ClusterID: info.Meta.Config.ClusterID.String(), Index: info.Meta.Index, Term: info.Meta.Term,
-		Time: info.Meta.Time, Domain: state.Domain, Fence: state.Fence, Sessions: state.Sessions, Locks: state.Locks, Waiters: state.Waiters,
-		Sequences: state.Sequences, Reserved: state.Reserved, Pools: state.Pools, Stamps: state.Stamps, Members: []SnapshotMember{}}
+	s := &SnapshotSummary{
+		File:      name,
+		Size:      info.Size,
+		ClusterID: info.Meta.Config.ClusterID.String(),
+		Index:     info.Meta.Index,
+		Term:      info.Meta.Term,
+		Time:      info.Meta.Time,
+		Domain:    state.Domain,
+		Fence:     state.Fence,
+		Sessions:  state.Sessions,
+		Locks:     state.Locks,
+		Waiters:   state.Waiters,
+		Sequences: state.Sequences,
+		Reserved:  state.Reserved,
+		Pools:     state.Pools,
+		Stamps:    state.Stamps,
+		Members:   []SnapshotMember{},
+	}
 	if state.Wall != 0 {
 		s.Wall = wallText(state.Wall)
 	}
@@ -87,23 +101,18 @@ func summarize(name string, info *storage.SnapshotInfo, state *machine.Summary) 
 func wallText(ns int64) string { return time.Unix(0, ns).UTC().Format(time.RFC3339Nano) }
 
 // readSnapshot restores a state machine from the snapshot file at path.
-func readSnapshot(path string, progress Progress) (info storage.SnapshotInfo, m *machine.Machine, err error) {
+func readSnapshot(path string, progress Progress) (*loadedState, error) {
 	r, err := snapstore.OpenFile(path)
 	if err != nil && isCompressed(path) {
-		return info, nil, compressedError(path)
+		return nil, compressedError(path)
 	}
 	if err != nil {
-		return info, nil, err // the error includes the path
+		return nil, err // the error includes the path
 	}
 	defer r.Close()
-	if m, err = restoreMachine(r, progress); err != nil {
-		var named *snapstore.FileError
-		if !errors.As(err, &named) {
-			err = fmt.Errorf("snapshot %s: %w", path, err)
-		}
-		return info, nil, err
-	}
-	return r.Info(), m, nil
+	size := r.Info().Size
+	file := io.NewSectionReader(r, 0, size)
+	return loadBackup(&countedReader{file, counter{progress: progress, phase: "reading", total: size}}, path)
 }
 
 // isCompressed reports whether a file starts with the magic number of gzip, zstd, xz, bzip2 or zip.
@@ -119,35 +128,15 @@ func isCompressed(path string) bool {
 }
 
 func compressedError(path string) error {
-	return fmt.Errorf("snapshot %s is compressed: decompress it first, or read from standard input, as in `zcat FILE.gz | coordd snapshot inspect -`", path)
+	return fmt.Errorf("snapshot %s is compressed: decompress it first, or read from standard input, "+
+		"as in `zcat FILE.gz | coordd snapshot inspect -`", path)
 }
 
 const compressionMagicBytes = 4
 
 func hasCompressionMagic(begin []byte) bool {
-	return slices.ContainsFunc([]string{"\x1F\x8B", "\x28\xB5\x2F\xFD", "\xFD7zX", "BZh", "PK\x03\x04"}, func(magic string) bool {
-		return strings.HasPrefix(string(begin), magic)
-	})
-}
-
-// restoreMachine reads a snapshot to EOF, and verifies that the state's index and term match the
-// header.
-func restoreMachine(r storage.SnapshotReader, progress Progress) (*machine.Machine, error) {
-	m, err := machine.Restore(&countedReader{r, counter{progress: progress, phase: "reading", total: r.Info().Size}})
-	if err != nil {
-		return nil, err
-	}
-	var more [1]byte
-	if n, err := io.ReadFull(r, more[:]); n > 0 || !errors.Is(err, io.EOF) {
-		if err == nil {
-			err = errors.New("trailing data after the state")
-		}
-		return nil, fmt.Errorf("%w: %w", storage.ErrSnapshotDamaged, err)
-	}
-	if err := checkPosition(new(r.Info().Meta), m.Live().Index(), m.Live().Term()); err != nil {
-		return nil, err
-	}
-	return m, nil
+	magics := []string{"\x1F\x8B", "\x28\xB5\x2F\xFD", "\xFD7zX", "BZh", "PK\x03\x04"}
+	return slices.ContainsFunc(magics, func(magic string) bool { return strings.HasPrefix(string(begin), magic) })
 }
 
 // checkPosition verifies that the index and term of a state match the snapshot's header.

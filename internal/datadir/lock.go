@@ -27,7 +27,8 @@ func lockDir(dir string) (*os.File, error) {
 		return nil, err
 	}
 	if acquired, err := TryLock(f); !acquired && err == nil {
-		return nil, errors.Join(fmt.Errorf("%s is in use by another restore or recovery; wait for that command to exit", dir), f.Close())
+		return nil, errors.Join(fmt.Errorf(
+			"%s is in use by another restore or recovery; wait for that command to exit", dir), f.Close())
 	}
 	return f, nil
 }

@@ -2,7 +2,6 @@ package datadir
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -12,7 +11,6 @@ import (
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/raft"
-	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
@@ -58,18 +56,16 @@ func nextSecond(ctx context.Context) (int64, error) {
 
 // seed holds the input for the data directory of a new cluster's first member.
 type seed struct {
-	cluster  string // cluster name
-	member   raft.Member
-	domain   uint16
-	meta     raft.SnapshotMeta // from the old cluster
-	machine  *machine.Machine
-	progress Progress
-	size     int64 // approximate snapshot size in bytes
+	*loadedState
+	cluster string // cluster name
+	member  raft.Member
+	domain  uint16
 }
 
 // domainError converts the state machine's domain errors into errors of --domain.
 func domainError(err error) error {
-	if errors.Is(err, machine.ErrDomainNotGreater) || errors.Is(err, machine.ErrBadDomain) || errors.Is(err, machine.ErrNoDomains) {
+	if errors.Is(err, machine.ErrDomainNotGreater) || errors.Is(err, machine.ErrBadDomain) ||
+		errors.Is(err, machine.ErrNoDomains) {
 		return &config.Error{Setting: "domain", Err: err}
 	}
 	return err
@@ -86,54 +82,40 @@ func (s *seed) create(ctx context.Context, dir string) (*NewCluster, error) {
 	if err := s.machine.Renew(machine.Renewal{Domain: s.domain, Second: second}); err != nil {
 		return nil, domainError(err)
 	}
-	log, err := badgerlog.Open(badgerlog.Options{Dir: dir, ClusterName: s.cluster, Member: s.member.ID, MemberName: s.member.Name})
+	log, err := badgerlog.Open(badgerlog.Options{
+		Dir:         dir,
+		ClusterName: s.cluster,
+		Member:      s.member.ID,
+		MemberName:  s.member.Name,
+	})
 	if err != nil {
 		return nil, err
 	}
 	defer log.Close()
-	cfg := raft.Configuration{Version: max(s.meta.Config.Version, machine.CommandVersion), SetVoters: 1, Members: []raft.Member{s.member}}
-	if _, err := rand.Read(cfg.ClusterID[:]); err != nil {
-		return nil, fmt.Errorf("failed to generate cluster ID: %w", err)
-	}
-	cfg.Members[0].Incarnation = log.State().Incarnation
-	s.meta.Config, s.meta.ConfigIndex = cfg, s.meta.Index
-	if err := s.save(filepath.Join(dir, SnapshotsDir)); err != nil {
+	snaps, err := snapstore.Open(snapstore.Options{Dir: filepath.Join(dir, SnapshotsDir)})
+	if err != nil {
 		return nil, err
 	}
-	base := s.meta.Mark()
-	err = log.Append(storage.Batch{HardState: raft.HardState{Term: s.meta.Term + 1, Commit: s.meta.Index},
-		TruncateAfter: s.meta.Index, Base: &base, ClusterID: cfg.ClusterID})
+	defer snaps.Close()
+	old := &s.recovery.Meta.Config
+	old.Version = max(old.Version, machine.CommandVersion)
+	meta, err := s.recovery.CreateCluster(ctx, s.member, log, snaps)
 	if err != nil {
-		return nil, fmt.Errorf("failed to initialize log: %w", err)
-	}
-	if err := log.Close(); err != nil {
-		return nil, fmt.Errorf("failed to close log: %w", err)
+		return nil, err
 	}
 	counts := s.machine.Live().Counts()
-	return &NewCluster{Name: s.member.Name, Cluster: s.cluster, ClusterID: cfg.ClusterID.String(), Address: s.member.Address,
-		Index: s.meta.Index, Term: s.meta.Term, Domain: s.domain, Fence: s.machine.Live().Fence(),
-		Sequences: counts.Sequences, Pools: counts.Pools}, nil
-}
-
-// save writes the state as a snapshot.
-func (s *seed) save(dir string) error {
-	snaps, err := snapstore.Open(snapstore.Options{Dir: dir})
-	if err != nil {
-		return err
-	}
-	defer snaps.Close()
-	w, err := snaps.Create(s.meta)
-	if err != nil {
-		return err
-	}
-	defer w.Abort()
-	if err := s.machine.Live().Save(&countedWriter{w, counter{progress: s.progress, phase: "writing", total: s.size}}); err != nil {
-		return fmt.Errorf("failed to write snapshot: %w", err)
-	}
-	if _, err := w.Commit(); err != nil {
-		return fmt.Errorf("failed to write snapshot: %w", err)
-	}
-	return snaps.Close()
+	return &NewCluster{
+		Name:      s.member.Name,
+		Cluster:   s.cluster,
+		ClusterID: meta.Config.ClusterID.String(),
+		Address:   s.member.Address,
+		Index:     meta.Index,
+		Term:      meta.Term,
+		Domain:    s.domain,
+		Fence:     s.machine.Live().Fence(),
+		Sequences: counts.Sequences,
+		Pools:     counts.Pools,
+	}, nil
 }
 
 // SyncDir makes a directory's entries durable.

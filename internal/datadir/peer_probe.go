@@ -29,13 +29,13 @@ const probeTimeout = 2 * time.Second
 type state int
 
 const (
-	absent  state = iota // no DNS record, a refused connection, or another member
-	silent               // no response from the host, as from a lost or an isolated machine
-	hidden               // a process listens, or the probe failed on this host
-	running              // the member responded
+	absent       state = iota // no DNS record, a refused connection, or another member
+	unresponsive              // no response from the host, as from a lost or an isolated machine
+	inconclusive              // a process listens, or the probe failed on this host
+	running                   // the member responded
 )
 
-// probe is the result for one member. err is the cause of the states silent and hidden.
+// probe is the result for one member. err is the cause of the states unresponsive and inconclusive.
 type probe struct {
 	state state
 	err   error
@@ -70,14 +70,14 @@ func probeMembers(ctx context.Context, cluster raft.ClusterID, members []raft.Me
 func probeMember(ctx context.Context, hosts *dns.Hosts, cluster raft.ClusterID, m *raft.Member) probe {
 	host, port, err := net.SplitHostPort(m.Address)
 	if err != nil {
-		return probe{silent, errors.New("no address is recorded")}
+		return probe{unresponsive, errors.New("no address is recorded")}
 	}
 	addrs, err := hosts.Resolve(ctx, host)
 	switch {
 	case dns.NotFound(err):
 		return probe{state: absent}
 	case err != nil:
-		return probe{hidden, err}
+		return probe{inconclusive, err}
 	}
 	hasIPv4 := slices.ContainsFunc(addrs, func(addr netip.Addr) bool { return addr.Unmap().Is4() })
 	probes := make([]probe, len(addrs))
@@ -85,9 +85,10 @@ func probeMember(ctx context.Context, hosts *dns.Hosts, cluster raft.ClusterID, 
 	for i, addr := range addrs {
 		all.Go(func() {
 			found, err := tcp.Ask(ctx, net.JoinHostPort(addr.Unmap().String(), port))
-			another := found.Member != 0 && found.Member != m.ID || !cluster.IsZero() && !found.Cluster.IsZero() && found.Cluster != cluster
+			mismatch := found.Member != 0 && found.Member != m.ID ||
+				!cluster.IsZero() && !found.Cluster.IsZero() && found.Cluster != cluster
 			switch {
-			case another, hasIPv4 && dialerr.LacksIPv6(addr, err):
+			case mismatch, hasIPv4 && dialerr.LacksIPv6(addr, err):
 			case err == nil:
 				probes[i].state = running
 			default:
@@ -104,13 +105,13 @@ func classifyFailure(err error) probe {
 	var op *net.OpError
 	switch {
 	case !errors.As(err, &op) || op.Op != "dial":
-		return probe{hidden, fmt.Errorf("a process accepts connections but does not respond as a member: %w", err)}
+		return probe{inconclusive, fmt.Errorf("a process accepts connections but does not respond as a member: %w", err)}
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return probe{state: absent}
 	case dialerr.Local(err):
-		return probe{hidden, op}
+		return probe{inconclusive, op}
 	}
-	return probe{silent, op}
+	return probe{unresponsive, op}
 }
 
 // MajorityReachableError reports that Recover did nothing, because the cluster still has a quorum.
@@ -121,7 +122,8 @@ type MajorityReachableError struct {
 
 // Error implements error.
 func (e *MajorityReachableError) Error() string {
-	return fmt.Sprintf("a quorum is still reachable (%s), and recovery would discard its data. To restore %s, run `coordd member replace %s` "+
+	return fmt.Sprintf("a quorum is still reachable (%s), and recovery would discard its data. To restore %s, "+
+		"run `coordd member replace %s` "+
 		"and start it with an empty data directory and --join", strings.Join(e.Reachable, " and "), e.Name, e.Name)
 }
 
@@ -130,19 +132,25 @@ func (e *MajorityReachableError) Error() string {
 // may proceed, warn receives a message for each member that is not known to be stopped.
 func rejectIfMajorityReachable(ctx context.Context, c *raft.Configuration, self *raft.Member, warn func(string)) error {
 	voters := c.Voters()
-	others := slices.DeleteFunc(slices.Clone(c.Members), func(m raft.Member) bool { return m.ID == self.ID || !slices.Contains(voters, m.ID) })
+	others := slices.DeleteFunc(slices.Clone(c.Members), func(m raft.Member) bool {
+		return m.ID == self.ID || !slices.Contains(voters, m.ID)
+	})
 	var reachable, obstacles, warnings []string
 	for i, p := range probeMembers(ctx, c.ClusterID, others) {
 		m := others[i]
 		if p.state == running {
 			reachable = append(reachable, m.Name)
-			warnings = append(warnings, fmt.Sprintf("a node is still running at the address of %s, %s: stop it before you start the new cluster", m.Name, m.Address))
+			warnings = append(warnings, fmt.Sprintf(
+				"a node is still running at the address of %s, %s: stop it before you start the new cluster",
+				m.Name, m.Address))
 		}
-		if p.state == hidden {
+		if p.state == inconclusive {
 			obstacles = append(obstacles, fmt.Sprintf("%s: %v", m.Name, p.err))
 		}
 		if p.err != nil {
-			warnings = append(warnings, fmt.Sprintf("the state of %s is unknown (%v): make sure that it is stopped before you start the new cluster", m.Name, p.err))
+			warnings = append(warnings, fmt.Sprintf(
+				"the state of %s is unknown (%v): make sure that it is stopped before you start the new cluster",
+				m.Name, p.err))
 		}
 	}
 	switch {
@@ -151,7 +159,8 @@ func rejectIfMajorityReachable(ctx context.Context, c *raft.Configuration, self 
 	case len(reachable) > len(voters)/2:
 		return &MajorityReachableError{Name: self.Name, Reachable: reachable}
 	case len(reachable)+len(obstacles) > len(voters)/2:
-		return fmt.Errorf("cannot determine whether the other members still have a quorum (%s); fix DNS or the connection, "+
+		return fmt.Errorf("cannot determine whether the other members still have a quorum (%s); "+
+			"fix DNS or the connection, "+
 			"or use --force if those members are permanently lost", strings.Join(obstacles, "; "))
 	}
 	if warn != nil {
@@ -165,15 +174,15 @@ func rejectIfMajorityReachable(ctx context.Context, c *raft.Configuration, self 
 // ExplainOpenError probes the members in --peers and adapts the advice in an error from
 // badgerlog.Open, if the directory is corrupt or belongs to another member.
 func ExplainOpenError(ctx context.Context, cfg *config.Config, err error) error {
-	var refused *badgerlog.RefusedError
-	if !errors.As(err, &refused) {
+	var rejection *badgerlog.RefusedError
+	if !errors.As(err, &rejection) {
 		return err
 	}
 	if errors.Is(err, badgerlog.ErrForeign) && len(cfg.Peers) > 1 {
-		return explainForeignDir(ctx, cfg, refused)
+		return explainForeignDir(ctx, cfg, rejection)
 	}
-	before, givesUp := strings.CutSuffix(refused.Advice, badgerlog.AdviceReplace)
-	if !givesUp {
+	before, advisesReplace := strings.CutSuffix(rejection.Advice, badgerlog.AdviceReplace)
+	if !advisesReplace {
 		return err
 	}
 	var others []raft.Member
@@ -185,18 +194,21 @@ func ExplainOpenError(ctx context.Context, cfg *config.Config, err error) error 
 	withoutQuorum := func() string {
 		return adviceWithoutQuorum(cfg.DataDir, badgerlog.Identity{ClusterName: cfg.Cluster, MemberName: cfg.Name}, err)
 	}
-	explained := *refused
+	explained := *rejection
 	if len(cfg.Peers) < 2 { // the node is alone, or has joined members that the settings do not list
-		explained.Advice = fmt.Sprintf("%sif other members have a quorum, move the directory aside, run `coordd member replace %s`, and start this member with an empty data directory and --join; "+
+		explained.Advice = fmt.Sprintf("%sif other members have a quorum, move the directory aside, "+
+			"run `coordd member replace %s`, and start this member with an empty data directory and --join; "+
 			"without a quorum, keep this directory and %s", before, cfg.Name, withoutQuorum())
 		return &explained
 	}
-	switch there := reachableMembers(ctx, raft.ClusterID{}, others); {
-	case len(there) > len(cfg.Peers)/2:
-		explained.Advice = fmt.Sprintf("%sa quorum is reachable (%s) and has this member's data: move the directory aside, run `coordd member replace %s`, and start this member with an empty data directory and --join",
-			before, strings.Join(config.MemberNames(there), " and "), cfg.Name)
-	case len(there) > 0:
-		explained.Advice = fmt.Sprintf("%sthe reachable members (%s) are not a quorum: %s", before, strings.Join(config.MemberNames(there), " and "), adviceKeep+withoutQuorum())
+	switch reachable := reachableMembers(ctx, raft.ClusterID{}, others); {
+	case len(reachable) > len(cfg.Peers)/2:
+		explained.Advice = fmt.Sprintf("%sa quorum is reachable (%s) and has this member's data: move the directory "+
+			"aside, run `coordd member replace %s`, and start this member with an empty data directory and --join",
+			before, strings.Join(config.MemberNames(reachable), " and "), cfg.Name)
+	case len(reachable) > 0:
+		explained.Advice = fmt.Sprintf("%sthe reachable members (%s) are not a quorum: %s",
+			before, strings.Join(config.MemberNames(reachable), " and "), adviceKeep+withoutQuorum())
 	default:
 		explained.Advice = fmt.Sprintf("%sno other member is reachable: %s", before, adviceKeep+withoutQuorum())
 	}
@@ -206,20 +218,24 @@ func ExplainOpenError(ctx context.Context, cfg *config.Config, err error) error 
 // explainForeignDir reports the address that --peers lists for the directory's owner. It does not
 // advise adopting the owner's name, because after a machine is cloned or disks are swapped, that
 // would run the same member twice.
-func explainForeignDir(ctx context.Context, cfg *config.Config, refused *badgerlog.RefusedError) error {
+func explainForeignDir(ctx context.Context, cfg *config.Config, rejection *badgerlog.RefusedError) error {
 	owner, err := badgerlog.Identify(cfg.DataDir)
 	other := cfg.Peer(owner.MemberName)
 	if err != nil || owner.ClusterName != cfg.Cluster || other == nil || other.Name == cfg.Name {
-		return refused
+		return rejection
 	}
-	explained := *refused
-	if len(reachableMembers(ctx, raft.ClusterID{}, []raft.Member{{ID: owner.Member, Name: other.Name, Address: other.Address}})) > 0 {
-		explained.Advice = fmt.Sprintf("%s is running at %s, so this directory is a copy or a misplaced disk: use a separate --data-dir for this member", other.Name, other.Address)
+	explained := *rejection
+	member := raft.Member{ID: owner.Member, Name: other.Name, Address: other.Address}
+	if len(reachableMembers(ctx, raft.ClusterID{}, []raft.Member{member})) > 0 {
+		explained.Advice = fmt.Sprintf("%s is running at %s, so this directory is a copy or a misplaced disk: "+
+			"use a separate --data-dir for this member", other.Name, other.Address)
 	} else {
-		explained.Advice = fmt.Sprintf("the directory is intact, but --peers lists %s at %s: move the directory to that host, and use a separate --data-dir for this member", other.Name, other.Address)
+		explained.Advice = fmt.Sprintf("the directory is intact, but --peers lists %s at %s: "+
+			"move the directory to that host, and use a separate --data-dir for this member", other.Name, other.Address)
 	}
 	return &explained
 }
 
 // adviceKeep begins the advice for a corrupt directory that may still be needed.
-const adviceKeep = "start the other members first, and keep this directory, which may hold the only copy of some data; if quorum is permanently lost, "
+const adviceKeep = "start the other members first, and keep this directory, " +
+	"which may hold the only copy of some data; if quorum is permanently lost, "

@@ -52,12 +52,12 @@ func TestProbeFailureIsAbsenceOnlyIfRefused(t *testing.T) {
 	t.Parallel()
 	for cause, want := range map[error]state{
 		syscall.ECONNREFUSED:   absent,
-		os.ErrDeadlineExceeded: silent,
-		syscall.EHOSTUNREACH:   silent,
-		syscall.ENETUNREACH:    silent, // from a router, because this host has a route to the address
-		syscall.EACCES:         hidden,
-		syscall.EMFILE:         hidden,
-		syscall.EADDRNOTAVAIL:  hidden,
+		os.ErrDeadlineExceeded: unresponsive,
+		syscall.EHOSTUNREACH:   unresponsive,
+		syscall.ENETUNREACH:    unresponsive, // from a router, because this host has a route to the address
+		syscall.EACCES:         inconclusive,
+		syscall.EMFILE:         inconclusive,
+		syscall.EADDRNOTAVAIL:  inconclusive,
 	} {
 		err := &net.OpError{Op: "dial", Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}, Err: cause}
 		if got := classifyFailure(err).state; got != want {

@@ -15,7 +15,8 @@ type counter struct {
 }
 
 func (c *counter) add(n int) {
-	if c.done += int64(n); c.progress != nil {
+	c.done += int64(n)
+	if c.progress != nil && n > 0 {
 		c.progress(c.phase, c.done, c.total)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/node"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
@@ -35,12 +36,13 @@ type RecoverOptions struct {
 }
 
 // ErrLossNotAccepted is returned by Recover when AcceptLoss is not set.
-var ErrLossNotAccepted = errors.New("recovery discards data that is stored only on the other members; pass --accept-loss if those members are permanently lost")
+var ErrLossNotAccepted = errors.New("recovery discards data that is stored only on the other members; " +
+	"pass --accept-loss if those members are permanently lost")
 
 // Files of an unfinished recovery. recoverReady marks that the new directory is complete and only
 // needs to be moved. recoverCleared marks that all old files have been moved away.
 const (
-	recoverMade    = "made"
+	recoverCreated = "made"
 	recoverReady   = "ready"
 	recoverCleared = "cleared"
 )
@@ -113,12 +115,12 @@ func pendingRecovery(work string) (*NewCluster, error) {
 // beginRecovery stages the new directory. It does not modify the old directory, except for the
 // crash recovery that any normal start performs.
 func beginRecovery(ctx context.Context, o RecoverOptions, dir, work string) (*NewCluster, error) {
-	s, err := readMember(dir)
+	s, err := readMember(ctx, dir)
 	if err != nil {
 		return nil, explainUnrecoverable(dir, err)
 	}
 	if !o.Force {
-		if err := rejectIfMajorityReachable(ctx, &s.meta.Config, &s.member, o.Warn); err != nil {
+		if err := rejectIfMajorityReachable(ctx, &s.recovery.Meta.Config, &s.member, o.Warn); err != nil {
 			return nil, err
 		}
 	}
@@ -126,14 +128,16 @@ func beginRecovery(ctx context.Context, o RecoverOptions, dir, work string) (*Ne
 		s.member.Address = o.Address
 	}
 	s.member.Address = cmp.Or(s.member.Address, config.DefaultPeerListen)
-	if s.domain = o.Domain; s.domain == 0 {
-		s.domain = drawDomain(s.machine.Live().Domain())
+	s.domain = o.Domain
+	if s.domain == 0 {
+		s.domain = randomDomainAbove(s.machine.Live().Domain())
 	}
-	r, err := s.create(ctx, filepath.Join(work, recoverMade))
+	r, err := s.create(ctx, filepath.Join(work, recoverCreated))
 	if err != nil {
 		return nil, err
 	}
-	r.DataDir, r.Backup = dir, filepath.Join(dir, backupPrefix+time.Now().UTC().Format("20060102T150405Z"))
+	r.DataDir = dir
+	r.Backup = filepath.Join(dir, backupPrefix+time.Now().UTC().Format("20060102T150405Z"))
 	b, err := json.Marshal(r)
 	if err != nil {
 		return nil, err
@@ -141,11 +145,11 @@ func beginRecovery(ctx context.Context, o RecoverOptions, dir, work string) (*Ne
 	return r, writeDurably(filepath.Join(work, recoverReady), b)
 }
 
-// drawDomain returns a random domain that is greater than old and above the range that new clusters
-// use. It picks from the lowest eighth of the remaining range, or from the next 256 domains if that
-// range is larger, which leaves room for hundreds of consecutive recoveries. It returns 0 if old is
-// the highest domain.
-func drawDomain(old uint16) uint16 {
+// randomDomainAbove returns a random domain that is greater than old and above the range that new
+// clusters use. It picks from the lowest eighth of the remaining range, or from the next 256
+// domains if that range is larger, which leaves room for hundreds of consecutive recoveries. It
+// returns 0 if old is the highest domain.
+func randomDomainAbove(old uint16) uint16 {
 	above := uint32(max(old, math.MaxInt16))
 	left := math.MaxUint16 - above
 	if left == 0 {
@@ -173,7 +177,7 @@ func endRecovery(r *NewCluster, work string) error {
 			return err
 		}
 	}
-	if err := moveIn(filepath.Join(work, recoverMade), r.DataDir); err != nil {
+	if err := moveIn(filepath.Join(work, recoverCreated), r.DataDir); err != nil {
 		return err
 	}
 	// A retry that found recoverReady without recoverCleared would move the new files out.
@@ -207,37 +211,33 @@ func writeDurably(path string, b []byte) error {
 }
 
 // readMember loads the snapshot and the whole log of a data directory.
-func readMember(dir string) (*seed, error) {
+func readMember(ctx context.Context, dir string) (*seed, error) {
 	id, err := badgerlog.Identify(dir)
 	if err != nil {
 		return nil, err
 	}
-	log, err := badgerlog.Open(badgerlog.Options{Dir: dir, ClusterName: id.ClusterName, Member: id.Member, MemberName: id.MemberName, AcceptLoss: true})
+	log, err := badgerlog.Open(badgerlog.Options{
+		Dir:         dir,
+		ClusterName: id.ClusterName,
+		Member:      id.Member,
+		MemberName:  id.MemberName,
+		AcceptLoss:  true,
+	})
 	if err != nil {
 		return nil, err
 	}
 	defer log.Close()
-	st := log.State()
-	if st.Last == 0 {
+	if log.State().Last == 0 {
 		return nil, fmt.Errorf("nothing to recover in %s: the log is empty", dir)
 	}
-	s := &seed{cluster: id.ClusterName, member: raft.Member{ID: id.Member, Name: id.MemberName}, machine: machine.New()}
-	if err := s.readSnapshot(filepath.Join(dir, SnapshotsDir), st.Base.Last); err != nil {
+	state, err := loadSurvivor(ctx, log, filepath.Join(dir, SnapshotsDir))
+	if err != nil {
 		return nil, err
 	}
-	if err := s.replay(log, st.Last); err != nil {
-		return nil, err
-	}
-	position := s.meta.Mark() // an installed snapshot may be ahead of the log
-	if st.Last > position.Last {
-		if position, err = log.Position(st.Last); err != nil {
-			return nil, err
-		}
-	}
-	v := s.machine.Live()
-	s.meta = raft.SnapshotMeta{Index: v.Index(), Term: position.LastTerm, Time: v.Now(), Hash: position.Hash, Config: s.meta.Config}
-	if me, ok := s.meta.Config.Member(id.Member); ok {
-		s.member.Address, s.member.Metadata = me.Address, me.Metadata
+	s := &seed{loadedState: state, cluster: id.ClusterName, member: raft.Member{ID: id.Member, Name: id.MemberName}}
+	if me, ok := state.recovery.Meta.Config.Member(id.Member); ok {
+		s.member.Address = me.Address
+		s.member.Metadata = me.Metadata
 	}
 	return s, log.Close()
 }
@@ -245,69 +245,25 @@ func readMember(dir string) (*seed, error) {
 // errNoSnapshot reports that the compacted part of a log is lost.
 var errNoSnapshot = errors.New("no intact snapshot covers those entries")
 
-// readSnapshot restores the newest intact snapshot that covers the log's base index, as a starting
-// node does.
-func (s *seed) readSnapshot(dir string, base uint64) error {
-	if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) && base == 0 {
-		return nil
-	}
-	snaps, err := snapstore.Open(snapstore.Options{Dir: dir})
-	if err != nil {
-		return err
-	}
-	defer snaps.Close()
-	for _, info := range snaps.List() {
-		if info.Meta.Index < base {
-			break
-		}
-		if err := s.restoreFrom(snaps, &info.Meta); !errors.Is(err, storage.ErrSnapshotDamaged) {
-			return err
-		}
-	}
-	if base == 0 {
-		return nil
-	}
-	return fmt.Errorf("%s: the log is compacted through index %d, but %w", dir, base, errNoSnapshot)
-}
-
-// restoreFrom replaces the state with that of one snapshot. On failure, the state is unchanged.
-func (s *seed) restoreFrom(snaps *snapstore.Store, meta *raft.SnapshotMeta) error {
-	r, err := snaps.Open(meta.Index, meta.Term)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	m, err := restoreMachine(r, nil)
-	if err != nil {
-		return fmt.Errorf("snapshot at index %d: %w", meta.Index, err)
-	}
-	s.machine = m
-	s.meta = r.Info().Meta
-	return nil
-}
-
-// replay applies the log entries that follow the current state.
-func (s *seed) replay(log storage.Log, last uint64) error {
-	const chunk = 4 << 20
-	for next := s.machine.Live().Index() + 1; next <= last; {
-		entries, err := log.Entries(next, last+1, chunk)
+// loadSurvivor loads a log and the snapshots in dir, without creating dir.
+func loadSurvivor(ctx context.Context, log storage.Log, dir string) (*loadedState, error) {
+	var snaps storage.Snapshots
+	if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
+		snaps, err = snapstore.Open(snapstore.Options{Dir: dir})
 		if err != nil {
-			return fmt.Errorf("failed to read log: %w", err)
+			return nil, err
 		}
-		for i := range entries {
-			e := &entries[i]
-			r := s.machine.Apply(machine.Entry{Index: e.Index, Term: e.Term, Time: e.Time, Wall: e.Wall, Command: e.Kind == raft.EntryCommand, Data: e.Data})
-			if r.Err != nil {
-				return fmt.Errorf("entry %d: %w", e.Index, r.Err)
-			}
-			if e.Kind != raft.EntryConfig {
-				continue
-			}
-			if s.meta.Config, err = raft.DecodeConfiguration(e.Data); err != nil {
-				return fmt.Errorf("entry %d: %w", e.Index, err)
-			}
-		}
-		next += uint64(len(entries))
+		defer snaps.Close()
 	}
-	return nil
+	s := &loadedState{machine: machine.New()}
+	var err error
+	s.recovery, err = node.LoadSurvivor(ctx, log, snaps, s)
+	if errors.Is(err, storage.ErrCompacted) {
+		return nil, fmt.Errorf("%s: the log is compacted through index %d, but %w", dir, log.State().Base.Last, errNoSnapshot)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.recovery.Meta.Time = s.machine.Live().Now()
+	return s, s.checkPosition()
 }

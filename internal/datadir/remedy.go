@@ -17,7 +17,8 @@ import (
 // Recover needs a log that opens, and tolerates only the loss of the WAL.
 func adviceWithoutQuorum(dir string, owner badgerlog.Identity, cause error) string {
 	if errors.Is(cause, badgerlog.ErrJournalLost) {
-		return "run `coordd member recover --accept-loss` on the most up-to-date data directory, which can be this one; " +
+		return "run `coordd member recover --accept-loss` on the most up-to-date data directory, " +
+			"which can be this one; " +
 			"if the command rejects every directory, " + adviceRestore(dir, owner)
 	}
 	return adviceUnrecoverable(dir, owner)
@@ -37,11 +38,12 @@ func adviceRestore(dir string, owner badgerlog.Identity) string {
 		if err != nil {
 			continue // the advice must name only a file that Restore accepts
 		}
-		domain := drawDomain(s.Domain)
+		domain := randomDomainAbove(s.Domain)
 		if domain == 0 {
 			continue
 		}
-		return fmt.Sprintf("run `coordd snapshot restore %s --name %s --cluster %s --domain %d --data-dir NEW_DIR`, which discards the writes after index %d, or restore a newer backup",
+		return fmt.Sprintf("run `coordd snapshot restore %s --name %s --cluster %s --domain %d --data-dir NEW_DIR`, "+
+			"which discards the writes after index %d, or restore a newer backup",
 			path, cmp.Or(owner.MemberName, "NAME"), cmp.Or(owner.ClusterName, "CLUSTER"), domain, s.Index)
 	}
 	return "restore a backup with `coordd snapshot restore`"

@@ -13,9 +13,7 @@ import (
 
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/files"
-	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/raft"
-	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 )
 
@@ -131,16 +129,21 @@ func (o *RestoreOptions) restore(ctx context.Context) (*NewCluster, error) {
 
 // stage builds the new data directory in work.
 func (o *RestoreOptions) stage(ctx context.Context, work string) (*NewCluster, error) {
-	info, m, err := o.load()
+	state, err := o.load()
 	if err != nil {
 		return nil, err
 	}
-	s := &seed{cluster: o.Cluster, member: raft.Member{ID: config.MemberID(o.Cluster, o.Name), Name: o.Name, Address: o.Address},
-		domain: o.Domain, meta: info.Meta, machine: m, progress: o.Progress, size: info.Size}
+	state.progress = o.Progress
+	s := &seed{
+		cluster:     o.Cluster,
+		member:      raft.Member{ID: config.MemberID(o.Cluster, o.Name), Name: o.Name, Address: o.Address},
+		domain:      o.Domain,
+		loadedState: state,
+	}
 	return s.create(ctx, work)
 }
 
-func (o *RestoreOptions) load() (storage.SnapshotInfo, *machine.Machine, error) {
+func (o *RestoreOptions) load() (*loadedState, error) {
 	if o.Input != nil {
 		return loadStream(o.Input, o.File)
 	}
@@ -172,11 +175,19 @@ func (o *RestoreOptions) finishedRestore() (*NewCluster, error) {
 	if members := meta.Config.Members; state.Domain != o.Domain || len(members) != 1 || members[0].Address != o.Address {
 		return nil, nil
 	}
-	source, _, err := o.load()
-	if err != nil || source.Meta.Mark() != meta.Mark() || source.Meta.Config.ClusterID == meta.Config.ClusterID {
+	source, err := o.load()
+	if err != nil {
 		return nil, err
 	}
-	log, err := badgerlog.Open(badgerlog.Options{Dir: o.DataDir, ClusterName: id.ClusterName, Member: id.Member, MemberName: id.MemberName})
+	if from := &source.recovery.Meta; from.Mark() != meta.Mark() || from.Config.ClusterID == meta.Config.ClusterID {
+		return nil, nil
+	}
+	log, err := badgerlog.Open(badgerlog.Options{
+		Dir:         o.DataDir,
+		ClusterName: id.ClusterName,
+		Member:      id.Member,
+		MemberName:  id.MemberName,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -184,12 +195,23 @@ func (o *RestoreOptions) finishedRestore() (*NewCluster, error) {
 	if err := log.Close(); err != nil || st.Last != meta.Index || st.HardState.Term != meta.Term+1 {
 		return nil, err
 	}
-	return &NewCluster{Name: o.Name, Cluster: o.Cluster, ClusterID: meta.Config.ClusterID.String(), Address: o.Address,
-		Index: meta.Index, Term: meta.Term, Domain: o.Domain, Fence: state.Fence, Sequences: state.Sequences, Pools: state.Pools}, nil
+	return &NewCluster{
+		Name:      o.Name,
+		Cluster:   o.Cluster,
+		ClusterID: meta.Config.ClusterID.String(),
+		Address:   o.Address,
+		Index:     meta.Index,
+		Term:      meta.Term,
+		Domain:    o.Domain,
+		Fence:     state.Fence,
+		Sequences: state.Sequences,
+		Pools:     state.Pools,
+	}, nil
 }
 
 func (o *RestoreOptions) notEmpty(name string) error {
-	return config.Errorf("data-dir", "%s is not empty (contains %s): restore requires a new or empty directory", o.DataDir, name)
+	return config.Errorf("data-dir", "%s is not empty (contains %s): restore requires a new or empty directory",
+		o.DataDir, name)
 }
 
 // discardStaged deletes the files of an unfinished restore, including those that were already
@@ -211,5 +233,6 @@ func discardStaged(dir, work string) error {
 
 // isMemberFile reports whether a restore creates a file with this name before the hard-state file.
 func isMemberFile(name string) bool {
-	return slices.Contains([]string{"LOCK", "badger", "ballast", SnapshotsDir}, name) || strings.HasPrefix(name, "journal")
+	return slices.Contains([]string{"LOCK", "badger", "ballast", SnapshotsDir}, name) ||
+		strings.HasPrefix(name, "journal")
 }

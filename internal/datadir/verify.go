@@ -25,42 +25,25 @@ func Verify(ctx context.Context, from io.Reader, name string) (*SnapshotSummary,
 
 // InspectStream is like [Inspect] for a snapshot that is not in a file.
 func InspectStream(from io.Reader, name string) (*SnapshotSummary, error) {
-	info, m, err := loadStream(from, name)
+	s, err := loadStream(from, name)
 	if err != nil {
 		return nil, err
 	}
-	return summarize(name, &info, new(m.Live().Summary())), nil
-}
-
-// scanStream summarizes the state in a stream without loading the state.
-func scanStream(from io.Reader, name string) (info *storage.SnapshotInfo, state machine.Summary, err error) {
-	info, err = readStream(from, name, func(r io.Reader) (_ machine.Summary, err error) {
-		state, err = machine.Summarize(r)
-		return state, err
-	})
-	return info, state, err
+	return s.summary(name), nil
 }
 
 // loadStream restores a state machine from a stream.
-func loadStream(from io.Reader, name string) (storage.SnapshotInfo, *machine.Machine, error) {
-	var m *machine.Machine
-	info, err := readStream(from, name, func(r io.Reader) (_ machine.Summary, err error) {
-		if m, err = machine.Restore(r); err != nil {
-			return machine.Summary{}, err
-		}
-		return m.Live().Summary(), nil
-	})
+func loadStream(from io.Reader, name string) (*loadedState, error) {
+	from, err := rejectCompressed(from, name)
 	if err != nil {
-		return storage.SnapshotInfo{}, nil, err
+		return nil, err
 	}
-	return *info, m, nil
+	return loadBackup(from, name)
 }
 
-// readStream passes a snapshot's state to decode, and verifies the rest of the file. The result is
-// nil only if the header is invalid.
-func readStream(from io.Reader, name string, decode func(io.Reader) (machine.Summary, error)) (*storage.SnapshotInfo, error) {
-	counted := &countedReader{Reader: from}
-	buffered := bufio.NewReader(counted)
+// rejectCompressed returns a reader of the same bytes, unless the stream is compressed.
+func rejectCompressed(from io.Reader, name string) (io.Reader, error) {
+	buffered := bufio.NewReader(from)
 	head, err := buffered.Peek(compressionMagicBytes)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("snapshot %s: %w", name, err)
@@ -68,30 +51,41 @@ func readStream(from io.Reader, name string, decode func(io.Reader) (machine.Sum
 	if hasCompressionMagic(head) {
 		return nil, compressedError(name)
 	}
+	return buffered, nil
+}
+
+// scanStream verifies and summarizes a snapshot without loading the state. info is nil only if the
+// header is invalid.
+func scanStream(from io.Reader, name string) (info *storage.SnapshotInfo, state machine.Summary, err error) {
+	counted := &countedReader{Reader: from}
+	buffered, err := rejectCompressed(counted, name)
+	if err != nil {
+		return nil, state, err
+	}
 	meta, data, err := snapstore.OpenStream(buffered, name)
 	if err != nil {
-		return nil, err
+		return nil, state, err
 	}
-	info := &storage.SnapshotInfo{Meta: meta}
-	state, stateErr := decode(data)
+	info = &storage.SnapshotInfo{Meta: meta}
+	state, stateErr := machine.Summarize(data)
 	// The file's checksums distinguish damage from a state that this release cannot decode.
 	trailing, err := io.Copy(io.Discard, data)
 	if err != nil {
-		return info, err
+		return info, state, err
 	}
 	info.Size = counted.done
 	switch {
 	case stateErr != nil:
 		err = stateErr
 	case trailing > 0:
-		err = fmt.Errorf("%w: trailing data after the state", storage.ErrSnapshotDamaged)
+		err = errTrailingData
 	default:
 		err = checkPosition(&meta, state.Index, state.Term)
 	}
 	if err != nil {
-		return info, fmt.Errorf("snapshot %s: %w", name, err)
+		return info, state, fmt.Errorf("snapshot %s: %w", name, err)
 	}
-	return info, nil
+	return info, state, nil
 }
 
 // cancelableReader fails once its context is done.

@@ -11,8 +11,10 @@ import (
 )
 
 // localErrors are the results of a firewall, a security policy or exhausted resources.
-var localErrors = []error{syscall.EACCES, syscall.EPERM, syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM,
-	syscall.EADDRNOTAVAIL, syscall.EAFNOSUPPORT, syscall.ENETDOWN}
+var localErrors = []error{
+	syscall.EACCES, syscall.EPERM, syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM,
+	syscall.EADDRNOTAVAIL, syscall.EAFNOSUPPORT, syscall.ENETDOWN,
+}
 
 // Local reports whether a connection attempt failed on this host, before any packet was sent.
 func Local(err error) bool {
@@ -40,5 +42,6 @@ func hasRoute(remote *net.TCPAddr) bool {
 
 // LacksIPv6 reports whether the dial of addr failed as it does on a host without IPv6.
 func LacksIPv6(addr netip.Addr, err error) bool {
-	return addr.Unmap().Is6() && (errors.Is(err, syscall.EAFNOSUPPORT) || errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.ENETUNREACH))
+	return addr.Unmap().Is6() && (errors.Is(err, syscall.EAFNOSUPPORT) || errors.Is(err, syscall.EADDRNOTAVAIL) ||
+		errors.Is(err, syscall.ENETUNREACH))
 }

@@ -63,7 +63,12 @@ func (h *Hosts) Resolve(ctx context.Context, name string) ([]netip.Addr, error) 
 	case <-l.done:
 	case <-ctx.Done():
 		err := ctx.Err()
-		return nil, &net.DNSError{UnwrapErr: err, Err: "no response from the name server", Name: name, IsTimeout: err == context.DeadlineExceeded}
+		return nil, &net.DNSError{
+			UnwrapErr: err,
+			Err:       "no response from the name server",
+			Name:      name,
+			IsTimeout: err == context.DeadlineExceeded,
+		}
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -73,22 +78,22 @@ func (h *Hosts) Resolve(ctx context.Context, name string) ([]netip.Addr, error) 
 	return l.addrs, l.err
 }
 
-// ResolveOrRecall is like Resolve, but returns the name's previous addresses if the lookup fails or
+// ResolveOrCached is like Resolve, but returns the name's previous addresses if the lookup fails or
 // takes longer than wait. The caller must verify the identity of the host that it reaches.
-func (h *Hosts) ResolveOrRecall(ctx context.Context, name string, wait time.Duration) ([]netip.Addr, error) {
-	if len(h.recall(name)) > 0 {
+func (h *Hosts) ResolveOrCached(ctx context.Context, name string, wait time.Duration) ([]netip.Addr, error) {
+	if len(h.cached(name)) > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, wait)
 		defer cancel()
 	}
 	addrs, err := h.Resolve(ctx, name)
-	if known := h.recall(name); err != nil && len(known) > 0 {
+	if known := h.cached(name); err != nil && len(known) > 0 {
 		return known, nil
 	}
 	return addrs, err
 }
 
-func (h *Hosts) recall(name string) []netip.Addr {
+func (h *Hosts) cached(name string) []netip.Addr {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if entry := h.hosts[name]; entry != nil {

@@ -90,8 +90,8 @@ func TestHostsRecallsAddressesOnlyWithoutResult(t *testing.T) {
 			{"SERVFAIL after NXDOMAIN", 0, "", errServerFailure, "failed"},
 		} {
 			server.set(step.delay, step.addr, step.err)
-			if got := outcome(hosts.ResolveOrRecall(t.Context(), "n1", time.Second)); got != step.want {
-				t.Errorf("%s: ResolveOrRecall returned %s, want %s", step.name, got, step.want)
+			if got := outcome(hosts.ResolveOrCached(t.Context(), "n1", time.Second)); got != step.want {
+				t.Errorf("%s: ResolveOrCached returned %s, want %s", step.name, got, step.want)
 			}
 			time.Sleep(time.Minute) // virtual time
 		}

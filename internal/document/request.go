@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // IsJSON distinguishes the two body formats. No protobuf message of the protocol begins with '{':
@@ -50,14 +51,19 @@ func Decode(body []byte, m proto.Message) *coorddv1.Error {
 		if plain := TrimLeadingSpace(body); IsJSON(plain) {
 			return decodeJSON(plain, m)
 		}
-		return badRequest("request body is neither a JSON object nor the protobuf message %s", m.ProtoReflect().Descriptor().FullName())
+		return badRequest("request body is neither a JSON object nor the protobuf message %s",
+			m.ProtoReflect().Descriptor().FullName())
 	}
 	if unknown := m.ProtoReflect().GetUnknown(); len(unknown) > 0 {
 		num, _, _ := protowire.ConsumeField(unknown)
-		return badRequest("unknown field number %d in %s (or the body is not protobuf; JSON must start with {)",
+		return unknownFieldError("unknown field number %d in %s (or the body is not protobuf; JSON must start with {)",
 			max(num, 0), m.ProtoReflect().Descriptor().FullName())
 	}
 	return nil
+}
+
+func unknownFieldError(format string, args ...any) *coorddv1.Error {
+	return verb.WithReason(badRequest(format, args...), verb.ReasonUnknownField)
 }
 
 const invalidJSON = "invalid JSON body: "
@@ -70,7 +76,7 @@ func decodeJSON(body []byte, m proto.Message) *coorddv1.Error {
 		return checkZeroCount(body, m)
 	}
 	if f := unknownField.FindStringSubmatch(err.Error()); f != nil {
-		return badRequest("unknown field %s", Quote(f[1]))
+		return unknownFieldError("unknown field %s", Quote(f[1]))
 	}
 	text := invalidField(body, m)
 	if text == "" {
@@ -88,12 +94,12 @@ func invalidField(body []byte, m proto.Message) string {
 	known := m.ProtoReflect().Descriptor().Fields()
 	for i := range known.Len() {
 		f := known.Get(i)
-		v, given := fields[string(f.Name())]
-		if !given {
+		v, present := fields[string(f.Name())]
+		if !present {
 			continue
 		}
-		alone, _ := json.Marshal(map[string]json.RawMessage{string(f.Name()): v}) // v is valid JSON
-		if protojson.Unmarshal(alone, m.ProtoReflect().New().Interface()) != nil {
+		singleField, _ := json.Marshal(map[string]json.RawMessage{string(f.Name()): v}) // v is valid JSON
+		if protojson.Unmarshal(singleField, m.ProtoReflect().New().Interface()) != nil {
 			return expectedFormat(f, v)
 		}
 	}

@@ -26,7 +26,12 @@ type Status struct {
 // the first node.
 func NewStatus(nodes []*coorddv1.NodeStatus) *Status {
 	best := nodes[0]
-	st := &Status{Cluster: best.GetCluster(), Active: best.GetActive(), Proposed: best.GetProposed(), Members: best.GetMembers()}
+	st := &Status{
+		Cluster:  best.GetCluster(),
+		Active:   best.GetActive(),
+		Proposed: best.GetProposed(),
+		Members:  best.GetMembers(),
+	}
 	if st.Active == nil {
 		st.Active = []string{}
 	}
@@ -40,8 +45,8 @@ func NewStatus(nodes []*coorddv1.NodeStatus) *Status {
 	}
 	slices.SortStableFunc(nodes, func(a, b *coorddv1.NodeStatus) int {
 		// Sort a rejected duplicate after the real member.
-		refused := func(n *coorddv1.NodeStatus) int { return min(len(n.GetRefusedBy()), 1) }
-		return cmp.Or(strings.Compare(a.GetName(), b.GetName()), refused(a)-refused(b))
+		rejected := func(n *coorddv1.NodeStatus) int { return min(len(n.GetRefusedBy()), 1) }
+		return cmp.Or(strings.Compare(a.GetName(), b.GetName()), rejected(a)-rejected(b))
 	})
 	st.Nodes = nodes
 	st.measureLag()
@@ -51,18 +56,18 @@ func NewStatus(nodes []*coorddv1.NodeStatus) *Status {
 // measureLag sets each node's lag relative to the highest commit index of any node, because a
 // node's own commit index may be stale. Nodes of other clusters are skipped.
 func (st *Status) measureLag() {
-	ours := func(n *coorddv1.NodeStatus) bool {
+	inCluster := func(n *coorddv1.NodeStatus) bool {
 		id := n.GetCluster().GetId()
 		return n.GetReachable() && (id == "" || id == st.Cluster.GetId())
 	}
 	committed := uint64(0)
 	for _, n := range st.Nodes {
-		if ours(n) {
+		if inCluster(n) {
 			committed = max(committed, n.GetCommitIndex())
 		}
 	}
 	for _, n := range st.Nodes {
-		if ours(n) {
+		if inCluster(n) {
 			n.Lag = committed - min(n.GetAppliedIndex(), committed)
 		}
 	}
@@ -75,7 +80,14 @@ func (st *Status) MarshalJSON() ([]byte, error) {
 		Nodes    []json.RawMessage `json:"nodes"`
 		Active   []string          `json:"active"`
 		Proposed []string          `json:"proposed"`
+		// An unreachable node reports no role, so a reader needs this list to count the voters.
+		Learners []string `json:"learners,omitempty"`
 	}{Active: st.Active, Proposed: st.Proposed}
+	for _, m := range st.Members {
+		if m.GetRole() == "learner" {
+			doc.Learners = append(doc.Learners, m.GetName())
+		}
+	}
 	var err error
 	if doc.Cluster, err = From(st.Cluster); err != nil {
 		return nil, err

@@ -52,7 +52,8 @@ func Parse(text string) (time.Duration, error) {
 		if !ok {
 			return 0, ErrRange
 		}
-		if sum, text = sum+term, rest[end:]; text == "" {
+		sum, text = sum+term, rest[end:]
+		if text == "" {
 			break
 		}
 	}

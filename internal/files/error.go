@@ -12,17 +12,19 @@ import (
 
 // Error is an operating system error with its cause and remedy.
 type Error struct {
-	Err error  // original error
-	Why string // cause
-	Do  string // remedy
-	// Passes reports that the error may be transient, as when a disk is mounted late.
-	Passes bool
+	Err    error // original error
+	Cause  string
+	Remedy string
+	// Transient reports that the error may be transient, as when a disk is mounted late.
+	Transient bool
+	// Denied reports a permission error, even if Err has only the text of one.
+	Denied bool
 
-	alone bool // the explanation was built without a directory
+	withoutDir bool // the explanation was built without a directory
 }
 
 // Error implements error.
-func (e *Error) Error() string { return e.Why + " (" + e.Do + ")" }
+func (e *Error) Error() string { return e.Cause + " (" + e.Remedy + ")" }
 
 // Unwrap returns the original error.
 func (e *Error) Unwrap() error { return e.Err }
@@ -41,7 +43,7 @@ func Explain(err error) error {
 // so ExplainIn also matches errors by text and then searches dir for the affected file.
 func ExplainIn(dir string, err error) *Error {
 	var e *Error
-	if err == nil || errors.As(err, &e) && (dir == "" || !e.alone) {
+	if err == nil || errors.As(err, &e) && (dir == "" || !e.withoutDir) {
 		return e
 	}
 	if e != nil {
@@ -57,38 +59,55 @@ func ExplainIn(dir string, err error) *Error {
 	if path == "" && no != syscall.EMFILE && no != syscall.ENFILE { // a network or process error
 		return nil
 	}
-	e, what := &Error{Err: err}, path
+	e, subject := &Error{Err: err}, path
 	switch no {
 	case syscall.EACCES, syscall.EPERM:
-		e.Why, e.Do = explainDenied(dir, path)
-		e.alone = dir == ""
+		e.Denied = true
+		e.Cause, e.Remedy = explainDenied(dir, path)
+		e.withoutDir = dir == ""
 	case syscall.EROFS:
-		e.Why = "the file system of " + what + " is mounted read-only"
-		e.Do = "remount it read-write; if the kernel made it read-only after an error, check dmesg and the disk first"
+		e.Cause = "the file system of " + subject + " is mounted read-only"
+		e.Remedy = "remount it read-write; if the kernel made it read-only after an error, check dmesg and the disk first"
 	case syscall.EMFILE:
-		e.Why, e.Do = "this process has too many open files", "raise the limit with LimitNOFILE= in the systemd unit or `ulimit -n`, then restart"
+		e.Cause = "this process has too many open files"
+		e.Remedy = "raise the limit with LimitNOFILE= in the systemd unit or `ulimit -n`, then restart"
 	case syscall.ENFILE:
-		e.Why, e.Do, e.Passes = "the system has too many open files", "stop the processes that hold them or raise fs.file-max, then restart", true
+		e.Cause = "the system has too many open files"
+		e.Remedy = "stop the processes that hold them or raise fs.file-max, then restart"
+		e.Transient = true
 	case syscall.ENOSPC:
-		e.Why, e.Do, e.Passes = "no space left for "+what, "free up space or inodes as shown by `df` and `df -i`, then restart", true
+		e.Cause = "no space left for " + subject
+		e.Remedy = "free up space or inodes as shown by `df` and `df -i`, then restart"
+		e.Transient = true
 	case syscall.EDQUOT:
-		e.Why, e.Do, e.Passes = "this user's disk quota for "+what+" is exhausted", "free up space or raise the quota, then restart", true
+		e.Cause = "this user's disk quota for " + subject + " is exhausted"
+		e.Remedy = "free up space or raise the quota, then restart"
+		e.Transient = true
 	case syscall.EIO:
-		e.Why = "the disk that holds " + what + " reported an input/output error"
-		e.Do = "check dmesg, the disk and its connection; the data may be intact, so copy it before any repair"
-		e.Passes = true
+		e.Cause = "the disk that holds " + subject + " reported an input/output error"
+		e.Remedy = "check dmesg, the disk and its connection; the data may be intact, so copy it before any repair"
+		e.Transient = true
 	case syscall.ENOMEM:
-		e.Why, e.Do, e.Passes = "out of memory while opening "+what, "free up memory or raise the memory limit of the process, then restart", true
-	case syscall.ESTALE, syscall.ETIMEDOUT, syscall.ENOTCONN, syscall.EHOSTDOWN, syscall.EHOSTUNREACH, syscall.ENXIO, syscall.ENODEV:
-		e.Why, e.Do, e.Passes = "the file system of "+what+" is not responding", "check its server or device, remount it, then restart", true
+		e.Cause = "out of memory while opening " + subject
+		e.Remedy = "free up memory or raise the memory limit of the process, then restart"
+		e.Transient = true
+	case syscall.ESTALE, syscall.ETIMEDOUT, syscall.ENOTCONN, syscall.EHOSTDOWN, syscall.EHOSTUNREACH,
+		syscall.ENXIO, syscall.ENODEV:
+		e.Cause = "the file system of " + subject + " is not responding"
+		e.Remedy = "check its server or device, remount it, then restart"
+		e.Transient = true
 	case syscall.ENOLCK:
-		e.Why, e.Do, e.Passes = "the file system of "+what+" cannot provide file locks", "check the lock service on its server, or use a local disk", true
+		e.Cause = "the file system of " + subject + " cannot provide file locks"
+		e.Remedy = "check the lock service on its server, or use a local disk"
+		e.Transient = true
 	case syscall.ENOENT:
 		link, target := danglingAt(path)
 		if link == "" {
 			return nil
 		}
-		e.Why, e.Do, e.Passes = fmt.Sprintf("%s is a symlink to %s, which does not exist", link, target), "if the target is on a separate disk, mount it, then restart", true
+		e.Cause = fmt.Sprintf("%s is a symlink to %s, which does not exist", link, target)
+		e.Remedy = "if the target is on a separate disk, mount it, then restart"
+		e.Transient = true
 	default:
 		return nil
 	}
@@ -97,8 +116,10 @@ func ExplainIn(dir string, err error) *Error {
 
 // knownErrnos lists the errors that are also matched by message. No message may be a substring of a
 // later entry's message.
-var knownErrnos = []syscall.Errno{syscall.EACCES, syscall.EPERM, syscall.EROFS, syscall.ENFILE, syscall.EMFILE, syscall.ENOSPC, syscall.EDQUOT, syscall.EIO,
-	syscall.ENOMEM, syscall.ESTALE, syscall.ENOTCONN, syscall.ENOLCK}
+var knownErrnos = []syscall.Errno{
+	syscall.EACCES, syscall.EPERM, syscall.EROFS, syscall.ENFILE, syscall.EMFILE, syscall.ENOSPC,
+	syscall.EDQUOT, syscall.EIO, syscall.ENOMEM, syscall.ESTALE, syscall.ENOTCONN, syscall.ENOLCK,
+}
 
 func errnoOf(dir string, err error) (no syscall.Errno) {
 	if errors.As(err, &no) {

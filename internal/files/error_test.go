@@ -46,7 +46,7 @@ func TestSymlinkToUnmountedTarget(t *testing.T) {
 	}
 	for _, path := range []string{link, filepath.Join(link, "badger", "MANIFEST")} {
 		_, err := os.ReadFile(path)
-		if e := ExplainIn("", err); e == nil || !e.Passes || !strings.Contains(e.Error(), link+" is a symlink to /nowhere/disk, which does not exist") {
+		if e := ExplainIn("", err); e == nil || !e.Transient || !strings.Contains(e.Error(), link+" is a symlink to /nowhere/disk, which does not exist") {
 			t.Errorf("%s: %v", path, e)
 		}
 	}

@@ -17,18 +17,23 @@ func NotMounted(dir string) error {
 		return nil // no mount information on this system
 	}
 	table, _ := os.ReadFile("/etc/fstab") // a missing file is treated as empty
-	wanted := wantedIn(string(table))
+	configured := fstabMountPoints(string(table))
 	units, _ := filepath.Glob("/etc/systemd/system/*.mount")
 	for _, u := range units {
 		text, _ := os.ReadFile(u)
-		wanted = append(wanted, wantedByUnit(string(text))...)
+		configured = append(configured, unitMountPoints(string(text))...)
 	}
-	point := missingMount(resolveLinks(dir), wanted, mountedIn(string(mounted)))
+	point := missingMount(resolveLinks(dir), configured, mountedIn(string(mounted)))
 	if point == "" {
 		return nil
 	}
-	return &Error{Err: os.ErrNotExist, Why: fmt.Sprintf("%s is configured as a mount point but is not mounted", point),
-		Do: "mount " + point + ", then restart; if the mount is obsolete, remove it from /etc/fstab or delete its .mount unit", Passes: true}
+	return &Error{
+		Err:   os.ErrNotExist,
+		Cause: fmt.Sprintf("%s is configured as a mount point but is not mounted", point),
+		Remedy: "mount " + point +
+			", then restart; if the mount is obsolete, remove it from /etc/fstab or delete its .mount unit",
+		Transient: true,
+	}
 }
 
 // resolveLinks resolves symlinks in the longest existing prefix of a path.
@@ -42,7 +47,7 @@ func resolveLinks(path string) string {
 }
 
 // missingMount returns the configured mount point of dir if it is not mounted, or "".
-func missingMount(dir string, wanted, mounted []string) string {
+func missingMount(dir string, configured, mounted []string) string {
 	deepest := func(points []string) (at string) {
 		for _, p := range points {
 			if len(p) > len(at) && within(dir, p) {
@@ -51,17 +56,18 @@ func missingMount(dir string, wanted, mounted []string) string {
 		}
 		return at
 	}
-	if want := deepest(wanted); want != "" && !slices.Contains(mounted, want) && len(deepest(mounted)) < len(want) {
-		return want
+	point := deepest(configured)
+	if point != "" && !slices.Contains(mounted, point) && len(deepest(mounted)) < len(point) {
+		return point
 	}
 	return ""
 }
 
 var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
-// wantedIn returns the mount points listed in a table in /etc/fstab format. Like mountedIn, it omits
-// directories that are bound onto themselves.
-func wantedIn(table string) (points []string) {
+// fstabMountPoints returns the mount points listed in a table in /etc/fstab format. Like mountedIn,
+// it omits directories that are bound onto themselves.
+func fstabMountPoints(table string) (points []string) {
 	for line := range strings.Lines(table) {
 		f := strings.Fields(line)
 		if len(f) >= 3 && !strings.HasPrefix(f[0], "#") && strings.HasPrefix(f[1], "/") && !samePath(f[0], f[1]) {
@@ -71,8 +77,8 @@ func wantedIn(table string) (points []string) {
 	return points
 }
 
-// wantedByUnit is like wantedIn, for a systemd mount unit.
-func wantedByUnit(unit string) []string {
+// unitMountPoints is like fstabMountPoints, for a systemd mount unit.
+func unitMountPoints(unit string) []string {
 	settings := make(map[string]string)
 	for line := range strings.Lines(unit) {
 		key, value, _ := strings.Cut(line, "=")
@@ -100,7 +106,12 @@ func mountedIn(info string) (points []string) {
 	mounts := make(map[string]mount)
 	for line := range strings.Lines(info) { // 36 35 98:0 /root /mount/point … options
 		if f := strings.Fields(line); len(f) >= 5 {
-			mounts[f[0]] = mount{parent: f[1], root: unescape.Replace(f[3]), point: unescape.Replace(f[4]), fileSystem: f[2] + " " + f[len(f)-1]}
+			mounts[f[0]] = mount{
+				parent:     f[1],
+				root:       unescape.Replace(f[3]),
+				point:      unescape.Replace(f[4]),
+				fileSystem: f[2] + " " + f[len(f)-1],
+			}
 		}
 	}
 	for id, m := range mounts {

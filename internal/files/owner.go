@@ -43,7 +43,7 @@ type accessDenial struct {
 }
 
 // explainDenied returns the cause and the remedy of a permission error, based on ownership.
-func explainDenied(dir, path string) (why, do string) {
+func explainDenied(dir, path string) (cause, remedy string) {
 	o := accessDenial{me: os.Geteuid(), dir: dir}
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -57,7 +57,9 @@ func explainDenied(dir, path string) (why, do string) {
 	if o.owner, known = ownerOf(info); err != nil || !known {
 		return "this process cannot access " + path, "give the user that runs the process read and write access"
 	}
-	o.path, o.mode, o.readable = path, info.Mode(), !info.Mode().IsRegular() && !info.IsDir() || canOpen(path, os.O_RDONLY)
+	o.path = path
+	o.mode = info.Mode()
+	o.readable = !info.Mode().IsRegular() && !info.IsDir() || canOpen(path, os.O_RDONLY)
 	if top, err := os.Stat(dir); dir != "" && err == nil {
 		o.dirOwner, _ = ownerOf(top)
 	}
@@ -66,7 +68,7 @@ func explainDenied(dir, path string) (why, do string) {
 
 // explain returns the cause and the remedy. It suggests chown only within the data directory, never
 // for a file that may rightly belong to another user.
-func (o *accessDenial) explain() (why, do string) {
+func (o *accessDenial) explain() (cause, remedy string) {
 	verb, bits := "write", "w"
 	switch {
 	case o.mode.IsDir() && (o.missing != "" || o.readable):
@@ -77,28 +79,32 @@ func (o *accessDenial) explain() (why, do string) {
 		verb, bits = "read", "r"
 	}
 	need := map[string]fs.FileMode{"w": 0o200, "r": 0o400, "rwx": 0o700}[bits]
-	why = fmt.Sprintf("this process runs as user %d and cannot %s %s, which is owned by user %d", o.me, verb, o.path, o.owner)
+	cause = fmt.Sprintf("this process runs as user %d and cannot %s %s, which is owned by user %d",
+		o.me, verb, o.path, o.owner)
 	inside := o.dir != "" && within(o.path, o.dir)
 	switch {
 	case o.owner == o.me && o.mode&need != need && inside:
-		return fmt.Sprintf("%s and has mode %04o", why, o.mode.Perm()), "chmod -R u+rwX " + o.dir
+		return fmt.Sprintf("%s and has mode %04o", cause, o.mode.Perm()), "chmod -R u+rwX " + o.dir
 	case o.owner == o.me && o.mode&need != need:
-		return fmt.Sprintf("%s and has mode %04o", why, o.mode.Perm()), "chmod u+" + bits + " " + o.path
+		return fmt.Sprintf("%s and has mode %04o", cause, o.mode.Perm()), "chmod u+" + bits + " " + o.path
 	case o.owner == o.me || o.me == 0:
-		return why + ", although its owner and mode allow it", "check for other restrictions: ReadWritePaths= or similar in the systemd unit, a security module (AppArmor, SELinux), " +
+		return cause + ", although its owner and mode allow it", "check for other restrictions: " +
+			"ReadWritePaths= or similar in the systemd unit, a security module (AppArmor, SELinux), " +
 			"file attributes (lsattr), or the file server"
 	case inside && o.dirOwner == o.me:
-		return why, fmt.Sprintf("chown -R %d %s", o.me, o.dir)
+		return cause, fmt.Sprintf("chown -R %d %s", o.me, o.dir)
 	case inside && o.dirOwner == 0: // usually after a start with sudo
-		return why, fmt.Sprintf("chown -R %d %s; or run as user 0 to keep the current owner", o.me, o.dir)
+		return cause, fmt.Sprintf("chown -R %d %s; or run as user 0 to keep the current owner", o.me, o.dir)
 	case inside:
-		return why, fmt.Sprintf("run as user %d; or, if that user no longer needs the directory, chown -R %d %s", o.dirOwner, o.me, o.dir)
+		return cause, fmt.Sprintf("run as user %d; or, if that user no longer needs the directory, chown -R %d %s",
+			o.dirOwner, o.me, o.dir)
 	case o.missing != "" && o.dir != "":
-		return why, fmt.Sprintf("choose a writable directory, or create this one as root: install -d -m 700 -o %d %s", o.me, o.dir)
+		return cause, fmt.Sprintf(
+			"choose a writable directory, or create this one as root: install -d -m 700 -o %d %s", o.me, o.dir)
 	case o.mode.IsDir():
-		return why, fmt.Sprintf("choose a location that user %d can access, or run as user %d", o.me, o.owner)
+		return cause, fmt.Sprintf("choose a location that user %d can access, or run as user %d", o.me, o.owner)
 	}
-	return why, fmt.Sprintf("run as user %d, or use a copy owned by user %d", o.owner, o.me)
+	return cause, fmt.Sprintf("run as user %d, or use a copy owned by user %d", o.owner, o.me)
 }
 
 func within(path, dir string) bool {

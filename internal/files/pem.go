@@ -27,9 +27,11 @@ func Certificates(text []byte) (list []*x509.Certificate, err error) {
 			}
 			list = append(list, cert)
 		case "TRUSTED CERTIFICATE":
-			return nil, errors.New("unsupported OpenSSL format TRUSTED CERTIFICATE: convert the file with `openssl x509 -in FILE`")
+			return nil, errors.New(
+				"unsupported OpenSSL format TRUSTED CERTIFICATE: convert the file with `openssl x509 -in FILE`")
 		case "PKCS7":
-			return nil, errors.New("unsupported PKCS #7 format: convert the file with `openssl pkcs7 -in FILE -print_certs`")
+			return nil, errors.New(
+				"unsupported PKCS #7 format: convert the file with `openssl pkcs7 -in FILE -print_certs`")
 		}
 	}
 	if len(list) == 0 {
@@ -60,9 +62,11 @@ func PrivateKey(text []byte) (*pem.Block, error) {
 	for _, b := range blocks {
 		switch {
 		case b.Type == "ENCRYPTED PRIVATE KEY", strings.Contains(b.Headers["Proc-Type"], "ENCRYPTED"):
-			return nil, errors.New("encrypted keys are not supported: decrypt the key with `openssl pkey -in FILE -out PLAIN`")
+			return nil, errors.New(
+				"encrypted keys are not supported: decrypt the key with `openssl pkey -in FILE -out PLAIN`")
 		case b.Type == "OPENSSH PRIVATE KEY":
-			return nil, errors.New("SSH keys are not supported: create a key with `coordd pki` or `openssl genpkey -algorithm ed25519`")
+			return nil, errors.New(
+				"SSH keys are not supported: create a key with `coordd pki` or `openssl genpkey -algorithm ed25519`")
 		case strings.HasSuffix(b.Type, "PRIVATE KEY"):
 			return b, nil
 		}
@@ -91,14 +95,15 @@ const pemBegin = "-----BEGIN "
 
 // pemBlocks returns all PEM blocks in a file, or an error if there are none. Explanatory text
 // between blocks is allowed, but a malformed block is not.
-func pemBlocks(text []byte, what string) (blocks []*pem.Block, err error) {
+func pemBlocks(text []byte, expected string) (blocks []*pem.Block, err error) {
 	plain := plainText(text)
 	if strings.TrimSpace(plain) == "" {
 		return nil, errors.New("file is empty")
 	}
 	parts := strings.Split(plain, pemBegin)
 	if len(parts) == 1 && text[0] == 0x30 { // an ASN.1 sequence
-		return nil, errors.New("file is in binary format (DER or PKCS #12), not PEM: convert it with `openssl x509`, `openssl pkey` or `openssl pkcs12`")
+		return nil, errors.New("file is in binary format (DER or PKCS #12), not PEM: " +
+			"convert it with `openssl x509`, `openssl pkey` or `openssl pkcs12`")
 	}
 	line := 1
 	for i, part := range parts {
@@ -118,14 +123,15 @@ func pemBlocks(text []byte, what string) (blocks []*pem.Block, err error) {
 		line += strings.Count(part, "\n")
 	}
 	if len(blocks) == 0 {
-		return nil, fmt.Errorf("no PEM-encoded %s in the file", what)
+		return nil, fmt.Errorf("no PEM-encoded %s in the file", expected)
 	}
 	return blocks, nil
 }
 
 var (
-	edge  = regexp.MustCompile(`(?i)\p{Pd}\s*(BEGIN|END)\s*((X509|TRUSTED|ENCRYPTED|RSA|EC|PRIVATE)\s*)*(CERTIFICATE|KEY)`)
-	coded = regexp.MustCompile(`^[A-Za-z0-9+/]{60,}=*$`)
+	pemBoundary = regexp.MustCompile(
+		`(?i)\p{Pd}\s*(BEGIN|END)\s*((X509|TRUSTED|ENCRYPTED|RSA|EC|PRIVATE)\s*)*(CERTIFICATE|KEY)`)
+	base64Line = regexp.MustCompile(`^[A-Za-z0-9+/]{60,}=*$`)
 )
 
 // unparsedError returns an error for the first line in text that looks like binary data or part of
@@ -133,11 +139,16 @@ var (
 func unparsedError(text string, first int) error {
 	for i, line := range strings.Split(text, "\n") {
 		switch {
-		case strings.Contains(line, "\uFFFD"), strings.ContainsFunc(line, func(r rune) bool { return !unicode.IsPrint(r) && !unicode.IsSpace(r) }):
-			return fmt.Errorf("line %d contains binary data: convert the appended certificate to PEM with `openssl x509 -inform DER`", first+i)
-		case edge.MatchString(line), coded.MatchString(line) && line != strings.ToUpper(line) && line != strings.ToLower(line):
+		case strings.Contains(line, "\uFFFD"),
+			strings.ContainsFunc(line, func(r rune) bool { return !unicode.IsPrint(r) && !unicode.IsSpace(r) }):
+			return fmt.Errorf(
+				"line %d contains binary data: convert the appended certificate to PEM with `openssl x509 -inform DER`",
+				first+i)
+		case pemBoundary.MatchString(line),
+			base64Line.MatchString(line) && line != strings.ToUpper(line) && line != strings.ToLower(line):
 			// Require mixed case, so that hex checksums do not match.
-			return fmt.Errorf("line %d is part of a PEM block with a malformed first or last line: expected -----BEGIN CERTIFICATE----- and -----END CERTIFICATE-----, "+
+			return fmt.Errorf("line %d is part of a PEM block with a malformed first or last line: "+
+				"expected -----BEGIN CERTIFICATE----- and -----END CERTIFICATE-----, "+
 				"with five dashes at each end", first+i)
 		}
 	}
@@ -153,7 +164,8 @@ func plainText(text []byte) string {
 			text = bytes.ReplaceAll(text, []byte(sign), nil)
 		}
 	}
-	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n", "\uFEFF", "").Replace(string(DecodeText(text))), "\n")
+	normalizer := strings.NewReplacer("\r\n", "\n", "\r", "\n", "\uFEFF", "")
+	lines := strings.Split(normalizer.Replace(string(DecodeText(text))), "\n")
 	for i, line := range lines {
 		lines[i] = strings.Trim(line, " \t\x1A") // 0x1A is the DOS end-of-file marker
 		if strings.HasPrefix(lines[i], "#") {

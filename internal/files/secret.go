@@ -27,7 +27,9 @@ func checkSecretMode(path string, mode fs.FileMode, gid int, ownGroup bool) erro
 	default:
 		return nil
 	}
-	return fmt.Errorf("%s has mode %04o, so %s: run chmod 600 %[1]s, or use mode 0640 or 0440 with a group of this process", path, mode, problem)
+	return fmt.Errorf(
+		"%s has mode %04o, so %s: run chmod 600 %[1]s, or use mode 0640 or 0440 with a group of this process",
+		path, mode, problem)
 }
 
 // inGroup reports whether gid is the effective or a supplementary group of this process.

@@ -14,8 +14,8 @@ import (
 // Metadata is a flag of the form k=v,... It preserves commas within values, and trims spaces
 // around keys and values.
 type Metadata struct {
-	pairs *map[string]string
-	given bool // the first Set replaces the default
+	pairs   *map[string]string
+	changed bool // the first Set replaces the default
 }
 
 // MetadataVar defines a metadata flag.
@@ -64,16 +64,17 @@ func (m *Metadata) Add(items []string) error {
 			return fmt.Errorf("%q must have the form key=value", item)
 		}
 		k = strings.TrimSpace(k)
-		if _, twice := pairs[k]; twice {
+		if _, duplicate := pairs[k]; duplicate {
 			return fmt.Errorf("duplicate key %q", k)
 		}
 		pairs[k] = strings.TrimSpace(v)
 	}
-	if m.given {
+	if m.changed {
 		maps.Copy(*m.pairs, pairs)
 		return nil
 	}
-	*m.pairs, m.given = pairs, true
+	*m.pairs = pairs
+	m.changed = true
 	return nil
 }
 
@@ -82,7 +83,8 @@ func (m *Metadata) Add(items []string) error {
 // quotes is not split.
 func splitPairs(text string) (items []string, err error) {
 	r := csv.NewReader(strings.NewReader(strings.TrimPrefix(text, "\uFEFF")))
-	r.FieldsPerRecord, r.LazyQuotes = -1, true
+	r.FieldsPerRecord = -1
+	r.LazyQuotes = true
 	lines, err := r.ReadAll()
 	if err != nil {
 		return nil, fmt.Errorf("must be k=v,...: %w", err)

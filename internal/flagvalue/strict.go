@@ -39,11 +39,11 @@ func Trim(f *pflag.Flag) {
 	}
 }
 
-// Words makes f match the words case-insensitively.
-func Words(f *pflag.Flag, words []string) { f.Value = wordValue{f.Value, words} }
+// Enum makes f match the words case-insensitively.
+func Enum(f *pflag.Flag, words []string) { f.Value = enumValue{f.Value, words} }
 
 // IsInteger reports whether text is a decimal integer.
-func IsInteger(text string) bool { return wholePattern.MatchString(text) }
+func IsInteger(text string) bool { return integerPattern.MatchString(text) }
 
 // Cause strips pflag's error prefix, which repeats the flag name and value.
 func Cause(err error) error {
@@ -56,9 +56,9 @@ func Cause(err error) error {
 
 // readers maps a flag type to a function that validates a value and normalizes it for pflag.
 var readers = map[string]func(string) (string, error){
-	"int": wholeNumber, "int32": wholeNumber, "int64": wholeNumber,
-	"uint": naturalNumber, "uint16": naturalNumber, "uint32": naturalNumber, "uint64": naturalNumber,
-	"float64": decimalNumber, "duration": durationText, "bool": Truth,
+	"int": normalizeInteger, "int32": normalizeInteger, "int64": normalizeInteger,
+	"uint": normalizeUnsigned, "uint16": normalizeUnsigned, "uint32": normalizeUnsigned, "uint64": normalizeUnsigned,
+	"float64": normalizeDecimal, "duration": durationText, "bool": NormalizeBool,
 }
 
 // reader passes a flag's value through read before setting it.
@@ -79,13 +79,13 @@ func (r reader) Set(text string) error {
 }
 
 var (
-	wholePattern   = regexp.MustCompile(`^[+-]?[0-9]+(_[0-9]+)*$`)
+	integerPattern = regexp.MustCompile(`^[+-]?[0-9]+(_[0-9]+)*$`)
 	decimalPattern = regexp.MustCompile(`^[+-]?([0-9]+(\.[0-9]*)?|\.[0-9]+)([eE][+-]?[0-9]+)?$`)
 )
 
-// wholeNumber validates an integer and strips leading zeros, which pflag would treat as octal.
-func wholeNumber(text string) (string, error) {
-	if !wholePattern.MatchString(text) {
+// normalizeInteger validates an integer and strips leading zeros, which pflag would treat as octal.
+func normalizeInteger(text string) (string, error) {
+	if !integerPattern.MatchString(text) {
 		return "", errors.New("must be a decimal integer, such as 5000")
 	}
 	digits := strings.TrimLeft(strings.ReplaceAll(text, "_", ""), "+-")
@@ -96,16 +96,16 @@ func wholeNumber(text string) (string, error) {
 	return digits, nil
 }
 
-// naturalNumber is like wholeNumber but rejects negative numbers.
-func naturalNumber(text string) (string, error) {
-	text, err := wholeNumber(text)
+// normalizeUnsigned is like normalizeInteger but rejects negative numbers.
+func normalizeUnsigned(text string) (string, error) {
+	text, err := normalizeInteger(text)
 	if err == nil && text[0] == '-' {
 		return "", errors.New("must not be negative")
 	}
 	return text, err
 }
 
-func decimalNumber(text string) (string, error) {
+func normalizeDecimal(text string) (string, error) {
 	if !decimalPattern.MatchString(text) {
 		return "", errors.New("must be a number, such as 0.5")
 	}
@@ -115,7 +115,7 @@ func decimalNumber(text string) (string, error) {
 // ParseDuration parses the value of a duration flag.
 func ParseDuration(text string) (time.Duration, error) {
 	d, err := duration.Parse(text)
-	if err != nil && wholePattern.MatchString(text) {
+	if err != nil && integerPattern.MatchString(text) {
 		return 0, fmt.Errorf("missing unit: use %ss for seconds or %sm for minutes", text, text)
 	}
 	return d, err
@@ -127,8 +127,8 @@ func durationText(text string) (string, error) {
 	return fmt.Sprintf("%dns", d.Nanoseconds()), err
 }
 
-// Truth normalizes common boolean spellings, including the YAML forms.
-func Truth(text string) (string, error) {
+// NormalizeBool normalizes common boolean spellings, including the YAML forms.
+func NormalizeBool(text string) (string, error) {
 	switch strings.ToLower(text) {
 	case "true", "t", "1", "yes", "y", "on":
 		return "true", nil
@@ -138,13 +138,13 @@ func Truth(text string) (string, error) {
 	return "", errors.New("must be true or false")
 }
 
-// wordValue is an enum flag that matches its words case-insensitively.
-type wordValue struct {
+// enumValue is an enum flag that matches its words case-insensitively.
+type enumValue struct {
 	pflag.Value
 	words []string
 }
 
-func (w wordValue) Set(text string) error {
+func (w enumValue) Set(text string) error {
 	text = strings.TrimSpace(text)
 	if i := slices.IndexFunc(w.words, func(word string) bool { return strings.EqualFold(word, text) }); i >= 0 {
 		text = w.words[i]
@@ -156,15 +156,15 @@ func (w wordValue) Set(text string) error {
 type List struct {
 	pflag.SliceValue
 	pflag.Value
-	given bool // the first Set replaces the default
+	changed bool // the first Set replaces the default
 }
 
 // Set implements pflag.Value.
 func (l *List) Set(text string) error {
 	items := natsconn.SplitList(text)
-	if l.given {
+	if l.changed {
 		items = append(l.GetSlice(), items...)
 	}
-	l.given = true
+	l.changed = true
 	return l.Replace(items)
 }

@@ -95,6 +95,11 @@ var apiRoutes = map[string]struct {
 
 	"POST /jobs/{name}": {changing, "key=k&ttl=1s"}, "PUT /jobs/{name}": {changing, ""}, "DELETE /jobs/{name}": {changing, ""}, "POST /jobs/{name}/done": {changing, "key=k"},
 	"GET /jobs/{name}": {reading, "key=k"}, "GET /marks": {reading, ""}, "DELETE /marks/{name}": {changing, "key=k"}, "POST /locks/{name}/done": {changing, ""},
+	"POST /jobs/{name}/fail": {changing, "exit_code=1"}, "POST /locks/{name}/fail": {changing, ""},
+	"GET /jobs/{name}/record": {reading, ""}, "GET /stale/jobs/{name}/record": {reading, ""},
+	"DELETE /jobs/{name}/record": {changing, ""},
+
+	"DELETE /shards/{group}": {changing, ""}, "POST /shards/{group}/report": {changing, ""},
 
 	"POST /elections/{name}": {changing, "ttl=1s&value=aGlkZGVu"}, "PUT /elections/{name}": {changing, ""}, "DELETE /elections/{name}": {changing, ""},
 	"GET /elections": {reading, ""}, "GET /elections/{name}": {reading, ""}, "GET /elections/{name}/events": {reading, ""},
@@ -118,10 +123,15 @@ var apiRoutes = map[string]struct {
 	"GET /stale/jobs": {reading, ""}, "GET /stale/shards": {reading, ""}, "GET /stale/shards/{group}": {reading, ""},
 	"GET /stale/sequences": {reading, ""}, "GET /stale/locks/{name}/why": {reading, ""},
 
+	"GET /quota": {reading, ""}, "GET /quotas": {operating, ""}, "POST /quotas/{namespace}": {operating, "reset"},
+
 	"GET /status": {inspecting, ""}, "GET /activity": {inspecting, ""}, "GET /nodes/{name}/status": {inspecting, ""}, "GET /members": {inspecting, ""},
 	"GET /members/state": {inspecting, ""}, "GET /members/events": {inspecting, ""},
 	"POST /members": {operating, "name=n2"}, "DELETE /members/{name}": {operating, ""}, "POST /members/{name}/replace": {operating, ""}, "POST /members/{name}/promote": {operating, ""},
 	"POST /members/{name}/standby": {operating, ""}, "POST /leader/transfer": {operating, "to=nobody"}, "POST /clock/accept": {operating, ""}, "GET /snapshot": {operating, ""},
+
+	"POST /fence/advance": {operating, "above=1"},
+
 	"POST /snapshot/compact": {operating, "member=unknown"},
 }
 
@@ -133,7 +143,7 @@ func expandRoute(t *testing.T, route, name string) (what string, of need) {
 	if !ok {
 		t.Fatalf("add %q to apiRoutes with its permission and parameters", pattern)
 	}
-	path := strings.NewReplacer("{name}", name, "{pool}", name, "{group}", name, "{session}", "999999999999", "{id}", "12345").Replace(pattern)
+	path := strings.NewReplacer("{name}", name, "{pool}", name, "{group}", name, "{namespace}", name, "{session}", "999999999999", "{id}", "12345").Replace(pattern)
 	return path + "?" + strings.TrimPrefix(r.with+"&namespace=a", "&"), r.need
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
-func TestIdempotencyKeyIsHonoredOrRejected(t *testing.T) {
+func TestIdempotencyKeyIsHonoredOrIgnored(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
 	r.WaitReady()
@@ -34,6 +34,7 @@ func TestIdempotencyKeyIsHonoredOrRejected(t *testing.T) {
 		}
 	}
 
-	r.Do("POST /timestamps", keyHeader, "e").Want(t, "timestamps", 400, "BAD_REQUEST")
-	r.As().Send("POST /batch", `{"commands":[{"verb":"id.next","name":"default"}]}`, keyHeader, "e").Want(t, "an allocation in a batch", 400, "BAD_REQUEST")
+	// These routes ignore the key.
+	post("/timestamps", "e")
+	r.As().Retry("POST /batch", `{"commands":[{"verb":"id.next","name":"default"}]}`, keyHeader, "e").Want(t, "an allocation in a batch", 200, "")
 }

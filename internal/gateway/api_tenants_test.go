@@ -221,6 +221,21 @@ func TestRateLimitIsolatesPollingClient(t *testing.T) {
 	}
 }
 
+// At this rate the leader accepts one request of the namespace. The worker lease does not exist,
+// so an error from the state machine proves that the leader ran the command.
+func TestNamespaceRateExemptsSessionlessWorkerUpkeep(t *testing.T) {
+	t.Parallel()
+	cfg := withTenants(t, nodetest.SingleConfig(t, "n1"))
+	cfg.NamespaceRate = 1e-6
+	r := nodetest.Start(t, cfg)
+	r.WaitReady()
+	a := viaProxy(r, "127.0.0.1", login("a"))
+	a.Do("POST /workers/p/extend?worker=0&lease=1").Want(t, "worker.extend", 410, "LEASE_LOST")
+	a.Do("POST /workers/p/extend?worker=0&lease=1", "Idempotency-Key", "0123456789abcdef0123456789abcdef").
+		Want(t, "worker.extend with a key", 410, "LEASE_LOST")
+	a.Do("POST /workers/p/release?worker=0&lease=1").Want(t, "worker.release", 410, "LEASE_LOST")
+}
+
 func TestLoginRevocationEndsStreamsAndWaits(t *testing.T) {
 	t.Parallel()
 	const stays, demoted = "staying-token-0123456789", "demoted-token-0123456789"

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -34,25 +33,23 @@ func batch(c *call) error {
 	if err != nil {
 		return badRequest("invalid JSON body: %v", err)
 	}
-	if len(c.r.Header.Values(keyHeader)) > 0 && drawsWithoutSession(body) {
-		return badRequest("%s is not supported for a batch that allocates numbers without a session: send the commands in a session", keyHeader)
-	}
 	ctx, cancel := context.WithTimeout(c.ctx, cmp.Or(c.g.cfg.Timeout, batchTimeout))
 	defer cancel()
 	subject := c.g.prefix + verb.Batch.Subject(c.ns, "")
-	unanswered := false // an earlier attempt may have been executed
+	outcomeUnknown := false // an earlier attempt may have been executed
 	retries := session.NewRetry(0)
 	for timeout := batchAttemptTimeout; ; {
 		sent := time.Now()
 		response, err := attemptBatch(ctx, c.x, subject, body, timeout)
 		switch {
-		case err == nil && unanswered && !resultsHold(response):
+		case err == nil && outcomeUnknown && !resultsCoverLostAttempt(response):
 			return errBatchUnknown
 		case err == nil:
+			c.batchResponse = response
 			return c.respondEncoded(response, c.route.out)
 		case !retry.NotExecuted(codeOf(err)):
-			unanswered, timeout = true, 2*timeout
-		case !unanswered && codeOf(err) == coorddv1.CodeNotLeader && c.g.futile():
+			outcomeUnknown, timeout = true, 2*timeout
+		case !outcomeUnknown && codeOf(err) == coorddv1.CodeNotLeader && c.g.shouldFailFast():
 			return err
 		}
 		if errorOf(err).GetRetryable() && !c.x.nc.IsClosed() {
@@ -70,8 +67,9 @@ func batch(c *call) error {
 				continue
 			}
 		}
-		if unanswered {
-			return reject(coorddv1.CodeTimeout, "the batch may have been executed: an attempt got no response, and the last one failed: %v", err)
+		if outcomeUnknown {
+			return reject(coorddv1.CodeTimeout,
+				"the batch may have been executed: an attempt got no response, and the last one failed: %v", err)
 		}
 		return err
 	}
@@ -80,8 +78,9 @@ func batch(c *call) error {
 var errBatchUnknown = reject(coorddv1.CodeOutcomeUnknown,
 	"the batch may have been executed: one attempt got no response, and some commands were rejected in another attempt")
 
-// resultsHold reports whether one attempt's results also apply to an attempt that got no response.
-func resultsHold(response []byte) bool {
+// resultsCoverLostAttempt reports whether one attempt's results also apply to an attempt that got
+// no response.
+func resultsCoverLostAttempt(response []byte) bool {
 	var r struct {
 		Results []struct{ Error *struct{ Code string } }
 	}
@@ -89,27 +88,11 @@ func resultsHold(response []byte) bool {
 		return false
 	}
 	for _, result := range r.Results {
-		if result.Error != nil && !retry.Remembered(result.Error.Code) {
+		if result.Error != nil && !retry.IsCached(result.Error.Code) {
 			return false
 		}
 	}
 	return true
-}
-
-// drawsWithoutSession reports whether retrying a batch would allocate new numbers.
-func drawsWithoutSession(body []byte) bool {
-	var b struct {
-		Session  json.Number
-		Commands []struct{ Verb string }
-	}
-	_ = json.Unmarshal(body, &b) // the leader rejects a malformed batch
-	if b.Session != "" && b.Session != "0" {
-		return false
-	}
-	return slices.ContainsFunc(b.Commands, func(c struct{ Verb string }) bool {
-		v := verb.Lookup(c.Verb)
-		return v != nil && v.Session == verb.Optional
-	})
 }
 
 func attemptBatch(ctx context.Context, x *caller, subject string, body []byte, timeout time.Duration) ([]byte, error) {

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -31,6 +33,10 @@ type call struct {
 	cancel  context.CancelCauseFunc // cancels ctx; nil for a short request
 	wait    *waitContext            // the source of ctx for a lock wait; otherwise nil
 	buffer  [256]byte               // for a short response body
+
+	// For the audit log.
+	request       proto.Message // the forwarded request, or nil
+	batchResponse []byte
 }
 
 // safeHeaders are the security headers of every response.
@@ -50,14 +56,17 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{g: g, w: w, r: r, ctx: g.ctx, arrived: time.Now()}
 	maps.Copy(w.Header(), safeHeaders)
 	code := codeOK
-	if err := c.serve(); err != nil {
-		if code = codeOf(err); errors.Is(err, context.Canceled) && r.Context().Err() != nil {
+	err := c.serve()
+	if err != nil {
+		code = codeOf(err)
+		if errors.Is(err, context.Canceled) && r.Context().Err() != nil {
 			code = codeCanceled
 		}
 		if !c.wrote {
 			c.reject(err)
 		}
 	}
+	c.audit(code, err)
 	if g.cfg.Observer != nil {
 		name := "none"
 		if c.route != nil {
@@ -79,12 +88,16 @@ func (c *call) serve() (err error) {
 		return err
 	}
 	if !c.route.public { // authenticate before reporting any other error
+		if err := c.readCertificateLogin(); err != nil {
+			return err
+		}
 		if c.x, err = c.connect(); err != nil {
 			return err
 		}
 		defer c.g.callers.done(c.x)
 		if !c.route.allows(c.login.Role) {
-			return reject(coorddv1.CodeDenied, "permission denied for this token: log in with the name and password of an authorized NATS user")
+			return reject(coorddv1.CodeDenied,
+				"permission denied for this token: log in with the name and password of an authorized NATS user")
 		}
 	}
 	if err := c.readInput(); err != nil {
@@ -99,13 +112,14 @@ func (c *call) serve() (err error) {
 	// A short request is not canceled on disconnect, because net/http cannot distinguish a closed
 	// connection from a half-closed one, which can still receive the response.
 	c.ctx = c.g.drain
-	if c.long = c.route.long && !c.triesOnce(); c.long {
+	c.long = c.route.long && !c.isTryLock()
+	if c.long {
 		if err := c.beginLong(); err != nil {
 			return err
 		}
 		defer c.endLong()
 	}
-	return c.inHTTPTerms(c.route.serve(c))
+	return c.rewordForHTTP(c.route.serve(c))
 }
 
 // readInput reads the parameters and the namespace, unless the login check has already done so.
@@ -129,7 +143,7 @@ func (c *call) operator() *client.Operator {
 // inBackground runs work that must outlive the request, using limit as its timeout. The caller's
 // NATS connection stays open until the work is done.
 func (c *call) inBackground(limit time.Duration, do func(context.Context)) {
-	c.g.keep(c.x)
+	c.g.retain(c.x)
 	c.g.wg.Go(func() {
 		defer c.g.callers.done(c.x)
 		ctx, cancel := context.WithTimeout(context.Background(), limit)

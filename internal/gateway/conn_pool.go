@@ -32,9 +32,10 @@ type caller struct {
 // callerKey distinguishes callers that share a login.
 type callerKey struct {
 	from netip.Addr
-	// upkeep is set for renewals and releases, which use a separate caller. Behind a proxy many
-	// programs share an address, and one program's polling must not cause another to lose its lock.
-	upkeep bool
+	// renewsOrReleases is set for renewals and releases, which use a separate caller. Behind a proxy
+	// many programs share an address, and one program's polling must not cause another to lose its
+	// lock.
+	renewsOrReleases bool
 }
 
 // callerTable holds the callers of one login.
@@ -45,8 +46,7 @@ type callerTable struct {
 	closed bool
 }
 
-// upkeep reports whether a route renews or releases a lease or lock.
-func (r *route) upkeep() bool {
+func (r *route) renewsOrReleases() bool {
 	return r.verb != nil && r.verb.Upkeep || slices.Contains(r.headers, tokenHeader)
 }
 
@@ -60,13 +60,13 @@ func (c *call) connect() (*caller, error) {
 	}
 	switch {
 	case err == errWrongLogin && c.login == (Login{}):
-		return nil, c.unauthorized("authentication required: %s", howToLogIn)
+		return nil, c.unauthorized("authentication required: %s", loginAdvice)
 	case err == errWrongLogin:
 		return nil, c.unauthorized("authentication failed for user %q", c.login.User)
 	case err != nil:
 		return nil, err
 	}
-	x, err := p.callerOf(conn, callerKey{a.from, c.route.upkeep()})
+	x, err := p.callerOf(conn, callerKey{a.from, c.route.renewsOrReleases()})
 	if err != nil {
 		p.release(conn)
 	}
@@ -113,8 +113,8 @@ func (g *Gateway) newClient(nc *nats.Conn, opts ...client.Option) (*client.Clien
 	return client.New(nc, opts...)
 }
 
-// keep adds a reference to a caller that is already in use.
-func (g *Gateway) keep(x *caller) {
+// retain adds a reference to a caller that is already in use.
+func (g *Gateway) retain(x *caller) {
 	x.refs.Add(1)
 	g.callers.mu.Lock()
 	defer g.callers.mu.Unlock()
@@ -159,7 +159,8 @@ func (p *callers) sweepCallers(t *callerTable) {
 func (p *callers) closeCallers(t *callerTable) {
 	t.mu.Lock()
 	all := t.all
-	t.all, t.closed = nil, true
+	t.all = nil
+	t.closed = true
 	if t.sweep != nil {
 		t.sweep.Stop()
 	}

@@ -66,7 +66,14 @@ func errorOf(err error) *coorddv1.Error {
 		return own.reason
 	}
 	if fromClient {
-		e := &coorddv1.Error{Code: clientErr.Code, Number: int32(clientErr.Number), Message: clientErr.Message, Retryable: clientErr.Retryable, Leader: clientErr.Leader, Details: clientErr.Details}
+		e := &coorddv1.Error{
+			Code:      clientErr.Code,
+			Number:    int32(clientErr.Number),
+			Message:   clientErr.Message,
+			Retryable: clientErr.Retryable,
+			Leader:    clientErr.Leader,
+			Details:   clientErr.Details,
+		}
 		if e.Details == nil {
 			e.Details = &coorddv1.ErrorDetails{ExpiresIn: &durationpb.Duration{}}
 		}
@@ -76,8 +83,12 @@ func errorOf(err error) *coorddv1.Error {
 		err  error
 		code string
 	}{
-		{client.ErrNoLeader, coorddv1.CodeNotLeader}, {client.ErrTimeout, coorddv1.CodeTimeout},
-		{client.ErrDenied, coorddv1.CodeDenied}, {client.ErrClosed, coorddv1.CodeNotLeader}, {context.Canceled, coorddv1.CodeTimeout}, {context.DeadlineExceeded, coorddv1.CodeTimeout},
+		{client.ErrNoLeader, coorddv1.CodeNotLeader},
+		{client.ErrTimeout, coorddv1.CodeTimeout},
+		{client.ErrDenied, coorddv1.CodeDenied},
+		{client.ErrClosed, coorddv1.CodeNotLeader},
+		{context.Canceled, coorddv1.CodeTimeout},
+		{context.DeadlineExceeded, coorddv1.CodeTimeout},
 	} {
 		if errors.Is(err, known.err) {
 			return coorddv1.NewError(known.code, err.Error())
@@ -86,9 +97,9 @@ func errorOf(err error) *coorddv1.Error {
 	return coorddv1.NewError(coorddv1.CodeInternal, err.Error())
 }
 
-// inHTTPTerms rewrites an error message in terms of the HTTP request. The service does not know
+// rewordForHTTP rewrites an error message in terms of the HTTP request. The service does not know
 // about idempotency keys, and uses different names for some parameters.
-func (c *call) inHTTPTerms(err error) error {
+func (c *call) rewordForHTTP(err error) error {
 	if err == nil || c.wrote {
 		return err
 	}

@@ -26,8 +26,8 @@ func (c *call) name() string {
 
 // checkName rejects a name that is not valid in a NATS subject.
 func (c *call) checkName() error {
-	for _, what := range []string{"name", "pool"} {
-		if name, ok := c.segment.lookup(what); ok {
+	for _, param := range []string{"name", "pool"} {
+		if name, ok := c.segment.lookup(param); ok {
 			if err := subjects.CheckName(name); err != nil {
 				return reject(coorddv1.CodeBadName, "name %v", err)
 			}
@@ -68,6 +68,7 @@ func (c *call) forward(send sender) error {
 	if err != nil {
 		return err
 	}
+	c.request = in
 	out := c.route.out.ProtoReflect().New().Interface()
 	if err := send(c.ctx, c.operator(), c.route.verb, name, in, out); err != nil {
 		return err
@@ -77,7 +78,7 @@ func (c *call) forward(send sender) error {
 
 // read forwards a request that needs no session.
 func read(c *call) error {
-	return c.forward(rolling.Ask)
+	return c.forward(rolling.Read)
 }
 
 // cutOffTimeout gives a node enough time to serve a read locally, which is still possible if only
@@ -101,9 +102,10 @@ func readAtAnyNode(c *call) error {
 
 // inSession forwards a request in the caller's own session. Such a request is safe to resend.
 func inSession(c *call) error {
-	return c.forward(func(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
+	send := func(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
 		return op.Repeat(ctx, v.Name, name, in, out)
-	})
+	}
+	return c.forward(send)
 }
 
 // command executes a command exactly once, in the caller's own session if the request has one.
@@ -112,12 +114,13 @@ func command(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.forward(func(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
+	send := func(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
 		if s := in.(interface{ GetSession() uint64 }); s.GetSession() != 0 {
 			return op.Repeat(ctx, v.Name, name, in, out)
 		}
-		return c.once(key, v, name, in, out)
-	})
+		return c.executeOnce(key, v, name, in, out)
+	}
+	return c.forward(send)
 }
 
 // elections lists the locks that have a value.
@@ -126,17 +129,8 @@ func elections(c *call) error {
 	return read(c)
 }
 
-// drawTimestamps allocates timestamps. It rejects an Idempotency-Key, because the cluster does not
-// store the response for retries.
-func drawTimestamps(c *call) error {
-	if len(c.r.Header.Values(keyHeader)) > 0 {
-		return badRequest("%s is not supported for timestamps: a retry returns new timestamps", keyHeader)
-	}
-	return read(c)
-}
-
-// draw allocates numbers. A retry without an Idempotency-Key allocates new ones.
-func draw(c *call) error {
+// allocate allocates numbers. A retry without an Idempotency-Key allocates new ones.
+func allocate(c *call) error {
 	if len(c.r.Header.Values(keyHeader)) == 0 && c.params["session"] == nil {
 		return read(c)
 	}

@@ -13,6 +13,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/audit"
 )
 
 // Base is the path prefix of all routes.
@@ -21,12 +22,15 @@ const Base = "/api/v1"
 // Config configures a Gateway. Connect is required.
 type Config struct {
 	// Connect connects to NATS with the given login and options. The gateway closes the connection.
-	Connect func(who Login, opts ...nats.Option) (*nats.Conn, error)
+	Connect func(login Login, opts ...nats.Option) (*nats.Conn, error)
 	Node    string // this node's name
 	// SubjectPrefix is the cluster's --subject-prefix.
 	SubjectPrefix string
-	// Home returns a user's default namespace, or "" for the global default. May be nil.
-	Home func(user string) string
+	// CertificateLogin returns the user that a request's client certificate currently identifies. The
+	// error is ErrStaleCertificate, or the reason for rejecting the certificate. May be nil.
+	CertificateLogin func(*http.Request) (CertificateLogin, error)
+	// DefaultNamespace returns a user's default namespace, or "" for the global default. May be nil.
+	DefaultNamespace func(user string) string
 	// ReadAccess returns the namespaces that an authenticated user may read, and false if only NATS
 	// knows them. If ReadAccess or Replica is nil, a request lists only its own namespace.
 	ReadAccess func(user string) (ReadAccess, bool)
@@ -72,6 +76,7 @@ type Config struct {
 	Version string
 
 	Logger   hclog.Logger // optional
+	Audit    *audit.Log   // optional
 	Observer Observer     // optional
 }
 
@@ -93,9 +98,12 @@ type Gateway struct {
 	drivers sync.Pool    // of *driver
 	waits   sync.Pool    // of *waitContext
 
+	certificates certificateCalls
+
 	ctx     context.Context // canceled by Close
 	cancel  context.CancelCauseFunc
-	onClose cancelGroup // long requests, which end with ctx
+	onClose cancelGroup  // long requests, which end with ctx
+	servers *httpServers // a pointer, so that an HTTP server does not retain a closed gateway
 
 	drain    context.Context // for short requests; canceled when Close stops waiting
 	endDrain context.CancelCauseFunc
@@ -116,10 +124,12 @@ func New(cfg Config) *Gateway {
 	if cfg.Cluster == nil {
 		cfg.Cluster = func() (string, bool) { return "", false }
 	}
-	cfg.MaxLong, cfg.KeepCaller = cmp.Or(cfg.MaxLong, 4096), cmp.Or(cfg.KeepCaller, time.Minute)
+	cfg.MaxLong = cmp.Or(cfg.MaxLong, 4096)
+	cfg.KeepCaller = cmp.Or(cfg.KeepCaller, time.Minute)
 	g := &Gateway{cfg: cfg, prefix: subjects.Begin(cfg.SubjectPrefix)}
 	g.ctx, g.cancel = context.WithCancelCause(context.Background())
 	g.drain, g.endDrain = context.WithCancelCause(g.failFast(context.Background()))
+	g.servers = &httpServers{calls: make(map[*http.Server]map[*call]struct{})}
 	g.callers.init(g)
 	return g
 }

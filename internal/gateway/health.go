@@ -43,7 +43,8 @@ func health(c *call) (err error) {
 		response.State = "STALLED"
 	}
 	if h.HadLeader {
-		if response.LeaderContact, err = document.From(durationpb.New(h.LeaderContact.Round(time.Millisecond))); err != nil {
+		response.LeaderContact, err = document.From(durationpb.New(h.LeaderContact.Round(time.Millisecond)))
+		if err != nil {
 			return err
 		}
 	}

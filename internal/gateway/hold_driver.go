@@ -54,7 +54,11 @@ const maxKeptBody = 1024
 func (c *call) newDriver() (_ *driver, err error) {
 	d, _ := c.g.drivers.Get().(*driver)
 	if d == nil {
-		d = &driver{inputs: make(chan input, 8), timer: time.NewTimer(commandTimeout), replies: make(map[uint64]proto.Message)}
+		d = &driver{
+			inputs:  make(chan input, 8),
+			timer:   time.NewTimer(commandTimeout),
+			replies: make(map[uint64]proto.Message),
+		}
 		d.denial.notify = d.deliverDenial
 	}
 	d.c = c
@@ -72,7 +76,8 @@ func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 	if err != nil {
 		return err
 	}
-	spec.Name, spec.Timeout = c.name(), cmp.Or(c.g.cfg.Timeout, commandTimeout)
+	spec.Name = c.name()
+	spec.Timeout = cmp.Or(c.g.cfg.Timeout, commandTimeout)
 	d.request = *hold.New(d, spec)
 	d.request.Start()
 	ctx, conn := c.ctx, context.Background()
@@ -81,7 +86,9 @@ func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 	}
 	for !d.responded {
 		if cause := d.step(ctx, conn); cause != nil {
-			d.request.Abort(errorOf(cause), c.g.ctx.Err() == nil)
+			stopping := c.g.ctx.Err() != nil || cause == errStopping
+			retryExpected := stopping || cause == ErrStaleCertificate
+			d.request.Abort(errorOf(cause), !retryExpected)
 			if errors.Is(cause, context.Canceled) {
 				err = cause
 			}
@@ -198,7 +205,8 @@ func (d *driver) Send(attempt uint64, verb, name string, urgent bool, request, r
 	d.body = body // PublishMsg copies the bytes
 	x, subject := d.c.x, d.c.g.prefix+subjects.Client(d.c.ns, verb, name)
 	x.denials.unwatch(&d.denial)
-	d.attempt, d.denial.subject = attempt, subject
+	d.attempt = attempt
+	d.denial.subject = subject
 	x.denials.watch(&d.denial)
 	d.replies[attempt] = reply
 	msg := nats.Msg{Subject: subject, Reply: x.inbox.subject(d.id, attempt), Data: body}
@@ -209,7 +217,8 @@ func (d *driver) Send(attempt uint64, verb, name string, urgent bool, request, r
 	case err == nil:
 		return nil
 	case errors.Is(err, nats.ErrMaxPayload):
-		return reject(coorddv1.CodeTooLarge, "request of %d bytes exceeds the NATS server's payload limit", len(body)).reason
+		return reject(coorddv1.CodeTooLarge, "request of %d bytes exceeds the NATS server's payload limit",
+			len(body)).reason
 	case errors.Is(err, nats.ErrReconnectBufExceeded), errors.Is(err, nats.ErrConnectionClosed):
 		return reject(coorddv1.CodeNotLeader, "this node is not connected to NATS").reason
 	default: // the request may have been partly written
@@ -237,7 +246,8 @@ func (d *driver) Secret() (secret []byte) {
 	if len(d.random) == 0 {
 		d.random = randomBytes(16 * hold.SecretBytes)
 	}
-	secret, d.random = d.random[:hold.SecretBytes:hold.SecretBytes], d.random[hold.SecretBytes:]
+	secret = d.random[:hold.SecretBytes:hold.SecretBytes]
+	d.random = d.random[hold.SecretBytes:]
 	return secret
 }
 
@@ -248,7 +258,10 @@ func (d *driver) Cluster() string {
 	return ""
 }
 
-func (d *driver) Respond(r hold.Result)                { d.result, d.responded = r, true }
+func (d *driver) Respond(r hold.Result) {
+	d.result = r
+	d.responded = true
+}
 func (d *driver) Now() time.Duration                   { return time.Since(d.c.arrived) }
 func (d *driver) Unanswered()                          { d.c.x.inbox.check(d.c.x.nc) }
 func (d *driver) Jitter(t time.Duration) time.Duration { return t/2 + rand.N(t) }

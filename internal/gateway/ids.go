@@ -18,13 +18,13 @@ const (
 	maxPools = 16 // worker pools per login connection
 )
 
-// drawn is the response to POST /ids.
-type drawn struct {
+// idsResponse is the response to POST /ids.
+type idsResponse struct {
 	IDs []string `json:"ids"`
 }
 
-// drawIDs generates IDs from a sequence or a worker pool.
-func drawIDs(c *call) error {
+// generateIDs generates IDs from a sequence or a worker pool.
+func generateIDs(c *call) error {
 	seq, pool := "", ""
 	if err := extract(c.params, "seq", &seq); err != nil {
 		return err
@@ -67,18 +67,18 @@ func drawIDs(c *call) error {
 		if err != nil {
 			return err
 		}
-		return c.respond(&drawn{ids})
+		return c.respond(&idsResponse{ids})
 	}
 	out := new(coorddv1.IdNextReply)
 	if key != nil {
-		err = c.once(key, verb.IDNext, seq, m, out)
+		err = c.executeOnce(key, verb.IDNext, seq, m, out)
 	} else {
 		err = c.operator().Ask(c.ctx, verb.IDNext.Name, seq, m, out)
 	}
 	if err != nil {
 		return err
 	}
-	return c.respond(&drawn{out.GetIds()})
+	return c.respond(&idsResponse{out.GetIds()})
 }
 
 // snowflakeSources holds the snowflake generators that a login has used.
@@ -92,8 +92,10 @@ type snowflakeSources struct {
 // snowflakes generates n IDs from a pool. The worker stays leased while the login's connection is
 // open and the generator is in use.
 func (c *call) snowflakes(pool string, n int) ([]string, error) {
-	if n = max(n, 1); n > verb.MaxIDTexts {
-		return nil, reject(coorddv1.CodeCountTooLarge, "requested %d IDs; the limit is %d per request", n, verb.MaxIDTexts)
+	n = max(n, 1)
+	if n > verb.MaxIDTexts {
+		return nil, reject(coorddv1.CodeCountTooLarge, "requested %d IDs; the limit is %d per request",
+			n, verb.MaxIDTexts)
 	}
 	source, err := c.source(pool)
 	if err != nil {
@@ -134,6 +136,7 @@ func (c *call) source(pool string) (*client.Snowflake, error) {
 	if f.pools == nil {
 		f.pools = make(map[string]*client.Snowflake)
 	}
-	f.pools[key], f.clients = s, append(f.clients, cl)
+	f.pools[key] = s
+	f.clients = append(f.clients, cl)
 	return s, nil
 }

@@ -70,7 +70,8 @@ func (b *inbox) subject(id, attempt uint64) string {
 
 func (b *inbox) subscribe(nc *nats.Conn) error {
 	if b.requests == nil {
-		b.prefix, b.requests = nc.NewInbox()+".", make(map[uint64]chan<- input)
+		b.prefix = nc.NewInbox() + "."
+		b.requests = make(map[uint64]chan<- input)
 	}
 	before := nc.LastError()
 	sub, err := nc.Subscribe(b.prefix+"*", b.receive)
@@ -80,9 +81,11 @@ func (b *inbox) subscribe(nc *nats.Conn) error {
 	_ = sub.SetPendingLimits(-1, -1) // bounded by the attempts in flight
 	// Fail early on a denied subscription, so that lock.take is not sent when its response cannot
 	// be received. Other errors are reported by the individual attempts.
-	if nc.IsConnected() && nc.FlushTimeout(pongTimeout) == nil && nc.LastError() != before && denies(nc.LastError(), b.prefix) {
+	if nc.IsConnected() && nc.FlushTimeout(pongTimeout) == nil && nc.LastError() != before &&
+		denies(nc.LastError(), b.prefix) {
 		_ = sub.Unsubscribe()
-		return reject(coorddv1.CodeDenied, "permission denied: this NATS user cannot subscribe to the reply subjects %s*", b.prefix)
+		return reject(coorddv1.CodeDenied,
+			"permission denied: this NATS user cannot subscribe to the reply subjects %s*", b.prefix)
 	}
 	b.sub = sub
 	return nil

@@ -2,29 +2,50 @@ package gateway
 
 import (
 	"encoding/json"
+	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/hold"
+	"github.com/coordd/coordd/internal/rolling"
 )
 
 // jobFields are the parameters of a job's lock. jobParams are the remaining job parameters.
 var (
 	jobFields = []string{"ttl", "wait", "owner", "delay", "max_hold", "metadata"}
-	jobParams = map[string]kind{"key": {}, "per": {duration: true}, "cron": {}, "timezone": {}, "time": {timestamp: true}, "keep_place": {flag: true}}
+	jobParams = map[string]kind{
+		"key":        {},
+		"per":        {duration: true},
+		"cron":       {},
+		"timezone":   {},
+		"time":       {timestamp: true},
+		"by_time":    {flag: true},
+		"keep_place": {flag: true},
+	}
 )
 
 // Example job responses for the OpenAPI description. A completed job has the mark field; a job that
 // must still run has the lock's fields.
 var (
-	jobBegun = object{"state": "", "name": "", "key": "", "fence": "", "token": "", "expires_in": "", "warning": "", "mark": new(coorddv1.Mark)}
-	jobDone  = object{"state": "", "name": "", "key": "", "mark": new(coorddv1.Mark)}
+	jobBegun = object{
+		"state":        "",
+		"name":         "",
+		"key":          "",
+		"first_key":    "",
+		"scheduled_at": "",
+		"fence":        "",
+		"token":        "",
+		"expires_in":   "",
+		"warning":      "",
+		"mark":         new(coorddv1.Mark),
+	}
+	jobDone = object{"state": "", "name": "", "key": "", "scheduled_at": "", "mark": new(coorddv1.Mark)}
 )
 
 // job extracts the parameters that identify a job.
 func (c *call) job() (*coorddv1.LockOnceRequest, error) {
 	own := params{}
-	for _, name := range []string{"key", "per", "cron", "timezone", "time", "keep"} {
+	for _, name := range []string{"key", "per", "cron", "timezone", "time", "by_time", "keep"} {
 		if value, ok := c.params[name]; ok {
 			own[name] = value
 			delete(c.params, name)
@@ -50,6 +71,9 @@ func beginJob(c *call) error {
 	if err != nil {
 		return err
 	}
+	if c.g.noQuorum() && !spec.WaitsThroughOutage() {
+		return errNoQuorum
+	}
 	return c.run(spec, c.respondJob)
 }
 
@@ -66,6 +90,33 @@ func finishJob(c *call) error {
 	return c.run(hold.Spec{Op: hold.Finish, Token: t, Job: job, ForgetNonce: c.releasedNonce()}, c.respondJob)
 }
 
+// failJob records why the token's job failed, and releases its lock. The request is idempotent.
+func failJob(c *call) error {
+	t, err := c.readToken()
+	if err != nil {
+		return err
+	}
+	failure := new(coorddv1.LockFailRequest)
+	if err := c.params.into(failure); err != nil {
+		return err
+	}
+	spec := hold.Spec{Op: hold.Release, Token: t, Failure: failure, ForgetNonce: c.releasedNonce()}
+	return c.run(spec, func(*hold.Result) error {
+		c.respondJSON(c.encodeReleased())
+		return nil
+	})
+}
+
+// withJobRecords rejects a request that an old leader would never respond to.
+func withJobRecords(serve func(*call) error) func(*call) error {
+	return func(c *call) error {
+		if err := rolling.RequireJobRecords(c.ctx, c.operator(), c.route.verb, c.name()); err != nil {
+			return err
+		}
+		return serve(c)
+	}
+}
+
 // abandonJob releases a job's lock without a completion record, or cancels the queued lock request.
 func abandonJob(c *call) error { return c.release(c.jobSpec) }
 
@@ -74,8 +125,17 @@ func (c *call) respondJob(r *hold.Result) error {
 	if r.Warning != "" {
 		response["warning"] = r.Warning
 	}
+	if r.FirstKey != "" {
+		response["first_key"] = r.FirstKey
+	}
+	if r.ScheduledAt != nil {
+		response["scheduled_at"] = r.ScheduledAt.AsTime().Format(time.RFC3339)
+	}
 	if !r.JobDone {
-		response["state"], response["fence"], response["token"], response["expires_in"] = "RUN", fenceOf(r), c.tokenText(r.Token), expiresIn(r)
+		response["state"] = "RUN"
+		response["fence"] = fenceOf(r)
+		response["token"] = c.tokenText(r.Token)
+		response["expires_in"] = expiresIn(r)
 		body, err := json.Marshal(response)
 		if err != nil {
 			return err

@@ -38,8 +38,8 @@ type renewed struct {
 	ExpiresIn string `json:"expires_in"`
 }
 
-// triesOnce reports whether the request acquires a lock without waiting.
-func (c *call) triesOnce() bool {
+// isTryLock reports whether the request acquires a lock without waiting.
+func (c *call) isTryLock() bool {
 	wait := string(c.params["wait"])
 	return c.route.verb == verb.LockTake && (wait == "" || wait == string(noWait))
 }
@@ -79,7 +79,9 @@ func (c *call) acquireSpec() (spec hold.Spec, err error) {
 	if key != nil {
 		spec.Key = key
 	}
-	if spec.Take, spec.Owner = m, c.login.User; spec.Owner == "" {
+	spec.Take = m
+	spec.Owner = c.login.User
+	if spec.Owner == "" {
 		spec.Owner, _, _ = net.SplitHostPort(c.r.RemoteAddr)
 	}
 	return spec, nil
@@ -125,7 +127,9 @@ func renewHold(c *call) error {
 			return err
 		}
 	}
-	return c.run(spec, func(r *hold.Result) error { return c.respond(&renewed{Fence: fenceOf(r), ExpiresIn: expiresIn(r)}) })
+	return c.run(spec, func(r *hold.Result) error {
+		return c.respond(&renewed{Fence: fenceOf(r), ExpiresIn: expiresIn(r)})
+	})
 }
 
 // releaseHold handles DELETE: it releases a lock.

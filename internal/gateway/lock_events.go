@@ -25,22 +25,29 @@ const (
 // subject.
 func (c *call) streamTransitions(subject string, read func(context.Context, string, *position) (update, error)) error {
 	var first atomic.Pointer[position]
-	return c.stream(feed{subject: c.g.prefix + subject, indexed: true, spacing: readSpacing, read: read, rewind: first.Load,
+	return c.stream(feed{
+		subject: c.g.prefix + subject,
+		indexed: true,
+		spacing: readSpacing,
+		read:    read,
+		rewind:  first.Load,
 		notify: func(m *nats.Msg) {
 			var t coorddv1.Transition
 			if first.Load() == nil && readMessage(m.Data, &t) == nil && t.GetIndex() > 0 {
 				first.Store(&position{index: t.GetIndex() - 1})
 			}
-		}})
+		},
+	})
 }
 
 // lockEvents streams the transitions of one lock or election. position.number identifies the lock's
 // last transition, and is 0 if the lock has no timeline.
 func lockEvents(c *call) error {
 	var readAt time.Time
-	return c.streamTransitions(subjects.Watch(c.ns, c.name()), func(ctx context.Context, cluster string, after *position) (update, error) {
+	read := func(ctx context.Context, cluster string, after *position) (update, error) {
 		var r coorddv1.LockWhyReply
-		if err := c.operator().Ask(ctx, verb.LockWhy.Name, c.name(), &coorddv1.LockWhyRequest{Cluster: cluster}, &r); err != nil {
+		err := c.operator().Ask(ctx, verb.LockWhy.Name, c.name(), &coorddv1.LockWhyRequest{Cluster: cluster}, &r)
+		if err != nil {
 			return update{}, err
 		}
 		got := timelineUpdate(&r, c.name(), after)
@@ -49,7 +56,8 @@ func lockEvents(c *call) error {
 		}
 		readAt = time.Now()
 		return got, nil
-	})
+	}
+	return c.streamTransitions(subjects.Watch(c.ns, c.name()), read)
 }
 
 // timelineUpdate returns the part of a lock's timeline that follows a position.
@@ -65,7 +73,8 @@ func timelineUpdate(r *coorddv1.LockWhyReply, name string, after *position) upda
 		return got
 	}
 	seen := slices.IndexFunc(timeline, func(t *coorddv1.Transition) bool {
-		return t.GetIndex() > after.index || t.GetIndex() == after.index && after.number != 0 && t.GetNumber() > after.number
+		return t.GetIndex() > after.index ||
+			t.GetIndex() == after.index && after.number != 0 && t.GetNumber() > after.number
 	})
 	if seen < 0 {
 		seen = len(timeline)
@@ -106,17 +115,22 @@ func allEvents(c *call) error {
 	if err := extract(c.params, "prefix", &m.Prefix); err != nil {
 		return err
 	}
-	return c.streamTransitions(subjects.Client(c.ns, "watch", "")+".>", func(ctx context.Context, cluster string, after *position) (got update, err error) {
+	read := func(ctx context.Context, cluster string, after *position) (got update, err error) {
 		// Returns only the current index.
-		m.Cluster, m.AfterIndex, m.AfterOrdinal = cluster, math.MaxUint64, 0
+		m.Cluster = cluster
+		m.AfterIndex = math.MaxUint64
+		m.AfterOrdinal = 0
 		if after != nil {
-			m.AfterIndex, m.AfterOrdinal = after.index, uint32(min(after.number, math.MaxUint32))
+			m.AfterIndex = after.index
+			m.AfterOrdinal = uint32(min(after.number, math.MaxUint32))
 		}
 		var r coorddv1.LockChangesReply
 		if err := c.operator().Ask(ctx, verb.LockChanges.Name, "", m, &r); err != nil {
 			return got, err
 		}
-		got.gap, got.more, got.next = after != nil && !r.GetComplete(), r.GetMore(), position{index: r.GetIndex()}
+		got.gap = after != nil && !r.GetComplete()
+		got.more = r.GetMore()
+		got.next = position{index: r.GetIndex()}
 		for _, t := range r.GetChanges() {
 			at := position{t.GetIndex(), uint64(t.GetOrdinal())}
 			got.events = append(got.events, event{t.GetKind().String(), at, t})
@@ -125,5 +139,6 @@ func allEvents(c *call) error {
 			}
 		}
 		return got, nil
-	})
+	}
+	return c.streamTransitions(subjects.Client(c.ns, "watch", "")+".>", read)
 }

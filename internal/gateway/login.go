@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/audit"
 )
 
 // Role selects the identity of a login's NATS connection.
@@ -24,6 +25,7 @@ const (
 type Login struct {
 	Role           Role
 	User, Password string
+	Certificate    bool // a verified client certificate replaces Password
 }
 
 // Tokens maps console tokens to roles. It stores only hashes, and compares them in constant time.
@@ -86,9 +88,11 @@ func fromPageScript(h http.Header) bool {
 	return strings.Contains(h.Get("User-Agent"), "Gecko") && !strings.Contains(h.Get("Accept"), "text/html")
 }
 
-// howToLogIn is the advice for a request without valid credentials.
-const howToLogIn = "send the name and password of a NATS user (curl -u NAME:PASSWORD); NKey and JWT users have no password: " +
-	"add a password user in --nats-users, or connect over NATS"
+// loginAdvice is the advice for a request without valid credentials.
+const loginAdvice = "send the name and password of a NATS user (curl -u NAME:PASSWORD); " +
+	"NKey and JWT users have no password: " +
+	"add a password user in --nats-users, or connect over NATS; " +
+	"a certificate user must send its certificate, with any intermediates, from a CA that this node trusts"
 
 // bearerToken returns the bearer token in the Authorization header, if any.
 func bearerToken(r *http.Request) (token string, ok bool) {
@@ -107,7 +111,7 @@ func (c *call) readLogin() (Login, error) {
 	case strings.EqualFold(scheme, "Basic"):
 		user, password, ok := c.r.BasicAuth()
 		if !ok || user == "" {
-			return Login{}, c.unauthorized("malformed Basic credentials in the Authorization header: %s", howToLogIn)
+			return Login{}, c.unauthorized("malformed Basic credentials in the Authorization header: %s", loginAdvice)
 		}
 		return Login{User: user, Password: password}, nil
 	case isBearer:
@@ -116,18 +120,22 @@ func (c *call) readLogin() (Login, error) {
 			if !c.g.callers.wrongToken(c.r.RemoteAddr, token) {
 				return Login{}, errTooManyFailures
 			}
-			return Login{}, c.unauthorized("invalid token: not listed in this node's --console-token-file or --console-operator-token-file")
+			return Login{}, c.unauthorized(
+				"invalid token: not listed in this node's --console-token-file or --console-operator-token-file")
 		}
 		return Login{Role: role}, nil
 	}
-	return Login{}, c.unauthorized("unsupported authorization scheme (must be Basic or Bearer): %s", howToLogIn)
+	return Login{}, c.unauthorized("unsupported authorization scheme (must be Basic or Bearer): %s", loginAdvice)
 }
 
 // SetTokens replaces the console tokens after a reload, and cancels the waiting and streaming
 // requests of tokens that lost their role. The users may have changed too, so it also expires
 // cached login rejections.
 func (g *Gateway) SetTokens(t *Tokens) {
-	g.tokens.Store(t)
+	previous := g.tokens.Swap(t)
+	if previous != nil && g.cfg.Audit != nil {
+		audit.RecordChanges(g.cfg.Audit, "tokens reloaded", previous.roles(), t.roles())
+	}
 	g.bearers.check(t)
 	g.ExpireRejections()
 }
@@ -143,8 +151,9 @@ func (g *Gateway) ExpireRejections() {
 // response if not. The metrics aggregate all namespaces. Both token roles may read every
 // namespace, but a NATS user may not, so a password is never sufficient.
 func (g *Gateway) AuthorizeMetrics(w http.ResponseWriter, r *http.Request) bool {
-	const advice = "send a bearer token from --console-token-file, or a client certificate from `coordd pki issue --client NAME`"
-	c := &call{g: g, w: w, r: r}
+	const advice = "send a bearer token from --console-token-file, " +
+		"or a client certificate from `coordd pki issue --client NAME`"
+	c := &call{g: g, w: w, r: r, ctx: r.Context()}
 	login, err := c.readLogin()
 	switch {
 	case err != nil:
@@ -160,5 +169,6 @@ func (g *Gateway) AuthorizeMetrics(w http.ResponseWriter, r *http.Request) bool 
 		w.Header().Set("WWW-Authenticate", `Bearer realm="coordd"`)
 	}
 	writeError(w, err)
+	c.audit(codeOf(err), err)
 	return false
 }

@@ -27,8 +27,8 @@ const (
 	// maxLogins limits the number of NATS connections. At the limit, the least recently used idle
 	// connection is closed. The same number of additional connections is reserved for lock holders.
 	maxLogins = 256
-	// rejectionKept is how long a login rejection from NATS is cached.
-	rejectionKept = 5 * time.Second
+	// rejectionTTL is how long a login rejection from NATS is cached.
+	rejectionTTL = 5 * time.Second
 )
 
 var (
@@ -56,11 +56,11 @@ type loginConn struct {
 	users int
 	// from holds the addresses that have used this login. The login limit does not apply to this
 	// login at these addresses.
-	from       map[netip.Addr]struct{}
-	namespaces map[string]struct{} // namespaces where the login was verified for a holder
-	place      *list.Element       // element of the idle list; nil while in use
-	since      time.Time           // idle since
-	gone       bool                // removed from the table; closed after its last use
+	from        map[netip.Addr]struct{}
+	namespaces  map[string]struct{} // namespaces where the login was verified for a holder
+	idleElement *list.Element       // element of the idle list; nil while in use
+	since       time.Time           // idle since
+	removed     bool                // removed from the table; closed after its last use
 
 	table      callerTable
 	snowflakes snowflakeSources
@@ -84,15 +84,19 @@ type callers struct {
 }
 
 func (p *callers) init(g *Gateway) {
-	p.g, p.salt = g, make([]byte, sha256.Size)
+	p.g = g
+	p.salt = make([]byte, sha256.Size)
 	_, _ = crand.Read(p.salt) // crypto/rand.Read never fails
-	p.all, p.idle, p.failures = make(map[loginKey]*loginConn), list.New(), make(loginLimit)
+	p.all = make(map[loginKey]*loginConn)
+	p.idle = list.New()
+	p.failures = make(loginLimit)
 	p.pending = make(map[netip.Addr][]*loginConn)
 }
 
 func (p *callers) keyOf(login Login) loginKey {
 	text := append(make([]byte, 0, 256), p.salt...)
 	text = strconv.AppendInt(text, int64(login.Role), 10)
+	text = strconv.AppendBool(text, login.Certificate)
 	text = strconv.AppendQuote(text, login.User)
 	return sha256.Sum256(strconv.AppendQuote(text, login.Password))
 }
@@ -109,7 +113,7 @@ type attempt struct {
 
 // acquire returns a login's connection, connecting if necessary. Call release after use.
 func (p *callers) acquire(ctx context.Context, a *attempt) (*loginConn, error) {
-	if err := p.lockInTurn(ctx, a); err != nil {
+	if err := p.lockForAttempt(ctx, a); err != nil {
 		return nil, err
 	}
 	x, remember, err := p.admitLocked(a)
@@ -153,11 +157,13 @@ func (p *callers) admitLocked(a *attempt) (x *loginConn, remember bool, err erro
 	if p.closed {
 		return nil, false, errStopping
 	}
-	if x = p.all[a.key]; x != nil && x.broken() {
+	x = p.all[a.key]
+	if x != nil && x.broken() {
 		p.forgetLocked(x)
 		x = nil
 	}
-	if !x.knows(a.from) {
+	// A certificate is already verified, so the limit on password guesses does not apply.
+	if !a.login.Certificate && !x.verifiedFrom(a.from) {
 		now := time.Now()
 		f := p.failures.of(a.from, now)
 		switch {
@@ -166,10 +172,10 @@ func (p *callers) admitLocked(a *attempt) (x *loginConn, remember bool, err erro
 		case a.login != (Login{}) && f.blocked():
 			// Do not record the address for a holder's login. Recorded logins are exempt from the
 			// limit, so their passwords could be guessed without restriction.
-			if !a.verified && !(x.verifiedFor(a.holder) && f.sessionMayTry(a.holder)) {
+			if !a.verified && !(x.verifiedFor(a.holder) && f.allowsSession(a.holder)) {
 				return nil, false, errTooManyFailures
 			}
-		case x == nil && f.justRejected(a.key, now):
+		case x == nil && f.hasCachedRejection(a.key, now):
 			return nil, false, errWrongLogin
 		default:
 			remember = true
@@ -179,26 +185,33 @@ func (p *callers) admitLocked(a *attempt) (x *loginConn, remember bool, err erro
 		if !p.makeRoomLocked(a.holder != nil) {
 			return nil, false, errTooManyLogins
 		}
-		x = &loginConn{key: a.key, ready: make(chan struct{}), from: make(map[netip.Addr]struct{}), namespaces: make(map[string]struct{})}
-		p.all[a.key], p.pending[a.from] = x, append(p.pending[a.from], x)
+		x = &loginConn{
+			key:        a.key,
+			ready:      make(chan struct{}),
+			from:       make(map[netip.Addr]struct{}),
+			namespaces: make(map[string]struct{}),
+		}
+		p.all[a.key] = x
+		p.pending[a.from] = append(p.pending[a.from], x)
 		go p.connect(x, a.login, a.from) // bounded by connectTimeout
 	}
 	x.users++
-	if x.place != nil {
-		p.idle.Remove(x.place)
-		x.place = nil
+	if x.idleElement != nil {
+		p.idle.Remove(x.idleElement)
+		x.idleElement = nil
 	}
 	return x, remember, nil
 }
 
-// lockInTurn locks the mutex, unless ctx is canceled. The first use of a login from an address
+// lockForAttempt locks the mutex, unless ctx is canceled. The first use of a login from an address
 // waits if that address has enough pending logins to reach its failure limit. Otherwise concurrent
 // password guesses would all reach NATS.
-func (p *callers) lockInTurn(ctx context.Context, a *attempt) error {
+func (p *callers) lockForAttempt(ctx context.Context, a *attempt) error {
 	for {
 		p.mu.Lock()
 		pending := p.pending[a.from]
-		if len(pending) == 0 || p.all[a.key].knows(a.from) || p.failures.of(a.from, time.Now()).total()+len(pending) < maxFailures {
+		if len(pending) == 0 || a.login.Certificate || p.all[a.key].verifiedFrom(a.from) ||
+			p.failures.of(a.from, time.Now()).total()+len(pending) < maxFailures {
 			return nil
 		}
 		checked := pending[0].ready
@@ -220,7 +233,7 @@ func (p *callers) makeRoomLocked(forHolder bool) bool {
 	return len(p.all) < maxLogins || forHolder && len(p.all) < 2*maxLogins
 }
 
-func (x *loginConn) knows(from netip.Addr) bool {
+func (x *loginConn) verifiedFrom(from netip.Addr) bool {
 	if x == nil {
 		return false
 	}
@@ -265,14 +278,15 @@ func connection(login Login) []nats.Option {
 }
 
 func rejectsLogin(err error) bool {
-	return errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) || errors.Is(err, nats.ErrAuthRevoked)
+	return errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) ||
+		errors.Is(err, nats.ErrAuthRevoked)
 }
 
 // dial connects to NATS with a login. It returns errWrongLogin if NATS rejects the login.
 func (p *callers) dial(login Login, opts ...nats.Option) (*nats.Conn, error) {
 	nc, err := p.g.cfg.Connect(login, append(opts, connection(login)...)...)
 	switch {
-	case rejectsLogin(err):
+	case rejectsLogin(err), codeOf(err) == coorddv1.CodeBadName: // no user has an oversized name
 		return nil, errWrongLogin
 	case err != nil:
 		return nil, reject(coorddv1.CodeNotLeader, "this node failed to connect to NATS: %v", err)
@@ -294,13 +308,14 @@ func (p *callers) connect(x *loginConn, login Login, from netip.Addr) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case x.err != errWrongLogin:
+	case x.err != errWrongLogin, login.Certificate:
 	case login == (Login{}):
-		p.anonymous = time.Now().Add(rejectionKept)
+		p.anonymous = time.Now().Add(rejectionTTL)
 	default:
 		p.failures.add(from, x.key, nil, time.Now())
 	}
-	if p.pending[from] = slices.DeleteFunc(p.pending[from], func(y *loginConn) bool { return y == x }); len(p.pending[from]) == 0 {
+	p.pending[from] = slices.DeleteFunc(p.pending[from], func(y *loginConn) bool { return y == x })
+	if len(p.pending[from]) == 0 {
 		delete(p.pending, from)
 	}
 	close(x.ready)
@@ -326,12 +341,13 @@ func (p *callers) release(x *loginConn) {
 	x.users--
 	switch {
 	case x.users > 0, p.closed:
-	case x.gone:
+	case x.removed:
 		go p.end(x)
 	case x.broken():
 		p.forgetLocked(x)
 	default:
-		x.since, x.place = time.Now(), p.idle.PushBack(x)
+		x.since = time.Now()
+		x.idleElement = p.idle.PushBack(x)
 		p.sweepLocked()
 	}
 }
@@ -341,17 +357,19 @@ func (p *callers) forgetLocked(x *loginConn) {
 	if p.all[x.key] == x {
 		delete(p.all, x.key)
 	}
-	if x.place != nil {
-		p.idle.Remove(x.place)
-		x.place = nil
+	if x.idleElement != nil {
+		p.idle.Remove(x.idleElement)
+		x.idleElement = nil
 	}
-	if x.gone = true; x.users == 0 {
+	x.removed = true
+	if x.users == 0 {
 		go p.end(x)
 	}
 }
 
 func (p *callers) end(x *loginConn) {
-	if <-x.ready; x.err != nil {
+	<-x.ready
+	if x.err != nil {
 		return
 	}
 	for _, cl := range x.snowflakes.clients {
@@ -370,7 +388,10 @@ func (p *callers) sweepLocked() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.sweep = nil
-		for e := p.idle.Front(); e != nil && time.Since(e.Value.(*loginConn).since) >= p.g.cfg.KeepCaller; e = p.idle.Front() {
+		for e := p.idle.Front(); e != nil; e = p.idle.Front() {
+			if time.Since(e.Value.(*loginConn).since) < p.g.cfg.KeepCaller {
+				break
+			}
 			p.forgetLocked(e.Value.(*loginConn))
 		}
 		p.sweepLocked()

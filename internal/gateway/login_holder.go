@@ -38,7 +38,8 @@ func (c *call) connectHolder(a attempt, rejection error) (*loginConn, error) {
 	defer cancel()
 	switch live, err := c.g.cfg.CheckSession(ctx, c.ns, proof.GetSession(), proof.GetSecret()); {
 	case err != nil:
-		return nil, reject(coorddv1.CodeNotLeader, "this node failed to check the session (%v): retry on another node", err)
+		return nil, reject(coorddv1.CodeNotLeader, "this node failed to check the session (%v): retry on another node",
+			err)
 	case !live:
 		return nil, rejection
 	}
@@ -81,14 +82,16 @@ func (c *call) sessionProof() *coorddv1.SessionKeepaliveRequest {
 
 // acquireBlocked verifies a holder's login at a blocked address. Verifications from one address are
 // serialized, so that concurrent guesses do not exceed the limit.
-func (p *callers) acquireBlocked(ctx context.Context, a *attempt, proof *coorddv1.SessionKeepaliveRequest) (*loginConn, error) {
+func (p *callers) acquireBlocked(
+	ctx context.Context, a *attempt, proof *coorddv1.SessionKeepaliveRequest,
+) (*loginConn, error) {
 	p.mu.Lock()
 	f := p.failures[a.from]
 	p.mu.Unlock()
 	if f != nil { // nil if the address table has just overflowed
 		select {
-		case f.turn <- struct{}{}:
-			defer func() { <-f.turn }()
+		case f.verifySem <- struct{}{}:
+			defer func() { <-f.verifySem }()
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
@@ -100,9 +103,9 @@ func (p *callers) acquireBlocked(ctx context.Context, a *attempt, proof *coorddv
 	now := time.Now()
 	p.mu.Lock()
 	f = p.failures.of(a.from, now)
-	mayTry := f.holderMayTry(a.holder) && !f.justRejected(a.key, now)
+	allowed := f.allowsHolder(a.holder) && !f.hasCachedRejection(a.key, now)
 	p.mu.Unlock()
-	if !mayTry {
+	if !allowed {
 		return nil, errTooManyFailures
 	}
 	switch err := p.verify(a, proof); err {

@@ -36,7 +36,7 @@ type failures struct {
 	count  int       // includes the carry-over from the previous period
 	logins []failure // in this period
 
-	turn chan struct{} // semaphore, held while a holder's login is verified
+	verifySem chan struct{} // semaphore, held while a holder's login is verified
 }
 
 type failure struct {
@@ -49,7 +49,9 @@ type failure struct {
 func (l loginLimit) of(from netip.Addr, now time.Time) *failures {
 	f := l[from]
 	for f != nil && f.count > 0 && now.Sub(f.since) > failurePeriod {
-		f.since, f.count, f.logins = f.since.Add(failurePeriod), max(0, f.count-maxFailures), nil
+		f.since = f.since.Add(failurePeriod)
+		f.count = max(0, f.count-maxFailures)
+		f.logins = nil
 	}
 	return f
 }
@@ -62,14 +64,15 @@ func (l loginLimit) add(from netip.Addr, key loginKey, h *holder, now time.Time)
 		if len(l) >= maxFailingAddresses {
 			clear(l)
 		}
-		f = &failures{turn: make(chan struct{}, 1)}
+		f = &failures{verifySem: make(chan struct{}, 1)}
 		l[from] = f
 	}
 	if i := slices.IndexFunc(f.logins, func(x failure) bool { return x.key == key }); i >= 0 {
 		f.logins[i].checked = now
 		return
 	}
-	if f.count++; f.count == 1 {
+	f.count++
+	if f.count == 1 {
 		f.since = now
 	}
 	f.logins = append(f.logins, failure{key, h, now})
@@ -105,24 +108,26 @@ func (f *failures) matching(match func(*failure) bool) (n int) {
 	return n
 }
 
-// justRejected reports whether a cached rejection of the login is still valid.
-func (f *failures) justRejected(key loginKey, now time.Time) bool {
-	return f.matching(func(x *failure) bool { return x.key == key && now.Sub(x.checked) < rejectionKept }) > 0
+// hasCachedRejection reports whether a cached rejection of the login is still valid.
+func (f *failures) hasCachedRejection(key loginKey, now time.Time) bool {
+	return f.matching(func(x *failure) bool { return x.key == key && now.Sub(x.checked) < rejectionTTL }) > 0
 }
 
-func (f *failures) sessionMayTry(h *holder) bool {
+func (f *failures) allowsSession(h *holder) bool {
 	return f.matching(func(x *failure) bool { return x.holder != nil && *x.holder == *h }) < maxSessionFailures
 }
 
-// holderMayTry reports whether NATS may check a holder's login although the address is blocked.
-func (f *failures) holderMayTry(h *holder) bool {
-	return f.total() < maxFailures+maxHolderFailures && f.sessionMayTry(h) &&
+// allowsHolder reports whether NATS may check a holder's login although the address is blocked.
+func (f *failures) allowsHolder(h *holder) bool {
+	return f.total() < maxFailures+maxHolderFailures && f.allowsSession(h) &&
 		f.matching(func(x *failure) bool { return x.holder != nil && x.holder.ns == h.ns }) < maxNamespaceFailures
 }
 
 // wrongToken counts a wrong console token. It returns false if the address is blocked.
 func (p *callers) wrongToken(remote, token string) bool {
-	from, key, now := addressOf(remote), p.keyOf(Login{Role: Reader, Password: token}), time.Now()
+	from := addressOf(remote)
+	key := p.keyOf(Login{Role: Reader, Password: token})
+	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.failures.of(from, now).blocked() {
@@ -140,7 +145,8 @@ func addressOf(remote string) netip.Addr {
 		return netip.Addr{}
 	}
 	a, _ := netip.ParseAddr(host)
-	if a = a.Unmap(); a.Is6() {
+	a = a.Unmap()
+	if a.Is6() {
 		if p, err := a.WithZone("").Prefix(64); err == nil {
 			return p.Addr()
 		}

@@ -22,7 +22,7 @@ func TestLoginLimitKeepsTheSustainedRate(t *testing.T) {
 				guess(nil, now)
 			}
 			for ns := range namespaces {
-				if h := (&holder{fmt.Sprint(ns), uint64(guesses)}); l.of(from, now).holderMayTry(h) {
+				if h := (&holder{fmt.Sprint(ns), uint64(guesses)}); l.of(from, now).allowsHolder(h) {
 					guess(h, now)
 				}
 			}
@@ -43,10 +43,10 @@ func TestLoginLimitCountsARepeatedLoginOnce(t *testing.T) {
 		l.add(from, loginKey{1}, nil, now)
 	}
 	f := l.of(from, now)
-	if f.total() != 1 || !f.justRejected(loginKey{1}, now) || f.justRejected(loginKey{2}, now) {
+	if f.total() != 1 || !f.hasCachedRejection(loginKey{1}, now) || f.hasCachedRejection(loginKey{2}, now) {
 		t.Errorf("after one login failed repeatedly: %+v", f)
 	}
-	if f.justRejected(loginKey{1}, now.Add(rejectionKept)) {
+	if f.hasCachedRejection(loginKey{1}, now.Add(rejectionTTL)) {
 		t.Error("NATS never checks the login again")
 	}
 }

@@ -29,11 +29,13 @@ func (g *Gateway) newWaitContext() *waitContext {
 }
 
 // beginLong admits a request that waits or streams, and sets its context. The context is canceled
-// when the caller disconnects, the gateway closes or the login is revoked. If beginLong succeeds,
-// call endLong afterwards.
+// when the caller disconnects, the gateway or the HTTP server stops, or the login is revoked. If
+// beginLong succeeds, call endLong afterwards.
 func (c *call) beginLong() error {
 	g, x := c.g, c.x
-	total, own, limit := g.long.Add(1), x.long.Add(1), int64(g.cfg.MaxLong)
+	total := g.long.Add(1)
+	own := x.long.Add(1)
+	limit := int64(g.cfg.MaxLong)
 	// A single caller can exhaust the limit, so extra capacity is reserved for callers with few
 	// long requests.
 	if total > limit && (total > limit+limit/8 || own > max(1, limit/64)) {
@@ -42,14 +44,19 @@ func (c *call) beginLong() error {
 	}
 	if c.route.verb == verb.LockTake {
 		c.wait = g.newWaitContext()
-		c.ctx, c.cancel = c.wait.ctx, c.wait.cancel
+		c.ctx = c.wait.ctx
+		c.cancel = c.wait.cancel
 	} else {
 		c.ctx, c.cancel = context.WithCancelCause(c.r.Context())
 	}
 	g.onClose.add(g.ctx, c)
+	g.servers.add(c)
 	x.onClose.add(x.closed, c)
 	if c.login.Role != User {
 		g.bearers.add(c, c.cancel)
+	}
+	if c.login.Certificate {
+		g.certificates.add(c)
 	}
 	return nil
 }
@@ -58,7 +65,11 @@ func (c *call) endLong() {
 	if c.login.Role != User {
 		c.g.bearers.remove(c)
 	}
+	if c.login.Certificate {
+		c.g.certificates.remove(c)
+	}
 	c.g.onClose.remove(c)
+	c.g.servers.remove(c)
 	c.x.onClose.remove(c)
 	// After the removals above, no other goroutine can cancel the context.
 	if c.wait != nil && c.ctx.Err() == nil {

@@ -10,7 +10,9 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-func memberState(op *client.Operator, ctx context.Context, _ string, _ *coorddv1.MemberListRequest) (*coorddv1.MemberEvent, error) {
+func memberState(
+	op *client.Operator, ctx context.Context, _ string, _ *coorddv1.MemberListRequest,
+) (*coorddv1.MemberEvent, error) {
 	return op.MemberState(ctx)
 }
 

@@ -10,6 +10,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/rolling"
 	"github.com/coordd/coordd/internal/verb"
 )
 
@@ -17,8 +18,8 @@ import (
 type Replica interface {
 	// Namespaces returns, in order, up to limit namespaces in use that sort after the given one.
 	Namespaces(ctx context.Context, after string, limit int) ([]string, error)
-	// Totals returns the totals of each namespace.
-	Totals(ctx context.Context, namespaces []string) ([]*coorddv1.TotalsReply, error)
+	// Totals returns the totals of each namespace, optionally with job and shard group health.
+	Totals(ctx context.Context, namespaces []string, health bool) ([]*coorddv1.TotalsReply, error)
 }
 
 // ReadAccess describes the namespaces that a user may read.
@@ -46,12 +47,22 @@ type namespaceEntry struct {
 
 var namespacesRoute = &route{method: get, path: "/namespaces", serve: listNamespaces,
 	summary: "List the namespaces that the caller may read, from this node's local state.",
-	in:      new(coorddv1.LockListRequest), only: []string{"page_size", "page_token"}, renamed: paged,
-	example: object{"namespaces": []any{object{"name": "", "totals": new(coorddv1.TotalsReply)}}, "current": "", "complete": true, "next_page_token": ""}}
+	in:      new(coorddv1.LockListRequest), paramFields: []string{"page_size", "page_token"}, renamed: paged,
+	extra: map[string]kind{"health": {flag: true}},
+	example: object{
+		"namespaces":      []any{object{"name": "", "totals": new(coorddv1.TotalsReply)}},
+		"current":         "",
+		"complete":        true,
+		"next_page_token": "",
+	}}
 
 // listNamespaces needs no leader. A page token is the last name of a page, so it reveals nothing
 // that the page does not.
 func listNamespaces(c *call) error {
+	var health bool
+	if err := extract(c.params, "health", &health); err != nil {
+		return err
+	}
 	in, _, err := c.message()
 	if err != nil {
 		return err
@@ -63,7 +74,7 @@ func listNamespaces(c *call) error {
 	}
 	access, known := c.readAccess()
 	if !known {
-		return c.listOwnNamespace(after)
+		return c.listOwnNamespace(after, health)
 	}
 	names := slices.Clone(access.Namespaces)
 	if slices.Contains(names, "*") {
@@ -81,11 +92,12 @@ func listNamespaces(c *call) error {
 	names = slices.DeleteFunc(slices.Compact(names), func(ns string) bool { return ns <= after })
 	list := namespaceList{Current: c.ns, Complete: known}
 	if len(names) > limit {
-		names, list.NextPageToken = names[:limit], names[limit-1]
+		list.NextPageToken = names[limit-1]
+		names = names[:limit]
 	}
 	totals := make([]*coorddv1.TotalsReply, len(names))
 	if !access.SomeNames {
-		if totals, err = c.g.cfg.Replica.Totals(c.ctx, names); err != nil {
+		if totals, err = c.g.cfg.Replica.Totals(c.ctx, names, health); err != nil {
 			return replicaBusy(err)
 		}
 	}
@@ -110,9 +122,10 @@ func (c *call) readAccess() (access ReadAccess, known bool) {
 // listOwnNamespace lists the request's namespace if NATS lets the caller read it. Probing other
 // namespaces would disclose their names to a user of another NATS account, who can subscribe to the
 // probes.
-func (c *call) listOwnNamespace(after string) error {
+func (c *call) listOwnNamespace(after string, health bool) error {
 	list, totals := namespaceList{Current: c.ns}, new(coorddv1.TotalsReply)
-	err := c.operator().Ask(c.ctx, verb.StaleNamespaceTotals.Name, "", new(coorddv1.TotalsRequest), totals)
+	request := &coorddv1.TotalsRequest{Health: health}
+	err := rolling.Read(c.ctx, c.operator(), verb.StaleNamespaceTotals, "", request, totals)
 	switch {
 	case codeOf(err) == coorddv1.CodeDenied, c.ns <= after:
 		return c.respondNamespaces(list, nil, nil)

@@ -30,8 +30,11 @@ func describe(c *call) error {
 // description builds the OpenAPI document. It is rarely requested, so it is not cached.
 func description(version string) ([]byte, error) {
 	s := schemas{}
-	failure := object{"description": "An error. The HTTP status equals the error number, except that 408 becomes 409 and NOT_LEADER becomes 503.",
-		"content": object{"application/json": object{"schema": s.of(new(coorddv1.ErrorReply))}}}
+	failure := object{
+		"description": "An error. The HTTP status equals the error number, " +
+			"except that 408 becomes 409 and NOT_LEADER becomes 503.",
+		"content": object{"application/json": object{"schema": s.of(new(coorddv1.ErrorReply))}},
+	}
 	paths := object{}
 	for _, r := range routes {
 		path, _ := paths[Base+r.path].(object)
@@ -43,14 +46,25 @@ func description(version string) ([]byte, error) {
 	}
 	return json.Marshal(object{
 		"openapi": "3.0.3",
-		"info": object{"title": "coordd", "version": version, "license": object{"name": "Apache-2.0", "url": "https://www.apache.org/licenses/LICENSE-2.0"},
-			"description": "Locks with fencing tokens, elections, sessions and unique IDs. 64-bit integers are strings, durations look like 15s or 0.5s, and bytes are base64-encoded. " +
+		"info": object{
+			"title":   "coordd",
+			"version": version,
+			"license": object{"name": "Apache-2.0", "url": "https://www.apache.org/licenses/LICENSE-2.0"},
+			"description": "Locks with fencing tokens, elections, sessions and unique IDs. " +
+				"64-bit integers are strings, durations look like 15s or 0.5s, and bytes are base64-encoded. " +
 				"A null JSON parameter is treated as absent. " +
-				"The parameters of a POST or PUT may be sent as a JSON object, as a form, or in the query string."},
-		"servers":    []object{{"url": "/"}},
-		"paths":      paths,
-		"components": object{"schemas": s, "securitySchemes": object{"user": object{"type": "http", "scheme": "basic"}, "token": object{"type": "http", "scheme": "bearer"}}},
-		"security":   []object{{}, {"user": []string{}}, {"token": []string{}}},
+				"The parameters of a POST or PUT may be sent as a JSON object, as a form, or in the query string.",
+		},
+		"servers": []object{{"url": "/"}},
+		"paths":   paths,
+		"components": object{
+			"schemas": s,
+			"securitySchemes": object{
+				"user":  object{"type": "http", "scheme": "basic"},
+				"token": object{"type": "http", "scheme": "bearer"},
+			},
+		},
+		"security": []object{{}, {"user": []string{}}, {"token": []string{}}},
 	})
 }
 
@@ -58,32 +72,49 @@ func (s schemas) operation(r *route, failure object) object {
 	params := []object{}
 	for part := range strings.SplitSeq(r.path, "/") {
 		if name, ok := strings.CutPrefix(part, "{"); ok {
-			params = append(params, object{"name": strings.TrimSuffix(name, "}"), "in": "path", "required": true, "schema": object{"type": "string"}})
+			params = append(params, object{
+				"name":     strings.TrimSuffix(name, "}"),
+				"in":       "path",
+				"required": true,
+				"schema":   object{"type": "string"},
+			})
 		}
 	}
 	for _, h := range r.headers {
-		params = append(params, object{"name": h, "in": "header", "required": h == tokenHeader && !slices.Contains(r.headers, keyHeader), "schema": object{"type": "string"}})
+		params = append(params, object{
+			"name":     h,
+			"in":       "header",
+			"required": h == tokenHeader && !slices.Contains(r.headers, keyHeader),
+			"schema":   object{"type": "string"},
+		})
 	}
 	known, body := r.known(), object{}
 	for _, name := range slices.Sorted(maps.Keys(known)) {
 		if r.method == post || r.method == put { // some are secrets, which do not belong in URLs
 			body[name] = withDescription(s.parameter(known[name]), parameterDescriptions[name])
 		} else {
-			params = append(params, withDescription(object{"name": name, "in": "query", "schema": known[name].schema()}, parameterDescriptions[name]))
+			param := object{"name": name, "in": "query", "schema": known[name].schema()}
+			params = append(params, withDescription(param, parameterDescriptions[name]))
 		}
 	}
-	good := object{"description": "Success."}
+	success := object{"description": "Success."}
 	if kind := r.mediaType; kind != "" {
-		good["content"] = object{kind: object{"schema": object{"type": "string"}}}
+		success["content"] = object{kind: object{"schema": object{"type": "string"}}}
 	} else if r.out != nil {
-		good["content"] = object{"application/json": object{"schema": s.response(r.out)}}
+		success["content"] = object{"application/json": object{"schema": s.response(r.out)}}
 	} else if r.example != nil {
-		good["content"] = object{"application/json": object{"schema": s.ofExample(r.example)}}
+		success["content"] = object{"application/json": object{"schema": s.ofExample(r.example)}}
 	}
 	id := strings.NewReplacer("/", "-", "{", "", "}", "", ".", "-").Replace(strings.ToLower(r.method) + r.path)
-	op := object{"summary": r.summary, "operationId": id, "parameters": params, "responses": object{"200": good, "default": failure}}
+	op := object{
+		"summary":     r.summary,
+		"operationId": id,
+		"parameters":  params,
+		"responses":   object{"200": success, "default": failure},
+	}
 	if len(body) > 0 {
-		op["requestBody"] = object{"content": object{"application/json": object{"schema": object{"type": "object", "properties": body}}}}
+		schema := object{"type": "object", "properties": body}
+		op["requestBody"] = object{"content": object{"application/json": object{"schema": schema}}}
 	}
 	return op
 }
@@ -108,7 +139,10 @@ func (s schemas) response(m proto.Message) object {
 	ref := s.of(m)
 	if d := m.ProtoReflect().Descriptor(); needsCluster(d) {
 		props := s[string(d.Name())].(object)["properties"].(object)
-		props[clusterParam] = object{"type": "string", "description": "The ID of the cluster that the index belongs to. Omitted until the node has learned the ID."}
+		props[clusterParam] = object{
+			"type":        "string",
+			"description": "The ID of the cluster that the index belongs to. Omitted until the node has learned the ID.",
+		}
 	}
 	return ref
 }
@@ -127,8 +161,8 @@ func (k kind) schema() object {
 		return object{"type": "boolean"}
 	case k.bytes:
 		return object{"type": "string", "format": "byte"}
-	case k.words != nil:
-		return object{"type": "string", "enum": k.words}
+	case k.enumValues != nil:
+		return object{"type": "string", "enum": k.enumValues}
 	case k.list:
 		return object{"type": "array", "items": object{"type": "string"}}
 	}
@@ -187,7 +221,10 @@ func (s schemas) message(d protoreflect.MessageDescriptor) object {
 			props[string(f.Name())] = s.field(f)
 		}
 		if props[valueParam] != nil {
-			props[textParam] = object{"type": "string", "description": "The value as plain text. Absent if the value is not valid UTF-8."}
+			props[textParam] = object{
+				"type":        "string",
+				"description": "The value as plain text. Absent if the value is not valid UTF-8.",
+			}
 		}
 	}
 	return object{"$ref": "#/components/schemas/" + name}
@@ -216,7 +253,7 @@ func (s schemas) value(f protoreflect.FieldDescriptor) object {
 	case protoreflect.BytesKind:
 		return object{"type": "string", "format": "byte"}
 	case protoreflect.EnumKind:
-		return object{"type": "string", "enum": kindOf(f).words}
+		return object{"type": "string", "enum": kindOf(f).enumValues}
 	}
 	return object{"type": "string"}
 }

@@ -7,12 +7,14 @@ import (
 	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // CheckOrigin reports whether origin has the form that browsers send: scheme://host[:port].
 func CheckOrigin(origin string) bool {
 	u, err := url.Parse(origin)
-	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" && u.User == nil && origin == u.Scheme+"://"+strings.ToLower(u.Host)
+	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" && u.User == nil &&
+		origin == u.Scheme+"://"+strings.ToLower(u.Host)
 }
 
 // canonicalOrigin returns an origin as browsers send it: in lower case and without the scheme's
@@ -60,7 +62,8 @@ func (c *call) checkOrigin() (done bool, err error) {
 		return false, nil
 	}
 	h.Set("Access-Control-Allow-Methods", "GET, POST, PUT, DELETE")
-	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, "+tokenHeader+", "+keyHeader+", "+releaseHeader+", Last-Event-ID")
+	h.Set("Access-Control-Allow-Headers",
+		"Authorization, Content-Type, "+tokenHeader+", "+keyHeader+", "+releaseHeader+", Last-Event-ID")
 	h.Set("Access-Control-Max-Age", "600")
 	c.w.WriteHeader(http.StatusNoContent)
 	return true, nil
@@ -70,7 +73,13 @@ func (c *call) checkOrigin() (done bool, err error) {
 // valid value for that flag.
 func errOrigin(origin string) error {
 	if len(origin) > 300 || !CheckOrigin(origin) {
-		return reject(coorddv1.CodeDenied, "origin %.200q is not allowed", origin)
+		return rejectOrigin("origin %.200q is not allowed", origin)
 	}
-	return reject(coorddv1.CodeDenied, "origin %q is not allowed; to allow it, start the nodes with --http-origins %s", origin, origin)
+	return rejectOrigin("origin %q is not allowed; to allow it, start the nodes with --http-origins %s", origin, origin)
+}
+
+func rejectOrigin(format string, args ...any) *rejection {
+	r := reject(coorddv1.CodeDenied, format, args...)
+	verb.WithReason(r.reason, verb.ReasonOriginNotAllowed)
+	return r
 }

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -52,5 +53,15 @@ func TestOriginAdviceWorks(t *testing.T) {
 	}
 	if w := requestFrom("null", "", "node"); w.Code != http.StatusForbidden || advice.MatchString(w.Body.String()) {
 		t.Errorf("an origin that cannot be listed: %d %s", w.Code, w.Body)
+	}
+}
+
+func TestOriginRejectionHasReason(t *testing.T) {
+	t.Parallel()
+	for _, origin := range []string{"http://locks.example.org", "null"} {
+		body := requestFrom(origin, "", "node").Body.String()
+		if want := `"reason":"origin_not_allowed"`; !strings.Contains(body, want) {
+			t.Errorf("request from %s: got %s, want %s", origin, body, want)
+		}
 	}
 }

@@ -67,7 +67,8 @@ func readQueryAndBody(w http.ResponseWriter, r *http.Request, at *route) (params
 	case err != nil:
 		return nil, badRequest("failed to read request body: %v", err)
 	}
-	if body = document.TrimLeadingSpace(body); len(body) == 0 || isNull(bytes.TrimSpace(body)) {
+	body = document.TrimLeadingSpace(body)
+	if len(body) == 0 || isNull(bytes.TrimSpace(body)) {
 		return p, nil
 	}
 	if body[0] == '{' {
@@ -156,14 +157,17 @@ func (p params) addForm(form url.Values, at *route) error {
 type kind struct {
 	flag, mapping, list, duration, timestamp, bytes bool
 
-	words []string                     // allowed enum values; nil allows any string
-	field protoreflect.FieldDescriptor // corresponding message field, or nil
+	enumValues []string                     // allowed enum values; nil allows any string
+	field      protoreflect.FieldDescriptor // corresponding message field, or nil
 }
 
 // kindOf returns the kind of a message field.
 func kindOf(f protoreflect.FieldDescriptor) (k kind) {
 	k.field = f
-	k.flag, k.mapping, k.list, k.bytes = f.Kind() == protoreflect.BoolKind, f.IsMap(), f.IsList(), f.Kind() == protoreflect.BytesKind
+	k.flag = f.Kind() == protoreflect.BoolKind
+	k.mapping = f.IsMap()
+	k.list = f.IsList()
+	k.bytes = f.Kind() == protoreflect.BytesKind
 	if m := f.Message(); m != nil {
 		k.duration = isDuration(f)
 		k.timestamp = m.FullName() == "google.protobuf.Timestamp"
@@ -171,7 +175,7 @@ func kindOf(f protoreflect.FieldDescriptor) (k kind) {
 	if e := f.Enum(); e != nil {
 		for i := range e.Values().Len() {
 			if name := string(e.Values().Get(i).Name()); !strings.HasSuffix(name, "_UNSPECIFIED") {
-				k.words = append(k.words, name)
+				k.enumValues = append(k.enumValues, name)
 			}
 		}
 	}
@@ -230,7 +234,7 @@ func (k kind) json(name string, texts []string) (json.RawMessage, error) {
 		default:
 			return nil, badRequest("%s must be true or false, got %.100q", name, texts[0])
 		}
-	case k.words != nil:
+	case k.enumValues != nil:
 		value = strings.ToUpper(texts[0])
 	case k.duration:
 		return durationJSON(texts[0]), nil
@@ -260,12 +264,12 @@ func (c *call) namespace() (string, error) {
 	if err := extract(c.params, namespaceParam, &ns); err != nil {
 		return "", err
 	}
-	if ns == "" && c.g.cfg.Home != nil {
-		ns = c.g.cfg.Home(c.login.User)
+	if ns == "" && c.g.cfg.DefaultNamespace != nil {
+		ns = c.g.cfg.DefaultNamespace(c.login.User)
 	}
 	ns = cmp.Or(ns, defaultNamespace)
 	if err := subjects.CheckNamespace(ns); err != nil {
-		return "", reject(coorddv1.CodeBadName, "namespace %+.80q %s", ns, verb.NamespaceRule)
+		return "", reject(coorddv1.CodeBadName, "namespace %v", err)
 	}
 	return ns, nil
 }

@@ -14,13 +14,14 @@ var errNoQuorum = reject(coorddv1.CodeNotLeader, "this node has no quorum: retry
 // noQuorum reports whether this node has had no leader for much longer than an election takes.
 func (g *Gateway) noQuorum() bool { return g.cfg.NoQuorum != nil && g.cfg.NoQuorum() }
 
-// futile reports whether a request that has not reached a leader should fail with 503 immediately.
-func (g *Gateway) futile() bool { return g.ctx.Err() != nil || g.noQuorum() }
+// shouldFailFast reports whether a request that has not reached a leader should fail with 503
+// immediately.
+func (g *Gateway) shouldFailFast() bool { return g.ctx.Err() != nil || g.noQuorum() }
 
 // failFast returns a context that makes the client stop waiting for a leader once futile reports
 // true.
 func (g *Gateway) failFast(ctx context.Context) context.Context {
-	return retry.WithFutile(ctx, g.futile)
+	return retry.WithFailFast(ctx, g.shouldFailFast)
 }
 
 // requireQuorum rejects a request that needs the leader while this node has no quorum. Nothing has
@@ -37,6 +38,8 @@ func (c *call) requireQuorum() error {
 func (r *route) needsLeader() bool {
 	switch {
 	case r.public, r.path == "/namespaces", r.mediaType == "text/event-stream":
+		return false
+	case r.method == post && r.path == "/jobs/{name}": // beginJob decides from the parameters
 		return false
 	case r.inScope(verb.Stale), r.inScope(verb.AnyNode):
 		return false

@@ -51,9 +51,9 @@ var routeSections = []struct {
 	{"Sessions and batches", []string{"sessions", "batch"}},
 	{"IDs, sequences and timestamps", []string{"ids", "sequences", "timestamps"}},
 	{"Worker pools", []string{"workers", "clock"}},
-	{"Namespaces", []string{"namespaces", "totals", "feed"}},
+	{"Namespaces", []string{"namespaces", "totals", "feed", "quota", "quotas"}},
 	{"Follower reads and stale reads", []string{"any", "stale"}},
-	{"Cluster administration", []string{"members", "leader", "snapshot"}},
+	{"Cluster administration", []string{"members", "leader", "snapshot", "fence"}},
 	{"Status and discovery", []string{"health", "status", "nodes", "activity", "openapi.json"}},
 }
 

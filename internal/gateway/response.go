@@ -61,7 +61,8 @@ func withText(body []byte) []byte {
 			break
 		}
 		key := at + i
-		if at = skipMetadata(body, at, key); at > key {
+		at = skipMetadata(body, at, key)
+		if at > key {
 			continue
 		}
 		at += len(valueKey)

@@ -18,17 +18,17 @@ type route struct {
 	method, path string // path is relative to Base; {name} matches any segment
 	summary      string // OpenAPI summary
 	// verb is the NATS verb behind the route, or nil. in defines the parameters, out the response.
-	verb      *verb.Spec
-	in, out   proto.Message
-	only      []string          // fields of in that are parameters; nil: all
-	renamed   map[string]string // HTTP parameter names by field name, where they differ
-	extra     map[string]kind   // parameters that are not fields of in
-	headers   []string          // request headers that the route reads
-	long      bool              // the request may wait or stream
-	public    bool              // no authentication required
-	mediaType string            // media type of a non-JSON response
-	example   any               // example of a response that is not a protobuf message
-	serve     func(*call) error
+	verb        *verb.Spec
+	in, out     proto.Message
+	paramFields []string          // fields of in that are parameters; nil: all
+	renamed     map[string]string // HTTP parameter names by field name, where they differ
+	extra       map[string]kind   // parameters that are not fields of in
+	headers     []string          // request headers that the route reads
+	long        bool              // the request may wait or stream
+	public      bool              // no authentication required
+	mediaType   string            // media type of a non-JSON response
+	example     any               // example of a response that is not a protobuf message
+	serve       func(*call) error
 
 	name    string   // cached result of String
 	pattern []string // path segments
@@ -62,7 +62,7 @@ func (r *route) params() map[string]kind {
 		fields := r.in.ProtoReflect().Descriptor().Fields()
 		for i := range fields.Len() {
 			name := string(fields.Get(i).Name())
-			if r.only != nil && !slices.Contains(r.only, name) || strings.Contains(r.path, "{"+name+"}") {
+			if r.paramFields != nil && !slices.Contains(r.paramFields, name) || strings.Contains(r.path, "{"+name+"}") {
 				continue
 			}
 			if name == "min_index" && !r.inScope(verb.AnyNode) {
@@ -99,7 +99,9 @@ func (r *route) param(name string) (kind, error) {
 
 // matches reports whether path matches the route's pattern.
 func (r *route) matches(path []string) bool {
-	return slices.EqualFunc(r.pattern, path, func(want, got string) bool { return want == got || strings.HasPrefix(want, "{") })
+	return slices.EqualFunc(r.pattern, path, func(expected, got string) bool {
+		return expected == got || strings.HasPrefix(expected, "{")
+	})
 }
 
 // pathParams pairs a route's pattern with the segments of a matching path.
@@ -113,17 +115,17 @@ const maxSegments = 4
 
 // all yields the name and value of each path parameter.
 func (p *pathParams) all(yield func(name, value string) bool) {
-	for i, want := range p.pattern {
-		if name, ok := strings.CutPrefix(want, "{"); ok && !yield(strings.TrimSuffix(name, "}"), p.path[i]) {
+	for i, expected := range p.pattern {
+		if name, ok := strings.CutPrefix(expected, "{"); ok && !yield(strings.TrimSuffix(name, "}"), p.path[i]) {
 			return
 		}
 	}
 }
 
 // lookup returns the value of a path parameter, and whether the route has that parameter.
-func (p *pathParams) lookup(want string) (string, bool) {
+func (p *pathParams) lookup(expected string) (string, bool) {
 	for name, value := range p.all {
-		if name == want {
+		if name == expected {
 			return value, true
 		}
 	}
@@ -154,10 +156,13 @@ func find(method string, u *url.URL) (*route, pathParams, error) {
 		}
 	}
 	if len(allowed) == 0 {
-		return nil, pathParams{}, reject(coorddv1.CodeNotFound, "no route for %s; see %s/openapi.json. Encode a slash in a name as %%2F, and check that no proxy decodes it", rawPath(u), Base)
+		return nil, pathParams{}, reject(coorddv1.CodeNotFound,
+			"no route for %s; see %s/openapi.json. Encode a slash in a name as %%2F, and check that no proxy decodes it",
+			rawPath(u), Base)
 	}
 	e := badRequest("method %s is not allowed: use one of %s", method, strings.Join(allowed, ", "))
-	e.status, e.allow = http.StatusMethodNotAllowed, strings.Join(allowed, ", ")
+	e.status = http.StatusMethodNotAllowed
+	e.allow = strings.Join(allowed, ", ")
 	return nil, pathParams{}, e
 }
 

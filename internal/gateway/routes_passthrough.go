@@ -3,29 +3,59 @@ package gateway
 import (
 	"strings"
 
+	"github.com/coordd/coordd/internal/rolling"
 	"github.com/coordd/coordd/internal/verb"
 )
 
 // overrides holds the fields in which a verb's route differs from the defaults of passThrough.
 var overrides = map[*verb.Spec]*route{
-	verb.IDGet:    {only: []string{clusterParam}},
-	verb.AnyIDGet: {only: []string{clusterParam, "min_index"}},
-	verb.TSWindow: {serve: drawTimestamps},
+	verb.IDGet:    {paramFields: []string{clusterParam}},
+	verb.AnyIDGet: {paramFields: []string{clusterParam, "min_index"}},
+	verb.TSWindow: {serve: read}, // ignores an Idempotency-Key: a retry only skips timestamps
 	verb.Batch:    {serve: batch},
 
+	verb.JobForget: {serve: withJobRecords(command), headers: []string{keyHeader}},
+	verb.LockFail:  {serve: withJobRecords(inSession)},
+
+	verb.ShardForget: {serve: withShardRecords(command), headers: []string{keyHeader}},
+	verb.ShardReport: {serve: withShardRecords(inSession)},
+
+	verb.QuotaList: {serve: quotaRequest},
+	verb.QuotaSet:  {serve: quotaRequest},
+
+	verb.FenceAdvance: {serve: quotaRequest}, // has the same command version as quotas
+
 	verb.SessionOpen:   {serve: openSession, headers: []string{keyHeader}},
-	verb.SessionClose:  {only: []string{"session", "secret", "generation", "seq", clusterParam}},
+	verb.SessionClose:  {paramFields: []string{"session", "secret", "generation", "seq", clusterParam}},
 	verb.SessionResume: {serve: resumeSession, headers: []string{keyHeader}},
 
-	verb.MemberList:     {serve: operate(members), only: noParams},
-	verb.MemberState:    {serve: operate(memberState), only: noParams},
+	verb.MemberList:     {serve: operate(members), paramFields: noParams},
+	verb.MemberState:    {serve: operate(memberState), paramFields: noParams},
 	verb.MemberAdd:      {serve: operate(addMember), long: true},
-	verb.MemberRemove:   {serve: operate(removeMember), only: noParams},
+	verb.MemberRemove:   {serve: operate(removeMember), paramFields: noParams},
 	verb.MemberReplace:  {serve: operate(replaceMember), long: true},
 	verb.MemberPromote:  {long: true},
 	verb.LeaderTransfer: {serve: operate(transfer)},
 
 	verb.SnapshotCompact: {serve: operate(compact), long: true},
+}
+
+// withShardRecords rejects a request that would time out, because the cluster lacks the verb.
+func withShardRecords(serve func(*call) error) func(*call) error {
+	return func(c *call) error {
+		if err := rolling.RequireShardRecords(c.ctx, c.operator(), c.route.verb); err != nil {
+			return err
+		}
+		return serve(c)
+	}
+}
+
+// quotaRequest is like operatorRequest, but rejects a request for a leader that lacks the verb.
+func quotaRequest(c *call) error {
+	if err := rolling.RequireQuotas(c.g.failFast(c.ctx), c.operator(), c.route.verb); err != nil {
+		return err
+	}
+	return operatorRequest(c)
 }
 
 // passThrough returns the route that forwards a request to one verb.
@@ -35,7 +65,10 @@ func passThrough(v *verb.Spec) *route {
 		r = new(route)
 	}
 	r.method, r.path, _ = strings.Cut(v.Route, " ")
-	r.summary, r.verb, r.in, r.out = v.Doc, v, v.Request, v.Reply
+	r.summary = v.Doc
+	r.verb = v
+	r.in = v.Request
+	r.out = v.Reply
 	if field(v.Request, "page_token") != nil {
 		r.renamed = paged
 	}
@@ -48,9 +81,11 @@ func passThrough(v *verb.Spec) *route {
 	case v.Access == verb.Read:
 		r.serve = read
 	case v.Session == verb.Temporary:
-		r.serve, r.headers = command, []string{keyHeader}
+		r.serve = command
+		r.headers = []string{keyHeader}
 	case v.Session == verb.Optional:
-		r.serve, r.headers = draw, []string{keyHeader}
+		r.serve = allocate
+		r.headers = []string{keyHeader}
 	default:
 		r.serve = inSession
 	}

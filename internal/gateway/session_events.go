@@ -49,7 +49,8 @@ func sessionEvents(c *call) error {
 		if err != nil {
 			return none, err
 		}
-		if stop(); !confirmed || c.g.cfg.SessionEvents == nil {
+		stop()
+		if !confirmed || c.g.cfg.SessionEvents == nil {
 			return none, errUnconfirmed
 		}
 		found, err := c.g.cfg.SessionEvents(ctx, c.ns, session)
@@ -114,7 +115,9 @@ func (f *sessionFeed) complete(after *position, pushed []*coorddv1.Event, found 
 	}
 	got := f.deliver(eventsAfter(after.number, all))
 	if got.next.number < found.Last || forgotten && !f.ended {
-		got.gap, got.next.number, f.ended = true, max(got.next.number, found.Last), found.Ended
+		got.gap = true
+		got.next.number = max(got.next.number, found.Last)
+		f.ended = found.Ended
 	}
 	return got
 }
@@ -130,7 +133,9 @@ func startBefore(pushed []*coorddv1.Event, last uint64) uint64 {
 
 // deliver records whether an update contains the session's last event.
 func (f *sessionFeed) deliver(got update) update {
-	f.ended = f.ended || slices.ContainsFunc(got.events, func(e event) bool { return e.kind == coorddv1.Event_SESSION_EXPIRED.String() })
+	f.ended = f.ended || slices.ContainsFunc(got.events, func(e event) bool {
+		return e.kind == coorddv1.Event_SESSION_EXPIRED.String()
+	})
 	return got
 }
 

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -81,24 +82,31 @@ func resumeSession(c *call) error {
 	})
 }
 
-// once executes a command in a dedicated session. With an Idempotency-Key, a retry on any node
-// finds the same session and the stored response. Without a key, once closes the session
-// afterwards.
-func (c *call) once(key *idempotencyKey, v *verb.Spec, name string, in, out proto.Message) error {
+// executeOnce executes a command in a dedicated session. With an Idempotency-Key, a retry on any
+// node finds the same session and the stored response. Without a key, executeOnce closes the
+// session afterwards.
+func (c *call) executeOnce(key *idempotencyKey, v *verb.Spec, name string, in, out proto.Message) error {
+	if v.Upkeep {
+		c.ctx = retry.WithUpkeep(c.ctx)
+	}
 	open, s := &coorddv1.SessionOpenRequest{Owner: onceOwner}, new(coorddv1.SessionOpenReply)
 	var err error
 	if key != nil {
-		open.Ttl, open.Nonce, open.Secret = durationpb.New(onceTTL), key.Nonce(), key.secret[:]
+		open.Ttl = durationpb.New(onceTTL)
+		open.Nonce = key.Nonce()
+		open.Secret = key.secret[:]
 		err = c.openKeyed(open, s)
 	} else {
-		open.Nonce, open.Secret = newSecret(), newSecret()
+		open.Nonce = newSecret()
+		open.Secret = newSecret()
 		if err = c.openUnkeyed(open, s); err == nil {
 			defer c.discard(open, s.GetSession())
 		}
 	}
 	// Only the outcome of opening the session is unknown; the command was never sent.
 	if errors.Is(err, client.ErrOutcomeUnknown) {
-		return reject(coorddv1.CodeNotLeader, "the command was not executed, because no leader confirmed its session: retry")
+		return reject(coorddv1.CodeNotLeader,
+			"the command was not executed, because no leader confirmed its session: retry")
 	} else if err != nil {
 		return err
 	}
@@ -141,19 +149,19 @@ func (c *call) discard(open *coorddv1.SessionOpenRequest, session uint64) {
 	c.inBackground(discardTimeout, func(ctx context.Context) {
 		if session == 0 {
 			var s coorddv1.SessionOpenReply
-			if c.persist(ctx, verb.SessionOpen, open, &s) != nil {
+			if c.sendWithRetry(ctx, verb.SessionOpen, open, &s) != nil {
 				return
 			}
 			session = s.GetSession()
 		}
 		m := &coorddv1.SessionCloseRequest{Session: session, Secret: open.GetSecret()}
 		// On failure the session expires.
-		_ = c.persist(ctx, verb.SessionClose, m, new(coorddv1.SessionCloseReply))
+		_ = c.sendWithRetry(ctx, verb.SessionClose, m, new(coorddv1.SessionCloseReply))
 	})
 }
 
-// persist retries an idempotent request until its outcome is known or ctx is canceled.
-func (c *call) persist(ctx context.Context, v *verb.Spec, in, out proto.Message) error {
+// sendWithRetry retries an idempotent request until its outcome is known or ctx is canceled.
+func (c *call) sendWithRetry(ctx context.Context, v *verb.Spec, in, out proto.Message) error {
 	for {
 		err := c.operator().Repeat(ctx, v.Name, "", in, out)
 		if !transient(err) {

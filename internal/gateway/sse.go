@@ -45,7 +45,11 @@ func (s *sse) printf(format string, args ...any) {
 	s.begin()
 	s.wroteAt = time.Now()
 	// Extend the write deadline, because a large update can overflow the buffer before the flush.
-	_ = http.NewResponseController(s.c.w).SetWriteDeadline(s.wroteAt.Add(slowReader))
+	timeout := slowReader
+	if s.c.ctx.Err() != nil { // a shutdown may be waiting
+		timeout = closeTimeout
+	}
+	_ = http.NewResponseController(s.c.w).SetWriteDeadline(s.wroteAt.Add(timeout))
 	_, _ = fmt.Fprintf(s.c.w, format, args...)
 }
 
@@ -69,7 +73,8 @@ func (s *sse) event(kind, id string, data proto.Message) {
 // flush sends the buffered output, or a comment if the stream has been idle. It reports whether the
 // client is still reading.
 func (s *sse) flush() bool {
-	if s.begin(); time.Since(s.wroteAt) >= keepAliveAfter {
+	s.begin()
+	if time.Since(s.wroteAt) >= keepAliveAfter {
 		s.printf(":\n\n")
 	}
 	return s.c.r.Method != http.MethodHead && http.NewResponseController(s.c.w).Flush() == nil

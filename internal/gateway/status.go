@@ -36,7 +36,9 @@ func clusterStatus(c *call) error {
 // nodeTimeout is the timeout for a status request to one node.
 const nodeTimeout = 2 * time.Second
 
-func nodeStatus(op *client.Operator, ctx context.Context, name string, _ *coorddv1.StatusRequest) (*coorddv1.NodeStatus, error) {
+func nodeStatus(
+	op *client.Operator, ctx context.Context, name string, _ *coorddv1.StatusRequest,
+) (*coorddv1.NodeStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	st, err := op.Node(ctx, name)
@@ -80,20 +82,20 @@ func mergeActivity(own *coorddv1.Activity, others []*coorddv1.Activity) *coorddv
 	if step <= 0 {
 		return merged
 	}
-	steps, most := make(map[int64][]*coorddv1.ActivitySample), 0
+	steps, maxSamples := make(map[int64][]*coorddv1.ActivitySample), 0
 	for _, node := range append([]*coorddv1.Activity{own}, others...) {
-		most = max(most, len(node.GetSamples()))
+		maxSamples = max(maxSamples, len(node.GetSamples()))
 		for _, s := range node.GetSamples() {
 			n := s.GetAt().AsTime().UnixNano() / int64(step)
 			steps[n] = append(steps[n], s)
 		}
 	}
 	order := slices.Sorted(maps.Keys(steps))
-	if mine := own.GetSamples(); len(mine) > 0 { // another node's clock may be ahead
-		last, _ := slices.BinarySearch(order, mine[len(mine)-1].GetAt().AsTime().UnixNano()/int64(step))
+	if local := own.GetSamples(); len(local) > 0 { // another node's clock may be ahead
+		last, _ := slices.BinarySearch(order, local[len(local)-1].GetAt().AsTime().UnixNano()/int64(step))
 		order = order[:last+1]
 	}
-	for _, n := range order[max(0, len(order)-most):] {
+	for _, n := range order[max(0, len(order)-maxSamples):] {
 		merged.Samples = append(merged.Samples, mergeSamples(steps[n]))
 	}
 	return merged

@@ -75,8 +75,8 @@ func checkCluster(named, own string) error {
 	return reject(coorddv1.CodeWrongCluster, "the request is for cluster %.100q, but this is cluster %s", named, own)
 }
 
-// follower sends a feed to one client.
-type follower struct {
+// streamSender sends a feed to one client.
+type streamSender struct {
 	sse
 	feed
 	cursor
@@ -88,7 +88,7 @@ type follower struct {
 
 // stream sends a feed until the client disconnects, the node stops or a read fails permanently.
 func (c *call) stream(source feed) (err error) {
-	f := &follower{sse: sse{c: c}, feed: source, lastID: c.r.Header.Get(lastEventHeader)}
+	f := &streamSender{sse: sse{c: c}, feed: source, lastID: c.r.Header.Get(lastEventHeader)}
 	if f.cursor, err = parseEventID(f.lastID, f.indexed); err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (c *call) stream(source feed) (err error) {
 }
 
 // retry calls advance until it succeeds, fails permanently, or limit has passed.
-func (f *follower) retry(limit time.Duration) (update, error) {
+func (f *streamSender) retry(limit time.Duration) (update, error) {
 	ctx, cancel := context.WithTimeout(f.c.ctx, limit)
 	defer cancel()
 	for {
@@ -157,7 +157,7 @@ func (f *follower) retry(limit time.Duration) (update, error) {
 }
 
 // advance reads the next update and moves the cursor past it.
-func (f *follower) advance(ctx context.Context) (got update, err error) {
+func (f *streamSender) advance(ctx context.Context) (got update, err error) {
 	own, _ := f.c.g.cfg.Cluster()
 	if err := checkCluster(f.pinned, own); err != nil {
 		return got, err
@@ -185,19 +185,20 @@ func (f *follower) advance(ctx context.Context) (got update, err error) {
 }
 
 // id returns the event ID for a position. Release 0.2.0 rejects an ID that names a cluster.
-func (f *follower) id(at position) string {
+func (f *streamSender) id(at position) string {
 	if _, upgraded := f.c.g.cfg.Cluster(); upgraded {
 		return eventID(at, f.indexed, f.cluster)
 	}
 	return eventID(at, f.indexed, "")
 }
 
-func (f *follower) send(got *update) {
+func (f *streamSender) send(got *update) {
 	if got.gap {
 		f.event(gapEvent, "", nil)
 	}
 	for _, e := range got.events {
-		f.lastID, f.lastIDAt = f.id(e.at), time.Now()
+		f.lastID = f.id(e.at)
+		f.lastIDAt = time.Now()
 		f.event(e.kind, f.lastID, e.data)
 	}
 	if got.gap || time.Since(f.lastIDAt) >= idInterval {
@@ -207,15 +208,16 @@ func (f *follower) send(got *update) {
 
 // sendID sends the current position without an event. Otherwise an idle stream's last ID would age
 // out of the retained history, and the client would get a GAP when it resumes.
-func (f *follower) sendID() {
+func (f *streamSender) sendID() {
 	if f.at != nil && f.id(*f.at) != f.lastID {
-		f.lastID, f.lastIDAt = f.id(*f.at), time.Now()
+		f.lastID = f.id(*f.at)
+		f.lastIDAt = time.Now()
 		f.printf("id: %s\n\n", f.lastID)
 	}
 }
 
 // wait blocks until the next read is due. It returns false when the request has ended.
-func (f *follower) wait(got *update, notified <-chan struct{}) bool {
+func (f *streamSender) wait(got *update, notified <-chan struct{}) bool {
 	ctx := f.c.ctx
 	if !got.more {
 		due := time.NewTimer(cmp.Or(got.poll, pollInterval))
@@ -248,7 +250,8 @@ func (c *call) listen(subject string, handler nats.MsgHandler) (stop func(), con
 	last := nc.LastError()
 	if last != before && denies(last, subject) {
 		stop()
-		return nil, false, reject(coorddv1.CodeDenied, "permission denied: this NATS user cannot subscribe to %s", subject)
+		return nil, false, reject(coorddv1.CodeDenied, "permission denied: this NATS user cannot subscribe to %s",
+			subject)
 	}
 	return stop, flushed && last == before && nc.IsConnected() && nc.Stats().Reconnects == reconnects, nil
 }

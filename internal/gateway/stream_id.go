@@ -54,7 +54,8 @@ func parseEventID(id string, indexed bool) (cursor, error) {
 	number, cluster, named := strings.Cut(rest, ".")
 	at.number, badNumber = strconv.ParseUint(number, 10, 64)
 	_, badCluster := hex.DecodeString(cluster)
-	if badIndex != nil || badNumber != nil || named && (badCluster != nil || cluster == "") {
+	invalidCluster := named && (badCluster != nil || cluster == "")
+	if badIndex != nil || badNumber != nil || invalidCluster {
 		return cursor{}, badRequest("invalid %s %.100q: not an event ID of this stream", lastEventHeader, id)
 	}
 	return cursor{at: &at, cluster: cluster}, nil

@@ -17,7 +17,7 @@ const eventStream = "text/event-stream"
 // response includes the CORS headers, because a browser would otherwise close its EventSource
 // permanently.
 func (g *Gateway) unavailable(w http.ResponseWriter, r *http.Request, err error) {
-	c := &call{g: g, w: w, r: r}
+	c := &call{g: g, w: w, r: r, ctx: r.Context()}
 	maps.Copy(w.Header(), safeHeaders)
 	switch done, denied := c.checkOrigin(); {
 	case denied != nil:
@@ -33,7 +33,8 @@ func (g *Gateway) unavailable(w http.ResponseWriter, r *http.Request, err error)
 func (c *call) reject(err error) {
 	stream := c.route != nil && c.route.mediaType == eventStream
 	eventSource := strings.Contains(c.r.Header.Get("Accept"), eventStream)
-	if !stream || !transient(err) && !errors.Is(err, client.ErrClosed) || codeOf(err) == coorddv1.CodeBusy && !eventSource {
+	reconnect := stream && (transient(err) || errors.Is(err, client.ErrClosed))
+	if !reconnect || codeOf(err) == coorddv1.CodeBusy && !eventSource {
 		writeError(c.w, err)
 		return
 	}

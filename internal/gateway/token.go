@@ -61,14 +61,19 @@ func (c *call) readToken() (hold.Token, error) {
 		return hold.Token{}, badRequest("missing %s header: send the token from the POST response", tokenHeader)
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
-	plain, withCluster := len(b) == tokenBytes && b[0] == tokenPlain, len(b) == tokenBytes+clusterBytes && b[0] == tokenWithCluster
+	plain := len(b) == tokenBytes && b[0] == tokenPlain
+	withCluster := len(b) == tokenBytes+clusterBytes && b[0] == tokenWithCluster
 	if err != nil || !plain && !withCluster || binary.BigEndian.Uint64(b[1:]) == 0 {
 		return hold.Token{}, badRequest("malformed token in the %s header", tokenHeader)
 	}
 	if [markBytes]byte(b[tokenBytes-markBytes:]) != markOf(c.ns, c.name()) {
 		return hold.Token{}, reject(coorddv1.CodeNotHeld, "the token does not belong to %q", c.name())
 	}
-	return hold.Token{Session: binary.BigEndian.Uint64(b[1:]), Secret: b[9 : 9+hold.SecretBytes], Cluster: c.g.clusterText(b[tokenBytes:])}, nil
+	return hold.Token{
+		Session: binary.BigEndian.Uint64(b[1:]),
+		Secret:  b[9 : 9+hold.SecretBytes],
+		Cluster: c.g.clusterText(b[tokenBytes:]),
+	}, nil
 }
 
 // clusterText returns a cluster ID in hexadecimal. This cluster's own ID needs no allocation.
@@ -91,11 +96,11 @@ type idempotencyKey struct {
 // key reads the Idempotency-Key, or returns nil if there is none. All derived values depend on the
 // login, including its password, so knowing another user's key grants no access.
 func (c *call) key() (*idempotencyKey, error) {
-	given := c.r.Header.Values(keyHeader)
-	if len(given) == 0 {
+	values := c.r.Header.Values(keyHeader)
+	if len(values) == 0 {
 		return nil, nil
 	}
-	text := given[0]
+	text := values[0]
 	if text == "" { // reject an empty key, because the caller expects idempotency
 		return nil, badRequest("%s must not be empty", keyHeader)
 	}

@@ -34,11 +34,14 @@ var (
 
 // acquire sends a new lock.take request.
 func (r *Request) acquire() {
-	r.secret, r.nonce = r.env.Secret(), nil
+	r.secret = r.env.Secret()
+	r.nonce = nil
 	if r.Key == nil {
 		r.nonce = r.env.Secret()
 	}
-	r.session, r.fence, r.safe = Token{}, 0, 0
+	r.session = Token{}
+	r.fence = 0
+	r.safe = 0
 	if r.lastWait > 0 && r.attempts > 0 {
 		r.lastWait = max(time.Millisecond, r.waitEnd()-r.env.Now())
 	}
@@ -72,7 +75,9 @@ func (r *Request) sendTake(afterIndex uint64, attempt int) {
 // takeRequest builds a lock.take request in the newest version that all members support.
 func (r *Request) takeRequest(afterIndex uint64) *coorddv1.LockTakeRequest {
 	m := copyTake(r.Take)
-	m.Secret, m.Nonce, m.Cluster = r.secret, r.nonce, r.env.Cluster()
+	m.Secret = r.secret
+	m.Nonce = r.nonce
+	m.Cluster = r.env.Cluster()
 	upgraded := m.Cluster != ""
 	if m.Owner == "" {
 		m.Owner = r.Owner
@@ -82,9 +87,13 @@ func (r *Request) takeRequest(afterIndex uint64) *coorddv1.LockTakeRequest {
 			m.Metadata = map[string]string{}
 		}
 		m.Metadata[coorddv1.OnceMetadata] = r.jobKey
+		if upgraded { // version 5 requires the same metadata from every gateway
+			addSchedule(m.Metadata, r.Job)
+		}
 	}
 	if upgraded {
-		m.AfterIndex, m.Linger = max(afterIndex, 1), linger
+		m.AfterIndex = max(afterIndex, 1)
+		m.Linger = linger
 	}
 	// Version 5 requires the same wait duration on every retry.
 	if (upgraded || r.Key == nil) && (m.Wait == nil || m.Wait.AsDuration() != r.lastWait) {
@@ -102,7 +111,9 @@ func (r *Request) takeRequest(afterIndex uint64) *coorddv1.LockTakeRequest {
 			sealed = slices.Concat(sealed, []byte(r.jobKey))
 		}
 	}
-	m.Nonce, m.Remember, m.Sealed = r.Key.Nonce(), remember, r.Key.Seal(sealed)
+	m.Nonce = r.Key.Nonce()
+	m.Remember = remember
+	m.Sealed = r.Key.Seal(sealed)
 	return m
 }
 
@@ -119,8 +130,10 @@ func copyTake(m *coorddv1.LockTakeRequest) *coorddv1.LockTakeRequest {
 // cluster stores the hash, so the hashed text must not change.
 func (r *Request) fingerprint() uint64 {
 	m, ns := r.Take, (*durationpb.Duration).AsDuration
-	text := fmt.Appendf(nil, "%q %q %d %d %d %d %d %d %d %q %x %t %q %d", r.Name, m.GetOwner(), m.GetMode(), m.GetCount(), m.GetLimit(),
-		ns(m.GetTtl()), ns(m.GetWait()), ns(m.GetDelay()), ns(m.GetMaxHold()), m.GetMetadata(), m.GetValue(), r.Job != nil, r.Job.GetKey(), ns(r.Job.GetPer()))
+	text := fmt.Appendf(nil, "%q %q %d %d %d %d %d %d %d %q %x %t %q %d",
+		r.Name, m.GetOwner(), m.GetMode(), m.GetCount(), m.GetLimit(),
+		ns(m.GetTtl()), ns(m.GetWait()), ns(m.GetDelay()), ns(m.GetMaxHold()), m.GetMetadata(), m.GetValue(),
+		r.Job != nil, r.Job.GetKey(), ns(r.Job.GetPer()))
 	if r.Job.GetCron() != "" { // omits the caller's time, which a retry may update
 		text = fmt.Appendf(text, " %q %q", r.Job.GetCron(), r.Job.GetTimezone())
 	}
@@ -136,11 +149,13 @@ func (r *Request) adopt(reply *coorddv1.LockTakeReply) *coorddv1.Error {
 		if !ok || len(plain) < SecretBytes {
 			return errorf(coorddv1.CodeRequestReused, "this Idempotency-Key was already used by another caller")
 		}
-		if secret = plain[:SecretBytes]; len(plain) > SecretBytes {
+		secret = plain[:SecretBytes]
+		if len(plain) > SecretBytes {
 			r.jobKey = string(plain[SecretBytes:])
 		}
 	}
-	r.session, r.joined = Token{Session: reply.GetSession(), Secret: secret}, !slices.Equal(secret, r.secret)
+	r.session = Token{Session: reply.GetSession(), Secret: secret}
+	r.sessionReused = !slices.Equal(secret, r.secret)
 	return nil
 }
 
@@ -163,7 +178,8 @@ func (r *Request) handleTakeReply(reply *coorddv1.LockTakeReply, sent time.Durat
 
 func (r *Request) granted(fence uint64) {
 	r.stop()
-	if r.fence = fence; r.Job != nil {
+	r.fence = fence
+	if r.Job != nil {
 		r.confirmJob()
 		return
 	}
@@ -177,7 +193,7 @@ func (r *Request) mayHold() bool {
 }
 
 func (r *Request) takeInFlight() bool {
-	return slices.ContainsFunc(r.open, func(a attempt) bool { return a.of.effect == acquires })
+	return slices.ContainsFunc(r.inFlight, func(a attempt) bool { return a.of.effect == acquires })
 }
 
 // failAcquire fails an acquire request. The caller receives a definite rejection only if the
@@ -195,7 +211,8 @@ func (r *Request) failAcquire(err *coorddv1.Error) {
 
 // reject responds with err to an acquire request that does not hold the lock.
 func (r *Request) reject(err *coorddv1.Error) {
-	if code := err.GetCode(); r.Job != nil && !r.responded && (code == coorddv1.CodeLocked || code == coorddv1.CodeWaitTimeout) {
+	code := err.GetCode()
+	if r.Job != nil && !r.responded && (code == coorddv1.CodeLocked || code == coorddv1.CodeWaitTimeout) {
 		r.rejectJob(err)
 		return
 	}

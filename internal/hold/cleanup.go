@@ -28,7 +28,7 @@ func (r *Request) withdraw(err *coorddv1.Error) {
 		r.closeSession(confirm)
 		return
 	}
-	r.lookUp(CleanupTimeout, func(err *coorddv1.Error) {
+	r.findSession(CleanupTimeout, func(err *coorddv1.Error) {
 		if err != nil || r.session.Session == 0 {
 			confirm(err == nil)
 			return
@@ -37,16 +37,17 @@ func (r *Request) withdraw(err *coorddv1.Error) {
 	})
 }
 
-// lookUp finds the session for the request's nonce without opening a new session. Since command
+// findSession finds the session for the request's nonce without opening a new session. Since command
 // version 7, the lookup also supersedes in-flight lock.take requests and, for a release, blocks
 // further use of the key.
-func (r *Request) lookUp(timeout time.Duration, then func(*coorddv1.Error)) {
+func (r *Request) findSession(timeout time.Duration, then func(*coorddv1.Error)) {
 	if r.secret == nil {
 		r.secret = r.env.Secret()
 	}
 	request := func(r *Request) proto.Message {
 		m := r.takeRequest(r.env.Index())
-		m.NotAfter, m.Abandon = 1, r.Op == Release && m.AfterIndex != 0 // 1 is an expired deadline
+		m.NotAfter = 1
+		m.Abandon = r.Op == Release && m.AfterIndex != 0 // 1 is an expired deadline
 		return m
 	}
 	r.call(&exchange{verb: verb.LockTake, name: r.Name, request: request, deadline: r.env.Now() + timeout,
@@ -76,7 +77,8 @@ func (r *Request) closeSession(then func(closed bool)) {
 }
 
 func (r *Request) close(timeout time.Duration, then func(response)) {
-	m := &coorddv1.SessionCloseRequest{Session: r.session.Session, Secret: r.session.Secret, Cluster: r.session.Cluster, ForgetNonce: r.ForgetNonce}
+	m := &coorddv1.SessionCloseRequest{Session: r.session.Session, Secret: r.session.Secret,
+		Cluster: r.session.Cluster, ForgetNonce: r.ForgetNonce}
 	x := &exchange{verb: verb.SessionClose, effect: writes, message: m, deadline: r.env.Now() + timeout, then: then}
 	if r.ForgetNonce != nil {
 		first := r.attempts + 1
@@ -100,7 +102,8 @@ func (r *Request) leaveQueue() {
 	cancel := func() {
 		// All requests with this key send the same cancel command. If the sequence number is taken,
 		// the lock was already granted and there is nothing to cancel.
-		m := &coorddv1.LockCancelRequest{Session: r.session.Session, Secret: r.session.Secret, Seq: TakeSeq + 1, Ack: TakeSeq, Ticket: TakeSeq}
+		m := &coorddv1.LockCancelRequest{Session: r.session.Session, Secret: r.session.Secret,
+			Seq: TakeSeq + 1, Ack: TakeSeq, Ticket: TakeSeq}
 		r.call(&exchange{verb: verb.LockCancel, name: r.Name, effect: writes, message: m,
 			deadline: r.env.Now() + CleanupTimeout, then: func(response) {}})
 	}
@@ -108,9 +111,9 @@ func (r *Request) leaveQueue() {
 		cancel()
 		return
 	}
-	r.lookUp(CleanupTimeout, func(err *coorddv1.Error) {
+	r.findSession(CleanupTimeout, func(err *coorddv1.Error) {
 		// Do not cancel another request's wait.
-		if err == nil && r.session.Session != 0 && !r.joined {
+		if err == nil && r.session.Session != 0 && !r.sessionReused {
 			cancel()
 		}
 	})

@@ -34,7 +34,7 @@ type exchange struct {
 	request func(*Request) proto.Message // called for each attempt
 	then    func(response)
 
-	tries              session.Retry
+	retry              session.Retry
 	resendAt, deadline time.Duration
 	latest             uint64          // ID of the latest attempt
 	backoff            bool            // the latest attempt failed with a retryable error
@@ -51,11 +51,11 @@ type response struct {
 
 // attempt is one message in flight.
 type attempt struct {
-	id    uint64
-	of    *exchange
-	sent  time.Duration
-	reply proto.Message
-	once  bool // a lock.take request with after_index set
+	id            uint64
+	of            *exchange
+	sent          time.Duration
+	reply         proto.Message
+	hasAfterIndex bool // only for lock.take
 }
 
 // call starts a copy of an exchange, replacing the current one.
@@ -66,10 +66,17 @@ func (r *Request) call(template *exchange) {
 		x = new(exchange)
 	}
 	*x = *template
+	if r.Op != Acquire && !x.verb.Upkeep {
+		x.urgent = true
+	}
 	if x.deadline == 0 {
 		x.deadline = r.env.Now() + r.Timeout
 	}
-	x.tries, r.current = session.NewRetry(0), x
+	if r.retriesThroughOutage(x) {
+		x.deadline = max(x.deadline, r.waitEnd())
+	}
+	x.retry = session.NewRetry(0)
+	r.current = x
 	r.send(x)
 }
 
@@ -77,7 +84,7 @@ func (r *Request) call(template *exchange) {
 // outcome determines whether a rejection is definite.
 func (r *Request) end() {
 	r.current = nil
-	r.open = slices.DeleteFunc(r.open, func(a attempt) bool {
+	r.inFlight = slices.DeleteFunc(r.inFlight, func(a attempt) bool {
 		r.executed = r.executed || a.of.effect == writes
 		return a.of.effect != acquires
 	})
@@ -97,10 +104,12 @@ func (r *Request) send(x *exchange) {
 	}
 	a := attempt{id: r.attempts, of: x, sent: r.env.Now(), reply: x.verb.NewReply()}
 	if take, ok := request.(*coorddv1.LockTakeRequest); ok {
-		a.once = take.GetAfterIndex() != 0
+		a.hasAfterIndex = take.GetAfterIndex() != 0
 	}
-	x.latest, x.backoff, x.resendAt = a.id, false, a.sent+x.tries.Wait
-	r.open = append(r.open, a)
+	x.latest = a.id
+	x.backoff = false
+	x.resendAt = a.sent + x.retry.Wait
+	r.inFlight = append(r.inFlight, a)
 	if err := r.env.Send(a.id, x.verb.Name, x.name, x.urgent, request, a.reply); err != nil {
 		r.Receive(a.id, err)
 	}
@@ -108,16 +117,16 @@ func (r *Request) send(x *exchange) {
 
 func (r *Request) resend(x *exchange) {
 	if !x.backoff {
-		x.tries.TimedOut()
+		x.retry.TimedOut()
 		r.env.Unanswered()
 	}
 	r.send(x)
 }
 
-// unanswered reports whether any attempt of x is still awaiting a response. Such an attempt may
+// awaitsResponse reports whether any attempt of x is still awaiting a response. Such an attempt may
 // have been executed.
-func (r *Request) unanswered(x *exchange) bool {
-	return slices.ContainsFunc(r.open, func(a attempt) bool { return a.of == x })
+func (r *Request) awaitsResponse(x *exchange) bool {
+	return slices.ContainsFunc(r.inFlight, func(a attempt) bool { return a.of == x })
 }
 
 // expire fails an exchange that has not received a successful response.
@@ -126,7 +135,7 @@ func (r *Request) expire(x *exchange) {
 	switch {
 	case x.rejection != nil:
 		err = x.rejection
-	case r.unanswered(x):
+	case r.awaitsResponse(x):
 		err = errorf(coorddv1.CodeTimeout, "%s timed out: the leader did not respond", x.verb)
 	}
 	r.finish(x, response{err: err})
@@ -135,19 +144,21 @@ func (r *Request) expire(x *exchange) {
 // Receive handles the response to an attempt: either err, or the reply that the driver has decoded.
 // The driver reports the NATS "no responders" error as NOT_LEADER.
 func (r *Request) Receive(id uint64, err *coorddv1.Error) {
-	i := slices.IndexFunc(r.open, func(a attempt) bool { return a.id == id })
+	i := slices.IndexFunc(r.inFlight, func(a attempt) bool { return a.id == id })
 	if i < 0 || isUnknown(err) {
 		return
 	}
-	a, x := r.open[i], r.open[i].of
+	a, x := r.inFlight[i], r.inFlight[i].of
 	if x != r.current && err == nil && opensSession(a.reply) {
 		return // keep the attempt open: the request may hold the lock
 	}
-	r.open = slices.Delete(r.open, i, i+1)
-	if a.once && (err == nil || decidedByMachine(err)) {
+	r.inFlight = slices.Delete(r.inFlight, i, i+1)
+	if a.hasAfterIndex && (err == nil || decidedByMachine(err)) {
 		// The state machine has recorded the nonce, so all earlier lock.take attempts are
 		// superseded.
-		r.open = slices.DeleteFunc(r.open, func(b attempt) bool { return b.once && b.of.effect == acquires && (b.of == x || b.id < id) })
+		r.inFlight = slices.DeleteFunc(r.inFlight, func(b attempt) bool {
+			return b.hasAfterIndex && b.of.effect == acquires && (b.of == x || b.id < id)
+		})
 	}
 	switch {
 	case x != r.current:
@@ -167,11 +178,16 @@ func (r *Request) notExecuted(a attempt, err *coorddv1.Error) {
 	switch {
 	case a.id != x.latest:
 	case err.GetCode() == coorddv1.CodeNotLeader:
-		x.backoff, x.resendAt = true, now+r.env.Jitter(x.tries.NoLeader(now-a.sent))
+		x.backoff = true
+		x.resendAt = now + r.env.Jitter(x.retry.NoLeader(now-a.sent))
 	default:
-		x.backoff, x.resendAt = true, now+r.env.Jitter(x.tries.Rejected())
+		x.backoff = true
+		x.resendAt = now + r.env.Jitter(x.retry.Rejected())
 	}
-	if cleanup := r.responded || r.fallbackAt != never; !cleanup && !r.unanswered(x) && r.env.NoQuorum() {
+	if r.retriesThroughOutage(x) {
+		return
+	}
+	if cleanup := r.responded || r.fallbackAt != never; !cleanup && !r.awaitsResponse(x) && r.env.NoQuorum() {
 		r.expire(x)
 	}
 }
@@ -180,12 +196,14 @@ func (r *Request) notExecuted(a attempt, err *coorddv1.Error) {
 // be granted, unless the state machine has superseded it.
 func (r *Request) rejected(x *exchange, err *coorddv1.Error) {
 	if x.rejection == nil {
-		x.rejection, x.resendAt, x.deadline = err, never, r.env.Now()+settleTimeout
+		x.rejection = err
+		x.resendAt = never
+		x.deadline = r.env.Now() + settleTimeout
 	}
 	if invalid(err) { // every attempt fails the same way
-		r.open = slices.DeleteFunc(r.open, func(a attempt) bool { return a.of == x })
+		r.inFlight = slices.DeleteFunc(r.inFlight, func(a attempt) bool { return a.of == x })
 	}
-	if x.effect != acquires || !r.unanswered(x) {
+	if x.effect != acquires || !r.awaitsResponse(x) {
 		r.expire(x)
 	}
 }
@@ -199,7 +217,8 @@ func opensSession(reply proto.Message) bool {
 // decidedByMachine reports whether a lock.take rejection came from the replicated state machine.
 func decidedByMachine(err *coorddv1.Error) bool {
 	switch err.GetCode() {
-	case coorddv1.CodeLocked, coorddv1.CodeLimitMismatch, coorddv1.CodeQuota, coorddv1.CodeRequestReused, coorddv1.CodeDeadlineExceeded:
+	case coorddv1.CodeLocked, coorddv1.CodeLimitMismatch, coorddv1.CodeQuota,
+		coorddv1.CodeRequestReused, coorddv1.CodeDeadlineExceeded:
 		return true
 	}
 	return false

@@ -1,10 +1,13 @@
 package hold
 
 import (
-	"cmp"
+	"maps"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/verb"
@@ -13,19 +16,92 @@ import (
 // readJob reads the job's state. If fence is nonzero, the leader also verifies that the holder may
 // start the job. The first read pins the job key.
 func (r *Request) readJob(fence uint64, then func(*coorddv1.LockOnceReply, *coorddv1.Error)) {
-	m := proto.CloneOf(r.Job)
-	if m.Fence, m.Cluster = fence, r.Token.Cluster; r.jobKey != "" {
-		m = &coorddv1.LockOnceRequest{Key: r.jobKey, Fence: fence, Keep: m.Keep, Cluster: m.Cluster}
-	}
-	r.call(&exchange{verb: verb.LockOnce, name: r.Name, message: m, then: func(res response) {
+	request := func(r *Request) proto.Message { return r.onceRequest(fence) }
+	r.call(&exchange{verb: verb.LockOnce, name: r.Name, request: request, then: func(res response) {
 		reply, _ := res.reply.(*coorddv1.LockOnceReply)
-		if res.err == nil {
-			r.jobKey, r.jobWarning = reply.GetKey(), cmp.Or(r.jobWarning, reply.GetWarning())
-		} else if res.err.GetCode() == coorddv1.CodeBadRequest && strings.HasPrefix(res.err.GetMessage(), "unknown field") {
-			res.err = errorf(coorddv1.CodeBadRequest, "the leader runs a release that does not support cron, timezone or time: upgrade all nodes first")
+		unknownField := verb.IsUnknownField(res.err.GetCode(), res.err.GetMessage(), res.err.GetDetails())
+		switch {
+		case res.err == nil:
+			r.jobKey = reply.GetKey()
+			r.jobStatus = reply
+			r.addWarning(reply.GetWarning())
+		case unknownField && r.Job.ByTime != nil && !r.omitByTime:
+			r.omitByTime = true
+			r.readJob(fence, then)
+			return
+		case unknownField:
+			tooOld := errorf(coorddv1.CodeBadRequest,
+				"the leader runs a release that does not support cron, timezone or time: upgrade all nodes first")
+			res.err = verb.WithReason(tooOld, verb.ReasonLeaderTooOld)
 		}
+		if r.omitByTime && r.Job.GetByTime() {
+			r.addWarning("the leader runs a release that ignores by_time, so an edited schedule may repeat a run")
+		}
+		r.omitByTime = false // the next read may reach an upgraded leader
 		then(reply, res.err)
 	}})
+}
+
+// onceRequest builds one attempt of a lock.once request.
+func (r *Request) onceRequest(fence uint64) *coorddv1.LockOnceRequest {
+	m := proto.CloneOf(r.Job)
+	if r.jobKey != "" {
+		m = &coorddv1.LockOnceRequest{Key: r.jobKey, Keep: m.Keep, ByTime: m.ByTime}
+	}
+	m.Fence = fence
+	m.Cluster = r.Token.Cluster
+	if r.omitByTime {
+		m.ByTime = nil
+	}
+	// A late attempt must select the run that the request was for, and pass the leader's clock check.
+	elapsed := r.env.Now() - r.startedAt
+	if m.Time.IsValid() {
+		m.Time = timestamppb.New(m.Time.AsTime().Add(elapsed))
+	}
+	if m.Cron != "" {
+		m.Elapsed = durationpb.New(m.Elapsed.AsDuration() + elapsed)
+	}
+	return m
+}
+
+// addWarning adds a warning about a job's start to the result, unless an earlier read returned the
+// same text.
+func (r *Request) addWarning(warning string) {
+	if r.Op != Acquire || strings.Contains(r.jobWarning, warning) {
+		return
+	}
+	if r.jobWarning != "" {
+		r.jobWarning += "; "
+	}
+	r.jobWarning += warning
+}
+
+// addSchedule adds a job's schedule to the metadata of its hold, if the schedule fits.
+func addSchedule(metadata map[string]string, job *coorddv1.LockOnceRequest) {
+	if job.GetByTime() {
+		addIfFits(metadata, map[string]string{coorddv1.OnceByTimeMetadata: "true"})
+	}
+	if job.GetCron() == "" {
+		return
+	}
+	schedule := map[string]string{coorddv1.OnceCronMetadata: job.GetCron()}
+	if job.GetTimezone() != "" {
+		schedule[coorddv1.OnceZoneMetadata] = job.GetTimezone()
+	}
+	addIfFits(metadata, schedule)
+}
+
+func addIfFits(metadata, extra map[string]string) {
+	if metadataBytes(metadata)+metadataBytes(extra) <= verb.MaxMetadataBytes {
+		maps.Copy(metadata, extra)
+	}
+}
+
+func metadataBytes(metadata map[string]string) (size int) {
+	for _, key := range slices.Sorted(maps.Keys(metadata)) {
+		size += len(key) + len(metadata[key])
+	}
+	return size
 }
 
 func jobDone(job *coorddv1.LockOnceReply) Result {
@@ -45,7 +121,7 @@ func (r *Request) beginJob() {
 		case r.Key == nil:
 			r.respond(jobDone(job))
 		default: // an earlier request with this key may hold the lock
-			r.lookUp(r.Timeout, func(err *coorddv1.Error) {
+			r.findSession(r.Timeout, func(err *coorddv1.Error) {
 				switch {
 				case err != nil && err.GetRetryable():
 					r.fail(err)
@@ -65,7 +141,7 @@ func (r *Request) beginJob() {
 // such request exists. A late retry may carry the first request's timestamp, which is stale by
 // then.
 func (r *Request) resumeJob(clockErr *coorddv1.Error) {
-	r.lookUp(r.Timeout, func(err *coorddv1.Error) {
+	r.findSession(r.Timeout, func(err *coorddv1.Error) {
 		switch {
 		case err != nil && err.GetRetryable():
 			r.fail(err)
@@ -89,7 +165,11 @@ func (r *Request) confirmJob() {
 			// Return the earlier grant again, with a remaining time of zero.
 			r.safe = 0
 			r.respond(r.grant())
-		case !err.GetRetryable() && !r.joined:
+		case err.GetRetryable() && r.mayAwaitLeader():
+			// The next successful poll renews the lease and repeats this read.
+			r.fence = 0
+			r.wait()
+		case !err.GetRetryable() && !r.sessionReused:
 			r.withdraw(err)
 		default: // another request with this key may have received the grant
 			r.fail(err)
@@ -119,19 +199,20 @@ func (r *Request) rejectJob(err *coorddv1.Error) {
 // is idempotent.
 func (r *Request) finishJob() {
 	t := r.Token
-	ours := func(job *coorddv1.LockOnceReply) bool { return job.GetMark().GetSession() == t.Session }
+	completedByToken := func(job *coorddv1.LockOnceReply) bool { return job.GetMark().GetSession() == t.Session }
 	done := func(seq, ack uint64) proto.Message {
-		return &coorddv1.LockDoneRequest{Session: t.Session, Secret: t.Secret, Cluster: t.Cluster, Seq: seq, Ack: ack, Fence: r.fence, Key: r.jobKey, Keep: r.Job.GetKeep()}
+		return &coorddv1.LockDoneRequest{Session: t.Session, Secret: t.Secret, Cluster: t.Cluster, Seq: seq, Ack: ack,
+			Fence: r.fence, Key: r.jobKey, Keep: r.Job.GetKeep()}
 	}
 	// Check for the completion record even on error, because an unanswered attempt or a concurrent
 	// retry may have written it.
-	conclude := func(err *coorddv1.Error) {
-		r.readJob(0, func(job *coorddv1.LockOnceReply, unread *coorddv1.Error) {
+	checkCompletion := func(err *coorddv1.Error) {
+		r.readJob(0, func(job *coorddv1.LockOnceReply, readErr *coorddv1.Error) {
 			switch {
-			case err == nil || ours(job):
-				r.afterwards = t
+			case err == nil || completedByToken(job):
+				r.closeAfter = t
 				r.respond(Result{JobKey: r.jobKey, JobDone: true, Mark: job.GetMark()})
-			case unread != nil && r.executed:
+			case readErr != nil && r.executed:
 				r.respond(unknown(err))
 			default:
 				r.fail(r.notHeld(err))
@@ -142,10 +223,11 @@ func (r *Request) finishJob() {
 		switch {
 		case err != nil:
 			r.fail(err)
-		case ours(job):
+		case completedByToken(job):
 			r.respond(jobDone(job))
 		case job.GetRunning().GetSession() != t.Session:
-			r.fail(errorf(coorddv1.CodeNotHeld, "lock %q is not held with this token for key %q: the token belongs to another job, or the lock was released or lost", r.Name, r.jobKey))
+			r.fail(errorf(coorddv1.CodeNotHeld, "lock %q is not held with this token for key %q: "+
+				"the token belongs to another job, or the lock was released or lost", r.Name, r.jobKey))
 		default:
 			// To save a round trip, the first attempt skips the keepalive and guesses the next
 			// sequence number. A cached success is trustworthy, because it can only come from an
@@ -154,12 +236,39 @@ func (r *Request) finishJob() {
 			first := &exchange{verb: verb.LockDone, name: r.Name, effect: writes, message: done(TakeSeq+1, TakeSeq)}
 			first.then = func(res response) {
 				if res.err == nil || res.err.GetRetryable() || sessionGone(res.err) {
-					conclude(res.err)
+					checkCompletion(res.err)
 					return
 				}
-				r.command(verb.LockDone, done, conclude)
+				r.command(verb.LockDone, done, checkCompletion)
 			}
 			r.call(first)
 		}
 	})
+}
+
+// failJob records why the token's job failed, and releases the lock. If the cluster cannot record
+// the failure, failJob only releases the lock. The operation is idempotent.
+func (r *Request) failJob() {
+	t := r.Token
+	fail := func(seq, ack uint64) proto.Message {
+		return &coorddv1.LockFailRequest{Session: t.Session, Secret: t.Secret, Cluster: t.Cluster, Seq: seq, Ack: ack,
+			Fence: r.fence, ExitCode: r.Failure.ExitCode, Reason: r.Failure.GetReason()}
+	}
+	release := func(err *coorddv1.Error) {
+		if err.GetRetryable() {
+			r.fail(err)
+			return
+		}
+		r.closeAfter = Token{}
+		r.release()
+	}
+	// An old leader does not subscribe to lock.fail, which is indistinguishable from an outage.
+	probe := &coorddv1.LockOnceRequest{Key: verb.ProbeKey, Cluster: t.Cluster}
+	r.call(&exchange{verb: verb.LockOnce, name: r.Name, message: probe, then: func(res response) {
+		if reply, _ := res.reply.(*coorddv1.LockOnceReply); reply.GetRecording() {
+			r.command(verb.LockFail, fail, release)
+			return
+		}
+		release(res.err)
+	}})
 }

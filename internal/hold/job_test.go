@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -60,5 +61,130 @@ func TestJobBoundaryWarningReachesCaller(t *testing.T) {
 	s.reply(3, "lock.once", &coorddv1.LockOnceReply{Key: "k"})
 	if s.want(""); s.result.Warning != "near" {
 		t.Errorf("%+v", s.result)
+	}
+}
+
+// replyToLast responds to the latest attempt.
+func (s *script) replyToLast(verb string, reply proto.Message) {
+	s.t.Helper()
+	s.reply(len(s.sent), verb, reply)
+}
+
+func (s *script) lastRequest() proto.Message { return s.sent[len(s.sent)-1].request }
+
+// outage rejects all attempts for d, or until the request responds.
+func (s *script) outage(verb string, d time.Duration) {
+	s.t.Helper()
+	s.noQuorum = true
+	for end := s.now + d; s.now < end && s.result == nil; {
+		s.replyToLast(verb, noLeader)
+		if s.result == nil {
+			s.tick()
+		}
+	}
+	s.noQuorum = false
+}
+
+func waitingJob(wait time.Duration) Spec {
+	spec := acquire(wait)
+	spec.Job = scheduled(0).Job
+	return spec
+}
+
+func TestJobWaitCoversOutageAtEveryStep(t *testing.T) {
+	t.Parallel()
+	s := start(t, "upgraded", waitingJob(time.Hour))
+	s.outage("lock.once", 3*time.Minute)
+	s.want("no response")
+	m := s.lastRequest().(*coorddv1.LockOnceRequest)
+	if got := m.Elapsed.AsDuration(); got != s.now {
+		t.Errorf("lock.once has elapsed %v, want %v", got, s.now)
+	}
+	if got, want := m.Time.AsTime(), time.Unix(0, 0).Add(s.now); !got.Equal(want) {
+		t.Errorf("lock.once has time %v, want %v", got, want)
+	}
+	s.replyToLast("lock.once", &coorddv1.LockOnceReply{Key: "k"})
+	s.outage("lock.take", time.Minute)
+	s.replyToLast("lock.take", granted)
+	s.noQuorum = true
+	s.replyToLast("lock.once", noLeader)
+	s.outage("session.keepalive", time.Minute)
+	s.replyToLast("session.keepalive",
+		&coorddv1.SessionReply{Deadline: int64(time.Minute), Holds: []*coorddv1.Hold{{Name: "x", Fence: 9}}})
+	s.replyToLast("lock.once", &coorddv1.LockOnceReply{Key: "k"})
+	s.want("")
+	if s.result.ExpiresIn == 0 {
+		t.Error("the grant after the outage expires in 0s, want a renewed lease")
+	}
+}
+
+func TestJobOutageEndsRequest(t *testing.T) {
+	t.Parallel()
+	keyed := waitingJob(time.Minute)
+	keyed.Key = plainKey{}
+	for name, tc := range map[string]struct {
+		spec Spec
+		want time.Duration
+	}{
+		"with a wait":    {waitingJob(time.Minute), time.Minute},
+		"without a wait": {waitingJob(0), 0},
+		"with a key":     {keyed, 0},
+	} {
+		s := start(t, "upgraded", tc.spec)
+		s.outage("lock.once", time.Hour)
+		s.want(coorddv1.CodeNotLeader)
+		if s.now != tc.want {
+			t.Errorf("a job %s failed after %v, want %v", name, s.now, tc.want)
+		}
+	}
+}
+
+func TestJobByTimeFallsBackAtOldLeader(t *testing.T) {
+	t.Parallel()
+	for byTime, wantWarnings := range map[bool]int{true: 1, false: 0} {
+		spec := scheduled(0)
+		spec.Job.ByTime = &byTime
+		s := start(t, "upgraded", spec)
+		read := func() {
+			s.replyToLast("lock.once", coorddv1.NewError(coorddv1.CodeBadRequest, "unknown field number 10"))
+			if m := s.lastRequest().(*coorddv1.LockOnceRequest); m.ByTime != nil {
+				t.Errorf("the retry is %v, want no by_time", m)
+			}
+			s.replyToLast("lock.once", &coorddv1.LockOnceReply{Key: "k"})
+		}
+		read()
+		s.replyToLast("lock.take", granted)
+		read()
+		s.want("")
+		if got := strings.Count(s.result.Warning, "by_time"); got != wantWarnings {
+			t.Errorf("by_time=%t returned %q, want %d warnings", byTime, s.result.Warning, wantWarnings)
+		}
+	}
+}
+
+func TestJobFailureFallsBackToRelease(t *testing.T) {
+	t.Parallel()
+	for _, recording := range []bool{false, true} {
+		s := start(t, "upgraded", Spec{Op: Release, Token: Token{Session: 3}, Failure: new(coorddv1.LockFailRequest)})
+		s.replyToLast("lock.once", &coorddv1.LockOnceReply{Recording: recording})
+		if recording {
+			s.replyToLast("session.keepalive", &coorddv1.SessionReply{Holds: []*coorddv1.Hold{{Name: "x", Fence: 9}}})
+			s.replyToLast("lock.fail", coorddv1.NewError(coorddv1.CodeDenied, ""))
+		}
+		s.replyToLast("session.close", &coorddv1.SessionCloseReply{Released: 1})
+		s.want("")
+	}
+}
+
+func TestJobScheduleIsOmittedFromFullMetadata(t *testing.T) {
+	t.Parallel()
+	for size, want := range map[int]string{4000: "* * * * *", 4080: ""} {
+		spec := scheduled(0)
+		spec.Take.Metadata = map[string]string{"a": strings.Repeat("x", size)}
+		s := start(t, "upgraded", spec)
+		s.replyToLast("lock.once", &coorddv1.LockOnceReply{Key: "k"})
+		if got := s.lastRequest().(*coorddv1.LockTakeRequest).Metadata[coorddv1.OnceCronMetadata]; got != want {
+			t.Errorf("lock.take with %d bytes of metadata has the schedule %q, want %q", size, got, want)
+		}
 	}
 }

@@ -18,17 +18,19 @@ const keptReplies = 64
 func (r *Request) keepalive(then func(*coorddv1.SessionReply, *coorddv1.Error)) {
 	m := &coorddv1.SessionKeepaliveRequest{Session: r.session.Session, Secret: r.session.Secret, Cluster: r.session.Cluster}
 	// The leader cannot foresee a keepalive that precedes a command. It foresees those of a waiter.
-	urgent := r.Proclaim != nil || r.Op == Finish
+	urgent := r.Proclaim != nil || r.Failure != nil || r.Op == Finish
 	r.call(&exchange{verb: verb.SessionKeepalive, effect: writes, urgent: urgent, message: m, then: func(res response) {
 		if res.err != nil {
 			then(nil, res.err)
 			return
 		}
 		reply, until := res.reply.(*coorddv1.SessionReply), int64(0)
-		r.ttl, r.fence = reply.GetTtl().AsDuration(), 0
+		r.ttl = reply.GetTtl().AsDuration()
+		r.fence = 0
 		for _, h := range reply.GetHolds() {
 			if h.GetName() == r.Name {
-				r.fence, until = h.GetFence(), h.GetUntil()
+				r.fence = h.GetFence()
+				until = h.GetUntil()
 			}
 		}
 		r.extendSafe(res.sent, reply.GetNow(), reply.GetDeadline(), until)
@@ -42,7 +44,7 @@ func (r *Request) held(then func(*coorddv1.SessionReply, *coorddv1.Error)) {
 	r.keepalive(func(reply *coorddv1.SessionReply, err *coorddv1.Error) {
 		if err == nil && r.fence == 0 {
 			if ticketState(reply) != coorddv1.Wait_QUEUED {
-				r.afterwards = r.session
+				r.closeAfter = r.session
 			}
 			err = errorf(coorddv1.CodeNotHeld, "")
 		}
@@ -65,7 +67,7 @@ func (r *Request) command(v *verb.Spec, build func(seq, ack uint64) proto.Messag
 		m := build(seq, max(seq, keptReplies+1)-keptReplies)
 		r.call(&exchange{verb: v, name: r.Name, effect: writes, message: m, then: func(res response) {
 			switch code := res.err.GetCode(); {
-			case code == coorddv1.CodeRequestReused && r.env.Now() < r.began+r.Timeout:
+			case code == coorddv1.CodeRequestReused && r.env.Now() < r.startedAt+r.Timeout:
 				r.command(v, build, then)
 			case code == coorddv1.CodeRequestReused || code == coorddv1.CodeRequestStale:
 				then(errorf(coorddv1.CodeTimeout, "too many concurrent requests with the token for lock %q", r.Name))
@@ -91,7 +93,8 @@ func (r *Request) renew() {
 	}
 	r.command(verb.ElectionProclaim, func(seq, ack uint64) proto.Message {
 		t := r.Token
-		return &coorddv1.ElectionProclaimRequest{Session: t.Session, Secret: t.Secret, Cluster: t.Cluster, Seq: seq, Ack: ack, Fence: r.fence, Value: r.Proclaim.GetValue()}
+		return &coorddv1.ElectionProclaimRequest{Session: t.Session, Secret: t.Secret, Cluster: t.Cluster,
+			Seq: seq, Ack: ack, Fence: r.fence, Value: r.Proclaim.GetValue()}
 	}, then)
 }
 
@@ -110,7 +113,8 @@ func (r *Request) notHeld(err *coorddv1.Error) *coorddv1.Error {
 // release closes the session identified by a token or a key. The operation is idempotent. A caller
 // that lost the lock receives NOT_HELD.
 func (r *Request) release() {
-	if r.session = r.Token; r.session.Session != 0 {
+	r.session = r.Token
+	if r.session.Session != 0 {
 		r.releaseSession()
 		return
 	}
@@ -129,7 +133,7 @@ func (r *Request) release() {
 
 func (r *Request) releaseKey() {
 	r.session = Token{}
-	r.lookUp(r.Timeout, func(err *coorddv1.Error) {
+	r.findSession(r.Timeout, func(err *coorddv1.Error) {
 		switch {
 		case err != nil:
 			r.fail(err)
@@ -167,9 +171,11 @@ func (r *Request) reportLoss() {
 		reply, _ := res.reply.(*coorddv1.LockWhyReply)
 		var result Result
 		if slices.ContainsFunc(reply.GetTimeline(), func(t *coorddv1.Transition) bool {
-			return t.GetSession() == r.session.Session && (t.GetKind() == coorddv1.Transition_EXPIRED || t.GetKind() == coorddv1.Transition_FORCED)
+			return t.GetSession() == r.session.Session &&
+				(t.GetKind() == coorddv1.Transition_EXPIRED || t.GetKind() == coorddv1.Transition_FORCED)
 		}) {
-			result.Err = errorf(coorddv1.CodeNotHeld, "lock %q was lost before this release: the lock expired or was force-released", r.Name)
+			result.Err = errorf(coorddv1.CodeNotHeld,
+				"lock %q was lost before this release: the lock expired or was force-released", r.Name)
 		}
 		r.respond(result)
 	}})

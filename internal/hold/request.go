@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/pkg/client/lease"
@@ -34,7 +35,7 @@ type Env interface {
 	Now() time.Duration
 	// Send sends one attempt, without retries. The driver decodes a successful response into reply
 	// and reports every response to [Request.Receive]. An error means that nothing was sent.
-	// urgent asks the leader not to delay a keepalive.
+	// urgent sets verb.UrgentHeader.
 	Send(attempt uint64, verb, name string, urgent bool, request, reply proto.Message) *coorddv1.Error
 	// Unanswered reports that an attempt timed out.
 	Unanswered()
@@ -104,7 +105,8 @@ type Spec struct {
 	KeepPlace bool                      // keep the queue position after a disconnect; requires a key
 	Token     Token
 	Proclaim  *coorddv1.ElectionProclaimRequest
-	Timeout   time.Duration // per command, including retries
+	Failure   *coorddv1.LockFailRequest // exit code and reason for a Release with a token; optional
+	Timeout   time.Duration             // per command, including retries
 
 	// ForgetNonce is the nonce of the key that acquired the lock, if the caller of a Release or Finish
 	// needs no retry of that acquire.
@@ -113,25 +115,27 @@ type Spec struct {
 
 // Result is the response to a request.
 type Result struct {
-	Err       *coorddv1.Error
-	Token     Token
-	Fence     uint64
-	ExpiresIn time.Duration
-	JobKey    string
-	JobDone   bool
-	Warning   string         // warning about the job key
-	Mark      *coorddv1.Mark // completion record; nil if the read failed
+	Err         *coorddv1.Error
+	Token       Token
+	Fence       uint64
+	ExpiresIn   time.Duration
+	JobKey      string
+	FirstKey    string                 // see LockOnceReply.first_key
+	ScheduledAt *timestamppb.Timestamp // nil unless the leader found a time in the job key
+	JobDone     bool
+	Warning     string         // warning about the job key
+	Mark        *coorddv1.Mark // completion record; nil if the read failed
 }
 
 // Request is one HTTP request in flight.
 type Request struct {
 	Spec
-	env   Env
-	began time.Duration
+	env       Env
+	startedAt time.Duration
 
 	current  *exchange // nil if no command is in flight
 	attempts uint64    // number of attempts sent
-	open     []attempt // unanswered attempts that can still affect the result
+	inFlight []attempt // unanswered attempts that can still affect the result
 	executed bool      // set if any command of this request may have been executed
 
 	// Most requests need one exchange and one attempt, which are stored here to save allocations.
@@ -140,34 +144,37 @@ type Request struct {
 
 	secret, nonce []byte        // sent with lock.take
 	session       Token         // session of the holder or waiter; zero if none or unknown
-	joined        bool          // an earlier request with the same key opened the session
+	sessionReused bool          // an earlier request with the same key opened the session
 	lastWait      time.Duration // wait duration sent with lock.take
 	afterIndex    uint64        // index sent with lock.take
 	jobKey        string
 	jobWarning    string
+	jobStatus     *coorddv1.LockOnceReply // from the latest read
+	omitByTime    bool                    // an old leader rejected by_time
 	ttl           time.Duration
 	safe          time.Duration // earliest time at which the session can expire
 	anchor        anchor        // from the latest reply about the session
 	fence         uint64
 
-	waiting        bool
-	pollAt, overAt time.Duration
+	waiting               bool
+	pollAt, waitTimeoutAt time.Duration
 
 	responded  bool
-	afterwards Token  // an empty session to close after the response
+	closeAfter Token  // an empty session to close after the response
 	fallback   Result // sent if cleanup is not confirmed by fallbackAt
 	fallbackAt time.Duration
 }
 
 // New returns a request that has not started yet.
 func New(env Env, spec Spec) *Request {
-	return &Request{Spec: spec, env: env, pollAt: never, overAt: never, fallbackAt: never}
+	return &Request{Spec: spec, env: env, pollAt: never, waitTimeoutAt: never, fallbackAt: never}
 }
 
 // Start sends the first command.
 func (r *Request) Start() {
-	r.open = r.firstAttempt[:0]
-	r.began, r.lastWait = r.env.Now(), r.Take.GetWait().AsDuration()
+	r.inFlight = r.firstAttempt[:0]
+	r.startedAt = r.env.Now()
+	r.lastWait = r.Take.GetWait().AsDuration()
 	switch {
 	case r.Op == Acquire && r.Job != nil:
 		r.beginJob()
@@ -175,6 +182,8 @@ func (r *Request) Start() {
 		r.acquire()
 	case r.Op == Renew:
 		r.renew()
+	case r.Op == Release && r.Failure != nil:
+		r.failJob()
 	case r.Op == Release:
 		r.release()
 	default:
@@ -187,7 +196,7 @@ func (r *Request) Done() bool { return r.responded && r.current == nil }
 
 // Deadline returns the time at which the driver must call [Request.Tick].
 func (r *Request) Deadline() time.Duration {
-	at := min(r.pollAt, r.overAt, r.fallbackAt)
+	at := min(r.pollAt, r.waitTimeoutAt, r.fallbackAt)
 	if x := r.current; x != nil {
 		at = min(at, x.resendAt, x.deadline)
 	}
@@ -199,8 +208,8 @@ func (r *Request) Tick() {
 	switch now, x := r.env.Now(), r.current; {
 	case now >= r.fallbackAt:
 		r.respond(r.fallback)
-	case now >= r.overAt:
-		r.overdue()
+	case now >= r.waitTimeoutAt:
+		r.failUnconfirmedWait()
 	case now >= r.pollAt:
 		r.poll()
 	case x != nil && now >= x.deadline:
@@ -210,17 +219,17 @@ func (r *Request) Tick() {
 	}
 }
 
-// Abort stops the request early. The caller receives cause if the request had no effect. If leave
+// Abort stops the request early. The caller receives cause if the request had no effect. If dequeue
 // is true, the caller has disconnected and a pending request with a key is removed from the queue.
 // Otherwise the request keeps its queue position for a retry on another node.
-func (r *Request) Abort(cause *coorddv1.Error, leave bool) {
+func (r *Request) Abort(cause *coorddv1.Error, dequeue bool) {
 	if r.responded || r.fallbackAt != never {
 		return
 	}
 	r.stop()
 	queued := r.fence == 0 && r.mayHold() && r.Take.GetWait().AsDuration() > 0
 	r.fail(cause)
-	if leave && queued && r.Key != nil && !r.KeepPlace {
+	if dequeue && queued && r.Key != nil && !r.KeepPlace {
 		r.leaveQueue()
 	}
 }
@@ -235,17 +244,24 @@ func (r *Request) Undelivered() {
 
 // stop abandons the wait and the in-flight command.
 func (r *Request) stop() {
-	r.waiting, r.pollAt, r.overAt = false, never, never
+	r.waiting = false
+	r.pollAt = never
+	r.waitTimeoutAt = never
 	r.end()
 }
 
 func (r *Request) respond(result Result) {
-	if r.fallbackAt = never; !r.responded {
-		r.responded, result.Warning = true, r.jobWarning
+	r.fallbackAt = never
+	if !r.responded {
+		r.responded = true
+		result.Warning = r.jobWarning
+		result.FirstKey = r.jobStatus.GetFirstKey()
+		result.ScheduledAt = r.jobStatus.GetScheduledAt()
 		r.env.Respond(result)
 	}
-	if r.afterwards.Session != 0 && r.current == nil {
-		r.session, r.afterwards = r.afterwards, Token{}
+	if r.closeAfter.Session != 0 && r.current == nil {
+		r.session = r.closeAfter
+		r.closeAfter = Token{}
 		r.closeSession(func(bool) {})
 	}
 }
@@ -254,7 +270,8 @@ func (r *Request) respond(result Result) {
 // confirmTimeout.
 func (r *Request) respondBy(result Result) {
 	if !r.responded {
-		r.fallback, r.fallbackAt = result, r.env.Now()+confirmTimeout
+		r.fallback = result
+		r.fallbackAt = r.env.Now() + confirmTimeout
 	}
 }
 
@@ -309,7 +326,8 @@ func (r *Request) safeUntil(deadline int64) time.Duration {
 // lock's max_hold expiry, or 0.
 func (r *Request) extendSafe(sent time.Duration, now, deadline, until int64) {
 	if until != 0 && until < deadline {
-		deadline, r.safe = until, 0
+		deadline = until
+		r.safe = 0
 	}
 	r.anchor = anchor{sent, now}
 	r.safe = max(r.safe, r.safeUntil(deadline))

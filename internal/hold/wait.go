@@ -4,28 +4,49 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 const (
-	// overtime is how long past the wait deadline a request waits for the cluster to confirm the
+	// waitGrace is how long past the wait deadline a request waits for the cluster to confirm the
 	// timeout.
-	overtime = 5 * time.Second
+	waitGrace = 5 * time.Second
 	// Another request with the same key can cancel a pending request without an event, so pending
 	// requests with a key are polled. A retry polls more often, because the request that it
 	// replaces is probably about to leave the queue.
-	pollFirst, pollJoined = 5 * time.Second, 500 * time.Millisecond
-	// pollSoon is the delay before the next poll if a poll fails or the wait deadline has passed.
-	pollSoon = 100 * time.Millisecond
+	pollFirst, pollReused = 5 * time.Second, 500 * time.Millisecond
+	// pollRetry is the delay before the next poll if a poll fails or the wait deadline has passed.
+	pollRetry = 100 * time.Millisecond
 	// leaseLossDivisor limits how much of its lease a new holder loses to save a round trip: 2%.
 	leaseLossDivisor = 50
 )
 
-func (r *Request) waitEnd() time.Duration { return r.began + r.Take.GetWait().AsDuration() }
+func (r *Request) waitEnd() time.Duration { return r.startedAt + r.Take.GetWait().AsDuration() }
+
+// WaitsThroughOutage reports whether the request's wait also covers a period without a leader. A
+// scheduler starts a job only once, so a rejection would lose the run. A caller with a key retries
+// by itself, and needs the rejection to fail over to another node.
+func (s *Spec) WaitsThroughOutage() bool {
+	return s.Op == Acquire && s.Job != nil && s.Key == nil && s.Take.GetWait().AsDuration() > 0
+}
+
+func (r *Request) mayAwaitLeader() bool { return r.WaitsThroughOutage() && r.env.Now() < r.waitEnd() }
+
+// retriesThroughOutage reports whether x is retried until the wait ends. Once the request has a
+// session, poll covers outages instead.
+func (r *Request) retriesThroughOutage(x *exchange) bool {
+	resolvesKey := x.verb == verb.LockOnce && r.jobKey == ""
+	return r.mayAwaitLeader() && (resolvesKey || x.effect == acquires)
+}
 
 // wait waits for the grant. Keepalive replies include the ticket's state, so lost events do no
 // harm.
 func (r *Request) wait() {
-	r.waiting, r.overAt = true, r.env.Now()+r.Take.GetWait().AsDuration()+overtime
+	r.waiting = true
+	r.waitTimeoutAt = r.env.Now() + r.Take.GetWait().AsDuration() + waitGrace
+	if r.WaitsThroughOutage() { // an outage may have used part of the wait
+		r.waitTimeoutAt = max(r.env.Now(), r.waitEnd()) + waitGrace
+	}
 	r.env.Watch(r.session.Session)
 	r.poll()
 }
@@ -45,7 +66,7 @@ func (r *Request) poll() {
 			r.session = Token{}
 			r.reacquire()
 		case err.GetRetryable():
-			r.pollAt = now + pollSoon
+			r.pollAt = now + pollRetry
 		default:
 			r.stop()
 			r.fail(err)
@@ -58,11 +79,11 @@ func (r *Request) polled(reply *coorddv1.SessionReply) {
 	switch ticketState(reply) {
 	case coorddv1.Wait_QUEUED:
 		now := r.env.Now()
-		next := min(r.ttl/3, max(r.waitEnd()-now, 0)+pollSoon)
+		next := min(r.ttl/3, max(r.waitEnd()-now, 0)+pollRetry)
 		switch {
 		case r.Key == nil || r.KeepPlace:
-		case r.joined:
-			next = min(next, pollJoined)
+		case r.sessionReused:
+			next = min(next, pollReused)
 		default:
 			next = min(next, pollFirst)
 		}
@@ -125,7 +146,8 @@ func (r *Request) errTimedOut() *coorddv1.Error {
 // timedOut handles a wait timeout reported by the cluster. The session holds no lock.
 func (r *Request) timedOut() {
 	r.stop()
-	r.afterwards, r.session = r.session, Token{}
+	r.closeAfter = r.session
+	r.session = Token{}
 	r.fail(r.errTimedOut())
 }
 
@@ -133,7 +155,8 @@ func (r *Request) timedOut() {
 func (r *Request) releasedByOther() {
 	r.stop()
 	r.session = Token{}
-	r.fail(errorf(coorddv1.CodeNotHeld, "acquire of lock %q has a key that another request has canceled or released", r.Name))
+	r.fail(errorf(coorddv1.CodeNotHeld,
+		"acquire of lock %q has a key that another request has canceled or released", r.Name))
 }
 
 // reacquire handles a ticket that ended early because its session expired, another request canceled
@@ -148,8 +171,8 @@ func (r *Request) reacquire() {
 	r.acquire()
 }
 
-// overdue fails a request whose wait deadline passed without confirmation from the leader.
-func (r *Request) overdue() {
+// failUnconfirmedWait fails a request whose wait deadline passed without confirmation from the leader.
+func (r *Request) failUnconfirmedWait() {
 	r.stop()
 	r.fail(r.errTimedOut())
 }

@@ -57,7 +57,8 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	rank := int64(math.Ceil(q * float64(h.n)))
 	var seen int64
 	for i, n := range h.buckets {
-		if seen += n; seen >= rank && n > 0 {
+		seen += n
+		if seen >= rank && n > 0 {
 			return valueOf(i)
 		}
 	}

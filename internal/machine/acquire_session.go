@@ -76,7 +76,8 @@ func (t *Take) trailer(f fields, flags byte) fields {
 	}
 	f.uint(&t.AfterIndex)
 	f.uint(&t.Fingerprint)
-	if f.int(&t.Linger); !t.extended() {
+	f.int(&t.Linger)
+	if !t.extended() {
 		f.r.fail("extension flag is set but the extension is empty")
 	}
 	return f
@@ -90,15 +91,17 @@ func (t *Take) Check(longest int64) (Code, string) {
 	switch {
 	case bad != "":
 	case t.Remember < 0 || t.Remember > MaxRemember:
-		bad = fmt.Sprintf("remember %v is out of range: 0s to %v", time.Duration(t.Remember), time.Duration(MaxRemember))
+		bad = fmt.Sprintf("invalid remember %v: must be between 0s and %v",
+			time.Duration(t.Remember), time.Duration(MaxRemember))
 	case t.Remember > 0 && len(t.Nonce) == 0:
-		bad = "remember needs a nonce: without one no take is a repeat"
+		bad = "remember requires a nonce to identify retries"
 	case t.extended() && len(t.Nonce) == 0:
-		bad = "after_index, fingerprint and linger need a nonce"
+		bad = "after_index, fingerprint and linger require a nonce"
 	case t.Abandon && t.Remember == 0:
-		bad = "abandon needs remember"
+		bad = "abandon requires remember"
 	case t.Linger != 0 && (t.Linger < MinTTL || t.Linger > MaxTTL):
-		bad = fmt.Sprintf("linger %v is out of range: %v to %v", time.Duration(t.Linger), time.Duration(MinTTL), time.Duration(MaxTTL))
+		bad = fmt.Sprintf("invalid linger %v: must be between %v and %v",
+			time.Duration(t.Linger), time.Duration(MinTTL), time.Duration(MaxTTL))
 	case len(t.Sealed) > MaxSealedBytes:
 		bad = tooLarge("sealed", len(t.Sealed), MaxSealedBytes)
 	default:
@@ -187,7 +190,7 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 		return m.fail(code, "%s", bad)
 	}
 	if c.Secret == (SecretHash{}) {
-		return m.fail(CodeBadRequest, "a session needs a secret")
+		return m.fail(CodeBadRequest, "session secret is required")
 	}
 	var id digest
 	if len(t.Nonce) > 0 {
@@ -197,14 +200,19 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 			return m.abandon(c, id, hash)
 		}
 		if before, ok := m.takes.find(id); ok {
-			return m.repeatedTake(before, hash, t.Fingerprint)
+			return m.replyToRetriedTake(before, hash, t.Fingerprint)
 		}
 		if m.spentIDs.contains(id) {
 			m.totals.duplicates++
 			return m.blockedTake()
 		}
 		if superseded {
-			return Reply{Index: m.index, Lock: &LockReply{State: StateCancelled}, Session: &SessionReply{Now: m.now}, Take: &TakeReply{}}
+			return Reply{
+				Index:   m.index,
+				Lock:    &LockReply{State: StateCancelled},
+				Session: &SessionReply{Now: m.now},
+				Take:    &TakeReply{},
+			}
 		}
 	}
 	s, rejection := m.newSession(c, t.Owner, t.TTL)
@@ -212,11 +220,13 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 		return rejection
 	}
 	s.in = m.space(s.namespace)
-	s.take, s.highest = id, TakeSeq
+	s.take = id
+	s.highest = TakeSeq
 	r, ok := m.rememberQuota(s, t)
 	if ok {
 		m.singleKey[0] = keyOf(c.Namespace, c.Name)
-		r, ok = m.acquireKeys(s, &ticket{session: s.id, seq: TakeSeq, hash: t.Acquire.hash(c), key: m.singleKey[0], mode: t.Mode}, &t.Acquire, m.singleKey[:])
+		r, ok = m.acquireKeys(s, &ticket{session: s.id, seq: TakeSeq, hash: t.Acquire.hash(c), key: m.singleKey[0],
+			mode: t.Mode}, &t.Acquire, m.singleKey[:])
 	}
 	if !ok {
 		m.dropIfEmpty(s.in)
@@ -234,7 +244,8 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 		}
 		m.addTakeRecord(record)
 	}
-	r.Session, r.Take = m.clockOf(s), &TakeReply{}
+	r.Session = m.clockOf(s)
+	r.Take = &TakeReply{}
 	return r
 }
 
@@ -247,20 +258,26 @@ func (m *Machine) abandon(c *Command, id digest, hash uint64) Reply {
 	t, ok := m.takes.find(id)
 	if !ok {
 		in := m.space(c.Namespace)
-		if r, room := m.rememberQuota(&session{namespace: c.Namespace, in: in}, body); !room {
+		if r, withinQuota := m.rememberQuota(&session{namespace: c.Namespace, in: in}, body); !withinQuota {
 			m.dropIfEmpty(in)
 			return r
 		}
-		t = &takeRecord{id: id, hash: hash, namespace: in.name, until: until, terms: takeTerms{fingerprint: body.Fingerprint, remember: body.Remember}}
+		t = &takeRecord{
+			id:        id,
+			hash:      hash,
+			namespace: in.name,
+			until:     until,
+			terms:     takeTerms{fingerprint: body.Fingerprint, remember: body.Remember},
+		}
 		m.addTakeRecord(t)
 		m.due.Set(t.due())
 	}
-	r := m.repeatedTake(t, hash, body.Fingerprint)
+	r := m.replyToRetriedTake(t, hash, body.Fingerprint)
 	if r.Code == OK && t.until != 0 && t.until < until {
 		next := *t
 		next.until = until
 		m.takes.Set(&next)
-		if _, outlived := m.due.Delete(t.due()); outlived {
+		if _, wasRetained := m.due.Delete(t.due()); wasRetained {
 			m.due.Set(next.due())
 		}
 	}
@@ -285,9 +302,14 @@ func (m *Machine) rememberQuota(s *session, t *Take) (Reply, bool) {
 	switch {
 	case t.Remember == 0:
 	case s.in.remembered >= MaxRememberedPerNamespace:
-		return m.fail(CodeQuota, "namespace %s has %d takes that are remembered", s.namespace, s.in.remembered), false
+		return m.fail(CodeQuota, "quota exceeded: namespace %s has %d retained lock.take results",
+			s.namespace, s.in.remembered), false
 	case m.remembered() >= MaxRemembered:
-		return m.fail(CodeQuota, "the cluster has %d takes that are remembered", m.remembered()), false
+		return m.fail(CodeQuota, "quota exceeded: the cluster has %d retained lock.take results", m.remembered()), false
+	default:
+		if short := s.in.lacksObjects(ResourceTakes, s.in.remembered, 1, takeCharge(t.Sealed)); short != nil {
+			return m.overQuota(s.namespace, short), false
+		}
 	}
 	return Reply{}, true
 }
@@ -295,12 +317,12 @@ func (m *Machine) rememberQuota(s *session, t *Take) (Reply, bool) {
 // remembered returns the number that MaxRemembered limits.
 func (s *state) remembered() int { return s.takes.remembered + s.spent.Len() }
 
-// repeatedTake replies to a lock.take retry. The retry does not renew the session, because its
-// sender may have exited long ago.
-func (m *Machine) repeatedTake(t *takeRecord, hash, fingerprint uint64) Reply {
+// replyToRetriedTake replies to a lock.take retry. The retry does not renew the session, because
+// its sender may have exited long ago.
+func (m *Machine) replyToRetriedTake(t *takeRecord, hash, fingerprint uint64) Reply {
 	m.totals.duplicates++
 	if t.hash != hash && (fingerprint == 0 || fingerprint != t.terms.fingerprint) {
-		return m.fail(CodeRequestReused, "this nonce took a lock with other values")
+		return m.fail(CodeRequestReused, "nonce was already used to acquire a lock with different parameters")
 	}
 	if t.session == 0 {
 		return m.blockedTake()
@@ -310,7 +332,8 @@ func (m *Machine) repeatedTake(t *takeRecord, hash, fingerprint uint64) Reply {
 		now, _ := m.ticket(t.session, TakeSeq)
 		r = m.ticketReply(now)
 	}
-	r.Session, r.Take = &SessionReply{ID: t.session, Now: m.now}, &TakeReply{Sealed: t.sealed, Repeated: true, Ended: t.fence != 0}
+	r.Session = &SessionReply{ID: t.session, Now: m.now}
+	r.Take = &TakeReply{Sealed: t.sealed, Repeated: true, Ended: t.fence != 0}
 	if s, ok := m.sessions.Get(t.session); ok {
 		r.Session = m.clockOf(s)
 	}
@@ -319,12 +342,18 @@ func (m *Machine) repeatedTake(t *takeRecord, hash, fingerprint uint64) Reply {
 
 // blockedTake replies to a lock.take whose nonce was abandoned or spent.
 func (m *Machine) blockedTake() Reply {
-	return Reply{Index: m.index, Lock: &LockReply{State: StateCancelled}, Session: &SessionReply{Now: m.now}, Take: &TakeReply{Repeated: true, Ended: true}}
+	return Reply{
+		Index:   m.index,
+		Lock:    &LockReply{State: StateCancelled},
+		Session: &SessionReply{Now: m.now},
+		Take:    &TakeReply{Repeated: true, Ended: true},
+	}
 }
 
 // addTakeRecord inserts a new or restored record into the table.
 func (m *Machine) addTakeRecord(t *takeRecord) {
 	m.takes.Set(t)
+	m.charge(t.namespace, takeCharge(t.sealed))
 	if t.terms != (takeTerms{}) {
 		m.takes.withTerms++
 	}
@@ -336,6 +365,7 @@ func (m *Machine) addTakeRecord(t *takeRecord) {
 
 func (m *Machine) deleteTakeRecord(t *takeRecord) {
 	m.takes.Delete(t)
+	m.charge(t.namespace, -takeCharge(t.sealed))
 	if t.terms != (takeTerms{}) {
 		m.takes.withTerms--
 	}
@@ -373,15 +403,15 @@ func (m *Machine) linger(s *session) {
 // takeEnded records that a lock.take ticket has ended; was is the ticket's previous state. If the
 // lock was never granted, the record is deleted and the next request with this nonce is treated as
 // new.
-func (m *Machine) takeEnded(s *session, was *ticket) {
+func (m *Machine) takeEnded(s *session, ended *ticket) {
 	t, _ := m.takes.find(s.take)
-	if was.state != TicketGranted {
+	if ended.state != TicketGranted {
 		s.take = digest{}
 		m.deleteTakeRecord(t)
 		return
 	}
 	next := *t
-	next.fence = was.fence
+	next.fence = ended.fence
 	m.takes.Set(&next)
 }
 
@@ -389,8 +419,8 @@ func (m *Machine) takeEnded(s *session, was *ticket) {
 // session's tickets must still exist.
 func (m *Machine) retainTakeRecord(s *session) {
 	if t, _ := m.takes.find(s.take); t.fence == 0 {
-		was, _ := m.ticket(s.id, TakeSeq)
-		m.takeEnded(s, was)
+		ended, _ := m.ticket(s.id, TakeSeq)
+		m.takeEnded(s, ended)
 	}
 	t, ok := m.takes.find(s.take)
 	switch {
@@ -450,14 +480,17 @@ func (l *loader) putTerms(f *fields) {
 		f.r.fail("take terms are out of order")
 		return
 	}
-	t.terms, l.termsOf = terms, t
+	t.terms = terms
+	l.termsOf = t
 	l.m.takes.withTerms++
 }
 
 // putTakeRecord restores an acquire record and links it to its session, or schedules its expiry if
 // the session has ended.
 func (l *loader) putTakeRecord(f *fields) error {
-	m, r, t := l.m, &f.r, &takeRecord{}
+	m := l.m
+	r := &f.r
+	t := &takeRecord{}
 	t.fields(f)
 	last, any := m.takes.Max()
 	switch {
@@ -479,7 +512,9 @@ func (l *loader) putTakeRecord(f *fields) error {
 // takes checks that each acquire record either matches a ticket in a live session, or has ended and
 // is retained.
 func (c *checker) takes() {
-	m, sessions, remembered := c.m, 0, 0
+	m := c.m
+	sessions := 0
+	remembered := 0
 	m.sessions.Scan(func(id uint64, s *session) bool {
 		if s.take != (digest{}) {
 			sessions++
@@ -490,23 +525,26 @@ func (c *checker) takes() {
 		return c.err == nil
 	})
 	m.takes.Scan(func(t *takeRecord) bool {
-		s, lives := m.sessions.Get(t.session)
-		was, _ := m.ticket(t.session, TakeSeq)
+		s, alive := m.sessions.Get(t.session)
+		takeTicket, _ := m.ticket(t.session, TakeSeq)
 		switch {
-		case t.id == (digest{}) || subjects.CheckNamespace(t.namespace) != nil || len(t.sealed) > MaxSealedBytes || t.until < 0:
+		case t.id == (digest{}) || subjects.CheckNamespace(t.namespace) != nil || len(t.sealed) > MaxSealedBytes ||
+			t.until < 0:
 			c.fail("invalid acquire record %+v", t)
-		case t.terms.remember < 0 || t.terms.remember > 0 && t.until == 0 || t.terms.linger != 0 && t.terms.linger < MinTTL:
+		case t.terms.remember < 0 || t.terms.remember > 0 && t.until == 0 ||
+			t.terms.linger != 0 && t.terms.linger < MinTTL:
 			c.fail("invalid terms in acquire record %+v", t)
 		case t.session == 0 && t.fence == 0 && t.terms.remember > 0:
 			c.indexed(t.due())
 		case t.session == 0 || t.session > m.lastSession || t.fence > m.locks.Fence():
-			c.fail("acquire record refers to session %d and fence %d, at least one of which was never issued", t.session, t.fence)
-		case lives && s.take != t.id:
+			c.fail("acquire record refers to session %d and fence %d, at least one of which was never issued",
+				t.session, t.fence)
+		case alive && s.take != t.id:
 			c.fail("session %d does not match acquire record %+v", t.session, t)
-		case lives:
+		case alive:
 			sessions--
-			if waits := was != nil && was.kind == forLock && !was.ended(); waits != (t.fence == 0) {
-				c.fail("take %+v of session %d does not match ticket %+v", t, t.session, was)
+			if waits := takeTicket != nil && takeTicket.kind == forLock && !takeTicket.ended(); waits != (t.fence == 0) {
+				c.fail("take %+v of session %d does not match ticket %+v", t, t.session, takeTicket)
 			}
 		case t.fence == 0:
 			c.fail("take that was never granted outlived session %d", t.session)
@@ -520,6 +558,7 @@ func (c *checker) takes() {
 		return c.err == nil
 	})
 	if c.err == nil && (sessions != 0 || remembered != m.takes.remembered || m.remembered() > MaxRemembered) {
-		c.fail("found %d retained acquire records but the counter is %d; %d sessions lack their acquire record", remembered, m.takes.remembered, sessions)
+		c.fail("found %d retained acquire records but the counter is %d; %d sessions lack their acquire record",
+			remembered, m.takes.remembered, sessions)
 	}
 }

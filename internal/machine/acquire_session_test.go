@@ -274,7 +274,7 @@ func TestSnapshotWithoutTakesKeepsOldVersion(t *testing.T) {
 	r := newRig(t)
 	version := func() byte { return save(t, r.m.Live())[len(snapshotMagic)+1] }
 	r.wantTake(r.apply(takeCommand("y", time.Hour, "")), StateGranted, 1, false, false)
-	if v := version(); v != usualSnapshot {
+	if v := version(); v != defaultSnapshotVersion {
 		t.Errorf("a snapshot of sessions has version %d", v)
 	}
 	view := r.m.View()
@@ -282,7 +282,7 @@ func TestSnapshotWithoutTakesKeepsOldVersion(t *testing.T) {
 	if v := version(); v != 4 {
 		t.Errorf("a snapshot with a take has version %d", v)
 	}
-	if v := save(t, view)[len(snapshotMagic)+1]; v != usualSnapshot {
+	if v := save(t, view)[len(snapshotMagic)+1]; v != defaultSnapshotVersion {
 		t.Errorf("a view from before has version %d", v)
 	}
 	data := save(t, r.m.Live())
@@ -290,7 +290,7 @@ func TestSnapshotWithoutTakesKeepsOldVersion(t *testing.T) {
 		t.Error(cmp.Diff(data, again))
 	}
 	r.pass(time.Minute).tick()
-	if v := version(); v != usualSnapshot {
+	if v := version(); v != defaultSnapshotVersion {
 		t.Errorf("with nothing left to remember it has version %d", v)
 	}
 }

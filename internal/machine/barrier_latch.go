@@ -44,30 +44,48 @@ func (m *Machine) barrierWait(s *session, c *Command, hash uint64) (Reply, bool)
 		return m.fail(CodeBadRequest, "%s", bad), false
 	}
 	key := keyOf(c.Namespace, c.Name)
-	there := uint64(0)
+	arrived := uint64(0)
 	b, ok := m.barriers.Get(key)
 	if ok {
-		there = uint64(b.Waiting)
+		arrived = uint64(b.Waiting)
 	} else if r, ok := m.gateQuota(s); !ok {
 		return r, false
 	}
 	if r, ok := m.ticketQuota(s, 1); !ok {
 		return r, false
 	}
-	if w.Wait == 0 && there+1 < w.Parties && (!ok || b.Parties == w.Parties) {
-		return m.fail(CodeWaitTimeout, "%d of the barrier's %d parties are there", there, w.Parties), false
+	mustWait := arrived+1 < w.Parties && (!ok || b.Parties == w.Parties)
+	if w.Wait == 0 && mustWait {
+		return m.fail(CodeWaitTimeout, "only %d of %d parties are at the barrier", arrived, w.Parties), false
+	}
+	if short := s.in.partyShortage(key, ok); short != nil && mustWait {
+		return m.overQuota(s.namespace, short), false
 	}
 	before, until := m.barriers.Len(), m.waitEnd(w.Wait)
-	state, arrival, passed := m.barriers.Wait(key, w.Parties, locks.Party{Session: s.id, Ticket: c.Seq, Since: m.now, Until: until})
-	s.in.gates += m.barriers.Len() - before
+	state, arrival, passed := m.barriers.Wait(key, w.Parties, locks.Party{
+		Session: s.id,
+		Ticket:  c.Seq,
+		Since:   m.now,
+		Until:   until,
+	})
+	s.in.countGates(key, m.barriers.Len()-before)
 	switch state {
 	case locks.BarrierMismatch:
-		return m.fail(CodeLimitMismatch, "those who wait at barrier %q wait for %d parties, not for %d", c.Name, b.Parties, w.Parties), false
+		return m.fail(CodeLimitMismatch, "barrier %q is waiting for %d parties, but the request specifies %d",
+			c.Name, b.Parties, w.Parties), false
 	case locks.BarrierPassed:
 		m.pass(passed)
 		return m.passed(), false
 	}
-	return m.waitAt(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: key, kind: forBarrier, arrival: arrival, until: until}), true
+	return m.waitAt(s, &ticket{
+		session: s.id,
+		seq:     c.Seq,
+		hash:    hash,
+		key:     key,
+		kind:    forBarrier,
+		arrival: arrival,
+		until:   until,
+	}), true
 }
 
 // LatchWait is the command to wait until a latch opens.
@@ -95,7 +113,7 @@ func (m *Machine) latchWait(s *session, c *Command, hash uint64) (Reply, bool) {
 	case ok && l.Open():
 		return m.passed(), false
 	case w.Wait == 0:
-		return m.fail(CodeWaitTimeout, "the latch is not open"), false
+		return m.fail(CodeWaitTimeout, "latch is not open"), false
 	case !ok:
 		if r, ok := m.gateQuota(s); !ok {
 			return r, false
@@ -104,16 +122,28 @@ func (m *Machine) latchWait(s *session, c *Command, hash uint64) (Reply, bool) {
 	if r, ok := m.ticketQuota(s, 1); !ok {
 		return r, false
 	}
+	if short := s.in.partyShortage(key, ok); short != nil {
+		return m.overQuota(s.namespace, short), false
+	}
 	before, until := m.latches.Len(), m.waitEnd(w.Wait)
 	arrival, _ := m.latches.Wait(key, locks.Party{Session: s.id, Ticket: c.Seq, Since: m.now, Until: until})
-	s.in.gates += m.latches.Len() - before
-	return m.waitAt(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: key, kind: forLatch, arrival: arrival, until: until}), true
+	s.in.countGates(key, m.latches.Len()-before)
+	return m.waitAt(s, &ticket{
+		session: s.id,
+		seq:     c.Seq,
+		hash:    hash,
+		key:     key,
+		kind:    forLatch,
+		arrival: arrival,
+		until:   until,
+	}), true
 }
 
 // waitAt fills in and stores a barrier or latch waiter's ticket.
 func (m *Machine) waitAt(s *session, t *ticket) Reply {
 	t.state = TicketQueued
 	s.addWaits(1)
+	s.in.bytes += partyCharge(t.key)
 	if t.until != locks.Forever {
 		m.due.Set(due{at: t.until, kind: dueWait, a: t.session, b: t.seq})
 	}
@@ -136,6 +166,7 @@ func (m *Machine) pass(ps []*locks.Party) {
 		old, _ := m.sessions.Get(p.Session)
 		s := m.edit(old)
 		eventSeq := m.emit(s, Event{Kind: EventGranted, Name: t.name(), Ticket: t.seq, Generation: s.generation})
+		s.in.bytes -= partyCharge(t.key)
 		m.endTicket(s, t, TicketGranted, "", 0, eventSeq)
 	}
 }
@@ -162,10 +193,13 @@ func (m *Machine) latchSet(s *session, c *Command) Reply {
 		if r, ok := m.gateQuota(s); !ok {
 			return r
 		}
+		if short := s.in.lacksBytes(namedCharge(key)); short != nil {
+			return m.overQuota(s.namespace, short)
+		}
 	}
 	before := m.latches.Len()
 	passed := m.latches.Set(key, in.Count)
-	s.in.gates += m.latches.Len() - before
+	s.in.countGates(key, m.latches.Len()-before)
 	m.pass(passed)
 	return Reply{Index: m.index, Latch: in.Count}
 }
@@ -187,7 +221,7 @@ func (m *Machine) latchCountDown(_ *session, c *Command) Reply {
 	}
 	count, passed, ok := m.latches.CountDown(keyOf(c.Namespace, c.Name), max(c.Body.(*LatchCountDown).N, 1))
 	if !ok {
-		return m.fail(CodeNotFound, "nobody has set latch %q", c.Name)
+		return m.fail(CodeNotFound, "latch %q has not been set", c.Name)
 	}
 	m.pass(passed)
 	return Reply{Index: m.index, Latch: count}

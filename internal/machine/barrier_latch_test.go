@@ -72,11 +72,11 @@ func TestElectionHandOverSkipsQueue(t *testing.T) {
 	c.waits(want{wait: noLimit, value: "c"}.of("x"))
 	r.want(c.do(handOverCommand("x", f, b.id)), CodeBadRequest)
 	for _, to := range []uint64{0, c.id} {
-		if got := r.want(c.do(handOverCommand("x", f, to)), OK); got.Lock.State != StateAsked {
+		if got := r.want(c.do(handOverCommand("x", f, to)), OK); got.Lock.State != StateHandOverRequested {
 			t.Fatalf("%+v", got.Lock)
 		}
 	}
-	if e := r.last.Events[0]; e.Kind != EventHandOverAsked || e.Session != a.id || e.Fence != f || !strings.Contains(e.Reason, "chief") {
+	if e := r.last.Events[0]; e.Kind != EventHandOverRequested || e.Session != a.id || e.Fence != f || !strings.Contains(e.Reason, "chief") {
 		t.Fatalf("%+v", e)
 	}
 	r.want(a.do(handOverCommand("x", f, 77)), CodeNotFound)
@@ -121,7 +121,7 @@ func TestBarrierReleasesAllAtOnce(t *testing.T) {
 	a, b, c := r.open("a", time.Hour), r.open("b", time.Hour), r.open("c", time.Hour)
 	a.lock("x") // unrelated to barrier x
 	first, second := a.waits(barrierCommand("x", 3, noLimit)), b.waits(barrierCommand("x", 3, noLimit))
-	if got := r.want(c.do(barrierCommand("x", 2, noLimit)), CodeLimitMismatch); !strings.Contains(got.Detail.Text, "3 parties, not for 2") {
+	if got := r.want(c.do(barrierCommand("x", 2, noLimit)), CodeLimitMismatch); !strings.Contains(got.Detail.Text, "3 parties, but the request specifies 2") {
 		t.Fatal(got.Detail.Text)
 	}
 	c.ack = c.seq + 1
@@ -298,8 +298,8 @@ func TestTimelinesEvictLongestFreeLocks(t *testing.T) {
 	if again.Live().Hash() != m.Live().Hash() {
 		t.Fatal("the order of the free ones is lost in a snapshot")
 	}
-	if again.unheld.first.key != m.unheld.first.key || m.unheld.n != MaxFreeTimelines {
-		t.Fatalf("%q, %q, %d", again.unheld.first.key, m.unheld.first.key, m.unheld.n)
+	if again.freeTimelines.first.key != m.freeTimelines.first.key || m.freeTimelines.n != MaxFreeTimelines {
+		t.Fatalf("%q, %q, %d", again.freeTimelines.first.key, m.freeTimelines.first.key, m.freeTimelines.n)
 	}
 }
 

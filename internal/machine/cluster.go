@@ -16,7 +16,7 @@ func (b *Init) fields(f fields, _ byte) fields {
 func (m *Machine) init(c *Command, _ uint64) Reply {
 	in := c.Body.(*Init)
 	if in.Domain == 0 || in.Domain > math.MaxInt16 {
-		return m.fail(CodeBadRequest, "domain %d is not in 1 to %d", in.Domain, math.MaxInt16)
+		return m.fail(CodeBadRequest, "invalid domain %d: must be between 1 and %d", in.Domain, math.MaxInt16)
 	}
 	if m.domain == 0 {
 		m.domain = in.Domain
@@ -49,7 +49,7 @@ func (b *Serving) fields(f fields, _ byte) fields {
 func (m *Machine) serve(c *Command, _ uint64) Reply {
 	in := c.Body.(*Serving)
 	if in.ElectionTimeout < 0 {
-		return m.fail(CodeBadRequest, "election timeout %d is negative", in.ElectionTimeout)
+		return m.fail(CodeBadRequest, "invalid election timeout %d: must not be negative", in.ElectionTimeout)
 	}
 	var late []*session
 	m.sessions.Scan(func(_ uint64, s *session) bool {

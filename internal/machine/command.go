@@ -13,7 +13,7 @@ type Command struct {
 
 	// Session, Secret, Generation, Seq and Ack form the envelope of a client request. SeqAlloc may
 	// omit the session (Session 0), in which case a retry allocates a new range. Tick, Serving,
-	// NotServing, Init, LockForceRelease, LockTake, WorkerAcceptClock, WorkerConfirm and
+	// NotServing, Init, LockForceRelease, LockTake, WorkerAcceptClock, WorkerConfirm, EnableJobs and
 	// TimestampWindow have no session.
 	Session    uint64
 	Secret     SecretHash

@@ -17,7 +17,7 @@ const (
 	flagSecret   = 1 << 0
 	flagEnvelope = 1 << 1
 	// flagExtended is set if the body ends with fields added in a later version. It applies to
-	// acquire, lock.take, create, alloc, worker acquire, worker release and close.
+	// acquire, lock.take, create, alloc, worker acquire, worker release, close and unmark.
 	flagExtended = 1 << 2
 	flagAbandon  = 1 << 3 // Take.Abandon
 )
@@ -41,25 +41,27 @@ func EncodeCommands(cs []Command) ([]byte, error) {
 }
 
 // EncodeCommandsAs encodes the data of a log entry in the version that all members support (0 is
-// treated as 1), capped at usualVersion unless a command requires more. It returns ErrVersion if a
-// command requires a version that some member does not support; that command may be proposed later.
+// treated as 1), capped at defaultCommandVersion unless a command requires more. It returns
+// ErrVersion if a command requires a version that some member does not support; that command may be
+// proposed later.
 func EncodeCommandsAs(members uint32, cs []Command) ([]byte, error) {
 	return AppendCommandsAs(nil, members, cs)
 }
 
 // AppendCommandsAs is like [EncodeCommandsAs], but appends the data to buf.
 func AppendCommandsAs(buf []byte, members uint32, cs []Command) ([]byte, error) {
-	most := byte(min(max(members, 1), CommandVersion))
-	version := min(most, usualVersion)
-	if most < CommandVersion {
-		cs = withoutHints(most, cs)
+	maxVersion := byte(min(max(members, 1), CommandVersion))
+	version := min(maxVersion, defaultCommandVersion)
+	if maxVersion < CommandVersion {
+		cs = withoutHints(maxVersion, cs)
 	}
 	for i := range cs {
 		need := versionOf(&cs[i])
-		if need > most {
-			return nil, fmt.Errorf("%w: command %d of kind %d requires version %d, but the members support only %d", ErrVersion, i, cs[i].Kind, need, most)
+		if need > maxVersion {
+			return nil, fmt.Errorf("%w: command %d of kind %d requires version %d, but the members support only %d",
+				ErrVersion, i, cs[i].Kind, need, maxVersion)
 		}
-		if need > usualVersion {
+		if need > defaultCommandVersion {
 			version = max(version, need)
 		}
 	}
@@ -108,7 +110,8 @@ func appendEntry(buf []byte, version byte, cs []Command) ([]byte, error) {
 		case !k.body.matches(c.Body):
 			return nil, fmt.Errorf("%w: command %d of kind %d has a missing or mismatched body", ErrEncode, i, c.Kind)
 		}
-		if f.add(c); f.r.err != nil {
+		f.add(c)
+		if f.r.err != nil {
 			return nil, fmt.Errorf("%w: command %d: %w", ErrEncode, i, f.r.err)
 		}
 	}
@@ -121,8 +124,9 @@ type extensible interface {
 	extended() bool
 }
 
-// trailed is implemented by bodies with trailing fields that are excluded from the command hash.
-type trailed interface {
+// trailerBody is implemented by bodies with trailing fields that are excluded from the command
+// hash.
+type trailerBody interface {
 	trailer(f fields, flags byte) fields
 }
 
@@ -147,11 +151,12 @@ func decodeCommands(data []byte, cs []Command, hashes []uint64, pool *bodyPool) 
 	r := &f.r
 	r.version = r.byte()
 	if v := r.version; r.err == nil && (v < 1 || v > CommandVersion) {
-		return 0, nil, nil, fmt.Errorf("%w: unsupported command version %d (this binary supports up to %d)", errWire, v, CommandVersion)
+		return 0, nil, nil, fmt.Errorf("%w: unsupported command version %d (this binary supports up to %d)",
+			errWire, v, CommandVersion)
 	}
 	n := r.uint()
-	const least = 4 // minimum command size: kind, flags and two lengths
-	if r.err == nil && (n == 0 || n > uint64(len(r.data)/least)) {
+	const minCommandBytes = 4 // minimum command size: kind, flags and two lengths
+	if r.err == nil && (n == 0 || n > uint64(len(r.data)/minCommandBytes)) {
 		r.fail("invalid number of commands")
 	}
 	if r.err != nil {
@@ -253,7 +258,7 @@ func (c *Command) fields(f *fields, flags byte) {
 
 // trailer encodes or decodes the rest of the body.
 func (c *Command) trailer(f *fields, flags byte) {
-	if b, ok := c.Body.(trailed); ok {
+	if b, ok := c.Body.(trailerBody); ok {
 		*f = b.trailer(*f, flags)
 	}
 }
@@ -293,7 +298,8 @@ func (f *fields) command(c *Command) uint64 {
 		}
 	}
 	if flags&flagEnvelope != 0 {
-		if c.envelope(f); !c.hasEnvelope() {
+		c.envelope(f)
+		if !c.hasEnvelope() {
 			r.fail("envelope flag is set but the envelope is empty")
 		}
 	}

@@ -63,6 +63,8 @@ func drawInto(t *rapid.T, v reflect.Value) {
 		if *p != nil {
 			drawInto(t, reflect.ValueOf(*p).Elem())
 		}
+	case *Amounts:
+		*p = rapid.Make[Amounts]().Draw(t, "amounts")
 	case *SecretHash:
 		*p = rapid.Make[SecretHash]().Draw(t, "secret")
 	case *map[string]string:
@@ -85,6 +87,8 @@ func drawInto(t *rapid.T, v reflect.Value) {
 			v.SetBool(rapid.Bool().Draw(t, "bool"))
 		case reflect.Int64:
 			v.SetInt(rapid.Int64().Draw(t, "int"))
+		case reflect.Int:
+			v.SetInt(int64(rapid.Int32().Draw(t, "int")))
 		default:
 			v.SetUint(rapid.Uint64Max(math.MaxUint64>>(64-v.Type().Bits())).Draw(t, "uint"))
 		}
@@ -280,7 +284,7 @@ func TestCommandEncodingRespectsMemberVersion(t *testing.T) {
 				}
 			}
 			for _, members := range []uint32{uint32(version), 7} {
-				if data, err := EncodeCommandsAs(members, []Command{plain, c}); err != nil || data[0] != max(version, min(byte(members), usualVersion)) {
+				if data, err := EncodeCommandsAs(members, []Command{plain, c}); err != nil || data[0] != max(version, min(byte(members), defaultCommandVersion)) {
 					t.Errorf("kind %d for members of version %d: %v", c.Kind, members, err)
 				}
 			}
@@ -316,6 +320,8 @@ func fill(v reflect.Value, n int) {
 		v.SetBool(true)
 	case reflect.Int64:
 		v.SetInt(math.MaxInt64)
+	case reflect.Int:
+		v.SetInt(math.MaxInt32)
 	case reflect.Array:
 		fill(v.Index(0), n)
 	case reflect.Slice:

@@ -11,6 +11,9 @@ const (
 	dueMark    uint8 = 6 // a: fencing token of the hold that created the mark; key: the mark's ID
 	dueRecent  uint8 = 7 // expiry of the recent-nonce table
 	dueSpent   uint8 = 8 // expiry of the groups of spent nonces with this deadline
+	dueJob     uint8 = 9 // a: fencing token of the job's last attempt; key: its lock
+
+	dueShardGroup uint8 = 10 // key: the group's record; a, b: the two halves of the key's digest
 )
 
 // due is one deadline. The key does not affect the sort order.
@@ -78,9 +81,13 @@ func (m *Machine) endDue() {
 			m.recent = newRecent()
 		case dueSpent:
 			m.expireSpent(d.at)
+		case dueJob:
+			m.expireJob(d)
+		case dueShardGroup:
+			m.expireGroup(d.key)
 		}
 	}
-	m.settleTouched()
+	m.grantUnblocked()
 	m.clearOwnTickets()
 	clear(m.ending)
 	m.ending = m.ending[:0]
@@ -95,7 +102,13 @@ func (m *Machine) timeOut(session, seq uint64) {
 		return
 	}
 	m.totals.timeouts++
-	eventSeq := m.emit(s, Event{Kind: EventTimedOut, Name: t.name(), Ticket: t.seq, Generation: s.generation, Reason: "the wait ended"})
+	eventSeq := m.emit(s, Event{
+		Kind:       EventTimedOut,
+		Name:       t.name(),
+		Ticket:     t.seq,
+		Generation: s.generation,
+		Reason:     "the wait ended",
+	})
 	m.endTicket(s, t, TicketTimedOut, "the wait ended", 0, eventSeq)
 }
 

@@ -9,8 +9,8 @@
 // codec) and an apply function in its primitive's file. A new kind also needs a new CommandVersion
 // (version.go), and new state needs snapshot records (snapshot.go).
 //
-// Error texts and event reasons are stored in snapshots and hashed, so they must never change.
-// internal/service/handler translates error texts into the wording that clients see.
+// Event reasons and the links of a deadlock cycle are data and must never change. Error texts may
+// change, apart from the exceptions listed at [Detail].
 //
 // # Guarantees
 //
@@ -46,11 +46,18 @@
 // nonce is also executed at most once, regardless of which process retries it: its result is stored
 // alongside the session and, on request, retained after the session ends. With AfterIndex, a
 // rejection or an ended wait is final too, so a delayed duplicate of the take cannot open a session
-// (recent_nonces.go). A sender that no longer needs the result can reduce it to a spent nonce, which
-// only rejects duplicates (spent_nonces.go).
+// (recent_nonces.go). A sender that no longer needs the result can reduce it to a spent nonce,
+// which only rejects duplicates (spent_nonces.go).
 //
 // A done command releases an exclusive hold and stores a completion record (mark) for a key. A mark
 // is never overwritten; it expires or is deleted.
+//
+// After EnableJobs, the end of an exclusive hold with a job key in its metadata adds an attempt to
+// the lock's job record (job.go). Records are bounded in bytes and may be evicted (job_table.go).
+// They never affect a lock or a mark, so losing a record neither repeats nor blocks a job.
+//
+// The record of a shard group holds its count and each worker's latest report (shard.go). The end
+// of a session turns its entry into a crash. These records never affect a lock either.
 //
 // A request for several locks has one ticket, with a hold, a fencing token and an event per lock. A
 // ticket that passed a barrier or latch is GRANTED without a hold and, like an ended ticket, is
@@ -67,9 +74,9 @@
 // fencing token until the session confirms or returns it, ends, or is resumed. Returned numbers are
 // reissued first. From version 3 on, the machine keeps a history of the latest allocated ranges.
 //
-// Each entry carries the leader's wall clock. It is used only to timestamp worker windows,
-// timestamps and version 7 UUIDs, the first two within the bounds of pkg/idgen's Clock. An
-// incorrect clock never causes duplicates.
+// Each entry carries the leader's wall clock. That clock is used only for worker windows,
+// timestamps, version 7 UUIDs, marks and job records, the first two within the bounds of
+// pkg/idgen's Clock. An incorrect clock never causes duplicates.
 //
 // Renew converts a snapshot's state into that of a new cluster. The new cluster never issues a
 // fencing token or ID that the old cluster, or another restore, also issues. Values that carry no

@@ -38,7 +38,12 @@ func (m *Machine) proclaim(s *session, c *Command) Reply {
 	if !ok || !h.Live() || h.Session != s.id {
 		return m.notHeld(s, p.Fence)
 	}
+	growth := textCharge(len(p.Value)) - textCharge(len(h.Value))
+	if short := s.in.lacksBytes(growth); short != nil {
+		return m.overQuota(s.namespace, short)
+	}
+	s.in.bytes += growth
 	h, _ = m.locks.SetValue(key, h.Fence, p.Value)
-	m.recordTransition(key, ofHold(TransitionProclaimed, s.owner, &h, ""), p.Value)
+	m.recordTransition(key, holdTransition(TransitionProclaimed, s.owner, &h, ""), p.Value)
 	return m.ok()
 }

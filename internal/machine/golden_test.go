@@ -7,16 +7,51 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// For each command version, 1 to 8, testdata holds output from the last binary with that version:
+// For each command version, 1 to 11, testdata holds output from the last binary with that version:
 // log entries, a hash of the resulting replies and events (and, from version 2 on, transitions),
 // and an intermediate snapshot. The version 4 snapshot has a semaphore over its limit. Version 5
 // has takes of both live and ended sessions, version 6 has marks, and version 7 has recent takes
 // and their terms. v7b adds abandoned nonces, guest seqs and short worker leases. Version 8 has
-// spent nonces.
+// spent nonces. Version 9 has job records and a canceled grant. Version 10 has shard groups.
+// Version 11 has quotas, and rejections that depend on the byte charges.
+// v11b has fence advances, which need no snapshot format.
+//
+// The results-*.sha256 hashes omit Detail.Text, which may differ between releases.
+
+// withoutText returns a copy of r without the error text.
+func withoutText(r Reply) Reply {
+	if r.Detail != nil {
+		detail := *r.Detail
+		detail.Text = ""
+		r.Detail = &detail
+	}
+	return r
+}
+
+// applyWithoutText applies e and omits the error texts from the replies.
+func applyWithoutText(m *Machine, e Entry) Result {
+	result := m.Apply(e)
+	for i, r := range result.Replies {
+		result.Replies[i] = withoutText(r)
+	}
+	return result
+}
+
+// hashWithoutText erases the error texts in m's reply caches and returns the state hash.
+func hashWithoutText(m *Machine) [32]byte {
+	m.sessions.Scan(func(_ uint64, s *session) bool {
+		for _, stored := range slices.Concat(s.replies, s.guestReplies) {
+			stored.reply = withoutText(stored.reply)
+		}
+		return true
+	})
+	return m.Live().Hash()
+}
 
 // goldenEntries calls f for each entry of a version.
 func goldenEntries(t *testing.T, version string, f func(Entry)) {
@@ -38,11 +73,11 @@ func goldenEntries(t *testing.T, version string, f func(Entry)) {
 // Upgraded and not yet upgraded members apply the same log, so they must produce the same replies.
 func TestGoldenEntriesApplyUnchanged(t *testing.T) {
 	t.Parallel()
-	for _, version := range []string{"v1", "v2", "v3", "v4", "v5", "v6", "v7", "v7b", "v8"} {
+	for _, version := range []string{"v1", "v2", "v3", "v4", "v5", "v6", "v7", "v7b", "v8", "v9", "v10", "v11", "v11b"} {
 		m, sum := New(), sha256.New()
 		enc := json.NewEncoder(sum)
 		goldenEntries(t, version, func(e Entry) {
-			r := m.Apply(e)
+			r := applyWithoutText(m, e)
 			if r.Err != nil {
 				t.Fatal(r.Err)
 			}
@@ -54,7 +89,7 @@ func TestGoldenEntriesApplyUnchanged(t *testing.T) {
 				_ = enc.Encode(r.Changes)
 			}
 		})
-		want, err := os.ReadFile("testdata/replies-" + version + ".sha256")
+		want, err := os.ReadFile("testdata/results-" + version + ".sha256")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -71,7 +106,9 @@ func TestGoldenEntriesApplyUnchanged(t *testing.T) {
 // identically.
 func TestSnapshotOfOldVersionIsRestored(t *testing.T) {
 	t.Parallel()
-	for name, version := range map[string]byte{"v1": 1, "v2": 2, "v3": 3, "v4": 3, "v5": 4, "v6": 5, "v7": 6, "v7b": 6, "v8": 7} {
+	for name, version := range map[string]byte{
+		"v1": 1, "v2": 2, "v3": 3, "v4": 3, "v5": 4, "v6": 5, "v7": 6, "v7b": 6, "v8": 7, "v9": 8, "v10": 9, "v11": 10,
+	} {
 		testOldSnapshot(t, version, name)
 	}
 }
@@ -90,24 +127,24 @@ func testOldSnapshot(t *testing.T, version byte, name string) {
 	}
 	m := New()
 	goldenEntries(t, name, func(e Entry) {
-		a := m.Apply(e)
+		a := applyWithoutText(m, e)
 		if e.Index < old.index {
 			return
 		}
 		if e.Index > old.index {
-			b := old.Apply(e)
+			b := applyWithoutText(old, e)
 			x, _ := json.Marshal(a)
 			y, _ := json.Marshal(b)
 			if !bytes.Equal(x, y) {
 				t.Fatalf("entry %d: %s, restored %s", e.Index, x, y)
 			}
 		}
-		if m.Live().Hash() != old.Live().Hash() {
+		if hashWithoutText(m) != hashWithoutText(old) {
 			t.Fatalf("entry %d: the states differ", e.Index)
 		}
 	})
 	again := restore(t, save(t, old.Live()))
 	if again.Live().Hash() != m.Live().Hash() {
-		t.Error("it is another one after it was saved")
+		t.Errorf("%s: state hash changed after save and restore, want the same hash", name)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -148,6 +149,12 @@ func (r *rig) want(got Reply, code Code) Reply {
 	}
 	if got.Code != OK && got.Detail == nil {
 		r.t.Fatalf("%s without detail", got.Code)
+	}
+	if code == CodeWindowFull || code == CodeRequestStale {
+		// Released clients parse the last word.
+		if text := got.Detail.Text; !strings.HasSuffix(strings.TrimRight(text, "0123456789"), " ") {
+			r.t.Fatalf("%s text is %q, want a seq as the last word", code, text)
+		}
 	}
 	return got
 }

@@ -17,7 +17,8 @@ func (v *View) Whose(ns, name string, id, generation uint64, number int64) (Orig
 		id = uint64(s.ID)
 	}
 	return v.s.ranges.Last(func(o *Origin) bool {
-		return o.SequenceID == id && o.has(number) && (generation == 0 || o.Generation == generation) && o.Namespace == ns && o.Name == name
+		return o.SequenceID == id && o.has(number) && (generation == 0 || o.Generation == generation) &&
+			o.Namespace == ns && o.Name == name
 	})
 }
 

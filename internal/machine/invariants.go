@@ -51,6 +51,10 @@ func (m *Machine) check() error {
 	c.recent()
 	c.spent()
 	c.marks()
+	c.jobs()
+	c.shards()
+	c.quotas()
+	m.countBytes(c.space)
 	c.spaces()
 	if c.err == nil && m.due.Len() != c.due {
 		c.fail("deadline index has %d entries, want %d", m.due.Len(), c.due)
@@ -70,7 +74,7 @@ type checker struct {
 // space returns the actual counts for a namespace.
 func (c *checker) space(ns string) *space {
 	if c.in[ns] == nil {
-		c.in[ns] = &space{name: ns}
+		c.in[ns] = &space{name: ns, quota: c.m.quotas.of(ns)}
 	}
 	return c.in[ns]
 }
@@ -104,8 +108,10 @@ func (c *checker) sessions() {
 		case s.id != id || id == 0 || id > m.lastSession:
 			c.fail("session %d is stored under ID %d (last ID %d)", s.id, id, m.lastSession)
 		case s.ttl < MinTTL || s.ttl > MaxTTL || s.renewed > m.now || s.floor == 0 || s.eventsSeen > s.eventSeq:
-			c.fail("session %d: ttl %d, renewed %d, floor %d, events %d of %d", id, s.ttl, s.renewed, s.floor, s.eventsSeen, s.eventSeq)
-		case subjects.CheckNamespace(s.namespace) != nil || len(s.owner) > MaxOwnerBytes || CheckMetadata(s.metadata) != "":
+			c.fail("session %d: ttl %d, renewed %d, floor %d, events %d of %d",
+				id, s.ttl, s.renewed, s.floor, s.eventsSeen, s.eventSeq)
+		case subjects.CheckNamespace(s.namespace) != nil || len(s.owner) > MaxOwnerBytes ||
+			CheckMetadata(s.metadata) != "":
 			c.fail("session %d: invalid namespace, owner or metadata", id)
 		case len(s.replies) > Window || len(s.ended) > MaxEndedTickets+Window+int(min(s.guests, Window)):
 			c.fail("session %d: %d replies, %d ended tickets", id, len(s.replies), len(s.ended))
@@ -127,7 +133,9 @@ func (c *checker) sessions() {
 
 func (c *checker) replies(s *session) {
 	for i, st := range s.replies {
-		if st.seq < s.floor || st.seq-s.floor >= Window || st.seq > s.highest || i > 0 && s.replies[i-1].seq >= st.seq {
+		inWindow := st.seq >= s.floor && st.seq-s.floor < Window && st.seq <= s.highest
+		ordered := i == 0 || s.replies[i-1].seq < st.seq
+		if !inWindow || !ordered {
 			c.fail("session %d has an invalid reply for seq %d (floor %d, highest %d)", s.id, st.seq, s.floor, s.highest)
 		}
 	}
@@ -140,7 +148,8 @@ func (c *checker) replies(s *session) {
 		if _, both := c.m.ticket(s.id, st.seq); both {
 			c.fail("session %d has both a reply and a ticket for seq %d", s.id, st.seq)
 		}
-		if st.reply.Session != nil || st.reply.Closed != 0 || st.reply.Lock != nil && (st.reply.Lock.Holders != nil || st.reply.Lock.Fences != nil) {
+		hasLists := st.reply.Lock != nil && (st.reply.Lock.Holders != nil || st.reply.Lock.Fences != nil)
+		if st.reply.Session != nil || st.reply.Closed != 0 || hasLists {
 			c.fail("session %d: cached reply for seq %d has fields that snapshots omit", s.id, st.seq)
 		}
 	}
@@ -149,7 +158,9 @@ func (c *checker) replies(s *session) {
 func (c *checker) ended(s *session) {
 	for i, e := range s.ended {
 		t, ok := c.m.ticket(s.id, e.seq)
-		if !ok || !t.ended() || (e.bySeq == 0) == (e.byEvent == 0) || e.byEvent > s.eventSeq || i > 0 && s.ended[i-1].seq >= e.seq {
+		validEnd := (e.bySeq == 0) != (e.byEvent == 0) && e.byEvent <= s.eventSeq
+		ordered := i == 0 || s.ended[i-1].seq < e.seq
+		if !ok || !t.ended() || !validEnd || !ordered {
 			c.fail("session %d: invalid ended ticket %+v", s.id, e)
 		}
 	}
@@ -157,16 +168,20 @@ func (c *checker) ended(s *session) {
 
 func (c *checker) tickets() {
 	m := c.m
-	holds, waits, ended := map[uint64]int{}, map[uint64]int{}, map[uint64]int{}
+	holds := map[uint64]int{}
+	waits := map[uint64]int{}
+	ended := map[uint64]int{}
 	fences := map[uint64]fenceset.Digest{}
 	m.tickets.Scan(func(t *ticket) bool {
 		s, ok := m.sessions.Get(t.session)
-		if !ok || keyNamespace(t.key) != s.namespace || subjects.CheckName(t.name()) != nil || t.seq == 0 || t.seq > s.highest && !s.isGuest(t.seq) {
+		validSeq := ok && t.seq != 0 && (t.seq <= s.highest || s.isGuest(t.seq))
+		if !validSeq || keyNamespace(t.key) != s.namespace || subjects.CheckName(t.name()) != nil {
 			c.fail("invalid ticket %d of session %d for %q", t.seq, t.session, t.key)
 			return false
 		}
 		if t.kind > forLatch || (t.kind == forAll && !t.ended()) != (t.lockSet != nil) {
-			c.fail("ticket %d of session %d has inconsistent kind %d (multi-lock: %t)", t.seq, t.session, t.kind, t.lockSet != nil)
+			c.fail("ticket %d of session %d has inconsistent kind %d (multi-lock: %t)",
+				t.seq, t.session, t.kind, t.lockSet != nil)
 			return false
 		}
 		switch {
@@ -187,9 +202,10 @@ func (c *checker) tickets() {
 		return c.err == nil
 	})
 	m.sessions.Scan(func(id uint64, s *session) bool {
-		if s.holds != holds[id] || s.waits != waits[id] || len(s.ended) != ended[id] || s.quotaUsed() > MaxTicketsPerSession {
-			c.fail("session %d counts %d holds, %d waits and %d ended tickets, but has %d, %d and %d", id, s.holds, s.waits, len(s.ended),
-				holds[id], waits[id], ended[id])
+		if s.holds != holds[id] || s.waits != waits[id] || len(s.ended) != ended[id] ||
+			s.quotaUsed() > MaxTicketsPerSession {
+			c.fail("session %d counts %d holds, %d waits and %d ended tickets, but has %d, %d and %d",
+				id, s.holds, s.waits, len(s.ended), holds[id], waits[id], ended[id])
 		}
 		if s.fences != fences[id] {
 			c.fail("session %d records the digest %x for its holds, but they have %x", id, s.fences, fences[id])
@@ -197,25 +213,30 @@ func (c *checker) tickets() {
 		return c.err == nil
 	})
 	if c.queued != m.locks.Waiting() || c.atGates != m.barriers.Waiting()+m.latches.Waiting() {
-		c.fail("%d tickets wait for locks but the queues have %d; %d wait at barriers and latches but the tables have %d", c.queued, m.locks.Waiting(), c.atGates,
-			m.barriers.Waiting()+m.latches.Waiting())
+		c.fail("%d tickets wait for locks but the queues have %d; "+
+			"%d wait at barriers and latches but the tables have %d",
+			c.queued, m.locks.Waiting(), c.atGates, m.barriers.Waiting()+m.latches.Waiting())
 	}
 }
 
 // holdsOf checks a granted ticket against its holds, and returns their digest.
 func (c *checker) holdsOf(t *ticket) (fences fenceset.Digest) {
 	if t.lockSet != nil && (len(t.lockSet.keys) == 0 || len(t.lockSet.fences) != len(t.lockSet.keys)) {
-		c.fail("ticket %d of session %d has %d locks and %d fences", t.seq, t.session, len(t.lockSet.keys), len(t.lockSet.fences))
+		c.fail("ticket %d of session %d has %d locks and %d fences",
+			t.seq, t.session, len(t.lockSet.keys), len(t.lockSet.fences))
 		return fenceset.None
 	}
 	if key, fence := t.place(0); key != t.key || fence != t.fence || t.arrival != 0 || t.reason != "" {
-		c.fail("granted ticket %d of session %d for %q does not match its first hold, %q with fencing token %d", t.seq, t.session, t.key, key, fence)
+		c.fail("granted ticket %d of session %d for %q does not match its first hold, %q with fencing token %d",
+			t.seq, t.session, t.key, key, fence)
 	}
 	for i := range t.places() {
 		key, fence := t.place(i)
 		h, ok := c.m.locks.Hold(key, fence)
-		if !ok || !h.Live() || h.Session != t.session || h.Ticket != t.seq || h.Until != t.until || h.Mode != t.mode || h.Permits != uint64(t.count) {
-			c.fail("ticket %d of session %d was granted %q with fencing token %d, but the hold is %+v", t.seq, t.session, key, fence, h)
+		sameTicket := ok && h.Live() && h.Session == t.session && h.Ticket == t.seq
+		if !sameTicket || h.Until != t.until || h.Mode != t.mode || h.Permits != uint64(t.count) {
+			c.fail("ticket %d of session %d was granted %q with fencing token %d, but the hold is %+v",
+				t.seq, t.session, key, fence, h)
 		}
 		fences.Add(fence)
 	}
@@ -224,7 +245,8 @@ func (c *checker) holdsOf(t *ticket) (fences fenceset.Digest) {
 
 // placesOf checks a queued ticket against its queue positions.
 func (c *checker) placesOf(t *ticket) {
-	if t.fence != 0 || t.reason != "" || t.lockSet != nil && (len(t.lockSet.keys) == 0 || t.lockSet.keys[0] != t.key || t.lockSet.fences != nil) {
+	invalidSet := t.lockSet != nil && (len(t.lockSet.keys) == 0 || t.lockSet.keys[0] != t.key || t.lockSet.fences != nil)
+	if t.fence != 0 || t.reason != "" || invalidSet {
 		c.fail("invalid queued ticket %d of session %d (fence %d)", t.seq, t.session, t.fence)
 		return
 	}
@@ -233,7 +255,8 @@ func (c *checker) placesOf(t *ticket) {
 	}
 	if t.isGate() {
 		c.atGates++
-		if p, ok := c.m.gate(t.kind).Party(t.key, t.arrival); !ok || p.Session != t.session || p.Ticket != t.seq || p.Until != t.until {
+		if p, ok := c.m.gate(t.kind).Party(t.key, t.arrival); !ok || p.Session != t.session || p.Ticket != t.seq ||
+			p.Until != t.until {
 			c.fail("ticket %d of session %d waits at %q, but the table has %+v", t.seq, t.session, t.key, p)
 		}
 		return
@@ -242,8 +265,10 @@ func (c *checker) placesOf(t *ticket) {
 		c.queued++
 		key, _ := t.place(i)
 		w, ok := c.m.locks.Waiter(key, t.arrival)
-		if !ok || w.Session != t.session || w.Ticket != t.seq || w.Until != t.until || w.Mode != t.mode || w.Permits != uint64(t.count) {
-			c.fail("ticket %d of session %d waits for %q as arrival %d, but the queue has %+v", t.seq, t.session, key, t.arrival, w)
+		sameTicket := ok && w.Session == t.session && w.Ticket == t.seq
+		if !sameTicket || w.Until != t.until || w.Mode != t.mode || w.Permits != uint64(t.count) {
+			c.fail("ticket %d of session %d waits for %q as arrival %d, but the queue has %+v",
+				t.seq, t.session, key, t.arrival, w)
 		}
 	}
 }
@@ -298,7 +323,8 @@ func (c *checker) timelines() {
 		if t.slot != nil {
 			free++
 			if t.slot.key != key || t.slot.number > m.timelines.freed {
-				c.fail("timeline of %q has the free slot of %q (number %d of %d)", key, t.slot.key, t.slot.number, m.timelines.freed)
+				c.fail("timeline of %q has the free slot of %q (number %d of %d)",
+					key, t.slot.key, t.slot.number, m.timelines.freed)
 			}
 		}
 		if t.length == 0 || t.length > longTimeline || uint64(t.length) > t.number {
@@ -310,21 +336,24 @@ func (c *checker) timelines() {
 		for len(r.data) > 0 && r.err == nil {
 			r.uint() // length prefix
 			var k Transition
-			if k.fields(&f); k.Kind == 0 || k.Kind > TransitionReentered || k.Index > m.index || k.At > m.now {
+			k.fields(&f)
+			if k.Kind == 0 || k.Kind > TransitionReentered || k.Index > m.index || k.At > m.now {
 				c.fail("invalid transition of %q: kind %d, index %d, time %d", key, k.Kind, k.Index, k.At)
 			}
 		}
 		return c.err == nil
 	})
 	listed, last := 0, uint64(0)
-	for s := m.unheld.first; s != nil && listed <= free; s = s.next {
-		if listed++; s.number <= last {
+	for s := m.freeTimelines.first; s != nil && listed <= free; s = s.next {
+		listed++
+		if s.number <= last {
 			c.fail("free lock %q is out of order after number %d", s.key, last)
 		}
 		last = s.number
 	}
-	if free != m.unheld.n || listed != free || free > MaxFreeTimelines {
-		c.fail("%d free locks have a timeline, but the counter is %d and the list has %d", free, m.unheld.n, listed)
+	if free != m.freeTimelines.n || listed != free || free > MaxFreeTimelines {
+		c.fail("%d free locks have a timeline, but the counter is %d and the list has %d",
+			free, m.freeTimelines.n, listed)
 	}
 	if m.version < 1 || m.version < 2 && m.timelines.all.Len() > 0 {
 		c.fail("invalid version %d for a state with %d timelines", m.version, m.timelines.all.Len())
@@ -359,7 +388,8 @@ func (c *checker) spaces() {
 		if counts := m.spaces[ns]; counts == nil || *counts != *has {
 			c.fail("namespace %s counts %+v, but has %+v", ns, counts, has)
 		}
-		if has.sessions > MaxSessionsPerNamespace || has.gates > MaxGatesPerNamespace || has.seqs > MaxSequencesPerNamespace || has.pools > MaxPoolsPerNamespace ||
+		if has.sessions > MaxSessionsPerNamespace || has.gates > MaxGatesPerNamespace ||
+			has.seqs > MaxSequencesPerNamespace || has.pools > MaxPoolsPerNamespace ||
 			has.remembered > MaxRememberedPerNamespace || has.spent > MaxSpentPerNamespace {
 			c.fail("namespace %s exceeds a quota: %+v", ns, has)
 		}

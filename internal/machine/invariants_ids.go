@@ -16,7 +16,8 @@ func (c *checker) numbers() {
 		}
 		s, ok := m.sessions.Get(o.Session)
 		if !ok || keyNamespace(o.Key) != s.namespace || o.Fence == 0 || o.Fence > m.locks.Fence() || fences[o.Fence] {
-			c.fail("invalid reservation of number %d of %q by session %d with fencing token %d", o.Number, o.Key, o.Session, o.Fence)
+			c.fail("invalid reservation of number %d of %q by session %d with fencing token %d",
+				o.Number, o.Key, o.Session, o.Fence)
 			return false
 		}
 		fences[o.Fence] = true
@@ -39,7 +40,8 @@ func (c *checker) rangeHistory() {
 		switch {
 		case o.Index < last || o.Index > m.index || o.At > m.now || o.Purpose > ForUUID7s || o.Count < 1 || o.Step == 0:
 			c.fail("invalid allocation history record %+v (applied index %d, previous record %d)", *o, m.index, last)
-		case subjects.CheckNamespace(o.Namespace) != nil || subjects.CheckName(o.Name) != nil || len(o.Owner) > MaxOwnerBytes:
+		case subjects.CheckNamespace(o.Namespace) != nil || subjects.CheckName(o.Name) != nil ||
+			len(o.Owner) > MaxOwnerBytes:
 			c.fail("allocation history record has an invalid namespace, name or owner: %+v", *o)
 		case (o.SequenceID == 0) != (o.Purpose == ForUUID7s) || o.SequenceID > uint64(m.seqs.LastID()):
 			c.fail("allocation history record has invalid sequence ID %d for purpose %d", o.SequenceID, o.Purpose)
@@ -49,7 +51,8 @@ func (c *checker) rangeHistory() {
 	})
 	reserved, returned := m.seqs.OpenNumbers()
 	if m.ranges.Len() > historyRanges || m.version < 3 && m.ranges.Len()+reserved+returned > 0 {
-		c.fail("%d history ranges, %d reserved numbers and %d returned numbers are invalid for version %d", m.ranges.Len(), reserved, returned, m.version)
+		c.fail("%d history ranges, %d reserved numbers and %d returned numbers are invalid for version %d",
+			m.ranges.Len(), reserved, returned, m.version)
 	}
 }
 
@@ -65,7 +68,8 @@ func (c *checker) workers() {
 		c.space(keyNamespace(key)).pools++
 		m.pools.Slots(key, func(worker uint32, l idgen.Slot) bool {
 			if l.Session == 0 || l.Session > m.lastSession || len(l.Owner) > MaxOwnerBytes {
-				c.fail("invalid lease of worker %d of %q by session %d (last session %d)", worker, key, l.Session, m.lastSession)
+				c.fail("invalid lease of worker %d of %q by session %d (last session %d)",
+					worker, key, l.Session, m.lastSession)
 			}
 			return c.err == nil
 		})
@@ -74,7 +78,8 @@ func (c *checker) workers() {
 	last := uint64(0)
 	m.rectangles.All(func(o *Origin) bool {
 		switch {
-		case o.Index < last || o.Index > m.index || o.At > m.now || o.Session == 0 || o.Session > m.lastSession || len(o.Owner) > MaxOwnerBytes:
+		case o.Index < last || o.Index > m.index || o.At > m.now || o.Session == 0 || o.Session > m.lastSession ||
+			len(o.Owner) > MaxOwnerBytes:
 			c.fail("invalid allocation history record %+v (applied index %d, previous record %d)", *o, m.index, last)
 		case o.Worker >= idgen.MaxWorkers || o.TsLo < idgen.Epoch || o.TsLo >= o.TsHi || o.TsHi > idgen.LastMilli+1:
 			c.fail("allocation history has an invalid worker window %+v", *o)
@@ -86,7 +91,8 @@ func (c *checker) workers() {
 		last = o.Index
 		return c.err == nil
 	})
-	if m.rectangles.Len() > historyRectangles || m.pools.Len() > MaxPools || m.version < 3 && (m.rectangles.Len()+m.pools.Len() > 0 || m.clock.Seen() || m.stamps.Hi > 0) {
+	needsVersion3 := m.rectangles.Len()+m.pools.Len() > 0 || m.clock.Seen() || m.stamps.Hi > 0
+	if m.rectangles.Len() > historyRectangles || m.pools.Len() > MaxPools || m.version < 3 && needsVersion3 {
 		c.fail("%d history windows and %d pools are invalid for version %d", m.rectangles.Len(), m.pools.Len(), m.version)
 	}
 }

@@ -13,7 +13,10 @@ import "cmp"
 //  6. completion records (marks)
 //  7. at-most-once lock.take, guest seqs, and short or returned worker windows
 //  8. closing a session and forgetting the result of its lock.take
-const CommandVersion = 8
+//  9. job records, and deleting marks by scheduled time
+//  10. records of shard groups
+//  11. namespace quotas, and advancing the fencing counter
+const CommandVersion = 11
 
 // Kind identifies the operation of a command.
 type Kind uint8
@@ -99,6 +102,22 @@ const (
 	KindLockDone Kind = 60
 	// KindLockUnmark deletes completion records.
 	KindLockUnmark Kind = 61
+	// KindEnableJobs starts the recording of job attempts. Only the first one has an effect.
+	KindEnableJobs Kind = 62
+	// KindLockFail releases a lock and reports why its job failed.
+	KindLockFail Kind = 63
+	// KindJobForget deletes a job's record.
+	KindJobForget Kind = 64
+
+	// KindShardReport replaces or removes a worker's entry in the record of a shard group.
+	KindShardReport Kind = 70
+	// KindShardForget deletes the record of a shard group.
+	KindShardForget Kind = 71
+
+	// KindQuotaSet changes the quota of a namespace at an operator's request.
+	KindQuotaSet Kind = 80
+	// KindFenceAdvance raises the fencing counter at an operator's request.
+	KindFenceAdvance Kind = 81
 )
 
 // kindSpec describes one kind of command.
@@ -117,7 +136,7 @@ type kindSpec struct {
 	// request applies a session's command at most once, after Machine.request has authorized the
 	// command and checked its deadline. Retries get the stored reply.
 	request func(m *Machine, s *session, c *Command) Reply
-	// wait is like request, but may create a ticket. Retries are then answered from the ticket's
+	// wait is like request, but may create a ticket. Retries are then served from the ticket's
 	// state.
 	wait func(m *Machine, s *session, c *Command, hash uint64) (r Reply, ticketed bool)
 }
@@ -179,7 +198,17 @@ func init() {
 			direct: (*Machine).reserveTimestamps},
 
 		KindLockDone:   {version: 6, body: bodyOf[Done](), request: (*Machine).done, quota: "marks"},
-		KindLockUnmark: {version: 6, body: bodyOf[Unmark](), request: (*Machine).unmark},
+		KindLockUnmark: {version: 6, extension: 9, body: bodyOf[Unmark](), request: (*Machine).unmark},
+		KindEnableJobs: {version: 9, body: noBody, direct: (*Machine).enableJobs},
+		KindLockFail:   {version: 9, body: bodyOf[Fail](), request: (*Machine).failJob},
+		KindJobForget:  {version: 9, body: noBody, request: (*Machine).forgetJob},
+
+		KindShardReport: {version: 10, body: bodyOf[ShardReport](), request: (*Machine).reportShards, quota: "shards"},
+		KindShardForget: {version: 10, body: bodyOf[ShardForget](), request: (*Machine).forgetShards},
+
+		KindQuotaSet: {version: 11, body: bodyOf[QuotaSet](), direct: (*Machine).setQuota, quota: "quotas"},
+
+		KindFenceAdvance: {version: 11, body: bodyOf[FenceAdvance](), direct: (*Machine).advanceFence},
 	}
 }
 
@@ -221,7 +250,9 @@ func bodyOf[T any, P bodyPointer[T]]() bodyType {
 
 func optionalBody[T any, P bodyPointer[T]]() bodyType {
 	required := bodyOf[T, P]()
-	return bodyType{new: required.new, optional: true, matches: func(b Body) bool { return b == nil || required.matches(b) }}
+	return bodyType{new: required.new, optional: true, matches: func(b Body) bool {
+		return b == nil || required.matches(b)
+	}}
 }
 
 func pooledBody[T any, P bodyPointer[T]](construct func(*bodyPool) Body) bodyType {

@@ -91,9 +91,40 @@ const (
 	MaxMarksPerNamespace = 100_000
 	// SpareMarks is the headroom above both mark limits for jobs that are already running.
 	SpareMarks = 10_000
+	// MaxQuotas limits the quota records, including the default record.
+	MaxQuotas = 1_000
 	// MaxEndedTickets limits the unacknowledged ended tickets per session.
 	MaxEndedTickets = 1024
 	maxResumes      = 16 // resume nonces kept per session
+)
+
+// Limits of job records. Reaching a byte limit never rejects a request.
+const (
+	// MaxJobAttempts is the number of attempts kept per job.
+	MaxJobAttempts = 10
+	// MaxJobReasonBytes limits the length of an attempt's reason.
+	MaxJobReasonBytes = 128
+	// MaxJobBytes limits the memory of the job records in the cluster.
+	MaxJobBytes = 64 << 20
+	// MaxJobBytesPerNamespace is the corresponding limit for one namespace.
+	MaxJobBytesPerNamespace = 8 << 20
+	// JobRetention, plus twice the length in the job's key, is how long a record is kept after the
+	// last attempt.
+	JobRetention = int64(35 * 24 * time.Hour)
+)
+
+// Limits of the records of shard groups. Package shard has the limits of a report.
+const (
+	// MaxShardCrashes is the number of crashed entries kept per group.
+	MaxShardCrashes = 64
+	// MaxShardBytes limits the memory of the records in the cluster.
+	MaxShardBytes = 64 << 20
+	// MaxShardBytesPerNamespace is the corresponding limit for one namespace.
+	MaxShardBytesPerNamespace = 8 << 20
+	// ShardRetention is how long a record is kept after the group's last worker has ended.
+	ShardRetention = int64(7 * 24 * time.Hour)
+	// ShardCountWait is how long a worker with another count waits for a crashed group to return.
+	ShardCountWait = int64(2 * time.Minute)
 )
 
 // Timeline limits.
@@ -114,18 +145,18 @@ const keepalivesPerTTL = 3
 // valid.
 
 // CheckText checks that text is valid UTF-8 and within the given size limit, in bytes.
-func CheckText(field, text string, most int) string {
-	if len(text) > most {
-		return tooLarge(field, len(text), most)
+func CheckText(field, text string, maxBytes int) string {
+	if len(text) > maxBytes {
+		return tooLarge(field, len(text), maxBytes)
 	}
 	if !utf8.ValidString(text) {
-		return field + " is not UTF-8"
+		return field + " is not valid UTF-8"
 	}
 	return ""
 }
 
-func tooLarge(field string, n, most int) string {
-	return fmt.Sprintf("%s has %d bytes, at most %d are allowed", field, n, most)
+func tooLarge(field string, n, maxBytes int) string {
+	return fmt.Sprintf("%s too large: %d bytes (limit %d)", field, n, maxBytes)
 }
 
 // CheckMetadata validates the metadata of a session or hold.
@@ -139,7 +170,7 @@ func CheckMetadata(md map[string]string) string {
 		return tooLarge("metadata", total, MaxMetadataBytes)
 	}
 	if !utf {
-		return "metadata is not UTF-8"
+		return "metadata is not valid UTF-8"
 	}
 	return ""
 }
@@ -163,7 +194,8 @@ func metadataSize(md map[string]string) (n int) {
 // limit than the machine supports.
 func CheckWait(wait, longest int64) string {
 	if wait < 0 || wait > longest {
-		return fmt.Sprintf("wait %v is out of range: 0s (try) to %v, or absent for no limit", time.Duration(wait), time.Duration(longest))
+		return fmt.Sprintf("invalid wait %v: must be between 0s (try) and %v; omit it to wait indefinitely",
+			time.Duration(wait), time.Duration(longest))
 	}
 	return ""
 }
@@ -178,7 +210,7 @@ func checkWait(wait int64) string {
 // CheckParties validates the number of parties of a barrier.
 func CheckParties(n uint64) string {
 	if n == 0 || n > MaxParties {
-		return fmt.Sprintf("parties %d is out of range: 1 to %d", n, MaxParties)
+		return fmt.Sprintf("invalid parties %d: must be between 1 and %d", n, MaxParties)
 	}
 	return ""
 }

@@ -51,8 +51,18 @@ type AcquireAll struct {
 
 // request builds the request for the lock table.
 func (a *Acquire) request(keys []string) locks.Request {
-	return locks.Request{Keys: keys, Mode: a.Mode, Permits: max(a.Count, 1), Limit: a.Limit, Delay: a.Delay, MaxHold: a.MaxHold, Metadata: a.Metadata,
-		Value: a.Value, Reentrant: a.Reentrant, Holding: a.Holding}
+	return locks.Request{
+		Keys:      keys,
+		Mode:      a.Mode,
+		Permits:   max(a.Count, 1),
+		Limit:     a.Limit,
+		Delay:     a.Delay,
+		MaxHold:   a.MaxHold,
+		Metadata:  a.Metadata,
+		Value:     a.Value,
+		Reentrant: a.Reentrant,
+		Holding:   a.Holding,
+	}
 }
 
 // extended reports whether the acquire uses fields added after version 1.
@@ -110,17 +120,17 @@ func (a *Acquire) Check(longest int64) (Code, string) {
 	mode := [...]string{Exclusive: "EXCLUSIVE", Shared: "SHARED", Semaphore: "SEMAPHORE"}
 	switch {
 	case a.Mode < Exclusive || a.Mode > Semaphore:
-		return CodeBadRequest, fmt.Sprintf("mode %d is unknown", a.Mode)
+		return CodeBadRequest, fmt.Sprintf("unknown mode %d", a.Mode)
 	case a.Mode != Semaphore && a.Limit != 0:
-		return CodeBadRequest, fmt.Sprintf("limit is that of a semaphore: it goes with mode SEMAPHORE, not %s", mode[a.Mode])
+		return CodeBadRequest, fmt.Sprintf("limit requires mode SEMAPHORE, got %s", mode[a.Mode])
 	case a.Mode != Semaphore && a.Count > 1:
-		return CodeBadRequest, fmt.Sprintf("count %d is a semaphore's: a lock in mode %s is held once", a.Count, mode[a.Mode])
+		return CodeBadRequest, fmt.Sprintf("count %d requires mode SEMAPHORE, got %s", a.Count, mode[a.Mode])
 	case a.Mode == Semaphore && CheckLimit(a.Limit) != "":
 		return CodeBadRequest, CheckLimit(a.Limit)
 	case a.Mode == Semaphore && a.Count > a.Limit:
-		return CodeBadRequest, fmt.Sprintf("count %d is over the semaphore's limit of %d: it would never be granted", a.Count, a.Limit)
+		return CodeBadRequest, fmt.Sprintf("count %d exceeds the semaphore's limit of %d", a.Count, a.Limit)
 	case a.Mode == Semaphore && a.Reentrant:
-		return CodeBadRequest, "a semaphore is not reentrant: ask for more of its permits with count"
+		return CodeBadRequest, "a semaphore is not reentrant; use count to request more permits"
 	case CheckValue(a.Value) != "":
 		return CodeTooLarge, CheckValue(a.Value)
 	}
@@ -131,17 +141,17 @@ func (a *Acquire) Check(longest int64) (Code, string) {
 func (a *AcquireAll) Check(longest int64) (Code, string) {
 	switch n := len(a.Names); {
 	case n == 0:
-		return CodeBadRequest, "names is empty"
+		return CodeBadRequest, "names must not be empty"
 	case n > MaxNames:
-		return CodeBadRequest, fmt.Sprintf("names lists %d locks, at most %d are allowed", n, MaxNames)
+		return CodeBadRequest, fmt.Sprintf("too many locks in names: %d (limit %d)", n, MaxNames)
 	}
 	seen := make(map[string]bool, len(a.Names))
 	for _, name := range a.Names {
 		if err := subjects.CheckName(name); err != nil {
-			return CodeBadName, "the name " + err.Error()
+			return CodeBadName, "invalid name: " + err.Error()
 		}
 		if seen[name] {
-			return CodeBadRequest, fmt.Sprintf("names lists %+q twice", name)
+			return CodeBadRequest, fmt.Sprintf("duplicate lock %+q in names", name)
 		}
 		seen[name] = true
 	}
@@ -152,13 +162,15 @@ func (a *AcquireAll) Check(longest int64) (Code, string) {
 func (a *Acquire) checkTerms(longest int64) string {
 	switch {
 	case len(a.Holding) > MaxHolding:
-		return fmt.Sprintf("holding lists %d fences, at most %d are allowed", len(a.Holding), MaxHolding)
+		return fmt.Sprintf("too many fences in holding: %d (limit %d)", len(a.Holding), MaxHolding)
 	case a.Wait != NoWaitLimit && CheckWait(a.Wait, longest) != "":
 		return CheckWait(a.Wait, longest)
 	case a.Delay < 0 || a.Delay > MaxDelay:
-		return fmt.Sprintf("delay %v is out of range: 0s (none) to %v", time.Duration(a.Delay), time.Duration(MaxDelay))
+		return fmt.Sprintf("invalid delay %v: must be between 0s (none) and %v",
+			time.Duration(a.Delay), time.Duration(MaxDelay))
 	case a.MaxHold != 0 && (a.MaxHold < MinMaxHold || a.MaxHold > longest):
-		return fmt.Sprintf("max_hold %v is out of range: %v to %v, or 0s for none", time.Duration(a.MaxHold), time.Duration(MinMaxHold), time.Duration(longest))
+		return fmt.Sprintf("invalid max_hold %v: must be between %v and %v, or 0s for no limit",
+			time.Duration(a.MaxHold), time.Duration(MinMaxHold), time.Duration(longest))
 	}
 	return CheckMetadata(a.Metadata)
 }
@@ -173,7 +185,8 @@ func (m *Machine) acquire(s *session, c *Command, hash uint64) (Reply, bool) {
 		return m.fail(code, "%s", bad), false
 	}
 	m.singleKey[0] = keyOf(c.Namespace, c.Name)
-	return m.acquireKeys(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: m.singleKey[0], mode: a.Mode}, a, m.singleKey[:])
+	return m.acquireKeys(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: m.singleKey[0], mode: a.Mode}, a,
+		m.singleKey[:])
 }
 
 // acquireAll is like acquire, but acquires several exclusive locks atomically.
@@ -190,7 +203,15 @@ func (m *Machine) acquireAll(s *session, c *Command, hash uint64) (Reply, bool) 
 		keys[i] = keyOf(c.Namespace, name)
 	}
 	a.Mode = Exclusive
-	t := &ticket{session: s.id, seq: c.Seq, hash: hash, key: keys[0], mode: a.Mode, kind: forAll, lockSet: &lockSet{keys: keys}}
+	t := &ticket{
+		session: s.id,
+		seq:     c.Seq,
+		hash:    hash,
+		key:     keys[0],
+		mode:    a.Mode,
+		kind:    forAll,
+		lockSet: &lockSet{keys: keys},
+	}
 	return m.acquireKeys(s, t, &a.Acquire, keys)
 }
 
@@ -200,26 +221,42 @@ func (m *Machine) acquireKeys(s *session, t *ticket, a *Acquire, keys []string) 
 	if r, ok := m.ticketQuota(s, len(keys)); !ok {
 		return r, false
 	}
+	toHold, toWait := m.acquireShortages(s, a, keys)
+	if toHold != nil {
+		return m.overQuota(s.namespace, toHold), false
+	}
 	q, until := a.request(keys), m.waitEnd(a.Wait)
-	q.Session, q.Ticket, q.Now, q.Try, q.Until = s.id, t.seq, m.now, a.Wait == 0, until
+	q.Session = s.id
+	q.Ticket = t.seq
+	q.Now = m.now
+	q.Try = a.Wait == 0 || toWait != nil // a full queue must not block free locks
+	q.Until = until
 	o := m.locks.Acquire(q)
+	if o.State == locks.Refused && toWait != nil {
+		return m.overQuota(s.namespace, toWait), false
+	}
 	t.count = uint32(q.Permits)
 	switch o.State {
 	case locks.Granted:
 		m.granted(s, t, q.Keys, o.Holds, q.Value)
 	case locks.Queued:
-		t.state, t.arrival, t.until = TicketQueued, o.Arrival, until
+		t.state = TicketQueued
+		t.arrival = o.Arrival
+		t.until = until
 		s.addWaits(len(q.Keys))
+		_, queued := a.charges(keys)
+		s.in.bytes += queued
 		if until != locks.Forever {
 			m.due.Set(due{at: until, kind: dueWait, a: s.id, b: t.seq})
 		}
 		for _, key := range q.Keys {
-			m.recordTransition(key, ofTicket(TransitionQueued, s, t, ""), nil)
+			m.recordTransition(key, ticketTransition(TransitionQueued, s, t, ""), nil)
 		}
 	case locks.Reentered:
 		h := o.Holds[0]
-		e := ofHold(TransitionReentered, s.owner, h, "")
-		e.Ticket, e.Count = t.seq, h.Entries
+		e := holdTransition(TransitionReentered, s.owner, h, "")
+		e.Ticket = t.seq
+		e.Count = h.Entries
 		m.recordTransition(q.Keys[0], e, nil)
 		return Reply{Index: m.index, Lock: &LockReply{State: StateGranted, Fence: h.Fence, Until: h.Until}}, false
 	default:
@@ -231,7 +268,10 @@ func (m *Machine) acquireKeys(s *session, t *ticket, a *Acquire, keys []string) 
 
 // granted fills in the ticket for an immediate grant, and updates the counters and timelines.
 func (m *Machine) granted(s *session, t *ticket, keys []string, holds []*locks.Hold, value []byte) {
-	t.state, t.arrival, t.fence, t.until = TicketGranted, 0, holds[0].Fence, holds[0].Until
+	t.state = TicketGranted
+	t.arrival = 0
+	t.fence = holds[0].Fence
+	t.until = holds[0].Until
 	if t.lockSet != nil {
 		t.lockSet = &lockSet{keys: t.lockSet.keys, fences: make([]uint64, len(holds))}
 	}
@@ -242,8 +282,10 @@ func (m *Machine) granted(s *session, t *ticket, keys []string, holds []*locks.H
 		}
 		s.fences.Add(h.Fence)
 		m.scheduleHoldEnd(keys[i], h)
+		m.startAttempt(keys[i], h)
+		s.in.bytes += holdCharge(keys[i], h)
 		m.totals.grants++
-		m.recordTransition(keys[i], ofHold(TransitionGranted, s.owner, h, ""), value)
+		m.recordTransition(keys[i], holdTransition(TransitionGranted, s.owner, h, ""), value)
 		m.waited = append(m.waited, 0)
 	}
 }
@@ -252,27 +294,33 @@ func (m *Machine) granted(s *session, t *ticket, keys []string, holds []*locks.H
 func (m *Machine) notQueued(o *locks.Outcome, q *locks.Request) Reply {
 	switch o.State {
 	case locks.NoFences:
-		return m.fail(CodeInternal, "the fence counter is at its end")
+		return m.fail(CodeInternal, "fencing tokens exhausted")
 	case locks.Refused:
 		return m.locked(o.Key, q)
 	case locks.Upgrade:
-		return m.fail(CodeBadRequest, "a shared lock can't be upgraded: release it first")
+		return m.fail(CodeBadRequest, "cannot upgrade a shared lock; release it first")
 	case locks.Mismatch:
 		l, _ := m.locks.Get(o.Key)
 		switch {
 		case l.Limit == 0:
-			return m.fail(CodeLimitMismatch, "%q is held or waited for as a lock, not as a semaphore", keyName(o.Key))
+			return m.fail(CodeLimitMismatch, "%q is in use as a lock, not as a semaphore", keyName(o.Key))
 		case q.Limit == 0:
 			return m.fail(CodeLimitMismatch, "%q is a semaphore with a limit of %d, not a lock", keyName(o.Key), l.Limit)
 		}
-		return m.fail(CodeLimitMismatch, "the limit of semaphore %q is %d, not %d", keyName(o.Key), l.Limit, q.Limit)
+		return m.fail(CodeLimitMismatch, "semaphore %q has limit %d, but the request specifies %d",
+			keyName(o.Key), l.Limit, q.Limit)
 	}
-	r := m.fail(CodeDeadlock, "the wait would never end: the request waits for what waits for it")
+	r := m.fail(CodeDeadlock, "deadlock detected: the request would complete a wait cycle")
 	for i := range o.Cycle {
 		r.Detail.Cycle = append(r.Detail.Cycle, m.describeLink(&o.Cycle[i]))
 	}
-	m.deadlocks = append(m.deadlocks, Deadlock{Namespace: keyNamespace(q.Keys[0]), Name: keyName(q.Keys[0]), Session: q.Session,
-		Owner: m.owner(q.Session), Cycle: r.Detail.Cycle})
+	m.deadlocks = append(m.deadlocks, Deadlock{
+		Namespace: keyNamespace(q.Keys[0]),
+		Name:      keyName(q.Keys[0]),
+		Session:   q.Session,
+		Owner:     m.owner(q.Session),
+		Cycle:     r.Detail.Cycle,
+	})
 	return r
 }
 
@@ -290,18 +338,18 @@ func (m *Machine) describeLink(l *locks.Link) string {
 
 // locked builds the LOCKED reply, which identifies the blocking holder.
 func (m *Machine) locked(key string, q *locks.Request) Reply {
-	r := m.fail(CodeLocked, "the lock is held")
+	r := m.fail(CodeLocked, TextLockHeld)
 	l, _ := m.locks.Get(key)
 	r.Detail.Queue = uint64(l.Waiters)
 	switch {
 	case q.Limit > 0:
-		r.Detail.Text = fmt.Sprintf("%d of the semaphore's %d permits are taken, and %d tickets wait", l.InUse, l.Limit, l.Waiters)
+		r.Detail.Text = fmt.Sprintf("%d of %d semaphore permits are in use (waiters: %d)", l.InUse, l.Limit, l.Waiters)
 	case len(l.Holds) == 0 || q.Mode == Shared && l.Holds[0].Mode == Shared:
-		r.Detail.Text = "others wait for the lock already"
+		r.Detail.Text = "other requests are already queued for the lock"
 	case !l.Holds[0].Live() && l.Holds[0].Delay > 0:
-		r.Detail.Text = "the lock was taken away and is delayed"
+		r.Detail.Text = "the lock was revoked and its lock-delay is in effect"
 	case !l.Holds[0].Live():
-		r.Detail.Text = "the lock was taken away by force and is delayed"
+		r.Detail.Text = "the lock was force-released and its lock-delay is in effect"
 	}
 	if len(q.Keys) > 1 {
 		r.Detail.Text += fmt.Sprintf(": %q", keyName(key))
@@ -309,7 +357,9 @@ func (m *Machine) locked(key string, q *locks.Request) Reply {
 	if len(l.Holds) > 0 {
 		h := l.Holds[0]
 		info := m.holderInfo(h)
-		r.Detail.Holder, r.Detail.HolderID, r.Detail.Fence = info.Owner, h.Session, h.Fence
+		r.Detail.Holder = info.Owner
+		r.Detail.HolderID = h.Session
+		r.Detail.Fence = h.Fence
 		r.Detail.ExpiresIn = max(0, info.Deadline-m.now)
 	}
 	return r
@@ -333,21 +383,22 @@ func (m *Machine) cancel(s *session, c *Command) Reply {
 	}
 	seq := c.Body.(*Cancel).Ticket
 	if seq == 0 || seq == c.Seq {
-		return m.fail(CodeBadRequest, "the ticket to cancel is the seq of an acquire, not %d", seq)
+		return m.fail(CodeBadRequest, "invalid ticket %d: must be the seq of an acquire", seq)
 	}
 	cancelled := Reply{Index: m.index, Lock: &LockReply{State: StateCancelled}}
 	if t, ok := m.ticket(s.id, seq); ok {
 		// A multi-lock ticket may have lost the named lock by now, so its name is not checked.
 		if t.kind != forAll && !t.isFor(keyOf(c.Namespace, c.Name)) {
-			return m.fail(CodeBadRequest, "ticket %d is for another lock", seq)
+			return m.fail(CodeBadRequest, "ticket %d is for a different lock", seq)
 		}
 		switch t.state {
 		case TicketGranted:
+			m.cancelAttempts(s, t)
 			return Reply{Index: m.index, Lock: &LockReply{State: StateAlreadyGranted, Fence: t.fence}}
 		case TicketQueued:
 			m.leave(s, t, "cancelled")
 			m.endTicket(s, t, TicketCancelled, "cancelled", c.Seq, 0)
-			m.settleTouched()
+			m.grantUnblocked()
 		}
 		return cancelled // the ticket has ended and holds nothing
 	}

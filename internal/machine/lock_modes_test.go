@@ -182,14 +182,14 @@ func TestSemaphoreGrantsPermitsInOrder(t *testing.T) {
 		t.Fatalf("%+v", l)
 	}
 	got := r.want(a.do(want{mode: Semaphore, limit: 5, count: 2}.of("s")), CodeLocked)
-	if !strings.Contains(got.Detail.Text, "4 of the semaphore's 5 permits are taken") {
+	if !strings.Contains(got.Detail.Text, "4 of 5 semaphore permits are in use") {
 		t.Fatal(got.Detail.Text)
 	}
 	for text, c := range map[string]Command{
-		"limit of semaphore \"s\" is 5, not 6":     want{mode: Semaphore, limit: 6}.of("s"),
-		"\"s\" is a semaphore with a limit of 5":   want{}.of("s"),
-		"\"x\" is held or waited for as a lock":    want{mode: Semaphore, limit: 5}.of("x"),
-		"is a semaphore with a limit of 5, not a ": allCommand(noLimit, "y", "s"),
+		"semaphore \"s\" has limit 5, but the request specifies 6": want{mode: Semaphore, limit: 6}.of("s"),
+		"\"s\" is a semaphore with a limit of 5":                   want{}.of("s"),
+		"\"x\" is in use as a lock":                                want{mode: Semaphore, limit: 5}.of("x"),
+		"is a semaphore with a limit of 5, not a ":                 allCommand(noLimit, "y", "s"),
 	} {
 		if c.Name == "x" {
 			a.got("x", want{mode: Shared})
@@ -211,16 +211,16 @@ func TestLockRejectsInvalidAcquiresInEachMode(t *testing.T) {
 	r := newRig(t)
 	a := r.open("a", time.Minute)
 	for text, w := range map[string]want{
-		"limit 0 is out of range: a semaphore has 1 to 2147483647 permits":      {mode: Semaphore},
-		"limit 2147483648 is out of range":                                      {mode: Semaphore, limit: 1 << 31},
-		"count 6 is over the semaphore's limit of 5":                            {mode: Semaphore, limit: 5, count: 6},
-		"a semaphore is not reentrant":                                          {mode: Semaphore, limit: 5, reentrant: true},
-		"limit is that of a semaphore: it goes with mode SEMAPHORE, not SHARED": {mode: Shared, limit: 5},
-		"count 2 is a semaphore's: a lock in mode EXCLUSIVE is held once":       {count: 2},
-		"delay 24h0m0.000000001s is out of range: 0s (none) to 24h0m0s":         {delay: 24*time.Hour + 1},
-		"delay -1ns is out of range":                                            {delay: -1},
-		"max_hold 999.999µs is out of range: 1ms to":                            {maxHold: time.Millisecond - 1},
-		"holding lists 65 fences, at most 64":                                   {holding: make([]uint64, 65)},
+		"invalid limit 0: must be between 1 and 2147483647":                      {mode: Semaphore},
+		"invalid limit 2147483648":                                               {mode: Semaphore, limit: 1 << 31},
+		"count 6 exceeds the semaphore's limit of 5":                             {mode: Semaphore, limit: 5, count: 6},
+		"a semaphore is not reentrant":                                           {mode: Semaphore, limit: 5, reentrant: true},
+		"limit requires mode SEMAPHORE, got SHARED":                              {mode: Shared, limit: 5},
+		"count 2 requires mode SEMAPHORE, got EXCLUSIVE":                         {count: 2},
+		"invalid delay 24h0m0.000000001s: must be between 0s (none) and 24h0m0s": {delay: 24*time.Hour + 1},
+		"invalid delay -1ns":                                                     {delay: -1},
+		"invalid max_hold 999.999µs: must be between 1ms and":                    {maxHold: time.Millisecond - 1},
+		"too many fences in holding: 65 (limit 64)":                              {holding: make([]uint64, 65)},
 	} {
 		if got := r.want(a.do(w.of("x")), CodeBadRequest); !strings.Contains(got.Detail.Text, text) {
 			t.Errorf("%q, want %q", got.Detail.Text, text)
@@ -238,8 +238,8 @@ func TestLockRejectsInvalidAcquiresInEachMode(t *testing.T) {
 		text  string
 		names []string
 	}{
-		{CodeBadRequest, "names is empty", nil}, {CodeBadRequest, "names lists 257 locks, at most 256", names},
-		{CodeBadRequest, `names lists "7" twice`, []string{"7", "8", "7"}}, {CodeBadName, "control", []string{"a", "\x00"}},
+		{CodeBadRequest, "names must not be empty", nil}, {CodeBadRequest, "too many locks in names: 257 (limit 256)", names},
+		{CodeBadRequest, `duplicate lock "7" in names`, []string{"7", "8", "7"}}, {CodeBadName, "control", []string{"a", "\x00"}},
 	} {
 		if got := r.want(a.do(allCommand(0, c.names...)), c.code); !strings.Contains(got.Detail.Text, c.text) {
 			t.Errorf("%q, want %q", got.Detail.Text, c.text)
@@ -371,7 +371,7 @@ func TestLockSharedIsNotUpgraded(t *testing.T) {
 	a := r.open("a", time.Minute)
 	f := a.got("x", want{mode: Shared})
 	for _, w := range []want{{wait: noLimit, holding: []uint64{f}}, {reentrant: true, holding: []uint64{f}}} {
-		if got := r.want(a.do(w.of("x")), CodeBadRequest); !strings.Contains(got.Detail.Text, "can't be upgraded: release it first") {
+		if got := r.want(a.do(w.of("x")), CodeBadRequest); !strings.Contains(got.Detail.Text, "cannot upgrade a shared lock; release it first") {
 			t.Fatal(got.Detail.Text)
 		}
 	}

@@ -24,9 +24,10 @@ func (m *Machine) release(s *session, c *Command) Reply {
 		return r
 	}
 	key := keyOf(c.Namespace, c.Name)
-	h, ok := m.locks.Hold(key, c.Body.(*Release).Fence)
+	fence := releasedFence(c.Body)
+	h, ok := m.locks.Hold(key, fence)
 	if !ok || h.Session != s.id {
-		return m.notHeld(s, c.Body.(*Release).Fence)
+		return m.notHeld(s, fence)
 	}
 	released := Reply{Index: m.index, Lock: &LockReply{State: StateReleased}}
 	if h.Live() {
@@ -35,18 +36,27 @@ func (m *Machine) release(s *session, c *Command) Reply {
 			return released
 		}
 		m.endHold(s, key, &h, "released", c.Seq, 0)
+		m.endAttempt(s, key, &h, holdEnd{outcome: OutcomeFailed, reason: "released", command: c.Body})
 	} else {
 		m.due.Delete(due{at: h.DelayedUntil, kind: dueDelay, a: h.Fence})
 	}
 	m.totals.releases++
-	m.recordTransition(key, ofHold(TransitionReleased, s.owner, &h, ""), nil)
+	m.recordTransition(key, holdTransition(TransitionReleased, s.owner, &h, ""), nil)
 	m.free(s.in, key, &h)
 	return released
 }
 
+// releasedFence returns the fencing token of a Release or Fail.
+func releasedFence(b Body) uint64 {
+	if r, ok := b.(*Release); ok {
+		return r.Fence
+	}
+	return b.(*Fail).Fence
+}
+
 // notHeld rejects a request from a session that does not hold the lock.
 func (m *Machine) notHeld(s *session, fence uint64) Reply {
-	r := m.fail(CodeNotHeld, "session %d doesn't hold this lock under fence %d", s.id, fence)
+	r := m.fail(CodeNotHeld, "session %d does not hold this lock with fencing token %d", s.id, fence)
 	r.Detail.Fence = fence
 	return r
 }
@@ -79,13 +89,13 @@ func (m *Machine) forceRelease(c *Command, _ uint64) Reply {
 	if bad := CheckText("reason", f.Reason, MaxReasonBytes); bad != "" {
 		return m.fail(CodeBadRequest, "%s", bad)
 	}
-	if m.tooLate(c) {
+	if m.pastDeadline(c) {
 		return m.deadlineExceeded()
 	}
 	key := keyOf(c.Namespace, c.Name)
 	h, ok := m.locks.Hold(key, f.Fence)
 	if !ok {
-		r := m.fail(CodeNotHeld, "nobody holds this lock under fence %d", f.Fence)
+		r := m.fail(CodeNotHeld, "lock is not held with fencing token %d", f.Fence)
 		r.Detail.Fence = f.Fence
 		return r
 	}
@@ -95,7 +105,7 @@ func (m *Machine) forceRelease(c *Command, _ uint64) Reply {
 		reason += ": " + f.Reason
 	}
 	if h.Live() || now {
-		m.recordTransition(key, ofHold(TransitionForced, m.owner(h.Session), &h, reason), nil)
+		m.recordTransition(key, holdTransition(TransitionForced, m.owner(h.Session), &h, reason), nil)
 	}
 	if h.Live() {
 		m.totals.forced++
@@ -107,11 +117,19 @@ func (m *Machine) forceRelease(c *Command, _ uint64) Reply {
 		}
 		// Until the holder receives this event, it may keep using the lock up to its last known
 		// deadline.
-		e := Event{Kind: EventLost, Name: keyName(key), Ticket: h.Ticket, Generation: s.generation, Fence: h.Fence, Reason: reason}
+		e := Event{
+			Kind:       EventLost,
+			Name:       keyName(key),
+			Ticket:     h.Ticket,
+			Generation: s.generation,
+			Fence:      h.Fence,
+			Reason:     reason,
+		}
 		if !f.Now {
 			e.Until = s.deadline
 		}
 		m.endHold(s, key, &h, reason, 0, m.emit(s, e))
+		m.endAttempt(s, key, &h, holdEnd{outcome: OutcomeLost, reason: reason})
 		if !now {
 			h = m.delay(key, &h, until)
 		}
@@ -153,15 +171,19 @@ func (m *Machine) handOverTo(s *session, c *Command) Reply {
 	if h.Session != s.id {
 		return m.requestHandOver(s, key, &h, to)
 	}
-	gone, grants, ok := m.locks.HandOver(key, h.Fence, to, m.now, m.grants[:0])
+	released, grants, ok := m.locks.HandOver(key, h.Fence, to, m.now, m.grants[:0])
 	if !ok {
-		return m.fail(CodeNotFound, "session %d does not wait here for an exclusive lock that is held exclusively", to)
+		return m.fail(CodeNotFound,
+			"cannot hand over to session %d: the lock must be held exclusively, "+
+				"and that session must be waiting for exclusive access", to)
 	}
-	m.endHold(s, key, &gone, "handed over", c.Seq, 0)
+	m.endHold(s, key, &released, "handed over", c.Seq, 0)
+	m.endAttempt(s, key, &released, holdEnd{outcome: OutcomeFailed, reason: "handed over"})
 	m.totals.releases++
-	m.held = append(m.held, m.now-gone.Since)
+	m.held = append(m.held, m.now-released.Since)
 	s.in.holds--
-	m.recordTransition(key, ofHold(TransitionHandedOver, s.owner, &gone, ""), nil)
+	s.in.bytes -= holdCharge(key, &released)
+	m.recordTransition(key, holdTransition(TransitionHandedOver, s.owner, &released, ""), nil)
 	fence := grants[0].Hold.Fence
 	m.handOver(grants)
 	return Reply{Index: m.index, Lock: &LockReply{State: StateHandedOver, Fence: fence}}
@@ -179,20 +201,28 @@ func (m *Machine) requestHandOver(s *session, key string, h *locks.Hold, to uint
 		return m.notHeld(s, h.Fence)
 	}
 	if to != 0 && to != s.id {
-		return m.fail(CodeBadRequest, "a waiter asks for itself, not for session %d", to)
+		return m.fail(CodeBadRequest, "a waiter can request a hand-over only to itself, not to session %d", to)
 	}
 	old, _ := m.sessions.Get(h.Session)
 	holder := m.edit(old)
-	m.emit(holder, Event{Kind: EventHandOverAsked, Name: keyName(key), Ticket: h.Ticket, Generation: holder.generation, Fence: h.Fence,
-		Reason: strings.TrimSpace(fmt.Sprintf("session %d asks for it: %s", s.id, s.owner))})
-	return Reply{Index: m.index, Lock: &LockReply{State: StateAsked, Fence: h.Fence}}
+	m.emit(holder, Event{
+		Kind:       EventHandOverRequested,
+		Name:       keyName(key),
+		Ticket:     h.Ticket,
+		Generation: holder.generation,
+		Fence:      h.Fence,
+		Reason:     strings.TrimSpace(fmt.Sprintf("session %d asks for it: %s", s.id, s.owner)),
+	})
+	return Reply{Index: m.index, Lock: &LockReply{State: StateHandOverRequested, Fence: h.Fence}}
 }
 
 // free removes a hold from its lock and grants the lock to the next waiters. The hold must exist
 // and must already be detached from its ticket.
 func (m *Machine) free(sp *space, key string, h *locks.Hold) {
 	m.held = append(m.held, m.now-h.Since)
-	if sp.holds--; sp.sessions == 0 {
+	sp.holds--
+	sp.bytes -= holdCharge(key, h)
+	if sp.sessions == 0 {
 		m.dropIfEmpty(sp)
 	}
 	before := m.locks.Len()
@@ -209,7 +239,7 @@ func (m *Machine) free(sp *space, key string, h *locks.Hold) {
 func (m *Machine) delay(key string, h *locks.Hold, until int64) locks.Hold {
 	delayed, _ := m.locks.Delay(key, h.Fence, until)
 	m.due.Set(due{at: until, kind: dueDelay, a: h.Fence, key: key})
-	k := ofHold(TransitionDelayed, m.owner(h.Session), h, "")
+	k := holdTransition(TransitionDelayed, m.owner(h.Session), h, "")
 	k.Until = until
 	m.recordTransition(key, k, nil)
 	return delayed
@@ -243,8 +273,18 @@ func (m *Machine) grantTo(grants []locks.Grant) {
 	s := m.edit(old)
 	s.removeWaits(len(grants))
 	s.addHolds(len(grants))
-	next := &ticket{session: t.session, seq: t.seq, hash: t.hash, state: TicketGranted, key: t.key, fence: grants[0].Hold.Fence,
-		until: grants[0].Hold.Until, kind: t.kind, mode: t.mode, count: t.count}
+	next := &ticket{
+		session: t.session,
+		seq:     t.seq,
+		hash:    t.hash,
+		state:   TicketGranted,
+		key:     t.key,
+		fence:   grants[0].Hold.Fence,
+		until:   grants[0].Hold.Until,
+		kind:    t.kind,
+		mode:    t.mode,
+		count:   t.count,
+	}
 	if t.lockSet != nil {
 		next.lockSet = &lockSet{keys: t.lockSet.keys, fences: make([]uint64, len(grants))}
 	}
@@ -255,10 +295,19 @@ func (m *Machine) grantTo(grants []locks.Grant) {
 		}
 		s.fences.Add(g.Hold.Fence)
 		m.totals.grants++
+		s.in.bytes += holdCharge(g.Key, g.Hold) - waiterCharge(g.Key, w)
 		m.waited = append(m.waited, m.now-w.Since)
 		m.scheduleHoldEnd(g.Key, g.Hold)
-		m.recordTransition(g.Key, ofHold(TransitionGranted, s.owner, g.Hold, ""), w.Value)
-		m.emit(s, Event{Kind: EventGranted, Name: keyName(g.Key), Ticket: t.seq, Generation: s.generation, Fence: g.Hold.Fence, Until: g.Hold.Until})
+		m.startAttempt(g.Key, g.Hold)
+		m.recordTransition(g.Key, holdTransition(TransitionGranted, s.owner, g.Hold, ""), w.Value)
+		m.emit(s, Event{
+			Kind:       EventGranted,
+			Name:       keyName(g.Key),
+			Ticket:     t.seq,
+			Generation: s.generation,
+			Fence:      g.Hold.Fence,
+			Until:      g.Hold.Until,
+		})
 	}
 	m.tickets.Set(next)
 	if t.seq == TakeSeq && s.take != (digest{}) {
@@ -266,29 +315,34 @@ func (m *Machine) grantTo(grants []locks.Grant) {
 	}
 }
 
-// leave removes a queued ticket from its queues, barrier or latch. It grants nothing: settleTouched
-// does that once all departing waiters are removed. The caller must end the ticket.
-func (m *Machine) leave(s *session, t *ticket, why string) bool {
+// leave removes a queued ticket from its queues, barrier or latch. It grants nothing:
+// grantUnblocked does that once all departing waiters are removed. The caller must end the ticket.
+func (m *Machine) leave(s *session, t *ticket, reason string) bool {
 	if t.isGate() {
 		g := m.gate(t.kind)
 		before := g.Len()
 		_, ok := g.Leave(t.key, t.arrival)
-		s.in.gates += g.Len() - before
+		s.in.countGates(t.key, g.Len()-before)
+		if ok {
+			s.in.bytes -= partyCharge(t.key)
+		}
 		return ok
 	}
-	if _, ok := m.locks.Leave(t.key, t.arrival); !ok {
+	w, ok := m.locks.Leave(t.key, t.arrival)
+	if !ok {
 		return false
 	}
 	for i := range t.places() {
 		key, _ := t.place(i)
-		m.recordTransition(key, ofTicket(TransitionLeft, s, t, why), nil)
+		s.in.bytes -= waiterCharge(key, w)
+		m.recordTransition(key, ticketTransition(TransitionLeft, s, t, reason), nil)
 		m.touched = append(m.touched, key)
 	}
 	return true
 }
 
-// settleTouched grants locks to waiters that were unblocked when other tickets left the queue.
-func (m *Machine) settleTouched() {
+// grantUnblocked grants locks to waiters that were unblocked when other tickets left the queue.
+func (m *Machine) grantUnblocked() {
 	for _, key := range m.touched {
 		if _, ok := m.locks.Get(key); !ok {
 			m.freed(key)
@@ -301,12 +355,12 @@ func (m *Machine) settleTouched() {
 }
 
 // leaveQueues removes the tickets of an ending session from their queues.
-func (m *Machine) leaveQueues(s *session, ts []*ticket, why string) {
+func (m *Machine) leaveQueues(s *session, ts []*ticket, reason string) {
 	for _, t := range ts {
 		if t.state != TicketQueued {
 			continue
 		}
-		m.leave(s, t, why)
+		m.leave(s, t, reason)
 		m.forgetWait(t)
 		s.removeWaits(t.places())
 	}
@@ -331,11 +385,13 @@ func (m *Machine) releaseAll(s *session, ts []*ticket, expired int64) uint64 {
 			s.holds--
 			n++
 			if expired == 0 {
-				m.recordTransition(key, ofHold(TransitionReleased, s.owner, &h, "session closed"), nil)
+				m.endAttempt(s, key, &h, holdEnd{outcome: OutcomeFailed, reason: "session closed"})
+				m.recordTransition(key, holdTransition(TransitionReleased, s.owner, &h, "session closed"), nil)
 				m.free(s.in, key, &h)
 				continue
 			}
-			m.recordTransition(key, ofHold(TransitionExpired, s.owner, &h, "session expired"), nil)
+			m.endAttempt(s, key, &h, holdEnd{outcome: OutcomeLost, reason: "session expired"})
+			m.recordTransition(key, holdTransition(TransitionExpired, s.owner, &h, "session expired"), nil)
 			m.afterDelay(s.in, key, &h, expired)
 		}
 	}
@@ -355,7 +411,7 @@ func (m *Machine) afterDelay(sp *space, key string, h *locks.Hold, ended int64) 
 // endDelay frees a hold whose lock-delay has elapsed.
 func (m *Machine) endDelay(key string, fence uint64) {
 	h, _ := m.locks.Hold(key, fence)
-	m.recordTransition(key, ofHold(TransitionReleased, m.owner(h.Session), &h, "its delay ended"), nil)
+	m.recordTransition(key, holdTransition(TransitionReleased, m.owner(h.Session), &h, "its delay ended"), nil)
 	m.free(m.space(keyNamespace(key)), key, &h)
 }
 
@@ -376,9 +432,17 @@ func (m *Machine) endMaxHold(key string, fence uint64) {
 	old, _ := m.sessions.Get(h.Session)
 	s := m.edit(old)
 	m.totals.expiredHolds++
-	eventSeq := m.emit(s, Event{Kind: EventLost, Name: keyName(key), Ticket: h.Ticket, Generation: s.generation, Fence: fence, Until: h.Until,
-		Reason: reasonMaxHold})
+	eventSeq := m.emit(s, Event{
+		Kind:       EventLost,
+		Name:       keyName(key),
+		Ticket:     h.Ticket,
+		Generation: s.generation,
+		Fence:      fence,
+		Until:      h.Until,
+		Reason:     reasonMaxHold,
+	})
 	m.endHold(s, key, &h, reasonMaxHold, 0, eventSeq)
-	m.recordTransition(key, ofHold(TransitionExpired, s.owner, &h, reasonMaxHold), nil)
+	m.endAttempt(s, key, &h, holdEnd{outcome: OutcomeLost, reason: reasonMaxHold})
+	m.recordTransition(key, holdTransition(TransitionExpired, s.owner, &h, reasonMaxHold), nil)
 	m.afterDelay(s.in, key, &h, h.Until)
 }

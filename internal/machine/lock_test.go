@@ -217,7 +217,7 @@ func TestLockRejectsUnknownModes(t *testing.T) {
 	for _, mode := range []Mode{0, 4, 77} {
 		c := acquireCommand("x", 0)
 		c.Body.(*Acquire).Mode = mode
-		if got := r.want(a.do(c), CodeBadRequest); !strings.Contains(got.Detail.Text, "is unknown") {
+		if got := r.want(a.do(c), CodeBadRequest); !strings.Contains(got.Detail.Text, "unknown mode") {
 			t.Fatal(got.Detail.Text)
 		}
 	}

@@ -72,8 +72,8 @@ func (r ranked) compare(o ranked) int {
 }
 
 // Locks returns the first locks that match q, in the requested order. ByName stops scanning at the
-// limit, and ByWaiting also scans the locks that have waiters. ByAge scans all locks with the prefix.
-// At most twice the limit is buffered.
+// limit, and ByWaiting also scans the locks that have waiters. ByAge scans all locks with the
+// prefix. At most twice the limit is buffered.
 func (v *View) Locks(q LockQuery) []LockInfo {
 	found, _ := v.SearchLocks(q)
 	return found
@@ -82,7 +82,11 @@ func (v *View) Locks(q LockQuery) []LockInfo {
 // SearchLocks is like Locks. If the window ends or the search is exhausted while more locks remain,
 // last is the name at which the scan ended.
 func (v *View) SearchLocks(q LockQuery) (found []LockInfo, last string) {
-	s := lockScan{LockQuery: q, begin: keyOf(q.Namespace, q.Prefix), after: ranked{q.After.Rank, keyOf(q.Namespace, q.After.Name)}}
+	s := lockScan{
+		LockQuery: q,
+		begin:     keyOf(q.Namespace, q.Prefix),
+		after:     ranked{q.After.Rank, keyOf(q.Namespace, q.After.Name)},
+	}
 	switch {
 	case q.Order == ByName:
 		last = s.scan(v.s.locks.Scan, max(q.After.Name, q.Window.After), true)
@@ -104,10 +108,10 @@ func (v *View) SearchLocks(q LockQuery) (found []LockInfo, last string) {
 // lockScan collects the results of a LockQuery.
 type lockScan struct {
 	LockQuery
-	begin string // the key of the prefix
-	after ranked
-	best  []ranked
-	worst ranked // cutoff for new candidates; set once Limit locks have been found
+	begin  string // the key of the prefix
+	after  ranked
+	best   []ranked
+	cutoff ranked // cutoff for new candidates; set once Limit locks have been found
 }
 
 // scan considers the locks whose names follow after. If they arrive in the requested order, sorted
@@ -127,7 +131,8 @@ func (s *lockScan) scan(ascend func(string, func(*locks.Lock) bool), after strin
 			last = examined
 			return false
 		}
-		if examined = name; s.Search.Matches(name) {
+		examined = name
+		if s.Search.Matches(name) {
 			s.consider(l)
 		}
 		return !sorted || !s.full()
@@ -156,12 +161,13 @@ func (s *lockScan) consider(l *locks.Lock) {
 		return
 	}
 	next := ranked{s.Order.rank(l), l.Key}
-	if next.compare(s.after) <= 0 || s.worst.key != "" && next.compare(s.worst) > 0 {
+	if next.compare(s.after) <= 0 || s.cutoff.key != "" && next.compare(s.cutoff) > 0 {
 		return
 	}
-	if s.best = append(s.best, next); len(s.best) == 2*s.Limit {
+	s.best = append(s.best, next)
+	if len(s.best) == 2*s.Limit {
 		s.trim()
-		s.worst = s.best[s.Limit-1]
+		s.cutoff = s.best[s.Limit-1]
 	}
 }
 
@@ -193,8 +199,18 @@ type HolderInfo struct {
 // holderInfo describes a holder. A delayed hold may outlive its session, in which case the owner is
 // empty.
 func (s *state) holderInfo(h *locks.Hold) HolderInfo {
-	info := HolderInfo{Session: h.Session, Fence: h.Fence, Mode: h.Mode, Count: h.Permits, Since: h.Since, Deadline: h.DelayedUntil,
-		Delayed: !h.Live(), Until: h.Until, Metadata: h.Metadata, Value: h.Value}
+	info := HolderInfo{
+		Session:  h.Session,
+		Fence:    h.Fence,
+		Mode:     h.Mode,
+		Count:    h.Permits,
+		Since:    h.Since,
+		Deadline: h.DelayedUntil,
+		Delayed:  !h.Live(),
+		Until:    h.Until,
+		Metadata: h.Metadata,
+		Value:    h.Value,
+	}
 	if h.Mode != Semaphore {
 		info.Count = h.Entries
 	}

@@ -75,6 +75,10 @@ type state struct {
 	// it.
 	marksIn *btree.Map[string, int]
 
+	jobs   jobTable
+	shards shardTable
+	quotas quotaTable
+
 	totals totals
 }
 
@@ -94,15 +98,17 @@ type Machine struct {
 	stamp uint64
 
 	// The following fields are derived from the state and are not saved.
-	due    *btree.BTreeG[due] // index of all deadlines
-	nonces map[digest]uint64  // maps the digest of (namespace, secret, nonce) to the session
-	spaces map[string]*space  // counters of each non-empty namespace
-	unheld freeList           // free locks that have a timeline
-	live   View
+	due           *btree.BTreeG[due] // index of all deadlines
+	nonces        map[digest]uint64  // maps the digest of (namespace, secret, nonce) to the session
+	spaces        map[string]*space  // counters of each non-empty namespace
+	freeTimelines freeList           // free locks that have a timeline
+	live          View
 	// spaceNames holds the keys of spaces in order, and "": a tree that became empty would allocate
 	// a new root for the next namespace.
 	spaceNames btree.Set[string]
 	spentIDs   spentIndex
+
+	groupOfSession map[uint64]string // key of the shard group in which a session has an entry
 
 	audience Audience // of the entry being applied
 
@@ -125,6 +131,7 @@ type Machine struct {
 	bodies        bodyPool
 	spareSlot     *freeSlot // may be nil
 	transitionBuf []byte    // buffer for encoding one transition
+	jobBuf        encodedJob
 	singleKey     [1]string
 	pivot         ticket
 }
@@ -153,11 +160,16 @@ func New() *Machine {
 
 			marks:   btree.NewMap[string, *Mark](0),
 			marksIn: btree.NewMap[string, int](0),
+			jobs:    newJobTable(),
+			shards:  newShardTable(),
+			quotas:  newQuotaTable(),
 		},
 		stamp:  1,
 		due:    btree.NewBTreeGOptions(dueOrder, btree.Options{NoLocks: true}),
 		nonces: map[digest]uint64{},
 		spaces: map[string]*space{},
+
+		groupOfSession: map[uint64]string{},
 	}
 	m.live = View{s: &m.state, m: m}
 	m.spaceNames.Insert("")
@@ -184,8 +196,13 @@ func (m *Machine) Apply(e Entry) Result {
 		}
 	}
 
-	m.events, m.changes, m.waited, m.held = nil, emptied(m.changes), emptied(m.waited), emptied(m.held)
-	m.deadlocks, m.lastTimeline, m.lastTimelineKey = nil, nil, ""
+	m.events = nil
+	m.changes = resetSlice(m.changes)
+	m.waited = resetSlice(m.waited)
+	m.held = resetSlice(m.held)
+	m.deadlocks = nil
+	m.lastTimeline = nil
+	m.lastTimelineKey = ""
 	m.audience = e.Audience
 	m.index = e.Index
 	m.version = max(m.version, version)
@@ -194,7 +211,8 @@ func (m *Machine) Apply(e Entry) Result {
 		m.wall = e.Wall
 	}
 	if e.Term != m.term {
-		m.term, m.serving = e.Term, false
+		m.term = e.Term
+		m.serving = false
 	}
 	if m.serving {
 		m.endDue()
@@ -214,8 +232,9 @@ func (m *Machine) Apply(e Entry) Result {
 // one large entry from pinning memory forever.
 const scratchKept = 1024
 
-// emptied clears and truncates list for reuse, so that its old elements can be garbage collected.
-func emptied[T any](list []T) []T {
+// resetSlice clears and truncates list for reuse, so that its old elements can be garbage
+// collected.
+func resetSlice[T any](list []T) []T {
 	if cap(list) > scratchKept {
 		return nil
 	}
@@ -234,9 +253,11 @@ func orNil[T any](list []T) []T {
 
 // forgetCommands reclaims the slices of an entry's commands.
 func (m *Machine) forgetCommands(cs []Command, hashes []uint64) {
-	m.commands, m.hashes = emptied(cs), emptied(hashes)
-	m.bodies.acquires, m.bodies.releases = emptied(m.bodies.acquires), emptied(m.bodies.releases)
-	m.bodies.takes = emptied(m.bodies.takes)
+	m.commands = resetSlice(cs)
+	m.hashes = resetSlice(hashes)
+	m.bodies.acquires = resetSlice(m.bodies.acquires)
+	m.bodies.releases = resetSlice(m.bodies.releases)
+	m.bodies.takes = resetSlice(m.bodies.takes)
 }
 
 // execute dispatches one command using the kinds table.
@@ -260,8 +281,7 @@ func (m *Machine) NextDue() (int64, bool) {
 // ok returns a success reply without a payload.
 func (m *Machine) ok() Reply { return Reply{Index: m.index} }
 
-// fail returns an error reply. The text may be stored in the reply cache and must never change. Add
-// any new text to the message table in internal/service/handler.
+// fail returns an error reply. Before you reword a text, see [Detail].
 func (m *Machine) fail(code Code, format string, args ...any) Reply {
 	text := format
 	if len(args) > 0 {

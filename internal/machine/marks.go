@@ -31,10 +31,21 @@ func (b *Done) Size() int { return len(b.Key) }
 // is empty.
 type Unmark struct {
 	Key string
+	// ByTime, added in version 9, also deletes the records of all cron keys with Key's scheduled time.
+	ByTime bool
 }
 
-func (b *Unmark) fields(f fields, _ byte) fields {
+func (b *Unmark) extended() bool { return b.ByTime }
+
+func (b *Unmark) fields(f fields, flags byte) fields {
 	f.string(&b.Key)
+	if flags&flagExtended == 0 {
+		return f
+	}
+	f.bool(&b.ByTime)
+	if !b.extended() {
+		f.r.fail("extension flag is set but the extension is empty")
+	}
 	return f
 }
 
@@ -64,7 +75,7 @@ func (k *Mark) due(id string) due { return due{at: k.Until, kind: dueMark, a: k.
 // CheckKey validates a job key, which follows the same rules as a name.
 func CheckKey(key string) string {
 	if err := subjects.CheckName(key); err != nil {
-		return "the key " + err.Error()
+		return "invalid key: " + err.Error()
 	}
 	return ""
 }
@@ -72,33 +83,36 @@ func CheckKey(key string) string {
 // CheckKeep validates the retention time of a completion record.
 func CheckKeep(keep int64) string {
 	if keep < MinKeep || keep > MaxKeep {
-		return fmt.Sprintf("keep %v is out of range: %v to %v", time.Duration(keep), time.Duration(MinKeep), time.Duration(MaxKeep))
+		return fmt.Sprintf("invalid keep %v: must be between %v and %v",
+			time.Duration(keep), time.Duration(MinKeep), time.Duration(MaxKeep))
 	}
 	return ""
 }
 
-// mayMark checks that a holder may release its lock with a mark. Only the sole holder of a lock can
-// be sure that no other process is running the job.
-func (s *state) mayMark(ns, name string, fence uint64) (Code, string) {
+// checkMark checks that a holder may release its lock with a mark. Only the sole holder of a lock
+// can be sure that no other process is running the job.
+func (s *state) checkMark(ns, name string, fence uint64) (Code, string) {
 	switch h, ok := s.locks.Hold(keyOf(ns, name), fence); {
 	case !ok || !h.Live():
-		return CodeNotHeld, fmt.Sprintf("nobody holds this lock under fence %d", fence)
+		return CodeNotHeld, fmt.Sprintf("lock is not held with fencing token %d", fence)
 	case h.Mode != Exclusive:
-		return CodeBadRequest, "a job that is done once needs an exclusive lock: the holders of a shared one, or of a semaphore, would do it side by side"
+		return CodeBadRequest, "a run-once job requires an exclusive lock; " +
+			"holders of a shared lock or semaphore would run it concurrently"
 	case h.Entries > 1:
-		return CodeBadRequest, "a job that is done once ends with the release of its lock, and this one was entered more than once"
+		return CodeBadRequest, "a run-once job cannot use a lock that was acquired reentrantly, " +
+			"because completing the job releases the lock"
 	}
 	return OK, ""
 }
 
-// markQuota returns an error text if the number of marks has reached the quota plus spare, and ""
-// otherwise.
-func (s *state) markQuota(ns string, spare int) string {
-	if n, _ := s.marksIn.Get(ns); n >= MaxMarksPerNamespace+spare {
-		return fmt.Sprintf("namespace %s has %d marks of jobs that are done", ns, n)
+// markQuota returns an error text if the number of marks has reached the namespace's limit or the
+// cluster's, plus spare, and "" otherwise.
+func (s *state) markQuota(ns string, limit, spare int) string {
+	if n, _ := s.marksIn.Get(ns); n >= limit+spare {
+		return fmt.Sprintf("quota exceeded: namespace %s has %d completion records", ns, n)
 	}
 	if n := s.marks.Len(); n >= MaxMarks+spare {
-		return fmt.Sprintf("the cluster has %d marks of jobs that are done", n)
+		return fmt.Sprintf("quota exceeded: the cluster has %d completion records", n)
 	}
 	return ""
 }
@@ -118,20 +132,35 @@ func (m *Machine) done(s *session, c *Command) Reply {
 	if !ok || h.Session != s.id {
 		return m.notHeld(s, d.Fence)
 	}
-	if code, bad := m.mayMark(c.Namespace, c.Name, d.Fence); bad != "" {
+	if code, bad := m.checkMark(c.Namespace, c.Name, d.Fence); bad != "" {
 		return m.fail(code, "%s", bad)
 	}
 	k, marked := m.marks.Get(id)
 	if !marked {
-		if full := m.markQuota(c.Namespace, SpareMarks); full != "" {
+		limit := m.markLimit(c.Namespace)
+		if h.Since <= m.quotas.changed {
+			limit = MaxMarksPerNamespace // the job may have started under a higher quota
+		}
+		if full := m.markQuota(c.Namespace, limit, SpareMarks); full != "" {
 			return m.fail(CodeQuota, "%s", full)
 		}
-		k = &Mark{Name: c.Name, Key: d.Key, Owner: s.owner, Session: s.id, Fence: h.Fence, Wall: m.wall, Until: after(m.now, d.Keep)}
+	}
+	m.endAttempt(s, key, &h, holdEnd{outcome: OutcomeOK, command: d})
+	if !marked {
+		k = &Mark{
+			Name:    c.Name,
+			Key:     d.Key,
+			Owner:   s.owner,
+			Session: s.id,
+			Fence:   h.Fence,
+			Wall:    m.wall,
+			Until:   after(m.now, d.Keep),
+		}
 		m.addMark(id, k)
 	}
 	m.endHold(s, key, &h, "released", c.Seq, 0)
 	m.totals.releases++
-	m.recordTransition(key, ofHold(TransitionReleased, s.owner, &h, "done: "+d.Key), nil)
+	m.recordTransition(key, holdTransition(TransitionReleased, s.owner, &h, "done: "+d.Key), nil)
 	m.free(s.in, key, &h)
 	return Reply{Index: m.index, Lock: &LockReply{State: StateReleased, Fence: k.Fence}}
 }
@@ -142,15 +171,17 @@ func (m *Machine) unmark(_ *session, c *Command) Reply {
 		return r
 	}
 	u := c.Body.(*Unmark)
-	from, all := markID(c.Namespace, c.Name, u.Key), u.Key == ""
 	var ids []string
-	m.marks.Ascend(from, func(id string, _ *Mark) bool {
-		meant := id == from || all && strings.HasPrefix(id, from)
-		if meant {
-			ids = append(ids, id)
-		}
-		return meant
-	})
+	collect := func(id string, _ *Mark) bool {
+		ids = append(ids, id)
+		return true
+	}
+	if u.Key == "" {
+		prefix := markID(c.Namespace, c.Name, "")
+		m.marks.Ascend(prefix, func(id string, k *Mark) bool { return strings.HasPrefix(id, prefix) && collect(id, k) })
+	} else {
+		m.runMarks(keyOf(c.Namespace, c.Name), u.Key, u.ByTime, collect)
+	}
 	for _, id := range ids {
 		m.forgetMark(id)
 	}
@@ -161,12 +192,14 @@ func (m *Machine) addMark(id string, k *Mark) {
 	m.marks.Set(id, k)
 	m.due.Set(k.due(id))
 	m.countMarks(keyNamespace(id), 1)
+	m.charge(keyNamespace(id), markCharge(id, k))
 }
 
 func (m *Machine) forgetMark(id string) {
 	k, _ := m.marks.Delete(id)
 	m.due.Delete(k.due(id))
 	m.countMarks(keyNamespace(id), -1)
+	m.charge(keyNamespace(id), -markCharge(id, k))
 }
 
 func (m *Machine) countMarks(ns string, more int) {
@@ -200,14 +233,14 @@ func (v *View) AscendMarks(ns, prefix, after string, f func(*Mark) bool) {
 	})
 }
 
-// MayBegin checks whether a lock holder may start a job. It returns an error code and text; the
-// text is empty if the job may start. The check is needed because a job whose completion cannot be
-// recorded would run on every host.
-func (v *View) MayBegin(ns, name string, fence uint64) (Code, string) {
-	if code, bad := v.s.mayMark(ns, name, fence); bad != "" {
+// CheckJobStart checks whether a lock holder may start a job. It returns an error code and text;
+// the text is empty if the job may start. The check is needed because a job whose completion cannot
+// be recorded would run on every host.
+func (v *View) CheckJobStart(ns, name string, fence uint64) (Code, string) {
+	if code, bad := v.s.checkMark(ns, name, fence); bad != "" {
 		return code, bad
 	}
-	if full := v.s.markQuota(ns, 0); full != "" {
+	if full := v.s.markQuota(ns, v.s.markLimit(ns), 0); full != "" {
 		return CodeQuota, full + "; no job can start until old records are deleted with `coordd lock unmark`"
 	}
 	return OK, ""
@@ -216,12 +249,12 @@ func (v *View) MayBegin(ns, name string, fence uint64) (Code, string) {
 // MarkQuotaUsed returns the highest utilization among the cluster and namespace mark quotas. At 1,
 // no job can start in that scope.
 func (v *View) MarkQuotaUsed() float64 {
-	most := 0
-	v.s.marksIn.Ascend("", func(_ string, n int) bool {
-		most = max(most, n)
+	largest := 0.0
+	v.s.marksIn.Ascend("", func(ns string, n int) bool {
+		largest = max(largest, float64(n)/float64(max(v.s.markLimit(ns), 1)))
 		return true
 	})
-	return max(float64(most)/MaxMarksPerNamespace, float64(v.s.marks.Len())/MaxMarks)
+	return max(largest, float64(v.s.marks.Len())/MaxMarks)
 }
 
 func (k *Mark) fields(f *fields, ns *string) {
@@ -263,8 +296,9 @@ func (c *checker) marks() {
 	m, in := c.m, map[string]int{}
 	m.marks.Scan(func(id string, k *Mark) bool {
 		_, held := m.locks.Hold(keyOf(keyNamespace(id), k.Name), k.Fence)
-		if held || CheckKey(k.Key) != "" || CheckText("owner", k.Owner, MaxOwnerBytes) != "" ||
-			k.Session == 0 || k.Session > m.lastSession || k.Fence == 0 || k.Fence > m.locks.Fence() {
+		validText := CheckKey(k.Key) == "" && CheckText("owner", k.Owner, MaxOwnerBytes) == ""
+		issued := k.Session != 0 && k.Session <= m.lastSession && k.Fence != 0 && k.Fence <= m.locks.Fence()
+		if held || !validText || !issued {
 			c.fail("invalid mark %+v", k)
 		}
 		c.indexed(k.due(id))

@@ -59,7 +59,7 @@ func TestMarkIsSetOnReleaseAndNeverReplaced(t *testing.T) {
 	r.wantMarks("x:k")
 	r.pass(1).tick()
 	r.wantMarks("")
-	if v := r.m.snapshotVersion(); v != usualSnapshot {
+	if v := r.m.snapshotVersion(); v != defaultSnapshotVersion {
 		t.Errorf("without marks snapshots are of version %d", v)
 	}
 }
@@ -80,8 +80,8 @@ func TestLockDoneRequiresExclusiveHold(t *testing.T) {
 		{"shared", a.do(want{mode: Shared}.of("shared")).Lock.Fence, CodeBadRequest},
 		{"permits", a.do(want{mode: Semaphore, limit: 2}.of("permits")).Lock.Fence, CodeBadRequest},
 	} {
-		if code, why := r.m.Live().MayBegin("ns", c.name, c.fence); code != c.code || why == "" {
-			t.Errorf("MayBegin(%s) = %v, %q", c.name, code, why)
+		if code, why := r.m.Live().CheckJobStart("ns", c.name, c.fence); code != c.code || why == "" {
+			t.Errorf("CheckJobStart(%s) = %v, %q", c.name, code, why)
 		}
 		r.want(a.do(doneCommand(c.name, "k", c.fence, time.Hour)), c.code)
 	}
@@ -134,7 +134,7 @@ func TestJobQuotaRejectsNewJobsButMarksRunningOnes(t *testing.T) {
 		}
 	}
 	begins := func(ns, name string, fence uint64) bool {
-		_, why := r.m.Live().MayBegin(ns, name, fence)
+		_, why := r.m.Live().CheckJobStart(ns, name, fence)
 		return why == ""
 	}
 	do := func(c Command, code Code) { t.Helper(); r.want(r.quiet(a.fill(c)).Replies[0], code) }

@@ -328,7 +328,7 @@ func (w *walk) handOver(q *peer) {
 			w.want(got, CodeBadRequest)
 		default:
 			w.want(got, OK)
-			w.p.emit(h.session, EventHandOverAsked, key)
+			w.p.emit(h.session, EventHandOverRequested, key)
 		}
 		return
 	}

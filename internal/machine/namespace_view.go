@@ -1,7 +1,5 @@
 package machine
 
-import "slices"
-
 // Totals counts the objects in a namespace.
 type Totals struct {
 	Locks    uint64 // held, delayed or with waiters
@@ -28,12 +26,5 @@ func (v *View) Namespaces(after string, limit int) (names []string) {
 		names = append(names, ns)
 		return len(names) < limit
 	})
-	end := len(names) + limit
-	v.s.marksIn.Ascend(from, func(ns string, _ int) bool {
-		names = append(names, ns)
-		return len(names) < end
-	})
-	slices.Sort(names)
-	names = slices.Compact(names)
-	return names[:min(len(names), limit)]
+	return names
 }

@@ -19,7 +19,8 @@ var (
 	// ErrBadDomain means that the new ID domain is out of range.
 	ErrBadDomain = errors.New("ID domain must be between 1 and 65535")
 	// ErrNoDomains means that the state already has the highest ID domain.
-	ErrNoDomains = errors.New("ID domains exhausted: this state has the last domain, 65535, so restoring it could reissue UUIDs; create an empty cluster instead")
+	ErrNoDomains = errors.New("ID domains exhausted: this state has the last domain, 65535, " +
+		"so restoring it could reissue UUIDs; create an empty cluster instead")
 	// ErrFenceLimit means that the fencing counter would overflow.
 	ErrFenceLimit = errors.New("machine: fencing tokens exhausted")
 )
@@ -34,7 +35,7 @@ type Renewal struct {
 }
 
 // Renew gives the state a new cluster identity, for restoring a snapshot or recovering from a
-// single member. Sessions, locks, queues and sequences are preserved.
+// single member. Sessions, locks, queues, sequences, marks, jobs, shard groups and quotas are kept.
 //
 // The new cluster never reissues a value issued by the old cluster or by another restore of the
 // same state: fencing tokens start above max(counter + 2^20, second × 2^20), and IDs use a new
@@ -49,7 +50,8 @@ func (m *Machine) Renew(r Renewal) error {
 	case r.Domain == 0:
 		return fmt.Errorf("%w, got %d", ErrBadDomain, r.Domain)
 	case r.Domain == m.domain, r.Domain < m.domain:
-		return fmt.Errorf("%w: got %d, but the state has %d; choose a greater domain that was never used", ErrDomainNotGreater, r.Domain, m.domain)
+		return fmt.Errorf("%w: got %d, but the state has %d; choose a greater domain that was never used",
+			ErrDomainNotGreater, r.Domain, m.domain)
 	}
 	fence := m.locks.Fence() + fencesPerSecond
 	if r.Second > math.MaxInt64/fencesPerSecond {
@@ -68,5 +70,6 @@ func (m *Machine) Renew(r Renewal) error {
 	m.pools.Renew(fence)
 	m.stamps.Renew()
 	m.serving = false
+	m.recountBytes()
 	return nil
 }

@@ -12,13 +12,19 @@ type space struct {
 	pools      int
 	remembered int // retained acquire records, plus groups of spent nonces
 	spent      int // spent nonces
+	jobs       int // job records
+	groups     int // records of shard groups
+
+	bytes      int64    // the charges of all objects; see quota_bytes.go
+	replyBytes int64    // the part of bytes that cached replies are charged
+	quota      *Amounts // caches quotaTable.of
 }
 
 // space returns the counters of a namespace.
 func (m *Machine) space(ns string) *space {
 	sp, ok := m.spaces[ns]
 	if !ok {
-		sp = &space{name: ns}
+		sp = &space{name: ns, quota: m.quotas.of(ns)}
 		m.spaces[ns] = sp
 		m.spaceNames.Insert(ns)
 	}
@@ -27,10 +33,18 @@ func (m *Machine) space(ns string) *space {
 
 // dropIfEmpty removes the counters of an empty namespace.
 func (m *Machine) dropIfEmpty(sp *space) {
-	if *sp == (space{name: sp.name}) {
+	if *sp == (space{name: sp.name, quota: sp.quota}) {
 		delete(m.spaces, sp.name)
 		m.spaceNames.Delete(sp.name)
 	}
+}
+
+// eachSpace calls f for the counters of each namespace.
+func (m *Machine) eachSpace(f func(*space)) {
+	m.spaceNames.Ascend("\x00", func(ns string) bool {
+		f(m.spaces[ns])
+		return true
+	})
 }
 
 // sessionsIn returns the number of sessions in a namespace.
@@ -53,12 +67,12 @@ func (m *Machine) ticketQuota(s *session, n int) (Reply, bool) {
 	case s.quotaUsed()+n > MaxTicketsPerSession:
 		return m.sessionQuotaExceeded(s), false
 	case m.places()+n > MaxTickets:
-		return m.fail(CodeQuota, "the cluster has %d holds and waiters", MaxTickets), false
+		return m.fail(CodeQuota, "quota exceeded: the cluster has %d holds and waiters", MaxTickets), false
 	case m.version < 2:
 	case s.in.holds+n > MaxHoldsPerNamespace:
-		return m.fail(CodeQuota, "namespace %s has %d holds", s.namespace, s.in.holds), false
+		return m.fail(CodeQuota, "quota exceeded: namespace %s has %d holds", s.namespace, s.in.holds), false
 	case s.in.waiters+n > MaxWaitersPerNamespace:
-		return m.fail(CodeQuota, "namespace %s has %d waiters", s.namespace, s.in.waiters), false
+		return m.fail(CodeQuota, "quota exceeded: namespace %s has %d waiters", s.namespace, s.in.waiters), false
 	}
 	return Reply{}, true
 }
@@ -68,15 +82,17 @@ func (s *session) quotaUsed() int { return s.holds + s.waits + s.numbers }
 
 func (m *Machine) sessionQuotaExceeded(s *session) Reply {
 	if s.numbers > 0 {
-		return m.fail(CodeQuota, "the session has %d holds and waiters, and %d reserved numbers", s.holds+s.waits, s.numbers)
+		return m.fail(CodeQuota, "quota exceeded: the session has %d holds and waiters, and %d reserved numbers",
+			s.holds+s.waits, s.numbers)
 	}
-	return m.fail(CodeQuota, "the session has %d holds and waiters", s.holds+s.waits)
+	return m.fail(CodeQuota, "quota exceeded: the session has %d holds and waiters", s.holds+s.waits)
 }
 
 // gateQuota rejects a new barrier or latch that would exceed the quota.
 func (m *Machine) gateQuota(s *session) (Reply, bool) {
 	if s.in.gates >= MaxGatesPerNamespace {
-		return m.fail(CodeQuota, "namespace %s has %d barriers and latches", s.namespace, s.in.gates), false
+		return m.fail(CodeQuota, "quota exceeded: namespace %s has %d barriers and latches",
+			s.namespace, s.in.gates), false
 	}
 	return Reply{}, true
 }

@@ -52,7 +52,8 @@ func (r *recent) executedAfter(id, index uint64) bool {
 func (m *Machine) recordTake(c *Command, nonce digest) (superseded bool) {
 	r, id := &m.recent, binary.BigEndian.Uint64(nonce[:])
 	if r.until == 0 {
-		r.horizon, r.oldEnd = m.index-1, m.index-1
+		r.horizon = m.index - 1
+		r.oldEnd = m.index - 1
 	}
 	if until := after(m.now, recentIdle); r.until < until-recentStep {
 		m.due.Delete(r.due())
@@ -62,12 +63,14 @@ func (m *Machine) recordTake(c *Command, nonce digest) (superseded bool) {
 	// Do not record a superseded command: it stays superseded anyway, and recording it would
 	// supersede the sender's next attempt. Always record a command that is past its deadline,
 	// because senders use such commands to invalidate requests that are still in flight.
-	if i := c.Body.(*Take).AfterIndex; !m.tooLate(c) && (i >= m.index || r.executedAfter(id, i)) {
+	if i := c.Body.(*Take).AfterIndex; !m.pastDeadline(c) && (i >= m.index || r.executedAfter(id, i)) {
 		return true
 	}
 	if r.young.Len() >= recentTakes {
-		r.horizon, r.oldEnd = r.oldEnd, m.index
-		r.old, r.young = r.young, btree.NewMap[uint64, uint64](0)
+		r.horizon = r.oldEnd
+		r.oldEnd = m.index
+		r.old = r.young
+		r.young = btree.NewMap[uint64, uint64](0)
 	}
 	r.young.Set(id, m.index)
 	return false
@@ -99,8 +102,9 @@ func (s *state) recentRecords(r *recorder) {
 func (l *loader) putRecent(kind byte, f *fields) {
 	t, r := &l.m.recent, &f.r
 	if kind == recRecent {
-		again := t.until != 0
-		if t.fields(f); again || t.until == 0 {
+		duplicate := t.until != 0
+		t.fields(f)
+		if duplicate || t.until == 0 {
 			r.fail("invalid table of recent takes")
 		}
 		l.m.due.Set(t.due())
@@ -123,6 +127,7 @@ func (c *checker) recent() {
 		c.indexed(r.due())
 	}
 	if r.horizon > r.oldEnd || r.oldEnd > c.m.index || max(r.young.Len(), r.old.Len()) > recentTakes {
-		c.fail("invalid table of recent takes: horizon %d, old generation ends at %d, %d old and %d young nonces", r.horizon, r.oldEnd, r.old.Len(), r.young.Len())
+		c.fail("invalid table of recent takes: horizon %d, old generation ends at %d, %d old and %d young nonces",
+			r.horizon, r.oldEnd, r.old.Len(), r.young.Len())
 	}
 }

@@ -89,7 +89,7 @@ func TestTakeOlderThanTheTableIsSuperseded(t *testing.T) {
 
 	r.pass(time.Duration(recentIdle))
 	r.tick()
-	if v := r.m.snapshotVersion(); v != usualSnapshot {
+	if v := r.m.snapshotVersion(); v != defaultSnapshotVersion {
 		t.Errorf("an idle cluster writes snapshots of version %d", v)
 	}
 	r.wantSuperseded(rejected)

@@ -64,10 +64,11 @@ const (
 	CodeRestored Code = 27
 )
 
-var codeNames = [...]string{"OK", "BAD_REQUEST", "BAD_NAME", "DENIED", "SESSION_UNKNOWN", "SESSION_EXPIRED", "REQUEST_STALE",
-	"REQUEST_REUSED", "WINDOW_FULL", "DEADLINE_EXCEEDED", "LOCKED", "NOT_HELD", "WAIT_TIMEOUT", "NOT_FOUND", "SEQ_NOT_FOUND",
-	"SEQ_CONFLICT", "SEQ_BACKWARD", "SEQ_EXHAUSTED", "COUNT_TOO_LARGE", "QUOTA", "INTERNAL",
-	"LIMIT_MISMATCH", "DEADLOCK", "TOO_LARGE", "POOL_FULL", "LEASE_LOST", "TIME_OVERFLOW", "RESTORED"}
+var codeNames = [...]string{"OK", "BAD_REQUEST", "BAD_NAME", "DENIED", "SESSION_UNKNOWN", "SESSION_EXPIRED",
+	"REQUEST_STALE", "REQUEST_REUSED", "WINDOW_FULL", "DEADLINE_EXCEEDED", "LOCKED", "NOT_HELD", "WAIT_TIMEOUT",
+	"NOT_FOUND", "SEQ_NOT_FOUND", "SEQ_CONFLICT", "SEQ_BACKWARD", "SEQ_EXHAUSTED", "COUNT_TOO_LARGE",
+	"QUOTA", "INTERNAL", "LIMIT_MISMATCH", "DEADLOCK", "TOO_LARGE", "POOL_FULL", "LEASE_LOST", "TIME_OVERFLOW",
+	"RESTORED"}
 
 // String returns the code's name in the API.
 func (c Code) String() string {
@@ -110,22 +111,34 @@ type Reply struct {
 	Seq     *SeqInfo      // create, advance, delete
 	Number  *NumberReply  `json:",omitzero"` // reserve, confirm
 	Worker  *WorkerReply  `json:",omitzero"` // worker.acquire, worker.extend
+	Shard   *ShardReply   `json:",omitzero"` // shard.report
 	Stamps  int64         `json:",omitzero"` // timestamp window: the end of the window
 	Closed  uint64        // close: number of locks released
 	Latch   uint64        // latch.set, latch.count-down: the new count
 	Detail  *Detail
 }
 
+// TextLockHeld is the text of a LOCKED reply that has no cause other than the holder. The handlers
+// of all releases match this text in cached replies and replace it with a description of the
+// holder.
+const TextLockHeld = "the lock is held"
+
 // Detail describes an error.
+//
+// The reply cache stores Text, but the machine never branches on it, so members of different
+// releases may store different texts. Released programs depend on two things: [TextLockHeld], and
+// the seq as the last word of a WINDOW_FULL or REQUEST_STALE text.
 type Detail struct {
-	// Stored wording, lower case without a final period; the handler rewords it for clients.
-	Text      string
+	Text      string // message for clients, lower case without a final period
 	Holder    string // owner of the blocking hold
 	HolderID  uint64 // session of the blocking hold
 	Fence     uint64
 	Queue     uint64 // number of waiters
 	ExpiresIn int64  // nanoseconds until the holder's session expires
 	Cycle     []string
+	// Seq is the new guest seq or the session's floor, for CodeWindowFull and CodeRequestStale.
+	// These replies are never cached, so Seq is neither stored nor hashed.
+	Seq uint64 `json:"-"`
 }
 
 // SessionReply reports a session's state and updates the client's lease clock. It is never served
@@ -189,9 +202,9 @@ const (
 	StateDelayed LockState = 6
 	// StateHandedOver means that the lock was transferred to a waiter.
 	StateHandedOver LockState = 7
-	// StateAsked means that the holder was notified of a hand-over request.
-	StateAsked LockState = 8
-	// StateUnmarked means that any matching completion records were deleted.
+	// StateHandOverRequested means that the holder was notified of a hand-over request.
+	StateHandOverRequested LockState = 8
+	// StateUnmarked means that any matching marks, job records or shard records were deleted.
 	StateUnmarked LockState = 9
 )
 
@@ -203,7 +216,7 @@ type LockReply struct {
 	Position uint64
 	Holders  []HolderInfo // set when queued
 	Fences   []NamedFence // granted acquire-all: in request order
-	Entries  uint64       // reentrant release: remaining depth; unmark: marks deleted
+	Entries  uint64       // reentrant release: remaining depth; unmark, forget: records deleted
 }
 
 // NamedFence is the grant of one lock in an acquire-all.
@@ -398,8 +411,8 @@ const (
 	EventLost EventKind = 2
 	// EventTimedOut reports that a queued ticket timed out.
 	EventTimedOut EventKind = 3
-	// EventHandOverAsked reports that a waiter requested a hand-over.
-	EventHandOverAsked EventKind = 4
+	// EventHandOverRequested reports that a waiter requested a hand-over.
+	EventHandOverRequested EventKind = 4
 	// EventSessionExpired reports that the session expired, was closed or was resumed.
 	EventSessionExpired EventKind = 5
 )

@@ -10,11 +10,13 @@ const (
 	partLatch  = 1 << 4
 	partNumber = 1 << 5
 	partWorker = 1 << 6
+	partShard  = 1 << 7
 )
 
 // parts returns the flags of the parts that are set.
 func (r *Reply) parts() (parts byte) {
-	for i, set := range []bool{r.Lock != nil, r.Range != nil, r.Seq != nil, r.Detail != nil, r.Latch != 0, r.Number != nil, r.Worker != nil} {
+	for i, set := range []bool{r.Lock != nil, r.Range != nil, r.Seq != nil, r.Detail != nil, r.Latch != 0,
+		r.Number != nil, r.Worker != nil, r.Shard != nil} {
 		if set {
 			parts |= 1 << i
 		}
@@ -31,6 +33,9 @@ func (r *reader) knownParts() byte {
 	if r.version >= 3 {
 		known |= partNumber | partWorker
 	}
+	if r.version >= 9 {
+		known |= partShard
+	}
 	return known
 }
 
@@ -43,7 +48,8 @@ func (st *storedReply) fields(f *fields) {
 	enum(f, &r.Code)
 	f.uint(&r.Index)
 	parts := r.parts()
-	if enum(f, &parts); f.reads && (int(r.Code) >= len(codeNames) || parts&^f.r.knownParts() != 0) {
+	enum(f, &parts)
+	if f.reads && (int(r.Code) >= len(codeNames) || parts&^f.r.knownParts() != 0) {
 		f.r.fail("invalid stored reply")
 	}
 	if parts&partLock != 0 {
@@ -59,7 +65,8 @@ func (st *storedReply) fields(f *fields) {
 		part(f, &r.Detail).fields(f)
 	}
 	if parts&partLatch != 0 {
-		if f.uint(&r.Latch); r.Latch == 0 {
+		f.uint(&r.Latch)
+		if r.Latch == 0 {
 			f.r.fail("latch flag is set but the count is zero")
 		}
 	}
@@ -68,6 +75,9 @@ func (st *storedReply) fields(f *fields) {
 	}
 	if parts&partWorker != 0 {
 		part(f, &r.Worker).fields(f)
+	}
+	if parts&partShard != 0 {
+		part(f, &r.Shard).fields(f)
 	}
 }
 

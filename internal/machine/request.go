@@ -17,7 +17,7 @@ func (m *Machine) request(c *Command, hash uint64) Reply {
 			r, _ := m.applyRequest(s, c, hash)
 			return r
 		}
-		return m.fail(CodeBadRequest, "the request has no seq")
+		return m.fail(CodeBadRequest, "seq is required")
 	}
 	s = m.edit(s)
 	if !s.isGuest(c.Seq) { // ignore a guest's acks: only the owner knows what it has received
@@ -35,7 +35,9 @@ func (m *Machine) request(c *Command, hash uint64) Reply {
 	}
 	if s.stale(c.Seq) {
 		m.totals.duplicates++
-		return m.fail(CodeRequestStale, "seq %d was acknowledged: the lowest outstanding one is %d", c.Seq, s.floorOf(c.Seq))
+		floor := s.floorOf(c.Seq)
+		return m.fail(CodeRequestStale, "seq %d was already acknowledged; the lowest outstanding seq is %d",
+			c.Seq, floor).withSeq(floor)
 	}
 	if old := s.cacheOf(c.Seq).find(c.Seq); old != nil {
 		m.totals.duplicates++
@@ -57,13 +59,16 @@ func (m *Machine) request(c *Command, hash uint64) Reply {
 			return r
 		}
 	}
+	if m.repliesFull(s, c) {
+		return m.narrowWindowFull(s)
+	}
 	s.use(c.Seq)
 
 	r, ticketed := m.applyRequest(s, c, hash)
 	if ticketed {
-		return r // retries are answered from the ticket's state
+		return r // retries are served from the ticket's state
 	}
-	if c.Kind == KindSessionClose && !m.tooLate(c) {
+	if c.Kind == KindSessionClose && !m.pastDeadline(c) {
 		return r // the session and its reply cache were deleted
 	}
 	s.store(&storedReply{seq: c.Seq, hash: hash, kind: c.Kind, reply: r})
@@ -72,7 +77,7 @@ func (m *Machine) request(c *Command, hash uint64) Reply {
 
 // applyRequest applies a request for the first time, and reports whether a ticket was created.
 func (m *Machine) applyRequest(s *session, c *Command, hash uint64) (r Reply, ticketed bool) {
-	if m.tooLate(c) {
+	if m.pastDeadline(c) {
 		return m.deadlineExceeded(), false
 	}
 	k := &kinds[c.Kind]
@@ -82,16 +87,24 @@ func (m *Machine) applyRequest(s *session, c *Command, hash uint64) (r Reply, ti
 	return k.request(m, s, c), false
 }
 
+// withSeq sets Detail.Seq of a rejection. The text must end with the same number, because clients
+// up to 0.3.0 parse the text.
+func (r Reply) withSeq(seq uint64) Reply {
+	r.Detail.Seq = seq
+	return r
+}
+
 // windowFull rejects a seq that is too far above the floor. The rejection is not cached.
 func (m *Machine) windowFull(s *session, seq uint64) (bool, Reply) {
 	if seq < s.floor || seq-s.floor < Window || s.isGuest(seq) {
 		return false, Reply{}
 	}
-	return true, m.fail(CodeWindowFull, "seq %d is %d or more above the lowest outstanding one, %d", seq, Window, s.floor)
+	return true, m.fail(CodeWindowFull, "seq %d is outside the window of %d requests; the lowest outstanding seq is %d",
+		seq, Window, s.floor).withSeq(s.floor)
 }
 
 func (m *Machine) reused(seq uint64) Reply {
-	return m.fail(CodeRequestReused, "seq %d was used for another command", seq)
+	return m.fail(CodeRequestReused, "seq %d was already used for a different command", seq)
 }
 
 // acknowledge records what the client has received, and drops the replies and tickets that it can
@@ -103,7 +116,7 @@ func (m *Machine) acknowledge(s *session, c *Command) {
 	}
 	s.floor = max(s.floor, ack)
 	s.eventsSeen = max(s.eventsSeen, min(c.EventsSeen, s.eventSeq))
-	s.replies = s.replies.from(s.floor)
+	s.dropReplies(&s.replies, s.floor)
 	m.forgetEnded(s)
 }
 
@@ -113,14 +126,14 @@ func (m *Machine) badName(c *Command) (Reply, bool) {
 		return r, true
 	}
 	if err := subjects.CheckName(c.Name); err != nil {
-		return m.fail(CodeBadName, "the name %v", err), true
+		return m.fail(CodeBadName, "invalid name: %v", err), true
 	}
 	return Reply{}, false
 }
 
 func (m *Machine) badNamespace(c *Command) (Reply, bool) {
 	if err := subjects.CheckNamespace(c.Namespace); err != nil {
-		return m.fail(CodeBadName, "the namespace %v", err), true
+		return m.fail(CodeBadName, "invalid namespace: %v", err), true
 	}
 	return Reply{}, false
 }

@@ -17,7 +17,8 @@ const (
 )
 
 // Search is a case-insensitive substring search that counts its work. A nil Search matches
-// everything and is never exhausted. A Search serves one request and is not safe for concurrent use.
+// everything and is never exhausted. A Search serves one request and is not safe for concurrent
+// use.
 type Search struct {
 	text, buffer []byte
 	names, bytes int // examined so far

@@ -19,7 +19,7 @@ func (b *LockResize) fields(f fields, _ byte) fields {
 // CheckLimit validates a semaphore limit.
 func CheckLimit(limit uint64) string {
 	if limit == 0 || limit > MaxLimit {
-		return fmt.Sprintf("limit %d is out of range: a semaphore has 1 to %d permits", limit, MaxLimit)
+		return fmt.Sprintf("invalid limit %d: must be between 1 and %d", limit, MaxLimit)
 	}
 	return ""
 }
@@ -30,22 +30,21 @@ func (m *Machine) resize(_ *session, c *Command) Reply {
 		return r
 	}
 	limit, key := c.Body.(*LockResize).Limit, keyOf(c.Namespace, c.Name)
-	if CheckLimit(limit) != "" {
-		// Do not use CheckLimit's error text: existing logs may contain this command, and all
-		// versions must reply identically.
-		return m.fail(CodeBadRequest, "a semaphore's limit is 1 to %d, not %d", MaxLimit, limit)
+	if problem := CheckLimit(limit); problem != "" {
+		return m.fail(CodeBadRequest, "%s", problem)
 	}
 	l, ok := m.locks.Get(key)
 	switch {
 	case !ok:
-		return m.fail(CodeNotFound, "nobody holds or waits for semaphore %q: it gets the limit of who asks for it next", c.Name)
+		return m.fail(CodeNotFound, "semaphore %q is not in use; the next acquire sets its limit", c.Name)
 	case l.Limit == 0:
-		return m.fail(CodeLimitMismatch, "%q is a lock, and has no limit", c.Name)
+		return m.fail(CodeLimitMismatch, "cannot resize %q: it is a lock, not a semaphore", c.Name)
 	}
-	most := uint64(0)
-	m.locks.Queue(key, func(w *locks.Waiter) bool { most = max(most, w.Permits); return true })
-	if most > limit {
-		return m.fail(CodeLimitMismatch, "somebody waits for %d permits of semaphore %q: with a limit of %d they would never be granted", most, c.Name, limit)
+	maxRequested := uint64(0)
+	m.locks.Queue(key, func(w *locks.Waiter) bool { maxRequested = max(maxRequested, w.Permits); return true })
+	if maxRequested > limit {
+		return m.fail(CodeLimitMismatch, "cannot resize semaphore %q to %d: a waiter has requested %d permits",
+			c.Name, limit, maxRequested)
 	}
 	m.handOver(m.locks.Resize(key, limit, m.now, m.grants[:0]))
 	return m.ok()

@@ -35,7 +35,8 @@ func (q *SeqCreate) fields(f fields, flags byte) fields {
 		return f
 	}
 	// Reject a redundant flag, because flags are not hashed.
-	if f.bool(&q.Dense); f.reads && !q.Dense {
+	f.bool(&q.Dense)
+	if f.reads && !q.Dense {
 		f.r.fail("extension flag is set but the extension is empty")
 	}
 	return f
@@ -46,8 +47,16 @@ func (q *SeqCreate) extended() bool { return q.Dense }
 // params applies the defaults.
 func (in *SeqCreate) params() idgen.Params {
 	// Gapless numbers are reserved individually and never cached, so Dense implies Strict.
-	p := idgen.Params{Min: in.Min, Max: in.Max, Step: in.Step, Start: in.Start, Cycle: in.Cycle, Strict: in.Strict || in.Dense,
-		MaxRange: in.MaxRange, Dense: in.Dense}
+	p := idgen.Params{
+		Min:      in.Min,
+		Max:      in.Max,
+		Step:     in.Step,
+		Start:    in.Start,
+		Cycle:    in.Cycle,
+		Strict:   in.Strict || in.Dense,
+		MaxRange: in.MaxRange,
+		Dense:    in.Dense,
+	}
 	if !in.HasMin && p.Min == 0 {
 		p.Min = 1
 	}
@@ -77,18 +86,22 @@ func (m *Machine) create(_ *session, c *Command) Reply {
 }
 
 func (m *Machine) createSequence(ns, key string, in *SeqCreate) Reply {
-	if _, there := m.seqs.Get(key); !there {
+	if _, exists := m.seqs.Get(key); !exists {
 		if sp, ok := m.spaces[ns]; ok && sp.seqs >= MaxSequencesPerNamespace {
-			return m.fail(CodeQuota, "namespace %s has %d sequences", ns, MaxSequencesPerNamespace)
+			return m.fail(CodeQuota, "quota exceeded: namespace %s has %d sequences", ns, MaxSequencesPerNamespace)
 		}
 		if m.seqs.Len() >= MaxSequences {
-			return m.fail(CodeQuota, "the cluster has %d sequences", MaxSequences)
+			return m.fail(CodeQuota, "quota exceeded: the cluster has %d sequences", MaxSequences)
+		}
+		if short := m.peekSpace(ns).lacksBytes(namedCharge(key)); short != nil {
+			return m.overQuota(ns, short)
 		}
 	}
 	before := m.seqs.Len()
 	s, err := m.seqs.Create(key, in.params())
 	if m.seqs.Len() > before {
 		m.space(ns).seqs++
+		m.charge(ns, namedCharge(key))
 		if m.seqs.Renewed() && !in.HasStart && in.Start == 0 {
 			s = m.seqs.Doubt(key)
 		}
@@ -129,16 +142,17 @@ func (a *SeqAlloc) fields(f fields, flags byte) fields {
 	if flags&flagExtended == 0 {
 		return f
 	}
-	how := byte(a.Purpose)
+	packed := byte(a.Purpose)
 	if a.Make {
-		how |= flagMake
+		packed |= flagMake
 	}
-	enum(&f, &how)
+	enum(&f, &packed)
 	if !f.reads {
 		return f
 	}
-	a.Purpose, a.Make = Purpose(how&^flagMake), how&flagMake != 0
-	if how == 0 || a.Purpose > ForUUID7s {
+	a.Purpose = Purpose(packed &^ flagMake)
+	a.Make = packed&flagMake != 0
+	if packed == 0 || a.Purpose > ForUUID7s {
 		f.r.fail("invalid purpose")
 	}
 	return f
@@ -148,7 +162,7 @@ func (a *SeqAlloc) extended() bool { return a.Purpose != ForNumbers || a.Make }
 
 // allocWithoutSession is not deduplicated: a retry gets a new range.
 func (m *Machine) allocWithoutSession(c *Command, _ uint64) Reply {
-	if m.tooLate(c) {
+	if m.pastDeadline(c) {
 		return m.deadlineExceeded()
 	}
 	return m.alloc(nil, c)
@@ -160,7 +174,7 @@ func (m *Machine) alloc(s *session, c *Command) Reply {
 		return r
 	}
 	key, in := keyOf(c.Namespace, c.Name), c.Body.(*SeqAlloc)
-	if _, there := m.seqs.Get(key); !there && in.Make && in.Purpose != ForUUID7s {
+	if _, exists := m.seqs.Get(key); !exists && in.Make && in.Purpose != ForUUID7s {
 		if r := m.createOnUse(c, key); r.Code != OK {
 			return r
 		}
@@ -172,7 +186,7 @@ func (m *Machine) alloc(s *session, c *Command) Reply {
 	var err error
 	if in.Purpose == ForUUID7s {
 		if c.Name != V7Name {
-			return m.fail(CodeBadRequest, "UUIDs of version 7 are from one sequence, whose name is %s", V7Name)
+			return m.fail(CodeBadRequest, "version 7 UUIDs use one cluster-wide sequence: the name must be %s", V7Name)
 		}
 		r, err = m.seqs.AllocV7(in.Count, in.MinCount)
 	} else {
@@ -184,7 +198,14 @@ func (m *Machine) alloc(s *session, c *Command) Reply {
 	m.totals.idRanges++
 	m.totals.idsAllocated += uint64(r.Count)
 	m.recordRange(s, c, in.Purpose, r)
-	out := &RangeReply{Lo: r.Lo, Count: r.Count, Step: r.Step, SequenceID: uint64(r.SequenceID), Generation: r.Generation, Domain: m.domain}
+	out := &RangeReply{
+		Lo:         r.Lo,
+		Count:      r.Count,
+		Step:       r.Step,
+		SequenceID: uint64(r.SequenceID),
+		Generation: r.Generation,
+		Domain:     m.domain,
+	}
 	if in.Purpose == ForUUID7s {
 		out.Stamp = m.stampV7()
 	}
@@ -211,7 +232,7 @@ func (m *Machine) createOnUse(c *Command, key string) Reply {
 
 // noDomain rejects an allocation before the ID domain is set, because its IDs could collide with
 // another cluster's.
-func (m *Machine) noDomain() Reply { return m.fail(CodeInternal, "the cluster has no ID domain yet") }
+func (m *Machine) noDomain() Reply { return m.fail(CodeInternal, "cluster has no ID domain yet") }
 
 // stampV7 returns the entry's wall clock in milliseconds, or the term's last timestamp if the clock
 // moved backward. Each term restarts from its leader's clock, so a clock that was far ahead has no
@@ -221,7 +242,8 @@ func (m *Machine) stampV7() int64 {
 	if m.v7Term == m.term {
 		ms = max(ms, m.v7Stamp)
 	}
-	m.v7Stamp, m.v7Term = ms, m.term
+	m.v7Stamp = ms
+	m.v7Term = m.term
 	return ms
 }
 
@@ -231,10 +253,20 @@ func (m *Machine) recordRange(s *session, c *Command, p Purpose, r idgen.Range) 
 		return
 	}
 	o := m.ranges.Next()
-	o.Namespace, o.Name, o.Index, o.At, o.Wall = c.Namespace, c.Name, m.index, m.now, m.wall
-	o.Lo, o.Count, o.Step, o.SequenceID, o.Generation, o.Purpose = r.Lo, r.Count, r.Step, uint64(r.SequenceID), r.Generation, p
+	o.Namespace = c.Namespace
+	o.Name = c.Name
+	o.Index = m.index
+	o.At = m.now
+	o.Wall = m.wall
+	o.Lo = r.Lo
+	o.Count = r.Count
+	o.Step = r.Step
+	o.SequenceID = uint64(r.SequenceID)
+	o.Generation = r.Generation
+	o.Purpose = p
 	if s != nil {
-		o.Session, o.Owner = s.id, s.owner
+		o.Session = s.id
+		o.Owner = s.owner
 	}
 }
 
@@ -274,6 +306,7 @@ func (m *Machine) deleteSequence(_ *session, c *Command) Reply {
 	if err == nil {
 		sp := m.space(c.Namespace)
 		sp.seqs--
+		sp.bytes -= sequenceCharge(key, &q)
 		m.dropIfEmpty(sp)
 	}
 	return m.sequenceReply(key, q, err)
@@ -293,14 +326,16 @@ var rejectionCodes = []struct {
 	code Code
 }{
 	{idgen.ErrNotFound, CodeSeqNotFound}, {idgen.ErrConflict, CodeSeqConflict}, {idgen.ErrBackward, CodeSeqBackward},
-	{idgen.ErrExhausted, CodeSeqExhausted}, {idgen.ErrCountTooLarge, CodeCountTooLarge}, {idgen.ErrRestored, CodeRestored},
+	{idgen.ErrExhausted, CodeSeqExhausted}, {idgen.ErrCountTooLarge, CodeCountTooLarge},
+	{idgen.ErrRestored, CodeRestored},
 	{idgen.ErrNotReserved, CodeNotHeld}, {idgen.ErrNoSequenceIDs, CodeQuota}, {idgen.ErrManyOpen, CodeQuota},
 	{idgen.ErrPurpose, CodeBadRequest}, {idgen.ErrNotDense, CodeBadRequest}, {idgen.ErrBadParams, CodeBadRequest},
 	{idgen.ErrBadCount, CodeBadRequest}, {idgen.ErrOutOfRange, CodeBadRequest},
 
 	{idgen.ErrPoolFull, CodePoolFull}, {idgen.ErrPoolSize, CodeLimitMismatch}, {idgen.ErrLeaseLost, CodeLeaseLost},
 	{idgen.ErrNoPool, CodeNotFound}, {idgen.ErrUnconfirmed, CodeRestored}, {idgen.ErrLower, CodeSeqBackward},
-	{idgen.ErrClock, CodeTimeOverflow}, {idgen.ErrTimeOverflow, CodeTimeOverflow}, {idgen.ErrStampsAhead, CodeTimeOverflow},
+	{idgen.ErrClock, CodeTimeOverflow}, {idgen.ErrTimeOverflow, CodeTimeOverflow},
+	{idgen.ErrStampsAhead, CodeTimeOverflow},
 	{idgen.ErrBadPool, CodeBadRequest}, {idgen.ErrBadWindow, CodeBadRequest}, {idgen.ErrBadFloor, CodeBadRequest},
 	{idgen.ErrClocksDiffer, CodeBadRequest},
 }
@@ -323,7 +358,23 @@ func (m *Machine) reject(err error) Reply {
 }
 
 func sequenceInfo(key string, s idgen.Sequence) SeqInfo {
-	return SeqInfo{Name: keyName(key), SequenceID: uint64(s.ID), Generation: s.Generation, Next: s.Next, Remaining: s.Remaining(),
-		Min: s.Min, Max: s.Max, Step: s.Step, Start: s.Start, Cycle: s.Cycle, Strict: s.Strict, IsExhausted: s.Exhausted,
-		MaxRange: s.MaxRange, Dense: s.Dense, Restored: s.Restored, Reserved: uint64(s.Reserved), Returned: uint64(s.Returned)}
+	return SeqInfo{
+		Name:        keyName(key),
+		SequenceID:  uint64(s.ID),
+		Generation:  s.Generation,
+		Next:        s.Next,
+		Remaining:   s.Remaining(),
+		Min:         s.Min,
+		Max:         s.Max,
+		Step:        s.Step,
+		Start:       s.Start,
+		Cycle:       s.Cycle,
+		Strict:      s.Strict,
+		IsExhausted: s.Exhausted,
+		MaxRange:    s.MaxRange,
+		Dense:       s.Dense,
+		Restored:    s.Restored,
+		Reserved:    uint64(s.Reserved),
+		Returned:    uint64(s.Returned),
+	}
 }

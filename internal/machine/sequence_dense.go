@@ -20,21 +20,36 @@ func (m *Machine) reserve(s *session, c *Command) Reply {
 	}
 	fence := m.locks.Fence() + 1
 	if fence > locks.FenceLimit {
-		return m.fail(CodeInternal, "the fence counter is at its end")
+		return m.fail(CodeInternal, "fencing tokens exhausted")
 	}
 	before, _ := m.seqs.Get(key)
+	if before.Dense && before.Returned == 0 {
+		if short := s.in.lacksBytes(openNumberBytes); short != nil {
+			return m.overQuota(s.namespace, short)
+		}
+	}
 	r, q, err := m.seqs.Reserve(key, s.id, fence)
 	if err != nil {
 		return m.reject(err)
 	}
 	m.locks.SetCounters(fence, m.locks.Arrivals())
 	s.numbers++
+	s.in.bytes += sequenceCharge(key, &q) - sequenceCharge(key, &before)
 	m.totals.idRanges++
 	if q.Next != before.Next || q.Exhausted != before.Exhausted {
 		m.totals.idsAllocated++ // a new number, rather than a reissued one
 	}
-	m.recordRange(s, c, ForNumbers, idgen.Range{Lo: r.Number, Count: 1, Step: q.Step, SequenceID: q.ID, Generation: q.Generation})
-	return Reply{Index: m.index, Number: &NumberReply{Number: r.Number, Fence: fence, SequenceID: uint64(q.ID), Generation: q.Generation}}
+	m.recordRange(s, c, ForNumbers, idgen.Range{
+		Lo:         r.Number,
+		Count:      1,
+		Step:       q.Step,
+		SequenceID: q.ID,
+		Generation: q.Generation,
+	})
+	return Reply{
+		Index:  m.index,
+		Number: &NumberReply{Number: r.Number, Fence: fence, SequenceID: uint64(q.ID), Generation: q.Generation},
+	}
 }
 
 // SeqConfirm is the command to end the reservation of Number with token Fence. The number is
@@ -68,7 +83,19 @@ func (m *Machine) confirm(s *session, c *Command) Reply {
 		return m.reject(err)
 	}
 	s.numbers--
-	return Reply{Index: m.index, Number: &NumberReply{Number: in.Number, Fence: in.Fence, SequenceID: uint64(q.ID), Generation: q.Generation, GivenBack: in.GiveBack}}
+	if !in.GiveBack {
+		s.in.bytes -= openNumberBytes
+	}
+	return Reply{
+		Index: m.index,
+		Number: &NumberReply{
+			Number:     in.Number,
+			Fence:      in.Fence,
+			SequenceID: uint64(q.ID),
+			Generation: q.Generation,
+			GivenBack:  in.GiveBack,
+		},
+	}
 }
 
 // releaseNumbers returns the reserved numbers of a session that has ended or was resumed by another

@@ -82,7 +82,10 @@ func (m *Machine) setDeadline(s *session, deadline int64) {
 // (see edit).
 func (m *Machine) emit(s *session, e Event) uint64 {
 	s.eventSeq++
-	e.Namespace, e.Session, e.Seq, e.At = s.namespace, s.id, s.eventSeq, m.now
+	e.Namespace = s.namespace
+	e.Session = s.id
+	e.Seq = s.eventSeq
+	e.At = m.now
 	m.events = append(m.events, e)
 	return s.eventSeq
 }
@@ -91,18 +94,18 @@ func (m *Machine) emit(s *session, e Event) uint64 {
 // returns nil and an error reply, and changes nothing.
 func (m *Machine) authorize(c *Command) (*session, Reply) {
 	if c.Session == 0 {
-		return nil, m.fail(CodeBadRequest, "the request names no session")
+		return nil, m.fail(CodeBadRequest, "session is required")
 	}
 	s, ok := m.sessions.Get(c.Session)
 	if !ok {
 		if c.Session <= m.lastSession {
-			return nil, m.fail(CodeSessionExpired, "session %d has ended", c.Session)
+			return nil, m.fail(CodeSessionExpired, "session %d has expired or was closed", c.Session)
 		}
-		return nil, m.fail(CodeSessionUnknown, "there never was a session %d", c.Session)
+		return nil, m.fail(CodeSessionUnknown, "unknown session %d", c.Session)
 	}
 	right := subtle.ConstantTimeCompare(s.secret[:], c.Secret[:]) == 1
 	if !right || s.namespace != c.Namespace {
-		return nil, m.fail(CodeDenied, "the secret or the namespace is not that of session %d", c.Session)
+		return nil, m.fail(CodeDenied, "wrong secret or namespace for session %d", c.Session)
 	}
 	// Skip the generation check for a resume, because the new process does not know the current
 	// generation.
@@ -112,13 +115,13 @@ func (m *Machine) authorize(c *Command) (*session, Reply) {
 	return s, Reply{}
 }
 
-// tooLate reports whether the command's deadline has passed.
-func (m *Machine) tooLate(c *Command) bool {
+// pastDeadline reports whether the command's deadline has passed.
+func (m *Machine) pastDeadline(c *Command) bool {
 	return c.NotAfter != 0 && m.now > c.NotAfter
 }
 
 func (m *Machine) deadlineExceeded() Reply {
-	return m.fail(CodeDeadline, "the request's not_after was over when it was to be executed")
+	return m.fail(CodeDeadline, "request deadline (not_after) passed before execution")
 }
 
 // Open is the command to open a session. Command.Secret holds the hash of the session secret.
@@ -141,7 +144,8 @@ func (o *Open) fields(f fields, _ byte) fields {
 // Check validates the request and returns the error text, or "" if it is valid.
 func (o *Open) Check() string {
 	if o.TTL < MinTTL || o.TTL > MaxTTL {
-		return fmt.Sprintf("ttl %v is out of range: %v to %v", time.Duration(o.TTL), time.Duration(MinTTL), time.Duration(MaxTTL))
+		return fmt.Sprintf("invalid ttl %v: must be between %v and %v",
+			time.Duration(o.TTL), time.Duration(MinTTL), time.Duration(MaxTTL))
 	}
 	return cmp.Or(CheckNonce(o.Nonce), CheckText("owner", o.Owner, MaxOwnerBytes), CheckMetadata(o.Metadata))
 }
@@ -166,20 +170,22 @@ func (m *Machine) open(c *Command, hash uint64) Reply {
 		return m.fail(CodeBadRequest, "%s", bad)
 	}
 	if c.Secret == (SecretHash{}) {
-		return m.fail(CodeBadRequest, "a session needs a secret")
+		return m.fail(CodeBadRequest, "session secret is required")
 	}
 	var nonce digest
 	if len(o.Nonce) > 0 {
 		nonce = openDigest(c)
 		if id, ok := m.nonces[nonce]; ok {
-			return m.openedBefore(id, hash)
+			return m.replyToRetriedOpen(id, hash)
 		}
 	}
 	s, rejection := m.newSession(c, o.Owner, o.TTL)
 	if s == nil {
 		return rejection
 	}
-	s.nonce, s.openHash, s.metadata = nonce, hash, o.Metadata
+	s.nonce = nonce
+	s.openHash = hash
+	s.metadata = o.Metadata
 	m.begin(s)
 	return m.sessionReply(s)
 }
@@ -188,18 +194,23 @@ func (m *Machine) open(c *Command, hash uint64) Reply {
 // reply.
 func (m *Machine) newSession(c *Command, owner string, ttl int64) (*session, Reply) {
 	switch {
-	case m.tooLate(c):
+	case m.pastDeadline(c):
 		return nil, m.deadlineExceeded()
 	case m.sessionsIn(c.Namespace) >= MaxSessionsPerNamespace:
-		return nil, m.fail(CodeQuota, "namespace %s has %d sessions", c.Namespace, MaxSessionsPerNamespace)
+		return nil, m.fail(CodeQuota, "quota exceeded: namespace %s has %d sessions",
+			c.Namespace, MaxSessionsPerNamespace)
 	case m.sessions.Len() >= MaxSessions:
-		return nil, m.fail(CodeQuota, "the cluster has %d sessions", MaxSessions)
+		return nil, m.fail(CodeQuota, "quota exceeded: the cluster has %d sessions", MaxSessions)
 	case m.lastSession == math.MaxUint64:
-		return nil, m.fail(CodeInternal, "session IDs are used up")
+		return nil, m.fail(CodeInternal, "session IDs exhausted")
+	}
+	if short := m.sessionShortage(c); short != nil {
+		return nil, m.overQuota(c.Namespace, short)
 	}
 	return &session{
-		stamp: m.stamp, id: m.lastSession + 1, namespace: strings.Clone(c.Namespace), secret: c.Secret, owner: strings.Clone(owner),
-		ttl: ttl, deadline: after(m.now, ttl), renewed: m.now, floor: 1,
+		stamp: m.stamp, id: m.lastSession + 1, namespace: strings.Clone(c.Namespace), secret: c.Secret,
+		owner: strings.Clone(owner),
+		ttl:   ttl, deadline: after(m.now, ttl), renewed: m.now, floor: 1,
 	}, Reply{}
 }
 
@@ -210,14 +221,14 @@ func (m *Machine) begin(s *session) {
 	m.addSession(s)
 }
 
-// openedBefore replies to a retried open. The retry does not renew the session, because its sender
-// may have exited long ago.
-func (m *Machine) openedBefore(id, hash uint64) Reply {
+// replyToRetriedOpen replies to a retried open. The retry does not renew the session, because its
+// sender may have exited long ago.
+func (m *Machine) replyToRetriedOpen(id, hash uint64) Reply {
 	m.totals.duplicates++
 	s, _ := m.sessions.Get(id)
 	switch {
 	case s.openHash != hash:
-		return m.fail(CodeRequestReused, "this nonce opened a session with other values")
+		return m.fail(CodeRequestReused, "nonce was already used to open a session with different parameters")
 	case s.generation != 0:
 		// Another process has since resumed the session. Returning the new generation would let
 		// both processes use it.
@@ -243,6 +254,7 @@ func (m *Machine) addSession(s *session) {
 	m.sessions.Set(s.id, s)
 	s.in = m.space(s.namespace)
 	s.in.sessions++
+	s.in.bytes += sessionCharge(s.owner, s.metadata)
 	m.due.Set(due{at: s.deadline, kind: dueSession, a: s.id})
 	if s.nonce != (digest{}) {
 		m.nonces[s.nonce] = s.id
@@ -257,7 +269,7 @@ func (m *Machine) keepalive(c *Command, _ uint64) Reply {
 	}
 	s = m.edit(s)
 	m.acknowledge(s, c)
-	if m.tooLate(c) {
+	if m.pastDeadline(c) {
 		return m.deadlineExceeded()
 	}
 	m.renew(s)
@@ -317,18 +329,18 @@ func (m *Machine) resume(c *Command, _ uint64) Reply {
 			}
 			m.totals.duplicates++
 			if r.generation != s.generation {
-				return m.fail(CodeSessionExpired, "session %d was resumed by another process since", s.id)
+				return m.fail(CodeSessionExpired, "session %d has since been resumed by another process", s.id)
 			}
 			return m.sessionReply(s)
 		}
 	}
-	if m.tooLate(c) {
+	if m.pastDeadline(c) {
 		return m.deadlineExceeded()
 	}
 	m.ownTickets = m.ticketsOf(s.id, m.ownTickets[:0])
 	defer m.clearOwnTickets()
 	if m.locks.Fence()+uint64(s.holds) > locks.FenceLimit {
-		return m.fail(CodeInternal, "the fence counter is at its end")
+		return m.fail(CodeInternal, "fencing tokens exhausted")
 	}
 	s = m.edit(s)
 	m.acknowledge(s, c)
@@ -365,7 +377,7 @@ func (m *Machine) refence(s *session, t *ticket) {
 			m.due.Delete(due{at: h.Until, kind: dueHold, a: fence})
 			m.scheduleHoldEnd(key, &h)
 		}
-		m.recordTransition(key, ofHold(TransitionRefenced, s.owner, &h, "session resumed"), nil)
+		m.recordTransition(key, holdTransition(TransitionRefenced, s.owner, &h, "session resumed"), nil)
 		if t.lockSet != nil {
 			next.lockSet.fences[i] = h.Fence
 		}
@@ -378,8 +390,16 @@ func (m *Machine) refence(s *session, t *ticket) {
 
 // clockOf returns a session's lease state, without its holds and tickets.
 func (m *Machine) clockOf(s *session) *SessionReply {
-	return &SessionReply{ID: s.id, TTL: s.ttl, Now: m.now, Deadline: s.deadline, Generation: s.generation, Domain: m.domain,
-		HighestSeq: s.highest, EventSeq: s.eventSeq}
+	return &SessionReply{
+		ID:         s.id,
+		TTL:        s.ttl,
+		Now:        m.now,
+		Deadline:   s.deadline,
+		Generation: s.generation,
+		Domain:     m.domain,
+		HighestSeq: s.highest,
+		EventSeq:   s.eventSeq,
+	}
 }
 
 // sessionReply returns a session's current lease state, holds and tickets.
@@ -394,7 +414,14 @@ func (m *Machine) sessionReply(s *session) Reply {
 				if h, ok := m.locks.Hold(key, fence); ok && t.mode != Semaphore {
 					count = h.Entries
 				}
-				r.Holds = append(r.Holds, Hold{Name: keyName(key), Fence: fence, Mode: t.mode, Count: count, Ticket: t.seq, Until: t.until})
+				r.Holds = append(r.Holds, Hold{
+					Name:   keyName(key),
+					Fence:  fence,
+					Mode:   t.mode,
+					Count:  count,
+					Ticket: t.seq,
+					Until:  t.until,
+				})
 			}
 			continue
 		}
@@ -421,7 +448,7 @@ func (m *Machine) close(s *session, c *Command) Reply {
 	released := m.releaseAll(s, m.ownTickets, 0)
 	m.totals.releases += released
 	m.clearOwnTickets()
-	m.settleTouched()
+	m.grantUnblocked()
 	m.removeSession(s)
 	if b := As[*Close](c.Body); b != nil {
 		m.forgetTake(s, b.ForgetNonce)
@@ -439,16 +466,19 @@ func (m *Machine) removeSession(s *session) {
 	}
 	m.ownTickets = m.ticketsOf(s.id, m.ownTickets[:0])
 	for _, t := range m.ownTickets {
-		m.tickets.Delete(t)
+		m.deleteTicket(s, t.seq)
 	}
 	m.clearOwnTickets()
 	m.releaseNumbers(s)
 	m.due.Delete(due{at: s.deadline, kind: dueSession, a: s.id})
 	m.sessions.Delete(s.id)
+	m.recordCrash(s.id)
 	if s.nonce != (digest{}) {
 		delete(m.nonces, s.nonce)
 	}
 	s.in.sessions--
+	s.in.bytes -= sessionCharge(s.owner, s.metadata)
+	s.in.chargeReplies(-s.replies.charge() - s.guestReplies.charge())
 	m.dropIfEmpty(s.in)
 }
 

@@ -17,7 +17,14 @@ func (c *Command) RequestsGuestSeq() bool { return c.Seq == GuestSeq && c.Ack ==
 
 // GuestRequest converts a request for a guest seq into the command that the leader proposes.
 func (c *Command) GuestRequest() Command {
-	return Command{Kind: KindSessionGuest, Namespace: c.Namespace, Session: c.Session, Secret: c.Secret, Generation: c.Generation, Seq: GuestSeq}
+	return Command{
+		Kind:       KindSessionGuest,
+		Namespace:  c.Namespace,
+		Session:    c.Session,
+		Secret:     c.Secret,
+		Generation: c.Generation,
+		Seq:        GuestSeq,
+	}
 }
 
 // allocateGuest allocates the next guest seq. A duplicate request is harmless: it only wastes a
@@ -28,13 +35,15 @@ func (m *Machine) allocateGuest(c *Command, _ uint64) Reply {
 	case s == nil:
 		return rejection
 	case s.floor > GuestSeq-Window || s.guests == math.MaxUint64-GuestSeq:
-		return m.fail(CodeRequestStale, "session %d has no guest seqs: the lowest outstanding seq is %d", s.id, s.floor)
+		return m.fail(CodeRequestStale, "session %d has no guest seqs available; the lowest outstanding seq is %d",
+			s.id, s.floor).withSeq(s.floor)
 	}
 	s = m.edit(s)
 	s.guests++
-	s.guestReplies = s.guestReplies.from(s.guestFloor())
+	s.dropReplies(&s.guestReplies, s.guestFloor())
 	m.forgetEnded(s)
-	return m.fail(CodeWindowFull, "send the command again with the guest seq %d", GuestSeq+s.guests)
+	seq := GuestSeq + s.guests
+	return m.fail(CodeWindowFull, "retry the command with guest seq %d", seq).withSeq(seq)
 }
 
 // isGuest reports whether seq was allocated to a guest.
@@ -67,6 +76,7 @@ func (s *session) cacheOf(seq uint64) *replyCache {
 func (s *session) store(st *storedReply) {
 	cache := s.cacheOf(st.seq)
 	*cache = cache.with(st)
+	s.in.chargeReplies(st.charge())
 }
 
 // use records that the owner has used seq. After a resume, the new owner starts above the highest
@@ -116,14 +126,16 @@ func (l *loader) putGuests(kind byte, f *fields) {
 		return
 	}
 	if kind == recGuests {
-		if s.guests = r.uint(); s.guests == 0 || s.guests > math.MaxUint64-GuestSeq || s.id <= l.host {
+		s.guests = r.uint()
+		if s.guests == 0 || s.guests > math.MaxUint64-GuestSeq || s.id <= l.host {
 			r.fail("invalid guest counter")
 		}
 		l.host = s.id
 		return
 	}
 	st := &storedReply{}
-	if st.fields(f); r.err != nil {
+	st.fields(f)
+	if r.err != nil {
 		return
 	}
 	if s.id < l.replyHost || !s.isGuest(st.seq) || s.guestReplies.place(st.seq) != len(s.guestReplies) {

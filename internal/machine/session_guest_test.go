@@ -14,10 +14,14 @@ import (
 func (p *peer) guestSeq() uint64 {
 	p.r.t.Helper()
 	c := p.withSeq(GuestSeq, Command{})
-	text := p.r.want(p.r.apply(c.GuestRequest()), CodeWindowFull).Detail.Text
+	detail := p.r.want(p.r.apply(c.GuestRequest()), CodeWindowFull).Detail
+	text := detail.Text // released clients parse the text
 	seq, err := strconv.ParseUint(text[strings.LastIndexByte(text, ' ')+1:], 10, 64)
 	if err != nil || seq <= GuestSeq {
 		p.r.t.Fatalf("no guest seq in %q", text)
+	}
+	if detail.Seq != seq {
+		p.r.t.Fatalf("guest request: Detail.Seq = %d, want %d", detail.Seq, seq)
 	}
 	return seq
 }
@@ -93,7 +97,7 @@ func TestSessionGuestsRequireNewFormats(t *testing.T) {
 	p := r.open("a", time.Hour)
 	p.ack = 1
 	c := p.withSeq(GuestSeq, releaseCommand("x", 1))
-	if text := r.want(r.apply(c), CodeWindowFull).Detail.Text; !c.RequestsGuestSeq() || !strings.HasSuffix(text, " 1") || r.m.snapshotVersion() != usualSnapshot {
+	if text := r.want(r.apply(c), CodeWindowFull).Detail.Text; !c.RequestsGuestSeq() || !strings.HasSuffix(text, " 1") || r.m.snapshotVersion() != defaultSnapshotVersion {
 		t.Errorf("in an old entry: %q, snapshot version %d", text, r.m.snapshotVersion())
 	}
 	if _, err := EncodeCommandsAs(OnceVersion-1, []Command{c.GuestRequest()}); !errors.Is(err, ErrVersion) {

@@ -78,7 +78,9 @@ func (s *state) sessionLock(t *ticket, i int) SessionLock {
 	l, group := SessionLock{Name: keyName(key), Mode: t.mode}, "0"
 	if t.holds() {
 		h, _ := s.locks.Hold(key, fence)
-		l.Fence, l.Since, group = fence, h.Since, "1"
+		l.Fence = fence
+		l.Since = h.Since
+		group = "1"
 	} else if w, ok := s.locks.Waiter(key, t.arrival); ok {
 		l.Since = w.Since
 	}

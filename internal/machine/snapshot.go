@@ -20,6 +20,9 @@ import (
 //   - takes, marks, take terms, and the table of recent takes with its nonces
 //   - guest counters and guest replies
 //   - spent nonces by expiry and namespace
+//   - if jobs are enabled: their totals, then job records and canceled grants by key
+//   - if shard records are enabled: a marker, then the groups by key
+//   - quotas by namespace, then the time of their last change
 //   - one end record
 const (
 	recHeader   byte = 1
@@ -53,6 +56,16 @@ const (
 	recSlotSince  byte = 27 // used instead of recSlot if the slot's Since field is set
 
 	recSpent byte = 28
+
+	recJobTotals   byte = 29
+	recJob         byte = 30
+	recCanceledJob byte = 31
+
+	recShardsEnabled byte = 32
+	recShardGroup    byte = 33
+
+	recQuota       byte = 34
+	recQuotaChange byte = 35
 )
 
 // Save streams a snapshot of the view to w, buffering one block at a time. If the view came from
@@ -69,6 +82,12 @@ func (v *View) Save(w io.Writer) error {
 // snapshotVersion returns the lowest snapshot version that can represent the state.
 func (s *state) snapshotVersion() uint16 {
 	switch {
+	case s.quotas.records.Len() > 0:
+		return 10
+	case s.shards.enabled:
+		return 9
+	case s.jobs.enabled:
+		return 8
 	case s.spent.Len() > 0:
 		return 7
 	case s.takes.withTerms > 0 || s.recent.until != 0 || len(s.sessionsWithGuests()) > 0 || s.hasSlotSince():
@@ -78,7 +97,7 @@ func (s *state) snapshotVersion() uint16 {
 	case s.takes.Len() > 0:
 		return 4
 	}
-	return usualSnapshot
+	return defaultSnapshotVersion
 }
 
 // Hash returns a digest of the state; equal states have equal digests. It scans the whole state.
@@ -94,23 +113,23 @@ func (v *View) Hash() (sum [32]byte) {
 
 // recorder passes records to f in order, until f returns false.
 type recorder struct {
-	f    func(rec []byte) bool
-	buf  []byte // reused: a record is valid only until f returns
-	n    uint64
-	over bool
+	f       func(rec []byte) bool
+	buf     []byte // reused: a record is valid only until f returns
+	n       uint64
+	stopped bool
 }
 
 func (r *recorder) begin(kind byte) fields { return fields{b: append(r.buf[:0], kind)} }
 
 // end emits a record and reports whether to continue.
 func (r *recorder) end(rec fields) bool {
-	if r.over {
+	if r.stopped {
 		return false
 	}
 	r.buf = rec.b
 	r.n++
-	r.over = !r.f(rec.b)
-	return !r.over
+	r.stopped = !r.f(rec.b)
+	return !r.stopped
 }
 
 // records passes the state to f one record at a time. The encoding is canonical: equal states
@@ -129,14 +148,15 @@ func (s *state) records(f func(rec []byte) bool) {
 	s.locks.Scan("", func(l *locks.Lock) bool {
 		rec := r.begin(recLock)
 		lockFields(&rec, l)
-		if r.end(rec); l.Waiters > 0 {
+		r.end(rec)
+		if l.Waiters > 0 {
 			s.locks.Queue(l.Key, func(w *locks.Waiter) bool {
 				rec, several := r.begin(recWaiter), w.Keys != nil
 				waiterFields(&rec, w, &several)
 				return r.end(rec)
 			})
 		}
-		return !r.over
+		return !r.stopped
 	})
 	s.gateRecords(r)
 	var buf timelineBuffer
@@ -153,6 +173,9 @@ func (s *state) records(f func(rec []byte) bool) {
 	s.recentRecords(r)
 	s.guestRecords(r)
 	s.spentRecords(r)
+	s.jobRecords(r)
+	s.shardRecords(r)
+	s.quotaRecords(r)
 	end, n := r.begin(recEnd), r.n
 	end.uint(&n)
 	r.end(end)
@@ -180,7 +203,7 @@ func (s *state) sessionRecords(r *recorder, ss *session) bool {
 		t.write(&rec, e)
 		return r.end(rec)
 	})
-	return !r.over
+	return !r.stopped
 }
 
 func (s *state) gateRecords(r *recorder) {
@@ -195,7 +218,7 @@ func (s *state) gateRecords(r *recorder) {
 		rec.uint(&b.Parties)
 		r.end(rec)
 		s.barriers.Parties(b.Key, party)
-		return !r.over
+		return !r.stopped
 	})
 	s.latches.All("", func(l *locks.Latch) bool {
 		rec := r.begin(recLatch)
@@ -204,7 +227,7 @@ func (s *state) gateRecords(r *recorder) {
 		rec.bool(&l.IsSet)
 		r.end(rec)
 		s.latches.Parties(l.Key, party)
-		return !r.over
+		return !r.stopped
 	})
 }
 
@@ -246,7 +269,9 @@ func (s *state) headerFields(f *fields) {
 
 // idHeaderFields encodes or decodes the header fields for ID generation.
 func (s *state) idHeaderFields(f *fields) {
-	v7, renewed, marks := s.seqs.V7(), s.seqs.Renewed(), s.pools.Marks()
+	v7 := s.seqs.V7()
+	renewed := s.seqs.Renewed()
+	marks := s.pools.Marks()
 	f.int(&v7.Next)
 	f.bool(&v7.Exhausted)
 	f.bool(&renewed)

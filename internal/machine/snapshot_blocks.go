@@ -89,7 +89,8 @@ func newBlockReader(r io.Reader) (*blockReader, error) {
 	}
 	v := binary.BigEndian.Uint16(head[len(snapshotMagic):])
 	if v < 1 || v > SnapshotVersion {
-		return nil, fmt.Errorf("%w: unsupported version %d (this binary supports up to %d)", ErrSnapshot, v, SnapshotVersion)
+		return nil, fmt.Errorf("%w: unsupported version %d (this binary supports up to %d)",
+			ErrSnapshot, v, SnapshotVersion)
 	}
 	return &blockReader{r: r, version: byte(v)}, nil
 }

@@ -40,7 +40,8 @@ func (s *session) fields(f *fields) {
 	f.int(&s.renewed)
 	f.uint(&s.generation)
 	n := uint64(len(s.resumes))
-	if f.uint(&n); n > maxResumes && f.reads {
+	f.uint(&n)
+	if n > maxResumes && f.reads {
 		f.r.fail("too many resumes")
 		return
 	}

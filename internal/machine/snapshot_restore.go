@@ -25,6 +25,17 @@ func Restore(r io.Reader) (*Machine, error) {
 	if version == 7 && l.m.spent.Len() == 0 {
 		return nil, fmt.Errorf("%w: version 7 without spent nonces", ErrSnapshot)
 	}
+	if version == 8 && !l.m.jobs.enabled {
+		return nil, fmt.Errorf("%w: version 8 without job totals", ErrSnapshot)
+	}
+	if version == 9 && !l.m.shards.enabled {
+		return nil, fmt.Errorf("%w: version 9 without the marker of shard records", ErrSnapshot)
+	}
+	if version == 10 && l.m.quotas.records.Len() == 0 {
+		return nil, fmt.Errorf("%w: version 10 without quotas", ErrSnapshot)
+	}
+	l.m.resolveQuotas()
+	l.m.recountBytes()
 	if err := l.free(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrSnapshot, err)
 	}
@@ -47,10 +58,14 @@ type loader struct {
 	implicit timelineBuffer
 
 	host, replyHost uint64 // the sessions of the last guest counter and the last guest reply
+	canceledJob     string // lock key of the last canceled grant
 }
 
 // lastKind maps each earlier snapshot version to its highest record kind.
-var lastKind = [SnapshotVersion]byte{1: recEnd, 2: recTimeline, 3: recRectangle, 4: recTake, 5: recMark, 6: recSlotSince}
+var lastKind = [SnapshotVersion]byte{
+	1: recEnd, 2: recTimeline, 3: recRectangle, 4: recTake, 5: recMark, 6: recSlotSince, 7: recSpent, 8: recCanceledJob,
+	9: recShardGroup,
+}
 
 // readRecords calls decode for each record of a snapshot except the end record, and returns the
 // snapshot's version. decode must consume the record.
@@ -179,15 +194,21 @@ func (l *loader) record(kind byte, f *fields) error {
 		return l.putWaiter(f)
 	case recBarrier:
 		key, parties := r.string(), r.uint()
-		if r.key(key); r.err == nil {
-			l.lock, l.isLatch = key, false
+		r.key(key)
+		if r.err == nil {
+			l.lock = key
+			l.isLatch = false
 			m.space(keyNamespace(key)).gates++
 			return m.barriers.PutBarrier(key, parties)
 		}
 	case recLatch:
-		key, count, isSet := r.string(), r.uint(), r.bool()
-		if r.key(key); r.err == nil {
-			l.lock, l.isLatch = key, true
+		key := r.string()
+		count := r.uint()
+		isSet := r.bool()
+		r.key(key)
+		if r.err == nil {
+			l.lock = key
+			l.isLatch = true
 			m.space(keyNamespace(key)).gates++
 			return m.latches.PutLatch(key, count, isSet)
 		}
@@ -207,7 +228,8 @@ func (l *loader) record(kind byte, f *fields) error {
 		return l.putOpen(f)
 	case recRange:
 		var o Origin
-		switch o.rangeFields(f); {
+		o.rangeFields(f)
+		switch {
 		case r.err == nil && (o.Purpose > ForUUID7s || o.Count < 1 || o.Step == 0):
 			r.fail("invalid range in the allocation history")
 		case r.err == nil && m.ranges.Len() == historyRanges:
@@ -229,6 +251,20 @@ func (l *loader) record(kind byte, f *fields) error {
 		l.putGuests(kind, f)
 	case recSpent:
 		l.putSpent(r)
+	case recJobTotals:
+		l.putJobTotals(f)
+	case recJob:
+		l.putJob(f)
+	case recCanceledJob:
+		l.putCanceledJob(r)
+	case recShardsEnabled:
+		l.enableShards(r)
+	case recShardGroup:
+		l.putShardGroup(f)
+	case recQuota:
+		l.putQuota(f)
+	case recQuotaChange:
+		l.putQuotaChange(r)
 	default:
 		r.fail(fmt.Sprintf("unknown record kind %d", kind))
 	}
@@ -239,11 +275,17 @@ func (l *loader) record(kind byte, f *fields) error {
 func (r *reader) ticketHead() (t *ticket, name string, e endedTicket, n uint64) {
 	t = &ticket{seq: r.uint(), hash: r.uint(), state: TicketState(r.byte())}
 	name = r.string()
-	t.fence, t.arrival, t.until, t.reason = r.uint(), r.uint(), r.int(), r.string()
+	t.fence = r.uint()
+	t.arrival = r.uint()
+	t.until = r.int()
+	t.reason = r.string()
 	e = endedTicket{t.seq, r.uint(), r.uint()}
-	t.mode, t.count = Exclusive, 1
+	t.mode = Exclusive
+	t.count = 1
 	if r.version >= 2 {
-		t.kind, t.mode, t.count = ticketKind(r.byte()), Mode(r.byte()), r.uint32()
+		t.kind = ticketKind(r.byte())
+		t.mode = Mode(r.byte())
+		t.count = r.uint32()
 		n = r.count()
 	}
 	return t, name, e, n
@@ -272,7 +314,8 @@ func (l *loader) ticket(r *reader) {
 			t.lockSet.fences = nil
 		}
 	}
-	t.session, t.key = s.id, keyOf(s.namespace, name)
+	t.session = s.id
+	t.key = keyOf(s.namespace, name)
 	if last, ok := l.m.tickets.Max(); ok && !ticketOrder(last, t) {
 		r.fail("tickets are out of order")
 		return
@@ -314,6 +357,9 @@ func (l *loader) putLock(f *fields) error {
 	}
 	if len(holds) > 0 {
 		l.lock = l.sharedKey(l.lock, &holds[0])
+		if holds[0].Live() {
+			m.startAttempt(l.lock, &holds[0])
+		}
 	}
 	for i := range holds {
 		switch h := &holds[i]; {
@@ -330,7 +376,8 @@ func (l *loader) putLock(f *fields) error {
 func (l *loader) putWaiter(f *fields) error {
 	r := &f.r
 	w, several := &locks.Waiter{Key: l.lock, Mode: Exclusive, Permits: 1}, false
-	if waiterFields(f, w, &several); several {
+	waiterFields(f, w, &several)
+	if several {
 		t, ok := l.m.ticket(w.Session, w.Ticket)
 		if !ok || t.lockSet == nil || t.state != TicketQueued {
 			r.fail("multi-lock waiter has no matching queued ticket")
@@ -345,7 +392,9 @@ func (l *loader) putWaiter(f *fields) error {
 }
 
 func (l *loader) timeline(r *reader) {
-	key, freed, last := r.string(), r.uint(), r.uint()
+	key := r.string()
+	freed := r.uint()
+	last := r.uint()
 	r.key(key)
 	n := r.count()
 	if r.err == nil && (n == 0 || n > Transitions || n > last || n < min(last, Transitions)) {
@@ -375,8 +424,9 @@ func (l *loader) timeline(r *reader) {
 	if held {
 		key = l.sharedKey(key, &h)
 	}
-	if ref := (timelineRef{granted: k.Index}); held && h.Live() && freed == 0 && k.Index != 0 &&
-		bytes.Equal(encoded, l.m.readTimeline(key, ref, &l.implicit).encoded) {
+	ref := timelineRef{granted: k.Index}
+	mayBeImplicit := held && h.Live() && freed == 0 && k.Index != 0
+	if mayBeImplicit && bytes.Equal(encoded, l.m.readTimeline(key, ref, &l.implicit).encoded) {
 		l.m.timelines.all.Load(key, ref)
 		return
 	}
@@ -406,7 +456,7 @@ func (l *loader) free() error {
 			return fmt.Errorf("%w: two free locks have the same number %d", errWire, last)
 		}
 		last = s.number
-		l.m.unheld.add(s)
+		l.m.freeTimelines.add(s)
 	}
 	return nil
 }
@@ -435,9 +485,9 @@ func (r *reader) digest() (d digest) {
 // reuse because PutLock copies it.
 func (f *fields) holds(one []locks.Hold) []locks.Hold {
 	r := &f.r
-	const least = 6 // minimum size of a hold
+	const minHoldBytes = 6
 	n := r.uint()
-	if n > uint64(len(r.data)/least) {
+	if n > uint64(len(r.data)/minHoldBytes) {
 		r.fail("length exceeds the remaining data")
 		return nil
 	}

@@ -23,8 +23,10 @@ type Summary struct {
 func (v *View) Summary() Summary {
 	c := v.Counts()
 	return Summary{
-		Index: v.Index(), Term: v.Term(), Fence: v.Fence(), Domain: v.Domain(), Wall: v.Wall(), Stamps: v.s.stamps.Hi, Clock: v.Clock(),
-		Sessions: c.Sessions, Locks: c.LocksHeld, Waiters: c.LockWaiters, Sequences: c.Sequences, Reserved: c.Reserved, Pools: c.Pools,
+		Index: v.Index(), Term: v.Term(), Fence: v.Fence(), Domain: v.Domain(), Wall: v.Wall(), Stamps: v.s.stamps.Hi,
+		Clock:    v.Clock(),
+		Sessions: c.Sessions, Locks: c.LocksHeld, Waiters: c.LockWaiters, Sequences: c.Sequences, Reserved: c.Reserved,
+		Pools: c.Pools,
 	}
 }
 
@@ -136,6 +138,20 @@ func skipRecord(kind byte, f *fields) {
 		for range r.count() {
 			r.digest()
 		}
+	case recJobTotals:
+		new(JobTotals).fields(f)
+	case recJob:
+		r.string() // key
+		new(JobRecord).fields(f)
+	case recCanceledJob:
+		r.string() // key
+	case recShardsEnabled:
+	case recShardGroup:
+		new(groupRecord).fields(f, new(string))
+	case recQuota:
+		quotaFields(f, new(string), new(Amounts))
+	case recQuotaChange:
+		r.int()
 	default:
 		r.fail(fmt.Sprintf("unknown record kind %d", kind))
 	}

@@ -106,7 +106,7 @@ func TestWorkloadCoversAllFeatures(t *testing.T) {
 	codes, kinds, states := map[Code]int{}, map[EventKind]int{}, map[LockState]int{}
 	numbers, takes := map[string]int{}, map[string]int{}
 	var c Counts
-	for seed := range uint64(120) {
+	for seed := range uint64(240) {
 		m := New()
 		w := newWorkload(m, randomPick(seed))
 		for range 300 {
@@ -170,12 +170,12 @@ func TestWorkloadCoversAllFeatures(t *testing.T) {
 			}
 		}
 	}
-	for _, k := range []EventKind{EventGranted, EventLost, EventTimedOut, EventHandOverAsked, EventSessionExpired} {
+	for _, k := range []EventKind{EventGranted, EventLost, EventTimedOut, EventHandOverRequested, EventSessionExpired} {
 		if kinds[k] == 0 {
 			t.Errorf("no event of kind %d", k)
 		}
 	}
-	for s := StateGranted; s <= StateAsked; s++ {
+	for s := StateGranted; s <= StateHandOverRequested; s++ {
 		if states[s] == 0 {
 			t.Errorf("no lock reply in state %d", s)
 		}
@@ -365,14 +365,16 @@ func TestSnapshotInconsistencyIsRejected(t *testing.T) {
 	}
 }
 
-// seal wraps fuzzer-generated records in a snapshot with valid checksums. Only a snapshot with spent
-// nonces may have the latest version.
+// seal wraps fuzzer-generated records in a snapshot with valid checksums. From version 7 on, a
+// snapshot must have the records that its version added.
 func seal(records []byte) []byte {
-	latest := sealAs(SnapshotVersion, records)
-	if _, err := Restore(bytes.NewReader(latest)); err == nil {
-		return latest
+	for version := uint16(SnapshotVersion); version >= 7; version-- {
+		sealed := sealAs(version, records)
+		if _, err := Restore(bytes.NewReader(sealed)); err == nil {
+			return sealed
+		}
 	}
-	return sealAs(SnapshotVersion-1, records)
+	return sealAs(6, records)
 }
 
 func sealAs(version uint16, records []byte) []byte {

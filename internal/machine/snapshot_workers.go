@@ -15,12 +15,13 @@ func (s *state) workerRecords(r *recorder) {
 				kind = recSlotSince
 			}
 			rec := r.begin(kind)
-			if slotFields(&rec, &worker, &l); kind == recSlotSince {
+			slotFields(&rec, &worker, &l)
+			if kind == recSlotSince {
 				rec.int(&l.Since)
 			}
 			return r.end(rec)
 		})
-		return !r.over
+		return !r.stopped
 	})
 	s.rectangles.All(func(o *Origin) bool {
 		rec := r.begin(recRectangle)
@@ -49,15 +50,18 @@ func (l *loader) workers(kind byte, f *fields) error {
 		var key string
 		var q idgen.Pool
 		poolFields(f, &key, &q)
-		if r.key(key); r.err == nil {
+		r.key(key)
+		if r.err == nil {
 			m.space(keyNamespace(key)).pools++
 			return m.pools.PutPool(key, q)
 		}
 	case recSlot, recSlotSince:
 		var worker uint32
 		var s idgen.Slot
-		if slotFields(f, &worker, &s); kind == recSlotSince {
-			if f.int(&s.Since); s.Since == 0 {
+		slotFields(f, &worker, &s)
+		if kind == recSlotSince {
+			f.int(&s.Since)
+			if s.Since == 0 {
 				r.fail("extension flag is set but the extension is empty")
 			}
 		}
@@ -66,7 +70,8 @@ func (l *loader) workers(kind byte, f *fields) error {
 		}
 	case recRectangle:
 		var o Origin
-		if o.rectangleFields(f); r.err == nil && m.rectangles.Len() == historyRectangles {
+		o.rectangleFields(f)
+		if r.err == nil && m.rectangles.Len() == historyRectangles {
 			r.fail("too many worker windows in the allocation history")
 		} else {
 			m.rectangles.Add(o)

@@ -64,7 +64,8 @@ func spentOrder(a, b spentGroup) bool {
 func (g *spentGroup) due() due { return due{at: g.until, kind: dueSpent} }
 
 // spentIndex maps the first half of each spent nonce's ID to the second half. The index has no
-// pointer per nonce for the garbage collector to follow, and shrinks after a burst, unlike a Go map.
+// pointer per nonce for the garbage collector to follow, and shrinks after a burst, unlike a Go
+// map.
 type spentIndex struct {
 	btree.Map[uint64, uint64]
 }
@@ -90,7 +91,7 @@ func (x *spentIndex) add(id digest) bool {
 }
 
 // forgetTake replaces the retained result of a closed session's lock.take with a spent nonce. If
-// there is no room, the result stays, which rejects or answers duplicates equally well.
+// there is no room, the result stays, which rejects or serves duplicates equally well.
 func (m *Machine) forgetTake(s *session, nonce []byte) {
 	if takeID(s.namespace, nonce) != s.take {
 		return
@@ -124,6 +125,7 @@ func (m *Machine) addSpent(in *space, until int64, id digest) bool {
 	g.ids = append(g.ids, id)
 	m.spent.Set(g)
 	in.spent++
+	in.bytes += spentBytes
 	return true
 }
 
@@ -141,6 +143,7 @@ func (m *Machine) expireSpent(at int64) {
 		}
 		in := m.space(g.namespace)
 		in.spent -= len(g.ids)
+		in.bytes -= int64(len(g.ids)) * spentBytes
 		in.remembered--
 		m.dropIfEmpty(in)
 	}
@@ -149,7 +152,7 @@ func (m *Machine) expireSpent(at int64) {
 // spentRecords writes each group as full records, followed by at most one shorter record.
 func (s *state) spentRecords(r *recorder) {
 	s.spent.Scan(func(g spentGroup) bool {
-		for rest := g.ids; len(rest) > 0 && !r.over; {
+		for rest := g.ids; len(rest) > 0 && !r.stopped; {
 			n := min(len(rest), spentPerRecord)
 			rec := r.begin(recSpent)
 			rec.int(&g.until)
@@ -161,7 +164,7 @@ func (s *state) spentRecords(r *recorder) {
 			r.end(rec)
 			rest = rest[n:]
 		}
-		return !r.over
+		return !r.stopped
 	})
 }
 

@@ -156,7 +156,7 @@ func TestSpentNoncesInSnapshots(t *testing.T) {
 	}
 	wantNeeds(ForgetVersion)
 	r.pass(time.Minute).tick()
-	wantNeeds(usualVersion)
+	wantNeeds(defaultCommandVersion)
 }
 
 func TestRestoreRejectsInvalidSpentNonces(t *testing.T) {
@@ -178,7 +178,7 @@ func TestRestoreRejectsInvalidSpentNonces(t *testing.T) {
 		})
 		records = append(records, bytes.Join(spent, nil)...)
 		records = appendUint(append(records, recEnd), uint64(1+len(spent)))
-		_, err := Restore(bytes.NewReader(sealAs(SnapshotVersion, records)))
+		_, err := Restore(bytes.NewReader(sealAs(7, records)))
 		return err
 	}
 	if err := restoreWith(record(until, "a", 2, 1), record(until, "b", 3)); err != nil {

@@ -129,7 +129,8 @@ func (m *Machine) ticket(session, seq uint64) (*ticket, bool) {
 
 // ticketAt returns a lookup key without allocating.
 func (m *Machine) ticketAt(session, seq uint64) *ticket {
-	m.pivot.session, m.pivot.seq = session, seq
+	m.pivot.session = session
+	m.pivot.seq = seq
 	return &m.pivot
 }
 
@@ -158,23 +159,24 @@ func (m *Machine) ticketReply(t *ticket) Reply {
 	case TicketQueued:
 		r.Lock = &LockReply{State: StateQueued}
 		if !t.isGate() {
-			r.Lock.Position, r.Lock.Holders = m.locks.Position(t.key, t.arrival), m.holders(t.key)
+			r.Lock.Position = m.locks.Position(t.key, t.arrival)
+			r.Lock.Holders = m.holders(t.key)
 		}
 	case TicketGranted:
 		r.Lock = &LockReply{State: StateGranted, Fence: t.fence, Until: t.until, Fences: t.fences()}
 	case TicketCancelled:
 		r.Lock = &LockReply{State: StateCancelled}
 	case TicketTimedOut:
-		text := "the wait ended before the lock was free"
+		text := "timed out waiting for lock"
 		switch t.kind {
 		case forBarrier:
-			text = "the wait ended before all parties were at the barrier"
+			text = "timed out waiting for all parties to reach the barrier"
 		case forLatch:
-			text = "the wait ended before the latch was open"
+			text = "timed out waiting for the latch to open"
 		}
 		r = m.fail(CodeWaitTimeout, "%s", text)
 	default:
-		r = m.fail(CodeNotHeld, "the lock was granted and is over: %s", t.reason)
+		r = m.fail(CodeNotHeld, "lock was granted, but is no longer held: %s", t.reason)
 		r.Detail.Fence = t.fence
 	}
 	return r
@@ -196,8 +198,19 @@ func (t *ticket) fences() []NamedFence {
 // a passed barrier or latch. Either bySeq or byEvent is nonzero and determines what acknowledges
 // the end.
 func (m *Machine) endTicket(s *session, t *ticket, end TicketState, reason string, bySeq, byEvent uint64) {
-	m.tickets.Set(&ticket{session: t.session, seq: t.seq, hash: t.hash, state: end, key: t.key, fence: t.fence, reason: reason, kind: t.kind,
-		mode: t.mode, count: t.count})
+	m.tickets.Set(&ticket{
+		session: t.session,
+		seq:     t.seq,
+		hash:    t.hash,
+		state:   end,
+		key:     t.key,
+		fence:   t.fence,
+		reason:  reason,
+		kind:    t.kind,
+		mode:    t.mode,
+		count:   t.count,
+	})
+	s.in.bytes += endedCharge(t.key, reason)
 	if t.state == TicketQueued {
 		m.forgetWait(t)
 		s.removeWaits(t.places())
@@ -243,11 +256,14 @@ func (m *Machine) endHold(s *session, key string, h *locks.Hold, reason string, 
 	rest := &lockSet{}
 	for i, k := range t.lockSet.keys {
 		if k != key {
-			rest.keys, rest.fences = append(rest.keys, k), append(rest.fences, t.lockSet.fences[i])
+			rest.keys = append(rest.keys, k)
+			rest.fences = append(rest.fences, t.lockSet.fences[i])
 		}
 	}
 	next := *t
-	next.lockSet, next.key, next.fence = rest, rest.keys[0], rest.fences[0]
+	next.lockSet = rest
+	next.key = rest.keys[0]
+	next.fence = rest.fences[0]
 	m.tickets.Set(&next)
 	s.holds--
 }
@@ -264,7 +280,7 @@ func (m *Machine) forgetEnded(s *session) {
 	}
 	front := 0
 	for front < len(s.ended) && forget(front) {
-		m.tickets.Delete(m.ticketAt(s.id, s.ended[front].seq))
+		m.deleteTicket(s, s.ended[front].seq)
 		front++
 	}
 	rest := s.ended[front:]
@@ -276,7 +292,7 @@ func (m *Machine) forgetEnded(s *session) {
 		kept := append(make([]endedTicket, 0, len(s.ended)-i), s.ended[front:i]...)
 		for ; i < len(s.ended); i++ {
 			if forget(i) {
-				m.tickets.Delete(m.ticketAt(s.id, s.ended[i].seq))
+				m.deleteTicket(s, s.ended[i].seq)
 			} else {
 				kept = append(kept, s.ended[i])
 			}

@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"encoding/binary"
+
 	"github.com/tidwall/btree"
 
 	"github.com/coordd/coordd/pkg/locks"
@@ -14,15 +16,16 @@ type timeline struct {
 	encoded []byte // length-prefixed transitions, oldest first
 	number  uint64 // number of the last transition
 	slot    *freeSlot
-	length  uint8 // count of encoded transitions
-	shared  bool  // the array may be shared with an older record in a view
+	start   uint32 // offset in encoded of the last Transitions transitions
+	length  uint8  // count of encoded transitions
+	shared  bool   // the array may be shared with an older record in a view
 }
 
 // firstTimeline is a new timeline with inline space for two transitions, because many locks are
 // granted and released once.
 type firstTimeline struct {
 	timeline
-	room [120]byte
+	inline [120]byte
 }
 
 // timelineRef refers to the timeline of a lock. Many locks are granted once and then held. Such a
@@ -52,8 +55,9 @@ func (s *state) readTimeline(key string, ref timelineRef, buf *timelineBuffer) *
 // addGrant appends the transition that granted a lock's first hold. It returns buf for reuse.
 func (s *state) addGrant(t *timeline, key string, index uint64, buf []byte) []byte {
 	h, _ := s.locks.FirstHold(key)
-	k := ofHold(TransitionGranted, s.owner(h.Session), &h, "")
-	k.At, k.Index = h.Since, index
+	k := holdTransition(TransitionGranted, s.owner(h.Session), &h, "")
+	k.At = h.Since
+	k.Index = index
 	return t.add(&k, buf)
 }
 
@@ -66,9 +70,16 @@ func (t *timeline) add(k *Transition, buf []byte) []byte {
 	if t.length == longTimeline {
 		last, to := t.last(Transitions-1), t.encoded[:0]
 		if t.shared {
-			to, t.shared = make([]byte, 0, cap(t.encoded)), false
+			to = make([]byte, 0, cap(t.encoded))
+			t.shared = false
 		}
-		t.encoded, t.length = append(to, last...), Transitions-1
+		t.encoded = append(to, last...)
+		t.length = Transitions - 1
+		t.start = 0
+	}
+	if t.length >= Transitions {
+		size, prefix := binary.Uvarint(t.encoded[t.start:])
+		t.start += uint32(prefix) + uint32(size)
 	}
 	f := fields{b: buf[:0]}
 	k.fields(&f)
@@ -142,10 +153,10 @@ func (v *View) EvictedIndex() uint64 { return v.s.timelines.evicted }
 func (m *Machine) EstimateEvictions() {
 	switch {
 	case m.timelines.all.Len() < MaxFreeTimelines: // below the limit, so nothing was evicted
-	case m.unheld.first == nil:
+	case m.freeTimelines.first == nil:
 		m.timelines.evicted = m.index
 	default: // timelines are evicted in the order of their last transitions
-		oldest, _ := m.timelines.all.Get(m.unheld.first.key)
+		oldest, _ := m.timelines.all.Get(m.freeTimelines.first.key)
 		m.timelines.evicted = oldest.stored.lastIndex()
 	}
 }
@@ -179,7 +190,8 @@ func (l *freeList) remove(s *freeSlot) {
 	} else {
 		s.next.prev = s.prev
 	}
-	s.prev, s.next = nil, nil
+	s.prev = nil
+	s.next = nil
 	l.n--
 }
 
@@ -187,12 +199,19 @@ func (l *freeList) remove(s *freeSlot) {
 // the transition's time, index and number. Nothing is recorded for version 1 entries, because
 // version 1 members do not keep timelines and all members must have the same state.
 func (m *Machine) recordTransition(key string, k Transition, value []byte) {
-	k.At, k.Index = m.now, m.index
+	k.At = m.now
+	k.Index = m.index
 	if m.version >= 2 {
 		k.Number = m.extendTimeline(key, &k)
 	}
 	ns := keyNamespace(key)
-	m.changes = append(m.changes, Change{Namespace: ns, Name: key[len(ns)+1:], Ordinal: uint32(len(m.changes) + 1), Transition: k, Value: value})
+	m.changes = append(m.changes, Change{
+		Namespace:  ns,
+		Name:       key[len(ns)+1:],
+		Ordinal:    uint32(len(m.changes) + 1),
+		Transition: k,
+		Value:      value,
+	})
 }
 
 // extendTimeline appends a transition to its lock's timeline and returns the transition's number.
@@ -205,10 +224,12 @@ func (m *Machine) extendTimeline(key string, k *Transition) uint64 {
 		return 1
 	}
 	t := m.editTimeline(key, ref)
+	charged := t.charge()
 	if t.slot != nil {
 		m.dropSlot(t)
 	}
 	m.transitionBuf = t.add(k, m.transitionBuf)
+	m.charge(keyNamespace(key), t.charge()-charged)
 	return t.number
 }
 
@@ -222,7 +243,7 @@ func (m *Machine) storeTimeline(key string) {
 // dropSlot removes a lock that is no longer free from the free list. The slot is reused unless a
 // view may reference it.
 func (m *Machine) dropSlot(t *timeline) {
-	m.unheld.remove(t.slot)
+	m.freeTimelines.remove(t.slot)
 	if t.slot.stamp == m.stamp {
 		m.spareSlot = t.slot
 	}
@@ -246,7 +267,8 @@ func (m *Machine) editTimeline(key string, ref timelineRef) *timeline {
 		t.stamp = m.stamp
 		m.timelines.all.Set(key, timelineRef{stored: t})
 	}
-	m.lastTimeline, m.lastTimelineKey = t, key
+	m.lastTimeline = t
+	m.lastTimelineKey = key
 	return t
 }
 
@@ -258,7 +280,7 @@ func (m *Machine) copyTimeline(key string, ref timelineRef) *timeline {
 		return &next
 	}
 	first := &firstTimeline{}
-	first.encoded = first.room[:0]
+	first.encoded = first.inline[:0]
 	if ref.granted != 0 {
 		m.transitionBuf = m.addGrant(&first.timeline, key, ref.granted, m.transitionBuf)
 	}
@@ -276,28 +298,47 @@ func (m *Machine) freed(key string) {
 	if t.slot != nil {
 		return
 	}
+	m.charge(keyNamespace(key), -t.charge())
 	m.timelines.freed++
-	if t.slot = m.spareSlot; t.slot == nil {
+	t.slot = m.spareSlot
+	if t.slot == nil {
 		t.slot = &freeSlot{}
 	}
 	m.spareSlot = nil
 	*t.slot = freeSlot{stamp: m.stamp, number: m.timelines.freed, key: key}
-	m.unheld.add(t.slot)
-	if m.unheld.n > MaxFreeTimelines {
-		oldest := m.unheld.first
-		m.unheld.remove(oldest)
+	m.freeTimelines.add(t.slot)
+	if m.freeTimelines.n > MaxFreeTimelines {
+		oldest := m.freeTimelines.first
+		m.freeTimelines.remove(oldest)
 		evicted, _ := m.timelines.all.Delete(oldest.key)
 		m.timelines.evicted = max(m.timelines.evicted, evicted.stored.lastIndex())
 	}
 }
 
-// ofHold builds a transition for a holder.
-func ofHold(kind TransitionKind, owner string, h *locks.Hold, reason string) Transition {
-	return Transition{Kind: kind, Mode: h.Mode, Count: h.Permits, Session: h.Session, Owner: owner, Ticket: h.Ticket, Fence: h.Fence,
-		Until: h.Until, Reason: reason}
+// holdTransition builds a transition for a holder.
+func holdTransition(kind TransitionKind, owner string, h *locks.Hold, reason string) Transition {
+	return Transition{
+		Kind:    kind,
+		Mode:    h.Mode,
+		Count:   h.Permits,
+		Session: h.Session,
+		Owner:   owner,
+		Ticket:  h.Ticket,
+		Fence:   h.Fence,
+		Until:   h.Until,
+		Reason:  reason,
+	}
 }
 
-// ofTicket builds a transition for a queued ticket.
-func ofTicket(kind TransitionKind, s *session, t *ticket, reason string) Transition {
-	return Transition{Kind: kind, Mode: t.mode, Count: uint64(t.count), Session: s.id, Owner: s.owner, Ticket: t.seq, Reason: reason}
+// ticketTransition builds a transition for a queued ticket.
+func ticketTransition(kind TransitionKind, s *session, t *ticket, reason string) Transition {
+	return Transition{
+		Kind:    kind,
+		Mode:    t.mode,
+		Count:   uint64(t.count),
+		Session: s.id,
+		Owner:   s.owner,
+		Ticket:  t.seq,
+		Reason:  reason,
+	}
 }

@@ -13,9 +13,18 @@ const OnceVersion = 7
 // ForgetVersion is the first command version after release 0.3.0.
 const ForgetVersion = 8
 
-// usualVersion is the default version of log entries, used unless a command requires a later one.
-// It keeps the log readable after a rollback to an older binary.
-const usualVersion = 3
+// JobsVersion is the first command version with job records.
+const JobsVersion = 9
+
+// ShardsVersion is the first command version with records of shard groups.
+const ShardsVersion = 10
+
+// QuotasVersion is the first command version with namespace quotas and fence advances.
+const QuotasVersion = 11
+
+// defaultCommandVersion is the default version of log entries, used unless a command requires a
+// later one. It keeps the log readable after a rollback to an older binary.
+const defaultCommandVersion = 3
 
 // SnapshotVersion is the highest snapshot version that this binary writes. It also reads all lower
 // versions. Each version adds:
@@ -27,11 +36,14 @@ const usualVersion = 3
 //  5. marks
 //  6. the state of command version 7
 //  7. spent nonces
-const SnapshotVersion = 7
+//  8. job records
+//  9. records of shard groups
+//  10. namespace quotas
+const SnapshotVersion = 10
 
-// usualSnapshot is the default snapshot version, used unless the state requires a later one. Like
-// usualVersion, it allows rollbacks.
-const usualSnapshot = 3
+// defaultSnapshotVersion is the default snapshot version, used unless the state requires a later
+// one. Like defaultCommandVersion, it allows rollbacks.
+const defaultSnapshotVersion = 3
 
 // versionOf returns the lowest version that supports a command.
 func versionOf(c *Command) byte {
@@ -50,7 +62,7 @@ func versionOf(c *Command) byte {
 func (c *Command) Version() uint32 { return uint32(versionOf(c)) }
 
 // IsNew reports whether the command requires a version above the default entry version.
-func (c *Command) IsNew() bool { return versionOf(c) > usualVersion }
+func (c *Command) IsNew() bool { return versionOf(c) > defaultCommandVersion }
 
 // EntryVersion returns the command version required to apply the data of a log entry.
 func EntryVersion(data []byte) uint32 {
@@ -62,7 +74,10 @@ func EntryVersion(data []byte) uint32 {
 
 // snapshotNeeds maps a snapshot version to the command version that a binary must support to read
 // it.
-var snapshotNeeds = [SnapshotVersion + 1]uint32{1: 1, 2: 2, 3: 3, 4: 5, 5: 6, 6: OnceVersion, 7: ForgetVersion}
+var snapshotNeeds = [SnapshotVersion + 1]uint32{
+	1: 1, 2: 2, 3: 3, 4: 5, 5: 6, 6: OnceVersion, 7: ForgetVersion, 8: JobsVersion, 9: ShardsVersion,
+	10: QuotasVersion,
+}
 
 // SnapshotNeeds returns the command version that a binary must support to restore a snapshot.
 func SnapshotNeeds(r io.Reader) (uint32, error) {
@@ -72,7 +87,7 @@ func SnapshotNeeds(r io.Reader) (uint32, error) {
 		return 0, err
 	}
 	needs := snapshotNeeds[blocks.version]
-	if blocks.version != usualSnapshot {
+	if blocks.version != defaultSnapshotVersion {
 		return needs, nil
 	}
 	// A resize does not add a snapshot record, but older binaries reject a semaphore that is over

@@ -70,8 +70,13 @@ func (m *Machine) View() *View {
 	s.seqs = m.seqs.Copy()
 	s.pools = m.pools.Copy()
 	s.spent = m.spent.Copy()
-	s.takes, s.recent = m.takes.copied(), m.recent.copied()
-	s.marks, s.marksIn = m.marks.Copy(), m.marksIn.Copy()
+	s.takes = m.takes.copied()
+	s.recent = m.recent.copied()
+	s.marks = m.marks.Copy()
+	s.marksIn = m.marksIn.Copy()
+	s.jobs = m.jobs.copied()
+	s.shards = m.shards.copied()
+	s.quotas = m.quotas.copied()
 	m.stamp++ // makes existing session records copy-on-write
 	p.view.s = s
 	return &p.view
@@ -109,9 +114,11 @@ func (v *View) Counts() Counts {
 	return Counts{
 		LocksHeld: uint64(s.locks.Len()), LockWaiters: uint64(s.locks.Waiting()), Holds: uint64(s.locks.Holds()),
 		Barriers: uint64(s.barriers.Len()), Latches: uint64(s.latches.Len()), Sessions: uint64(s.sessions.Len()),
-		Sequences: uint64(s.seqs.Len()), Reserved: uint64(reserved), Pools: uint64(s.pools.Len()), Grants: t.grants, Releases: t.releases, Expirations: t.expiredHolds,
+		Sequences: uint64(s.seqs.Len()), Reserved: uint64(reserved), Pools: uint64(s.pools.Len()), Grants: t.grants,
+		Releases: t.releases, Expirations: t.expiredHolds,
 		SessionsExpired: t.expiredSessions, SessionsOpened: t.sessionsOpened, Timeouts: t.timeouts, Forced: t.forced,
-		IDsAllocated: t.idsAllocated, IDRanges: t.idRanges, Duplicates: t.duplicates, QuotaRejections: t.quotaRejections, Marks: uint64(s.marks.Len()),
+		IDsAllocated: t.idsAllocated, IDRanges: t.idRanges, Duplicates: t.duplicates,
+		QuotaRejections: t.quotaRejections, Marks: uint64(s.marks.Len()),
 	}
 }
 
@@ -127,7 +134,10 @@ func (v *View) Lock(ns, name string) (LockInfo, bool) {
 
 // listing returns up to limit items of a namespace whose names have the prefix and sort after the
 // given name.
-func listing[T, I any](ns, prefix, after string, limit int, ascend func(from string, f func(key string, x T) bool), show func(key string, x T) I) (found []I) {
+func listing[T, I any](
+	ns, prefix, after string, limit int, ascend func(from string, f func(key string, x T) bool),
+	show func(key string, x T) I,
+) (found []I) {
 	begin, skip := keyOf(ns, prefix), keyOf(ns, after)
 	ascend(max(begin, skip), func(key string, x T) bool {
 		if !strings.HasPrefix(key, begin) {
@@ -169,7 +179,8 @@ func (v *View) Sequences(ns, prefix, after string, limit int) []SeqInfo {
 	return v.SearchSequences(ns, prefix, nil, after, limit)
 }
 
-// SearchSequences is like Sequences, but also searches the names. The sequence quota bounds the work.
+// SearchSequences is like Sequences, but also searches the names. The sequence quota bounds the
+// work.
 func (v *View) SearchSequences(ns, prefix string, search *Search, after string, limit int) []SeqInfo {
 	end := ns + "\x01"
 	return listing(ns, prefix, after, limit, func(from string, f func(string, idgen.Sequence) bool) {
@@ -193,16 +204,31 @@ func (v *View) LowestRemainingRatio() float64 {
 }
 
 func (s *state) lockInfo(l *locks.Lock) LockInfo {
-	info := LockInfo{Namespace: keyNamespace(l.Key), Name: keyName(l.Key), Holders: s.holderInfos(l), Waiting: uint64(l.Waiters),
-		Delayed: len(l.Holds) > 0, Limit: l.Limit, InUse: l.InUse, Holds: uint64(len(l.Holds))}
+	info := LockInfo{
+		Namespace: keyNamespace(l.Key),
+		Name:      keyName(l.Key),
+		Holders:   s.holderInfos(l),
+		Waiting:   uint64(l.Waiters),
+		Delayed:   len(l.Holds) > 0,
+		Limit:     l.Limit,
+		InUse:     l.InUse,
+		Holds:     uint64(len(l.Holds)),
+	}
 	for _, h := range l.Holds {
 		info.Delayed = info.Delayed && !h.Live()
 		info.Until = max(info.Until, h.DelayedUntil)
 	}
 	if l.Waiters > 0 {
 		s.locks.Queue(l.Key, func(w *locks.Waiter) bool {
-			info.Queue = append(info.Queue, WaiterInfo{Session: w.Session, Owner: s.owner(w.Session), Ticket: w.Ticket, Mode: w.Mode,
-				Since: w.Since, Count: w.Permits, Names: namesOf(w.Keys)})
+			info.Queue = append(info.Queue, WaiterInfo{
+				Session: w.Session,
+				Owner:   s.owner(w.Session),
+				Ticket:  w.Ticket,
+				Mode:    w.Mode,
+				Since:   w.Since,
+				Count:   w.Permits,
+				Names:   namesOf(w.Keys),
+			})
 			return len(info.Queue) < MaxShownWaiters
 		})
 	}

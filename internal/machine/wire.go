@@ -201,7 +201,8 @@ func (r *reader) stringMap() map[string]string {
 			r.fail("keys are out of order")
 			return nil
 		}
-		m[k], last = v, k
+		m[k] = v
+		last = k
 	}
 	return m
 }

@@ -50,8 +50,13 @@ func (m *Machine) acquireWorker(s *session, c *Command) Reply {
 	if r, ok := m.poolQuota(c.Namespace, key); !ok {
 		return r
 	}
+	if short := m.workerShortage(s.in, key); short != nil {
+		return m.overQuota(s.namespace, short)
+	}
+	charged := m.poolBytes(key)
 	request := idgen.Ask{Workers: a.Workers, Window: a.Window, First: a.First, Holder: s.leaseHolder()}
 	g, err := m.pools.Acquire(key, request, &m.clock, m.moment())
+	s.in.bytes += m.poolBytes(key) - charged
 	if m.pools.Len() > before {
 		m.space(c.Namespace).pools++
 	}
@@ -85,22 +90,42 @@ func (m *Machine) rectangleReply(s *session, c *Command, g idgen.Rectangle, err 
 		return m.reject(err)
 	}
 	if !g.Again {
-		m.rectangles.Add(Origin{Namespace: c.Namespace, Name: c.Name, Index: m.index, Session: s.id, Owner: s.owner, At: m.now, Wall: m.wall,
-			Worker: g.Worker, TsLo: g.Lo, TsHi: g.Hi})
+		m.rectangles.Add(Origin{
+			Namespace: c.Namespace,
+			Name:      c.Name,
+			Index:     m.index,
+			Session:   s.id,
+			Owner:     s.owner,
+			At:        m.now,
+			Wall:      m.wall,
+			Worker:    g.Worker,
+			TsLo:      g.Lo,
+			TsHi:      g.Hi,
+		})
 	}
-	return Reply{Index: m.index, Worker: &WorkerReply{Worker: g.Worker, TsLo: g.Lo, TsHi: g.Hi, Lease: g.Lease, Until: g.Until, Workers: g.Workers}}
+	return Reply{
+		Index: m.index,
+		Worker: &WorkerReply{
+			Worker:  g.Worker,
+			TsLo:    g.Lo,
+			TsHi:    g.Hi,
+			Lease:   g.Lease,
+			Until:   g.Until,
+			Workers: g.Workers,
+		},
+	}
 }
 
 // poolQuota rejects a new pool that would exceed a quota.
 func (m *Machine) poolQuota(ns, key string) (Reply, bool) {
-	if _, there := m.pools.Get(key); there {
+	if _, exists := m.pools.Get(key); exists {
 		return Reply{}, true
 	}
 	if sp, ok := m.spaces[ns]; ok && sp.pools >= MaxPoolsPerNamespace {
-		return m.fail(CodeQuota, "namespace %s has %d worker pools", ns, MaxPoolsPerNamespace), false
+		return m.fail(CodeQuota, "quota exceeded: namespace %s has %d worker pools", ns, MaxPoolsPerNamespace), false
 	}
 	if m.pools.Len() >= MaxPools {
-		return m.fail(CodeQuota, "the cluster has %d worker pools", MaxPools), false
+		return m.fail(CodeQuota, "quota exceeded: the cluster has %d worker pools", MaxPools), false
 	}
 	return Reply{}, true
 }
@@ -117,7 +142,7 @@ func (b *WorkerConfirm) fields(f fields, _ byte) fields {
 }
 
 func (m *Machine) confirmPool(c *Command, _ uint64) Reply {
-	if m.tooLate(c) {
+	if m.pastDeadline(c) {
 		return m.deadlineExceeded()
 	}
 	if r, bad := m.badName(c); bad {

@@ -12,7 +12,7 @@ func (b *AcceptClock) fields(f fields, _ byte) fields {
 }
 
 func (m *Machine) acceptClock(c *Command, _ uint64) Reply {
-	if m.tooLate(c) {
+	if m.pastDeadline(c) {
 		return m.deadlineExceeded()
 	}
 	seen := m.clock
@@ -35,7 +35,7 @@ func (b *TimestampWindow) fields(f fields, _ byte) fields {
 }
 
 func (m *Machine) reserveTimestamps(c *Command, _ uint64) Reply {
-	if m.tooLate(c) {
+	if m.pastDeadline(c) {
 		return m.deadlineExceeded()
 	}
 	if err := m.stamps.Reserve(c.Body.(*TimestampWindow).Hi, &m.clock, m.moment()); err != nil {

@@ -13,7 +13,8 @@ func (b *WorkerLease) trailer(f fields, flags byte) fields   { return hintField(
 
 func hintField(f fields, flags byte, hint *int64) fields {
 	if flags&flagExtended != 0 {
-		if f.int(hint); *hint == 0 {
+		f.int(hint)
+		if *hint == 0 {
 			f.r.fail("extension flag is set but the extension is empty")
 		}
 	}

@@ -15,7 +15,9 @@ func (v *View) Pool(ns, name string) (PoolInfo, bool) {
 // Pools returns the worker pools of a namespace without their slots, selected as in Sequences. Each
 // call scans the slots to count the leased workers.
 func (v *View) Pools(ns, prefix, after string, limit int) []PoolInfo {
-	return listing(ns, prefix, after, limit, v.s.pools.Ascend, func(key string, q idgen.Pool) PoolInfo { return v.s.poolInfo(key, q, false) })
+	return listing(ns, prefix, after, limit, v.s.pools.Ascend, func(key string, q idgen.Pool) PoolInfo {
+		return v.s.poolInfo(key, q, false)
+	})
 }
 
 func (s *state) poolInfo(key string, q idgen.Pool, slots bool) PoolInfo {
@@ -25,8 +27,15 @@ func (s *state) poolInfo(key string, q idgen.Pool, slots bool) PoolInfo {
 			info.Leased++
 		}
 		if slots {
-			info.Slots = append(info.Slots, SlotInfo{Worker: worker, Lease: l.Lease, Floor: l.Floor, Leased: l.Leased(s.now), Session: l.Session,
-				Owner: l.Owner, Until: l.Until})
+			info.Slots = append(info.Slots, SlotInfo{
+				Worker:  worker,
+				Lease:   l.Lease,
+				Floor:   l.Floor,
+				Leased:  l.Leased(s.now),
+				Session: l.Session,
+				Owner:   l.Owner,
+				Until:   l.Until,
+			})
 		}
 		return true
 	})

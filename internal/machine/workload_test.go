@@ -106,6 +106,12 @@ func (w *workload) command() Command {
 }
 
 func (w *workload) fresh() Command {
+	if w.version >= JobsVersion && !w.m.jobs.enabled && w.pick(20) == 0 {
+		return Command{Kind: KindEnableJobs}
+	}
+	if w.version >= QuotasVersion && w.pick(60) == 0 {
+		return w.quotaVerb()
+	}
 	if w.version >= 3 && w.pick(16) == 0 {
 		return w.operatorVerb()
 	}
@@ -229,6 +235,14 @@ func (w *workload) verb(c *Command, s *session) {
 	c.Name = w.name()
 	if w.version >= ForgetVersion && s != nil && s.take != (digest{}) && w.pick(6) == 0 {
 		w.forgetVerb(c, s)
+		return
+	}
+	if w.version >= ShardsVersion && s != nil && w.pick(10) == 0 {
+		w.shardVerb(c, s)
+		return
+	}
+	if w.version >= JobsVersion && s != nil && w.pick(4) == 0 {
+		w.jobVerb(c, s)
 		return
 	}
 	if w.version >= 6 && w.pick(8) == 0 {

@@ -12,7 +12,8 @@ import (
 // Of returns an event that carries a copy of state.
 func Of(state *coorddv1.MemberEvent, kind coorddv1.MemberEvent_Kind, name string) *coorddv1.MemberEvent {
 	e := proto.CloneOf(state)
-	e.Kind, e.Name = kind, name
+	e.Kind = kind
+	e.Name = name
 	return e
 }
 
@@ -28,12 +29,12 @@ func Between(before, now *coorddv1.MemberEvent) (events []*coorddv1.MemberEvent)
 		add(coorddv1.MemberEvent_LEADER, now.Leader)
 	}
 	for _, m := range before.Members {
-		if named(now, m.Name) == nil {
+		if findMember(now, m.Name) == nil {
 			add(coorddv1.MemberEvent_LEFT, m.Name)
 		}
 	}
 	for _, m := range now.Members {
-		old := named(before, m.Name)
+		old := findMember(before, m.Name)
 		switch {
 		case old == nil:
 			add(coorddv1.MemberEvent_JOINED, m.Name)
@@ -56,7 +57,7 @@ func Between(before, now *coorddv1.MemberEvent) (events []*coorddv1.MemberEvent)
 	return events
 }
 
-func named(state *coorddv1.MemberEvent, name string) *coorddv1.Member {
+func findMember(state *coorddv1.MemberEvent, name string) *coorddv1.Member {
 	for _, m := range state.Members {
 		if m.Name == name {
 			return m

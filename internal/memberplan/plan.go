@@ -1,5 +1,5 @@
 // Package memberplan computes the steps that make a cluster's members match a list. It is pure:
-// `coordd member apply` observes the cluster, runs the first step, and plans again.
+// `coordd member apply` and Node.ApplyMembers observe the cluster, run one step, and plan again.
 package memberplan
 
 import (
@@ -97,7 +97,8 @@ var ErrUnsafe = errors.New("unsafe step")
 // unique. Plan assumes that a learner is healthy once promoted, because promotion requires the
 // learner to catch up.
 func Plan(current, desired []Member) ([]Step, error) {
-	current, desired = slices.SortedFunc(slices.Values(current), byName), slices.SortedFunc(slices.Values(desired), byName)
+	current = slices.SortedFunc(slices.Values(current), byName)
+	desired = slices.SortedFunc(slices.Values(desired), byName)
 	if err := checkPossible(current, desired); err != nil {
 		return nil, err
 	}
@@ -124,13 +125,15 @@ func checkPossible(current, desired []Member) error {
 	if !slices.ContainsFunc(desired, func(m Member) bool { return m.Role == Voter }) {
 		return errors.New("no listed member could become leader: give at least one the role voter")
 	}
-	for _, want := range desired {
-		switch m, exists := Find(current, want.Name); {
+	for _, target := range desired {
+		switch m, exists := Find(current, target.Name); {
 		case !exists:
-		case !strings.EqualFold(m.Address, want.Address):
-			return fmt.Errorf("member %s is at %s, but is listed at %s: correct the list, or restart the node at the new address first", m.Name, m.Address, want.Address)
-		case want.Role == Learner && m.Role != Learner:
-			return fmt.Errorf("member %s is a %s and cannot become a learner: remove it, then add it again with an empty data directory", m.Name, m.Role)
+		case !strings.EqualFold(m.Address, target.Address):
+			return fmt.Errorf("member %s is at %s, but is listed at %s: correct the list, "+
+				"or restart the node at the new address first", m.Name, m.Address, target.Address)
+		case target.Role == Learner && m.Role != Learner:
+			return fmt.Errorf("member %s is a %s and cannot become a learner: remove it, "+
+				"then add it again with an empty data directory", m.Name, m.Role)
 		}
 	}
 	return nil
@@ -145,34 +148,37 @@ func next(current, desired []Member) (step Step, ok bool, err error) {
 		}
 	}
 	// All learners are added before the first promotion waits, so their nodes can start in any order.
-	for _, want := range desired {
-		if _, exists := Find(current, want.Name); exists {
+	for _, target := range desired {
+		if _, exists := Find(current, target.Name); exists {
 			continue
 		}
-		if i := slices.IndexFunc(current, func(m Member) bool { return strings.EqualFold(m.Address, want.Address) }); i >= 0 {
-			return step, false, fmt.Errorf("cannot add %s at %s: member %s is running at that address; stop or remove it first", want.Name, want.Address, current[i].Name)
+		sameAddress := func(m Member) bool { return strings.EqualFold(m.Address, target.Address) }
+		if i := slices.IndexFunc(current, sameAddress); i >= 0 {
+			return step, false, fmt.Errorf(
+				"cannot add %s at %s: member %s is running at that address; stop or remove it first",
+				target.Name, target.Address, current[i].Name)
 		}
-		return Step{Add, want.Name, want.Address}, true, nil
+		return Step{Add, target.Name, target.Address}, true, nil
 	}
-	for _, want := range desired {
-		switch m, _ := Find(current, want.Name); {
-		case m.Role == Learner && want.Role != Learner:
+	for _, target := range desired {
+		switch m, _ := Find(current, target.Name); {
+		case m.Role == Learner && target.Role != Learner:
 			return Step{Promote, m.Name, m.Address}, true, nil
-		case m.Role == Standby && want.Role == Voter:
+		case m.Role == Standby && target.Role == Voter:
 			return Step{StandbyOff, m.Name, m.Address}, true, nil
 		}
 	}
 	// A leader that removes itself forces an election, and its response may be lost.
 	for _, m := range current {
-		if want, _ := Find(desired, m.Name); m.Leader && want.Role != Voter {
+		if target, _ := Find(desired, m.Name); m.Leader && target.Role != Voter {
 			return transfer(current, desired, m.Name)
 		}
 	}
 	for _, m := range current {
-		switch want, listed := Find(desired, m.Name); {
+		switch target, listed := Find(desired, m.Name); {
 		case !listed:
 			return Step{Remove, m.Name, m.Address}, true, nil
-		case m.Role == Voter && want.Role == Standby:
+		case m.Role == Voter && target.Role == Standby:
 			return Step{StandbyOn, m.Name, m.Address}, true, nil
 		}
 	}
@@ -181,12 +187,13 @@ func next(current, desired []Member) (step Step, ok bool, err error) {
 
 // transfer returns the step that moves the leadership to a member that may keep it.
 func transfer(current, desired []Member, leader string) (step Step, ok bool, err error) {
-	for _, want := range desired {
-		if m, _ := Find(current, want.Name); want.Role == Voter && m.Healthy {
+	for _, target := range desired {
+		if m, _ := Find(current, target.Name); target.Role == Voter && m.Healthy {
 			return Step{Transfer, m.Name, m.Address}, true, nil
 		}
 	}
-	return step, false, fmt.Errorf("%w: no listed voter is healthy enough to take over from leader %s; start one first", ErrUnsafe, leader)
+	return step, false, fmt.Errorf(
+		"%w: no listed voter is healthy enough to take over from leader %s; start one first", ErrUnsafe, leader)
 }
 
 // after returns the members after a step.
@@ -199,7 +206,8 @@ func after(members []Member, s Step) (out []Member) {
 		case s.Action == Remove:
 			continue
 		case s.Action == Promote:
-			m.Role, m.Healthy = Voter, true
+			m.Role = Voter
+			m.Healthy = true
 		case s.Action == StandbyOn:
 			m.Role = Standby
 		case s.Action == StandbyOff:
@@ -223,13 +231,15 @@ func checkQuorum(members []Member, s Step) error {
 		if m.Role == Learner {
 			continue
 		}
-		if voters++; !m.Healthy {
+		voters++
+		if !m.Healthy {
 			unhealthy = append(unhealthy, m.Name)
 		}
 	}
 	healthy, quorum := voters-len(unhealthy), voters/2+1
 	if healthy < quorum {
-		return fmt.Errorf("%w: %q would lose the quorum, with %d of %d voters healthy and %d required; start or replace %s first",
+		return fmt.Errorf(
+			"%w: %q would lose the quorum, with %d of %d voters healthy and %d required; start or replace %s first",
 			ErrUnsafe, s, healthy, voters, quorum, strings.Join(unhealthy, ", "))
 	}
 	return nil

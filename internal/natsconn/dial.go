@@ -65,51 +65,68 @@ type Diagnoser struct {
 	seen    *DialError // result of the last probe
 }
 
-// Final returns the cause if the failure is permanent, or nil if a retry may succeed.
-func (j *Diagnoser) Final(ctx context.Context, err error) *DialError {
+// PermanentCause returns the cause if the failure is permanent, or nil if a retry may succeed.
+func (d *Diagnoser) PermanentCause(ctx context.Context, err error) *DialError {
 	kind := kindOf(err)
-	if len(j.URLs) == 1 && kind.permanent() {
-		return &DialError{[]Fault{{j.URLs[0], kind, err}}}
+	if len(d.URLs) == 1 && kind.permanent() {
+		return &DialError{[]Fault{{d.URLs[0], kind, err}}}
 	}
 	// With several servers, err may describe only the last one, so probe them all. After a timeout,
 	// read only the greeting, to avoid adding load to a slow server.
-	hidden := len(j.URLs) > 1 && (kind == Absent || kind.permanent())
-	if !hidden && kind != Silent || time.Now().Before(j.next) || ctx.Err() != nil {
+	hidden := len(d.URLs) > 1 && (kind == Absent || kind.permanent())
+	if !hidden && kind != Silent || time.Now().Before(d.next) || ctx.Err() != nil {
 		return nil
 	}
 	if hidden {
-		j.seen = probe(ctx, j.URLs, j.Options)
+		d.seen = probe(ctx, d.URLs, d.Options)
+		d.seen.keepRejection(err)
 	} else {
-		j.seen = diagnoseAll(ctx, j.URLs, err)
+		d.seen = diagnoseAll(ctx, d.URLs, err)
 	}
-	j.next = time.Now().Add(probeInterval)
+	d.next = time.Now().Add(probeInterval)
 	// The server is an overloaded NATS server, so probe it less often.
-	if j.seen != nil && j.seen.Kind() == Busy {
-		j.next = time.Now().Add(busyInterval)
+	if d.seen != nil && d.seen.Kind() == Busy {
+		d.next = time.Now().Add(busyInterval)
 	}
-	if j.seen == nil || !j.seen.permanent() {
+	if d.seen == nil || !d.seen.permanent() {
 		return nil
 	}
-	return j.seen
+	return d.seen
 }
 
-// Why returns the cause of the last failure, once the caller stops retrying. It does not probe if
+// keepRejection replaces the timeouts of an inconclusive probe with err, if err rejects the login or
+// the server's CA. A handshake on a slow link or a busy host takes longer than probeTimeout.
+func (e *DialError) keepRejection(err error) {
+	kind := kindOf(err)
+	if e == nil || e.permanent() || kind != Denied && kind != Untrusted {
+		return
+	}
+	for i, f := range e.Faults {
+		if f.Kind == Busy || f.Kind == Silent {
+			e.Faults[i] = Fault{f.URL, kind, err}
+		}
+	}
+}
+
+// Cause returns the cause of the last failure, once the caller stops retrying. It does not probe if
 // ctx is canceled.
-func (j *Diagnoser) Why(ctx context.Context, err error) *DialError {
+func (d *Diagnoser) Cause(ctx context.Context, err error) *DialError {
 	kind := kindOf(err)
 	var e *DialError
 	switch {
-	case ctx.Err() != nil, time.Now().Before(j.next.Add(probeInterval)): // the last probe is recent
-		e = j.seen
-	case len(j.URLs) > 1:
-		e = probe(ctx, j.URLs, j.Options)
+	case ctx.Err() != nil, time.Now().Before(d.next.Add(probeInterval)): // the last probe is recent
+		e = d.seen
+	case len(d.URLs) > 1:
+		e = probe(ctx, d.URLs, d.Options)
 	case kind == Silent:
-		e = diagnoseAll(ctx, j.URLs, err)
+		e = diagnoseAll(ctx, d.URLs, err)
 	}
 	if e != nil {
 		return e
 	}
-	return forEachServer(j.URLs, func(string) error { return err }, func(url string, err error) Fault { return Fault{url, kind, err} })
+	return forEachServer(d.URLs, func(string) error { return err }, func(url string, err error) Fault {
+		return Fault{url, kind, err}
+	})
 }
 
 // probe connects to all servers concurrently and returns their faults, or nil if any server is
@@ -117,8 +134,10 @@ func (j *Diagnoser) Why(ctx context.Context, err error) *DialError {
 func probe(ctx context.Context, urls []string, options []nats.Option) *DialError {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	quiet := append(append([]nats.Option{}, options...), nats.Timeout(probeTimeout), nats.NoReconnect(), nats.RetryOnFailedConnect(false),
-		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), nats.ClosedHandler(nil), nats.DisconnectErrHandler(nil), nats.ConnectHandler(nil))
+	quiet := append(append([]nats.Option{}, options...), nats.Timeout(probeTimeout), nats.NoReconnect(),
+		nats.RetryOnFailedConnect(false),
+		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), nats.ClosedHandler(nil),
+		nats.DisconnectErrHandler(nil), nats.ConnectHandler(nil))
 	return forEachServer(urls, func(url string) error {
 		nc, err := dialOnce(ctx, url, quiet)
 		if err == nil {
@@ -130,16 +149,20 @@ func probe(ctx context.Context, urls []string, options []nats.Option) *DialError
 
 // diagnoseAll reads the greeting of each server after a connection attempt timed out.
 func diagnoseAll(ctx context.Context, urls []string, err error) *DialError {
-	return forEachServer(urls, func(string) error { return err }, func(url string, err error) Fault { return diagnose(ctx, url, err) })
+	return forEachServer(urls, func(string) error { return err }, func(url string, err error) Fault {
+		return diagnose(ctx, url, err)
+	})
 }
 
 // forEachServer tries all servers concurrently. It returns their faults, most severe first, or nil
 // if any attempt succeeds.
-func forEachServer(urls []string, try func(url string) error, explain func(url string, err error) Fault) *DialError {
+func forEachServer(
+	urls []string, attempt func(url string) error, explain func(url string, err error) Fault,
+) *DialError {
 	faults := make(chan Fault, len(urls))
 	for _, url := range urls {
 		go func() {
-			if err := try(url); err != nil {
+			if err := attempt(url); err != nil {
 				faults <- explain(url, err)
 				return
 			}

@@ -52,7 +52,8 @@ func kindOf(err error) Kind {
 	var network *net.OpError
 	text := strings.ToLower(err.Error())
 	switch {
-	case errors.Is(err, nats.ErrAuthorization), errors.Is(err, nats.ErrAuthExpired), errors.Is(err, nats.ErrAuthRevoked), errors.Is(err, nats.ErrAccountAuthExpired):
+	case errors.Is(err, nats.ErrAuthorization), errors.Is(err, nats.ErrAuthExpired),
+		errors.Is(err, nats.ErrAuthRevoked), errors.Is(err, nats.ErrAccountAuthExpired):
 		return Denied
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
 		return Closed
@@ -70,9 +71,11 @@ func kindOf(err error) Kind {
 		return NotNATS
 	case errors.Is(err, nats.ErrNoServers), errors.Is(err, syscall.ECONNREFUSED):
 		return Absent
-	case strings.Contains(text, "authentication timeout"), strings.Contains(text, "expected 'pong', got 'ping'"), strings.Contains(text, "maximum connections exceeded"):
+	case strings.Contains(text, "authentication timeout"), strings.Contains(text, "expected 'pong', got 'ping'"),
+		strings.Contains(text, "maximum connections exceeded"):
 		return Busy
-	case errors.Is(err, nats.ErrTimeout), errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, nats.ErrTimeout), errors.Is(err, os.ErrDeadlineExceeded),
+		errors.Is(err, context.DeadlineExceeded):
 		return Silent
 	case errors.As(err, &network), errors.Is(err, nats.ErrStaleConnection):
 		return Other
@@ -102,7 +105,8 @@ func diagnose(ctx context.Context, server string, err error) Fault {
 	case bytes.HasPrefix(greeting, []byte("INFO")):
 		f.Kind = Busy
 	case len(greeting) > 0:
-		f.Kind, f.Err = NotNATS, errNotNATS
+		f.Kind = NotNATS
+		f.Err = errNotNATS
 	}
 	return f
 }
@@ -153,7 +157,9 @@ func newDialError(urls []string, found map[string]Fault) *DialError {
 // permanent reports whether a retry cannot succeed: every fault is permanent, or a reachable server
 // requires different client settings.
 func (e *DialError) permanent() bool {
-	return e.Faults[0].Kind >= Unusable || !slices.ContainsFunc(e.Faults, func(f Fault) bool { return !f.Kind.permanent() })
+	return e.Faults[0].Kind >= Unusable || !slices.ContainsFunc(e.Faults, func(f Fault) bool {
+		return !f.Kind.permanent()
+	})
 }
 
 // Kind returns the most severe kind of fault.
@@ -177,13 +183,13 @@ func (e *DialError) Groups() (groups []Fault) {
 func (e *DialError) Error() string {
 	var parts []string
 	for _, g := range e.Groups() {
-		parts = append(parts, g.URL+": "+g.Why())
+		parts = append(parts, g.URL+": "+g.Describe())
 	}
 	return strings.Join(parts, "; ")
 }
 
-// Why describes the fault and its likely cause.
-func (f *Fault) Why() string {
+// Describe returns the fault and its likely cause.
+func (f *Fault) Describe() string {
 	switch f.Kind {
 	case Absent:
 		return "connection refused; is coordd running at this address?"
@@ -197,9 +203,11 @@ func (f *Fault) Why() string {
 	case NotNATS:
 		return "not a NATS server; is this the wrong port, such as a node's --http-listen?"
 	case Silent:
-		return "timed out waiting for a NATS greeting; is the node hung, or is this the wrong port, such as a node's --http-listen?"
+		return "timed out waiting for a NATS greeting; is the node hung, or is this the wrong port, " +
+			"such as a node's --http-listen?"
 	case Busy:
-		return fmt.Sprintf("timed out waiting for the NATS server to accept the connection; is it hung or overloaded? (%v)", f.Err)
+		return fmt.Sprintf(
+			"timed out waiting for the NATS server to accept the connection; is it hung or overloaded? (%v)", f.Err)
 	}
 	return f.Err.Error()
 }

@@ -47,11 +47,11 @@ func TestDialReportsEveryServer(t *testing.T) {
 				if err == nil {
 					t.Fatalf("%v: connected", urls)
 				}
-				final := j.Final(t.Context(), err)
+				final := j.PermanentCause(t.Context(), err)
 				if len(urls) > 1 && (final != nil) != tc.final {
 					t.Errorf("%v: another try: %v", urls, final)
 				}
-				why := j.Why(t.Context(), err)
+				why := j.Cause(t.Context(), err)
 				if why.Kind() != tc.kind || tc.err != nil && !errors.Is(why, tc.err) {
 					t.Errorf("%v: kind %d, want %d: %v", urls, why.Kind(), tc.kind, why)
 				}
@@ -67,7 +67,7 @@ func TestDialRetriesIfOneServerIsUsable(t *testing.T) {
 	t.Parallel()
 	urls := []string{server(t, respondWith("-ERR 'Authorization Violation'\r\n")), server(t, respondWith("PONG\r\n"))}
 	j := Diagnoser{URLs: urls}
-	if why := j.Final(t.Context(), nats.ErrAuthorization); why != nil {
+	if why := j.PermanentCause(t.Context(), nats.ErrAuthorization); why != nil {
 		t.Errorf("got a permanent error, want a retry: %v", why)
 	}
 }

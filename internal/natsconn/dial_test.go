@@ -82,10 +82,10 @@ func TestDialRetriesOnlyTransientErrors(t *testing.T) {
 		{nats.ErrStaleConnection, Other, false, "stale connection"},
 	} {
 		j := Diagnoser{URLs: []string{"nats://ann:secret@n1:4222"}}
-		if final := j.Final(t.Context(), tc.err); (final != nil) != tc.final {
-			t.Errorf("%v: Final returned %v, want final = %v", tc.err, final, tc.final)
+		if final := j.PermanentCause(t.Context(), tc.err); (final != nil) != tc.final {
+			t.Errorf("%v: PermanentCause returned %v, want final = %v", tc.err, final, tc.final)
 		}
-		why := j.Why(t.Context(), tc.err)
+		why := j.Cause(t.Context(), tc.err)
 		if why.Kind() != tc.kind || !errors.Is(why, tc.err) || !strings.Contains(why.Error(), tc.says) || strings.Contains(why.Error(), "secret") {
 			t.Errorf("%v: got kind %d and %q, want kind %d and %q without the password", tc.err, why.Kind(), why, tc.kind, tc.says)
 		}

@@ -102,9 +102,9 @@ func (d *Dialer) Dial(network, address string) (conn net.Conn, err error) {
 // resolve returns at least one address, or an error.
 func (d *Dialer) resolve(host string, timeout time.Duration) ([]netip.Addr, error) {
 	if timeout == 0 {
-		return d.hosts.ResolveOrRecall(context.Background(), host, nats.DefaultTimeout/slowLookupShare)
+		return d.hosts.ResolveOrCached(context.Background(), host, nats.DefaultTimeout/slowLookupShare)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return d.hosts.ResolveOrRecall(ctx, host, timeout/slowLookupShare)
+	return d.hosts.ResolveOrCached(ctx, host, timeout/slowLookupShare)
 }

@@ -10,7 +10,8 @@ import (
 func SplitList(text string) []string {
 	var items []string
 	for item := range strings.FieldsFuncSeq(text, isSeparator) {
-		if item = strings.Trim(item, `"'`); item != "" {
+		item = strings.Trim(item, `"'`)
+		if item != "" {
 			items = append(items, item)
 		}
 	}

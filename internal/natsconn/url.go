@@ -24,7 +24,8 @@ func ParseURLs(text string) ([]string, error) {
 	for i, u := range urls[1:] {
 		// This item is the remainder of a password that contains a comma, not another server.
 		if !strings.Contains(u, "://") && strings.Contains(u, "@") && userInfo(u) != userInfo(urls[i]) {
-			return nil, fmt.Errorf("%q %w, %%2C for a comma; if this is a list, prefix each URL with nats://", Redact(text), ErrUser)
+			return nil, fmt.Errorf("%q %w, %%2C for a comma; if this is a list, prefix each URL with nats://",
+				Redact(text), ErrUser)
 		}
 	}
 	for i, u := range urls {
@@ -49,20 +50,21 @@ func userInfo(text string) string {
 
 // ErrUser reports a user name or password that must be percent-encoded. It replaces the errors of
 // url.Parse, which quote parts of the credentials.
-var ErrUser = errors.New("has special characters in the user name or password: percent-encode them, as in %7B for {, %40 for @, %2F for /")
+var ErrUser = errors.New(
+	"has special characters in the user name or password: percent-encode them, as in %7B for {, %40 for @, %2F for /")
 
-// CheckURL validates a URL that must have one of the given schemes. like is an example URL for
+// CheckURL validates a URL that must have one of the given schemes. example is a valid URL for
 // error messages. Errors never include a password. They also omit a non-numeric port, which may be
 // the password of a URL without a host.
-func CheckURL(text, like string, schemes ...string) error {
+func CheckURL(text, example string, schemes ...string) error {
 	scheme, rest, _ := strings.Cut(text, "://")
 	host := rest[len(userInfo(text)):]
 	if end := strings.IndexAny(host, "/?#"); end >= 0 {
 		host = host[:end]
 	}
 	shown := Redact(text)
-	not := func(why string) error {
-		return fmt.Errorf("invalid URL %q (expected a URL like %s): %s", shown, like, why)
+	invalid := func(reason string) error {
+		return fmt.Errorf("invalid URL %q (expected a URL like %s): %s", shown, example, reason)
 	}
 	server, err := url.Parse("//" + host)
 	name, port, _ := strings.Cut(host, ":")
@@ -74,17 +76,18 @@ func CheckURL(text, like string, schemes ...string) error {
 	case strings.ContainsAny(host, ";|"):
 		return fmt.Errorf("invalid URL %q: separate URLs with commas or spaces, not ; or |", shown)
 	case IsBareIPv6(host):
-		return fmt.Errorf("invalid URL %q: enclose an IPv6 address in brackets, as in %s://[ADDRESS]%s", shown, scheme, like[strings.LastIndexByte(like, ':'):])
+		return fmt.Errorf("invalid URL %q: enclose an IPv6 address in brackets, as in %s://[ADDRESS]%s",
+			shown, scheme, example[strings.LastIndexByte(example, ':'):])
 	case !slices.Contains(schemes, strings.ToLower(scheme)):
-		return not("scheme must be one of " + strings.Join(schemes, ", "))
+		return invalid("scheme must be one of " + strings.Join(schemes, ", "))
 	case noPort:
-		return not("invalid port")
+		return invalid("invalid port")
 	case err != nil:
-		return not("invalid host or port")
+		return invalid("invalid host or port")
 	case server.Hostname() == "":
-		return not("missing host")
+		return invalid("missing host")
 	case IsBrokenIP(server.Hostname()):
-		return not(server.Hostname() + " is not a valid IP address")
+		return invalid(server.Hostname() + " is not a valid IP address")
 	case server.Port() == "0":
 		return fmt.Errorf("invalid URL %q: cannot connect to port 0", shown)
 	}

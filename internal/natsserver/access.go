@@ -52,11 +52,13 @@ type User struct {
 	Password string // plaintext or bcrypt hash
 	NKey     string // public key
 
+	CertificateNames []string // from certlogin.ParseName; replaces Password
+
 	Publish, Subscribe []string // allowed subjects, with wildcards; Subscribe must not be empty
 
-	Home   string     // default namespace; empty means "default"
-	Inside bool       // in-process only; Password is not used
-	Reads  ReadAccess // a summary of Publish
+	DefaultNamespace string     // empty means "default"
+	InProcessOnly    bool       // Password is not used
+	Reads            ReadAccess // a summary of Publish
 }
 
 // ReadAccess describes the namespaces that a user may read.
@@ -65,7 +67,8 @@ type ReadAccess struct {
 	SomeNames  bool     // the user may read only certain names
 }
 
-var errAccessKind = errors.New("nats server: changing the authentication mode, operator or node account requires a restart")
+var errAccessKind = errors.New(
+	"nats server: changing the authentication mode, operator or node account requires a restart")
 
 // newSecret generates the password of NodeUser, which changes on every start.
 func newSecret() string { return rand.Text() }
@@ -79,7 +82,8 @@ func (a *Access) apply(opts *server.Options, secret string) error {
 				return fmt.Errorf("nats server: account %s: %w", key, err)
 			}
 		}
-		opts.TrustedOperators, opts.AccountResolver = []*jwt.OperatorClaims{a.Operator}, accounts
+		opts.TrustedOperators = []*jwt.OperatorClaims{a.Operator}
+		opts.AccountResolver = accounts
 		return nil
 	}
 	inside := map[string]struct{}{jwt.ConnectionTypeInProcess: {}}
@@ -89,19 +93,38 @@ func (a *Access) apply(opts *server.Options, secret string) error {
 	opts.AuthTimeout = authTimeout.Seconds()
 	for _, u := range a.Users {
 		if len(u.Subscribe) == 0 {
-			return fmt.Errorf("nats server: user %s%s has no subscribe permissions, which NATS would treat as unrestricted", u.Name, u.NKey)
+			return fmt.Errorf(
+				"nats server: user %s%s has no subscribe permissions, which NATS would treat as unrestricted",
+				u.Name, u.NKey)
 		}
-		may := &server.Permissions{Publish: &server.SubjectPermission{Allow: append([]string{}, u.Publish...)},
+		permissions := &server.Permissions{Publish: &server.SubjectPermission{Allow: append([]string{}, u.Publish...)},
 			Subscribe: &server.SubjectPermission{Allow: u.Subscribe}}
-		if u.Inside {
-			opts.Users = append(opts.Users, &server.User{Username: u.Name, Password: secret, Permissions: may, AllowedConnectionTypes: inside})
+		// logins.Check also admits a certificate user from the network, but never by password.
+		if u.InProcessOnly || len(u.CertificateNames) > 0 {
+			opts.Users = append(opts.Users, &server.User{
+				Username:               u.Name,
+				Password:               secret,
+				Permissions:            permissions,
+				AllowedConnectionTypes: inside,
+			})
 		} else if u.NKey != "" {
-			opts.Nkeys = append(opts.Nkeys, &server.NkeyUser{Nkey: u.NKey, Permissions: may})
+			opts.Nkeys = append(opts.Nkeys, &server.NkeyUser{Nkey: u.NKey, Permissions: permissions})
 		} else {
-			opts.Users = append(opts.Users, &server.User{Username: u.Name, Password: u.Password, Permissions: may})
+			opts.Users = append(opts.Users, &server.User{
+				Username:    u.Name,
+				Password:    u.Password,
+				Permissions: permissions,
+			})
 		}
 	}
 	return nil
+}
+
+// Access returns the users or the operator in force, or nil. The caller must not modify the result.
+func (s *Server) Access() *Access {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.cfg.Access
 }
 
 // SetAccess replaces the users, or the operator's accounts. Clients that are still authorized stay
@@ -110,8 +133,10 @@ func (s *Server) SetAccess(a *Access) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old := s.cfg.Access
-	if old == nil || a == nil || (old.Operator == nil) != (a.Operator == nil) ||
-		a.Operator != nil && (a.Operator.Subject != old.Operator.Subject || a.NodeAccount != old.NodeAccount) {
+	if old == nil || a == nil || (old.Operator == nil) != (a.Operator == nil) {
+		return errAccessKind
+	}
+	if a.Operator != nil && (a.Operator.Subject != old.Operator.Subject || a.NodeAccount != old.NodeAccount) {
 		return errAccessKind
 	}
 	next := s.opts.Clone()
@@ -122,12 +147,13 @@ func (s *Server) SetAccess(a *Access) error {
 		next.TrustedOperators = s.opts.TrustedOperators
 	}
 	keep := next.Clone()
-	s.logins.set(next)
+	s.logins.set(next, a)
 	if err := s.reloadOptions(next); err != nil {
-		s.logins.set(s.opts)
+		s.logins.set(s.opts, old)
 		return fmt.Errorf("nats server: failed to reload users: %w", err)
 	}
-	s.cfg.Access, s.opts = a, keep
+	s.cfg.Access = a
+	s.opts = keep
 	return nil
 }
 
@@ -168,14 +194,14 @@ func (s *Server) ConnectAs(user, password, inner string, opts ...nats.Option) (*
 	return s.logIn(append(own, opts...))
 }
 
-// Home returns a user's default namespace, or "" for the global default.
-func (s *Server) Home(user string) string {
+// DefaultNamespace returns a user's default namespace, or "" for the global default.
+func (s *Server) DefaultNamespace(user string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if a := s.cfg.Access; a != nil {
 		for _, u := range a.Users {
 			if u.Name == user && user != "" {
-				return u.Home
+				return u.DefaultNamespace
 			}
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // Observer receives the events of a node's NATS connection, for metrics. Its methods must not
@@ -31,9 +32,9 @@ type ConnOptions struct {
 	Name     string       // connection name in NATS monitoring
 	Logger   hclog.Logger // optional
 	Observer Observer     // optional
-	// Unwanted reports whether to drop an incoming message, given its reply subject. It is
+	// ShouldDrop reports whether to drop an incoming message, given its reply subject. It is
 	// optional, must be fast, and applies only to Connect.
-	Unwanted func(reply []byte) bool
+	ShouldDrop func(reply []byte) bool
 	// HandshakeFailed is called when an attempt to connect fails because of TLS. It is optional, and
 	// applies only to Dial.
 	HandshakeFailed func()
@@ -44,14 +45,14 @@ type ConnOptions struct {
 
 // Connect opens the node's in-process connection to the embedded server.
 func (s *Server) Connect(o ConnOptions) (*nats.Conn, error) {
-	if o.Unwanted != nil {
-		return s.connect(filteredServer{s.srv, o.Unwanted}, o)
+	if o.ShouldDrop != nil {
+		return s.connect(filteredServer{s.srv, o.ShouldDrop}, o)
 	}
 	return s.connect(s.srv, o)
 }
 
 func (s *Server) connect(provider nats.InProcessConnProvider, o ConnOptions) (*nats.Conn, error) {
-	opts := append(o.natsOptions(), nats.InProcessServer(lazyDeadlines{provider}), nats.Timeout(ownTimeout))
+	opts := append(o.natsOptions(), nats.InProcessServer(lazyDeadlines{provider}), nats.Timeout(embeddedTimeout))
 	opts = append(opts, s.nodeOptions()...)
 	opts = append(opts, o.Options...)
 	nc, err := s.logIn(opts)
@@ -136,8 +137,8 @@ func (o ConnOptions) connected(nc *nats.Conn) {
 
 func (o ConnOptions) natsOptions() []nats.Option {
 	log := o.logger()
-	var loud limiter
-	var unpublished sync.Once
+	var logLimit limiter
+	var unpublished, unverified sync.Once
 	var failed atomic.Value // error text of the last failed attempt
 	return []nats.Option{
 		nats.Name(o.Name),
@@ -187,15 +188,26 @@ func (o ConnOptions) natsOptions() []nats.Option {
 			if errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), subjects.Members+`"`) {
 				// This permission is optional, because watchers also poll.
 				unpublished.Do(func() {
-					log.Info("membership events will be delayed by a few seconds: the node's NATS user lacks permission to publish them; see docs/security.md", "error", err)
+					log.Info("membership events will be delayed by a few seconds: "+
+						"the node's NATS user lacks permission to publish them; see docs/security.md", "error", err)
+				})
+				return
+			}
+			if errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), verb.UserPrefix) {
+				// This permission is optional, because clients fall back to the operator subjects.
+				unverified.Do(func() {
+					log.Info("the audit log cannot verify users: "+
+						"the node's NATS user may not subscribe to the user subjects; see docs/audit.md", "error", err)
 				})
 				return
 			}
 			if errors.Is(err, nats.ErrPermissionViolation) {
-				loud.log(log.Error, "NATS permission denied: grant the node's user the permissions listed in docs/security.md", "error", err)
+				logLimit.log(log.Error,
+					"NATS permission denied: grant the node's user the permissions listed in docs/security.md",
+					"error", err)
 				return
 			}
-			loud.log(log.Warn, "NATS error", "subject", subject, "error", err)
+			logLimit.log(log.Warn, "NATS error", "subject", subject, "error", err)
 		}),
 	}
 }

@@ -13,17 +13,17 @@ import (
 // so a flood would otherwise queue up between the two and delay all other requests.
 type ingressFilter struct {
 	net.Conn
-	unwanted func(reply []byte) bool // called for each message with a reply subject
+	shouldDrop func(reply []byte) bool // called for each message with a reply subject
 
-	line []byte // incomplete control line
-	left int    // remaining payload bytes, including CRLF
-	drop bool   // drop the current message
+	line      []byte // incomplete control line
+	remaining int    // remaining payload bytes, including CRLF
+	drop      bool   // drop the current message
 }
 
 // filteredServer creates in-process connections with an ingressFilter.
 type filteredServer struct {
 	*server.Server
-	unwanted func(reply []byte) bool
+	shouldDrop func(reply []byte) bool
 }
 
 // InProcessConn implements nats.InProcessConnProvider.
@@ -32,7 +32,7 @@ func (s filteredServer) InProcessConn() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &ingressFilter{Conn: conn, unwanted: s.unwanted}, nil
+	return &ingressFilter{Conn: conn, shouldDrop: s.shouldDrop}, nil
 }
 
 // Read implements net.Conn.
@@ -45,7 +45,8 @@ func (s *ingressFilter) Read(b []byte) (int, error) {
 		}
 		s.line = s.line[:0]
 		n, err := s.Conn.Read(b[k:])
-		if n = s.filter(b[:k+n]); n > 0 || err != nil {
+		n = s.filter(b[:k+n])
+		if n > 0 || err != nil {
 			return n, err
 		}
 	}
@@ -54,9 +55,9 @@ func (s *ingressFilter) Read(b []byte) (int, error) {
 // filter compacts the wanted bytes to the front of b and returns their length.
 func (s *ingressFilter) filter(b []byte) (n int) {
 	for rest := b; len(rest) > 0; {
-		size := min(s.left, len(rest))
-		if s.left > 0 {
-			s.left -= size
+		size := min(s.remaining, len(rest))
+		if s.remaining > 0 {
+			s.remaining -= size
 		} else {
 			size = bytes.IndexByte(rest, '\n') + 1
 			if size == 0 {
@@ -64,8 +65,8 @@ func (s *ingressFilter) filter(b []byte) (n int) {
 				return n
 			}
 			var reply []byte
-			reply, s.left = firstLine(rest[:size])
-			s.drop = reply != nil && s.unwanted(reply)
+			reply, s.remaining = firstLine(rest[:size])
+			s.drop = reply != nil && s.shouldDrop(reply)
 		}
 		if !s.drop {
 			n += copy(b[n:], rest[:size])

@@ -49,7 +49,7 @@ func TestIngressFilterDropsWholeMessages(t *testing.T) {
 		}
 	}
 	for _, size := range []int{1, 2, 3, 7, 16, 61, 1000, 32 << 10, 1 << 20} {
-		s := &ingressFilter{Conn: &chunkReader{rest: []byte(all), size: size}, unwanted: func(reply []byte) bool { return string(reply) == flood }}
+		s := &ingressFilter{Conn: &chunkReader{rest: []byte(all), size: size}, shouldDrop: func(reply []byte) bool { return string(reply) == flood }}
 		var got bytes.Buffer
 		if _, err := io.CopyBuffer(struct{ io.Writer }{&got}, struct{ io.Reader }{s}, make([]byte, 4<<10)); err != nil {
 			t.Fatal(err)

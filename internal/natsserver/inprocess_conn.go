@@ -24,23 +24,24 @@ func (g loginConnProvider) InProcessConn() (net.Conn, error) {
 // deadlock. The second write is therefore asynchronous.
 type loginConn struct {
 	net.Conn
-	writes int
-	second chan struct{} // closed when the second write completes
+	writes          int
+	secondWriteDone chan struct{} // closed when the second write completes
 }
 
 // Write implements net.Conn.
 func (g *loginConn) Write(b []byte) (int, error) {
-	switch g.writes++; g.writes {
+	g.writes++
+	switch g.writes {
 	case 2:
 		ping := bytes.Clone(b)
-		g.second = make(chan struct{})
+		g.secondWriteDone = make(chan struct{})
 		go func() { // exits when the connection closes
-			defer close(g.second)
+			defer close(g.secondWriteDone)
 			_, _ = g.Conn.Write(ping) // on error, the next write fails too
 		}()
 		return len(b), nil
 	case 3:
-		<-g.second
+		<-g.secondWriteDone
 	}
 	return g.Conn.Write(b)
 }

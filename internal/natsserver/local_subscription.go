@@ -33,7 +33,9 @@ func (s *Server) KeepLocal(root string) (undo func() error, err error) {
 func (s *Server) setRoutePermissions(local ...string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.reload("failed to set route permissions", func(next *server.Options) { next.Cluster.Permissions = routePermissions(local...) })
+	return s.reload("failed to set route permissions", func(next *server.Options) {
+		next.Cluster.Permissions = routePermissions(local...)
+	})
 }
 
 // routePermissions hides subscriptions to the given subjects from the other servers. It always

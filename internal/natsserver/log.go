@@ -45,14 +45,16 @@ func (l *limiter) allow(now time.Time) (ok bool, suppressed int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now.Sub(l.since) >= lineWindow {
-		l.since, l.lines = now, 0
+		l.since = now
+		l.lines = 0
 	}
 	if l.lines >= linesPerWindow {
 		l.suppressed++
 		return false, 0
 	}
 	l.lines++
-	suppressed, l.suppressed = l.suppressed, 0
+	suppressed = l.suppressed
+	l.suppressed = 0
 	return true, suppressed
 }
 
@@ -100,19 +102,33 @@ const msgSlowRead = "Readloop processing time"
 // triggers.
 const msgPlainPasswords = "Plaintext passwords detected, use nkeys or bcrypt"
 
+// msgSystemSubscription is logged for each subscription in the system account of a node that runs
+// 0.3.0 or earlier. This server has no system account.
+const msgSystemSubscription = `Unknown account "$SYS" for remote subject`
+
 func (l *logBridge) Errorf(format string, v ...any) {
 	msg := fmt.Sprintf(format, v...)
-	if strings.Contains(msg, msgRouteRejectedByPeer) || strings.Contains(msg, " - rid:") && strings.Contains(msg, msgRouteRejected) {
-		l.limiter.log(l.out.Info, "route rejected: a server does not know its cluster ID yet, or belongs to another cluster; retrying", "nats", msg)
+	if strings.Contains(msg, msgRouteRejectedByPeer) ||
+		strings.Contains(msg, " - rid:") && strings.Contains(msg, msgRouteRejected) {
+		l.limiter.log(l.out.Info,
+			"route rejected: a server does not know its cluster ID yet, or belongs to another cluster; retrying",
+			"nats", msg)
 		return
 	}
 	if m := handshakeError.FindStringSubmatch(msg); m != nil {
 		l.reportHandshake(msg, m[1] != "", m[2])
 		return
 	}
+	if strings.Contains(msg, msgSystemSubscription) {
+		l.out.Debug("ignored a system subscription of an older node", "nats", msg)
+		return
+	}
 	if strings.Contains(msg, msgStatusDenied) {
 		l.out.Debug("denied a status request from a client that found no leader", "nats", msg)
 		return
+	}
+	if strings.HasPrefix(msg, "pipe - ") && strings.Contains(msg, "authentication error") {
+		return // the gateway records the failed login, with the caller's address
 	}
 	if strings.Contains(msg, " Violation - ") || strings.Contains(msg, "authentication error") {
 		l.limiter.log(l.out.Warn, "client authentication or authorization failed", "nats", msg)
@@ -163,7 +179,8 @@ func (l *deduplicator) seenRecently(text string, now time.Time) bool {
 	if text == l.text && now.Sub(l.at) < time.Minute {
 		return true
 	}
-	l.text, l.at = text, now
+	l.text = text
+	l.at = now
 	return false
 }
 

@@ -102,3 +102,15 @@ func TestLogCountsHandshakeFailuresButNotProbes(t *testing.T) {
 		}
 	}
 }
+
+func TestLogOmitsSystemSubscriptionsOfOlderNodes(t *testing.T) {
+	t.Parallel()
+	for account, want := range map[string]bool{"$SYS": false, "other": true} {
+		var out strings.Builder
+		b := newLogBridge(hclog.New(&hclog.LoggerOptions{Output: &out}))
+		b.Errorf("127.0.0.1:1 - rid:7 - Unknown account %q for remote subject %q", account, "a.b")
+		if got := out.Len() > 0; got != want {
+			t.Errorf("subscription in account %s: logged is %t, want %t", account, got, want)
+		}
+	}
+}

@@ -13,6 +13,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nkeys"
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/coordd/coordd/internal/certlogin"
 )
 
 // logins authenticates clients. It replaces nats-server's own check, which runs bcrypt for every
@@ -28,10 +30,15 @@ type logins struct {
 	// delay their renewals. The gateway already limits failed HTTP logins.
 	inProcess chan struct{}
 
-	mu       sync.RWMutex
-	users    map[string]login            // by name or public NKey
-	accepted map[string]passwordDigest   // correct password by user name
-	rejected map[passwordDigest]struct{} // recent wrong passwords, because clients retry
+	trust     func() *certlogin.Trust // nil without TLS
+	deadlines *sync.Map               // certificate expiry by connection ID
+	log       *logBridge
+
+	mu         sync.RWMutex
+	users      map[string]login            // by name or public NKey
+	userByName map[string]string           // user by certificate name
+	accepted   map[string]passwordDigest   // correct password by user name
+	rejected   map[passwordDigest]struct{} // recent wrong passwords, because clients retry
 }
 
 // passwordDigest identifies a (bcrypt hash, password) pair.
@@ -42,30 +49,45 @@ type passwordDigest [sha256.Size]byte
 const maxCachedFailures = 10_000
 
 type login struct {
-	server.User        // Username is empty for an NKey user
-	inside      bool   // in-process connections only
-	nkey        string // public key
+	server.User   // Username is empty for an NKey user
+	inProcessOnly bool
+	certificate   bool   // network clients log in with a certificate
+	nkey          string // public key
 }
 
 func newLogins() *logins {
 	key := make([]byte, sha256.Size)
 	_, _ = rand.Read(key) // crypto/rand.Read never fails
-	return &logins{key: key, accepted: make(map[string]passwordDigest), rejected: make(map[passwordDigest]struct{}),
-		slot: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), inProcess: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/4))}
+	return &logins{
+		key:       key,
+		deadlines: new(sync.Map),
+		accepted:  make(map[string]passwordDigest),
+		rejected:  make(map[passwordDigest]struct{}),
+		slot:      make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
+		inProcess: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/4)),
+	}
 }
 
-// set replaces the users with those in opts.
-func (l *logins) set(opts *server.Options) {
+// set replaces the users with those in opts, to which a has been applied.
+func (l *logins) set(opts *server.Options, a *Access) {
 	users := make(map[string]login)
 	for _, u := range opts.Users {
-		users[u.Username] = login{User: *u, inside: u.AllowedConnectionTypes != nil}
+		users[u.Username] = login{User: *u, inProcessOnly: u.AllowedConnectionTypes != nil}
 	}
 	for _, u := range opts.Nkeys {
 		users[u.Nkey] = login{User: server.User{Permissions: u.Permissions}, nkey: u.Nkey}
 	}
+	userByName := make(map[string]string)
+	for _, u := range a.Users {
+		for _, name := range u.CertificateNames {
+			userByName[name] = u.Name
+			users[u.Name] = login{User: users[u.Name].User, certificate: true}
+		}
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.users = users
+	l.userByName = userByName
 	maps.DeleteFunc(l.accepted, func(name string, _ passwordDigest) bool { _, known := users[name]; return !known })
 }
 
@@ -85,8 +107,13 @@ func (l *logins) Check(c server.ClientAuthentication) bool {
 		inProcess, slot = true, l.inProcess
 	}
 	switch {
-	case !known, u.inside && !inProcess:
+	case !known, u.inProcessOnly && !inProcess:
 		return false
+	case u.certificate && !inProcess: // in process, the password is the process secret
+		if err := l.checkCertificate(c, &u.User); err != nil {
+			l.log.limiter.log(l.log.out.Warn, "certificate login failed", "user", name, "error", err)
+			return false
+		}
 	case u.nkey != "":
 		if !signed(u.nkey, c.GetNonce(), o.Sig) {
 			return false
@@ -116,19 +143,19 @@ func (l *logins) matches(u *server.User, password string, slot chan struct{}) bo
 	mac := hmac.New(sha256.New, l.key)
 	_, _ = mac.Write([]byte(u.Password + "\x00" + password)) // hash writes never fail
 	p := passwordDigest(mac.Sum(nil))
-	if fits, known := l.compared(u.Username, p); known {
-		return fits
+	if valid, known := l.cachedResult(u.Username, p); known {
+		return valid
 	}
 	slot <- struct{}{}
 	defer func() { <-slot }()
 	// Another call cached the result while this one waited.
-	if fits, known := l.compared(u.Username, p); known {
-		return fits
+	if valid, known := l.cachedResult(u.Username, p); known {
+		return valid
 	}
-	fits := bcrypt.CompareHashAndPassword([]byte(u.Password), []byte(password)) == nil
+	valid := bcrypt.CompareHashAndPassword([]byte(u.Password), []byte(password)) == nil
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if fits {
+	if valid {
 		l.accepted[u.Username] = p
 		return true
 	}
@@ -139,11 +166,11 @@ func (l *logins) matches(u *server.User, password string, slot chan struct{}) bo
 	return false
 }
 
-func (l *logins) compared(name string, p passwordDigest) (fits, known bool) {
+func (l *logins) cachedResult(name string, p passwordDigest) (valid, known bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	right, fits := l.accepted[name]
-	fits = fits && hmac.Equal(right[:], p[:])
+	accepted, valid := l.accepted[name]
+	valid = valid && hmac.Equal(accepted[:], p[:])
 	_, wrong := l.rejected[p]
-	return fits, fits || wrong
+	return valid, valid || wrong
 }

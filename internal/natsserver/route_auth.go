@@ -16,10 +16,10 @@ const routeUser = "coordd"
 
 // routeAuth accepts routes only from servers of the same cluster.
 type routeAuth struct {
-	id      atomic.Pointer[string]
-	tls     atomic.Pointer[tls.Config] // its VerifyConnection rechecks existing routes; nil without TLS
-	founder bool
-	early   sync.Map // server ID → cluster ID, for routes accepted before SetCluster
+	id           atomic.Pointer[string]
+	tls          atomic.Pointer[tls.Config] // its VerifyConnection rechecks existing routes; nil without TLS
+	mayBootstrap bool
+	earlyRoutes  sync.Map // server ID → cluster ID, for routes accepted before SetCluster
 }
 
 func (g *routeAuth) cluster() string {
@@ -33,15 +33,17 @@ func (g *routeAuth) cluster() string {
 // routes, so that the members that list it can reach it. A founder, which may bootstrap a different
 // cluster, rejects all routes until it knows the ID. Rejected servers retry within a second.
 func (g *routeAuth) Check(c server.ClientAuthentication) bool {
-	if cfg, state := g.tls.Load(), c.GetTLSConnectionState(); cfg != nil && state != nil && cfg.VerifyConnection(*state) != nil {
+	cfg := g.tls.Load()
+	state := c.GetTLSConnectionState()
+	if cfg != nil && state != nil && cfg.VerifyConnection(*state) != nil {
 		return false // the peer is no longer a member
 	}
-	ours, theirs := g.cluster(), c.GetOpts()
-	if ours == "" {
-		g.early.Store(theirs.Name, theirs.Password) // a route's name is its server ID
-		return !g.founder
+	clusterID, peerOpts := g.cluster(), c.GetOpts()
+	if clusterID == "" {
+		g.earlyRoutes.Store(peerOpts.Name, peerOpts.Password) // a route's name is its server ID
+		return !g.mayBootstrap
 	}
-	return theirs.Username == routeUser && theirs.Password == ours
+	return peerOpts.Username == routeUser && peerOpts.Password == clusterID
 }
 
 // SetCluster sets the cluster ID of a server with Config.Identified, which enables its routes. It
@@ -56,16 +58,16 @@ func (s *Server) SetCluster(id string) error {
 	if err := s.setRoutesLocked(s.cfg.Routes); err != nil {
 		return err
 	}
-	var strangers []string
-	s.routeAuth.early.Range(func(server, cluster any) bool {
+	var unknownPeers []string
+	s.routeAuth.earlyRoutes.Range(func(server, cluster any) bool {
 		if cluster != id && cluster != "" {
-			strangers = append(strangers, server.(string))
+			unknownPeers = append(unknownPeers, server.(string))
 		}
 		return true
 	})
-	s.routeAuth.early.Clear()
-	if len(strangers) > 0 {
-		s.endRoutesTo(strangers, 50*time.Millisecond)
+	s.routeAuth.earlyRoutes.Clear()
+	if len(unknownPeers) > 0 {
+		s.endRoutesTo(unknownPeers, 50*time.Millisecond)
 	}
 	return nil
 }
@@ -74,24 +76,26 @@ func (s *Server) SetCluster(id string) error {
 // It rechecks with exponential backoff for about half a minute, because a reload reauthenticates
 // only established inbound routes. A reload misses newly accepted routes. It also misses routes
 // that both servers dialed, which nats-server merges into one outbound route.
-func (s *Server) endRoutesTo(strangers []string, after time.Duration) {
+func (s *Server) endRoutesTo(unknownPeers []string, after time.Duration) {
 	time.AfterFunc(after, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if !s.srv.Running() || after > 15*time.Second {
 			return
 		}
-		if s.hasRouteTo(strangers) {
+		if s.hasRouteTo(unknownPeers) {
 			all := s.cfg.Routes
 			if err := errors.Join(s.setRoutesLocked(nil), s.setRoutesLocked(all)); err != nil {
 				s.log.Errorf("failed to close routes to another cluster: %v", err)
 			}
 		}
-		s.endRoutesTo(strangers, 2*after)
+		s.endRoutesTo(unknownPeers, 2*after)
 	})
 }
 
 func (s *Server) hasRouteTo(servers []string) bool {
 	rz, err := s.srv.Routez(nil)
-	return err == nil && slices.ContainsFunc(rz.Routes, func(r *server.RouteInfo) bool { return slices.Contains(servers, r.RemoteID) })
+	return err == nil && slices.ContainsFunc(rz.Routes, func(r *server.RouteInfo) bool {
+		return slices.Contains(servers, r.RemoteID)
+	})
 }

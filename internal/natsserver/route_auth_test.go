@@ -26,7 +26,7 @@ func TestRoutesRequireSameCluster(t *testing.T) {
 	var all []*Server
 	var addrs []string
 	for _, name := range []string{"n1", "n2", "other", "founder", "blank"} {
-		s := start(t, Config{Name: name, RouteListen: "127.0.0.1:0", Routes: slices.Clone(addrs), Identified: true, Founder: name == "founder"})
+		s := start(t, Config{Name: name, RouteListen: "127.0.0.1:0", Routes: slices.Clone(addrs), Identified: true, MayBootstrap: name == "founder"})
 		all, addrs = append(all, s), append(addrs, s.RouteAddr())
 	}
 	one, two, other, founder, blank := all[0], all[1], all[2], all[3], all[4]

@@ -11,7 +11,8 @@ const routeTLSSeconds = 5
 
 // secureRoutes sets the TLS configuration of routes in opts and in routeAuth. nil disables TLS.
 func (s *Server) secureRoutes(opts *server.Options, cfg *tls.Config) {
-	opts.Cluster.TLSConfig, opts.Cluster.TLSTimeout = cfg, routeTLSSeconds
+	opts.Cluster.TLSConfig = cfg
+	opts.Cluster.TLSTimeout = routeTLSSeconds
 	s.routeAuth.tls.Store(cfg)
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/certlogin"
 	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/internal/verb"
 )
@@ -35,9 +36,9 @@ const (
 	idlePingInterval = 15 * time.Second
 	// dialTimeout is the timeout for a connection attempt to an external server.
 	dialTimeout = 2 * time.Second
-	// ownTimeout limits waits for the embedded server. It is long because the server is slow only
+	// embeddedTimeout limits waits for the embedded server. It is long because the server is slow only
 	// when the whole process is slow, and that should not cause startup to fail.
-	ownTimeout = time.Minute
+	embeddedTimeout = time.Minute
 	// writeTimeout is the write timeout for a node's connection.
 	writeTimeout = 2 * time.Second
 	// readyPoll is the polling interval of Ready; nats-server has no notification for routes.
@@ -66,14 +67,15 @@ type Config struct {
 	RouteAdvert string   // host:port advertised to other servers; default: RouteListen
 	Routes      []string // host:port of the other servers; this server's address is skipped
 	// Identified restricts routes to one cluster ID. The server dials routes only after SetCluster.
-	// It accepts routes with the same ID and, unless Founder is set, any route before SetCluster.
+	// It accepts routes with the same ID and, unless MayBootstrap is set, any route before
+	// SetCluster.
 	// Without this check, bootstrapping a new cluster with the same name at an old member's address
 	// would merge the two NATS clusters, and two leaders would respond to the same requests. The
 	// check separates clusters; it is not a security measure.
 	Identified bool
-	// Founder indicates that the node may bootstrap a cluster on its own. The server then accepts
+	// MayBootstrap indicates that the node may bootstrap a cluster on its own. The server then accepts
 	// no routes until it knows its cluster ID.
-	Founder bool
+	MayBootstrap bool
 
 	ClientTLS       *tls.Config // nil disables TLS
 	ClientPlaintext bool        // with ClientTLS, also accept plaintext clients
@@ -85,6 +87,9 @@ type Config struct {
 	HandshakeFailed func(kind string)
 
 	Access *Access // nil disables authentication
+	// Trust returns the current CAs of client certificates. Certificate users require Trust, and Trust
+	// requires ClientTLS.
+	Trust func() *certlogin.Trust
 
 	StopTimeout time.Duration // how long Stop may take to disconnect clients; default: 500 ms
 
@@ -99,9 +104,9 @@ type Server struct {
 
 	routeAuth routeAuth
 
-	secret string // password of NodeUser
-	logins *logins
-	home   *server.Account
+	secret      string // password of NodeUser
+	logins      *logins
+	nodeAccount *server.Account
 
 	mu   sync.Mutex
 	opts *server.Options // last options passed to the server; cloned before each change
@@ -122,8 +127,18 @@ func Start(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, routeAuth: routeAuth{founder: cfg.Founder}, secret: newSecret(), logins: newLogins(), stopped: make(chan struct{})}
+	s := &Server{
+		cfg:       cfg,
+		routeAuth: routeAuth{mayBootstrap: cfg.MayBootstrap},
+		secret:    newSecret(),
+		logins:    newLogins(),
+		stopped:   make(chan struct{}),
+	}
 	s.secureRoutes(opts, cfg.RouteTLS)
+	if cfg.Trust != nil {
+		s.logins.trust = cfg.Trust
+		s.requestCertificates(opts)
+	}
 	if cfg.Access != nil {
 		if err := cfg.Access.apply(opts, s.secret); err != nil {
 			return nil, err
@@ -150,10 +165,13 @@ func Start(cfg Config) (*Server, error) {
 	if cfg.Access != nil && cfg.Access.Operator == nil {
 		// Set this after NewServer. Otherwise the server would register no users, and on every
 		// reload would treat each client as having moved to another account.
-		s.logins.set(opts)
+		s.logins.set(opts, cfg.Access)
 		opts.CustomClientAuthentication = s.logins
 	}
-	s.srv, s.log, s.opts = srv, newLogBridge(cfg.Logger), opts.Clone()
+	s.srv = srv
+	s.log = newLogBridge(cfg.Logger)
+	s.logins.log = s.log
+	s.opts = opts.Clone()
 	s.log.handshakeFailed = cfg.HandshakeFailed
 	srv.SetLoggerV2(s.log, s.log.debug, false, false)
 	srv.Start()
@@ -162,7 +180,7 @@ func Start(cfg Config) (*Server, error) {
 		srv.WaitForShutdown()
 		return nil, err
 	}
-	s.home = s.account()
+	s.nodeAccount = s.account()
 	s.opts.TrustedKeys = nil // derived from the operator; a reload must not set both
 	// A reload must specify the ports that were actually bound.
 	if a, ok := srv.Addr().(*net.TCPAddr); ok {
@@ -176,7 +194,7 @@ func Start(cfg Config) (*Server, error) {
 
 // waitListening waits until both listeners are bound or one of them has failed.
 func (s *Server) waitListening() error {
-	deadline := time.NewTimer(ownTimeout)
+	deadline := time.NewTimer(embeddedTimeout)
 	defer deadline.Stop()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -191,21 +209,21 @@ func (s *Server) waitListening() error {
 			}
 			return fmt.Errorf("nats server: %s", msg)
 		case <-deadline.C:
-			return fmt.Errorf("nats server: not listening on %s after %v", s.cfg.Listen, ownTimeout)
+			return fmt.Errorf("nats server: not listening on %s after %v", s.cfg.Listen, embeddedTimeout)
 		case <-tick.C:
 		}
 	}
 }
 
-func checkFree(what, addr string) error {
+func checkFree(label, addr string) error {
 	l, err := net.Listen("tcp", addr)
 	if err == nil {
 		return l.Close()
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return fmt.Errorf("nats server: failed to listen for %s on %s: %w", what, addr, ErrPortInUse)
+		return fmt.Errorf("nats server: failed to listen for %s on %s: %w", label, addr, ErrPortInUse)
 	}
-	return fmt.Errorf("nats server: failed to listen for %s: %w", what, err)
+	return fmt.Errorf("nats server: failed to listen for %s: %w", label, err)
 }
 
 func options(cfg Config) (*server.Options, error) {
@@ -243,7 +261,8 @@ func options(cfg Config) (*server.Options, error) {
 		TLSVerify:             cfg.ClientTLS != nil && cfg.ClientTLS.ClientAuth == tls.RequireAndVerifyClientCert,
 	}
 	if cfg.ClientTLS != nil {
-		opts.TLSTimeout, opts.AllowNonTLS = 5, cfg.ClientPlaintext
+		opts.TLSTimeout = 5
+		opts.AllowNonTLS = cfg.ClientPlaintext
 	}
 	if cfg.RouteListen == "" {
 		return opts, nil
@@ -358,12 +377,12 @@ func (s *Server) setRoutesLocked(addrs []string) error {
 }
 
 // reload applies change to the server's options.
-func (s *Server) reload(what string, change func(next *server.Options)) error {
+func (s *Server) reload(label string, change func(next *server.Options)) error {
 	next := s.opts.Clone()
 	change(next)
 	keep := next.Clone() // the server modifies the options that it receives
 	if err := s.reloadOptions(next); err != nil {
-		return fmt.Errorf("nats server: %s: %w", what, err)
+		return fmt.Errorf("nats server: %s: %w", label, err)
 	}
 	s.opts = keep
 	return nil
@@ -416,7 +435,7 @@ func (s *Server) Ready(ctx context.Context, n int) error {
 // messages from the same subscription list, so a message is dropped if Interest is false for its
 // subject.
 func (s *Server) Interest(subject string) bool {
-	return s.home.SubscriptionInterest(subject)
+	return s.nodeAccount.SubscriptionInterest(subject)
 }
 
 // ClientURL returns the URL of the client listener, with the bound port.

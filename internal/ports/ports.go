@@ -29,7 +29,7 @@ const (
 var (
 	mu     sync.Mutex
 	claims []net.PacketConn
-	left   []int // unused ports of the current block, shuffled
+	unused []int // unused ports of the current block, shuffled
 	inRows []int // unused ports of Row's current block, in order
 )
 
@@ -38,19 +38,19 @@ var (
 func Free(n int) (ports []int, err error) {
 	mu.Lock()
 	defer mu.Unlock()
-	for tries := 0; len(ports) < n; tries++ {
-		if tries == 1_000+100*n {
+	for attempts := 0; len(ports) < n; attempts++ {
+		if attempts == 1_000+100*n {
 			return nil, errors.New("no free loopback ports between 10000 and 29999")
 		}
-		if len(left) == 0 {
-			left = claim()
-			rand.Shuffle(len(left), func(i, j int) { left[i], left[j] = left[j], left[i] })
+		if len(unused) == 0 {
+			unused = claim()
+			rand.Shuffle(len(unused), func(i, j int) { unused[i], unused[j] = unused[j], unused[i] })
 			continue
 		}
-		if p := left[0]; isFree(p) && isFree(p+routes) {
+		if p := unused[0]; isFree(p) && isFree(p+routes) {
 			ports = append(ports, p)
 		}
-		left = left[1:]
+		unused = unused[1:]
 	}
 	return ports, nil
 }
@@ -65,7 +65,8 @@ func Row(n int) (first int, err error) {
 			continue
 		}
 		row := inRows[:n]
-		if inRows = inRows[n:]; !slices.ContainsFunc(row, func(p int) bool { return !isFree(p) }) {
+		inRows = inRows[n:]
+		if !slices.ContainsFunc(row, func(p int) bool { return !isFree(p) }) {
 			return row[0], nil
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 )
 
-// Remembered reports whether the cluster stores a rejection with this code under the command's seq,
+// IsCached reports whether the cluster stores a rejection with this code under the command's seq,
 // so that all attempts get the same rejection. Other codes apply only to a single attempt.
-func Remembered(code string) bool {
+func IsCached(code string) bool {
 	switch code {
 	case coorddv1.CodeSessionExpired, coorddv1.CodeSessionUnknown, coorddv1.CodeWrongCluster,
 		coorddv1.CodeRequestStale, coorddv1.CodeWindowFull, coorddv1.CodeBusy, coorddv1.CodeNotLeader:
@@ -25,18 +25,18 @@ func NotExecuted(code string) bool {
 	return code != coorddv1.CodeTimeout && code != coorddv1.CodeOutcomeUnknown
 }
 
-type futileKey struct{}
+type failFastKey struct{}
 
-// WithFutile returns a context whose requests stop waiting for a leader once futile reports true.
+// WithFailFast returns a context whose requests stop waiting for a leader once failFast is true.
 // Unlike a cancellation, this never interrupts an attempt, so the outcome stays known.
-func WithFutile(ctx context.Context, futile func() bool) context.Context {
-	return context.WithValue(ctx, futileKey{}, futile)
+func WithFailFast(ctx context.Context, failFast func() bool) context.Context {
+	return context.WithValue(ctx, failFastKey{}, failFast)
 }
 
-// Futile reports whether a request that has not reached a leader should fail immediately.
-func Futile(ctx context.Context) bool {
-	futile, ok := ctx.Value(futileKey{}).(func() bool)
-	return ok && futile()
+// ShouldFailFast reports whether a request that has not reached a leader should fail immediately.
+func ShouldFailFast(ctx context.Context) bool {
+	failFast, ok := ctx.Value(failFastKey{}).(func() bool)
+	return ok && failFast()
 }
 
 type noticeKey struct{}
@@ -53,6 +53,20 @@ func Notify(ctx context.Context, cause error) {
 		notice(cause)
 	}
 }
+
+// HasNotice reports whether the caller reports interruptions itself.
+func HasNotice(ctx context.Context) bool { return ctx.Value(noticeKey{}) != nil }
+
+type upkeepKey struct{}
+
+// WithUpkeep returns a context whose requests are steps of a renewal or a release. The client marks
+// them, so that the namespace's rate limit exempts them.
+func WithUpkeep(ctx context.Context) context.Context {
+	return context.WithValue(ctx, upkeepKey{}, true)
+}
+
+// IsUpkeep reports whether ctx derives from WithUpkeep.
+func IsUpkeep(ctx context.Context) bool { return ctx.Value(upkeepKey{}) != nil }
 
 type graceKey struct{}
 

@@ -17,43 +17,46 @@ type Buffer[T any] struct {
 func New[T any](capacity int) Buffer[T] { return Buffer[T]{capacity: capacity} }
 
 // Len returns the number of records.
-func (j *Buffer[T]) Len() int { return j.n }
+func (b *Buffer[T]) Len() int { return b.n }
 
 // At returns record i. Record 0 is the oldest.
-func (j *Buffer[T]) At(i int) *T { return &j.chunks[(j.dropped+i)/chunk][(j.dropped+i)%chunk] }
+func (b *Buffer[T]) At(i int) *T { return &b.chunks[(b.dropped+i)/chunk][(b.dropped+i)%chunk] }
 
 // Add appends a record.
-func (j *Buffer[T]) Add(r T) { *j.Next() = r }
+func (b *Buffer[T]) Add(r T) { *b.Next() = r }
 
 // Next returns the slot for one more record, which the caller must fill before the buffer is
 // copied. A full buffer drops its oldest record.
-func (j *Buffer[T]) Next() *T {
-	at := j.dropped + j.n
-	if at == len(j.chunks)*chunk {
-		more := make([]*[chunk]T, len(j.chunks)+1)
-		copy(more, j.chunks)
-		more[len(j.chunks)] = new([chunk]T)
-		j.chunks = more
+func (b *Buffer[T]) Next() *T {
+	at := b.dropped + b.n
+	if at == len(b.chunks)*chunk {
+		more := make([]*[chunk]T, len(b.chunks)+1)
+		copy(more, b.chunks)
+		more[len(b.chunks)] = new([chunk]T)
+		b.chunks = more
 	}
-	place := &j.chunks[at/chunk][at%chunk]
-	if j.n++; j.n > j.capacity {
-		j.DropOldest()
+	place := &b.chunks[at/chunk][at%chunk]
+	b.n++
+	if b.n > b.capacity {
+		b.DropOldest()
 	}
 	return place
 }
 
 // DropOldest removes the oldest record. The buffer must not be empty.
-func (j *Buffer[T]) DropOldest() {
-	j.n--
-	if j.dropped++; j.dropped == chunk {
-		j.dropped, j.chunks = 0, j.chunks[1:]
+func (b *Buffer[T]) DropOldest() {
+	b.n--
+	b.dropped++
+	if b.dropped == chunk {
+		b.dropped = 0
+		b.chunks = b.chunks[1:]
 	}
 }
 
 // All calls f for each record, oldest first, until f returns false.
-func (j *Buffer[T]) All(f func(*T) bool) {
-	for at := j.dropped; at < j.dropped+j.n; at++ {
-		if !f(&j.chunks[at/chunk][at%chunk]) {
+func (b *Buffer[T]) All(f func(*T) bool) {
+	for at := b.dropped; at < b.dropped+b.n; at++ {
+		if !f(&b.chunks[at/chunk][at%chunk]) {
 			return
 		}
 	}
@@ -61,9 +64,9 @@ func (j *Buffer[T]) All(f func(*T) bool) {
 
 // Last returns the newest record for which f returns true. It scans linearly, so f should compare
 // strings last, because reading string data outside the buffer is slower.
-func (j *Buffer[T]) Last(f func(*T) bool) (r T, ok bool) {
-	for at := j.dropped + j.n - 1; at >= j.dropped; at-- {
-		if one := &j.chunks[at/chunk][at%chunk]; f(one) {
+func (b *Buffer[T]) Last(f func(*T) bool) (r T, ok bool) {
+	for at := b.dropped + b.n - 1; at >= b.dropped; at-- {
+		if one := &b.chunks[at/chunk][at%chunk]; f(one) {
 			return *one, true
 		}
 	}

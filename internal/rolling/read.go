@@ -7,66 +7,130 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/internal/shard"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
-// newReads are the reads that releases 0.1.0 and 0.2.0 do not subscribe to.
-var newReads = []*verb.Spec{verb.JobList, verb.ShardList, verb.ShardGet, verb.SessionGet, verb.NamespaceTotals, verb.NamespaceFeed}
+// newReads are the reads that earlier releases do not subscribe to.
+var newReads = []*verb.Spec{verb.JobList, verb.ShardList, verb.ShardGet, verb.SessionGet,
+	verb.NamespaceTotals, verb.NamespaceFeed, verb.QuotaGet}
 
-// Ask is like [client.Operator.Ask], but fails immediately and with a clear error if the leader is
+// Read is like [client.Operator.Ask], but fails immediately and with a clear error if the leader is
 // too old for the request.
-func Ask(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
+func Read(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
+	if v == verb.JobGet {
+		if err := RequireJobRecords(ctx, op, v, name); err != nil {
+			return err
+		}
+	}
+	var err error
 	if slices.Contains(newReads, v) {
-		return askNew(ctx, op, v, name, in, out)
+		err = readNewVerb(ctx, op, v, name, in, out)
+	} else {
+		err = op.Ask(ctx, v.Name, name, in, out)
 	}
-	err := op.Ask(ctx, v.Name, name, in, out)
-	if err == nil {
-		return nil
+	if err == nil || !isUnknownField(err) {
+		return err
 	}
-	var e *client.Error
-	search, ok := in.(interface{ GetContains() string })
-	if ok && search.GetContains() != "" && errors.As(err, &e) && strings.HasPrefix(e.Message, "unknown field number") {
+	if _, ok := in.(*coorddv1.JobListRequest); ok {
+		return tooOld("filtering jobs by state")
+	}
+	if _, ok := in.(*coorddv1.ShardListRequest); ok {
+		return tooOld("filtering shard groups by state")
+	}
+	if _, ok := in.(*coorddv1.TotalsRequest); ok {
+		return tooOld("health in totals")
+	}
+	if once, ok := in.(*coorddv1.LockOnceRequest); ok && once.ByTime != nil {
+		return tooOld("by_time")
+	}
+	if search, ok := in.(interface{ GetContains() string }); ok && search.GetContains() != "" {
 		return tooOld("substring search")
 	}
 	return err
 }
 
-// askNew distinguishes an old leader from no leader. NATS reports "no responders" for both, but an
-// old leader serves id.list.
-func askNew(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
+// RequireJobRecords fails if the leader is too old for v, which is a verb for job records. The probe
+// requires only read permission for the job's name.
+func RequireJobRecords(ctx context.Context, op *client.Operator, v *verb.Spec, name string) error {
+	probe := &coorddv1.LockOnceRequest{Key: verb.ProbeKey, ByTime: proto.Bool(false)}
+	err := op.Ask(ctx, verb.LockOnce.Name, name, probe, new(coorddv1.LockOnceReply))
+	switch {
+	case isUnknownField(err):
+		return tooOld(v.Name)
+	case errors.Is(err, client.ErrDenied): // the user may still be permitted to send v
+		return nil
+	}
+	return err
+}
+
+// RequireShardRecords fails unless all members support v, which is a command for shard records.
+func RequireShardRecords(ctx context.Context, op *client.Operator, v *verb.Spec) error {
+	var reply coorddv1.LockListReply
+	err := op.Ask(ctx, verb.LockList.Name, "", &coorddv1.LockListRequest{Prefix: shard.Root, PageSize: 1}, &reply)
+	switch {
+	case errors.Is(err, client.ErrDenied): // the user may still be permitted to send v
+		return nil
+	case err == nil && !reply.GetShardRecords():
+		return tooOld(v.Name)
+	}
+	return err
+}
+
+// RequireQuotas fails if the leader is too old for v, which is an operator verb for quotas.
+func RequireQuotas(ctx context.Context, op *client.Operator, v *verb.Spec) error {
+	err := Read(ctx, op, verb.QuotaGet, "", new(coorddv1.QuotaGetRequest), new(coorddv1.QuotaGetReply))
+	if errors.Is(err, client.ErrDenied) { // the user may still be permitted to send v
+		return nil
+	}
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Details.GetReason() == string(verb.ReasonLeaderTooOld) {
+		return tooOld(v.Name)
+	}
+	return err
+}
+
+func isUnknownField(err error) bool {
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && verb.IsUnknownField(e.Code, e.Message, e.Details)
+}
+
+// readNewVerb distinguishes an old leader from no leader. NATS reports "no responders" for both,
+// but an old leader serves id.list.
+func readNewVerb(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
 	var noResponders atomic.Bool
-	once := retry.WithFutile(ctx, func() bool { noResponders.Store(true); return true })
-	ask := func() (served bool, err error) {
+	noRetry := retry.WithFailFast(ctx, func() bool { noResponders.Store(true); return true })
+	read := func() (served bool, err error) {
 		noResponders.Store(false)
-		err = op.Ask(once, v.Name, name, in, out)
+		err = op.Ask(noRetry, v.Name, name, in, out)
 		return !noResponders.Load() || !errors.Is(err, client.ErrNoLeader), err
 	}
 	for range 2 { // the second round rules out a leader that had only just been elected
-		if served, err := ask(); served {
+		if served, err := read(); served {
 			return err
 		}
-		err := op.Ask(ctx, verb.IDList.Name, "", &coorddv1.SequenceListRequest{PageSize: 1}, new(coorddv1.SequenceListReply))
+		err := op.Ask(ctx, verb.IDList.Name, "",
+			&coorddv1.SequenceListRequest{PageSize: 1}, new(coorddv1.SequenceListReply))
 		if errors.Is(err, client.ErrDenied) {
 			return op.Ask(ctx, v.Name, name, in, out)
 		} else if err != nil {
 			return err
 		}
 	}
-	if served, err := ask(); served {
+	if served, err := read(); served {
 		return err
 	}
 	return tooOld(v.Name)
 }
 
 func tooOld(feature string) error {
-	e := coorddv1.NewError(coorddv1.CodeBadRequest, fmt.Sprintf("the leader does not support %s: finish upgrading the cluster", feature))
-	return &client.Error{Code: e.Code, Number: int(e.Number), Message: e.Message}
+	message := fmt.Sprintf("the leader does not support %s: finish upgrading the cluster", feature)
+	e := verb.WithReason(coorddv1.NewError(coorddv1.CodeBadRequest, message), verb.ReasonLeaderTooOld)
+	return &client.Error{Code: e.Code, Number: int(e.Number), Message: e.Message, Details: e.Details}
 }

@@ -2,7 +2,6 @@ package rolling
 
 import (
 	"errors"
-	"strings"
 	"testing"
 	"time"
 
@@ -16,7 +15,7 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-func TestAskDistinguishesAnOldLeaderFromNone(t *testing.T) {
+func TestReadDistinguishesAnOldLeaderFromNone(t *testing.T) {
 	s, err := server.NewServer(&server.Options{DontListen: true, NoSigs: true})
 	testenv.Must(t, err)
 	s.Start()
@@ -24,18 +23,19 @@ func TestAskDistinguishesAnOldLeaderFromNone(t *testing.T) {
 	nc, err := nats.Connect("", nats.InProcessServer(s))
 	testenv.Must(t, err)
 	defer nc.Close()
-	ask := func(timeout time.Duration, v *verb.Spec, in proto.Message) error {
+	names := map[*verb.Spec]string{verb.JobGet: "x", verb.LockOnce: "x"}
+	read := func(timeout time.Duration, v *verb.Spec, in proto.Message) error {
 		c, err := client.New(nc, client.WithTimeout(timeout))
 		testenv.Must(t, err)
 		defer c.Close()
-		return Ask(t.Context(), c.Operator(), v, "", in, v.NewReply())
+		return Read(t.Context(), c.Operator(), v, names[v], in, v.NewReply())
 	}
 	serve := func(v *verb.Spec, response *nats.Msg) {
-		_, err := nc.Subscribe(v.Subject("default", ""), func(m *nats.Msg) { _ = m.RespondMsg(response) })
+		_, err := nc.Subscribe(v.Subject("default", names[v]), func(m *nats.Msg) { _ = m.RespondMsg(response) })
 		testenv.Must(t, err)
 	}
 
-	err = ask(200*time.Millisecond, verb.NamespaceTotals, new(coorddv1.TotalsRequest))
+	err = read(200*time.Millisecond, verb.NamespaceTotals, new(coorddv1.TotalsRequest))
 	if !errors.Is(err, client.ErrNoLeader) && !errors.Is(err, client.ErrTimeout) {
 		t.Errorf("without a leader: %v", err)
 	}
@@ -43,15 +43,39 @@ func TestAskDistinguishesAnOldLeaderFromNone(t *testing.T) {
 	serve(verb.IDList, new(nats.Msg))
 	rejection, err := proto.Marshal(&coorddv1.ErrorReply{Error: coorddv1.NewError(coorddv1.CodeBadRequest, "unknown field number 8 in coordd.v1.LockListRequest")})
 	testenv.Must(t, err)
-	serve(verb.LockList, &nats.Msg{Data: rejection, Header: nats.Header{"Nats-Service-Error-Code": {"400"}, "Nats-Service-Error": {"BAD_REQUEST"}}})
-	for v, in := range map[*verb.Spec]proto.Message{verb.NamespaceTotals: new(coorddv1.TotalsRequest), verb.LockList: &coorddv1.LockListRequest{Contains: "x"}} {
-		if err := ask(testenv.Timeout, v, in); !errors.Is(err, client.ErrBadRequest) || !strings.Contains(err.Error(), "finish upgrading") {
-			t.Errorf("%v with an old leader: %v", v, err)
+	for _, v := range []*verb.Spec{verb.LockList, verb.JobList, verb.ShardList, verb.LockOnce, verb.StaleNamespaceTotals} {
+		header := nats.Header{"Nats-Service-Error-Code": {"400"}, "Nats-Service-Error": {"BAD_REQUEST"}}
+		serve(v, &nats.Msg{Data: rejection, Header: header})
+	}
+	for v, in := range map[*verb.Spec]proto.Message{
+		verb.NamespaceTotals: new(coorddv1.TotalsRequest),
+		verb.LockList:        &coorddv1.LockListRequest{Contains: "x"},
+		verb.JobList:         &coorddv1.JobListRequest{Unhealthy: true},
+		verb.ShardList:       &coorddv1.ShardListRequest{Unhealthy: true},
+		verb.JobGet:          new(coorddv1.JobGetRequest),
+		verb.LockOnce:        &coorddv1.LockOnceRequest{ByTime: proto.Bool(false)},
+
+		verb.StaleNamespaceTotals: &coorddv1.TotalsRequest{Health: true},
+	} {
+		err := read(testenv.Timeout, v, in)
+		e, ok := errors.AsType[*client.Error](err)
+		if !ok || e.Code != coorddv1.CodeBadRequest || e.Details.GetReason() != "leader_too_old" {
+			t.Errorf("%v with an old leader: got %#v, want BAD_REQUEST with reason leader_too_old", v, err)
 		}
 	}
 
+	_, err = nc.Subscribe(verb.LockList.Subject("old", ""), func(m *nats.Msg) { _ = m.Respond(nil) })
+	testenv.Must(t, err)
+	c, err := client.New(nc, client.WithNamespace("old"), client.WithTimeout(testenv.Timeout))
+	testenv.Must(t, err)
+	defer c.Close()
+	err = RequireShardRecords(t.Context(), c.Operator(), verb.ShardForget)
+	if e, ok := errors.AsType[*client.Error](err); !ok || e.Details.GetReason() != "leader_too_old" {
+		t.Errorf("RequireShardRecords with an old leader returned %v, want reason leader_too_old", err)
+	}
+
 	serve(verb.NamespaceTotals, new(nats.Msg))
-	if err := ask(testenv.Timeout, verb.NamespaceTotals, new(coorddv1.TotalsRequest)); err != nil {
+	if err := read(testenv.Timeout, verb.NamespaceTotals, new(coorddv1.TotalsRequest)); err != nil {
 		t.Errorf("with a new leader: %v", err)
 	}
 }

@@ -31,13 +31,13 @@ type activity struct {
 	// clock so that steps coincide on all nodes.
 	began time.Time
 
-	mu      sync.Mutex
-	first   int // the first step with data
-	step    int // current step
-	current stepStats
-	commits *latency.Histogram // nil if this node committed nothing in the current step
-	led     bool               // this node measured the latency of the previous step
-	past    [activitySteps]stepStats
+	mu              sync.Mutex
+	first           int // the first step with data
+	step            int // current step
+	current         stepStats
+	commits         *latency.Histogram // nil if this node committed nothing in the current step
+	measuredLocally bool               // this node measured the latency of the previous step
+	history         [activitySteps]stepStats
 }
 
 type stepStats struct {
@@ -56,19 +56,22 @@ func (a *activity) advance(now time.Time) {
 	if next <= a.step {
 		return
 	}
-	a.past[a.step%activitySteps] = a.measured()
+	a.history[a.step%activitySteps] = a.measured()
 	for quiet := max(a.step+1, next-activitySteps); quiet < next; quiet++ {
-		a.past[quiet%activitySteps] = stepStats{}
+		a.history[quiet%activitySteps] = stepStats{}
 	}
-	a.led = a.commits != nil && next == a.step+1
-	a.step, a.current, a.commits = next, stepStats{}, nil
+	a.measuredLocally = a.commits != nil && next == a.step+1
+	a.step = next
+	a.current = stepStats{}
+	a.commits = nil
 }
 
 // measured returns the current step, preferring this node's own latency to a reported one.
 func (a *activity) measured() stepStats {
 	s := a.current
 	if a.commits != nil {
-		s.p50, s.p99 = a.commits.Quantile(0.5), a.commits.Quantile(0.99)
+		s.p50 = a.commits.Quantile(0.5)
+		s.p99 = a.commits.Quantile(0.99)
 	}
 	return s
 }
@@ -86,7 +89,7 @@ func (a *activity) stepAt(start, now time.Time) (int, *stepStats) {
 	case step == a.step:
 		return step, &a.current
 	case step < a.step && step >= a.step-activitySteps:
-		return step, &a.past[step%activitySteps]
+		return step, &a.history[step%activitySteps]
 	}
 	return step, nil
 }
@@ -99,8 +102,8 @@ func (a *activity) report(now time.Time) (values []string) {
 	add := func(step int, s stepStats) {
 		values = append(values, fmt.Sprintf("%d %d %d", a.startOf(step, now).UnixNano(), s.p50, s.p99))
 	}
-	if a.led {
-		add(a.step-1, a.past[(a.step-1)%activitySteps])
+	if a.measuredLocally {
+		add(a.step-1, a.history[(a.step-1)%activitySteps])
 	}
 	if a.commits != nil {
 		add(a.step, a.measured())
@@ -108,8 +111,8 @@ func (a *activity) report(now time.Time) (values []string) {
 	return values
 }
 
-// learn records the values of another node's commitHeader.
-func (a *activity) learn(now time.Time, values []string) {
+// recordRemote records the values of another node's commitHeader.
+func (a *activity) recordRemote(now time.Time, values []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.advance(now)
@@ -120,7 +123,8 @@ func (a *activity) learn(now time.Time, values []string) {
 			continue
 		}
 		if _, s := a.stepAt(time.Unix(0, start), now); s != nil {
-			s.p50, s.p99 = p50, p99
+			s.p50 = p50
+			s.p99 = p99
 		}
 	}
 }
@@ -182,9 +186,13 @@ func (a *activity) message(now time.Time) *coorddv1.Activity {
 	a.advance(now)
 	m := &coorddv1.Activity{Step: durationpb.New(activityStep)}
 	for step := max(a.first, a.step-activitySteps); step < a.step; step++ {
-		s := &a.past[step%activitySteps]
-		m.Samples = append(m.Samples, &coorddv1.ActivitySample{At: timestamppb.New(a.startOf(step, now)),
-			LocksPerS: float64(s.grants) / activityStep.Seconds(), CommitP50: durationpb.New(s.p50), CommitP99: durationpb.New(s.p99)})
+		s := &a.history[step%activitySteps]
+		m.Samples = append(m.Samples, &coorddv1.ActivitySample{
+			At:        timestamppb.New(a.startOf(step, now)),
+			LocksPerS: float64(s.grants) / activityStep.Seconds(),
+			CommitP50: durationpb.New(s.p50),
+			CommitP99: durationpb.New(s.p99),
+		})
 	}
 	return m
 }

@@ -59,7 +59,7 @@ func TestActivityOutlivesLeaderAndRestart(t *testing.T) {
 	leader.committed(at(4), 2*time.Millisecond)
 	follower.granted(at(4), 10)
 	leader.committed(at(6), 7*time.Millisecond)
-	follower.learn(at(7), append(leader.report(at(7)), "malformed", "1 2 3"))
+	follower.recordRemote(at(7), append(leader.report(at(7)), "malformed", "1 2 3"))
 	const want = "00:00 2 2 2; 00:05 0 7 7; 00:10 0 0 0; "
 	if got := shown(follower.message(at(15))); got != want {
 		t.Errorf("follower: %s\nwant %s", got, want)

@@ -63,6 +63,7 @@ func (r *leadership) handleAdmin(v *verb.Spec, admin *adminHandler) receiver {
 	return func(msg *nats.Msg, _ int) {
 		c := s.newCall(v, msg)
 		m := v.NewRequest()
+		c.Message = m
 		bad := s.checkBody(msg.Data)
 		if bad == nil {
 			bad = document.Decode(msg.Data, m)
@@ -72,7 +73,8 @@ func (r *leadership) handleAdmin(v *verb.Spec, admin *adminHandler) receiver {
 		}
 		if bad == nil && s.admins.Add(1) > adminCalls {
 			s.admins.Add(-1)
-			bad = handler.Errorf(coorddv1.CodeBusy, "leader %s already has %d admin requests in flight", s.cfg.Name, adminCalls)
+			bad = handler.Errorf(coorddv1.CodeBusy, "leader %s already has %d admin requests in flight",
+				s.cfg.Name, adminCalls)
 		}
 		if bad != nil {
 			s.responder.reject(c, bad)
@@ -80,40 +82,47 @@ func (r *leadership) handleAdmin(v *verb.Spec, admin *adminHandler) receiver {
 		}
 		if r.ctx.Err() != nil { // a deposed leader does not respond
 			s.admins.Add(-1)
+			s.responder.drop(c)
 			return
 		}
 		s.wg.Go(func() {
 			defer s.admins.Add(-1)
 			ctx, cancel := context.WithTimeout(s.ctx, admin.timeout)
 			defer cancel()
-			if c.Response, c.failed = admin.run(ctx, r, m); c.Response != nil || c.failed != nil {
-				s.responder.respond(c)
+			s.runAudited(c, func() { c.Response, c.failed = admin.run(ctx, r, m) })
+			if c.Response == nil && c.failed == nil {
+				s.responder.drop(c)
+				return
 			}
+			s.responder.respond(c)
 		})
 	}
 }
 
 // adminError converts a node error to an API error. It returns nil if the request should be left to
 // the next leader.
-func (s *Service) adminError(what string, err error) *coorddv1.Error {
+func (s *Service) adminError(operation string, err error) *coorddv1.Error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, node.ErrStopped),
 		errors.Is(err, context.Canceled):
 		return nil
 	case errors.Is(err, raft.ErrMemberExists):
-		return handler.Errorf(coorddv1.CodeMemberExists, "%s: member already exists", what)
+		return handler.Errorf(coorddv1.CodeMemberExists, "%s: member already exists", operation)
 	case errors.Is(err, raft.ErrNoMember):
-		return handler.Errorf(coorddv1.CodeNotFound, "%s: member not found", what)
+		return handler.Errorf(coorddv1.CodeNotFound, "%s: member not found", operation)
 	case errors.Is(err, raft.ErrLastVoter):
-		return handler.Errorf(coorddv1.CodeLastVoter, "%s: no other voter would be eligible to lead; add another voter first", what)
+		return handler.Errorf(coorddv1.CodeLastVoter,
+			"%s: no other voter would be eligible to lead; add another voter first", operation)
 	case errors.Is(err, raft.ErrChangePending):
-		return handler.Errorf(coorddv1.CodeChangeInProgress, "%s: another membership change is in progress; retry when it has finished", what)
+		return handler.Errorf(coorddv1.CodeChangeInProgress,
+			"%s: another membership change is in progress; retry when it has finished", operation)
 	case errors.Is(err, node.ErrNotCaughtUp):
-		return handler.Errorf(coorddv1.CodeBusy, "%s: member did not catch up with the leader and remains a learner; promote it once `coordd status` shows that it has caught up", what)
+		return handler.Errorf(coorddv1.CodeBusy, "%s: member did not catch up with the leader and remains "+
+			"a learner; promote it once `coordd status` shows that it has caught up", operation)
 	case errors.Is(err, raft.ErrBusy), errors.Is(err, raft.ErrTransferring):
-		return handler.Errorf(coorddv1.CodeBusy, "%s: leader %s is overloaded", what, s.cfg.Name)
+		return handler.Errorf(coorddv1.CodeBusy, "%s: leader %s is overloaded", operation, s.cfg.Name)
 	case errors.Is(err, context.DeadlineExceeded):
-		return handler.Errorf(coorddv1.CodeTimeout, "%s: timed out; the change may still be committed", what)
+		return handler.Errorf(coorddv1.CodeTimeout, "%s: timed out; the change may still be committed", operation)
 	}
-	return handler.Errorf(coorddv1.CodeInternal, "%s: %s", what, document.SingleLine(err.Error()))
+	return handler.Errorf(coorddv1.CodeInternal, "%s: %s", operation, document.SingleLine(err.Error()))
 }

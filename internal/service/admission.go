@@ -16,20 +16,27 @@ import (
 
 func (s *Service) newCall(v *verb.Spec, msg *nats.Msg) *call {
 	msg.Data = document.Normalize(msg.Data)
-	c := &call{Request: handler.Request{Verb: v, JSON: document.IsJSON(msg.Data)}, trace: traceOf(msg), arrived: time.Now()}
+	c := &call{
+		Request: handler.Request{Verb: v, JSON: document.IsJSON(msg.Data)},
+		trace:   traceOf(msg),
+		arrived: time.Now(),
+	}
 	c.locate = msg.Header.Get(verb.LocateHeader) != ""
 	c.urgent = msg.Header.Get(verb.UrgentHeader) != ""
 	if s.validReplySubject(msg.Reply) {
 		c.inbox = msg.Reply
+	}
+	if v.Audit {
+		c.audit = s.newAuditState(msg)
 	}
 	return c
 }
 
 // checkBody rejects an oversized body before it is decoded.
 func (s *Service) checkBody(body []byte) *coorddv1.Error {
-	if most := s.cfg.Limits.BodyBytes; len(body) > most {
+	if limit := s.cfg.Limits.BodyBytes; len(body) > limit {
 		s.cfg.Observer.QuotaRefused(verb.QuotaPayload)
-		return handler.Errorf(coorddv1.CodeTooLarge, "request body too large: %d bytes (limit %d)", len(body), most)
+		return handler.Errorf(coorddv1.CodeTooLarge, "request body too large: %d bytes (limit %d)", len(body), limit)
 	}
 	return nil
 }
@@ -61,18 +68,19 @@ func (r *leadership) handle(v *verb.Spec) receiver {
 				return
 			}
 		}
-		rate := s.rate
 		if c.Keepalive {
-			rate = s.keepaliveRate
 			c.known = fenceset.Parse(msg.Header.Get(verb.HoldsHeader), len(c.Commands))
 		}
-		if !rate.allow(c.Namespace) {
-			s.cfg.Observer.QuotaRefused(verb.QuotaRate)
-			r.rejectBusy(c, "namespace "+c.Namespace+" exceeded its request rate limit")
+		if busy := s.checkRate(c); busy != nil && !c.KeepOnlyUpkeep(busy) {
+			r.rejectBusy(c, busy.Message)
 			return
 		}
 		if !s.admitsSessions(c, behind) {
-			r.shed(c)
+			r.shed(c, "leader "+s.cfg.Name+" is overloaded and renews existing sessions first; retry later")
+			return
+		}
+		if busy := s.reserveBytes(c, len(msg.Data)); busy != nil {
+			r.shed(c, busy.Message)
 			return
 		}
 		r.admit(c)
@@ -115,7 +123,9 @@ func (r *leadership) handleOperators(v *verb.Spec) receiver {
 
 // parseRequest decodes a message into c, using parse to extract the namespace and name from its
 // subject.
-func (s *Service) parseRequest(c *call, msg *nats.Msg, parse func(v *verb.Spec, subject string) (ns, name string, bad *coorddv1.Error)) *coorddv1.Error {
+func (s *Service) parseRequest(
+	c *call, msg *nats.Msg, parse func(v *verb.Spec, subject string) (ns, name string, bad *coorddv1.Error),
+) *coorddv1.Error {
 	bad := s.checkBody(msg.Data)
 	if bad == nil {
 		c.Namespace, c.Name, bad = parse(c.Verb, s.trimPrefix(msg.Subject))
@@ -123,7 +133,11 @@ func (s *Service) parseRequest(c *call, msg *nats.Msg, parse func(v *verb.Spec, 
 	if bad != nil {
 		return bad
 	}
-	return c.Decode(s.handlerNode(), msg.Data)
+	bad = c.Decode(s.handlerNode(), msg.Data)
+	if c.AuditedItems() != nil {
+		c.audit = s.newAuditState(msg)
+	}
+	return bad
 }
 
 // handleStale returns the handler for a stale read, which any node serves from its applied state.
@@ -144,12 +158,18 @@ func (s *Service) handleStale(v *verb.Spec) nats.MsgHandler {
 			return
 		}
 		if c.MinIndex() != 0 {
-			s.responder.reject(c, handler.BadRequest("min_index is not supported for stale reads; use any.lock.get or any.lock.list"))
+			s.responder.reject(c,
+				handler.BadRequest("min_index is not supported for stale reads; use any.lock.get or any.lock.list"))
 			return
 		}
-		c.Age = s.leaderAge()
+		if busy := s.checkRate(c); busy != nil {
+			s.responder.reject(c, busy)
+			return
+		}
+		c.Age = s.staleReadAge()
 		if !s.node.Inspect(func(uint64) { s.executeRead(c) }) {
-			s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy, "node %s has too many reads in flight or is shutting down", s.cfg.Name))
+			s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy,
+				"node %s has too many reads in flight or is shutting down", s.cfg.Name))
 		}
 	}
 }
@@ -169,6 +189,9 @@ func (s *Service) executeRead(c *call) {
 		s.sm.nameLeader() // the term may have been applied before the service started
 		c.Feed = s.sm.feed
 	}
+	if c.Verb == verb.NamespaceTotals || c.Verb == verb.StaleNamespaceTotals {
+		c.Totals = v.Totals(c.Namespace)
+	}
 	if c.Scans() || c.IsBatch() {
 		c.View, c.History = s.sm.readView()
 	} else {
@@ -177,6 +200,7 @@ func (s *Service) executeRead(c *call) {
 		// start.
 		if c.failed.GetCode() == coorddv1.CodeQuota {
 			s.cfg.Observer.QuotaRefused(verb.QuotaMarks)
+			s.sm.namespaces.QuotaExceeded(c.Namespace)
 		}
 	}
 	s.responder.read(c)
@@ -185,8 +209,10 @@ func (s *Service) executeRead(c *call) {
 // admit queues a decoded call or rejects it.
 func (r *leadership) admit(c *call) {
 	s := r.s
+	s.auditRequested(c)
 	inFlight := s.responder.inFlight(c)
-	if c.counted = inFlight.Add(1) <= int64(s.cfg.Limits.Outstanding); !c.counted {
+	c.counted = inFlight.Add(1) <= int64(s.cfg.Limits.Outstanding)
+	if !c.counted {
 		inFlight.Add(-1)
 		r.rejectBusy(c, "leader "+s.cfg.Name+" has too many requests in flight")
 		return
@@ -223,9 +249,9 @@ func (s *Service) mayUseLease(c *call) bool { return s.cfg.LeaseRead != nil && c
 
 // rejectBusy responds with BUSY only if this node is certainly still the leader. Otherwise it sends
 // nothing, so that the real leader's response wins.
-func (r *leadership) rejectBusy(c *call, why string) {
+func (r *leadership) rejectBusy(c *call, reason string) {
 	if policy.Reject(raft.ErrBusy, r.s.node.Lease()) == policy.Busy {
-		r.s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy, "%s", why))
+		r.s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy, "%s", reason))
 		return
 	}
 	r.s.responder.drop(c)

@@ -101,10 +101,16 @@ func (b *batcher) next() []*call {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Since(s.started)
-	calls, again := b.policy.Next(now, policy.Bounds{Commands: l.EntryCommands, Bytes: l.EntryBytes, Entries: l.Entries, Delay: t.EntryDelay, KeepaliveWindow: window})
-	if calls == nil && (b.armed <= now || now+again < b.armed) {
-		b.armed = now + again
-		b.timer.Reset(again)
+	calls, retryAfter := b.policy.Next(now, policy.Bounds{
+		Commands:        l.EntryCommands,
+		Bytes:           l.EntryBytes,
+		Entries:         l.Entries,
+		Delay:           t.EntryDelay,
+		KeepaliveWindow: window,
+	})
+	if calls == nil && (b.armed <= now || now+retryAfter < b.armed) {
+		b.armed = now + retryAfter
+		b.timer.Reset(retryAfter)
 	}
 	return calls
 }
@@ -128,6 +134,7 @@ func (b *batcher) propose(calls []*call) {
 	}
 	b.scratch = encoded
 	data := bytes.Clone(encoded) // the log retains the data, including any spare capacity
+	b.r.s.enableJobsFor(cmds)
 	b.r.s.sm.renewals.add(calls)
 	b.r.s.propose(data, func(res node.Result, err error) { b.done(calls, res, err) })
 }
@@ -186,8 +193,9 @@ func (b *batcher) done(calls []*call, res node.Result, err error) {
 	}
 	out := res.Value.(*applied)
 	replies := out.Replies
-	if want := countCommands(calls); len(replies) != want {
-		s.cfg.Logger.Error("reply count does not match command count", "index", res.Index, "replies", len(replies), "commands", want)
+	if expected := countCommands(calls); len(replies) != expected {
+		s.cfg.Logger.Error("reply count does not match command count",
+			"index", res.Index, "replies", len(replies), "commands", expected)
 		for _, c := range calls {
 			s.responder.drop(c)
 		}
@@ -196,7 +204,8 @@ func (b *batcher) done(calls []*call, res node.Result, err error) {
 	reads := false
 	for _, c := range calls {
 		c.Index = res.Index
-		c.Replies, replies = replies[:len(c.Commands):len(c.Commands)], replies[len(c.Commands):]
+		c.Replies = replies[:len(c.Commands):len(c.Commands)]
+		replies = replies[len(c.Commands):]
 		reads = reads || c.NeedsView()
 	}
 	if reads {
@@ -204,7 +213,9 @@ func (b *batcher) done(calls []*call, res node.Result, err error) {
 		now := s.now(v.Now())
 		for _, c := range calls {
 			if c.IsBatch() || c.NeedsView() {
-				c.View, c.History, c.Now = v, past, now
+				c.View = v
+				c.History = past
+				c.Now = now
 			}
 		}
 	}

@@ -204,7 +204,7 @@ func TestRateLimit(t *testing.T) {
 	t.Parallel()
 	l := newRateLimiter(2)
 	now := time.Unix(0, 0)
-	ok := func(ns string) bool { return l.allowAt(ns, now) }
+	ok := func(ns string) bool { return l.allowAt(ns, 1, now) }
 	for i, want := range []bool{true, true, false} {
 		if ok("a") != want {
 			t.Errorf("request %d: a burst of one second's worth is allowed", i)
@@ -231,8 +231,9 @@ func TestRateLimit(t *testing.T) {
 	if len(l.buckets) > maxBuckets {
 		t.Errorf("%d namespaces are remembered", len(l.buckets))
 	}
-	if free := newRateLimiter(0); !free.allow("a") || len(free.buckets) != 0 {
-		t.Error("without a limit nothing is counted")
+	free := &Service{rate: newRateLimiter(0)}
+	if busy := free.checkRate(new(call)); busy != nil || len(free.rate.buckets) != 0 {
+		t.Errorf("checkRate without a limit returned %v and left %d buckets, want neither", busy, len(free.rate.buckets))
 	}
 }
 

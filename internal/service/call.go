@@ -22,6 +22,9 @@ type call struct {
 	arrived time.Time
 	client  *clientLimit    // the client's limit; nil if the call is not counted
 	failed  *coorddv1.Error // sent instead of a response
+	audit   *auditState     // nil unless the call has an audited command
+
+	chargedBytes int // see byteLimiter
 
 	known []fenceset.Digest // from verb.HoldsHeader, one per command; may be nil
 }

@@ -49,12 +49,16 @@ type clientLimit struct {
 }
 
 func newClientLimiter(l *Limits) *clientLimiter {
-	return &clientLimiter{maxInFlight: int64(l.ClientOutstanding), rate: l.ClientRate, byClient: make(map[string]*clientLimit)}
+	return &clientLimiter{
+		maxInFlight: int64(l.ClientOutstanding),
+		rate:        l.ClientRate,
+		byClient:    make(map[string]*clientLimit),
+	}
 }
 
 // NATS clients generate 22-character inbox tokens, whose first 12 characters are constant within a
 // process.
-const nameLetters, processLetters = 22, 12
+const inboxTokenLen, processPrefixLen = 22, 12
 
 // Reply subjects from accounts that import the service have this prefix. The limits for such a
 // sender are multiplied by importedClients.
@@ -68,8 +72,8 @@ func clientOf(inbox string) string {
 	switch {
 	case i <= 0:
 		return inbox
-	case len(inbox)-i-1 == nameLetters:
-		return inbox[:i+1+processLetters]
+	case len(inbox)-i-1 == inboxTokenLen:
+		return inbox[:i+1+processPrefixLen]
 	case strings.IndexByte(inbox, '.') != i:
 		return inbox[:i] // for imported services, use _R_ and the server token
 	}
@@ -90,11 +94,11 @@ func (s *clientLimiter) acquire(inbox string) (*clientLimit, bool) {
 	}
 	open := x.inFlight.Add(1) // must hold the mutex, because an idle client may be evicted
 	s.mu.Unlock()
-	most := s.maxInFlight
+	limit := s.maxInFlight
 	if strings.HasPrefix(x.name, imported) {
-		most *= importedClients
+		limit *= importedClients
 	}
-	return x, open <= most && (s.rate <= 0 || x.allow(s.rate, time.Now()))
+	return x, open <= limit && (s.rate <= 0 || x.allow(s.rate, time.Now()))
 }
 
 // recordRejection counts a rejection and reports whether to notify the client.
@@ -150,7 +154,7 @@ func (x *clientLimit) allow(rate float64, now time.Time) bool {
 	if x.bucket.at.IsZero() {
 		x.bucket = bucket{tokens: max(1, rate), at: now}
 	}
-	return x.bucket.consume(rate, now)
+	return x.bucket.consume(1, rate, now)
 }
 
 // advanceWindow resets the counters when the window has elapsed. A flood continues as long as the
@@ -162,10 +166,14 @@ func (x *clientLimit) advanceWindow(now time.Time) {
 		return
 	}
 	x.flood = x.flood && x.sent > x.allowed
-	if x.allowed *= 2; x.rejected > 0 {
+	x.allowed *= 2
+	if x.rejected > 0 {
 		x.allowed = floodRequests
 	}
-	x.since, x.rejected, x.backlogged, x.sent = now, 0, 0, 0
+	x.since = now
+	x.rejected = 0
+	x.backlogged = 0
+	x.sent = 0
 }
 
 // recordBacklog counts a request received while the queue is backlogged, and reports whether the
@@ -188,7 +196,8 @@ func (x *clientLimit) recordRejection(now time.Time) (report, began bool) {
 	report = x.rejected <= floodRequests
 	began = !x.flood && (!report || x.backlogged > floodRequests)
 	if began {
-		x.flood, x.allowed = true, floodRequests
+		x.flood = true
+		x.allowed = floodRequests
 	}
 	return report, began
 }
@@ -196,7 +205,8 @@ func (x *clientLimit) recordRejection(now time.Time) (report, began bool) {
 func (x *clientLimit) shouldDrop(now time.Time) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.advanceWindow(now); !x.flood {
+	x.advanceWindow(now)
+	if !x.flood {
 		return false
 	}
 	x.sent++

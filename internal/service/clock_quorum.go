@@ -64,7 +64,8 @@ func (r *leadership) confirmClock(elected idgen.Moment) error {
 	}
 	size := time.Duration(gap.Size()).Round(time.Second)
 	if !gap.Confirmed(r.pollClocks(gap, st.ID, voters).values()) {
-		return fmt.Errorf("the clock is %v ahead of the recorded time, and no quorum of voters has confirmed it; check the clocks with `coordd check cluster`", size)
+		return fmt.Errorf("the clock is %v ahead of the recorded time, and no quorum of voters has confirmed it; "+
+			"check the clocks with `coordd check cluster`", size)
 	}
 	if err := r.acceptClock(gap.Now.Wall); err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/audit"
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/verb"
@@ -46,7 +47,7 @@ type Config struct {
 	// closing it. Each request class uses a separate connection, so a flood in one class does not
 	// delay the others. The connection may discard a request if shouldDrop returns true for its
 	// reply subject. If Connect is nil, all classes share Conn.
-	Connect func(what string, shouldDrop func(reply []byte) bool) (*nats.Conn, error)
+	Connect func(purpose string, shouldDrop func(reply []byte) bool) (*nats.Conn, error)
 
 	Name        string // the node's name, <id> in coord.node.v1.<id>
 	ClusterName string
@@ -69,6 +70,9 @@ type Config struct {
 
 	Version string       // shown in status and by nats micro
 	Logger  hclog.Logger // optional
+	// Audit, if set, records the audited requests that this node receives as the leader.
+	Audit        *audit.Log
+	UserSubjects UserSubjects
 	// Observer, if set, receives request metrics.
 	Observer Observer
 	// SubjectPrefix, including its trailing dot, is prepended to every subject so that several
@@ -129,8 +133,7 @@ type Limits struct {
 	Entries       int // entries in flight (16)
 
 	// RequestsPerSecond limits the request rate of each namespace, with a one-second burst; 0 means
-	// unlimited. Keepalives are limited separately from other requests. A batch counts as one
-	// request.
+	// unlimited. Renewals and releases are exempt. Each other command of a batch counts.
 	RequestsPerSecond float64
 }
 

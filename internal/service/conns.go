@@ -28,7 +28,10 @@ var connNames = [connCount]string{"own", "reads", "ids", "commands"}
 
 // open opens the connections. If connect is nil, they all alias first. Connections for client
 // requests discard a message if shouldDrop returns true.
-func (l *connections) open(first *nats.Conn, connect func(what string, shouldDrop func([]byte) bool) (*nats.Conn, error), shouldDrop func([]byte) bool) error {
+func (l *connections) open(
+	first *nats.Conn, connect func(purpose string, shouldDrop func([]byte) bool) (*nats.Conn, error),
+	shouldDrop func([]byte) bool,
+) error {
 	for i := range l {
 		l[i] = first
 	}

@@ -58,14 +58,15 @@ func (s *sightings) track(names []string, now time.Time) {
 	}
 }
 
-// saw records a probe response from a member, and the values of its downHeader.
-func (s *sightings) saw(name string, down []string, now time.Time) {
+// recordResponse records a probe response from a member, and the values of its downHeader.
+func (s *sightings) recordResponse(name string, down []string, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, ok := s.own[name]; !ok {
 		return
 	}
-	s.own[name], s.all[name] = sighting{now, true}, sighting{now, true}
+	s.own[name] = sighting{now, true}
+	s.all[name] = sighting{now, true}
 	for _, value := range down {
 		var exact bool
 		var ago time.Duration

@@ -32,7 +32,8 @@ func (f *eventFormats) record(c *call) {
 	for i := range c.Commands {
 		cmd, r := &c.Commands[i], &c.Replies[i]
 		id, seq := cmd.Session, cmd.Seq
-		gone := cmd.Kind == machine.KindSessionClose || r.Code == machine.CodeSessionExpired || r.Code == machine.CodeSessionUnknown
+		gone := cmd.Kind == machine.KindSessionClose || r.Code == machine.CodeSessionExpired ||
+			r.Code == machine.CodeSessionUnknown
 		if r.Session != nil {
 			id = r.Session.ID
 		}

@@ -46,12 +46,12 @@ func (t *ticker) run() {
 		t.due.armed.Store(math.MaxInt64)
 		due := t.r.s.sm.due.Load()
 		now, leading := t.r.s.node.ClusterTime()
-		propose, again := policy.Tick(due, now, leading, t.r.serving.Load(), t.pending.Load())
-		if again == 0 {
+		propose, recheckAfter := policy.Tick(due, now, leading, t.r.serving.Load(), t.pending.Load())
+		if recheckAfter == 0 {
 			timer.Reset(time.Hour)
 		} else {
 			t.due.armed.Store(due)
-			timer.Reset(again)
+			timer.Reset(recheckAfter)
 			if t.r.s.sm.due.Load() < due {
 				t.signal()
 			}
@@ -89,7 +89,7 @@ func (t *ticker) propose() {
 func (r *leadership) saveTime(ctx context.Context) {
 	s := r.s
 	now, leading := s.node.ClusterTime()
-	if !leading || !policy.PartingTick(s.sm.now.Load(), now, r.serving.Load()) {
+	if !leading || !policy.NeedsFinalTick(s.sm.now.Load(), now, r.serving.Load()) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Drain/4)

@@ -92,7 +92,8 @@ func (r *followerReader) start() (stop func()) {
 func (r *followerReader) handle(v *verb.Spec, msg *nats.Msg, behind int) {
 	s := r.s
 	x, ok := s.clients.acquire(msg.Reply)
-	if ok = ok && !(behind > backlogThreshold && x.recordBacklog(time.Now())); !ok && !s.shouldReportLimit(x) {
+	ok = ok && !(behind > backlogThreshold && x.recordBacklog(time.Now()))
+	if !ok && !s.shouldReportLimit(x) {
 		return
 	}
 	c := s.newCall(v, msg)
@@ -122,12 +123,12 @@ func (r *followerReader) handle(v *verb.Spec, msg *nats.Msg, behind int) {
 // reserve counts a read as in flight. It returns an error if the read would exceed a limit.
 func (r *followerReader) reserve(c *call) *coorddv1.Error {
 	s := r.s
-	if !s.rate.allow(c.Namespace) {
-		s.cfg.Observer.QuotaRefused(verb.QuotaRate)
-		return handler.Errorf(coorddv1.CodeBusy, "namespace %s exceeded its request rate limit", c.Namespace)
+	if busy := s.checkRate(c); busy != nil {
+		return busy
 	}
 	inFlight := s.responder.inFlight(c)
-	if c.counted = inFlight.Add(1) <= int64(s.cfg.Limits.Outstanding); !c.counted {
+	c.counted = inFlight.Add(1) <= int64(s.cfg.Limits.Outstanding)
+	if !c.counted {
 		inFlight.Add(-1)
 		return r.redirectError(coorddv1.CodeBusy, "has too many reads in flight")
 	}
@@ -170,14 +171,14 @@ func (r *followerReader) run(done <-chan struct{}) {
 			armed = false
 		}
 		r.mu.Lock()
-		late, again := r.waiting.Expire(time.Since(r.s.started), r.timeout)
+		late, recheckAfter := r.waiting.Expire(time.Since(r.s.started), r.timeout)
 		begin := r.waiting.Begin()
 		r.mu.Unlock()
 		if begin {
 			r.s.node.SubmitRead(r.barrierEnded)
 		}
-		if again > 0 && !armed {
-			timer.Reset(again)
+		if recheckAfter > 0 && !armed {
+			timer.Reset(recheckAfter)
 			armed = true
 		}
 		for _, c := range late {
@@ -210,8 +211,8 @@ func (r *followerReader) complete(c *call, err error) {
 	r.s.responder.finish(c)
 }
 
-func (r *followerReader) reject(c *call, code, why string) {
-	r.s.responder.reject(c, r.redirectError(code, why))
+func (r *followerReader) reject(c *call, code, reason string) {
+	r.s.responder.reject(c, r.redirectError(code, reason))
 }
 
 func (r *followerReader) errorFor(decision policy.ReadDecision) *coorddv1.Error {
@@ -223,11 +224,13 @@ func (r *followerReader) errorFor(decision policy.ReadDecision) *coorddv1.Error 
 	case policy.ReadCutOff:
 		return r.redirectError(coorddv1.CodeNotLeader, "has no contact with a leader")
 	}
-	return r.redirectError(coorddv1.CodeBusy, fmt.Sprintf("is lagging and could not catch up with the leader within %v", r.timeout))
+	return r.redirectError(coorddv1.CodeBusy,
+		fmt.Sprintf("is lagging and could not catch up with the leader within %v", r.timeout))
 }
 
-func (r *followerReader) redirectError(code, why string) *coorddv1.Error {
-	e := handler.Errorf(code, "node %s %s; retry on the leader by omitting %q before the verb", r.s.cfg.Name, why, subjects.AnyNode)
+func (r *followerReader) redirectError(code, reason string) *coorddv1.Error {
+	e := handler.Errorf(code, "node %s %s; retry on the leader by omitting %q before the verb",
+		r.s.cfg.Name, reason, subjects.AnyNode)
 	e.Leader = r.s.node.Status().LeaderName
 	return e
 }

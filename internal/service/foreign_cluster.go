@@ -24,9 +24,9 @@ const (
 	// cluster is serving, and yieldTTL after it has yielded to the other cluster, whose leader may
 	// be down temporarily.
 	foreignLeaderTTL, yieldTTL = 5 * beaconInterval, 10 * time.Minute
-	// sameAge is the minimum age difference at which one cluster is considered older than another.
+	// ageTolerance is the minimum age difference at which one cluster is considered older than another.
 	// It allows for message latency.
-	sameAge = 250 * time.Millisecond
+	ageTolerance = 250 * time.Millisecond
 	// captureCheckInterval is the interval between probes for a stream that captures the subjects.
 	// Probes are rare because such a stream stores them.
 	captureCheckInterval = time.Minute
@@ -53,11 +53,12 @@ type foreignDetector struct {
 
 // listen subscribes to beacons and to capture probe responses.
 func (n *foreignDetector) listen(add func(*nats.Subscription, error) error) error {
-	n.inbox, n.listeningSince = n.s.own.NewInbox(), time.Now()
-	if err := add(n.s.own.Subscribe(n.s.addPrefix(verb.BeaconSubject), n.handleBeacon)); err != nil {
+	n.inbox = n.s.internalConn.NewInbox()
+	n.listeningSince = time.Now()
+	if err := add(n.s.internalConn.Subscribe(n.s.addPrefix(verb.BeaconSubject), n.handleBeacon)); err != nil {
 		return err
 	}
-	return add(n.s.own.Subscribe(n.inbox, n.handleCaptureReply))
+	return add(n.s.internalConn.Subscribe(n.inbox, n.handleCaptureReply))
 }
 
 // run publishes beacons while this node is serving.
@@ -85,12 +86,13 @@ func (n *foreignDetector) sendBeacon() {
 		return
 	}
 	// The next beacon is sent after a reconnect.
-	_ = n.s.own.Publish(n.s.addPrefix(verb.BeaconSubject), body)
+	_ = n.s.internalConn.Publish(n.s.addPrefix(verb.BeaconSubject), body)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if now := time.Now(); now.Sub(n.lastCaptureCheck) >= captureCheckInterval {
-		n.lastCaptureCheck, n.stream = now, ""
-		_ = n.s.own.PublishRequest(n.s.addPrefix(captureProbeSubject), n.inbox, nil)
+		n.lastCaptureCheck = now
+		n.stream = ""
+		_ = n.s.internalConn.PublishRequest(n.s.addPrefix(captureProbeSubject), n.inbox, nil)
 	}
 }
 
@@ -101,8 +103,8 @@ func (n *foreignDetector) requestBeacons() {
 		return
 	}
 	// If the connection is down, no client requests arrive either.
-	_ = n.s.own.Publish(n.s.addPrefix(verb.BeaconSubject), nil)
-	n.s.sleep(sameAge)
+	_ = n.s.internalConn.Publish(n.s.addPrefix(verb.BeaconSubject), nil)
+	n.s.sleep(ageTolerance)
 }
 
 // handleBeacon processes another leader's beacon. An empty message is a request for a beacon.
@@ -112,19 +114,23 @@ func (n *foreignDetector) handleBeacon(msg *nats.Msg) {
 		return
 	}
 	other, own := new(coorddv1.NodeStatus), n.s.clusterID()
-	if document.Decode(msg.Data, other) != nil || other.GetCluster().GetId() == "" || own == "" || other.GetCluster().GetId() == own {
+	if document.Decode(msg.Data, other) != nil || other.GetCluster().GetId() == "" || own == "" ||
+		other.GetCluster().GetId() == own {
 		return
 	}
 	n.mu.Lock()
 	// After yielding to a cluster, keep treating it as older, even if its clock paused during an
 	// outage.
 	if n.other != nil && n.other.GetCluster().GetId() == other.GetCluster().GetId() && n.mustYieldLocked() {
-		other.Uptime = durationpb.New(max(other.GetUptime().AsDuration(), n.other.GetUptime().AsDuration()+time.Since(n.lastSeen)))
+		other.Uptime = durationpb.New(max(other.GetUptime().AsDuration(),
+			n.other.GetUptime().AsDuration()+time.Since(n.lastSeen)))
 	}
 	// If there are several foreign clusters, track the oldest.
-	if n.other == nil || time.Since(n.lastSeen) > foreignLeaderTTL || n.other.GetCluster().GetId() == other.GetCluster().GetId() ||
+	if n.other == nil || time.Since(n.lastSeen) > foreignLeaderTTL ||
+		n.other.GetCluster().GetId() == other.GetCluster().GetId() ||
 		n.other.GetUptime().AsDuration() < other.GetUptime().AsDuration() {
-		n.other, n.lastSeen = other, time.Now()
+		n.other = other
+		n.lastSeen = time.Now()
 	}
 	n.logOnceLocked(n.conflictLocked())
 	yields := n.mustYieldLocked()
@@ -141,7 +147,7 @@ func (n *foreignDetector) mustYieldLocked() bool {
 		return false
 	}
 	older := n.other.GetUptime().AsDuration() + time.Since(n.lastSeen) - time.Duration(age)
-	if older.Abs() < sameAge {
+	if older.Abs() < ageTolerance {
 		return n.s.clusterID() > n.other.GetCluster().GetId()
 	}
 	return older > 0
@@ -170,11 +176,14 @@ func (n *foreignDetector) logOnceLocked(err error) {
 
 func (n *foreignDetector) conflictLocked() error {
 	if o := n.other; o != nil && (time.Since(n.lastSeen) < foreignLeaderTTL || n.mustYieldLocked()) {
-		return fmt.Errorf("leader %s of another cluster, %s (%s), is responding on the same NATS subjects; set --subject-prefix for one cluster and its clients, or move it to a separate NATS account",
-			document.Quote(o.GetName()), document.Quote(o.GetCluster().GetName()), strings.ToValidUTF8(o.GetCluster().GetId(), ""))
+		return fmt.Errorf("leader %s of another cluster, %s (%s), is responding on the same NATS subjects; "+
+			"set --subject-prefix for one cluster and its clients, or move it to a separate NATS account",
+			document.Quote(o.GetName()), document.Quote(o.GetCluster().GetName()),
+			strings.ToValidUTF8(o.GetCluster().GetId(), ""))
 	}
 	if n.stream != "" {
-		return fmt.Errorf("JetStream stream %s captures coordd's subjects, so JetStream responds to clients before coordd does; remove those subjects from the stream", document.Quote(n.stream))
+		return fmt.Errorf("JetStream stream %s captures coordd's subjects, so JetStream responds to "+
+			"clients before coordd does; remove those subjects from the stream", document.Quote(n.stream))
 	}
 	return nil
 }

@@ -42,13 +42,16 @@ type StateMachine struct {
 
 	leader atomic.Pointer[func() (term uint64, name string)] // nil until the service exists
 
+	namespaces NamespaceObserver
+
 	observer ApplyObserver // optional
 	counted  uint64        // entries up to this index predate the process and were already counted
 
 	index     atomic.Uint64 // index of the last applied entry
 	appliedAt time.Time     // when that entry was applied
 
-	reserved atomic.Int64 // upper bound of the reserved timestamps
+	reserved    atomic.Int64 // upper bound of the reserved timestamps
+	jobsEnabled atomic.Bool  // the machine records job attempts
 
 	now     atomic.Int64             // cluster time of the last applied entry
 	due     atomic.Int64             // cluster time at which a Tick is due, or noDue
@@ -71,7 +74,7 @@ type applied struct {
 
 // NewStateMachine wraps m. No other code may apply entries to m.
 func NewStateMachine(m *machine.Machine) *StateMachine {
-	sm := &StateMachine{feed: handler.NewFeed(), activity: newActivity(time.Now())}
+	sm := &StateMachine{feed: handler.NewFeed(), activity: newActivity(time.Now()), namespaces: noObserver{}}
 	sm.setMachine(m)
 	sm.due.Store(noDue)
 	sm.noteReserved()
@@ -81,8 +84,10 @@ func NewStateMachine(m *machine.Machine) *StateMachine {
 // setMachine replaces the machine and discards the old machine's events and history.
 func (sm *StateMachine) setMachine(m *machine.Machine) {
 	m.EstimateEvictions()
-	sm.machine, sm.events = m, nil
-	sm.recentEvents, sm.history = ring.New[machine.Event](recentEventCount), handler.NewHistory(m.Live().Index())
+	sm.machine = m
+	sm.events = nil
+	sm.recentEvents = ring.New[machine.Event](recentEventCount)
+	sm.history = handler.NewHistory(m.Live().Index())
 	sm.feed.Skip(m.Live().Index(), m.Live().Term())
 	sm.noteApplied(m.Live().Index())
 }
@@ -90,6 +95,7 @@ func (sm *StateMachine) setMachine(m *machine.Machine) {
 func (sm *StateMachine) noteApplied(index uint64) {
 	sm.index.Store(index)
 	sm.appliedAt = time.Now()
+	sm.jobsEnabled.Store(sm.machine.Live().JobsEnabled())
 }
 
 // ApplyObserver receives metrics for each applied entry, on every member. Its methods run on the
@@ -104,7 +110,8 @@ type ApplyObserver interface {
 // startup. Earlier entries are being replayed and were counted when first applied. Call it before
 // the node starts.
 func (sm *StateMachine) SetObserver(o ApplyObserver, behind uint64) {
-	sm.observer, sm.counted = o, behind
+	sm.observer = o
+	sm.counted = behind
 }
 
 // Machine returns the machine. Use it only on the applier goroutine (node.Inspect), and do not
@@ -121,7 +128,14 @@ func (sm *StateMachine) readView() (*machine.View, *handler.History) {
 // continuing would diverge from the other members.
 func (sm *StateMachine) Apply(e raft.Entry) (any, error) {
 	reserved := sm.reserved.Load()
-	entry := machine.Entry{Index: e.Index, Term: e.Term, Time: e.Time, Wall: e.Wall, Command: e.Kind == raft.EntryCommand, Data: e.Data}
+	entry := machine.Entry{
+		Index:   e.Index,
+		Term:    e.Term,
+		Time:    e.Time,
+		Wall:    e.Wall,
+		Command: e.Kind == raft.EntryCommand,
+		Data:    e.Data,
+	}
 	entry.Audience = &sm.renewals
 	r := sm.machine.Apply(entry)
 	if r.Err != nil {
@@ -136,6 +150,9 @@ func (sm *StateMachine) Apply(e raft.Entry) (any, error) {
 	}
 	if len(r.Changes) > 0 {
 		sm.history.Add(r.Changes)
+		if e.Index > sm.counted {
+			sm.namespaces.Applied(r.Changes)
+		}
 		if w := sm.watcher.Load(); w != nil {
 			w.put(r.Changes)
 		}
@@ -159,7 +176,7 @@ func (sm *StateMachine) Apply(e raft.Entry) (any, error) {
 // nameLeader adds the current leader's name to the feed, because the log does not record names.
 func (sm *StateMachine) nameLeader() {
 	if current := sm.leader.Load(); current != nil {
-		sm.feed.NameLeader((*current)())
+		sm.feed.SetLeaderName((*current)())
 	}
 }
 

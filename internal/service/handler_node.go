@@ -35,3 +35,7 @@ func (n handlerNode) Supports(kind machine.Kind) bool {
 	c := machine.Command{Kind: kind}
 	return n.s.versionFor([]machine.Command{c}) >= c.Version()
 }
+
+func (n handlerNode) ShardGroups(v *machine.View, ns string, now int64) []machine.ShardGroupInfo {
+	return n.s.shardCache.get(ns, func() []machine.ShardGroupInfo { return v.ShardGroups(ns, now) })
+}

@@ -29,10 +29,10 @@ type leadership struct {
 	serving atomic.Bool // whether Serving was applied more recently than NotServing
 	stopped bool        // stopped serving because NATS was lost
 
-	// turn is a semaphore that serializes subscribing, handovers and shutdown.
-	turn     chan struct{}
-	draining atomic.Bool              // the leader is waiting for its last requests
-	tap      atomic.Pointer[routeTap] // nil unless the leader is unsubscribing
+	// transitionSem is a semaphore that serializes subscribing, handovers and shutdown.
+	transitionSem chan struct{}
+	draining      atomic.Bool              // the leader is waiting for its last requests
+	tap           atomic.Pointer[routeTap] // nil unless the leader is unsubscribing
 
 	mu           sync.Mutex
 	subs         []*nats.Subscription
@@ -64,7 +64,7 @@ func (s *Service) followLeadership() {
 
 // lead serves until leadership ends or the service stops.
 func (s *Service) lead(leading context.Context) {
-	r := &leadership{s: s, turn: make(chan struct{}, 1)}
+	r := &leadership{s: s, transitionSem: make(chan struct{}, 1)}
 	r.ctx, r.cancel = context.WithCancel(leading)
 	defer r.cancel()
 	r.batcher = newBatcher(r)
@@ -123,7 +123,10 @@ func (r *leadership) initDomain() error {
 	}
 	var b [2]byte
 	_, _ = rand.Read(b[:]) // crypto/rand.Read never fails
-	return r.control(machine.Command{Kind: machine.KindInit, Body: &machine.Init{Domain: machine.NewDomain(binary.BigEndian.Uint16(b[:]))}})
+	return r.control(machine.Command{
+		Kind: machine.KindInit,
+		Body: &machine.Init{Domain: machine.NewDomain(binary.BigEndian.Uint16(b[:]))},
+	})
 }
 
 // control proposes an internal command and waits for it to be applied.
@@ -167,7 +170,10 @@ func (s *Service) propose(data []byte, done func(node.Result, error)) {
 func (r *leadership) setServing(on bool) error {
 	c := machine.Command{Kind: machine.KindNotServing}
 	if on {
-		c = machine.Command{Kind: machine.KindServing, Body: &machine.Serving{ElectionTimeout: int64(r.s.cfg.ElectionTimeoutMax)}}
+		c = machine.Command{
+			Kind: machine.KindServing,
+			Body: &machine.Serving{ElectionTimeout: int64(r.s.cfg.ElectionTimeoutMax)},
+		}
 	} else {
 		r.serving.Store(false)
 	}
@@ -194,17 +200,17 @@ func (r *leadership) republishEvents() {
 // A deposed leader drops them, because only the next leader's responses are authoritative.
 func (r *leadership) shutdown() {
 	s := r.s
-	if r.awaitTurn(r.ctx) == nil {
+	if r.beginTransition(r.ctx) == nil {
 		r.saveTime(r.ctx)
 		defer r.stopListening()()
 		r.drain(s.cfg.Timing.Drain)
 		r.cancel()
-		r.endTurn()
+		r.endTransition()
 	}
 	r.unsubscribe()
 	defer func() { // a concurrent stepDown may have subscribed again
-		r.turn <- struct{}{}
-		defer r.endTurn()
+		r.transitionSem <- struct{}{}
+		defer r.endTransition()
 		r.unsubscribe()
 		r.receivers.Wait()
 	}()

@@ -14,8 +14,8 @@ import (
 )
 
 // stopListening unsubscribes a leader that steps down voluntarily, and admits every request that
-// was sent to it. Later requests get "no responders". The caller must hold r.turn, and must call
-// cleanUp, which may be slow, once clients no longer wait for it.
+// was sent to it. Later requests get "no responders". The caller must hold r.transitionSem, and
+// must call cleanUp, which may be slow, once clients no longer wait for it.
 func (r *leadership) stopListening() (cleanUp func()) {
 	if !r.listening() {
 		return func() {}
@@ -37,7 +37,9 @@ func (r *leadership) drainSubscriptions(t *routeTap) {
 		return
 	}
 	for _, msg := range t.finish() {
-		i := slices.IndexFunc(r.handlers, func(h subjectHandler) bool { return natsserver.Matches(h.subject, msg.Subject) })
+		i := slices.IndexFunc(r.handlers, func(h subjectHandler) bool {
+			return natsserver.Matches(h.subject, msg.Subject)
+		})
 		if i >= 0 && r.ctx.Err() == nil {
 			r.handlers[i].handle(msg, 0)
 		}
@@ -102,7 +104,8 @@ func (s *Service) routedPeers() (names []string) {
 	st := s.node.Status()
 	for i := range st.Peers {
 		m, ok := configOf(&st).Member(st.Peers[i].ID)
-		if ok && m.ID != st.ID && s.inContact(&st.Peers[i]) && s.hasSubscribers(s.addPrefix(subjects.Node(m.Name, "probe"))) {
+		if ok && m.ID != st.ID && s.inContact(&st.Peers[i]) &&
+			s.hasSubscribers(s.addPrefix(subjects.Node(m.Name, "probe"))) {
 			names = append(names, m.Name)
 		}
 	}

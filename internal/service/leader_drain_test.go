@@ -83,8 +83,8 @@ func TestLeaderHandlesRequestsInFlightOnRoutesOnce(t *testing.T) {
 	testenv.Eventually(t, "the leader to listen", func() bool { r := b.s.leadership.Load(); return r != nil && r.listening() })
 	r := b.s.leadership.Load()
 
-	r.turn <- struct{}{}
-	defer r.endTurn()
+	r.transitionSem <- struct{}{}
+	defer r.endTransition()
 	tap := r.startTap()
 	early := b.burst("lock.get.x", 1) // reaches both the leader's subscription and the tap
 	b.awaitResponses(early, 1)

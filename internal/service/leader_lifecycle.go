@@ -71,11 +71,11 @@ func (r *leadership) listen() error {
 	s.recordClock()
 	r.ticks.watch()
 	s.sm.watcher.Store(s.watches)
-	if err := r.awaitTurn(s.ctx); err != nil {
+	if err := r.beginTransition(s.ctx); err != nil {
 		return err
 	}
 	err := r.subscribe()
-	r.endTurn()
+	r.endTransition()
 	if err != nil {
 		return err
 	}

@@ -136,7 +136,7 @@ func offlineProber(others ...raft.Member) *prober {
 	n := newFakeNode(NewStateMachine(machine.New()))
 	n.config.Store(&raft.Configuration{Members: append(others, raft.Member{ID: 1, Name: "n1"})})
 	nc := new(nats.Conn)
-	return newProber(&Service{sm: &StateMachine{activity: newActivity(time.Now())}, node: n, nc: nc, own: nc, ctx: context.Background(),
+	return newProber(&Service{sm: &StateMachine{activity: newActivity(time.Now())}, node: n, nc: nc, internalConn: nc, ctx: context.Background(),
 		cfg: Config{Name: "n1", Timing: Timing{NATSLost: 2 * time.Second}}})
 }
 
@@ -172,14 +172,14 @@ func TestProberDistinguishesSlowRoutesFromBrokenOnes(t *testing.T) {
 		p := offlineProber(raft.Member{ID: 2, Name: "n2"})
 		round := p.send()
 		time.Sleep(2 * p.s.cfg.Timing.NATSLost)
-		if p.send(); p.onlySlow() {
+		if p.send(); p.hasLateResponses() {
 			t.Error("a silent route counts as slow")
 		}
 		p.receive(&nats.Msg{Subject: fmt.Sprint(p.inbox, ".", round), Data: raw(&coorddv1.ProbeReply{Name: "n2"})})
-		if !p.lost() || !p.onlySlow() {
-			t.Errorf("after a late response: lost %v, slow %v; want both", p.lost(), p.onlySlow())
+		if !p.lost() || !p.hasLateResponses() {
+			t.Errorf("after a late response: lost %v, slow %v; want both", p.lost(), p.hasLateResponses())
 		}
-		if time.Sleep(p.s.cfg.Timing.NATSLost); p.onlySlow() {
+		if time.Sleep(p.s.cfg.Timing.NATSLost); p.hasLateResponses() {
 			t.Error("the route still counts as slow after NATSLost")
 		}
 	})

@@ -27,7 +27,9 @@ func init() {
 	bindAdmin(verb.LeaderTransfer, transferTimeout, func(*Config) bool { return true }, runTransfer)
 }
 
-func runTransfer(ctx context.Context, r *leadership, m *coorddv1.LeaderTransferRequest) (proto.Message, *coorddv1.Error) {
+func runTransfer(
+	ctx context.Context, r *leadership, m *coorddv1.LeaderTransferRequest,
+) (proto.Message, *coorddv1.Error) {
 	s := r.s
 	to, bad := s.transferTarget(m.To)
 	if bad != nil {
@@ -38,7 +40,8 @@ func runTransfer(ctx context.Context, r *leadership, m *coorddv1.LeaderTransferR
 	}
 	before := s.node.Status()
 	if err := r.transfer(ctx, to); err != nil {
-		return nil, handler.Errorf(coorddv1.CodeBusy, "leadership transfer failed, %s remains leader: %s", s.cfg.Name, s.transferFailure(&before, m.To, to, err))
+		return nil, handler.Errorf(coorddv1.CodeBusy, "leadership transfer failed, %s remains leader: %s",
+			s.cfg.Name, s.transferFailure(&before, m.To, to, err))
 	}
 	st := s.node.Status()
 	return &coorddv1.LeaderTransferReply{Index: st.Commit, Leader: st.LeaderName, Term: st.Term}, nil
@@ -52,7 +55,7 @@ func (r *leadership) handOver(unreachable time.Duration) {
 	defer cancel()
 	to := s.prober.healthyMember(ctx, anyMember)
 	// Overload delays every member's routes, and a transfer would prolong it.
-	if to == 0 || s.prober.onlySlow() && unreachable < slowRoutesLimit*s.cfg.Timing.NATSLost {
+	if to == 0 || s.prober.hasLateResponses() && unreachable < slowRoutesLimit*s.cfg.Timing.NATSLost {
 		return
 	}
 	s.cfg.Logger.Warn("transferring leadership to a member that is reachable over NATS", "to", to.String())
@@ -83,7 +86,7 @@ func (r *leadership) transfer(ctx context.Context, to raft.MemberID) error {
 // listening, so that clients wait for the next leader, and responds to the requests that were sent
 // to it. If change fails, the leader resumes serving.
 func (r *leadership) stepDown(ctx context.Context, change func() error) error {
-	if err := r.awaitTurn(ctx); err != nil {
+	if err := r.beginTransition(ctx); err != nil {
 		return err
 	}
 	r.saveTime(ctx)
@@ -92,35 +95,35 @@ func (r *leadership) stepDown(ctx context.Context, change func() error) error {
 	// Clean up in the background: a removed leader must respond before the other members close
 	// their routes to it.
 	defer r.s.wg.Go(func() {
-		defer r.endTurn()
+		defer r.endTransition()
 		cleanUp()
 	})
 	r.drain(r.s.cfg.Timing.Drain / 4)
 	err := change()
 	if err != nil && listening && r.ctx.Err() == nil {
-		if again := r.subscribe(); again != nil {
-			r.s.cfg.Logger.Error("failed to resubscribe after a failed leadership transfer", "error", again)
+		if subscribeErr := r.subscribe(); subscribeErr != nil {
+			r.s.cfg.Logger.Error("failed to resubscribe after a failed leadership transfer", "error", subscribeErr)
 			r.cancel()
 		}
 	}
 	return err
 }
 
-// awaitTurn acquires r.turn, unless ctx or the leadership ends first.
-func (r *leadership) awaitTurn(ctx context.Context) error {
+// beginTransition acquires r.transitionSem, unless ctx or the leadership ends first.
+func (r *leadership) beginTransition(ctx context.Context) error {
 	select {
-	case r.turn <- struct{}{}:
+	case r.transitionSem <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	if r.ctx.Err() != nil {
-		r.endTurn()
+		r.endTransition()
 		return raft.ErrNotLeader
 	}
 	return nil
 }
 
-func (r *leadership) endTurn() { <-r.turn }
+func (r *leadership) endTransition() { <-r.transitionSem }
 
 func (r *leadership) listening() bool {
 	r.mu.Lock()

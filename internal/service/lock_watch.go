@@ -14,10 +14,10 @@ import (
 )
 
 // maxWatched limits the number of transitions waiting to be published. Watchers detect dropped
-// transitions by gaps in the numbering. watchedAtOnce is the number dequeued per batch.
+// transitions by gaps in the numbering. watchBatchSize is the number dequeued per batch.
 const (
-	maxWatched    = 65536
-	watchedAtOnce = 1024
+	maxWatched     = 65536
+	watchBatchSize = 1024
 )
 
 // watcher publishes lock transitions on coord.v1.<ns>.watch.<name>. It runs in a separate
@@ -47,7 +47,8 @@ func (w *watcher) put(changes []machine.Change) {
 	if w.first > len(w.waiting)/2 {
 		n := copy(w.waiting, w.waiting[w.first:])
 		clear(w.waiting[n:])
-		w.waiting, w.first = w.waiting[:n], 0
+		w.waiting = w.waiting[:n]
+		w.first = 0
 	}
 	w.waiting = append(w.waiting, changes...)
 	if n := len(w.waiting) - w.first - maxWatched; n > 0 {
@@ -84,11 +85,14 @@ func (w *watcher) publishEarlier() {
 func (w *watcher) drain(to []machine.Change) (drained []machine.Change, closed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	next := w.waiting[w.first:min(len(w.waiting), w.first+watchedAtOnce)]
+	next := w.waiting[w.first:min(len(w.waiting), w.first+watchBatchSize)]
 	to = append(to, next...)
 	clear(next)
-	if w.first += len(next); w.first == len(w.waiting) {
-		if w.waiting, w.first = w.waiting[:0], 0; cap(w.waiting) > watchedAtOnce {
+	w.first += len(next)
+	if w.first == len(w.waiting) {
+		w.waiting = w.waiting[:0]
+		w.first = 0
+		if cap(w.waiting) > watchBatchSize {
 			w.waiting = nil // release the memory used by a burst
 		}
 	}

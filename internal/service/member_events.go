@@ -49,14 +49,14 @@ func (o *memberMonitor) run() {
 	events, unsubscribe := o.r.s.node.Events()
 	defer unsubscribe()
 	for signaled := false; ; {
-		var again <-chan time.Time
+		var nextPoll <-chan time.Time
 		if settled := o.poll(); !settled || signaled { // an event may precede the status update
-			again = time.After(memberPollInterval)
+			nextPoll = time.After(memberPollInterval)
 		}
 		select {
 		case <-o.r.ctx.Done():
 			return
-		case <-again:
+		case <-nextPoll:
 			signaled = false
 		case _, signaled = <-events:
 			if !signaled {
@@ -84,14 +84,22 @@ func (o *memberMonitor) poll() (settled bool) {
 	if o.r.ctx.Err() != nil || st.Leader != st.ID {
 		return false // discard the results of canceled probes
 	}
-	now := &coorddv1.MemberEvent{Kind: coorddv1.MemberEvent_STATE, Leader: s.cfg.Name, Term: st.Term, Cluster: s.clusterID()}
-	settled, o.ready = true, make(map[raft.MemberID]raft.Incarnation)
+	now := &coorddv1.MemberEvent{
+		Kind:    coorddv1.MemberEvent_STATE,
+		Leader:  s.cfg.Name,
+		Term:    st.Term,
+		Cluster: s.clusterID(),
+	}
+	settled = true
+	o.ready = make(map[raft.MemberID]raft.Incarnation)
 	for i, c := range found {
 		m := s.member(&st, &members[i])
-		m.Reachable, settled = c.reachable, settled && c.steady
+		m.Reachable = c.reachable
+		settled = settled && c.steady
 		now.Members = append(now.Members, m)
 		if c.ready {
-			now.Ready, o.ready[members[i].ID] = append(now.Ready, m.Name), members[i].Incarnation
+			now.Ready = append(now.Ready, m.Name)
+			o.ready[members[i].ID] = members[i].Incarnation
 		}
 	}
 	slices.SortFunc(now.Members, func(a, b *coorddv1.Member) int { return strings.Compare(a.Name, b.Name) })
@@ -112,7 +120,8 @@ func (o *memberMonitor) conditionOf(st *node.Status, m *raft.Member) (c conditio
 	}
 	p := &st.Peers[i]
 	if directory, ok := o.ready[m.ID]; ok && directory == m.Incarnation {
-		c.reachable, c.ready = true, true
+		c.reachable = true
+		c.ready = true
 	} else {
 		var health coorddv1.ProbeReply
 		responded := s.requestPeer(o.r.ctx, m.ID, healthRequest, &health)
@@ -152,14 +161,16 @@ func (o *memberMonitor) publish(e *coorddv1.MemberEvent) {
 	}
 	body, err := document.Encode(e, true)
 	if err == nil {
-		err = s.own.Publish(s.addPrefix(subjects.Members), body)
+		err = s.internalConn.Publish(s.addPrefix(subjects.Members), body)
 	}
 	if err != nil {
 		s.cfg.Logger.Debug("failed to publish member event", "error", err)
 	}
 }
 
-func runMemberState(ctx context.Context, r *leadership, m *coorddv1.MemberListRequest) (proto.Message, *coorddv1.Error) {
+func runMemberState(
+	ctx context.Context, r *leadership, m *coorddv1.MemberListRequest,
+) (proto.Message, *coorddv1.Error) {
 	select {
 	case <-r.members.known:
 	case <-r.ctx.Done():

@@ -45,7 +45,9 @@ func (s *Service) probeVoter(ctx context.Context, id raft.MemberID, healthy func
 // checkQuorumWithout returns an error unless the voters other than id could commit and elect a
 // leader as a configuration of their own. A configuration takes effect before it commits, so the
 // cluster could not undo a change that fails this check.
-func (s *Service) checkQuorumWithout(ctx context.Context, id raft.MemberID, healthy func(*coorddv1.NodeStatus) bool) error {
+func (s *Service) checkQuorumWithout(
+	ctx context.Context, id raft.MemberID, healthy func(*coorddv1.NodeStatus) bool,
+) error {
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	ctx, cancel := context.WithTimeout(ctx, quorumProbeTimeout)
@@ -109,17 +111,18 @@ func checkRemainingVoters(c *raft.Configuration, leaving raft.MemberID, responde
 	case len(down) == 0: // Raft itself protects the last voter
 		return nil
 	case up < quorum:
-		return fmt.Errorf("the cluster would lose its quorum, with %d of %d voters healthy and %d required; %s", up, voters, quorum, remedy)
+		return fmt.Errorf("the cluster would lose its quorum, with %d of %d voters healthy and %d required; %s",
+			up, voters, quorum, remedy)
 	case !canLead:
 		return fmt.Errorf("the cluster could not elect a leader, because only standbys respond; %s", remedy)
 	}
 	return nil
 }
 
-// checkDispensable rejects the removal or replacement of a voter that the quorum needs.
-func (s *Service) checkDispensable(ctx context.Context, what string, m *raft.Member) *coorddv1.Error {
+// checkRemovable rejects the removal or replacement of a voter that the quorum needs.
+func (s *Service) checkRemovable(ctx context.Context, operation string, m *raft.Member) *coorddv1.Error {
 	if err := s.checkQuorumWithout(ctx, m.ID, keepsCommitting); err != nil {
-		return handler.Errorf(coorddv1.CodeLastVoter, "cannot %s %s: %v", what, document.Quote(m.Name), err)
+		return handler.Errorf(coorddv1.CodeLastVoter, "cannot %s %s: %v", operation, document.Quote(m.Name), err)
 	}
 	return nil
 }

@@ -76,13 +76,21 @@ func (s *Service) memberNamed(name string) (raft.Member, *coorddv1.Error) {
 		names = append(names, m.Name)
 	}
 	slices.Sort(names)
-	return raft.Member{}, handler.Errorf(coorddv1.CodeNotFound, "member %s not found; the members are %s", document.Quote(name), strings.Join(names, ", "))
+	return raft.Member{}, handler.Errorf(coorddv1.CodeNotFound, "member %s not found; the members are %s",
+		document.Quote(name), strings.Join(names, ", "))
 }
 
 // member describes a member from this node's point of view.
 func (s *Service) member(st *node.Status, m *raft.Member) *coorddv1.Member {
-	out := &coorddv1.Member{Name: m.Name, Id: m.ID.String(), Address: m.Address, Role: memberRole(m), Leader: m.ID == st.Leader,
-		Reachable: m.ID == st.ID, Metadata: m.Metadata}
+	out := &coorddv1.Member{
+		Name:      m.Name,
+		Id:        m.ID.String(),
+		Address:   m.Address,
+		Role:      memberRole(m),
+		Leader:    m.ID == st.Leader,
+		Reachable: m.ID == st.ID,
+		Metadata:  m.Metadata,
+	}
 	for i := range st.Peers {
 		if st.Peers[i].ID == m.ID {
 			out.Reachable = s.inContact(&st.Peers[i])
@@ -123,9 +131,9 @@ func runMemberList(ctx context.Context, r *leadership, _ *coorddv1.MemberListReq
 
 // memberReply builds the response to a membership change: the member's new state, or the reason
 // that the change failed.
-func (s *Service) memberReply(what, name string, err error) (proto.Message, *coorddv1.Error) {
+func (s *Service) memberReply(operation, name string, err error) (proto.Message, *coorddv1.Error) {
 	if err != nil {
-		return nil, s.adminError(what+" "+document.Quote(name), err)
+		return nil, s.adminError(operation+" "+document.Quote(name), err)
 	}
 	st := s.node.Status()
 	for _, m := range configOf(&st).Members {
@@ -158,7 +166,10 @@ func (s *Service) await(ctx context.Context, done func(*raft.Configuration) bool
 // Promotion may take a long time, and never happens if the learner is down. begun reports whether
 // the member's committed record shows that the change has started. From then on, runLongChange
 // blocks for at most wait, and the current or a later leader finishes the change in the background.
-func (s *Service) runLongChange(ctx context.Context, id raft.MemberID, wait time.Duration, begun func(*raft.Member) bool, change func(context.Context) error) error {
+func (s *Service) runLongChange(
+	ctx context.Context, id raft.MemberID, wait time.Duration, begun func(*raft.Member) bool,
+	change func(context.Context) error,
+) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	ended := make(chan error, 1)
@@ -217,7 +228,8 @@ func (s *Service) checkAddressUnused(name, address string) *coorddv1.Error {
 	st := s.node.Status()
 	for _, m := range configOf(&st).Members {
 		if m.Address == address && m.Name != name {
-			return handler.Errorf(coorddv1.CodeMemberExists, "member %s already uses address %s", document.Quote(m.Name), document.Quote(address))
+			return handler.Errorf(coorddv1.CodeMemberExists, "member %s already uses address %s",
+				document.Quote(m.Name), document.Quote(address))
 		}
 	}
 	return nil
@@ -237,7 +249,8 @@ func runMemberAdd(ctx context.Context, r *leadership, m *coorddv1.MemberAddReque
 	}
 	if bad == nil {
 		if old, none := s.memberNamed(m.Name); none == nil {
-			return nil, handler.Errorf(coorddv1.CodeMemberExists, "member %s already exists as a %s at %s; use member.replace to give it a new data directory",
+			return nil, handler.Errorf(coorddv1.CodeMemberExists,
+				"member %s already exists as a %s at %s; use member.replace to give it a new data directory",
 				document.Quote(m.Name), memberRole(&old), old.Address)
 		}
 		bad = s.checkAddressUnused(m.Name, m.Address)
@@ -259,7 +272,7 @@ func runMemberRemove(ctx context.Context, r *leadership, m *coorddv1.MemberReque
 	if bad != nil {
 		return nil, bad
 	}
-	if bad := s.checkDispensable(ctx, "remove", &old); ctx.Err() != nil {
+	if bad := s.checkRemovable(ctx, "remove", &old); ctx.Err() != nil {
 		return s.memberReply("remove", m.Name, ctx.Err())
 	} else if bad != nil {
 		return nil, bad
@@ -279,7 +292,9 @@ func runMemberRemove(ctx context.Context, r *leadership, m *coorddv1.MemberReque
 	return &coorddv1.MemberReply{Index: s.node.Status().Commit, Member: before}, nil
 }
 
-func runMemberReplace(ctx context.Context, r *leadership, m *coorddv1.MemberReplaceRequest) (proto.Message, *coorddv1.Error) {
+func runMemberReplace(
+	ctx context.Context, r *leadership, m *coorddv1.MemberReplaceRequest,
+) (proto.Message, *coorddv1.Error) {
 	s := r.s
 	wait, bad := waitOf(m.Wait)
 	var old raft.Member
@@ -287,12 +302,15 @@ func runMemberReplace(ctx context.Context, r *leadership, m *coorddv1.MemberRepl
 		old, bad = s.memberNamed(m.Name)
 	}
 	if bad == nil && m.Address != "" {
-		if bad = checkMemberAddress(m.Address); bad == nil {
+		bad = checkMemberAddress(m.Address)
+		if bad == nil {
 			bad = s.checkAddressUnused(m.Name, m.Address)
 		}
 	}
 	if bad == nil && old.ID == s.node.Status().ID {
-		bad = handler.BadRequest("cannot replace member %s while it is the leader; stop it or transfer leadership first", document.Quote(m.Name))
+		bad = handler.BadRequest(
+			"cannot replace member %s while it is the leader; stop it or transfer leadership first",
+			document.Quote(m.Name))
 	}
 	if bad != nil {
 		return nil, bad
@@ -309,26 +327,31 @@ func runMemberReplace(ctx context.Context, r *leadership, m *coorddv1.MemberRepl
 		case running && replaced:
 			return runMemberPromote(ctx, r, &coorddv1.MemberRequest{Name: m.Name, Wait: m.Wait})
 		case running:
-			e := handler.Errorf(coorddv1.CodeMemberExists, "member %s is still running at %s with its current data directory; to replace it, "+
-				"stop it first or use force", document.Quote(m.Name), old.Address)
+			e := handler.Errorf(coorddv1.CodeMemberExists,
+				"member %s is still running at %s with its current data directory; to replace it, "+
+					"stop it first or use force", document.Quote(m.Name), old.Address)
 			e.Details.Holder = old.Address
 			return nil, e
 		case ctx.Err() != nil: // an interrupted probe has no result
 			return s.memberReply("replace", m.Name, ctx.Err())
 		case err != nil:
-			return nil, handler.Errorf(coorddv1.CodeMemberExists, "cannot determine whether member %s is still running: %v; "+
-				"fix that error, or use force if its data directory is lost", document.Quote(m.Name), err)
+			return nil, handler.Errorf(coorddv1.CodeMemberExists,
+				"cannot determine whether member %s is still running: %v; "+
+					"fix that error, or use force if its data directory is lost", document.Quote(m.Name), err)
 		}
 	}
-	if bad := s.checkDispensable(ctx, "replace", &old); ctx.Err() != nil {
+	if bad := s.checkRemovable(ctx, "replace", &old); ctx.Err() != nil {
 		return s.memberReply("replace", m.Name, ctx.Err())
 	} else if bad != nil {
 		return nil, bad
 	}
 	begun := func(now *raft.Member) bool {
-		return now.Learner && (now.Incarnation != old.Incarnation || old.Incarnation.IsZero()) && (m.Address == "" || now.Address == m.Address)
+		return now.Learner && (now.Incarnation != old.Incarnation || old.Incarnation.IsZero()) &&
+			(m.Address == "" || now.Address == m.Address)
 	}
-	err := s.runLongChange(ctx, old.ID, wait, begun, func(ctx context.Context) error { return s.cfg.Members.ReplaceMember(ctx, old.ID, m.Address) })
+	err := s.runLongChange(ctx, old.ID, wait, begun, func(ctx context.Context) error {
+		return s.cfg.Members.ReplaceMember(ctx, old.ID, m.Address)
+	})
 	return s.memberReply("replace", m.Name, err)
 }
 
@@ -358,14 +381,18 @@ func runMemberPromote(ctx context.Context, r *leadership, m *coorddv1.MemberRequ
 		return s.memberReply("", m.Name, nil) // already promoted by an earlier attempt
 	}
 	begun := func(now *raft.Member) bool { return now.Learner && now.Promote }
-	err := s.runLongChange(ctx, old.ID, wait, begun, func(ctx context.Context) error { return s.cfg.Members.PromoteMember(ctx, old.ID) })
+	err := s.runLongChange(ctx, old.ID, wait, begun, func(ctx context.Context) error {
+		return s.cfg.Members.PromoteMember(ctx, old.ID)
+	})
 	if errors.Is(err, raft.ErrMemberExists) { // already a voter
 		err = nil
 	}
 	return s.memberReply("promote", m.Name, err)
 }
 
-func runMemberStandby(ctx context.Context, r *leadership, m *coorddv1.MemberStandbyRequest) (proto.Message, *coorddv1.Error) {
+func runMemberStandby(
+	ctx context.Context, r *leadership, m *coorddv1.MemberStandbyRequest,
+) (proto.Message, *coorddv1.Error) {
 	s := r.s
 	old, bad := s.memberNamed(m.Name)
 	if bad != nil {
@@ -375,8 +402,10 @@ func runMemberStandby(ctx context.Context, r *leadership, m *coorddv1.MemberStan
 		return s.memberReply("", m.Name, nil) // already in the requested state
 	}
 	st := s.node.Status()
-	if !m.Off && !slices.ContainsFunc(configOf(&st).Members, func(o raft.Member) bool { return o.ID != old.ID && !o.Learner && !o.Standby }) {
-		return nil, handler.BadRequest("cannot make %s a standby: no other member could become leader", document.Quote(m.Name))
+	otherCanLead := func(o raft.Member) bool { return o.ID != old.ID && !o.Learner && !o.Standby }
+	if !m.Off && !slices.ContainsFunc(configOf(&st).Members, otherCanLead) {
+		return nil, handler.BadRequest("cannot make %s a standby: no other member could become leader",
+			document.Quote(m.Name))
 	}
 	if !m.Off && old.ID == st.ID {
 		return s.memberReply("standby", m.Name, r.becomeStandby(ctx, st.ID))

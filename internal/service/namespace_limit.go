@@ -3,7 +3,37 @@ package service
 import (
 	"sync"
 	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/verb"
 )
+
+// checkRate charges a decoded call to its namespace, or returns BUSY.
+func (s *Service) checkRate(c *call) *coorddv1.Error {
+	if s.rate.perSecond <= 0 {
+		return nil
+	}
+	if cost := rateCost(c); cost == 0 || s.rate.allowAt(c.Namespace, cost, c.arrived) {
+		return nil
+	}
+	s.cfg.Observer.QuotaRefused(verb.QuotaRate)
+	s.sm.namespaces.RateExceeded(c.Namespace)
+	return handler.Errorf(coorddv1.CodeBusy, "namespace %s exceeded its rate limit of %v requests per second",
+		c.Namespace, s.rate.perSecond)
+}
+
+func rateCost(c *call) int {
+	switch c.Verb {
+	case verb.QuotaGet, verb.NamespaceTotals, verb.StaleNamespaceTotals:
+		return 0 // the usage of a throttled namespace stays visible
+	case verb.LockOnce, verb.LockWhy, verb.ElectionProclaim, verb.SessionOpen:
+		if c.urgent { // a step of a renewal or a release over HTTP
+			return 0
+		}
+	}
+	return c.RateCost()
+}
 
 // maxBuckets limits the number of namespaces tracked. Full buckets are evicted first, since a new
 // bucket also starts full.
@@ -26,14 +56,7 @@ func newRateLimiter(perSecond float64) *rateLimiter {
 	return &rateLimiter{perSecond: perSecond, buckets: make(map[string]*bucket)}
 }
 
-func (l *rateLimiter) allow(ns string) bool {
-	if l.perSecond <= 0 {
-		return true
-	}
-	return l.allowAt(ns, time.Now())
-}
-
-func (l *rateLimiter) allowAt(ns string, now time.Time) bool {
+func (l *rateLimiter) allowAt(ns string, cost int, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b, ok := l.buckets[ns]
@@ -42,25 +65,29 @@ func (l *rateLimiter) allowAt(ns string, now time.Time) bool {
 			l.evictFull(now)
 		}
 		if len(l.buckets) >= maxBuckets {
-			return false
+			return true // a user with many namespaces must not lock out the others
 		}
 		b = &bucket{tokens: max(1, l.perSecond), at: now}
 		l.buckets[ns] = b
 	}
-	return b.consume(l.perSecond, now)
+	return b.consume(cost, l.perSecond, now)
 }
 
-// consume removes a token and reports whether one was available.
-func (b *bucket) consume(perSecond float64, now time.Time) bool {
+// consume removes cost tokens if at least one is available. The balance may become negative, so
+// that a batch larger than the burst can pass.
+func (b *bucket) consume(cost int, perSecond float64, now time.Time) bool {
 	b.refill(perSecond, now)
 	if b.tokens < 1 {
 		return false
 	}
-	b.tokens--
+	b.tokens -= float64(cost)
 	return true
 }
 
 func (b *bucket) refill(perSecond float64, now time.Time) {
+	if !now.After(b.at) { // concurrent requests can arrive out of order
+		return
+	}
 	b.tokens = min(max(1, perSecond), b.tokens+now.Sub(b.at).Seconds()*perSecond)
 	b.at = now
 }

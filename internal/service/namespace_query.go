@@ -16,14 +16,52 @@ func (s *Service) Namespaces(ctx context.Context, after string, limit int) ([]st
 }
 
 // Totals returns the totals of each namespace from this node's replica, which may be stale. The
-// caller must check permissions.
-func (s *Service) Totals(ctx context.Context, namespaces []string) ([]*coorddv1.TotalsReply, error) {
-	return inspect(ctx, s, func(v *machine.View) (all []*coorddv1.TotalsReply) {
-		for _, ns := range namespaces {
-			all = append(all, handler.Totals(v, ns))
+// caller must check permissions. With health, Totals also scans the jobs and shard groups.
+func (s *Service) Totals(ctx context.Context, namespaces []string, health bool) ([]*coorddv1.TotalsReply, error) {
+	all := make([]*coorddv1.TotalsReply, len(namespaces))
+	v, err := inspect(ctx, s, func(live *machine.View) *machine.View {
+		for i, ns := range namespaces {
+			all[i] = handler.Totals(live.Index(), live.Totals(ns))
 		}
-		return all
+		if !health {
+			return nil
+		}
+		return s.sm.machine.View()
 	})
+	if err != nil {
+		return nil, err
+	}
+	if !health {
+		return all, nil
+	}
+	for i, ns := range namespaces {
+		handler.AddHealth(all[i], s.handlerNode(), v, ns, s.now(v.Now()))
+	}
+	return all, nil
+}
+
+// JobCounts returns the job statistics of this node's replica, with up to names unhealthy jobs.
+func (s *Service) JobCounts(ctx context.Context, names int) (machine.JobCounts, error) {
+	// Counting visits every unhealthy job, which must not delay the applier.
+	v, err := inspect(ctx, s, func(*machine.View) *machine.View { return s.sm.machine.View() })
+	if err != nil {
+		return machine.JobCounts{}, err
+	}
+	return v.JobCounts(s.cfg.WallClock().UnixNano(), names), nil
+}
+
+// ShardGroups returns the shard groups of all namespaces from this node's replica.
+func (s *Service) ShardGroups(ctx context.Context) ([]machine.ShardGroupInfo, error) {
+	v, err := inspect(ctx, s, func(*machine.View) *machine.View { return s.sm.machine.View() })
+	if err != nil {
+		return nil, err
+	}
+	var groups []machine.ShardGroupInfo
+	now := s.now(v.Now())
+	for _, ns := range v.ShardNamespaces() {
+		groups = append(groups, s.handlerNode().ShardGroups(v, ns, now)...)
+	}
+	return groups, nil
 }
 
 // inspect runs a short read on the applier goroutine.

@@ -33,25 +33,39 @@ func newDiscovery(s *Service) *discovery {
 	if m := semver.FindStringSubmatch(s.cfg.Version); m != nil {
 		version = m[1]
 	}
-	return &discovery{s: s, started: time.Now().UTC(), identity: micro.ServiceIdentity{Name: "coordd", ID: rand.Text(), Version: version,
-		Metadata: map[string]string{"node": s.cfg.Name, "cluster": s.cfg.ClusterName}}}
+	return &discovery{
+		s:       s,
+		started: time.Now().UTC(),
+		identity: micro.ServiceIdentity{Name: "coordd", ID: rand.Text(), Version: version,
+			Metadata: map[string]string{"node": s.cfg.Name, "cluster": s.cfg.ClusterName}},
+	}
 }
 
 // listen subscribes to this node's status and to service discovery, passing each subscription to
 // add. Only subjects that every node serves are listed as endpoints, because the leader's
 // subscriptions are transient.
 func (d *discovery) listen(add func(*nats.Subscription, error) error) error {
-	for name, subject := range map[string]string{"node-status": d.s.addPrefix(subjects.Node(d.s.cfg.Name, "status")), "cluster-status": d.s.addPrefix(subjects.ClusterStatus)} {
+	for name, subject := range map[string]string{
+		"node-status":    d.s.addPrefix(subjects.Node(d.s.cfg.Name, "status")),
+		"cluster-status": d.s.addPrefix(subjects.ClusterStatus),
+	} {
 		e := &micro.EndpointStats{Name: name, Subject: subject}
 		d.endpoints = append(d.endpoints, e)
-		if err := add(d.s.own.Subscribe(subject, func(msg *nats.Msg) { d.handleStatus(e, msg) })); err != nil {
+		respond := func(msg *nats.Msg) { d.handleStatus(e, msg) }
+		if err := add(d.s.internalConn.Subscribe(subject, respond)); err != nil {
 			return err
 		}
 	}
-	for verb, build := range map[micro.Verb]func() any{micro.PingVerb: d.ping, micro.InfoVerb: d.info, micro.StatsVerb: d.stats} {
+	for verb, build := range map[micro.Verb]func() any{
+		micro.PingVerb:  d.ping,
+		micro.InfoVerb:  d.info,
+		micro.StatsVerb: d.stats,
+	} {
 		all := micro.APIPrefix + "." + verb.String()
-		for _, subject := range []string{all, all + "." + d.identity.Name, all + "." + d.identity.Name + "." + d.identity.ID} {
-			if err := add(d.s.own.Subscribe(subject, func(msg *nats.Msg) { d.respond(msg, build) })); err != nil {
+		byName := all + "." + d.identity.Name
+		for _, subject := range []string{all, byName, byName + "." + d.identity.ID} {
+			respond := func(msg *nats.Msg) { d.respond(msg, build) }
+			if err := add(d.s.internalConn.Subscribe(subject, respond)); err != nil {
 				return err
 			}
 		}
@@ -95,7 +109,11 @@ func (d *discovery) ping() any {
 }
 
 func (d *discovery) info() any {
-	info := micro.Info{ServiceIdentity: d.identity, Type: micro.InfoResponseType, Description: "coordd node " + d.s.cfg.Name}
+	info := micro.Info{
+		ServiceIdentity: d.identity,
+		Type:            micro.InfoResponseType,
+		Description:     "coordd node " + d.s.cfg.Name,
+	}
 	for _, e := range d.endpoints {
 		info.Endpoints = append(info.Endpoints, micro.EndpointInfo{Name: e.Name, Subject: e.Subject})
 	}

@@ -36,14 +36,14 @@ type prober struct {
 
 	sightings *sightings
 
-	mu          sync.Mutex
-	round       uint64
-	before      uint64                   // the last round sent before the leader subscribed
-	sent        map[uint64]time.Time     // send times of probe rounds that are still awaiting responses
-	responses   map[string]probeResponse // by node name
-	probedSince map[string]time.Time     // time of the first probe for each current target
-	heard       map[string]time.Time     // arrival of each member's last response, however late
-	changed     chan struct{}            // closed and replaced on each response
+	mu               sync.Mutex
+	round            uint64
+	roundAtSubscribe uint64                   // the last round sent before the leader subscribed
+	sent             map[uint64]time.Time     // send times of probe rounds that are still awaiting responses
+	responses        map[string]probeResponse // by node name
+	probedSince      map[string]time.Time     // time of the first probe for each current target
+	lastResponseAt   map[string]time.Time     // arrival of each member's last response, however late
+	changed          chan struct{}            // closed and replaced on each response
 
 	leaderSeen time.Time // last contact with a leader
 	handovers  policy.Attempts
@@ -57,8 +57,17 @@ type probeResponse struct {
 }
 
 func newProber(s *Service) *prober {
-	return &prober{s: s, inbox: s.own.NewInbox(), sightings: newSightings(), sent: make(map[uint64]time.Time), responses: make(map[string]probeResponse),
-		probedSince: make(map[string]time.Time), heard: make(map[string]time.Time), changed: make(chan struct{}), leaderSeen: s.started}
+	return &prober{
+		s:              s,
+		inbox:          s.internalConn.NewInbox(),
+		sightings:      newSightings(),
+		sent:           make(map[uint64]time.Time),
+		responses:      make(map[string]probeResponse),
+		probedSince:    make(map[string]time.Time),
+		lastResponseAt: make(map[string]time.Time),
+		changed:        make(chan struct{}),
+		leaderSeen:     s.started,
+	}
 }
 
 // targets returns the nodes to probe and how many of them must respond.
@@ -108,7 +117,7 @@ func (p *prober) survey(now time.Time) {
 	for _, name := range others {
 		if !slices.Contains(probed, name) && p.s.nc.IsConnected() {
 			// No round has the number 0. A probe that cannot be sent counts as unanswered.
-			_ = p.s.own.PublishRequest(p.s.addPrefix(subjects.Node(name, "probe")), p.inbox+".0", nil)
+			_ = p.s.internalConn.PublishRequest(p.s.addPrefix(subjects.Node(name, "probe")), p.inbox+".0", nil)
 		}
 	}
 }
@@ -157,7 +166,7 @@ func (p *prober) send() uint64 {
 	}
 	for _, name := range names {
 		// A probe that cannot be sent counts as unanswered.
-		_ = p.s.own.PublishRequest(p.s.addPrefix(subjects.Node(name, "probe")), reply, nil)
+		_ = p.s.internalConn.PublishRequest(p.s.addPrefix(subjects.Node(name, "probe")), reply, nil)
 	}
 	return round
 }
@@ -172,12 +181,12 @@ func (p *prober) receive(msg *nats.Msg) {
 	if document.Decode(msg.Data, &m) != nil {
 		return
 	}
-	p.sightings.saw(m.Name, msg.Header.Values(downHeader), time.Now())
-	p.s.sm.activity.learn(time.Now(), msg.Header.Values(commitHeader))
+	p.sightings.recordResponse(m.Name, msg.Header.Values(downHeader), time.Now())
+	p.s.sm.activity.recordRemote(time.Now(), msg.Header.Values(commitHeader))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if _, probed := p.probedSince[m.Name]; probed {
-		p.heard[m.Name] = time.Now()
+		p.lastResponseAt[m.Name] = time.Now()
 	}
 	at, ok := p.sent[round]
 	if old := p.responses[m.Name]; !ok || round < old.round {
@@ -203,7 +212,7 @@ func (p *prober) respond(msg *nats.Msg) {
 		return
 	}
 	response := &nats.Msg{Data: body}
-	if p.s.own.HeadersSupported() {
+	if p.s.internalConn.HeadersSupported() {
 		response.Header = p.responseHeader(time.Now())
 	}
 	_ = msg.RespondMsg(response)
@@ -227,12 +236,12 @@ func (p *prober) responseHeader(now time.Time) nats.Header {
 // sources, such as a JetStream stream that captures the subject.
 func (s *Service) probeNode(ctx context.Context, name string) (*nats.Msg, error) {
 	responses := make(chan *nats.Msg, 16) // SubscribeSync would allocate 512 KiB for each probe
-	sub, err := s.own.ChanSubscribe(s.own.NewInbox(), responses)
+	sub, err := s.internalConn.ChanSubscribe(s.internalConn.NewInbox(), responses)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = sub.Unsubscribe() }() // fails only on a closed connection
-	if err := s.own.PublishRequest(s.addPrefix(subjects.Node(name, "probe")), sub.Subject, nil); err != nil {
+	if err := s.internalConn.PublishRequest(s.addPrefix(subjects.Node(name, "probe")), sub.Subject, nil); err != nil {
 		return nil, err
 	}
 	for {
@@ -275,7 +284,7 @@ func (p *prober) healthy() bool {
 	names, need := p.targets()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.enoughLocked(names, need, func(a probeResponse) bool { return a.at.After(since) })
+	return p.hasResponsesLocked(names, need, func(a probeResponse) bool { return a.at.After(since) })
 }
 
 // lost reports whether too few members have responded recently for this node to serve clients.
@@ -293,23 +302,23 @@ func (p *prober) lost() bool {
 	return need > 0
 }
 
-// onlySlow reports whether responses from enough members are still arriving, although late.
-func (p *prober) onlySlow() bool {
+// hasLateResponses reports whether responses from enough members are still arriving, although late.
+func (p *prober) hasLateResponses() bool {
 	since := time.Now().Add(-p.s.cfg.Timing.NATSLost)
 	names, need := p.targets()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, name := range names {
-		if p.heard[name].After(since) {
+		if p.lastResponseAt[name].After(since) {
 			need--
 		}
 	}
 	return need <= 0
 }
 
-func (p *prober) enoughLocked(names []string, need int, good func(probeResponse) bool) bool {
+func (p *prober) hasResponsesLocked(names []string, need int, accept func(probeResponse) bool) bool {
 	for _, name := range names {
-		if a, ok := p.responses[name]; ok && good(a) {
+		if a, ok := p.responses[name]; ok && accept(a) {
 			need--
 		}
 	}
@@ -321,7 +330,7 @@ func (p *prober) enoughLocked(names []string, need int, good func(probeResponse)
 func (p *prober) subscribed() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.before = p.round
+	p.roundAtSubscribe = p.round
 }
 
 // reachable sends a round of probes and waits until enough members have responded to a recent probe
@@ -336,7 +345,9 @@ func (p *prober) reachable(ctx context.Context) bool {
 	defer limit.Stop()
 	for {
 		p.mu.Lock()
-		ok := p.enoughLocked(names, need, func(a probeResponse) bool { return a.round > p.before && a.at.After(since) })
+		ok := p.hasResponsesLocked(names, need, func(a probeResponse) bool {
+			return a.round > p.roundAtSubscribe && a.at.After(since)
+		})
 		changed := p.changed
 		p.mu.Unlock()
 		if ok {
@@ -362,7 +373,9 @@ func (p *prober) healthyMember(ctx context.Context, suitable func(raft.MemberID)
 	st := p.s.node.Status()
 	since := time.Now().Add(-p.s.cfg.Timing.NATSLost)
 	caughtUp := func(id raft.MemberID) bool {
-		return slices.ContainsFunc(st.Peers, func(peer node.PeerStatus) bool { return peer.ID == id && peer.Match >= st.Commit })
+		return slices.ContainsFunc(st.Peers, func(peer node.PeerStatus) bool {
+			return peer.ID == id && peer.Match >= st.Commit
+		})
 	}
 	p.mu.Lock()
 	members := p.handovers.Order(configOf(&st).Members, caughtUp)

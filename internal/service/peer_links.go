@@ -30,7 +30,7 @@ func (s *Service) CheckLinks(ctx context.Context, st *node.Status) error {
 	errs := make([]error, len(members))
 	var requests sync.WaitGroup
 	for i, m := range members {
-		if m.ID == st.ID || m.Learner || !hearsFrom(leader, m.Name) {
+		if m.ID == st.ID || m.Learner || !leaderHasContact(leader, m.Name) {
 			continue
 		}
 		requests.Go(func() { errs[i] = s.checkLink(ctx, &m) })
@@ -45,7 +45,8 @@ func (s *Service) checkLink(ctx context.Context, m *raft.Member) error {
 		return fmt.Errorf("%s is running, but this node cannot reach it at %s: %w", m.Name, m.Address, err)
 	}
 	if link := brokenLink(peer, s.cfg.Name); link != nil {
-		return fmt.Errorf("%s is running, but cannot reach this node at %s: %s", m.Name, link.GetAddress(), link.GetError())
+		return fmt.Errorf("%s is running, but cannot reach this node at %s: %s",
+			m.Name, link.GetAddress(), link.GetError())
 	}
 	// A member without any route has a fault of its own, or uses an external NATS server.
 	if routes := peer.GetNatsRoutes(); len(routes) > 0 && !s.cfg.ExternalNATS && !slices.Contains(routes, s.cfg.Name) {
@@ -69,9 +70,9 @@ func (s *Service) peerStatus(ctx context.Context, id raft.MemberID) (*coorddv1.N
 	return status, proto.Unmarshal(body, status)
 }
 
-// hearsFrom reports whether the leader is in contact with another member. A closed connection
+// leaderHasContact reports whether the leader is in contact with another member. A closed connection
 // reveals a stopped member before the contact times out.
-func hearsFrom(leader *coorddv1.NodeStatus, name string) bool {
+func leaderHasContact(leader *coorddv1.NodeStatus, name string) bool {
 	for _, p := range leader.GetPeers() {
 		if p.GetName() == name {
 			return p.GetConnected() && brokenLink(leader, name) == nil

@@ -19,7 +19,12 @@ const peerRequestTimeout = 300 * time.Millisecond
 // connectivity and whether the member has caught up), for status, for recent activity and for a
 // compaction. A request consists of a version and a kind. Older nodes reject requests that they do
 // not recognize.
-var healthRequest, statusRequest, activityRequest, compactRequest = []byte{1, 'h'}, []byte{1, 's'}, []byte{1, 'a'}, []byte{1, 'c'}
+var (
+	healthRequest   = []byte{1, 'h'}
+	statusRequest   = []byte{1, 's'}
+	activityRequest = []byte{1, 'a'}
+	compactRequest  = []byte{1, 'c'}
+)
 
 // backupRequest notifies a member that a client has stored a backup.
 var backupRequest = []byte{1, 'b'}
@@ -35,9 +40,10 @@ func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body [
 		return document.Encode(health, false)
 	case string(statusRequest):
 		st := s.Status()
-		// Messages between members carry only the fields that all released nodes know. The exception
-		// is Stopping, with which an old member regards this node as down a little early.
-		st.BroadcastP99, st.CommitStall = nil, nil
+		// Messages between members carry only the top-level fields that all released nodes know. The
+		// exception is Stopping, with which an old member regards this node as down a little early.
+		st.BroadcastP99 = nil
+		st.CommitStall = nil
 		st.Tls = nil
 		// The leader compares this clock with the one that stamps its entries.
 		st.WallClock = timestamppb.New(s.cfg.WallClock())

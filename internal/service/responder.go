@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/audit"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/handler"
@@ -27,6 +28,7 @@ type responder struct {
 	// count of admitted any.* reads, which are unaffected by leader changes.
 	anyNode atomic.Int64
 	idle    chan struct{} // signaled when one of the counts drops to zero
+	bytes   byteLimiter
 
 	work         jobQueue
 	reads        jobQueue
@@ -95,7 +97,8 @@ func (q *jobQueue) close() {
 
 func newResponder(s *Service) *responder {
 	a := &responder{s: s, idle: make(chan struct{}, 1)}
-	a.work.signal, a.reads.signal = make(chan struct{}, 1), make(chan struct{}, 1)
+	a.work.signal = make(chan struct{}, 1)
+	a.reads.signal = make(chan struct{}, 1)
 	a.formats.reset()
 	return a
 }
@@ -106,11 +109,11 @@ func (a *responder) start() {
 }
 
 // stop flushes the pending responses and waits for the goroutines to exit. Slow reads are dropped
-// once the timeout, most, has elapsed.
-func (a *responder) stop(most time.Duration) {
+// once the timeout has elapsed.
+func (a *responder) stop(timeout time.Duration) {
 	a.work.close()
 	a.reads.close()
-	limit := time.AfterFunc(most, func() { a.drainExpired.Store(true) })
+	limit := time.AfterFunc(timeout, func() { a.drainExpired.Store(true) })
 	defer limit.Stop()
 	a.wg.Wait()
 }
@@ -129,9 +132,9 @@ func (a *responder) stillAwaited(c *call) bool {
 func (a *responder) run(q *jobQueue) {
 	var spare []job
 	for {
-		storm := q == &a.work && len(a.deferredEvents) > 0
-		list, open := q.drain(spare, !storm)
-		if !open && !storm {
+		hasDeferred := q == &a.work && len(a.deferredEvents) > 0
+		list, open := q.drain(spare, !hasDeferred)
+		if !open && !hasDeferred {
 			return
 		}
 		for i := range list {
@@ -141,7 +144,7 @@ func (a *responder) run(q *jobQueue) {
 		if list != nil {
 			spare = list
 		}
-		if storm {
+		if hasDeferred {
 			a.publishDeferredEvents()
 		}
 	}
@@ -154,7 +157,8 @@ func (a *responder) publishDeferredEvents() {
 		a.publishEvent(&a.deferredEvents[i])
 		a.deferredEvents[i] = machine.Event{}
 	}
-	if a.deferredEvents = a.deferredEvents[n:]; len(a.deferredEvents) == 0 {
+	a.deferredEvents = a.deferredEvents[n:]
+	if len(a.deferredEvents) == 0 {
 		a.deferredEvents = nil
 	}
 }
@@ -218,6 +222,13 @@ func (a *responder) inFlight(c *call) *atomic.Int64 {
 
 // drop releases a call without responding.
 func (a *responder) drop(c *call) {
+	a.s.auditCompleted(c, audit.Unknown)
+	a.release(c)
+}
+
+// release removes a call from the counts of requests in flight.
+func (a *responder) release(c *call) {
+	a.bytes.release(c)
 	if c.counted && a.inFlight(c).Add(-1) == 0 {
 		notify(a.idle)
 	}
@@ -232,8 +243,9 @@ func (a *responder) reject(c *call, e *coorddv1.Error) {
 }
 
 func (a *responder) respond(c *call) {
-	a.drop(c)
+	a.release(c)
 	code := a.publish(c)
+	a.s.auditCompleted(c, code)
 	if c.Keepalive && c.Replies != nil {
 		a.s.recordRenewal(c)
 	}
@@ -255,7 +267,8 @@ func (a *responder) publish(c *call) (code string) {
 	defer responseBuffers.Put(buffer) // publishing copies the body
 	body, e, err := a.body(c, buffer[:])
 	if err == nil && e == nil && len(body) > s.maxResponseBytes() {
-		e = handler.Errorf(coorddv1.CodeTooLarge, "response too large: %d bytes (NATS limit %d)", len(body), s.maxResponseBytes())
+		e = handler.Errorf(coorddv1.CodeTooLarge, "response too large: %d bytes (NATS limit %d)",
+			len(body), s.maxResponseBytes())
 	}
 	if err != nil {
 		s.cfg.Logger.Error("failed to encode response", "verb", c.Verb.Name, "error", err)
@@ -292,6 +305,7 @@ func (a *responder) count(c *call) {
 		}
 		if r.Code == machine.CodeQuota {
 			a.s.cfg.Observer.QuotaRefused(c.Commands[i].Kind.QuotaLabel())
+			a.s.sm.namespaces.QuotaExceeded(c.Namespace)
 		}
 	}
 }

@@ -5,7 +5,9 @@ import (
 	"slices"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/internal/versiongate"
+	"github.com/coordd/coordd/pkg/raft/node"
 )
 
 var _ versiongate.Machine = (*StateMachine)(nil)
@@ -33,6 +35,20 @@ func (s *Service) versionFor(cmds []machine.Command) uint32 {
 
 // ForgetsResults reports whether all members support the forget_nonce field of session.close.
 func (s *Service) ForgetsResults() bool { return s.node.LowestVersion() >= machine.ForgetVersion }
+
+// enableJobsFor proposes EnableJobs ahead of the first commands that start a job after all members
+// support job records. A cluster without jobs therefore keeps the formats of the previous release.
+// EnableJobs is idempotent, and the next job repeats a proposal that failed.
+func (s *Service) enableJobsFor(cmds []machine.Command) {
+	if !policy.EnablesJobs(s.sm.jobsEnabled.Load(), cmds, s.node.LowestVersion) {
+		return
+	}
+	s.submit(machine.Command{Kind: machine.KindEnableJobs}, func(_ node.Result, err error) {
+		if err != nil {
+			s.cfg.Logger.Debug("failed to enable job records", "error", err)
+		}
+	})
+}
 
 // withGuests replaces each guest seq request with the command that allocates a guest seq. Until all
 // members support that command, the request is left unchanged and is rejected because its seq is

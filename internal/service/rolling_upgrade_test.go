@@ -36,3 +36,32 @@ func TestTakeWaitsForRollingUpgrade(t *testing.T) {
 		t.Errorf("%v", o)
 	}
 }
+
+func TestFirstJobAfterUpgradeEnablesRecords(t *testing.T) {
+	t.Parallel()
+	const job = `"metadata":{"once":"k"}`
+	for subject, body := range map[string]string{
+		"lock.take.x":      `{` + job + `}`,
+		"lock.acquire.x":   `{SESSION,"seq":1,` + job + `}`,
+		"lock.acquire-all": `{SESSION,"seq":1,"names":["x","y"],` + job + `}`,
+		"batch":            `{SESSION,"commands":[{"seq":1,"verb":"lock.acquire","name":"x","body":{` + job + `}}]}`,
+	} {
+		t.Run(subject, func(t *testing.T) {
+			b := newBench(t, Limits{}, Timing{})
+			send := func(subject, body string, want bool) {
+				t.Helper()
+				b.request(subject, body).Coded(t, "")
+				if got := b.s.sm.jobsEnabled.Load(); got != want {
+					t.Fatalf("after %s, job records are enabled: %t, want %t", subject, got, want)
+				}
+			}
+			b.node.version.Store(machine.JobsVersion - 1)
+			send("lock.take.early", `{`+job+`}`, false)
+			b.node.version.Store(machine.JobsVersion)
+			send("lock.take.plain", `{}`, false)
+			opened := b.request("session.open", `{}`)
+			session := `"session":"` + opened.Str("session") + `","secret":"` + opened.Str("secret") + `"`
+			send(subject, strings.Replace(body, "SESSION", session, 1), true)
+		})
+	}
+}

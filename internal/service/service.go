@@ -17,17 +17,18 @@ import (
 
 // Service serves NATS requests for one node.
 type Service struct {
-	cfg     Config
-	node    Node
-	sm      *StateMachine
-	nc      *nats.Conn
-	own     *nats.Conn // for traffic other than client requests
-	conns   connections
-	started time.Time
+	cfg          Config
+	node         Node
+	sm           *StateMachine
+	nc           *nats.Conn
+	internalConn *nats.Conn // for traffic other than client requests
+	conns        connections
+	started      time.Time
 
 	queues        map[*verb.Spec]chan *nats.Msg // see newRequestQueues
 	responder     *responder
 	awaited       awaitedSessions
+	shardCache    shardCache
 	followerReads *followerReader
 	watches       *watcher
 	prober        *prober
@@ -35,7 +36,6 @@ type Service struct {
 	statusProxy   *statusProxy
 	clients       *clientLimiter
 	rate          *rateLimiter // per-namespace request limit
-	keepaliveRate *rateLimiter // per-namespace keepalive limit
 	admission     sessionAdmission
 	saver         *snapshotSaver
 	admins        atomic.Int64 // admin requests in flight
@@ -61,12 +61,19 @@ func New(cfg Config) (*Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Service{cfg: cfg, node: cfg.Node, sm: cfg.StateMachine, nc: cfg.Conn, own: cfg.Conn, started: time.Now()}
+	s := &Service{
+		cfg:          cfg,
+		node:         cfg.Node,
+		sm:           cfg.StateMachine,
+		nc:           cfg.Conn,
+		internalConn: cfg.Conn,
+		started:      time.Now(),
+	}
 	s.clients = newClientLimiter(&cfg.Limits)
 	if err := s.conns.open(cfg.Conn, cfg.Connect, s.clients.shouldDrop); err != nil {
 		return nil, err
 	}
-	s.own = s.conns[connInternal]
+	s.internalConn = s.conns[connInternal]
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.queues = newRequestQueues()
 	s.responder = newResponder(s)
@@ -76,7 +83,6 @@ func New(cfg Config) (*Service, error) {
 	s.foreign = &foreignDetector{s: s}
 	s.statusProxy = newStatusProxy(s)
 	s.rate = newRateLimiter(cfg.Limits.RequestsPerSecond)
-	s.keepaliveRate = newRateLimiter(cfg.Limits.RequestsPerSecond)
 	s.saver = &snapshotSaver{write: cfg.SaveSnapshot, open: cfg.Scratch}
 	s.sm.leader.Store(new(func() (uint64, string) {
 		st := s.node.Status()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/service/policy"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // sessionAdmission applies policy.Admission, which sheds new sessions while renewals are slow.
@@ -26,7 +27,8 @@ func (s *Service) recordRenewal(c *call) {
 // number of messages queued after c.
 func (s *Service) admitsSessions(c *call, behind int) bool {
 	backlogged := c.Keepalive && behind > backlogThreshold
-	if !backlogged && !onlyOpensSessions(c) {
+	renews := c.urgent && c.Verb == verb.SessionOpen // the temporary session of a renewal over HTTP
+	if renews || !backlogged && !onlyOpensSessions(c) {
 		return true
 	}
 	s.admission.mu.Lock()
@@ -48,9 +50,14 @@ func onlyOpensSessions(c *call) bool {
 	return len(c.Commands) > 0
 }
 
-// shed rejects a new session after policy.ShedDelay. The call counts as in flight, so that a leader
-// that steps down responds to it first.
-func (r *leadership) shed(c *call) {
+// shed rejects a call after policy.ShedDelay, which slows the client's retries. The call counts as
+// in flight, so that a leader that steps down responds to it first.
+func (r *leadership) shed(c *call, reason string) {
+	if c.audit != nil { // the audit record needs the payload, which must not stay in memory
+		r.rejectBusy(c, reason)
+		return
+	}
+	c.Reset()
 	c.counted = true
 	r.s.responder.inFlight(c).Add(1)
 	time.AfterFunc(policy.ShedDelay, func() {
@@ -59,6 +66,6 @@ func (r *leadership) shed(c *call) {
 			r.s.responder.drop(c)
 			return
 		}
-		r.rejectBusy(c, "leader "+r.s.cfg.Name+" is overloaded and renews existing sessions first; retry later")
+		r.rejectBusy(c, reason)
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/coordd/coordd/internal/verb"
 )
 
-// overload makes the service shed new sessions for an hour, including the trickle.
+// overload makes the service shed new sessions for an hour, including the periodic admissions.
 func (b *bench) overload() {
 	a := &b.s.admission
 	a.mu.Lock()
@@ -56,11 +56,11 @@ func TestShedRequestGetsNoResponseAfterLeadershipEnds(t *testing.T) {
 	check(t, b.Conn.FlushTimeout(testenv.Timeout))
 	b.node.depose(nil)
 	limit, _ := b.s.clients.acquire(inbox)
-	r.shed(&call{Request: handler.Request{Verb: verb.SessionOpen, JSON: true}, inbox: inbox, client: limit})
+	r.shed(&call{Request: handler.Request{Verb: verb.SessionOpen, JSON: true}, inbox: inbox, client: limit}, "overloaded")
 	testenv.Eventually(t, "the call to end", func() bool { return limit.inFlight.Load() == 0 })
 	// A current leader responds, so its error must be the first message.
 	current := &leadership{s: b.s, ctx: t.Context()}
-	current.shed(&call{Request: handler.Request{Verb: verb.SessionOpen, JSON: true}, inbox: inbox, trace: "current"})
+	current.shed(&call{Request: handler.Request{Verb: verb.SessionOpen, JSON: true}, inbox: inbox, trace: "current"}, "overloaded")
 	if msg := b.Message(sub); msg.Header.Get(traceHeader) != "current" {
 		t.Errorf("the former leader responded: %s", msg.Data)
 	}

@@ -44,7 +44,8 @@ func (s *Service) SessionEvents(ctx context.Context, ns string, session uint64) 
 	}
 	recent.All(func(e *machine.Event) bool {
 		if e.Session == session && e.Namespace == ns {
-			found.Recent, found.Last = append(found.Recent, handler.EventMessage(e, index)), e.Seq
+			found.Recent = append(found.Recent, handler.EventMessage(e, index))
+			found.Last = e.Seq
 		}
 		return true
 	})

@@ -24,9 +24,13 @@ func init() {
 
 // runSnapshotCompact compacts the log of one member or of all members. A failure of one member does
 // not stop the others.
-func runSnapshotCompact(ctx context.Context, r *leadership, m *coorddv1.SnapshotCompactRequest) (proto.Message, *coorddv1.Error) {
+func runSnapshotCompact(
+	ctx context.Context, r *leadership, m *coorddv1.SnapshotCompactRequest,
+) (proto.Message, *coorddv1.Error) {
 	s, st := r.s, r.s.node.Status()
-	members := slices.SortedFunc(slices.Values(configOf(&st).Members), func(a, b raft.Member) int { return strings.Compare(a.Name, b.Name) })
+	members := slices.SortedFunc(slices.Values(configOf(&st).Members), func(a, b raft.Member) int {
+		return strings.Compare(a.Name, b.Name)
+	})
 	if m.Member != "" {
 		one, bad := s.memberNamed(m.Member)
 		if bad != nil {

@@ -27,8 +27,8 @@ func init() {
 const (
 	// saveTimeout limits the time to create one snapshot for download.
 	saveTimeout = 2 * time.Minute
-	// saveKept is how long a snapshot is retained after its last download request.
-	saveKept = 30 * time.Second
+	// saveRetention is how long a snapshot is retained after its last download request.
+	saveRetention = 30 * time.Second
 	// savePartBytes is the maximum chunk size per response. In JSON a chunk is a third larger.
 	savePartBytes = 256 << 10
 )
@@ -40,6 +40,8 @@ type snapshotSaver struct {
 	write func(ctx context.Context, w io.Writer) (index uint64, err error)
 	open  func() (*os.File, error)
 
+	downloads sync.Map // see lockDownload
+
 	mu    sync.Mutex
 	saved *savedSnapshot
 }
@@ -47,6 +49,8 @@ type snapshotSaver struct {
 // savedSnapshot is a snapshot that is complete or being written. The fields declared below done are
 // valid once done is closed.
 type savedSnapshot struct {
+	readers map[sender]bool // senders with an audit record; guarded by snapshotSaver.mu
+
 	id    string
 	done  chan struct{}
 	file  *os.File
@@ -84,7 +88,7 @@ func (v *snapshotSaver) begin(ctx context.Context, id string, first bool) (*save
 		v.mu.Unlock()
 		return nil, errSaving
 	}
-	next := &savedSnapshot{id: id, done: make(chan struct{})}
+	next := &savedSnapshot{id: id, readers: make(map[sender]bool), done: make(chan struct{})}
 	v.saved = next
 	v.mu.Unlock()
 	if old != nil {
@@ -109,14 +113,14 @@ func (s *savedSnapshot) fill(ctx context.Context, v *snapshotSaver) (err error) 
 	if s.size, err = s.file.Seek(0, io.SeekEnd); err != nil {
 		return fmt.Errorf("failed to determine snapshot size: %w", err)
 	}
-	s.expires = time.AfterFunc(saveKept, s.close)
+	s.expires = time.AfterFunc(saveRetention, s.close)
 	return nil
 }
 
 // part reads one chunk and extends the snapshot's retention.
-func (s *savedSnapshot) part(offset uint64, most int) ([]byte, error) {
-	s.expires.Reset(saveKept)
-	b := make([]byte, min(uint64(most), uint64(s.size)-offset))
+func (s *savedSnapshot) part(offset uint64, maxBytes int) ([]byte, error) {
+	s.expires.Reset(saveRetention)
+	b := make([]byte, min(uint64(maxBytes), uint64(s.size)-offset))
 	if _, err := s.file.ReadAt(b, int64(offset)); err != nil {
 		return nil, fmt.Errorf("failed to read snapshot: %w", err)
 	}
@@ -166,7 +170,9 @@ func (s *Service) recordBackup() {
 	}
 }
 
-func runSnapshotSave(ctx context.Context, r *leadership, m *coorddv1.SnapshotSaveRequest) (proto.Message, *coorddv1.Error) {
+func runSnapshotSave(
+	ctx context.Context, r *leadership, m *coorddv1.SnapshotSaveRequest,
+) (proto.Message, *coorddv1.Error) {
 	s := r.s
 	if m.Stored {
 		s.announceBackup(ctx)
@@ -178,23 +184,32 @@ func runSnapshotSave(ctx context.Context, r *leadership, m *coorddv1.SnapshotSav
 		m.Snapshot = hex.EncodeToString(b[:])
 	}
 	if !memberNamePattern.MatchString(m.Snapshot) {
-		return nil, handler.BadRequest("invalid snapshot ID %s: must be 1 to 64 characters from A-Za-z0-9_-", document.Quote(m.Snapshot))
+		return nil, handler.BadRequest("invalid snapshot ID %s: must be 1 to 64 characters from A-Za-z0-9_-",
+			document.Quote(m.Snapshot))
 	}
 	snap, err := s.saver.begin(ctx, m.Snapshot, m.Offset == 0)
 	switch {
 	case errors.Is(err, errSaving):
-		return nil, handler.Errorf(coorddv1.CodeBusy, "%s; retry in %v", errSaving, saveKept)
+		return nil, handler.Errorf(coorddv1.CodeBusy, "%s; retry in %v", errSaving, saveRetention)
 	case err != nil:
 		return nil, s.adminError("save snapshot", err)
 	case snap == nil:
-		return nil, handler.Errorf(coorddv1.CodeNotFound, "snapshot %s not found on %s: the leader changed or the download was idle for %v; restart at offset 0",
-			document.Quote(m.Snapshot), s.cfg.Name, saveKept)
+		return nil, handler.Errorf(coorddv1.CodeNotFound,
+			"snapshot %s not found on %s: the leader changed or the download was idle for %v; restart at offset 0",
+			document.Quote(m.Snapshot), s.cfg.Name, saveRetention)
 	case m.Offset > uint64(snap.size):
 		return nil, handler.BadRequest("offset %d exceeds the snapshot size of %d bytes", m.Offset, snap.size)
 	}
 	data, err := snap.part(m.Offset, min(savePartBytes, (s.maxResponseBytes()-1024)*5/8))
 	if err != nil {
-		return nil, handler.Errorf(coorddv1.CodeNotFound, "snapshot %s has expired; restart at offset 0", document.Quote(m.Snapshot))
+		return nil, handler.Errorf(coorddv1.CodeNotFound, "snapshot %s has expired; restart at offset 0",
+			document.Quote(m.Snapshot))
 	}
-	return &coorddv1.SnapshotSaveReply{Index: snap.index, Snapshot: m.Snapshot, Size: uint64(snap.size), Offset: m.Offset, Data: data}, nil
+	return &coorddv1.SnapshotSaveReply{
+		Index:    snap.index,
+		Snapshot: m.Snapshot,
+		Size:     uint64(snap.size),
+		Offset:   m.Offset,
+		Data:     data,
+	}, nil
 }

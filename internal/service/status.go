@@ -12,6 +12,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/remedy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -36,7 +37,8 @@ func (s *Service) respondStatus(msg *nats.Msg) *coorddv1.Error {
 	var request coorddv1.StatusRequest
 	bad := document.Decode(msg.Data, &request)
 	if bad != nil {
-		m, response.Header = &coorddv1.ErrorReply{Error: bad}, errorHeader(bad)
+		m = &coorddv1.ErrorReply{Error: bad}
+		response.Header = errorHeader(bad)
 	} else {
 		st := s.Status()
 		if request.Activity {
@@ -50,7 +52,7 @@ func (s *Service) respondStatus(msg *nats.Msg) *coorddv1.Error {
 		return bad
 	}
 	response.Data = body
-	_ = s.own.PublishMsg(response) // fails only on a closed connection
+	_ = s.internalConn.PublishMsg(response) // fails only on a closed connection
 	return bad
 }
 
@@ -65,28 +67,44 @@ func (s *Service) Status() *coorddv1.NodeStatus {
 		Leader: st.LeaderName, LeaderContact: durationpb.New(s.leaderAge()),
 		Cluster: &coorddv1.ClusterInfo{Id: s.clusterID(), Name: s.cfg.ClusterName, Leader: st.LeaderName, Term: st.Term},
 	}
-	m.Active, m.Members, m.ClusterVersion = memberNames(&st.Active), s.members(&st), st.ClusterVersion
+	m.Active = memberNames(&st.Active)
+	m.Members = s.members(&st)
+	m.ClusterVersion = st.ClusterVersion
 	if st.Proposed != nil {
 		m.Proposed = memberNames(st.Proposed)
 	}
 	if me, ok := configOf(&st).Member(st.ID); ok {
-		m.Peer, m.Role = me.Address, roleOf(st.Role, &me)
+		m.Peer = me.Address
+		m.Role = roleOf(st.Role, &me)
 	}
 	for i := range st.Peers {
 		p := &st.Peers[i]
-		m.Peers = append(m.Peers, &coorddv1.PeerStatus{Name: p.Name, Match: p.Match, Connected: s.inContact(p),
-			WarmupRound: uint64(p.WarmupRound), SnapshotSent: uint64(p.SnapshotSent), SnapshotSize: uint64(p.SnapshotSize)})
+		m.Peers = append(m.Peers, &coorddv1.PeerStatus{
+			Name:         p.Name,
+			Match:        p.Match,
+			Connected:    s.inContact(p),
+			WarmupRound:  uint64(p.WarmupRound),
+			SnapshotSent: uint64(p.SnapshotSent),
+			SnapshotSize: uint64(p.SnapshotSize),
+		})
 	}
-	m.DiskStalled, m.WallClock = st.Stalled, timestamppb.Now()
+	m.DiskStalled = st.Stalled
+	m.WallClock = timestamppb.Now()
 	if st.CommitStall > 0 {
 		m.CommitStall = durationpb.New(st.CommitStall.Round(time.Millisecond))
 	}
-	m.Removed, m.RefusedBy, m.Joining = st.Removed, st.RefusedBy, st.Joining
-	m.FirstStart, m.Blank = st.FirstStart(), st.Blank
+	m.Removed = st.Removed
+	for _, reason := range st.RefusedBy {
+		m.RefusedBy = append(m.RefusedBy, remedy.ForDaemon(reason))
+	}
+	m.Joining = remedy.ForDaemon(st.Joining)
+	m.FirstStart = remedy.ForDaemon(st.FirstStart())
+	m.Blank = st.Blank
 	for _, a := range st.Awaited {
 		m.Missing = append(m.Missing, a.Name)
 	}
-	m.LogEntries, m.LogBytes = logEntries(&st), uint64(st.LogBytes)
+	m.LogEntries = logEntries(&st)
+	m.LogBytes = uint64(st.LogBytes)
 	s.inspectInto(m, st.Snapshot)
 	if s.cfg.Describe != nil {
 		s.cfg.Describe(m)
@@ -140,7 +158,8 @@ func (s *Service) inspectInto(m *coorddv1.NodeStatus, snapshot *raft.SnapshotMet
 	defer limit.Stop()
 	select {
 	case k := <-ch:
-		m.Cluster.Fence, m.Cluster.Domain = k.fence, uint32(k.domain)
+		m.Cluster.Fence = k.fence
+		m.Cluster.Domain = uint32(k.domain)
 		if snapshot != nil {
 			m.SnapshotAge = durationpb.New(time.Duration(max(k.now-snapshot.Time, 0)))
 		}

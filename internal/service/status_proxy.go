@@ -83,11 +83,12 @@ func (r *statusProxy) forward(msg *nats.Msg) {
 			}
 			status.ToldBy = r.s.cfg.Name
 			if body, err := document.Encode(status, document.IsJSON(document.Normalize(msg.Data))); err == nil {
-				_ = r.s.own.Publish(msg.Reply, body) // fails only on a closed connection
+				_ = r.s.internalConn.Publish(msg.Reply, body) // fails only on a closed connection
 			}
 		})
 	}
-	if all.Wait(); !missed.Load() {
+	all.Wait()
+	if !missed.Load() {
 		r.allReachedAt = began
 	}
 }

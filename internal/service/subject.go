@@ -14,7 +14,8 @@ import (
 func parseSubject(v *verb.Spec, subject string) (ns, name string, e *coorddv1.Error) {
 	rest, ok := strings.CutPrefix(subject, subjects.ClientPrefix)
 	if !ok {
-		return "", "", handler.BadName("invalid subject %s: must start with %s", document.Quote(subject), subjects.ClientPrefix)
+		return "", "", handler.BadName("invalid subject %s: must start with %s",
+			document.Quote(subject), subjects.ClientPrefix)
 	}
 	ns, rest, _ = strings.Cut(rest, ".")
 	if e := checkNamespace(ns); e != nil {
@@ -39,6 +40,7 @@ func parseSubject(v *verb.Spec, subject string) (ns, name string, e *coorddv1.Er
 // parseOperatorSubject extracts the namespace and name from coord.admin.v1.<verb>.<ns>.<name>. Both
 // are empty for a verb without a name.
 func parseOperatorSubject(v *verb.Spec, subject string) (ns, name string, e *coorddv1.Error) {
+	_, subject = verb.SplitUserSubject(subject)
 	rest, ok := strings.CutPrefix(subject, subjects.Operator(v.Name, "", ""))
 	if ok && v.Named {
 		rest, ok = strings.CutPrefix(rest, ".")
@@ -63,14 +65,14 @@ func parseOperatorSubject(v *verb.Spec, subject string) (ns, name string, e *coo
 func decodeName(token string) (string, *coorddv1.Error) {
 	name, err := subjects.DecodeName(token)
 	if err != nil {
-		return "", handler.BadName("%s", handler.Present(err.Error()))
+		return "", handler.BadName("%v", err)
 	}
 	return name, nil
 }
 
 func checkNamespace(ns string) *coorddv1.Error {
 	if err := subjects.CheckNamespace(ns); err != nil {
-		return handler.BadName("%s", handler.Present("the namespace "+err.Error()))
+		return handler.BadName("invalid namespace: %v", err)
 	}
 	return nil
 }
@@ -86,5 +88,6 @@ func (s *Service) trimPrefix(subject string) string {
 // publish on the client's behalf. Apart from the subjects rejected here, a node should be permitted
 // to publish only to inboxes.
 func (s *Service) validReplySubject(reply string) bool {
-	return reply != "" && !strings.HasPrefix(reply, "coord.") && !strings.HasPrefix(reply, s.addPrefix("coord.")) && !strings.HasPrefix(reply, "$")
+	return reply != "" && !strings.HasPrefix(reply, "coord.") && !strings.HasPrefix(reply, s.addPrefix("coord.")) &&
+		!strings.HasPrefix(reply, "$")
 }

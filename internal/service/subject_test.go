@@ -90,6 +90,7 @@ func FuzzSubject(f *testing.F) {
 		}
 		if ns, name, e := parseOperatorSubject(verb.LockForceRelease, subject); e == nil {
 			checkParsedName(t, name)
+			_, subject := verb.SplitUserSubject(subject)
 			if again := subjects.OperatorPrefix + "lock.force-release." + ns + "." + subjects.EncodeName(name); again != subject {
 				t.Fatalf("%q is written %q", subject, again)
 			}

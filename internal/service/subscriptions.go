@@ -57,10 +57,11 @@ func (s *Service) subscribeNode() error {
 		s.subs = append(s.subs, sub)
 		return nil
 	}
-	if err := add(s.own.Subscribe(s.prober.inbox+".*", s.prober.receive)); err != nil {
+	if err := add(s.internalConn.Subscribe(s.prober.inbox+".*", s.prober.receive)); err != nil {
 		return err
 	}
-	if err := add(s.own.Subscribe(s.addPrefix(subjects.Node(s.cfg.Name, "probe")), s.prober.respond)); err != nil {
+	probeSubject := s.addPrefix(subjects.Node(s.cfg.Name, "probe"))
+	if err := add(s.internalConn.Subscribe(probeSubject, s.prober.respond)); err != nil {
 		return err
 	}
 	for _, v := range verb.In(verb.Stale) {
@@ -114,7 +115,8 @@ func (r *leadership) subscribe() error {
 		return nil
 	}
 	unsubscribed := make(chan struct{})
-	r.unsubscribed, r.handlers = unsubscribed, nil
+	r.unsubscribed = unsubscribed
+	r.handlers = nil
 	add := func(nc *nats.Conn, queue chan *nats.Msg, h receiver, subjects ...string) error {
 		discardQueued(queue) // late deliveries to an earlier leadership
 		for _, subject := range subjects {
@@ -129,18 +131,25 @@ func (r *leadership) subscribe() error {
 		return nil
 	}
 	var errs []error
-	// Subscribe to operator verbs first, so that an operator can act on a lock as soon as it is
-	// granted.
-	for _, v := range verb.In(verb.Operator) {
+	addOperator := func(v *verb.Spec, h receiver) {
 		subject := subjects.Operator(v.Name, "", "")
 		if v.Named {
 			subject += ".>"
 		}
-		errs = append(errs, add(r.s.own, r.s.queues[v], r.handleOperators(v), subject))
+		h = r.s.checkUserSubject(v, h)
+		errs = append(errs, add(r.s.internalConn, r.s.queues[v], h, verb.UserSubject("*", subject), subject))
 	}
-	for _, v := range verb.In(verb.Admin) {
-		if admin := adminHandlers[v]; admin.enabled(&r.s.cfg) {
-			errs = append(errs, add(r.s.own, r.s.queues[v], r.handleAdmin(v, admin), subjects.Operator(v.Name, "", "")))
+	// Subscribe to operator verbs first, so that an operator can act on a lock as soon as it is
+	// granted.
+	for _, v := range verb.In(verb.Operator) {
+		addOperator(v, r.handleOperators(v))
+	}
+	// After a response to member.list, a client expects that the audited verbs have a responder.
+	for _, audited := range []bool{true, false} {
+		for _, v := range verb.In(verb.Admin) {
+			if admin := adminHandlers[v]; v.Audit == audited && admin.enabled(&r.s.cfg) {
+				addOperator(v, r.handleAdmin(v, admin))
+			}
 		}
 	}
 	for _, v := range verb.In(verb.Client) {
@@ -222,11 +231,11 @@ func (r *leadership) endSubscriptionsLocked(end func(*nats.Subscription) error, 
 }
 
 // flush waits until the server has processed all subscription changes.
-func (r *leadership) flush(most time.Duration) {
+func (r *leadership) flush(timeout time.Duration) {
 	var wg sync.WaitGroup
 	for _, nc := range append(r.s.conns[:], r.s.nc) {
 		if nc.IsConnected() {
-			wg.Go(func() { _ = nc.FlushTimeout(most) })
+			wg.Go(func() { _ = nc.FlushTimeout(timeout) })
 		}
 	}
 	wg.Wait()

@@ -47,9 +47,9 @@ func (t *timestampOracle) do(change func(*policy.Stamps[*call]) (silent []*call)
 		s.responder.drop(c)
 	}
 	s.responder.entry(next.Assigned, nil)
-	if next.Prove {
+	if next.Confirm {
 		s.node.SubmitRead(func(_ uint64, err error) {
-			t.do(func(o *policy.Stamps[*call]) []*call { return o.Proved(err == nil && t.r.ctx.Err() == nil) })
+			t.do(func(o *policy.Stamps[*call]) []*call { return o.Confirmed(err == nil && t.r.ctx.Err() == nil) })
 		})
 	}
 	if next.Hi != 0 {
@@ -87,7 +87,8 @@ func (t *timestampOracle) applied(index uint64, out *applied) {
 	case machine.CodeRestored, machine.CodeTimeOverflow:
 		t.reject(handler.ReplyError(t.r.s.handlerNode(), verb.TSWindow, "", r))
 	default: // the reserved limit or the clock changed before the proposal was applied
-		t.reject(handler.Errorf(coorddv1.CodeBusy, "the reserved timestamps or the leader's clock just changed; retry the request"))
+		t.reject(handler.Errorf(coorddv1.CodeBusy,
+			"the reserved timestamps or the leader's clock just changed; retry the request"))
 	}
 }
 

@@ -46,5 +46,7 @@ func (s *Service) isUrgent(c *call) bool {
 	s.awaited.mu.Lock()
 	defer s.awaited.mu.Unlock()
 	now := time.Since(s.started)
-	return slices.ContainsFunc(c.Commands, func(cmd machine.Command) bool { return s.awaited.policy.Has(now, cmd.Session) })
+	return slices.ContainsFunc(c.Commands, func(cmd machine.Command) bool {
+		return s.awaited.policy.Has(now, cmd.Session)
+	})
 }

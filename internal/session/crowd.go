@@ -25,5 +25,5 @@ func (r Renewal) Limit(interval time.Duration) time.Duration { return min(interv
 
 // ReconnectWait returns how long a session can wait behind the reconnects of other clients.
 func ReconnectWait(ttl, left time.Duration) time.Duration {
-	return max(0, left-max(ttl/5, leastReserve))
+	return max(0, left-max(ttl/5, minFailoverReserve))
 }

@@ -12,9 +12,9 @@ const (
 	// three bad servers. Only doubling it after each pass would let clients overload the servers
 	// during an outage.
 	firstFailoverTimeout, longestFailoverTimeout = time.Second, time.Minute
-	// leastShare is the time that a server gets at the end of a lease. A healthy server needs less
+	// minServerTime is the time that a server gets at the end of a lease. A healthy server needs less
 	// for a handshake or a renewal.
-	leastShare = renewalTimeout
+	minServerTime = renewalTimeout
 
 	// HealthTimeout is how long the client waits for a PONG from a server that appears to be hung.
 	// The timeout doubles with each server switch since the last response, up to
@@ -25,8 +25,8 @@ const (
 	renewalHealthTimeout = 1500 * time.Millisecond
 )
 
-// Situation is the input of a failover decision.
-type Situation struct {
+// FailoverInput is the input of a failover decision.
+type FailoverInput struct {
 	Servers int     // known servers; one server may count twice, under two addresses
 	Crowd   bool    // many clients of the process are retrying
 	Renewal Renewal // zero unless a lease depends on the decision
@@ -38,8 +38,8 @@ type Situation struct {
 //
 // All times are on the client's monotonic clock. The zero value is ready to use.
 type Failover struct {
-	latency time.Duration // moving average of the response time
-	moves   int           // server switches since the last response
+	latency  time.Duration // moving average of the response time
+	switches int           // server switches since the last response
 	// since is the time of the last response or connection, or the start of the current failures.
 	since time.Duration
 	// timeout is how long the failures may last, or 0 unless the last attempt failed.
@@ -60,7 +60,7 @@ func (f *Failover) Responded(sent, now time.Duration) {
 		f.latency = now - sent
 	}
 	f.latency += (now - sent - f.latency) / 4
-	f.moves = 0
+	f.switches = 0
 	f.responses = min(f.responses+1, steadyResponses)
 	f.respondedAt = now
 	if probed := f.nextProbe - probeSpacing; now < probed+ProbeTimeout {
@@ -81,7 +81,7 @@ func (f *Failover) Failed(sent time.Duration, servers int, jitter func(time.Dura
 	if f.timeout != 0 {
 		return
 	}
-	passes := f.moves / max(servers, 1)
+	passes := f.switches / max(servers, 1)
 	f.timeout = jitter(min(firstFailoverTimeout<<min(4*passes, 8), longestFailoverTimeout))
 	// Measure from the latest response if another request has succeeded in the meantime.
 	f.since = max(f.since, sent)
@@ -89,7 +89,7 @@ func (f *Failover) Failed(sent time.Duration, servers int, jitter func(time.Dura
 
 // ShouldLeave reports whether the failures have lasted long enough to switch servers, and by how
 // much they exceed that time. wait is the timeout of the request's next attempt.
-func (f *Failover) ShouldLeave(now, wait time.Duration, s Situation) (late time.Duration, leave bool) {
+func (f *Failover) ShouldLeave(now, wait time.Duration, s FailoverInput) (late time.Duration, leave bool) {
 	if f.timeout == 0 || s.Servers < 2 || s.Renewal.CanStay(wait, s.Servers) {
 		return 0, false
 	}
@@ -99,7 +99,7 @@ func (f *Failover) ShouldLeave(now, wait time.Duration, s Situation) (late time.
 
 // Leave records a switch to another server.
 func (f *Failover) Leave(now time.Duration) {
-	f.moves++
+	f.switches++
 	f.Connected(now)
 }
 
@@ -108,11 +108,11 @@ func (f *Failover) Leave(now time.Duration) {
 //
 // The lower bound keeps the end of a lease from causing a reconnect storm. The bound is higher
 // where responses are slow, and in a crowd.
-func (f *Failover) Limit(wait time.Duration, s Situation) time.Duration {
+func (f *Failover) Limit(wait time.Duration, s FailoverInput) time.Duration {
 	if s.Renewal.Left <= 0 {
 		return wait
 	}
-	least := max(leastShare, min(2*f.latency, firstFailoverTimeout))
+	least := max(minServerTime, min(2*f.latency, firstFailoverTimeout))
 	if s.Crowd {
 		least = firstFailoverTimeout
 	}
@@ -121,8 +121,8 @@ func (f *Failover) Limit(wait time.Duration, s Situation) time.Duration {
 }
 
 // HealthTimeout returns how long to wait for the server's PONG after an attempt has timed out.
-func (f *Failover) HealthTimeout(s Situation) time.Duration {
-	timeout := max(HealthTimeout<<min(f.moves, 8), 2*f.latency)
+func (f *Failover) HealthTimeout(s FailoverInput) time.Duration {
+	timeout := max(HealthTimeout<<min(f.switches, 8), 2*f.latency)
 	if s.Renewal.CanStay(renewalHealthTimeout, s.Servers) {
 		timeout = max(timeout, renewalHealthTimeout)
 	}

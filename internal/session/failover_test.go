@@ -9,7 +9,7 @@ import (
 func noJitter(d time.Duration) time.Duration { return d }
 
 // stay returns how long failures last before the client leaves its server.
-func stay(f *Failover, s Situation) time.Duration {
+func stay(f *Failover, s FailoverInput) time.Duration {
 	f.Connected(0)
 	f.Failed(0, s.Servers, noJitter)
 	late, _ := f.ShouldLeave(time.Hour, time.Second, s)
@@ -18,12 +18,12 @@ func stay(f *Failover, s Situation) time.Duration {
 
 func TestFailoverTimeoutGrowsPerPass(t *testing.T) {
 	for moves, want := range map[int]time.Duration{0: time.Second, 2: time.Second, 3: 16 * time.Second, 5: 16 * time.Second, 6: time.Minute, 1000: time.Minute} {
-		f := Failover{moves: moves}
-		if got := stay(&f, Situation{Servers: 3}); got != want {
+		f := Failover{switches: moves}
+		if got := stay(&f, FailoverInput{Servers: 3}); got != want {
 			t.Errorf("after %d moves between three servers, the client stays for %v, want %v", moves, got, want)
 		}
 		f.Responded(0, time.Millisecond)
-		if got := stay(&f, Situation{Servers: 3}); got != time.Second {
+		if got := stay(&f, FailoverInput{Servers: 3}); got != time.Second {
 			t.Errorf("after %d moves and a response, the client stays for %v, want 1s", moves, got)
 		}
 	}
@@ -44,7 +44,7 @@ func TestFailoverLimitsWaitToShareOfLease(t *testing.T) {
 		"failing crowd":    {left: 100 * ms, crowd: true, want: 1000 * ms},
 	} {
 		f := Failover{latency: tc.latency}
-		s := Situation{Servers: 3, Crowd: tc.crowd, Renewal: Renewal{Left: tc.left}}
+		s := FailoverInput{Servers: 3, Crowd: tc.crowd, Renewal: Renewal{Left: tc.left}}
 		if got := f.Limit(time.Minute, s); got != tc.want {
 			t.Errorf("%s: Limit(1m) = %v, want %v", name, got, tc.want)
 		}
@@ -53,11 +53,11 @@ func TestFailoverLimitsWaitToShareOfLease(t *testing.T) {
 
 func TestFailoverNeedsFailureAndAnotherServer(t *testing.T) {
 	var f Failover
-	if _, leave := f.ShouldLeave(time.Hour, time.Second, Situation{Servers: 3}); leave {
+	if _, leave := f.ShouldLeave(time.Hour, time.Second, FailoverInput{Servers: 3}); leave {
 		t.Error("ShouldLeave = true without a failure, want false")
 	}
 	f.Failed(0, 1, noJitter)
-	if _, leave := f.ShouldLeave(time.Hour, time.Second, Situation{Servers: 1}); leave {
+	if _, leave := f.ShouldLeave(time.Hour, time.Second, FailoverInput{Servers: 1}); leave {
 		t.Error("ShouldLeave = true with one server, want false")
 	}
 }
@@ -83,7 +83,7 @@ func TestReconnectTimeoutGrowsOnlyAfterTimeouts(t *testing.T) {
 	dial := func(previousTook, want time.Duration) {
 		t.Helper()
 		now += previousTook
-		timeout = r.Dial("a", now, time.Second, new(Failover), Situation{Servers: 3})
+		timeout = r.Dial("a", now, time.Second, new(Failover), FailoverInput{Servers: 3})
 		if timeout != want {
 			t.Fatalf("Dial at %v returned the timeout %v, want %v", now, timeout, want)
 		}
@@ -104,11 +104,11 @@ func TestReconnectLimitsTimeoutOnlyForMinority(t *testing.T) {
 	var now time.Duration
 	var got []time.Duration
 	for range 4 {
-		timeout := r.Dial("a", now, time.Second, new(Failover), Situation{Servers: 5, Renewal: Renewal{Left: 3 * time.Second}})
+		timeout := r.Dial("a", now, time.Second, new(Failover), FailoverInput{Servers: 5, Renewal: Renewal{Left: 3 * time.Second}})
 		now += timeout
 		got = append(got, timeout)
 	}
-	if want := []time.Duration{leastShare, leastShare, 2 * time.Second, 2 * time.Second}; !slices.Equal(got, want) {
+	if want := []time.Duration{minServerTime, minServerTime, 2 * time.Second, 2 * time.Second}; !slices.Equal(got, want) {
 		t.Errorf("Dial returned the timeouts %v, want %v", got, want)
 	}
 }

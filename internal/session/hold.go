@@ -32,9 +32,9 @@ type Hold struct {
 	learned time.Duration // monotonic time at which the client learned of the grant
 }
 
-// OwnTime returns the time left until a lock's max-hold expires. bounded is false if the lock has
-// no max-hold.
-func OwnTime(own *lease.Term, at lease.Instant) (left time.Duration, bounded bool) {
+// MaxHoldLeft returns the time left until a lock's max-hold expires. bounded is false if the lock
+// has no max-hold.
+func MaxHoldLeft(own *lease.Term, at lease.Instant) (left time.Duration, bounded bool) {
 	if own == nil {
 		return 0, false
 	}
@@ -46,10 +46,13 @@ func OwnTime(own *lease.Term, at lease.Instant) (left time.Duration, bounded boo
 // a reentrant acquisition. index is the log index of the reply that reported the grant, or 0. l
 // maps cluster time to the client's clock.
 func (s *Core) AddHold(h *Hold, index uint64, l *Lease, at lease.Instant) {
-	h.index, h.learned, h.next = index, at.Mono, s.holds[h.Fence]
+	h.index = index
+	h.learned = at.Mono
+	h.next = s.holds[h.Fence]
 	s.holds[h.Fence] = h
 	if h.next != nil {
-		h.Reentrant, h.next.Reentrant = true, true
+		h.Reentrant = true
+		h.next.Reentrant = true
 	} else {
 		s.fences.Add(h.Fence)
 	}
@@ -67,7 +70,7 @@ func (s *Core) AddHold(h *Hold, index uint64, l *Lease, at lease.Instant) {
 // reports whether the expiry changed. A lock that has already expired is never extended.
 func (s *Core) bound(h *Hold, sent lease.Instant, now int64, at lease.Instant) bool {
 	next := lease.NewTerm(sent, at, now, h.Until, s.Drift)
-	if left, bounded := OwnTime(h.Term, at); bounded && (left == 0 || !next.Outlasts(*h.Term)) {
+	if left, bounded := MaxHoldLeft(h.Term, at); bounded && (left == 0 || !next.Outlasts(*h.Term)) {
 		return false
 	}
 	h.Term = &next
@@ -118,10 +121,10 @@ func (s *Core) Leave(h *Hold) {
 }
 
 // Drop ends a lost hold and returns all of its acquisitions.
-func (s *Core) Drop(fence uint64, why error) (lost []*Hold) {
+func (s *Core) Drop(fence uint64, cause error) (lost []*Hold) {
 	for h := s.holds[fence]; h != nil; h = h.next {
 		if h.Ended == nil {
-			h.Ended = why
+			h.Ended = cause
 		}
 		lost = append(lost, h)
 	}

@@ -53,7 +53,7 @@ type holder struct {
 }
 
 func newHolder(o outage, rnd *rand.Rand) *holder {
-	h := &holder{outage: o, rnd: rnd, failover: Failover{latency: renewalTime, moves: o.moves}}
+	h := &holder{outage: o, rnd: rnd, failover: Failover{latency: renewalTime, switches: o.moves}}
 	h.end = lease.NewTerm(lease.Instant{}, lease.Instant{}, 0, int64(defaultTTL), lease.Drift).Budget - defaultTTL/3
 	for i := range o.servers {
 		h.names = append(h.names, strconv.Itoa(i))
@@ -66,9 +66,9 @@ func (h *holder) jitter(d time.Duration) time.Duration {
 	return d/2 + time.Duration(h.rnd.Int64N(int64(d)))
 }
 
-func (h *holder) situation() Situation {
+func (h *holder) situation() FailoverInput {
 	r := Renewal{TTL: defaultTTL, Elapsed: h.now, Left: max(h.end-h.now, 0)}
-	return Situation{Servers: len(h.servers), Crowd: h.crowd, Renewal: r}
+	return FailoverInput{Servers: len(h.servers), Crowd: h.crowd, Renewal: r}
 }
 
 // renew reports whether a response arrives before the lease ends.

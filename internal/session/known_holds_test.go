@@ -33,10 +33,10 @@ func TestKnownHoldsFollowsHoldsAndRequests(t *testing.T) {
 	s.Leave(other)
 	expect("after a loss", 5)
 
-	pending := &Ticket{Want: &Want{Names: []string{"a", "b"}}, Seq: 9}
+	pending := &Ticket{Request: &Request{Names: []string{"a", "b"}}, Seq: 9}
 	s.Track(pending)
 	expect("with a pending request")
-	s.Stray(pending, at(0))
+	s.Abandon(pending, at(0))
 	expect("with an abandoned request")
 	s.Reconcile(&coorddv1.SessionReply{Index: 2, Holds: []*coorddv1.Hold{{Fence: 5}}}, at(1), at(2))
 	expect("after the abandoned request has ended", 5)
@@ -57,7 +57,7 @@ func TestUnchangedResponseKeepsHoldsAndExtendsMaxHold(t *testing.T) {
 		if len(n.Bounded) != 1 || len(n.Lost)+len(n.Verify) != 0 {
 			t.Errorf("Reconcile(%v) returned %+v, want only one extended hold", rep, n)
 		}
-		d, _ := OwnTime(h.Term, at(now))
+		d, _ := MaxHoldLeft(h.Term, at(now))
 		return d
 	}
 	want := left(&coorddv1.SessionReply{Holds: []*coorddv1.Hold{{Fence: 5, Until: int64(until)}}})

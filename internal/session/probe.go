@@ -68,7 +68,7 @@ func (f *Failover) NewProbe() Probe {
 }
 
 func (f *Failover) steady() bool {
-	return f.responses >= steadyResponses && f.latency < steadyLatency && f.moves == 0
+	return f.responses >= steadyResponses && f.latency < steadyLatency && f.switches == 0
 }
 
 // Sent records an attempt with the given regular timeout, and returns the duration of its timer.

@@ -68,7 +68,7 @@ func (r *Reconnect) FailedPasses(servers int) int {
 //
 // A hung server must not use up a lease, so f limits the timeout. Once half of the servers have
 // timed out, the next one is more likely slow than hung, and gets the full timeout.
-func (r *Reconnect) Dial(server string, now, base time.Duration, f *Failover, s Situation) time.Duration {
+func (r *Reconnect) Dial(server string, now, base time.Duration, f *Failover, s FailoverInput) time.Duration {
 	if r.attempts > 0 && now >= r.deadline {
 		r.timeouts++
 	}

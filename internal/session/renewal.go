@@ -8,10 +8,10 @@ const (
 	electionTime = 300 * time.Millisecond
 	// longestRenewalBackoff and longestRenewalTimeout also apply to sessions with a long TTL.
 	longestRenewalBackoff, longestRenewalTimeout = 500 * time.Millisecond, 2 * time.Second
-	// longestStay is the longest time that a renewal stays on a server that delivers no response.
-	longestStay = 5 * time.Second
-	// leastReserve is the minimum lease time that is reserved for a switch to another server.
-	leastReserve = 2 * time.Second
+	// maxTimeOnServer is the longest time that a renewal stays on a server that delivers no response.
+	maxTimeOnServer = 5 * time.Second
+	// minFailoverReserve is the minimum lease time that is reserved for a switch to another server.
+	minFailoverReserve = 2 * time.Second
 )
 
 // Renewal describes a renewal that has no response yet.
@@ -41,8 +41,8 @@ func (r Renewal) Timeout() time.Duration {
 // CanStay reports whether the renewal can stay on the current server for another wait. The rest of
 // the lease must suffice to try the other servers, of which a minority may have failed.
 func (r Renewal) CanStay(wait time.Duration, servers int) bool {
-	reserve := max(r.TTL/5, leastReserve) * time.Duration(max(servers/2, 1))
-	return !r.Waiting && r.Elapsed < longestStay && r.Left-wait >= reserve
+	reserve := max(r.TTL/5, minFailoverReserve) * time.Duration(max(servers/2, 1))
+	return !r.Waiting && r.Elapsed < maxTimeOnServer && r.Left-wait >= reserve
 }
 
 // RenewAfter returns the age at which a lease is renewed. A holder that stops its work a grace

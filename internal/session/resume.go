@@ -18,7 +18,12 @@ func Resumed(rep *coorddv1.SessionReply) (holds []*coorddv1.Hold, waits []Ticket
 	}
 	for _, w := range rep.GetWaits() {
 		if w.GetState() == coorddv1.Wait_QUEUED {
-			waits = append(waits, Ticket{Want: &Want{Name: w.GetName(), Names: w.GetNames()}, Seq: w.GetSeq(), State: Queued, Withdrawn: true})
+			waits = append(waits, Ticket{
+				Request:   &Request{Name: w.GetName(), Names: w.GetNames()},
+				Seq:       w.GetSeq(),
+				State:     Queued,
+				Withdrawn: true,
+			})
 		}
 	}
 	return holds, waits

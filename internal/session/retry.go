@@ -18,25 +18,26 @@ const (
 
 // Retry tracks the timeout and backoff of a request that has no final response yet.
 type Retry struct {
-	Wait          time.Duration // timeout of the next attempt
-	backoff, most time.Duration
-	leaderless    time.Duration // time spent on attempts and backoffs without a leader
+	Wait                time.Duration // timeout of the next attempt
+	backoff, maxTimeout time.Duration
+	leaderless          time.Duration // time spent on attempts and backoffs without a leader
 }
 
-// NewRetry returns the retry state for a new request. patient is a lower bound on the per-attempt
+// NewRetry returns the retry state for a new request. minTimeout is a lower bound on the per-attempt
 // timeout.
-func NewRetry(patient time.Duration) Retry {
-	return Retry{Wait: max(FirstTimeout, patient), backoff: FirstBackoff, most: max(LongestTimeout, patient)}
+func NewRetry(minTimeout time.Duration) Retry {
+	return Retry{Wait: max(FirstTimeout, minTimeout), backoff: FirstBackoff, maxTimeout: max(LongestTimeout, minTimeout)}
 }
 
 // TimedOut records that an attempt timed out, and increases the timeout of the next one.
-func (t *Retry) TimedOut() { t.Wait = min(t.Wait*3/2, t.most) }
+func (t *Retry) TimedOut() { t.Wait = min(t.Wait*3/2, t.maxTimeout) }
 
 // Rejected returns the backoff after an attempt that could not be sent or failed with a retryable
 // error. Callers add jitter, so that clients that failed at the same time do not retry in lockstep.
-func (t *Retry) Rejected() (pause time.Duration) {
-	pause, t.backoff = t.backoff, min(2*t.backoff, LongestBackoff)
-	return pause
+func (t *Retry) Rejected() (backoff time.Duration) {
+	backoff = t.backoff
+	t.backoff = min(2*t.backoff, LongestBackoff)
+	return backoff
 }
 
 // NoLeader is like Rejected, for an attempt that found no leader after the given round trip. A slow

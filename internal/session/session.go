@@ -26,26 +26,26 @@ type Core struct {
 	holds           map[uint64]*Hold    // latest acquisition, by fencing token
 	fences          fenceset.Digest     // of the keys of holds
 	limited         map[uint64]struct{} // keys of holds that have a max-hold
-	strays          map[uint64]*Ticket  // abandoned multi-lock tickets, by sequence number
-	over            bool
+	abandoned       map[uint64]*Ticket  // abandoned multi-lock tickets, by sequence number
+	ended           bool
 }
 
 // New returns the state of a session whose first command has sequence number first.
 func New(first, generation uint64, drift float64) Core {
 	return Core{Seqs: Window{next: first, floor: first}, Generation: generation, Drift: drift,
-		tickets: make(map[uint64]*Ticket), holds: make(map[uint64]*Hold), strays: make(map[uint64]*Ticket)}
+		tickets: make(map[uint64]*Ticket), holds: make(map[uint64]*Hold), abandoned: make(map[uint64]*Ticket)}
 }
 
 // End terminates the session locally and returns the tickets and holds that end with it.
-func (s *Core) End(why error) (tickets []*Ticket, holds []*Hold) {
+func (s *Core) End(cause error) (tickets []*Ticket, holds []*Hold) {
 	tickets, holds = s.Tickets(), s.Holds()
 	for _, t := range tickets {
-		s.EndTicket(t, why)
+		s.EndTicket(t, cause)
 	}
 	clear(s.holds)
 	clear(s.limited)
 	s.fences = fenceset.None
-	s.over = true
+	s.ended = true
 	return tickets, holds
 }
 
@@ -60,22 +60,22 @@ func (s *Core) Tickets() (all []*Ticket) {
 
 // Actions lists what the caller must do after an event or a renewal.
 type Actions struct {
-	Over     string    // why the session ended; if set, all other fields are empty
-	Tickets  []*Ticket // tickets whose state may have changed
-	Lost     []Loss    // holds to remove with Drop
-	Bounded  []*Hold   // holds whose max-hold expiry changed
-	Resend   []*Ticket // tickets to resend; the replies carry their current state
-	Verify   []*Hold   // holds to verify with the service
-	Release  []Grant   // unwanted grants to release
-	Returned []*Ticket // abandoned tickets that no longer hold any locks
-	RenewNow bool      // renew the session immediately
-	Show     bool      // deliver the event to the application
+	EndReason string    // why the session ended; if set, all other fields are empty
+	Tickets   []*Ticket // tickets whose state may have changed
+	Lost      []Loss    // holds to remove with Drop
+	Bounded   []*Hold   // holds whose max-hold expiry changed
+	Resend    []*Ticket // tickets to resend; the replies carry their current state
+	Verify    []*Hold   // holds to verify with the service
+	Release   []Grant   // unwanted grants to release
+	Returned  []*Ticket // abandoned tickets that no longer hold any locks
+	RenewNow  bool      // renew the session immediately
+	Deliver   bool      // deliver the event to the application
 }
 
 // Loss describes a lost hold.
 type Loss struct {
 	Fence  uint64
-	Why    error
+	Cause  error
 	Reason string // human-readable
 }
 
@@ -85,11 +85,11 @@ const resumed = "resumed by another client"
 func (s *Core) Event(e *coorddv1.Event, at lease.Instant) (n Actions) {
 	switch g := e.GetGeneration(); {
 	case g > s.Generation:
-		return Actions{Over: resumed}
+		return Actions{EndReason: resumed}
 	case g < s.Generation:
 		return Actions{}
 	case e.GetKind() == coorddv1.Event_SESSION_EXPIRED:
-		return Actions{Over: "reported by the service"}
+		return Actions{EndReason: "reported by the service"}
 	}
 	if e.GetEventSeq() > s.EventsSeen+1 {
 		n.RenewNow = true // events were missed, so resynchronize from a renewal reply
@@ -97,11 +97,11 @@ func (s *Core) Event(e *coorddv1.Event, at lease.Instant) (n Actions) {
 		s.EventsSeen = max(s.EventsSeen, e.GetEventSeq())
 	}
 	t := s.tickets[e.GetTicket()]
-	n.Show = t != nil
+	n.Deliver = t != nil
 	switch e.GetKind() {
 	case coorddv1.Event_GRANTED:
 		if t != nil {
-			n.Show = !t.Withdrawn
+			n.Deliver = !t.Withdrawn
 			s.grant(t, Grant{e.GetName(), e.GetFence(), e.GetUntil()}, 0, at)
 		}
 	case coorddv1.Event_TIMED_OUT:
@@ -109,18 +109,19 @@ func (s *Core) Event(e *coorddv1.Event, at lease.Instant) (n Actions) {
 			s.EndTicket(t, ErrTimedOut)
 		}
 	case coorddv1.Event_LOST:
-		why := ErrLost
+		cause := ErrLost
 		if strings.HasPrefix(e.GetReason(), coorddv1.ReasonForced) {
-			why = ErrForced
+			cause = ErrForced
 		}
 		// Do not deliver this event. The loss may already have been detected, so it is reported
 		// when the lock is dropped.
-		n.Show, n.Lost = false, []Loss{{e.GetFence(), why, e.GetReason()}}
+		n.Deliver = false
+		n.Lost = []Loss{{e.GetFence(), cause, e.GetReason()}}
 		if t != nil { // the loss arrived before the grant
-			n.RenewNow = s.breakUp(t, why, at) || n.RenewNow
+			n.RenewNow = s.abortPartial(t, cause, at) || n.RenewNow
 		}
 	default:
-		n.Show = true
+		n.Deliver = true
 	}
 	if t != nil {
 		n.Tickets = []*Ticket{t}
@@ -131,7 +132,7 @@ func (s *Core) Event(e *coorddv1.Event, at lease.Instant) (n Actions) {
 // KnownHolds returns the digest to send with a renewal. The response omits its lists if the service
 // has the same holds and no further events. The result is None if the client needs the lists.
 func (s *Core) KnownHolds() fenceset.Digest {
-	if len(s.tickets) > 0 || len(s.strays) > 0 {
+	if len(s.tickets) > 0 || len(s.abandoned) > 0 {
 		return fenceset.None
 	}
 	return s.fences
@@ -140,7 +141,7 @@ func (s *Core) KnownHolds() fenceset.Digest {
 // Reconcile updates the tickets and holds from the reply to a renewal that was sent at time sent.
 func (s *Core) Reconcile(rep *coorddv1.SessionReply, sent, at lease.Instant) (n Actions) {
 	if rep.GetGeneration() != s.Generation {
-		return Actions{Over: resumed}
+		return Actions{EndReason: resumed}
 	}
 	if rep.GetUnchanged() {
 		return Actions{Bounded: s.boundAll(sent, rep.GetNow(), at)}
@@ -150,12 +151,14 @@ func (s *Core) Reconcile(rep *coorddv1.SessionReply, sent, at lease.Instant) (n 
 	active := make(map[uint64]bool, len(rep.GetHolds())) // tickets that hold or wait for a lock
 	for _, h := range rep.GetHolds() {
 		g, seq := Grant{h.GetName(), h.GetFence(), h.GetUntil()}, h.GetTicket()
-		listed[g.Fence], named[seq], active[seq] = true, true, true
+		listed[g.Fence] = true
+		named[seq] = true
+		active[seq] = true
 		if t := s.tickets[seq]; t != nil {
 			s.grant(t, g, rep.GetIndex(), at)
 			n.Tickets = append(n.Tickets, t)
 		}
-		if s.strays[seq] != nil {
+		if s.abandoned[seq] != nil {
 			n.Release = append(n.Release, g)
 		}
 		for x := s.holds[g.Fence]; x != nil && g.Until != 0; x = x.next {
@@ -168,7 +171,7 @@ func (s *Core) Reconcile(rep *coorddv1.SessionReply, sent, at lease.Instant) (n 
 	for _, t := range n.Tickets {
 		// Only some of the locks are listed, so the others were lost.
 		if t.Names != nil && t.State < Granted && !rep.GetIncomplete() {
-			n.RenewNow = s.breakUp(t, ErrLost, at) || n.RenewNow
+			n.RenewNow = s.abortPartial(t, ErrLost, at) || n.RenewNow
 		}
 	}
 	for _, w := range rep.GetWaits() {
@@ -187,12 +190,12 @@ func (s *Core) Reconcile(rep *coorddv1.SessionReply, sent, at lease.Instant) (n 
 
 // waits applies the reported state of a ticket that holds no lock. The result is true if the
 // session must be renewed immediately.
-func (s *Core) waits(t *Ticket, state coorddv1.Wait_State, index uint64, at lease.Instant) (soon bool) {
+func (s *Core) waits(t *Ticket, state coorddv1.Wait_State, index uint64, at lease.Instant) (renewNow bool) {
 	switch state {
 	case coorddv1.Wait_QUEUED:
 		t.queue(index, at)
 	case coorddv1.Wait_GRANTED:
-		if t.Passage { // lock grants are reported as holds
+		if t.NoHold { // lock grants are reported as holds
 			s.grant(t, Grant{}, index, at)
 		}
 	case coorddv1.Wait_TIMED_OUT:
@@ -200,13 +203,15 @@ func (s *Core) waits(t *Ticket, state coorddv1.Wait_State, index uint64, at leas
 	case coorddv1.Wait_CANCELLED:
 		s.EndTicket(t, ErrCancelled)
 	case coorddv1.Wait_ENDED:
-		return s.breakUp(t, ErrLost, at)
+		return s.abortPartial(t, ErrLost, at)
 	}
 	return false
 }
 
 // missing handles holds and tickets that the client tracks but a renewal reply does not list.
-func (s *Core) missing(n *Actions, rep *coorddv1.SessionReply, sent lease.Instant, listed, named, active map[uint64]bool) {
+func (s *Core) missing(
+	n *Actions, rep *coorddv1.SessionReply, sent lease.Instant, listed, named, active map[uint64]bool,
+) {
 	// An unlisted item is lost only if the reply is newer than the client's information: either the
 	// reply has a higher index, or the request was sent after the client learned of the item.
 	later := func(index uint64, learned time.Duration) bool {
@@ -214,37 +219,39 @@ func (s *Core) missing(n *Actions, rep *coorddv1.SessionReply, sent lease.Instan
 	}
 	// Query each unlisted item individually if this reply is also incomplete and an event announced
 	// by an earlier reply is still missing.
-	doubt := rep.GetIncomplete() && s.unreportedEvent > s.EventsSeen
+	missedEvent := rep.GetIncomplete() && s.unreportedEvent > s.EventsSeen
 	for fence, h := range s.holds {
 		switch {
 		case listed[fence]:
 		case later(h.index, h.learned):
 			n.Lost = append(n.Lost, Loss{fence, ErrLost, "no longer listed by the service"})
-		case doubt:
+		case missedEvent:
 			n.Verify = append(n.Verify, h)
 		}
 	}
 	for seq, t := range s.tickets {
-		if t.State == Queued && !named[seq] && !t.resending && !t.Withdrawn && (doubt || later(t.Index, t.learned)) {
+		waiting := t.State == Queued && !t.resending && !t.Withdrawn
+		if waiting && !named[seq] && (missedEvent || later(t.Index, t.learned)) {
 			t.resending = true
 			n.Resend = append(n.Resend, t)
 		}
 	}
-	for seq, t := range s.strays {
+	for seq, t := range s.abandoned {
 		if !active[seq] && later(0, t.learned) {
 			n.Returned = append(n.Returned, t)
-			delete(s.strays, seq)
+			delete(s.abandoned, seq)
 		}
 	}
 	slices.SortFunc(n.Lost, func(a, b Loss) int { return cmp.Compare(a.Fence, b.Fence) })
 	slices.SortFunc(n.Verify, byFence)
 	slices.SortFunc(n.Resend, bySeq)
 	slices.SortFunc(n.Returned, bySeq)
-	if rep.GetIncomplete() && !doubt {
+	if rep.GetIncomplete() && !missedEvent {
 		s.unreportedEvent = rep.GetEventSeq() // these events may still be in flight
 		return
 	}
-	s.EventsSeen, s.unreportedEvent = max(s.EventsSeen, rep.GetEventSeq()), 0
+	s.EventsSeen = max(s.EventsSeen, rep.GetEventSeq())
+	s.unreportedEvent = 0
 }
 
 func byFence(a, b *Hold) int { return cmp.Compare(a.Fence, b.Fence) }

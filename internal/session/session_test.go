@@ -13,9 +13,9 @@ import (
 func at(d time.Duration) lease.Instant { return lease.Instant{Mono: d, Wall: d} }
 
 // sent returns the state of a client that has sent one ticket, with sequence number 3.
-func sent(w Want) (*Core, *Ticket) {
+func sent(w Request) (*Core, *Ticket) {
 	s := New(4, 0, 0)
-	t := &Ticket{Want: &w, Seq: 3}
+	t := &Ticket{Request: &w, Seq: 3}
 	s.Track(t)
 	return &s, t
 }
@@ -70,7 +70,7 @@ func TestRequestWindow(t *testing.T) {
 func TestTicketStateIsMonotonic(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		s, k := sent(Want{Name: "x"})
+		s, k := sent(Request{Name: "x"})
 		want := Requested
 		for _, what := range rapid.SliceOfN(rapid.SampledFrom([]string{"queued", "granted", "event", "listed", "cancelled", "timed out"}), 1, 12).Draw(t, "news") {
 			next := Granted
@@ -105,7 +105,7 @@ func TestTicketStateIsMonotonic(t *testing.T) {
 // stop waiting.
 func TestGrantReleasedIsNotAwaited(t *testing.T) {
 	t.Parallel()
-	s, k := sent(Want{Name: "x"})
+	s, k := sent(Request{Name: "x"})
 	s.Acquired(k, &coorddv1.LockAcquireReply{State: coorddv1.LockAcquireReply_QUEUED}, at(0))
 	k.Withdrawn = true
 	got, known := s.Cancelled(k, &coorddv1.LockCancelReply{State: coorddv1.LockCancelReply_ALREADY_GRANTED, Fence: 41}, at(0))
@@ -121,7 +121,7 @@ func TestGrantReleasedIsNotAwaited(t *testing.T) {
 // cancellation with CANCELLED.
 func TestLockCancelledReentryIsReleased(t *testing.T) {
 	t.Parallel()
-	s, k := sent(Want{Name: "x", Reentrant: true})
+	s, k := sent(Request{Name: "x", Reentrant: true})
 	k.Outer, k.Withdrawn = []*Hold{{Grant: Grant{Name: "x", Fence: 41}}}, true
 	s.Acquired(k, &coorddv1.LockAcquireReply{State: coorddv1.LockAcquireReply_GRANTED, Fence: 41}, at(0))
 	got, known := s.Cancelled(k, &coorddv1.LockCancelReply{State: coorddv1.LockCancelReply_CANCELLED}, at(0))
@@ -144,7 +144,7 @@ func TestLockSetPartlyLostIsNotAwaited(t *testing.T) {
 			return s.Reconcile(&coorddv1.SessionReply{Holds: held}, at(0), at(0)).RenewNow
 		},
 	} {
-		s, k := sent(Want{Names: []string{"a", "b"}})
+		s, k := sent(Request{Names: []string{"a", "b"}})
 		if soon := tell(s, k); !soon || k.State != Ended || k.Err != ErrLost {
 			t.Errorf("%s: state %d, error %v; renewed soon: %v", what, k.State, k.Err, soon)
 		}
@@ -172,7 +172,7 @@ func TestHoldSurvivesStaleResponse(t *testing.T) {
 		"sent before the grant, executed after it": {19, 20, 0, false, 1},
 		"it lists a part":                          {19, 20, 2, true, 0},
 	} {
-		s, waits := sent(Want{Name: "y"})
+		s, waits := sent(Request{Name: "y"})
 		s.Acquired(waits, &coorddv1.LockAcquireReply{State: coorddv1.LockAcquireReply_QUEUED, Index: c.index}, at(1))
 		s.AddHold(&Hold{Grant: Grant{Name: "x", Fence: 41}}, c.index, &Lease{}, at(1))
 		n := s.Reconcile(&coorddv1.SessionReply{Index: c.rep, Incomplete: c.partly}, at(c.sent), at(3))
@@ -199,7 +199,7 @@ func TestEventsAreFilteredByGenerationAndOrdered(t *testing.T) {
 		{2, 4, 2, coorddv1.Event_HANDOVER_ASKED, true, false},
 	} {
 		n := s.Event(&coorddv1.Event{Generation: c.generation, EventSeq: c.seq, Kind: c.kind}, at(0))
-		if over := n.Over != ""; over != c.over || n.RenewNow != c.soon || !c.over && s.EventsSeen != c.seen {
+		if over := n.EndReason != ""; over != c.over || n.RenewNow != c.soon || !c.over && s.EventsSeen != c.seen {
 			t.Errorf("event %d: got %+v, EventsSeen = %d", i, n, s.EventsSeen)
 		}
 	}

@@ -17,17 +17,17 @@ var (
 	ErrTimedOut = errors.New("wait timed out")
 )
 
-// Want describes a request that may have to wait.
-type Want struct {
+// Request describes a request that may have to wait.
+type Request struct {
 	Name      string   // empty for a multi-lock request
 	Names     []string // set for a multi-lock request
-	Passage   bool     // a barrier or latch wait, whose grant creates no hold or fencing token
+	NoHold    bool     // a barrier or latch wait, whose grant creates no hold or fencing token
 	Reentrant bool
 }
 
-// Place returns the name used to address the ticket: the lock name, or the first name of a
+// QueueName returns the name used to address the ticket: the lock name, or the first name of a
 // multi-lock request.
-func (w *Want) Place() string {
+func (w *Request) QueueName() string {
 	if len(w.Names) > 0 {
 		return w.Names[0]
 	}
@@ -51,7 +51,7 @@ const (
 	Requested State = iota
 	// Queued means that the ticket is in the wait queue.
 	Queued
-	// Granted means that Ticket.Got holds all grants.
+	// Granted means that Ticket.Grants holds all grants.
 	Granted
 	// Ended means that the wait failed with Ticket.Err.
 	Ended
@@ -59,7 +59,7 @@ const (
 
 // Ticket tracks one pending request until it is granted or fails.
 type Ticket struct {
-	*Want
+	*Request
 	Seq   uint64  // 0 until first sent
 	Outer []*Hold // locks that the caller held when it made the request
 	Owner any     // opaque caller data
@@ -67,12 +67,12 @@ type Ticket struct {
 	State     State
 	Withdrawn bool // canceled by the caller; a grant must be released
 	resending bool // the request is being resent
-	Got       []Grant
+	Grants    []Grant
 	Err       error
 	Index     uint64 // log index of the latest reply about the ticket; 0 if known only from events
 
-	one     [1]Grant      // backing array for Got in the single-lock case
-	learned time.Duration // monotonic time at which the client observed the current State
+	singleGrant [1]Grant      // backing array for Grants in the single-lock case
+	learned     time.Duration // monotonic time at which the client observed the current State
 }
 
 // Holding returns the distinct fencing tokens of t.Outer. A reentrant hold can appear several times
@@ -86,16 +86,16 @@ func (t *Ticket) Holding() (fences []uint64) {
 	return fences
 }
 
-// Doubtful reports whether the cluster may have forgotten the ticket, because a renewal reply did
+// InDoubt reports whether the cluster may have forgotten the ticket, because a renewal reply did
 // not list it.
-func (t *Ticket) Doubtful() bool { return t.resending }
+func (t *Ticket) InDoubt() bool { return t.resending }
 
 // Track registers a ticket that has a sequence number and is about to be sent.
 func (s *Core) Track(t *Ticket) { s.tickets[t.Seq] = t }
 
 // Acquired applies the reply to a ticket's request or to a retry. The result is true if the session
 // must be renewed immediately.
-func (s *Core) Acquired(t *Ticket, rep *coorddv1.LockAcquireReply, at lease.Instant) (soon bool) {
+func (s *Core) Acquired(t *Ticket, rep *coorddv1.LockAcquireReply, at lease.Instant) (renewNow bool) {
 	t.resending = false
 	switch rep.GetState() {
 	case coorddv1.LockAcquireReply_GRANTED:
@@ -107,7 +107,7 @@ func (s *Core) Acquired(t *Ticket, rep *coorddv1.LockAcquireReply, at lease.Inst
 			s.grant(t, Grant{f.GetName(), f.GetFence(), f.GetUntil()}, rep.GetIndex(), at)
 		}
 		if t.State < Granted { // the reply omits a lock that was already lost
-			return s.breakUp(t, ErrLost, at)
+			return s.abortPartial(t, ErrLost, at)
 		}
 	case coorddv1.LockAcquireReply_QUEUED:
 		t.queue(rep.GetIndex(), at)
@@ -121,7 +121,8 @@ func (s *Core) Acquired(t *Ticket, rep *coorddv1.LockAcquireReply, at lease.Inst
 func (t *Ticket) queue(index uint64, at lease.Instant) {
 	t.Index = max(t.Index, index)
 	if t.State < Queued {
-		t.State, t.learned = Queued, at.Mono
+		t.State = Queued
+		t.learned = at.Mono
 	}
 }
 
@@ -129,7 +130,7 @@ func (t *Ticket) queue(index uint64, at lease.Instant) {
 // event. The grants of a multi-lock ticket may arrive one by one; the ticket is granted once all
 // have arrived.
 func (s *Core) grant(t *Ticket, g Grant, index uint64, at lease.Instant) {
-	if t.State >= Granted || s.over || !t.collect(g) {
+	if t.State >= Granted || s.ended || !t.collect(g) {
 		return
 	}
 	// Fail a reentrant acquire if the lock was reported lost before this reply arrived.
@@ -139,7 +140,9 @@ func (s *Core) grant(t *Ticket, g Grant, index uint64, at lease.Instant) {
 			return
 		}
 	}
-	t.State, t.Index, t.learned = Granted, index, at.Mono
+	t.State = Granted
+	t.Index = index
+	t.learned = at.Mono
 	delete(s.tickets, t.Seq)
 }
 
@@ -147,33 +150,34 @@ func (s *Core) grant(t *Ticket, g Grant, index uint64, at lease.Instant) {
 func (t *Ticket) collect(g Grant) bool {
 	if t.Names == nil {
 		g.Name = t.Name
-		t.Got = append(t.one[:0], g)
+		t.Grants = append(t.singleGrant[:0], g)
 		return true
 	}
 	known := func(name string) bool {
-		return slices.ContainsFunc(t.Got, func(g Grant) bool { return g.Name == name })
+		return slices.ContainsFunc(t.Grants, func(g Grant) bool { return g.Name == name })
 	}
 	if slices.Contains(t.Names, g.Name) && !known(g.Name) {
-		t.Got = append(t.Got, g)
+		t.Grants = append(t.Grants, g)
 	}
-	return len(t.Got) == len(t.Names)
+	return len(t.Grants) == len(t.Names)
 }
 
 // EndTicket ends a ticket without a grant. A granted or ended ticket is left unchanged.
-func (s *Core) EndTicket(t *Ticket, why error) {
+func (s *Core) EndTicket(t *Ticket, cause error) {
 	if t.State < Granted {
-		t.State, t.Err = Ended, why
+		t.State = Ended
+		t.Err = cause
 		delete(s.tickets, t.Seq)
 	}
 }
 
-// breakUp ends a ticket that lost a lock before all of its grants arrived. A multi-lock ticket may
-// still hold the other locks, which must be released. In that case the result is true, and the
+// abortPartial ends a ticket that lost a lock before all of its grants arrived. A multi-lock ticket
+// may still hold the other locks, which must be released. In that case the result is true, and the
 // session must be renewed immediately.
-func (s *Core) breakUp(t *Ticket, why error, at lease.Instant) (soon bool) {
-	s.EndTicket(t, why)
+func (s *Core) abortPartial(t *Ticket, cause error, at lease.Instant) (renewNow bool) {
+	s.EndTicket(t, cause)
 	if t.Names != nil {
-		s.Stray(t, at)
+		s.Abandon(t, at)
 	}
 	return t.Names != nil
 }
@@ -184,26 +188,26 @@ func (s *Core) breakUp(t *Ticket, why error, at lease.Instant) (soon bool) {
 func (s *Core) Cancelled(t *Ticket, rep *coorddv1.LockCancelReply, at lease.Instant) (got *Grant, known bool) {
 	if rep.GetState() == coorddv1.LockCancelReply_ALREADY_GRANTED && rep.GetFence() != 0 { // not a barrier or latch
 		if t.Names != nil {
-			s.Stray(t, at)
+			s.Abandon(t, at)
 			return nil, false
 		}
 		got = &Grant{Name: t.Name, Fence: rep.GetFence()}
 	}
 	// A reentrant acquire has no ticket in the service, which forgets the request as soon as its
 	// reply is acknowledged.
-	if got == nil && t.State == Granted && t.Reentrant && slices.Contains(t.Holding(), t.Got[0].Fence) {
-		got = &t.Got[0]
+	if got == nil && t.State == Granted && t.Reentrant && slices.Contains(t.Holding(), t.Grants[0].Fence) {
+		got = &t.Grants[0]
 	}
 	s.EndTicket(t, ErrCancelled)
 	return got, true
 }
 
-// Stray records an abandoned multi-lock ticket whose grants are not all known. Renewal replies list
-// the locks that the ticket holds, so the caller must renew the session immediately.
-func (s *Core) Stray(t *Ticket, at lease.Instant) {
+// Abandon records an abandoned multi-lock ticket whose grants are not all known. Renewal replies
+// list the locks that the ticket holds, so the caller must renew the session immediately.
+func (s *Core) Abandon(t *Ticket, at lease.Instant) {
 	s.EndTicket(t, ErrCancelled)
-	if !s.over {
+	if !s.ended {
 		t.learned = at.Mono
-		s.strays[t.Seq] = t
+		s.abandoned[t.Seq] = t
 	}
 }

@@ -10,9 +10,9 @@ const GuestSeq = 1 << 63
 
 // Window assigns sequence numbers to a session's commands and tracks the lowest outstanding one.
 type Window struct {
-	next  uint64 // sequence number of the next command
-	floor uint64 // lowest outstanding sequence number, or next if none
-	over  [WindowSize]bool
+	next     uint64 // sequence number of the next command
+	floor    uint64 // lowest outstanding sequence number, or next if none
+	finished [WindowSize]bool
 }
 
 // Floor returns the lowest outstanding sequence number.
@@ -28,7 +28,7 @@ func (w *Window) Room() int { return int(w.floor + WindowSize - w.next) }
 func (w *Window) Begin() uint64 {
 	seq := w.next
 	w.next++
-	w.over[seq%WindowSize] = false
+	w.finished[seq%WindowSize] = false
 	return seq
 }
 
@@ -37,8 +37,8 @@ func (w *Window) End(seq uint64) {
 	if seq < w.floor || seq >= w.next {
 		return
 	}
-	w.over[seq%WindowSize] = true
-	for w.floor < w.next && w.over[w.floor%WindowSize] {
+	w.finished[seq%WindowSize] = true
+	for w.floor < w.next && w.finished[w.floor%WindowSize] {
 		w.floor++
 	}
 }

@@ -18,21 +18,33 @@ func Of(key string, count int) int {
 // Assign starts with all slots, and removes the vacant ones in descending order. Each step moves only
 // the shards of the removed slot. A new worker occupies the lowest vacant slot, which undoes exactly
 // the last step.
-func Assign(count int, occupied []int) []int {
+func Assign(count int, occupied []int) []int { return assignRanked(count, occupied, allSlots()) }
+
+func allSlots() []int {
+	slots := make([]int, MaxWorkers)
+	for slot := range slots {
+		slots[slot] = slot
+	}
+	return slots
+}
+
+// assignRanked is Assign for any order of all slots. Earlier slots get the remainder of the shards.
+func assignRanked(count int, occupied, active []int) []int {
 	if len(occupied) == 0 {
 		return nil
 	}
 	owned := make([][]int, MaxWorkers) // shards by slot
 	for shard := range count {
-		owned[shard%MaxWorkers] = append(owned[shard%MaxWorkers], shard)
-	}
-	active := make([]int, MaxWorkers)
-	for slot := range active {
-		active[slot] = slot
+		slot := active[shard%MaxWorkers]
+		owned[slot] = append(owned[slot], shard)
 	}
 	for slot := MaxWorkers - 1; slot >= 0; slot-- {
-		if !slices.Contains(occupied, slot) {
-			active = slices.Delete(active, slot, slot+1) // all lower slots are still active
+		if slices.Contains(occupied, slot) {
+			continue
+		}
+		rank := slices.Index(active, slot)
+		active = slices.Delete(active, rank, rank+1)
+		if len(owned[slot]) > 0 {
 			distribute(count, owned[slot], active, owned)
 		}
 	}
@@ -48,8 +60,7 @@ func Assign(count int, occupied []int) []int {
 // distribute gives each orphan to the slot with the highest weight that has room. The weights keep
 // most choices stable when an earlier step changes.
 func distribute(count int, orphans, active []int, owned [][]int) {
-	type candidate struct{ slot, room int }
-	var open []candidate
+	open := make([]candidate, 0, MaxWorkers)
 	each, extra := count/len(active), count%len(active)
 	for rank, slot := range active {
 		room := each - len(owned[slot])
@@ -62,18 +73,33 @@ func distribute(count int, orphans, active []int, owned [][]int) {
 	}
 	slices.Sort(orphans)
 	for _, shard := range orphans {
-		best, highest := 0, uint64(0)
-		for i, c := range open {
-			if w := weight(shard, c.slot); w > highest {
-				best, highest = i, w
-			}
-		}
+		best := heaviest(shard, open)
 		c := &open[best]
 		owned[c.slot] = append(owned[c.slot], shard)
-		if c.room--; c.room == 0 {
-			open = slices.Delete(open, best, best+1)
+		c.room--
+		if c.room == 0 {
+			*c = open[len(open)-1] // weights are distinct, so the order does not matter
+			open = open[:len(open)-1]
 		}
 	}
+}
+
+type candidate struct{ slot, room int }
+
+// heaviest returns the index of the candidate with the highest weight. As a separate function, the
+// loop compiles without its unpredictable branch.
+//
+//go:noinline
+func heaviest(shard int, open []candidate) (best int) {
+	var highest uint64
+	for i, c := range open {
+		w := weight(shard, c.slot)
+		if w > highest {
+			best = i
+		}
+		highest = max(highest, w)
+	}
+	return best
 }
 
 // weight is the finalizer of SplitMix64.

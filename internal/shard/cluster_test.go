@@ -63,6 +63,48 @@ func BenchmarkShards(b *testing.B) {
 	}
 }
 
+// BenchmarkShardsRollingRestart restarts each worker under its name in every iteration. With
+// lingering, each shard must start exactly once.
+func BenchmarkShardsRollingRestart(b *testing.B) {
+	const (
+		shards   = 256
+		workers  = 8
+		downtime = time.Second // between the exit of a worker and the start of its replacement
+	)
+	for _, linger := range []time.Duration{0, 30 * time.Second} {
+		b.Run(fmt.Sprint("linger=", linger), func(b *testing.B) {
+			g := &group{b: b, url: startCluster(b), count: shards, events: true, loads: map[string]int{}}
+			start := func(i int) func() { return g.start(fmt.Sprint("w", i), client.ShardLinger(linger)) }
+			stops := make([]func(), workers)
+			for i := range stops {
+				stops[i] = start(i)
+			}
+			g.settle(workers, time.Now())
+
+			var starts, rejoins []float64
+			for b.Loop() {
+				before := g.granted()
+				for i, stop := range stops {
+					stop()
+					time.Sleep(downtime)
+					began := time.Now()
+					stops[i] = start(i)
+					rejoins = append(rejoins, g.settle(workers, began))
+				}
+				// Every shard has started at least once, because every worker has stopped.
+				started := g.granted() - before
+				if linger > 0 && started != shards {
+					b.Errorf("the rolling restart started %d shards, want %d", started, shards)
+				}
+				starts = append(starts, float64(started)/shards)
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(median(starts), "starts/shard")
+			b.ReportMetric(median(rejoins), "rejoin-ms")
+		})
+	}
+}
+
 func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
 // startCluster starts nodes without TLS and users: deafDialer edits the plaintext stream, and
@@ -99,7 +141,8 @@ type group struct {
 }
 
 // start starts a worker with its own connection.
-func (g *group) start(name string) (stop func()) {
+func (g *group) start(name string, shardOpts ...client.ShardOption) (stop func()) {
+	shardOpts = append([]client.ShardOption{client.ShardWorker(name)}, shardOpts...)
 	var opts []client.Option
 	if !g.events {
 		opts = append(opts, client.WithNATSOptions(nats.SetCustomDialer(deafDialer{})))
@@ -110,7 +153,7 @@ func (g *group) start(name string) (stop func()) {
 	var running sync.WaitGroup
 	running.Go(func() {
 		defer c.Close()
-		err := c.Shards("bench", g.count, client.ShardWorker(name)).Run(ctx, func(ctx context.Context, _ int, _ *client.Lock) error {
+		err := c.Shards("bench", g.count, shardOpts...).Run(ctx, func(ctx context.Context, _ int, _ *client.Lock) error {
 			g.add(name, 1)
 			defer g.add(name, -1)
 			<-ctx.Done()

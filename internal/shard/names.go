@@ -17,6 +17,8 @@ const (
 	MaxGroupBytes = 200
 	// StuckAfter is how long a handover may take before it counts as stuck.
 	StuckAfter = 5 * time.Second
+	// MaxLinger is the longest time for which a stopped worker keeps its slot.
+	MaxLinger = time.Hour
 
 	// Root is the prefix of the locks of all groups.
 	Root = "shards/"

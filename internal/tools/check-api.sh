@@ -20,6 +20,13 @@ git archive "$released" | tar -x -C "$tmp/source"
 # -trimpath keeps the temporary directory out of the build cache's keys.
 export CGO_ENABLED=0 GOWORK=off GOFLAGS="${GOFLAGS-} -trimpath -buildvcs=false"
 
+# client-go takes minutes to compile, so both sides use the working tree's version.
+kubelock=pkg/client/kubelock
+if [ -d "$tmp/source/$kubelock" ] && [ -f $kubelock/go.mod ]; then
+  cp $kubelock/go.mod $kubelock/go.sum "$tmp/source/$kubelock"
+  "$go" list -C "$tmp/source/$kubelock" -mod=mod -deps ./... >/dev/null # adds what only COMMIT imports
+fi
+
 # export_api DIR FILE writes the API of the module in DIR. A module that does not compile is an
 # error here, because apidiff would only omit the broken packages.
 export_api() (

@@ -69,7 +69,8 @@ check_build() {
 case ${1-} in
 set)
   version=$(version_of HEAD)
-  for file in pkg/client/*/go.mod; do
+  # The operator requires kubelock, and does not build with a lower version than kubelock's.
+  for file in pkg/client/*/go.mod $(git ls-files examples/operator/go.mod); do
     "$go" mod edit -require "$root@$version" "$file"
     echo "$file: $version"
   done

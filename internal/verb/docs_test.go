@@ -134,3 +134,16 @@ func TestQuotasAreInRunbook(t *testing.T) {
 		}
 	}
 }
+
+func TestAuditedVerbsAreInManual(t *testing.T) {
+	t.Parallel()
+	text, err := os.ReadFile("../../docs/audit.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, v := range All() {
+		if v.Audit && !strings.Contains(string(text), "`"+v.Name+"`") {
+			t.Errorf("docs/audit.md does not list the audited verb %s", v)
+		}
+	}
+}

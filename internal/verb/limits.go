@@ -26,7 +26,7 @@ const (
 	MaxTTL           = 24 * time.Hour            // session TTL
 )
 
-// Metric labels for the limits that can reject a request. The first five are reported by the state
+// Metric labels for the limits that can reject a request. The first seven are reported by the state
 // machine.
 var (
 	QuotaSessions  = addQuota("sessions")
@@ -34,6 +34,8 @@ var (
 	QuotaSequences = addQuota("sequences")
 	QuotaPools     = addQuota("pools")
 	QuotaMarks     = addQuota("marks")
+	QuotaShards    = addQuota("shards")
+	QuotaRecords   = addQuota("quotas")
 	QuotaPayload   = addQuota("payload") // request size
 	QuotaRate      = addQuota("rate")    // requests per second per namespace
 	QuotaClient    = addQuota("client")  // one client's request rate and requests in flight
@@ -48,7 +50,3 @@ func addQuota(label string) string {
 
 // Quotas returns all quota labels.
 func Quotas() []string { return slices.Clone(quotas) }
-
-// NamespaceRule completes the error for an invalid namespace. The text of subjects.CheckNamespace
-// is stored data and cannot be reworded.
-const NamespaceRule = "must be 1 to 64 characters from A-Za-z0-9_-"

@@ -51,7 +51,8 @@ type Spec struct {
 	Named     bool // the subject ends with a name
 	Session   Session
 	Batchable bool // allowed inside a batch
-	Upkeep    bool // renews or releases; the gateway rate-limits these requests separately
+	Upkeep    bool // renews or releases; exempt from the namespace rate, and limited separately by the gateway
+	Audit     bool // the leader and the gateway record each request in the audit log
 
 	// Base is the leader read that an AnyNode or Stale verb mirrors. Such a row inherits Access,
 	// Named, Request and Reply.
@@ -75,9 +76,13 @@ func add(v Spec) *Spec {
 		panic("verb: duplicate name " + v.Name)
 	}
 	if b := v.Base; b != nil {
-		v.Access, v.Named, v.Request, v.Reply = b.Access, b.Named, b.Request, b.Reply
+		v.Access = b.Access
+		v.Named = b.Named
+		v.Request = b.Request
+		v.Reply = b.Reply
 	}
-	rows, byName[v.Name] = append(rows, &v), &v
+	rows = append(rows, &v)
+	byName[v.Name] = &v
 	return &v
 }
 

@@ -100,4 +100,6 @@ const (
 )
 
 // UrgentHeader marks a keepalive that a caller waits for, so that the leader does not delay it.
+// On lock.once, lock.why, election.proclaim and session.open, the header marks a step of a renewal
+// or a release, which the namespace's rate limit exempts.
 const UrgentHeader = "Coordd-Urgent"

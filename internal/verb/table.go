@@ -37,7 +37,7 @@ var (
 		Doc:   "Explain a lock's state and show its recent history.",
 	})
 	LockForceRelease = add(Spec{
-		Name: "lock.force-release", Scope: Operator, Access: Write, Named: true,
+		Name: "lock.force-release", Scope: Operator, Access: Write, Named: true, Audit: true,
 		Request: new(pb.LockForceReleaseRequest), Reply: new(pb.LockReleaseReply),
 		Route: "POST /locks/{name}/force-release",
 		Doc:   "Force-release a lock.",
@@ -56,7 +56,19 @@ var (
 		Name: "job.list", Access: Read,
 		Request: new(pb.JobListRequest), Reply: new(pb.JobListReply),
 		Route: "GET /jobs",
-		Doc:   "List jobs with their current and latest runs.",
+		Doc:   "List jobs with their states and recent attempts.",
+	})
+	JobGet = add(Spec{
+		Name: "job.get", Access: Read, Named: true,
+		Request: new(pb.JobGetRequest), Reply: new(pb.JobGetReply),
+		Route: "GET /jobs/{name}/record",
+		Doc:   "Get a job's state, schedule and recent attempts.",
+	})
+	JobForget = add(Spec{
+		Name: "job.forget", Access: Write, Named: true, Session: Temporary, Batchable: true, Audit: true,
+		Request: new(pb.JobForgetRequest), Reply: new(pb.JobForgetReply),
+		Route: "DELETE /jobs/{name}/record",
+		Doc:   "Delete a job's schedule and attempts, and keep its completion records.",
 	})
 	LockMarks = add(Spec{
 		Name: "lock.marks", Access: Read, Batchable: true,
@@ -65,7 +77,7 @@ var (
 		Doc:   "List job completion records.",
 	})
 	LockUnmark = add(Spec{
-		Name: "lock.unmark", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Name: "lock.unmark", Access: Write, Named: true, Session: Temporary, Batchable: true, Audit: true,
 		Request: new(pb.LockUnmarkRequest), Reply: new(pb.LockUnmarkReply),
 		Route: "DELETE /marks/{name}",
 		Doc:   "Delete one completion record, or all records for a lock.",
@@ -95,6 +107,18 @@ var (
 		Request: new(pb.ShardGetRequest), Reply: new(pb.ShardGetReply),
 		Route: "GET /shards/{group}",
 		Doc:   "Get a shard group's workers and the owner of each shard.",
+	})
+	ShardReport = add(Spec{
+		Name: "shard.report", Access: Write, Session: Required,
+		Request: new(pb.ShardReportRequest), Reply: new(pb.ShardReportReply),
+		Route: "POST /shards/{group}/report",
+		Doc:   "Report a shard worker's count and health. Requires a session.",
+	})
+	ShardForget = add(Spec{
+		Name: "shard.forget", Access: Write, Session: Temporary, Audit: true,
+		Request: new(pb.ShardForgetRequest), Reply: new(pb.ShardForgetReply),
+		Route: "DELETE /shards/{group}",
+		Doc:   "Delete the record of a shard group that has no workers.",
 	})
 )
 
@@ -131,7 +155,7 @@ var (
 		Doc:   "Create a sequence.",
 	})
 	IDDelete = add(Spec{
-		Name: "id.delete", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Name: "id.delete", Access: Write, Named: true, Session: Temporary, Batchable: true, Audit: true,
 		Request: new(pb.SequenceRequest), Reply: new(pb.SequenceReply),
 		Route: "DELETE /sequences/{name}",
 		Doc:   "Delete a sequence.",
@@ -149,7 +173,7 @@ var (
 		Doc:   "Generate IDs from a sequence.",
 	})
 	IDAdvance = add(Spec{
-		Name: "id.advance", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Name: "id.advance", Access: Write, Named: true, Session: Temporary, Batchable: true, Audit: true,
 		Request: new(pb.SequenceAdvanceRequest), Reply: new(pb.SequenceReply),
 		Route: "POST /sequences/{name}/advance",
 		Doc:   "Advance a sequence.",
@@ -252,6 +276,13 @@ var (
 		Route: "POST /locks/{name}/done",
 		Doc:   "Release a lock held by a session and record a job as completed.",
 	})
+	LockFail = add(Spec{
+		Name: "lock.fail", Access: Write, Named: true, Session: Required,
+		Batchable: true, Upkeep: true,
+		Request: new(pb.LockFailRequest), Reply: new(pb.LockReleaseReply),
+		Route: "POST /locks/{name}/fail",
+		Doc:   "Release a lock held by a session and record why a job failed.",
+	})
 	LockHandOver = add(Spec{
 		Name: "lock.hand-over", Access: Write, Named: true, Session: Required, Batchable: true,
 		Request: new(pb.LockHandOverRequest), Reply: new(pb.LockHandOverReply),
@@ -259,7 +290,7 @@ var (
 		Doc:   "Hand a lock over to a waiter, or request a handover.",
 	})
 	LockResize = add(Spec{
-		Name: "lock.resize", Access: Write, Named: true, Session: Temporary, Batchable: true,
+		Name: "lock.resize", Access: Write, Named: true, Session: Temporary, Batchable: true, Audit: true,
 		Request: new(pb.LockResizeRequest), Reply: new(pb.LockResizeReply),
 		Route: "POST /locks/{name}/resize",
 		Doc:   "Change a semaphore's limit.",
@@ -364,13 +395,13 @@ var (
 		Doc:   "Release a worker lease.",
 	})
 	WorkerConfirm = add(Spec{
-		Name: "worker.confirm", Scope: Operator, Access: Write, Named: true,
+		Name: "worker.confirm", Scope: Operator, Access: Write, Named: true, Audit: true,
 		Request: new(pb.WorkerConfirmRequest), Reply: new(pb.WorkerPoolReply),
 		Route: "POST /workers/{pool}/confirm",
 		Doc:   "Allow a restored pool to grant leases again.",
 	})
 	WorkerAcceptClock = add(Spec{
-		Name: "worker.accept-clock", Scope: Operator, Access: Write,
+		Name: "worker.accept-clock", Scope: Operator, Access: Write, Audit: true,
 		Request: new(pb.WorkerAcceptClockRequest), Reply: new(pb.WorkerAcceptClockReply),
 		Route: "POST /clock/accept",
 		Doc:   "Accept the leader's clock as correct.",
@@ -440,6 +471,11 @@ var (
 		Route: "GET /stale/jobs",
 		Doc:   "List jobs from a node's local state.",
 	})
+	StaleJobGet = add(Spec{
+		Name: "stale.job.get", Scope: Stale, Base: JobGet,
+		Route: "GET /stale/jobs/{name}/record",
+		Doc:   "Get a job from a node's local state.",
+	})
 	StaleShardList = add(Spec{
 		Name: "stale.shard.list", Scope: Stale, Base: ShardList,
 		Route: "GET /stale/shards",
@@ -492,49 +528,49 @@ var (
 		Doc:   "Get the leader and each member's reachability and readiness.",
 	})
 	MemberAdd = add(Spec{
-		Name: "member.add", Scope: Admin, Access: Write,
+		Name: "member.add", Scope: Admin, Access: Write, Audit: true,
 		Request: new(pb.MemberAddRequest), Reply: new(pb.MemberReply),
 		Route: "POST /members",
 		Doc:   "Add a member.",
 	})
 	MemberRemove = add(Spec{
-		Name: "member.remove", Scope: Admin, Access: Write,
+		Name: "member.remove", Scope: Admin, Access: Write, Audit: true,
 		Request: new(pb.MemberRequest), Reply: new(pb.MemberReply),
 		Route: "DELETE /members/{name}",
 		Doc:   "Remove a member.",
 	})
 	MemberReplace = add(Spec{
-		Name: "member.replace", Scope: Admin, Access: Write,
+		Name: "member.replace", Scope: Admin, Access: Write, Audit: true,
 		Request: new(pb.MemberReplaceRequest), Reply: new(pb.MemberReply),
 		Route: "POST /members/{name}/replace",
 		Doc:   "Allow a member to rejoin with an empty data directory.",
 	})
 	MemberPromote = add(Spec{
-		Name: "member.promote", Scope: Admin, Access: Write,
+		Name: "member.promote", Scope: Admin, Access: Write, Audit: true,
 		Request: new(pb.MemberRequest), Reply: new(pb.MemberReply),
 		Route: "POST /members/{name}/promote",
 		Doc:   "Promote a learner to voter.",
 	})
 	MemberStandby = add(Spec{
-		Name: "member.standby", Scope: Admin, Access: Write,
+		Name: "member.standby", Scope: Admin, Access: Write, Audit: true,
 		Request: new(pb.MemberStandbyRequest), Reply: new(pb.MemberReply),
 		Route: "POST /members/{name}/standby",
 		Doc:   "Prevent a member from becoming leader, or allow it again.",
 	})
 	SnapshotSave = add(Spec{
-		Name: "snapshot.save", Scope: Admin, Access: Read,
+		Name: "snapshot.save", Scope: Admin, Access: Read, Audit: true,
 		Request: new(pb.SnapshotSaveRequest), Reply: new(pb.SnapshotSaveReply),
 		Route: NoRoute,
 		Doc:   "Create a snapshot, or fetch its next chunk.",
 	})
 	SnapshotCompact = add(Spec{
-		Name: "snapshot.compact", Scope: Admin, Access: Write,
+		Name: "snapshot.compact", Scope: Admin, Access: Write, Audit: true,
 		Request: new(pb.SnapshotCompactRequest), Reply: new(pb.SnapshotCompactReply),
 		Route: "POST /snapshot/compact",
 		Doc:   "Take a snapshot and compact the log, on one member or on all.",
 	})
 	LeaderTransfer = add(Spec{
-		Name: "leader.transfer", Scope: Admin, Access: Write,
+		Name: "leader.transfer", Scope: Admin, Access: Write, Audit: true,
 		Request: new(pb.LeaderTransferRequest), Reply: new(pb.LeaderTransferReply),
 		Route: "POST /leader/transfer",
 		Doc:   "Transfer leadership to another member.",

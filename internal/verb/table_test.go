@@ -87,3 +87,14 @@ func TestQuotasCoverStateMachine(t *testing.T) {
 		}
 	}
 }
+
+func TestOperatorActionsAreAudited(t *testing.T) {
+	t.Parallel()
+	others := []*Spec{SnapshotSave, IDDelete, IDAdvance, LockUnmark, LockResize, JobForget, ShardForget}
+	for _, v := range All() {
+		want := v.ForOperators() && v.Access == Write || slices.Contains(others, v)
+		if v.Audit != want {
+			t.Errorf("%s: Audit is %t, want %t", v, v.Audit, want)
+		}
+	}
+}

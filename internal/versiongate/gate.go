@@ -46,7 +46,8 @@ var ErrTooOld = errors.New("upgrade the node and start it again")
 func Admit(name string, reported, snapshot uint32, log *Log, base uint64) error {
 	needed := max(snapshot, log.Highest(base))
 	if reported < needed {
-		return fmt.Errorf("node %s is too old for this cluster: it supports commands up to version %d, but the cluster's log or snapshot requires version %d; %w",
+		return fmt.Errorf("node %s is too old for this cluster: it supports commands up to version %d, "+
+			"but the cluster's log or snapshot requires version %d; %w",
 			name, reported, needed, ErrTooOld)
 	}
 	return nil

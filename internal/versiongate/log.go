@@ -19,7 +19,8 @@ type span struct {
 func (l *Log) Add(index uint64, version uint32) {
 	for i := range l.spans {
 		if s := &l.spans[i]; s.version == version {
-			s.first, s.last = min(s.first, index), max(s.last, index)
+			s.first = min(s.first, index)
+			s.last = max(s.last, index)
 			return
 		}
 	}

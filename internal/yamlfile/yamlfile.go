@@ -11,26 +11,26 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-var star = regexp.MustCompile(`(^\s*-|[:\[,])\s*\*\s*([],}#]|$)`)
+var bareAsterisk = regexp.MustCompile(`(^\s*-|[:\[,])\s*\*\s*([],}#]|$)`)
 
 // Explain adds the most likely cause to a YAML parse error.
 func Explain(text []byte, err error) error {
 	for i, line := range strings.Split(string(text), "\n") {
-		what := ""
+		detail := ""
 		indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]
 		switch {
 		case strings.Contains(indent, "\t"):
-			what = "is indented with a tab; YAML requires spaces"
+			detail = "is indented with a tab; YAML requires spaces"
 		case strings.HasPrefix(line, "```"):
-			what = "is a Markdown code fence; remove it"
+			detail = "is a Markdown code fence; remove it"
 		case strings.ContainsFunc(line, func(r rune) bool { return r > unicode.MaxASCII && unicode.IsSpace(r) }):
-			what = "contains a non-ASCII space (copied from a web page?); retype the line"
-		case star.MatchString(line):
-			what = `has an unquoted *, which YAML treats as an alias; write "*"`
+			detail = "contains a non-ASCII space (copied from a web page?); retype the line"
+		case bareAsterisk.MatchString(line):
+			detail = `has an unquoted *, which YAML treats as an alias; write "*"`
 		default:
 			continue
 		}
-		return fmt.Errorf("%w: line %d %s", err, i+1, what)
+		return fmt.Errorf("%w: line %d %s", err, i+1, detail)
 	}
 	return err
 }

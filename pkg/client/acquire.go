@@ -11,21 +11,32 @@ import (
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
-// acquireTicket sends the request for w and blocks until it is granted, rejected or abandoned.
-// stood reports whether the request was queued.
-func (s *Session) acquireTicket(ctx context.Context, w *want) (_ *ticket, stood bool, err error) {
+// acquireTicket sends the request and blocks until it is granted, rejected or abandoned.
+func (s *Session) acquireTicket(ctx context.Context, spec *acquireSpec) (_ *ticket, wasQueued bool, err error) {
 	if err := ctx.Err(); err != nil {
-		return nil, false, fmt.Errorf("%v: %w", w, ended(ctx))
+		return nil, false, fmt.Errorf("%v: %w", spec, contextError(ctx))
 	}
-	t := newTicket(s, w, ctx)
-	c, err := newCall(w.verb, w.Name, w.request(t.Holding()))
+	t := newTicket(s, spec, ctx)
+	claimed, err := s.claimInherited(t)
+	if err != nil {
+		return nil, false, fmt.Errorf("%v: %w", spec, err)
+	}
+	if claimed {
+		return t, false, nil
+	}
+	c, err := newCall(spec.verb, spec.Name, spec.request(t.Holding()))
 	if err != nil {
 		return nil, false, err
 	}
-	t.raw, c.ticket = c.raw, t
+	t.raw = c.raw
+	c.ticket = t
 	c.onDone = func() { t.handleResponse(c) }
 	began := s.c.clock.Now()
-	s.c.releases.place(c)
+	timeout := s.cfg.timeout
+	if spec.limit > 0 {
+		timeout = min(timeout, spec.responseTimeout())
+	}
+	s.c.releases.orderAcquire(c)
 	s.submitInline(ctx, c)
 	select {
 	case <-t.settled: // fast path
@@ -33,22 +44,21 @@ func (s *Session) acquireTicket(ctx context.Context, w *want) (_ *ticket, stood 
 	default:
 	}
 
-	timer := s.timeout(began)
+	timer := s.c.clock.NewTimer(timeout - (s.c.clock.Now().Mono - began.Mono))
 	defer timer.Stop()
-	if w.limit > 0 && w.interrupted {
-		timer.Reset(min(s.cfg.timeout, max(w.left(), w.grace())))
-	}
 	queued := t.enqueued()
 	for {
 		select {
 		case <-t.settled:
-			return t.outcome(c, stood)
+			return t.outcome(c, wasQueued)
 		case <-queued:
-			queued, stood = nil, true
-			if timer.Stop(); w.limit > 0 && w.left() < clock.Never/2 { // avoid overflow
-				timer.Reset(max(w.left(), 0) + w.grace())
+			queued = nil
+			wasQueued = true
+			timer.Stop()
+			if spec.limit > 0 && spec.left() < clock.Never/2 { // avoid overflow
+				timer.Reset(max(spec.left(), 0) + spec.grace())
 			}
-			s.sooner() // renewals also deliver the grant, in case its event is lost
+			s.rescheduleRenewal() // renewals also deliver the grant, in case its event is lost
 		case <-timer.C():
 			select { // after a stall the response may also be ready; prefer it
 			case <-t.settled:
@@ -57,28 +67,29 @@ func (s *Session) acquireTicket(ctx context.Context, w *want) (_ *ticket, stood 
 				continue
 			default:
 			}
-			if w.tryOnce() || stood || w.left() <= 0 {
+			if spec.tryOnce() || wasQueued || spec.left() <= 0 || spec.policy == failInOutage {
 				err := s.abandonTicket(t, c, nil)
-				if stood && !isUnknown(err) {
+				if wasQueued && !isUnknown(err) {
 					err = localError(coorddv1.CodeWaitTimeout, "")
 				}
-				return nil, stood, fmt.Errorf("%v: %w", w, err)
+				return nil, wasQueued, fmt.Errorf("%v: %w", spec, err)
 			}
-			if denied := s.c.wire.loginRejected(began.Mono); denied != nil {
-				return nil, stood, fmt.Errorf("%v: %w", w, s.abandonTicket(t, c, denied))
+			if denied := s.c.conn.loginRejected(began.Mono); denied != nil {
+				return nil, wasQueued, fmt.Errorf("%v: %w", spec, s.abandonTicket(t, c, denied))
 			}
 			// The request stays in flight with the same seq, so the cluster executes it at most
 			// once.
-			w.report(ctx, fmt.Errorf("%v: %w", w, s.pendingError(c)))
-			timer.Reset(min(s.cfg.timeout, w.left()))
+			spec.report(ctx, fmt.Errorf("%v: %w", spec, s.pendingError(c)))
+			timer.Reset(min(s.cfg.timeout, spec.left()))
 		case rejection := <-t.rejected:
-			return nil, stood, fmt.Errorf("%v: %w", w, s.abandonTicket(t, c, rejection))
+			return nil, wasQueued, fmt.Errorf("%v: %w", spec, s.abandonTicket(t, c, rejection))
 		case <-ctx.Done():
-			err := s.abandonTicket(t, c, ended(ctx))
-			if fence := s.holdOf(w.Name); fence != 0 && !w.Passage {
-				return nil, stood, fmt.Errorf("%v: %w; this session already holds the lock with fencing token %d", w, err, fence)
+			err := s.abandonTicket(t, c, contextError(ctx))
+			if fence := s.heldFence(spec.Name); fence != 0 && !spec.NoHold {
+				return nil, wasQueued, fmt.Errorf("%v: %w; this session already holds the lock with fencing token %d",
+					spec, err, fence)
 			}
-			return nil, stood, fmt.Errorf("%v: %w", w, err)
+			return nil, wasQueued, fmt.Errorf("%v: %w", spec, err)
 		}
 	}
 }
@@ -87,25 +98,25 @@ func (s *Session) acquireTicket(ctx context.Context, w *want) (_ *ticket, stood 
 func (s *Session) pendingError(c *call) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return cmp.Or(c.lastErr, ErrTimeout)
+	return s.c.conn.explainDisconnect(cmp.Or(c.lastErr, ErrTimeout))
 }
 
 // outcome converts a settled ticket to the result of acquireTicket. If a barrier arrival may have
 // counted before its session expired, outcome returns the ticket with an error that matches
 // ErrOutcomeUnknown.
-func (t *ticket) outcome(c *call, stood bool) (*ticket, bool, error) {
+func (t *ticket) outcome(c *call, wasQueued bool) (*ticket, bool, error) {
 	got, err := t.result()
-	if !t.want.arrival || !errors.Is(err, ErrSessionExpired) {
-		return got, stood, err
+	if !t.spec.arrival || !errors.Is(err, ErrSessionExpired) {
+		return got, wasQueued, err
 	}
 	<-c.done // ending a session finishes all its calls
 	if c.err != nil && !isUnknown(c.err) {
-		return nil, stood, err
+		return nil, wasQueued, err
 	}
 	if !isUnknown(err) {
 		err = chain(err, ErrOutcomeUnknown)
 	}
-	return t, stood, err
+	return t, wasQueued, err
 }
 
 // rejectWaits fails all pending requests in a session whose renewal was permanently rejected.
@@ -134,11 +145,11 @@ func (t *ticket) result() (*ticket, error) {
 	if errors.As(err, &locked) || errors.As(err, &deadlock) {
 		return nil, err // these errors already name the lock
 	}
-	return nil, fmt.Errorf("%v: %w", t.want, err)
+	return nil, fmt.Errorf("%v: %w", t.spec, err)
 }
 
-// holdOf returns the session's fence for the named lock, or 0 if the session does not hold it.
-func (s *Session) holdOf(name string) uint64 {
+// heldFence returns the session's fence for the named lock, or 0 if the session does not hold it.
+func (s *Session) heldFence(name string) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, h := range s.core.Holds() {
@@ -152,14 +163,14 @@ func (s *Session) holdOf(name string) uint64 {
 // handleResponse processes the response to the ticket's request, or to a retry of it.
 func (t *ticket) handleResponse(c *call) {
 	if t.handleResponseLocked(c) {
-		t.s.soon()
+		t.s.renewNow()
 	}
 }
 
-func (t *ticket) handleResponseLocked(c *call) (soon bool) {
+func (t *ticket) handleResponseLocked(c *call) (renewNow bool) {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
-	defer t.followLocked()
+	defer t.syncStateLocked()
 	if c.err != nil {
 		err := c.err
 		if sessionGone(err) && t.s.err != nil {
@@ -170,7 +181,7 @@ func (t *ticket) handleResponseLocked(c *call) (soon bool) {
 	}
 	var rep coorddv1.LockAcquireReply
 	if err := unmarshal(c.reply, &rep); err != nil {
-		t.s.core.EndTicket(&t.Ticket, localError(coorddv1.CodeInternal, "failed to decode %s response: %v", t.want.verb, err))
+		t.s.core.EndTicket(&t.Ticket, localError(coorddv1.CodeInternal, "failed to decode %s response: %v", t.spec.verb, err))
 		return false
 	}
 	return t.s.core.Acquired(&t.Ticket, &rep, t.s.c.clock.Now())
@@ -179,7 +190,7 @@ func (t *ticket) handleResponseLocked(c *call) (soon bool) {
 // resendTicket resends the request for a ticket that is missing from a renewal response. The
 // response to that request reports the ticket's current state.
 func (s *Session) resendTicket(t *ticket) {
-	c := &call{verb: t.want.verb, name: t.Name, raw: t.raw, seq: t.Seq, unbatched: true, done: make(chan struct{})}
+	c := &call{verb: t.spec.verb, name: t.Name, raw: t.raw, seq: t.Seq, unbatched: true, done: make(chan struct{})}
 	c.onDone = func() { t.handleResponse(c) }
 	s.submit(c)
 }

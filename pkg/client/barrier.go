@@ -14,13 +14,13 @@ import (
 // Barrier is a reusable distributed barrier that blocks a fixed number of parties until all of them
 // have arrived.
 type Barrier struct {
-	by   caller
-	name string
-	n    int
+	provider sessionProvider
+	name     string
+	n        int
 }
 
 // Barrier returns a handle to the named barrier for n parties. It sends no request.
-func (p *primitives) Barrier(name string, n int) *Barrier { return &Barrier{p.by, name, n} }
+func (p *primitives) Barrier(name string, n int) *Barrier { return &Barrier{p.provider, name, n} }
 
 // Wait blocks until n calls, from any processes, are waiting at the barrier. All of them then
 // return nil and the barrier resets. A call stops counting if its context is canceled or its
@@ -31,31 +31,38 @@ func (p *primitives) Barrier(name string, n int) *Barrier { return &Barrier{p.by
 // that, the error matches [ErrOutcomeUnknown].
 func (b *Barrier) Wait(ctx context.Context) error {
 	if b.n < 1 {
-		return localError(coorddv1.CodeBadRequest, "barrier %q: invalid number of parties %d: must be at least 1", b.name, b.n)
+		return localError(coorddv1.CodeBadRequest,
+			"barrier %q: invalid number of parties %d: must be at least 1", b.name, b.n)
 	}
-	return pass(ctx, b.by, &want{noun: "barrier", verb: verb.BarrierWait, Want: session.Want{Name: b.name}, arrival: true, request: func([]uint64) proto.Message {
-		return &coorddv1.BarrierWaitRequest{Parties: uint64(b.n)}
-	}})
+	return awaitPassage(ctx, b.provider, &acquireSpec{
+		noun:    "barrier",
+		verb:    verb.BarrierWait,
+		Request: session.Request{Name: b.name},
+		arrival: true,
+		request: func([]uint64) proto.Message {
+			return &coorddv1.BarrierWaitRequest{Parties: uint64(b.n)}
+		},
+	})
 }
 
-// pass blocks until a barrier or latch releases the caller.
-func pass(ctx context.Context, by caller, w *want) error {
-	if err := checkName(w.noun, w.Name); err != nil {
+// awaitPassage blocks until a barrier or latch releases the caller.
+func awaitPassage(ctx context.Context, provider sessionProvider, spec *acquireSpec) error {
+	if err := checkName(spec.noun, spec.Name); err != nil {
 		return err
 	}
-	w.Passage = true
-	_, err := obtain(ctx, by, w)
+	spec.NoHold = true
+	_, err := obtainTicket(ctx, provider, spec)
 	return err
 }
 
 // Latch is a distributed countdown latch. It opens when its count reaches 0, and then stays open.
 type Latch struct {
-	by   caller
-	name string
+	provider sessionProvider
+	name     string
 }
 
 // Latch returns a handle to the named latch. It sends no request.
-func (p *primitives) Latch(name string) *Latch { return &Latch{p.by, name} }
+func (p *primitives) Latch(name string) *Latch { return &Latch{p.provider, name} }
 
 // Set creates the latch or sets its count. A count of 0 releases all waiters and deletes the latch.
 func (l *Latch) Set(ctx context.Context, n int) error {
@@ -77,20 +84,25 @@ func (l *Latch) CountDown(ctx context.Context, n int) error {
 // Wait blocks until the latch is open. If the latch does not exist, Wait also waits for it to be
 // set. Like [Client.Lock], Wait keeps retrying through outages.
 func (l *Latch) Wait(ctx context.Context) error {
-	return pass(ctx, l.by, &want{noun: "latch", verb: verb.LatchWait, Want: session.Want{Name: l.name}, request: func([]uint64) proto.Message {
-		return &coorddv1.LatchWaitRequest{}
-	}})
+	return awaitPassage(ctx, l.provider, &acquireSpec{
+		noun:    "latch",
+		verb:    verb.LatchWait,
+		Request: session.Request{Name: l.name},
+		request: func([]uint64) proto.Message {
+			return &coorddv1.LatchWaitRequest{}
+		},
+	})
 }
 
 func (l *Latch) change(ctx context.Context, v *verb.Spec, req proto.Message) error {
-	w := &want{noun: "latch", Want: session.Want{Name: l.name}}
-	if err := checkName(w.noun, w.Name); err != nil {
+	spec := &acquireSpec{noun: "latch", Request: session.Request{Name: l.name}}
+	if err := checkName(spec.noun, spec.Name); err != nil {
 		return err
 	}
-	return l.by.through(ctx, w, func(s *Session) (bool, error) {
+	return l.provider.withSession(ctx, spec, func(s *Session) (bool, error) {
 		var rep coorddv1.LatchReply
 		if err := s.execute(ctx, v, l.name, req, &rep); err != nil {
-			return isUnknown(err), fmt.Errorf("%v: %w", w, err)
+			return isUnknown(err), fmt.Errorf("%v: %w", spec, err)
 		}
 		return false, nil
 	})

@@ -27,13 +27,13 @@ const (
 // call tracks one session command from submission to response. The fields below done are guarded by
 // the session's mutex until done is closed.
 type call struct {
-	verb   *verb.Spec
-	name   string
-	raw    []byte  // encoded request, without the envelope
-	ticket *ticket // set for an acquire
-	after  uint64  // number of the last asynchronous release that may block this acquire, or 0
-	onDone func()  // optional; called once, after done is closed
-	done   chan struct{}
+	verb         *verb.Spec
+	name         string
+	raw          []byte  // encoded request, without the envelope
+	ticket       *ticket // set for an acquire
+	afterRelease uint64  // number of the last asynchronous release that may block this acquire, or 0
+	onDone       func()  // optional; called once, after done is closed
+	done         chan struct{}
 
 	seq        uint64 // 0 until the call is sent
 	delivered  int    // attempts that the service may have executed
@@ -52,7 +52,7 @@ func newCall(v *verb.Spec, name string, req proto.Message) (*call, error) {
 	if err != nil {
 		return nil, fmt.Errorf("failed to encode %s request: %w", v, err)
 	}
-	return &call{verb: v, name: name, raw: raw, done: make(chan struct{})}, nil
+	return &call{verb: v, name: name, raw: raw, unbatched: !v.Batchable, done: make(chan struct{})}, nil
 }
 
 // finish completes the call with a response or an error. Later calls have no effect. The caller
@@ -61,7 +61,9 @@ func (c *call) finish(reply []byte, err error) {
 	if c.finished {
 		return
 	}
-	c.finished, c.reply, c.err = true, reply, err
+	c.finished = true
+	c.reply = reply
+	c.err = err
 	close(c.done)
 	if c.onDone != nil {
 		c.onDone()
@@ -93,7 +95,7 @@ func (s *Session) submit(calls ...*call) {
 		return
 	}
 	s.queue = append(s.drainDeferredLocked(s.queue), calls...)
-	s.launchLocked()
+	s.startSenderLocked()
 	s.mu.Unlock()
 }
 
@@ -114,8 +116,8 @@ func (s *Session) execute(ctx context.Context, v *verb.Spec, name string, req, r
 	return nil
 }
 
-// timeout returns a timer that fires one client timeout after began.
-func (s *Session) timeout(began instant) clock.Timer {
+// newTimeoutTimer returns a timer that fires one client timeout after began.
+func (s *Session) newTimeoutTimer(began instant) clock.Timer {
 	return s.c.clock.NewTimer(s.cfg.timeout - (s.c.clock.Now().Mono - began.Mono))
 }
 
@@ -127,7 +129,7 @@ func (s *Session) wait(ctx context.Context, c *call, began instant) error {
 		return c.err
 	default:
 	}
-	timer := s.timeout(began)
+	timer := s.newTimeoutTimer(began)
 	defer timer.Stop()
 	select {
 	case <-c.done:
@@ -135,12 +137,12 @@ func (s *Session) wait(ctx context.Context, c *call, began instant) error {
 	case <-timer.C():
 		return s.abandon(c, nil)
 	case <-ctx.Done():
-		return s.abandon(c, ended(ctx))
+		return s.abandon(c, contextError(ctx))
 	}
 }
 
-// ended returns ctx.Err(), chained with the context's cause if that differs.
-func ended(ctx context.Context) error {
+// contextError returns ctx.Err(), chained with the context's cause if that differs.
+func contextError(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	if err == nil || cause == err {
 		return err
@@ -157,7 +159,7 @@ func (s *Session) unsent(c *call) bool {
 
 // abandon records that the caller has stopped waiting for c, and returns the error for that caller.
 // A call that has not been sent yet is dropped.
-func (s *Session) abandon(c *call, why error) error {
+func (s *Session) abandon(c *call, cause error) error {
 	s.mu.Lock()
 	select {
 	case <-c.done: // the response just arrived
@@ -174,14 +176,14 @@ func (s *Session) abandon(c *call, why error) error {
 		out.lastErr = ErrTimeout
 	}
 	s.mu.Unlock()
-	return s.c.wire.explain(out, why, true)
+	return s.c.conn.explain(out, cause, true)
 }
 
-// single appends the message for a single command to buf. Every command uses the same field numbers
-// for its envelope, and concatenating protobuf messages merges them. The request is therefore
-// encoded only once, and each attempt prepends a fresh envelope. The constant part of the envelope
-// is encoded once per session.
-func (s *Session) single(buf []byte, c *call) []byte {
+// encodeSingle appends the message for a single command to buf. Every command uses the same field
+// numbers for its envelope, and concatenating protobuf messages merges them. The request is
+// therefore encoded only once, and each attempt prepends a fresh envelope. The constant part of the
+// envelope is encoded once per session.
+func (s *Session) encodeSingle(buf []byte, c *call) []byte {
 	s.mu.Lock()
 	ack, seen := s.core.Seqs.Floor(), s.core.EventsSeen
 	s.mu.Unlock()
@@ -192,8 +194,8 @@ func (s *Session) single(buf []byte, c *call) []byte {
 	return append(buf, c.raw...)
 }
 
-// batch encodes several commands as one message.
-func (s *Session) batch(calls []*call) ([]byte, error) {
+// encodeBatch encodes several commands as one message.
+func (s *Session) encodeBatch(calls []*call) ([]byte, error) {
 	s.mu.Lock()
 	req := &coorddv1.BatchRequest{Session: s.id, Secret: s.secret, Generation: s.core.Generation, Ack: s.core.Seqs.Floor(),
 		Cluster: s.c.clusterID(), EventsSeen: s.core.EventsSeen, Commands: make([]*coorddv1.BatchCommand, len(calls))}

@@ -11,26 +11,27 @@ import (
 	"github.com/coordd/coordd/internal/verb"
 )
 
-// cancelWait is how long a canceled call waits for the cluster to confirm that the call acquired
+// cancelTimeout is how long a canceled call waits for the cluster to confirm that the call acquired
 // nothing.
-const cancelWait = time.Second
+const cancelTimeout = time.Second
 
 // abandonTicket cancels a ticket whose caller has stopped waiting, and returns the error for that
-// caller. why is the context's error, or nil if the client timeout expired.
-func (s *Session) abandonTicket(t *ticket, c *call, why error) error {
+// caller. cause is the context's error, or nil if the client timeout expired.
+func (s *Session) abandonTicket(t *ticket, c *call, cause error) error {
 	// Call before modifying the ticket, so the error reflects its current state.
-	told := s.abandon(c, why)
+	callErr := s.abandon(c, cause)
 	s.mu.Lock()
 	t.Withdrawn = true
 	sent, state := t.Seq != 0, t.State
 	s.mu.Unlock()
-	if told == nil { // the request got a response, so the ticket was queued
-		if told = why; told == nil {
-			told = ErrTimeout
+	if callErr == nil { // the request got a response, so the ticket was queued
+		callErr = cause
+		if callErr == nil {
+			callErr = ErrTimeout
 		}
 	}
-	if !sent || state == session.Ended && why == nil {
-		return told
+	if !sent || state == session.Ended && cause == nil {
+		return callErr
 	}
 	confirmed := make(chan struct{})
 	switch state {
@@ -45,18 +46,18 @@ func (s *Session) abandonTicket(t *ticket, c *call, why error) error {
 	default:
 		s.cancelTicket(t, func() { close(confirmed) })
 	}
-	timer := s.c.clock.NewTimer(cancelWait)
+	timer := s.c.clock.NewTimer(cancelTimeout)
 	defer timer.Stop()
 	select {
 	case <-confirmed:
-		return withoutUnknown(told, why)
+		return withoutUnknown(callErr, cause)
 	case <-s.done: // the session's locks are released, or soon will be
 	case <-timer.C():
 	}
-	if errors.Is(told, ErrOutcomeUnknown) {
-		return told
+	if errors.Is(callErr, ErrOutcomeUnknown) {
+		return callErr
 	}
-	return chain(ErrOutcomeUnknown, told)
+	return chain(ErrOutcomeUnknown, callErr)
 }
 
 // unlock releases the locks granted to a ticket. It returns false if the session ends before the
@@ -83,13 +84,16 @@ func (t *ticket) unlock(s *Session) bool {
 	return true
 }
 
-// withoutUnknown removes ErrOutcomeUnknown from the error told. Use it once the outcome is known.
-func withoutUnknown(told, why error) error {
-	if !errors.Is(told, ErrOutcomeUnknown) {
-		return told
+// withoutUnknown removes ErrOutcomeUnknown from callErr. Use it once the outcome is known.
+func withoutUnknown(callErr, cause error) error {
+	if !errors.Is(callErr, ErrOutcomeUnknown) {
+		return callErr
 	}
-	if why != nil {
-		return why
+	if cause != nil {
+		return cause
+	}
+	if e, ok := errors.AsType[*Error](callErr); ok && e.Code == coorddv1.CodeBusy {
+		return chain(ErrTimeout, e) // a bare timeout would suggest an outage
 	}
 	return ErrTimeout
 }
@@ -97,7 +101,7 @@ func withoutUnknown(told, why error) error {
 // cancelTicket removes a ticket from the queue and releases anything granted to it, retrying until
 // the outcome is known. It then calls confirmed exactly once.
 func (s *Session) cancelTicket(t *ticket, confirmed func()) {
-	c, err := newCall(verb.LockCancel, t.Place(), &coorddv1.LockCancelRequest{Ticket: t.Seq})
+	c, err := newCall(verb.LockCancel, t.QueueName(), &coorddv1.LockCancelRequest{Ticket: t.Seq})
 	if err != nil { // unreachable: the request is a single integer
 		return
 	}
@@ -108,17 +112,17 @@ func (s *Session) cancelTicket(t *ticket, confirmed func()) {
 			err = proto.Unmarshal(c.reply, &rep)
 		}
 		if err != nil && !sessionGone(err) {
-			s.notCancelled(t, err, confirmed)
+			s.handleCancelFailure(t, err, confirmed)
 			return
 		}
 		s.mu.Lock()
 		t.confirmed = confirmed
 		got, all := s.core.Cancelled(&t.Ticket, &rep, s.c.clock.Now())
-		t.followLocked()
+		t.syncStateLocked()
 		s.mu.Unlock()
 		switch {
 		case !all:
-			s.soon()
+			s.renewNow()
 		case got != nil:
 			s.release(got.Name, got.Fence, t.Reentrant, func(error) { confirmed() })
 		default:
@@ -128,28 +132,28 @@ func (s *Session) cancelTicket(t *ticket, confirmed func()) {
 	s.submit(c)
 }
 
-// notCancelled cleans up a ticket whose cancellation failed. The original request is retried until
-// it gets a response, and any grant is then released.
-func (s *Session) notCancelled(t *ticket, err error, confirmed func()) {
-	s.cfg.log.Warn("failed to cancel pending request", "for", t.want, "ticket", t.Seq, "error", err)
+// handleCancelFailure cleans up a ticket whose cancellation failed. The original request is retried
+// until it gets a response, and any grant is then released.
+func (s *Session) handleCancelFailure(t *ticket, err error, confirmed func()) {
+	s.cfg.log.Warn("failed to cancel pending request", "for", t.spec, "ticket", t.Seq, "error", err)
 	if t.Names != nil {
 		s.mu.Lock()
 		t.confirmed = confirmed
-		s.core.Stray(&t.Ticket, s.c.clock.Now())
-		t.followLocked()
+		s.core.Abandon(&t.Ticket, s.c.clock.Now())
+		t.syncStateLocked()
 		s.mu.Unlock()
-		s.soon()
+		s.renewNow()
 		return
 	}
 	s.background(func() {
 		select {
 		case <-s.done:
 		case <-t.settled:
-			if t.State == session.Ended || t.Passage {
+			if t.State == session.Ended || t.NoHold {
 				confirmed()
 				return
 			}
-			s.release(t.Got[0].Name, t.Got[0].Fence, t.Reentrant, func(error) { confirmed() })
+			s.release(t.Grants[0].Name, t.Grants[0].Fence, t.Reentrant, func(error) { confirmed() })
 		}
 	})
 }

@@ -13,23 +13,23 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// members accepts the certificate of any member of the cluster in place of the certificate for the
-// host name that the client dialed. NATS servers advertise their peers by IP address, and nats.go
-// verifies such a peer against the first server's host name. That check always fails, so a client
-// that knows one host name would lose its locks when that node fails.
+// memberVerifier accepts the certificate of any member of the cluster in place of the certificate
+// for the host name that the client dialed. NATS servers advertise their peers by IP address, and
+// nats.go verifies such a peer against the first server's host name. That check always fails, so a
+// client that knows one host name would lose its locks when that node fails.
 //
 // Membership is read from the certificates that `coordd pki` issues. The advertised addresses
 // cannot be trusted, because they are sent before the TLS handshake and an attacker could alter
 // them.
-type members struct {
+type memberVerifier struct {
 	// cluster name from the last certificate that passed host name verification.
 	cluster atomic.Pointer[string]
 }
 
-// trust returns a NATS option that accepts member certificates. It must be the last option. It
+// option returns a NATS option that accepts member certificates. It must be the last option. It
 // changes nothing if a server is given by IP address, which nats.go verifies correctly, or if the
 // caller has customized certificate verification.
-func (m *members) trust(servers []string) nats.Option {
+func (m *memberVerifier) option(servers []string) nats.Option {
 	return func(o *nats.Options) error {
 		for _, s := range servers {
 			if u, err := url.Parse(s); err != nil || net.ParseIP(u.Hostname()) != nil {
@@ -40,10 +40,14 @@ func (m *members) trust(servers []string) nats.Option {
 		if o.TLSConfig != nil {
 			cfg = o.TLSConfig.Clone()
 		}
-		if cfg.InsecureSkipVerify || cfg.ServerName != "" || cfg.VerifyPeerCertificate != nil || cfg.RootCAs == nil && o.RootCAsCB == nil {
+		customized := cfg.InsecureSkipVerify || cfg.ServerName != "" || cfg.VerifyPeerCertificate != nil
+		systemRoots := cfg.RootCAs == nil && o.RootCAsCB == nil
+		if customized || systemRoots {
 			return nil
 		}
-		roots, also, now := o.RootCAsCB, cfg.VerifyConnection, cfg.Time
+		roots := o.RootCAsCB
+		callerVerify := cfg.VerifyConnection
+		now := cfg.Time
 		if roots == nil {
 			pool := cfg.RootCAs
 			roots = func() (*x509.CertPool, error) { return pool, nil }
@@ -60,8 +64,8 @@ func (m *members) trust(servers []string) nats.Option {
 			if cs.VerifiedChains, err = m.check(&cs, pool, now()); err != nil {
 				return &tls.CertificateVerificationError{UnverifiedCertificates: cs.PeerCertificates, Err: err}
 			}
-			if also != nil {
-				return also(cs)
+			if callerVerify != nil {
+				return callerVerify(cs)
 			}
 			return nil
 		}
@@ -72,7 +76,9 @@ func (m *members) trust(servers []string) nats.Option {
 
 // check verifies a certificate as crypto/tls does, except that it tolerates a host name mismatch
 // for a member of the known cluster.
-func (m *members) check(cs *tls.ConnectionState, roots *x509.CertPool, now time.Time) ([][]*x509.Certificate, error) {
+func (m *memberVerifier) check(
+	cs *tls.ConnectionState, roots *x509.CertPool, now time.Time,
+) ([][]*x509.Certificate, error) {
 	if len(cs.PeerCertificates) == 0 {
 		return nil, errors.New("server presented no certificate")
 	}
@@ -85,7 +91,7 @@ func (m *members) check(cs *tls.ConnectionState, roots *x509.CertPool, now time.
 	if err != nil {
 		return nil, err
 	}
-	cluster := memberOf(leaf)
+	cluster := certificateCluster(leaf)
 	if err := leaf.VerifyHostname(cs.ServerName); err != nil {
 		if known := m.cluster.Load(); known == nil || cluster == "" || cluster != *known {
 			return nil, err
@@ -98,9 +104,9 @@ func (m *members) check(cs *tls.ConnectionState, roots *x509.CertPool, now time.
 	return chains, nil
 }
 
-// memberOf returns CLUSTER from the certificate's coordd://CLUSTER/MEMBER URI, or "" if cert is not
-// a member certificate.
-func memberOf(cert *x509.Certificate) string {
+// certificateCluster returns CLUSTER from the certificate's coordd://CLUSTER/MEMBER URI, or "" if
+// cert is not a member certificate.
+func certificateCluster(cert *x509.Certificate) string {
 	for _, u := range cert.URIs {
 		if member := strings.TrimPrefix(u.Path, "/"); u.Scheme == "coordd" && member != "" && !strings.Contains(member, "/") {
 			return u.Host

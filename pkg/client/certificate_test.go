@@ -47,7 +47,7 @@ func TestTLSAcceptsMemberCertificate(t *testing.T) {
 	chains := 0
 	o := nats.GetDefaultOptions()
 	config := &tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS13, VerifyConnection: func(cs tls.ConnectionState) error { chains = len(cs.VerifiedChains); return nil }}
-	for _, set := range []nats.Option{nats.Secure(config), new(members).trust([]string{"tls://n1.test:4222"})} {
+	for _, set := range []nats.Option{nats.Secure(config), new(memberVerifier).option([]string{"tls://n1.test:4222"})} {
 		check(t, set(&o))
 	}
 	meet := func(c *x509.Certificate) error {
@@ -84,7 +84,7 @@ func TestTLSKeepsCallerVerification(t *testing.T) {
 		"an address":               {"tls://10.0.0.1:4222", &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS13}},
 	} {
 		o := nats.Options{TLSConfig: c.cfg}
-		if err := new(members).trust([]string{c.server})(&o); err != nil || o.TLSConfig != c.cfg {
+		if err := new(memberVerifier).option([]string{c.server})(&o); err != nil || o.TLSConfig != c.cfg {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

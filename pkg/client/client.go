@@ -24,7 +24,7 @@ type Client struct {
 	primitives
 
 	cfg   config
-	wire  *wire
+	conn  *conn
 	clock clock.Clock
 
 	ctx    context.Context // for background work that outlives sessions
@@ -32,21 +32,22 @@ type Client struct {
 	wg     sync.WaitGroup
 
 	closing chan struct{} // closed when Close begins
+	closer  closer
 
 	mu               sync.Mutex
 	closed           bool
 	cluster          string // cluster ID; empty until a response reports it
 	sessions         map[*Session]struct{}
 	current          *Session
-	opening          *opening
+	opening          *openAttempt
 	detectingSuspend bool // detectSuspend is running
 
 	renewals *renewals
 	releases releaseOrder
 }
 
-// opening is one attempt to open the default session, shared by all concurrent callers.
-type opening struct {
+// openAttempt is one attempt to open the default session, shared by all concurrent callers.
+type openAttempt struct {
 	done chan struct{}
 	s    *Session
 	err  error
@@ -73,7 +74,7 @@ func New(nc *nats.Conn, opts ...Option) (*Client, error) {
 // nc.SetErrorHandler(c.NATSError), so that a call denied by NATS fails immediately instead of after
 // its first attempt times out.
 func (c *Client) NATSError(nc *nats.Conn, sub *nats.Subscription, err error) {
-	c.wire.asyncError(nc, sub, err)
+	c.conn.asyncError(nc, sub, err)
 }
 
 func newClient(cfg config) *Client {
@@ -84,14 +85,14 @@ func newClient(cfg config) *Client {
 	return c
 }
 
-// start attaches the client to a connection. f is non-nil if the client owns the connection.
-func (c *Client) start(nc *nats.Conn, f *follower) error {
-	if f != nil {
-		f.marked.Store(int64(c.clock.Now().Mono))
+// start attaches the client to a connection. a is non-nil if the client owns the connection.
+func (c *Client) start(nc *nats.Conn, a *leaderAffinity) error {
+	if a != nil {
+		a.sampledAt.Store(int64(c.clock.Now().Mono))
 	}
-	c.wire = newWire(nc, f, c.cfg.log, c.clock, c.cfg.prefix+subjects.ClusterStatus)
-	c.wire.onAgain = c.renewAll
-	if err := c.wire.start(); err != nil {
+	c.conn = newConn(nc, a, c.cfg.log, c.clock, c.cfg.prefix+subjects.ClusterStatus)
+	c.conn.onReconnect = c.renewAll
+	if err := c.conn.start(); err != nil {
 		return err
 	}
 	c.wg.Go(c.renewals.run)
@@ -101,13 +102,14 @@ func (c *Client) start(nc *nats.Conn, f *follower) error {
 // Close closes all of the client's sessions, which releases their locks. It also closes the
 // connection if [Connect] created it. An error means that the service did not confirm before the
 // timeout; the remaining locks are then released when their sessions expire.
+//
+// A concurrent call waits for the same release and returns its result. Later calls return nil.
 func (c *Client) Close() error {
+	if !c.closer.begin() {
+		return c.closer.wait(context.Background())
+	}
 	c.releaseWorkers()
 	c.mu.Lock()
-	if c.closed {
-		c.mu.Unlock()
-		return nil
-	}
 	c.closed = true
 	close(c.closing)
 	var sessions []*Session
@@ -122,6 +124,8 @@ func (c *Client) Close() error {
 		closing.Go(func() { results[i] = s.Close(context.Background()) })
 	}
 	closing.Wait()
+	err := errors.Join(results...)
+	c.closer.finish(err)
 	for _, s := range sessions {
 		s.wg.Wait()
 		s.sequences.close()
@@ -129,8 +133,8 @@ func (c *Client) Close() error {
 	c.cancel()
 	c.sequences.close()
 	c.wg.Wait()
-	c.wire.stop()
-	return errors.Join(results...)
+	c.conn.stop()
+	return err
 }
 
 // releaseWorkers releases the worker IDs of all Snowflakes while their sessions are still open. A
@@ -149,15 +153,15 @@ func (c *Client) releaseWorkers() {
 	wg.Wait()
 }
 
-// adopt registers a session with the client. It returns false if the client is closed.
-func (c *Client) adopt(s *Session) bool {
+// addSession registers a session with the client. It returns false if the client is closed.
+func (c *Client) addSession(s *Session) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return false
 	}
 	c.sessions[s] = struct{}{}
-	if !c.detectingSuspend && clock.Sleeps(c.clock) {
+	if !c.detectingSuspend && clock.CanSuspend(c.clock) {
 		c.detectingSuspend = true
 		since := c.clock.Now() // read the clock now, because the goroutine may start late
 		if !c.shareDetector() {
@@ -167,7 +171,7 @@ func (c *Client) adopt(s *Session) bool {
 	return true
 }
 
-func (c *Client) disown(s *Session) {
+func (c *Client) removeSession(s *Session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.closed { // after Close starts, it works on its own copy of the session list
@@ -207,7 +211,7 @@ func (c *Client) renewAll() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for s := range c.sessions {
-		s.soon()
+		s.renewNow()
 	}
 }
 
@@ -217,7 +221,7 @@ func (c *Client) clusterID() string {
 	return c.cluster
 }
 
-func (c *Client) learnCluster(id string) {
+func (c *Client) recordClusterID(id string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.cluster == "" {
@@ -250,18 +254,18 @@ func (c *Client) session(ctx context.Context) (*Session, error) {
 				return o.s, nil
 			}
 		case <-ctx.Done():
-			return nil, fmt.Errorf("failed to open session: %w", ended(ctx))
+			return nil, fmt.Errorf("failed to open session: %w", c.conn.explainDisconnect(contextError(ctx)))
 		}
 	}
 }
 
 // startOpening returns the pending attempt to open the default session, starting one if necessary.
 // It returns nil if the client is closed.
-func (c *Client) startOpening() *opening {
+func (c *Client) startOpening() *openAttempt {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.opening == nil && !c.closed {
-		o := &opening{done: make(chan struct{})}
+		o := &openAttempt{done: make(chan struct{})}
 		c.opening = o
 		c.wg.Go(func() { c.openDefault(o) })
 	}
@@ -269,7 +273,7 @@ func (c *Client) startOpening() *opening {
 }
 
 // openDefault opens the default session, independently of any caller's context.
-func (c *Client) openDefault(o *opening) {
+func (c *Client) openDefault(o *openAttempt) {
 	o.s, o.err = c.open(c.ctx, c.cfg)
 	c.mu.Lock()
 	if o.err == nil {
@@ -282,7 +286,9 @@ func (c *Client) openDefault(o *opening) {
 
 // request sends a request that has no session sequence number and decodes the response into rep. It
 // returns the send time of the successful attempt.
-func (c *Client) request(ctx context.Context, cfg config, v *verb.Spec, name string, req, rep proto.Message) (instant, error) {
+func (c *Client) request(
+	ctx context.Context, cfg config, v *verb.Spec, name string, req, rep proto.Message,
+) (instant, error) {
 	if v := cfg.atAnyNode(v); v != nil {
 		return c.readAnywhere(ctx, &cfg, v, name, req, rep)
 	}
@@ -295,11 +301,12 @@ type requestOptions struct {
 	body             []byte        // if nil, req is encoded
 	limit            time.Duration // timeout across all attempts
 	firstTimeout     time.Duration // timeout of the first attempt, if longer than the default
-	final            string        // normally retryable error code to treat as final
+	finalCode        string        // normally retryable error code to treat as final
 	noLeaderAffinity bool          // see request
 	anyNode          bool          // see request
 	effect           effect        // see request
 	resend           []byte        // see request
+	hasFallback      bool          // see request
 }
 
 func (c *Client) roundTrip(ctx context.Context, q requestOptions, req, rep proto.Message) (instant, error) {
@@ -311,9 +318,18 @@ func (c *Client) roundTrip(ctx context.Context, q requestOptions, req, rep proto
 	}
 	bounded, cancel := clock.WithTimeout(ctx, c.clock, q.limit, errCallTimeout)
 	defer cancel()
-	r := &request{subject: q.subject, body: func() ([]byte, error) { return q.body, nil }, firstTimeout: q.firstTimeout, noLeaderAffinity: q.noLeaderAffinity,
-		anyNode: q.anyNode, effect: q.effect, resend: q.resend, final: q.final}
-	out, err := c.wire.do(bounded, r)
+	r := &request{
+		subject:          q.subject,
+		body:             func() ([]byte, error) { return q.body, nil },
+		firstTimeout:     q.firstTimeout,
+		noLeaderAffinity: q.noLeaderAffinity,
+		anyNode:          q.anyNode,
+		effect:           q.effect,
+		resend:           q.resend,
+		finalCode:        q.finalCode,
+		hasFallback:      q.hasFallback,
+	}
+	out, err := c.conn.do(bounded, r)
 	unknown := q.effect != noEffect && out.pending > 0
 	switch {
 	case err == nil:
@@ -322,7 +338,7 @@ func (c *Client) roundTrip(ctx context.Context, q requestOptions, req, rep proto
 		}
 		return out.sent, nil
 	case bounded.Err() != nil && errors.Is(err, context.Cause(bounded)):
-		err = c.wire.explain(out, ended(ctx), false)
+		err = c.conn.explain(out, contextError(ctx), false)
 	case codeOf(err) == "": // the connection is closed, or waiting for a leader is futile
 	case unknown && !q.effect.conclusive(err):
 		return instant{}, inconclusive(err)

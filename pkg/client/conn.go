@@ -21,16 +21,19 @@ import (
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
-// wire sends requests over the NATS connection and dispatches the responses. All responses arrive
+// conn sends requests over the NATS connection and dispatches the responses. All responses arrive
 // in one private inbox. The last token of the reply subject identifies the exchange and the
 // attempt, so a late response to an earlier attempt is accepted and attributed correctly.
-type wire struct {
+type conn struct {
 	nc    *nats.Conn
-	own   bool // created by Connect, so the client may switch servers
+	owned bool // created by Connect, so the client may switch servers
 	log   hclog.Logger
 	clock clock.Clock
 
 	statusSubject string // served by every node
+
+	// denialSem serializes checks for a denial, because nc keeps only its last error.
+	denialSem chan struct{}
 
 	inbox  string // includes the trailing dot
 	sub    *nats.Subscription
@@ -38,32 +41,34 @@ type wire struct {
 	wg     sync.WaitGroup
 
 	mu               sync.Mutex
-	last             uint64
+	lastExchangeID   uint64
 	exchanges        map[uint64]*exchange
-	again            chan struct{} // closed and replaced by resendAll; stays closed after stop
-	onAgain          func()
+	reconnectCh      chan struct{} // closed and replaced by resendAll; stays closed after stop
+	onReconnect      func()
 	checking         bool   // a health check is in flight
-	stream           string // JetStream stream that captures coordd's subjects, if any
+	capturingStream  string // JetStream stream that captures coordd's subjects, if any
 	stopped          bool
 	done             chan struct{} // closed by stop
 	inboxDenied      *Error        // set if NATS denied the inbox subscription
 	inboxDeniedSince time.Duration // on the client's clock
 
-	idle      sync.Pool     // pool of *pendingRequest
-	up        atomic.Bool   // true while connected, when publishing cannot block on a dial
-	responded atomic.Bool   // a coordd node has responded on this connection
-	index     atomic.Uint64 // highest log index seen
-	detour    atomic.Int64  // follower reads go to the leader until this time on the client's clock
-	failover  failover
-	move      plannedMove
-	follower  *follower    // nil unless the client owns the connection
-	gate      *connectGate // nil unless the client owns the connection
+	requestPool      sync.Pool     // of *pendingRequest
+	connected        atomic.Bool   // true while connected, when publishing cannot block on a dial
+	responded        atomic.Bool   // a coordd node has responded on this connection
+	index            atomic.Uint64 // highest log index seen
+	leaderReadsUntil atomic.Int64  // follower reads go to the leader until this time on the client's clock
+	failover         failover
+	move             plannedMove
+	affinity         *leaderAffinity // nil unless the client owns the connection
+	gate             *connectGate    // nil unless the client owns the connection
 
 	failing atomic.Int64 // requests that are being retried
 	overdue atomic.Int64 // renewals that are being retried
 	// serverResponded is the gate's record of the current server; nil without a gate.
 	serverResponded atomic.Pointer[atomic.Int64]
 	leaveQueue      atomic.Pointer[func()] // frees the reconnect queue's slot
+
+	reconnectErr atomic.Pointer[reconnectError] // nil until a reconnect fails
 
 	leaderless atomic.Bool  // the last attempt reached no leader
 	rejectedAt atomic.Int64 // time of the last authentication failure on the client's clock, or 0
@@ -86,14 +91,25 @@ type response struct {
 	denied  *Error // NATS denied the request or its response; msg is nil
 }
 
-func newWire(nc *nats.Conn, f *follower, log hclog.Logger, clk clock.Clock, status string) *wire {
-	return &wire{nc: nc, statusSubject: status, own: f != nil, follower: f, log: log, clock: clk, exchanges: make(map[uint64]*exchange), again: make(chan struct{}), done: make(chan struct{})}
+func newConn(nc *nats.Conn, a *leaderAffinity, log hclog.Logger, clk clock.Clock, status string) *conn {
+	return &conn{
+		nc:            nc,
+		statusSubject: status,
+		denialSem:     make(chan struct{}, 1),
+		owned:         a != nil,
+		affinity:      a,
+		log:           log,
+		clock:         clk,
+		exchanges:     make(map[uint64]*exchange),
+		reconnectCh:   make(chan struct{}),
+		done:          make(chan struct{}),
+	}
 }
 
 // start subscribes to the inbox and starts monitoring the connection.
-func (w *wire) start() error {
-	w.inbox = w.nc.NewInbox() + "."
-	sub, err := w.nc.Subscribe(w.inbox+"*", w.receive)
+func (cn *conn) start() error {
+	cn.inbox = cn.nc.NewInbox() + "."
+	sub, err := cn.nc.Subscribe(cn.inbox+"*", cn.receive)
 	if err != nil {
 		return fmt.Errorf("failed to subscribe to the inbox: %w", err)
 	}
@@ -101,53 +117,56 @@ func (w *wire) start() error {
 	if err := sub.SetPendingLimits(-1, -1); err != nil {
 		return fmt.Errorf("failed to subscribe to the inbox: %w", err)
 	}
-	w.sub = sub
-	w.status = w.nc.StatusChanged()
-	w.up.Store(w.nc.IsConnected())
-	w.wg.Go(w.watch)
+	cn.sub = sub
+	cn.status = cn.nc.StatusChanged()
+	cn.connected.Store(cn.nc.IsConnected())
+	cn.wg.Go(cn.watchStatus)
 	return nil
 }
 
-// stop stops the wire's goroutines, and closes the connection if the client owns it.
-func (w *wire) stop() {
-	clock.Notify(w.clock, clock.Closed)
-	close(w.done)
-	w.mu.Lock()
-	w.stopped = true
-	close(w.again)
-	w.mu.Unlock()
-	_ = w.sub.Unsubscribe() // the connection may already be closed
-	w.nc.RemoveStatusListener(w.status)
-	if w.own {
-		w.nc.Close()
+// stop stops the goroutines, and closes the connection if the client owns it.
+func (cn *conn) stop() {
+	clock.Notify(cn.clock, clock.Closed)
+	close(cn.done)
+	cn.mu.Lock()
+	cn.stopped = true
+	close(cn.reconnectCh)
+	cn.mu.Unlock()
+	_ = cn.sub.Unsubscribe() // the connection may already be closed
+	cn.nc.RemoveStatusListener(cn.status)
+	if cn.owned {
+		cn.nc.Close()
 	}
-	w.wg.Wait()
-	w.endReconnect()
-	w.gate.release()
+	cn.wg.Wait()
+	cn.endReconnect()
+	cn.gate.release()
 }
 
-// watch wakes all pending requests after a reconnect, because requests sent over the old connection
-// are lost.
-func (w *wire) watch() {
-	for status := range w.status {
-		if w.up.Store(status == nats.CONNECTED); status != nats.CONNECTED {
-			w.move.due.Store(0)
+// watchStatus wakes all pending requests after a reconnect, because requests sent over the old
+// connection are lost.
+func (cn *conn) watchStatus() {
+	for status := range cn.status {
+		cn.connected.Store(status == nats.CONNECTED)
+		if status != nats.CONNECTED {
+			cn.move.due.Store(0)
 			continue
 		}
-		w.log.Debug("reconnected to NATS", "server", w.nc.ConnectedUrlRedacted())
-		if w.own {
-			w.follower.reconnect.connected(w.nc.ConnectedUrl())
-			w.endReconnect()
-			if w.follower.client.Load() != nil { // Connect has set the gate
-				w.recordServer()
+		cn.reconnectErr.Store(nil)
+		cn.log.Debug("reconnected to NATS", "server", cn.nc.ConnectedUrlRedacted())
+		if cn.owned {
+			cn.affinity.reconnect.connected(cn.nc.ConnectedUrl())
+			cn.endReconnect()
+			cn.affinity.pool.record(cn.nc)
+			if cn.affinity.client.Load() != nil { // Connect has set the gate
+				cn.recordServer()
 			}
 		}
-		w.recordReconnects()
-		w.mu.Lock()
-		w.inboxDenied = nil
-		f := w.onAgain
-		w.mu.Unlock()
-		w.resendAll()
+		cn.recordReconnects()
+		cn.mu.Lock()
+		cn.inboxDenied = nil
+		f := cn.onReconnect
+		cn.mu.Unlock()
+		cn.resendAll()
 		if f != nil {
 			f()
 		}
@@ -155,35 +174,35 @@ func (w *wire) watch() {
 }
 
 // resendAll wakes all pending requests, whose attempts are lost.
-func (w *wire) resendAll() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !w.stopped {
-		close(w.again)
-		w.again = make(chan struct{})
+func (cn *conn) resendAll() {
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	if !cn.stopped {
+		close(cn.reconnectCh)
+		cn.reconnectCh = make(chan struct{})
 	}
 }
 
 // reconnected returns a channel that is closed on the next reconnect, or when a probe finds a new
 // leader.
-func (w *wire) reconnected() <-chan struct{} {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.again
+func (cn *conn) reconnected() <-chan struct{} {
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	return cn.reconnectCh
 }
 
-func (w *wire) open(x *exchange) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if due := w.move.due.Load(); due != 0 && int64(w.clock.Now().Mono) >= due {
-		w.startMoveLocked()
+func (cn *conn) register(x *exchange) {
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	if due := cn.move.due.Load(); due != 0 && int64(cn.clock.Now().Mono) >= due {
+		cn.startMoveLocked()
 	}
-	w.last++
-	x.id = w.last
-	w.exchanges[x.id] = x
-	if w.inboxDenied != nil {
-		w.deliverLocked(x, response{denied: w.inboxDenied})
-		w.resubscribeLocked()
+	cn.lastExchangeID++
+	x.id = cn.lastExchangeID
+	cn.exchanges[x.id] = x
+	if cn.inboxDenied != nil {
+		cn.deliverLocked(x, response{denied: cn.inboxDenied})
+		cn.resubscribeLocked()
 	}
 }
 
@@ -191,34 +210,34 @@ func (w *wire) open(x *exchange) {
 // because NATS never reevaluates a denied subscription, even if the permissions change.
 const inboxRetryAfter = 5 * time.Second
 
-func (w *wire) resubscribeLocked() {
-	if !w.own || w.stopped || w.clock.Now().Mono-w.inboxDeniedSince < inboxRetryAfter {
+func (cn *conn) resubscribeLocked() {
+	if !cn.owned || cn.stopped || cn.clock.Now().Mono-cn.inboxDeniedSince < inboxRetryAfter {
 		return
 	}
-	w.inboxDeniedSince = w.clock.Now().Mono
-	w.wg.Go(func() { _ = w.nc.ForceReconnect() }) // fails only on a closed connection
+	cn.inboxDeniedSince = cn.clock.Now().Mono
+	cn.wg.Go(func() { _ = cn.nc.ForceReconnect() }) // fails only on a closed connection
 }
 
-func (w *wire) forget(x *exchange) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	delete(w.exchanges, x.id)
-	w.move.finishedLocked(x)
+func (cn *conn) unregister(x *exchange) {
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	delete(cn.exchanges, x.id)
+	cn.move.finishedLocked(x)
 	for len(x.responses) > 0 { // no more can arrive, because deliverLocked requires the mutex
 		<-x.responses
-		clock.Notify(w.clock, clock.Handled)
+		clock.Notify(cn.clock, clock.Handled)
 	}
 }
 
 // publish sends another attempt of x.
-func (w *wire) publish(x *exchange, body []byte) error {
+func (cn *conn) publish(x *exchange, body []byte) error {
 	var buf [64]byte
-	reply := append(strconv.AppendUint(append(buf[:0], w.inbox...), x.id, 36), '-')
+	reply := append(strconv.AppendUint(append(buf[:0], cn.inbox...), x.id, 36), '-')
 	reply = strconv.AppendInt(reply, int64(len(x.sent)), 36)
 	// Record the time before sending, because leases are measured from it.
-	x.sent = append(x.sent, w.clock.Now())
+	x.sent = append(x.sent, cn.clock.Now())
 	header := x.header
-	if w.own && w.follower.located.Load() != nil {
+	if cn.owned && cn.affinity.located.Load() != nil {
 		if header == nil {
 			header = nats.Header{}
 		}
@@ -226,92 +245,101 @@ func (w *wire) publish(x *exchange, body []byte) error {
 	}
 	var err error
 	if header != nil {
-		err = w.nc.PublishMsg(&nats.Msg{Subject: x.subject, Reply: string(reply), Header: header, Data: body})
+		err = cn.nc.PublishMsg(&nats.Msg{Subject: x.subject, Reply: string(reply), Header: header, Data: body})
 	} else {
-		err = w.nc.PublishRequest(x.subject, string(reply), body)
+		err = cn.nc.PublishRequest(x.subject, string(reply), body)
 	}
 	if err == nil {
-		clock.Notify(w.clock, clock.Sent)
+		clock.Notify(cn.clock, clock.Sent)
 	}
 	return err
 }
 
 // receive dispatches a response. It runs on the inbox subscription's goroutine.
-func (w *wire) receive(m *nats.Msg) {
-	defer clock.Notify(w.clock, clock.Received)
-	ids, tries, ok := strings.Cut(strings.TrimPrefix(m.Subject, w.inbox), "-")
-	id, err1 := strconv.ParseUint(ids, 36, 64)
-	try, err2 := strconv.ParseInt(tries, 36, 32)
+func (cn *conn) receive(m *nats.Msg) {
+	defer clock.Notify(cn.clock, clock.Received)
+	idText, attemptText, ok := strings.Cut(strings.TrimPrefix(m.Subject, cn.inbox), "-")
+	id, err1 := strconv.ParseUint(idText, 36, 64)
+	attempt, err2 := strconv.ParseInt(attemptText, 36, 32)
 	if !ok || err1 != nil || err2 != nil {
-		w.log.Debug("dropped message with malformed reply subject", "subject", m.Subject)
+		cn.log.Debug("dropped message with malformed reply subject", "subject", m.Subject)
 		return
 	}
-	if w.own {
-		w.follower.recordLeader(m.Header.Get(verb.LeaderServerHeader))
+	if cn.owned {
+		cn.affinity.recordLeader(m.Header.Get(verb.LeaderServerHeader))
 	}
 	stream := coorddv1.CapturedBy(m.Data)
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
 	if stream != "" { // coordd's own response arrives separately
-		if w.stream != stream {
-			w.log.Warn("a JetStream stream captures coordd's subjects; remove them from the stream", "stream", stream)
+		if cn.capturingStream != stream {
+			cn.log.Warn("a JetStream stream captures coordd's subjects; remove them from the stream", "stream", stream)
 		}
-		w.stream = stream
+		cn.capturingStream = stream
 		return
 	}
-	if x := w.exchanges[id]; x != nil {
-		w.deliverLocked(x, response{msg: m, attempt: int(try)})
+	if x := cn.exchanges[id]; x != nil {
+		cn.deliverLocked(x, response{msg: m, attempt: int(attempt)})
 	}
 }
 
-func (w *wire) deliverLocked(x *exchange, a response) {
+func (cn *conn) deliverLocked(x *exchange, a response) {
 	select {
 	case x.responses <- a:
-		clock.Notify(w.clock, clock.Waits)
+		clock.Notify(cn.clock, clock.Queued)
 	default: // drop the response; the buffer is full of earlier responses
 	}
 }
 
 // asyncError handles the asynchronous errors of the NATS connection.
-func (w *wire) asyncError(nc *nats.Conn, sub *nats.Subscription, err error) {
+func (cn *conn) asyncError(nc *nats.Conn, sub *nats.Subscription, err error) {
 	if errors.Is(err, nats.ErrPermissionViolation) {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if deniesSubscribe(err, w.inbox+"*") {
-			w.inboxDenied, w.inboxDeniedSince = w.inboxDeniedError(), w.clock.Now().Mono
+		cn.mu.Lock()
+		defer cn.mu.Unlock()
+		if deniesSubscribe(err, cn.inbox+"*") {
+			cn.inboxDenied = cn.inboxDeniedError()
+			cn.inboxDeniedSince = cn.clock.Now().Mono
 		}
-		for _, x := range w.exchanges {
-			if e := w.permissionError(err, x.subject); e != nil {
-				w.deliverLocked(x, response{denied: e})
+		for _, x := range cn.exchanges {
+			if e := cn.permissionError(err, x.subject); e != nil {
+				cn.deliverLocked(x, response{denied: e})
 			}
 		}
 	}
+	if errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), verb.UserPrefix) {
+		return // the request falls back to another subject
+	}
 	// NATS denied the client's internal leader probe. There is no caller to notify.
-	if w.own && deniesPublish(err, w.statusSubject) {
-		w.follower.statusDenied.Store(true)
+	if cn.owned && deniesPublish(err, cn.statusSubject) {
+		cn.affinity.statusDenied.Store(true)
 		return
 	}
 	if errors.Is(err, nats.ErrAuthorization) {
-		w.rejectedAt.Store(int64(w.clock.Now().Mono))
+		cn.rejectedAt.Store(int64(cn.clock.Now().Mono))
 	}
-	if w.own && errors.Is(err, nats.ErrAuthorization) && w.follower.moving.Load() {
-		w.follower.disabled.Store(true)
+	if cn.owned && errors.Is(err, nats.ErrAuthorization) && cn.affinity.moving.Load() {
+		cn.affinity.disabled.Store(true)
+	}
+	// Short-lived certificates expire routinely. A rejected reconnect logs its own warning.
+	if errors.Is(err, nats.ErrAuthExpired) {
+		cn.log.Debug("credentials of the NATS connection expired; reconnecting")
+		return
 	}
 	subject := ""
 	if sub != nil {
 		subject = sub.Subject
 	}
-	w.log.Warn("NATS reported an error", "error", err, "subject", subject)
+	cn.log.Warn("NATS reported an error", "error", err, "subject", subject)
 }
 
 // permissionError converts a NATS permission violation to the error for a request on subject. It
 // returns nil if err does not affect that request.
-func (w *wire) permissionError(err error, subject string) *Error {
+func (cn *conn) permissionError(err error, subject string) *Error {
 	switch {
 	case !errors.Is(err, nats.ErrPermissionViolation):
 		return nil
-	case deniesSubscribe(err, w.inbox+"*"):
-		return w.inboxDeniedError()
+	case deniesSubscribe(err, cn.inbox+"*"):
+		return cn.inboxDeniedError()
 	case deniesPublish(err, subject):
 		return deniedError("publish to", subject)
 	}
@@ -319,13 +347,14 @@ func (w *wire) permissionError(err error, subject string) *Error {
 }
 
 func deniesPublish(err error, subject string) bool {
-	return errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(strings.ToLower(err.Error()), strings.ToLower(`publish to "`+subject+`"`))
+	return errors.Is(err, nats.ErrPermissionViolation) &&
+		strings.Contains(strings.ToLower(err.Error()), strings.ToLower(`publish to "`+subject+`"`))
 }
 
 // errorSince returns the connection's last error, or nil if that error equals before. nats.go keeps
 // old errors, and the permissions may have changed since.
-func (w *wire) errorSince(before error) error {
-	if last := w.nc.LastError(); last != before {
+func (cn *conn) errorSince(before error) error {
+	if last := cn.nc.LastError(); last != before {
 		return last
 	}
 	return nil
@@ -334,12 +363,12 @@ func (w *wire) errorSince(before error) error {
 // denied returns an error if NATS has denied requests on subject, or their responses, since the
 // error before was recorded. The client calls denied after a timeout, because a caller's connection
 // may have its own error handler.
-func (w *wire) denied(subject string, before error) *Error {
+func (cn *conn) denied(subject string, before error) *Error {
 	// Report an inbox denial even if it predates the request, because only a reconnect clears it.
-	if deniesSubscribe(w.nc.LastError(), w.inbox+"*") {
-		return w.inboxDeniedError()
+	if deniesSubscribe(cn.nc.LastError(), cn.inbox+"*") {
+		return cn.inboxDeniedError()
 	}
-	return w.permissionError(w.errorSince(before), subject)
+	return cn.permissionError(cn.errorSince(before), subject)
 }
 
 // deniedError reports a denied action on subject. The usual cause is a namespace that the caller
@@ -353,9 +382,10 @@ func deniedError(action, subject string) *Error {
 	return localError(coorddv1.CodeDenied, "NATS user is not permitted to %s %s; %s", action, subject, remedy)
 }
 
-func (w *wire) inboxDeniedError() *Error {
-	return localError(coorddv1.CodeDenied, "NATS user is not permitted to subscribe to its reply inbox %s*; grant that permission "+
-		"or set a permitted prefix with nats.CustomInboxPrefix", w.inbox)
+func (cn *conn) inboxDeniedError() *Error {
+	return localError(coorddv1.CodeDenied,
+		"NATS user is not permitted to subscribe to its reply inbox %s*; grant that permission "+
+			"or set a permitted prefix with nats.CustomInboxPrefix", cn.inbox)
 }
 
 // noResponders reports whether m is the NATS "no responders" status, which means that no leader is
@@ -369,7 +399,8 @@ func replyError(m *nats.Msg) *coorddv1.Error {
 	}
 	var r coorddv1.ErrorReply
 	if err := unmarshal(m.Data, &r); err != nil || r.GetError().GetCode() == "" {
-		return coorddv1.NewError(coorddv1.CodeInternal, "failed to decode error response: "+m.Header.Get(coorddv1.ErrorHeader))
+		return coorddv1.NewError(coorddv1.CodeInternal,
+			"failed to decode error response: "+m.Header.Get(coorddv1.ErrorHeader))
 	}
 	return r.GetError()
 }
@@ -382,45 +413,49 @@ func unmarshal(data []byte, m proto.Message) error {
 	return proto.Unmarshal(data, m)
 }
 
-// suspect health-checks the NATS server after an attempt times out, and switches to another server
+// checkHealth pings the NATS server after an attempt times out, and switches to another server
 // if the check fails. A stopped process keeps its connections open, so the connection state does
 // not reveal it. renewal is nil unless the attempt was a renewal.
-func (w *wire) suspect(renewal *pendingRenewal) {
-	w.startHealthCheck(func() time.Duration { return w.failover.snapshot().HealthTimeout(w.situation(renewal)) })
+func (cn *conn) checkHealth(renewal *pendingRenewal) {
+	cn.startHealthCheck(func() time.Duration { return cn.failover.snapshot().HealthTimeout(cn.situation(renewal)) })
 }
 
 // startHealthCheck calls timeout on the check's goroutine, because timeout may block.
-func (w *wire) startHealthCheck(timeout func() time.Duration) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	// Skip the check with a virtual clock, because the ping timeout uses the system clock.
-	if !w.own && !w.nc.Opts.AllowReconnect || w.checking || w.stopped || !clock.Flows(w.clock) || w.serverIsOnlySlow(session.HealthTimeout) {
+func (cn *conn) startHealthCheck(timeout func() time.Duration) {
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	canReconnect := cn.owned || cn.nc.Opts.AllowReconnect
+	if !canReconnect || cn.checking || cn.stopped {
 		return
 	}
-	w.checking = true
-	w.wg.Go(func() {
-		w.checkHealth(timeout)
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.checking = false
+	// Skip the check with a virtual clock, because the ping timeout uses the system clock.
+	if !clock.IsRealTime(cn.clock) || cn.serverIsOnlySlow(session.HealthTimeout) {
+		return
+	}
+	cn.checking = true
+	cn.wg.Go(func() {
+		cn.pingServer(timeout)
+		cn.mu.Lock()
+		defer cn.mu.Unlock()
+		cn.checking = false
 	})
 }
 
-func (w *wire) checkHealth(timeout func() time.Duration) {
-	if !w.nc.IsConnected() {
+func (cn *conn) pingServer(timeout func() time.Duration) {
+	if !cn.nc.IsConnected() {
 		return // nats.go is already reconnecting
 	}
-	before := w.nc.Stats()
+	before := cn.nc.Stats()
 	limit := timeout()
-	if !w.own {
+	if !cn.owned {
 		limit = session.LongestHealthTimeout // the connection is shared with the caller
 	}
-	if err := w.nc.FlushTimeout(limit); !errors.Is(err, nats.ErrTimeout) || w.starved(limit) {
+	if err := cn.nc.FlushTimeout(limit); !errors.Is(err, nats.ErrTimeout) || cn.starved(limit) {
 		return
 	}
-	after := w.nc.Stats()
-	if after.InMsgs != before.InMsgs || after.Reconnects != before.Reconnects || w.serverIsOnlySlow(limit) {
+	after := cn.nc.Stats()
+	if after.InMsgs != before.InMsgs || after.Reconnects != before.Reconnects || cn.serverIsOnlySlow(limit) {
 		return // the server is only slow, or the client has already left the server
 	}
-	w.leaveHungServer()
+	cn.leaveHungServer()
 }

@@ -42,7 +42,7 @@ func TestRequestIsRetriedOnReconnect(t *testing.T) {
 		check(t, err)
 		errs := make(chan error, 1)
 		go func() {
-			_, err := c.wire.do(t.Context(), &request{subject: subjects.Client("default", "lock.get", "x"), firstTimeout: time.Hour,
+			_, err := c.conn.do(t.Context(), &request{subject: subjects.Client("default", "lock.get", "x"), firstTimeout: time.Hour,
 				body: func() ([]byte, error) { return body, nil }})
 			errs <- err
 		}()

@@ -7,6 +7,7 @@ import (
 	neturl "net/url"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,9 +46,9 @@ const (
 // authenticate clients. Permanent failures, such as rejected credentials or an untrusted
 // certificate, are not retried.
 //
-// Existing sessions have priority. While many clients of this process with the same url have
-// overdue renewals, or many are connecting, Connect first waits for up to 30 seconds, or for the
-// client timeout if that is longer. Its error then also matches [ErrBusy].
+// Existing sessions have priority. While many clients of this process with the same url, subject
+// prefix and user have overdue renewals, or many are connecting, Connect first waits for up to 30
+// seconds, or for the client timeout if that is longer. Its error then also matches [ErrBusy].
 //
 // The error describes the failure for each server. It matches [ErrDenied] if a server rejected the
 // credentials, and [ErrNoLeader] if Connect timed out.
@@ -70,43 +71,52 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 	}
 	url = strings.Join(servers, ",")
 	c := newClient(cfg)
-	// NATS may call a handler before Connect returns, so the handlers wait for c.wire to be set.
+	// NATS may call a handler before Connect returns, so the handlers wait for c.conn to be set.
 	ready := make(chan struct{})
 	onError := func(nc *nats.Conn, sub *nats.Subscription, err error) {
 		<-ready
-		if c.wire != nil {
-			c.wire.asyncError(nc, sub, err)
+		if c.conn != nil {
+			c.conn.asyncError(nc, sub, err)
 		}
 	}
 	onLameDuck := func(*nats.Conn) {
 		<-ready
-		if c.wire != nil {
-			c.wire.handleLameDuck()
+		if c.conn != nil {
+			c.conn.handleLameDuck()
 		}
 	}
 	defer close(ready)
-	f := newFollower(servers)
-	gate := acquireGate(url)
+	a := newLeaderAffinity(servers)
+	onDialError := func(err error) {
+		if c := a.client.Load(); c != nil {
+			c.conn.recordReconnectError(err)
+		}
+	}
+	cfg.nats = append(slices.Clip(cfg.nats), observeDialErrors(onDialError), a.pool.option)
+	key := gateKey(url, cfg)
+	gate := acquireGate(key)
 	defer gate.release()
 	leave, err := gate.enter(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
-	nc, err := dial(ctx, url, cfg, new(members).trust(servers), nats.ErrorHandler(onError), nats.ReconnectToServer(f.choose),
+	nc, err := dial(ctx, url, cfg, new(memberVerifier).option(servers),
+		nats.ErrorHandler(onError), nats.ReconnectToServer(a.selectServer),
 		nats.LameDuckModeHandler(onLameDuck), nats.PingInterval(gate.pingInterval()))
 	leave()
 	if err != nil {
 		return nil, err
 	}
-	f.reconnect.start(nc)
-	f.disabled.Store(reflect.ValueOf(nc.Opts.ReconnectToServerCB).Pointer() != reflect.ValueOf(f.choose).Pointer())
-	if err := c.start(nc, f); err != nil {
+	a.reconnect.start(nc)
+	a.pool.record(nc)
+	a.disabled.Store(reflect.ValueOf(nc.Opts.ReconnectToServerCB).Pointer() != reflect.ValueOf(a.selectServer).Pointer())
+	if err := c.start(nc, a); err != nil {
 		nc.Close()
 		return nil, err
 	}
-	c.wire.gate = acquireGate(url) // no session exists yet that could read the field
-	f.client.Store(c)
-	c.wire.recordServer()
+	c.conn.gate = acquireGate(key) // no session exists yet that could read the field
+	a.client.Store(c)
+	c.conn.recordServer()
 	return c, nil
 }
 
@@ -128,43 +138,49 @@ func dial(ctx context.Context, url string, cfg config, last nats.Option, handler
 		nats.ReconnectOnFlusherError(),
 	}
 	options = append(append(append(options, handlers...), cfg.nats...), PrivateInbox, natsconn.RememberAddresses(), last)
-	whole := ctx
-	ctx, cancel := clock.WithTimeout(whole, cfg.clock, cfg.timeout, errCallTimeout)
+	callerCtx := ctx
+	ctx, cancel := clock.WithTimeout(callerCtx, cfg.clock, cfg.timeout, errCallTimeout)
 	defer func() { cancel() }()
 	began := cfg.clock.Now().Mono
-	judge := natsconn.Diagnoser{URLs: strings.Split(url, ","), Options: options}
-	for backoff, timeout := firstBackoff, dialTimeout; ; backoff, timeout = min(2*backoff, 10*longestBackoff), min(2*timeout, longestDial) {
+	diagnoser := natsconn.Diagnoser{URLs: strings.Split(url, ","), Options: options}
+	backoff := firstBackoff
+	timeout := dialTimeout
+	for {
 		// Copy the slice, because an abandoned attempt may still be reading it.
 		options = append([]nats.Option{nats.Timeout(timeout)}, options[1:]...)
 		nc, err := natsconn.Dial(ctx, url, options)
 		if err == nil {
 			return nc, nil
 		}
-		if why := judge.Final(whole, err); why != nil {
-			if why.Kind() == natsconn.Denied {
-				return nil, fmt.Errorf("failed to connect to %w: %w", why, ErrDenied)
+		if diagnosis := diagnoser.PermanentCause(callerCtx, err); diagnosis != nil {
+			if diagnosis.Kind() == natsconn.Denied {
+				return nil, fmt.Errorf("failed to connect to %w: %w", diagnosis, ErrDenied)
 			}
-			return nil, fmt.Errorf("failed to connect to %w", why)
+			return nil, fmt.Errorf("failed to connect to %w", diagnosis)
 		}
 		clock.Sleep(cfg.clock, jitter(backoff), ctx.Done())
-		if ctx.Err() != nil && whole.Err() == nil && slow(err) && cfg.clock.Now().Mono-began < acceptQueueTimeout && anySpeaksNATS(whole, url) {
+		expired := ctx.Err() != nil && callerCtx.Err() == nil
+		if expired && isSlowAuthentication(err) && cfg.clock.Now().Mono-began < acceptQueueTimeout &&
+			anyServerGreets(callerCtx, url) {
 			cancel()
-			ctx, cancel = clock.WithTimeout(whole, cfg.clock, timeout+cfg.timeout, errCallTimeout)
+			ctx, cancel = clock.WithTimeout(callerCtx, cfg.clock, timeout+cfg.timeout, errCallTimeout)
 		}
 		if ctx.Err() == nil {
+			backoff = min(2*backoff, 10*longestBackoff)
+			timeout = min(2*timeout, longestDial)
 			continue
 		}
-		err = fmt.Errorf("failed to connect to %w: %w", judge.Why(whole, err), ErrNoLeader)
-		if whole.Err() != nil {
-			err = fmt.Errorf("%w: %w", err, whole.Err())
+		err = fmt.Errorf("failed to connect to %w: %w", diagnoser.Cause(callerCtx, err), ErrNoLeader)
+		if callerCtx.Err() != nil {
+			err = fmt.Errorf("%w: %w", err, callerCtx.Err())
 		}
 		return nil, err
 	}
 }
 
-// slow reports whether err may be caused by slow authentication. After two seconds the server sends
-// a PING ahead of its PONG, which nats.go treats as an error.
-func slow(err error) bool {
+// isSlowAuthentication reports whether err may be caused by slow authentication. After two seconds
+// the server sends a PING ahead of its PONG, which nats.go treats as an error.
+func isSlowAuthentication(err error) bool {
 	text := strings.ToLower(err.Error())
 	return timedOut(err) || strings.Contains(text, "authentication timeout") ||
 		strings.Contains(text, "expected 'pong', got 'ping'")
@@ -174,8 +190,8 @@ func timedOut(err error) bool {
 	return errors.Is(err, nats.ErrTimeout) || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// anySpeaksNATS reports whether any server in url sends a NATS greeting.
-func anySpeaksNATS(ctx context.Context, url string) bool {
+// anyServerGreets reports whether any server in url sends a NATS greeting.
+func anyServerGreets(ctx context.Context, url string) bool {
 	for s := range strings.SplitSeq(url, ",") {
 		if u, err := neturl.Parse(s); err == nil && probeServerName(ctx, u.Host) != "" {
 			return true

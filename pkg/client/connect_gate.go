@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,12 +21,13 @@ const (
 	// maxOverdue is the number of overdue renewals at which Connect waits. A process with fewer
 	// clients is never affected.
 	maxOverdue = 16
-	// calmTime is how long Connect still waits after the renewals have caught up. A new session adds
-	// its first renewal only seconds later, so an immediate restart would overshoot again.
-	calmTime = 2 * time.Second
-	// For cautionTime after an overload, new connections are cautiousSpacing apart. At full speed,
-	// thousands would be open before their renewals show the next overload.
-	cautionTime, cautiousSpacing = 30 * time.Second, 10 * time.Millisecond
+	// overloadCooldown is how long Connect still waits after the renewals have caught up. A new
+	// session adds its first renewal only seconds later, so an immediate restart would overshoot
+	// again.
+	overloadCooldown = 2 * time.Second
+	// For slowStartPeriod after an overload, new connections are slowStartSpacing apart. At full
+	// speed, thousands would be open before their renewals show the next overload.
+	slowStartPeriod, slowStartSpacing = 30 * time.Second, 10 * time.Millisecond
 	// longestGateBackoff is the maximum interval at which a waiting call polls the gate.
 	longestGateBackoff = time.Second
 	// fewClients is the number of clients up to which a gate's clients share no goroutine or
@@ -38,13 +40,13 @@ const (
 )
 
 // connectGate gives the renewals of a process priority over its new connections to the same
-// servers. A connection costs both sides many times as much CPU as a renewal, and neither the Go
+// cluster. A connection costs both sides many times as much CPU as a renewal, and neither the Go
 // scheduler nor the NATS server can prioritize one over the other.
 //
 // Waiting calls poll, because the clients of a gate may run in different synctest bubbles, which
 // cannot share a channel.
 type connectGate struct {
-	url     string
+	key     string
 	users   atomic.Int64 // changed under gates.mu
 	dials   atomic.Int64
 	overdue atomic.Int64 // pending renewals with a failed attempt
@@ -63,14 +65,25 @@ var gates = struct {
 	byURL map[string]*connectGate
 }{byURL: make(map[string]*connectGate)}
 
-// acquireGate returns the gate for a list of servers. The caller must call release.
-func acquireGate(url string) *connectGate {
+// gateKey identifies a cluster before the connection exists. Clusters that share NATS servers
+// differ in their subject prefix or in their account, which the user determines.
+func gateKey(url string, cfg config) string {
+	o := resolveOptions(cfg.nats)
+	user := o.User + o.Nkey
+	if o.UserJWT != nil {
+		user, _ = o.UserJWT() // the connection attempt reports the error
+	}
+	return strings.TrimSpace(url + " " + cfg.prefix + " " + user)
+}
+
+// acquireGate returns the gate for a key from gateKey. The caller must call release.
+func acquireGate(key string) *connectGate {
 	gates.mu.Lock()
 	defer gates.mu.Unlock()
-	g := gates.byURL[url]
+	g := gates.byURL[key]
 	if g == nil {
-		g = &connectGate{url: url}
-		gates.byURL[url] = g
+		g = &connectGate{key: key}
+		gates.byURL[key] = g
 	}
 	g.users.Add(1)
 	return g
@@ -84,7 +97,7 @@ func (g *connectGate) release() {
 	gates.mu.Lock()
 	defer gates.mu.Unlock()
 	if g.users.Add(-1) == 0 {
-		delete(gates.byURL, g.url)
+		delete(gates.byURL, g.key)
 	}
 }
 
@@ -96,9 +109,9 @@ func (g *connectGate) pingInterval() time.Duration {
 }
 
 // addFailing counts a request that is being retried. Each client counts once at its gate.
-func (w *wire) addFailing(n int64) {
-	if now := w.failing.Add(n); w.gate != nil && (now == 0 || now == n) {
-		w.gate.failing.Add(n)
+func (cn *conn) addFailing(n int64) {
+	if now := cn.failing.Add(n); cn.gate != nil && (now == 0 || now == n) {
+		cn.gate.failing.Add(n)
 	}
 }
 
@@ -126,16 +139,17 @@ func within(at *atomic.Int64, d time.Duration) bool {
 // acceptQueueTimeout. The caller must call leave after dialing.
 func (g *connectGate) enter(ctx context.Context, cfg config) (leave func(), err error) {
 	clk := cfg.clock
-	if !clock.Flows(clk) { // a virtual clock would not end the wait
+	if !clock.IsRealTime(clk) { // a virtual clock would not end the wait
 		return func() {}, nil
 	}
 	began := clk.Now().Mono
 	for backoff := firstBackoff; !g.tryEnter(); backoff = min(2*backoff, longestGateBackoff) {
-		if backoff == firstBackoff && connectsInBackground(cfg.nats) {
+		if backoff == firstBackoff && resolveOptions(cfg.nats).RetryOnFailedConnect {
 			return func() {}, nil
 		}
 		if ctx.Err() != nil || clk.Now().Mono-began >= max(cfg.timeout, acceptQueueTimeout) {
-			err := fmt.Errorf("failed to connect: this process has %d overdue session renewals and %d connection attempts in flight; retry later: %w: %w",
+			err := fmt.Errorf("failed to connect: this process has %d overdue session renewals "+
+				"and %d connection attempts in flight; retry later: %w: %w",
 				g.overdue.Load(), g.dials.Load(), ErrBusy, ErrNoLeader)
 			if ctx.Err() != nil {
 				err = chain(err, ctx.Err())
@@ -152,21 +166,20 @@ func (g *connectGate) enter(ctx context.Context, cfg config) (leave func(), err 
 	}, nil
 }
 
-// connectsInBackground reports whether the options make Connect return immediately.
-func connectsInBackground(options []nats.Option) bool {
+func resolveOptions(options []nats.Option) nats.Options {
 	o := nats.GetDefaultOptions()
 	for _, apply := range options {
 		if apply != nil {
 			_ = apply(&o) // the connection attempt reports the error
 		}
 	}
-	return o.RetryOnFailedConnect
+	return o
 }
 
 func (g *connectGate) tryEnter() bool {
-	for g.overdue.Load() < maxOverdue && !within(&g.overloadedAt, calmTime) && !g.reconnects.backlogged() {
+	for g.overdue.Load() < maxOverdue && !within(&g.overloadedAt, overloadCooldown) && !g.reconnects.backlogged() {
 		n := g.dials.Load()
-		if n >= maxDials || within(&g.overloadedAt, cautionTime) && within(&g.enteredAt, cautiousSpacing) {
+		if n >= maxDials || within(&g.overloadedAt, slowStartPeriod) && within(&g.enteredAt, slowStartSpacing) {
 			break
 		}
 		if g.dials.CompareAndSwap(n, n+1) {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -16,12 +17,12 @@ import (
 // Election is a leader election, implemented as a lock with a value. The holder is the leader, and
 // the value is information that it publishes, such as its address.
 type Election struct {
-	by   caller
-	name string
+	provider sessionProvider
+	name     string
 }
 
 // Election returns a handle to the named election. It sends no request.
-func (p *primitives) Election(name string) *Election { return &Election{p.by, name} }
+func (p *primitives) Election(name string) *Election { return &Election{p.provider, name} }
 
 // Leader describes the leader of an election. The zero value, with Fence 0, means that the election
 // has no leader.
@@ -33,8 +34,8 @@ type Leader struct {
 }
 
 // Leadership is the lock held by the leader of an election. Its context is canceled before another
-// candidate can become leader. After resuming a session, rebuild it from a lock returned by
-// [Session.Locks]: &Leadership{Lock: l}.
+// candidate can become leader. After resuming a session, campaign again, or rebuild the Leadership
+// from a lock returned by [Session.Locks]: &Leadership{Lock: l}.
 type Leadership struct {
 	*Lock
 }
@@ -53,14 +54,36 @@ func (e *Election) Campaign(ctx context.Context, value []byte, opts ...LockOptio
 		return nil, localError(coorddv1.CodeBadRequest, "election %q: the Reentrant option is not supported", e.name)
 	}
 	value = slices.Clone(value)
-	t, err := obtain(ctx, e.by, &want{noun: "election", verb: verb.ElectionCampaign, Want: session.Want{Name: e.name}, options: &o, request: func(holding []uint64) proto.Message {
-		return &coorddv1.ElectionCampaignRequest{Value: value, Wait: o.waiting(), Delay: duration(o.delay), MaxHold: duration(o.maxHold),
-			Metadata: o.metadata, Holding: holding}
-	}})
+	t, err := obtainTicket(ctx, e.provider, &acquireSpec{
+		noun:    "election",
+		verb:    verb.ElectionCampaign,
+		Request: session.Request{Name: e.name},
+		options: &o,
+		request: func(holding []uint64) proto.Message {
+			return &coorddv1.ElectionCampaignRequest{
+				Value:    value,
+				Wait:     o.waiting(),
+				Delay:    duration(o.delay),
+				MaxHold:  duration(o.maxHold),
+				Metadata: o.metadata,
+				Holding:  holding,
+			}
+		},
+	})
 	if err != nil {
 		return nil, err
 	}
-	return &Leadership{t.lock}, nil
+	l := &Leadership{t.lock}
+	if !l.isInherited() {
+		return l, nil
+	}
+	switch err := l.continueTerm(ctx, t.spec, value); {
+	case errors.Is(err, ErrNotHeld), errors.Is(err, ErrLockLost), errors.Is(err, ErrForced):
+		return e.Campaign(ctx, value, opts...)
+	case err != nil:
+		return nil, err
+	}
+	return l, nil
 }
 
 // Leader returns the current leader, using a linearizable read. If the election has no leader, the
@@ -74,9 +97,10 @@ func (e *Election) leader(ctx context.Context) (Leader, position, error) {
 	if err := checkName("election", e.name); err != nil {
 		return Leader{}, position{}, err
 	}
-	c, cfg := e.by.home()
+	c, cfg := e.provider.clientConfig()
 	var rep coorddv1.ElectionObserveReply
-	if _, err := c.request(ctx, cfg, verb.ElectionObserve, e.name, &coorddv1.ElectionObserveRequest{Cluster: c.clusterID()}, &rep); err != nil {
+	req := &coorddv1.ElectionObserveRequest{Cluster: c.clusterID()}
+	if _, err := c.request(ctx, cfg, verb.ElectionObserve, e.name, req, &rep); err != nil {
 		return Leader{}, position{}, fmt.Errorf("election %q: %w", e.name, err)
 	}
 	at := position{index: rep.GetIndex(), complete: true}
@@ -95,7 +119,8 @@ func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 	if err := l.Valid(); err != nil {
 		return fmt.Errorf("failed to proclaim in election %q: %w", l.Name(), err)
 	}
-	err := l.s.execute(ctx, verb.ElectionProclaim, l.Name(), &coorddv1.ElectionProclaimRequest{Fence: l.Fence(), Value: value}, &coorddv1.ElectionProclaimReply{})
+	req := &coorddv1.ElectionProclaimRequest{Fence: l.Fence(), Value: value}
+	err := l.s.execute(ctx, verb.ElectionProclaim, l.Name(), req, &coorddv1.ElectionProclaimReply{})
 	if err != nil {
 		return fmt.Errorf("failed to proclaim in election %q: %w", l.Name(), err)
 	}
@@ -119,7 +144,7 @@ func (l *Leadership) HandOver(ctx context.Context, session string) error {
 	if err != nil || to == 0 {
 		return fail(localError(coorddv1.CodeBadRequest, "invalid session ID %q", session))
 	}
-	if err := l.s.waits(ctx, l.Name(), to); err != nil {
+	if err := l.s.checkCandidate(ctx, l.Name(), to); err != nil {
 		return fail(err)
 	}
 	if err := l.Valid(); err != nil {
@@ -132,18 +157,14 @@ func (l *Leadership) HandOver(ctx context.Context, session string) error {
 	if !l.end(ErrReleased) {
 		return fail(*l.ended.Load())
 	}
-	var refused error
-	over := func(err error) {
-		l.releaseErr = err
-		close(l.released)
-	}
+	var rejection error
 	c.onDone = func() {
 		if c.err == nil || sessionGone(c.err) {
-			over(nil)
+			l.finishRelease(c.err)
 			return
 		}
-		refused = c.err
-		l.s.release(l.Name(), l.Fence(), false, over)
+		rejection = c.err
+		l.s.releaseAfter(c, l.Fence(), false, l.finishRelease)
 	}
 	l.s.mu.Lock()
 	l.stopTimerLocked()
@@ -154,16 +175,18 @@ func (l *Leadership) HandOver(ctx context.Context, session string) error {
 	if err := l.awaitRelease(ctx, l.s.c.clock.Now()); err != nil {
 		return fail(err)
 	}
-	if refused != nil {
-		return fail(refused)
+	if rejection != nil {
+		return fail(rejection)
 	}
 	return nil
 }
 
-// waits returns an error if it can confirm that the given session is not queued for the lock.
-func (s *Session) waits(ctx context.Context, name string, session uint64) error {
+// checkCandidate returns an error if it can confirm that the given session is not queued for the
+// lock.
+func (s *Session) checkCandidate(ctx context.Context, name string, session uint64) error {
 	var rep coorddv1.LockGetReply
-	if _, err := s.c.request(ctx, s.cfg, verb.LockGet, name, &coorddv1.LockGetRequest{Cluster: s.c.clusterID()}, &rep); err != nil {
+	req := &coorddv1.LockGetRequest{Cluster: s.c.clusterID()}
+	if _, err := s.c.request(ctx, s.cfg, verb.LockGet, name, req, &rep); err != nil {
 		return err
 	}
 	l := rep.GetLock()
@@ -177,18 +200,19 @@ func (s *Session) waits(ctx context.Context, name string, session uint64) error 
 // AskHandOver asks the current leader to transfer leadership to this session, which must be
 // campaigning. The leader receives an [EventHandOverAsked] from [Session.Events] and may ignore it.
 func (e *Election) AskHandOver(ctx context.Context) error {
-	now, err := e.Leader(ctx)
+	leader, err := e.Leader(ctx)
 	if err != nil {
 		return err
 	}
-	w := &want{noun: "election", Want: session.Want{Name: e.name}}
-	if now.Fence == 0 {
-		return fmt.Errorf("%v: %w", w, localError(coorddv1.CodeNotFound, "no leader is elected"))
+	spec := &acquireSpec{noun: "election", Request: session.Request{Name: e.name}}
+	if leader.Fence == 0 {
+		return fmt.Errorf("%v: %w", spec, localError(coorddv1.CodeNotFound, "no leader is elected"))
 	}
-	return e.by.through(ctx, w, func(s *Session) (bool, error) {
-		err := s.execute(ctx, verb.ElectionHandOver, e.name, &coorddv1.LockHandOverRequest{Fence: now.Fence, To: s.id}, &coorddv1.LockHandOverReply{})
+	return e.provider.withSession(ctx, spec, func(s *Session) (bool, error) {
+		req := &coorddv1.LockHandOverRequest{Fence: leader.Fence, To: s.id}
+		err := s.execute(ctx, verb.ElectionHandOver, e.name, req, &coorddv1.LockHandOverReply{})
 		if err != nil {
-			return true, fmt.Errorf("%v: failed to request handover: %w", w, err)
+			return true, fmt.Errorf("%v: failed to request handover: %w", spec, err)
 		}
 		return true, nil
 	})

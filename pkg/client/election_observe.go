@@ -16,7 +16,7 @@ import (
 // after it yields an error: the context's error, [ErrClosed], or a rejection by the service.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
-		c, cfg := e.by.home()
+		c, cfg := e.provider.clientConfig()
 		err := checkName("election", e.name)
 		if err == nil {
 			err = c.follow(ctx, cfg, e.name, &observation{e: e, yield: yield})
@@ -38,7 +38,7 @@ type observation struct {
 }
 
 // read fetches and yields the current leader.
-func (o *observation) read(ctx context.Context) (at position, enough bool, err error) {
+func (o *observation) read(ctx context.Context) (at position, stopped bool, err error) {
 	l, at, err := o.e.leader(ctx)
 	if err != nil {
 		return at, false, err
@@ -47,10 +47,15 @@ func (o *observation) read(ctx context.Context) (at position, enough bool, err e
 }
 
 // handle processes a transition that is newer than everything yielded so far.
-func (o *observation) handle(t *coorddv1.Transition) (unclear, enough bool) {
+func (o *observation) handle(t *coorddv1.Transition) (needsRead, stopped bool) {
 	switch t.GetKind() {
 	case coorddv1.Transition_GRANTED, coorddv1.Transition_PROCLAIMED:
-		return false, !o.notify(Leader{Session: idText(t.GetSession()), Owner: t.GetOwner(), Value: t.GetValue(), Fence: t.GetFence()})
+		return false, !o.notify(Leader{
+			Session: idText(t.GetSession()),
+			Owner:   t.GetOwner(),
+			Value:   t.GetValue(),
+			Fence:   t.GetFence(),
+		})
 	case coorddv1.Transition_QUEUED, coorddv1.Transition_LEFT, coorddv1.Transition_REENTERED:
 		return false, false // affects only candidates
 	default:
@@ -66,6 +71,8 @@ func (o *observation) notify(l Leader) bool {
 	if old || o.notified && l.Fence == o.last.Fence && l.Session == o.last.Session && bytes.Equal(l.Value, o.last.Value) {
 		return true
 	}
-	o.notified, o.last, o.newest = true, l, max(o.newest, l.Fence)
+	o.notified = true
+	o.last = l
+	o.newest = max(o.newest, l.Fence)
 	return o.yield(l, nil)
 }

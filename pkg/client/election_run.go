@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,7 +19,8 @@ import (
 //   - If the leadership ends first, by a loss or by [Leadership.HandOver] or [Leadership.Resign], Run
 //     waits for f, logs its result, and campaigns again.
 //   - If ctx is done, Run waits for f, resigns, and returns the error of ctx. An error from f takes
-//     precedence unless it matches context.Canceled.
+//     precedence unless it matches context.Canceled. If the leadership was lost before f returned,
+//     the error also matches the cause.
 //
 // Calls of f never overlap. If f ignores its context, Run blocks, and logs a warning after one
 // session TTL. Run does not resign until f returns, but f cannot delay a successor after a loss.
@@ -26,19 +28,22 @@ import (
 // Run waits through outages, and replaces the client's default session if it expires. Run returns
 // the other errors of [Election.Campaign], such as [ErrClosed], [ErrDenied], [ErrWaitTimeout], and
 // [ErrSessionExpired] for a session that the caller opened.
-func (e *Election) Run(ctx context.Context, value []byte, f func(ctx context.Context, l *Leadership) error, opts ...LockOption) error {
+func (e *Election) Run(
+	ctx context.Context, value []byte, f func(ctx context.Context, l *Leadership) error, opts ...LockOption,
+) error {
 	if f == nil {
 		return localError(coorddv1.CodeBadRequest, "election %q: the function must not be nil", e.name)
 	}
-	c, _ := e.by.home()
-	_, fixedSession := e.by.(*Session)
+	c, _ := e.provider.clientConfig()
+	_, fixedSession := e.provider.(*Session)
+	opts = append([]LockOption{ignoreWaitTimeout}, opts...)
 	w := c.newWaiter(0)
 	for {
 		began := c.clock.Now().Mono
 		l, err := e.Campaign(ctx, value, opts...)
 		if err == nil {
-			var again bool
-			if again, err = l.serve(ctx, f); !again {
+			var campaignAgain bool
+			if campaignAgain, err = l.serve(ctx, f); !campaignAgain {
 				return err
 			}
 		} else if fixedSession || !errors.Is(err, ErrSessionExpired) {
@@ -46,36 +51,54 @@ func (e *Election) Run(ctx context.Context, value []byte, f func(ctx context.Con
 		}
 		w.pace(ctx, began)
 		if ctx.Err() != nil {
-			return fmt.Errorf("election %q: %w", e.name, ended(ctx))
+			return fmt.Errorf("election %q: %w", e.name, contextError(ctx))
 		}
 	}
 }
 
-// serve runs f for one term and resigns. Unless again is true, err is the result of Run.
-func (l *Leadership) serve(ctx context.Context, f func(context.Context, *Leadership) error) (again bool, err error) {
-	inner, cancel := l.bind(ctx)
-	defer func() {
-		cancel(nil)
-		held := l.Valid() == nil
-		// After a loss, Resign acknowledges it, so that a successor is elected sooner.
-		if err := l.Resign(context.WithoutCancel(ctx)); err != nil && held {
-			l.s.cfg.log.Warn("failed to resign", "election", l.Name(), "fence", l.Fence(), "error", err)
+// serve runs f for one term and resigns. Unless campaignAgain is set, err is the result of Run.
+func (l *Leadership) serve(
+	ctx context.Context, f func(context.Context, *Leadership) error,
+) (campaignAgain bool, err error) {
+	var ended, lost error
+	func() {
+		inner, cancel := l.bind(ctx)
+		defer func() {
+			cancel(nil)
+			ended = l.Valid()
+			// After a loss, Resign acknowledges it, so that a successor is elected sooner.
+			resignErr := l.Resign(context.WithoutCancel(ctx))
+			lost = l.loss(resignErr)
+			if resignErr != nil && ended == nil && lost == nil {
+				l.s.cfg.log.Warn("failed to resign", "election", l.Name(), "fence", l.Fence(), "error", resignErr)
+			}
+		}()
+		defer l.warnIfStuck(inner)()
+		if inner.Err() == nil {
+			err = f(inner, l)
 		}
+		err = stopResult(ctx, l.Name(), err)
 	}()
-	defer l.warnIfStuck(inner)()
-
-	if inner.Err() == nil {
-		err = f(inner, l)
-	}
-	switch cause := l.Valid(); {
-	case ctx.Err() != nil && (err == nil || errors.Is(err, context.Canceled)):
-		return false, fmt.Errorf("election %q: %w", l.Name(), ended(ctx))
-	case ctx.Err() != nil || cause == nil:
+	switch cause := cmp.Or(lost, ended); {
+	case cause == nil:
 		return false, err
-	default:
+	case ctx.Err() == nil:
 		l.s.cfg.log.Warn("leadership ended", "election", l.Name(), "fence", l.Fence(), "cause", cause, "result", err)
 		return true, nil
+	case lost != nil:
+		return false, errors.Join(stopResult(ctx, l.Name(), err), fmt.Errorf("election %q: %w", l.Name(), lost))
+	default:
+		return false, stopResult(ctx, l.Name(), err)
 	}
+}
+
+// stopResult returns the error of ctx if ctx is done and the function did not fail for another
+// reason. Otherwise stopResult returns err, the function's result.
+func stopResult(ctx context.Context, name string, err error) error {
+	if ctx.Err() != nil && (err == nil || errors.Is(err, context.Canceled)) {
+		return fmt.Errorf("election %q: %w", name, contextError(ctx))
+	}
+	return err
 }
 
 // warnIfStuck logs a warning unless returned is called within one session TTL of the end of ctx.

@@ -166,13 +166,27 @@ func (e *DeadlockError) Unwrap() error { return e.err }
 // errorOf converts a protocol error to this package's error types. name is the resource name from
 // the request.
 func errorOf(e *coorddv1.Error, name string) error {
-	err := &Error{Code: e.GetCode(), Number: int(e.GetNumber()), Message: e.GetMessage(), Retryable: e.GetRetryable(), Leader: e.GetLeader(), Details: e.GetDetails()}
+	err := &Error{
+		Code:      e.GetCode(),
+		Number:    int(e.GetNumber()),
+		Message:   e.GetMessage(),
+		Retryable: e.GetRetryable(),
+		Leader:    e.GetLeader(),
+		Details:   e.GetDetails(),
+	}
 	d := err.Details
 	switch err.Code {
 	case coorddv1.CodeDeadlock:
 		return &DeadlockError{Name: name, Cycle: d.GetCycle(), err: err}
 	case coorddv1.CodeLocked:
-		return &LockedError{Name: name, Holder: d.GetHolder(), Fence: d.GetFence(), Queue: int(d.GetQueue()), ExpiresIn: d.GetExpiresIn().AsDuration(), err: err}
+		return &LockedError{
+			Name:      name,
+			Holder:    d.GetHolder(),
+			Fence:     d.GetFence(),
+			Queue:     int(d.GetQueue()),
+			ExpiresIn: d.GetExpiresIn().AsDuration(),
+			err:       err,
+		}
 	}
 	return err
 }

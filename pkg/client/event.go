@@ -89,44 +89,49 @@ func (s *Session) receive(m *nats.Msg) {
 		s.cfg.log.Warn("failed to decode event", "session", s.id, "error", err)
 		return
 	}
-	s.c.wire.recordIndex(e.GetIndex())
+	s.c.conn.recordIndex(e.GetIndex())
 	s.mu.Lock()
 	n := s.core.Event(&e, s.c.clock.Now())
-	followLocked(&n)
+	syncStateLocked(&n)
 	s.mu.Unlock()
 	s.applyActions(&n)
-	if n.Show {
-		s.events.put(Event{Kind: EventKind(e.GetKind().String()), Lock: e.GetName(), Fence: e.GetFence(), Reason: e.GetReason()})
+	if n.Deliver {
+		s.events.put(Event{
+			Kind:   EventKind(e.GetKind().String()),
+			Lock:   e.GetName(),
+			Fence:  e.GetFence(),
+			Reason: e.GetReason(),
+		})
 	}
 }
 
-// followLocked applies the changes in n to the affected tickets and locks.
-func followLocked(n *session.Actions) {
+// syncStateLocked applies the changes in n to the affected tickets and locks.
+func syncStateLocked(n *session.Actions) {
 	for _, t := range n.Tickets {
-		t.Owner.(*ticket).followLocked()
+		t.Owner.(*ticket).syncStateLocked()
 	}
 	for _, h := range n.Bounded {
-		h.Owner.(*Lock).boundLocked()
+		h.Owner.(*Lock).armMaxHoldLocked()
 	}
 }
 
 // applyActions performs the actions that result from an event or a renewal.
 func (s *Session) applyActions(n *session.Actions) {
-	if n.Over != "" {
-		s.end(fmt.Errorf("%s: %w", n.Over, ErrSessionExpired), true)
+	if n.EndReason != "" {
+		s.end(fmt.Errorf("%s: %w", n.EndReason, ErrSessionExpired), true)
 		return
 	}
-	if doubtful := n.Verify; len(doubtful) > 0 {
-		s.background(func() { s.verify(doubtful) })
+	if unverified := n.Verify; len(unverified) > 0 {
+		s.background(func() { s.verify(unverified) })
 	}
 	for _, l := range n.Lost {
-		s.drop(l.Fence, l.Why, l.Reason)
+		s.drop(l.Fence, l.Cause, l.Reason)
 	}
 	for _, t := range n.Resend {
 		s.resendTicket(t.Owner.(*ticket))
 	}
 	for _, g := range n.Release {
-		s.release(g.Name, g.Fence, false, func(error) { s.soon() })
+		s.release(g.Name, g.Fence, false, func(error) { s.renewNow() })
 	}
 	for _, t := range n.Returned {
 		if confirmed := t.Owner.(*ticket).confirmed; confirmed != nil {
@@ -134,6 +139,6 @@ func (s *Session) applyActions(n *session.Actions) {
 		}
 	}
 	if n.RenewNow {
-		s.soon()
+		s.renewNow()
 	}
 }

@@ -30,27 +30,27 @@ func (f *failover) latency() time.Duration { return f.snapshot().Latency() }
 
 // situation returns the input of a decision for a request. renewal is nil unless the request is a
 // renewal.
-func (w *wire) situation(renewal *pendingRenewal) session.Situation {
-	servers := len(w.nc.Servers()) // blocks during a reconnect attempt, so read the lease afterward
-	return session.Situation{Servers: servers, Crowd: w.inFailingCrowd(), Renewal: renewal.state()}
+func (cn *conn) situation(renewal *pendingRenewal) session.FailoverInput {
+	servers := len(cn.nc.Servers()) // blocks during a reconnect attempt, so read the lease afterward
+	return session.FailoverInput{Servers: servers, Crowd: cn.inFailingCrowd(), Renewal: renewal.state()}
 }
 
 // recordResponse records a response from a coordd node to an attempt sent at the given time.
-func (w *wire) recordResponse(sent instant) {
-	w.responded.Store(true)
-	w.leaderless.Store(false)
-	w.recordServerResponse()
-	now := w.clock.Now().Mono
-	w.failover.mu.Lock()
-	defer w.failover.mu.Unlock()
-	w.failover.rules.Responded(sent.Mono, now)
+func (cn *conn) recordResponse(sent instant) {
+	cn.responded.Store(true)
+	cn.leaderless.Store(false)
+	cn.recordServerResponse()
+	now := cn.clock.Now().Mono
+	cn.failover.mu.Lock()
+	defer cn.failover.mu.Unlock()
+	cn.failover.rules.Responded(sent.Mono, now)
 }
 
 // recordReconnects gives the current server a full failover timeout if the connection is new.
-func (w *wire) recordReconnects() {
-	n := w.nc.Stats().Reconnects
-	now := w.clock.Now().Mono
-	f := &w.failover
+func (cn *conn) recordReconnects() {
+	n := cn.nc.Stats().Reconnects
+	now := cn.clock.Now().Mono
+	f := &cn.failover
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if n > f.reconnects {
@@ -61,21 +61,22 @@ func (w *wire) recordReconnects() {
 
 // recordFailure records that an attempt sent at the given time found no leader or timed out, and
 // switches servers if the failures have lasted too long. wait is the timeout of the next attempt.
-func (w *wire) recordFailure(sent instant, wait time.Duration, renewal *pendingRenewal) {
+func (cn *conn) recordFailure(sent instant, wait time.Duration, renewal *pendingRenewal) {
 	// IsConnected blocks during a reconnect attempt. If that attempt succeeds, the failure belongs to
 	// the previous connection.
-	if !w.own || !w.nc.IsConnected() {
+	if !cn.owned || !cn.nc.IsConnected() {
 		return
 	}
-	w.recordReconnects()
-	s := w.situation(renewal)
-	now := w.clock.Now().Mono
-	f := &w.failover
+	cn.recordReconnects()
+	cn.affinity.pool.restore(cn.nc)
+	s := cn.situation(renewal)
+	now := cn.clock.Now().Mono
+	f := &cn.failover
 	f.mu.Lock()
 	f.rules.Failed(sent.Mono, s.Servers, jitter)
 	late, leave := f.rules.ShouldLeave(now, wait, s)
 	f.mu.Unlock()
-	if !leave || w.serverIsOnlySlow(calmTime) || w.starved(time.Second+late) {
+	if !leave || cn.serverIsOnlySlow(overloadCooldown) || cn.starved(time.Second+late) {
 		return
 	}
 	// A response may have arrived meanwhile, or another request may have switched servers.
@@ -86,23 +87,23 @@ func (w *wire) recordFailure(sent instant, wait time.Duration, renewal *pendingR
 	}
 	f.mu.Unlock()
 	if leave {
-		w.switchServer("no leader reachable through this NATS server; trying another server")
+		cn.switchServer("no leader reachable through this NATS server; trying another server")
 	}
 }
 
 // leaveHungServer switches servers after a failed health check.
-func (w *wire) leaveHungServer() {
-	now := w.clock.Now().Mono
-	w.failover.mu.Lock()
-	w.failover.rules.Leave(now)
-	w.failover.mu.Unlock()
-	w.switchServer("NATS server is not responding; trying another server")
+func (cn *conn) leaveHungServer() {
+	now := cn.clock.Now().Mono
+	cn.failover.mu.Lock()
+	cn.failover.rules.Leave(now)
+	cn.failover.mu.Unlock()
+	cn.switchServer("NATS server is not responding; trying another server")
 }
 
-func (w *wire) switchServer(message string) {
-	w.log.Info(message, "server", w.nc.ConnectedUrlRedacted())
-	if err := w.nc.ForceReconnect(); err != nil {
-		w.log.Debug("failed to reconnect", "error", err)
+func (cn *conn) switchServer(message string) {
+	cn.log.Info(message, "server", cn.nc.ConnectedUrlRedacted())
+	if err := cn.nc.ForceReconnect(); err != nil {
+		cn.log.Debug("failed to reconnect", "error", err)
 	}
 }
 
@@ -114,32 +115,32 @@ const schedulerPasses = 10
 // itself. The scheduler runs a goroutine whose timer has fired before those with network input, so
 // a starved process times out on responses that it has already received. Reconnecting would discard
 // them and cost more CPU. Yielding measures the run queue, and lets the connection's reader run.
-func (w *wire) starved(waited time.Duration) bool {
-	began := w.clock.Now().Mono
+func (cn *conn) starved(waited time.Duration) bool {
+	began := cn.clock.Now().Mono
 	runtime.Gosched()
-	return (w.clock.Now().Mono-began)*schedulerPasses > waited
+	return (cn.clock.Now().Mono-began)*schedulerPasses > waited
 }
 
-// recordServerResponse tells a crowd that the current server reaches a leader.
-func (w *wire) recordServerResponse() {
-	if at := w.serverResponded.Load(); at != nil && w.gate.crowded() {
+// recordServerResponse records in a crowded gate that the current server reaches a leader.
+func (cn *conn) recordServerResponse() {
+	if at := cn.serverResponded.Load(); at != nil && cn.gate.crowded() {
 		at.Store(time.Now().UnixNano())
 	}
 }
 
 // recordServer selects the gate's entry for the current server.
-func (w *wire) recordServer() {
-	at, _ := w.gate.respondedAt.LoadOrStore(w.nc.ConnectedUrlRedacted(), new(atomic.Int64))
-	w.serverResponded.Store(at.(*atomic.Int64))
+func (cn *conn) recordServer() {
+	at, _ := cn.gate.respondedAt.LoadOrStore(cn.nc.ConnectedUrlRedacted(), new(atomic.Int64))
+	cn.serverResponded.Store(at.(*atomic.Int64))
 }
 
 // serverIsOnlySlow reports whether a crowd of clients is retrying although the current server has
 // delivered a response to one of them within d. The cluster is then overloaded, and a health check
 // or a switch would add to its load.
-func (w *wire) serverIsOnlySlow(d time.Duration) bool {
-	at := w.serverResponded.Load()
-	return at != nil && w.inFailingCrowd() && within(at, d)
+func (cn *conn) serverIsOnlySlow(d time.Duration) bool {
+	at := cn.serverResponded.Load()
+	return at != nil && cn.inFailingCrowd() && within(at, d)
 }
 
 // inFailingCrowd reports whether many clients of this process are retrying.
-func (w *wire) inFailingCrowd() bool { return w.gate.failingClients() > fewClients }
+func (cn *conn) inFailingCrowd() bool { return cn.gate.failingClients() > fewClients }

@@ -45,12 +45,12 @@ func TestFailoverLeavesServerWithoutLeader(t *testing.T) {
 					check(t, nc.Flush())
 				}
 				c := connectEither(t, beside, r.front)
-				if got := c.wire.nc.ConnectedUrl(); got != inProcessURL {
+				if got := c.conn.nc.ConnectedUrl(); got != inProcessURL {
 					t.Fatalf("connected to %s first", got)
 				}
 				l, err := c.Lock(t.Context(), "x")
 				check(t, err)
-				if got := c.wire.nc.ConnectedUrl(); got != otherURL {
+				if got := c.conn.nc.ConnectedUrl(); got != otherURL {
 					t.Errorf("connected to %s", got)
 				}
 				if err := l.Verify(t.Context()); err != nil {
@@ -84,7 +84,7 @@ func TestFailoverKeepsResponsiveServer(t *testing.T) {
 		if err := <-got; err != nil {
 			t.Error(err)
 		}
-		if c.wire.nc.Stats().Reconnects > 0 {
+		if c.conn.nc.Stats().Reconnects > 0 {
 			t.Error("the client left a responsive server")
 		}
 	})
@@ -106,7 +106,7 @@ func TestFailoverBackoffEndsBeforeLease(t *testing.T) {
 		check(t, err)
 		// The election ends when the client returns to the first server, which stays isolated.
 		r.Script(func(Message) Fate {
-			return Fate{NoResponders: c.wire.nc.Stats().Reconnects < 2 || c.wire.nc.ConnectedUrl() == inProcessURL}
+			return Fate{NoResponders: c.conn.nc.Stats().Reconnects < 2 || c.conn.nc.ConnectedUrl() == inProcessURL}
 		})
 		time.Sleep(4 * time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
@@ -132,10 +132,10 @@ func TestFailoverIgnoresStatusWhileRenewalIsOverdue(t *testing.T) {
 		c := connectEither(t, r.front, isolated)
 		l, err := c.Lock(t.Context(), "x")
 		check(t, err)
-		reconnected := c.wire.reconnected()
-		check(t, c.wire.nc.ForceReconnect())
+		reconnected := c.conn.reconnected()
+		check(t, c.conn.nc.ForceReconnect())
 		<-reconnected
-		for l.Valid() == nil && c.wire.nc.ConnectedUrl() == otherURL {
+		for l.Valid() == nil && c.conn.nc.ConnectedUrl() == otherURL {
 			_, err := c.Operator().Node(t.Context(), "n1")
 			check(t, err)
 			time.Sleep(100 * time.Millisecond)
@@ -156,7 +156,7 @@ func TestRenewalDeadlineSkipsExpiredSessions(t *testing.T) {
 		check(t, err)
 		long, err := c.NewSession(t.Context(), WithTTL(time.Minute))
 		check(t, err)
-		batch := c.wire.renewalRequest("batch", short, long).renewal
+		batch := c.conn.renewalRequest("batch", short, long).renewal
 		r.Script(renewalsWhile(func() bool { return true }, Fate{DropRequest: true}))
 		<-short.Done()
 		if got, want := batch.state().Left, long.Remaining(); got != want {

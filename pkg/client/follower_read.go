@@ -16,7 +16,7 @@ import (
 
 // Approximately how long follower reads are redirected to the leader after a node fails to respond,
 // and after NATS denies a read. The second period is longer because the server logs every denial.
-const detourAfterTimeout, detourAfterDenial = time.Second, time.Minute
+const fallbackAfterTimeout, fallbackAfterDenial = time.Second, time.Minute
 
 // WithFollowerReads lets the node that the client is connected to serve [Client.LockInfo],
 // [Client.ListLocks], [Lock.Verify] and sequence lookups. With an external NATS server, any node
@@ -28,7 +28,7 @@ func WithFollowerReads() Option { return func(c *config) { c.followerReads = tru
 // Index returns the highest log index that the client has seen in responses and session events. The
 // state at that index reflects everything that the client's successful calls have written or read.
 // Pass it to [Client.AtLeast] on this or another client. Index sends no request.
-func (c *Client) Index() uint64 { return c.wire.index.Load() }
+func (c *Client) Index() uint64 { return c.conn.index.Load() }
 
 // Reader performs reads that reflect at least a given log index. Create one with [Client.AtLeast].
 type Reader struct {
@@ -45,7 +45,8 @@ type Reader struct {
 // they fail with [ErrBadRequest].
 func (c *Client) AtLeast(index uint64) *Reader {
 	r := &Reader{c, c.cfg}
-	r.cfg.followerReads, r.cfg.minIndex = true, index
+	r.cfg.followerReads = true
+	r.cfg.minIndex = index
 	return r
 }
 
@@ -65,7 +66,8 @@ func (r *Reader) Sequence(ctx context.Context, name string) (*coorddv1.Sequence,
 		return nil, err
 	}
 	var rep coorddv1.SequenceReply
-	if _, err := r.c.request(ctx, r.cfg, verb.IDGet, name, &coorddv1.SequenceRequest{Cluster: r.c.clusterID(), MinIndex: r.cfg.minIndex}, &rep); err != nil {
+	req := &coorddv1.SequenceRequest{Cluster: r.c.clusterID(), MinIndex: r.cfg.minIndex}
+	if _, err := r.c.request(ctx, r.cfg, verb.IDGet, name, req, &rep); err != nil {
 		return nil, fmt.Errorf("sequence %q: %w", name, err)
 	}
 	return rep.GetSequence(), nil
@@ -84,19 +86,25 @@ func (c *config) atAnyNode(v *verb.Spec) *verb.Spec {
 
 // readAnywhere sends the any-node verb v once, then falls back to the leader. It returns the start
 // time of the call.
-func (c *Client) readAnywhere(ctx context.Context, cfg *config, v *verb.Spec, name string, req, rep proto.Message) (instant, error) {
-	w, began := c.wire, c.clock.Now()
-	if until := w.detour.Load(); ctx.Err() == nil && (until == 0 || int64(began.Mono) >= until) {
-		timeout := min(firstAttemptTimeout+2*w.failover.latency(), cfg.timeout/2)
-		detour, err := w.sendOnce(ctx, cfg.subject(v, name), timeout, req, rep)
-		if detour == 0 {
+func (c *Client) readAnywhere(
+	ctx context.Context, cfg *config, v *verb.Spec, name string, req, rep proto.Message,
+) (instant, error) {
+	cn, began := c.conn, c.clock.Now()
+	if until := cn.leaderReadsUntil.Load(); ctx.Err() == nil && (until == 0 || int64(began.Mono) >= until) {
+		timeout := min(firstAttemptTimeout+2*cn.failover.latency(), cfg.timeout/2)
+		fallback, err := cn.sendOnce(ctx, cfg.subject(v, name), timeout, req, rep)
+		if fallback == 0 {
 			return began, err
 		}
-		w.log.Debug("temporarily sending reads to the leader", "why", err)
-		w.detour.Store(int64(c.clock.Now().Mono + jitter(detour)))
+		cn.log.Debug("temporarily sending reads to the leader", "why", err)
+		cn.leaderReadsUntil.Store(int64(c.clock.Now().Mono + jitter(fallback)))
 	}
 	req, atLeast := withoutMinIndex(req)
-	q := requestOptions{subject: cfg.subject(v.Base, name), limit: max(cfg.timeout-(c.clock.Now().Mono-began.Mono), cfg.timeout/2), noLeaderAffinity: true}
+	q := requestOptions{
+		subject:          cfg.subject(v.Base, name),
+		limit:            max(cfg.timeout-(c.clock.Now().Mono-began.Mono), cfg.timeout/2),
+		noLeaderAffinity: true,
+	}
 	if _, err := c.roundTrip(ctx, q, req, rep); err != nil {
 		return began, err
 	}
@@ -118,21 +126,23 @@ func withoutMinIndex(req proto.Message) (proto.Message, uint64) {
 	return plain.Interface(), m.GetMinIndex()
 }
 
-// sendOnce sends a single attempt. If the result is not final, detour is how long to send reads to
-// the leader instead.
+// sendOnce sends a single attempt. If the result is not final, fallback is how long to send reads
+// to the leader instead.
 //
 // A response does not reset the failover timer. A server with broken routes still serves reads, and
 // the client must leave it before its sessions expire.
-func (w *wire) sendOnce(ctx context.Context, subject string, timeout time.Duration, req, rep proto.Message) (detour time.Duration, err error) {
-	a := w.newPending(request{subject: subject})
+func (cn *conn) sendOnce(
+	ctx context.Context, subject string, timeout time.Duration, req, rep proto.Message,
+) (fallback time.Duration, err error) {
+	a := cn.newPending(request{subject: subject})
 	defer a.end()
 	body, err := proto.MarshalOptions{}.MarshalAppend(a.buf[:0], req)
 	if err != nil {
 		return 0, fmt.Errorf("failed to encode request on %s: %w", subject, err)
 	}
-	again, before := w.reconnected(), w.nc.LastError()
-	if err := w.publish(&a.x, body); err != nil {
-		return detourAfterTimeout, err
+	reconnected, before := cn.reconnected(), cn.nc.LastError()
+	if err := cn.publish(&a.x, body); err != nil {
+		return fallbackAfterTimeout, err
 	}
 	a.timer.Reset(timeout)
 	select {
@@ -140,54 +150,56 @@ func (w *wire) sendOnce(ctx context.Context, subject string, timeout time.Durati
 		// Stop using an unresponsive node even if the caller's deadline always expires before
 		// timeout.
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			w.detour.Store(int64(w.clock.Now().Mono + jitter(detourAfterTimeout)))
+			cn.leaderReadsUntil.Store(int64(cn.clock.Now().Mono + jitter(fallbackAfterTimeout)))
 		}
-		return 0, ended(ctx)
-	case <-again:
-		return detourAfterTimeout, ErrNoLeader
+		return 0, contextError(ctx)
+	case <-reconnected:
+		return fallbackAfterTimeout, ErrNoLeader
 	case <-a.timer.C():
-		if e := w.denied(subject, before); e != nil {
-			return detourAfterDenial, e
+		if e := cn.denied(subject, before); e != nil {
+			return fallbackAfterDenial, e
 		}
-		w.suspect(nil)
-		return detourAfterTimeout, ErrTimeout
+		cn.checkHealth(nil)
+		return fallbackAfterTimeout, ErrTimeout
 	case got := <-a.x.responses:
-		a.owed = true
-		return w.handleSingleResponse(got, subject, rep)
+		a.unhandled = true
+		return cn.handleSingleResponse(got, subject, rep)
 	}
 }
 
-func (w *wire) handleSingleResponse(got response, subject string, rep proto.Message) (detour time.Duration, err error) {
+func (cn *conn) handleSingleResponse(
+	got response, subject string, rep proto.Message,
+) (fallback time.Duration, err error) {
 	switch {
 	case got.denied != nil:
-		return detourAfterDenial, got.denied
+		return fallbackAfterDenial, got.denied
 	case noResponders(got.msg):
-		return detourAfterTimeout, ErrNoLeader
+		return fallbackAfterTimeout, ErrNoLeader
 	}
 	if e := replyError(got.msg); e.GetRetryable() {
-		return detourAfterTimeout, errorOf(e, "")
+		return fallbackAfterTimeout, errorOf(e, "")
 	} else if e != nil {
 		return 0, rejectionOf(e, "")
 	}
 	if err := unmarshal(got.msg.Data, rep); err != nil {
 		return 0, fmt.Errorf("failed to decode response on %s: %w", subject, err)
 	}
-	w.recordResponseIndex(got.msg.Data)
+	cn.recordResponseIndex(got.msg.Data)
 	return 0, nil
 }
 
 // recordResponseIndex records the log index of a response. The index is the first field of every
 // response that has one, except for batches.
-func (w *wire) recordResponseIndex(data []byte) {
+func (cn *conn) recordResponseIndex(data []byte) {
 	if len(data) > 0 && uint64(data[0]) == protowire.EncodeTag(1, protowire.VarintType) {
 		index, _ := protowire.ConsumeVarint(data[1:])
-		w.recordIndex(index)
+		cn.recordIndex(index)
 	}
 }
 
-func (w *wire) recordIndex(index uint64) {
+func (cn *conn) recordIndex(index uint64) {
 	for {
-		if known := w.index.Load(); index <= known || w.index.CompareAndSwap(known, index) {
+		if known := cn.index.Load(); index <= known || cn.index.CompareAndSwap(known, index) {
 			return
 		}
 	}

@@ -60,10 +60,10 @@ func TestFollowerReadsNeedNoNewPermission(t *testing.T) {
 		s := startNATS(t, &server.Options{Users: []*server.User{{Username: "u", Password: "p",
 			Permissions: &server.Permissions{Publish: &server.SubjectPermission{Allow: []string{"coord.v1.default.lock.>", "_INBOX.>"}}}}}})
 		c := connectTo(t, s, WithFollowerReads(), WithNATSOptions(nats.UserInfo("u", "p")))
-		_, err := c.wire.nc.Subscribe("coord.v1.>", func(m *nats.Msg) { _ = m.Respond([]byte(`{"index":"7"}`)) })
+		_, err := c.conn.nc.Subscribe("coord.v1.>", func(m *nats.Msg) { _ = m.Respond([]byte(`{"index":"7"}`)) })
 		check(t, err)
-		if info, err := c.LockInfo(t.Context(), "x"); err != nil || info.Index != 7 || c.wire.detour.Load() == 0 {
-			t.Errorf("%+v, %v, to the leader until %d", info, err, c.wire.detour.Load())
+		if info, err := c.LockInfo(t.Context(), "x"); err != nil || info.Index != 7 || c.conn.leaderReadsUntil.Load() == 0 {
+			t.Errorf("%+v, %v, to the leader until %d", info, err, c.conn.leaderReadsUntil.Load())
 		}
 	})
 }
@@ -72,11 +72,11 @@ func TestFollowerReadsDoNotTriggerLeaderAffinity(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newRig(t).connect(t, WithFollowerReads())
 		for _, detour := range []int64{0, 1 << 62} {
-			c.wire.detour.Store(detour)
+			c.conn.leaderReadsUntil.Store(detour)
 			_, err := c.LockInfo(t.Context(), "x")
 			check(t, err)
 		}
-		if n := c.wire.follower.responses.Load(); n != 0 {
+		if n := c.conn.affinity.responses.Load(); n != 0 {
 			t.Errorf("%d responses counted toward following the leader, want 0", n)
 		}
 	})

@@ -23,11 +23,11 @@ func (s *Session) interval() time.Duration {
 // untilDue returns the time until the next renewal, after one that began at the given time. The
 // lease runs from when the request was sent, so a slow response shortens the interval.
 func (s *Session) untilDue(began time.Duration) time.Duration {
-	every, sent := s.interval(), s.lease.known.Load().Sent.Mono
+	interval, sent := s.interval(), s.lease.known.Load().Sent.Mono
 	if sent < began { // the renewal did not extend the lease
-		return every
+		return interval
 	}
-	return max(0, min(every, sent+session.RenewAfter(s.ttl, s.cfg.grace)-s.c.clock.Now().Mono))
+	return max(0, min(interval, sent+session.RenewAfter(s.ttl, s.cfg.grace)-s.c.clock.Now().Mono))
 }
 
 // waiting reports whether the session waits for a lock.
@@ -42,8 +42,14 @@ func (s *Session) waiting() bool {
 func (s *Session) keepalive() ([]byte, fenceset.Digest, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	body, err := proto.Marshal(&coorddv1.SessionKeepaliveRequest{Session: s.id, Secret: s.secret, Generation: s.core.Generation,
-		Ack: s.core.Seqs.Floor(), EventsSeen: s.core.EventsSeen, Cluster: s.c.clusterID()})
+	body, err := proto.Marshal(&coorddv1.SessionKeepaliveRequest{
+		Session:    s.id,
+		Secret:     s.secret,
+		Generation: s.core.Generation,
+		Ack:        s.core.Seqs.Floor(),
+		EventsSeen: s.core.EventsSeen,
+		Cluster:    s.c.clusterID(),
+	})
 	return body, s.core.KnownHolds(), err
 }
 
@@ -52,7 +58,7 @@ func (s *Session) renew() {
 	if s.Err() != nil {
 		return
 	}
-	req := s.c.wire.renewalRequest(s.cfg.subject(verb.SessionKeepalive, ""), s)
+	req := s.c.conn.renewalRequest(s.cfg.subject(verb.SessionKeepalive, ""), s)
 	defer req.renewal.end()
 	// Never renew a session that has expired locally.
 	req.begin = func() bool { return s.Err() == nil }
@@ -61,18 +67,18 @@ func (s *Session) renew() {
 		req.renewal.holds = fenceset.Format([]fenceset.Digest{known})
 		return body, err
 	}
-	out, err := s.c.wire.do(s.ctx, req)
+	out, err := s.c.conn.do(s.ctx, req)
 	switch {
 	case err == nil:
 		s.handleRenewal(out.sent, out.data)
 	case codeOf(err) != "":
-		s.notRenewed(err)
+		s.handleRenewalRejection(err)
 	default: // the session ended or the connection was closed
 	}
 }
 
-// notRenewed handles a non-retryable rejection of a renewal.
-func (s *Session) notRenewed(err error) {
+// handleRenewalRejection handles a non-retryable rejection of a renewal.
+func (s *Session) handleRenewalRejection(err error) {
 	if sessionGone(err) {
 		s.end(fmt.Errorf("%w: %w", ErrSessionExpired, err), true)
 		return
@@ -92,11 +98,11 @@ func (s *Session) handleRenewal(sent instant, data []byte) {
 		return
 	}
 	s.truncated.Store(rep.GetIncomplete() && !rep.GetUnchanged())
-	s.renewed(sent, &rep)
+	s.applyRenewal(sent, &rep)
 }
 
-// renewed applies the response to a keepalive sent at the given time.
-func (s *Session) renewed(sent instant, rep *coorddv1.SessionReply) {
+// applyRenewal applies the response to a keepalive sent at the given time.
+func (s *Session) applyRenewal(sent instant, rep *coorddv1.SessionReply) {
 	// A response with a different generation applies to the session's new owner, and must not
 	// extend this lease.
 	if rep.GetGeneration() == s.core.Generation && !s.lease.renew(sent, rep.GetNow(), rep.GetDeadline()) {
@@ -108,7 +114,7 @@ func (s *Session) renewed(sent instant, rep *coorddv1.SessionReply) {
 		s.expiry.Reset(s.lease.remaining())
 	}
 	n := s.core.Reconcile(rep, sent, s.c.clock.Now())
-	followLocked(&n)
+	syncStateLocked(&n)
 	s.mu.Unlock()
 	s.applyActions(&n)
 }
@@ -116,7 +122,8 @@ func (s *Session) renewed(sent instant, rep *coorddv1.SessionReply) {
 // verify checks each held lock with the service. Lock.Verify invalidates any lock that is no longer
 // held.
 func (s *Session) verify(holds []*session.Hold) {
-	s.cfg.log.Info("missed session events and the renewal response is truncated; verifying each lock", "session", s.id, "locks", len(holds))
+	s.cfg.log.Info("missed session events and the renewal response is truncated; verifying each lock",
+		"session", s.id, "locks", len(holds))
 	for _, h := range holds {
 		l := h.Owner.(*Lock)
 		for backoff := firstBackoff; ; backoff = min(2*backoff, longestBackoff) {

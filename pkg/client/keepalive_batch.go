@@ -36,13 +36,13 @@ type renewals struct {
 
 // renewal is the scheduling state of one session. It is guarded by renewals.mu.
 type renewal struct {
-	due, last time.Duration // monotonic times of the next renewal and of the start of the last one
-	early     time.Duration // how long before due the session may be renewed
-	place     int           // heap index plus 1; 0 if not in the heap
-	inFlight  bool          // a renewal is in flight
-	again     bool          // another renewal was requested while one was in flight
-	unbatched bool          // the session's locks and pending requests do not fit in a batch response
-	over      bool
+	due, last    time.Duration // monotonic times of the next renewal and of the start of the last one
+	early        time.Duration // how long before due the session may be renewed
+	heapPosition int           // heap index plus 1; 0 if not in the heap
+	inFlight     bool          // a renewal is in flight
+	requested    bool          // another renewal was requested while one was in flight
+	unbatched    bool          // the session's locks and pending requests do not fit in a batch response
+	removed      bool
 }
 
 func newRenewals(c *Client) *renewals {
@@ -53,20 +53,20 @@ func newRenewals(c *Client) *renewals {
 func (r *renewals) run() {
 	timer := r.c.clock.NewTimer(time.Hour)
 	defer timer.Stop()
-	woken := 0
+	signals := 0
 	for {
-		groups, next := r.pick()
+		groups, next := r.popDue()
 		for _, g := range groups {
 			r.begin(g)
 		}
 		timer.Reset(next)
-		clock.Work(r.c.clock, -woken)
-		woken = 0
+		clock.Work(r.c.clock, -signals)
+		signals = 0
 		select {
 		case <-r.c.ctx.Done():
 			return
 		case <-r.signal:
-			woken = 1
+			signals = 1
 		case <-timer.C():
 		}
 	}
@@ -81,9 +81,9 @@ func (r *renewals) begin(group []*Session) {
 	})
 }
 
-// pick removes the sessions that are due from the heap and groups them by message. It also returns
-// the time until the next renewal.
-func (r *renewals) pick() (groups [][]*Session, next time.Duration) {
+// popDue removes the sessions that are due from the heap and groups them by message. It also
+// returns the time until the next renewal.
+func (r *renewals) popDue() (groups [][]*Session, next time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.c.clock.Now().Mono
@@ -96,7 +96,8 @@ func (r *renewals) pick() (groups [][]*Session, next time.Duration) {
 	byNamespace := map[string][]*Session{}
 	for len(r.due) > 0 && r.due[0].renewal.due-r.due[0].renewal.early <= now {
 		s := heap.Pop(&r.due).(*Session)
-		s.renewal.inFlight, s.renewal.last = true, now
+		s.renewal.inFlight = true
+		s.renewal.last = now
 		if s.renewal.unbatched {
 			groups = append(groups, []*Session{s})
 			continue
@@ -105,13 +106,14 @@ func (r *renewals) pick() (groups [][]*Session, next time.Duration) {
 		byNamespace[ns] = append(byNamespace[ns], s)
 	}
 	for ns, all := range byNamespace {
-		most := renewalsPerBatch
+		batchSize := renewalsPerBatch
 		if r.batchDenied[ns] {
-			most = 1
+			batchSize = 1
 		}
 		for len(all) > 0 {
-			n := min(most, len(all))
-			groups, all = append(groups, all[:n:n]), all[n:]
+			n := min(batchSize, len(all))
+			groups = append(groups, all[:n:n])
+			all = all[n:]
 		}
 	}
 	if len(r.due) == 0 {
@@ -127,9 +129,9 @@ func (r *renewals) add(s *Session) { r.complete(s, s.untilDue(0)) }
 func (r *renewals) remove(s *Session) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s.renewal.over = true
-	if s.renewal.place > 0 {
-		heap.Remove(&r.due, s.renewal.place-1)
+	s.renewal.removed = true
+	if s.renewal.heapPosition > 0 {
+		heap.Remove(&r.due, s.renewal.heapPosition-1)
 	}
 }
 
@@ -139,29 +141,31 @@ func (r *renewals) complete(s *Session, after time.Duration) {
 	defer r.mu.Unlock()
 	x := &s.renewal
 	x.inFlight = false
-	if x.over || x.place > 0 {
+	if x.removed || x.heapPosition > 0 {
 		return
 	}
-	x.due, x.early = r.c.clock.Now().Mono+after, after/earlyRenewal
-	if x.again {
-		x.due, x.again = r.c.clock.Now().Mono, false
+	x.due = r.c.clock.Now().Mono + after
+	x.early = after / earlyRenewal
+	if x.requested {
+		x.due = r.c.clock.Now().Mono
+		x.requested = false
 	}
 	heap.Push(&r.due, s)
-	r.first(s)
+	r.signalIfFirst(s)
 }
 
 // advance moves a session's renewal up to due, unless it is already scheduled earlier.
 func (r *renewals) advance(s *Session, due time.Duration) {
-	if x := &s.renewal; x.place > 0 && due < x.due {
+	if x := &s.renewal; x.heapPosition > 0 && due < x.due {
 		x.due = due
-		heap.Fix(&r.due, x.place-1)
-		r.first(s)
+		heap.Fix(&r.due, x.heapPosition-1)
+		r.signalIfFirst(s)
 	}
 }
 
-// first wakes run if s is now the first session due.
-func (r *renewals) first(s *Session) {
-	if s.renewal.place == 1 {
+// signalIfFirst signals run if s is now the first session due.
+func (r *renewals) signalIfFirst(s *Session) {
+	if s.renewal.heapPosition == 1 {
 		select {
 		case r.signal <- struct{}{}:
 			clock.Work(r.c.clock, 1)
@@ -170,23 +174,22 @@ func (r *renewals) first(s *Session) {
 	}
 }
 
-// soon requests an immediate renewal.
-func (s *Session) soon() {
+func (s *Session) renewNow() {
 	r := s.c.renewals
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if s.renewal.place == 0 {
-		s.renewal.again = true
+	if s.renewal.heapPosition == 0 {
+		s.renewal.requested = true
 	}
 	r.advance(s, r.c.clock.Now().Mono)
 }
 
-// sooner reschedules the next renewal in case the renewal interval has shrunk.
-func (s *Session) sooner() {
-	r, every := s.c.renewals, s.interval()
+// rescheduleRenewal moves the next renewal up if the renewal interval has shrunk.
+func (s *Session) rescheduleRenewal() {
+	r, interval := s.c.renewals, s.interval()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.advance(s, s.renewal.last+every)
+	r.advance(s, s.renewal.last+interval)
 }
 
 // renew renews the sessions of a group.
@@ -197,8 +200,8 @@ func (r *renewals) renew(group []*Session) {
 		r.complete(group[0], group[0].untilDue(began))
 		return
 	}
-	if refused := r.renewBatch(group); refused != nil {
-		for _, s := range refused {
+	if rejected := r.renewBatch(group); rejected != nil {
+		for _, s := range rejected {
 			r.begin([]*Session{s})
 		}
 		return
@@ -219,14 +222,15 @@ func (r *renewals) renew(group []*Session) {
 func (r *renewals) renewSeparately(s *Session) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s.renewal.unbatched, s.renewal.again = true, true
+	s.renewal.unbatched = true
+	s.renewal.requested = true
 }
 
 // renewBatch renews several sessions in one message. If the batch is rejected, it returns the
 // sessions, which must then be renewed individually.
-func (r *renewals) renewBatch(group []*Session) (refused []*Session) {
-	var tries [][]*Session // sessions in each attempt; locally expired sessions are left out
-	batch := r.c.wire.renewalRequest(group[0].cfg.subject(verb.Batch, ""), group...)
+func (r *renewals) renewBatch(group []*Session) (rejected []*Session) {
+	var attempts [][]*Session // sessions in each attempt; locally expired sessions are left out
+	batch := r.c.conn.renewalRequest(group[0].cfg.subject(verb.Batch, ""), group...)
 	defer batch.renewal.end()
 	batch.body = func() ([]byte, error) {
 		req := &coorddv1.BatchRequest{Cluster: r.c.clusterID()}
@@ -244,21 +248,22 @@ func (r *renewals) renewBatch(group []*Session) (refused []*Session) {
 			digests = append(digests, known)
 			req.Commands = append(req.Commands, &coorddv1.BatchCommand{Verb: verb.SessionKeepalive.Name, Raw: raw})
 		}
-		if tries = append(tries, alive); len(alive) == 0 {
-			return nil, errUnwanted
+		attempts = append(attempts, alive)
+		if len(alive) == 0 {
+			return nil, errAbandoned
 		}
 		batch.renewal.holds = fenceset.Format(digests)
 		return proto.Marshal(req)
 	}
-	out, err := r.c.wire.do(r.c.ctx, batch)
+	out, err := r.c.conn.do(r.c.ctx, batch)
 	if err == nil {
-		asked := tries[out.attempt]
+		included := attempts[out.attempt]
 		var rep coorddv1.BatchReply
-		if bad := unmarshal(out.data, &rep); bad != nil || len(rep.GetResults()) != len(asked) {
+		if decodeErr := unmarshal(out.data, &rep); decodeErr != nil || len(rep.GetResults()) != len(included) {
 			return group
 		}
-		r.c.wire.recordIndex(rep.GetIndex())
-		for i, s := range asked {
+		r.c.conn.recordIndex(rep.GetIndex())
+		for i, s := range included {
 			s.handleBatchResult(out.sent, rep.GetResults()[i])
 		}
 		return nil
@@ -284,7 +289,7 @@ func (s *Session) handleBatchResult(sent instant, r *coorddv1.BatchResult) {
 	}
 	s.busy.Store(e.GetRetryable())
 	if !e.GetRetryable() {
-		s.notRenewed(rejectionOf(e, ""))
+		s.handleRenewalRejection(rejectionOf(e, ""))
 	}
 }
 
@@ -295,14 +300,15 @@ func (h dueHeap) Len() int           { return len(h) }
 func (h dueHeap) Less(i, j int) bool { return h[i].renewal.due < h[j].renewal.due }
 func (h dueHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].renewal.place, h[j].renewal.place = i+1, j+1
+	h[i].renewal.heapPosition = i + 1
+	h[j].renewal.heapPosition = j + 1
 }
 
 // Push implements heap.Interface.
 func (h *dueHeap) Push(x any) {
 	s := x.(*Session)
 	*h = append(*h, s)
-	s.renewal.place = len(*h)
+	s.renewal.heapPosition = len(*h)
 }
 
 // Pop implements heap.Interface.
@@ -310,6 +316,7 @@ func (h *dueHeap) Pop() any {
 	old := *h
 	s := old[len(old)-1]
 	old[len(old)-1] = nil
-	*h, s.renewal.place = old[:len(old)-1], 0
+	*h = old[:len(old)-1]
+	s.renewal.heapPosition = 0
 	return s
 }

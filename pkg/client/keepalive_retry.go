@@ -13,7 +13,7 @@ import (
 
 // pendingRenewal applies the rules of session.Renewal to one renewal request.
 type pendingRenewal struct {
-	w        *wire
+	conn     *conn
 	sessions []*Session
 	began    time.Duration // on the client's clock
 	waiting  bool          // a session waits for a lock
@@ -22,8 +22,8 @@ type pendingRenewal struct {
 }
 
 // renewalRequest returns a request that renews the sessions. Call end on its renewal afterward.
-func (w *wire) renewalRequest(subject string, sessions ...*Session) *request {
-	p := &pendingRenewal{w: w, sessions: sessions, began: w.clock.Now().Mono}
+func (cn *conn) renewalRequest(subject string, sessions ...*Session) *request {
+	p := &pendingRenewal{conn: cn, sessions: sessions, began: cn.clock.Now().Mono}
 	ttl := sessions[0].ttl
 	for _, s := range sessions {
 		ttl = min(ttl, s.ttl)
@@ -35,15 +35,15 @@ func (w *wire) renewalRequest(subject string, sessions ...*Session) *request {
 func (p *pendingRenewal) failed(error, bool) {
 	if !p.overdue {
 		p.overdue = true
-		p.w.overdue.Add(1)
-		p.w.gate.addOverdue(1)
+		p.conn.overdue.Add(1)
+		p.conn.gate.addOverdue(1)
 	}
 }
 
 func (p *pendingRenewal) end() {
 	if p.overdue {
-		p.w.overdue.Add(-1)
-		p.w.gate.addOverdue(-1)
+		p.conn.overdue.Add(-1)
+		p.conn.gate.addOverdue(-1)
 	}
 }
 
@@ -62,7 +62,7 @@ func (p *pendingRenewal) state() session.Renewal {
 		return session.Renewal{}
 	}
 	r := shortestLease(slices.Values(p.sessions))
-	r.Elapsed = p.w.clock.Now().Mono - p.began
+	r.Elapsed = p.conn.clock.Now().Mono - p.began
 	r.Waiting = p.waiting
 	return r
 }

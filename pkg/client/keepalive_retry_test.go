@@ -57,7 +57,7 @@ func TestRenewalAddsLittleLoadDuringOutage(t *testing.T) {
 				if left := l.Remaining(); left < 10*time.Second {
 					t.Errorf("the session was not renewed: %v left", left)
 				}
-				if n, moves := len(r.Seen("session.keepalive")), c.wire.nc.Stats().Reconnects; n > tc.attempts || moves > 0 {
+				if n, moves := len(r.Seen("session.keepalive")), c.conn.nc.Stats().Reconnects; n > tc.attempts || moves > 0 {
 					t.Errorf("got %d attempts and %d reconnects, want at most %d and none", n, moves, tc.attempts)
 				}
 			})
@@ -74,7 +74,7 @@ func TestRenewalLeavesIsolatedServerBeforeLeaseEnds(t *testing.T) {
 					c := connectEither(t, r.front, r.front)
 					s, err := c.NewSession(t.Context(), WithTTL(ttl))
 					check(t, err)
-					r.Script(renewalsWhile(func() bool { return c.wire.nc.ConnectedUrl() == inProcessURL }, fate))
+					r.Script(renewalsWhile(func() bool { return c.conn.nc.ConnectedUrl() == inProcessURL }, fate))
 					time.Sleep(ttl)
 					check(t, s.Err())
 				})
@@ -162,7 +162,7 @@ func TestConnectGateSpacesDialsAfterOverload(t *testing.T) {
 		for _, step := range []struct {
 			after time.Duration
 			want  bool
-		}{{0, false}, {calmTime, true}, {0, false}, {cautiousSpacing, true}, {cautionTime, true}, {0, true}} {
+		}{{0, false}, {overloadCooldown, true}, {0, false}, {slowStartSpacing, true}, {slowStartPeriod, true}, {0, true}} {
 			if time.Sleep(step.after); g.tryEnter() != step.want {
 				t.Fatalf("after another %v: admitted is %v", step.after, !step.want)
 			}
@@ -224,9 +224,9 @@ func TestReconnectOutlastsSlowHandshakes(t *testing.T) {
 		c, err := Connect(t.Context(), inProcessURL, WithNATSOptions(nats.SetCustomDialer(server)))
 		check(t, err)
 		defer c.Close()
-		reconnected := c.wire.reconnected()
+		reconnected := c.conn.reconnected()
 		server.delay.Store(int64(3 * dialTimeout / 2))
-		check(t, c.wire.nc.ForceReconnect())
+		check(t, c.conn.nc.ForceReconnect())
 		select {
 		case <-reconnected:
 		case <-time.After(5 * dialTimeout):

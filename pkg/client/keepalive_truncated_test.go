@@ -103,7 +103,7 @@ func TestSessionWithLongListsIsRenewedSeparately(t *testing.T) {
 			x.renewal.due, x.renewal.early = -1, 0
 		}
 		r.mu.Unlock()
-		groups, _ := r.pick()
+		groups, _ := r.popDue()
 		if len(groups) != 2 || len(groups[0]) != 1 || len(groups[1]) != 1 {
 			t.Errorf("renewed in groups %v", groups)
 		}

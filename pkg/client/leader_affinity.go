@@ -33,13 +33,13 @@ const (
 	firstLeaderCheck, longestLeaderCheck = 10 * time.Second, 10 * time.Minute
 )
 
-// follower keeps a busy client connected to the leader's NATS server. Through any other server,
-// each request and response takes an extra hop, which was measured at a fifth of the cluster's CPU
-// time.
-type follower struct {
+// leaderAffinity keeps a busy client connected to the leader's NATS server. Through any other
+// server, each request and response takes an extra hop, which was measured at a fifth of the
+// cluster's CPU time.
+type leaderAffinity struct {
 	next      atomic.Pointer[string] // scheme and host of the next server; nil selects by rotation
 	responses atomic.Int64
-	marked    atomic.Int64 // client time at which responses was last a multiple of busyResponses
+	sampledAt atomic.Int64 // client time at which responses was last a multiple of busyResponses
 	running   atomic.Bool
 	moving    atomic.Bool // reconnecting to the leader's server
 	// remote is true if none of the configured servers is local. An advertised local address then
@@ -53,164 +53,169 @@ type follower struct {
 	located atomic.Pointer[chan string]
 
 	reconnect reconnector
+	pool      serverPool
 	client    atomic.Pointer[Client] // nil until Connect returns
 }
 
-func newFollower(servers []string) *follower {
-	return &follower{remote: !slices.ContainsFunc(servers, func(s string) bool {
+func newLeaderAffinity(servers []string) *leaderAffinity {
+	return &leaderAffinity{remote: !slices.ContainsFunc(servers, func(s string) bool {
 		u, err := url.Parse(s)
-		return err != nil || isThisMachine(u.Hostname())
+		return err != nil || isLocalHost(u.Hostname())
 	})}
 }
 
-// choose selects the server for a reconnect attempt. nats.go calls it before each attempt.
-func (f *follower) choose(servers []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
-	c := f.client.Load()
+// selectServer selects the server for a reconnect attempt. nats.go calls it before each attempt.
+func (a *leaderAffinity) selectServer(servers []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
+	c := a.client.Load()
 	if c != nil {
 		c.awaitReconnect()
 	}
-	meant := slices.DeleteFunc(slices.Clone(servers), func(s nats.Server) bool { return f.remote && isThisMachine(s.URL.Hostname()) })
-	if len(meant) == 0 {
-		meant = servers
+	candidates := slices.DeleteFunc(slices.Clone(servers), func(s nats.Server) bool {
+		return a.remote && isLocalHost(s.URL.Hostname())
+	})
+	if len(candidates) == 0 {
+		candidates = servers
 	}
-	situation := session.Situation{Servers: len(meant)}
+	situation := session.FailoverInput{Servers: len(candidates)}
 	rules := new(session.Failover)
 	if c != nil {
-		situation.Crowd = c.wire.inFailingCrowd()
+		situation.Crowd = c.conn.inFailingCrowd()
 		situation.Renewal = c.shortestLease()
-		rules = c.wire.failover.snapshot()
+		rules = c.conn.failover.snapshot()
 	}
-	if next := f.next.Swap(nil); next != nil {
-		if i := slices.IndexFunc(servers, func(s nats.Server) bool { return s.URL.Scheme+"://"+s.URL.Host == *next }); i >= 0 {
-			meant = servers[i : i+1]
+	if next := a.next.Swap(nil); next != nil {
+		i := slices.IndexFunc(servers, func(s nats.Server) bool { return s.URL.Scheme+"://"+s.URL.Host == *next })
+		if i >= 0 {
+			candidates = servers[i : i+1]
 		}
 	}
-	server, backoff := f.reconnect.next(meant, rules, situation)
+	server, backoff := a.reconnect.next(candidates, rules, situation)
 	if len(servers) == 1 {
 		return nil, 0 // nats.go also backs off before the first attempt
 	}
 	return server, backoff
 }
 
-func isThisMachine(host string) bool {
+func isLocalHost(host string) bool {
 	ip := net.ParseIP(host)
 	return natsconn.IsLoopback(host) || ip != nil && ip.IsUnspecified()
 }
 
 // countResponse counts a response, and starts following the leader if the client is busy.
-func (w *wire) countResponse() {
-	f := w.follower
-	if f.responses.Add(1)%busyResponses != 0 {
+func (cn *conn) countResponse() {
+	a := cn.affinity
+	if a.responses.Add(1)%busyResponses != 0 {
 		return
 	}
-	now := int64(w.clock.Now().Mono)
-	if before := f.marked.Swap(now); now-before > int64(busySpan) || !w.mayFollow() || !f.running.CompareAndSwap(false, true) {
+	now := int64(cn.clock.Now().Mono)
+	before := a.sampledAt.Swap(now)
+	if now-before > int64(busySpan) || !cn.mayFollow() || !a.running.CompareAndSwap(false, true) {
 		return
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !w.stopped {
-		w.wg.Go(w.follow)
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	if !cn.stopped {
+		cn.wg.Go(cn.followLeader)
 	}
 }
 
 // mayFollow reports whether the client may switch servers.
-func (w *wire) mayFollow() bool {
-	if !w.own || w.follower.disabled.Load() || !clock.Flows(w.clock) {
+func (cn *conn) mayFollow() bool {
+	if !cn.owned || cn.affinity.disabled.Load() || !clock.IsRealTime(cn.clock) {
 		return false
 	}
-	o := &w.nc.Opts
+	o := &cn.nc.Opts
 	_, standard := o.CustomDialer.(*natsconn.Dialer)
 	if o.InProcessServer != nil || o.CustomDialer != nil && !standard {
 		return false
 	}
-	u, err := url.Parse(w.nc.ConnectedUrl())
+	u, err := url.Parse(cn.nc.ConnectedUrl())
 	return err == nil && u.User == nil && (u.Scheme == "nats" || u.Scheme == "tls")
 }
 
-// follow keeps the connection on the leader's server for as long as the client is busy.
-func (w *wire) follow() {
-	f := w.follower
-	defer f.running.Store(false)
+// followLeader keeps the connection on the leader's server for as long as the client is busy.
+func (cn *conn) followLeader() {
+	a := cn.affinity
+	defer a.running.Store(false)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	w.wg.Go(func() {
+	cn.wg.Go(func() {
 		defer cancel()
 		select {
-		case <-w.done:
+		case <-cn.done:
 		case <-ctx.Done():
 		}
 	})
-	for look := firstLeaderCheck; ; {
-		clock.Sleep(w.clock, rand.N(followDelay), w.done)
+	for interval := firstLeaderCheck; ; {
+		clock.Sleep(cn.clock, rand.N(followDelay), cn.done)
 		select {
-		case <-w.done:
+		case <-cn.done:
 			return
 		default:
 		}
 		// Nodes may still name an isolated leader, and a visit to its server would use up the lease.
-		if w.overdue.Load() > 0 {
+		if cn.overdue.Load() > 0 {
 			continue
 		}
-		if w.toLeader(ctx) {
-			look = firstLeaderCheck
-		} else if !w.mayFollow() {
+		if cn.moveToLeader(ctx) {
+			interval = firstLeaderCheck
+		} else if !cn.mayFollow() {
 			return
 		} else {
-			look = min(2*look, longestLeaderCheck)
+			interval = min(2*interval, longestLeaderCheck)
 		}
-		before := f.responses.Load()
-		clock.Sleep(w.clock, jitter(look), w.reconnected())
-		if f.responses.Load()-before < busyResponses {
+		before := a.responses.Load()
+		clock.Sleep(cn.clock, jitter(interval), cn.reconnected())
+		if a.responses.Load()-before < busyResponses {
 			return
 		}
 	}
 }
 
-// toLeader tries to connect to the leader's NATS server, and reports whether the client is
+// moveToLeader tries to connect to the leader's NATS server, and reports whether the client is
 // connected to it.
-func (w *wire) toLeader(ctx context.Context) bool {
-	leader := w.leaderServer(ctx)
+func (cn *conn) moveToLeader(ctx context.Context) bool {
+	leader := cn.leaderServer(ctx)
 	if leader == "" {
 		return false
 	}
-	if w.nc.ConnectedServerName() == leader {
+	if cn.nc.ConnectedServerName() == leader {
 		return true
 	}
-	at := w.serverNamed(ctx, leader)
+	at := cn.serverNamed(ctx, leader)
 	if at == "" {
 		return false
 	}
-	w.log.Debug("following the leader", "leader", leader, "server", at)
-	again := w.reconnected()
-	w.follower.moving.Store(true)
-	defer w.follower.moving.Store(false)
-	w.follower.next.Store(&at)
-	w.mu.Lock()
-	w.startMoveLocked()
-	w.mu.Unlock()
-	clock.Sleep(w.clock, dialTimeout, again)
-	return w.nc.ConnectedServerName() == leader
+	cn.log.Debug("following the leader", "leader", leader, "server", at)
+	reconnected := cn.reconnected()
+	cn.affinity.moving.Store(true)
+	defer cn.affinity.moving.Store(false)
+	cn.affinity.next.Store(&at)
+	cn.mu.Lock()
+	cn.startMoveLocked()
+	cn.mu.Unlock()
+	clock.Sleep(cn.clock, dialTimeout, reconnected)
+	return cn.nc.ConnectedServerName() == leader
 }
 
 // leaderServer returns the name of the leader's NATS server, or "" if the name is unknown.
-func (w *wire) leaderServer(ctx context.Context) string {
-	f := w.follower
-	if f.statusDenied.Load() {
-		return w.locateLeader(ctx)
+func (cn *conn) leaderServer(ctx context.Context) string {
+	a := cn.affinity
+	if a.statusDenied.Load() {
+		return cn.locateLeader(ctx)
 	}
-	before := w.nc.LastError()
-	msg, err := w.nc.Request(w.statusSubject, nil, firstAttemptTimeout)
-	if err != nil && w.denied(w.statusSubject, before) != nil {
-		f.statusDenied.Store(true)
-		return w.locateLeader(ctx)
+	before := cn.nc.LastError()
+	msg, err := cn.nc.Request(cn.statusSubject, nil, firstAttemptTimeout)
+	if err != nil && cn.denied(cn.statusSubject, before) != nil {
+		a.statusDenied.Store(true)
+		return cn.locateLeader(ctx)
 	}
 	var st coorddv1.NodeStatus
 	if err != nil || unmarshal(msg.Data, &st) != nil || st.GetLeader() == "" {
 		return ""
 	}
 	if !st.GetNatsEmbedded() {
-		f.disabled.Store(true)
+		a.disabled.Store(true)
 		return ""
 	}
 	return st.GetLeader()
@@ -219,13 +224,13 @@ func (w *wire) leaderServer(ctx context.Context) string {
 // locateLeader is leaderServer for a user without the status permission. The client adds a header to
 // its ordinary requests, which needs no permission. A leader before 0.4.0 and a leader on external
 // NATS ignore the header.
-func (w *wire) locateLeader(ctx context.Context) string {
-	if !w.nc.HeadersSupported() {
+func (cn *conn) locateLeader(ctx context.Context) string {
+	if !cn.nc.HeadersSupported() {
 		return ""
 	}
 	located := make(chan string, 1)
-	w.follower.located.Store(&located)
-	defer w.follower.located.Store(nil)
+	cn.affinity.located.Store(&located)
+	defer cn.affinity.located.Store(nil)
 	ctx, cancel := context.WithTimeout(ctx, busySpan)
 	defer cancel()
 	select {
@@ -237,21 +242,21 @@ func (w *wire) locateLeader(ctx context.Context) string {
 }
 
 // recordLeader passes the value of a response's verb.LeaderServerHeader to locateLeader.
-func (f *follower) recordLeader(name string) {
+func (a *leaderAffinity) recordLeader(name string) {
 	if name == "" {
 		return
 	}
-	if located := f.located.Swap(nil); located != nil {
+	if located := a.located.Swap(nil); located != nil {
 		*located <- name
 	}
 }
 
 // serverNamed returns the URL of the known server with the given name, or "". It prefers configured
 // addresses, because the certificate may not cover advertised addresses.
-func (w *wire) serverNamed(ctx context.Context, name string) string {
-	told := w.nc.DiscoveredServers()
-	given := slices.DeleteFunc(w.nc.Servers(), func(s string) bool { return slices.Contains(told, s) })
-	for _, s := range append(given, told...) {
+func (cn *conn) serverNamed(ctx context.Context, name string) string {
+	discovered := cn.nc.DiscoveredServers()
+	configured := slices.DeleteFunc(cn.nc.Servers(), func(s string) bool { return slices.Contains(discovered, s) })
+	for _, s := range append(configured, discovered...) {
 		_, host, _ := strings.Cut(s, "://")
 		if probeServerName(ctx, host) == name {
 			return s

@@ -99,25 +99,25 @@ func TestLeaderAffinityMovesBusyClient(t *testing.T) {
 			t.Parallel()
 			x := startTrio(t, "c")
 			c := x.connect(t, x.url(given, ""))
-			if got := c.wire.nc.ConnectedServerName(); got != "a" {
+			if got := c.conn.nc.ConnectedServerName(); got != "a" {
 				t.Fatalf("connected to %q first", got)
 			}
 			testenv.Eventually(t, "the client to follow the leader", func() bool {
 				for range busyResponses {
 					inspectLock(t, c, "x")
 				}
-				return c.wire.nc.ConnectedServerName() == "c"
+				return c.conn.nc.ConnectedServerName() == "c"
 			})
 			x.leader.Store("b")
 			// An attempt fails if a server takes more than 250 ms to respond.
-			atLeader := func() bool { return c.wire.toLeader(t.Context()) }
+			atLeader := func() bool { return c.conn.moveToLeader(t.Context()) }
 			testenv.Eventually(t, "the client to follow the new leader", atLeader)
-			if got := c.wire.nc.ConnectedServerName(); got != "b" {
+			if got := c.conn.nc.ConnectedServerName(); got != "b" {
 				t.Errorf("connected to %q after the leader changed", got)
 			}
-			moves := c.wire.nc.Stats().Reconnects
+			moves := c.conn.nc.Stats().Reconnects
 			testenv.Eventually(t, "the client to confirm the leader", atLeader)
-			if c.wire.nc.Stats().Reconnects != moves {
+			if c.conn.nc.Stats().Reconnects != moves {
 				t.Error("the client reconnected although it was already on the leader's server")
 			}
 			inspectLock(t, c, "x")
@@ -136,8 +136,8 @@ func TestLeaderAffinitySkipsUnreachableLeader(t *testing.T) {
 			x.servers[2].Shutdown()
 			x.servers[2].WaitForShutdown()
 		}
-		if c.wire.toLeader(t.Context()) || c.wire.nc.Stats().Reconnects > 0 {
-			t.Errorf("leader %q: went to %q", leader, c.wire.nc.ConnectedServerName())
+		if c.conn.moveToLeader(t.Context()) || c.conn.nc.Stats().Reconnects > 0 {
+			t.Errorf("leader %q: went to %q", leader, c.conn.nc.ConnectedServerName())
 		}
 	}
 	inspectLock(t, c, "x")
@@ -154,15 +154,15 @@ func TestLeaderAffinitySurvivesRejectedLogin(t *testing.T) {
 	x.servers[2].WaitForShutdown()
 	s := listenNATS(t, opts)
 	testenv.Eventually(t, "the client to stop following", func() bool {
-		if c.wire.toLeader(t.Context()) {
+		if c.conn.moveToLeader(t.Context()) {
 			t.Fatal("toLeader succeeded although the server rejected the client")
 		}
-		return !c.wire.mayFollow()
+		return !c.conn.mayFollow()
 	})
 	for range 3 { // as if the other servers failed
 		at := "nats://" + s.Addr().String()
-		c.wire.follower.next.Store(&at)
-		check(t, c.wire.nc.ForceReconnect())
+		c.conn.affinity.next.Store(&at)
+		check(t, c.conn.nc.ForceReconnect())
 		inspectLock(t, c, "x")
 	}
 }
@@ -176,20 +176,20 @@ func TestLeaderAffinityStopsWithoutPermission(t *testing.T) {
 	c, err := Connect(t.Context(), s.ClientURL())
 	check(t, err)
 	defer c.Close()
-	if !c.wire.mayFollow() {
+	if !c.conn.mayFollow() {
 		t.Error("following is disabled before any denial")
 	}
 	expired, cancel := context.WithCancel(t.Context())
 	cancel()
 	testenv.Eventually(t, "the status request to be denied", func() bool {
-		c.wire.toLeader(expired)
-		return c.wire.follower.statusDenied.Load()
+		c.conn.moveToLeader(expired)
+		return c.conn.affinity.statusDenied.Load()
 	})
-	before := c.wire.nc.Stats()
-	if c.wire.toLeader(expired) {
+	before := c.conn.nc.Stats()
+	if c.conn.moveToLeader(expired) {
 		t.Error("toLeader succeeded, want a failure without a leader's name")
 	}
-	if after := c.wire.nc.Stats(); after.OutMsgs != before.OutMsgs || after.Reconnects != 0 {
+	if after := c.conn.nc.Stats(); after.OutMsgs != before.OutMsgs || after.Reconnects != 0 {
 		t.Errorf("toLeader after a denial: %d messages and %d reconnects, want none", after.OutMsgs-before.OutMsgs, after.Reconnects)
 	}
 }
@@ -220,7 +220,7 @@ func TestLeaderAffinityMovesOrdinaryUser(t *testing.T) {
 		for range busyResponses {
 			inspectLock(t, app, "x")
 		}
-		at := app.wire.nc.ConnectedServerName()
+		at := app.conn.nc.ConnectedServerName()
 		return at != "" && at == leader()
 	})
 }
@@ -232,8 +232,8 @@ func TestLeaderAffinityRespectsCallerServers(t *testing.T) {
 	c := x.connect(t, x.url(3, ""), nats.ReconnectToServer(func(servers []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
 		return &servers[0], 0
 	}))
-	if c.wire.toLeader(t.Context()) || c.wire.nc.ConnectedServerName() != "a" || c.wire.mayFollow() {
-		t.Errorf("connected to %q, and would follow: %v", c.wire.nc.ConnectedServerName(), c.wire.mayFollow())
+	if c.conn.moveToLeader(t.Context()) || c.conn.nc.ConnectedServerName() != "a" || c.conn.mayFollow() {
+		t.Errorf("connected to %q, and would follow: %v", c.conn.nc.ConnectedServerName(), c.conn.mayFollow())
 	}
 }
 
@@ -252,7 +252,7 @@ func TestLeaderAffinityEligibility(t *testing.T) {
 		"a user handler":    {opts: []nats.Option{nats.UserInfoHandler(func() (string, string) { return "u", "p" })}, want: true},
 		"a token":           {opts: []nats.Option{nats.Token("t")}, want: true},
 	} {
-		if c := x.connect(t, x.url(1, who.user), who.opts...); c.wire.mayFollow() != who.want {
+		if c := x.connect(t, x.url(1, who.user), who.opts...); c.conn.mayFollow() != who.want {
 			t.Errorf("%s: follows: %v", name, !who.want)
 		}
 	}
@@ -262,7 +262,7 @@ func TestLeaderAffinityEligibility(t *testing.T) {
 	c, err := New(nc)
 	check(t, err)
 	defer c.Close()
-	if c.wire.mayFollow() {
+	if c.conn.mayFollow() {
 		t.Error("the client follows the leader on a caller's connection")
 	}
 	for range 3 * busyResponses {

@@ -54,7 +54,8 @@ func (l *lease) reason() error {
 	}
 	mono, wall := x.Passed(*x.Lost)
 	if _, jumped := x.Term.Left(*x.Lost); jumped {
-		return fmt.Errorf("system was suspended or its clock was stepped (wall clock advanced %v, monotonic clock %v): %w", wall, mono, ErrSessionExpired)
+		return fmt.Errorf("system was suspended or its clock was stepped (wall clock advanced %v, monotonic clock %v): %w",
+			wall, mono, ErrSessionExpired)
 	}
 	return fmt.Errorf("no successful renewal for %v: %w", max(mono, wall).Round(time.Millisecond), ErrSessionExpired)
 }

@@ -25,12 +25,14 @@ type Lock struct {
 	outer []*session.Hold // outer locks held when this lock was acquired
 	set   *LockSet        // nil unless acquired by LockAll
 
-	ctx      heldContext
-	cancel   context.CancelCauseFunc
-	limit    atomic.Pointer[terms.Term] // MaxHold deadline on the client's clock, or nil
-	ended    atomic.Pointer[error]      // why the lock was released or lost; set once
-	yielded  atomic.Bool                // the client has acknowledged a forced release
-	released chan struct{}              // closed when the release has completed or failed
+	ctx              heldContext
+	cancel           context.CancelCauseFunc
+	bound            boundContexts
+	limit            atomic.Pointer[terms.Term] // MaxHold deadline on the client's clock, or nil
+	ended            atomic.Pointer[error]      // why the lock was released or lost; set once
+	lossAcknowledged atomic.Bool                // the client has acknowledged a forced release
+	unconfirmed      atomic.Bool                // BeginJob has not yet returned the lock to its caller
+	released         chan struct{}              // closed when the release has completed or failed
 
 	// Guarded by the session's mutex.
 	timer      clock.Timer // fires at limit, if any
@@ -42,13 +44,14 @@ func newLock(s *Session, g session.Grant, ctx context.Context, outer []*session.
 	l := &Lock{s: s, hold: session.Hold{Grant: g}, mode: Exclusive, outer: outer, released: make(chan struct{})}
 	l.hold.Owner = l
 	inner, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	l.ctx, l.cancel = heldContext{inner, l}, cancel
+	l.ctx = heldContext{inner, l}
+	l.cancel = cancel
 	return l
 }
 
-// boundLocked arms the timer that ends the lock, if the lock has a MaxHold deadline.
-func (l *Lock) boundLocked() {
-	left, bounded := session.OwnTime(l.hold.Term, l.s.c.clock.Now())
+// armMaxHoldLocked arms the timer that ends the lock, if the lock has a MaxHold deadline.
+func (l *Lock) armMaxHoldLocked() {
+	left, bounded := session.MaxHoldLeft(l.hold.Term, l.s.c.clock.Now())
 	if !bounded {
 		return
 	}
@@ -89,10 +92,10 @@ func (l *Lock) Valid() error {
 		return *e
 	}
 	if err := l.s.Err(); err != nil {
-		l.end(endOfHold(err))
+		l.endWithSession(err)
 		return *l.ended.Load()
 	}
-	if left, bounded := l.ownTime(); bounded && left == 0 {
+	if left, bounded := l.maxHoldRemaining(); bounded && left == 0 {
 		l.s.drop(l.hold.Fence, ErrLockLost, "maximum hold time exceeded")
 		l.end(ErrLockLost)
 		return *l.ended.Load()
@@ -100,14 +103,14 @@ func (l *Lock) Valid() error {
 	return nil
 }
 
-// ownTime returns the time left until the MaxHold deadline, and whether the lock has such a
-// deadline.
-func (l *Lock) ownTime() (left time.Duration, bounded bool) {
+// maxHoldRemaining returns the time left until the MaxHold deadline, and whether the lock has such
+// a deadline.
+func (l *Lock) maxHoldRemaining() (left time.Duration, bounded bool) {
 	limit := l.limit.Load()
 	if limit == nil {
 		return 0, false
 	}
-	return session.OwnTime(limit, l.s.c.clock.Now())
+	return session.MaxHoldLeft(limit, l.s.c.clock.Now())
 }
 
 // Remaining returns how long the lock is guaranteed to be held without another session renewal. It
@@ -117,15 +120,18 @@ func (l *Lock) Remaining() time.Duration {
 		return 0
 	}
 	left := l.s.Remaining()
-	if own, bounded := l.ownTime(); bounded {
-		left = min(left, own)
+	if holdLeft, bounded := l.maxHoldRemaining(); bounded {
+		left = min(left, holdLeft)
 	}
 	return left
 }
 
 // end marks the lock as no longer held, and reports whether this call was the first to do so.
-func (l *Lock) end(why error) bool {
-	first := l.ended.CompareAndSwap(nil, &why)
+func (l *Lock) end(reason error) bool { return l.endWith(&reason) }
+
+func (l *Lock) endWith(reason *error) bool {
+	first := l.ended.CompareAndSwap(nil, reason)
+	l.bound.cancel(*l.ended.Load())
 	l.cancel(*l.ended.Load())
 	if l.set != nil {
 		l.set.end(*l.ended.Load())
@@ -133,23 +139,50 @@ func (l *Lock) end(why error) bool {
 	return first
 }
 
-// endOfHold maps the reason that a session ended to the cancellation cause for its locks.
-func endOfHold(why error) error {
-	if errors.Is(why, ErrClosed) {
-		return ErrReleased
+// errReleasedByClose is the cause of a lock that Close released. Callers compare that cause with
+// ErrReleased, so only its address in Lock.ended distinguishes it from the holder's own release.
+var errReleasedByClose = ErrReleased
+
+// endWithSession is like end, given the reason that the session ended.
+func (l *Lock) endWithSession(reason error) bool {
+	if errors.Is(reason, ErrClosed) {
+		return l.endWith(&errReleasedByClose)
 	}
-	return ErrSessionExpired
+	return l.end(ErrSessionExpired)
+}
+
+// loss returns why the lock ended before its holder released it, or nil. releaseErr is the result
+// of the holder's release.
+func (l *Lock) loss(releaseErr error) error {
+	if late, ok := errors.AsType[*lateLossError](releaseErr); ok {
+		return late
+	}
+	switch cause := l.Valid(); {
+	case l.ended.Load() == &errReleasedByClose:
+		return chain(ErrLockLost, l.s.Err())
+	case errors.Is(cause, ErrReleased):
+		return nil
+	case errors.Is(cause, ErrSessionExpired):
+		return l.s.c.conn.explainDisconnect(cause)
+	default:
+		return cause
+	}
 }
 
 // Verify confirms with a linearizable read that the lock is held. A nil result means that the lock
 // was held at some point during the call and is still valid by the local clock. If the lock turns
-// out to be lost, Verify cancels its context.
+// out to be lost, Verify cancels its context. If Close released the lock, the error matches
+// [ErrLockLost] and [ErrClosed] as well as [ErrReleased].
 func (l *Lock) Verify(ctx context.Context) error {
 	if err := l.Valid(); err != nil {
+		if l.ended.Load() == &errReleasedByClose {
+			err = chain(err, l.loss(nil))
+		}
 		return fmt.Errorf("failed to verify lock %q: %w", l.hold.Name, err)
 	}
 	var rep coorddv1.LockGetReply
-	if _, err := l.s.c.request(ctx, l.s.cfg, verb.LockGet, l.hold.Name, &coorddv1.LockGetRequest{Cluster: l.s.c.clusterID(), Fence: l.hold.Fence}, &rep); err != nil {
+	req := &coorddv1.LockGetRequest{Cluster: l.s.c.clusterID(), Fence: l.hold.Fence}
+	if _, err := l.s.c.request(ctx, l.s.cfg, verb.LockGet, l.hold.Name, req, &rep); err != nil {
 		return fmt.Errorf("failed to verify lock %q: %w", l.hold.Name, err)
 	}
 	held := rep.GetLock().GetState() == coorddv1.Lock_HELD && slices.ContainsFunc(rep.GetLock().GetHolders(),
@@ -169,9 +202,10 @@ func (l *Lock) Verify(ctx context.Context) error {
 // lock, whatever Unlock returns; the client retries the release until it is confirmed, in the
 // background if necessary.
 //
-// If the lock was already lost, the error matches the cause of its context. If the release is not
-// yet confirmed, the error matches [ErrOutcomeUnknown]. Unlock is idempotent: further calls report
-// the result of the same release.
+// If the lock was already lost, the error matches the cause of its context. If only the release
+// reveals the loss, the error matches [ErrLockLost]. If the release is not yet confirmed, the error
+// matches [ErrOutcomeUnknown]. Unlock is idempotent: further calls report the result of the same
+// release.
 func (l *Lock) Unlock(ctx context.Context) error {
 	began := l.s.c.clock.Now()
 	if l.Valid() == nil && l.end(ErrReleased) {
@@ -189,21 +223,24 @@ func (l *Lock) awaitRelease(ctx context.Context, began instant) error {
 		}
 		return fmt.Errorf("failed to unlock %q: %w", l.hold.Name, cause)
 	}
+	if l.ended.Load() == &errReleasedByClose {
+		_ = l.s.closer.wait(ctx) // Close reports the result
+	}
 	select {
 	case <-l.released: // fast path
 		return l.releaseResult()
 	default:
 	}
 	l.s.flushDeferred() // in case UnlockAsync deferred the release
-	timer := l.s.timeout(began)
+	timer := l.s.newTimeoutTimer(began)
 	defer timer.Stop()
-	var why error
+	var reason error
 	select {
 	case <-l.released:
 		return l.releaseResult()
 	case <-timer.C():
 	case <-ctx.Done():
-		why = ended(ctx)
+		reason = contextError(ctx)
 	}
 	l.s.mu.Lock()
 	out := outcome{delivered: 1} // the release has been or will be executed
@@ -211,7 +248,7 @@ func (l *Lock) awaitRelease(ctx context.Context, began instant) error {
 		out.lastErr = l.release.lastErr
 	}
 	l.s.mu.Unlock()
-	return fmt.Errorf("failed to unlock %q: %w", l.hold.Name, l.s.c.wire.explain(out, why, true))
+	return fmt.Errorf("failed to unlock %q: %w", l.hold.Name, l.s.c.conn.explain(out, reason, true))
 }
 
 // claimAcknowledgment reports, at most once, that the caller must acknowledge the loss of an ended
@@ -219,8 +256,8 @@ func (l *Lock) awaitRelease(ctx context.Context, began instant) error {
 // the loss, so the acknowledgment lets them acquire the lock sooner.
 func (l *Lock) claimAcknowledgment() bool {
 	cause := *l.ended.Load()
-	own, bounded := l.ownTime()
-	return cause != ErrReleased && (cause == ErrForced || bounded && own == 0) && !l.yielded.Swap(true)
+	holdLeft, bounded := l.maxHoldRemaining()
+	return cause != ErrReleased && (cause == ErrForced || bounded && holdLeft == 0) && !l.lossAcknowledged.Swap(true)
 }
 
 func (l *Lock) releaseResult() error {

@@ -73,7 +73,7 @@ func TestMessageEncodingMatchesProtobuf(t *testing.T) {
 	r := s.releaseCall("x", 1<<50, false, nil)
 	r.seq = 8
 	var got coorddv1.LockReleaseRequest
-	if err := proto.Unmarshal(s.single(nil, r), &got); err != nil {
+	if err := proto.Unmarshal(s.encodeSingle(nil, r), &got); err != nil {
 		t.Fatal(err)
 	}
 	want := &coorddv1.LockReleaseRequest{Session: 1 << 40, Secret: []byte("secret"), Generation: 3, Cluster: "cluster", Seq: 8, Ack: 7, EventsSeen: 9, Fence: 1 << 50}

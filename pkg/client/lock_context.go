@@ -2,22 +2,25 @@ package client
 
 import (
 	"context"
+	"errors"
+	"slices"
+	"sync"
 
 	"github.com/coordd/coordd/internal/session"
 )
 
-// holding is the Lock or LockSet that a context derives from.
-type holding interface {
+// heldLocks is the Lock or LockSet that a context derives from.
+type heldLocks interface {
 	Valid() error
 	chain() []*session.Hold
-	end(why error) bool
+	end(cause error) bool
 }
 
 // heldContext is a held lock's context. Its Err method checks the clock, because a timer alone
 // would fire late after a pause.
 type heldContext struct {
 	context.Context
-	h holding
+	h heldLocks
 }
 
 // Err returns nil while the lock or lock set is valid.
@@ -25,16 +28,16 @@ func (c heldContext) Err() error {
 	if err := c.Context.Err(); err != nil {
 		return err
 	}
-	if why := c.h.Valid(); why != nil {
+	if cause := c.h.Valid(); cause != nil {
 		// The goroutine that invalidated the lock may not have canceled the context yet.
-		c.h.end(why)
+		c.h.end(cause)
 	}
 	return c.Context.Err()
 }
 
 type heldKey struct{}
 
-// Value returns the holding for heldKey, and otherwise delegates to the parent.
+// Value returns the held locks for heldKey, and otherwise delegates to the parent.
 func (c heldContext) Value(key any) any {
 	if key == (heldKey{}) {
 		return c.h
@@ -42,13 +45,13 @@ func (c heldContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// heldUnder returns the still-valid locks that ctx derives from, innermost first.
-func heldUnder(ctx context.Context) (holds []*session.Hold) {
-	under, _ := ctx.Value(heldKey{}).(holding)
-	if under == nil {
+// outerHolds returns the still-valid locks that ctx derives from, innermost first.
+func outerHolds(ctx context.Context) (holds []*session.Hold) {
+	outer, _ := ctx.Value(heldKey{}).(heldLocks)
+	if outer == nil {
 		return nil
 	}
-	for _, h := range under.chain() {
+	for _, h := range outer.chain() {
 		if h.Owner.(*Lock).Valid() == nil {
 			holds = append(holds, h)
 		}
@@ -71,38 +74,77 @@ func (c checkedContext) Err() error {
 	return c.Context.Err()
 }
 
-// overlaidContext is a lock's context with the values of another context.
+// overlaidContext is a caller's context with the values of a lock's context.
 type overlaidContext struct {
-	heldContext
-	values context.Context // from context.WithoutCancel, so that it does not hide the lock's cancellation
+	context.Context
+	values context.Context // from context.WithoutCancel, so that it does not hide the caller's cancellation
 }
 
-// Value prefers the overlaid values, except for the holding.
+// Value prefers the caller's values, except for the held locks.
 func (c overlaidContext) Value(key any) any {
 	if key != (heldKey{}) {
-		if v := c.values.Value(key); v != nil {
+		if v := c.Context.Value(key); v != nil {
 			return v
 		}
 	}
-	return c.heldContext.Value(key)
+	return c.values.Value(key)
 }
 
-// bind returns the context for a function that runs under the lock. The context has the values of
-// ctx, ends with ctx or the lock, and checks the lease in Err. The caller must call cancel, which
-// does not release the lock.
+// bind returns the context for a function that runs under the lock. The context has the values and
+// the deadline of ctx, ends with ctx or the lock, and checks the lease in Err. The caller must call
+// cancel, which does not release the lock.
 func (l *Lock) bind(ctx context.Context) (_ context.Context, cancel context.CancelCauseFunc) {
-	// Derive from the lock, so that the context is canceled before a release is sent.
-	inner, end := context.WithCancelCause(overlaidContext{l.ctx, context.WithoutCancel(ctx)})
+	inner, end := context.WithCancelCause(overlaidContext{ctx, context.WithoutCancel(l.ctx)})
+	l.bound.add(&end)
+	if cause := l.ended.Load(); cause != nil {
+		end(*cause)
+	}
 	check := func() {
 		if l.ctx.Err() != nil {
 			end(context.Cause(l.ctx))
-		} else if ctx.Err() != nil {
-			end(context.Cause(ctx))
+		} else {
+			followParent(ctx, inner, end)
 		}
 	}
-	stop := context.AfterFunc(ctx, check)
 	return checkedContext{inner, check}, func(cause error) {
-		stop()
 		end(cause)
+		l.bound.remove(&end)
+	}
+}
+
+// followParent ends child if parent is done. parent may belong to a lock, whose Err checks its lease.
+func followParent(parent, child context.Context, cancel context.CancelCauseFunc) {
+	switch err := parent.Err(); {
+	case errors.Is(err, context.DeadlineExceeded):
+		<-child.Done() // cancel would replace the error with context.Canceled
+	case err != nil:
+		cancel(context.Cause(parent))
+	}
+}
+
+// boundContexts cancels the contexts from Lock.bind before a release is sent. context.AfterFunc
+// would cancel them later, in another goroutine.
+type boundContexts struct {
+	mu      sync.Mutex
+	cancels []*context.CancelCauseFunc
+}
+
+func (b *boundContexts) add(cancel *context.CancelCauseFunc) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.cancels = append(b.cancels, cancel)
+}
+
+func (b *boundContexts) remove(cancel *context.CancelCauseFunc) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.cancels = slices.DeleteFunc(b.cancels, func(c *context.CancelCauseFunc) bool { return c == cancel })
+}
+
+func (b *boundContexts) cancel(cause error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, cancel := range b.cancels {
+		(*cancel)(cause)
 	}
 }

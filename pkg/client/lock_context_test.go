@@ -97,7 +97,7 @@ func TestBoundContextFollowsLockAndCaller(t *testing.T) {
 		if got := checked.Value(key{}); got != "caller" {
 			t.Errorf("got value %v, want the caller's", got)
 		}
-		if got := heldUnder(checked); len(got) != 1 {
+		if got := outerHolds(checked); len(got) != 1 {
 			t.Errorf("got %d locks in the context, want 1", len(got))
 		}
 		shutdown := errors.New("shutdown")

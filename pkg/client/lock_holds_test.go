@@ -23,7 +23,7 @@ func silent(t *testing.T) (*Session, *handClock) {
 	h := &handClock{Clock: clock.System()}
 	cfg := config{clock: h, log: hclog.NewNullLogger(), timeout: time.Minute}
 	s := newClient(cfg).newSession(cfg, 1, nil, 0, 10*time.Second, 1)
-	s.c.wire = new(wire) // only records event indexes
+	s.c.conn = new(conn) // only records event indexes
 	if !s.lease.renew(h.now, 0, int64(10*time.Second)) {
 		t.Fatal("a new lease has already expired")
 	}
@@ -34,7 +34,7 @@ func silent(t *testing.T) (*Session, *handClock) {
 }
 
 // sent adds a ticket to a session as if its request had been sent.
-func (s *Session) sent(seq uint64, w *want, ctx context.Context) *ticket {
+func (s *Session) sent(seq uint64, w *acquireSpec, ctx context.Context) *ticket {
 	t := newTicket(s, w, ctx)
 	t.Seq = seq
 	s.mu.Lock()
@@ -74,12 +74,12 @@ func settled(k *ticket) bool {
 func TestLockSetIsHeldAfterAllGrants(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s, _ := silent(t)
-		k := s.sent(3, &want{noun: "locks", Want: session.Want{Names: []string{"a", "b", "c"}}}, t.Context())
+		k := s.sent(3, &acquireSpec{noun: "locks", Request: session.Request{Names: []string{"a", "b", "c"}}}, t.Context())
 		for _, e := range []*coorddv1.Event{{Name: "b", Fence: 11}, {Name: "b", Fence: 11}, {Name: "z", Fence: 99}, {Name: "a", Fence: 10}} {
 			e.Kind, e.Ticket = coorddv1.Event_GRANTED, 3
 			s.notifyEvent(t, e)
 			if settled(k) {
-				t.Fatalf("the set was granted with two of three locks: %v", k.Got)
+				t.Fatalf("the set was granted with two of three locks: %v", k.Grants)
 			}
 		}
 		s.notifyEvent(t, &coorddv1.Event{Kind: coorddv1.Event_GRANTED, Ticket: 3, Name: "c", Fence: 12})
@@ -90,7 +90,7 @@ func TestLockSetIsHeldAfterAllGrants(t *testing.T) {
 		if !slices.Equal(x.Names(), []string{"a", "b", "c"}) || x.Fence("a") != 10 || x.Fence("b") != 11 || x.Fence("c") != 12 || x.Fence("z") != 0 || x.Valid() != nil || x.Remaining() <= 0 {
 			t.Errorf("names %v, fences %d %d %d, %v", x.Names(), x.Fence("a"), x.Fence("b"), x.Fence("c"), x.Valid())
 		}
-		if got := (&session.Ticket{Outer: heldUnder(x.Context())}).Holding(); !slices.Equal(got, []uint64{10, 11, 12}) {
+		if got := (&session.Ticket{Outer: outerHolds(x.Context())}).Holding(); !slices.Equal(got, []uint64{10, 11, 12}) {
 			t.Errorf("the lock's context declares holds %v", got)
 		}
 		s.notifyEvent(t, &coorddv1.Event{Kind: coorddv1.Event_LOST, Ticket: 3, Name: "b", Fence: 11, Reason: "forced: maintenance"})
@@ -113,7 +113,7 @@ func TestLockSetIsHeldAfterAllGrants(t *testing.T) {
 func TestLockSetPartlyLostIsReleased(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s, h := silent(t)
-		k := s.sent(3, &want{noun: "locks", Want: session.Want{Names: []string{"a", "b"}}}, t.Context())
+		k := s.sent(3, &acquireSpec{noun: "locks", Request: session.Request{Names: []string{"a", "b"}}}, t.Context())
 		s.notifyEvent(t, &coorddv1.Event{Kind: coorddv1.Event_GRANTED, Ticket: 3, Name: "a", Fence: 10})
 		s.notifyEvent(t, &coorddv1.Event{Kind: coorddv1.Event_LOST, Ticket: 3, Name: "a", Fence: 10, Reason: "max_hold"})
 		if !settled(k) || !errors.Is(k.Err, ErrLockLost) || k.set != nil {
@@ -124,12 +124,12 @@ func TestLockSetPartlyLostIsReleased(t *testing.T) {
 		h.pass(time.Second)
 		now := &coorddv1.SessionReply{Index: 20, Now: int64(time.Second), Deadline: int64(11 * time.Second),
 			Holds: []*coorddv1.Hold{{Name: "b", Fence: 11, Ticket: 3, Mode: coorddv1.Mode_EXCLUSIVE}}}
-		s.renewed(h.now, now)
+		s.applyRenewal(h.now, now)
 		if len(s.queue) != 1 || s.queue[0].verb != verb.LockRelease || s.queue[0].name != "b" {
 			t.Fatalf("b is not being released: %v", s.queue)
 		}
 		now.Holds = nil
-		s.renewed(h.now, now)
+		s.applyRenewal(h.now, now)
 		if !returned {
 			t.Error("the released ticket was not confirmed")
 		}
@@ -141,7 +141,7 @@ func TestLockMaxHoldUsesClientClock(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s, h := silent(t)
 		h.pass(time.Second)
-		k := s.sent(3, &want{noun: "lock", Want: session.Want{Name: "x"}}, t.Context())
+		k := s.sent(3, &acquireSpec{noun: "lock", Request: session.Request{Name: "x"}}, t.Context())
 		s.notifyEvent(t, &coorddv1.Event{Kind: coorddv1.Event_GRANTED, Ticket: 3, Name: "x", Fence: 10, Until: int64(5 * time.Second)})
 		l := k.lock
 		// The last sample of cluster time is from the session's opening, one second ago.
@@ -150,7 +150,7 @@ func TestLockMaxHoldUsesClientClock(t *testing.T) {
 		}
 		h.pass(3 * time.Second)
 		// A newer sample of cluster time.
-		s.renewed(h.now, &coorddv1.SessionReply{Index: 20, Now: int64(3900 * time.Millisecond), Deadline: int64(14 * time.Second),
+		s.applyRenewal(h.now, &coorddv1.SessionReply{Index: 20, Now: int64(3900 * time.Millisecond), Deadline: int64(14 * time.Second),
 			Holds: []*coorddv1.Hold{{Name: "x", Fence: 10, Ticket: 3, Until: int64(5 * time.Second)}}})
 		if got, want := l.Remaining(), 1100*time.Millisecond-50*time.Millisecond; got != want {
 			t.Errorf("remaining %v after a renewal, want %v", got, want)
@@ -162,7 +162,7 @@ func TestLockMaxHoldUsesClientClock(t *testing.T) {
 		if s.Err() != nil {
 			t.Errorf("the session ended with it: %v", s.Err())
 		}
-		s.renewed(h.now, &coorddv1.SessionReply{Index: 21, Now: int64(4 * time.Second), Deadline: int64(15 * time.Second),
+		s.applyRenewal(h.now, &coorddv1.SessionReply{Index: 21, Now: int64(4 * time.Second), Deadline: int64(15 * time.Second),
 			Holds: []*coorddv1.Hold{{Name: "x", Fence: 10, Ticket: 3, Until: int64(9 * time.Second)}}})
 		if l.Valid() == nil {
 			t.Error("the lease was revived")
@@ -175,7 +175,7 @@ func TestLockReentrantEntriesReleaseIndividually(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s, _ := silent(t)
 		enter := func(seq uint64, ctx context.Context, index uint64) *Lock {
-			k := s.sent(seq, &want{noun: "lock", Want: session.Want{Name: "x", Reentrant: true}}, ctx)
+			k := s.sent(seq, &acquireSpec{noun: "lock", Request: session.Request{Name: "x", Reentrant: true}}, ctx)
 			s.granted(k, 10, index)
 			if k.Err != nil {
 				t.Fatal(k.Err)
@@ -185,7 +185,7 @@ func TestLockReentrantEntriesReleaseIndividually(t *testing.T) {
 		first := enter(1, t.Context(), 5)
 		second := enter(2, first.Context(), 6)
 		third := enter(3, second.Context(), 7)
-		if got := (&session.Ticket{Outer: heldUnder(third.Context())}).Holding(); !slices.Equal(got, []uint64{10}) {
+		if got := (&session.Ticket{Outer: outerHolds(third.Context())}).Holding(); !slices.Equal(got, []uint64{10}) {
 			t.Errorf("the lock's context declares holds %v", got)
 		}
 		ended, cancel := context.WithCancel(t.Context())
@@ -202,7 +202,7 @@ func TestLockReentrantEntriesReleaseIndividually(t *testing.T) {
 			t.Errorf("after its loss: %v, %v, %v", first.Valid(), second.Valid(), third.Valid())
 		}
 		// The response to a reentry that was executed before the loss arrives late.
-		k := s.sent(9, &want{noun: "lock", Want: session.Want{Name: "x", Reentrant: true}}, t.Context())
+		k := s.sent(9, &acquireSpec{noun: "lock", Request: session.Request{Name: "x", Reentrant: true}}, t.Context())
 		k.Outer = []*session.Hold{&first.hold}
 		s.granted(k, 10, 8)
 		if !settled(k) || k.lock != nil || k.Err != ErrForced {

@@ -37,7 +37,7 @@ type LockInfo struct {
 	InUse      int // semaphore permits in use
 
 	Index uint64        // last log index reflected by the read
-	Age   time.Duration // for a stale read, time since the node's last contact with a leader
+	Age   time.Duration // for a stale read, time since the node's state was known to be current
 }
 
 // HolderInfo describes one holder of a lock.
@@ -66,17 +66,44 @@ type WaiterInfo struct {
 	Names   []string // all requested names, for LockAll
 }
 
+func holderInfoOf(h *coorddv1.Holder) HolderInfo {
+	return HolderInfo{
+		Session:   idText(h.GetSession()),
+		Owner:     h.GetOwner(),
+		Fence:     h.GetFence(),
+		Mode:      Mode(h.GetMode().String()),
+		Count:     int(h.GetCount()),
+		Since:     time.Duration(h.GetSince()),
+		ExpiresIn: h.GetExpiresIn().AsDuration(),
+		Until:     time.Duration(h.GetUntil()),
+		Delayed:   h.GetDelayed(),
+		Metadata:  h.GetMetadata(),
+		Value:     h.GetValue(),
+	}
+}
+
 func infoOf(l *coorddv1.Lock) LockInfo {
-	info := LockInfo{Name: l.GetName(), State: l.GetState().String(), Waiting: int(l.GetWaiting()), DelayedFor: l.GetDelayedFor().AsDuration(),
-		Limit: int(l.GetLimit()), InUse: int(l.GetInUse())}
+	info := LockInfo{
+		Name:       l.GetName(),
+		State:      l.GetState().String(),
+		Waiting:    int(l.GetWaiting()),
+		DelayedFor: l.GetDelayedFor().AsDuration(),
+		Limit:      int(l.GetLimit()),
+		InUse:      int(l.GetInUse()),
+	}
 	for _, h := range l.GetHolders() {
-		info.Holders = append(info.Holders, HolderInfo{Session: idText(h.GetSession()), Owner: h.GetOwner(), Fence: h.GetFence(), Mode: Mode(h.GetMode().String()),
-			Count: int(h.GetCount()), Since: time.Duration(h.GetSince()), ExpiresIn: h.GetExpiresIn().AsDuration(), Until: time.Duration(h.GetUntil()),
-			Delayed: h.GetDelayed(), Metadata: h.GetMetadata(), Value: h.GetValue()})
+		info.Holders = append(info.Holders, holderInfoOf(h))
 	}
 	for _, w := range l.GetQueue() {
-		info.Queue = append(info.Queue, WaiterInfo{Session: idText(w.GetSession()), Owner: w.GetOwner(), Ticket: w.GetTicket(), Mode: Mode(w.GetMode().String()),
-			Count: int(w.GetCount()), Since: time.Duration(w.GetSince()), Names: w.GetNames()})
+		info.Queue = append(info.Queue, WaiterInfo{
+			Session: idText(w.GetSession()),
+			Owner:   w.GetOwner(),
+			Ticket:  w.GetTicket(),
+			Mode:    Mode(w.GetMode().String()),
+			Count:   int(w.GetCount()),
+			Since:   time.Duration(w.GetSince()),
+			Names:   w.GetNames(),
+		})
 	}
 	return info
 }
@@ -103,11 +130,13 @@ func (c *Client) readLock(ctx context.Context, cfg config, v *verb.Spec, name st
 		return LockInfo{}, err
 	}
 	var rep coorddv1.LockGetReply
-	if _, err := c.request(ctx, cfg, v, name, &coorddv1.LockGetRequest{Cluster: c.clusterID(), MinIndex: cfg.minIndex}, &rep); err != nil {
+	req := &coorddv1.LockGetRequest{Cluster: c.clusterID(), MinIndex: cfg.minIndex}
+	if _, err := c.request(ctx, cfg, v, name, req, &rep); err != nil {
 		return LockInfo{}, fmt.Errorf("lock %q: %w", name, err)
 	}
 	info := infoOf(rep.GetLock())
-	info.Index, info.Age = rep.GetIndex(), rep.GetAge().AsDuration()
+	info.Index = rep.GetIndex()
+	info.Age = rep.GetAge().AsDuration()
 	return info, nil
 }
 
@@ -136,7 +165,8 @@ func (c *Client) why(ctx context.Context, cfg config, name string) (*coorddv1.Lo
 		return nil, err
 	}
 	rep := new(coorddv1.LockWhyReply)
-	if _, err := c.request(ctx, cfg, verb.LockWhy, name, &coorddv1.LockWhyRequest{Cluster: c.clusterID()}, rep); err != nil {
+	req := &coorddv1.LockWhyRequest{Cluster: c.clusterID()}
+	if _, err := c.request(ctx, cfg, verb.LockWhy, name, req, rep); err != nil {
 		return nil, fmt.Errorf("lock %q: %w", name, err)
 	}
 	return rep, nil
@@ -162,14 +192,21 @@ func (c *Client) listLocks(ctx context.Context, cfg config, v *verb.Spec, prefix
 	var rep *coorddv1.LockListReply
 	return pages(func(token string) ([]*coorddv1.Lock, string, error) {
 		rep = new(coorddv1.LockListReply)
-		req := &coorddv1.LockListRequest{Prefix: prefix, PageSize: listPage, PageToken: token, Cluster: c.clusterID(), MinIndex: cfg.minIndex}
+		req := &coorddv1.LockListRequest{
+			Prefix:    prefix,
+			PageSize:  listPage,
+			PageToken: token,
+			Cluster:   c.clusterID(),
+			MinIndex:  cfg.minIndex,
+		}
 		if _, err := c.request(ctx, cfg, v, "", req, rep); err != nil {
 			return nil, "", fmt.Errorf("failed to list locks: %w", err)
 		}
 		return rep.GetLocks(), rep.GetNextPageToken(), nil
 	}, func(l *coorddv1.Lock) LockInfo {
 		info := infoOf(l)
-		info.Index, info.Age = rep.GetIndex(), rep.GetAge().AsDuration()
+		info.Index = rep.GetIndex()
+		info.Age = rep.GetAge().AsDuration()
 		return info
 	})
 }
@@ -197,13 +234,21 @@ func (c *Client) ListSessions(ctx context.Context, owner string) iter.Seq2[Sessi
 		}
 		return rep.GetSessions(), rep.GetNextPageToken(), nil
 	}, func(s *coorddv1.SessionInfo) SessionInfo {
-		return SessionInfo{Session: idText(s.GetSession()), Owner: s.GetOwner(), TTL: s.GetTtl().AsDuration(), ExpiresIn: s.GetExpiresIn().AsDuration(),
-			Generation: s.GetGeneration(), Holds: int(s.GetHolds()), Wait: int(s.GetWaits()), Metadata: s.GetMetadata()}
+		return SessionInfo{
+			Session:    idText(s.GetSession()),
+			Owner:      s.GetOwner(),
+			TTL:        s.GetTtl().AsDuration(),
+			ExpiresIn:  s.GetExpiresIn().AsDuration(),
+			Generation: s.GetGeneration(),
+			Holds:      int(s.GetHolds()),
+			Wait:       int(s.GetWaits()),
+			Metadata:   s.GetMetadata(),
+		}
 	})
 }
 
-// pages iterates over a paginated listing and calls the function of to convert each item.
-func pages[P, T any](get func(token string) ([]P, string, error), of func(P) T) iter.Seq2[T, error] {
+// pages iterates over a paginated listing and converts each item.
+func pages[P, T any](get func(token string) ([]P, string, error), convert func(P) T) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for token := ""; ; {
 			page, next, err := get(token)
@@ -213,11 +258,12 @@ func pages[P, T any](get func(token string) ([]P, string, error), of func(P) T) 
 				return
 			}
 			for _, x := range page {
-				if !yield(of(x), nil) {
+				if !yield(convert(x), nil) {
 					return
 				}
 			}
-			if token = next; token == "" {
+			token = next
+			if token == "" {
 				return
 			}
 		}

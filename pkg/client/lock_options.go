@@ -24,11 +24,17 @@ type lockOptions struct {
 	metadata  map[string]string
 	reentrant bool
 	keep      *durationpb.Duration // retention of a job's completion record
+	job       *jobOptions
+
+	retryAlways bool // see ignoreWaitTimeout
 }
 
 // Wait limits how long the call waits for the lock, including time spent in outages. On timeout the
 // call returns [ErrWaitTimeout], and the lock is guaranteed not to be held. If the timeout expires
 // during an outage, the call returns [ErrNoLeader]. Wait(0) tries once without queuing.
+//
+// If the cluster does not respond, the call can take about two seconds longer than d: one for the
+// pending response, and one to cancel the request.
 func Wait(d time.Duration) LockOption { return func(o *lockOptions) { o.wait = &d } }
 
 // Delay sets a lock-delay: the lock stays unavailable for d after it is lost through session
@@ -101,10 +107,26 @@ func (o *lockOptions) waitLimit() time.Duration {
 	return *o.wait
 }
 
-// lockWant builds the request description for acquiring a single lock.
-func lockWant(noun, name string, o *lockOptions) (*want, error) {
-	return &want{noun: noun, verb: verb.LockAcquire, Want: session.Want{Name: name, Reentrant: o.reentrant}, mode: Mode(o.mode.String()), options: o, request: func(holding []uint64) proto.Message {
-		return &coorddv1.LockAcquireRequest{Mode: o.mode, Count: o.count, Limit: o.limit, Wait: o.waiting(), Delay: duration(o.delay),
-			MaxHold: duration(o.maxHold), Metadata: o.metadata, Reentrant: o.reentrant, Holding: holding}
-	}}, checkName(noun, name)
+// newLockSpec builds the request description for acquiring a single lock.
+func newLockSpec(noun, name string, o *lockOptions) (*acquireSpec, error) {
+	return &acquireSpec{
+		noun:    noun,
+		verb:    verb.LockAcquire,
+		Request: session.Request{Name: name, Reentrant: o.reentrant},
+		mode:    Mode(o.mode.String()),
+		options: o,
+		request: func(holding []uint64) proto.Message {
+			return &coorddv1.LockAcquireRequest{
+				Mode:      o.mode,
+				Count:     o.count,
+				Limit:     o.limit,
+				Wait:      o.waiting(),
+				Delay:     duration(o.delay),
+				MaxHold:   duration(o.maxHold),
+				Metadata:  o.metadata,
+				Reentrant: o.reentrant,
+				Holding:   holding,
+			}
+		},
+	}, checkName(noun, name)
 }

@@ -193,7 +193,7 @@ func TestLockDo(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.WithValue(t.Context(), key{}, "value"))
 		mine := errors.New("mine")
 		err := c.Do(ctx, "d", func(ctx context.Context, l *Lock) error {
-			if ctx.Value(key{}) != "value" || heldUnder(ctx)[0].Owner != l || l.Valid() != nil {
+			if ctx.Value(key{}) != "value" || outerHolds(ctx)[0].Owner != l || l.Valid() != nil {
 				t.Error("the context is not the lock's")
 			}
 			cancel()

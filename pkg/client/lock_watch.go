@@ -61,9 +61,22 @@ type Transition struct {
 }
 
 func transitionOf(name string, t *coorddv1.Transition) Transition {
-	return Transition{Number: t.GetNumber(), Kind: TransitionKind(t.GetKind().String()), Lock: name, At: time.Duration(t.GetAt()), Index: t.GetIndex(),
-		Session: idText(t.GetSession()), Owner: t.GetOwner(), Ticket: t.GetTicket(), Fence: t.GetFence(), Mode: Mode(t.GetMode().String()),
-		Count: int(t.GetCount()), Until: time.Duration(t.GetUntil()), Reason: t.GetReason(), Value: t.GetValue()}
+	return Transition{
+		Number:  t.GetNumber(),
+		Kind:    TransitionKind(t.GetKind().String()),
+		Lock:    name,
+		At:      time.Duration(t.GetAt()),
+		Index:   t.GetIndex(),
+		Session: idText(t.GetSession()),
+		Owner:   t.GetOwner(),
+		Ticket:  t.GetTicket(),
+		Fence:   t.GetFence(),
+		Mode:    Mode(t.GetMode().String()),
+		Count:   int(t.GetCount()),
+		Until:   time.Duration(t.GetUntil()),
+		Reason:  t.GetReason(),
+		Value:   t.GetValue(),
+	}
 }
 
 // Watch yields each future transition of a lock once, in order. It recovers missed transitions, for
@@ -76,7 +89,7 @@ func (c *Client) Watch(ctx context.Context, name string) iter.Seq2[Transition, e
 	return func(yield func(Transition, error) bool) {
 		err := checkName("lock", name)
 		if err == nil {
-			err = c.follow(ctx, c.cfg, name, &watching{c: c, name: name, yield: yield})
+			err = c.follow(ctx, c.cfg, name, &lockWatch{c: c, name: name, yield: yield})
 		}
 		if err != nil {
 			yield(Transition{}, err)
@@ -84,8 +97,8 @@ func (c *Client) Watch(ctx context.Context, name string) iter.Seq2[Transition, e
 	}
 }
 
-// watching implements view for Watch.
-type watching struct {
+// lockWatch implements view for Watch.
+type lockWatch struct {
 	c     *Client
 	name  string
 	yield func(Transition, error) bool
@@ -96,7 +109,7 @@ type watching struct {
 
 // read yields the transitions in the history that have not been yielded yet. The first read only
 // records the position.
-func (v *watching) read(ctx context.Context) (position, bool, error) {
+func (v *lockWatch) read(ctx context.Context) (position, bool, error) {
 	rep, err := v.c.why(ctx, v.c.cfg, v.name)
 	if err != nil {
 		return v.at, false, err
@@ -110,12 +123,18 @@ func (v *watching) read(ctx context.Context) (position, bool, error) {
 			continue
 		}
 		if next := v.at.expected(t); t.GetNumber() > next {
-			missed := Transition{Kind: TransitionMissed, Lock: v.name, Number: next, Index: v.at.index, Count: int(t.GetNumber() - next)}
+			missed := Transition{
+				Kind:   TransitionMissed,
+				Lock:   v.name,
+				Number: next,
+				Index:  v.at.index,
+				Count:  int(t.GetNumber() - next),
+			}
 			if !v.yield(missed, nil) {
 				return v.at, true, nil
 			}
 		}
-		if _, enough := v.handle(t); enough {
+		if _, stopped := v.handle(t); stopped {
 			return v.at, true, nil
 		}
 	}
@@ -125,7 +144,7 @@ func (v *watching) read(ctx context.Context) (position, bool, error) {
 	return v.at, false, nil
 }
 
-func (v *watching) handle(t *coorddv1.Transition) (unclear, enough bool) {
+func (v *lockWatch) handle(t *coorddv1.Transition) (needsRead, stopped bool) {
 	v.at = position{index: t.GetIndex(), number: t.GetNumber()}
 	return false, !v.yield(transitionOf(v.name, t), nil)
 }

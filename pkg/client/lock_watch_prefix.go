@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// resyncInterval is how often a prefix watch or a shard worker reads without a notification.
+	// resyncInterval is how often a prefix watch reads without a notification.
 	resyncInterval = 3 * time.Second
 	// foreignPerRead is the number of transitions outside the prefix that also cause a read. They
 	// would otherwise evict the watch's position from the leader's history.
@@ -86,7 +86,8 @@ func (c *Client) followPrefix(ctx context.Context, prefix string, handle func([]
 		}
 		for _, t := range rep.GetChanges() {
 			batch = append(batch, transitionOf(t.GetName(), t))
-			req.AfterIndex, req.AfterOrdinal = t.GetIndex(), t.GetOrdinal()
+			req.AfterIndex = t.GetIndex()
+			req.AfterOrdinal = t.GetOrdinal()
 		}
 		if !handle(batch) {
 			return nil
@@ -94,7 +95,8 @@ func (c *Client) followPrefix(ctx context.Context, prefix string, handle func([]
 		if rep.GetMore() {
 			continue
 		}
-		req.AfterIndex, req.AfterOrdinal = rep.GetIndex(), 0
+		req.AfterIndex = rep.GetIndex()
+		req.AfterOrdinal = 0
 		if err := n.wait(ctx); err != nil {
 			return err
 		}
@@ -113,7 +115,7 @@ type notifications struct {
 // notifications subscribes to subject. Calls of relevant do not overlap.
 func (c *Client) notifications(subject string, relevant func(*nats.Msg) bool) (n *notifications, err error) {
 	n = &notifications{waiter: c.newWaiter(0), ready: make(chan struct{}, 1), interval: firstReread}
-	n.sub, err = c.wire.listen(subject, func(m *nats.Msg) {
+	n.sub, err = c.conn.listen(subject, func(m *nats.Msg) {
 		if relevant(m) {
 			select {
 			case n.ready <- struct{}{}:
@@ -138,8 +140,8 @@ func (n *notifications) pending() bool {
 
 // read calls f, and retries through outages. The read covers all earlier notifications.
 func (n *notifications) read(ctx context.Context, f func(context.Context) error) error {
-	return n.persist(ctx, func(ctx context.Context) error {
-		n.reconnected = n.c.wire.reconnected()
+	return n.retryThroughOutages(ctx, func(ctx context.Context) error {
+		n.reconnected = n.c.conn.reconnected()
 		n.pending()
 		return f(ctx)
 	})
@@ -151,8 +153,8 @@ func (n *notifications) wait(ctx context.Context) error {
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
-		return n.explain(ctx, ended(ctx))
-	case <-n.c.wire.done:
+		return n.explain(ctx, contextError(ctx))
+	case <-n.c.conn.done:
 		return fmt.Errorf("client is %w", ErrClosed)
 	case <-n.reconnected:
 		n.interval = firstReread

@@ -17,7 +17,7 @@ const longestLockerBackoff = time.Second
 
 // Locker returns the named lock as a sync.Locker, which goroutines may share like a sync.Mutex.
 //
-// Its Lock method blocks through outages and session expiries until it acquires the lock. Lock
+// Its Lock method blocks through outages, session expiries and rejected reconnects. Lock
 // panics on a permanent failure: an invalid name, denied permission, a closed client, or the end of
 // the [Session] that created the Locker. Unlock panics if the Locker is not locked, but not if the
 // lock was lost in the meantime.
@@ -25,13 +25,13 @@ const longestLockerBackoff = time.Second
 // A Locker exposes no fencing token and does not report a lost lock. Use [Client.Lock] if you need
 // either.
 func (p *primitives) Locker(name string) sync.Locker {
-	return &locker{by: p.by, name: name, mode: coorddv1.Mode_EXCLUSIVE}
+	return &locker{provider: p.provider, name: name, mode: coorddv1.Mode_EXCLUSIVE}
 }
 
 type locker struct {
-	by   caller
-	name string
-	mode coorddv1.Mode
+	provider sessionProvider
+	name     string
+	mode     coorddv1.Mode
 
 	local sync.Mutex // lets only one local goroutine queue at a time
 	held  atomic.Pointer[Lock]
@@ -39,21 +39,21 @@ type locker struct {
 
 func (k *locker) Lock() {
 	k.local.Lock()
-	had := false
+	acquired := false
 	defer func() {
-		if !had { // acquire panicked
+		if !acquired { // acquire panicked
 			k.local.Unlock()
 		}
 	}()
 	k.held.Store(k.acquire())
-	had = true
+	acquired = true
 }
 
 // acquire retries until it holds the lock.
 func (k *locker) acquire() *Lock {
-	c, _ := k.by.home()
+	c, _ := k.provider.clientConfig()
 	for backoff := firstBackoff; ; backoff = min(2*backoff, longestLockerBackoff) {
-		l, err := lockBy(context.Background(), k.by, k.name, k.mode, false, nil)
+		l, err := acquireLock(context.Background(), k.provider, k.name, k.mode, false, nil)
 		if err == nil {
 			return l
 		}
@@ -72,15 +72,16 @@ func (k *locker) tryLock() bool {
 			k.local.Unlock()
 		}
 	}()
-	if l = k.try(); l != nil {
+	l = k.tryAcquire()
+	if l != nil {
 		k.held.Store(l)
 	}
 	return l != nil
 }
 
-// try acquires the lock without waiting, or returns nil.
-func (k *locker) try() *Lock {
-	l, err := lockBy(context.Background(), k.by, k.name, k.mode, true, nil)
+// tryAcquire acquires the lock without waiting, or returns nil.
+func (k *locker) tryAcquire() *Lock {
+	l, err := acquireLock(context.Background(), k.provider, k.name, k.mode, true, nil)
 	if err != nil {
 		var locked *LockedError
 		if !errors.As(err, &locked) {
@@ -95,13 +96,16 @@ func (k *locker) try() *Lock {
 func (k *locker) panicIfPermanent(err error) {
 	// Session expiry is permanent only for an explicit session, because a client replaces its
 	// default session.
-	s, own := k.by.(*Session)
-	never := own && s.Err() != nil || errors.Is(err, ErrClosed)
+	s, explicit := k.provider.(*Session)
+	permanent := explicit && s.Err() != nil || errors.Is(err, ErrClosed)
 	switch codeOf(err) {
-	case coorddv1.CodeBadName, coorddv1.CodeBadRequest, coorddv1.CodeDenied, coorddv1.CodeWrongCluster, coorddv1.CodeLimitMismatch:
-		never = true
+	case coorddv1.CodeBadName, coorddv1.CodeBadRequest,
+		coorddv1.CodeWrongCluster, coorddv1.CodeLimitMismatch:
+		permanent = true
+	case coorddv1.CodeDenied:
+		permanent = permanent || !errors.Is(err, errLoginRejected)
 	}
-	if never {
+	if permanent {
 		panic(fmt.Sprintf("coordd: failed to acquire lock %q: %v", k.name, err))
 	}
 }

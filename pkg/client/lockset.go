@@ -33,7 +33,8 @@ func (p *primitives) LockAll(ctx context.Context, names ...string) (*LockSet, er
 		return nil, localError(coorddv1.CodeBadRequest, "at least one lock name is required")
 	}
 	if len(names) > verb.MaxNames {
-		return nil, localError(coorddv1.CodeBadRequest, "too many lock names: got %d, the limit is %d", len(names), verb.MaxNames)
+		return nil, localError(coorddv1.CodeBadRequest, "too many lock names: got %d, the limit is %d",
+			len(names), verb.MaxNames)
 	}
 	for i, name := range names {
 		if err := checkName("lock", name); err != nil {
@@ -44,9 +45,14 @@ func (p *primitives) LockAll(ctx context.Context, names ...string) (*LockSet, er
 		}
 	}
 	names = slices.Clone(names)
-	t, err := obtain(ctx, p.by, &want{noun: "locks", verb: verb.LockAcquireAll, Want: session.Want{Names: names}, request: func(holding []uint64) proto.Message {
-		return &coorddv1.LockAcquireAllRequest{Names: names, Holding: holding}
-	}})
+	t, err := obtainTicket(ctx, p.provider, &acquireSpec{
+		noun:    "locks",
+		verb:    verb.LockAcquireAll,
+		Request: session.Request{Names: names},
+		request: func(holding []uint64) proto.Message {
+			return &coorddv1.LockAcquireAllRequest{Names: names, Holding: holding}
+		},
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +63,7 @@ func (p *primitives) LockAll(ctx context.Context, names ...string) (*LockSet, er
 func newLockSet(t *ticket) *LockSet {
 	x := &LockSet{}
 	for _, name := range t.Names {
-		for _, g := range t.Got {
+		for _, g := range t.Grants {
 			if g.Name == name {
 				l := newLock(t.s, g, t.ctx, t.Outer)
 				l.set = x
@@ -66,7 +72,8 @@ func newLockSet(t *ticket) *LockSet {
 		}
 	}
 	inner, cancel := context.WithCancelCause(context.WithoutCancel(t.ctx))
-	x.ctx, x.cancel = heldContext{inner, x}, cancel
+	x.ctx = heldContext{inner, x}
+	x.cancel = cancel
 	return x
 }
 
@@ -99,8 +106,8 @@ func (x *LockSet) Valid() error {
 		return *e
 	}
 	for _, l := range x.locks {
-		if why := l.Valid(); why != nil {
-			x.end(why)
+		if cause := l.Valid(); cause != nil {
+			x.end(cause)
 			return *x.ended.Load()
 		}
 	}
@@ -144,8 +151,8 @@ func (x *LockSet) Unlock(ctx context.Context) error {
 }
 
 // end ends the set locally, and reports whether this call was the first to do so.
-func (x *LockSet) end(why error) bool {
-	first := x.ended.CompareAndSwap(nil, &why)
+func (x *LockSet) end(cause error) bool {
+	first := x.ended.CompareAndSwap(nil, &cause)
 	x.cancel(*x.ended.Load())
 	return first
 }

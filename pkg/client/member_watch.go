@@ -45,7 +45,12 @@ func (o *Operator) MemberState(ctx context.Context) (*coorddv1.MemberEvent, erro
 // the service.
 func (o *Operator) WatchMembers(ctx context.Context) iter.Seq2[*coorddv1.MemberEvent, error] {
 	return func(yield func(*coorddv1.MemberEvent, error) bool) {
-		w := &memberWatch{o: o, waiter: o.c.newWaiter(0), yield: yield, events: make(chan *coorddv1.MemberEvent, memberEventBuffer)}
+		w := &memberWatch{
+			o:      o,
+			waiter: o.c.newCompatWaiter(0),
+			yield:  yield,
+			events: make(chan *coorddv1.MemberEvent, memberEventBuffer),
+		}
 		if err := w.run(ctx); err != nil && !w.stopped {
 			yield(nil, fmt.Errorf("failed to watch members: %w", w.explain(ctx, err)))
 		}
@@ -65,28 +70,29 @@ type memberWatch struct {
 
 func (w *memberWatch) run(ctx context.Context) error {
 	c := w.o.c
-	sub, err := c.wire.nc.Subscribe(w.o.cfg.prefix+subjects.Members, w.receive)
+	sub, err := c.conn.nc.Subscribe(w.o.cfg.prefix+subjects.Members, w.receive)
 	if errors.Is(err, nats.ErrConnectionClosed) {
 		return ErrClosed
 	} else if err != nil {
 		return err
 	}
 	defer func() { _ = sub.Unsubscribe() }() // the connection may already be closed
-	err = w.persist(ctx, func(ctx context.Context) (err error) {
+	err = w.retryThroughOutages(ctx, func(ctx context.Context) (err error) {
 		w.last, err = w.o.MemberState(ctx)
 		return err
 	})
 	if err != nil {
 		return err
 	}
+	w.policy = retryAlways
 	w.stopped = !w.yield(memberevent.Of(w.last, coorddv1.MemberEvent_STATE, ""), nil)
 	due := c.clock.NewTimer(membersReread)
 	defer due.Stop()
 	for !w.stopped {
 		select {
 		case <-ctx.Done():
-			return ended(ctx)
-		case <-c.wire.done:
+			return contextError(ctx)
+		case <-c.conn.done:
 			return ErrClosed
 		case e := <-w.events:
 			w.handle(e)
@@ -120,14 +126,14 @@ func (w *memberWatch) reread(ctx context.Context) error {
 		w.handle(<-w.events)
 	}
 	if transient(err) && ctx.Err() == nil {
-		if denied := w.c.wire.loginRejected(began); denied != nil {
+		if denied := w.c.conn.loginRejected(began); denied != nil {
 			return denied
 		}
 		w.report(ctx, err)
 	}
 	switch {
 	case ctx.Err() != nil:
-		return ended(ctx)
+		return contextError(ctx)
 	case err == nil && state.Cluster != w.last.Cluster:
 		// The cluster was restored, so its terms cannot be compared with earlier terms.
 		w.notify(state)

@@ -16,28 +16,30 @@ import (
 )
 
 const (
-	// statusGather is how long to wait for the other members after the first response. A stopped
-	// node never responds, but a busy one should not be reported as unreachable.
-	statusGather = time.Second
+	// statusGatherTimeout is how long to wait for the other members after the first response. A
+	// stopped node never responds, but a busy one should not be reported as unreachable.
+	statusGatherTimeout = time.Second
 	// statusNonMemberWait is how long to wait for non-members after all members have responded.
 	// Non-members are removed nodes that are still running, or nodes that are trying to join, so
 	// their number is unknown.
 	statusNonMemberWait = 50 * time.Millisecond
-	// statusElsewhere bounds the queries sent through other servers for members that did not
+	// otherServersTimeout bounds the queries sent through other servers for members that did not
 	// respond.
-	statusElsewhere = 500 * time.Millisecond
+	otherServersTimeout = 500 * time.Millisecond
 )
 
 // Node returns the status of the named node.
 func (o *Operator) Node(ctx context.Context, name string) (*coorddv1.NodeStatus, error) {
 	r := &coorddv1.NodeStatus{}
-	return r, o.roundTrip(ctx, requestOptions{subject: o.cfg.prefix + subjects.Node(name, "status"), anyNode: true}, &coorddv1.StatusRequest{}, r)
+	q := requestOptions{subject: o.cfg.prefix + subjects.Node(name, "status"), anyNode: true}
+	return r, o.roundTrip(ctx, q, &coorddv1.StatusRequest{}, r)
 }
 
 // Activity is like [Operator.Node], and includes the node's activity over the last few minutes.
 func (o *Operator) Activity(ctx context.Context, name string) (*coorddv1.NodeStatus, error) {
 	r := &coorddv1.NodeStatus{}
-	return r, o.roundTrip(ctx, requestOptions{subject: o.cfg.prefix + subjects.Node(name, "status"), anyNode: true}, &coorddv1.StatusRequest{Activity: true}, r)
+	q := requestOptions{subject: o.cfg.prefix + subjects.Node(name, "status"), anyNode: true}
+	return r, o.roundTrip(ctx, q, &coorddv1.StatusRequest{Activity: true}, r)
 }
 
 // Nodes returns the status of every reachable node. It returns shortly after all members have
@@ -45,14 +47,14 @@ func (o *Operator) Activity(ctx context.Context, name string) (*coorddv1.NodeSta
 // node; prefer it if the nodes disagree. If no node is connected to NATS, the error also matches
 // [nats.ErrNoResponders].
 func (o *Operator) Nodes(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
-	w := o.c.wire
+	cn := o.c.conn
 	ctx, cancel := clock.WithTimeout(ctx, o.c.clock, o.cfg.timeout, errCallTimeout)
 	defer cancel()
 	var nodes []*coorddv1.NodeStatus
 	// A node that has not been admitted has no member list, and its NATS server has no routes. In
 	// that case, try the other servers.
-	for range w.nc.Servers() {
-		more, err := w.gatherSoon(ctx)
+	for range cn.nc.Servers() {
+		more, err := cn.gatherWithRetry(ctx)
 		for _, n := range more {
 			if !containsNode(nodes, n) {
 				nodes = append(nodes, n)
@@ -61,45 +63,46 @@ func (o *Operator) Nodes(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 		if len(nodes) == 0 && err != nil {
 			return nil, fmt.Errorf("failed to get node status: %w", err)
 		}
-		if err != nil || !w.own || len(mostCurrent(nodes).GetActive()) > 0 {
+		if err != nil || !cn.owned || len(mostCurrent(nodes).GetActive()) > 0 {
 			break
 		}
 		// Fails only on a closed connection, which the next request reports.
-		_ = w.nc.ForceReconnect()
+		_ = cn.nc.ForceReconnect()
 	}
-	nodes = w.gatherElsewhere(ctx, nodes)
+	nodes = cn.gatherFromOtherServers(ctx, nodes)
 	best := slices.Index(nodes, mostCurrent(nodes))
 	nodes[0], nodes[best] = nodes[best], nodes[0]
 	return nodes, nil
 }
 
-// gatherSoon retries gather until ctx is done, because a NATS server may start before its node or
-// may be restarting.
-func (w *wire) gatherSoon(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
-	var known error // error of the previous attempt
+// gatherWithRetry retries gather until ctx is done, because a NATS server may start before its node
+// or may be restarting.
+func (cn *conn) gatherWithRetry(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
+	var lastErr error
 	for backoff := firstBackoff; ; backoff = min(2*backoff, longestBackoff) {
-		nodes, err := w.gather(ctx)
+		nodes, err := cn.gather(ctx)
 		switch {
 		case errors.Is(err, nats.ErrNoResponders), errors.Is(err, nats.ErrDisconnected):
-			known = err
-		case errors.Is(err, ErrTimeout) && known != nil: // the deadline interrupted a retry
-			return nil, known
+			lastErr = err
+		case errors.Is(err, ErrTimeout) && lastErr != nil: // the deadline interrupted a retry
+			return nil, lastErr
 		default:
 			return nodes, err
 		}
-		if clock.Sleep(w.clock, jitter(backoff), ctx.Done()); ctx.Err() != nil {
+		clock.Sleep(cn.clock, jitter(backoff), ctx.Done())
+		if ctx.Err() != nil {
 			return nodes, err
 		}
 	}
 }
 
 // gather collects the status of all nodes reachable through this connection.
-func (w *wire) gather(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
-	x := &exchange{subject: w.statusSubject, responses: make(chan response, 256)}
-	w.open(x)
-	defer w.forget(x)
-	before := w.nc.LastError()
-	switch err := w.publish(x, nil); {
+func (cn *conn) gather(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
+	x := &exchange{subject: cn.statusSubject, responses: make(chan response, 256)}
+	cn.register(x)
+	defer cn.unregister(x)
+	before := cn.nc.LastError()
+	switch err := cn.publish(x, nil); {
 	case errors.Is(err, nats.ErrReconnectBufExceeded):
 		// The client is disconnected. nats.go reports that as a full reconnect buffer, because the
 		// buffer is disabled.
@@ -107,65 +110,71 @@ func (w *wire) gather(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 	case err != nil:
 		return nil, err
 	}
-	over := w.clock.NewTimer(clock.Never)
-	defer over.Stop()
+	timer := cn.clock.NewTimer(clock.Never)
+	defer timer.Stop()
 	var nodes []*coorddv1.NodeStatus
 	for complete := false; ; {
 		select {
-		case <-over.C():
-			return nodes, nil
+		case <-timer.C():
+			if len(x.responses) == 0 {
+				return nodes, nil
+			}
+			timer.Reset(statusNonMemberWait) // the responses arrived in time, but this goroutine ran late
 		case <-ctx.Done():
-			if e := w.denied(x.subject, before); e != nil {
+			if e := cn.denied(x.subject, before); e != nil {
 				return nil, e
 			}
 			if len(nodes) == 0 {
-				return nil, chain(ErrTimeout, ended(ctx))
+				return nil, chain(ErrTimeout, contextError(ctx))
 			}
 			return nodes, nil
 		case got := <-x.responses:
-			clock.Notify(w.clock, clock.Handled)
+			clock.Notify(cn.clock, clock.Handled)
 			st := &coorddv1.NodeStatus{}
 			switch {
 			case got.denied != nil:
 				return nil, got.denied
 			case noResponders(got.msg):
 				return nil, chain(nats.ErrNoResponders, ErrNoLeader)
-			case replyError(got.msg) != nil || unmarshal(got.msg.Data, st) != nil || st.GetName() == "" || containsNode(nodes, st):
+			case replyError(got.msg) != nil || unmarshal(got.msg.Data, st) != nil || st.GetName() == "" ||
+				containsNode(nodes, st):
 				continue
 			}
-			if nodes = append(nodes, st); len(nodes) == 1 {
-				over.Reset(statusGather)
+			nodes = append(nodes, st)
+			if len(nodes) == 1 {
+				timer.Reset(statusGatherTimeout)
 			}
 			if !complete && allResponded(nodes) {
 				complete = true
-				over.Reset(statusNonMemberWait)
+				timer.Reset(statusNonMemberWait)
 			}
 		}
 	}
 }
 
-// gatherElsewhere queries the other configured servers for members that have not responded. Before
-// the first election, or during a partition, a NATS server may reach only its own node.
-func (w *wire) gatherElsewhere(ctx context.Context, nodes []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+// gatherFromOtherServers queries the other configured servers for members that have not responded.
+// Before the first election, or during a partition, a NATS server may reach only its own node.
+func (cn *conn) gatherFromOtherServers(ctx context.Context, nodes []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 	best := mostCurrent(nodes)
-	missing := slices.DeleteFunc(membersBy(best), func(name string) bool { return isNamed(nodes, name) })
+	missing := slices.DeleteFunc(knownMembers(best), func(name string) bool { return containsName(nodes, name) })
 	// A virtual clock cannot track multiple connections, so skip the other servers if one is in
 	// use.
-	if len(missing) == 0 || !clock.Flows(w.clock) {
+	if len(missing) == 0 || !clock.IsRealTime(cn.clock) {
 		return nodes
 	}
-	ctx, cancel := context.WithTimeout(ctx, statusElsewhere)
+	ctx, cancel := context.WithTimeout(ctx, otherServersTimeout)
 	defer cancel()
-	servers := w.nc.Opts.Servers
-	answers := make(chan []*coorddv1.NodeStatus, len(servers))
+	servers := cn.nc.Opts.Servers
+	responses := make(chan []*coorddv1.NodeStatus, len(servers))
 	for _, server := range servers {
-		w.wg.Go(func() { answers <- w.gatherAt(ctx, server) })
+		cn.wg.Go(func() { responses <- cn.gatherAt(ctx, server) })
 	}
 	for range servers {
-		for _, n := range <-answers {
+		for _, n := range <-responses {
 			// Accept an empty cluster ID, because a new cluster does not have one yet.
 			theirs, ours := n.GetCluster().GetId(), best.GetCluster().GetId()
-			if (theirs == ours || theirs == "" || ours == "") && slices.Contains(missing, n.GetName()) && !isNamed(nodes, n.GetName()) {
+			sameCluster := theirs == ours || theirs == "" || ours == ""
+			if sameCluster && slices.Contains(missing, n.GetName()) && !containsName(nodes, n.GetName()) {
 				nodes = append(nodes, n)
 			}
 		}
@@ -175,18 +184,27 @@ func (w *wire) gatherElsewhere(ctx context.Context, nodes []*coorddv1.NodeStatus
 
 // gatherAt collects node status through the given server, unless the client is already connected to
 // that server.
-func (w *wire) gatherAt(ctx context.Context, server string) []*coorddv1.NodeStatus {
-	o := w.nc.Opts // reuse the credentials
-	o.Url, o.Servers, o.Timeout, o.AllowReconnect, o.RetryOnFailedConnect = server, nil, statusElsewhere, false, false
-	o.ConnectedCB, o.DisconnectedErrCB, o.ReconnectedCB, o.ClosedCB, o.DiscoveredServersCB, o.ReconnectToServerCB = nil, nil, nil, nil, nil, nil
+func (cn *conn) gatherAt(ctx context.Context, server string) []*coorddv1.NodeStatus {
+	o := cn.nc.Opts // reuse the credentials
+	o.Url = server
+	o.Servers = nil
+	o.Timeout = otherServersTimeout
+	o.AllowReconnect = false
+	o.RetryOnFailedConnect = false
+	o.ConnectedCB = nil
+	o.DisconnectedErrCB = nil
+	o.ReconnectedCB = nil
+	o.ClosedCB = nil
+	o.DiscoveredServersCB = nil
+	o.ReconnectToServerCB = nil
 	o.AsyncErrorCB = func(*nats.Conn, *nats.Subscription, error) {}
 	nc, err := o.Connect()
 	if err != nil {
 		return nil // best effort: the server may be down along with its node
 	}
 	defer nc.Close()
-	other := newWire(nc, nil, w.log, w.clock, w.statusSubject)
-	if nc.ConnectedServerId() == w.nc.ConnectedServerId() || other.start() != nil {
+	other := newConn(nc, nil, cn.log, cn.clock, cn.statusSubject)
+	if nc.ConnectedServerId() == cn.nc.ConnectedServerId() || other.start() != nil {
 		return nil
 	}
 	defer other.stop()
@@ -194,8 +212,8 @@ func (w *wire) gatherAt(ctx context.Context, server string) []*coorddv1.NodeStat
 	return nodes
 }
 
-// membersBy returns the active and proposed members known to a node.
-func membersBy(n *coorddv1.NodeStatus) []string {
+// knownMembers returns the active and proposed members known to a node.
+func knownMembers(n *coorddv1.NodeStatus) []string {
 	names := slices.Concat(n.GetActive(), n.GetProposed())
 	slices.Sort(names)
 	return slices.Compact(names)
@@ -204,7 +222,9 @@ func membersBy(n *coorddv1.NodeStatus) []string {
 // allResponded reports whether all members known to the most current node have responded. Responses
 // from non-members, such as removed nodes that are still running, do not count.
 func allResponded(nodes []*coorddv1.NodeStatus) bool {
-	return !slices.ContainsFunc(membersBy(mostCurrent(nodes)), func(name string) bool { return !isNamed(nodes, name) })
+	return !slices.ContainsFunc(knownMembers(mostCurrent(nodes)), func(name string) bool {
+		return !containsName(nodes, name)
+	})
 }
 
 // mostCurrent returns the node to trust when responses disagree. It prefers the highest term, then
@@ -217,7 +237,8 @@ func mostCurrent(nodes []*coorddv1.NodeStatus) *coorddv1.NodeStatus {
 		return 0
 	}
 	return slices.MaxFunc(nodes, func(a, b *coorddv1.NodeStatus) int {
-		return cmp.Or(cmp.Compare(a.GetTerm(), b.GetTerm()), cmp.Compare(leads(a), leads(b)), cmp.Compare(a.GetAppliedIndex(), b.GetAppliedIndex()))
+		return cmp.Or(cmp.Compare(a.GetTerm(), b.GetTerm()),
+			cmp.Compare(leads(a), leads(b)), cmp.Compare(a.GetAppliedIndex(), b.GetAppliedIndex()))
 	})
 }
 
@@ -230,6 +251,6 @@ func containsNode(nodes []*coorddv1.NodeStatus, st *coorddv1.NodeStatus) bool {
 	})
 }
 
-func isNamed(nodes []*coorddv1.NodeStatus, name string) bool {
+func containsName(nodes []*coorddv1.NodeStatus, name string) bool {
 	return slices.ContainsFunc(nodes, func(n *coorddv1.NodeStatus) bool { return n.GetName() == name })
 }

@@ -6,16 +6,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/verb"
-	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
 // ErrRunning means that another holder is running the job with the same key. A non-blocking
@@ -27,7 +25,8 @@ type DoneError struct{ Mark Mark }
 
 // Error reports which owner completed the job, and when.
 func (e *DoneError) Error() string {
-	return fmt.Sprintf("job %q of %q was already completed by %s at %s", e.Mark.Key, e.Mark.Name, e.Mark.Owner, e.Mark.DoneAt.Format(time.RFC3339))
+	return fmt.Sprintf("job %q of %q was already completed by %s at %s",
+		e.Mark.Key, e.Mark.Name, e.Mark.Owner, e.Mark.DoneAt.Format(time.RFC3339))
 }
 
 // KeepMark sets how long a job's completion record is retained, from 1 second to 10 years. After
@@ -40,6 +39,52 @@ func KeepMark(d time.Duration) LockOption {
 	return func(o *lockOptions) { o.keep = durationpb.New(d) }
 }
 
+// Cron declares a job's schedule, which the cluster stores in the job's record. The arguments are
+// those of [Client.CronKey]. If the job's key is empty, the call uses the key of the run that was due
+// when the call began, even if an outage delays the lookup.
+func Cron(expr, timezone string) LockOption {
+	return func(o *lockOptions) { o.jobOptions().cron = &cronSchedule{expr, timezone} }
+}
+
+// StartedAgo, with [Cron], states that the scheduler started the run d before the call.
+func StartedAgo(d time.Duration) LockOption {
+	return func(o *lockOptions) { o.jobOptions().startedAgo = d }
+}
+
+// Period makes a job use the key of the current period, as [Client.PeriodKey] defines it. The job's
+// key must be empty. Unlike PeriodKey, the lookup is retried through outages.
+func Period(d time.Duration) LockOption {
+	return func(o *lockOptions) { o.jobOptions().period = &d }
+}
+
+// ByTime selects what identifies a run of a cron job. If enabled, the scheduled time alone does, so
+// callers with an old and an edited schedule do not repeat a run. Otherwise the whole key does, so
+// two schedules can share a lock name.
+//
+// The default is like ByTime(false), but logs a warning if another schedule has completed the same
+// time. Use ByTime with [Cron] and an empty key, because [Client.CronKey] always uses the default.
+func ByTime(enabled bool) LockOption {
+	return func(o *lockOptions) { o.jobOptions().byTime = &enabled }
+}
+
+// jobOptions are the lock options that select a job's run.
+type jobOptions struct {
+	cron       *cronSchedule
+	startedAgo time.Duration
+	period     *time.Duration
+	byTime     *bool
+}
+
+type cronSchedule struct{ expr, timezone string }
+
+// jobOptions allocates on demand, so that other locks do not pay for these fields.
+func (o *lockOptions) jobOptions() *jobOptions {
+	if o.job == nil {
+		o.job = new(jobOptions)
+	}
+	return o.job
+}
+
 // OnceResult is the result of [Client.Once].
 type OnceResult struct {
 	Ran  bool  // whether this call ran the function
@@ -49,219 +94,175 @@ type OnceResult struct {
 // Once runs the job identified by key once among all callers, under the named lock. If the key has
 // no completion record, Once waits for the lock, checks again, and runs f as [Client.Do] does. If f
 // returns nil, Once records the completion and releases the lock atomically. If f fails or panics,
-// nothing is recorded and the next caller runs the job. A nil error means that this call or an
-// earlier one completed the job.
+// Once reports the failure as [Job.Fail] does, and the next caller runs the job. A nil error means
+// that this call or an earlier one completed the job.
+//
+// For a scheduled job, pass an empty key with the [Cron] or [Period] option. f gets the key and the
+// scheduled time from [JobFromContext].
 //
 // A successful job runs again if its holder crashes or loses the lock before the completion is
 // recorded. If that is harmful, f should check the fencing token and store the key together with
-// its result; see docs/locks.md.
-func (p *primitives) Once(ctx context.Context, name, key string, f func(context.Context, *Lock) error, opts ...LockOption) (OnceResult, error) {
+// its result; see docs/jobs.md.
+func (p *primitives) Once(
+	ctx context.Context, name, key string, f func(context.Context, *Lock) error, opts ...LockOption,
+) (OnceResult, error) {
 	j, err := p.BeginJob(ctx, name, key, opts...)
 	if done, ok := errors.AsType[*DoneError](err); ok {
 		return OnceResult{Mark: &done.Mark}, nil
 	} else if err != nil {
 		return OnceResult{}, err
 	}
-	return OnceResult{Ran: true}, j.do(ctx, func(inner context.Context, l *Lock) error {
-		if err := f(inner, l); err != nil {
-			return err
-		}
-		// Record the finished work even if ctx is canceled.
-		return j.Done(context.WithoutCancel(ctx))
-	})
+	return OnceResult{Ran: true}, j.Run(ctx, func(ctx context.Context, j *Job) error { return f(ctx, j.Lock) })
 }
-
-// PeriodKey returns a job key for the current period on the cluster's clock, such as
-// 2026-12-22T00:00:00Z/24h, for use with the named lock. Periods are whole seconds and aligned in
-// UTC. Each period starts 150 seconds early, or half its length early if it is short, so that hosts
-// that start a job on the boundary get the same key despite clock skew.
-//
-// PeriodKey fails with code TIME_OVERFLOW if the leader's clock has jumped, and logs a warning near
-// a period boundary. For a job that a scheduler starts, prefer [Client.CronKey].
-func (p *primitives) PeriodKey(ctx context.Context, name string, period time.Duration) (string, error) {
-	req := &coorddv1.LockOnceRequest{Per: durationpb.New(period)}
-	r, err := p.requestWithTime(ctx, name, req)
-	if leaderLacksField(err) {
-		req.Time = nil
-		r, err = p.requestOnce(ctx, name, req)
-	}
-	if warning := r.GetWarning(); warning != "" {
-		_, cfg := p.by.home()
-		cfg.log.Warn(warning, "lock", name, "key", r.GetKey())
-	}
-	return r.GetKey(), err
-}
-
-// CronKey returns a job key for the scheduled run that started the caller, such as
-// 2026-12-22T01:00:00Z/cron/24h, for use with the named lock. The run is the latest scheduled time
-// at or before the caller's start. The start may be early by a tenth of the interval, up to 5
-// seconds.
-//
-// expr has five fields, or six with seconds first. timezone is an IANA name, or "" for UTC. elapsed
-// is how long ago the scheduler started the caller; 0 means now.
-//
-// The local clock selects the run. CronKey fails with code TIME_OVERFLOW if it differs from the
-// leader's clock by more than 2 minutes.
-func (p *primitives) CronKey(ctx context.Context, name, expr, timezone string, elapsed time.Duration) (string, error) {
-	if expr == "" {
-		return "", localError(coorddv1.CodeBadRequest, "cron expression must not be empty")
-	}
-	r, err := p.requestWithTime(ctx, name, &coorddv1.LockOnceRequest{Cron: expr, Timezone: timezone, Elapsed: durationpb.New(elapsed)})
-	if leaderLacksField(err) {
-		return "", localError(coorddv1.CodeBadRequest, "the leader's release does not support cron schedules; upgrade all nodes first")
-	}
-	return r.GetKey(), err
-}
-
-// requestWithTime sends req with the local time. That time becomes stale while a request waits for
-// a leader, so a slow request whose time is rejected is retried once.
-func (p *primitives) requestWithTime(ctx context.Context, name string, req *coorddv1.LockOnceRequest) (*coorddv1.LockOnceReply, error) {
-	const slow = time.Second
-	c, _ := p.by.home()
-	now := func() time.Time { return time.UnixMilli(clock.UnixMilli(c.clock)) }
-	sent := now()
-	req.Time = timestamppb.New(sent)
-	r, err := p.requestOnce(ctx, name, req)
-	took := now().Sub(sent)
-	if codeOf(err) != coorddv1.CodeTimeOverflow || took < slow {
-		return r, err
-	}
-	req.Time = timestamppb.New(sent.Add(took))
-	if req.Elapsed != nil {
-		req.Elapsed = durationpb.New(req.Elapsed.AsDuration() + took)
-	}
-	return p.requestOnce(ctx, name, req)
-}
-
-// leaderLacksField reports whether an older leader rejected a field of the request.
-func leaderLacksField(err error) bool {
-	return codeOf(err) == coorddv1.CodeBadRequest && strings.Contains(err.Error(), "unknown field number")
-}
-
-// Job is the lock held while a job runs. Call [Job.Done] on success, and Unlock otherwise.
-type Job struct {
-	*Lock
-	key  string
-	keep *durationpb.Duration
-}
-
-// Key returns the job's key.
-func (j *Job) Key() string { return j.key }
 
 // BeginJob checks the key and acquires the lock like [Client.Once], for work that does not fit in a
 // callback. If the job has already been completed, it returns a *[DoneError]. Like [Client.Lock],
 // it keeps retrying through outages.
 func (p *primitives) BeginJob(ctx context.Context, name, key string, opts ...LockOption) (*Job, error) {
-	return p.awaitJob(ctx, opts, func(ctx context.Context, opts []LockOption) (*Job, error) { return p.beginJob(ctx, name, key, opts) })
-}
-
-// beginJob is one attempt of BeginJob.
-func (p *primitives) beginJob(ctx context.Context, name, key string, opts []LockOption) (*Job, error) {
 	o, err := lockOptionsOf(coorddv1.Mode_EXCLUSIVE, false, opts)
 	if err != nil {
 		return nil, err
 	}
-	if err := subjects.CheckName(key); err != nil {
-		return nil, localError(coorddv1.CodeBadRequest, "job key %v", err)
+	start := &jobStart{jobReader: p.newJobReader(name, *o.jobOptions()), key: key, options: o}
+	if err := start.validate(); err != nil {
+		return nil, err
 	}
-	look := func(fence uint64) (*coorddv1.LockOnceReply, error) {
-		r, err := p.requestOnce(ctx, name, &coorddv1.LockOnceRequest{Key: key, Fence: fence, Keep: o.keep})
-		if r.GetMark() != nil {
-			err = &DoneError{markOf(r.GetMark())}
+	if o.tryOnce() {
+		return start.attempt(ctx, opts)
+	}
+	return start.await(ctx, opts)
+}
+
+// jobStart is the state of a BeginJob call across its attempts.
+type jobStart struct {
+	*jobReader
+	key     string // empty until the schedule is resolved
+	options lockOptions
+	waiter  *waiter  // nil if the call does not wait
+	expired *Session // a session that expired between the grant and its confirmation
+}
+
+func (b *jobStart) validate() error {
+	if b.period != nil && (b.cron != nil || b.key != "") {
+		return localError(coorddv1.CodeBadRequest, "the Period option cannot be combined with Cron or a job key")
+	}
+	if b.key == "" && (b.cron != nil || b.period != nil) {
+		return nil
+	}
+	if err := subjects.CheckName(b.key); err != nil {
+		return localError(coorddv1.CodeBadRequest, "job key %v", err)
+	}
+	return nil
+}
+
+// attempt resolves the key, acquires the lock and confirms that the run is still incomplete.
+func (b *jobStart) attempt(ctx context.Context, opts []LockOption) (*Job, error) {
+	if b.key == "" {
+		key, err := b.resolveKey(ctx)
+		if err != nil {
+			return nil, err
 		}
-		return r, err
+		b.key = key
 	}
 	// Check for completion first, to avoid waiting for the lock while a job with another key holds
 	// it.
-	if _, err := look(0); err != nil {
-		return nil, err
-	}
-	shown := map[string]string{}
-	maps.Copy(shown, o.metadata)
-	shown[coorddv1.OnceMetadata] = key
-	l, err := p.Lock(ctx, name, append(slices.Clip(opts), Meta(shown))...)
-	if locked, _ := errors.AsType[*LockedError](err); locked != nil || errors.Is(err, ErrWaitTimeout) {
-		switch r, done := look(0); {
-		case r.GetMark() != nil:
-			err = done
-		case locked != nil && r.GetRunning() != nil:
-			locked.Holder, locked.Fence = r.GetRunning().GetOwner(), r.GetRunning().GetFence()
-			err = fmt.Errorf("%w: %w", ErrRunning, err)
-		}
-	}
+	before, err := b.checkMark(ctx, 0)
 	if err != nil {
 		return nil, err
 	}
-	if _, err = look(l.Fence()); err == nil {
-		err = l.Valid() // the response may be stale
+	l, err := b.lock(ctx, opts)
+	if err == nil && l.isInherited() && before.GetRunning().GetFence() != l.Fence() {
+		l.discard() // the session's previous owner acquired the lock for another run
+		l, err = b.lock(ctx, opts)
 	}
 	if err != nil {
-		// On failure, the release continues in the background.
-		_ = l.Unlock(context.WithoutCancel(ctx))
+		return nil, b.explainConflict(ctx, err)
+	}
+	r, err := b.confirm(ctx, l)
+	if err != nil {
+		l.discard()
 		return nil, err
 	}
-	return &Job{Lock: l, key: key, keep: o.keep}, nil
+	return &Job{Lock: l, key: b.key, firstKey: r.GetFirstKey(), keep: b.options.keep, recording: r.GetRecording()}, nil
 }
 
-func (p *primitives) requestOnce(ctx context.Context, name string, req *coorddv1.LockOnceRequest) (*coorddv1.LockOnceReply, error) {
+// lock acquires the job's lock within the rest of the wait.
+func (b *jobStart) lock(ctx context.Context, opts []LockOption) (*Lock, error) {
+	opts = append(slices.Clip(opts), Meta(b.metadata()))
+	if b.waiter != nil && b.waiter.limit > 0 {
+		opts = append(opts, Wait(b.waiter.queueLimit()))
+	}
+	return b.p.Lock(ctx, b.name, opts...)
+}
+
+// checkMark reads the run's state, and returns a *DoneError if the run is complete.
+func (b *jobStart) checkMark(ctx context.Context, fence uint64) (*coorddv1.LockOnceReply, error) {
+	r, err := b.read(ctx, &coorddv1.LockOnceRequest{Key: b.key, Fence: fence, Keep: b.options.keep})
+	if r.GetMark() != nil {
+		err = &DoneError{markOf(r.GetMark())}
+	}
+	return r, err
+}
+
+// metadata returns the hold's metadata. The schedule is omitted if it would exceed the size limit.
+func (b *jobStart) metadata() map[string]string {
+	required := map[string]string{}
+	maps.Copy(required, b.options.metadata)
+	required[coorddv1.OnceMetadata] = b.key
+	if b.byTime != nil && *b.byTime { // the cluster must not record a skipped run as a failure
+		required[coorddv1.OnceByTimeMetadata] = "true"
+	}
+	if b.cron == nil {
+		return required
+	}
+	full := maps.Clone(required)
+	full[coorddv1.OnceCronMetadata] = b.cron.expr
+	if b.cron.timezone != "" {
+		full[coorddv1.OnceZoneMetadata] = b.cron.timezone
+	}
+	size := 0
+	for k, v := range full {
+		size += len(k) + len(v)
+	}
+	if size > verb.MaxMetadataBytes {
+		return required
+	}
+	return full
+}
+
+// explainConflict refines the error of a failed acquire if the run is complete or running elsewhere.
+func (b *jobStart) explainConflict(ctx context.Context, err error) error {
+	locked, _ := errors.AsType[*LockedError](err)
+	if locked == nil && !errors.Is(err, ErrWaitTimeout) {
+		return err
+	}
+	switch r, done := b.checkMark(ctx, 0); {
+	case r.GetMark() != nil:
+		return done
+	case locked != nil && r.GetRunning() != nil:
+		locked.Holder = r.GetRunning().GetOwner()
+		locked.Fence = r.GetRunning().GetFence()
+		return &verb.JobError{Key: b.key, Err: fmt.Errorf("%w: %w", ErrRunning, err)}
+	}
+	return err
+}
+
+func (p *primitives) requestOnce(
+	ctx context.Context, name string, req *coorddv1.LockOnceRequest,
+) (*coorddv1.LockOnceReply, error) {
 	if err := checkName("lock", name); err != nil {
 		return nil, err
 	}
-	c, cfg := p.by.home()
+	c, cfg := p.provider.clientConfig()
+	req = proto.CloneOf(req) // send may outlive this call
 	req.Cluster = c.clusterID()
 	rep := new(coorddv1.LockOnceReply)
-	if _, err := c.request(ctx, cfg, verb.LockOnce, name, req, rep); err != nil {
+	send := func(ctx context.Context) error {
+		_, err := c.request(ctx, cfg, verb.LockOnce, name, req, rep)
+		return err
+	}
+	if err := withinWait(ctx, send); err != nil {
 		return nil, fmt.Errorf("job for lock %q: %w", name, err)
 	}
 	return rep, nil
-}
-
-// Done cancels the lock's context, then records the job's completion and releases the lock in one
-// log entry. It retries until the session ends or ctx is done. A nil result means that the
-// completion is recorded. After an error the job may run again.
-func (j *Job) Done(ctx context.Context) error {
-	err := j.mark(ctx)
-	if err == nil {
-		return nil
-	}
-	// The record may exist anyway, if Done was called twice or the session ended before the
-	// response arrived.
-	if r, _ := j.s.requestOnce(ctx, j.Name(), &coorddv1.LockOnceRequest{Key: j.key}); r.GetMark().GetFence() == j.Fence() {
-		return nil
-	}
-	return fmt.Errorf("failed to record completion of job %q of %q: %w", j.key, j.Name(), err)
-}
-
-func (j *Job) mark(ctx context.Context) error {
-	l, s := j.Lock, j.s
-	c, err := newCall(verb.LockDone, l.Name(), &coorddv1.LockDoneRequest{Fence: l.Fence(), Key: j.key, Keep: j.keep})
-	if err != nil {
-		return err
-	}
-	if l.Valid() != nil || !l.end(ErrReleased) {
-		return l.Valid()
-	}
-	released := func(err error) {
-		l.releaseErr = err
-		close(l.released)
-	}
-	c.onDone = func() {
-		if c.err == nil {
-			released(nil)
-		} else { // a rejected lock.done leaves the lock held
-			s.release(l.Name(), l.Fence(), l.hold.Reentrant, released)
-		}
-	}
-	s.mu.Lock()
-	l.stopTimerLocked()
-	s.core.Leave(&l.hold)
-	l.release = c
-	s.mu.Unlock()
-	s.submit(c)
-	select {
-	case <-c.done:
-		return c.err
-	case <-ctx.Done():
-		return chain(ended(ctx), ErrOutcomeUnknown)
-	}
 }

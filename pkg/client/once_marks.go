@@ -20,7 +20,14 @@ type Mark struct {
 }
 
 func markOf(k *coorddv1.Mark) Mark {
-	return Mark{Name: k.GetName(), Key: k.GetKey(), Owner: k.GetOwner(), Fence: k.GetFence(), DoneAt: k.GetDoneAt().AsTime(), ExpiresIn: k.GetExpiresIn().AsDuration()}
+	return Mark{
+		Name:      k.GetName(),
+		Key:       k.GetKey(),
+		Owner:     k.GetOwner(),
+		Fence:     k.GetFence(),
+		DoneAt:    k.GetDoneAt().AsTime(),
+		ExpiresIn: k.GetExpiresIn().AsDuration(),
+	}
 }
 
 // ListMarks yields the completion records of locks whose names start with prefix, sorted by name
@@ -39,12 +46,25 @@ func (c *Client) ListMarks(ctx context.Context, prefix string) iter.Seq2[Mark, e
 // Unmark deletes a job's completion record so that the job can run again. It reports whether the
 // record existed.
 func (c *Client) Unmark(ctx context.Context, name, key string) (bool, error) {
+	return c.unmark(ctx, name, &coorddv1.LockUnmarkRequest{Key: key})
+}
+
+// UnmarkByTime is like [Client.Unmark] for a job that uses [ByTime]. For a cron key, UnmarkByTime
+// deletes the records of all keys with the same scheduled time.
+func (c *Client) UnmarkByTime(ctx context.Context, name, key string) (bool, error) {
+	if err := c.requireJobRecords(ctx, name); err != nil {
+		return false, err
+	}
+	return c.unmark(ctx, name, &coorddv1.LockUnmarkRequest{Key: key, ByTime: true})
+}
+
+func (c *Client) unmark(ctx context.Context, name string, req *coorddv1.LockUnmarkRequest) (bool, error) {
 	if err := checkName("lock", name); err != nil {
 		return false, err
 	}
 	var rep coorddv1.LockUnmarkReply
-	if err := c.Operator().Execute(ctx, verb.LockUnmark.Name, name, &coorddv1.LockUnmarkRequest{Key: key}, &rep); err != nil {
-		return false, fmt.Errorf("failed to delete completion record of job %q of %q: %w", key, name, err)
+	if err := c.Operator().Execute(ctx, verb.LockUnmark.Name, name, req, &rep); err != nil {
+		return false, fmt.Errorf("failed to delete completion record of job %q of %q: %w", req.GetKey(), name, err)
 	}
 	return rep.GetDeleted() > 0, nil
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // withOnceLeader returns a client whose lock.once requests go to respond.
@@ -66,6 +67,27 @@ func TestJobCronKeyResendsStaleTimeWithSameStart(t *testing.T) {
 		start := time.Now().Add(-time.Hour).Truncate(time.Millisecond)
 		if key, err := c.CronKey(t.Context(), "job", "@daily", "", time.Hour); key != start.UTC().String() || err != nil {
 			t.Errorf("got %q, %v; want the start %v", key, err, start)
+		}
+	})
+}
+
+func TestJobPeriodKeyReportsWarning(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const want = "any text"
+		reply, err := proto.Marshal(&coorddv1.LockOnceReply{Key: "period", Warning: want})
+		check(t, err)
+		srv := startNATS(t, &server.Options{})
+		nc := dialNATS(t, srv)
+		_, err = nc.Subscribe("coord.v1.default.lock.once.job", func(m *nats.Msg) { _ = m.Respond(reply) })
+		check(t, err)
+		check(t, nc.Flush())
+
+		var got string
+		ctx := verb.WithWarningHandler(t.Context(), func(warning string) { got = warning })
+		_, err = connectTo(t, srv).PeriodKey(ctx, "job", time.Hour)
+		check(t, err)
+		if got != want {
+			t.Errorf("PeriodKey reported the warning %q, want %q", got, want)
 		}
 	})
 }

@@ -2,54 +2,97 @@ package client
 
 import (
 	"context"
-	"slices"
+	"errors"
+	"fmt"
 	"sync/atomic"
-	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 )
 
 // outerWait tracks interruptions across nested waits, so that a job reports only the first
 // interruption.
 type outerWait struct {
 	*waiter
-	over atomic.Bool // set after the wait, because the lock's context retains this value
+	finished atomic.Bool // set after the wait, because the lock's context retains this value
 }
 
 type outerWaitKey struct{}
 
-// awaitJob retries begin through outages. The reads that begin makes before and after acquiring the
-// lock are subject to the client timeout.
-func (p *primitives) awaitJob(ctx context.Context, opts []LockOption, begin func(context.Context, []LockOption) (*Job, error)) (j *Job, err error) {
-	o, err := lockOptionsOf(0, false, opts)
-	if err != nil || o.tryOnce() {
-		return begin(ctx, opts)
+// withinWait sends a request within the limit of the job start that ctx belongs to, if any. After
+// an error, send may still be running.
+func withinWait(ctx context.Context, send func(context.Context) error) error {
+	outer, _ := ctx.Value(outerWaitKey{}).(*outerWait)
+	if outer == nil || outer.finished.Load() {
+		return send(ctx)
 	}
-	c, _ := p.by.home()
-	w := c.newWaiter(o.waitLimit())
+	return outer.attempt(ctx, func(ctx context.Context) error { return interruptible(ctx, send) })
+}
+
+// await retries the job's start through outages. Each read is subject to the client timeout.
+func (b *jobStart) await(ctx context.Context, opts []LockOption) (j *Job, err error) {
+	c, _ := b.p.provider.clientConfig()
+	w := c.newCompatWaiter(b.options.waitLimit())
+	b.waiter = &w
 	outer := &outerWait{waiter: &w}
-	defer outer.over.Store(true)
+	defer outer.finished.Store(true)
 	ctx = context.WithValue(ctx, outerWaitKey{}, outer)
-	s, explicit := p.by.(*Session)
+	s, explicit := b.p.provider.(*Session)
 	if !explicit {
 		s = c.liveSession()
 	}
 	// Pass ctx instead of the attempt's context, so that the Wait option ends a queued wait with
 	// ErrWaitTimeout.
-	err = w.persist(ctx, func(context.Context) (err error) {
+	err = w.retryThroughOutages(ctx, func(context.Context) (err error) {
 		if w.interrupted && s != nil && s.Err() != nil && (explicit || s.lostHolds) {
 			return s.Err()
 		}
-		if w.interrupted && w.limit > 0 {
-			opts = append(slices.Clip(opts), Wait(max(w.left(), time.Millisecond)))
+		if b.expired != nil {
+			if err := w.attempt(ctx, b.expired.closeExpired); err != nil {
+				return err
+			}
+			b.expired = nil
 		}
-		j, err = begin(ctx, opts)
+		j, err = b.attempt(ctx, opts)
+		if b.expired != nil && !explicit && !b.expired.lostHolds {
+			// The job has not started, so a new session can acquire the lock again.
+			return fmt.Errorf("session expired before job %q of %q could start: %w", b.key, b.name, ErrTimeout)
+		}
 		return err
 	})
 	if err == nil && s != nil && s != j.s && s.Err() != nil && s.lostHolds && w.interrupted {
-		// On failure, the release continues in the background.
-		_ = j.Unlock(context.WithoutCancel(ctx))
+		j.discard()
 		return nil, s.Err()
 	}
 	return j, err
+}
+
+// confirm verifies under the lock that the run is incomplete. A waiting call keeps the lock through
+// an outage, because the cluster would record a release as a failed attempt.
+func (b *jobStart) confirm(ctx context.Context, l *Lock) (r *coorddv1.LockOnceReply, err error) {
+	read := func(context.Context) (err error) {
+		if err := l.Valid(); err != nil {
+			return err
+		}
+		r, err = b.checkMark(ctx, l.Fence())
+		return err
+	}
+	l.unconfirmed.Store(true)
+	if b.waiter == nil {
+		err = read(ctx)
+	} else {
+		err = b.waiter.retryThroughOutages(ctx, read)
+	}
+	lost := l.Valid() // detects an expiry while the lock still counts as unconfirmed
+	l.unconfirmed.Store(false)
+	if err == nil {
+		err = l.Valid() // the response may be stale
+	} else if errors.Is(err, ErrNotHeld) && lost != nil {
+		err = chain(err, lost)
+	}
+	if l.s.expiredWith(err) {
+		b.expired = l.s
+	}
+	return r, err
 }
 
 // liveSession returns the default session, or nil if there is none or it has ended.

@@ -24,7 +24,8 @@ import (
 // Check for that first: every other error means that the command had no effect.
 //
 // Administrative requests, such as membership changes and forced releases, require permission to
-// publish to coord.admin.v1.>.
+// publish to coord.as.v1.<user>.> or coord.admin.v1.>. Audited requests prefer the first subject,
+// which identifies the user in the audit log.
 //
 // Five methods send an arbitrary verb, which is a request type such as lock.get. Choose by the
 // session that the request needs:
@@ -49,7 +50,7 @@ func (c *Client) Operator() *Operator { return &Operator{c, c.cfg} }
 // In returns an Operator for another namespace that shares the same connection.
 func (o *Operator) In(namespace string) (*Operator, error) {
 	if err := subjects.CheckNamespace(namespace); err != nil {
-		return nil, localError(coorddv1.CodeBadName, "namespace %+.80q %s", namespace, verb.NamespaceRule)
+		return nil, localError(coorddv1.CodeBadName, "namespace %v", err)
 	}
 	in := *o
 	in.cfg.namespace = namespace
@@ -69,7 +70,8 @@ func (o *Operator) Ask(ctx context.Context, verb, name string, req, reply proto.
 		_, err := o.c.readAnywhere(ctx, &o.cfg, v, name, req, reply)
 		return err
 	}
-	return o.roundTrip(ctx, requestOptions{subject: o.cfg.subject(v, name), anyNode: isStale(v), effect: effectOf(v, req)}, req, reply)
+	q := requestOptions{subject: o.cfg.subject(v, name), anyNode: isStale(v), effect: effectOf(v, req)}
+	return o.roundTrip(ctx, q, req, reply)
 }
 
 // isStale reports whether every node serves v from its local state.
@@ -80,7 +82,13 @@ func isStale(v *verb.Spec) bool { return v.Scope == verb.Stale }
 // does. Repeat sends req unchanged.
 func (o *Operator) Repeat(ctx context.Context, verb, name string, req, reply proto.Message) error {
 	v := lookupVerb(verb)
-	_, err := o.c.roundTrip(ctx, requestOptions{subject: o.cfg.subject(v, name), limit: o.cfg.timeout, anyNode: isStale(v), effect: effectOf(v, req)}, req, reply)
+	q := requestOptions{
+		subject: o.cfg.subject(v, name),
+		limit:   o.cfg.timeout,
+		anyNode: isStale(v),
+		effect:  effectOf(v, req),
+	}
+	_, err := o.c.roundTrip(ctx, q, req, reply)
 	return err
 }
 
@@ -92,7 +100,7 @@ func (o *Operator) Do(ctx context.Context, verb, name string, req, reply proto.M
 	if name == "" {
 		return o.admin(ctx, lookupVerb(verb), req, reply)
 	}
-	return o.adminOf(ctx, lookupVerb(verb), name, req, reply)
+	return o.adminForName(ctx, lookupVerb(verb), name, req, reply)
 }
 
 // Execute runs a command at most once in the client's default session, and decodes the response
@@ -101,7 +109,8 @@ func (o *Operator) Do(ctx context.Context, verb, name string, req, reply proto.M
 // namespace.
 func (o *Operator) Execute(ctx context.Context, verb, name string, req, reply proto.Message) error {
 	if o.cfg.namespace != o.c.cfg.namespace {
-		return localError(coorddv1.CodeBadRequest, "the client's session belongs to namespace %s, not %s", o.c.cfg.namespace, o.cfg.namespace)
+		return localError(coorddv1.CodeBadRequest, "the client's session belongs to namespace %s, not %s",
+			o.c.cfg.namespace, o.cfg.namespace)
 	}
 	return o.c.sequences.execute(ctx, name, lookupVerb(verb), req, reply)
 }
@@ -119,12 +128,12 @@ func (o *Operator) roundTrip(ctx context.Context, q requestOptions, req, reply p
 
 // admin sends a cluster-wide administrative request.
 func (o *Operator) admin(ctx context.Context, v *verb.Spec, req, reply proto.Message) error {
-	return o.roundTrip(ctx, requestOptions{subject: o.cfg.prefix + subjects.Operator(v.Name, "", ""), effect: effectOf(v, req)}, req, reply)
+	return o.adminForName(ctx, v, "", req, reply)
 }
 
-// adminOf sends an administrative request for a name in the Operator's namespace.
-func (o *Operator) adminOf(ctx context.Context, v *verb.Spec, name string, req, reply proto.Message) error {
-	return o.roundTrip(ctx, requestOptions{subject: o.cfg.prefix + subjects.Operator(v.Name, o.cfg.namespace, name), effect: effectOf(v, req)}, req, reply)
+// adminForName sends an administrative request for a name in the Operator's namespace.
+func (o *Operator) adminForName(ctx context.Context, v *verb.Spec, name string, req, reply proto.Message) error {
+	return o.sendAdmin(ctx, o.route(v, name), requestOptions{effect: effectOf(v, req)}, req, reply)
 }
 
 // Members lists the members of the active Raft configuration.
@@ -136,37 +145,46 @@ func (o *Operator) Members(ctx context.Context) (*coorddv1.MemberListReply, erro
 // AddMember adds a member to the cluster. The member starts as a learner and is promoted to voter
 // once it has caught up, unless req specifies a permanent learner.
 func (o *Operator) AddMember(ctx context.Context, req *coorddv1.MemberAddRequest) (*coorddv1.MemberReply, error) {
-	return o.changeMember(ctx, verb.MemberAdd, req.GetName(), req, coorddv1.CodeMemberExists, func(before, now *coorddv1.Member) *coorddv1.Member {
-		if before == nil && now.GetAddress() == req.GetAddress() {
-			return now
-		}
-		return nil
-	})
+	return o.changeMember(ctx, verb.MemberAdd, req.GetName(), req, coorddv1.CodeMemberExists,
+		func(before, now *coorddv1.Member) *coorddv1.Member {
+			if before == nil && now.GetAddress() == req.GetAddress() {
+				return now
+			}
+			return nil
+		})
 }
 
 // RemoveMember removes a member from the cluster. The response describes the removed member.
 func (o *Operator) RemoveMember(ctx context.Context, name string) (*coorddv1.MemberReply, error) {
-	return o.changeMember(ctx, verb.MemberRemove, name, &coorddv1.MemberRequest{Name: name}, coorddv1.CodeNotFound, func(before, now *coorddv1.Member) *coorddv1.Member {
-		if now == nil {
-			return before
-		}
-		return nil
-	})
+	return o.changeMember(ctx, verb.MemberRemove, name, &coorddv1.MemberRequest{Name: name}, coorddv1.CodeNotFound,
+		func(before, now *coorddv1.Member) *coorddv1.Member {
+			if now == nil {
+				return before
+			}
+			return nil
+		})
 }
 
 // changeMember applies a membership change and resolves an ambiguous result. If a response is lost,
 // the retry may be rejected because the change has already been applied. done then compares the
 // member before and after, each nil if absent, and returns the member if the change took effect.
-func (o *Operator) changeMember(ctx context.Context, v *verb.Spec, name string, req proto.Message, refusedWhenDone string, done func(before, now *coorddv1.Member) *coorddv1.Member) (*coorddv1.MemberReply, error) {
+func (o *Operator) changeMember(
+	ctx context.Context,
+	v *verb.Spec,
+	name string,
+	req proto.Message,
+	duplicateCode string,
+	done func(before, now *coorddv1.Member) *coorddv1.Member,
+) (*coorddv1.MemberReply, error) {
 	list, err := o.Members(ctx)
 	if err != nil {
 		return nil, err
 	}
 	r := &coorddv1.MemberReply{}
-	if err = o.admin(ctx, v, req, r); codeOf(err) != refusedWhenDone && codeOf(err) != coorddv1.CodeOutcomeUnknown {
+	if err = o.admin(ctx, v, req, r); codeOf(err) != duplicateCode && codeOf(err) != coorddv1.CodeOutcomeUnknown {
 		return r, err
 	}
-	if later, again := o.Members(ctx); again == nil {
+	if later, listErr := o.Members(ctx); listErr == nil {
 		if m := done(memberNamed(list, name), memberNamed(later, name)); m != nil {
 			return &coorddv1.MemberReply{Index: later.GetIndex(), Member: m}, nil
 		}
@@ -184,9 +202,11 @@ func memberNamed(list *coorddv1.MemberListReply, name string) *coorddv1.Member {
 // ReplaceMember invalidates a member's data directory, so that the member can rejoin as a learner
 // with an empty one. Replacing a reachable member fails with code MEMBER_EXISTS unless req sets
 // Force.
-func (o *Operator) ReplaceMember(ctx context.Context, req *coorddv1.MemberReplaceRequest) (*coorddv1.MemberReply, error) {
+func (o *Operator) ReplaceMember(
+	ctx context.Context, req *coorddv1.MemberReplaceRequest,
+) (*coorddv1.MemberReply, error) {
 	r := &coorddv1.MemberReply{}
-	q := requestOptions{subject: o.cfg.prefix + subjects.Operator(verb.MemberReplace.Name, "", ""), effect: unsequenced}
+	q := requestOptions{effect: unsequenced}
 	// Do not force a retry, which would invalidate the data directory admitted after the first
 	// attempt.
 	if req.GetForce() {
@@ -197,7 +217,7 @@ func (o *Operator) ReplaceMember(ctx context.Context, req *coorddv1.MemberReplac
 			return r, fmt.Errorf("failed to encode member.replace request: %w", err)
 		}
 	}
-	return r, o.roundTrip(ctx, q, req, r)
+	return r, o.sendAdmin(ctx, o.route(verb.MemberReplace, ""), q, req, r)
 }
 
 // PromoteMember promotes a caught-up learner to voter.
@@ -223,16 +243,22 @@ func (o *Operator) TransferLeadership(ctx context.Context, to string) (*coorddv1
 		return nil, err
 	}
 	if to == "" { // pick the target here, or a retry would transfer leadership twice
-		i := slices.IndexFunc(list.GetMembers(), func(m *coorddv1.Member) bool { return m.GetRole() == "voter" && m.GetReachable() && !m.GetLeader() })
+		i := slices.IndexFunc(list.GetMembers(), func(m *coorddv1.Member) bool {
+			return m.GetRole() == "voter" && m.GetReachable() && !m.GetLeader()
+		})
 		if i < 0 {
-			return nil, localError(coorddv1.CodeNotFound, "no eligible member to transfer leadership to: all others are learners, standbys or unreachable; see `coordd member ls`")
+			return nil, localError(coorddv1.CodeNotFound, "no eligible member to transfer leadership to: "+
+				"all others are learners, standbys or unreachable; see `coordd member ls`")
 		}
 		to = list.GetMembers()[i].GetName()
 	}
 	r := &coorddv1.LeaderTransferReply{}
-	q := requestOptions{subject: o.cfg.prefix + subjects.Operator(verb.LeaderTransfer.Name, "", ""), final: coorddv1.CodeBusy, effect: unsequenced,
-		firstTimeout: longestTransfer}
-	return r, o.roundTrip(ctx, q, &coorddv1.LeaderTransferRequest{To: to}, r)
+	q := requestOptions{
+		finalCode:    coorddv1.CodeBusy,
+		effect:       unsequenced,
+		firstTimeout: longestTransfer,
+	}
+	return r, o.sendAdmin(ctx, o.route(verb.LeaderTransfer, ""), q, &coorddv1.LeaderTransferRequest{To: to}, r)
 }
 
 // longestTransfer exceeds the leader's time limit for a transfer. The leader does not listen during
@@ -242,39 +268,43 @@ const longestTransfer = 6 * time.Second
 // longestSave is the minimum timeout for the leader to create a snapshot.
 const longestSave = 2 * time.Minute
 
-// SaveSnapshot asks the leader for a snapshot that includes every acknowledged write, writes it to
-// w and returns its size. If the leader changes, the transfer restarts at offset 0. told, if not
-// nil, is a progress callback that receives the bytes written so far and the total size. Use
-// `coordd snapshot inspect` to verify the snapshot's checksums.
-func (o *Operator) SaveSnapshot(ctx context.Context, w io.WriterAt, told func(got, size int64)) (size int64, err error) {
-	const tries = 5
-	for try := 1; ; try++ {
-		if size, err = o.saveOnce(ctx, w, told); codeOf(err) != coorddv1.CodeNotFound || try == tries {
+// SaveSnapshot downloads a snapshot from the leader that includes every acknowledged write, writes
+// it to w and returns its size. If the leader changes, the transfer restarts at offset 0. progress,
+// if not nil, receives the bytes written so far and the total size. Use `coordd snapshot inspect`
+// to verify the snapshot's checksums.
+func (o *Operator) SaveSnapshot(
+	ctx context.Context, w io.WriterAt, progress func(got, size int64),
+) (size int64, err error) {
+	const maxAttempts = 5
+	for attempt := 1; ; attempt++ {
+		if size, err = o.saveOnce(ctx, w, progress); codeOf(err) != coorddv1.CodeNotFound || attempt == maxAttempts {
 			return size, err
 		}
 	}
 }
 
-func (o *Operator) saveOnce(ctx context.Context, w io.WriterAt, told func(got, size int64)) (int64, error) {
+func (o *Operator) saveOnce(ctx context.Context, w io.WriterAt, progress func(got, size int64)) (int64, error) {
 	if _, err := o.Members(ctx); err != nil { // a response proves that the leader has a quorum
 		return 0, err
 	}
 	req := &coorddv1.SnapshotSaveRequest{Snapshot: fmt.Sprintf("%016x", rand.Uint64())}
-	q := requestOptions{subject: o.cfg.prefix + subjects.Operator(verb.SnapshotSave.Name, "", ""), limit: max(o.cfg.timeout, longestSave)}
+	q := requestOptions{limit: max(o.cfg.timeout, longestSave)}
+	route := o.route(verb.SnapshotSave, "")
 	for {
 		r := &coorddv1.SnapshotSaveReply{}
-		if err := o.roundTrip(ctx, q, req, r); err != nil {
+		if err := o.sendAdmin(ctx, route, q, req, r); err != nil {
 			return 0, err
 		}
 		if r.GetOffset() != req.Offset || len(r.GetData()) == 0 && r.GetOffset() != r.GetSize() {
-			return 0, fmt.Errorf("invalid snapshot chunk: got %d bytes at offset %d of %d, requested offset %d", len(r.GetData()), r.GetOffset(), r.GetSize(), req.Offset)
+			return 0, fmt.Errorf("invalid snapshot chunk: got %d bytes at offset %d of %d, requested offset %d",
+				len(r.GetData()), r.GetOffset(), r.GetSize(), req.Offset)
 		}
 		if _, err := w.WriteAt(r.GetData(), int64(req.Offset)); err != nil {
 			return 0, fmt.Errorf("failed to write snapshot: %w", err)
 		}
 		req.Offset += uint64(len(r.GetData()))
-		if told != nil {
-			told(int64(req.Offset), int64(r.GetSize()))
+		if progress != nil {
+			progress(int64(req.Offset), int64(r.GetSize()))
 		}
 		if req.Offset == r.GetSize() {
 			return int64(req.Offset), nil
@@ -286,28 +316,36 @@ func (o *Operator) saveOnce(ctx context.Context, w io.WriterAt, told func(got, s
 // Compact takes a snapshot and compacts the log on the member that req names, or on all members. If
 // a member is unreachable or fails, the others still compact their logs, and the error has code
 // BUSY. The leader and the members must run release 0.3.0 or later.
-func (o *Operator) Compact(ctx context.Context, req *coorddv1.SnapshotCompactRequest) (*coorddv1.SnapshotCompactReply, error) {
+func (o *Operator) Compact(
+	ctx context.Context, req *coorddv1.SnapshotCompactRequest,
+) (*coorddv1.SnapshotCompactReply, error) {
 	if _, err := o.Members(ctx); err != nil { // without a leader, fail after the client timeout
 		return nil, err
 	}
 	r := &coorddv1.SnapshotCompactReply{}
-	q := requestOptions{subject: o.cfg.prefix + subjects.Operator(verb.SnapshotCompact.Name, "", ""), limit: max(o.cfg.timeout, longestSave), final: coorddv1.CodeBusy}
-	return r, o.roundTrip(ctx, q, req, r)
+	q := requestOptions{
+		limit:     max(o.cfg.timeout, longestSave),
+		finalCode: coorddv1.CodeBusy,
+	}
+	return r, o.sendAdmin(ctx, o.route(verb.SnapshotCompact, ""), q, req, r)
 }
 
 // ForceRelease revokes a lock from its holder. The lock stays unavailable until the holder's
 // session would have expired, unless req asks for an immediate release. req must contain the
 // holder's fence, from [Client.LockInfo], so that a retry cannot revoke the next holder's lock.
-func (o *Operator) ForceRelease(ctx context.Context, name string, req *coorddv1.LockForceReleaseRequest) (*coorddv1.LockReleaseReply, error) {
+func (o *Operator) ForceRelease(
+	ctx context.Context, name string, req *coorddv1.LockForceReleaseRequest,
+) (*coorddv1.LockReleaseReply, error) {
 	r := &coorddv1.LockReleaseReply{}
-	return r, o.adminOf(ctx, verb.LockForceRelease, name, req, r)
+	return r, o.adminForName(ctx, verb.LockForceRelease, name, req, r)
 }
 
 // AcceptClock confirms that the leader's clock is correct even though it is far ahead of the last
 // time that the cluster recorded. now is the caller's current time.
 func (o *Operator) AcceptClock(ctx context.Context, now time.Time) (*coorddv1.WorkerAcceptClockReply, error) {
 	r := &coorddv1.WorkerAcceptClockReply{}
-	return r, o.admin(ctx, verb.WorkerAcceptClock, &coorddv1.WorkerAcceptClockRequest{Clock: now.UTC().Format(time.RFC3339Nano)}, r)
+	req := &coorddv1.WorkerAcceptClockRequest{Clock: now.UTC().Format(time.RFC3339Nano)}
+	return r, o.admin(ctx, verb.WorkerAcceptClock, req, r)
 }
 
 // ConfirmPool re-enables a worker pool after a restore. New leases start at floor, which must be
@@ -315,5 +353,6 @@ func (o *Operator) AcceptClock(ctx context.Context, now time.Time) (*coorddv1.Wo
 // old cluster and all its ID-generating clients are stopped.
 func (o *Operator) ConfirmPool(ctx context.Context, pool string, floor time.Time) (*coorddv1.WorkerPoolReply, error) {
 	r := &coorddv1.WorkerPoolReply{}
-	return r, o.adminOf(ctx, verb.WorkerConfirm, pool, &coorddv1.WorkerConfirmRequest{Floor: floor.UnixMilli(), OldClusterStopped: true}, r)
+	req := &coorddv1.WorkerConfirmRequest{Floor: floor.UnixMilli(), OldClusterStopped: true}
+	return r, o.adminForName(ctx, verb.WorkerConfirm, pool, req, r)
 }

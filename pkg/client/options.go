@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -11,6 +12,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/compat"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 	terms "github.com/coordd/coordd/pkg/client/lease"
@@ -34,9 +36,13 @@ type config struct {
 	drift     float64
 	grace     time.Duration // see retry.WithGrace
 	log       hclog.Logger
+	hasLogger bool // the program passed WithLogger
 	nats      []nats.Option
 	prefix    string // subject prefix, including the trailing dot
 	clock     clock.Clock
+
+	waitTimeout    bool       // compat.WaitTimeout is set
+	timeoutWarning *sync.Once // nil unless the program passed WithTimeout
 
 	followerReads bool
 	minIndex      uint64 // set for a Reader
@@ -63,16 +69,29 @@ func WithMetadata(md map[string]string) Option { return func(c *config) { c.meta
 
 // WithTimeout sets the client timeout, which limits how long a call waits for a response, including
 // retries. An earlier context deadline takes precedence. The timeout does not apply to blocking
-// calls such as Lock, Campaign and Watch. The default is 5 seconds.
-func WithTimeout(d time.Duration) Option { return func(c *config) { c.timeout = d } }
+// calls such as Lock, Campaign and Watch, unless the environment has COORDD_COMPAT=wait-timeout.
+// The default is 5 seconds.
+func WithTimeout(d time.Duration) Option {
+	return func(c *config) {
+		c.timeout = d
+		c.timeoutWarning = new(sync.Once)
+	}
+}
 
 // WithClockDrift sets the maximum relative rate difference between the local clock and a node's
 // clock. The default, 0.16, covers two clocks that chrony slews in opposite directions. If your
 // clocks are never slewed that fast, a value such as 0.01 makes more of each lease usable.
 func WithClockDrift(ratio float64) Option { return func(c *config) { c.drift = ratio } }
 
-// WithLogger sets the logger for the client's background activity. By default, nothing is logged.
-func WithLogger(l hclog.Logger) Option { return func(c *config) { c.log = l } }
+// WithLogger sets the logger for the client's background activity. By default, that activity is not
+// logged. Warnings about jobs, and about the first wait that outlasts [WithTimeout], then go to the
+// default logger of log/slog.
+func WithLogger(l hclog.Logger) Option {
+	return func(c *config) {
+		c.log = l
+		c.hasLogger = true
+	}
+}
 
 // WithNATSOptions adds options, such as credentials and TLS, to the NATS connection that [Connect]
 // creates. They are applied after the client's defaults.
@@ -87,7 +106,8 @@ func init() {
 
 func newConfig(opts []Option) (config, error) {
 	return config{namespace: defaultNamespace, owner: defaultOwner(), ttl: defaultTTL, timeout: defaultTimeout,
-		drift: terms.Drift, log: hclog.NewNullLogger(), clock: clock.System()}.with(opts)
+		drift: terms.Drift, log: hclog.NewNullLogger(), clock: clock.System(),
+		waitTimeout: compat.WaitTimeout.Enabled()}.with(opts)
 }
 
 // with returns a validated copy of c with opts applied.
@@ -106,12 +126,13 @@ func (c config) with(opts []Option) (config, error) {
 		c.log = hclog.NewNullLogger()
 	}
 	if err := subjects.CheckNamespace(c.namespace); err != nil {
-		return c, localError(coorddv1.CodeBadName, "namespace %+.80q %s", c.namespace, verb.NamespaceRule)
+		return c, localError(coorddv1.CodeBadName, "namespace %v", err)
 	}
 	switch {
 	case len(c.owner) > verb.MaxOwnerBytes:
 		// Limit the owner's length, because it is also sent in the size-limited NATS CONNECT line.
-		return c, localError(coorddv1.CodeBadRequest, "owner is %d bytes long; the limit is %d", len(c.owner), verb.MaxOwnerBytes)
+		return c, localError(coorddv1.CodeBadRequest, "owner is %d bytes long; the limit is %d",
+			len(c.owner), verb.MaxOwnerBytes)
 	case c.ttl < time.Second || c.ttl > 24*time.Hour:
 		return c, localError(coorddv1.CodeBadRequest, "invalid TTL %v: must be between 1s and 24h", c.ttl)
 	case c.timeout <= 0:

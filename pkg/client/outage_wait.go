@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
@@ -29,6 +27,8 @@ type waiter struct {
 	limit       time.Duration // 0 means unlimited
 	began       time.Duration // monotonic start time
 	interrupted bool          // an outage or session expiry was reported
+	needsHint   bool          // see withHint
+	policy      outagePolicy
 }
 
 func (c *Client) newWaiter(limit time.Duration) waiter {
@@ -45,24 +45,25 @@ func (w *waiter) left() time.Duration {
 
 // grace returns waitGrace plus two round trips, to allow for network latency.
 func (w *waiter) grace() time.Duration {
-	return waitGrace + 2*w.c.wire.failover.latency()
+	return waitGrace + 2*w.c.conn.failover.latency()
 }
 
 // report logs the first interruption of the wait.
 func (w *waiter) report(ctx context.Context, cause error) {
-	if outer, _ := ctx.Value(outerWaitKey{}).(*outerWait); outer != nil && outer.waiter != w && !outer.over.Load() {
+	if outer, _ := ctx.Value(outerWaitKey{}).(*outerWait); outer != nil && outer.waiter != w && !outer.finished.Load() {
 		w.interrupted = true
 		outer.report(ctx, cause)
 	} else if !w.interrupted {
 		w.interrupted = true
-		w.c.cfg.log.Warn("wait interrupted; retrying", "error", cause)
+		w.needsHint = true
+		w.logInterruption(ctx, cause)
 		retry.Notify(ctx, cause)
 	}
 }
 
-// persist calls f until it succeeds, fails for a reason other than an outage, or the wait ends.
-// f must be safe to retry.
-func (w *waiter) persist(ctx context.Context, f func(context.Context) error) error {
+// retryThroughOutages calls f until it succeeds, fails for a reason other than an outage, or the
+// wait ends. f must be safe to retry.
+func (w *waiter) retryThroughOutages(ctx context.Context, f func(context.Context) error) error {
 	for {
 		began := w.c.clock.Now().Mono
 		err := w.attempt(ctx, f)
@@ -71,10 +72,10 @@ func (w *waiter) persist(ctx context.Context, f func(context.Context) error) err
 			return nil
 		case ctx.Err() != nil:
 			return w.explain(ctx, err)
-		case !transient(err):
+		case !transient(err), w.policy == failInOutage:
 			return err
 		}
-		if denied := w.c.wire.loginRejected(began); denied != nil {
+		if denied := w.c.conn.loginRejected(began); denied != nil {
 			return denied
 		}
 		if w.left() > 0 {
@@ -87,19 +88,48 @@ func (w *waiter) persist(ctx context.Context, f func(context.Context) error) err
 	}
 }
 
-// attempt calls f once. The first attempt gets the full client timeout; later attempts are also
-// bounded by the limit.
+// responseTimeout returns how long a call with a limit waits for its next response. The minimum
+// lets a healthy cluster grant a free lock, however short the limit is.
+func (w *waiter) responseTimeout() time.Duration { return max(w.left(), w.grace()) }
+
+// queueLimit returns the limit for a request that joins the queue now.
+func (w *waiter) queueLimit() time.Duration {
+	if !w.interrupted && w.limit-w.left() < attemptSpacing {
+		return w.limit
+	}
+	return max(w.left(), time.Millisecond) // a limit of 0 would disable waiting
+}
+
+// attempt calls f once, with a context that enforces the limit.
 func (w *waiter) attempt(ctx context.Context, f func(context.Context) error) error {
-	if w.limit == 0 || !w.interrupted {
+	if w.limit == 0 || w.limit > clock.Never/2 { // avoid overflow
 		return f(ctx)
 	}
-	ctx, cancel := clock.WithTimeout(ctx, w.c.clock, max(w.left(), w.grace()), ErrTimeout)
+	ctx, cancel := clock.WithTimeout(ctx, w.c.clock, w.responseTimeout(), ErrTimeout)
 	defer cancel()
 	err := f(ctx)
-	if err != nil && context.Cause(ctx) == ErrTimeout && errors.Is(err, ErrTimeout) {
-		return ErrTimeout // omit the context error, because the caller's context is not done
+	if context.Cause(ctx) != ErrTimeout || !errors.Is(err, ctx.Err()) {
+		return err
 	}
-	return err
+	// Omit the context error, because the caller's context is not done.
+	cn := w.c.conn
+	if cn.unreachable() {
+		return chain(cn.explainTimeout(ErrTimeout), cn.explainNoLeader(ErrNoLeader))
+	}
+	return ErrTimeout
+}
+
+// interruptible runs f in a goroutine, and returns as soon as ctx is done. nats.go blocks every
+// request while it dials a frozen server.
+func interruptible(ctx context.Context, f func(context.Context) error) error {
+	result := make(chan error, 1)
+	go func() { result <- f(ctx) }()
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return contextError(ctx)
+	}
 }
 
 // pace sleeps between attempts, so that immediate failures do not cause a busy loop.
@@ -119,37 +149,40 @@ func (w *waiter) explain(ctx context.Context, err error) error {
 		if !transient(err) {
 			return err // the result arrived just before the context was done
 		}
-		err = chain(err, ended(ctx))
+		err = chain(err, contextError(ctx))
 	}
-	if w.c.wire.unreachable() && !errors.Is(err, ErrNoLeader) {
+	if w.c.conn.unreachable() && !errors.Is(err, ErrNoLeader) {
 		err = chain(err, ErrNoLeader)
 	}
-	return err
+	return w.withHint(ctx, w.c.conn.explainDisconnect(err))
 }
 
 // unreachable reports whether the connection is down or the latest attempt reached no leader.
-func (w *wire) unreachable() bool { return w.leaderless.Load() || !w.up.Load() }
+func (cn *conn) unreachable() bool { return cn.leaderless.Load() || !cn.connected.Load() }
 
 // loginRejected returns an error if the connection is down and a server has rejected the
 // credentials since the given time. The connection itself retries forever.
-func (w *wire) loginRejected(since time.Duration) error {
-	if w.up.Load() {
+func (cn *conn) loginRejected(since time.Duration) error {
+	if cn.connected.Load() {
 		return nil
 	}
-	// Before the first connection, nats.go reports a rejection only as the last error.
-	at := time.Duration(w.rejectedAt.Load())
-	if (at == 0 || at < since) && !errors.Is(w.nc.LastError(), nats.ErrAuthorization) {
+	if at := time.Duration(cn.rejectedAt.Load()); at == 0 || at < since {
 		return nil
 	}
-	return localError(coorddv1.CodeDenied, "NATS rejected the credentials")
+	return errLoginRejected
 }
+
+// errLoginRejected differs from other DENIED errors in that a later reconnect may succeed, for
+// example after a password rotation.
+var errLoginRejected error = localError(coorddv1.CodeDenied, "NATS rejected the credentials")
 
 // rejectionOf converts an error response, and adds a remedy to WRONG_CLUSTER. A client stays bound
 // to its first cluster, because its fences and cached IDs are valid only there.
 func rejectionOf(e *coorddv1.Error, name string) error {
 	err := errorOf(e, name)
 	if r, ok := err.(*Error); ok && r.Code == coorddv1.CodeWrongCluster {
-		r.Message = fmt.Sprintf("%s; if the cluster was restored or replaced, restart the program or reconnect with a new client", r.Message)
+		r.Message = fmt.Sprintf("%s; if the cluster was restored or replaced, "+
+			"restart the program or reconnect with a new client", r.Message)
 	}
 	return err
 }

@@ -16,24 +16,24 @@ const (
 	// maxFlights is the maximum number of messages in flight per session. Further calls queue up
 	// and form the next batch, so batching needs no timer.
 	maxFlights = 4
-	// maxLoneFlights replaces maxFlights for a session that is not permitted to send batches.
-	maxLoneFlights = 64
-	batchBytes     = 200 << 10
-	commandBytes   = 64 // approximate per-command overhead in a batch, excluding name and body
+	// maxUnbatchedFlights replaces maxFlights for a session that is not permitted to send batches.
+	maxUnbatchedFlights = 64
+	batchBytes          = 200 << 10
+	commandBytes        = 64 // approximate per-command overhead in a batch, excluding name and body
 )
 
-// launchLocked starts another sender if calls are queued and the in-flight limit allows it.
-func (s *Session) launchLocked() {
-	if len(s.queue) == 0 || s.flights >= s.mostFlightsLocked() || s.err != nil {
+// startSenderLocked starts another sender if calls are queued and the in-flight limit allows it.
+func (s *Session) startSenderLocked() {
+	if len(s.queue) == 0 || s.flights >= s.flightLimitLocked() || s.err != nil {
 		return
 	}
 	s.flights++
 	s.wg.Go(s.sendQueued)
 }
 
-func (s *Session) mostFlightsLocked() int {
+func (s *Session) flightLimitLocked() int {
 	if s.noBatch {
-		return maxLoneFlights
+		return maxUnbatchedFlights
 	}
 	return maxFlights
 }
@@ -56,8 +56,8 @@ func (s *Session) submitInline(ctx context.Context, c *call) {
 		s.sendBatchInline(ctx, batch)
 		return
 	}
-	a := s.c.wire.newPending(s.singleRequest(c))
-	if err := a.run(s.ctx, ctx); err != errLeft {
+	a := s.c.conn.newPending(s.singleRequest(c))
+	if err := a.run(s.ctx, ctx); err != errDetached {
 		s.endFlight(c, a, err)
 		return
 	}
@@ -66,8 +66,8 @@ func (s *Session) submitInline(ctx context.Context, c *call) {
 
 // sendBatchInline is the part of submitInline for a call that carries deferred releases.
 func (s *Session) sendBatchInline(ctx context.Context, calls []*call) {
-	a := s.c.wire.newPending(s.batchRequest(calls))
-	if err := a.run(s.ctx, ctx); err != errLeft {
+	a := s.c.conn.newPending(s.batchRequest(calls))
+	if err := a.run(s.ctx, ctx); err != errDetached {
 		s.endBatchFlight(calls, a, err)
 		return
 	}
@@ -86,14 +86,14 @@ func (s *Session) endFlight(c *call, a *pendingRequest, err error) {
 func (s *Session) endBatchFlight(calls []*call, a *pendingRequest, err error) {
 	reply := a.out.data
 	a.end()
-	again := s.settleBatch(calls, reply, err)
-	if len(again) == 0 {
+	retries := s.settleBatch(calls, reply, err)
+	if len(retries) == 0 {
 		s.leaveFlight(calls...)
 		return
 	}
 	s.wg.Go(func() {
 		clock.Sleep(s.c.clock, jitter(firstBackoff), s.ctx.Done())
-		s.exchange(again)
+		s.exchange(retries)
 		s.leaveFlight(calls...)
 	})
 }
@@ -118,7 +118,10 @@ func (s *Session) beginFlight(c *call) (batch []*call, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := len(s.deferred)
-	if s.err != nil || len(s.queue) > 0 || s.flights >= s.mostFlightsLocked() || s.core.Seqs.Room() <= n || s.cfg.timeout < firstAttemptTimeout || !s.c.wire.up.Load() {
+	if s.err != nil || len(s.queue) > 0 || s.flights >= s.flightLimitLocked() || s.core.Seqs.Room() <= n {
+		return nil, false
+	}
+	if s.cfg.timeout < firstAttemptTimeout || !s.c.conn.connected.Load() {
 		return nil, false
 	}
 	if n > 0 && (s.noBatch || len(c.raw) > batchBytes/2) {
@@ -133,11 +136,11 @@ func (s *Session) beginFlight(c *call) (batch []*call, ok bool) {
 	if n > 0 {
 		batch = s.drainDeferredLocked(make([]*call, 0, n+1))
 		for _, release := range batch {
-			s.numberLocked(release)
+			s.assignSeqLocked(release)
 		}
 		batch = append(batch, c)
 	}
-	s.numberLocked(c)
+	s.assignSeqLocked(c)
 	s.flights++
 	s.wg.Add(1)
 	return batch, true
@@ -173,16 +176,18 @@ func (s *Session) dequeue() []*call {
 			continue
 		}
 		size += len(c.raw) + len(c.name) + commandBytes
-		if n > 0 && (n == verb.MaxBatchCommands || size > batchBytes || c.unbatched || first.unbatched || s.noBatch) {
+		full := n == verb.MaxBatchCommands || size > batchBytes
+		if n > 0 && (full || c.unbatched || first.unbatched || s.noBatch) {
 			break
 		}
 		if c.seq == 0 {
 			if !s.core.Seqs.Open() {
 				break
 			}
-			s.numberLocked(c)
+			s.assignSeqLocked(c)
 		}
-		first, c.selected = cmp.Or(first, c), true
+		first = cmp.Or(first, c)
+		c.selected = true
 		n++
 	}
 	if n == 0 { // also after the end of the session, which empties the queue
@@ -208,8 +213,8 @@ func (s *Session) dequeue() []*call {
 	return calls
 }
 
-// numberLocked assigns the session's next sequence number to c. The window must be open.
-func (s *Session) numberLocked(c *call) {
+// assignSeqLocked assigns the session's next sequence number to c. The window must be open.
+func (s *Session) assignSeqLocked(c *call) {
 	c.seq = s.core.Seqs.Begin()
 	if t := c.ticket; t != nil {
 		t.Seq = c.seq
@@ -223,7 +228,7 @@ func (s *Session) completeCalls(calls []*call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.endSeqsLocked(calls)
-	s.launchLocked()
+	s.startSenderLocked()
 }
 
 func (s *Session) endSeqsLocked(calls []*call) {
@@ -237,20 +242,20 @@ func (s *Session) endSeqsLocked(calls []*call) {
 // returnToQueue puts unanswered calls back at the front of the queue, to be sent individually.
 func (s *Session) returnToQueue(calls []*call) {
 	s.mu.Lock()
-	why := s.err
-	if why == nil {
+	cause := s.err
+	if cause == nil {
 		for _, c := range calls {
 			c.unbatched = true
 		}
 		s.queue = slices.Insert(s.queue, 0, calls...)
 		for range calls {
-			s.launchLocked()
+			s.startSenderLocked()
 		}
 	}
 	s.mu.Unlock()
-	if why != nil {
+	if cause != nil {
 		for _, c := range calls {
-			s.settle(c, nil, why)
+			s.settle(c, nil, cause)
 		}
 	}
 }
@@ -258,7 +263,8 @@ func (s *Session) returnToQueue(calls []*call) {
 // exchange sends calls until each has a response or is abandoned.
 func (s *Session) exchange(calls []*call) {
 	for backoff := firstBackoff; len(calls) > 1; backoff = min(2*backoff, longestBackoff) {
-		if calls = s.sendBatch(calls); len(calls) == 0 {
+		calls = s.sendBatch(calls)
+		if len(calls) == 0 {
 			return
 		}
 		clock.Sleep(s.c.clock, jitter(backoff), s.ctx.Done())
@@ -268,7 +274,7 @@ func (s *Session) exchange(calls []*call) {
 
 // singleRequest returns the request that sends c unbatched.
 func (s *Session) singleRequest(c *call) request {
-	return request{subject: s.cfg.subject(c.verb, c.name), s: s, lone: c}
+	return request{subject: s.cfg.subject(c.verb, c.name), s: s, call: c}
 }
 
 // failAttempt records why an attempt for the given calls failed.
@@ -305,15 +311,15 @@ func (s *Session) beginAttempt(calls ...*call) bool {
 // sendOne sends one command unbatched.
 func (s *Session) sendOne(c *call) {
 	r := s.singleRequest(c)
-	out, err := s.c.wire.do(s.ctx, &r)
+	out, err := s.c.conn.do(s.ctx, &r)
 	s.settle(c, out.data, err)
 }
 
 // sendBatch sends several commands in one message, and returns those that failed with a retryable
 // error.
-func (s *Session) sendBatch(calls []*call) (again []*call) {
+func (s *Session) sendBatch(calls []*call) (retries []*call) {
 	r := s.batchRequest(calls)
-	out, err := s.c.wire.do(s.ctx, &r)
+	out, err := s.c.conn.do(s.ctx, &r)
 	return s.settleBatch(calls, out.data, err)
 }
 
@@ -321,7 +327,7 @@ func (s *Session) sendBatch(calls []*call) (again []*call) {
 func (s *Session) batchRequest(calls []*call) request {
 	return request{
 		subject: s.cfg.subject(verb.Batch, ""),
-		body:    func() ([]byte, error) { return s.batch(calls) },
+		body:    func() ([]byte, error) { return s.encodeBatch(calls) },
 		begin:   func() bool { return s.beginAttempt(calls...) },
 		failed:  func(lastErr error, notExecuted bool) { s.failAttempt(lastErr, notExecuted, calls...) },
 	}
@@ -329,13 +335,13 @@ func (s *Session) batchRequest(calls []*call) request {
 
 // settleBatch finishes the calls of a batch from its response or error, and returns those that
 // failed with a retryable error.
-func (s *Session) settleBatch(calls []*call, reply []byte, err error) (again []*call) {
+func (s *Session) settleBatch(calls []*call, reply []byte, err error) (retries []*call) {
 	var rep coorddv1.BatchReply
 	if err == nil {
-		if bad := unmarshal(reply, &rep); bad != nil || len(rep.GetResults()) != len(calls) {
+		if decodeErr := unmarshal(reply, &rep); decodeErr != nil || len(rep.GetResults()) != len(calls) {
 			err = localError(coorddv1.CodeInternal, "failed to decode the response to a batch of %d commands", len(calls))
 		}
-		s.c.wire.recordIndex(rep.GetIndex())
+		s.c.conn.recordIndex(rep.GetIndex())
 	}
 	switch code := codeOf(err); {
 	case err == nil:
@@ -365,12 +371,12 @@ func (s *Session) settleBatch(calls []*call, reply []byte, err error) (again []*
 			s.mu.Lock()
 			c.lastErr = errorOf(e, c.name)
 			s.mu.Unlock()
-			again = append(again, c)
+			retries = append(retries, c)
 		default:
 			s.settle(c, nil, rejectionOf(e, c.name))
 		}
 	}
-	return again
+	return retries
 }
 
 // settle finishes a call with its response or error.
@@ -389,11 +395,12 @@ func (s *Session) settle(c *call, reply []byte, err error) {
 	case errors.As(err, &locked):
 		locked.Name = c.name
 		if c.ticket != nil {
-			locked.noun = c.ticket.want.noun
+			locked.noun = c.ticket.spec.noun
 		}
 	case errors.As(err, &deadlock):
-		if deadlock.Name = c.name; c.ticket != nil {
-			deadlock.Name = c.ticket.Place()
+		deadlock.Name = c.name
+		if c.ticket != nil {
+			deadlock.Name = c.ticket.QueueName()
 		}
 	case sessionGone(err):
 		s.end(fmt.Errorf("%w: %w", ErrSessionExpired, err), true)
@@ -404,8 +411,8 @@ func (s *Session) settle(c *call, reply []byte, err error) {
 		err = chain(ErrOutcomeUnknown, err)
 	case codeOf(err) != "":
 	default: // the session ended, the connection closed, or the call was abandoned
-		if gone := s.Err(); gone != nil {
-			err = gone
+		if sessionErr := s.Err(); sessionErr != nil {
+			err = sessionErr
 		}
 		if s.attempts(c) > 0 {
 			err = chain(ErrOutcomeUnknown, err)

@@ -11,73 +11,78 @@ import (
 // primitives implements the methods common to Client and Session. A Client runs them in its default
 // session, which it opens on demand and replaces after expiry.
 type primitives struct {
-	by        caller
+	provider  sessionProvider
 	sequences *sequenceSet
 }
 
-// caller supplies the session for a call. It is either a Session, or a Client with its default
-// session.
-type caller interface {
-	// through runs f in a session. f reports whether its request was queued.
-	through(ctx context.Context, w *want, f func(*Session) (stood bool, err error)) error
-	// await implements obtain for a blocking call.
-	await(ctx context.Context, w *want) (*ticket, error)
-	home() (*Client, config)
+// sessionProvider supplies the session for a call. It is either a Session, or a Client with its
+// default session.
+type sessionProvider interface {
+	// withSession runs f in a session. f reports whether its request was queued.
+	withSession(ctx context.Context, spec *acquireSpec, f func(*Session) (wasQueued bool, err error)) error
+	// await implements obtainTicket for a blocking call.
+	await(ctx context.Context, spec *acquireSpec) (*ticket, error)
+	clientConfig() (*Client, config)
 }
 
-func (s *Session) through(_ context.Context, _ *want, f func(*Session) (bool, error)) error {
+func (s *Session) withSession(_ context.Context, _ *acquireSpec, f func(*Session) (bool, error)) error {
 	_, err := f(s)
 	return err
 }
 
-func (s *Session) home() (*Client, config) { return s.c, s.cfg }
+func (s *Session) clientConfig() (*Client, config) { return s.c, s.cfg }
 
-// through runs f in the default session. If that session expired before the request was queued or
-// executed, through retries once in a new session.
-func (c *Client) through(ctx context.Context, w *want, f func(*Session) (bool, error)) error {
-	for again := false; ; again = true {
+// withSession runs f in the default session. If that session expired before the request was queued
+// or executed, withSession retries once in a new session.
+func (c *Client) withSession(ctx context.Context, spec *acquireSpec, f func(*Session) (bool, error)) error {
+	for retried := false; ; retried = true {
 		s, err := c.session(ctx)
 		if err != nil {
-			return fmt.Errorf("%v: %w", w, err)
+			return fmt.Errorf("%v: %w", spec, err)
 		}
-		stood, err := f(s)
-		if errors.Is(err, ErrSessionExpired) && !stood && !again {
+		wasQueued, err := f(s)
+		if errors.Is(err, ErrSessionExpired) && !wasQueued && !retried {
 			continue
 		}
 		return err
 	}
 }
 
-func (c *Client) home() (*Client, config) { return c, c.cfg }
+func (c *Client) clientConfig() (*Client, config) { return c, c.cfg }
 
-// obtain sends a request that may have to queue, and returns its granted ticket.
-func obtain(ctx context.Context, by caller, w *want) (t *ticket, err error) {
-	if w.tryOnce() {
-		err = by.through(ctx, w, func(s *Session) (stood bool, err error) {
-			t, stood, err = s.acquireTicket(ctx, w)
-			return stood, err
+// obtainTicket sends a request that may have to queue, and returns its granted ticket.
+func obtainTicket(ctx context.Context, provider sessionProvider, spec *acquireSpec) (t *ticket, err error) {
+	if spec.tryOnce() {
+		err = provider.withSession(ctx, spec, func(s *Session) (wasQueued bool, err error) {
+			t, wasQueued, err = s.acquireTicket(ctx, spec)
+			return wasQueued, err
 		})
 		return t, err
 	}
-	c, _ := by.home()
-	w.waiter = c.newWaiter(w.options.waitLimit())
-	if t, err = by.await(ctx, w); err != nil {
-		return nil, w.explain(ctx, err)
+	c, _ := provider.clientConfig()
+	spec.waiter = c.newCompatWaiter(spec.options.waitLimit())
+	if spec.options != nil && spec.options.retryAlways {
+		spec.policy = retryAlways
+	}
+	if t, err = provider.await(ctx, spec); err != nil {
+		return nil, spec.explain(ctx, err)
 	}
 	return t, nil
 }
 
-// lockBy acquires a single lock.
-func lockBy(ctx context.Context, by caller, name string, mode coorddv1.Mode, try bool, opts []LockOption) (*Lock, error) {
+// acquireLock acquires a single lock.
+func acquireLock(
+	ctx context.Context, provider sessionProvider, name string, mode coorddv1.Mode, try bool, opts []LockOption,
+) (*Lock, error) {
 	o, err := lockOptionsOf(mode, try, opts)
 	if err != nil {
 		return nil, err
 	}
-	w, err := lockWant("lock", name, &o)
+	spec, err := newLockSpec("lock", name, &o)
 	if err != nil {
 		return nil, err
 	}
-	t, err := obtain(ctx, by, w)
+	t, err := obtainTicket(ctx, provider, spec)
 	if err != nil {
 		return nil, err
 	}
@@ -96,52 +101,54 @@ func lockBy(ctx context.Context, by caller, name string, mode coorddv1.Mode, try
 // expired session held other locks or was opened by the caller. If the wait ends during an outage,
 // the error also matches [ErrNoLeader].
 func (p *primitives) Lock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
-	return lockBy(ctx, p.by, name, coorddv1.Mode_EXCLUSIVE, false, opts)
+	return acquireLock(ctx, p.provider, name, coorddv1.Mode_EXCLUSIVE, false, opts)
 }
 
 // TryLock acquires an exclusive lock without waiting. If the lock is unavailable, it returns a
 // *[LockedError].
 func (p *primitives) TryLock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
-	return lockBy(ctx, p.by, name, coorddv1.Mode_EXCLUSIVE, true, opts)
+	return acquireLock(ctx, p.provider, name, coorddv1.Mode_EXCLUSIVE, true, opts)
 }
 
 // RLock acquires a shared lock, which excludes writers but not other readers. Readers and writers
 // share one FIFO queue, so a waiting writer blocks later readers. In all other respects RLock
 // behaves like [Client.Lock].
 func (p *primitives) RLock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
-	return lockBy(ctx, p.by, name, coorddv1.Mode_SHARED, false, opts)
+	return acquireLock(ctx, p.provider, name, coorddv1.Mode_SHARED, false, opts)
 }
 
 // TryRLock acquires a shared lock without waiting. If the lock is unavailable, it returns a
 // *[LockedError].
 func (p *primitives) TryRLock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
-	return lockBy(ctx, p.by, name, coorddv1.Mode_SHARED, true, opts)
+	return acquireLock(ctx, p.provider, name, coorddv1.Mode_SHARED, true, opts)
 }
 
 // Do acquires an exclusive lock, calls f, and releases the lock, even if f panics. The context
-// passed to f is canceled when the lock is lost or ctx is done.
+// passed to f has the deadline of ctx, and ends when the lock is lost or ctx is done.
 //
 // Do returns the error from f. If the lock was lost while f ran, the error also matches the cause,
-// even if f returned nil.
-func (p *primitives) Do(ctx context.Context, name string, f func(context.Context, *Lock) error, opts ...LockOption) error {
+// even if f returned nil. If Close released the lock, the error matches [ErrLockLost] and [ErrClosed].
+func (p *primitives) Do(
+	ctx context.Context, name string, f func(context.Context, *Lock) error, opts ...LockOption,
+) error {
 	l, err := p.Lock(ctx, name, opts...)
 	if err != nil {
 		return err
 	}
-	return l.do(ctx, f)
+	return l.doAndRelease(ctx, f, l.Unlock)
 }
 
-func (l *Lock) do(ctx context.Context, f func(context.Context, *Lock) error) (err error) {
+func (l *Lock) doAndRelease(
+	ctx context.Context, f func(context.Context, *Lock) error, release func(context.Context) error,
+) (err error) {
 	inner, cancel := l.bind(ctx)
 	defer func() {
 		cancel(nil)
-		lost := l.Valid()
-		uerr := l.Unlock(context.WithoutCancel(ctx))
-		switch {
-		case errors.Is(lost, ErrReleased): // f released the lock itself
-		case lost != nil:
+		held := l.Valid() == nil
+		uerr := release(context.WithoutCancel(ctx))
+		if lost := l.loss(uerr); lost != nil {
 			err = errors.Join(err, fmt.Errorf("lock %q: %w", l.Name(), lost))
-		case uerr != nil: // f completed under the lock, and the release continues in the background
+		} else if held && uerr != nil { // f completed under the lock, and the release continues in the background
 			l.s.cfg.log.Warn("failed to release lock", "lock", l.Name(), "fence", l.Fence(), "error", uerr)
 		}
 	}()

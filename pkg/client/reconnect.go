@@ -44,7 +44,9 @@ func (r *reconnector) connected(server string) {
 // next selects one of the candidates, and sets the timeout of the attempt. nats.go has no setter
 // for the timeout, so next must run in the callback that selects the server, on the only goroutine
 // that reads these options.
-func (r *reconnector) next(candidates []nats.Server, f *session.Failover, s session.Situation) (_ *nats.Server, backoff time.Duration) {
+func (r *reconnector) next(
+	candidates []nats.Server, f *session.Failover, s session.FailoverInput,
+) (_ *nats.Server, backoff time.Duration) {
 	urls := make([]string, len(candidates))
 	for i, server := range candidates {
 		urls[i] = server.URL.String()

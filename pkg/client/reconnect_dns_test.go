@@ -23,7 +23,7 @@ func TestClientFailsOverWhileNameServerFails(t *testing.T) {
 			c, err := Connect(t.Context(), urls, WithTimeout(testenv.Timeout), WithNATSOptions(nats.DontRandomize()))
 			check(t, err)
 			t.Cleanup(func() { _ = c.Close() })
-			if !c.wire.mayFollow() {
+			if !c.conn.mayFollow() {
 				t.Error("mayFollow returned false for a client with host names, want true")
 			}
 			testenv.Eventually(t, "a lookup of the unused server", func() bool { return names.Resolved("n2.test.") })

@@ -32,7 +32,9 @@ type reconnectWaiter struct {
 func (q *reconnectQueue) enter(timeout time.Duration, done <-chan struct{}) (leave func()) {
 	w := &reconnectWaiter{deadline: time.Now().Add(timeout), admitted: make(chan struct{})}
 	q.mu.Lock()
-	i, _ := slices.BinarySearchFunc(q.waiting, w, func(a, b *reconnectWaiter) int { return b.deadline.Compare(a.deadline) })
+	i, _ := slices.BinarySearchFunc(q.waiting, w, func(a, b *reconnectWaiter) int {
+		return b.deadline.Compare(a.deadline)
+	})
 	q.waiting = slices.Insert(q.waiting, i, w)
 	q.admitLocked()
 	q.mu.Unlock()
@@ -85,9 +87,9 @@ func (q *reconnectQueue) backlogged() bool {
 
 // awaitReconnect runs before each reconnect attempt. In a process with few clients it never waits.
 func (c *Client) awaitReconnect() {
-	w := c.wire
-	w.endReconnect()
-	if !w.gate.crowded() || !clock.Flows(c.clock) {
+	cn := c.conn
+	cn.endReconnect()
+	if !cn.gate.crowded() || !clock.IsRealTime(c.clock) {
 		return
 	}
 	timeout := session.LongestReconnectWait
@@ -96,13 +98,13 @@ func (c *Client) awaitReconnect() {
 		timeout = min(timeout, session.ReconnectWait(s.ttl, s.lease.remaining()))
 	}
 	c.mu.Unlock()
-	leave := w.gate.reconnects.enter(timeout, c.closing)
-	w.leaveQueue.Store(&leave)
+	leave := cn.gate.reconnects.enter(timeout, c.closing)
+	cn.leaveQueue.Store(&leave)
 }
 
 // endReconnect frees the slot of the last reconnect attempt, if any.
-func (w *wire) endReconnect() {
-	if leave := w.leaveQueue.Swap(nil); leave != nil {
+func (cn *conn) endReconnect() {
+	if leave := cn.leaveQueue.Swap(nil); leave != nil {
 		(*leave)()
 	}
 }

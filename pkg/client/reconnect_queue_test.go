@@ -75,16 +75,16 @@ func TestCrowdStaysOnServerThatRespondsToOthers(t *testing.T) {
 		c := connectEither(t, r.front, r.front)
 		_, err := c.NewSession(t.Context())
 		check(t, err)
-		c.wire.gate.failing.Add(fewClients + 1)
-		r.Script(renewalsWhile(func() bool { return c.wire.nc.ConnectedUrl() == inProcessURL }, Fate{NoResponders: true}))
+		c.conn.gate.failing.Add(fewClients + 1)
+		r.Script(renewalsWhile(func() bool { return c.conn.nc.ConnectedUrl() == inProcessURL }, Fate{NoResponders: true}))
 		for range 11 {
-			c.wire.serverResponded.Load().Store(time.Now().UnixNano())
+			c.conn.serverResponded.Load().Store(time.Now().UnixNano())
 			time.Sleep(time.Second)
 		}
-		if n := c.wire.nc.Stats().Reconnects; n > 0 {
+		if n := c.conn.nc.Stats().Reconnects; n > 0 {
 			t.Errorf("the client left a server that serves others %d times", n)
 		}
-		time.Sleep(calmTime)
+		time.Sleep(overloadCooldown)
 	})
 }
 
@@ -95,7 +95,7 @@ func TestRenewalsSlowDownInAFailingCrowd(t *testing.T) {
 		l, err := c.Lock(t.Context(), "x")
 		check(t, err)
 		const others = 10_000
-		c.wire.gate.failing.Add(others)
+		c.conn.gate.failing.Add(others)
 		var outage atomic.Bool
 		outage.Store(true)
 		r.Script(renewalsWhile(outage.Load, Fate{NoResponders: true}))
@@ -106,7 +106,7 @@ func TestRenewalsSlowDownInAFailingCrowd(t *testing.T) {
 		outage.Store(false)
 		time.Sleep(10 * time.Second)
 		check(t, l.Valid())
-		if n := c.wire.gate.failing.Add(-others); n != 0 {
+		if n := c.conn.gate.failing.Add(-others); n != 0 {
 			t.Errorf("%d clients count as failing after the outage", n)
 		}
 	})

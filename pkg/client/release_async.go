@@ -67,7 +67,7 @@ func (s *Session) beginAsyncRelease(l *Lock) (c *call, deferred bool) {
 	l.end(ErrReleased)
 
 	// A test clock advances only on demand, so the timer might never fire.
-	if s.err != nil || !clock.Flows(s.c.clock) {
+	if s.err != nil || !clock.IsRealTime(s.c.clock) {
 		return r.call, false
 	}
 	s.deferred = append(s.deferred, r.call)
@@ -107,7 +107,7 @@ func (s *Session) flushDeferred() {
 
 func (s *Session) flushDeferredLocked() {
 	s.queue = s.drainDeferredLocked(s.queue)
-	s.launchLocked()
+	s.startSenderLocked()
 }
 
 // finishReleases completes the session's unconfirmed releases with the result of session.close,
@@ -115,7 +115,8 @@ func (s *Session) flushDeferredLocked() {
 func (s *Session) finishReleases(err error) {
 	s.mu.Lock()
 	unconfirmed := s.unconfirmed
-	s.unconfirmed, s.closeReleases = nil, false
+	s.unconfirmed = nil
+	s.closeReleases = false
 	s.mu.Unlock()
 	for r := range unconfirmed {
 		r.finish(err)
@@ -158,12 +159,11 @@ func (r *asyncRelease) handleResult(err error) {
 func (r *asyncRelease) finish(err error) {
 	blocked := r.s.c.releases.remove(r)
 	if r.owner {
-		r.lock.releaseErr = err
-		close(r.lock.released)
+		r.lock.finishRelease(err)
 	}
 	for _, s := range blocked {
 		s.mu.Lock()
-		s.launchLocked()
+		s.startSenderLocked()
 		s.mu.Unlock()
 	}
 }
@@ -229,17 +229,17 @@ func (o *releaseOrder) eachLocked(t *ticket, upTo uint64, f func(*asyncRelease) 
 	return true
 }
 
-// place orders a new acquire behind the pending releases of its locks. Releases in other sessions
-// cannot share its message, so place sends them immediately.
-func (o *releaseOrder) place(c *call) {
+// orderAcquire orders a new acquire behind the pending releases of its locks. Releases in other
+// sessions cannot share its message, so orderAcquire sends them immediately.
+func (o *releaseOrder) orderAcquire(c *call) {
 	t := c.ticket
-	if o.count.Load() == 0 || t.Passage {
+	if o.count.Load() == 0 || t.NoHold {
 		return
 	}
 	var others []*Session
 	o.mu.Lock()
 	o.eachLocked(t, o.last, func(r *asyncRelease) bool {
-		c.after = o.last
+		c.afterRelease = o.last
 		if r.s != t.s {
 			others = append(others, r.s)
 		}
@@ -254,13 +254,13 @@ func (o *releaseOrder) place(c *call) {
 // blockedLocked reports whether c must wait for a release that is neither finished nor selected
 // for the message that the session is assembling.
 func (s *Session) blockedLocked(c *call) bool {
-	if c.after == 0 {
+	if c.afterRelease == 0 {
 		return false
 	}
 	o := &s.c.releases
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return !o.eachLocked(c.ticket, c.after, func(r *asyncRelease) bool {
+	return !o.eachLocked(c.ticket, c.afterRelease, func(r *asyncRelease) bool {
 		if r.s != s {
 			if !slices.Contains(r.blocked, s) {
 				r.blocked = append(r.blocked, s)

@@ -12,6 +12,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -32,41 +33,43 @@ type request struct {
 	// outcome.
 	effect effect
 	// resend, if not nil, replaces the body while an earlier attempt is pending.
-	resend []byte
-	final  string // normally retryable error code to treat as final
+	resend    []byte
+	finalCode string // normally retryable error code to treat as final
+	// hasFallback makes "no responders" final, unless an attempt is pending.
+	hasFallback bool
 
 	renewal *pendingRenewal // nil unless the request renews sessions
 
 	// begin, if not nil, is called before each attempt. If it returns false, the request fails with
-	// errUnwanted.
+	// errAbandoned.
 	begin func() bool
 	// failed, if not nil, is called after each failed attempt. notExecuted is true if the attempt
 	// was definitely not executed.
 	failed func(lastErr error, notExecuted bool)
 
-	// An unbatched session command sets s and lone instead of body, begin and failed.
+	// An unbatched session command sets s and call instead of body, begin and failed.
 	s    *Session
-	lone *call
+	call *call
 }
 
-func (r *request) wanted() bool {
-	if r.lone != nil {
-		return r.s.beginAttempt(r.lone)
+func (r *request) beginAttempt() bool {
+	if r.call != nil {
+		return r.s.beginAttempt(r.call)
 	}
 	return r.begin == nil || r.begin()
 }
 
 // encode returns the encoded message, using buf if it is large enough.
 func (r *request) encode(buf []byte) ([]byte, error) {
-	if r.lone != nil {
-		return r.s.single(buf, r.lone), nil
+	if r.call != nil {
+		return r.s.encodeSingle(buf, r.call), nil
 	}
 	return r.body()
 }
 
 func (r *request) fail(lastErr error, notExecuted bool) {
-	if r.lone != nil {
-		r.s.failAttempt(lastErr, notExecuted, r.lone)
+	if r.call != nil {
+		r.s.failAttempt(lastErr, notExecuted, r.call)
 	} else if r.failed != nil {
 		r.failed(lastErr, notExecuted)
 	}
@@ -88,20 +91,20 @@ func (a *pendingRequest) fail(lastErr error, notExecuted bool) {
 		a.out.delivered--
 	}
 	if a.out.lastErr == nil {
-		a.w.addFailing(1)
+		a.conn.addFailing(1)
 	}
 	a.out.lastErr = lastErr
-	a.w.leaderless.Store(errors.Is(lastErr, ErrNoLeader) || errors.Is(lastErr, ErrTimeout))
+	a.conn.leaderless.Store(errors.Is(lastErr, ErrNoLeader) || errors.Is(lastErr, ErrTimeout))
 	a.r.fail(lastErr, notExecuted)
 }
 
-var errUnwanted = errors.New("request was abandoned")
+var errAbandoned = errors.New("request was abandoned")
 
 // do retries a request until it gets a final response or ctx is done. The error is an *Error from
-// the service (or DENIED from NATS), errUnwanted, ErrClosed, or the cause of ctx. The outcome is
+// the service (or DENIED from NATS), errAbandoned, ErrClosed, or the cause of ctx. The outcome is
 // valid even on error.
-func (w *wire) do(ctx context.Context, r *request) (outcome, error) {
-	a := w.newPending(*r)
+func (cn *conn) do(ctx context.Context, r *request) (outcome, error) {
+	a := cn.newPending(*r)
 	err := a.run(ctx, nil)
 	out := a.out
 	a.end()
@@ -110,21 +113,21 @@ func (w *wire) do(ctx context.Context, r *request) (outcome, error) {
 
 // pendingRequest is the retry state of a request in flight.
 type pendingRequest struct {
-	w     *wire
-	r     request
-	x     exchange
-	out   outcome
-	timer clock.Timer
-	again <-chan struct{} // closed on reconnect, or when the wire stops
-	buf   [256]byte       // encoding buffer; nats.go copies the message
+	conn        *conn
+	r           request
+	x           exchange
+	out         outcome
+	timer       clock.Timer
+	reconnectCh <-chan struct{} // closed on reconnect, or when the conn stops
+	buf         [256]byte       // encoding buffer; nats.go copies the message
 
-	retry    session.Retry
-	probe    session.Probe
-	due      bool  // an attempt is due
-	sleeping bool  // backing off until the next attempt
-	overdue  bool  // the timer fired during an inline run; the background run handles it
-	before   error // the connection's last error when the last attempt was sent
-	owed     bool  // a test clock is waiting for clock.Handled
+	retry        session.Retry
+	probe        session.Probe
+	due          bool  // an attempt is due
+	sleeping     bool  // backing off until the next attempt
+	timerFired   bool  // the timer fired during an inline run; the background run handles it
+	priorConnErr error // the connection's last error when the last attempt was sent
+	unhandled    bool  // a test clock is waiting for clock.Handled
 
 	// rejection is a final rejection that is held back while other attempts are pending. No further
 	// attempt is sent.
@@ -132,16 +135,23 @@ type pendingRequest struct {
 }
 
 // newPending registers a new request, reusing a pooled channel and timer if possible.
-func (w *wire) newPending(r request) *pendingRequest {
-	a, _ := w.idle.Get().(*pendingRequest)
+func (cn *conn) newPending(r request) *pendingRequest {
+	a, _ := cn.requestPool.Get().(*pendingRequest)
 	if a == nil {
-		a = &pendingRequest{w: w, x: exchange{responses: make(chan response, 4)}, timer: w.clock.NewTimer(clock.Never)}
+		a = &pendingRequest{conn: cn, x: exchange{responses: make(chan response, 4)}, timer: cn.clock.NewTimer(clock.Never)}
 	}
-	a.r, a.x.subject, a.x.sent, a.out = r, r.subject, a.x.first[:0], outcome{}
+	a.r = r
+	a.x.subject = r.subject
+	a.x.sent = a.x.first[:0]
+	a.out = outcome{}
 	a.retry = session.NewRetry(r.firstTimeout)
-	a.probe = w.newProbe(&a.r)
-	a.due, a.sleeping, a.overdue, a.owed, a.rejection = true, false, false, false, nil
-	w.open(&a.x)
+	a.probe = cn.newProbe(&a.r)
+	a.due = true
+	a.sleeping = false
+	a.timerFired = false
+	a.unhandled = false
+	a.rejection = nil
+	cn.register(&a.x)
 	return a
 }
 
@@ -149,35 +159,37 @@ func (w *wire) newPending(r request) *pendingRequest {
 func (a *pendingRequest) end() {
 	a.timer.Stop()
 	if a.out.lastErr != nil {
-		a.w.addFailing(-1)
+		a.conn.addFailing(-1)
 	}
 	a.notifyHandled()
-	a.w.forget(&a.x)
-	if clock.Flows(a.w.clock) { // a virtual clock counts timers, so they must not be reused
-		a.r, a.out, a.again = request{}, outcome{}, nil
-		a.w.idle.Put(a)
+	a.conn.unregister(&a.x)
+	if clock.IsRealTime(a.conn.clock) { // a virtual clock counts timers, so they must not be reused
+		a.r = request{}
+		a.out = outcome{}
+		a.reconnectCh = nil
+		a.conn.requestPool.Put(a)
 	}
 }
 
 func (a *pendingRequest) notifyHandled() {
-	if a.owed {
-		a.owed = false
-		clock.Notify(a.w.clock, clock.Handled)
+	if a.unhandled {
+		a.unhandled = false
+		clock.Notify(a.conn.clock, clock.Handled)
 	}
 }
 
-// errLeft means that the request is unfinished and another run must continue it.
-var errLeft = errors.New("request continues in the background")
+// errDetached means that the request is unfinished and another run must continue it.
+var errDetached = errors.New("request continues in the background")
 
 // run retries the request until it gets a final response or ctx is done. A non-nil caller marks an
-// inline run, which returns errLeft as soon as caller is done or the first attempt fails.
+// inline run, which returns errDetached as soon as caller is done or the first attempt fails.
 func (a *pendingRequest) run(ctx, caller context.Context) error {
-	var gone <-chan struct{}
+	var callerDone <-chan struct{}
 	if caller != nil {
-		gone = caller.Done()
+		callerDone = caller.Done()
 	}
-	if a.overdue {
-		a.overdue = false
+	if a.timerFired {
+		a.timerFired = false
 		if err := a.handleTimeout(); err != nil {
 			return err
 		}
@@ -185,27 +197,27 @@ func (a *pendingRequest) run(ctx, caller context.Context) error {
 	for {
 		if a.due {
 			if caller != nil && a.out.delivered > 0 {
-				return errLeft
+				return errDetached
 			}
 			if err := a.attempt(ctx); err != nil {
 				return err
 			}
 		}
 		if a.sleeping && caller != nil {
-			return errLeft
+			return errDetached
 		}
 		a.notifyHandled()
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-gone:
-			return errLeft
-		case <-a.again:
-			a.due = true // the next attempt detects a stopped wire
+		case <-callerDone:
+			return errDetached
+		case <-a.reconnectCh:
+			a.due = true // the next attempt detects a stopped conn
 		case <-a.timer.C():
 			if caller != nil {
-				a.overdue = true
-				return errLeft
+				a.timerFired = true
+				return errDetached
 			}
 			if err := a.handleTimeout(); err != nil {
 				return err
@@ -220,7 +232,7 @@ func (a *pendingRequest) run(ctx, caller context.Context) error {
 
 // attempt sends the request once. Any error is final.
 func (a *pendingRequest) attempt(ctx context.Context) error {
-	w, r := a.w, &a.r
+	cn, r := a.conn, &a.r
 	if a.rejection != nil {
 		return a.rejection
 	}
@@ -228,17 +240,18 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 		return context.Cause(ctx)
 	}
 	select {
-	case <-w.done:
+	case <-cn.done:
 		return fmt.Errorf("client is %w", ErrClosed)
 	default:
 	}
-	if w.move.holds(&a.x) {
-		a.again, a.due = w.reconnected(), false
+	if cn.move.delays(&a.x) {
+		a.reconnectCh = cn.reconnected()
+		a.due = false
 		a.backOff(firstBackoff)
 		return nil
 	}
-	if !r.wanted() {
-		return errUnwanted
+	if !r.beginAttempt() {
+		return errAbandoned
 	}
 	a.out.delivered++
 	body, err := r.encode(a.buf[:0])
@@ -248,14 +261,23 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 	if r.resend != nil && a.out.pending > 0 {
 		body = r.resend
 	}
-	a.again, a.due, a.sleeping, a.before = w.reconnected(), false, false, w.nc.LastError()
+	a.reconnectCh = cn.reconnected()
+	a.due = false
+	a.sleeping = false
+	a.priorConnErr = cn.nc.LastError()
 	a.x.header = r.renewal.header()
-	switch err := w.publish(&a.x, body); {
+	if a.x.header == nil && retry.IsUpkeep(ctx) {
+		a.x.header = nats.Header{verb.UrgentHeader: {"true"}}
+	}
+	switch err := a.publish(ctx, body); {
 	case err == nil:
 		a.out.pending++
 		a.timer.Reset(a.probe.Sent(a.x.sent[len(a.x.sent)-1].Mono, a.timeout()))
-	case errors.Is(err, nats.ErrConnectionClosed), errors.Is(err, nats.ErrConnectionDraining), errors.Is(err, nats.ErrInvalidConnection):
+	case errors.Is(err, nats.ErrConnectionClosed),
+		errors.Is(err, nats.ErrConnectionDraining), errors.Is(err, nats.ErrInvalidConnection):
 		return fmt.Errorf("NATS connection is %w", ErrClosed)
+	case errors.Is(err, ErrDenied):
+		return err
 	case errors.Is(err, nats.ErrMaxPayload):
 		return localError(coorddv1.CodeTooLarge, "request of %d bytes exceeds the NATS server's maximum payload", len(body))
 	case errors.Is(err, nats.ErrBadSubject):
@@ -264,6 +286,10 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 		// nats.go reports a disconnect as a full reconnect buffer, because the buffer is disabled.
 		if errors.Is(err, nats.ErrReconnectBufExceeded) {
 			err = nats.ErrDisconnected
+		}
+		cn.recordReconnectError(a.priorConnErr)
+		if cn.owned {
+			cn.affinity.pool.restore(cn.nc)
 		}
 		a.fail(fmt.Errorf("not connected to NATS (%w): %w", err, ErrNoLeader), true)
 		a.backOff(a.retry.NoLeader(0))
@@ -276,7 +302,7 @@ func (a *pendingRequest) timeout() time.Duration {
 	if a.r.renewal == nil || len(a.x.sent) == 1 {
 		return a.retry.Wait
 	}
-	return a.w.failover.snapshot().Limit(a.retry.Wait, a.w.situation(a.r.renewal))
+	return a.conn.failover.snapshot().Limit(a.retry.Wait, a.conn.situation(a.r.renewal))
 }
 
 // backOff schedules the next attempt after a backoff.
@@ -288,7 +314,7 @@ func (a *pendingRequest) backOff(backoff time.Duration) {
 // crowdInterval returns the minimum time between two attempts, given how many clients of this
 // process are retrying.
 func (a *pendingRequest) crowdInterval() time.Duration {
-	interval := session.CrowdInterval(a.w.gate.failingClients())
+	interval := session.CrowdInterval(a.conn.gate.failingClients())
 	if interval == 0 || a.r.renewal == nil {
 		return min(interval, session.LongestCrowdInterval)
 	}
@@ -297,7 +323,7 @@ func (a *pendingRequest) crowdInterval() time.Duration {
 
 // handleTimeout handles the expiry of an attempt's timeout or of the backoff. Any error is final.
 func (a *pendingRequest) handleTimeout() error {
-	w, r := a.w, &a.r
+	cn, r := a.conn, &a.r
 	if a.sleeping || a.rejection != nil {
 		a.due = true
 		return a.rejection
@@ -309,9 +335,9 @@ func (a *pendingRequest) handleTimeout() error {
 	a.fail(ErrTimeout, false)
 	a.retry.TimedOut()
 	a.retry.Wait = max(a.retry.Wait, r.renewal.state().Timeout(), a.crowdInterval())
-	w.recordFailure(a.x.sent[len(a.x.sent)-1], a.retry.Wait, r.renewal)
-	w.suspect(r.renewal)
-	if e := w.denied(r.subject, a.before); e != nil {
+	cn.recordFailure(a.x.sent[len(a.x.sent)-1], a.retry.Wait, r.renewal)
+	cn.checkHealth(r.renewal)
+	if e := cn.denied(r.subject, a.priorConnErr); e != nil {
 		a.out.pending--
 		return e
 	}
@@ -320,8 +346,8 @@ func (a *pendingRequest) handleTimeout() error {
 
 // handleResponse processes a response and reports whether it is final. Any error is final.
 func (a *pendingRequest) handleResponse(ctx context.Context, got response) (final bool, err error) {
-	w, r := a.w, &a.r
-	a.owed = true
+	cn, r := a.conn, &a.r
+	a.unhandled = true
 	if got.denied != nil {
 		a.out.pending--
 		return a.reject(got.denied)
@@ -329,22 +355,27 @@ func (a *pendingRequest) handleResponse(ctx context.Context, got response) (fina
 	noLeader := noResponders(got.msg)
 	if noLeader {
 		a.out.pending--
+		if r.hasFallback && a.out.pending == 0 && a.rejection == nil {
+			return true, errNoResponders
+		}
 		a.fail(ErrNoLeader, true)
-		w.recordFailure(a.x.sent[got.attempt], a.retry.Wait, r.renewal)
-		if a.rejection == nil && a.out.pending == 0 && retry.Futile(ctx) {
+		cn.recordFailure(a.x.sent[got.attempt], a.retry.Wait, r.renewal)
+		if a.rejection == nil && a.out.pending == 0 && retry.ShouldFailFast(ctx) {
 			return true, ErrNoLeader
 		}
 	} else if e := replyError(got.msg); e == nil {
 		a.recordResponse(got.attempt)
-		w.recordResponseIndex(got.msg.Data)
-		a.out.data, a.out.attempt, a.out.sent = got.msg.Data, got.attempt, a.x.sent[got.attempt]
+		cn.recordResponseIndex(got.msg.Data)
+		a.out.data = got.msg.Data
+		a.out.attempt = got.attempt
+		a.out.sent = a.x.sent[got.attempt]
 		return true, nil
 	} else {
 		a.recordResponse(got.attempt)
 		if retry.NotExecuted(e.GetCode()) {
 			a.out.pending--
 		}
-		if !e.GetRetryable() || e.GetCode() == r.final {
+		if !e.GetRetryable() || e.GetCode() == r.finalCode {
 			return a.reject(rejectionOf(e, ""))
 		}
 		a.fail(errorOf(e, ""), false)
@@ -356,7 +387,7 @@ func (a *pendingRequest) handleResponse(ctx context.Context, got response) (fina
 	switch latest := got.attempt == len(a.x.sent)-1; {
 	case !latest || a.sleeping:
 	case noLeader:
-		a.backOff(a.retry.NoLeader(w.clock.Now().Mono - a.x.sent[got.attempt].Mono))
+		a.backOff(a.retry.NoLeader(cn.clock.Now().Mono - a.x.sent[got.attempt].Mono))
 	default:
 		a.backOff(a.retry.Rejected())
 	}
@@ -369,71 +400,73 @@ func (a *pendingRequest) reject(rejection error) (final bool, err error) {
 	if a.out.pending <= 0 || a.r.effect.conclusive(rejection) {
 		return true, rejection
 	}
-	a.rejection, a.sleeping = rejection, false
+	a.rejection = rejection
+	a.sleeping = false
 	a.timer.Reset(session.LongestTimeout)
 	return false, nil
 }
 
 // recordResponse records that a coordd node responded to an attempt.
-func (a *pendingRequest) recordResponse(try int) {
+func (a *pendingRequest) recordResponse(attempt int) {
 	// Such a response must not keep a holder on an isolated server.
-	if a.r.anyNode && a.w.overdue.Load() > 0 {
+	if a.r.anyNode && a.conn.overdue.Load() > 0 {
 		return
 	}
-	a.w.recordResponse(a.x.sent[try])
-	if a.probe.Responded(a.x.sent[try].Mono) {
-		a.w.resendAll()
+	a.conn.recordResponse(a.x.sent[attempt])
+	if a.probe.Responded(a.x.sent[attempt].Mono) {
+		a.conn.resendAll()
 	}
-	if a.w.own && !a.r.noLeaderAffinity {
-		a.w.countResponse()
+	if a.conn.owned && !a.r.noLeaderAffinity {
+		a.conn.countResponse()
 	}
 }
 
 // jitter returns d ± 50%, to spread out the retries of clients that failed at the same time.
 func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d) }
 
-// explain builds the error for a call that got no final response. ended is the context's error, or
+// explain builds the error for a call that got no final response. ctxErr is the context's error, or
 // nil if the client timeout expired. changes is true if the call modifies state.
-func (w *wire) explain(out outcome, ended error, changes bool) error {
+func (cn *conn) explain(out outcome, ctxErr error, changes bool) error {
 	var parts []error
 	switch {
-	case out.lastErr == nil && ended == nil:
+	case out.lastErr == nil && ctxErr == nil:
 		parts = append(parts, ErrTimeout)
 	case out.lastErr == nil:
 	case errors.Is(out.lastErr, ErrNoLeader):
-		parts = append(parts, w.foreign(out.lastErr))
+		parts = append(parts, cn.explainNoLeader(out.lastErr))
 	case errors.Is(out.lastErr, ErrTimeout):
-		parts = append(parts, w.captured(out.lastErr))
+		parts = append(parts, cn.explainTimeout(out.lastErr))
 	default:
 		parts = append(parts, out.lastErr)
 	}
 	if changes && out.delivered > 0 {
 		parts = append(parts, ErrOutcomeUnknown)
 	}
-	if ended != nil {
-		parts = append(parts, ended)
+	if ctxErr != nil {
+		parts = append(parts, ctxErr)
 	}
-	return chain(parts...)
+	return cn.explainDisconnect(chain(parts...))
 }
 
-// captured annotates lastErr if a JetStream stream captures coordd's subjects. Such a stream turns
-// "no responders" into a timeout.
-func (w *wire) captured(lastErr error) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.stream == "" {
+// explainTimeout annotates lastErr if a JetStream stream captures coordd's subjects. Such a stream
+// turns "no responders" into a timeout.
+func (cn *conn) explainTimeout(lastErr error) error {
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	if cn.capturingStream == "" {
 		return lastErr
 	}
-	return fmt.Errorf("only JetStream stream %q responded, because it captures coordd's subjects; remove them from the stream: %w", w.stream, lastErr)
+	return fmt.Errorf("only JetStream stream %q responded, because it captures coordd's subjects; "+
+		"remove them from the stream: %w", cn.capturingStream, lastErr)
 }
 
-// foreign annotates lastErr if no coordd node is connected to the NATS server, or if the cluster is
-// still waiting to bootstrap.
-func (w *wire) foreign(lastErr error) error {
-	if w.responded.Load() || !w.nc.IsConnected() {
+// explainNoLeader annotates lastErr if no coordd node is connected to the NATS server, or if the
+// cluster is still waiting to bootstrap.
+func (cn *conn) explainNoLeader(lastErr error) error {
+	if cn.responded.Load() || !cn.connected.Load() {
 		return lastErr
 	}
-	msg, err := w.nc.Request(w.statusSubject, nil, firstAttemptTimeout)
+	msg, err := cn.nc.Request(cn.statusSubject, nil, firstAttemptTimeout)
 	var st coorddv1.NodeStatus
 	if err == nil && unmarshal(msg.Data, &st) == nil && st.GetFirstStart() != "" {
 		return fmt.Errorf("%s: %w", st.GetFirstStart(), lastErr)
@@ -441,8 +474,9 @@ func (w *wire) foreign(lastErr error) error {
 	if !errors.Is(err, nats.ErrNoResponders) {
 		return lastErr
 	}
-	return fmt.Errorf("NATS server %q at %s is reachable, but no coordd node is connected to it or the subject prefix is wrong: %w",
-		w.nc.ConnectedServerName(), w.nc.ConnectedUrlRedacted(), lastErr)
+	return fmt.Errorf("NATS server %q at %s is reachable, "+
+		"but no coordd node is connected to it or the subject prefix is wrong: %w",
+		cn.nc.ConnectedServerName(), cn.nc.ConnectedUrlRedacted(), lastErr)
 }
 
 // chainedError joins several errors with colons. errors.Is and errors.As match each of them.

@@ -16,7 +16,7 @@ type effect uint8
 const (
 	noEffect    effect = iota // a read
 	renewing                  // a keepalive: every rejection means that the session is unusable
-	drawing                   // an allocation without a session: a duplicate execution leaves a gap
+	allocating                // an allocation without a session: a duplicate execution leaves a gap
 	sequenced                 // a command with a seq: executed at most once
 	unsequenced               // any other command: a retry may be rejected because of an earlier attempt
 )
@@ -32,7 +32,7 @@ func effectOf(v *verb.Spec, req proto.Message) effect {
 	case v == verb.SessionKeepalive:
 		return renewing
 	case v.Session == verb.Optional:
-		return drawing
+		return allocating
 	}
 	return unsequenced
 }
@@ -46,8 +46,8 @@ func (e effect) conclusive(rejection error) bool {
 	case r.Details == nil: // denied by NATS; permissions may have changed between attempts
 		return false
 	case e == sequenced:
-		return retry.Remembered(r.Code)
-	case e == drawing:
+		return retry.IsCached(r.Code)
+	case e == allocating:
 		// Callers handle these codes by creating the sequence or lowering the count, then retrying.
 		return r.Code == coorddv1.CodeSeqNotFound || r.Code == coorddv1.CodeCountTooLarge
 	}
@@ -58,5 +58,6 @@ func (e effect) conclusive(rejection error) bool {
 // executed. The result must not match the rejection, or callers would conclude that nothing was
 // executed.
 func inconclusive(rejection error) error {
-	return localError(coorddv1.CodeOutcomeUnknown, "the request may have been executed: one attempt got no response, and another was rejected: %v", rejection)
+	return localError(coorddv1.CodeOutcomeUnknown,
+		"the request may have been executed: one attempt got no response, and another was rejected: %v", rejection)
 }

@@ -9,18 +9,18 @@ import (
 
 // newProbe returns the session.Probe of a new request. A request with its own timeout, such as a
 // renewal, never probes. Neither does a process with many clients, which would all probe at once.
-func (w *wire) newProbe(r *request) session.Probe {
-	if !w.own || r.firstTimeout != 0 || w.gate.crowded() || !clock.Flows(w.clock) {
+func (cn *conn) newProbe(r *request) session.Probe {
+	if !cn.owned || r.firstTimeout != 0 || cn.gate.crowded() || !clock.IsRealTime(cn.clock) {
 		return session.Probe{}
 	}
-	w.failover.mu.Lock()
-	defer w.failover.mu.Unlock()
-	return w.failover.rules.NewProbe()
+	cn.failover.mu.Lock()
+	defer cn.failover.mu.Unlock()
+	return cn.failover.rules.NewProbe()
 }
 
 // handleProbeTimer handles the timer of an attempt, and reports whether the attempt has timed out.
 func (a *pendingRequest) handleProbeTimer() (timedOut bool) {
-	action, wait := a.w.failover.probeExpired(&a.probe, a.w.clock.Now().Mono)
+	action, wait := a.conn.failover.probeExpired(&a.probe, a.conn.clock.Now().Mono)
 	switch action {
 	case session.AttemptTimedOut:
 		return true
@@ -28,7 +28,7 @@ func (a *pendingRequest) handleProbeTimer() (timedOut bool) {
 		a.due = true
 		return false
 	case session.PingServer:
-		a.w.startHealthCheck(func() time.Duration { return session.ProbeTimeout })
+		a.conn.startHealthCheck(func() time.Duration { return session.ProbeTimeout })
 	}
 	a.timer.Reset(wait)
 	return false

@@ -27,7 +27,12 @@ type Token struct {
 
 // Token returns the token needed to resume the session.
 func (s *Session) Token() Token {
-	return Token{Namespace: s.cfg.namespace, Cluster: s.c.clusterID(), Session: s.id, Secret: append([]byte(nil), s.secret...)}
+	return Token{
+		Namespace: s.cfg.namespace,
+		Cluster:   s.c.clusterID(),
+		Session:   s.id,
+		Secret:    append([]byte(nil), s.secret...),
+	}
 }
 
 const tokenPrefix = "coordd1"
@@ -73,6 +78,11 @@ func (t *Token) UnmarshalText(text []byte) error {
 // ResumeSession takes over a session that has not expired. The previous owner loses the session,
 // and its pending requests are canceled. Each held lock gets a new fencing token and is available
 // from [Session.Locks]. ctx bounds only this call.
+//
+// Unless Session.Locks has returned an inherited lock, the first call that acquires the same name
+// in the same mode continues that hold, with its original options. A leader therefore continues to
+// lead in [Election.Run]. A call that would wait for an inherited lock that it cannot continue
+// fails with [ErrBadRequest].
 func (c *Client) ResumeSession(ctx context.Context, t Token) (*Session, error) {
 	if t.Session == 0 || len(t.Secret) == 0 || subjects.CheckNamespace(t.Namespace) != nil {
 		return nil, fmt.Errorf("failed to resume session: %w", errToken)
@@ -83,12 +93,14 @@ func (c *Client) ResumeSession(ctx context.Context, t Token) (*Session, error) {
 	rand.Read(nonce)
 	req := &coorddv1.SessionResumeRequest{Session: t.Session, Secret: t.Secret, Nonce: nonce, Cluster: t.Cluster}
 	var rep coorddv1.SessionReply
-	sent, err := c.roundTrip(ctx, requestOptions{subject: cfg.subject(verb.SessionResume, ""), limit: cfg.timeout, effect: unsequenced}, req, &rep)
+	q := requestOptions{subject: cfg.subject(verb.SessionResume, ""), limit: cfg.timeout, effect: unsequenced}
+	sent, err := c.roundTrip(ctx, q, req, &rep)
 	if err != nil {
 		return nil, fmt.Errorf("failed to resume %v: %w", t, err)
 	}
-	c.learnCluster(t.Cluster)
-	s := c.newSession(cfg, t.Session, append([]byte(nil), t.Secret...), rep.GetGeneration(), rep.GetTtl().AsDuration(), rep.GetHighestSeq()+1)
+	c.recordClusterID(t.Cluster)
+	s := c.newSession(cfg, t.Session, append([]byte(nil), t.Secret...),
+		rep.GetGeneration(), rep.GetTtl().AsDuration(), rep.GetHighestSeq()+1)
 	s.core.EventsSeen = rep.GetEventSeq()
 	if !s.lease.renew(sent, rep.GetNow(), rep.GetDeadline()) {
 		s.closeInBackground()
@@ -99,13 +111,16 @@ func (c *Client) ResumeSession(ctx context.Context, t Token) (*Session, error) {
 		l := newLock(s, session.Grant{Name: h.GetName(), Fence: h.GetFence(), Until: h.GetUntil()}, context.Background(), nil)
 		l.mode = Mode(h.GetMode().String())
 		s.holdLocked(l, rep.GetIndex())
+		s.inherit(l, h.GetCount(), rep.GetIndex())
 	}
 	if err := s.begin(); err != nil {
 		return nil, err
 	}
 	for _, w := range waits {
-		t := newTicket(s, &want{noun: "wait for", Want: *w.Want}, context.Background())
-		t.Seq, t.State, t.Withdrawn = w.Seq, w.State, w.Withdrawn
+		t := newTicket(s, &acquireSpec{noun: "wait for", Request: *w.Request}, context.Background())
+		t.Seq = w.Seq
+		t.State = w.State
+		t.Withdrawn = w.Withdrawn
 		s.cancelTicket(t, func() {})
 	}
 	return s, nil

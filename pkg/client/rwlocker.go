@@ -11,9 +11,9 @@ import (
 
 // RWLocker is a distributed lock with the methods of sync.RWMutex. It is safe for concurrent use.
 //
-// Lock and RLock block through outages and session expiries. The locking methods panic on a
-// permanent failure: an invalid name, denied permission, a closed client, or the end of the
-// [Session] that created the RWLocker.
+// Lock and RLock block through outages, session expiries and rejected reconnects. The locking
+// methods panic on a permanent failure: an invalid name, denied permission, a closed client, or the
+// end of the [Session] that created the RWLocker.
 //
 // An RWLocker exposes no fencing token and does not report a lost lock. Use [Client.Lock] and
 // [Client.RLock] if you need either.
@@ -27,7 +27,10 @@ type RWLocker struct {
 
 // RWLocker returns the named lock as an [RWLocker]. It sends no request.
 func (p *primitives) RWLocker(name string) *RWLocker {
-	return &RWLocker{write: locker{by: p.by, name: name, mode: coorddv1.Mode_EXCLUSIVE}, read: locker{by: p.by, name: name, mode: coorddv1.Mode_SHARED}}
+	return &RWLocker{
+		write: locker{provider: p.provider, name: name, mode: coorddv1.Mode_EXCLUSIVE},
+		read:  locker{provider: p.provider, name: name, mode: coorddv1.Mode_SHARED},
+	}
 }
 
 // Lock acquires the lock for writing.
@@ -42,20 +45,20 @@ func (k *RWLocker) TryLock() bool { return k.write.tryLock() }
 func (k *RWLocker) Unlock() { k.write.Unlock() }
 
 // RLock acquires the lock for reading. It queues behind waiting writers.
-func (k *RWLocker) RLock() { k.entered(k.read.acquire()) }
+func (k *RWLocker) RLock() { k.addReader(k.read.acquire()) }
 
 // TryRLock tries to acquire the lock for reading without waiting, and reports whether it succeeded.
 // It returns false during an outage.
 func (k *RWLocker) TryRLock() bool {
-	l := k.read.try()
+	l := k.read.tryAcquire()
 	if l == nil {
 		return false
 	}
-	k.entered(l)
+	k.addReader(l)
 	return true
 }
 
-func (k *RWLocker) entered(l *Lock) {
+func (k *RWLocker) addReader(l *Lock) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.readers = append(k.readers, l)

@@ -17,14 +17,14 @@ import (
 // or waiters, and rejects calls that use a different limit with code LIMIT_MISMATCH. Use
 // [Semaphore.Resize] to change the limit.
 type Semaphore struct {
-	by    caller
-	name  string
-	limit atomic.Int64
+	provider sessionProvider
+	name     string
+	limit    atomic.Int64
 }
 
 // Semaphore returns a handle to the named semaphore with limit permits. It sends no request.
 func (p *primitives) Semaphore(name string, limit int) *Semaphore {
-	m := &Semaphore{by: p.by, name: name}
+	m := &Semaphore{provider: p.provider, name: name}
 	m.limit.Store(int64(limit))
 	return m
 }
@@ -52,16 +52,18 @@ func (m *Semaphore) acquire(ctx context.Context, n int, try bool, opts []LockOpt
 	case limit < 1:
 		return nil, localError(coorddv1.CodeBadRequest, "semaphore %q: invalid limit %d: must be at least 1", m.name, limit)
 	case n < 1 || n > limit:
-		return nil, localError(coorddv1.CodeBadRequest, "invalid permit count %d for semaphore %q: must be between 1 and %d", n, m.name, limit)
+		return nil, localError(coorddv1.CodeBadRequest,
+			"invalid permit count %d for semaphore %q: must be between 1 and %d", n, m.name, limit)
 	}
-	o.count, o.limit = uint64(n), uint64(limit)
-	w, err := lockWant("semaphore", m.name, &o)
+	o.count = uint64(n)
+	o.limit = uint64(limit)
+	spec, err := newLockSpec("semaphore", m.name, &o)
 	if err != nil {
 		return nil, err
 	}
-	t, err := obtain(ctx, m.by, w)
+	t, err := obtainTicket(ctx, m.provider, spec)
 	if codeOf(err) == coorddv1.CodeLimitMismatch {
-		return nil, m.otherLimit(ctx, limit, err)
+		return nil, m.explainLimitMismatch(ctx, limit, err)
 	}
 	if err != nil {
 		return nil, err
@@ -69,26 +71,27 @@ func (m *Semaphore) acquire(ctx context.Context, n int, try bool, opts []LockOpt
 	return t.lock, nil
 }
 
-// otherLimit adds the semaphore's current users and a remedy to a LIMIT_MISMATCH error.
-func (m *Semaphore) otherLimit(ctx context.Context, limit int, err error) error {
-	c, cfg := m.by.home()
+// explainLimitMismatch adds the semaphore's current users and a remedy to a LIMIT_MISMATCH error.
+func (m *Semaphore) explainLimitMismatch(ctx context.Context, limit int, err error) error {
+	c, cfg := m.provider.clientConfig()
 	l, iErr := c.lockInfo(ctx, cfg, m.name)
 	// The read failed, the name is a plain lock, or the limit has since changed.
 	if iErr != nil || l.Limit == 0 || l.Limit == limit {
 		return err
 	}
 	const shown = 3
-	var who []string
+	var users []string
 	for _, h := range l.Holders[:min(len(l.Holders), shown)] {
-		who = append(who, fmt.Sprintf("%s holds %d (fence %d)", cmp.Or(h.Owner, "session "+h.Session), h.Count, h.Fence))
+		users = append(users, fmt.Sprintf("%s holds %d (fence %d)", cmp.Or(h.Owner, "session "+h.Session), h.Count, h.Fence))
 	}
 	if more := len(l.Holders) - shown; more > 0 {
-		who = append(who, fmt.Sprintf("other holders: %d", more))
+		users = append(users, fmt.Sprintf("other holders: %d", more))
 	}
 	if l.Waiting > 0 {
-		who = append(who, fmt.Sprintf("%d waiting", l.Waiting))
+		users = append(users, fmt.Sprintf("%d waiting", l.Waiting))
 	}
-	return fmt.Errorf("%w: %s; change the limit with Resize, or wait until the semaphore is unused", err, strings.Join(who, ", "))
+	return fmt.Errorf("%w: %s; change the limit with Resize, or wait until the semaphore is unused",
+		err, strings.Join(users, ", "))
 }
 
 // Resize changes the limit, both in the cluster and for m. Raising the limit grants permits to
@@ -98,18 +101,18 @@ func (m *Semaphore) otherLimit(ctx context.Context, limit int, err error) error 
 // Callers that still use the old limit are rejected with code LIMIT_MISMATCH, as is a new limit
 // below a waiter's request. An unused semaphore has no stored limit; the next acquire sets it.
 func (m *Semaphore) Resize(ctx context.Context, limit int) error {
-	w := &want{noun: "semaphore", Want: session.Want{Name: m.name}}
-	if err := checkName(w.noun, w.Name); err != nil {
+	spec := &acquireSpec{noun: "semaphore", Request: session.Request{Name: m.name}}
+	if err := checkName(spec.noun, spec.Name); err != nil {
 		return err
 	}
 	if limit < 1 {
 		return localError(coorddv1.CodeBadRequest, "invalid limit %d for semaphore %q: must be at least 1", limit, m.name)
 	}
-	err := m.by.through(ctx, w, func(s *Session) (bool, error) {
+	err := m.provider.withSession(ctx, spec, func(s *Session) (bool, error) {
 		var rep coorddv1.LockResizeReply
 		err := s.execute(ctx, verb.LockResize, m.name, &coorddv1.LockResizeRequest{Limit: uint64(limit)}, &rep)
 		if err != nil {
-			return isUnknown(err), fmt.Errorf("%v: %w", w, err)
+			return isUnknown(err), fmt.Errorf("%v: %w", spec, err)
 		}
 		return false, nil
 	})

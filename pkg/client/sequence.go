@@ -107,7 +107,7 @@ func (q *Sequence) NextN(ctx context.Context, n int) ([]int64, error) {
 	var ns []int64
 	var err error
 	if q.ranges == nil {
-		ns, err = q.strict.draw(ctx, n)
+		ns, err = q.strict.allocate(ctx, n)
 	} else {
 		ns, err = q.ranges.NextN(ctx, n)
 	}
@@ -143,7 +143,7 @@ func (q *Sequence) Reserve(ctx context.Context, n int64) (Range, error) {
 }
 
 func (q *Sequence) strictOne(ctx context.Context) (int64, error) {
-	ns, err := q.strict.draw(ctx, 1)
+	ns, err := q.strict.allocate(ctx, 1)
 	if err != nil {
 		return 0, q.wrap(err)
 	}
@@ -164,10 +164,10 @@ type Block = alloc.Block
 
 // Block returns a [Block] that takes up to n numbers at a time from q. For a strict sequence it
 // takes one at a time.
-func (q *Sequence) Block(n int) *Block { return alloc.NewBlock(n, q.run) }
+func (q *Sequence) Block(n int) *Block { return alloc.NewBlock(n, q.nextRange) }
 
-// run takes a contiguous range of up to n numbers.
-func (q *Sequence) run(ctx context.Context, n int64) (lo, step, got int64, err error) {
+// nextRange takes a contiguous range of up to n numbers.
+func (q *Sequence) nextRange(ctx context.Context, n int64) (lo, step, got int64, err error) {
 	if q.ranges == nil {
 		lo, err = q.strictOne(ctx)
 		return lo, 0, 1, err

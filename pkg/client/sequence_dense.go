@@ -47,9 +47,9 @@ type Reservation struct {
 	number int64
 	fence  uint64
 
-	mu       sync.Mutex
-	ending   *call // confirm or release request; nil if none was sent, or after a transient rejection
-	giveBack bool  // true if the ending request is a release
+	mu        sync.Mutex
+	endCall   *call // confirm or release request; nil if none was sent, or after a transient rejection
+	releasing bool  // endCall is a release
 }
 
 // Number returns the reserved number.
@@ -65,15 +65,15 @@ func (r *Reservation) Fence() uint64 { return r.fence }
 // SEQ_NOT_FOUND, RESTORED, and QUOTA for too many open reservations.
 func (q *DenseSequence) Reserve(ctx context.Context) (*Reservation, error) {
 	if ctx.Err() != nil {
-		return nil, q.wrap("reserve", ended(ctx))
+		return nil, q.wrap("reserve", contextError(ctx))
 	}
-	for again := false; ; again = true {
+	for retried := false; ; retried = true {
 		s, err := q.set.session(ctx)
 		if err != nil {
 			return nil, q.wrap("reserve", err)
 		}
 		r, err := q.reserve(ctx, s)
-		if errors.Is(err, ErrSessionExpired) && !errors.Is(err, ErrOutcomeUnknown) && !again {
+		if errors.Is(err, ErrSessionExpired) && !errors.Is(err, ErrOutcomeUnknown) && !retried {
 			continue
 		}
 		if err != nil {
@@ -83,8 +83,8 @@ func (q *DenseSequence) Reserve(ctx context.Context) (*Reservation, error) {
 	}
 }
 
-func (q *DenseSequence) wrap(what string, err error) error {
-	return fmt.Errorf("failed to %s a number from sequence %q: %w", what, q.name, err)
+func (q *DenseSequence) wrap(operation string, err error) error {
+	return fmt.Errorf("failed to %s a number from sequence %q: %w", operation, q.name, err)
 }
 
 func (q *DenseSequence) reserve(ctx context.Context, s *Session) (*Reservation, error) {
@@ -101,13 +101,13 @@ func (q *DenseSequence) reserve(ctx context.Context, s *Session) (*Reservation, 
 		return &Reservation{q: q, s: s, number: rep.GetNumber(), fence: rep.GetFence()}, nil
 	}
 	var mu sync.Mutex
-	var answered, left bool // left is set once the caller stops waiting
+	var responded, abandoned bool
 	c.onDone = func() {
 		mu.Lock()
-		answered = true
-		strayed := left && c.err == nil
+		responded = true
+		orphaned := abandoned && c.err == nil
 		mu.Unlock()
-		if !strayed {
+		if !orphaned {
 			return
 		}
 		if r, err := reservation(); err == nil {
@@ -119,7 +119,8 @@ func (q *DenseSequence) reserve(ctx context.Context, s *Session) (*Reservation, 
 	if err := s.wait(ctx, c, began); err != nil {
 		mu.Lock()
 		defer mu.Unlock()
-		if left = true; !answered || c.err != nil {
+		abandoned = true
+		if !responded || c.err != nil {
 			return nil, err
 		}
 	}
@@ -140,37 +141,39 @@ func (r *Reservation) Confirm(ctx context.Context) error { return r.end(ctx, "co
 // the same errors as [Reservation.Confirm].
 func (r *Reservation) GiveBack(ctx context.Context) error { return r.end(ctx, "release", true) }
 
-func (r *Reservation) end(ctx context.Context, what string, giveBack bool) error {
+func (r *Reservation) end(ctx context.Context, operation string, release bool) error {
 	began := r.s.c.clock.Now()
-	c, err := r.send(giveBack)
+	c, err := r.send(release)
 	if err == nil {
 		if err = r.s.wait(ctx, c, began); err == nil {
 			return nil
 		}
 		r.resetAfterRejection(c, err)
 	}
-	return fmt.Errorf("failed to %s number %d of sequence %q: %w", what, r.number, r.q.name, err)
+	return fmt.Errorf("failed to %s number %d of sequence %q: %w", operation, r.number, r.q.name, err)
 }
 
 // send sends the confirm or release request, unless it has already been sent.
-func (r *Reservation) send(giveBack bool) (*call, error) {
+func (r *Reservation) send(release bool) (*call, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
-	case r.ending == nil:
-	case r.giveBack == giveBack:
-		return r.ending, nil
-	case giveBack:
+	case r.endCall == nil:
+	case r.releasing == release:
+		return r.endCall, nil
+	case release:
 		return nil, localError(coorddv1.CodeBadRequest, "number is already confirmed or being confirmed")
 	default:
 		return nil, localError(coorddv1.CodeBadRequest, "number is already released or being released")
 	}
-	c, err := newCall(verb.IDConfirm, r.q.name, &coorddv1.SequenceConfirmRequest{Number: r.number, Fence: r.fence, GiveBack: giveBack})
+	req := &coorddv1.SequenceConfirmRequest{Number: r.number, Fence: r.fence, GiveBack: release}
+	c, err := newCall(verb.IDConfirm, r.q.name, req)
 	if err != nil {
 		return nil, err
 	}
 	c.persistent = true
-	r.ending, r.giveBack = c, giveBack
+	r.endCall = c
+	r.releasing = release
 	r.s.submit(c)
 	return c, nil
 }
@@ -186,8 +189,8 @@ func (r *Reservation) resetAfterRejection(c *call, err error) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ending == c {
-		r.ending = nil
+	if r.endCall == c {
+		r.endCall = nil
 	}
 }
 
@@ -204,26 +207,27 @@ func (q *DenseSequence) Do(ctx context.Context, f func(ctx context.Context, numb
 	check := func() {
 		if err := r.s.Err(); err != nil {
 			cancel(err)
-		} else if ctx.Err() != nil { // ctx may belong to a lock, whose Err checks its own lease
-			cancel(context.Cause(ctx))
+		} else {
+			followParent(ctx, inner, cancel)
 		}
 	}
 	stop := context.AfterFunc(r.s.ctx, check)
-	good := false
+	succeeded := false
 	defer func() {
 		stop()
 		cancel(nil)
-		if good {
+		if succeeded {
 			return
 		}
 		// If the release fails, the number is released when the session ends.
 		if err := r.GiveBack(context.WithoutCancel(ctx)); err != nil {
-			r.s.cfg.log.Warn("failed to release reserved number", "sequence", q.name, "number", r.number, "fence", r.fence, "error", err)
+			r.s.cfg.log.Warn("failed to release reserved number",
+				"sequence", q.name, "number", r.number, "fence", r.fence, "error", err)
 		}
 	}()
 	if err := f(checkedContext{inner, check}, r.number, r.fence); err != nil {
 		return err
 	}
-	good = true
+	succeeded = true
 	return r.Confirm(context.WithoutCancel(ctx))
 }

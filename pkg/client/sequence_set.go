@@ -23,14 +23,14 @@ type sequenceSet struct {
 	cfg     config
 	session func(context.Context) (*Session, error)
 
-	uuids  atomic.Pointer[Sequence] // source of NewUUID; nil until first use
-	v7     v7Source
-	stamps Timestamps
+	uuids      atomic.Pointer[Sequence] // source of NewUUID; nil until first use
+	v7         v7Source
+	timestamps Timestamps
 
-	mu     sync.Mutex
-	all    map[rangesKey]*Sequence
-	flakes map[generator]weak.Pointer[Snowflake]
-	closed bool
+	mu         sync.Mutex
+	all        map[rangesKey]*Sequence
+	snowflakes map[generator]weak.Pointer[Snowflake]
+	closed     bool
 }
 
 // rangesKey identifies a cached Sequence.
@@ -40,14 +40,22 @@ type rangesKey struct {
 }
 
 func newSequenceSet(c *Client, cfg config, session func(context.Context) (*Session, error)) *sequenceSet {
-	x := &sequenceSet{c: c, cfg: cfg, session: session, all: make(map[rangesKey]*Sequence), flakes: make(map[generator]weak.Pointer[Snowflake])}
+	x := &sequenceSet{
+		c:          c,
+		cfg:        cfg,
+		session:    session,
+		all:        make(map[rangesKey]*Sequence),
+		snowflakes: make(map[generator]weak.Pointer[Snowflake]),
+	}
 	x.v7.init(x)
-	x.stamps.init(c, cfg)
+	x.timestamps.init(c, cfg)
 	return x
 }
 
 // get returns the Sequence for a name and purpose, creating it if necessary.
-func (x *sequenceSet) get(ctx context.Context, name string, purpose coorddv1.Purpose, opts []SequenceOption) (*Sequence, error) {
+func (x *sequenceSet) get(
+	ctx context.Context, name string, purpose coorddv1.Purpose, opts []SequenceOption,
+) (*Sequence, error) {
 	if err := checkName("sequence", name); err != nil {
 		return nil, err
 	}
@@ -63,16 +71,18 @@ func (x *sequenceSet) get(ctx context.Context, name string, purpose coorddv1.Pur
 		return nil, fmt.Errorf("sequence %q: %w", name, err)
 	}
 	if info.GetDense() {
-		return nil, fmt.Errorf("sequence %q: %w", name, localError(coorddv1.CodeBadRequest, "sequence is gapless; use DenseSequence"))
+		return nil, fmt.Errorf("sequence %q: %w",
+			name, localError(coorddv1.CodeBadRequest, "sequence is gapless; use DenseSequence"))
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if known = x.all[key]; known != nil {
+	known = x.all[key]
+	if known != nil {
 		return known, nil
 	}
 	q := &Sequence{name: name, purpose: purpose, cycle: info.GetCycle(), set: x}
 	if info.GetOrder() == coorddv1.Order_STRICT {
-		q.strict = &strictQueue{lease: q.lease, most: info.GetMaxRange()}
+		q.strict = &strictQueue{lease: q.lease, maxCount: info.GetMaxRange()}
 	} else {
 		q.ranges = alloc.New(alloc.Config{Fetch: q.lease, MaxRange: info.GetMaxRange()})
 	}
@@ -82,7 +92,9 @@ func (x *sequenceSet) get(ctx context.Context, name string, purpose coorddv1.Pur
 
 // describe fetches a sequence's definition, creating the sequence if necessary. kind, if not nil,
 // is an additional option for creation.
-func (x *sequenceSet) describe(ctx context.Context, name string, opts []SequenceOption, kind SequenceOption) (*coorddv1.Sequence, error) {
+func (x *sequenceSet) describe(
+	ctx context.Context, name string, opts []SequenceOption, kind SequenceOption,
+) (*coorddv1.Sequence, error) {
 	for first := true; ; first = false {
 		var rep coorddv1.SequenceReply
 		if len(opts) == 0 {
@@ -109,13 +121,13 @@ func (x *sequenceSet) describe(ctx context.Context, name string, opts []Sequence
 // execute runs a command in the set's session. If that session had already expired, execute retries
 // once in a new session.
 func (x *sequenceSet) execute(ctx context.Context, name string, v *verb.Spec, req, rep proto.Message) error {
-	for again := false; ; again = true {
+	for retried := false; ; retried = true {
 		s, err := x.session(ctx)
 		if err != nil {
 			return err
 		}
 		err = s.execute(ctx, v, name, req, rep)
-		if errors.Is(err, ErrSessionExpired) && !errors.Is(err, ErrOutcomeUnknown) && !again {
+		if errors.Is(err, ErrSessionExpired) && !errors.Is(err, ErrOutcomeUnknown) && !retried {
 			continue
 		}
 		return err
@@ -126,13 +138,14 @@ func (x *sequenceSet) execute(ctx context.Context, name string, v *verb.Spec, re
 func (x *sequenceSet) close() {
 	x.mu.Lock()
 	x.closed = true
-	all, flakes := slices.Collect(maps.Values(x.all)), slices.Collect(maps.Keys(x.flakes))
+	all, snowflakes := slices.Collect(maps.Values(x.all)), slices.Collect(maps.Keys(x.snowflakes))
 	x.mu.Unlock()
-	for _, s := range flakes {
+	for _, s := range snowflakes {
 		s.source.End()
+		s.lessor.closeBurstSession()
 	}
 	x.v7.ranges.Close()
-	x.stamps.queue.close()
+	x.timestamps.queue.close()
 	for _, q := range all { // do not hold the mutex, because a refill may need it to finish
 		if q.ranges != nil {
 			q.ranges.Close()
@@ -142,8 +155,8 @@ func (x *sequenceSet) close() {
 	}
 }
 
-// forget evicts q, so that the next call for its name fetches the definition again.
-func (x *sequenceSet) forget(q *Sequence) {
+// evict removes q from the cache, so that the next call for its name fetches the definition again.
+func (x *sequenceSet) evict(q *Sequence) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.uuids.CompareAndSwap(q, nil)
@@ -152,18 +165,20 @@ func (x *sequenceSet) forget(q *Sequence) {
 	}
 }
 
-// lease allocates a range from the service. least and want are the minimum and maximum range sizes.
-func (q *Sequence) lease(ctx context.Context, want, least int64) (Range, error) {
-	r, err := q.set.lease(ctx, q.name, q.purpose, want, least)
-	if code := codeOf(err); code == coorddv1.CodeSeqNotFound || code == coorddv1.CodeCountTooLarge && least < want {
-		q.set.forget(q) // the sequence was deleted, or recreated with different options
+// lease allocates a range of minCount to count numbers from the service.
+func (q *Sequence) lease(ctx context.Context, count, minCount int64) (Range, error) {
+	r, err := q.set.lease(ctx, q.name, q.purpose, count, minCount)
+	if code := codeOf(err); code == coorddv1.CodeSeqNotFound || code == coorddv1.CodeCountTooLarge && minCount < count {
+		q.set.evict(q) // the sequence was deleted, or recreated with different options
 	}
 	return r, err
 }
 
-func (x *sequenceSet) lease(ctx context.Context, name string, purpose coorddv1.Purpose, want, least int64) (Range, error) {
+func (x *sequenceSet) lease(
+	ctx context.Context, name string, purpose coorddv1.Purpose, count, minCount int64,
+) (Range, error) {
 	var rep coorddv1.SequenceAllocReply
-	req := &coorddv1.SequenceAllocRequest{Count: want, MinCount: least, Purpose: purpose}
+	req := &coorddv1.SequenceAllocRequest{Count: count, MinCount: minCount, Purpose: purpose}
 	if err := x.execute(ctx, name, verb.IDAlloc, req, &rep); err != nil {
 		return Range{}, err
 	}

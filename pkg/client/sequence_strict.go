@@ -12,8 +12,8 @@ import (
 // that arrive while a request is in flight share the next request. A call's numbers therefore come
 // after the numbers of every call that returned before it started.
 type strictQueue struct {
-	lease alloc.Fetch
-	most  int64 // maximum numbers per request
+	lease    alloc.Fetch
+	maxCount int64 // maximum numbers per request
 
 	mu      sync.Mutex
 	waiting []*strictCall
@@ -25,15 +25,15 @@ type strictQueue struct {
 }
 
 type strictCall struct {
-	n    int
-	got  []int64
-	err  error
-	gone bool // guarded by the queue's mutex
-	done chan struct{}
+	n         int
+	got       []int64
+	err       error
+	abandoned bool // guarded by the queue's mutex
+	done      chan struct{}
 }
 
-// draw returns n numbers.
-func (q *strictQueue) draw(ctx context.Context, n int) ([]int64, error) {
+// allocate returns n numbers.
+func (q *strictQueue) allocate(ctx context.Context, n int) ([]int64, error) {
 	if n == 0 {
 		return nil, nil
 	}
@@ -58,8 +58,8 @@ func (q *strictQueue) draw(ctx context.Context, n int) ([]int64, error) {
 	case <-ctx.Done():
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		c.gone = true
-		return nil, fmt.Errorf("waiting for numbers: %w", ended(ctx))
+		c.abandoned = true
+		return nil, fmt.Errorf("waiting for numbers: %w", contextError(ctx))
 	}
 }
 
@@ -83,8 +83,8 @@ func (q *strictQueue) next() (calls []*strictCall, total int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	i := 0
-	for ; i < len(q.waiting) && (total < q.most || q.most <= 0); i++ {
-		if c := q.waiting[i]; !c.gone {
+	for ; i < len(q.waiting) && (total < q.maxCount || q.maxCount <= 0); i++ {
+		if c := q.waiting[i]; !c.abandoned {
 			calls = append(calls, c)
 			total += int64(c.n - len(c.got))
 		}
@@ -94,19 +94,20 @@ func (q *strictQueue) next() (calls []*strictCall, total int64) {
 		q.running = false
 		q.waiting = nil
 	}
-	if q.most > 0 {
-		total = min(total, q.most)
+	if q.maxCount > 0 {
+		total = min(total, q.maxCount)
 	}
 	return calls, total
 }
 
 // serve distributes a range to calls in FIFO order, and requeues the calls that still need more.
 func (q *strictQueue) serve(calls []*strictCall, r Range, err error) {
-	var short []*strictCall
+	var incomplete []*strictCall
 	i := int64(0)
 	for _, c := range calls {
 		if err != nil {
-			c.got, c.err = nil, err
+			c.got = nil
+			c.err = err
 			close(c.done)
 			continue
 		}
@@ -116,12 +117,12 @@ func (q *strictQueue) serve(calls []*strictCall, r Range, err error) {
 		if len(c.got) == c.n {
 			close(c.done)
 		} else {
-			short = append(short, c)
+			incomplete = append(incomplete, c)
 		}
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.waiting = append(short, q.waiting...)
+	q.waiting = append(incomplete, q.waiting...)
 }
 
 func (q *strictQueue) close() {

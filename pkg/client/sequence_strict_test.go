@@ -14,7 +14,7 @@ func TestSequenceStrictCompletesPartialCallFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})
 		next := int64(1)
-		q := &strictQueue{most: 2, lease: func(_ context.Context, want, _ int64) (Range, error) {
+		q := &strictQueue{maxCount: 2, lease: func(_ context.Context, want, _ int64) (Range, error) {
 			<-gate
 			r := Range{Lo: next, Count: want, Step: 1}
 			next += want
@@ -25,7 +25,7 @@ func TestSequenceStrictCompletesPartialCallFirst(t *testing.T) {
 		var wg sync.WaitGroup
 		for i, n := range []int{3, 2, 1} {
 			wg.Go(func() {
-				ns, err := q.draw(t.Context(), n)
+				ns, err := q.allocate(t.Context(), n)
 				if err != nil {
 					t.Error(err)
 				}

@@ -24,13 +24,13 @@ type plannedMove struct {
 	due      atomic.Int64
 	holdFrom atomic.Uint64 // ID of the first exchange that must wait, or 0
 
-	// Guarded by wire.mu.
+	// Guarded by conn.mu.
 	earlier int           // unfinished exchanges before holdFrom
 	drained chan struct{} // closed when earlier reaches 0
 }
 
-// holds reports whether the exchange must wait for the next server.
-func (m *plannedMove) holds(x *exchange) bool {
+// delays reports whether the exchange must wait for the next server.
+func (m *plannedMove) delays(x *exchange) bool {
 	from := m.holdFrom.Load()
 	return from != 0 && x.id >= from
 }
@@ -38,36 +38,39 @@ func (m *plannedMove) holds(x *exchange) bool {
 // finishedLocked records that an exchange has ended.
 func (m *plannedMove) finishedLocked(x *exchange) {
 	if x.id < m.holdFrom.Load() {
-		if m.earlier--; m.earlier == 0 {
+		m.earlier--
+		if m.earlier == 0 {
 			close(m.drained)
 		}
 	}
 }
 
 // handleLameDuck handles a server's announcement that it will close its connections.
-func (w *wire) handleLameDuck() {
-	if clock.Flows(w.clock) && len(w.nc.Servers()) > 1 {
-		w.move.due.Store(int64(w.clock.Now().Mono + 1 + rand.N(moveSpread)))
+func (cn *conn) handleLameDuck() {
+	if clock.IsRealTime(cn.clock) && len(cn.nc.Servers()) > 1 {
+		cn.move.due.Store(int64(cn.clock.Now().Mono + 1 + rand.N(moveSpread)))
 	}
 }
 
 // startMoveLocked reconnects once the current exchanges have ended.
-func (w *wire) startMoveLocked() {
-	m := &w.move
+func (cn *conn) startMoveLocked() {
+	m := &cn.move
 	m.due.Store(0)
-	if w.stopped || m.holdFrom.Load() != 0 {
+	if cn.stopped || m.holdFrom.Load() != 0 {
 		return
 	}
 	drained := make(chan struct{})
-	if m.earlier, m.drained = len(w.exchanges), drained; m.earlier == 0 {
+	m.earlier = len(cn.exchanges)
+	m.drained = drained
+	if m.earlier == 0 {
 		close(drained)
 	}
-	m.holdFrom.Store(w.last + 1)
-	w.wg.Go(func() {
-		clock.Sleep(w.clock, moveTimeout, drained)
-		_ = w.nc.ForceReconnect() // fails only on a closed connection
-		w.mu.Lock()
-		defer w.mu.Unlock()
+	m.holdFrom.Store(cn.lastExchangeID + 1)
+	cn.wg.Go(func() {
+		clock.Sleep(cn.clock, moveTimeout, drained)
+		_ = cn.nc.ForceReconnect() // fails only on a closed connection
+		cn.mu.Lock()
+		defer cn.mu.Unlock()
 		m.holdFrom.Store(0)
 	})
 }

@@ -20,14 +20,14 @@ func TestMoveWaitsForResponsesInFlight(t *testing.T) {
 				r := newRig(t)
 				c := connectEither(t, r.front, r.front)
 				r.Script(func(Message) Fate { return Fate{Delay: test.delay} })
-				c.wire.handleLameDuck()
-				time.Sleep(time.Duration(c.wire.move.due.Load()) - c.clock.Now().Mono - 1)
+				c.conn.handleLameDuck()
+				time.Sleep(time.Duration(c.conn.move.due.Load()) - c.clock.Now().Mono - 1)
 				var calls sync.WaitGroup
 				calls.Go(func() { inspectLock(t, c, "first") })
 				time.Sleep(time.Nanosecond) // the move is now due
 				inspectLock(t, c, "second")
 				calls.Wait()
-				if got := c.wire.nc.ConnectedUrl(); got != otherURL {
+				if got := c.conn.nc.ConnectedUrl(); got != otherURL {
 					t.Errorf("connected to %s, want %s", got, otherURL)
 				}
 				if got := len(r.Seen("lock.get")); got != test.sent {
@@ -41,10 +41,10 @@ func TestMoveWaitsForResponsesInFlight(t *testing.T) {
 func TestMoveRequiresAnotherServer(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newRig(t).connect(t)
-		c.wire.handleLameDuck()
+		c.conn.handleLameDuck()
 		time.Sleep(moveSpread)
 		inspectLock(t, c, "x")
-		if n := c.wire.nc.Stats().Reconnects; n != 0 {
+		if n := c.conn.nc.Stats().Reconnects; n != 0 {
 			t.Errorf("the client reconnected %d times", n)
 		}
 	})

@@ -38,6 +38,7 @@ type Session struct {
 	cancel context.CancelCauseFunc
 	done   chan struct{}
 	wg     sync.WaitGroup
+	closer closer
 
 	renewal   renewal     // guarded by renewals.mu
 	busy      atomic.Bool // the last renewal failed with a retryable error
@@ -46,6 +47,8 @@ type Session struct {
 	// arrivals counts the barrier calls that need the session to stay open in the cluster until
 	// their outcome is known.
 	arrivals atomic.Int32
+
+	inherited map[string][]*inheritedHold // by name; constant after ResumeSession
 
 	events *eventQueue
 	sub    *nats.Subscription
@@ -88,7 +91,7 @@ func (c *Client) open(ctx context.Context, cfg config) (*Session, error) {
 	if err != nil {
 		return nil, fmt.Errorf("failed to open session: %w", err)
 	}
-	c.learnCluster(rep.GetCluster())
+	c.recordClusterID(rep.GetCluster())
 	s := c.newSession(cfg, rep.GetSession(), secret, 0, rep.GetTtl().AsDuration(), 1)
 	if !s.lease.renew(sent, rep.GetNow(), rep.GetDeadline()) {
 		s.closeInBackground()
@@ -97,15 +100,19 @@ func (c *Client) open(ctx context.Context, cfg config) (*Session, error) {
 	return s, s.begin()
 }
 
-func (c *Client) newSession(cfg config, id uint64, secret []byte, generation uint64, ttl time.Duration, firstSeq uint64) *Session {
+func (c *Client) newSession(
+	cfg config, id uint64, secret []byte, generation uint64, ttl time.Duration, firstSeq uint64,
+) *Session {
 	s := &Session{c: c, cfg: cfg, id: id, secret: secret, ttl: ttl, core: session.New(firstSeq, generation, cfg.drift),
 		done: make(chan struct{}), events: newEventQueue()}
 	if s.ttl <= 0 {
 		s.ttl = cfg.ttl
 	}
+	req := &coorddv1.SequenceRequest{Session: id, Secret: secret, Generation: generation, Cluster: c.clusterID()}
 	// Cannot fail: the fields are integers, bytes and a valid ID.
-	s.envelope, _ = proto.Marshal(&coorddv1.SequenceRequest{Session: id, Secret: secret, Generation: generation, Cluster: c.clusterID()})
-	s.lease.clock, s.lease.drift = c.clock, cfg.drift
+	s.envelope, _ = proto.Marshal(req)
+	s.lease.clock = c.clock
+	s.lease.drift = cfg.drift
 	s.lease.known.Store(&session.Lease{})
 	s.primitives = primitives{s, newSequenceSet(c, cfg, func(context.Context) (*Session, error) { return s, s.Err() })}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
@@ -114,13 +121,13 @@ func (c *Client) newSession(cfg config, id uint64, secret []byte, generation uin
 
 // begin subscribes to the session's events and starts renewing it.
 func (s *Session) begin() error {
-	sub, err := s.c.wire.nc.Subscribe(s.cfg.prefix+subjects.Events(s.cfg.namespace, s.id), s.receive)
+	sub, err := s.c.conn.nc.Subscribe(s.cfg.prefix+subjects.Events(s.cfg.namespace, s.id), s.receive)
 	if err != nil {
 		s.closeInBackground()
 		return fmt.Errorf("failed to subscribe to session events: %w", err)
 	}
 	s.sub = sub
-	if !s.c.adopt(s) {
+	if !s.c.addSession(s) {
 		_ = sub.Unsubscribe()
 		s.closeInBackground()
 		return ErrClosed
@@ -154,7 +161,7 @@ func (s *Session) Err() error {
 			return nil
 		}
 	} else {
-		s.end(s.lease.reason(), false)
+		s.end(s.c.conn.explainDisconnect(s.lease.reason()), false)
 	}
 	<-s.done
 	s.mu.Lock()
@@ -172,52 +179,55 @@ func (s *Session) Remaining() time.Duration {
 }
 
 // end ends the session locally, canceling its locks' contexts, pending calls and background work.
-// gone is true if the service has already ended the session; otherwise end sends a close request.
+// Unless endedInCluster is true, end sends a close request.
 // Only the first call has an effect.
-func (s *Session) end(why error, gone bool) {
+func (s *Session) end(cause error, endedInCluster bool) {
 	s.mu.Lock()
 	if s.err != nil {
 		s.mu.Unlock()
 		return
 	}
-	s.err = why
-	tellService := !gone && !s.closing
+	s.err = cause
+	needsClose := !endedInCluster && !s.closing
 	s.closing = true
 	if s.expiry != nil {
 		s.expiry.Stop()
 	}
 	calls := s.drainDeferredLocked(s.queue)
 	s.queue = nil
-	tickets, holds := s.core.End(why)
-	s.lostHolds = len(holds) > 0
+	tickets, holds := s.core.End(cause)
 	for _, t := range tickets {
-		t.Owner.(*ticket).followLocked()
+		t.Owner.(*ticket).syncStateLocked()
 	}
 	for _, h := range holds {
-		h.Owner.(*Lock).stopTimerLocked()
+		l := h.Owner.(*Lock)
+		l.stopTimerLocked()
+		s.lostHolds = s.lostHolds || !l.unconfirmed.Load()
 	}
 	s.mu.Unlock()
 
 	for _, h := range holds {
-		if l := h.Owner.(*Lock); l.end(endOfHold(why)) {
+		if l := h.Owner.(*Lock); l.endWithSession(cause) {
 			close(l.released) // no separate release will be sent
 		}
 	}
 	close(s.done) // cancel after ending the locks, so that an ended session never has valid locks
-	s.cancel(why)
+	s.cancel(cause)
 	for _, c := range calls {
-		s.settle(c, nil, why)
+		s.settle(c, nil, cause)
 	}
 	if s.sub != nil {
 		_ = s.sub.Unsubscribe() // the connection may already be closed
 	}
-	s.events.close(Event{Kind: EventSessionExpired, Reason: why.Error()}, !errors.Is(why, ErrClosed))
-	if tellService {
-		s.cfg.log.Warn("session lost", "session", s.id, "error", why)
+	s.events.close(Event{Kind: EventSessionExpired, Reason: cause.Error()}, !errors.Is(cause, ErrClosed))
+	if needsClose {
+		s.cfg.log.Warn("session lost", "session", s.id, "error", cause)
 		s.closeInBackground()
 	}
 	s.c.renewals.remove(s)
-	s.c.disown(s)
+	if !errors.Is(cause, ErrClosed) {
+		s.c.removeSession(s)
+	}
 }
 
 // closeInBackground asks the service to close an abandoned session. This is best effort: the
@@ -234,27 +244,46 @@ func (s *Session) closeInBackground() {
 }
 
 func (s *Session) sendClose(ctx context.Context) error {
-	body, err := proto.Marshal(&coorddv1.SessionCloseRequest{Session: s.id, Secret: s.secret, Generation: s.core.Generation, Cluster: s.c.clusterID()})
+	req := &coorddv1.SessionCloseRequest{
+		Session:    s.id,
+		Secret:     s.secret,
+		Generation: s.core.Generation,
+		Cluster:    s.c.clusterID(),
+	}
+	body, err := proto.Marshal(req)
 	if err != nil {
 		return err
 	}
-	out, err := s.c.wire.do(ctx, &request{subject: s.cfg.subject(verb.SessionClose, ""), body: func() ([]byte, error) { return body, nil }})
+	out, err := s.c.conn.do(ctx, &request{
+		subject: s.cfg.subject(verb.SessionClose, ""),
+		body:    func() ([]byte, error) { return body, nil },
+	})
 	if err == nil || sessionGone(err) {
 		return nil
 	}
 	if codeOf(err) != "" {
 		return err
 	}
-	return s.c.wire.explain(out, err, true)
+	return s.c.conn.explain(out, err, true)
 }
 
 // Close cancels the contexts of the session's locks, then closes the session, which releases them
 // atomically. If ctx is done or the client timeout expires before the service confirms, the error
 // matches [ErrOutcomeUnknown], and the client retries in the background until it is closed. Close
-// returns nil if the session has already ended.
+// waits for a concurrent Close call, and otherwise returns nil if the session has already ended.
 //
 // The same request completes the pending releases of [Lock.UnlockAsync].
 func (s *Session) Close(ctx context.Context) error {
+	if !s.closer.begin() {
+		return s.closer.wait(ctx)
+	}
+	err := s.close(ctx)
+	s.c.removeSession(s) // not earlier, because Client.Close must wait before it closes the connection
+	s.closer.finish(err)
+	return err
+}
+
+func (s *Session) close(ctx context.Context) error {
 	s.sequences.releaseWorkers(ctx)
 	s.mu.Lock()
 	if s.err != nil || s.closing {
@@ -291,7 +320,8 @@ func (s *Session) background(f func()) {
 }
 
 // Locks returns the locks that the session holds, sorted by fencing token. After
-// [Client.ResumeSession], they include the locks that were taken over.
+// [Client.ResumeSession], they include the locks that were taken over. The caller then owns those
+// locks, and later acquires wait for their release.
 func (s *Session) Locks() []*Lock {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -299,6 +329,9 @@ func (s *Session) Locks() []*Lock {
 	out := make([]*Lock, len(holds))
 	for i, h := range holds {
 		out[i] = h.Owner.(*Lock)
+		if inherited := s.inheritedHoldOf(out[i]); inherited != nil {
+			inherited.listed = true
+		}
 	}
 	return out
 }

@@ -211,7 +211,7 @@ func TestSessionLeaseIsShortenedByLateResponse(t *testing.T) {
 			t.Errorf("%v left after a response delayed by 800ms", left)
 		}
 		before := s.lease.known.Load()
-		s.soon()
+		s.renewNow()
 		testenv.Eventually(t, "the session to be renewed", func() bool { return s.lease.known.Load() != before })
 		if left := s.Remaining(); left > 4150*time.Millisecond {
 			t.Errorf("%v left after a renewal that was 800 ms late", left)
@@ -232,7 +232,7 @@ func TestSessionIsKeptAliveByRenewals(t *testing.T) {
 			if err := l.Valid(); err != nil {
 				t.Fatal(err)
 			}
-			l.s.soon()
+			l.s.renewNow()
 			return len(r.Seen("session.keepalive")) > 20
 		})
 		if err := l.Verify(t.Context()); err != nil {
@@ -377,7 +377,7 @@ func TestSessionResumeTransfersOwnership(t *testing.T) {
 		if len(locks) != 1 || locks[0].Name() != "x" || locks[0].Fence() <= x.Fence() {
 			t.Fatalf("took over %d locks, the first with fencing token %d after %d", len(locks), locks[0].Fence(), x.Fence())
 		}
-		s.soon()
+		s.renewNow()
 		<-x.Context().Done()
 		if x.Valid() != ErrSessionExpired || !errors.Is(s.Err(), ErrSessionExpired) {
 			t.Errorf("the first process: %v, %v", x.Valid(), s.Err())

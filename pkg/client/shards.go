@@ -2,14 +2,14 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
-	"strconv"
 	"strings"
+	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/shard/worker"
 	"github.com/coordd/coordd/internal/verb"
 )
 
@@ -20,7 +20,11 @@ type Shards struct {
 	group    shard.Group
 	count    int
 	worker   string
+	named    bool // ShardWorker set the name
 	metadata map[string]string
+	limit    int
+	drain    time.Duration
+	linger   time.Duration
 }
 
 // ShardOption configures [Client.Shards].
@@ -28,7 +32,26 @@ type ShardOption func(*Shards)
 
 // ShardWorker sets the worker's name, which must be unique in the group and contain no slash. The
 // default is the client's owner; see [WithOwner].
-func ShardWorker(name string) ShardOption { return func(s *Shards) { s.worker = name } }
+func ShardWorker(name string) ShardOption {
+	return func(s *Shards) {
+		s.worker = name
+		s.named = true
+	}
+}
+
+// ShardCap limits the worker to n shards, including those that are draining. The excess goes to
+// workers with room, or stays unowned. The default, 0, means no limit.
+func ShardCap(n int) ShardOption { return func(s *Shards) { s.limit = n } }
+
+// ShardDrain declares that the function may take d, at most an hour, to return after a planned move
+// or a shutdown. A handover counts as stuck only 5 s after that. With or without this option, the
+// worker keeps renewing a shard's lock until the function returns.
+func ShardDrain(d time.Duration) ShardOption { return func(s *Shards) { s.drain = d } }
+
+// ShardLinger reserves the worker's shards for d after [Shards.Run] returns, so that a restart under
+// the same name moves no shard. Reserved shards do not run, and a crash also reserves them for up
+// to d. d must be 0, or between a second and an hour. The option requires [ShardWorker].
+func ShardLinger(d time.Duration) ShardOption { return func(s *Shards) { s.linger = d } }
 
 // ShardMeta attaches key-value pairs, such as an address, to the worker. Other clients see them in
 // [ShardWorkerInfo].
@@ -60,19 +83,27 @@ func ShardOf(key string, count int) int {
 // the lock is lost; in each case before another worker can own the shard. Run releases the shard
 // after f returns.
 //
-//   - If f returns while it should still run, with or without an error, Run logs that, releases the
-//     shard, and acquires it again after a backoff of 100 ms that doubles up to 10 s.
-//   - If f panics, Run hands over all shards and returns an error with the panic's value and stack.
-//   - If f never returns, the shard does not move, and [ShardInfo] reports it as stuck. Run never
+//   - If f panics, or returns while it should still run, Run logs that, releases the shard, and
+//     acquires the shard again after a backoff of 100 ms that doubles up to 10 s. After three such
+//     failures in a row, Run reports the first line of the error to the cluster. An error can supply
+//     another text with a method FailureReason() string.
+//   - If most of the worker's shards keep failing while another worker is healthy, Run hands over
+//     all shards for 30 s, doubling up to 10 minutes.
+//   - If f returns an error other than its context's after the cancellation, Run logs the error.
+//   - If f never returns, the shard does not move, and [ShardInfo] reports it as stuck. 5 s after a
+//     force-release, Run abandons the call, which may then overlap the shard's next call. Run never
 //     returns before all calls of f have returned.
 //
-// Run uses its own sessions, and outlasts outages. After losing a session it waits for all calls of
-// f to return, and rejoins. When ctx is done, Run hands over all shards and returns the context's
-// error.
+// Run uses its own sessions, and outlasts outages. After losing a session, Run waits for the calls
+// that it has not abandoned, and rejoins. When ctx is done, Run hands over all shards and returns
+// the context's error. Closing the client before Run has returned counts as a crash.
 //
-// Run fails with code LIMIT_MISMATCH if the group's workers use another count, and with code LOCKED
-// if a live worker has the same name. Run waits for the session of a crashed worker with that name;
-// telling the two cases apart takes up to four thirds of that worker's TTL.
+// A starting worker fails with code LIMIT_MISMATCH if the group's workers use another count, but a
+// rejoining worker waits. Run fails with code LOCKED if a live worker has the same name. Run waits
+// for a worker with that name that is leaving or has crashed; telling these cases apart takes up to
+// four thirds of that worker's TTL.
+//
+// A starting worker fails with [ErrQuota] in a full namespace. A worker that has joined retries.
 func (s *Shards) Run(ctx context.Context, f func(ctx context.Context, shard int, lock *Lock) error) error {
 	if err := s.checkWorker(); err != nil {
 		return err
@@ -83,55 +114,23 @@ func (s *Shards) Run(ctx context.Context, f func(ctx context.Context, shard int,
 	return fmt.Errorf("shard group %q: %w", s.group, s.run(ctx, f))
 }
 
-// run starts a new shardWorker after each lost membership, and always returns an error.
-func (s *Shards) run(ctx context.Context, f func(context.Context, int, *Lock) error) error {
-	wait := s.c.newWaiter(0)
-	for {
-		began := s.c.clock.Now().Mono
-		w := newShardWorker(ctx, s, f)
-		err := w.run(&wait)
-		select {
-		case err := <-w.panicked:
-			return err
-		case <-s.c.closing:
-			return fmt.Errorf("client is %w", ErrClosed)
-		default:
-		}
-		if ctx.Err() != nil {
-			return ended(ctx)
-		}
-		if !transient(err) && !errors.Is(err, ErrSessionExpired) && !errors.Is(err, errMembershipLost) {
-			return err
-		}
-		s.c.cfg.log.Warn("shard worker interrupted; rejoining", "group", s.group, "error", err)
-		// A new leader extends every session, so an abandoned one would block its shards for a TTL.
-		for _, old := range w.sessions {
-			if err := wait.persist(ctx, old.retire); err != nil {
-				return err
-			}
-		}
-		wait.pace(ctx, began)
-	}
-}
-
-// memberMetadata returns the metadata of the worker's member lock.
-func (s *Shards) memberMetadata() map[string]string {
-	md := make(map[string]string, len(s.metadata)+1)
-	maps.Copy(md, s.metadata)
-	md[shard.CountKey] = strconv.Itoa(s.count)
-	return md
+func (s *Shards) workerConfig() worker.Config {
+	return worker.Config{Group: s.group, Count: s.count, Name: s.worker, Metadata: s.metadata,
+		Cap: s.limit, Drain: s.drain, Linger: s.linger, Grace: s.c.cfg.grace}
 }
 
 func checkShardGroup(g shard.Group) error {
 	if len(g) > shard.MaxGroupBytes {
-		return localError(coorddv1.CodeBadName, "shard group name is %d bytes long; the limit is %d", len(g), shard.MaxGroupBytes)
+		return localError(coorddv1.CodeBadName, "shard group name is %d bytes long; the limit is %d",
+			len(g), shard.MaxGroupBytes)
 	}
 	return checkName("shard group", string(g))
 }
 
 func (s *Shards) check() error {
 	if s.count < 1 || s.count > shard.MaxCount {
-		return localError(coorddv1.CodeBadRequest, "invalid shard count %d for group %q: must be between 1 and %d", s.count, s.group, shard.MaxCount)
+		return localError(coorddv1.CodeBadRequest, "invalid shard count %d for group %q: must be between 1 and %d",
+			s.count, s.group, shard.MaxCount)
 	}
 	return checkShardGroup(s.group)
 }
@@ -141,7 +140,8 @@ func (s *Shards) checkWorker() error {
 		return err
 	}
 	if len(s.worker) > verb.MaxOwnerBytes {
-		return localError(coorddv1.CodeBadName, "worker name is %d bytes long; the limit is %d", len(s.worker), verb.MaxOwnerBytes)
+		return localError(coorddv1.CodeBadName, "worker name is %d bytes long; the limit is %d",
+			len(s.worker), verb.MaxOwnerBytes)
 	}
 	if strings.Contains(s.worker, "/") {
 		return localError(coorddv1.CodeBadName, "invalid worker name %q: must not contain a slash", s.worker)
@@ -149,9 +149,19 @@ func (s *Shards) checkWorker() error {
 	if _, ok := s.metadata[shard.CountKey]; ok {
 		return localError(coorddv1.CodeBadRequest, "metadata key %q is reserved; use another key", shard.CountKey)
 	}
+	switch {
+	case s.limit < 0:
+		return localError(coorddv1.CodeBadRequest, "invalid shard cap %d: must not be negative", s.limit)
+	case s.drain < 0 || s.drain > shard.MaxDrain:
+		return localError(coorddv1.CodeBadRequest, "invalid drain time %v: must be between 0 and 1h", s.drain)
+	case s.linger != 0 && (s.linger < time.Second || s.linger > shard.MaxLinger):
+		return localError(coorddv1.CodeBadRequest, "invalid linger time %v: must be 0, or between 1s and 1h", s.linger)
+	case s.linger != 0 && !s.named:
+		return localError(coorddv1.CodeBadRequest, "ShardLinger requires a name that outlasts a restart; add ShardWorker")
+	}
 	return checkName("worker", s.worker)
 }
 
-func (s *Shards) countMismatch(worker string, count int) error {
-	return localError(coorddv1.CodeLimitMismatch, "worker %q uses %d shards, not %d; use that count, or stop all workers before changing it", worker, count, s.count)
+func (s *Shards) countMismatch(name string, count int) error {
+	return workerError(worker.CountMismatch(name, count, s.count))
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +14,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/shard/worker"
 )
 
 // The tests of this file run in virtual time.
@@ -33,6 +33,8 @@ type shardGroup struct {
 	grants int
 }
 
+type shardFunc = func(context.Context, int, *Lock) error
+
 type shardOwner struct {
 	worker string
 	ctx    context.Context
@@ -50,19 +52,20 @@ func newShardGroup(t testing.TB, r *Rig, count int) *shardGroup {
 }
 
 // start starts a worker. If f is nil, the worker keeps each shard until its context is done.
-func (g *shardGroup) start(name string, f func(context.Context, int, *Lock) error) *testWorker {
-	return g.startOn(g.rig.connect(g.t, WithTTL(shardTTL), WithTimeout(5*time.Second)), name, g.count, f)
+func (g *shardGroup) start(name string, f shardFunc, opts ...ShardOption) *testWorker {
+	return g.startOn(g.rig.connect(g.t, WithTTL(shardTTL), WithTimeout(5*time.Second)), name, g.count, f, opts...)
 }
 
-func (g *shardGroup) startOn(c *Client, name string, count int, f func(context.Context, int, *Lock) error) *testWorker {
+func (g *shardGroup) startOn(c *Client, name string, count int, f shardFunc, opts ...ShardOption) *testWorker {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &testWorker{c: c, cancel: cancel, done: make(chan struct{})}
 	if f == nil {
 		f = keepShard
 	}
+	opts = append(opts, ShardWorker(name), ShardMeta(map[string]string{"addr": name + ":80"}))
 	go func() {
 		defer close(w.done)
-		w.err = c.Shards("g", count, ShardWorker(name), ShardMeta(map[string]string{"addr": name + ":80"})).Run(ctx, func(ctx context.Context, n int, l *Lock) error {
+		w.err = c.Shards("g", count, opts...).Run(ctx, func(ctx context.Context, n int, l *Lock) error {
 			g.mu.Lock()
 			if o, ok := g.owners[n]; ok && o.ctx.Err() == nil || l.Fence() <= g.fences[n] {
 				g.t.Errorf("%s got shard %d with token %d; the owner is %q with token %d", name, n, l.Fence(), o.worker, g.fences[n])
@@ -149,7 +152,7 @@ func (g *shardGroup) info(c *Client) ShardsInfo {
 
 // crash stops a worker without closing its sessions.
 func (g *shardGroup) crash(w *testWorker) {
-	w.c.wire.nc.Close()
+	w.c.conn.nc.Close()
 	w.cancel()
 }
 
@@ -197,7 +200,7 @@ func TestShardsWithMoreWorkersThanShards(t *testing.T) {
 
 func TestShardsSpreadOverSessions(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		g := newShardGroup(t, newWatchRig(t), shardsPerSession+1)
+		g := newShardGroup(t, newWatchRig(t), worker.ShardsPerSession+1)
 		w := g.start("a", nil)
 		g.settle(1, time.Second)
 		var holds []int
@@ -205,7 +208,7 @@ func TestShardsSpreadOverSessions(t *testing.T) {
 			check(t, err)
 			holds = append(holds, s.Holds)
 		}
-		if want := []int{shardsPerSession + 3, 1}; !slices.Equal(holds, want) {
+		if want := []int{worker.ShardsPerSession + 3, 1}; !slices.Equal(holds, want) {
 			t.Errorf("the sessions hold %v locks, want %v", holds, want)
 		}
 		if info := g.info(w.c); info.Workers[0].Shards != g.count {
@@ -359,16 +362,20 @@ func TestShardsRejectBadInput(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newRig(t).connect(t)
 		for want, s := range map[string]*Shards{
-			"invalid shard count 0":       c.Shards("g", 0),
-			"invalid shard count -1":      c.Shards("g", -1),
-			"must be between 1 and 16384": c.Shards("g", shard.MaxCount+1),
-			"shard group name is empty":   c.Shards("", 1),
-			"the limit is 200":            c.Shards(strings.Repeat("x", 201), 1),
-			"worker name is empty":        c.Shards("g", 1, ShardWorker("")),
-			"must not contain a slash":    c.Shards("g", 1, ShardWorker("a/b")),
-			"the limit is 256":            c.Shards("g", 1, ShardWorker(strings.Repeat("x", 257))),
-			"is reserved":                 c.Shards("g", 1, ShardMeta(map[string]string{shard.CountKey: "2"})),
-			"metadata":                    c.Shards("g", 1, ShardMeta(map[string]string{"k": strings.Repeat("x", 5000)})),
+			"invalid shard count 0":              c.Shards("g", 0),
+			"invalid shard count -1":             c.Shards("g", -1),
+			"must be between 1 and 16384":        c.Shards("g", shard.MaxCount+1),
+			"shard group name must not be empty": c.Shards("", 1),
+			"the limit is 200":                   c.Shards(strings.Repeat("x", 201), 1),
+			"worker name must not be empty":      c.Shards("g", 1, ShardWorker("")),
+			"must not contain a slash":           c.Shards("g", 1, ShardWorker("a/b")),
+			"the limit is 256":                   c.Shards("g", 1, ShardWorker(strings.Repeat("x", 257))),
+			"invalid shard cap -1":               c.Shards("g", 1, ShardCap(-1)),
+			"invalid drain time 2h":              c.Shards("g", 1, ShardDrain(2*time.Hour)),
+			"invalid linger time 1ms":            c.Shards("g", 1, ShardWorker("a"), ShardLinger(time.Millisecond)),
+			"add ShardWorker":                    c.Shards("g", 1, ShardLinger(time.Minute)),
+			"is reserved":                        c.Shards("g", 1, ShardMeta(map[string]string{shard.CountKey: "2"})),
+			"metadata":                           c.Shards("g", 1, ShardMeta(map[string]string{"k": strings.Repeat("x", 5000)})),
 		} {
 			if err := s.Run(t.Context(), keepShard); !strings.Contains(err.Error(), want) {
 				t.Errorf("got %q, want %q", err, want)
@@ -396,24 +403,6 @@ func TestShardsRetryFailedFunction(t *testing.T) {
 			if got, grants := calls.Load(), g.takeGrants(); got != 9 || grants != 10 {
 				t.Errorf("result %v: %d calls for the failing shard, and %d in total", result, got, grants)
 			}
-		})
-	}
-}
-
-func TestShardsPanicStopsWorker(t *testing.T) {
-	for name, exit := range map[string]func(){"boom": func() { panic("boom") }, "Goexit": runtime.Goexit} {
-		bubble(t, func(t *testing.T) {
-			g := newShardGroup(t, newWatchRig(t), 4)
-			g.start("a", nil)
-			g.settle(1, time.Second)
-			err := g.start("b", func(context.Context, int, *Lock) error {
-				exit()
-				return nil
-			}).failure(t, time.Second)
-			if text := err.Error(); !strings.Contains(text, "panicked in shard") || !strings.Contains(text, name) || !strings.Contains(text, "shards_test.go") {
-				t.Errorf("Run returned %v", err)
-			}
-			g.settle(1, 300*time.Millisecond)
 		})
 	}
 }

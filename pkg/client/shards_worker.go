@@ -6,255 +6,246 @@ import (
 	"fmt"
 	"runtime/debug"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
-	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/shard/worker"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
-const (
-	// Shards move once the membership has been unchanged for settleTime, or after settleRounds such
-	// periods. Workers that start or stop together then cause one reassignment.
-	settleTime, settleRounds = 100 * time.Millisecond, 4
-	// shardsPerSession keeps a session's locks within one renewal response and its quota.
-	shardsPerSession = 1000
-
-	firstShardBackoff, longestShardBackoff = 100 * time.Millisecond, 10 * time.Second
-)
-
-var (
-	errShardMoved     = errors.New("shard is assigned to another worker")
-	errMembershipLost = errors.New("worker lost its membership")
-)
-
-// shardWorker is one membership in a group. Locks alone provide safety, so workers may briefly
-// disagree on the assignment.
-type shardWorker struct {
+// shardDriver performs the actions of a worker.Worker, which makes all decisions. One goroutine owns
+// the state, and the goroutines of requests and calls send their results to events.
+type shardDriver struct {
 	*Shards
-	f        func(context.Context, int, *Lock) error
-	ctx      context.Context // canceled when the membership must end
-	stop     context.CancelCauseFunc
-	panicked chan error // the first panic of f
+	ctx    context.Context // the context of Run
+	f      func(context.Context, int, *Lock) error
+	core   *worker.Worker
+	events chan func()
+	done   chan struct{} // closed when events is no longer read
 
-	sessions         []*shardSession // the first one holds the membership
-	slot             int
-	slotLock, signal *Lock
-	tasks            []*shardTask // by shard; the latest task, which may have ended
-	running          sync.WaitGroup
+	sessions map[worker.ID]*Session
+	holds    map[worker.ID]shardHold
+	requests map[worker.ID]context.CancelFunc
+	calls    map[worker.ID]context.CancelCauseFunc
+
+	recording    bool // the cluster supports reports; owned by the report in flight
+	lastList     knownHolders
+	shuttingDown bool
+	exitErr      error
 }
 
-type shardSession struct {
-	*Session
-	tasks atomic.Int32
+// shardHold is a lock that the worker has not released.
+type shardHold struct {
+	*Lock
+	session      worker.ID
+	stopWatching func() bool
 }
 
-// shardTask keeps one shard acquired for as long as the shard is assigned to the worker.
-type shardTask struct {
-	cancel context.CancelCauseFunc // nil once called
-	done   chan struct{}
-}
-
-func newShardWorker(ctx context.Context, s *Shards, f func(context.Context, int, *Lock) error) *shardWorker {
-	w := &shardWorker{Shards: s, f: f, panicked: make(chan error, 1), tasks: make([]*shardTask, s.count)}
-	w.ctx, w.stop = context.WithCancelCause(ctx)
-	return w
-}
-
-// run joins, serves and leaves, and returns the reason for leaving.
-func (w *shardWorker) run(wait *waiter) error {
-	w.stop(w.serve(wait))
-	w.leave()
-	return context.Cause(w.ctx)
-}
-
-// serve follows the membership until an error occurs or w.ctx is done.
-func (w *shardWorker) serve(wait *waiter) error {
-	s, err := w.session(wait)
-	if err != nil {
-		return err
-	}
+// run drives a worker until the worker has exited and all calls have returned. The error is never nil.
+func (s *Shards) run(ctx context.Context, f func(context.Context, int, *Lock) error) error {
 	// A prefix watch would deliver every transition of the namespace to every worker.
-	subject := s.cfg.prefix + subjects.Watch(s.cfg.namespace, w.group.Numbered(shard.Signal, 0))
-	n, err := w.c.notifications(subject, func(*nats.Msg) bool { return true })
+	subject := s.c.cfg.prefix + subjects.Watch(s.c.cfg.namespace, s.group.Numbered(shard.Signal, 0))
+	signals, err := s.c.notifications(subject, func(*nats.Msg) bool { return true })
 	if err != nil {
 		return err
 	}
-	defer n.stop()
-	if err := w.join(s.Session); err != nil {
-		return err
+	defer signals.stop()
+	d := &shardDriver{
+		Shards:   s,
+		ctx:      ctx,
+		f:        f,
+		core:     worker.New(s.workerConfig()),
+		events:   make(chan func(), 64),
+		done:     make(chan struct{}),
+		sessions: map[worker.ID]*Session{},
+		holds:    map[worker.ID]shardHold{},
+		requests: map[worker.ID]context.CancelFunc{},
+		calls:    map[worker.ID]context.CancelCauseFunc{},
 	}
-	var assigned, occupied []int
-	for {
-		for range settleRounds {
-			n.pending()
-			if clock.Sleep(w.c.clock, settleTime, w.ctx.Done()); !n.pending() {
-				break
-			}
+	defer close(d.done)
+	d.loop(signals.ready)
+	return d.exitErr
+}
+
+func (d *shardDriver) loop(signals <-chan struct{}) {
+	timer := d.c.clock.NewTimer(time.Hour) // a test clock treats a timer of Never as a request in flight
+	defer timer.Stop()
+	armed := clock.Never
+	canceled := d.ctx.Done()
+	reconnected := d.c.conn.reconnected()
+	d.step(worker.Tick{})
+	for d.exitErr == nil || len(d.requests)+len(d.calls) > 0 {
+		if at, ok := d.core.Deadline(); ok && at != armed {
+			armed = at
+			timer.Reset(max(0, at-d.c.clock.Now().Mono))
 		}
-		if err := n.read(w.ctx, func(ctx context.Context) (err error) {
-			occupied, err = w.occupiedSlots(ctx)
-			return err
-		}); err != nil {
-			return err
+		if d.shuttingDown {
+			canceled = nil
+			reconnected = nil
 		}
-		if !slices.Contains(occupied, w.slot) {
-			return errMembershipLost
-		}
-		if !slices.Equal(occupied, assigned) {
-			if err := w.assign(wait, shard.Assign(w.count, occupied)); err != nil {
-				return err
-			}
-			assigned = occupied
-		}
-		if err := n.wait(w.ctx); err != nil {
-			return err
+		select {
+		case handle := <-d.events:
+			handle()
+		case <-timer.C():
+			armed = clock.Never
+			d.step(worker.Tick{})
+		case <-canceled:
+			d.step(worker.Tick{})
+		case <-signals:
+			d.step(worker.Signaled{})
+		case <-reconnected: // or closed
+			reconnected = d.c.conn.reconnected()
+			d.step(worker.Signaled{Reconnected: true})
 		}
 	}
 }
 
-// require ends the membership when l is lost.
-func (w *shardWorker) require(l *Lock) {
-	context.AfterFunc(l.Context(), func() {
-		w.stop(fmt.Errorf("%w: lock %q: %w", errMembershipLost, l.Name(), context.Cause(l.Context())))
-	})
-}
-
-// session returns a session that has room for another shard.
-func (w *shardWorker) session(wait *waiter) (*shardSession, error) {
-	for _, s := range w.sessions {
-		if s.tasks.Load() < shardsPerSession {
-			return s, nil
-		}
+// step passes an input to the worker. A shutdown goes first, because the input may be its effect.
+func (d *shardDriver) step(in worker.Input) {
+	if cause := d.shutdownCause(); cause != nil && !d.shuttingDown {
+		d.shuttingDown = true
+		d.step(worker.Shutdown{Cause: cause})
 	}
-	s := new(shardSession)
-	if err := wait.persist(w.ctx, func(ctx context.Context) (err error) {
-		s.Session, err = w.c.NewSession(ctx, WithOwner(w.worker))
-		return err
-	}); err != nil {
-		return nil, err
-	}
-	context.AfterFunc(s.ctx, func() { w.stop(context.Cause(s.ctx)) })
-	w.sessions = append(w.sessions, s)
-	return s, nil
-}
-
-// assign starts and stops tasks to match owners, which holds the slot of each shard.
-func (w *shardWorker) assign(wait *waiter, owners []int) error {
-	for number, t := range w.tasks {
-		if t != nil && t.cancel != nil && owners[number] != w.slot {
-			t.cancel(errShardMoved)
-			t.cancel = nil
-		}
-	}
-	for number, previous := range w.tasks {
-		if owners[number] != w.slot || previous != nil && previous.cancel != nil {
-			continue
-		}
-		s, err := w.session(wait)
-		if err != nil {
-			return err
-		}
-		ctx, cancel := context.WithCancelCause(w.ctx)
-		done := make(chan struct{})
-		w.tasks[number] = &shardTask{cancel: cancel, done: done}
-		s.tasks.Add(1)
-		w.running.Go(func() {
-			defer close(done)
-			defer s.tasks.Add(-1)
-			if previous != nil {
-				<-previous.done
-			}
-			w.keep(ctx, s.Session, number)
-		})
-	}
-	return nil
-}
-
-// keep acquires a shard and calls f, again and again, until ctx is done.
-func (w *shardWorker) keep(ctx context.Context, s *Session, number int) {
-	for backoff := firstShardBackoff; ctx.Err() == nil; backoff = min(2*backoff, longestShardBackoff) {
-		l, err := s.Lock(ctx, w.group.Numbered(shard.Shard, number))
-		if code := codeOf(err); code == coorddv1.CodeDenied || code == coorddv1.CodeWrongCluster {
-			w.stop(err)
-		}
-		if err == nil {
-			began := w.c.clock.Now().Mono
-			err = w.own(ctx, number, l)
-			if w.c.clock.Now().Mono-began > longestShardBackoff {
-				backoff = firstShardBackoff
-			}
-		}
-		if ctx.Err() != nil || s.Err() != nil {
-			return
-		}
-		w.c.cfg.log.Warn("shard stopped; retrying", "group", w.group, "shard", number, "backoff", backoff, "error", err)
-		clock.Sleep(w.c.clock, backoff, ctx.Done())
+	for _, action := range d.core.Step(d.c.clock.Now().Mono, in) {
+		d.perform(action)
 	}
 }
 
-// own calls f and then releases the shard.
-func (w *shardWorker) own(ctx context.Context, number int, l *Lock) (err error) {
-	inner, cancel := l.bind(ctx)
-	returned := make(chan struct{})
-	stopWarning := context.AfterFunc(inner, func() { w.warnIfStuck(number, returned) })
-	panicked := false
-	defer func() {
-		stopWarning()
-		close(returned)
-		if panicked { // or runtime.Goexit, for which recover returns nil
-			err = fmt.Errorf("function panicked in shard %d: %v\n\n%s", number, recover(), debug.Stack())
-			select {
-			case w.panicked <- err:
-			default:
-			}
-			w.stop(err)
-		}
-		cancel(nil)
-		_ = l.Unlock(context.WithoutCancel(ctx)) // on failure, the release continues in the background
-	}()
-	if inner.Err() != nil {
-		return context.Cause(inner)
-	}
-	panicked = true
-	err = w.f(inner, number, l)
-	panicked = false
-	if lost := l.Valid(); lost != nil {
-		return lost
-	}
-	if err == nil {
-		return errors.New("function returned before its context was done")
-	}
-	return err
-}
-
-func (w *shardWorker) warnIfStuck(number int, returned <-chan struct{}) {
-	clock.Sleep(w.c.clock, shard.StuckAfter, returned)
+func (d *shardDriver) shutdownCause() error {
 	select {
-	case <-returned:
+	case <-d.c.closing:
+	case <-d.c.conn.done:
 	default:
-		w.c.cfg.log.Warn("shard function has not returned since its context was canceled", "group", w.group, "shard", number, "after", shard.StuckAfter)
+		return contextError(d.ctx)
+	}
+	return fmt.Errorf("client is %w", ErrClosed)
+}
+
+func (d *shardDriver) post(handle func()) {
+	select {
+	case d.events <- handle:
+	case <-d.done:
 	}
 }
 
-// leave vacates the slot first, so that the next owners queue while the functions return. The member
-// lock goes last, because it keeps workers with another count out.
-func (w *shardWorker) leave() {
-	ctx := context.WithoutCancel(w.ctx)
-	for _, l := range []*Lock{w.slotLock, w.signal} {
-		if l != nil && isUnknown(l.Unlock(ctx)) {
-			break // an outage; closing the session also releases the locks
+func (d *shardDriver) perform(action worker.Action) {
+	switch a := action.(type) {
+	case worker.Open:
+		d.open(a)
+	case worker.Close:
+		d.endSession(a.ID, a.Session, d.closeSession)
+	case worker.Detach:
+		d.endSession(a.ID, a.Session, detachSession)
+	case worker.Acquire:
+		d.acquire(a)
+	case worker.Release:
+		d.release(a)
+	case worker.List:
+		d.list(a)
+	case worker.ReadTTL:
+		d.readTTL(a)
+	case worker.Report:
+		d.report(a)
+	case worker.Cancel:
+		if cancel := d.requests[a.Request]; cancel != nil {
+			cancel()
+		}
+	case worker.Start:
+		d.start(a)
+	case worker.Stop:
+		if cancel := d.calls[a.Lock]; cancel != nil {
+			cancel(a.Cause)
+		}
+	case worker.Warn:
+		d.c.cfg.log.Warn(a.Message, append([]any{"group", d.group}, a.Args...)...)
+	case worker.Exit:
+		d.exitErr = workerError(a.Err)
+	}
+}
+
+// checkHold notifies the worker if a lock is lost.
+func (d *shardDriver) checkHold(id worker.ID) {
+	h, ok := d.holds[id]
+	if !ok || h.Valid() == nil {
+		return
+	}
+	if err := h.s.Err(); err != nil {
+		d.step(worker.Lost{ID: h.session, Err: err})
+	}
+	err := fmt.Errorf("lock %q: %w", h.Name(), h.Valid())
+	d.step(worker.Lost{ID: id, Err: err, Forced: errors.Is(err, ErrForced)})
+}
+
+// start calls the user's function, and turns a panic or runtime.Goexit into an error.
+func (d *shardDriver) start(a worker.Start) {
+	lock := d.holds[a.Lock].Lock
+	ctx, cancel := lock.bind(d.ctx)
+	d.calls[a.Lock] = func(cause error) {
+		if ctx.Err() == nil { // prefer the cause of the lock or of Run's context
+			cancel(cause)
 		}
 	}
-	w.running.Wait()
-	for _, s := range slices.Backward(w.sessions) {
-		if err := s.Close(ctx); err != nil {
-			w.c.cfg.log.Warn("failed to close the session of a shard worker", "group", w.group, "error", err)
+	go func() {
+		var err error
+		returned := false
+		defer func() {
+			if !returned {
+				err = panicError(a.Shard, recover())
+			}
+			result := callResult(ctx, a.Lock, err)
+			cancel(nil)
+			d.post(func() {
+				delete(d.calls, a.Lock)
+				d.checkHold(a.Lock)
+				d.step(result)
+			})
+		}()
+		if ctx.Err() == nil {
+			err = d.f(ctx, a.Shard, lock)
+		}
+		returned = true
+	}()
+}
+
+func panicError(number int, value any) error {
+	if value == nil {
+		value = "runtime.Goexit was called"
+	}
+	return fmt.Errorf("function panicked in shard %d: %v\n\n%s", number, value, debug.Stack())
+}
+
+func callResult(ctx context.Context, lock worker.ID, err error) (result worker.Returned) {
+	result = worker.Returned{Lock: lock, Canceled: ctx.Err() != nil}
+	defer func() { // the methods of err are user code too, and usually panic for a nil pointer
+		value := recover()
+		if value != nil {
+			result.Err = fmt.Errorf("function returned a %T whose method panicked: %v", err, value)
+		}
+	}()
+	if err == nil || result.Canceled && isOnlyCancellation(ctx, err) {
+		return result
+	}
+	result.Err = err
+	result.Reason = err.Error()
+	var custom interface{ FailureReason() string }
+	if errors.As(err, &custom) {
+		result.Reason = custom.FailureReason()
+	}
+	return result
+}
+
+// isOnlyCancellation reports whether err matches the end of ctx, and is joined with no other error.
+func isOnlyCancellation(ctx context.Context, err error) bool {
+	switch e := err.(type) {
+	case interface{ Unwrap() []error }:
+		return !slices.ContainsFunc(e.Unwrap(), func(part error) bool { return !isOnlyCancellation(ctx, part) })
+	case interface{ Unwrap() error }:
+		if inner := e.Unwrap(); inner != nil {
+			return isOnlyCancellation(ctx, inner)
 		}
 	}
+	return errors.Is(err, ctx.Err()) || errors.Is(context.Cause(ctx), err)
 }

@@ -27,14 +27,18 @@ type SessionRef struct {
 
 // ReleaseIn releases a lock that another process's session holds with the given fence. The session
 // stays open.
-func (o *Operator) ReleaseIn(ctx context.Context, in SessionRef, name string, fence uint64) (*coorddv1.LockReleaseReply, error) {
+func (o *Operator) ReleaseIn(
+	ctx context.Context, in SessionRef, name string, fence uint64,
+) (*coorddv1.LockReleaseReply, error) {
 	r := &coorddv1.LockReleaseReply{}
 	return r, o.ExecuteIn(ctx, in, verb.LockRelease.Name, name, &coorddv1.LockReleaseRequest{Fence: fence}, r)
 }
 
 // ReserveIn reserves the next number from a gapless sequence in a session that another process is
 // using.
-func (o *Operator) ReserveIn(ctx context.Context, in SessionRef, sequence string) (*coorddv1.SequenceReserveReply, error) {
+func (o *Operator) ReserveIn(
+	ctx context.Context, in SessionRef, sequence string,
+) (*coorddv1.SequenceReserveReply, error) {
 	r := &coorddv1.SequenceReserveReply{}
 	return r, o.ExecuteIn(ctx, in, verb.IDReserve.Name, sequence, &coorddv1.SequenceReserveRequest{}, r)
 }
@@ -63,7 +67,8 @@ func (o *Operator) ExecuteIn(ctx context.Context, in SessionRef, verb, name stri
 			return err
 		}
 	}
-	return localError(coorddv1.CodeBusy, "%s %q: no free sequence number in session %d; upgrade all members, or use another session", verb, name, in.Session)
+	return localError(coorddv1.CodeBusy,
+		"%s %q: no free sequence number in session %d; upgrade all members, or use another session", verb, name, in.Session)
 }
 
 // guest is a command that runs in another process's session.
@@ -82,25 +87,44 @@ func (g *guest) send(ctx context.Context, seq uint64, e effect, v *verb.Spec, re
 		return fmt.Errorf("failed to encode %s request: %w", v, err)
 	}
 	// The envelope has the same field numbers in every command, and concatenation merges messages.
-	envelope, err := proto.Marshal(&coorddv1.LockReleaseRequest{Session: g.in.Session, Secret: g.in.Secret, Generation: g.in.Generation, Seq: seq, Ack: 1})
+	envelope, err := proto.Marshal(&coorddv1.LockReleaseRequest{
+		Session:    g.in.Session,
+		Secret:     g.in.Secret,
+		Generation: g.in.Generation,
+		Seq:        seq,
+		Ack:        1,
+	})
 	if err != nil {
 		return fmt.Errorf("failed to encode %s request: %w", v, err)
 	}
-	q := requestOptions{subject: g.o.cfg.subject(v, g.name), body: append(raw, envelope...), final: coorddv1.CodeWindowFull, effect: e}
+	q := requestOptions{
+		subject:   g.o.cfg.subject(v, g.name),
+		body:      append(raw, envelope...),
+		finalCode: coorddv1.CodeWindowFull,
+		effect:    e,
+	}
 	if v != g.verb {
 		q.subject = g.o.cfg.subject(v, g.anyName())
 	}
 	return g.o.roundTrip(ctx, q, nil, reply)
 }
 
-// seqIn returns the seq at the end of a WINDOW_FULL or REQUEST_STALE message, or 0 for any other
-// error. These messages are replicated data, so they are the same in every release.
+// seqIn returns the seq of a WINDOW_FULL or REQUEST_STALE error, or 0 for any other error.
 func seqIn(rejection error) uint64 {
 	var e *Error
 	if !errors.As(rejection, &e) || e.Code != coorddv1.CodeWindowFull && e.Code != coorddv1.CodeRequestStale {
 		return 0
 	}
-	n, _ := strconv.ParseUint(e.Message[strings.LastIndexByte(e.Message, ' ')+1:], 10, 64)
+	if seq := e.Details.GetSeq(); seq != 0 {
+		return seq
+	}
+	return legacySeq(e.Message)
+}
+
+// legacySeq returns the number at the end of a message, or 0. Leaders up to 0.3.0 report the seq
+// only there.
+func legacySeq(message string) uint64 {
+	n, _ := strconv.ParseUint(message[strings.LastIndexByte(message, ' ')+1:], 10, 64)
 	return n
 }
 
@@ -153,9 +177,11 @@ func (g *guest) index(ctx context.Context) (uint64, error) {
 func (g *guest) claim(ctx context.Context, seq uint64) (err error) {
 	fence := rand.Uint64() | 1<<63 // real fences are below 2^63
 	if g.onSequence() {
-		err = g.send(ctx, seq, noEffect, verb.IDConfirm, &coorddv1.SequenceConfirmRequest{Fence: fence, GiveBack: true}, &coorddv1.SequenceConfirmReply{})
+		err = g.send(ctx, seq, noEffect, verb.IDConfirm,
+			&coorddv1.SequenceConfirmRequest{Fence: fence, GiveBack: true}, &coorddv1.SequenceConfirmReply{})
 	} else {
-		err = g.send(ctx, seq, noEffect, verb.LockRelease, &coorddv1.LockReleaseRequest{Fence: fence}, &coorddv1.LockReleaseReply{})
+		err = g.send(ctx, seq, noEffect, verb.LockRelease,
+			&coorddv1.LockReleaseRequest{Fence: fence}, &coorddv1.LockReleaseReply{})
 	}
 	if code := codeOf(err); code == coorddv1.CodeNotHeld || code == coorddv1.CodeSeqNotFound {
 		return nil

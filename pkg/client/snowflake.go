@@ -8,6 +8,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/compat"
 	"github.com/coordd/coordd/pkg/client/internal/flake"
 )
 
@@ -27,11 +28,11 @@ import (
 // The next window is leased halfway through the current one, so a Snowflake keeps working for half
 // a window without a leader; then calls block. Unless [Window] is set, the first window is 250 ms
 // long and each one doubles up to 10 seconds, so a short-lived process that exits without Close
-// blocks its worker only briefly. After a suspend longer than its window, a Snowflake leases a new
-// window before it continues.
+// blocks its worker only briefly. A burst that exhausts a short window gets the next one early.
+// After a suspend longer than its window, a Snowflake leases a new window before it continues.
 //
 // Create one Snowflake per pool and process, and share it. A Snowflake stops renewing its lease
-// when it is garbage collected, or has produced no ID for a full window; the next call then waits
+// when it is garbage collected, or has produced no ID for a minute; the next call then waits
 // for one request.
 //
 // Its methods may return an *[Error] with these codes, among others:
@@ -65,7 +66,7 @@ type snowflakeConfig struct {
 func Workers(n int) SnowflakeOption { return func(c *snowflakeConfig) { c.workers = n } }
 
 // Window sets a fixed length for all lease windows, from 1 to 60 seconds. By default, windows grow
-// from 250 ms to 10 seconds.
+// from 250 ms to 10 seconds. COORDD_COMPAT=full-window in the environment fixes them at 10 seconds.
 func Window(d time.Duration) SnowflakeOption { return func(c *snowflakeConfig) { c.window = d } }
 
 // Int53 generates IDs below 2^53, which JavaScript numbers represent exactly. The worker and the
@@ -110,9 +111,13 @@ func (s *Snowflake) wrap(ctx context.Context, err error) error {
 			err = ErrTimeout
 		}
 	case errors.Is(err, flake.ErrCancelled):
-		if err = ended(ctx); s.lessor.lastError() != nil {
+		err = contextError(ctx)
+		if s.lessor.lastError() != nil {
 			err = chain(s.lessor.lastError(), err)
 		}
+	}
+	if transient(err) && s.source.Growing() {
+		err = fmt.Errorf("%w (%s)", err, compat.FullWindow.Hint("start with a window of 10s"))
 	}
 	return fmt.Errorf("worker pool %q: %w", s.lessor.pool, err)
 }
@@ -128,6 +133,7 @@ func (s generator) close(ctx context.Context) error {
 	if last == nil {
 		return nil
 	}
+	defer s.lessor.closeBurstSession()
 	err := s.lessor.release(ctx, last, s.source.UnusedFrom())
 	if err == nil || codeOf(err) == coorddv1.CodeLeaseLost {
 		return nil

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 	"weak"
 
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/compat"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 	"github.com/coordd/coordd/pkg/client/internal/flake"
@@ -25,41 +27,61 @@ const maxWindow = time.Duration(idgen.MaxWindow)
 // firstWindow is the length of a lease's first window, unless the caller sets [Window].
 const firstWindow = 250 * time.Millisecond
 
+// idleLimit is how long a generator renews its lease after its last ID.
+const idleLimit = time.Minute
+
 // snowflake leases a worker ID and returns a generator for it.
 func (x *sequenceSet) snowflake(ctx context.Context, pool string, opts []SnowflakeOption) (*Snowflake, error) {
 	if err := checkName("worker pool", pool); err != nil {
 		return nil, err
 	}
 	var cfg snowflakeConfig
+	if compat.FullWindow.Enabled() {
+		cfg.window = time.Duration(idgen.DefaultWindow)
+	}
 	for _, o := range opts {
 		o(&cfg)
 	}
 	p := &poolLessor{set: x, pool: pool, layout: flake.Snowflake, workers: cfg.workers, window: cfg.window}
 	if cfg.int53 {
-		if p.layout = flake.Int53; p.workers == 0 {
+		p.layout = flake.Int53
+		if p.workers == 0 {
 			p.workers = p.layout.Workers()
 		}
 	}
 	switch {
 	case p.workers < 0 || p.workers > p.layout.Workers():
-		return nil, fmt.Errorf("worker pool %q: %w", pool, localError(coorddv1.CodeBadRequest, "invalid number of workers %d: must be between 1 and %d", p.workers, p.layout.Workers()))
+		return nil, fmt.Errorf("worker pool %q: %w", pool, localError(coorddv1.CodeBadRequest,
+			"invalid number of workers %d: must be between 1 and %d", p.workers, p.layout.Workers()))
 	case p.window < 0:
-		return nil, fmt.Errorf("worker pool %q: %w", pool, localError(coorddv1.CodeBadRequest, "invalid window %v: must not be negative", p.window))
+		return nil, fmt.Errorf("worker pool %q: %w",
+			pool, localError(coorddv1.CodeBadRequest, "invalid window %v: must not be negative", p.window))
 	}
 	x.releaseIf(ctx, func(handle weak.Pointer[Snowflake]) bool { return handle.Value() == nil })
 	s := new(Snowflake)
 	handle := weak.Make(s)
-	s.generator = generator{lessor: p, source: flake.New(flake.Config{Layout: p.layout, Clock: x.c.clock, Spawn: x.c.spawn, Lessor: p,
-		Idle: p.window, Forgotten: func() bool { return handle.Value() == nil },
-		// Wait slightly longer, so that a failure to open a session is reported instead of a
-		// timeout.
-		Wait: x.cfg.timeout + x.cfg.timeout/10})}
+	s.generator = generator{
+		lessor: p,
+		source: flake.New(flake.Config{
+			Layout:     p.layout,
+			Clock:      x.c.clock,
+			Spawn:      x.c.spawn,
+			Lessor:     p,
+			LeaseEarly: p.leaseEarly,
+			FullSpan:   cmp.Or(p.window, time.Duration(idgen.DefaultWindow)).Truncate(time.Millisecond),
+			Idle:       idleLimit,
+			Forgotten:  func() bool { return handle.Value() == nil },
+			// Wait slightly longer, so that a failure to open a session is reported instead of a
+			// timeout.
+			Wait: x.cfg.timeout + x.cfg.timeout/10,
+		}),
+	}
 	x.mu.Lock()
 	if x.closed {
 		x.mu.Unlock()
 		return nil, s.wrap(ctx, ErrClosed)
 	}
-	x.flakes[s.generator] = handle
+	x.snowflakes[s.generator] = handle
 	x.mu.Unlock()
 	if err := s.source.Ready(ctx); err != nil {
 		err = s.wrap(ctx, err)
@@ -72,7 +94,7 @@ func (x *sequenceSet) snowflake(ctx context.Context, pool string, opts []Snowfla
 func (x *sequenceSet) forgetSnowflake(s generator) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	delete(x.flakes, s)
+	delete(x.snowflakes, s)
 }
 
 // releaseWorkers releases all worker IDs, waiting only briefly for confirmation.
@@ -84,7 +106,7 @@ func (x *sequenceSet) releaseWorkers(ctx context.Context) {
 func (x *sequenceSet) releaseIf(ctx context.Context, match func(weak.Pointer[Snowflake]) bool) {
 	var closing []generator
 	x.mu.Lock()
-	for s, handle := range x.flakes {
+	for s, handle := range x.snowflakes {
 		if match(handle) {
 			closing = append(closing, s)
 		}
@@ -93,7 +115,7 @@ func (x *sequenceSet) releaseIf(ctx context.Context, match func(weak.Pointer[Sno
 	if len(closing) == 0 {
 		return
 	}
-	ctx, cancel := clock.WithTimeout(ctx, x.c.clock, min(cancelWait, x.cfg.timeout), errCallTimeout)
+	ctx, cancel := clock.WithTimeout(ctx, x.c.clock, min(cancelTimeout, x.cfg.timeout), errCallTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, s := range closing {
@@ -114,14 +136,18 @@ type poolLessor struct {
 	workers int           // 0 accepts the pool's size
 	window  time.Duration // 0 selects the service's default
 
-	mu   sync.Mutex
-	s    *Session // session of the pending call
-	open *call    // pending lease call, or nil
+	// burstSession is the temporary session that received the newest window, or nil.
+	burstSession atomic.Pointer[Session]
+
+	mu      sync.Mutex
+	s       *Session // session of the pending call
+	pending *call    // pending lease call, or nil
 }
 
 // Lease implements flake.Lessor.
 func (p *poolLessor) Lease(ctx context.Context, last *flake.Window) (flake.Window, error) {
-	for again := false; ; again = true {
+	defer p.closeBurstSession()
+	for retried := false; ; retried = true {
 		s, err := p.set.session(ctx)
 		if err != nil {
 			return flake.Window{}, err
@@ -131,7 +157,7 @@ func (p *poolLessor) Lease(ctx context.Context, last *flake.Window) (flake.Windo
 		if last == nil && codeOf(err) == coorddv1.CodeBadRequest {
 			l, err = p.leaseIn(ctx, s, nil, 0)
 		}
-		if errors.Is(err, ErrSessionExpired) && !again {
+		if errors.Is(err, ErrSessionExpired) && !retried {
 			continue // any window leased by the failed attempt stays unused
 		}
 		if codeOf(err) == coorddv1.CodeLeaseLost {
@@ -141,7 +167,9 @@ func (p *poolLessor) Lease(ctx context.Context, last *flake.Window) (flake.Windo
 	}
 }
 
-func (p *poolLessor) leaseIn(ctx context.Context, s *Session, last *flake.Window, first time.Duration) (flake.Window, error) {
+func (p *poolLessor) leaseIn(
+	ctx context.Context, s *Session, last *flake.Window, first time.Duration,
+) (flake.Window, error) {
 	v, req := verb.WorkerExtend, proto.Message(nil)
 	if last != nil {
 		req = &coorddv1.WorkerExtendRequest{Worker: last.Worker, Lease: last.Lease}
@@ -160,31 +188,32 @@ func (p *poolLessor) leaseIn(ctx context.Context, s *Session, last *flake.Window
 		return flake.Window{}, err
 	}
 	var mu sync.Mutex
-	var answered, left bool // left is set once the caller stops waiting
+	var responded, abandoned bool
 	if last == nil {
 		c.persistent = true
 		c.onDone = func() {
 			mu.Lock()
-			answered = true
-			stray := left && c.err == nil
+			responded = true
+			orphaned := abandoned && c.err == nil
 			mu.Unlock()
 			var rep coorddv1.WorkerReply
-			if stray && unmarshal(c.reply, &rep) == nil {
-				p.send(s, &flake.Window{Worker: rep.GetWorker(), Lease: rep.GetLease()})
+			if orphaned && unmarshal(c.reply, &rep) == nil {
+				p.releaseInBackground(s, &flake.Window{Worker: rep.GetWorker(), Lease: rep.GetLease()})
 			}
 		}
 	}
-	p.note(s, c)
-	defer p.note(nil, nil)
+	p.setPending(s, c)
+	defer p.setPending(nil, nil)
 	sent := s.c.clock.Now() // the window cannot start earlier than this
 	s.submit(c)
 	select {
 	case <-c.done:
 	case <-ctx.Done():
-		err := s.abandon(c, ended(ctx))
+		err := s.abandon(c, contextError(ctx))
 		mu.Lock()
 		defer mu.Unlock()
-		if left = true; !answered {
+		abandoned = true
+		if !responded {
 			return flake.Window{}, err
 		}
 	}
@@ -206,24 +235,27 @@ func (p *poolLessor) handleResponse(s *Session, sent instant, rep *coorddv1.Work
 	case l.Lo < idgen.Epoch || l.Hi > idgen.LastMilli+1:
 		return flake.Window{}, localError(coorddv1.CodeTimeOverflow, "")
 	case l.Lease == 0 || l.Hi <= l.Lo || l.Hi-l.Lo > maxWindow.Milliseconds():
-		return flake.Window{}, localError(coorddv1.CodeInternal, "service returned an invalid window from %d to %d for lease %d", l.Lo, l.Hi, l.Lease)
+		return flake.Window{}, localError(coorddv1.CodeInternal,
+			"service returned an invalid window from %d to %d for lease %d", l.Lo, l.Hi, l.Lease)
 	case int(l.Worker) >= p.layout.Workers():
-		return flake.Window{}, localError(coorddv1.CodeLimitMismatch, "pool has %d workers, but the ID layout supports only %d", rep.GetWorkers(), p.layout.Workers())
+		return flake.Window{}, localError(coorddv1.CodeLimitMismatch,
+			"pool has %d workers, but the ID layout supports only %d", rep.GetWorkers(), p.layout.Workers())
 	}
 	known := s.lease.known.Load()
 	l.Begin(known.Sent, known.Now, rep.GetUntil())
 	return l, nil
 }
 
-func (p *poolLessor) note(s *Session, c *call) {
+func (p *poolLessor) setPending(s *Session, c *call) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.s, p.open = s, c
+	p.s = s
+	p.pending = c
 }
 
 func (p *poolLessor) lastError() error {
 	p.mu.Lock()
-	s, c := p.s, p.open
+	s, c := p.s, p.pending
 	p.mu.Unlock()
 	if c == nil {
 		return nil
@@ -235,6 +267,10 @@ func (p *poolLessor) lastError() error {
 
 func (p *poolLessor) release(ctx context.Context, last *flake.Window, unusedFrom int64) error {
 	req := &coorddv1.WorkerReleaseRequest{Worker: last.Worker, Lease: last.Lease, UnusedFrom: unusedFrom}
+	// Only the session that received a window can return its unused part.
+	if s := p.burstSession.Load(); s != nil && s.Err() == nil {
+		return s.execute(ctx, verb.WorkerRelease, p.pool, req, &coorddv1.WorkerReleaseReply{})
+	}
 	err := p.set.execute(ctx, p.pool, verb.WorkerRelease, req, &coorddv1.WorkerReleaseReply{})
 	// Leaders running 0.2.0 or earlier reject unused_from.
 	if unusedFrom != 0 && codeOf(err) == coorddv1.CodeBadRequest {
@@ -243,9 +279,10 @@ func (p *poolLessor) release(ctx context.Context, last *flake.Window, unusedFrom
 	return err
 }
 
-// send releases a worker ID in the background.
-func (p *poolLessor) send(s *Session, last *flake.Window) {
-	if c, err := newCall(verb.WorkerRelease, p.pool, &coorddv1.WorkerReleaseRequest{Worker: last.Worker, Lease: last.Lease}); err == nil {
+// releaseInBackground releases a worker ID in the background.
+func (p *poolLessor) releaseInBackground(s *Session, last *flake.Window) {
+	req := &coorddv1.WorkerReleaseRequest{Worker: last.Worker, Lease: last.Lease}
+	if c, err := newCall(verb.WorkerRelease, p.pool, req); err == nil {
 		s.submit(c)
 	}
 }

@@ -62,9 +62,9 @@ func TestSnowflakesUnreferencedLoseWorkers(t *testing.T) {
 		// A collected Snowflake is not renewed.
 		time.Sleep(61 * time.Second)
 		check(t, snowflakeOf(t, other, "collected").Close())
-		// Neither is a reachable one that is idle.
+		// Neither is a reachable one that has been idle for a minute.
 		idle := snowflakeOf(t, c, "idle", Workers(1), Window(2*time.Second))
-		time.Sleep(7 * time.Second)
+		time.Sleep(idleLimit + 5*time.Second)
 		check(t, snowflakeOf(t, other, "idle").Close())
 		_, err := idle.Next(t.Context())
 		check(t, err)

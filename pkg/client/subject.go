@@ -23,16 +23,17 @@ func lookupVerb(name string) *verb.Spec {
 		return v
 	}
 	action := "." + name[strings.LastIndexByte(name, '.')+1:]
-	if slices.ContainsFunc(verb.All(), func(v *verb.Spec) bool { return v.NoEffect() && strings.HasSuffix(v.Name, action) }) {
+	similarRead := func(v *verb.Spec) bool { return v.NoEffect() && strings.HasSuffix(v.Name, action) }
+	if slices.ContainsFunc(verb.All(), similarRead) {
 		return &verb.Spec{Name: name, Access: verb.Read}
 	}
 	return &verb.Spec{Name: name, Access: verb.Write}
 }
 
 // checkName validates the name of a lock, sequence or other primitive.
-func checkName(what, name string) error {
+func checkName(noun, name string) error {
 	if err := subjects.CheckName(name); err != nil {
-		return localError(coorddv1.CodeBadName, "%s name %v", what, err)
+		return localError(coorddv1.CodeBadName, "%s name %v", noun, err)
 	}
 	return nil
 }

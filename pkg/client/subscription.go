@@ -30,27 +30,28 @@ type subscription struct {
 	sub   *nats.Subscription
 	ready chan struct{} // signaled when drain has something to return
 
-	mu     sync.Mutex
-	got    []*coorddv1.Transition
-	missed bool // transitions were dropped
+	mu       sync.Mutex
+	buffered []*coorddv1.Transition
+	missed   bool // transitions were dropped
 }
 
 // subscribe subscribes to a lock's transitions.
-func (w *wire) subscribe(subject string) (x *subscription, err error) {
+func (cn *conn) subscribe(subject string) (x *subscription, err error) {
 	x = &subscription{ready: make(chan struct{}, 1)}
-	x.sub, err = w.listen(subject, x.receive)
+	x.sub, err = cn.listen(subject, x.receive)
 	return x, err
 }
 
 // listen subscribes to a subject, and waits for the NATS server to register the subscription.
-func (w *wire) listen(subject string, handle nats.MsgHandler) (*nats.Subscription, error) {
-	before := w.nc.LastError()
-	sub, err := w.nc.Subscribe(subject, handle)
+func (cn *conn) listen(subject string, handle nats.MsgHandler) (*nats.Subscription, error) {
+	before := cn.nc.LastError()
+	sub, err := cn.nc.Subscribe(subject, handle)
 	if err != nil {
 		return nil, fmt.Errorf("failed to subscribe to %s: %w", subject, err)
 	}
 	// The flush fails while disconnected; nats.go then subscribes on reconnect.
-	if err := w.nc.FlushTimeout(session.LongestHealthTimeout); err == nil && deniesSubscribe(w.errorSince(before), subject) {
+	err = cn.nc.FlushTimeout(session.LongestHealthTimeout)
+	if err == nil && deniesSubscribe(cn.errorSince(before), subject) {
 		_ = sub.Unsubscribe()
 		return nil, deniedError("subscribe to", subject)
 	}
@@ -58,19 +59,20 @@ func (w *wire) listen(subject string, handle nats.MsgHandler) (*nats.Subscriptio
 }
 
 func deniesSubscribe(err error, subject string) bool {
-	return errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(strings.ToLower(err.Error()), strings.ToLower(`subscription to "`+subject+`"`))
+	return errors.Is(err, nats.ErrPermissionViolation) &&
+		strings.Contains(strings.ToLower(err.Error()), strings.ToLower(`subscription to "`+subject+`"`))
 }
 
 func (x *subscription) stop() { _ = x.sub.Unsubscribe() } // the connection may already be closed
 
 func (x *subscription) receive(m *nats.Msg) {
 	var t coorddv1.Transition
-	bad := unmarshal(m.Data, &t) != nil
+	malformed := unmarshal(m.Data, &t) != nil
 	x.mu.Lock()
-	if bad || len(x.got) == maxBuffered {
+	if malformed || len(x.buffered) == maxBuffered {
 		x.missed = true
 	} else {
-		x.got = append(x.got, &t)
+		x.buffered = append(x.buffered, &t)
 	}
 	x.mu.Unlock()
 	select {
@@ -83,8 +85,9 @@ func (x *subscription) receive(m *nats.Msg) {
 func (x *subscription) drain() (got []*coorddv1.Transition, missed bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	got, missed = x.got, x.missed
-	x.got, x.missed = nil, false
+	got, missed = x.buffered, x.missed
+	x.buffered = nil
+	x.missed = false
 	return got, missed
 }
 
@@ -116,58 +119,59 @@ func (p position) expected(t *coorddv1.Transition) uint64 {
 
 // view is a watcher's state for one lock, updated by full reads and by transitions.
 type view interface {
-	// read fetches the lock's state and returns its position. enough is true if the consumer has
+	// read fetches the lock's state and returns its position. stopped is true if the consumer has
 	// stopped.
-	read(context.Context) (at position, enough bool, err error)
-	// handle applies a transition. unclear is true if the lock must be reread, unless the next
+	read(context.Context) (at position, stopped bool, err error)
+	// handle applies a transition. needsRead is true if the lock must be reread, unless the next
 	// transition resolves its state.
-	handle(*coorddv1.Transition) (unclear, enough bool)
+	handle(*coorddv1.Transition) (needsRead, stopped bool)
 }
 
 // follow keeps a view up to date, even across outages, until ctx is done or the consumer stops. It
 // subscribes before the first read to avoid missing transitions, and rereads whenever it may have
 // missed one.
 func (c *Client) follow(ctx context.Context, cfg config, name string, v view) error {
-	x, err := c.wire.subscribe(cfg.prefix + subjects.Watch(cfg.namespace, name))
+	x, err := c.conn.subscribe(cfg.prefix + subjects.Watch(cfg.namespace, name))
 	if err != nil {
 		return err
 	}
 	defer x.stop()
 	timer := c.clock.NewTimer(firstReread)
 	defer timer.Stop()
-	w := c.newWaiter(0)
+	w := c.newCompatWaiter(0)
 	for wait := firstReread; ; wait = longestReread {
 		var (
-			at     position
-			enough bool
-			again  <-chan struct{}
+			at          position
+			stopped     bool
+			reconnected <-chan struct{}
 		)
-		err := w.persist(ctx, func(ctx context.Context) (err error) {
-			again = c.wire.reconnected()
-			at, enough, err = v.read(ctx)
+		err := w.retryThroughOutages(ctx, func(ctx context.Context) (err error) {
+			reconnected = c.conn.reconnected()
+			at, stopped, err = v.read(ctx)
 			return err
 		})
 		switch {
-		case enough:
+		case stopped:
 			return nil
-		case ctx.Err() != nil:
-			return w.explain(ctx, ended(ctx))
+		case ctx.Err() != nil && !errors.Is(err, ctx.Err()):
+			return w.explain(ctx, contextError(ctx))
 		case err != nil:
 			return err
 		}
+		w.policy = retryAlways
 		timer.Reset(wait)
 		for stale := false; !stale; {
 			select {
 			case <-ctx.Done():
-				return w.explain(ctx, ended(ctx))
-			case <-c.wire.done:
+				return w.explain(ctx, contextError(ctx))
+			case <-c.conn.done:
 				return fmt.Errorf("client is %w", ErrClosed)
-			case <-again:
+			case <-reconnected:
 				stale = true
 			case <-timer.C():
 				stale = true
 			case <-x.ready:
-				if at, stale, enough = catchUp(v, x, at); enough {
+				if at, stale, stopped = catchUp(v, x, at); stopped {
 					return nil
 				}
 			}
@@ -176,7 +180,7 @@ func (c *Client) follow(ctx context.Context, cfg config, name string, v view) er
 }
 
 // catchUp applies the buffered transitions. stale is true if the lock must be reread.
-func catchUp(v view, x *subscription, at position) (_ position, stale, enough bool) {
+func catchUp(v view, x *subscription, at position) (_ position, stale, stopped bool) {
 	got, missed := x.drain()
 	for _, t := range got {
 		if at.passed(t) {
@@ -186,7 +190,7 @@ func catchUp(v view, x *subscription, at position) (_ position, stale, enough bo
 			return at, true, false // the reread supersedes the remaining transitions
 		}
 		at = position{index: t.GetIndex(), number: t.GetNumber()}
-		if stale, enough = v.handle(t); enough {
+		if stale, stopped = v.handle(t); stopped {
 			return at, false, true
 		}
 	}

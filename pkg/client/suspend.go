@@ -59,8 +59,8 @@ func (s *Session) handleResume() {
 		s.expiry.Reset(s.lease.remaining())
 	}
 	for _, h := range s.core.Holds() {
-		h.Owner.(*Lock).boundLocked()
+		h.Owner.(*Lock).armMaxHoldLocked()
 	}
 	s.mu.Unlock()
-	s.soon()
+	s.renewNow()
 }

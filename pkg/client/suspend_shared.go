@@ -20,8 +20,8 @@ type sharedDetector struct {
 // shareDetector adds the client to its gate's detector, and reports false if the client needs its
 // own.
 func (c *Client) shareDetector() bool {
-	g := c.wire.gate
-	if !g.crowded() || !clock.Flows(c.clock) {
+	g := c.conn.gate
+	if !g.crowded() || !clock.IsRealTime(c.clock) {
 		return false
 	}
 	g.detector.add(c)
@@ -34,14 +34,16 @@ func (d *sharedDetector) add(c *Client) {
 	defer d.mu.Unlock()
 	if len(d.clients) == 0 {
 		ctx, stop := context.WithCancel(context.Background())
-		d.clients, d.stop = make(map[*Client]struct{}), stop
+		d.clients = make(map[*Client]struct{})
+		d.stop = stop
 		go detectSuspend(ctx, c.clock, c.clock.Now(), d.handleResume)
 	}
 	d.clients[c] = struct{}{}
 	context.AfterFunc(c.ctx, func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if delete(d.clients, c); len(d.clients) == 0 {
+		delete(d.clients, c)
+		if len(d.clients) == 0 {
 			d.stop()
 		}
 	})

@@ -10,9 +10,9 @@ import (
 	"github.com/coordd/coordd/internal/verb"
 )
 
-// want describes a request that may have to wait in a queue.
-type want struct {
-	session.Want
+// acquireSpec describes a request that may have to wait in a queue.
+type acquireSpec struct {
+	session.Request
 	noun    string // kind of primitive, for messages
 	verb    *verb.Spec
 	mode    Mode                                 // empty means Exclusive
@@ -24,21 +24,21 @@ type want struct {
 }
 
 // tryOnce reports whether the call does not wait.
-func (w *want) tryOnce() bool { return w.options != nil && w.options.tryOnce() }
+func (spec *acquireSpec) tryOnce() bool { return spec.options != nil && spec.options.tryOnce() }
 
 // String returns the kind and name of the primitive, for messages.
-func (w *want) String() string {
-	if w.Names != nil {
-		return fmt.Sprintf("%s %q", w.noun, w.Names)
+func (spec *acquireSpec) String() string {
+	if spec.Names != nil {
+		return fmt.Sprintf("%s %q", spec.noun, spec.Names)
 	}
-	return fmt.Sprintf("%s %q", w.noun, w.Name)
+	return fmt.Sprintf("%s %q", spec.noun, spec.Name)
 }
 
 // ticket tracks a request that may have to queue, until it is granted or fails. All fields except
 // the channels are guarded by the session's mutex.
 type ticket struct {
 	session.Ticket
-	want     *want
+	spec     *acquireSpec
 	s        *Session
 	ctx      context.Context // the caller's context, whose values the lock's context inherits
 	raw      []byte          // encoded request, for resending
@@ -53,9 +53,11 @@ type ticket struct {
 	set  *LockSet
 }
 
-func newTicket(s *Session, w *want, ctx context.Context) *ticket {
-	t := &ticket{want: w, s: s, ctx: ctx, settled: make(chan struct{})}
-	t.Want, t.Outer, t.Owner = &w.Want, heldUnder(ctx), t
+func newTicket(s *Session, spec *acquireSpec, ctx context.Context) *ticket {
+	t := &ticket{spec: spec, s: s, ctx: ctx, settled: make(chan struct{})}
+	t.Request = &spec.Request
+	t.Outer = outerHolds(ctx)
+	t.Owner = t
 	return t
 }
 
@@ -63,16 +65,17 @@ func newTicket(s *Session, w *want, ctx context.Context) *ticket {
 func (t *ticket) enqueued() <-chan struct{} {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
-	t.queued, t.rejected = make(chan struct{}), make(chan error, 1)
+	t.queued = make(chan struct{})
+	t.rejected = make(chan error, 1)
 	if t.notified == session.Queued {
 		close(t.queued)
 	}
 	return t.queued
 }
 
-// followLocked reacts to a change of the ticket's state: it creates any granted locks and wakes the
-// caller.
-func (t *ticket) followLocked() {
+// syncStateLocked reacts to a change of the ticket's state: it creates any granted locks and wakes
+// the caller.
+func (t *ticket) syncStateLocked() {
 	if t.State == t.notified {
 		return
 	}
@@ -84,12 +87,12 @@ func (t *ticket) followLocked() {
 		return
 	}
 	switch {
-	case t.State == session.Ended || t.Withdrawn || t.Passage:
+	case t.State == session.Ended || t.Withdrawn || t.NoHold:
 	case t.Names == nil:
-		t.lock = newLock(t.s, t.Got[0], t.ctx, t.Outer)
+		t.lock = newLock(t.s, t.Grants[0], t.ctx, t.Outer)
 		t.lock.hold.Reentrant = t.Reentrant
-		if t.want.mode != "" {
-			t.lock.mode = t.want.mode
+		if t.spec.mode != "" {
+			t.lock.mode = t.spec.mode
 		}
 		t.s.holdLocked(t.lock, t.Index)
 	default:

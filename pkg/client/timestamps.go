@@ -23,11 +23,13 @@ type Timestamps struct {
 
 // Timestamps returns the cluster's timestamp source, which all namespaces share. It is independent
 // of sessions.
-func (p *primitives) Timestamps() *Timestamps { return &p.sequences.stamps }
+func (p *primitives) Timestamps() *Timestamps { return &p.sequences.timestamps }
 
 func (t *Timestamps) init(c *Client, cfg config) {
-	t.c, t.cfg = c, cfg
-	t.queue.lease, t.queue.most = t.window, verb.MaxTimestamps
+	t.c = c
+	t.cfg = cfg
+	t.queue.lease = t.window
+	t.queue.maxCount = verb.MaxTimestamps
 }
 
 // Next returns a timestamp. ctx bounds the wait for the service. If no leader with the cluster's
@@ -48,22 +50,24 @@ func (t *Timestamps) NextN(ctx context.Context, n int) ([]int64, error) {
 	if err := checkCount(n); err != nil {
 		return nil, fmt.Errorf("failed to get timestamps: %w", err)
 	}
-	stamps, err := t.queue.draw(ctx, n)
+	stamps, err := t.queue.allocate(ctx, n)
 	if err != nil {
 		return nil, fmt.Errorf("failed to get timestamps: %w", err)
 	}
 	return stamps, nil
 }
 
-// window requests up to want timestamps from the service.
-func (t *Timestamps) window(ctx context.Context, want, _ int64) (Range, error) {
+// window requests up to count timestamps from the service.
+func (t *Timestamps) window(ctx context.Context, count, _ int64) (Range, error) {
 	var rep coorddv1.TimestampReply
-	if _, err := t.c.request(ctx, t.cfg, verb.TSWindow, "", &coorddv1.TimestampRequest{Count: uint32(want), Cluster: t.c.clusterID()}, &rep); err != nil {
+	req := &coorddv1.TimestampRequest{Count: uint32(count), Cluster: t.c.clusterID()}
+	if _, err := t.c.request(ctx, t.cfg, verb.TSWindow, "", req, &rep); err != nil {
 		return Range{}, err
 	}
 	r := Range{Lo: rep.GetLo(), Count: int64(rep.GetCount()), Step: 1}
-	if r.Count < 1 || r.Count > want || r.Lo <= t.last || r.Lo+r.Count < r.Lo {
-		return Range{}, localError(coorddv1.CodeInternal, "service returned an invalid or reused timestamp range: %d from %d, last issued %d", r.Count, r.Lo, t.last)
+	if r.Count < 1 || r.Count > count || r.Lo <= t.last || r.Lo+r.Count < r.Lo {
+		return Range{}, localError(coorddv1.CodeInternal,
+			"service returned an invalid or reused timestamp range: %d from %d, last issued %d", r.Count, r.Lo, t.last)
 	}
 	t.last = r.Lo + r.Count - 1
 	return r, nil

@@ -56,20 +56,20 @@ func (p *primitives) NewSealedUUIDv7(ctx context.Context, sealer *idgen.Sealer) 
 func (x *sequenceSet) uuid(ctx context.Context, u *idgen.UUID) error {
 	q := x.uuids.Load()
 	if q == nil {
-		return x.otherUUID(ctx, u)
+		return x.uuidSlowPath(ctx, u)
 	}
 	if err := q.ranges.TakeV8(ctx, u); err != nil {
 		if codeOf(err) == coorddv1.CodeSeqNotFound { // the sequence was deleted; recreate it
-			return x.otherUUID(ctx, u)
+			return x.uuidSlowPath(ctx, u)
 		}
 		return fmt.Errorf("failed to generate UUID: %w", q.wrap(err))
 	}
 	return nil
 }
 
-// otherUUID is the slow path of uuid, for a sequence that is not cached yet or is strict. A strict
+// uuidSlowPath handles a sequence that is not cached yet or is strict. A strict
 // sequence needs one request per UUID.
-func (x *sequenceSet) otherUUID(ctx context.Context, u *idgen.UUID) error {
+func (x *sequenceSet) uuidSlowPath(ctx context.Context, u *idgen.UUID) error {
 	q, err := x.get(ctx, uuidSequence, coorddv1.Purpose_UUID, nil)
 	switch {
 	case err != nil:
@@ -99,9 +99,10 @@ type v7Source struct {
 }
 
 func (v *v7Source) init(x *sequenceSet) {
-	v.ranges = alloc.New(alloc.Config{Fetch: func(ctx context.Context, want, least int64) (Range, error) {
-		r, err := x.lease(ctx, v7Sequence, coorddv1.Purpose_UUID7, want, least)
-		if err == nil && (r.SequenceID != 0 || r.Step != 1 || r.Lo < 1 || r.Count < 1 || r.Lo > idgen.MaxV7Number-r.Count+1) {
+	v.ranges = alloc.New(alloc.Config{Fetch: func(ctx context.Context, count, minCount int64) (Range, error) {
+		r, err := x.lease(ctx, v7Sequence, coorddv1.Purpose_UUID7, count, minCount)
+		outOfRange := r.Lo < 1 || r.Count < 1 || r.Lo > idgen.MaxV7Number-r.Count+1
+		if err == nil && (r.SequenceID != 0 || r.Step != 1 || outOfRange) {
 			err = localError(coorddv1.CodeSeqNotFound, "the cluster does not support version 7 UUIDs; upgrade its members")
 		}
 		return r, err

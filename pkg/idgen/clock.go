@@ -17,19 +17,18 @@ const (
 	MaxClockApart = int64(time.Minute)
 )
 
-// Errors returned, with details, by worker pools and timestamps. These errors and their details are
-// replicated data; see the package documentation.
+// Errors returned, with details, by worker pools and timestamps.
 var (
 	// ErrClock indicates that the leader's clock is unknown or too far ahead.
-	ErrClock = errors.New("clock can't be believed")
+	ErrClock = errors.New("wall clock is unknown or too far ahead")
 	// ErrClocksDiffer indicates that the operator's clock and the leader's differ by more than
 	// MaxClockApart.
 	ErrClocksDiffer = errors.New("clocks differ")
 	// ErrLower indicates an attempt to lower a floor or a timestamp reservation.
-	ErrLower = errors.New("it only moves forward")
+	ErrLower = errors.New("time bound cannot be lowered")
 	// ErrUnconfirmed indicates state that was restored from a backup and needs an operator's
 	// confirmation.
-	ErrUnconfirmed = errors.New("restored from a backup and not confirmed yet")
+	ErrUnconfirmed = errors.New("restored from a backup and not confirmed")
 )
 
 // Moment is the time at which an entry is applied. Now is the cluster time and Wall is the wall
@@ -67,16 +66,18 @@ func (c Clock) check(t Moment) error {
 	if !c.Seen() {
 		return nil
 	}
-	going := plus(c.Wall, t.Now-c.At)
-	if t.Wall > plus(going, MaxClockAhead) {
-		return fmt.Errorf("%w: the leader's clock says %s, %s ahead of the highest one seen and the cluster time since, of which %s are allowed: if it is right, run `coordd worker accept-clock`",
-			ErrClock, wallText(t.Wall), time.Duration(t.Wall-going).Round(time.Second), time.Duration(MaxClockAhead))
+	expected := plus(c.Wall, t.Now-c.At)
+	if t.Wall > plus(expected, MaxClockAhead) {
+		return errorf(ErrClock,
+			"the leader's clock has jumped: it reads %s, %s ahead of the expected time (limit %s); "+
+				"correct the clock, or run `coordd worker accept-clock` if it is correct",
+			wallText(t.Wall), time.Duration(t.Wall-expected).Round(time.Second), time.Duration(MaxClockAhead))
 	}
 	return nil
 }
 
-// see records the clock used for a grant.
-func (c *Clock) see(t Moment) {
+// observe records the clock used for a grant.
+func (c *Clock) observe(t Moment) {
 	if t.Wall > c.Wall {
 		*c = Clock{Wall: t.Wall, At: t.Now}
 	}
@@ -89,8 +90,8 @@ func (c *Clock) Accept(t Moment, own int64) error {
 		return err
 	}
 	if own < t.Wall-MaxClockApart || own > t.Wall+MaxClockApart {
-		return fmt.Errorf("%w: the leader's says %s and yours %s; at most %s apart is accepted", ErrClocksDiffer, wallText(t.Wall), wallText(own),
-			time.Duration(MaxClockApart))
+		return fmt.Errorf("%w: the leader's clock reads %s and yours reads %s, but they may differ by at most %s",
+			ErrClocksDiffer, wallText(t.Wall), wallText(own), time.Duration(MaxClockApart))
 	}
 	*c = Clock{Wall: t.Wall, At: t.Now}
 	return nil
@@ -108,11 +109,13 @@ func (c Clock) Check(now int64) error {
 func inLayout(wall int64) error {
 	switch ms := Millis(wall); {
 	case wall == 0:
-		return fmt.Errorf("%w: no entry had a wall clock yet", ErrClock)
+		return errorf(ErrClock, "wall clock is unknown: no log entry has recorded one yet")
 	case ms < Epoch:
-		return fmt.Errorf("%w: the leader's clock says %s, which is before %s", ErrTimeOverflow, wallText(wall), milliText(Epoch))
+		return fmt.Errorf("%w: the leader's clock reads %s, which is before %s",
+			ErrTimeOverflow, wallText(wall), milliText(Epoch))
 	case ms > LastMilli:
-		return fmt.Errorf("%w: the leader's clock says %s, and timestamps of 41 bits end at %s", ErrTimeOverflow, wallText(wall), milliText(LastMilli))
+		return fmt.Errorf("%w: the leader's clock reads %s, but 41-bit timestamps end at %s",
+			ErrTimeOverflow, wallText(wall), milliText(LastMilli))
 	}
 	return nil
 }

@@ -62,5 +62,6 @@ func crcNumber(hi, lo uint64) uint16 {
 
 func crcRest(lo uint64) uint16 {
 	t := &crcTables
-	return t[9][lo>>48&0xff] ^ t[10][lo>>40&0xff] ^ t[11][lo>>32&0xff] ^ t[12][lo>>24&0xff] ^ t[13][lo>>16&0xff] ^ t[14][lo>>8&0xc0] ^ crcMask
+	return t[9][lo>>48&0xff] ^ t[10][lo>>40&0xff] ^ t[11][lo>>32&0xff] ^
+		t[12][lo>>24&0xff] ^ t[13][lo>>16&0xff] ^ t[14][lo>>8&0xc0] ^ crcMask
 }

@@ -16,16 +16,15 @@ const (
 	MaxOpenOfCluster = 1_000_000
 )
 
-// Errors returned by gapless (dense) sequences. These errors and their details are replicated data;
-// see the package documentation.
+// Errors returned by gapless (dense) sequences.
 var (
 	// ErrNotDense indicates a reservation operation on a sequence that is not gapless.
-	ErrNotDense = errors.New("sequence is not dense")
+	ErrNotDense = errors.New("sequence is not gapless (dense)")
 	// ErrNotReserved indicates that the session has not reserved the number with the given fencing
 	// token.
-	ErrNotReserved = errors.New("number is not reserved so")
+	ErrNotReserved = errors.New("number is not reserved")
 	// ErrManyOpen indicates that MaxOpenNumbers or MaxOpenOfCluster has been reached.
-	ErrManyOpen = errors.New("too many numbers are reserved and not confirmed")
+	ErrManyOpen = errors.New("too many unconfirmed reservations")
 )
 
 // Reservation is a number from a gapless sequence that a session has reserved but not yet
@@ -138,8 +137,8 @@ func (t *Table) Reserve(key string, session, fence uint64) (Reservation, Sequenc
 	case !ok:
 		return Reservation{}, Sequence{}, ErrNotFound
 	case !s.Dense:
-		return Reservation{}, *s, fmt.Errorf("%w: take its numbers with alloc", ErrNotDense)
-	case s.doubtful():
+		return Reservation{}, *s, fmt.Errorf("%w; use alloc to get its numbers", ErrNotDense)
+	case s.unconfirmed():
 		return Reservation{}, *s, errRestoredSequence
 	}
 	r := Reservation{SequenceID: s.ID, Session: session, Fence: fence}
@@ -152,7 +151,7 @@ func (t *Table) Reserve(key string, session, fence uint64) (Reservation, Sequenc
 		r.Number = s.at(first.place)
 	} else {
 		if s.Reserved >= MaxOpenNumbers {
-			return Reservation{}, *s, fmt.Errorf("%w: %d of this sequence", ErrManyOpen, s.Reserved)
+			return Reservation{}, *s, fmt.Errorf("%w: %d in this sequence", ErrManyOpen, s.Reserved)
 		}
 		if n := t.dense.open.Len(); n >= MaxOpenOfCluster {
 			return Reservation{}, *s, fmt.Errorf("%w: %d in the cluster", ErrManyOpen, n)
@@ -161,7 +160,8 @@ func (t *Table) Reserve(key string, session, fence uint64) (Reservation, Sequenc
 		if err != nil {
 			return Reservation{}, *s, err
 		}
-		next, r.Number = changed, got.Lo
+		next = changed
+		r.Number = got.Lo
 	}
 	next.Reserved++
 	t.hold(key, s, r)
@@ -187,7 +187,7 @@ func (t *Table) GiveBack(key string, number int64, session, fence uint64) (Seque
 	return t.end(key, number, session, fence, true)
 }
 
-func (t *Table) end(key string, number int64, session, fence uint64, back bool) (Sequence, error) {
+func (t *Table) end(key string, number int64, session, fence uint64, returned bool) (Sequence, error) {
 	s, ok := t.sequences.Get(key)
 	switch {
 	case !ok:
@@ -197,19 +197,20 @@ func (t *Table) end(key string, number int64, session, fence uint64, back bool) 
 	}
 	n, ok := t.dense.open.Get(openNumber{id: s.ID, session: math.MaxUint64, place: s.place(number)})
 	if !ok || n.session != session || n.fence != fence {
-		return *s, fmt.Errorf("%w: number %d of this session under fence %d", ErrNotReserved, number, fence)
+		return *s, errorf(ErrNotReserved, "number %d is not reserved by this session with fencing token %d",
+			number, fence)
 	}
-	return t.ended(key, s, n, back), nil
+	return t.ended(key, s, n, returned), nil
 }
 
 // ended removes a reservation. If back is set, the number becomes available again.
-func (t *Table) ended(key string, s *Sequence, n openNumber, back bool) Sequence {
+func (t *Table) ended(key string, s *Sequence, n openNumber, returned bool) Sequence {
 	t.dense.open.Delete(n)
 	t.dense.held.Delete(heldNumber{session: n.session, id: n.id, place: n.place})
 	t.dense.reserved--
 	next := *s
 	next.Reserved--
-	if back {
+	if returned {
 		next.Returned++
 		t.dense.open.Set(openNumber{id: n.id, place: n.place})
 	}
@@ -251,16 +252,16 @@ func (t *Table) OpenOf(key string, f func(OpenNumber) bool) {
 	}
 }
 
-func (t *Table) openOf(key string, s *Sequence, f func(OpenNumber) bool) (goOn bool) {
-	goOn = true
+func (t *Table) openOf(key string, s *Sequence, f func(OpenNumber) bool) (more bool) {
+	more = true
 	if s.Reserved+s.Returned == 0 {
 		return true
 	}
 	t.dense.of(s.ID, func(n openNumber) bool {
-		goOn = f(OpenNumber{key, Reservation{s.ID, s.at(n.place), n.session, n.fence}})
-		return goOn
+		more = f(OpenNumber{key, Reservation{s.ID, s.at(n.place), n.session, n.fence}})
+		return more
 	})
-	return goOn
+	return more
 }
 
 // OpenNumbers returns the counts of reserved and returned numbers.
@@ -277,12 +278,14 @@ func (t *Table) PutOpen(o OpenNumber) error {
 	}
 	n := openNumber{s.ID, o.Session, s.place(o.Number), o.Fence}
 	inOrder := true
-	t.dense.open.Descend(openNumber{id: s.ID, session: math.MaxUint64, place: math.MaxUint64}, func(last openNumber) bool {
-		inOrder = last.id != n.id || openOrder(last, n)
-		return false
-	})
+	t.dense.open.Descend(openNumber{id: s.ID, session: math.MaxUint64, place: math.MaxUint64},
+		func(last openNumber) bool {
+			inOrder = last.id != n.id || openOrder(last, n)
+			return false
+		})
 	if !inOrder {
-		return fmt.Errorf("%w: reserved or returned number %d in sequence %q is out of order", ErrCorrupt, o.Number, o.Key)
+		return fmt.Errorf("%w: reserved or returned number %d in sequence %q is out of order",
+			ErrCorrupt, o.Number, o.Key)
 	}
 	next := *s
 	if o.Session == 0 {
@@ -332,7 +335,8 @@ func (t *Table) checkDense() (err error) {
 			default:
 				reserved++
 				held++
-				if h, ok := t.dense.held.Get(heldNumber{session: n.session, id: n.id, place: n.place}); !ok || h.key != key {
+				if h, ok := t.dense.held.Get(heldNumber{session: n.session, id: n.id, place: n.place}); !ok ||
+					h.key != key {
 					return fail("index of session %d is missing number %d of sequence %q", n.session, s.at(n.place), key)
 				}
 			}
@@ -343,15 +347,19 @@ func (t *Table) checkDense() (err error) {
 			return false
 		}
 		if s.Reserved != reserved || s.Returned != returned || reserved+returned > MaxOpenNumbers {
-			return fail("sequence %q records %d reserved and %d returned numbers, found %d and %d", key, s.Reserved, s.Returned, reserved, returned)
+			return fail("sequence %q records %d reserved and %d returned numbers, found %d and %d",
+				key, s.Reserved, s.Returned, reserved, returned)
 		}
 		if (s.Restored || !s.Dense) && reserved+returned > 0 {
-			return fail("sequence %q must not have reserved or returned numbers (dense %t, restored %t)", key, s.Dense, s.Restored)
+			return fail("sequence %q must not have reserved or returned numbers (dense %t, restored %t)",
+				key, s.Dense, s.Restored)
 		}
 		return true
 	})
-	if err == nil && (all != t.dense.open.Len() || held != t.dense.held.Len() || held != t.dense.reserved || all > MaxOpenOfCluster) {
-		fail("indexes have %d open, %d held and %d reserved numbers, but sequences have %d open and %d held", t.dense.open.Len(), t.dense.held.Len(), t.dense.reserved, all, held)
+	if err == nil && (all != t.dense.open.Len() || held != t.dense.held.Len() || held != t.dense.reserved ||
+		all > MaxOpenOfCluster) {
+		fail("indexes have %d open, %d held and %d reserved numbers, but sequences have %d open and %d held",
+			t.dense.open.Len(), t.dense.held.Len(), t.dense.reserved, all, held)
 	}
 	return err
 }

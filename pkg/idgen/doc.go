@@ -41,12 +41,9 @@
 // The holder of a rectangle must measure elapsed time from when it sent the request, and must not
 // use timestamps at or after hi.
 //
-// # Replicated error texts
+// # Errors
 //
-// The state machine copies the errors of operations on Params, Sequence, Table, Pools, Clock and
-// Stamps into replies, which are stored in snapshots and hashed. These texts are data and must not
-// change. This does not apply to ErrCorrupt or to the errors of parsers and ID constructors, except
-// for the text of ErrTimeOverflow.
+// Match errors with errors.Is. Their texts may change between releases.
 //
 // # Copies
 //

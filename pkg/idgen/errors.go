@@ -33,9 +33,22 @@ var (
 )
 
 // ErrTimeOverflow indicates a time before the first or after the last millisecond that a layout can
-// represent. It maps to TIME_OVERFLOW in the protocol. Its text is replicated data; see the package
-// documentation.
-var ErrTimeOverflow = errors.New("time is outside of what the layout can express")
+// represent. It maps to TIME_OVERFLOW in the protocol.
+var ErrTimeOverflow = errors.New("time out of range")
+
+// detailedError wraps a sentinel error and replaces its text with a more specific one.
+type detailedError struct {
+	sentinel error
+	text     string
+}
+
+func (e *detailedError) Error() string { return e.text }
+func (e *detailedError) Unwrap() error { return e.sentinel }
+
+// errorf returns an error that wraps sentinel without including the sentinel's text.
+func errorf(sentinel error, format string, args ...any) error {
+	return &detailedError{sentinel: sentinel, text: fmt.Sprintf(format, args...)}
+}
 
 // parseError returns the error for the invalid input s, wrapping the expected kind of ID and the
 // cause.

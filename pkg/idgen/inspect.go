@@ -32,7 +32,8 @@ const LayoutUUID8 = "uuid8"
 
 // Formats returns the names of all formats.
 func Formats() []string {
-	return []string{FormatUUID, FormatUUID7, FormatInt, FormatSnowflake, FormatInt53, FormatBase32, FormatBase62, FormatReversed}
+	return []string{FormatUUID, FormatUUID7, FormatInt, FormatSnowflake, FormatInt53, FormatBase32, FormatBase62,
+		FormatReversed}
 }
 
 // Parts holds the decoded fields of an ID. Fields that the layout lacks are zero.
@@ -56,7 +57,7 @@ type Parts struct {
 func Inspect(text, format string) (Parts, error) {
 	switch format {
 	case "":
-		return guess(text)
+		return detectFormat(text)
 	case FormatUUID, LayoutUUID8, FormatUUID7:
 		u, err := Parse(text)
 		if err != nil {
@@ -98,7 +99,7 @@ func Inspect(text, format string) (Parts, error) {
 	return Parts{}, fmt.Errorf("%w %q: must be one of %s", ErrFormat, clip(format), strings.Join(Formats(), ", "))
 }
 
-func guess(text string) (Parts, error) {
+func detectFormat(text string) (Parts, error) {
 	if u, err := Parse(text); err == nil {
 		if u.IsRFC() && u.Version() == 7 {
 			return u.parts7()
@@ -127,8 +128,8 @@ func guess(text string) (Parts, error) {
 	if strings.Trim(text, "0123456789") == "" && text != "" {
 		return Parts{}, notDecimal // no other format is possible
 	}
-	return Parts{}, fmt.Errorf("%w %q: must be a UUID or a number in decimal, base 32 (%d characters) or base 62 (%d characters)",
-		ErrNotID, clip(text), Base32Len, Base62Len)
+	return Parts{}, fmt.Errorf("%w %q: must be a UUID or a number in decimal, "+
+		"base 32 (%d characters) or base 62 (%d characters)", ErrNotID, clip(text), Base32Len, Base62Len)
 }
 
 func numberParts(layout string, n int64, err error) (Parts, error) {
@@ -151,5 +152,10 @@ func (u UUID) parts7() (Parts, error) {
 	if err != nil {
 		return Parts{}, err
 	}
-	return Parts{Layout: FormatUUID7, Number: int64(info.Number), Domain: info.Domain, Time: time.UnixMilli(info.Millis).UTC()}, nil
+	return Parts{
+		Layout: FormatUUID7,
+		Number: int64(info.Number),
+		Domain: info.Domain,
+		Time:   time.UnixMilli(info.Millis).UTC(),
+	}, nil
 }

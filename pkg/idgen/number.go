@@ -63,7 +63,8 @@ func parseDecimal(s, what string, lo, hi int64) (int64, error) {
 		return 0, parseError(ErrNotID, ErrAlphabet, s, "%s must not have leading zeros", what)
 	}
 	if len(s) > maxDecimal {
-		return 0, parseError(ErrNotID, ErrTooLong, s, "got %d characters, but %s has at most %d", len(s), what, maxDecimal)
+		return 0, parseError(ErrNotID, ErrTooLong, s, "got %d characters, but %s has at most %d",
+			len(s), what, maxDecimal)
 	}
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || n < lo || n > hi {

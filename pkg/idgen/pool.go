@@ -28,24 +28,23 @@ const (
 	maxLeases       = 1 << 62
 )
 
-// Errors returned, with details, by worker pools. These errors and their details are replicated
-// data; see the package documentation.
+// Errors returned, with details, by worker pools.
 var (
 	// ErrBadWindow indicates a lease window or timestamp reservation that is out of range.
-	ErrBadWindow = errors.New("impossible window")
+	ErrBadWindow = errors.New("invalid window")
 	// ErrBadPool indicates an invalid pool size, or an attempt to confirm a pool that needs no
 	// confirmation.
-	ErrBadPool = errors.New("impossible pool")
+	ErrBadPool = errors.New("invalid pool request")
 	// ErrBadFloor indicates a confirmed floor that is too far ahead of the clock.
-	ErrBadFloor = errors.New("impossible floor")
+	ErrBadFloor = errors.New("invalid floor")
 	// ErrPoolSize indicates that the pool exists with a different size.
-	ErrPoolSize = errors.New("pool has another size")
+	ErrPoolSize = errors.New("pool has a different size")
 	// ErrPoolFull indicates that no worker is available; see FullError.
 	ErrPoolFull = errors.New("pool is full")
 	// ErrNoPool indicates that the pool does not exist.
-	ErrNoPool = errors.New("no such pool")
+	ErrNoPool = errors.New("pool not found")
 	// ErrLeaseLost indicates a lease that was released, revoked, superseded or never granted.
-	ErrLeaseLost = errors.New("lease of the worker is over")
+	ErrLeaseLost = errors.New("lease lost")
 )
 
 // FullError wraps ErrPoolFull. Wait is the time until a worker may become free, in nanoseconds of
@@ -55,7 +54,7 @@ type FullError struct {
 	text string
 }
 
-// Error implements error. The text is replicated data.
+// Error implements error.
 func (e *FullError) Error() string { return ErrPoolFull.Error() + ": " + e.text }
 
 // Unwrap returns ErrPoolFull.
@@ -206,21 +205,24 @@ func (p *Pools) Acquire(key string, a Ask, c *Clock, t Moment) (Rectangle, error
 	if a.Window == 0 {
 		a.Window = DefaultWindow
 	}
-	q, there := p.pools.Get(key)
+	q, exists := p.pools.Get(key)
 	switch {
 	case a.Workers > MaxWorkers:
-		return Rectangle{}, fmt.Errorf("%w: a pool has 1 to %d workers, not %d", ErrBadPool, MaxWorkers, a.Workers)
+		return Rectangle{}, errorf(ErrBadPool, "invalid workers %d: must be between 1 and %d", a.Workers, MaxWorkers)
 	case a.Window < MinWindow || a.Window > MaxWindow:
-		return Rectangle{}, fmt.Errorf("%w: it is %s to %s, not %s", ErrBadWindow, time.Duration(MinWindow), time.Duration(MaxWindow), time.Duration(a.Window))
-	case there && a.Workers != 0 && a.Workers != q.Workers:
-		return Rectangle{}, fmt.Errorf("%w: %d workers, not %d", ErrPoolSize, q.Workers, a.Workers)
-	case there && q.Restored || !there && p.marks.Restored:
-		return Rectangle{}, fmt.Errorf("the pool is %w: when the cluster that the backup is of is stopped, run `coordd worker confirm`", ErrUnconfirmed)
+		return Rectangle{}, fmt.Errorf("%w %s: must be between %s and %s",
+			ErrBadWindow, time.Duration(a.Window), time.Duration(MinWindow), time.Duration(MaxWindow))
+	case exists && a.Workers != 0 && a.Workers != q.Workers:
+		return Rectangle{}, errorf(ErrPoolSize, "pool has %d workers, but the request specifies %d", q.Workers, a.Workers)
+	case exists && q.Restored || !exists && p.marks.Restored:
+		return Rectangle{}, errorf(ErrUnconfirmed,
+			"pool was restored from a backup and is not confirmed; stop the backup's source cluster, "+
+				"then run `coordd worker confirm`")
 	}
 	if err := c.check(t); err != nil {
 		return Rectangle{}, err
 	}
-	if !there {
+	if !exists {
 		q = &Pool{Workers: a.Workers, Floor: p.marks.Floor, number: uint32(p.pools.Len())}
 		if q.Workers == 0 {
 			q.Workers = MaxWorkers
@@ -231,7 +233,9 @@ func (p *Pools) Acquire(key string, a Ask, c *Clock, t Moment) (Rectangle, error
 		return Rectangle{}, err
 	}
 	next := *s
-	next.Window, next.Holder, next.Since = a.Window, a.Holder, 0
+	next.Window = a.Window
+	next.Holder = a.Holder
+	next.Since = 0
 	span := a.Window
 	if a.First != 0 {
 		span = min(max(a.First, int64(time.Millisecond)), a.Window)
@@ -247,25 +251,25 @@ func (p *Pools) Acquire(key string, a Ask, c *Clock, t Moment) (Rectangle, error
 	next.Until = plus(t.Now, next.span())
 	p.marks.Leases++
 	next.Lease = p.marks.Leases
-	if !there || worker == q.Used {
+	if !exists || worker == q.Used {
 		changed := *q
 		changed.Used = max(changed.Used, worker+1)
 		q = &changed
 		p.pools.Set(key, q)
 	}
 	p.slots.Set(q.slot(worker), &next)
-	c.see(t)
+	c.observe(t)
 	return next.rectangle(q, worker), nil
 }
 
 // free returns the next worker to lease.
 func (p *Pools) free(q *Pool, now int64) (worker uint32, slot *Slot, err error) {
-	soonest := int64(0)
+	earliest := int64(0)
 	p.scan(q, func(w uint32, s *Slot) bool {
 		switch {
 		case s.Leased(now):
-			if soonest == 0 || s.Until < soonest {
-				soonest = s.Until
+			if earliest == 0 || s.Until < earliest {
+				earliest = s.Until
 			}
 		case slot == nil || s.Floor < slot.Floor:
 			worker, slot = w, s
@@ -276,7 +280,7 @@ func (p *Pools) free(q *Pool, now int64) (worker uint32, slot *Slot, err error) 
 		worker, slot = q.Used, &Slot{Floor: q.Floor}
 	}
 	if slot == nil {
-		return 0, nil, &FullError{Wait: soonest - now, text: fmt.Sprintf("all %d workers are leased", q.Workers)}
+		return 0, nil, &FullError{Wait: earliest - now, text: fmt.Sprintf("all %d workers are leased", q.Workers)}
 	}
 	return worker, slot, nil
 }
@@ -286,14 +290,20 @@ func (p *Pools) free(q *Pool, now int64) (worker uint32, slot *Slot, err error) 
 func (s *Slot) grant(t Moment, span, limit int64) error {
 	lo := max(Millis(t.Wall), s.Floor)
 	if ahead := lo - limit/int64(time.Millisecond); ahead > 0 {
-		return &FullError{Wait: ahead * int64(time.Millisecond),
-			text: fmt.Sprintf("the free worker was leased up to %s, too far ahead of the clock", milliText(lo))}
+		return &FullError{
+			Wait: ahead * int64(time.Millisecond),
+			text: fmt.Sprintf("the next free worker was leased until %s, which is too far ahead of the clock",
+				milliText(lo)),
+		}
 	}
 	hi := lo + span/int64(time.Millisecond)
 	if hi > LastMilli+1 {
-		return fmt.Errorf("%w: a window up to %s is asked for, and timestamps of 41 bits end at %s", ErrTimeOverflow, milliText(hi), milliText(LastMilli))
+		return fmt.Errorf("%w: the requested window ends at %s, but 41-bit timestamps end at %s",
+			ErrTimeOverflow, milliText(hi), milliText(LastMilli))
 	}
-	s.Lo, s.Floor, s.GrantedAt = lo, hi, t.Now
+	s.Lo = lo
+	s.Floor = hi
+	s.GrantedAt = t.Now
 	return nil
 }
 
@@ -310,7 +320,7 @@ func (p *Pools) held(key string, worker uint32, lease uint64) (*Pool, *Slot, err
 	s, _ := p.slots.Get(q.slot(worker))
 	switch {
 	case s.Lease != lease:
-		return nil, nil, fmt.Errorf("%w: worker %d has another lease", ErrLeaseLost, worker)
+		return nil, nil, fmt.Errorf("%w: worker %d has a different lease", ErrLeaseLost, worker)
 	case s.Until == 0:
 		return nil, nil, fmt.Errorf("%w: worker %d was released", ErrLeaseLost, worker)
 	}
@@ -340,15 +350,17 @@ func (p *Pools) Extend(key string, worker uint32, lease uint64, by Holder, c *Cl
 	next := *s
 	// Allow one extra window, because a lease granted at Acquire's limit can exceed that limit by
 	// up to a window when it is extended on time.
-	if err := next.grant(t, min(2*s.span(), s.Window), plus(max(c.estimate(t), q.Floor*int64(time.Millisecond)), MaxClockAhead+MaxWindow)); err != nil {
+	if err := next.grant(t, min(2*s.span(), s.Window),
+		plus(max(c.estimate(t), q.Floor*int64(time.Millisecond)), MaxClockAhead+MaxWindow)); err != nil {
 		return Rectangle{}, err
 	}
 	if s.Since != 0 && !s.Holder.is(by) {
 		next.Since = next.Lo // the previous holder may still be using the earlier time ranges
 	}
-	next.Until, next.Holder = plus(max(t.Now, s.Until), next.span()), by
+	next.Until = plus(max(t.Now, s.Until), next.span())
+	next.Holder = by
 	p.slots.Set(q.slot(worker), &next)
-	c.see(t)
+	c.observe(t)
 	return next.rectangle(q, worker), nil
 }
 
@@ -406,18 +418,18 @@ func (p *Pools) Renew(fence uint64) {
 // Confirm also re-enables pool creation, even if the backup does not contain the named pool.
 // Confirm returns ErrNoPool if the pool does not exist and pool creation is not blocked.
 func (p *Pools) Confirm(key string, floor int64, c *Clock, t Moment) error {
-	q, there := p.pools.Get(key)
+	q, exists := p.pools.Get(key)
 	lowest := p.marks.Floor
-	if there {
+	if exists {
 		lowest = q.Floor
 		p.scan(q, func(_ uint32, s *Slot) bool { lowest = max(lowest, s.Floor); return true })
 	}
 	switch {
-	case there && !q.Restored && q.Floor == floor, !there && !p.marks.Restored && p.marks.Floor == floor && floor != 0:
+	case exists && !q.Restored && q.Floor == floor, !exists && !p.marks.Restored && p.marks.Floor == floor && floor != 0:
 		return nil // duplicate request
-	case there && !q.Restored:
-		return fmt.Errorf("%w: it is not restored, and leases are given already", ErrBadPool)
-	case !there && !p.marks.Restored:
+	case exists && !q.Restored:
+		return errorf(ErrBadPool, "pool is not awaiting confirmation after a restore; it already grants leases")
+	case !exists && !p.marks.Restored:
 		return ErrNoPool
 	}
 	if err := c.check(t); err != nil {
@@ -425,25 +437,29 @@ func (p *Pools) Confirm(key string, floor int64, c *Clock, t Moment) error {
 	}
 	switch ahead := Millis(plus(c.estimate(t), maxConfirmAhead)); {
 	case floor < lowest:
-		return fmt.Errorf("%w: workers were leased up to %d (%s), asked for %d", ErrLower, lowest, milliText(lowest), floor)
+		return errorf(ErrLower, "floor %d is too low: workers were already leased up to %d (%s)",
+			floor, lowest, milliText(lowest))
 	case floor < Epoch || floor > LastMilli:
-		return fmt.Errorf("%w: a floor is %d to %d (Unix milliseconds), not %d", ErrTimeOverflow, Epoch, LastMilli, floor)
+		return errorf(ErrTimeOverflow, "invalid floor %d: must be between %d and %d (Unix milliseconds)",
+			floor, Epoch, LastMilli)
 	case floor > max(ahead, lowest):
-		return fmt.Errorf("%w: a floor at %s is more than %s ahead of the clock, and could never be taken back", ErrBadFloor, milliText(floor),
-			time.Duration(maxConfirmAhead))
+		return fmt.Errorf("%w %s: more than %s ahead of the clock, and a floor can never be lowered",
+			ErrBadFloor, milliText(floor), time.Duration(maxConfirmAhead))
 	}
 	p.marks.Restored = false
 	p.marks.Floor = max(p.marks.Floor, floor)
-	if !there {
+	if !exists {
 		return nil
 	}
 	next := *q
-	next.Restored, next.Floor = false, floor
+	next.Restored = false
+	next.Floor = floor
 	p.pools.Set(key, &next)
 	for worker := range q.Used {
 		s, _ := p.slots.Get(q.slot(worker))
 		raised := *s
-		raised.Floor, raised.Until = floor, 0
+		raised.Floor = floor
+		raised.Until = 0
 		p.slots.Set(q.slot(worker), &raised)
 	}
 	return nil

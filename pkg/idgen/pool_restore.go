@@ -12,7 +12,8 @@ func (p *Pools) PutPool(key string, q Pool) error {
 	if last, _, ok := p.pools.Max(); ok && last >= key {
 		return fmt.Errorf("%w: pool %q is out of order", ErrCorrupt, key)
 	}
-	q.number, q.Used = uint32(p.pools.Len()), 0
+	q.number = uint32(p.pools.Len())
+	q.Used = 0
 	p.pools.Set(key, &q)
 	return nil
 }
@@ -53,15 +54,20 @@ func (p *Pools) Check(now int64) error {
 			n++
 			switch {
 			case s.Lease == 0 || s.Lease > p.marks.Leases || leases[s.Lease]:
-				fail("worker %d of pool %q has invalid or duplicate lease %d (last issued %d)", worker, key, s.Lease, p.marks.Leases)
-			case s.Window < MinWindow || s.Window > MaxWindow || s.GrantedAt < 0 || s.GrantedAt > now || s.Until != 0 && s.Until < s.GrantedAt:
-				fail("worker %d of pool %q has invalid lease times: granted %d, until %d, window %d, now %d", worker, key, s.GrantedAt, s.Until, s.Window, now)
+				fail("worker %d of pool %q has invalid or duplicate lease %d (last issued %d)",
+					worker, key, s.Lease, p.marks.Leases)
+			case s.Window < MinWindow || s.Window > MaxWindow || s.GrantedAt < 0 || s.GrantedAt > now ||
+				s.Until != 0 && s.Until < s.GrantedAt:
+				fail("worker %d of pool %q has invalid lease times: granted %d, until %d, window %d, now %d",
+					worker, key, s.GrantedAt, s.Until, s.Window, now)
 			case s.Lo < Epoch || s.Lo > LastMilli || (s.hi() > s.Floor || s.Floor < q.Floor || s.Floor > LastMilli+1):
-				fail("worker %d of pool %q has invalid time range [%d, %d): worker floor %d, pool floor %d", worker, key, s.Lo, s.hi(), s.Floor, q.Floor)
+				fail("worker %d of pool %q has invalid time range [%d, %d): worker floor %d, pool floor %d",
+					worker, key, s.Lo, s.hi(), s.Floor, q.Floor)
 			case q.Restored && s.Until != 0:
 				fail("worker %d is leased in unconfirmed restored pool %q", worker, key)
 			case s.Since != 0 && (s.Since < Epoch || s.Since > s.Lo || s.Floor < s.Lo || s.Floor == s.Lo && s.Until != 0):
-				fail("worker %d of pool %q has invalid hold start %d: range start %d, floor %d", worker, key, s.Since, s.Lo, s.Floor)
+				fail("worker %d of pool %q has invalid hold start %d: range start %d, floor %d",
+					worker, key, s.Since, s.Lo, s.Floor)
 			}
 			leases[s.Lease] = true
 			return err == nil

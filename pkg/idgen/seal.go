@@ -40,7 +40,7 @@ func (s *Sealer) Seal(u UUID) UUID { return u.permute(s.cipher.Encrypt) }
 // u is unsealed or was sealed with another key, the result is meaningless and its domain most
 // likely differs from the cluster's.
 func (s *Sealer) Open(u UUID) (UUID, error) {
-	if err := u.mustBe(7); err != nil {
+	if err := u.checkVersion(7); err != nil {
 		return UUID{}, err
 	}
 	return u.permute(s.cipher.Decrypt), nil

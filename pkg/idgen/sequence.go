@@ -12,37 +12,38 @@ const DefaultMaxRange int64 = 1_000_000
 // MaxSequenceID is the largest sequence ID (24 bits).
 const MaxSequenceID uint32 = 1<<24 - 1
 
-// Errors returned, with details, by sequences. Except for ErrCorrupt, these errors and their
-// details are replicated data; see the package documentation.
+// Errors returned, with details, by sequences.
 var (
 	// ErrBadParams indicates invalid sequence parameters.
-	ErrBadParams = errors.New("impossible sequence")
+	ErrBadParams = errors.New("invalid sequence parameters")
 	// ErrBadCount indicates an invalid count or minimum count.
-	ErrBadCount = errors.New("impossible count")
+	ErrBadCount = errors.New("invalid count")
 	// ErrCountTooLarge indicates a count above the sequence's MaxRange.
-	ErrCountTooLarge = errors.New("count is larger than the sequence gives at once")
+	ErrCountTooLarge = errors.New("count exceeds the limit per request")
 	// ErrExhausted indicates that too few numbers remain.
 	ErrExhausted = errors.New("sequence is exhausted")
 	// ErrBackward indicates an attempt to move a sequence backward.
-	ErrBackward = errors.New("sequences only move forward")
+	ErrBackward = errors.New("sequence cannot move backward")
 	// ErrOutOfRange indicates a number outside the sequence's bounds.
-	ErrOutOfRange = errors.New("number is outside of the sequence")
+	ErrOutOfRange = errors.New("number out of range")
 	// ErrNotFound indicates that the sequence does not exist.
-	ErrNotFound = errors.New("no such sequence")
+	ErrNotFound = errors.New("sequence not found")
 	// ErrConflict indicates that the sequence exists with different parameters.
-	ErrConflict = errors.New("sequence exists with other values")
+	ErrConflict = errors.New("sequence already exists with different parameters")
 	// ErrNoSequenceIDs indicates that the cluster has assigned all sequence IDs.
-	ErrNoSequenceIDs = errors.New("all sequence IDs of this cluster are used up")
+	ErrNoSequenceIDs = errors.New("the cluster's sequence IDs are exhausted")
 	// ErrPurpose indicates that the sequence cannot issue ranges for the requested Purpose.
-	ErrPurpose = errors.New("sequence doesn't give this")
+	ErrPurpose = errors.New("sequence does not support this allocation")
 	// ErrRestored indicates a sequence that was restored from a backup and must be advanced.
-	ErrRestored = errors.New("restored from a backup and not confirmed yet")
+	ErrRestored = errors.New("restored from a backup and not confirmed")
 	// ErrCorrupt indicates inconsistent state. Errors from the Check and Put methods wrap it.
 	ErrCorrupt        = errors.New("corrupt ID generator state")
-	errStepZero       = fmt.Errorf("%w: step is 0", ErrBadParams)
-	errMaxRangeTooLow = fmt.Errorf("%w: max_range is below 1", ErrBadParams)
+	errStepZero       = errorf(ErrBadParams, "step must not be 0")
+	errMaxRangeTooLow = errorf(ErrBadParams, "max_range must be at least 1")
 
-	errRestoredSequence = fmt.Errorf("the sequence is %w: advance it beyond everything that was given since, with `coordd seq advance`", ErrRestored)
+	errRestoredSequence = errorf(ErrRestored,
+		"sequence was restored from a backup and is not confirmed; "+
+			"run `coordd seq advance` to move it past all numbers issued since the backup")
 )
 
 // Params defines the numbers that a sequence issues.
@@ -64,11 +65,11 @@ func (p Params) Validate() error {
 	case p.MaxRange < 1:
 		return errMaxRangeTooLow
 	case p.Min > p.Max:
-		return fmt.Errorf("%w: min %d is above max %d", ErrBadParams, p.Min, p.Max)
+		return errorf(ErrBadParams, "min %d must not be greater than max %d", p.Min, p.Max)
 	case p.Dense && p.Cycle:
-		return fmt.Errorf("%w: a dense sequence doesn't cycle", ErrBadParams)
+		return errorf(ErrBadParams, "a gapless (dense) sequence cannot cycle")
 	case p.Start < p.Min || p.Start > p.Max:
-		return fmt.Errorf("%w: start %d is outside of %d to %d", ErrBadParams, p.Start, p.Min, p.Max)
+		return errorf(ErrBadParams, "invalid start %d: must be between %d and %d", p.Start, p.Min, p.Max)
 	}
 	return nil
 }
@@ -106,9 +107,9 @@ func NewSequence(p Params, id uint32) (Sequence, error) {
 	return Sequence{Params: p, ID: id, Generation: 1, Next: p.Start}, nil
 }
 
-// doubtful reports whether the source cluster may have issued the next number after the backup was
-// taken.
-func (s *Sequence) doubtful() bool {
+// unconfirmed reports whether the source cluster may have issued the next number after the backup
+// was taken.
+func (s *Sequence) unconfirmed() bool {
 	return s.Restored && !s.Exhausted
 }
 
@@ -120,9 +121,9 @@ func (s *Sequence) stride() uint64 {
 	return uint64(s.Step)
 }
 
-// beyond returns the count of numbers after Next. The count including Next can be 2^64, so it is
-// never computed directly.
-func (s *Sequence) beyond() uint64 {
+// countAfterNext returns the count of numbers after Next. The count including Next can be 2^64, so
+// it is never computed directly.
+func (s *Sequence) countAfterNext() uint64 {
 	if s.Step < 0 {
 		return (uint64(s.Next) - uint64(s.Min)) / s.stride()
 	}
@@ -134,45 +135,47 @@ func (s *Sequence) Remaining() uint64 {
 	if s.Exhausted {
 		return 0
 	}
-	if n := s.beyond(); n < math.MaxUint64 {
+	if n := s.countAfterNext(); n < math.MaxUint64 {
 		return n + 1
 	}
 	return math.MaxUint64
 }
 
-// Alloc allocates a range of want numbers. It may return fewer, down to atLeast; if atLeast is 0,
-// it allocates exactly want. If fewer than 8 × want numbers remain, a request that accepts a
-// shorter range receives an eighth of them, so that one client cannot drain the sequence. If the
-// generation has too few numbers left for the request, a cycling sequence skips them and any other
-// sequence returns ErrExhausted.
-func (s Sequence) Alloc(want, atLeast int64) (Range, Sequence, error) {
+// Alloc allocates the requested count of numbers. It may return fewer, down to atLeast; if atLeast
+// is 0, it allocates exactly that count. If fewer than 8 × requested numbers remain, a request that
+// accepts a shorter range receives an eighth of them, so that one client cannot drain the sequence.
+// If the generation has too few numbers left for the request, a cycling sequence skips them and any
+// other sequence returns ErrExhausted.
+func (s Sequence) Alloc(requested, atLeast int64) (Range, Sequence, error) {
 	if atLeast == 0 {
-		atLeast = want
+		atLeast = requested
 	}
-	if want < 1 || atLeast < 1 || atLeast > want {
-		return Range{}, s, fmt.Errorf("%w: %d, at least %d", ErrBadCount, want, atLeast)
+	if requested < 1 || atLeast < 1 || atLeast > requested {
+		return Range{}, s, fmt.Errorf("%w %d or min_count %d: both must be positive, "+
+			"and min_count must not exceed count", ErrBadCount, requested, atLeast)
 	}
-	if want > s.MaxRange {
-		return Range{}, s, fmt.Errorf("%w: %d, at most %d", ErrCountTooLarge, want, s.MaxRange)
+	if requested > s.MaxRange {
+		return Range{}, s, errorf(ErrCountTooLarge, "count %d exceeds the limit of %d per request", requested, s.MaxRange)
 	}
 	if s.Remaining() < uint64(atLeast) {
 		if !s.Cycle {
-			return Range{}, s, fmt.Errorf("%w: %d left, at least %d wanted", ErrExhausted, s.Remaining(), atLeast)
+			return Range{}, s, fmt.Errorf("%w: %d remaining, at least %d requested", ErrExhausted, s.Remaining(), atLeast)
 		}
 		next := s.wrapped()
 		if next.Remaining() < uint64(atLeast) {
-			return Range{}, s, fmt.Errorf("%w: %d in a whole cycle, at least %d wanted", ErrExhausted, next.Remaining(), atLeast)
+			return Range{}, s, fmt.Errorf("%w: a full cycle has %d numbers, at least %d requested",
+				ErrExhausted, next.Remaining(), atLeast)
 		}
 		s = next
 	}
-	n := uint64(want)
+	n := uint64(requested)
 	if share := s.Remaining() / 8; n > share {
 		n = max(share, uint64(atLeast))
 	}
 	r := Range{Lo: s.Next, Count: int64(n), Step: s.Step, SequenceID: s.ID, Generation: s.Generation}
 	// The product and sum may wrap, but two's complement arithmetic still gives the correct result,
 	// because the true value is between Min and Max.
-	if n > s.beyond() {
+	if n > s.countAfterNext() {
 		s.Next += int64((n - 1) * uint64(s.Step))
 		s.Exhausted = true
 	} else {
@@ -183,7 +186,8 @@ func (s Sequence) Alloc(want, atLeast int64) (Range, Sequence, error) {
 
 // wrapped returns the sequence at the start of its next generation.
 func (s Sequence) wrapped() Sequence {
-	s.Next, s.Exhausted = s.Min, false
+	s.Next = s.Min
+	s.Exhausted = false
 	if s.Step < 0 {
 		s.Next = s.Max
 	}
@@ -194,12 +198,13 @@ func (s Sequence) wrapped() Sequence {
 // Advance sets the next number to the given value, which must not precede the current position.
 func (s Sequence) Advance(to int64) (Sequence, error) {
 	if to < s.Min || to > s.Max {
-		return s, fmt.Errorf("%w: %d is not in %d to %d", ErrOutOfRange, to, s.Min, s.Max)
+		return s, errorf(ErrOutOfRange, "invalid number %d: must be between %d and %d", to, s.Min, s.Max)
 	}
 	if s.Exhausted || (s.Step > 0 && to < s.Next) || (s.Step < 0 && to > s.Next) {
-		return s, fmt.Errorf("%w: it stands at %d, asked for %d", ErrBackward, s.Next, to)
+		return s, fmt.Errorf("%w from %d to %d", ErrBackward, s.Next, to)
 	}
-	s.Next, s.Restored = to, false
+	s.Next = to
+	s.Restored = false
 	return s, nil
 }
 

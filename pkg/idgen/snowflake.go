@@ -56,7 +56,8 @@ func NewInt53(millis int64, worker, step int) (Int53, error) {
 func timedRangeError(layout string, millis int64, worker, workers, step int) error {
 	switch {
 	case uint64(millis-Epoch)>>41 != 0:
-		return fmt.Errorf("%s: %s is not between %s and %s: %w", layout, stamp(millis), stamp(Epoch), stamp(LastMilli), ErrTimeOverflow)
+		return fmt.Errorf("%s: %s is not between %s and %s: %w",
+			layout, stamp(millis), stamp(Epoch), stamp(LastMilli), ErrTimeOverflow)
 	case uint(worker) >= uint(workers):
 		return fmt.Errorf("%s: invalid worker %d (layout has %d workers): %w", layout, worker, workers, ErrOverflow)
 	}

@@ -53,7 +53,6 @@ func (t *Table) Ascend(from string, f func(key string, s Sequence) bool) {
 // Create creates a sequence. If the key exists with the same parameters, Create returns the
 // existing sequence. If the parameters differ, it returns ErrConflict.
 func (t *Table) Create(key string, p Params) (Sequence, error) {
-	// The error texts are replicated data; see the package documentation.
 	if err := p.Validate(); err != nil {
 		return Sequence{}, err
 	}
@@ -63,8 +62,8 @@ func (t *Table) Create(key string, p Params) (Sequence, error) {
 			if s.Dense != p.Dense {
 				dense = fmt.Sprintf(", dense %t", s.Dense)
 			}
-			return *s, fmt.Errorf("%w: min %d, max %d, step %d, start %d, cycle %t, strict %t, max_range %d%s", ErrConflict,
-				s.Min, s.Max, s.Step, s.Start, s.Cycle, s.Strict, s.MaxRange, dense)
+			return *s, fmt.Errorf("%w: min %d, max %d, step %d, start %d, cycle %t, strict %t, max_range %d%s",
+				ErrConflict, s.Min, s.Max, s.Step, s.Start, s.Cycle, s.Strict, s.MaxRange, dense)
 		}
 		return *s, nil
 	}
@@ -94,20 +93,20 @@ const (
 // Alloc allocates a range from a sequence; see Sequence.Alloc. It returns ErrRestored if integer
 // IDs could be duplicates after a restore, and ErrPurpose for UUIDs from a cycling sequence or any
 // range from a gapless sequence.
-func (t *Table) Alloc(key string, purpose Purpose, want, atLeast int64) (Range, error) {
-	// The error texts are replicated data; see the package documentation.
+func (t *Table) Alloc(key string, purpose Purpose, requested, atLeast int64) (Range, error) {
 	s, ok := t.sequences.Get(key)
 	switch {
 	case !ok:
 		return Range{}, ErrNotFound
 	case s.Dense:
-		return Range{}, fmt.Errorf("%w: the numbers of a dense sequence are reserved and confirmed", ErrPurpose)
+		return Range{}, errorf(ErrPurpose,
+			"sequence is gapless (dense); reserve and confirm its numbers instead of allocating them")
 	case s.Cycle && purpose == ForUUIDs:
-		return Range{}, fmt.Errorf("%w: the numbers of a cycling sequence come again, its UUIDs would too", ErrPurpose)
-	case purpose == ForNumbers && s.doubtful():
+		return Range{}, errorf(ErrPurpose, "sequence cycles, so it cannot generate unique UUIDs")
+	case purpose == ForNumbers && s.unconfirmed():
 		return Range{}, errRestoredSequence
 	}
-	r, next, err := s.Alloc(want, atLeast)
+	r, next, err := s.Alloc(requested, atLeast)
 	if err != nil {
 		return Range{}, err
 	}
@@ -116,8 +115,8 @@ func (t *Table) Alloc(key string, purpose Purpose, want, atLeast int64) (Range, 
 }
 
 // AllocV7 allocates a range from the counter for version 7 UUIDs.
-func (t *Table) AllocV7(want, atLeast int64) (Range, error) {
-	r, next, err := t.v7.Alloc(want, atLeast)
+func (t *Table) AllocV7(requested, atLeast int64) (Range, error) {
+	r, next, err := t.v7.Alloc(requested, atLeast)
 	if err == nil {
 		t.v7 = next
 	}
@@ -129,7 +128,8 @@ func (t *Table) V7() Sequence { return t.v7 }
 
 // SetV7 restores the counter for version 7 UUIDs from a snapshot.
 func (t *Table) SetV7(next int64, exhausted bool) {
-	t.v7.Next, t.v7.Exhausted = next, exhausted
+	t.v7.Next = next
+	t.v7.Exhausted = exhausted
 }
 
 // Renew marks all sequences as restored from a backup, because the source cluster may have issued
@@ -145,7 +145,8 @@ func (t *Table) Renew() {
 			next = next.wrapped()
 		}
 		next.Restored = true
-		next.Reserved, next.Returned = 0, 0
+		next.Reserved = 0
+		next.Returned = 0
 		t.sequences.Set(key, &next)
 		return true
 	})
@@ -215,7 +216,8 @@ func (t *Table) Check() error {
 		} else if other, dup := ids[s.ID]; dup {
 			err = fmt.Errorf("%w: %q and %q share sequence ID %d", ErrCorrupt, key, other, s.ID)
 		} else if s.ID > t.lastID {
-			err = fmt.Errorf("%w: ID %d of sequence %q was never assigned (last assigned %d)", ErrCorrupt, s.ID, key, t.lastID)
+			err = fmt.Errorf("%w: ID %d of sequence %q was never assigned (last assigned %d)",
+				ErrCorrupt, s.ID, key, t.lastID)
 		}
 		ids[s.ID] = key
 		return err == nil

@@ -73,7 +73,8 @@ func decodeBase32(s, whole string) (uint64, error) {
 		if v < 0 {
 			return 0, parseError(ErrNotID, ErrAlphabet, whole, "character at position %d must be 0–9 or A–Z except U", i)
 		}
-		if digits++; digits > Base32Len {
+		digits++
+		if digits > Base32Len {
 			return 0, parseError(ErrNotID, ErrTooLong, whole, "a base 32 ID has at most %d characters", Base32Len)
 		}
 		if id > math.MaxUint64>>5 {
@@ -105,7 +106,8 @@ func DecodeBase32Check(s string) (uint64, error) {
 		}
 	}
 	if check < 0 {
-		return 0, parseError(ErrNotID, ErrAlphabet, s, "check symbol at position %d must be one of %s", last, base32Checks)
+		return 0, parseError(ErrNotID, ErrAlphabet, s, "check symbol at position %d must be one of %s",
+			last, base32Checks)
 	}
 	digits := s[:last]
 	if n := len(digits); n > 1 && digits[n-1] == '-' {
@@ -175,7 +177,8 @@ func makeBase32Values() [256]int8 {
 			t[c+'a'-'A'] = t[c]
 		}
 	}
-	t['O'], t['o'] = 0, 0
+	t['O'] = 0
+	t['o'] = 0
 	for _, c := range []byte("IiLl") {
 		t[c] = 1
 	}

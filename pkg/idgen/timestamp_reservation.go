@@ -17,9 +17,8 @@ const (
 	MaxStampAhead = int64(time.Minute)
 )
 
-// ErrStampsAhead is wrapped by Stamps.Reserve until the clock catches up with the timestamps. Its
-// text is replicated data; see the package documentation.
-var ErrStampsAhead = errors.New("timestamps are used up faster than time passes")
+// ErrStampsAhead is wrapped by Stamps.Reserve until the clock catches up with the timestamps.
+var ErrStampsAhead = errors.New("timestamps are being consumed too fast")
 
 // Stamps is the replicated state of the timestamp oracle. The zero value has reserved no
 // timestamps.
@@ -36,25 +35,30 @@ type Stamps struct {
 
 // Reserve reserves all remaining timestamps below hi for the requesting leader.
 func (s *Stamps) Reserve(hi int64, c *Clock, t Moment) error {
-	// The error texts are replicated data; see the package documentation.
 	if s.Restored {
-		return fmt.Errorf("timestamps are %w: when the cluster that the backup is of is stopped, run `coordd worker accept-clock`", ErrUnconfirmed)
+		return errorf(ErrUnconfirmed,
+			"timestamps were restored from a backup and are not confirmed; stop the backup's source cluster, "+
+				"then run `coordd worker accept-clock`")
 	}
 	if err := c.check(t); err != nil {
 		return err
 	}
 	if hi <= s.Hi {
-		return fmt.Errorf("%w: timestamps are reserved up to %d, asked for %d", ErrLower, s.Hi, hi)
+		return errorf(ErrLower, "cannot reserve timestamps up to %d: already reserved up to %d", hi, s.Hi)
 	}
 	if hi > plus(max(t.Wall, s.Hi), MaxStampWindow) {
-		return fmt.Errorf("%w: up to %d is more than %s beyond the clock and what is reserved", ErrBadWindow, hi, time.Duration(MaxStampWindow))
+		return errorf(ErrBadWindow,
+			"invalid timestamp window: its end %d is more than %s past both the clock and the reserved timestamps",
+			hi, time.Duration(MaxStampWindow))
 	}
 	lead := max(s.Lead, t.Wall-t.Now)
 	if ahead := hi - plus(plus(t.Now, lead), MaxStampAhead); ahead > 0 {
-		return fmt.Errorf("%w: they are more than %s ahead of the clock, and wait for %s", ErrStampsAhead, time.Duration(MaxStampAhead), time.Duration(ahead))
+		return fmt.Errorf("%w and are more than %s ahead of the clock; retry in %s",
+			ErrStampsAhead, time.Duration(MaxStampAhead), time.Duration(ahead))
 	}
-	s.Hi, s.Lead = hi, max(min(s.Lead, hi-t.Now), t.Wall-t.Now, 0)
-	c.see(t)
+	s.Hi = hi
+	s.Lead = max(min(s.Lead, hi-t.Now), t.Wall-t.Now, 0)
+	c.observe(t)
 	return nil
 }
 
@@ -72,8 +76,9 @@ func (s *Stamps) Accept(c Clock, t Moment) {
 		return
 	}
 	ahead := int64(0)
-	if is := c.Wall - c.At; c.Seen() && s.Lead > is {
-		if ahead = s.Lead - is; ahead < 0 {
+	if clockLead := c.Wall - c.At; c.Seen() && s.Lead > clockLead {
+		ahead = s.Lead - clockLead
+		if ahead < 0 {
 			ahead = math.MaxInt64
 		}
 	}

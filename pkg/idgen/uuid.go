@@ -22,7 +22,10 @@ func (u UUID) AppendText(dst []byte) ([]byte, error) {
 	hex.Encode(b[dash2+1:dash3], u[6:8])
 	hex.Encode(b[dash3+1:dash4], u[8:10])
 	hex.Encode(b[dash4+1:], u[10:16])
-	b[dash1], b[dash2], b[dash3], b[dash4] = '-', '-', '-', '-'
+	b[dash1] = '-'
+	b[dash2] = '-'
+	b[dash3] = '-'
+	b[dash4] = '-'
 	return append(dst, b[:]...), nil
 }
 

@@ -66,7 +66,7 @@ func v7RangeError(millis int64, number uint64) error {
 // Version 7 has no checksum, so a sealed UUID or one from another program decodes to meaningless
 // fields.
 func DecodeV7(u UUID) (V7Info, error) {
-	if err := u.mustBe(7); err != nil {
+	if err := u.checkVersion(7); err != nil {
 		return V7Info{}, err
 	}
 	hi, lo := binary.BigEndian.Uint64(u[0:]), binary.BigEndian.Uint64(u[8:])
@@ -77,8 +77,8 @@ func DecodeV7(u UUID) (V7Info, error) {
 	}, nil
 }
 
-// mustBe returns ErrOtherUUID unless u has the RFC 9562 variant and the given version.
-func (u UUID) mustBe(version int) error {
+// checkVersion returns ErrOtherUUID unless u has the RFC 9562 variant and the given version.
+func (u UUID) checkVersion(version int) error {
 	switch {
 	case !u.IsRFC():
 		return fmt.Errorf("%w: variant is not RFC 9562", ErrOtherUUID)

@@ -91,7 +91,7 @@ func DecodeV8(u UUID) (Info, error) {
 		Domain:     uint16(lo >> 42),
 		SequenceID: uint32(lo>>18) & MaxSequenceID,
 	}
-	if err := u.mustBe(8); err != nil {
+	if err := u.checkVersion(8); err != nil {
 		return Info{}, err
 	}
 	switch {

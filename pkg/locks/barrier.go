@@ -66,7 +66,8 @@ func (c *partySet) Parties(key string, f func(*Party) bool) {
 // add adds a ticket and returns its new arrival number.
 func (c *partySet) add(key string, p Party) uint64 {
 	c.arrival++
-	p.Key, p.Arrival = key, c.arrival
+	p.Key = key
+	p.Arrival = c.arrival
 	c.parties.Set(&p)
 	return p.Arrival
 }
@@ -103,7 +104,8 @@ func (c *partySet) check(key string, waiting int) error {
 	c.Parties(key, func(p *Party) bool {
 		n++
 		if p.Arrival == 0 || p.Arrival > c.arrival {
-			err = fmt.Errorf("%w: arrival number %d at %q was never assigned (last assigned %d)", ErrCorrupt, p.Arrival, key, c.arrival)
+			err = fmt.Errorf("%w: arrival number %d at %q was never assigned (last assigned %d)",
+				ErrCorrupt, p.Arrival, key, c.arrival)
 		}
 		return err == nil
 	})
@@ -229,7 +231,8 @@ func (b *Barriers) Check() (err error) {
 	n := 0
 	b.all.Scan(func(key string, x *Barrier) bool {
 		n += x.Waiting
-		if err = b.check(key, x.Waiting); err == nil && (x.Key != key || x.Waiting == 0 || uint64(x.Waiting) >= x.Parties) {
+		if err = b.check(key, x.Waiting); err == nil &&
+			(x.Key != key || x.Waiting == 0 || uint64(x.Waiting) >= x.Parties) {
 			err = fmt.Errorf("%w: barrier %q has %d tickets for %d parties", ErrCorrupt, key, x.Waiting, x.Parties)
 		}
 		return err == nil

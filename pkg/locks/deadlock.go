@@ -45,12 +45,12 @@ func (t *Table) undeclare(w *Waiter) {
 
 // search is a depth-first search for a path from a new request to a lock held by the same caller.
 type search struct {
-	t       *Table
-	session uint64
-	holding []uint64
-	want    string          // requested lock that is being searched
-	seen    map[uint64]bool // arrival numbers of visited tickets
-	path    []Link
+	t         *Table
+	session   uint64
+	holding   []uint64
+	requested string          // requested lock that is being searched
+	seen      map[uint64]bool // arrival numbers of visited tickets
+	path      []Link
 }
 
 // cycle returns the cycle that would form if the request waited, or nil. The cycle starts with the
@@ -61,7 +61,7 @@ func (t *Table) cycle(session uint64, holding []uint64, keys []string, mode Mode
 	}
 	s := &search{t: t, session: session, holding: holding, seen: map[uint64]bool{}}
 	for _, key := range keys {
-		s.want = key
+		s.requested = key
 		if s.behind(key, t.arrival+1, mode) {
 			return s.path
 		}
@@ -100,7 +100,7 @@ func (s *search) behind(key string, arrival uint64, mode Mode) bool {
 			continue // compatible and delayed holds cannot cause a deadlock
 		}
 		if h.Session == s.session && contains(s.holding, h.Fence) {
-			s.path = append(s.path, Link{Session: h.Session, Fence: h.Fence, Holds: key, Wants: s.want})
+			s.path = append(s.path, Link{Session: h.Session, Fence: h.Fence, Holds: key, Wants: s.requested})
 			return true
 		}
 		for _, w := range s.t.declared[h.Fence] {

@@ -60,7 +60,8 @@ func (t *Latches) Set(key string, count uint64) (passed []*Party) {
 	}
 	next := Latch{Key: key, Count: count, IsSet: true}
 	if l, ok := t.all.Get(key); ok {
-		next.Key, next.Waiting = l.Key, l.Waiting
+		next.Key = l.Key
+		next.Waiting = l.Waiting
 	}
 	t.all.Set(next.Key, &next)
 	return nil
@@ -77,7 +78,8 @@ func (t *Latches) CountDown(key string, n uint64) (count uint64, passed []*Party
 	next := *l
 	next.Count -= min(n, l.Count)
 	if next.Open() {
-		passed, next.Waiting = t.pass(l.Key), 0
+		passed = t.pass(l.Key)
+		next.Waiting = 0
 	}
 	t.all.Set(next.Key, &next)
 	return next.Count, passed, true
@@ -144,8 +146,12 @@ func (t *Latches) Check() (err error) {
 	n := 0
 	t.all.Scan(func(key string, l *Latch) bool {
 		n += l.Waiting
-		if err = t.check(key, l.Waiting); err == nil && (l.Key != key || l.Open() && l.Waiting > 0 || !l.IsSet && (l.Waiting == 0 || l.Count != 0)) {
-			err = fmt.Errorf("%w: invalid latch %q: set %t, count %d, %d tickets", ErrCorrupt, key, l.IsSet, l.Count, l.Waiting)
+		err = t.check(key, l.Waiting)
+		openWithWaiters := l.Open() && l.Waiting > 0
+		invalidUnset := !l.IsSet && (l.Waiting == 0 || l.Count != 0)
+		if err == nil && (l.Key != key || openWithWaiters || invalidUnset) {
+			err = fmt.Errorf("%w: invalid latch %q: set %t, count %d, %d tickets",
+				ErrCorrupt, key, l.IsSet, l.Count, l.Waiting)
 		}
 		return err == nil
 	})

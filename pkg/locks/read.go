@@ -45,8 +45,8 @@ func (t *Table) Locks(from string, f func(*Lock) bool) { t.locks.Ascend(from, ni
 // until f returns.
 func (t *Table) Scan(from string, f func(*Lock) bool) { t.locks.Ascend(from, new(singleHoldLock), f) }
 
-// Count returns the number of locks with from ≤ key < to, and the number of tickets in their queues.
-// It runs in O(log² n) time.
+// Count returns the number of locks with from ≤ key < to, and the number of tickets in their
+// queues. It runs in O(log² n) time.
 func (t *Table) Count(from, to string) (locks, waiters int) {
 	before := func(key string) int {
 		return sort.Search(t.locks.tree.Len(), func(i int) bool {
@@ -70,7 +70,8 @@ func (t *Table) Contended(from string, f func(*Lock) bool) {
 		if l == nil || !f(l) {
 			return
 		}
-		pivot.Key, pivot.Arrival = l.Key, math.MaxUint64
+		pivot.Key = l.Key
+		pivot.Arrival = math.MaxUint64
 	}
 }
 

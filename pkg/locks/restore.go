@@ -148,14 +148,16 @@ func (t *Table) checkWaiter(l *Lock, w *Waiter, bad func(string, ...any)) {
 	case w.Arrival == 0 || w.Arrival > t.arrival:
 		bad("arrival number %d of lock %q was never assigned (last assigned %d)", w.Arrival, w.Key, t.arrival)
 	case w.Mode < Exclusive || w.Mode > Semaphore || (w.Mode == Semaphore) != (l.Limit > 0):
-		bad("ticket %d/%d for lock %q has mode %d, which is invalid with limit %d", w.Session, w.Ticket, w.Key, w.Mode, l.Limit)
+		bad("ticket %d/%d for lock %q has mode %d, which is invalid with limit %d",
+			w.Session, w.Ticket, w.Key, w.Mode, l.Limit)
 	case w.Permits == 0 || l.Limit > 0 && w.Permits > l.Limit:
 		bad("ticket %d/%d requests an invalid number of permits (%d) from %q", w.Session, w.Ticket, w.Permits, w.Key)
 	case w.Keys != nil && (len(w.Keys) < 2 || w.Mode != Exclusive):
 		bad("ticket %d/%d is an invalid multi-lock request: %d locks, mode %d", w.Session, w.Ticket, len(w.Keys), w.Mode)
 	}
 	for _, key := range w.Keys {
-		if other, ok := t.queue.Get(&Waiter{Key: key, Arrival: w.Arrival}); !ok || other.Session != w.Session || other.Ticket != w.Ticket {
+		if other, ok := t.queue.Get(&Waiter{Key: key, Arrival: w.Arrival}); !ok || other.Session != w.Session ||
+			other.Ticket != w.Ticket {
 			bad("multi-lock ticket %d/%d is queued for %q but not for %q", w.Session, w.Ticket, w.Key, key)
 		}
 	}

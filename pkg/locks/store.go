@@ -2,8 +2,8 @@ package locks
 
 import "github.com/tidwall/btree"
 
-// store maps keys to locks. Most locks have one exclusive holder and nothing else, so the store keeps
-// those as a plainLock, which is a fifth of the size of a Lock with its Hold.
+// store maps keys to locks. Most locks have one exclusive holder and nothing else, so the store
+// keeps those as a plainLock, which is a fifth of the size of a Lock with its Hold.
 type store struct {
 	tree *btree.Map[string, record]
 }
@@ -29,11 +29,19 @@ func newPlainLock(h *Hold) *plainLock {
 }
 
 func (p *plainLock) hold() Hold {
-	return Hold{Session: p.session, Ticket: p.ticket, Fence: p.fence, Mode: Exclusive, Permits: 1, Entries: 1, Since: p.since}
+	return Hold{
+		Session: p.session,
+		Ticket:  p.ticket,
+		Fence:   p.fence,
+		Mode:    Exclusive,
+		Permits: 1,
+		Entries: 1,
+		Since:   p.since,
+	}
 }
 
-// lockOf returns the lock that a record represents. For a plainLock it uses buf, or allocates if buf
-// is nil.
+// lockOf returns the lock that a record represents. For a plainLock it uses buf, or allocates if
+// buf is nil.
 func lockOf(key string, r record, buf *singleHoldLock) *Lock {
 	p, plain := r.(*plainLock)
 	if !plain {

@@ -39,7 +39,13 @@ func New() *Table {
 // Copy returns a read-only copy of the table in O(1) time. Only the goroutine that modifies the
 // table may call Copy, but any goroutine may read the result.
 func (t *Table) Copy() *Table {
-	return &Table{locks: store{t.locks.tree.Copy()}, queue: t.queue.Copy(), fence: t.fence, arrival: t.arrival, holds: t.holds}
+	return &Table{
+		locks:   store{t.locks.tree.Copy()},
+		queue:   t.queue.Copy(),
+		fence:   t.fence,
+		arrival: t.arrival,
+		holds:   t.holds,
+	}
 }
 
 // Fence returns the last fencing token issued.
@@ -50,7 +56,10 @@ func (t *Table) Arrivals() uint64 { return t.arrival }
 
 // SetCounters restores the fencing token and arrival counters from a snapshot. Neither counter may
 // decrease.
-func (t *Table) SetCounters(fence, arrival uint64) { t.fence, t.arrival = fence, arrival }
+func (t *Table) SetCounters(fence, arrival uint64) {
+	t.fence = fence
+	t.arrival = arrival
+}
 
 // Len returns the number of locks that have holds or waiters.
 func (t *Table) Len() int { return t.locks.tree.Len() }
@@ -164,7 +173,8 @@ func (t *Table) grant(key string, limit uint64, h *Hold) []*Hold {
 func (t *Table) issue(h *Hold) {
 	t.fence++
 	t.holds++
-	h.Fence, h.Entries = t.fence, 1
+	h.Fence = t.fence
+	h.Entries = 1
 }
 
 // putOnlyHold stores a lock whose only hold is a copy of h, and returns the lock's holds.
@@ -293,18 +303,18 @@ func (t *Table) Release(key string, fence uint64, now int64, grants []Grant) (Ho
 	}
 	if len(l.Holds) == 1 && l.Waiters > 0 {
 		if w := t.first(key); w.Keys == nil {
-			gone, grants := t.passOn(l, w, now, grants)
+			released, grants := t.transfer(l, w, now, grants)
 			if w.Mode == Exclusive {
-				return gone, grants, true
+				return released, grants, true
 			}
-			return gone, t.Settle(key, now, grants), true // later waiters may be compatible
+			return released, t.Settle(key, now, grants), true // later waiters may be compatible
 		}
 	}
-	gone := t.drop(l, i)
+	released := t.drop(l, i)
 	if l.Waiters == 0 {
-		return gone, grants, true
+		return released, grants, true
 	}
-	return gone, t.Settle(key, now, grants), true
+	return released, t.Settle(key, now, grants), true
 }
 
 // Resize changes a semaphore's limit and grants any permits that become available. It revokes no
@@ -318,14 +328,15 @@ func (t *Table) Resize(key string, limit uint64, now int64, grants []Grant) []Gr
 	return t.Settle(key, now, grants)
 }
 
-// passOn transfers a lock from its only holder to the single-lock ticket w in one update. No
+// transfer passes a lock from its only holder to the single-lock ticket w in one update. No
 // conflict is possible, because w becomes the only holder.
-func (t *Table) passOn(l *Lock, w *Waiter, now int64, grants []Grant) (Hold, []Grant) {
+func (t *Table) transfer(l *Lock, w *Waiter, now int64, grants []Grant) (Hold, []Grant) {
 	t.undeclare(w)
 	t.queue.Delete(w)
 	t.fence++
 	h := w.hold(now)
-	h.Fence, h.Entries = t.fence, 1
+	h.Fence = t.fence
+	h.Entries = 1
 	next := lockWith(l.Key, l.Limit, h.permitsUsed(), &h, l.Waiters-1)
 	t.locks.Set(l.Key, next)
 	return *l.Holds[0], append(grants, Grant{Key: l.Key, Hold: next.Holds[0], Waiter: w})
@@ -333,17 +344,17 @@ func (t *Table) passOn(l *Lock, w *Waiter, now int64, grants []Grant) (Hold, []G
 
 // drop removes the i-th hold of a lock.
 func (t *Table) drop(l *Lock, i int) Hold {
-	gone := *l.Holds[i]
+	released := *l.Holds[i]
 	t.holds--
 	if len(l.Holds) == 1 && l.Waiters == 0 {
 		t.locks.tree.Delete(l.Key)
-		return gone
+		return released
 	}
 	next := *l
 	next.Holds = without(l.Holds, i)
-	next.InUse -= gone.permitsUsed()
+	next.InUse -= released.permitsUsed()
 	t.locks.Set(next.Key, &next)
-	return gone
+	return released
 }
 
 // Exit decrements the reentry count of a live hold and returns the remaining count. It changes
@@ -374,8 +385,8 @@ func (t *Table) HandOver(key string, fence, session uint64, now int64, grants []
 	if to == nil {
 		return Hold{}, grants, false
 	}
-	gone := t.drop(l, i)
-	return gone, t.admit(to, now, grants), true
+	released := t.drop(l, i)
+	return released, t.admit(to, now, grants), true
 }
 
 // Delay puts a live hold into lock-delay. It reports false if no live hold has the fencing token.
@@ -455,7 +466,8 @@ func (t *Table) at(key string, arrival uint64) *Waiter {
 	if t.pivot == nil {
 		t.pivot = new(Waiter)
 	}
-	t.pivot.Key, t.pivot.Arrival = key, arrival
+	t.pivot.Key = key
+	t.pivot.Arrival = arrival
 	return t.pivot
 }
 

@@ -88,8 +88,17 @@ func (w *Waiter) keys() []string {
 
 // hold returns the hold for a granted ticket, without a fencing token.
 func (w *Waiter) hold(now int64) Hold {
-	return Hold{Session: w.Session, Ticket: w.Ticket, Mode: w.Mode, Permits: w.Permits, Since: now, Until: endOf(now, w.MaxHold),
-		Delay: w.Delay, Metadata: w.Metadata, Value: w.Value}
+	return Hold{
+		Session:  w.Session,
+		Ticket:   w.Ticket,
+		Mode:     w.Mode,
+		Permits:  w.Permits,
+		Since:    now,
+		Until:    endOf(now, w.MaxHold),
+		Delay:    w.Delay,
+		Metadata: w.Metadata,
+		Value:    w.Value,
+	}
 }
 
 // Lock is a lock that has holds or waiters. It is immutable.
@@ -172,8 +181,19 @@ const (
 
 // waiter returns the ticket for a request, without an arrival number.
 func (r *Request) waiter() Waiter {
-	return Waiter{Session: r.Session, Ticket: r.Ticket, Mode: r.Mode, Permits: r.Permits, Since: r.Now, Until: r.Until, Delay: r.Delay,
-		MaxHold: r.MaxHold, Metadata: r.Metadata, Value: r.Value, Holding: r.Holding}
+	return Waiter{
+		Session:  r.Session,
+		Ticket:   r.Ticket,
+		Mode:     r.Mode,
+		Permits:  r.Permits,
+		Since:    r.Now,
+		Until:    r.Until,
+		Delay:    r.Delay,
+		MaxHold:  r.MaxHold,
+		Metadata: r.Metadata,
+		Value:    r.Value,
+		Holding:  r.Holding,
+	}
 }
 
 // Outcome is the result of Table.Acquire.

@@ -11,23 +11,30 @@ var (
 	// codesByVerb assigns each code to one verb that can return it.
 	codesByVerb = map[*verb.Spec][]string{
 		verb.SessionKeepalive: {coorddv1.CodeSessionUnknown, coorddv1.CodeSessionExpired, coorddv1.CodeWrongCluster},
-		verb.LockAcquire: {coorddv1.CodeBadRequest, coorddv1.CodeBadName, coorddv1.CodeDenied, coorddv1.CodeWaitTimeout, coorddv1.CodeDeadlineExceeded,
-			coorddv1.CodeRequestStale, coorddv1.CodeRequestReused, coorddv1.CodeLimitMismatch, coorddv1.CodeDeadlock, coorddv1.CodeTooLarge,
-			coorddv1.CodeNotLeader, coorddv1.CodeLocked, coorddv1.CodeBusy, coorddv1.CodeWindowFull, coorddv1.CodeQuota, coorddv1.CodeInternal,
-			coorddv1.CodeOutcomeUnknown, coorddv1.CodeTimeout},
-		verb.LockRelease:   {coorddv1.CodeNotHeld},
-		verb.LockHandOver:  {coorddv1.CodeNotFound},
-		verb.IDCreate:      {coorddv1.CodeSeqConflict},
-		verb.IDAlloc:       {coorddv1.CodeSeqNotFound, coorddv1.CodeSeqExhausted, coorddv1.CodeCountTooLarge, coorddv1.CodeRestored},
+		verb.LockAcquire: {
+			coorddv1.CodeBadRequest, coorddv1.CodeBadName, coorddv1.CodeDenied, coorddv1.CodeWaitTimeout,
+			coorddv1.CodeDeadlineExceeded, coorddv1.CodeRequestStale, coorddv1.CodeRequestReused,
+			coorddv1.CodeLimitMismatch, coorddv1.CodeDeadlock, coorddv1.CodeTooLarge, coorddv1.CodeNotLeader,
+			coorddv1.CodeLocked, coorddv1.CodeBusy, coorddv1.CodeWindowFull, coorddv1.CodeQuota,
+			coorddv1.CodeInternal, coorddv1.CodeOutcomeUnknown, coorddv1.CodeTimeout,
+		},
+		verb.LockRelease:  {coorddv1.CodeNotHeld},
+		verb.LockHandOver: {coorddv1.CodeNotFound},
+		verb.IDCreate:     {coorddv1.CodeSeqConflict},
+		verb.IDAlloc: {
+			coorddv1.CodeSeqNotFound, coorddv1.CodeSeqExhausted, coorddv1.CodeCountTooLarge, coorddv1.CodeRestored,
+		},
 		verb.IDAdvance:     {coorddv1.CodeSeqBackward},
 		verb.WorkerAcquire: {coorddv1.CodePoolFull, coorddv1.CodeTimeOverflow},
 		verb.WorkerExtend:  {coorddv1.CodeLeaseLost},
 		verb.MemberAdd:     {coorddv1.CodeMemberExists, coorddv1.CodeChangeInProgress},
 		verb.MemberRemove:  {coorddv1.CodeLastVoter},
 	}
-	rejectionKinds = []transport.Rejection{transport.RejectProtocol, transport.RejectCluster, transport.RejectMember,
-		transport.RejectIncarnation, transport.RejectFrame, transport.RejectTimeout, transport.RejectTransport, transport.RejectTLS,
-		transport.RejectDatagram, transport.RejectSession, transport.RejectForged, transport.RejectReplay}
+	rejectionKinds = []transport.Rejection{
+		transport.RejectProtocol, transport.RejectCluster, transport.RejectMember, transport.RejectIncarnation,
+		transport.RejectFrame, transport.RejectTimeout, transport.RejectTransport, transport.RejectTLS,
+		transport.RejectDatagram, transport.RejectSession, transport.RejectForged, transport.RejectReplay,
+	}
 )
 
 // fillKnownLabels initializes the series for known label values to zero. For
@@ -46,7 +53,7 @@ func (m *Metrics) fillKnownLabels() {
 	}
 	m.httpRequests.WithLabelValues("none", coorddv1.CodeNotFound) // unknown route
 	for _, k := range verb.Quotas() {
-		m.quotaRefusals.WithLabelValues(k)
+		m.quotaRejections.WithLabelValues(k)
 	}
 	for _, k := range rejectionKinds {
 		m.peerRejected.WithLabelValues(string(k))

@@ -31,9 +31,11 @@ var families = strings.Fields(`
 	coordd_http_requests_total coordd_http_request_duration_seconds
 	coordd_locks_held coordd_lock_waiters coordd_lock_wait_seconds coordd_lock_hold_seconds coordd_lock_grants_total
 	coordd_lock_expirations_total coordd_sessions coordd_marks coordd_mark_quota_used_ratio
+	coordd_jobs coordd_jobs_failing coordd_job_attempts_total coordd_job_records_dropped_total
+	coordd_shard_groups coordd_shards_unhealthy coordd_shard_workers_broken
 	coordd_ids_allocated_total coordd_id_ranges_total coordd_numbers_reserved coordd_worker_pools coordd_sequence_remaining_ratio_min
 	coordd_build_info coordd_peer_messages_total coordd_peer_rejected_total coordd_duplicate_requests_total coordd_quota_refusals_total
-	coordd_tls_certificate_expiry_timestamp_seconds coordd_clock_jumps_total coordd_snapshot_size_bytes coordd_log_entries`)
+	coordd_tls_certificate_expiry_timestamp_seconds coordd_clock_jumps_total coordd_audit_dropped_total coordd_snapshot_size_bytes coordd_log_entries`)
 
 func gather(t *testing.T, m *Metrics) map[string]*dto.MetricFamily {
 	t.Helper()
@@ -96,7 +98,7 @@ func TestFamiliesExistFromFirstScrape(t *testing.T) {
 
 func TestLabelsAreBounded(t *testing.T) {
 	t.Parallel()
-	allowed := []string{"op", "code", "result", "peer", "transport", "kind"}
+	allowed := []string{"op", "code", "result", "peer", "transport", "kind", "state", "outcome", "reason"}
 	for name, f := range gather(t, New(Build{})) {
 		if !strings.HasPrefix(name, namespace) || name == "coordd_build_info" {
 			continue
@@ -165,8 +167,8 @@ func TestScrapeOfIdleNodeIsSmall(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if lines := bytes.Count(b.Bytes(), []byte("\n")); lines > 2700 { // each verb adds a histogram of 18 lines
-		t.Errorf("%d lines", lines)
+	if lines := bytes.Count(b.Bytes(), []byte("\n")); lines > 2900 { // each verb adds a histogram of 18 lines
+		t.Errorf("an idle scrape has %d lines, want at most 2900", lines)
 	}
 }
 

@@ -164,7 +164,7 @@ func (o ServiceObserver) RequestDone(op, code string, took time.Duration) {
 func (o ServiceObserver) DuplicateRequest() { o.m.duplicateRequests.Inc() }
 
 // QuotaRefused implements service.Observer.
-func (o ServiceObserver) QuotaRefused(kind string) { o.m.quotaRefusals.WithLabelValues(kind).Inc() }
+func (o ServiceObserver) QuotaRefused(kind string) { o.m.quotaRejections.WithLabelValues(kind).Inc() }
 
 // CertificateEnds records a certificate's expiry time.
 func (m *Metrics) CertificateEnds(kind string, end time.Time) {
@@ -173,6 +173,9 @@ func (m *Metrics) CertificateEnds(kind string, end time.Time) {
 
 // HandshakeFailed counts a failed TLS handshake. kind is peer, route, nats, http or external.
 func (m *Metrics) HandshakeFailed(kind string) { m.tlsFailures.WithLabelValues(kind).Inc() }
+
+// AuditDropped counts a lost audit record.
+func (m *Metrics) AuditDropped() { m.auditDropped.Inc() }
 
 // ClockJumped counts a jump of the wall clock.
 func (m *Metrics) ClockJumped() { m.clockJumps.Inc() }

@@ -8,12 +8,14 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/test/testenv/refpage"
+	"github.com/coordd/coordd/internal/usage"
 	"github.com/coordd/coordd/internal/verb"
 )
 
 // enumLabels are the labels whose values are all present from the first scrape.
-var enumLabels = []string{"kind", "result"}
+var enumLabels = []string{"kind", "outcome", "resource", "result", "state"}
 
 // labelsCell lists the labels of a family, with the values of its enumLabels.
 func labelsCell(f *dto.MetricFamily) string {
@@ -42,12 +44,18 @@ func TestReferenceMetrics(t *testing.T) {
 		"standard `go_*` and `process_*` metrics. See [Monitoring](../monitoring.md) for scraping and",
 		"[Alerts](../alerts.md) for the alert rules.")
 	p.Text("Histograms have 16 classic buckets, starting at 100 µs and doubling, and are also exposed as",
-		"native histograms. No label contains a lock, session or sequence name. The `op` label is a",
+		"native histograms. No label contains a lock, session or sequence name, unless the node runs",
+		"with `--metrics-names`. The `op` label is a",
 		"[protocol verb](../protocol.md#subjects), such as `"+verb.LockAcquire.Name+"`, or an",
 		"[HTTP route](routes.md). The `code` label is `OK`, an [error code](errors.md), or `CANCELED`",
 		"if an HTTP client disconnected before the response.")
 	p.Table("Metric", "Type", "Labels", "Description")
-	all := gather(t, New(Build{}))
+	m := withAllSeries()
+	m.MustRegister(usage.Memory{}, usage.NewNamespaces(func(visit func(*machine.QuotaInfo)) bool {
+		visit(&machine.QuotaInfo{Namespace: "default"})
+		return true
+	}))
+	all := gather(t, m)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if f := all[name]; strings.HasPrefix(name, namespace+"_") {
 			p.Row("`"+name+"`", strings.ToLower(f.GetType().String()), labelsCell(f), refpage.Escape(f.GetHelp()))

@@ -48,6 +48,9 @@ type State struct {
 	// lower value as a reset and count the same events twice.
 	CaughtUp bool
 
+	Jobs   *Jobs   // nil unless this node is the leader
+	Shards *Shards // nil unless this node is the leader
+
 	// The remaining fields describe replicated state, and are equal on all nodes at the same
 	// applied index.
 	LocksHeld         uint64 // includes locks that only have waiters
@@ -62,7 +65,15 @@ type State struct {
 	WorkerPools       uint64
 	SequenceRemaining float64 // lowest remaining fraction across sequences; 1 if there are none
 	MarkQuotaUsed     float64 // highest utilization of any completion record quota
+	JobAttemptsOK     uint64
+	JobAttemptsFailed uint64
+	JobAttemptsLost   uint64
+	JobRecordsDropped uint64
 }
+
+// replicatedHelp ends the description of each counter of replicated state.
+const replicatedHelp = " All nodes report the same value; aggregate with max(). " +
+	"Absent while a restarted node catches up."
 
 type stateMetric struct {
 	desc  *prometheus.Desc
@@ -79,62 +90,96 @@ type stateCollector struct {
 func newStateCollector() *stateCollector {
 	c := &stateCollector{}
 	add := func(kind prometheus.ValueType, name, help string, value func(*State) float64) {
-		c.metrics = append(c.metrics, stateMetric{prometheus.NewDesc(prometheus.BuildFQName(namespace, "", name), help, nil, nil), kind, value, false})
+		c.metrics = append(c.metrics, stateMetric{newDesc(name, help), kind, value, false})
 	}
 	gauge := func(name, help string, value func(*State) float64) { add(prometheus.GaugeValue, name, help, value) }
 	count := func(name, help string, value func(*State) float64) { add(prometheus.CounterValue, name, help, value) }
 	total := func(name, help string, value func(*State) float64) {
-		count(name, help+" All nodes report the same value; aggregate with max(). Absent while a restarted node catches up.", value)
+		count(name, help+replicatedHelp, value)
 		c.metrics[len(c.metrics)-1].total = true
 	}
 
-	gauge("has_leader", "1 if this node knows the current leader.", func(s *State) float64 { return boolToFloat(s.HasLeader) })
-	gauge("is_leader", "1 if this node is the leader, has committed an entry in its term, and had contact with a quorum within an election timeout.",
+	gauge("has_leader", "1 if this node knows the current leader.",
+		func(s *State) float64 { return boolToFloat(s.HasLeader) })
+	gauge("is_leader",
+		"1 if this node is the leader, has committed an entry in its term, "+
+			"and had contact with a quorum within an election timeout.",
 		func(s *State) float64 { return boolToFloat(s.IsLeader) })
 	gauge("term", "Current Raft term.", func(s *State) float64 { return float64(s.Term) })
-	gauge("commit_index", "Highest log index that this node knows is committed.", func(s *State) float64 { return float64(s.CommitIndex) })
-	gauge("commits_stalled", "1 while this node has a leader and uncommitted entries, but has seen no commit for four election timeouts and at least 2 s.",
+	gauge("commit_index", "Highest log index that this node knows is committed.",
+		func(s *State) float64 { return float64(s.CommitIndex) })
+	gauge("commits_stalled",
+		"1 while this node has a leader and uncommitted entries, "+
+			"but has seen no commit for four election timeouts and at least 2 s.",
 		func(s *State) float64 { return boolToFloat(s.CommitsStalled) })
-	gauge("applied_index", "Highest index applied to the state machine.", func(s *State) float64 { return float64(s.AppliedIndex) })
-	gauge("proposals_pending", "Proposals that are waiting for a result.", func(s *State) float64 { return float64(s.ProposalsPending) })
+	gauge("applied_index", "Highest index applied to the state machine.",
+		func(s *State) float64 { return float64(s.AppliedIndex) })
+	gauge("proposals_pending", "Proposals that are waiting for a result.",
+		func(s *State) float64 { return float64(s.ProposalsPending) })
 	gauge("leader_last_contact_seconds", "Time since this node's last contact with a leader; 0 on the leader.",
 		func(s *State) float64 { return s.LeaderLastContactSeconds })
-	gauge("election_timeout_seconds", "Minimum time without leader contact before this node starts an election.", func(s *State) float64 { return s.ElectionTimeoutSeconds })
-	gauge("failure_tolerance", "Number of members that can fail before the cluster loses quorum.", func(s *State) float64 { return float64(s.FailureTolerance) })
+	gauge("election_timeout_seconds", "Minimum time without leader contact before this node starts an election.",
+		func(s *State) float64 { return s.ElectionTimeoutSeconds })
+	gauge("failure_tolerance", "Number of members that can fail before the cluster loses quorum.",
+		func(s *State) float64 { return float64(s.FailureTolerance) })
 	gauge("voters", "Number of voting members.", func(s *State) float64 { return float64(s.Voters) })
-	gauge("members_unreachable", "Number of members that the leader cannot reach; 0 on other nodes.", func(s *State) float64 { return float64(s.MembersUnreachable) })
-	count("leader_changes_total", "Number of leader changes seen by this node.", func(s *State) float64 { return float64(s.LeaderChanges) })
+	gauge("members_unreachable", "Number of members that the leader cannot reach; 0 on other nodes.",
+		func(s *State) float64 { return float64(s.MembersUnreachable) })
+	count("leader_changes_total", "Number of leader changes seen by this node.",
+		func(s *State) float64 { return float64(s.LeaderChanges) })
 	count("standby_refusals_total", "Votes that this standby denied because the candidate's log was behind its own.",
 		func(s *State) float64 { return float64(s.StandbyRefusals) })
-	gauge("access_reload_failed", "1 while the users file or a token file is invalid, and its previous contents remain in force.", func(s *State) float64 { return boolToFloat(s.AccessReloadFailed) })
-	gauge("tls_reload_failed", "1 while a certificate, key or CA file is unusable. The node keeps running, but could not start again.",
+	gauge("access_reload_failed",
+		"1 while the users file or a token file is invalid, and its previous contents remain in force.",
+		func(s *State) float64 { return boolToFloat(s.AccessReloadFailed) })
+	gauge("tls_reload_failed",
+		"1 while a certificate, key or CA file is unusable. The node keeps running, but could not start again.",
 		func(s *State) float64 { return boolToFloat(s.TLSReloadFailed) })
-	gauge("recovering", "1 while the local log is missing entries that this node once acknowledged.", func(s *State) float64 { return boolToFloat(s.Recovering) })
+	gauge("recovering", "1 while the local log is missing entries that this node once acknowledged.",
+		func(s *State) float64 { return boolToFloat(s.Recovering) })
 	gauge("db_size_bytes", "Total size of the log's files.", func(s *State) float64 { return float64(s.DBBytes) })
-	gauge("backup_last_success_timestamp_seconds", "Unix time at which a client last confirmed a stored backup, or 0 if this node knows of none. Use the maximum across the members.",
-		func(s *State) float64 { return float64(s.LastBackupSeconds) })
-	gauge("disk_free_bytes", "Free space on the data directory's file system.", func(s *State) float64 { return float64(s.DiskFreeBytes) })
-	gauge("disk_stalled", "1 while a log write is taking too long or is waiting for disk space.", func(s *State) float64 { return boolToFloat(s.DiskStalled) })
+	gauge("backup_last_success_timestamp_seconds",
+		"Unix time at which a client last confirmed a stored backup, or 0 if this node knows of none. "+
+			"Use the maximum across the members.", func(s *State) float64 { return float64(s.LastBackupSeconds) })
+	gauge("disk_free_bytes", "Free space on the data directory's file system.",
+		func(s *State) float64 { return float64(s.DiskFreeBytes) })
+	gauge("disk_stalled", "1 while a log write is taking too long or is waiting for disk space.",
+		func(s *State) float64 { return boolToFloat(s.DiskStalled) })
 	gauge("log_entries", "Number of entries in the log.", func(s *State) float64 { return float64(s.LogEntries) })
-	gauge("snapshot_size_bytes", "Size of the latest snapshot; 0 if there is none.", func(s *State) float64 { return float64(s.SnapshotBytes) })
-	gauge("nats_connected", "1 while the node's NATS connection is up and reaches a quorum of members.", func(s *State) float64 { return boolToFloat(s.NATSConnected) })
-	gauge("nats_shared", "1 while another cluster's leader or a JetStream stream responds to this cluster's clients on an external NATS server.", func(s *State) float64 { return boolToFloat(s.NATSShared) })
-	gauge("locks_held", "Locks that have holders or waiters. All nodes report the same value; aggregate with max().", func(s *State) float64 { return float64(s.LocksHeld) })
-	gauge("marks", "Job completion records. All nodes report the same value; aggregate with max().", func(s *State) float64 { return float64(s.Marks) })
-	gauge("mark_quota_used_ratio", "Highest utilization of any cluster or namespace completion record quota. At 1, jobs are rejected. All nodes report the same value; aggregate with max().",
-		func(s *State) float64 { return s.MarkQuotaUsed })
-	gauge("lock_waiters", "Entries in lock queues. All nodes report the same value; aggregate with max().", func(s *State) float64 { return float64(s.LockWaiters) })
-	gauge("sessions", "Open sessions. All nodes report the same value; aggregate with max().", func(s *State) float64 { return float64(s.Sessions) })
+	gauge("snapshot_size_bytes", "Size of the latest snapshot; 0 if there is none.",
+		func(s *State) float64 { return float64(s.SnapshotBytes) })
+	gauge("nats_connected", "1 while the node's NATS connection is up and reaches a quorum of members.",
+		func(s *State) float64 { return boolToFloat(s.NATSConnected) })
+	gauge("nats_shared",
+		"1 while another cluster's leader or a JetStream stream responds to this cluster's clients on an external "+
+			"NATS server.", func(s *State) float64 { return boolToFloat(s.NATSShared) })
+	gauge("locks_held", "Locks that have holders or waiters. All nodes report the same value; aggregate with max().",
+		func(s *State) float64 { return float64(s.LocksHeld) })
+	gauge("marks", "Job completion records. All nodes report the same value; aggregate with max().",
+		func(s *State) float64 { return float64(s.Marks) })
+	gauge("mark_quota_used_ratio",
+		"Highest utilization of any cluster or namespace completion record quota. At 1, jobs are rejected. "+
+			"All nodes report the same value; aggregate with max().", func(s *State) float64 { return s.MarkQuotaUsed })
+	total("job_records_dropped_total", "Job records that were evicted or not created for lack of space.",
+		func(s *State) float64 { return float64(s.JobRecordsDropped) })
+	gauge("lock_waiters", "Entries in lock queues. All nodes report the same value; aggregate with max().",
+		func(s *State) float64 { return float64(s.LockWaiters) })
+	gauge("sessions", "Open sessions. All nodes report the same value; aggregate with max().",
+		func(s *State) float64 { return float64(s.Sessions) })
 	total("lock_grants_total", "Locks granted.", func(s *State) float64 { return float64(s.LockGrants) })
 	total("lock_expirations_total", "Locks lost because their session or maximum hold time expired.",
 		func(s *State) float64 { return float64(s.LockExpirations) })
-	total("ids_allocated_total", "Numbers allocated from sequences.", func(s *State) float64 { return float64(s.IDsAllocated) })
+	total("ids_allocated_total", "Numbers allocated from sequences.",
+		func(s *State) float64 { return float64(s.IDsAllocated) })
 	total("id_ranges_total", "Ranges allocated from sequences.", func(s *State) float64 { return float64(s.IDRanges) })
-	gauge("numbers_reserved", "Reserved, unconfirmed numbers in gapless sequences. All nodes report the same value; aggregate with max().",
+	gauge("numbers_reserved",
+		"Reserved, unconfirmed numbers in gapless sequences. All nodes report the same value; aggregate with max().",
 		func(s *State) float64 { return float64(s.NumbersReserved) })
-	gauge("worker_pools", "Worker pools. All nodes report the same value; aggregate with max().", func(s *State) float64 { return float64(s.WorkerPools) })
-	gauge("sequence_remaining_ratio_min", "Remaining fraction of the sequence that is closest to exhaustion; 1 without sequences. All nodes report the same value; aggregate with min().",
-		func(s *State) float64 { return s.SequenceRemaining })
+	gauge("worker_pools", "Worker pools. All nodes report the same value; aggregate with max().",
+		func(s *State) float64 { return float64(s.WorkerPools) })
+	gauge("sequence_remaining_ratio_min",
+		"Remaining fraction of the sequence that is closest to exhaustion; 1 without sequences. "+
+			"All nodes report the same value; aggregate with min().", func(s *State) float64 { return s.SequenceRemaining })
 	return c
 }
 
@@ -146,11 +191,13 @@ func (c *stateCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, m := range c.metrics {
 		ch <- m.desc
 	}
+	describeJobs(ch)
+	describeShards(ch)
 }
 
 // Collect implements prometheus.Collector.
 func (c *stateCollector) Collect(ch chan<- prometheus.Metric) {
-	s := State{SequenceRemaining: 1, CaughtUp: true}
+	s := State{SequenceRemaining: 1, CaughtUp: true, Jobs: new(Jobs), Shards: new(Shards)}
 	if source := c.source.Load(); source != nil {
 		s = (*source)()
 	}
@@ -160,6 +207,8 @@ func (c *stateCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 		ch <- prometheus.MustNewConstMetric(m.desc, m.kind, m.value(&s))
 	}
+	collectJobs(ch, &s)
+	collectShards(ch, s.Shards)
 }
 
 func boolToFloat(b bool) float64 {

@@ -43,9 +43,9 @@ func (c *Core) configChanged() {
 	if c.role == Leader {
 		return
 	}
-	if resting := c.passiveRole(); c.role != PreCandidate && c.role != Candidate {
-		c.role = resting
-	} else if resting != Follower {
+	if passive := c.passiveRole(); c.role != PreCandidate && c.role != Candidate {
+		c.role = passive
+	} else if passive != Follower {
 		c.becomeFollower(c.hard.Term, c.leader)
 	}
 }
@@ -54,7 +54,10 @@ func (c *Core) configChanged() {
 // the old match index would count for the new directory, which lacks those entries, and the next
 // leader would record the old incarnation again.
 func (p *peer) resetDirectory(c *Core) {
-	p.seenIncarnation, p.vote, p.logEmpty, p.hasLog = Incarnation{}, votePending, false, false
+	p.seenIncarnation = Incarnation{}
+	p.vote = votePending
+	p.logEmpty = false
+	p.hasLog = false
 	if c.role == Leader {
 		p.pr.Reset(c.log.last, c.newSession(), c.now)
 		p.pr.Unheard = true
@@ -92,16 +95,20 @@ func (c *Core) syncPeers() {
 				p.pr.Reset(c.log.last, c.newSession(), c.now)
 				p.pr.Unheard = true
 			}
-		} else if c.role == Leader && !m.Incarnation.IsZero() && m.Incarnation != p.recorded && m.Incarnation != p.seenIncarnation {
+		} else if c.role == Leader && !m.Incarnation.IsZero() && m.Incarnation != p.recorded &&
+			m.Incarnation != p.seenIncarnation {
 			p.pr.Reset(c.log.last, c.newSession(), c.now) // the data directory changed
 		}
 		// One append may both record an incarnation and replace it.
 		if m.Incarnation.IsZero() && (!p.recorded.IsZero() || (!m.Former.IsZero() && p.seenIncarnation == m.Former)) {
 			p.resetDirectory(c)
 		}
-		anew := !p.recorded.IsZero() && m.Incarnation != p.recorded
-		begins := c.role == Leader && m.Promote && (!p.member.Promote || anew)
-		p.voter, p.standby, p.recorded, p.member = !m.Learner, m.Standby, m.Incarnation, *m
+		replaced := !p.recorded.IsZero() && m.Incarnation != p.recorded
+		begins := c.role == Leader && m.Promote && (!p.member.Promote || replaced)
+		p.voter = !m.Learner
+		p.standby = m.Standby
+		p.recorded = m.Incarnation
+		p.member = *m
 		if begins {
 			c.beginCatchup(p)
 		}
@@ -115,7 +122,10 @@ func (c *Core) syncPeers() {
 			continue
 		}
 		if !o.leaving {
-			o.leaving, o.voter, o.leftAt, o.leaveBy = true, false, conf.index, c.now+leaveLimit
+			o.leaving = true
+			o.voter = false
+			o.leftAt = conf.index
+			o.leaveBy = c.now + leaveLimit
 		}
 		insert(o)
 	}

@@ -37,7 +37,8 @@ func (c *Core) nextApply() []Entry {
 			return nil // the first entry alone exceeds the limit
 		}
 		c.applies.waitingBytes -= bytes
-	} else if es = c.applies.fetched; len(es) > 0 {
+	} else if len(c.applies.fetched) > 0 {
+		es = c.applies.fetched
 		c.applies.fetched = nil
 		for i := range es {
 			bytes += es[i].Size()
@@ -64,7 +65,7 @@ func (c *Core) fetchedToApply(lo uint64, es []Entry) {
 		return
 	}
 	c.applies.fetching = false
-	if len(es) == 0 || es[len(es)-1].Index > c.log.commit || !c.sameAsLog(lo, es) {
+	if len(es) == 0 || es[len(es)-1].Index > c.log.commit || !c.matchesLog(lo, es) {
 		c.applies.pausedUntil = c.now + c.cfg.heartbeatPeriod()
 		return
 	}

@@ -13,7 +13,7 @@ type bootstrapState struct {
 	// held is true while the caller prevents the check from passing.
 	held bool
 	// voted is true if storage holds a vote, which shows that this data directory has taken part in
-	// an election before.
+	// an election before. An explicit bootstrap stores a vote in term 0.
 	voted   bool
 	helloAt time.Duration
 	// nonce identifies the responses to hello messages sent since this process started.
@@ -21,7 +21,8 @@ type bootstrapState struct {
 }
 
 func (c *Core) restoreBootstrap(vote MemberID) {
-	c.bootstrap.voted, c.bootstrap.held = vote != 0, c.cfg.HoldBootstrap
+	c.bootstrap.voted = vote != 0
+	c.bootstrap.held = c.cfg.HoldBootstrap
 	c.bootstrap.helloAt = c.now
 	c.bootstrap.nonce = c.cfg.Rand(1<<63) + 1
 	c.checkBootstrap()
@@ -45,6 +46,19 @@ func (c *Core) trusted() bool {
 		}
 	}
 	return c.bootstrap.passed || c.bootstrap.voted || (at.index == 0 && c.log.last > 0)
+}
+
+// keepVoteStored makes a member vote for itself in a term that it entered without voting, while
+// the stored vote is the only evidence that the directory was not wiped. Otherwise a restart could
+// leave a bootstrapped majority without a quorum. The member does not campaign with this vote.
+func (c *Core) keepVoteStored() {
+	if !c.bootstrap.voted || c.hard.Vote != 0 {
+		return
+	}
+	if m, listed := c.current().conf.Member(c.id); listed && m.Incarnation.IsZero() && m.Former.IsZero() {
+		c.hard.Vote = c.id
+		c.hardChanged = true
+	}
 }
 
 func (c *Core) bootstrapping() bool {
@@ -75,7 +89,8 @@ func onHelloResp(c *Core, p *peer, m *Message) {
 		c.Stats.Unexpected++
 		return
 	}
-	p.logEmpty, p.hasLog = m.Blank, !m.Blank
+	p.logEmpty = m.Blank
+	p.hasLog = !m.Blank
 	c.checkBootstrap()
 }
 

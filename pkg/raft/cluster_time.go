@@ -27,12 +27,16 @@ func (k *clock) restore(last *Entry, snapshot *SnapshotMeta, now time.Duration) 
 }
 
 // appended records the timestamp of the new last entry.
-func (k *clock) appended(time int64, now time.Duration) { k.last, k.lastAt = time, now }
+func (k *clock) appended(time int64, now time.Duration) {
+	k.last = time
+	k.lastAt = now
+}
 
-// elect sets the anchor for the whole term. Deriving timestamps from the last applied entry instead
-// would stall cluster time under load and expire leases early after a failover.
-func (k *clock) elect(now time.Duration) {
-	k.anchor, k.anchorAt = k.last, k.lastAt
+// anchorTerm sets the anchor for the whole term. Deriving timestamps from the last applied entry
+// instead would stall cluster time under load and expire leases early after a failover.
+func (k *clock) anchorTerm(now time.Duration) {
+	k.anchor = k.last
+	k.anchorAt = k.lastAt
 }
 
 // at returns a leader's cluster time at now. The result is never earlier than the last entry.

@@ -33,7 +33,7 @@ func (c *Core) commitTo(index uint64) {
 	before := c.log.commit
 	c.log.commit = index
 	if len(c.configs.stack) > 1 {
-		c.noteListed()
+		c.recordListed()
 	}
 	if c.configs.dropObsolete(index) {
 		c.contacts++

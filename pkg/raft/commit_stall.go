@@ -12,10 +12,10 @@ import (
 const (
 	// stallElections is the stall timeout in maximum election timeouts.
 	stallElections = 4
-	// longestStall limits the stall timeout, so that a lease outlasts the stall and the election.
-	longestStall = 2 * time.Second
-	// stallMemory is how long a step-down lengthens this member's next stall timeout.
-	stallMemory = time.Minute
+	// maxStallTimeout limits the stall timeout, so that a lease outlasts the stall and the election.
+	maxStallTimeout = 2 * time.Second
+	// stallBackoffWindow is how long a step-down lengthens this member's next stall timeout.
+	stallBackoffWindow = time.Minute
 )
 
 // stalls records this member's recent step-downs because of stalled commits.
@@ -26,7 +26,7 @@ type stalls struct {
 
 // recent returns the number of step-downs that still count.
 func (s *stalls) recent(now time.Duration) uint64 {
-	if now-s.last > stallMemory {
+	if now-s.last > stallBackoffWindow {
 		return 0
 	}
 	return s.count
@@ -35,7 +35,7 @@ func (s *stalls) recent(now time.Duration) uint64 {
 // stallTimeout returns how long a leader waits for a commit. The timeout doubles with each recent
 // step-down, because the other members have then done no better.
 func (c *Core) stallTimeout() time.Duration {
-	timeout := min(stallElections*c.cfg.ElectionTimeoutMax, max(longestStall, c.cfg.ElectionTimeoutMax))
+	timeout := min(stallElections*c.cfg.ElectionTimeoutMax, max(maxStallTimeout, c.cfg.ElectionTimeoutMax))
 	return c.election.stretched(timeout) << min(c.stalls.recent(c.now), maxDoublings)
 }
 

@@ -48,7 +48,7 @@ func TestStalledLeaderYields(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{3, 5} {
 		for shortest, stall := range map[time.Duration]time.Duration{
-			DefaultElectionTimeoutMin: defaultStall, time.Second: longestStall, 3 * time.Second: 6 * time.Second,
+			DefaultElectionTimeoutMin: defaultStall, time.Second: maxStallTimeout, 3 * time.Second: 6 * time.Second,
 		} {
 			t.Run(fmt.Sprint(size, "/", shortest), func(t *testing.T) {
 				nw, old := newNetworkWithLeader(t, size, withTimeouts(shortest))
@@ -180,7 +180,7 @@ func TestStallTimeoutGrowsWhileNoLeaderCommits(t *testing.T) {
 		t.Errorf("%d terms began in the second minute of the stall; want at most 14", terms)
 	}
 	nw.heal()
-	nw.advance(stallMemory + 10*time.Second)
+	nw.advance(stallBackoffWindow + 10*time.Second)
 	for _, h := range nw.hosts {
 		if timeout := h.c.stallTimeout(); timeout != defaultStall {
 			t.Errorf("member %d has a stall timeout of %v after a healthy minute; want %v", h.id, timeout, defaultStall)

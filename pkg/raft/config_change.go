@@ -21,7 +21,8 @@ func (c Configuration) WithMember(m Member) (Configuration, error) {
 		case o.ID == m.ID || (m.Name != "" && o.Name == m.Name):
 			return c, fmt.Errorf("cannot add %s: %w", m.label(), ErrMemberExists)
 		case m.Address != "" && o.Address == m.Address:
-			return c, fmt.Errorf("cannot add %s: %w: %s already uses address %s", m.label(), ErrMemberExists, o.label(), m.Address)
+			return c, fmt.Errorf("cannot add %s: %w: %s already uses address %s",
+				m.label(), ErrMemberExists, o.label(), m.Address)
 		}
 	}
 	m.Promote = !m.Learner
@@ -71,7 +72,8 @@ func (c Configuration) Replaced(id MemberID, address string) (Configuration, err
 		if !m.Incarnation.IsZero() {
 			m.Former = m.Incarnation
 		}
-		m.Incarnation, m.Version = Incarnation{}, 0
+		m.Incarnation = Incarnation{}
+		m.Version = 0
 		m.Promote = m.Promote || !m.Learner
 		m.Learner = true
 		if address != "" {
@@ -112,11 +114,14 @@ func (c Configuration) Updated(m Member) (Configuration, error) {
 	}
 	for i := range c.Members {
 		if o := &c.Members[i]; o.ID != m.ID && m.Address != "" && o.Address == m.Address {
-			return c, fmt.Errorf("cannot update %s: %w: %s already uses address %s", m.label(), ErrMemberExists, o.label(), m.Address)
+			return c, fmt.Errorf("cannot update %s: %w: %s already uses address %s",
+				m.label(), ErrMemberExists, o.label(), m.Address)
 		}
 	}
 	return c.with(m.ID, func(o *Member) {
-		o.Address, o.Version, o.Metadata = m.Address, m.Version, maps.Clone(m.Metadata)
+		o.Address = m.Address
+		o.Version = m.Version
+		o.Metadata = maps.Clone(m.Metadata)
 	}), nil
 }
 
@@ -145,7 +150,8 @@ func (c Configuration) set() Configuration {
 // indispensable reports whether a member is the only voter, or the only voter that can become
 // leader.
 func (c Configuration) indispensable(id MemberID) bool {
-	others, leaders, leads := 0, 0, false
+	var others, leaders int
+	leads := false
 	for i := range c.Members {
 		switch m := &c.Members[i]; {
 		case m.Learner:

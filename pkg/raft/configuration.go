@@ -161,7 +161,8 @@ func (d *decoder) configuration() (c Configuration) {
 	copy(c.ClusterID[:], d.bytes(len(c.ClusterID)))
 	known := byte(flagLearner | flagStandby)
 	if layout >= configurationLayout {
-		c.Version, c.SetVoters = d.uint32(), d.uint32()
+		c.Version = d.uint32()
+		c.SetVoters = d.uint32()
 		known |= flagPromote
 	}
 	for range d.count(maxMembers) {
@@ -171,7 +172,9 @@ func (d *decoder) configuration() (c Configuration) {
 		if flags&^known != 0 {
 			d.fail("unknown flags %#x", flags)
 		}
-		m.Learner, m.Standby, m.Promote = flags&flagLearner != 0, flags&flagStandby != 0, flags&flagPromote != 0
+		m.Learner = flags&flagLearner != 0
+		m.Standby = flags&flagStandby != 0
+		m.Promote = flags&flagPromote != 0
 		if layout >= configurationLayout {
 			m.Version = d.uint32()
 		}
@@ -179,7 +182,8 @@ func (d *decoder) configuration() (c Configuration) {
 		if layout >= configurationLayout {
 			copy(m.Former[:], d.bytes(len(m.Former)))
 		}
-		m.Name, m.Address = d.string(), d.string()
+		m.Name = d.string()
+		m.Address = d.string()
 		prev := ""
 		for i := range d.count(maxMetadata) {
 			k, v := d.string(), d.string()
@@ -192,7 +196,8 @@ func (d *decoder) configuration() (c Configuration) {
 			if m.Metadata == nil {
 				m.Metadata = make(map[string]string)
 			}
-			m.Metadata[k], prev = v, k
+			m.Metadata[k] = v
+			prev = k
 		}
 		if d.err != nil {
 			break

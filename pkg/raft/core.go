@@ -101,7 +101,8 @@ func New(cfg Config, r Restored, now time.Duration) (*Core, error) {
 		return nil, fmt.Errorf("raft: failed to restore the log: %w", err)
 	}
 	if c.log.lastTerm > r.HardState.Term {
-		return nil, fmt.Errorf("raft: failed to restore the log: last term %d exceeds current term %d", c.log.lastTerm, r.HardState.Term)
+		return nil, fmt.Errorf("raft: failed to restore the log: last term %d exceeds current term %d",
+			c.log.lastTerm, r.HardState.Term)
 	}
 	if c.configs, err = restoreConfigs(&cfg, &r); err != nil {
 		return nil, fmt.Errorf("raft: failed to restore the configuration: %w", err)
@@ -120,7 +121,7 @@ func New(cfg Config, r Restored, now time.Duration) (*Core, error) {
 	// After a restart, a voter must still honor its earlier promise not to vote (rule 18).
 	c.election.boundUntil = now + r.HardState.Promise
 	c.election.ledTerm = c.hard.Term
-	c.noteListed()
+	c.recordListed()
 	c.syncPeers()
 	c.restoreBootstrap(r.HardState.Vote)
 	c.role = c.passiveRole()
@@ -228,15 +229,16 @@ func (c *Core) passiveRole() Role {
 // leader is unknown.
 func (c *Core) becomeFollower(term uint64, leader MemberID) {
 	if term > c.hard.Term {
-		c.hard.Term, c.hard.Vote = term, 0
+		c.hard.Term = term
+		c.hard.Vote = 0
 		c.hardChanged = true
 	}
-	was := c.role
+	previous := c.role
 	c.role = c.passiveRole()
-	if was == Leader {
+	if previous == Leader {
 		c.endLeadership()
 	}
-	if was == Leader || was == PreCandidate || was == Candidate {
+	if previous == Leader || previous == PreCandidate || previous == Candidate {
 		c.clearVotes()
 		c.resetElectionTimer()
 	}

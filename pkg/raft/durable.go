@@ -6,7 +6,7 @@ import "time"
 type write struct {
 	seq            uint64
 	last, lastTerm uint64 // end of the log after this batch
-	covers         uint64 // last index that the batch makes durable; lowered by truncation
+	durableIndex   uint64 // last index that the batch makes durable; lowered by truncation
 	hard           HardState
 	changes        bool // false if the batch writes nothing and only preserves message order
 	at             time.Duration
@@ -25,7 +25,7 @@ type writes struct {
 // replacement is written.
 func (w *writes) truncate(after uint64) {
 	for i := range w.queue {
-		w.queue[i].covers = min(w.queue[i].covers, after)
+		w.queue[i].durableIndex = min(w.queue[i].durableIndex, after)
 	}
 }
 
@@ -49,7 +49,7 @@ func (c *Core) nextBatch() *AppendBatch {
 		Snapshot: c.installing, Last: c.log.last, LastTerm: c.log.lastTerm, MustWrite: changes, ThenSend: c.onceDurable}
 	c.installing = nil
 	c.writes.queue = append(c.writes.queue, write{seq: batch.Seq, last: c.log.last, lastTerm: c.log.lastTerm,
-		covers: c.log.last, hard: c.hard, changes: changes, at: c.now})
+		durableIndex: c.log.last, hard: c.hard, changes: changes, at: c.now})
 	c.writes.submitted = c.log.last
 	c.log.submitted = c.log.last
 	c.hardChanged = false
@@ -85,7 +85,7 @@ func (c *Core) AppendDone(seq, term, last uint64, now time.Duration) {
 		c.election.at = c.now + c.election.timeout // the vote requests are sent only now (rule 25)
 	}
 	c.stored = done.hard
-	c.log.durable = max(c.log.durable, done.covers)
+	c.log.durable = max(c.log.durable, done.durableIndex)
 	switch c.role {
 	case Candidate:
 		c.countVotes()

@@ -35,7 +35,8 @@ func (c *Config) earlySlot() time.Duration { return c.ElectionTimeoutMin / 12 }
 // of a crashed leader can arrive after its heartbeat connection has closed.
 func (c *Core) earlyCampaignAt() (time.Duration, bool) {
 	e := &c.election
-	if e.lost.id == 0 || e.lost.id != c.leader || e.lost.term != c.hard.Term || c.role != Follower || !c.eligible() {
+	leaderLost := e.lost.id != 0 && e.lost.id == c.leader && e.lost.term == c.hard.Term
+	if !leaderLost || c.role != Follower || !c.eligible() {
 		return 0, false
 	}
 	// Counting from a late report keeps the members' slots apart.
@@ -57,7 +58,8 @@ func (c *Core) tickEarlyCampaign() {
 	}
 	c.Stats.Elections++
 	c.setLeader(0)
-	c.role, c.election.early = PreCandidate, true
+	c.role = PreCandidate
+	c.election.early = true
 	c.clearVotes()
 	c.requestVotes(false)
 	c.countVotes()
@@ -80,7 +82,8 @@ func (c *Core) yieldEarlyCampaign(m *Message) {
 		return
 	}
 	if m.From < c.id || m.LogTerm != c.log.lastTerm || m.Index != c.log.last {
-		c.role, c.election.early = c.passiveRole(), false
+		c.role = c.passiveRole()
+		c.election.early = false
 		c.clearVotes()
 	}
 }

@@ -87,23 +87,24 @@ func (c *Core) quorumTimeout() time.Duration {
 
 // contact records a message from the current term's leader and resets the election timer.
 func (c *Core) contact() {
-	c.election.contact, c.election.hasContact = c.now, true
+	c.election.contact = c.now
+	c.election.hasContact = true
 	c.election.ledTerm = c.hard.Term
 	c.election.abstainUntil = 0
 	c.resetElectionTimer()
 }
 
-// bound reports whether this member is still bound by its promise to a leader not to take part in
-// an election (dissertation, sections 4.2.3 and 6.4.1; rule 18).
-func (c *Core) bound() bool {
+// boundByPromise reports whether this member is still bound by its promise to a leader not to take
+// part in an election (dissertation, sections 4.2.3 and 6.4.1; rule 18).
+func (c *Core) boundByPromise() bool {
 	return c.now < c.election.boundUntil ||
 		(c.election.hasContact && c.now < c.election.contact+c.cfg.ElectionTimeoutMin)
 }
 
-// mayTransfer reports whether the Transfer flag of m may override the promise to the leader, which
-// gave up its lease when it started the transfer. The flag is honored only on a vote request for
-// the term that immediately follows the leader's term (rule 6).
-func (c *Core) mayTransfer(m *Message) bool {
+// transferOverridesPromise reports whether the Transfer flag of m may override the promise to the
+// leader, which gave up its lease when it started the transfer. The flag is honored only on a vote
+// request for the term that immediately follows the leader's term (rule 6).
+func (c *Core) transferOverridesPromise(m *Message) bool {
 	return m.Type == MsgVote && m.Term == c.hard.Term+1 && (c.role != Leader || c.lead.noLease)
 }
 
@@ -116,7 +117,7 @@ func (c *Core) sticky(m *Message) bool {
 	if c.role == Leader {
 		return c.hasQuorumContact(c.cfg.ElectionTimeoutMin)
 	}
-	return c.bound()
+	return c.boundByPromise()
 }
 
 // eligible reports whether this member may campaign. A member may not campaign until a received
@@ -136,12 +137,12 @@ func (c *Core) electable() bool {
 	if c.cfg.Standby {
 		return false
 	}
-	stands := func(conf *Configuration) bool {
+	canCampaign := func(conf *Configuration) bool {
 		m, listed := conf.Member(c.id)
 		return listed && !m.Learner && !m.Standby && (m.Incarnation.IsZero() || m.Incarnation == c.cfg.Incarnation)
 	}
 	before := c.configs.before(c.log.commit)
-	return stands(&c.current().conf) || (before != nil && stands(&before.conf))
+	return canCampaign(&c.current().conf) || (before != nil && canCampaign(&before.conf))
 }
 
 // SetStandby disables campaigning at run time if standby is true. Otherwise the configuration
@@ -229,10 +230,13 @@ func (c *Core) requestVotes(transfer bool) {
 		m := Message{From: c.id, To: p.id, Index: c.log.last, LogTerm: c.log.lastTerm}
 		switch {
 		case c.role == PreCandidate:
-			m.Type, m.Term = MsgPreVote, c.hard.Term+1
+			m.Type = MsgPreVote
+			m.Term = c.hard.Term + 1
 			c.send = append(c.send, m)
 		case p.vote == votePending:
-			m.Type, m.Term, m.Transfer = MsgVote, c.hard.Term, transfer
+			m.Type = MsgVote
+			m.Term = c.hard.Term
+			m.Transfer = transfer
 			c.onceDurable = append(c.onceDurable, m)
 		}
 	}
@@ -240,12 +244,12 @@ func (c *Core) requestVotes(transfer bool) {
 
 // countVotes tallies the votes and ends the campaign as soon as it is won or lost.
 func (c *Core) countVotes() {
-	var yes, no, voters int
+	var granted, rejected, voters int
 	if c.current().conf.isVoter(c.id) {
 		voters++
 		// A candidate's self-vote counts only once it is durable (rule 1).
 		if c.role == PreCandidate || (c.stored.Term == c.hard.Term && c.stored.Vote == c.id) {
-			yes++
+			granted++
 		}
 	}
 	for _, p := range c.peers {
@@ -255,12 +259,12 @@ func (c *Core) countVotes() {
 		voters++
 		switch p.vote {
 		case voteGranted:
-			yes++
+			granted++
 		case voteRejected:
-			no++
+			rejected++
 		}
 	}
-	outcome := quorum.Decide(voters, yes, no)
+	outcome := quorum.Decide(voters, granted, rejected)
 	switch {
 	case outcome == quorum.Won && c.role == PreCandidate:
 		c.campaign(false)

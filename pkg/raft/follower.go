@@ -24,7 +24,7 @@ func onAppend(c *Core, p *peer, m *Message) {
 		return
 	}
 	last := m.Index + uint64(len(m.Entries))
-	news := m.Entries
+	newEntries := m.Entries
 	if base := c.log.base; m.Index < base {
 		// Entries covered by a snapshot are committed, so they match every leader's log and need no
 		// comparison.
@@ -32,15 +32,15 @@ func onAppend(c *Core, p *peer, m *Message) {
 			c.acknowledge(m, base)
 			return
 		}
-		news = news[base-m.Index:]
+		newEntries = newEntries[base-m.Index:]
 	} else if !c.log.matches(m.Index, m.LogTerm) {
 		c.reject(m, m.LogTerm)
 		return
 	}
-	for len(news) > 0 && c.log.matches(news[0].Index, news[0].Term) {
-		news = news[1:] // a duplicate must not truncate later entries (rule 3)
+	for len(newEntries) > 0 && c.log.matches(newEntries[0].Index, newEntries[0].Term) {
+		newEntries = newEntries[1:] // a duplicate must not truncate later entries (rule 3)
 	}
-	if len(news) > 0 && !c.accept(news) {
+	if len(newEntries) > 0 && !c.accept(newEntries) {
 		return
 	}
 	// Commit only up to the end of the message, because later local entries may be from another
@@ -88,12 +88,21 @@ func (c *Core) acknowledge(m *Message, index uint64) {
 	if n := len(c.onceDurable); n > 0 {
 		before := &c.onceDurable[n-1]
 		if before.Type == MsgAppendResp && before.To == m.From && before.Term == c.hard.Term && before.Session == m.Session {
-			before.Index, before.Commit = max(before.Index, index), c.log.commit
+			before.Index = max(before.Index, index)
+			before.Commit = c.log.commit
 			return
 		}
 	}
-	c.onceDurable = append(c.onceDurable, Message{Type: MsgAppendResp, From: c.id, To: m.From, Term: c.hard.Term, Session: m.Session,
-		Index: index, Commit: c.log.commit, Promise: promise})
+	c.onceDurable = append(c.onceDurable, Message{
+		Type:    MsgAppendResp,
+		From:    c.id,
+		To:      m.From,
+		Term:    c.hard.Term,
+		Session: m.Session,
+		Index:   index,
+		Commit:  c.log.commit,
+		Promise: promise,
+	})
 }
 
 // promise returns the sticky window to include in an acknowledgement. The longest window ever

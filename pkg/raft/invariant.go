@@ -30,8 +30,10 @@ func (c *Core) valid() {
 		panicInvariant("last term %d exceeds current term %d", l.lastTerm, c.hard.Term)
 	case c.current().index > l.last:
 		panicInvariant("configuration index %d exceeds last index %d", c.current().index, l.last)
-	case c.stored.Term > c.hard.Term || (c.stored.Term == c.hard.Term && c.stored.Vote != 0 && c.stored.Vote != c.hard.Vote):
-		panicInvariant("stored term %d and vote %v conflict with current term %d and vote %v", c.stored.Term, c.stored.Vote, c.hard.Term, c.hard.Vote)
+	case c.stored.Term > c.hard.Term ||
+		(c.stored.Term == c.hard.Term && c.stored.Vote != 0 && c.stored.Vote != c.hard.Vote):
+		panicInvariant("stored term %d and vote %v conflict with current term %d and vote %v",
+			c.stored.Term, c.stored.Vote, c.hard.Term, c.hard.Vote)
 	case (c.role == Leader) != (c.leader == c.id):
 		panicInvariant("%v in term %d has leader %v", c.role, c.hard.Term, c.leader)
 	case c.role == Leader && (c.hard.Vote != c.id || l.lastTerm != c.hard.Term):
@@ -39,7 +41,8 @@ func (c *Core) valid() {
 	case c.role == Candidate && c.hard.Vote != c.id:
 		panicInvariant("candidate in term %d voted for %v", c.hard.Term, c.hard.Vote)
 	case c.applies.waitingBytes < 0 || (l.applying == l.commit && c.applies.waitingBytes != 0):
-		panicInvariant("%d bytes waiting to be applied between indexes %d and %d", c.applies.waitingBytes, l.applying, l.commit)
+		panicInvariant("%d bytes waiting to be applied between indexes %d and %d",
+			c.applies.waitingBytes, l.applying, l.commit)
 	case c.role != Leader && len(c.reads.batches)+len(c.reads.waiting) > 0:
 		panicInvariant("%v has pending leader reads", c.role)
 	}

@@ -23,9 +23,9 @@ type leadership struct {
 	rounds         rounds
 	transfer       transfer
 	noLease        bool // a leader transfer in this term can still succeed
-	toldToCampaign bool // a MsgTimeoutNow was sent in this term
+	timeoutNowSent bool // in this term
 	scratch        []uint64
-	instants       []time.Duration
+	scratchTimes   []time.Duration
 }
 
 // becomeLeader makes this member the leader and appends a no-op entry, because earlier entries can
@@ -34,13 +34,15 @@ type leadership struct {
 func (c *Core) becomeLeader() {
 	c.role = Leader
 	c.setLeader(c.id)
-	scratch, instants := c.lead.scratch, c.lead.instants
-	c.lead = leadership{progressAt: c.now, tickedAt: c.now, scratch: scratch, instants: instants}
+	scratch, instants := c.lead.scratch, c.lead.scratchTimes
+	c.lead = leadership{progressAt: c.now, tickedAt: c.now, scratch: scratch, scratchTimes: instants}
 	c.election.ledTerm = c.hard.Term
-	c.clock.elect(c.now)
+	c.clock.anchorTerm(c.now)
 	for _, p := range c.peers {
 		p.pr.Reset(c.log.last, c.newSession(), c.now)
-		p.sendEmptyAppend, p.request, p.notifyCommit = false, readRequest{}, false
+		p.sendEmptyAppend = false
+		p.request = readRequest{}
+		p.notifyCommit = false
 		if p.recorded.IsZero() && !p.seenIncarnation.IsZero() {
 			c.lead.unrecorded = true
 		}
@@ -64,15 +66,15 @@ func (c *Core) becomeLeader() {
 // endLeadership fails the pending reads and discards the leader-only state.
 func (c *Core) endLeadership() {
 	c.failReads()
-	c.lead = leadership{scratch: c.lead.scratch, instants: c.lead.instants}
-	staying := c.peers[:0:0]
+	c.lead = leadership{scratch: c.lead.scratch, scratchTimes: c.lead.scratchTimes}
+	remaining := c.peers[:0:0]
 	for _, p := range c.peers {
 		if !p.leaving {
-			staying = append(staying, p)
+			remaining = append(remaining, p)
 		}
 	}
-	if len(staying) < len(c.peers) {
-		c.peers = staying
+	if len(remaining) < len(c.peers) {
+		c.peers = remaining
 		c.contacts++
 	}
 }
@@ -140,7 +142,7 @@ func (c *Core) nextLeaderTick() time.Duration {
 // lastQuorumContact returns the latest time at which the leader was in contact with a quorum,
 // counting itself.
 func (c *Core) lastQuorumContact() time.Duration {
-	at := c.lead.instants[:0]
+	at := c.lead.scratchTimes[:0]
 	if c.current().conf.isVoter(c.id) {
 		at = append(at, c.now)
 	}
@@ -149,7 +151,7 @@ func (c *Core) lastQuorumContact() time.Duration {
 			at = append(at, p.pr.Contact)
 		}
 	}
-	c.lead.instants = at
+	c.lead.scratchTimes = at
 	return quorum.Reached(at)
 }
 

@@ -89,7 +89,7 @@ func (c *Core) sendTimeoutNow() {
 		return
 	}
 	if p.pr.Match == c.log.last {
-		c.lead.toldToCampaign = true
+		c.lead.timeoutNowSent = true
 		c.send = append(c.send, Message{Type: MsgTimeoutNow, From: c.id, To: p.id, Term: c.hard.Term})
 	}
 }
@@ -101,7 +101,7 @@ func (c *Core) tickTransfer() {
 		}
 		c.lead.transfer = transfer{}
 	}
-	if c.lead.transfer.to == 0 && !c.lead.toldToCampaign {
+	if c.lead.transfer.to == 0 && !c.lead.timeoutNowSent {
 		c.lead.noLease = false
 	}
 }

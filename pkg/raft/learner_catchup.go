@@ -44,7 +44,9 @@ func (c *Core) advanceCatchup(p *peer) {
 	case w.round >= c.cfg.WarmupRounds:
 		w.result = catchupFailed
 	default:
-		w.round, w.target, w.since = w.round+1, c.log.last, c.now
+		w.round++
+		w.target = c.log.last
+		w.since = c.now
 		c.advanceCatchup(p) // check now, because an up-to-date learner may not respond again
 		return
 	}

@@ -23,7 +23,7 @@ func (c *Core) Lease(now time.Duration) (until time.Duration, ok bool) {
 	if !c.ready() || c.lead.noLease {
 		return 0, false
 	}
-	ends := c.lead.instants[:0]
+	ends := c.lead.scratchTimes[:0]
 	if c.current().conf.isVoter(c.id) {
 		// A leader votes for another member only after stepping down.
 		ends = append(ends, now+time.Duration(float64(c.cfg.ElectionTimeoutMin)/c.cfg.DriftBound))
@@ -33,7 +33,7 @@ func (c *Core) Lease(now time.Duration) (until time.Duration, ok bool) {
 			ends = append(ends, p.pr.PromisedUntil)
 		}
 	}
-	c.lead.instants = ends
+	c.lead.scratchTimes = ends
 	until = quorum.Reached(ends)
 	return until, until > now
 }

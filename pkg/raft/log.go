@@ -50,7 +50,8 @@ func restoreLog(r *Restored) (raftLog, error) {
 	}
 	if r.Last == l.base {
 		if len(r.Tail) > 0 || len(r.Runs) > 0 || r.LastTerm != l.baseTerm {
-			return l, fmt.Errorf("empty log has a tail, a term run, or a last term %d that differs from its base term", r.LastTerm)
+			return l, fmt.Errorf("empty log has a tail, a term run, or a last term %d that differs from its base term",
+				r.LastTerm)
 		}
 	} else if err := l.restoreEntries(r); err != nil {
 		return l, err
@@ -66,7 +67,8 @@ func restoreLog(r *Restored) (raftLog, error) {
 		return l, fmt.Errorf("applied index %d exceeds last index %d", applied, r.Last)
 	}
 	l.commit = max(min(r.HardState.Commit, r.Last), applied)
-	l.applied, l.applying = applied, applied
+	l.applied = applied
+	l.applying = applied
 	return l, nil
 }
 
@@ -96,7 +98,7 @@ func (l *raftLog) restoreEntries(r *Restored) error {
 	l.tailFirst = l.tail[0].Index
 	if len(l.runs) == 0 && l.tailFirst == l.base+1 {
 		for i := range l.tail {
-			l.noteTerm(l.tail[i].Index, l.tail[i].Term)
+			l.recordTerm(l.tail[i].Index, l.tail[i].Term)
 		}
 	}
 	if len(l.runs) == 0 || l.runs[0].First != l.base+1 || l.runs[0].Term < l.baseTerm ||
@@ -170,7 +172,7 @@ func (l *raftLog) mayMatch(upTo, term uint64) (index, termAt uint64) {
 	return index, l.term(index)
 }
 
-func (l *raftLog) noteTerm(index, term uint64) {
+func (l *raftLog) recordTerm(index, term uint64) {
 	if n := len(l.runs); n == 0 || l.runs[n-1].Term != term {
 		l.runs = append(l.runs, TermRun{First: index, Term: term})
 	}
@@ -183,8 +185,9 @@ func (l *raftLog) append(es ...Entry) {
 		if e.Index != l.last+1 || e.Term < l.lastTerm {
 			panicInvariant("cannot append index %d, term %d after index %d, term %d", e.Index, e.Term, l.last, l.lastTerm)
 		}
-		l.noteTerm(e.Index, e.Term)
-		l.last, l.lastTerm = e.Index, e.Term
+		l.recordTerm(e.Index, e.Term)
+		l.last = e.Index
+		l.lastTerm = e.Term
 		l.tailBytes += e.Size()
 	}
 	if need := len(l.tail) + len(es); need > cap(l.tail) {
@@ -222,7 +225,8 @@ func (l *raftLog) truncate(after uint64) {
 	for n := len(l.runs); n > 0 && l.runs[n-1].First > after; n-- {
 		l.runs = l.runs[:n-1]
 	}
-	l.last, l.lastTerm = after, lastTerm
+	l.last = after
+	l.lastTerm = lastTerm
 	l.submitted = min(l.submitted, after)
 	l.durable = min(l.durable, after)
 }
@@ -312,7 +316,8 @@ func (l *raftLog) evict(n, bytes int) {
 	l.tailBytes -= bytes
 	// Other goroutines may still read the evicted entries, so only a new array can free them. After
 	// a large eviction, an idle log would wait too long for append to allocate that array.
-	if l.evictedBytes += bytes; l.evictedBytes > max(l.tailBytes, minShortTailBytes) {
+	l.evictedBytes += bytes
+	if l.evictedBytes > max(l.tailBytes, minShortTailBytes) {
 		l.reallocate(len(l.tail))
 	}
 }

@@ -130,11 +130,11 @@ func checkChange(from, to Configuration) error {
 	return nil
 }
 
-// noteListed records whether a committed configuration lists this data directory. Uncommitted
+// recordListed records whether a committed configuration lists this data directory. Uncommitted
 // configurations do not count: they can be truncated, and a member that is still joining must not
 // consider itself removed. The static members count only until the log has a configuration, and
 // never for a member that may join instead of bootstrapping.
-func (c *Core) noteListed() {
+func (c *Core) recordListed() {
 	staticCounts := len(c.configs.stack) == 1 && !c.cfg.HoldBootstrap
 	for i := range c.configs.stack {
 		at := &c.configs.stack[i]

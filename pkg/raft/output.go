@@ -12,13 +12,20 @@ func (c *Core) Output() Output {
 	} else {
 		c.forwardReads()
 	}
+	c.keepVoteStored()
 	var out Output
 	out.Append = c.nextBatch()
-	out.Restore, c.restoring = c.restoring, nil
+	out.Restore = c.restoring
+	c.restoring = nil
 	out.Apply = c.nextApply()
-	out.Send, out.Reads, out.Fetch = c.send, c.readStates, c.fetches
-	c.send, c.readStates, c.fetches = nil, nil, nil
-	out.Broadcast, c.lead.rounds.broadcast = c.lead.rounds.broadcast, 0
+	out.Send = c.send
+	out.Reads = c.readStates
+	out.Fetch = c.fetches
+	c.send = nil
+	c.readStates = nil
+	c.fetches = nil
+	out.Broadcast = c.lead.rounds.broadcast
+	c.lead.rounds.broadcast = 0
 	out.State = c.softState()
 	out.Changed = out.State != c.reported
 	c.reported = out.State

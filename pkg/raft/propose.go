@@ -37,7 +37,8 @@ func (c *Core) Propose(ps []Proposal, now time.Duration) (first, term uint64, er
 	case len(ps) == 0:
 		return c.log.last + 1, c.hard.Term, nil
 	case bytes > c.cfg.MaxUncommittedBytes:
-		return 0, 0, fmt.Errorf("%w: batch of %d bytes exceeds the limit of %d", ErrTooLarge, bytes, c.cfg.MaxUncommittedBytes)
+		return 0, 0, fmt.Errorf("%w: batch of %d bytes exceeds the limit of %d",
+			ErrTooLarge, bytes, c.cfg.MaxUncommittedBytes)
 	case c.lead.uncommittedBytes+bytes > c.cfg.MaxUncommittedBytes, c.applies.full(c.cfg.MaxApplyBytes):
 		return 0, 0, ErrBusy
 	}

@@ -94,7 +94,8 @@ func (c *Core) finishReads() {
 		c.respondToReads(&c.reads.batches[n])
 		n++
 	}
-	if c.reads.batches = c.reads.batches[n:]; len(c.reads.batches) == 0 {
+	c.reads.batches = c.reads.batches[n:]
+	if len(c.reads.batches) == 0 {
 		c.reads.batches = nil
 	}
 }
@@ -105,7 +106,14 @@ func (c *Core) respondToReads(j *readBatch) {
 			c.readStates = append(c.readStates, ReadState{ID: r.id, Index: j.index})
 			continue
 		}
-		c.send = append(c.send, Message{Type: MsgReadIndexResp, From: c.id, To: r.from, Term: c.hard.Term, Round: r.id, Index: j.index})
+		c.send = append(c.send, Message{
+			Type:  MsgReadIndexResp,
+			From:  c.id,
+			To:    r.from,
+			Term:  c.hard.Term,
+			Round: r.id,
+			Index: j.index,
+		})
 		if p := c.peer(r.from); p != nil {
 			if p.request == r {
 				p.request = readRequest{}
@@ -123,14 +131,22 @@ func (c *Core) failReads() {
 				c.readStates = append(c.readStates, ReadState{ID: r.id, Err: ErrLeadershipLost})
 				continue
 			}
-			c.send = append(c.send, Message{Type: MsgReadIndexResp, From: c.id, To: r.from, Term: c.hard.Term, Round: r.id, Reject: true})
+			c.send = append(c.send, Message{
+				Type:   MsgReadIndexResp,
+				From:   c.id,
+				To:     r.from,
+				Term:   c.hard.Term,
+				Round:  r.id,
+				Reject: true,
+			})
 		}
 	}
 	for i := range c.reads.batches {
 		fail(c.reads.batches[i].reqs)
 	}
 	fail(c.reads.waiting)
-	c.reads.batches, c.reads.waiting = nil, nil
+	c.reads.batches = nil
+	c.reads.waiting = nil
 }
 
 // forwardReads sends a follower's reads to the leader, one request at a time. Reads that arrive
@@ -140,7 +156,8 @@ func (c *Core) forwardReads() {
 	if len(c.reads.unsent) == 0 || len(c.reads.forwarded) > 0 || c.leader == 0 {
 		return
 	}
-	c.reads.forwarded, c.reads.unsent = c.reads.unsent, nil
+	c.reads.forwarded = c.reads.unsent
+	c.reads.unsent = nil
 	c.reads.nextRequest++
 	c.reads.request = c.reads.nextRequest
 	c.sendForwarded()
@@ -148,7 +165,13 @@ func (c *Core) forwardReads() {
 
 func (c *Core) sendForwarded() {
 	c.reads.resendAt = c.now + c.cfg.heartbeatPeriod()
-	c.send = append(c.send, Message{Type: MsgReadIndex, From: c.id, To: c.leader, Term: c.hard.Term, Round: c.reads.request})
+	c.send = append(c.send, Message{
+		Type:  MsgReadIndex,
+		From:  c.id,
+		To:    c.leader,
+		Term:  c.hard.Term,
+		Round: c.reads.request,
+	})
 }
 
 // tickForwarded retries a pending read index request, in case the request or its response was lost.

@@ -6,6 +6,9 @@ import (
 	"github.com/coordd/coordd/pkg/raft/tracker"
 )
 
+// maxAppendEntries equals wire.MaxEntries, which a large MaxMessageBytes would otherwise exceed.
+const maxAppendEntries = 1 << 16
+
 // replicate sends a peer the entries that it lacks, up to the in-flight limit.
 func (c *Core) replicate(p *peer) {
 	pr := &p.pr
@@ -24,7 +27,8 @@ func (c *Core) replicate(p *peer) {
 			}
 			return
 		}
-		es, bytes := c.log.slice(pr.Next, c.log.last+1, min(c.cfg.MaxMessageBytes, pr.Room(c.cfg.MaxInflightBytes)))
+		end := min(c.log.last+1, pr.Next+maxAppendEntries)
+		es, bytes := c.log.slice(pr.Next, end, min(c.cfg.MaxMessageBytes, pr.Room(c.cfg.MaxInflightBytes)))
 		if pr.Inflight.Len() > 0 && pr.Inflight.Bytes()+bytes > c.cfg.MaxInflightBytes {
 			break
 		}
@@ -59,8 +63,14 @@ func (c *Core) fetchFor(p *peer) {
 	if p.pr.Fetching && p.pr.FetchLo == p.pr.Next {
 		return
 	}
-	p.pr.Fetching, p.pr.FetchLo = true, p.pr.Next
-	c.fetches = append(c.fetches, FetchRequest{To: p.id, Lo: p.pr.Next, Hi: c.log.tailFirst, MaxBytes: c.cfg.MaxMessageBytes})
+	p.pr.Fetching = true
+	p.pr.FetchLo = p.pr.Next
+	c.fetches = append(c.fetches, FetchRequest{
+		To:       p.id,
+		Lo:       p.pr.Next,
+		Hi:       min(c.log.tailFirst, p.pr.Next+maxAppendEntries),
+		MaxBytes: c.cfg.MaxMessageBytes,
+	})
 }
 
 // Fetched delivers the result of a FetchRequest: the entries starting at lo, or none if they could
@@ -84,7 +94,7 @@ func (c *Core) Fetched(to MemberID, lo uint64, es []Entry, now time.Duration) {
 		p.pr.Waiting = true
 		return
 	}
-	if p.pr.State != tracker.Replicate || p.pr.Next != lo || !c.sameAsLog(lo, es) {
+	if p.pr.State != tracker.Replicate || p.pr.Next != lo || !c.matchesLog(lo, es) {
 		c.Stats.StaleFetches++
 		return
 	}
@@ -95,9 +105,9 @@ func (c *Core) Fetched(to MemberID, lo uint64, es []Entry, now time.Duration) {
 	c.sendAppend(p, es, bytes)
 }
 
-// sameAsLog checks fetched entries against the terms in the log, which may have changed since the
+// matchesLog checks fetched entries against the terms in the log, which may have changed since the
 // fetch.
-func (c *Core) sameAsLog(lo uint64, es []Entry) bool {
+func (c *Core) matchesLog(lo uint64, es []Entry) bool {
 	for i := range es {
 		if es[i].Index != lo+uint64(i) || !c.log.matches(es[i].Index, es[i].Term) {
 			return false

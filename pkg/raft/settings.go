@@ -2,6 +2,7 @@ package raft
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 )
@@ -122,15 +123,18 @@ func (c Config) withDefaults() (Config, error) {
 		c.WarmupRounds = DefaultWarmupRounds
 	}
 	for _, bound := range []struct {
+		field string
 		value *int
 		def   int
 	}{
-		{&c.MaxInflightBytes, DefaultMaxInflightBytes}, {&c.MaxMessageBytes, DefaultMaxMessageBytes},
-		{&c.MaxUncommittedBytes, DefaultMaxUncommittedBytes}, {&c.MaxApplyBytes, DefaultMaxApplyBytes},
-		{&c.MaxTailBytes, DefaultMaxTailBytes},
+		{"MaxInflightBytes", &c.MaxInflightBytes, DefaultMaxInflightBytes},
+		{"MaxMessageBytes", &c.MaxMessageBytes, DefaultMaxMessageBytes},
+		{"MaxUncommittedBytes", &c.MaxUncommittedBytes, DefaultMaxUncommittedBytes},
+		{"MaxApplyBytes", &c.MaxApplyBytes, DefaultMaxApplyBytes},
+		{"MaxTailBytes", &c.MaxTailBytes, DefaultMaxTailBytes},
 	} {
 		if *bound.value < 0 {
-			return c, fmt.Errorf("raft: invalid settings: byte limit %d must not be negative", *bound.value)
+			return c, fmt.Errorf("raft: invalid settings: %s %d must not be negative", bound.field, *bound.value)
 		}
 		if *bound.value == 0 {
 			*bound.value = bound.def
@@ -140,21 +144,22 @@ func (c Config) withDefaults() (Config, error) {
 	case c.ID == 0:
 		return c, fmt.Errorf("raft: invalid settings: member ID is required")
 	case c.Rand == nil:
-		return c, fmt.Errorf("raft: invalid settings: random source is required")
+		return c, fmt.Errorf("raft: invalid settings: Rand is required")
 	case c.ElectionTimeoutMin < 0 || c.ElectionTimeoutMax <= c.ElectionTimeoutMin:
-		return c, fmt.Errorf("raft: invalid settings: election timeout range %v to %v: minimum must be positive and less than maximum", c.ElectionTimeoutMin, c.ElectionTimeoutMax)
-	case c.HeartbeatThreshold < 0 || c.HeartbeatThreshold >= 1:
-		return c, fmt.Errorf("raft: invalid settings: heartbeat threshold %v must be between 0 and 1", c.HeartbeatThreshold)
+		return c, fmt.Errorf("raft: invalid settings: election timeout range %v to %v: "+
+			"ElectionTimeoutMin must be positive and less than ElectionTimeoutMax", c.ElectionTimeoutMin, c.ElectionTimeoutMax)
+	case math.IsNaN(c.HeartbeatThreshold) || c.HeartbeatThreshold < 0 || c.HeartbeatThreshold >= 1:
+		return c, fmt.Errorf("raft: invalid settings: HeartbeatThreshold %v must be between 0 and 1", c.HeartbeatThreshold)
 	case c.WarmupRounds < 0:
-		return c, fmt.Errorf("raft: invalid settings: number of warm-up rounds %d must not be negative", c.WarmupRounds)
-	case c.DriftBound < 1:
-		return c, fmt.Errorf("raft: invalid settings: drift bound %v must be at least 1", c.DriftBound)
+		return c, fmt.Errorf("raft: invalid settings: WarmupRounds %d must not be negative", c.WarmupRounds)
+	case math.IsNaN(c.DriftBound) || c.DriftBound < 1:
+		return c, fmt.Errorf("raft: invalid settings: DriftBound %v must be at least 1", c.DriftBound)
 	}
 	if len(c.Members) > 0 {
 		c.Members = slices.Clone(c.Members)
 		slices.SortFunc(c.Members, byID)
 		if err := (Configuration{Members: c.Members}).valid(); err != nil {
-			return c, fmt.Errorf("raft: invalid settings: %w", err)
+			return c, fmt.Errorf("raft: invalid settings: Members: %w", err)
 		}
 	}
 	return c, nil

@@ -60,7 +60,14 @@ func (c *Core) sendSnapshot(p *peer) {
 	p.sendEmptyAppend = false
 	meta := *c.snapshot
 	p.pr.ToSnapshot(meta.Index)
-	c.send = append(c.send, Message{Type: MsgSnapshot, From: c.id, To: p.id, Term: c.hard.Term, Session: p.pr.Session, Snapshot: &meta})
+	c.send = append(c.send, Message{
+		Type:     MsgSnapshot,
+		From:     c.id,
+		To:       p.id,
+		Term:     c.hard.Term,
+		Session:  p.pr.Session,
+		Snapshot: &meta,
+	})
 }
 
 // onSnapshot handles a snapshot from the leader, which is already durable locally. A snapshot at or
@@ -86,14 +93,18 @@ func onSnapshot(c *Core, p *peer, m *Message) {
 // install replaces the log and the state machine's state with a snapshot.
 func (c *Core) install(s *SnapshotMeta) {
 	meta := *s
-	c.snapshot, c.installing, c.restoring = &meta, &meta, &meta
+	c.snapshot = &meta
+	c.installing = &meta
+	c.restoring = &meta
 	c.log.restart(&meta)
 	c.writes.truncate(0) // in-flight writes belong to the discarded log
 	c.writes.submitted = meta.Index
-	c.applies.fetched, c.applies.fetching, c.applies.waitingBytes = nil, false, 0
+	c.applies.fetched = nil
+	c.applies.fetching = false
+	c.applies.waitingBytes = 0
 	c.clock.appended(meta.Time, c.now)
 	c.configs.replace(meta.ConfigIndex, meta.Config.Clone())
-	c.noteListed()
+	c.recordListed()
 	c.configChanged()
 }
 

@@ -15,10 +15,10 @@ const (
 	rankBehind
 )
 
-// noteRival ranks this candidate against the sender of a vote request, by log and then by ID. Only
-// the first candidate retries early, so the retry does not split the vote again. Later terms keep
-// the backoff of rule 25.
-func (c *Core) noteRival(m *Message) {
+// rankAgainstCandidate ranks this candidate against the sender of a vote request, by log and then
+// by ID. Only the first candidate retries early, so the retry does not split the vote again. Later
+// terms keep the backoff of rule 25.
+func (c *Core) rankAgainstCandidate(m *Message) {
 	if c.hard.Vote != c.id || c.hard.Term != c.election.ledTerm+1 {
 		return
 	}

@@ -93,10 +93,12 @@ func (c *Core) Status() Status {
 		s.Snapshot = c.snapshot.Index
 	}
 	active := c.configs.active(c.log.commit)
-	s.Active, s.ActiveIndex = active.conf.Clone(), active.index
+	s.Active = active.conf.Clone()
+	s.ActiveIndex = active.index
 	if at := c.current(); at.index != active.index {
 		conf := at.conf.Clone()
-		s.Proposed, s.ProposedIndex = &conf, at.index
+		s.Proposed = &conf
+		s.ProposedIndex = at.index
 	}
 	if c.role != Leader {
 		return s

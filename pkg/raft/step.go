@@ -81,7 +81,8 @@ func (c *Core) admit(m *Message) (*peer, bool) {
 	case m.Term < c.hard.Term && isRequest(m.Type):
 		// The sender was removed or is not known yet. The rejection below informs it of the newer
 		// term.
-	case m.Type == MsgAppend || m.Type == MsgHeartbeat || m.Type == MsgSnapshot || m.Type == MsgPreVote || m.Type == MsgVote:
+	case m.Type == MsgAppend || m.Type == MsgHeartbeat || m.Type == MsgSnapshot ||
+		m.Type == MsgPreVote || m.Type == MsgVote:
 		// The sender is a leader or candidate that is missing from the local configuration, or is
 		// still listed with its former data directory. The sender's configuration takes precedence
 		// (dissertation, section 4.1), because a member that was offline while the others were
@@ -96,7 +97,7 @@ func (c *Core) admit(m *Message) (*peer, bool) {
 		c.Stats.UnknownMember++
 		return nil, false
 	}
-	m.Transfer = m.Transfer && c.mayTransfer(m)
+	m.Transfer = m.Transfer && c.transferOverridesPromise(m)
 	switch {
 	case m.Type == MsgHello || m.Type == MsgHelloResp:
 		return p, true // hello messages have no term
@@ -172,7 +173,15 @@ func (c *Core) admitOlder(m *Message) bool {
 // rejectRequest sends a rejection with this member's term. The response does not depend on durable
 // state, so it is sent immediately.
 func (c *Core) rejectRequest(m *Message, t MessageType) {
-	c.send = append(c.send, Message{Type: t, From: c.id, To: m.From, Term: c.hard.Term, Reject: true, Round: m.Round, Session: m.Session})
+	c.send = append(c.send, Message{
+		Type:    t,
+		From:    c.id,
+		To:      m.From,
+		Term:    c.hard.Term,
+		Reject:  true,
+		Round:   m.Round,
+		Session: m.Session,
+	})
 }
 
 // maxPosition is the largest accepted term or index. The limit prevents overflow.
@@ -180,7 +189,8 @@ const maxPosition = 1 << 62
 
 // wellFormed performs the validity checks that apply to messages from any sender.
 func (c *Core) wellFormed(m *Message) bool {
-	if !m.Type.Valid() || m.From == 0 || m.From == c.id || m.To != c.id || m.Term > maxPosition || m.Index > maxPosition {
+	misaddressed := m.From == 0 || m.From == c.id || m.To != c.id
+	if !m.Type.Valid() || misaddressed || m.Term > maxPosition || m.Index > maxPosition {
 		return false
 	}
 	if m.Type == MsgHello || m.Type == MsgHelloResp {
@@ -229,7 +239,9 @@ func (c *Core) sameIncarnation(p *peer, in Incarnation) bool {
 		return true
 	}
 	if !p.seenIncarnation.IsZero() {
-		p.vote, p.logEmpty, p.hasLog = votePending, false, false
+		p.vote = votePending
+		p.logEmpty = false
+		p.hasLog = false
 		if c.role == Leader {
 			p.pr.Reset(c.log.last, c.newSession(), c.now)
 		}

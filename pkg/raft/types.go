@@ -260,6 +260,9 @@ type Message struct {
 	// Hint depends on the message type:
 	//   - rejected append-resp: the highest index in the sender's log that may still match
 	//   - heartbeat-resp: the number of writes in flight; always 0 before release 0.4.0
+	//
+	// In a heartbeat, the core ignores Hint and Promise. Package node uses them for a commit index
+	// and its age.
 	Hint uint64
 	// Round identifies a heartbeat round, a follower's read request or a hello. Responses echo it.
 	Round uint64

@@ -21,16 +21,16 @@ func onPreVote(c *Core, p *peer, m *Message) {
 // onVote handles a vote request for the current term (dissertation, section 3.4). A grant,
 // including a repeated one, is sent only after the vote is durable.
 func onVote(c *Core, p *peer, m *Message) {
-	c.noteRival(m)
-	repeated := c.hard.Vote == m.From
+	c.rankAgainstCandidate(m)
+	alreadyGranted := c.hard.Vote == m.From
 	// Honor the promise even after the leader's term has ended, because this member may have
 	// adopted the current term without voting.
-	free := c.hard.Vote == 0 && c.leader == 0 && (m.Transfer || !c.bound())
-	if !c.wouldVote(m) || (!repeated && !free) {
+	free := c.hard.Vote == 0 && c.leader == 0 && (m.Transfer || !c.boundByPromise())
+	if !c.wouldVote(m) || (!alreadyGranted && !free) {
 		c.rejectRequest(m, MsgVoteResp)
 		return
 	}
-	if !repeated {
+	if !alreadyGranted {
 		c.hard.Vote = m.From
 		c.hardChanged = true
 		c.resetElectionTimer()

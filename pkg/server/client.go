@@ -21,7 +21,7 @@ func (s *Server) Client(ctx context.Context, opts ...client.Option) (*client.Cli
 	}
 	url, own, err := s.node.ClientOptions()
 	if err != nil {
-		return nil, err
+		return nil, withFieldNames(err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

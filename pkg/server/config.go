@@ -16,8 +16,8 @@ import (
 	"github.com/coordd/coordd/pkg/transport"
 )
 
-// Config configures a node. Only DataDir is required. Errors refer to a setting by its flag, such
-// as --peers for Peers.
+// Config configures a node. Only DataDir is required. Start resolves relative paths once, so the
+// program may change its working directory afterwards.
 //
 // With an empty data directory, the node bootstraps the cluster in Peers, joins the cluster in
 // Join, or else bootstraps a single-node cluster. With an existing data directory, the node resumes
@@ -55,8 +55,8 @@ type Config struct {
 	Transport transport.Transport
 }
 
-// fieldOf maps the settings that Config.Settings rejects to the field that replaces them.
-var fieldOf = map[string]string{"name": "Name", "data-dir": "DataDir", "peers": "Peers", "join": "Join",
+// fieldBySetting maps the settings that Config.Settings rejects to the field that replaces them.
+var fieldBySetting = map[string]string{"name": "Name", "data-dir": "DataDir", "peers": "Peers", "join": "Join",
 	"peer-listen": "PeerListen", "log-level": "Logger", "log-format": "Logger"}
 
 // resolve validates c, with the parsers, defaults and rules of `coordd serve`.
@@ -67,15 +67,18 @@ func (c *Config) resolve() (*config.Config, error) {
 	set := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags := config.NewFlags(set)
 	cfg := flags.Config
-	cfg.Embedded, cfg.HTTPListen = true, ""
+	cfg.Embedded = true
+	cfg.HTTPListen = ""
 	values := map[string]string{"name": c.Name, "data-dir": c.DataDir, "peer-listen": c.PeerListen,
 		"peers": strings.Join(c.Peers, ","), "join": strings.Join(c.Join, ",")}
 	for _, key := range slices.Sorted(maps.Keys(c.Settings)) {
-		switch values[key] = c.Settings[key]; {
-		case fieldOf[key] != "":
-			return nil, fmt.Errorf("invalid key %q in Config.Settings: use Config.%s", key, fieldOf[key])
+		values[key] = c.Settings[key]
+		switch {
+		case fieldBySetting[key] != "":
+			return nil, fmt.Errorf("invalid key %q in Config.Settings: use Config.%s", key, fieldBySetting[key])
 		case set.Lookup(key) == nil:
-			return nil, fmt.Errorf("unknown key %q in Config.Settings: must be a flag of `coordd serve`, without the dashes", key)
+			return nil, fmt.Errorf("unknown key %q in Config.Settings: "+
+				"must be a flag of `coordd serve`, without the dashes", key)
 		case strings.TrimSpace(values[key]) == "": // an empty "nats-users" would disable authentication
 			return nil, config.Errorf(key, "%w", config.ErrGivenEmpty)
 		}
@@ -95,15 +98,20 @@ func (c *Config) resolve() (*config.Config, error) {
 	// Splitting an unset variable yields such a list. Each copy of the program would then bootstrap
 	// its own cluster, and grant the same locks.
 	case len(c.Peers)+len(c.Join) > 0 && len(cfg.Peers)+len(cfg.Join) == 0:
-		return nil, errors.New("Config.Peers and Config.Join contain only empty entries: list the members, or omit both for a single node")
+		return nil, errors.New("Config.Peers and Config.Join contain only empty entries: " +
+			"list the members, or omit both for a single node")
 	case c.Transport != nil && set.Changed("peer-transport"):
 		return nil, config.Errorf("peer-transport", "cannot be combined with Config.Transport")
+	}
+	if err := cfg.ResolvePaths(); err != nil {
+		return nil, err
 	}
 	if err := cfg.Complete(); err != nil { // clears Peers if this node is not listed
 		return nil, err
 	}
 	if c.Transport != nil && len(cfg.Peers) == 0 && (c.PeerListen == "" || strings.HasSuffix(c.PeerListen, ":0")) {
-		return nil, errors.New("Config.Transport requires its address, with a fixed port, in Config.Peers or Config.PeerListen")
+		return nil, errors.New("Config.Transport requires its address, with a fixed port, " +
+			"in Config.Peers or Config.PeerListen")
 	}
 	return cfg, nil
 }

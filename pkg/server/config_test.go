@@ -40,24 +40,24 @@ func TestStartRejectsInvalidConfig(t *testing.T) {
 		return func(c *Config) { c.Settings[key] = value }
 	}
 	for want, change := range map[string]func(*Config){
-		"Config.DataDir is required":    func(c *Config) { c.DataDir = "" },
-		`invalid member name "a b"`:     func(c *Config) { c.Name = "a b" },
-		`"n1" is not listed in --peers`: func(c *Config) { c.Peers = []string{"n2=127.0.0.1:1"} },
-		`member "n1" is listed twice`:   func(c *Config) { c.Peers = []string{"n1=127.0.0.1:1", "n1=127.0.0.1:2"} },
-		"contain only empty entries":    func(c *Config) { c.Peers = strings.Split("", ",") },
-		"is not listed in --peers, but its address": func(c *Config) {
+		"Config.DataDir is required":         func(c *Config) { c.DataDir = "" },
+		`invalid member name "a b"`:          func(c *Config) { c.Name = "a b" },
+		`"n1" is not listed in Config.Peers`: func(c *Config) { c.Peers = []string{"n2=127.0.0.1:1"} },
+		`member "n1" is listed twice`:        func(c *Config) { c.Peers = []string{"n1=127.0.0.1:1", "n1=127.0.0.1:2"} },
+		"contain only empty entries":         func(c *Config) { c.Peers = strings.Split("", ",") },
+		"is not listed in Config.Peers, but its address": func(c *Config) {
 			c.Peers, c.Join, c.PeerListen = []string{"other=127.0.0.1:1"}, []string{"127.0.0.1:2"}, "127.0.0.1:1"
 		},
-		"reachable from other hosts":                     func(c *Config) { c.PeerListen = "0.0.0.0:0" },
-		`unknown key "--standby"`:                        set("--standby", "true"),
-		`unknown key "config"`:                           set("config", "coordd.yaml"),
-		"use Config.DataDir":                             set("data-dir", "x"),
-		"use Config.Logger":                              set("log-level", "debug"),
-		"--nats-users: value is empty":                   set("nats-users", " "),
-		`--election-timeout-min: invalid value "5": mis`: set("election-timeout-min", "5"),
-		"invalid --warmup-rounds: must not be 0":         set("warmup-rounds", "0"),
-		"Config.Transport requires its address":          func(c *Config) { c.Transport = newTransport("") },
-		"cannot be combined with Config.Transport":       func(c *Config) { c.Transport, c.Settings["peer-transport"] = newTransport(""), "udp" },
+		"reachable from other hosts":                       func(c *Config) { c.PeerListen = "0.0.0.0:0" },
+		`unknown key "--standby"`:                          set("--standby", "true"),
+		`unknown key "config"`:                             set("config", "coordd.yaml"),
+		"use Config.DataDir":                               set("data-dir", "x"),
+		"use Config.Logger":                                set("log-level", "debug"),
+		`Settings["nats-users"]: value is empty`:           set("nats-users", " "),
+		`["election-timeout-min"]: invalid value "5": mis`: set("election-timeout-min", "5"),
+		`Settings["warmup-rounds"]: must not be 0`:         set("warmup-rounds", "0"),
+		"Config.Transport requires its address":            func(c *Config) { c.Transport = newTransport("") },
+		"cannot be combined with Config.Transport":         func(c *Config) { c.Transport, c.Settings["peer-transport"] = newTransport(""), "udp" },
 	} {
 		cfg := single(t)
 		dir := filepath.Join(cfg.DataDir, "new")

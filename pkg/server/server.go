@@ -51,11 +51,11 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		if cfg.Transport != nil {
 			err = errors.Join(err, cfg.Transport.Close(context.WithoutCancel(ctx)))
 		}
-		return nil, fmt.Errorf("failed to start coordd: %w", err)
+		return nil, fmt.Errorf("failed to start coordd: %w", withFieldNames(err))
 	}
 	if err := s.node.Start(ctx); err != nil {
 		s.release()
-		return nil, fmt.Errorf("failed to start coordd: %w", err)
+		return nil, fmt.Errorf("failed to start coordd: %w", withFieldNames(err))
 	}
 	graceful, abort := context.WithCancel(context.Background())
 	s.running, s.stop = context.WithCancelCause(context.Background())
@@ -81,7 +81,8 @@ func newServer(ctx context.Context, cfg *Config) (*Server, error) {
 		done: make(chan struct{}), clients: make(map[**client.Client]struct{})}
 	if s.registerer != nil {
 		if err := s.registerer.Register(s.node.Collector()); err != nil {
-			return nil, fmt.Errorf("failed to register metrics: %w; if nodes share a registry, label each with prometheus.WrapRegistererWith", err)
+			return nil, fmt.Errorf("failed to register metrics: %w; "+
+				"if nodes share a registry, label each with prometheus.WrapRegistererWith", err)
 		}
 	}
 	return s, nil
@@ -91,7 +92,7 @@ func newServer(ctx context.Context, cfg *Config) (*Server, error) {
 func (s *Server) run(graceful context.Context) {
 	defer close(s.done)
 	defer s.abort()
-	s.failure = s.node.Wait(s.running)
+	s.failure = withFieldNames(s.node.Wait(s.running))
 	if s.failure != nil {
 		s.stop(fmt.Errorf("%w: %w", ErrStopped, s.failure))
 	}
@@ -102,7 +103,7 @@ func (s *Server) run(graceful context.Context) {
 		case <-graceful.Done():
 		}
 	}
-	s.stopErr = s.node.Stop(graceful, s.failure)
+	s.stopErr = withFieldNames(s.node.Stop(graceful, s.failure))
 	s.release()
 	<-closed
 }
@@ -133,7 +134,7 @@ func (s *Server) Ready(ctx context.Context) error {
 		case <-tick.C:
 		case <-s.running.Done():
 		case <-ctx.Done():
-			return fmt.Errorf("node is not ready: %v: %w", failed, ctx.Err())
+			return fmt.Errorf("node is not ready: %v: %w", withFieldNames(failed), ctx.Err())
 		}
 	}
 	return context.Cause(s.running)
@@ -144,7 +145,11 @@ func (s *Server) Ready(ctx context.Context) error {
 //
 // The handler authenticates callers only if the "nats-users" setting or an external NATS server
 // requires it. TLS and the check of the Host header are left to the program's HTTP server. That
-// server must allow long requests, because callers wait for locks and stream events.
+// server must allow long requests, because callers wait for locks and stream events. These
+// requests end when [http.Server.Shutdown] is called, and the node keeps running.
+//
+// The API treats an Authorization header as a coordd login, and rejects an unknown bearer token even
+// without "nats-users". Middleware that consumes the header must delete or replace it.
 func (s *Server) Handler() http.Handler { return s.node.Handler() }
 
 // Stop shuts the node down gracefully. It closes the clients from [Server.Client], which releases

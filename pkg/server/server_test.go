@@ -256,7 +256,7 @@ func TestFailedStartReleasesResources(t *testing.T) {
 	cfg := single(t)
 	cfg.Registerer = prometheus.NewRegistry()
 	cfg.Settings["http-listen"], cfg.Settings["nats-listen"] = nodetest.FreeAddr(t), taken.Addr().String()
-	if _, err := Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "--nats-listen "+taken.Addr().String()) {
+	if _, err := Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), `Config.Settings["nats-listen"] `+taken.Addr().String()) {
 		t.Fatalf("got %v", err)
 	}
 	delete(cfg.Settings, "nats-listen")
@@ -297,6 +297,8 @@ func TestFailureEndsNodeAndItsLocks(t *testing.T) {
 	if l.Context().Err() == nil {
 		t.Error("the lock's context is not canceled")
 	}
+	code, _ := request(s.Handler(), "GET", "/livez")
+	wantStatus(t, "/livez", code, http.StatusServiceUnavailable)
 	for what, err := range map[string]error{"Err": s.Err(), "Stop": s.Stop(t.Context()), "Ready": s.Ready(t.Context())} {
 		if !errors.Is(err, io.ErrShortWrite) {
 			t.Errorf("%s: %v", what, err)
@@ -322,4 +324,14 @@ func TestStopWithExpiredContextStillReleasesDataDir(t *testing.T) {
 	if next := lock(t, connect(t, startReady(t, cfg)), "invoices"); next.Fence() <= first.Fence() {
 		t.Errorf("fencing token %d follows %d", next.Fence(), first.Fence())
 	}
+}
+
+// nats-server#5663 and etcd#9533: a shutdown before the server is ready panics or hangs.
+func TestStopRightAfterStart(t *testing.T) {
+	t.Parallel()
+	cfg := single(t)
+	for range 2 {
+		testenv.Must(t, start(t, cfg).Stop(bounded(t)))
+	}
+	lock(t, connect(t, startReady(t, cfg)), "orders")
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/coordd/coordd/internal/remedy"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -15,8 +16,11 @@ type Refusal struct {
 	Text string
 }
 
-// Error returns the kind and the text.
-func (r *Refusal) Error() string { return fmt.Sprintf("peer refused (%s): %s", r.Kind, r.Text) }
+// Error returns the kind and the text. Text is sent to peers and names the daemon's flags, which
+// Error replaces with the library's fields.
+func (r *Refusal) Error() string {
+	return fmt.Sprintf("peer refused (%s): %s", r.Kind, remedy.ForLibrary(r.Text))
+}
 
 // reject returns a Refusal with a formatted text.
 func reject(kind Rejection, format string, args ...any) *Refusal {
@@ -58,23 +62,25 @@ func Admit(ours, theirs Identity, expected raft.MemberID, peers []Peer) *Refusal
 		return reject(RejectMember, "member %s has no data and does not know member %s: keep the data directory of %[2]s; "+
 			"if a majority has lost its data, run `coordd member recover` on a surviving member", label(ours), label(theirs))
 	}
-	return reject(RejectMember, "member %s is not in the configuration of member %s: it was removed or never added; to add "+
-		"the member, start it with an empty data directory and --join", label(theirs), label(ours))
+	return reject(RejectMember, "member %s is not in the configuration of member %s: "+
+		"it was removed or never added; to add the member, start it with an empty data directory and --join",
+		label(theirs), label(ours))
 }
 
 // rejectWrongMember rejects a connecting peer that expected a different member. A member that has
 // moved announces its new address to the cluster. Before bootstrap, addresses come only from the
 // node settings.
 func rejectWrongMember(ours, theirs Identity, expected raft.MemberID, peers []Peer) *Refusal {
-	sought := Peer{ID: expected}
+	expectedPeer := Peer{ID: expected}
 	if i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == expected }); i >= 0 {
-		sought = peers[i]
+		expectedPeer = peers[i]
 	}
-	how := "the address is updated automatically once the expected member starts and reaches its peers"
+	advice := "the address is updated automatically once the expected member starts and reaches its peers"
 	if ours.Cluster.IsZero() {
-		how = "correct the address in --peers on all members"
+		advice = "correct the address in --peers on all members"
 	}
-	return reject(RejectMember, "%s expected %s at this address but reached %s: %s", theirs.Label(), sought.Label(), ours.Label(), how)
+	return reject(RejectMember, "%s expected %s at this address but reached %s: %s",
+		theirs.Label(), expectedPeer.Label(), ours.Label(), advice)
 }
 
 // IsAhead reports whether the remote node (theirs) belongs to the same cluster and has a newer
@@ -111,43 +117,45 @@ func Confirm(ours, theirs Identity, peer Peer) *Refusal {
 // sameCluster compares the cluster IDs and names. If either side has no cluster ID yet, sameCluster
 // also compares the bootstrap settings. All members must use the same transport.
 func sameCluster(ours, theirs Identity) *Refusal {
-	bothKnow := !ours.Cluster.IsZero() && !theirs.Cluster.IsZero()
+	bothInitialized := !ours.Cluster.IsZero() && !theirs.Cluster.IsZero()
 	switch {
-	case bothKnow && ours.Cluster != theirs.Cluster:
+	case bothInitialized && ours.Cluster != theirs.Cluster:
 		return reject(RejectCluster, "cluster ID mismatch: member %s belongs to cluster %s, member %s to cluster %s",
 			label(ours), ours.Cluster, label(theirs), theirs.Cluster)
-	case differ(ours.NameHash, theirs.NameHash):
-		return reject(RejectCluster, "member %s and member %s were started with different cluster names (--cluster)", label(ours), label(theirs))
-	case differ(ours.ClusterHash, theirs.ClusterHash) && !ours.Cluster.IsZero() && !bothKnow:
-		return hasBegun(ours, theirs)
-	case differ(ours.ClusterHash, theirs.ClusterHash) && !theirs.Cluster.IsZero() && !bothKnow:
-		return hasBegun(theirs, ours)
-	case !bothKnow && differ(ours.ClusterHash, theirs.ClusterHash):
+	case hashesConflict(ours.NameHash, theirs.NameHash):
+		return reject(RejectCluster, "member %s and member %s were started with different cluster names (--cluster)",
+			label(ours), label(theirs))
+	case hashesConflict(ours.ClusterHash, theirs.ClusterHash) && !ours.Cluster.IsZero() && !bothInitialized:
+		return rejectBootstrapped(ours, theirs)
+	case hashesConflict(ours.ClusterHash, theirs.ClusterHash) && !theirs.Cluster.IsZero() && !bothInitialized:
+		return rejectBootstrapped(theirs, ours)
+	case !bothInitialized && hashesConflict(ours.ClusterHash, theirs.ClusterHash):
 		what := "member lists (--peers)"
 		if ours.NameHash != theirs.NameHash { // one side did not send a name hash
 			what = "cluster names or " + what
 		}
-		return reject(RejectCluster, "member %s and member %s were started with different %s", label(ours), label(theirs), what)
+		return reject(RejectCluster, "member %s and member %s were started with different %s",
+			label(ours), label(theirs), what)
 	}
 	return sameTransport(ours, theirs)
 }
 
-// begun marks the rejection text produced by hasBegun. Released nodes match this text, so it must
-// not change.
-const begun = " runs in a cluster already, which began with other --peers than "
+// bootstrappedText marks the rejection text produced by rejectBootstrapped. Released nodes match
+// this text, so it must not change.
+const bootstrappedText = " runs in a cluster already, which began with other --peers than "
 
-// hasBegun rejects a bootstrap with a different member list when one side already belongs to a
-// cluster. The message recommends --join, because restarting the running members with a longer
+// rejectBootstrapped rejects a bootstrap with a different member list when one side already belongs
+// to a cluster. The message recommends --join, because restarting the running members with a longer
 // --peers list does not add a member.
-func hasBegun(member, other Identity) *Refusal {
+func rejectBootstrapped(member, other Identity) *Refusal {
 	return reject(RejectCluster, "%s%sthose of %s; to add %[3]s to that cluster, start it with --join instead of --peers",
-		member.Label(), begun, other.Label())
+		member.Label(), bootstrappedText, other.Label())
 }
 
 // HasBegun reports whether the node was rejected because its peers have already bootstrapped a
 // cluster.
 func (r *Refusal) HasBegun() bool {
-	return r.Kind == RejectIncarnation || r.Kind == RejectCluster && strings.Contains(r.Text, begun)
+	return r.Kind == RejectIncarnation || r.Kind == RejectCluster && strings.Contains(r.Text, bootstrappedText)
 }
 
 // sameTransport rejects a peer that uses a different transport. The check is skipped if either side
@@ -156,12 +164,13 @@ func sameTransport(ours, theirs Identity) *Refusal {
 	if ours.Transport == "" || theirs.Transport == "" || ours.Transport == theirs.Transport {
 		return nil
 	}
-	return reject(RejectTransport, "member %s uses transport %s, but member %s uses %s: start all members with the same --peer-transport",
+	return reject(RejectTransport,
+		"member %s uses transport %s, but member %s uses %s: start all members with the same --peer-transport",
 		label(ours), ours.Transport, label(theirs), theirs.Transport)
 }
 
-// differ reports whether two hashes are both nonzero and different.
-func differ(a, b [16]byte) bool {
+// hashesConflict reports whether two hashes are both nonzero and different.
+func hashesConflict(a, b [16]byte) bool {
 	var none [16]byte
 	return a != none && b != none && a != b
 }
@@ -178,36 +187,40 @@ func SameDirectory(theirs Identity, peer Peer) *Refusal {
 	former := !theirs.Incarnation.IsZero() && theirs.Incarnation == peer.Former
 	switch {
 	case peer.Answers != "" && former:
-		return reject(RejectIncarnation, "%s was replaced by another machine, which is running at %s: start this node with a unique name and an empty "+
-			"data directory%s", theirs.Label(), peer.Answers, foundAt(theirs, peer))
+		return reject(RejectIncarnation, "%s was replaced by another machine, which is running at %s: "+
+			"start this node with a unique name and an empty data directory%s",
+			theirs.Label(), peer.Answers, addressSuffix(theirs, peer))
 	case peer.Answers != "":
-		return reject(RejectIncarnation, "%s is already running on another machine at %s: start this node with a unique name%s",
-			theirs.Label(), peer.Answers, foundAt(theirs, peer))
+		return reject(RejectIncarnation,
+			"%s is already running on another machine at %s: start this node with a unique name%s",
+			theirs.Label(), peer.Answers, addressSuffix(theirs, peer))
 	case former:
 		return reject(RejectIncarnation, "member %s was replaced, and incarnation %s is its old data directory: "+
 			"start the node with an empty data directory and --join", label(theirs), theirs.Incarnation)
 	}
-	return reject(RejectIncarnation, "member %s has incarnation %s, but the configuration records %s, which is unreachable: if "+
-		"the original data directory is on an unmounted disk or under another --data-dir, restart the node with that directory; "+
-		"if the directory was lost, run `coordd member replace %s` to accept the new one", label(theirs), theirs.Incarnation, peer.Incarnation, theirs.Label())
+	return reject(RejectIncarnation, "member %s has incarnation %s, but the configuration records %s, "+
+		"which is unreachable: if the original data directory is on an unmounted disk or under another "+
+		"--data-dir, restart the node with that directory; "+
+		"if the directory was lost, run `coordd member replace %s` to accept the new one",
+		label(theirs), theirs.Incarnation, peer.Incarnation, theirs.Label())
 }
 
 // Looked returns a copy of the peer list, for use with Admit, with Peer.Answers set for the calling
-// member. The answers function returns a peer's currently reachable address. The input slice is not
+// member. The resolve function returns a peer's currently reachable address. The input slice is not
 // modified.
-func Looked(peers []Peer, member raft.MemberID, answers func(Peer) string) []Peer {
+func Looked(peers []Peer, member raft.MemberID, resolve func(Peer) string) []Peer {
 	i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == member })
 	if i < 0 {
 		return peers
 	}
 	peers = slices.Clone(peers)
-	peers[i].Answers = answers(peers[i])
+	peers[i].Answers = resolve(peers[i])
 	return peers
 }
 
-// foundAt returns a suffix with the rejected node's address, to identify that node in its peer's
-// log.
-func foundAt(theirs Identity, peer Peer) string {
+// addressSuffix returns a suffix with the rejected node's address, to identify that node in its
+// peer's log.
+func addressSuffix(theirs Identity, peer Peer) string {
 	if theirs.Address == "" || theirs.Address == peer.Answers {
 		return ""
 	}

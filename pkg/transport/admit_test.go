@@ -69,7 +69,7 @@ func TestAdmit(t *testing.T) {
 		if strings.HasPrefix(name, "replaced") {
 			advice = "empty data directory and --join"
 		}
-		if got != nil && test.want == transport.RejectIncarnation && !strings.Contains(got.Error(), advice) {
+		if got != nil && test.want == transport.RejectIncarnation && !strings.Contains(got.Text, advice) {
 			t.Errorf("%s: %q does not include the remedy", name, got)
 		}
 	}

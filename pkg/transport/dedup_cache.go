@@ -116,13 +116,16 @@ func (j *Journal) Begin(key RequestKey, now time.Duration, waiter func(Answer)) 
 
 // Finish stores the response of a running request and returns its waiters. The caller must not
 // modify the response afterwards.
-func (j *Journal) Finish(key RequestKey, now time.Duration, answer Answer) (waiters []func(Answer)) {
+func (j *Journal) Finish(key RequestKey, now time.Duration, response Answer) (waiters []func(Answer)) {
 	e := j.entries[key]
 	if e == nil || e.done {
 		return nil
 	}
-	waiters, e.waiters = e.waiters, nil
-	e.done, e.at, e.response = true, now, answer
+	waiters = e.waiters
+	e.waiters = nil
+	e.done = true
+	e.at = now
+	e.response = response
 	if e.size() > j.maxBytes { // caching an oversized response would flush the entire cache
 		delete(j.entries, key)
 		return waiters
@@ -159,7 +162,8 @@ func (j *Journal) Evict(now time.Duration) {
 	if j.head > len(j.completed)/2 {
 		n := copy(j.completed, j.completed[j.head:])
 		clear(j.completed[n:])
-		j.completed, j.head = j.completed[:n], 0
+		j.completed = j.completed[:n]
+		j.head = 0
 	}
 }
 

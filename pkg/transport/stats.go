@@ -30,6 +30,9 @@ type PeerStats struct {
 	// LastError is the most recent connection error. LastError is empty while the peer is
 	// connected.
 	LastError string
+	// HandshakeFailed is true if LastError is a rejected handshake or a TLS mismatch, which shows
+	// that the peer is running.
+	HandshakeFailed bool
 }
 
 // Statistics is implemented by transports that report per-peer connection statistics.

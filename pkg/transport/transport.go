@@ -28,8 +28,8 @@ type Peer struct {
 }
 
 // At returns a copy of p with the address for the given connection attempt, counted from 0.
-func (p Peer) At(try uint) Peer {
-	if try%2 == 1 && p.Elsewhere != "" {
+func (p Peer) At(attempt uint) Peer {
+	if attempt%2 == 1 && p.Elsewhere != "" {
 		p.Address = p.Elsewhere
 	}
 	return p

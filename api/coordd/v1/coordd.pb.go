@@ -404,6 +404,274 @@ func (LockReleaseReply_State) EnumDescriptor() ([]byte, []int) {
 	return file_coordd_proto_rawDescGZIP(), []int{21, 0}
 }
 
+// A job has the first state that applies: OVERDUE, RUNNING, FAILED, OK.
+type Job_State int32
+
+const (
+	Job_STATE_UNSPECIFIED Job_State = 0
+	Job_OK                Job_State = 1
+	Job_RUNNING           Job_State = 2
+	Job_FAILED            Job_State = 3 // the last attempt failed or was lost
+	Job_OVERDUE           Job_State = 4 // the next scheduled run has not started in time
+)
+
+// Enum value maps for Job_State.
+var (
+	Job_State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "OK",
+		2: "RUNNING",
+		3: "FAILED",
+		4: "OVERDUE",
+	}
+	Job_State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"OK":                1,
+		"RUNNING":           2,
+		"FAILED":            3,
+		"OVERDUE":           4,
+	}
+)
+
+func (x Job_State) Enum() *Job_State {
+	p := new(Job_State)
+	*p = x
+	return p
+}
+
+func (x Job_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Job_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_coordd_proto_enumTypes[7].Descriptor()
+}
+
+func (Job_State) Type() protoreflect.EnumType {
+	return &file_coordd_proto_enumTypes[7]
+}
+
+func (x Job_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Job_State.Descriptor instead.
+func (Job_State) EnumDescriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{38, 0}
+}
+
+type JobAttempt_Outcome int32
+
+const (
+	JobAttempt_OUTCOME_UNSPECIFIED JobAttempt_Outcome = 0
+	JobAttempt_OK                  JobAttempt_Outcome = 1 // lock.done
+	JobAttempt_FAILED              JobAttempt_Outcome = 2 // lock.fail, a release or a session close
+	JobAttempt_LOST                JobAttempt_Outcome = 3 // session expiry, max_hold or a forced release
+)
+
+// Enum value maps for JobAttempt_Outcome.
+var (
+	JobAttempt_Outcome_name = map[int32]string{
+		0: "OUTCOME_UNSPECIFIED",
+		1: "OK",
+		2: "FAILED",
+		3: "LOST",
+	}
+	JobAttempt_Outcome_value = map[string]int32{
+		"OUTCOME_UNSPECIFIED": 0,
+		"OK":                  1,
+		"FAILED":              2,
+		"LOST":                3,
+	}
+)
+
+func (x JobAttempt_Outcome) Enum() *JobAttempt_Outcome {
+	p := new(JobAttempt_Outcome)
+	*p = x
+	return p
+}
+
+func (x JobAttempt_Outcome) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (JobAttempt_Outcome) Descriptor() protoreflect.EnumDescriptor {
+	return file_coordd_proto_enumTypes[8].Descriptor()
+}
+
+func (JobAttempt_Outcome) Type() protoreflect.EnumType {
+	return &file_coordd_proto_enumTypes[8]
+}
+
+func (x JobAttempt_Outcome) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use JobAttempt_Outcome.Descriptor instead.
+func (JobAttempt_Outcome) EnumDescriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{40, 0}
+}
+
+type ShardGroup_State int32
+
+const (
+	ShardGroup_STATE_UNSPECIFIED ShardGroup_State = 0 // the group has neither workers nor a record
+	ShardGroup_OK                ShardGroup_State = 1
+	ShardGroup_DEGRADED          ShardGroup_State = 2 // shards are unowned, stuck, failing or stalled
+	ShardGroup_DOWN              ShardGroup_State = 3 // the last worker crashed
+	ShardGroup_STOPPED           ShardGroup_State = 4 // the last worker exited cleanly
+)
+
+// Enum value maps for ShardGroup_State.
+var (
+	ShardGroup_State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "OK",
+		2: "DEGRADED",
+		3: "DOWN",
+		4: "STOPPED",
+	}
+	ShardGroup_State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"OK":                1,
+		"DEGRADED":          2,
+		"DOWN":              3,
+		"STOPPED":           4,
+	}
+)
+
+func (x ShardGroup_State) Enum() *ShardGroup_State {
+	p := new(ShardGroup_State)
+	*p = x
+	return p
+}
+
+func (x ShardGroup_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ShardGroup_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_coordd_proto_enumTypes[9].Descriptor()
+}
+
+func (ShardGroup_State) Type() protoreflect.EnumType {
+	return &file_coordd_proto_enumTypes[9]
+}
+
+func (x ShardGroup_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ShardGroup_State.Descriptor instead.
+func (ShardGroup_State) EnumDescriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{45, 0}
+}
+
+type ShardEntry_Phase int32
+
+const (
+	ShardEntry_PHASE_UNSPECIFIED ShardEntry_Phase = 0
+	ShardEntry_WAITING           ShardEntry_Phase = 1 // the worker accepts no shards yet, or has vacated its slot
+	ShardEntry_ACTIVE            ShardEntry_Phase = 2
+	ShardEntry_LEAVING           ShardEntry_Phase = 3
+)
+
+// Enum value maps for ShardEntry_Phase.
+var (
+	ShardEntry_Phase_name = map[int32]string{
+		0: "PHASE_UNSPECIFIED",
+		1: "WAITING",
+		2: "ACTIVE",
+		3: "LEAVING",
+	}
+	ShardEntry_Phase_value = map[string]int32{
+		"PHASE_UNSPECIFIED": 0,
+		"WAITING":           1,
+		"ACTIVE":            2,
+		"LEAVING":           3,
+	}
+)
+
+func (x ShardEntry_Phase) Enum() *ShardEntry_Phase {
+	p := new(ShardEntry_Phase)
+	*p = x
+	return p
+}
+
+func (x ShardEntry_Phase) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ShardEntry_Phase) Descriptor() protoreflect.EnumDescriptor {
+	return file_coordd_proto_enumTypes[10].Descriptor()
+}
+
+func (ShardEntry_Phase) Type() protoreflect.EnumType {
+	return &file_coordd_proto_enumTypes[10]
+}
+
+func (x ShardEntry_Phase) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ShardEntry_Phase.Descriptor instead.
+func (ShardEntry_Phase) EnumDescriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{47, 0}
+}
+
+// Only an accepted report stores an entry.
+type ShardReportReply_Result int32
+
+const (
+	ShardReportReply_RESULT_UNSPECIFIED ShardReportReply_Result = 0
+	ShardReportReply_ACCEPTED           ShardReportReply_Result = 1
+	ShardReportReply_MISMATCH           ShardReportReply_Result = 2 // a live worker uses another count
+	ShardReportReply_WAIT               ShardReportReply_Result = 3 // workers with another count crashed and may return
+)
+
+// Enum value maps for ShardReportReply_Result.
+var (
+	ShardReportReply_Result_name = map[int32]string{
+		0: "RESULT_UNSPECIFIED",
+		1: "ACCEPTED",
+		2: "MISMATCH",
+		3: "WAIT",
+	}
+	ShardReportReply_Result_value = map[string]int32{
+		"RESULT_UNSPECIFIED": 0,
+		"ACCEPTED":           1,
+		"MISMATCH":           2,
+		"WAIT":               3,
+	}
+)
+
+func (x ShardReportReply_Result) Enum() *ShardReportReply_Result {
+	p := new(ShardReportReply_Result)
+	*p = x
+	return p
+}
+
+func (x ShardReportReply_Result) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ShardReportReply_Result) Descriptor() protoreflect.EnumDescriptor {
+	return file_coordd_proto_enumTypes[11].Descriptor()
+}
+
+func (ShardReportReply_Result) Type() protoreflect.EnumType {
+	return &file_coordd_proto_enumTypes[11]
+}
+
+func (x ShardReportReply_Result) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ShardReportReply_Result.Descriptor instead.
+func (ShardReportReply_Result) EnumDescriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{50, 0}
+}
+
 type LockHandOverReply_State int32
 
 const (
@@ -437,11 +705,11 @@ func (x LockHandOverReply_State) String() string {
 }
 
 func (LockHandOverReply_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_coordd_proto_enumTypes[7].Descriptor()
+	return file_coordd_proto_enumTypes[12].Descriptor()
 }
 
 func (LockHandOverReply_State) Type() protoreflect.EnumType {
-	return &file_coordd_proto_enumTypes[7]
+	return &file_coordd_proto_enumTypes[12]
 }
 
 func (x LockHandOverReply_State) Number() protoreflect.EnumNumber {
@@ -450,7 +718,7 @@ func (x LockHandOverReply_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockHandOverReply_State.Descriptor instead.
 func (LockHandOverReply_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{41, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{54, 0}
 }
 
 type Lock_State int32
@@ -489,11 +757,11 @@ func (x Lock_State) String() string {
 }
 
 func (Lock_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_coordd_proto_enumTypes[8].Descriptor()
+	return file_coordd_proto_enumTypes[13].Descriptor()
 }
 
 func (Lock_State) Type() protoreflect.EnumType {
-	return &file_coordd_proto_enumTypes[8]
+	return &file_coordd_proto_enumTypes[13]
 }
 
 func (x Lock_State) Number() protoreflect.EnumNumber {
@@ -502,7 +770,7 @@ func (x Lock_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Lock_State.Descriptor instead.
 func (Lock_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{45, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{58, 0}
 }
 
 // Order is the sort order. Ties are sorted by name.
@@ -539,11 +807,11 @@ func (x LockListRequest_Order) String() string {
 }
 
 func (LockListRequest_Order) Descriptor() protoreflect.EnumDescriptor {
-	return file_coordd_proto_enumTypes[9].Descriptor()
+	return file_coordd_proto_enumTypes[14].Descriptor()
 }
 
 func (LockListRequest_Order) Type() protoreflect.EnumType {
-	return &file_coordd_proto_enumTypes[9]
+	return &file_coordd_proto_enumTypes[14]
 }
 
 func (x LockListRequest_Order) Number() protoreflect.EnumNumber {
@@ -552,7 +820,7 @@ func (x LockListRequest_Order) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockListRequest_Order.Descriptor instead.
 func (LockListRequest_Order) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{48, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{61, 0}
 }
 
 type Transition_Kind int32
@@ -615,11 +883,11 @@ func (x Transition_Kind) String() string {
 }
 
 func (Transition_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_coordd_proto_enumTypes[10].Descriptor()
+	return file_coordd_proto_enumTypes[15].Descriptor()
 }
 
 func (Transition_Kind) Type() protoreflect.EnumType {
-	return &file_coordd_proto_enumTypes[10]
+	return &file_coordd_proto_enumTypes[15]
 }
 
 func (x Transition_Kind) Number() protoreflect.EnumNumber {
@@ -628,7 +896,7 @@ func (x Transition_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Transition_Kind.Descriptor instead.
 func (Transition_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{50, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{63, 0}
 }
 
 type SessionLock_State int32
@@ -664,11 +932,11 @@ func (x SessionLock_State) String() string {
 }
 
 func (SessionLock_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_coordd_proto_enumTypes[11].Descriptor()
+	return file_coordd_proto_enumTypes[16].Descriptor()
 }
 
 func (SessionLock_State) Type() protoreflect.EnumType {
-	return &file_coordd_proto_enumTypes[11]
+	return &file_coordd_proto_enumTypes[16]
 }
 
 func (x SessionLock_State) Number() protoreflect.EnumNumber {
@@ -677,7 +945,7 @@ func (x SessionLock_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SessionLock_State.Descriptor instead.
 func (SessionLock_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{73, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{86, 0}
 }
 
 type FeedEvent_Kind int32
@@ -719,11 +987,11 @@ func (x FeedEvent_Kind) String() string {
 }
 
 func (FeedEvent_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_coordd_proto_enumTypes[12].Descriptor()
+	return file_coordd_proto_enumTypes[17].Descriptor()
 }
 
 func (FeedEvent_Kind) Type() protoreflect.EnumType {
-	return &file_coordd_proto_enumTypes[12]
+	return &file_coordd_proto_enumTypes[17]
 }
 
 func (x FeedEvent_Kind) Number() protoreflect.EnumNumber {
@@ -732,7 +1000,7 @@ func (x FeedEvent_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FeedEvent_Kind.Descriptor instead.
 func (FeedEvent_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{78, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{101, 0}
 }
 
 type SequenceConfirmReply_State int32
@@ -768,11 +1036,11 @@ func (x SequenceConfirmReply_State) String() string {
 }
 
 func (SequenceConfirmReply_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_coordd_proto_enumTypes[13].Descriptor()
+	return file_coordd_proto_enumTypes[18].Descriptor()
 }
 
 func (SequenceConfirmReply_State) Type() protoreflect.EnumType {
-	return &file_coordd_proto_enumTypes[13]
+	return &file_coordd_proto_enumTypes[18]
 }
 
 func (x SequenceConfirmReply_State) Number() protoreflect.EnumNumber {
@@ -781,7 +1049,7 @@ func (x SequenceConfirmReply_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SequenceConfirmReply_State.Descriptor instead.
 func (SequenceConfirmReply_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{89, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{112, 0}
 }
 
 type Event_Kind int32
@@ -826,11 +1094,11 @@ func (x Event_Kind) String() string {
 }
 
 func (Event_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_coordd_proto_enumTypes[14].Descriptor()
+	return file_coordd_proto_enumTypes[19].Descriptor()
 }
 
 func (Event_Kind) Type() protoreflect.EnumType {
-	return &file_coordd_proto_enumTypes[14]
+	return &file_coordd_proto_enumTypes[19]
 }
 
 func (x Event_Kind) Number() protoreflect.EnumNumber {
@@ -839,7 +1107,7 @@ func (x Event_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Kind.Descriptor instead.
 func (Event_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{121, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{146, 0}
 }
 
 type MemberEvent_Kind int32
@@ -899,11 +1167,11 @@ func (x MemberEvent_Kind) String() string {
 }
 
 func (MemberEvent_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_coordd_proto_enumTypes[15].Descriptor()
+	return file_coordd_proto_enumTypes[20].Descriptor()
 }
 
 func (MemberEvent_Kind) Type() protoreflect.EnumType {
-	return &file_coordd_proto_enumTypes[15]
+	return &file_coordd_proto_enumTypes[20]
 }
 
 func (x MemberEvent_Kind) Number() protoreflect.EnumNumber {
@@ -912,7 +1180,7 @@ func (x MemberEvent_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemberEvent_Kind.Descriptor instead.
 func (MemberEvent_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{132, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{157, 0}
 }
 
 // Error is the body of a reply that has the header Nats-Service-Error-Code.
@@ -1002,12 +1270,18 @@ func (x *Error) GetDetails() *ErrorDetails {
 
 // ErrorDetails holds context for an error, such as the current holder or a deadlock cycle.
 type ErrorDetails struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Holder        string                 `protobuf:"bytes,1,opt,name=holder,proto3" json:"holder,omitempty"`
-	Fence         uint64                 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"`
-	Queue         uint64                 `protobuf:"varint,3,opt,name=queue,proto3" json:"queue,omitempty"`
-	ExpiresIn     *durationpb.Duration   `protobuf:"bytes,4,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
-	Cycle         []string               `protobuf:"bytes,5,rep,name=cycle,proto3" json:"cycle,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Holder    string                 `protobuf:"bytes,1,opt,name=holder,proto3" json:"holder,omitempty"`
+	Fence     uint64                 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"`
+	Queue     uint64                 `protobuf:"varint,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	ExpiresIn *durationpb.Duration   `protobuf:"bytes,4,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
+	Cycle     []string               `protobuf:"bytes,5,rep,name=cycle,proto3" json:"cycle,omitempty"`
+	// seq is set for WINDOW_FULL and REQUEST_STALE: the new guest seq if the request was for one, and
+	// otherwise the lowest outstanding seq.
+	Seq *uint64 `protobuf:"varint,6,opt,name=seq,proto3,oneof" json:"seq,omitempty"`
+	// reason is a stable identifier, such as unknown_field, that distinguishes errors with the same
+	// code. Most errors have none.
+	Reason        *string `protobuf:"bytes,7,opt,name=reason,proto3,oneof" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1075,6 +1349,20 @@ func (x *ErrorDetails) GetCycle() []string {
 		return x.Cycle
 	}
 	return nil
+}
+
+func (x *ErrorDetails) GetSeq() uint64 {
+	if x != nil && x.Seq != nil {
+		return *x.Seq
+	}
+	return 0
+}
+
+func (x *ErrorDetails) GetReason() string {
+	if x != nil && x.Reason != nil {
+		return *x.Reason
+	}
+	return ""
 }
 
 // ErrorReply wraps an Error in a JSON response.
@@ -3245,7 +3533,12 @@ type LockOnceRequest struct {
 	Time *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=time,proto3" json:"time,omitempty"`
 	// elapsed, with cron, is how long ago the scheduler started the caller. The key is that of the
 	// start.
-	Elapsed       *durationpb.Duration `protobuf:"bytes,9,opt,name=elapsed,proto3" json:"elapsed,omitempty"`
+	Elapsed *durationpb.Duration `protobuf:"bytes,9,opt,name=elapsed,proto3" json:"elapsed,omitempty"`
+	// If by_time is true, all cron keys with the same scheduled time identify one run, so an edited
+	// schedule repeats no run. Otherwise the whole key identifies the run. If by_time is absent, the
+	// response also warns when another schedule has completed the same time. Releases up to 0.3.0
+	// reject the field.
+	ByTime        *bool `protobuf:"varint,10,opt,name=by_time,json=byTime,proto3,oneof" json:"by_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3343,6 +3636,13 @@ func (x *LockOnceRequest) GetElapsed() *durationpb.Duration {
 	return nil
 }
 
+func (x *LockOnceRequest) GetByTime() bool {
+	if x != nil && x.ByTime != nil {
+		return *x.ByTime
+	}
+	return false
+}
+
 // LockOnceReply reports whether a job is complete or running.
 type LockOnceReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3350,8 +3650,14 @@ type LockOnceReply struct {
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Mark  *Mark                  `protobuf:"bytes,3,opt,name=mark,proto3" json:"mark,omitempty"` // omitted if the job has not completed
 	// While the job is incomplete, running is the holder whose "once" metadata is this key.
-	Running       *Holder `protobuf:"bytes,4,opt,name=running,proto3" json:"running,omitempty"`
-	Warning       string  `protobuf:"bytes,5,opt,name=warning,proto3" json:"warning,omitempty"` // with per: the request arrived near a period boundary
+	Running *Holder `protobuf:"bytes,4,opt,name=running,proto3" json:"running,omitempty"`
+	// warning describes why the job may be skipped or repeated unintentionally. Clients should log it.
+	Warning string `protobuf:"bytes,5,opt,name=warning,proto3" json:"warning,omitempty"`
+	// first_key, with by_time, is the key of the run's mark, first attempt or holder, or else equals
+	// key. The job should deduplicate its effects by first_key, and pass the acquired key to lock.done.
+	FirstKey      string                 `protobuf:"bytes,6,opt,name=first_key,json=firstKey,proto3" json:"first_key,omitempty"`
+	ScheduledAt   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=scheduled_at,json=scheduledAt,proto3" json:"scheduled_at,omitempty"` // the time in a cron or period key
+	Recording     bool                   `protobuf:"varint,8,opt,name=recording,proto3" json:"recording,omitempty"`                       // the cluster records attempts, and every future leader serves lock.fail
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3419,6 +3725,27 @@ func (x *LockOnceReply) GetWarning() string {
 		return x.Warning
 	}
 	return ""
+}
+
+func (x *LockOnceReply) GetFirstKey() string {
+	if x != nil {
+		return x.FirstKey
+	}
+	return ""
+}
+
+func (x *LockOnceReply) GetScheduledAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ScheduledAt
+	}
+	return nil
+}
+
+func (x *LockOnceReply) GetRecording() bool {
+	if x != nil {
+		return x.Recording
+	}
+	return false
 }
 
 // LockDoneRequest releases an exclusive lock and records a key as completed, in one log entry.
@@ -3600,8 +3927,9 @@ func (x *LockDoneReply) GetFence() uint64 {
 	return 0
 }
 
-// LockUnmarkRequest deletes the mark of a key, or all marks of the lock.
-type LockUnmarkRequest struct {
+// LockFailRequest releases a job's lock and records why the attempt failed. The response is a
+// LockReleaseReply.
+type LockFailRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
 	Secret        []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
@@ -3611,15 +3939,143 @@ type LockUnmarkRequest struct {
 	Cluster       string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	NotAfter      int64                  `protobuf:"varint,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
 	EventsSeen    uint64                 `protobuf:"varint,8,opt,name=events_seen,json=eventsSeen,proto3" json:"events_seen,omitempty"`
-	Key           string                 `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`
-	All           bool                   `protobuf:"varint,10,opt,name=all,proto3" json:"all,omitempty"`
+	Fence         uint64                 `protobuf:"varint,9,opt,name=fence,proto3" json:"fence,omitempty"`
+	ExitCode      *int32                 `protobuf:"varint,10,opt,name=exit_code,json=exitCode,proto3,oneof" json:"exit_code,omitempty"`
+	Reason        string                 `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"` // truncated to 128 bytes; visible to every reader of the job
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockFailRequest) Reset() {
+	*x = LockFailRequest{}
+	mi := &file_coordd_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockFailRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockFailRequest) ProtoMessage() {}
+
+func (x *LockFailRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockFailRequest.ProtoReflect.Descriptor instead.
+func (*LockFailRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *LockFailRequest) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *LockFailRequest) GetSecret() []byte {
+	if x != nil {
+		return x.Secret
+	}
+	return nil
+}
+
+func (x *LockFailRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *LockFailRequest) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *LockFailRequest) GetAck() uint64 {
+	if x != nil {
+		return x.Ack
+	}
+	return 0
+}
+
+func (x *LockFailRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *LockFailRequest) GetNotAfter() int64 {
+	if x != nil {
+		return x.NotAfter
+	}
+	return 0
+}
+
+func (x *LockFailRequest) GetEventsSeen() uint64 {
+	if x != nil {
+		return x.EventsSeen
+	}
+	return 0
+}
+
+func (x *LockFailRequest) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *LockFailRequest) GetExitCode() int32 {
+	if x != nil && x.ExitCode != nil {
+		return *x.ExitCode
+	}
+	return 0
+}
+
+func (x *LockFailRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// LockUnmarkRequest deletes the mark of a key, or all marks of the lock.
+type LockUnmarkRequest struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Session    uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Secret     []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	Generation uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Seq        uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
+	Ack        uint64                 `protobuf:"varint,5,opt,name=ack,proto3" json:"ack,omitempty"`
+	Cluster    string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	NotAfter   int64                  `protobuf:"varint,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	EventsSeen uint64                 `protobuf:"varint,8,opt,name=events_seen,json=eventsSeen,proto3" json:"events_seen,omitempty"`
+	Key        string                 `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`
+	All        bool                   `protobuf:"varint,10,opt,name=all,proto3" json:"all,omitempty"`
+	// by_time also deletes the marks of all cron keys with the same scheduled time as key. All members
+	// must be newer than 0.3.0.
+	ByTime        bool `protobuf:"varint,11,opt,name=by_time,json=byTime,proto3" json:"by_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LockUnmarkRequest) Reset() {
 	*x = LockUnmarkRequest{}
-	mi := &file_coordd_proto_msgTypes[27]
+	mi := &file_coordd_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3631,7 +4087,7 @@ func (x *LockUnmarkRequest) String() string {
 func (*LockUnmarkRequest) ProtoMessage() {}
 
 func (x *LockUnmarkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[27]
+	mi := &file_coordd_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3644,7 +4100,7 @@ func (x *LockUnmarkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockUnmarkRequest.ProtoReflect.Descriptor instead.
 func (*LockUnmarkRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{27}
+	return file_coordd_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LockUnmarkRequest) GetSession() uint64 {
@@ -3717,6 +4173,13 @@ func (x *LockUnmarkRequest) GetAll() bool {
 	return false
 }
 
+func (x *LockUnmarkRequest) GetByTime() bool {
+	if x != nil {
+		return x.ByTime
+	}
+	return false
+}
+
 // LockUnmarkReply reports how many completion records were deleted.
 type LockUnmarkReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3728,7 +4191,7 @@ type LockUnmarkReply struct {
 
 func (x *LockUnmarkReply) Reset() {
 	*x = LockUnmarkReply{}
-	mi := &file_coordd_proto_msgTypes[28]
+	mi := &file_coordd_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3740,7 +4203,7 @@ func (x *LockUnmarkReply) String() string {
 func (*LockUnmarkReply) ProtoMessage() {}
 
 func (x *LockUnmarkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[28]
+	mi := &file_coordd_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3753,7 +4216,7 @@ func (x *LockUnmarkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockUnmarkReply.ProtoReflect.Descriptor instead.
 func (*LockUnmarkReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{28}
+	return file_coordd_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LockUnmarkReply) GetIndex() uint64 {
@@ -3783,7 +4246,7 @@ type LockMarksRequest struct {
 
 func (x *LockMarksRequest) Reset() {
 	*x = LockMarksRequest{}
-	mi := &file_coordd_proto_msgTypes[29]
+	mi := &file_coordd_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3795,7 +4258,7 @@ func (x *LockMarksRequest) String() string {
 func (*LockMarksRequest) ProtoMessage() {}
 
 func (x *LockMarksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[29]
+	mi := &file_coordd_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3808,7 +4271,7 @@ func (x *LockMarksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockMarksRequest.ProtoReflect.Descriptor instead.
 func (*LockMarksRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{29}
+	return file_coordd_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LockMarksRequest) GetPrefix() string {
@@ -3851,7 +4314,7 @@ type LockMarksReply struct {
 
 func (x *LockMarksReply) Reset() {
 	*x = LockMarksReply{}
-	mi := &file_coordd_proto_msgTypes[30]
+	mi := &file_coordd_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3863,7 +4326,7 @@ func (x *LockMarksReply) String() string {
 func (*LockMarksReply) ProtoMessage() {}
 
 func (x *LockMarksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[30]
+	mi := &file_coordd_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3876,7 +4339,7 @@ func (x *LockMarksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockMarksReply.ProtoReflect.Descriptor instead.
 func (*LockMarksReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{30}
+	return file_coordd_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LockMarksReply) GetIndex() uint64 {
@@ -3900,22 +4363,25 @@ func (x *LockMarksReply) GetNextPageToken() string {
 	return ""
 }
 
-// JobListRequest lists the jobs that are running or have completion records, ordered by name.
+// JobListRequest lists the jobs that are running or have a job record or marks, ordered by name.
 type JobListRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Prefix        string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	PageSize      uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	Cluster       string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Contains      string                 `protobuf:"bytes,5,opt,name=contains,proto3" json:"contains,omitempty"` // as in LockListRequest
-	Runs          uint32                 `protobuf:"varint,6,opt,name=runs,proto3" json:"runs,omitempty"`        // completed runs to return for each job: 1 by default, at most 100
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Prefix    string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	PageSize  uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Cluster   string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Contains  string                 `protobuf:"bytes,5,opt,name=contains,proto3" json:"contains,omitempty"` // as in LockListRequest
+	Runs      uint32                 `protobuf:"varint,6,opt,name=runs,proto3" json:"runs,omitempty"`        // completed runs to return for each job: 1 by default, at most 100
+	// Releases up to 0.3.0 reject the following filters.
+	State         Job_State `protobuf:"varint,7,opt,name=state,proto3,enum=coordd.v1.Job_State" json:"state,omitempty"` // only jobs in this state
+	Unhealthy     bool      `protobuf:"varint,8,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`                  // only jobs that are overdue or have consecutive failures
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobListRequest) Reset() {
 	*x = JobListRequest{}
-	mi := &file_coordd_proto_msgTypes[31]
+	mi := &file_coordd_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3927,7 +4393,7 @@ func (x *JobListRequest) String() string {
 func (*JobListRequest) ProtoMessage() {}
 
 func (x *JobListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[31]
+	mi := &file_coordd_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3940,7 +4406,7 @@ func (x *JobListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobListRequest.ProtoReflect.Descriptor instead.
 func (*JobListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{31}
+	return file_coordd_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *JobListRequest) GetPrefix() string {
@@ -3985,6 +4451,20 @@ func (x *JobListRequest) GetRuns() uint32 {
 	return 0
 }
 
+func (x *JobListRequest) GetState() Job_State {
+	if x != nil {
+		return x.State
+	}
+	return Job_STATE_UNSPECIFIED
+}
+
+func (x *JobListRequest) GetUnhealthy() bool {
+	if x != nil {
+		return x.Unhealthy
+	}
+	return false
+}
+
 // JobListReply is one page of jobs. The work per request is bounded, so a page can be short or
 // empty and still have a next_page_token.
 type JobListReply struct {
@@ -3994,14 +4474,15 @@ type JobListReply struct {
 	NextPageToken string                 `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	Age           *durationpb.Duration   `protobuf:"bytes,4,opt,name=age,proto3" json:"age,omitempty"` // as in LockGetReply
 	Now           int64                  `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
-	Time          *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=time,proto3" json:"time,omitempty"` // the leader's wall clock at cluster time now, if it is known
+	Time          *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=time,proto3" json:"time,omitempty"`            // the leader's wall clock at cluster time now, if it is known
+	Recording     bool                   `protobuf:"varint,7,opt,name=recording,proto3" json:"recording,omitempty"` // as in LockOnceReply
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobListReply) Reset() {
 	*x = JobListReply{}
-	mi := &file_coordd_proto_msgTypes[32]
+	mi := &file_coordd_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4013,7 +4494,7 @@ func (x *JobListReply) String() string {
 func (*JobListReply) ProtoMessage() {}
 
 func (x *JobListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[32]
+	mi := &file_coordd_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4026,7 +4507,7 @@ func (x *JobListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobListReply.ProtoReflect.Descriptor instead.
 func (*JobListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{32}
+	return file_coordd_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *JobListReply) GetIndex() uint64 {
@@ -4071,6 +4552,305 @@ func (x *JobListReply) GetTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *JobListReply) GetRecording() bool {
+	if x != nil {
+		return x.Recording
+	}
+	return false
+}
+
+// JobGetRequest reads the job named in the subject.
+type JobGetRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Runs          uint32                 `protobuf:"varint,2,opt,name=runs,proto3" json:"runs,omitempty"` // as in JobListRequest
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobGetRequest) Reset() {
+	*x = JobGetRequest{}
+	mi := &file_coordd_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobGetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobGetRequest) ProtoMessage() {}
+
+func (x *JobGetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobGetRequest.ProtoReflect.Descriptor instead.
+func (*JobGetRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *JobGetRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *JobGetRequest) GetRuns() uint32 {
+	if x != nil {
+		return x.Runs
+	}
+	return 0
+}
+
+// JobGetReply describes one job. The other fields are as in JobListReply.
+type JobGetReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Job           *Job                   `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"` // omitted if the job is not running and has no job record and no marks
+	Age           *durationpb.Duration   `protobuf:"bytes,3,opt,name=age,proto3" json:"age,omitempty"`
+	Now           int64                  `protobuf:"varint,4,opt,name=now,proto3" json:"now,omitempty"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
+	Recording     bool                   `protobuf:"varint,6,opt,name=recording,proto3" json:"recording,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobGetReply) Reset() {
+	*x = JobGetReply{}
+	mi := &file_coordd_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobGetReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobGetReply) ProtoMessage() {}
+
+func (x *JobGetReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobGetReply.ProtoReflect.Descriptor instead.
+func (*JobGetReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *JobGetReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *JobGetReply) GetJob() *Job {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+func (x *JobGetReply) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
+func (x *JobGetReply) GetNow() int64 {
+	if x != nil {
+		return x.Now
+	}
+	return 0
+}
+
+func (x *JobGetReply) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *JobGetReply) GetRecording() bool {
+	if x != nil {
+		return x.Recording
+	}
+	return false
+}
+
+// JobForgetRequest deletes a job's record. The job's marks remain, so no run is repeated.
+type JobForgetRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Secret        []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Seq           uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
+	Ack           uint64                 `protobuf:"varint,5,opt,name=ack,proto3" json:"ack,omitempty"`
+	Cluster       string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	NotAfter      int64                  `protobuf:"varint,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	EventsSeen    uint64                 `protobuf:"varint,8,opt,name=events_seen,json=eventsSeen,proto3" json:"events_seen,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobForgetRequest) Reset() {
+	*x = JobForgetRequest{}
+	mi := &file_coordd_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobForgetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobForgetRequest) ProtoMessage() {}
+
+func (x *JobForgetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobForgetRequest.ProtoReflect.Descriptor instead.
+func (*JobForgetRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *JobForgetRequest) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *JobForgetRequest) GetSecret() []byte {
+	if x != nil {
+		return x.Secret
+	}
+	return nil
+}
+
+func (x *JobForgetRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *JobForgetRequest) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *JobForgetRequest) GetAck() uint64 {
+	if x != nil {
+		return x.Ack
+	}
+	return 0
+}
+
+func (x *JobForgetRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *JobForgetRequest) GetNotAfter() int64 {
+	if x != nil {
+		return x.NotAfter
+	}
+	return 0
+}
+
+func (x *JobForgetRequest) GetEventsSeen() uint64 {
+	if x != nil {
+		return x.EventsSeen
+	}
+	return 0
+}
+
+// JobForgetReply reports whether the job had a record.
+type JobForgetReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Deleted       bool                   `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobForgetReply) Reset() {
+	*x = JobForgetReply{}
+	mi := &file_coordd_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobForgetReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobForgetReply) ProtoMessage() {}
+
+func (x *JobForgetReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobForgetReply.ProtoReflect.Descriptor instead.
+func (*JobForgetReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *JobForgetReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *JobForgetReply) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
 // Job is the state of a run-once job.
 type Job struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4080,13 +4860,15 @@ type Job struct {
 	Running       *Holder                `protobuf:"bytes,4,opt,name=running,proto3" json:"running,omitempty"`                         // the holder of the job's lock, if any
 	RunningKey    string                 `protobuf:"bytes,5,opt,name=running_key,json=runningKey,proto3" json:"running_key,omitempty"` // the key of the current run; empty if the lock is held for other work
 	Waiting       uint64                 `protobuf:"varint,6,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	State         Job_State              `protobuf:"varint,7,opt,name=state,proto3,enum=coordd.v1.Job_State" json:"state,omitempty"`
+	Record        *JobRecord             `protobuf:"bytes,8,opt,name=record,proto3" json:"record,omitempty"` // omitted if the cluster has no record of the job
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_coordd_proto_msgTypes[33]
+	mi := &file_coordd_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4098,7 +4880,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[33]
+	mi := &file_coordd_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4111,7 +4893,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{33}
+	return file_coordd_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Job) GetName() string {
@@ -4156,21 +4938,248 @@ func (x *Job) GetWaiting() uint64 {
 	return 0
 }
 
-// ShardListRequest lists the shard groups that have workers, ordered by name followed by a slash.
+func (x *Job) GetState() Job_State {
+	if x != nil {
+		return x.State
+	}
+	return Job_STATE_UNSPECIFIED
+}
+
+func (x *Job) GetRecord() *JobRecord {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+// JobRecord is a job's schedule and recent history. Only marks decide whether a run is complete.
+type JobRecord struct {
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	Cron                string                 `protobuf:"bytes,1,opt,name=cron,proto3" json:"cron,omitempty"` // empty if the client sent no schedule
+	Timezone            string                 `protobuf:"bytes,2,opt,name=timezone,proto3" json:"timezone,omitempty"`
+	Attempts            []*JobAttempt          `protobuf:"bytes,3,rep,name=attempts,proto3" json:"attempts,omitempty"` // at most 10, newest first
+	LastSuccess         *JobAttempt            `protobuf:"bytes,4,opt,name=last_success,json=lastSuccess,proto3" json:"last_success,omitempty"`
+	ConsecutiveFailures uint32                 `protobuf:"varint,5,opt,name=consecutive_failures,json=consecutiveFailures,proto3" json:"consecutive_failures,omitempty"`
+	// The remaining fields are set only for jobs with cron or period keys.
+	ScheduledAt   *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=scheduled_at,json=scheduledAt,proto3" json:"scheduled_at,omitempty"` // the latest scheduled time that was attempted
+	FirstKey      string                 `protobuf:"bytes,7,opt,name=first_key,json=firstKey,proto3" json:"first_key,omitempty"`          // the first key that was attempted for scheduled_at
+	NextDue       *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=next_due,json=nextDue,proto3" json:"next_due,omitempty"`
+	OverdueAt     *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=overdue_at,json=overdueAt,proto3" json:"overdue_at,omitempty"` // next_due plus the grace period
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobRecord) Reset() {
+	*x = JobRecord{}
+	mi := &file_coordd_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobRecord) ProtoMessage() {}
+
+func (x *JobRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobRecord.ProtoReflect.Descriptor instead.
+func (*JobRecord) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *JobRecord) GetCron() string {
+	if x != nil {
+		return x.Cron
+	}
+	return ""
+}
+
+func (x *JobRecord) GetTimezone() string {
+	if x != nil {
+		return x.Timezone
+	}
+	return ""
+}
+
+func (x *JobRecord) GetAttempts() []*JobAttempt {
+	if x != nil {
+		return x.Attempts
+	}
+	return nil
+}
+
+func (x *JobRecord) GetLastSuccess() *JobAttempt {
+	if x != nil {
+		return x.LastSuccess
+	}
+	return nil
+}
+
+func (x *JobRecord) GetConsecutiveFailures() uint32 {
+	if x != nil {
+		return x.ConsecutiveFailures
+	}
+	return 0
+}
+
+func (x *JobRecord) GetScheduledAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ScheduledAt
+	}
+	return nil
+}
+
+func (x *JobRecord) GetFirstKey() string {
+	if x != nil {
+		return x.FirstKey
+	}
+	return ""
+}
+
+func (x *JobRecord) GetNextDue() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NextDue
+	}
+	return nil
+}
+
+func (x *JobRecord) GetOverdueAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.OverdueAt
+	}
+	return nil
+}
+
+// JobAttempt is a finished attempt to run a job.
+type JobAttempt struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Owner         string                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
+	Fence         uint64                 `protobuf:"varint,3,opt,name=fence,proto3" json:"fence,omitempty"`
+	EndedAt       *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
+	Duration      *durationpb.Duration   `protobuf:"bytes,5,opt,name=duration,proto3" json:"duration,omitempty"`
+	Outcome       JobAttempt_Outcome     `protobuf:"varint,6,opt,name=outcome,proto3,enum=coordd.v1.JobAttempt_Outcome" json:"outcome,omitempty"`
+	ExitCode      *int32                 `protobuf:"varint,7,opt,name=exit_code,json=exitCode,proto3,oneof" json:"exit_code,omitempty"`
+	Reason        string                 `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobAttempt) Reset() {
+	*x = JobAttempt{}
+	mi := &file_coordd_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobAttempt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobAttempt) ProtoMessage() {}
+
+func (x *JobAttempt) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobAttempt.ProtoReflect.Descriptor instead.
+func (*JobAttempt) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *JobAttempt) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *JobAttempt) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *JobAttempt) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *JobAttempt) GetEndedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndedAt
+	}
+	return nil
+}
+
+func (x *JobAttempt) GetDuration() *durationpb.Duration {
+	if x != nil {
+		return x.Duration
+	}
+	return nil
+}
+
+func (x *JobAttempt) GetOutcome() JobAttempt_Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return JobAttempt_OUTCOME_UNSPECIFIED
+}
+
+func (x *JobAttempt) GetExitCode() int32 {
+	if x != nil && x.ExitCode != nil {
+		return *x.ExitCode
+	}
+	return 0
+}
+
+func (x *JobAttempt) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// ShardListRequest lists the shard groups that have workers or a record, ordered by name followed
+// by a slash.
 type ShardListRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Prefix        string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	PageSize      uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	Cluster       string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Contains      string                 `protobuf:"bytes,5,opt,name=contains,proto3" json:"contains,omitempty"` // as in LockListRequest
+	Contains      string                 `protobuf:"bytes,5,opt,name=contains,proto3" json:"contains,omitempty"`    // as in LockListRequest
+	Unhealthy     bool                   `protobuf:"varint,6,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"` // only groups that are degraded or down
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardListRequest) Reset() {
 	*x = ShardListRequest{}
-	mi := &file_coordd_proto_msgTypes[34]
+	mi := &file_coordd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4182,7 +5191,7 @@ func (x *ShardListRequest) String() string {
 func (*ShardListRequest) ProtoMessage() {}
 
 func (x *ShardListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[34]
+	mi := &file_coordd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4195,7 +5204,7 @@ func (x *ShardListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardListRequest.ProtoReflect.Descriptor instead.
 func (*ShardListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{34}
+	return file_coordd_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ShardListRequest) GetPrefix() string {
@@ -4233,6 +5242,13 @@ func (x *ShardListRequest) GetContains() string {
 	return ""
 }
 
+func (x *ShardListRequest) GetUnhealthy() bool {
+	if x != nil {
+		return x.Unhealthy
+	}
+	return false
+}
+
 // ShardListReply is one page of groups, without their shards. A page can be short, as in
 // JobListReply.
 type ShardListReply struct {
@@ -4247,7 +5263,7 @@ type ShardListReply struct {
 
 func (x *ShardListReply) Reset() {
 	*x = ShardListReply{}
-	mi := &file_coordd_proto_msgTypes[35]
+	mi := &file_coordd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4259,7 +5275,7 @@ func (x *ShardListReply) String() string {
 func (*ShardListReply) ProtoMessage() {}
 
 func (x *ShardListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[35]
+	mi := &file_coordd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4272,7 +5288,7 @@ func (x *ShardListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardListReply.ProtoReflect.Descriptor instead.
 func (*ShardListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{35}
+	return file_coordd_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ShardListReply) GetIndex() uint64 {
@@ -4315,7 +5331,7 @@ type ShardGetRequest struct {
 
 func (x *ShardGetRequest) Reset() {
 	*x = ShardGetRequest{}
-	mi := &file_coordd_proto_msgTypes[36]
+	mi := &file_coordd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4327,7 +5343,7 @@ func (x *ShardGetRequest) String() string {
 func (*ShardGetRequest) ProtoMessage() {}
 
 func (x *ShardGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[36]
+	mi := &file_coordd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4340,7 +5356,7 @@ func (x *ShardGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardGetRequest.ProtoReflect.Descriptor instead.
 func (*ShardGetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{36}
+	return file_coordd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ShardGetRequest) GetCluster() string {
@@ -4364,17 +5380,22 @@ type ShardGetReply struct {
 	Group   *ShardGroup            `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	Workers []*ShardWorker         `protobuf:"bytes,3,rep,name=workers,proto3" json:"workers,omitempty"` // sorted by name
 	// owners has one element for each shard: an index into workers, or -1 if the shard is unowned.
-	Owners        []int32              `protobuf:"zigzag32,4,rep,packed,name=owners,proto3" json:"owners,omitempty"`
-	Moving        []uint32             `protobuf:"varint,5,rep,packed,name=moving,proto3" json:"moving,omitempty"` // owned shards that the next owner has waited less than 5 s for
-	Stuck         []uint32             `protobuf:"varint,6,rep,packed,name=stuck,proto3" json:"stuck,omitempty"`   // owned shards that the next owner has waited 5 s or more for
-	Age           *durationpb.Duration `protobuf:"bytes,7,opt,name=age,proto3" json:"age,omitempty"`               // as in LockGetReply
+	Owners []int32              `protobuf:"zigzag32,4,rep,packed,name=owners,proto3" json:"owners,omitempty"`
+	Moving []uint32             `protobuf:"varint,5,rep,packed,name=moving,proto3" json:"moving,omitempty"` // owned shards that the next owner waits for, unless stuck
+	Stuck  []uint32             `protobuf:"varint,6,rep,packed,name=stuck,proto3" json:"stuck,omitempty"`   // the next owner has waited for 5 s plus the owner's drain time
+	Age    *durationpb.Duration `protobuf:"bytes,7,opt,name=age,proto3" json:"age,omitempty"`               // as in LockGetReply
+	// entries is sorted by session. If the response would be too large, failures and then entries
+	// are omitted.
+	Entries       []*ShardEntry `protobuf:"bytes,8,rep,name=entries,proto3" json:"entries,omitempty"`
+	Now           int64         `protobuf:"varint,9,opt,name=now,proto3" json:"now,omitempty"`              // as in LockGetReply
+	Recording     bool          `protobuf:"varint,10,opt,name=recording,proto3" json:"recording,omitempty"` // the group has a record
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardGetReply) Reset() {
 	*x = ShardGetReply{}
-	mi := &file_coordd_proto_msgTypes[37]
+	mi := &file_coordd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4386,7 +5407,7 @@ func (x *ShardGetReply) String() string {
 func (*ShardGetReply) ProtoMessage() {}
 
 func (x *ShardGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[37]
+	mi := &file_coordd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4399,7 +5420,7 @@ func (x *ShardGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardGetReply.ProtoReflect.Descriptor instead.
 func (*ShardGetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{37}
+	return file_coordd_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ShardGetReply) GetIndex() uint64 {
@@ -4451,6 +5472,27 @@ func (x *ShardGetReply) GetAge() *durationpb.Duration {
 	return nil
 }
 
+func (x *ShardGetReply) GetEntries() []*ShardEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *ShardGetReply) GetNow() int64 {
+	if x != nil {
+		return x.Now
+	}
+	return 0
+}
+
+func (x *ShardGetReply) GetRecording() bool {
+	if x != nil {
+		return x.Recording
+	}
+	return false
+}
+
 // ShardGroup summarizes a shard group.
 type ShardGroup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4460,13 +5502,19 @@ type ShardGroup struct {
 	Unowned       uint32                 `protobuf:"varint,4,opt,name=unowned,proto3" json:"unowned,omitempty"`
 	Moving        uint32                 `protobuf:"varint,5,opt,name=moving,proto3" json:"moving,omitempty"`
 	Stuck         uint32                 `protobuf:"varint,6,opt,name=stuck,proto3" json:"stuck,omitempty"`
+	State         ShardGroup_State       `protobuf:"varint,7,opt,name=state,proto3,enum=coordd.v1.ShardGroup_State" json:"state,omitempty"`
+	Failing       uint32                 `protobuf:"varint,8,opt,name=failing,proto3" json:"failing,omitempty"`                                   // shards whose function keeps failing; such a shard may also be unowned
+	Stalled       uint32                 `protobuf:"varint,9,opt,name=stalled,proto3" json:"stalled,omitempty"`                                   // shards whose owner is unresponsive or in a crash loop
+	RecordedCount uint32                 `protobuf:"varint,10,opt,name=recorded_count,json=recordedCount,proto3" json:"recorded_count,omitempty"` // the count in the group's record, which outlasts the workers
+	Crashes       uint32                 `protobuf:"varint,11,opt,name=crashes,proto3" json:"crashes,omitempty"`                                  // in the last 30 minutes
+	Broken        uint32                 `protobuf:"varint,12,opt,name=broken,proto3" json:"broken,omitempty"`                                    // workers that report most of their shards as failing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardGroup) Reset() {
 	*x = ShardGroup{}
-	mi := &file_coordd_proto_msgTypes[38]
+	mi := &file_coordd_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4478,7 +5526,7 @@ func (x *ShardGroup) String() string {
 func (*ShardGroup) ProtoMessage() {}
 
 func (x *ShardGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[38]
+	mi := &file_coordd_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4491,7 +5539,7 @@ func (x *ShardGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardGroup.ProtoReflect.Descriptor instead.
 func (*ShardGroup) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{38}
+	return file_coordd_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ShardGroup) GetName() string {
@@ -4536,22 +5584,68 @@ func (x *ShardGroup) GetStuck() uint32 {
 	return 0
 }
 
+func (x *ShardGroup) GetState() ShardGroup_State {
+	if x != nil {
+		return x.State
+	}
+	return ShardGroup_STATE_UNSPECIFIED
+}
+
+func (x *ShardGroup) GetFailing() uint32 {
+	if x != nil {
+		return x.Failing
+	}
+	return 0
+}
+
+func (x *ShardGroup) GetStalled() uint32 {
+	if x != nil {
+		return x.Stalled
+	}
+	return 0
+}
+
+func (x *ShardGroup) GetRecordedCount() uint32 {
+	if x != nil {
+		return x.RecordedCount
+	}
+	return 0
+}
+
+func (x *ShardGroup) GetCrashes() uint32 {
+	if x != nil {
+		return x.Crashes
+	}
+	return 0
+}
+
+func (x *ShardGroup) GetBroken() uint32 {
+	if x != nil {
+		return x.Broken
+	}
+	return 0
+}
+
 // ShardWorker is a member of a shard group, or the owner of one of its shards.
 type ShardWorker struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
-	Shards        uint32                 `protobuf:"varint,3,opt,name=shards,proto3" json:"shards,omitempty"`                                                                              // the number of shards that the worker owns
-	Leaving       bool                   `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`                                                                            // the worker still owns shards, but accepts none
-	Metadata      map[string]string      `protobuf:"bytes,5,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // omitted for all workers if the response would be too large
-	Absent        bool                   `protobuf:"varint,6,opt,name=absent,proto3" json:"absent,omitempty"`                                                                              // the owner of a shard is not a member of the group
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Session      uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
+	Shards       uint32                 `protobuf:"varint,3,opt,name=shards,proto3" json:"shards,omitempty"`                                                                              // the number of shards that the worker owns
+	Leaving      bool                   `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`                                                                            // the worker still owns shards, but accepts none
+	Metadata     map[string]string      `protobuf:"bytes,5,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // omitted for all workers if the response would be too large
+	Absent       bool                   `protobuf:"varint,6,opt,name=absent,proto3" json:"absent,omitempty"`                                                                              // the owner of a shard is not a member of the group
+	Unresponsive bool                   `protobuf:"varint,7,opt,name=unresponsive,proto3" json:"unresponsive,omitempty"`                                                                  // the worker has not renewed a session for half its TTL
+	// crash_looping is set during a worker's first minute in a phase, if its origin crashed twice in
+	// 30 minutes.
+	CrashLooping  bool `protobuf:"varint,8,opt,name=crash_looping,json=crashLooping,proto3" json:"crash_looping,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardWorker) Reset() {
 	*x = ShardWorker{}
-	mi := &file_coordd_proto_msgTypes[39]
+	mi := &file_coordd_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4563,7 +5657,7 @@ func (x *ShardWorker) String() string {
 func (*ShardWorker) ProtoMessage() {}
 
 func (x *ShardWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[39]
+	mi := &file_coordd_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4576,7 +5670,7 @@ func (x *ShardWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardWorker.ProtoReflect.Descriptor instead.
 func (*ShardWorker) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{39}
+	return file_coordd_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ShardWorker) GetName() string {
@@ -4621,6 +5715,646 @@ func (x *ShardWorker) GetAbsent() bool {
 	return false
 }
 
+func (x *ShardWorker) GetUnresponsive() bool {
+	if x != nil {
+		return x.Unresponsive
+	}
+	return false
+}
+
+func (x *ShardWorker) GetCrashLooping() bool {
+	if x != nil {
+		return x.CrashLooping
+	}
+	return false
+}
+
+// ShardEntry is the latest report of one worker session.
+type ShardEntry struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Worker        string                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
+	Origin        string                 `protobuf:"bytes,3,opt,name=origin,proto3" json:"origin,omitempty"`
+	Phase         ShardEntry_Phase       `protobuf:"varint,4,opt,name=phase,proto3,enum=coordd.v1.ShardEntry_Phase" json:"phase,omitempty"`
+	Drain         *durationpb.Duration   `protobuf:"bytes,5,opt,name=drain,proto3" json:"drain,omitempty"`
+	Broken        bool                   `protobuf:"varint,6,opt,name=broken,proto3" json:"broken,omitempty"`
+	Failing       uint32                 `protobuf:"varint,7,opt,name=failing,proto3" json:"failing,omitempty"`
+	Failures      []*ShardFailure        `protobuf:"bytes,8,rep,name=failures,proto3" json:"failures,omitempty"`
+	Since         int64                  `protobuf:"varint,9,opt,name=since,proto3" json:"since,omitempty"`                           // cluster time at which the phase began
+	Crashed       bool                   `protobuf:"varint,10,opt,name=crashed,proto3" json:"crashed,omitempty"`                      // the session ended without an exit report
+	CrashedAt     int64                  `protobuf:"varint,11,opt,name=crashed_at,json=crashedAt,proto3" json:"crashed_at,omitempty"` // in cluster time
+	CrashTime     *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=crash_time,json=crashTime,proto3" json:"crash_time,omitempty"`  // on the leader's wall clock
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardEntry) Reset() {
+	*x = ShardEntry{}
+	mi := &file_coordd_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardEntry) ProtoMessage() {}
+
+func (x *ShardEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardEntry.ProtoReflect.Descriptor instead.
+func (*ShardEntry) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *ShardEntry) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *ShardEntry) GetWorker() string {
+	if x != nil {
+		return x.Worker
+	}
+	return ""
+}
+
+func (x *ShardEntry) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
+}
+
+func (x *ShardEntry) GetPhase() ShardEntry_Phase {
+	if x != nil {
+		return x.Phase
+	}
+	return ShardEntry_PHASE_UNSPECIFIED
+}
+
+func (x *ShardEntry) GetDrain() *durationpb.Duration {
+	if x != nil {
+		return x.Drain
+	}
+	return nil
+}
+
+func (x *ShardEntry) GetBroken() bool {
+	if x != nil {
+		return x.Broken
+	}
+	return false
+}
+
+func (x *ShardEntry) GetFailing() uint32 {
+	if x != nil {
+		return x.Failing
+	}
+	return 0
+}
+
+func (x *ShardEntry) GetFailures() []*ShardFailure {
+	if x != nil {
+		return x.Failures
+	}
+	return nil
+}
+
+func (x *ShardEntry) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *ShardEntry) GetCrashed() bool {
+	if x != nil {
+		return x.Crashed
+	}
+	return false
+}
+
+func (x *ShardEntry) GetCrashedAt() int64 {
+	if x != nil {
+		return x.CrashedAt
+	}
+	return 0
+}
+
+func (x *ShardEntry) GetCrashTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CrashTime
+	}
+	return nil
+}
+
+// ShardFailure is the latest error of a failing shard.
+type ShardFailure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"` // the leader keeps the first 128 bytes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardFailure) Reset() {
+	*x = ShardFailure{}
+	mi := &file_coordd_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardFailure) ProtoMessage() {}
+
+func (x *ShardFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardFailure.ProtoReflect.Descriptor instead.
+func (*ShardFailure) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *ShardFailure) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *ShardFailure) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+// ShardReportRequest replaces or removes the session's entry in a group's record. A session has at
+// most one entry, whose group and count cannot change.
+type ShardReportRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Secret        []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Seq           uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
+	Ack           uint64                 `protobuf:"varint,5,opt,name=ack,proto3" json:"ack,omitempty"`
+	Cluster       string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	NotAfter      int64                  `protobuf:"varint,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	EventsSeen    uint64                 `protobuf:"varint,8,opt,name=events_seen,json=eventsSeen,proto3" json:"events_seen,omitempty"`
+	Group         string                 `protobuf:"bytes,9,opt,name=group,proto3" json:"group,omitempty"` // as in ShardGetRequest
+	Count         uint32                 `protobuf:"varint,10,opt,name=count,proto3" json:"count,omitempty"`
+	Worker        string                 `protobuf:"bytes,11,opt,name=worker,proto3" json:"worker,omitempty"`
+	Origin        string                 `protobuf:"bytes,12,opt,name=origin,proto3" json:"origin,omitempty"` // identifies the worker across restarts; the default is worker
+	Phase         ShardEntry_Phase       `protobuf:"varint,13,opt,name=phase,proto3,enum=coordd.v1.ShardEntry_Phase" json:"phase,omitempty"`
+	Drain         *durationpb.Duration   `protobuf:"bytes,14,opt,name=drain,proto3" json:"drain,omitempty"`       // how long a planned handover may take; at most 1 h
+	Broken        bool                   `protobuf:"varint,15,opt,name=broken,proto3" json:"broken,omitempty"`    // most of the worker's shards are failing
+	Failing       uint32                 `protobuf:"varint,16,opt,name=failing,proto3" json:"failing,omitempty"`  // the number of failing shards
+	Failures      []*ShardFailure        `protobuf:"bytes,17,rep,name=failures,proto3" json:"failures,omitempty"` // examples; the leader keeps the first 8
+	Exit          bool                   `protobuf:"varint,18,opt,name=exit,proto3" json:"exit,omitempty"`        // removes the entry after a clean exit; requires only group
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardReportRequest) Reset() {
+	*x = ShardReportRequest{}
+	mi := &file_coordd_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardReportRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardReportRequest) ProtoMessage() {}
+
+func (x *ShardReportRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardReportRequest.ProtoReflect.Descriptor instead.
+func (*ShardReportRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *ShardReportRequest) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *ShardReportRequest) GetSecret() []byte {
+	if x != nil {
+		return x.Secret
+	}
+	return nil
+}
+
+func (x *ShardReportRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *ShardReportRequest) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *ShardReportRequest) GetAck() uint64 {
+	if x != nil {
+		return x.Ack
+	}
+	return 0
+}
+
+func (x *ShardReportRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *ShardReportRequest) GetNotAfter() int64 {
+	if x != nil {
+		return x.NotAfter
+	}
+	return 0
+}
+
+func (x *ShardReportRequest) GetEventsSeen() uint64 {
+	if x != nil {
+		return x.EventsSeen
+	}
+	return 0
+}
+
+func (x *ShardReportRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ShardReportRequest) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *ShardReportRequest) GetWorker() string {
+	if x != nil {
+		return x.Worker
+	}
+	return ""
+}
+
+func (x *ShardReportRequest) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
+}
+
+func (x *ShardReportRequest) GetPhase() ShardEntry_Phase {
+	if x != nil {
+		return x.Phase
+	}
+	return ShardEntry_PHASE_UNSPECIFIED
+}
+
+func (x *ShardReportRequest) GetDrain() *durationpb.Duration {
+	if x != nil {
+		return x.Drain
+	}
+	return nil
+}
+
+func (x *ShardReportRequest) GetBroken() bool {
+	if x != nil {
+		return x.Broken
+	}
+	return false
+}
+
+func (x *ShardReportRequest) GetFailing() uint32 {
+	if x != nil {
+		return x.Failing
+	}
+	return 0
+}
+
+func (x *ShardReportRequest) GetFailures() []*ShardFailure {
+	if x != nil {
+		return x.Failures
+	}
+	return nil
+}
+
+func (x *ShardReportRequest) GetExit() bool {
+	if x != nil {
+		return x.Exit
+	}
+	return false
+}
+
+// ShardReportReply reports whether the group accepts the worker's count.
+type ShardReportReply struct {
+	state      protoimpl.MessageState  `protogen:"open.v1"`
+	Index      uint64                  `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Result     ShardReportReply_Result `protobuf:"varint,2,opt,name=result,proto3,enum=coordd.v1.ShardReportReply_Result" json:"result,omitempty"`
+	Count      uint32                  `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`                            // the group's count
+	DecidedBy  string                  `protobuf:"bytes,4,opt,name=decided_by,json=decidedBy,proto3" json:"decided_by,omitempty"`    // MISMATCH: the worker that uses count
+	RetryAfter *durationpb.Duration    `protobuf:"bytes,5,opt,name=retry_after,json=retryAfter,proto3" json:"retry_after,omitempty"` // WAIT: the time until the count may change
+	// entries has the entries with the caller's name or origin, and the live entries that are broken
+	// or failing, all without failures. The list is empty unless the caller has an entry.
+	Entries       []*ShardEntry `protobuf:"bytes,6,rep,name=entries,proto3" json:"entries,omitempty"`
+	Now           int64         `protobuf:"varint,7,opt,name=now,proto3" json:"now,omitempty"` // as in LockGetReply
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardReportReply) Reset() {
+	*x = ShardReportReply{}
+	mi := &file_coordd_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardReportReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardReportReply) ProtoMessage() {}
+
+func (x *ShardReportReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardReportReply.ProtoReflect.Descriptor instead.
+func (*ShardReportReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *ShardReportReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ShardReportReply) GetResult() ShardReportReply_Result {
+	if x != nil {
+		return x.Result
+	}
+	return ShardReportReply_RESULT_UNSPECIFIED
+}
+
+func (x *ShardReportReply) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *ShardReportReply) GetDecidedBy() string {
+	if x != nil {
+		return x.DecidedBy
+	}
+	return ""
+}
+
+func (x *ShardReportReply) GetRetryAfter() *durationpb.Duration {
+	if x != nil {
+		return x.RetryAfter
+	}
+	return nil
+}
+
+func (x *ShardReportReply) GetEntries() []*ShardEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *ShardReportReply) GetNow() int64 {
+	if x != nil {
+		return x.Now
+	}
+	return 0
+}
+
+// ShardForgetRequest deletes a group's record. The request fails with LOCKED if the group has
+// workers.
+type ShardForgetRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Secret        []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Seq           uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
+	Ack           uint64                 `protobuf:"varint,5,opt,name=ack,proto3" json:"ack,omitempty"`
+	Cluster       string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	NotAfter      int64                  `protobuf:"varint,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	EventsSeen    uint64                 `protobuf:"varint,8,opt,name=events_seen,json=eventsSeen,proto3" json:"events_seen,omitempty"`
+	Group         string                 `protobuf:"bytes,9,opt,name=group,proto3" json:"group,omitempty"` // as in ShardGetRequest
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardForgetRequest) Reset() {
+	*x = ShardForgetRequest{}
+	mi := &file_coordd_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardForgetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardForgetRequest) ProtoMessage() {}
+
+func (x *ShardForgetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardForgetRequest.ProtoReflect.Descriptor instead.
+func (*ShardForgetRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *ShardForgetRequest) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *ShardForgetRequest) GetSecret() []byte {
+	if x != nil {
+		return x.Secret
+	}
+	return nil
+}
+
+func (x *ShardForgetRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *ShardForgetRequest) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *ShardForgetRequest) GetAck() uint64 {
+	if x != nil {
+		return x.Ack
+	}
+	return 0
+}
+
+func (x *ShardForgetRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *ShardForgetRequest) GetNotAfter() int64 {
+	if x != nil {
+		return x.NotAfter
+	}
+	return 0
+}
+
+func (x *ShardForgetRequest) GetEventsSeen() uint64 {
+	if x != nil {
+		return x.EventsSeen
+	}
+	return 0
+}
+
+func (x *ShardForgetRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+// ShardForgetReply reports whether the group had a record.
+type ShardForgetReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Deleted       bool                   `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardForgetReply) Reset() {
+	*x = ShardForgetReply{}
+	mi := &file_coordd_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardForgetReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardForgetReply) ProtoMessage() {}
+
+func (x *ShardForgetReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardForgetReply.ProtoReflect.Descriptor instead.
+func (*ShardForgetReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *ShardForgetReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ShardForgetReply) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
 // LockHandOverRequest transfers a held lock to a waiter, bypassing the queue order. If the sender
 // is a waiter rather than the holder of fence, the holder is notified of the request instead.
 // election.hand-over uses the same message.
@@ -4642,7 +6376,7 @@ type LockHandOverRequest struct {
 
 func (x *LockHandOverRequest) Reset() {
 	*x = LockHandOverRequest{}
-	mi := &file_coordd_proto_msgTypes[40]
+	mi := &file_coordd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4654,7 +6388,7 @@ func (x *LockHandOverRequest) String() string {
 func (*LockHandOverRequest) ProtoMessage() {}
 
 func (x *LockHandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[40]
+	mi := &file_coordd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4667,7 +6401,7 @@ func (x *LockHandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHandOverRequest.ProtoReflect.Descriptor instead.
 func (*LockHandOverRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{40}
+	return file_coordd_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *LockHandOverRequest) GetSession() uint64 {
@@ -4752,7 +6486,7 @@ type LockHandOverReply struct {
 
 func (x *LockHandOverReply) Reset() {
 	*x = LockHandOverReply{}
-	mi := &file_coordd_proto_msgTypes[41]
+	mi := &file_coordd_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4764,7 +6498,7 @@ func (x *LockHandOverReply) String() string {
 func (*LockHandOverReply) ProtoMessage() {}
 
 func (x *LockHandOverReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[41]
+	mi := &file_coordd_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4777,7 +6511,7 @@ func (x *LockHandOverReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHandOverReply.ProtoReflect.Descriptor instead.
 func (*LockHandOverReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{41}
+	return file_coordd_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *LockHandOverReply) GetIndex() uint64 {
@@ -4815,7 +6549,7 @@ type LockForceReleaseRequest struct {
 
 func (x *LockForceReleaseRequest) Reset() {
 	*x = LockForceReleaseRequest{}
-	mi := &file_coordd_proto_msgTypes[42]
+	mi := &file_coordd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4827,7 +6561,7 @@ func (x *LockForceReleaseRequest) String() string {
 func (*LockForceReleaseRequest) ProtoMessage() {}
 
 func (x *LockForceReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[42]
+	mi := &file_coordd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4840,7 +6574,7 @@ func (x *LockForceReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockForceReleaseRequest.ProtoReflect.Descriptor instead.
 func (*LockForceReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{42}
+	return file_coordd_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *LockForceReleaseRequest) GetFence() uint64 {
@@ -4891,7 +6625,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_coordd_proto_msgTypes[43]
+	mi := &file_coordd_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4903,7 +6637,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[43]
+	mi := &file_coordd_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4916,7 +6650,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{43}
+	return file_coordd_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Holder) GetSession() uint64 {
@@ -5012,7 +6746,7 @@ type Waiter struct {
 
 func (x *Waiter) Reset() {
 	*x = Waiter{}
-	mi := &file_coordd_proto_msgTypes[44]
+	mi := &file_coordd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5024,7 +6758,7 @@ func (x *Waiter) String() string {
 func (*Waiter) ProtoMessage() {}
 
 func (x *Waiter) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[44]
+	mi := &file_coordd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5037,7 +6771,7 @@ func (x *Waiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiter.ProtoReflect.Descriptor instead.
 func (*Waiter) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{44}
+	return file_coordd_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Waiter) GetSession() uint64 {
@@ -5109,7 +6843,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_coordd_proto_msgTypes[45]
+	mi := &file_coordd_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5121,7 +6855,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[45]
+	mi := &file_coordd_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5134,7 +6868,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{45}
+	return file_coordd_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Lock) GetName() string {
@@ -5217,7 +6951,7 @@ type LockGetRequest struct {
 
 func (x *LockGetRequest) Reset() {
 	*x = LockGetRequest{}
-	mi := &file_coordd_proto_msgTypes[46]
+	mi := &file_coordd_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5229,7 +6963,7 @@ func (x *LockGetRequest) String() string {
 func (*LockGetRequest) ProtoMessage() {}
 
 func (x *LockGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[46]
+	mi := &file_coordd_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5242,7 +6976,7 @@ func (x *LockGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockGetRequest.ProtoReflect.Descriptor instead.
 func (*LockGetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{46}
+	return file_coordd_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *LockGetRequest) GetCluster() string {
@@ -5271,7 +7005,7 @@ type LockGetReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Lock  *Lock                  `protobuf:"bytes,2,opt,name=lock,proto3" json:"lock,omitempty"`
-	// age is the time since this node's last contact with a leader. It is set only for stale reads.
+	// age is the time since this node's state was last known to be current. Only stale reads set it.
 	Age           *durationpb.Duration `protobuf:"bytes,3,opt,name=age,proto3" json:"age,omitempty"`
 	Now           int64                `protobuf:"varint,4,opt,name=now,proto3" json:"now,omitempty"` // cluster time of the response, for comparison with since, until and at
 	unknownFields protoimpl.UnknownFields
@@ -5280,7 +7014,7 @@ type LockGetReply struct {
 
 func (x *LockGetReply) Reset() {
 	*x = LockGetReply{}
-	mi := &file_coordd_proto_msgTypes[47]
+	mi := &file_coordd_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5292,7 +7026,7 @@ func (x *LockGetReply) String() string {
 func (*LockGetReply) ProtoMessage() {}
 
 func (x *LockGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[47]
+	mi := &file_coordd_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5305,7 +7039,7 @@ func (x *LockGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockGetReply.ProtoReflect.Descriptor instead.
 func (*LockGetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{47}
+	return file_coordd_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *LockGetReply) GetIndex() uint64 {
@@ -5348,14 +7082,16 @@ type LockListRequest struct {
 	MinIndex  uint64                 `protobuf:"varint,7,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"` // for any.lock.list, as in LockGetRequest
 	// contains selects the names that contain this text, ignoring case. A search examines a bounded
 	// number of items per request, so a page can be short or empty and still have a next_page_token.
-	Contains      string `protobuf:"bytes,8,opt,name=contains,proto3" json:"contains,omitempty"`
+	Contains string `protobuf:"bytes,8,opt,name=contains,proto3" json:"contains,omitempty"`
+	// unless_digest is the digest of an earlier reply. A reply with the same digest omits the locks.
+	UnlessDigest  string `protobuf:"bytes,9,opt,name=unless_digest,json=unlessDigest,proto3" json:"unless_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LockListRequest) Reset() {
 	*x = LockListRequest{}
-	mi := &file_coordd_proto_msgTypes[48]
+	mi := &file_coordd_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5367,7 +7103,7 @@ func (x *LockListRequest) String() string {
 func (*LockListRequest) ProtoMessage() {}
 
 func (x *LockListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[48]
+	mi := &file_coordd_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5380,7 +7116,7 @@ func (x *LockListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockListRequest.ProtoReflect.Descriptor instead.
 func (*LockListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{48}
+	return file_coordd_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *LockListRequest) GetPrefix() string {
@@ -5439,6 +7175,13 @@ func (x *LockListRequest) GetContains() string {
 	return ""
 }
 
+func (x *LockListRequest) GetUnlessDigest() string {
+	if x != nil {
+		return x.UnlessDigest
+	}
+	return ""
+}
+
 // LockListReply is one page of locks.
 type LockListReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5447,13 +7190,18 @@ type LockListReply struct {
 	NextPageToken string                 `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	Age           *durationpb.Duration   `protobuf:"bytes,4,opt,name=age,proto3" json:"age,omitempty"`
 	Now           int64                  `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
+	// shard_records is set if the prefix starts with "shards/" and all members support shard.report.
+	ShardRecords *bool `protobuf:"varint,6,opt,name=shard_records,json=shardRecords,proto3,oneof" json:"shard_records,omitempty"`
+	// digest identifies the listed holds, but not their deadlines or waiters. The field is set along
+	// with shard_records, if one page contains the whole list.
+	Digest        *string `protobuf:"bytes,7,opt,name=digest,proto3,oneof" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LockListReply) Reset() {
 	*x = LockListReply{}
-	mi := &file_coordd_proto_msgTypes[49]
+	mi := &file_coordd_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5465,7 +7213,7 @@ func (x *LockListReply) String() string {
 func (*LockListReply) ProtoMessage() {}
 
 func (x *LockListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[49]
+	mi := &file_coordd_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5478,7 +7226,7 @@ func (x *LockListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockListReply.ProtoReflect.Descriptor instead.
 func (*LockListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{49}
+	return file_coordd_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *LockListReply) GetIndex() uint64 {
@@ -5516,6 +7264,20 @@ func (x *LockListReply) GetNow() int64 {
 	return 0
 }
 
+func (x *LockListReply) GetShardRecords() bool {
+	if x != nil && x.ShardRecords != nil {
+		return *x.ShardRecords
+	}
+	return false
+}
+
+func (x *LockListReply) GetDigest() string {
+	if x != nil && x.Digest != nil {
+		return *x.Digest
+	}
+	return ""
+}
+
 // Transition is one state change of a lock. lock.why lists transitions, and
 // coord.v1.<ns>.watch.<name> publishes them, always as JSON.
 type Transition struct {
@@ -5544,7 +7306,7 @@ type Transition struct {
 
 func (x *Transition) Reset() {
 	*x = Transition{}
-	mi := &file_coordd_proto_msgTypes[50]
+	mi := &file_coordd_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5556,7 +7318,7 @@ func (x *Transition) String() string {
 func (*Transition) ProtoMessage() {}
 
 func (x *Transition) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[50]
+	mi := &file_coordd_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5569,7 +7331,7 @@ func (x *Transition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transition.ProtoReflect.Descriptor instead.
 func (*Transition) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{50}
+	return file_coordd_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Transition) GetNumber() uint64 {
@@ -5691,7 +7453,7 @@ type LockChangesRequest struct {
 
 func (x *LockChangesRequest) Reset() {
 	*x = LockChangesRequest{}
-	mi := &file_coordd_proto_msgTypes[51]
+	mi := &file_coordd_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5703,7 +7465,7 @@ func (x *LockChangesRequest) String() string {
 func (*LockChangesRequest) ProtoMessage() {}
 
 func (x *LockChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[51]
+	mi := &file_coordd_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5716,7 +7478,7 @@ func (x *LockChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChangesRequest.ProtoReflect.Descriptor instead.
 func (*LockChangesRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{51}
+	return file_coordd_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *LockChangesRequest) GetPrefix() string {
@@ -5768,7 +7530,7 @@ type LockChangesReply struct {
 
 func (x *LockChangesReply) Reset() {
 	*x = LockChangesReply{}
-	mi := &file_coordd_proto_msgTypes[52]
+	mi := &file_coordd_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5780,7 +7542,7 @@ func (x *LockChangesReply) String() string {
 func (*LockChangesReply) ProtoMessage() {}
 
 func (x *LockChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[52]
+	mi := &file_coordd_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5793,7 +7555,7 @@ func (x *LockChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChangesReply.ProtoReflect.Descriptor instead.
 func (*LockChangesReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{52}
+	return file_coordd_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *LockChangesReply) GetIndex() uint64 {
@@ -5834,7 +7596,7 @@ type LockWhyRequest struct {
 
 func (x *LockWhyRequest) Reset() {
 	*x = LockWhyRequest{}
-	mi := &file_coordd_proto_msgTypes[53]
+	mi := &file_coordd_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5846,7 +7608,7 @@ func (x *LockWhyRequest) String() string {
 func (*LockWhyRequest) ProtoMessage() {}
 
 func (x *LockWhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[53]
+	mi := &file_coordd_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5859,7 +7621,7 @@ func (x *LockWhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWhyRequest.ProtoReflect.Descriptor instead.
 func (*LockWhyRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{53}
+	return file_coordd_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LockWhyRequest) GetCluster() string {
@@ -5889,7 +7651,7 @@ type LockWhyReply struct {
 
 func (x *LockWhyReply) Reset() {
 	*x = LockWhyReply{}
-	mi := &file_coordd_proto_msgTypes[54]
+	mi := &file_coordd_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5901,7 +7663,7 @@ func (x *LockWhyReply) String() string {
 func (*LockWhyReply) ProtoMessage() {}
 
 func (x *LockWhyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[54]
+	mi := &file_coordd_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5914,7 +7676,7 @@ func (x *LockWhyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWhyReply.ProtoReflect.Descriptor instead.
 func (*LockWhyReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{54}
+	return file_coordd_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LockWhyReply) GetIndex() uint64 {
@@ -5989,7 +7751,7 @@ type ElectionCampaignRequest struct {
 
 func (x *ElectionCampaignRequest) Reset() {
 	*x = ElectionCampaignRequest{}
-	mi := &file_coordd_proto_msgTypes[55]
+	mi := &file_coordd_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6001,7 +7763,7 @@ func (x *ElectionCampaignRequest) String() string {
 func (*ElectionCampaignRequest) ProtoMessage() {}
 
 func (x *ElectionCampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[55]
+	mi := &file_coordd_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6014,7 +7776,7 @@ func (x *ElectionCampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionCampaignRequest.ProtoReflect.Descriptor instead.
 func (*ElectionCampaignRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{55}
+	return file_coordd_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ElectionCampaignRequest) GetSession() uint64 {
@@ -6125,7 +7887,7 @@ type ElectionObserveRequest struct {
 
 func (x *ElectionObserveRequest) Reset() {
 	*x = ElectionObserveRequest{}
-	mi := &file_coordd_proto_msgTypes[56]
+	mi := &file_coordd_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6137,7 +7899,7 @@ func (x *ElectionObserveRequest) String() string {
 func (*ElectionObserveRequest) ProtoMessage() {}
 
 func (x *ElectionObserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[56]
+	mi := &file_coordd_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6150,7 +7912,7 @@ func (x *ElectionObserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionObserveRequest.ProtoReflect.Descriptor instead.
 func (*ElectionObserveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{56}
+	return file_coordd_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ElectionObserveRequest) GetCluster() string {
@@ -6175,7 +7937,7 @@ type ElectionLeader struct {
 
 func (x *ElectionLeader) Reset() {
 	*x = ElectionLeader{}
-	mi := &file_coordd_proto_msgTypes[57]
+	mi := &file_coordd_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6187,7 +7949,7 @@ func (x *ElectionLeader) String() string {
 func (*ElectionLeader) ProtoMessage() {}
 
 func (x *ElectionLeader) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[57]
+	mi := &file_coordd_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6200,7 +7962,7 @@ func (x *ElectionLeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionLeader.ProtoReflect.Descriptor instead.
 func (*ElectionLeader) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{57}
+	return file_coordd_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ElectionLeader) GetSession() uint64 {
@@ -6258,7 +8020,7 @@ type ElectionObserveReply struct {
 
 func (x *ElectionObserveReply) Reset() {
 	*x = ElectionObserveReply{}
-	mi := &file_coordd_proto_msgTypes[58]
+	mi := &file_coordd_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6270,7 +8032,7 @@ func (x *ElectionObserveReply) String() string {
 func (*ElectionObserveReply) ProtoMessage() {}
 
 func (x *ElectionObserveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[58]
+	mi := &file_coordd_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6283,7 +8045,7 @@ func (x *ElectionObserveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionObserveReply.ProtoReflect.Descriptor instead.
 func (*ElectionObserveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{58}
+	return file_coordd_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ElectionObserveReply) GetIndex() uint64 {
@@ -6326,7 +8088,7 @@ type ElectionProclaimRequest struct {
 
 func (x *ElectionProclaimRequest) Reset() {
 	*x = ElectionProclaimRequest{}
-	mi := &file_coordd_proto_msgTypes[59]
+	mi := &file_coordd_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6338,7 +8100,7 @@ func (x *ElectionProclaimRequest) String() string {
 func (*ElectionProclaimRequest) ProtoMessage() {}
 
 func (x *ElectionProclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[59]
+	mi := &file_coordd_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6351,7 +8113,7 @@ func (x *ElectionProclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionProclaimRequest.ProtoReflect.Descriptor instead.
 func (*ElectionProclaimRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{59}
+	return file_coordd_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ElectionProclaimRequest) GetSession() uint64 {
@@ -6434,7 +8196,7 @@ type ElectionProclaimReply struct {
 
 func (x *ElectionProclaimReply) Reset() {
 	*x = ElectionProclaimReply{}
-	mi := &file_coordd_proto_msgTypes[60]
+	mi := &file_coordd_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6446,7 +8208,7 @@ func (x *ElectionProclaimReply) String() string {
 func (*ElectionProclaimReply) ProtoMessage() {}
 
 func (x *ElectionProclaimReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[60]
+	mi := &file_coordd_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6459,7 +8221,7 @@ func (x *ElectionProclaimReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionProclaimReply.ProtoReflect.Descriptor instead.
 func (*ElectionProclaimReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{60}
+	return file_coordd_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ElectionProclaimReply) GetIndex() uint64 {
@@ -6490,7 +8252,7 @@ type BarrierWaitRequest struct {
 
 func (x *BarrierWaitRequest) Reset() {
 	*x = BarrierWaitRequest{}
-	mi := &file_coordd_proto_msgTypes[61]
+	mi := &file_coordd_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6502,7 +8264,7 @@ func (x *BarrierWaitRequest) String() string {
 func (*BarrierWaitRequest) ProtoMessage() {}
 
 func (x *BarrierWaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[61]
+	mi := &file_coordd_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6515,7 +8277,7 @@ func (x *BarrierWaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierWaitRequest.ProtoReflect.Descriptor instead.
 func (*BarrierWaitRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{61}
+	return file_coordd_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *BarrierWaitRequest) GetSession() uint64 {
@@ -6608,7 +8370,7 @@ type LockResizeRequest struct {
 
 func (x *LockResizeRequest) Reset() {
 	*x = LockResizeRequest{}
-	mi := &file_coordd_proto_msgTypes[62]
+	mi := &file_coordd_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6620,7 +8382,7 @@ func (x *LockResizeRequest) String() string {
 func (*LockResizeRequest) ProtoMessage() {}
 
 func (x *LockResizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[62]
+	mi := &file_coordd_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6633,7 +8395,7 @@ func (x *LockResizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResizeRequest.ProtoReflect.Descriptor instead.
 func (*LockResizeRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{62}
+	return file_coordd_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *LockResizeRequest) GetSession() uint64 {
@@ -6710,7 +8472,7 @@ type LockResizeReply struct {
 
 func (x *LockResizeReply) Reset() {
 	*x = LockResizeReply{}
-	mi := &file_coordd_proto_msgTypes[63]
+	mi := &file_coordd_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6722,7 +8484,7 @@ func (x *LockResizeReply) String() string {
 func (*LockResizeReply) ProtoMessage() {}
 
 func (x *LockResizeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[63]
+	mi := &file_coordd_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6735,7 +8497,7 @@ func (x *LockResizeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResizeReply.ProtoReflect.Descriptor instead.
 func (*LockResizeReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{63}
+	return file_coordd_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *LockResizeReply) GetIndex() uint64 {
@@ -6771,7 +8533,7 @@ type LatchSetRequest struct {
 
 func (x *LatchSetRequest) Reset() {
 	*x = LatchSetRequest{}
-	mi := &file_coordd_proto_msgTypes[64]
+	mi := &file_coordd_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6783,7 +8545,7 @@ func (x *LatchSetRequest) String() string {
 func (*LatchSetRequest) ProtoMessage() {}
 
 func (x *LatchSetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[64]
+	mi := &file_coordd_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6796,7 +8558,7 @@ func (x *LatchSetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchSetRequest.ProtoReflect.Descriptor instead.
 func (*LatchSetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{64}
+	return file_coordd_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *LatchSetRequest) GetSession() uint64 {
@@ -6881,7 +8643,7 @@ type LatchCountDownRequest struct {
 
 func (x *LatchCountDownRequest) Reset() {
 	*x = LatchCountDownRequest{}
-	mi := &file_coordd_proto_msgTypes[65]
+	mi := &file_coordd_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6893,7 +8655,7 @@ func (x *LatchCountDownRequest) String() string {
 func (*LatchCountDownRequest) ProtoMessage() {}
 
 func (x *LatchCountDownRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[65]
+	mi := &file_coordd_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6906,7 +8668,7 @@ func (x *LatchCountDownRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchCountDownRequest.ProtoReflect.Descriptor instead.
 func (*LatchCountDownRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{65}
+	return file_coordd_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *LatchCountDownRequest) GetSession() uint64 {
@@ -6983,7 +8745,7 @@ type LatchReply struct {
 
 func (x *LatchReply) Reset() {
 	*x = LatchReply{}
-	mi := &file_coordd_proto_msgTypes[66]
+	mi := &file_coordd_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6995,7 +8757,7 @@ func (x *LatchReply) String() string {
 func (*LatchReply) ProtoMessage() {}
 
 func (x *LatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[66]
+	mi := &file_coordd_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7008,7 +8770,7 @@ func (x *LatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchReply.ProtoReflect.Descriptor instead.
 func (*LatchReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{66}
+	return file_coordd_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *LatchReply) GetIndex() uint64 {
@@ -7044,7 +8806,7 @@ type LatchWaitRequest struct {
 
 func (x *LatchWaitRequest) Reset() {
 	*x = LatchWaitRequest{}
-	mi := &file_coordd_proto_msgTypes[67]
+	mi := &file_coordd_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7056,7 +8818,7 @@ func (x *LatchWaitRequest) String() string {
 func (*LatchWaitRequest) ProtoMessage() {}
 
 func (x *LatchWaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[67]
+	mi := &file_coordd_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7069,7 +8831,7 @@ func (x *LatchWaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchWaitRequest.ProtoReflect.Descriptor instead.
 func (*LatchWaitRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{67}
+	return file_coordd_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *LatchWaitRequest) GetSession() uint64 {
@@ -7152,7 +8914,7 @@ type SessionInfo struct {
 
 func (x *SessionInfo) Reset() {
 	*x = SessionInfo{}
-	mi := &file_coordd_proto_msgTypes[68]
+	mi := &file_coordd_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7164,7 +8926,7 @@ func (x *SessionInfo) String() string {
 func (*SessionInfo) ProtoMessage() {}
 
 func (x *SessionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[68]
+	mi := &file_coordd_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7177,7 +8939,7 @@ func (x *SessionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionInfo.ProtoReflect.Descriptor instead.
 func (*SessionInfo) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{68}
+	return file_coordd_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SessionInfo) GetSession() uint64 {
@@ -7250,7 +9012,7 @@ type SessionListRequest struct {
 
 func (x *SessionListRequest) Reset() {
 	*x = SessionListRequest{}
-	mi := &file_coordd_proto_msgTypes[69]
+	mi := &file_coordd_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7262,7 +9024,7 @@ func (x *SessionListRequest) String() string {
 func (*SessionListRequest) ProtoMessage() {}
 
 func (x *SessionListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[69]
+	mi := &file_coordd_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7275,7 +9037,7 @@ func (x *SessionListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionListRequest.ProtoReflect.Descriptor instead.
 func (*SessionListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{69}
+	return file_coordd_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SessionListRequest) GetOwner() string {
@@ -7326,7 +9088,7 @@ type SessionListReply struct {
 
 func (x *SessionListReply) Reset() {
 	*x = SessionListReply{}
-	mi := &file_coordd_proto_msgTypes[70]
+	mi := &file_coordd_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7338,7 +9100,7 @@ func (x *SessionListReply) String() string {
 func (*SessionListReply) ProtoMessage() {}
 
 func (x *SessionListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[70]
+	mi := &file_coordd_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7351,7 +9113,7 @@ func (x *SessionListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionListReply.ProtoReflect.Descriptor instead.
 func (*SessionListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{70}
+	return file_coordd_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SessionListReply) GetIndex() uint64 {
@@ -7395,7 +9157,7 @@ type SessionGetRequest struct {
 
 func (x *SessionGetRequest) Reset() {
 	*x = SessionGetRequest{}
-	mi := &file_coordd_proto_msgTypes[71]
+	mi := &file_coordd_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7407,7 +9169,7 @@ func (x *SessionGetRequest) String() string {
 func (*SessionGetRequest) ProtoMessage() {}
 
 func (x *SessionGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[71]
+	mi := &file_coordd_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7420,7 +9182,7 @@ func (x *SessionGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionGetRequest.ProtoReflect.Descriptor instead.
 func (*SessionGetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{71}
+	return file_coordd_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SessionGetRequest) GetSession() uint64 {
@@ -7466,7 +9228,7 @@ type SessionGetReply struct {
 
 func (x *SessionGetReply) Reset() {
 	*x = SessionGetReply{}
-	mi := &file_coordd_proto_msgTypes[72]
+	mi := &file_coordd_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7478,7 +9240,7 @@ func (x *SessionGetReply) String() string {
 func (*SessionGetReply) ProtoMessage() {}
 
 func (x *SessionGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[72]
+	mi := &file_coordd_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7491,7 +9253,7 @@ func (x *SessionGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionGetReply.ProtoReflect.Descriptor instead.
 func (*SessionGetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{72}
+	return file_coordd_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SessionGetReply) GetIndex() uint64 {
@@ -7550,7 +9312,7 @@ type SessionLock struct {
 
 func (x *SessionLock) Reset() {
 	*x = SessionLock{}
-	mi := &file_coordd_proto_msgTypes[73]
+	mi := &file_coordd_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7562,7 +9324,7 @@ func (x *SessionLock) String() string {
 func (*SessionLock) ProtoMessage() {}
 
 func (x *SessionLock) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[73]
+	mi := &file_coordd_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7575,7 +9337,7 @@ func (x *SessionLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionLock.ProtoReflect.Descriptor instead.
 func (*SessionLock) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{73}
+	return file_coordd_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SessionLock) GetName() string {
@@ -7617,13 +9379,14 @@ func (x *SessionLock) GetSince() int64 {
 type TotalsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Health        bool                   `protobuf:"varint,2,opt,name=health,proto3" json:"health,omitempty"` // also count unhealthy jobs and shard groups, which reads every shard lock
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TotalsRequest) Reset() {
 	*x = TotalsRequest{}
-	mi := &file_coordd_proto_msgTypes[74]
+	mi := &file_coordd_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7635,7 +9398,7 @@ func (x *TotalsRequest) String() string {
 func (*TotalsRequest) ProtoMessage() {}
 
 func (x *TotalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[74]
+	mi := &file_coordd_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7648,7 +9411,7 @@ func (x *TotalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TotalsRequest.ProtoReflect.Descriptor instead.
 func (*TotalsRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{74}
+	return file_coordd_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *TotalsRequest) GetCluster() string {
@@ -7656,6 +9419,13 @@ func (x *TotalsRequest) GetCluster() string {
 		return x.Cluster
 	}
 	return ""
+}
+
+func (x *TotalsRequest) GetHealth() bool {
+	if x != nil {
+		return x.Health
+	}
+	return false
 }
 
 // TotalsReply holds the totals of one namespace.
@@ -7666,14 +9436,16 @@ type TotalsReply struct {
 	Holders       uint64                 `protobuf:"varint,3,opt,name=holders,proto3" json:"holders,omitempty"`
 	Waiters       uint64                 `protobuf:"varint,4,opt,name=waiters,proto3" json:"waiters,omitempty"`
 	Sessions      uint64                 `protobuf:"varint,5,opt,name=sessions,proto3" json:"sessions,omitempty"`
-	Age           *durationpb.Duration   `protobuf:"bytes,6,opt,name=age,proto3" json:"age,omitempty"` // as in LockGetReply
+	Age           *durationpb.Duration   `protobuf:"bytes,6,opt,name=age,proto3" json:"age,omitempty"`       // as in LockGetReply
+	Jobs          *JobTotals             `protobuf:"bytes,7,opt,name=jobs,proto3" json:"jobs,omitempty"`     // only with health, and if a job is failing or overdue
+	Shards        *ShardTotals           `protobuf:"bytes,8,opt,name=shards,proto3" json:"shards,omitempty"` // only with health, and if a shard group is not ok
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TotalsReply) Reset() {
 	*x = TotalsReply{}
-	mi := &file_coordd_proto_msgTypes[75]
+	mi := &file_coordd_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7685,7 +9457,7 @@ func (x *TotalsReply) String() string {
 func (*TotalsReply) ProtoMessage() {}
 
 func (x *TotalsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[75]
+	mi := &file_coordd_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7698,7 +9470,7 @@ func (x *TotalsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TotalsReply.ProtoReflect.Descriptor instead.
 func (*TotalsReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{75}
+	return file_coordd_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *TotalsReply) GetIndex() uint64 {
@@ -7743,6 +9515,703 @@ func (x *TotalsReply) GetAge() *durationpb.Duration {
 	return nil
 }
 
+func (x *TotalsReply) GetJobs() *JobTotals {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *TotalsReply) GetShards() *ShardTotals {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+// JobTotals counts the jobs of a namespace that need attention.
+type JobTotals struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Failing       uint32                 `protobuf:"varint,1,opt,name=failing,proto3" json:"failing,omitempty"` // jobs with consecutive failures
+	Overdue       uint32                 `protobuf:"varint,2,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	Unhealthy     uint32                 `protobuf:"varint,3,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"` // jobs that are failing, overdue or both
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobTotals) Reset() {
+	*x = JobTotals{}
+	mi := &file_coordd_proto_msgTypes[89]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobTotals) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobTotals) ProtoMessage() {}
+
+func (x *JobTotals) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[89]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobTotals.ProtoReflect.Descriptor instead.
+func (*JobTotals) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{89}
+}
+
+func (x *JobTotals) GetFailing() uint32 {
+	if x != nil {
+		return x.Failing
+	}
+	return 0
+}
+
+func (x *JobTotals) GetOverdue() uint32 {
+	if x != nil {
+		return x.Overdue
+	}
+	return 0
+}
+
+func (x *JobTotals) GetUnhealthy() uint32 {
+	if x != nil {
+		return x.Unhealthy
+	}
+	return 0
+}
+
+// ShardTotals counts the shard groups of a namespace that are not ok.
+type ShardTotals struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Degraded      uint32                 `protobuf:"varint,1,opt,name=degraded,proto3" json:"degraded,omitempty"`
+	Down          uint32                 `protobuf:"varint,2,opt,name=down,proto3" json:"down,omitempty"`
+	Stopped       uint32                 `protobuf:"varint,3,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardTotals) Reset() {
+	*x = ShardTotals{}
+	mi := &file_coordd_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardTotals) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardTotals) ProtoMessage() {}
+
+func (x *ShardTotals) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardTotals.ProtoReflect.Descriptor instead.
+func (*ShardTotals) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{90}
+}
+
+func (x *ShardTotals) GetDegraded() uint32 {
+	if x != nil {
+		return x.Degraded
+	}
+	return 0
+}
+
+func (x *ShardTotals) GetDown() uint32 {
+	if x != nil {
+		return x.Down
+	}
+	return 0
+}
+
+func (x *ShardTotals) GetStopped() uint32 {
+	if x != nil {
+		return x.Stopped
+	}
+	return 0
+}
+
+// QuotaAmounts has a usage or a limit for each resource. A limit that is not set is omitted.
+type QuotaAmounts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sessions      *uint64                `protobuf:"varint,1,opt,name=sessions,proto3,oneof" json:"sessions,omitempty"`
+	Holds         *uint64                `protobuf:"varint,2,opt,name=holds,proto3,oneof" json:"holds,omitempty"`                                // including holds in a lock-delay
+	Waiters       *uint64                `protobuf:"varint,3,opt,name=waiters,proto3,oneof" json:"waiters,omitempty"`                            // at locks, barriers and latches
+	Marks         *uint64                `protobuf:"varint,4,opt,name=marks,proto3,oneof" json:"marks,omitempty"`                                // completion records
+	Takes         *uint64                `protobuf:"varint,5,opt,name=takes,proto3,oneof" json:"takes,omitempty"`                                // retained lock.take results
+	Jobs          *uint64                `protobuf:"varint,6,opt,name=jobs,proto3,oneof" json:"jobs,omitempty"`                                  // job records
+	ShardGroups   *uint64                `protobuf:"varint,7,opt,name=shard_groups,json=shardGroups,proto3,oneof" json:"shard_groups,omitempty"` // records of shard groups
+	Bytes         *uint64                `protobuf:"varint,8,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`                                // estimated memory of the state, including names, values and metadata
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaAmounts) Reset() {
+	*x = QuotaAmounts{}
+	mi := &file_coordd_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaAmounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaAmounts) ProtoMessage() {}
+
+func (x *QuotaAmounts) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaAmounts.ProtoReflect.Descriptor instead.
+func (*QuotaAmounts) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{91}
+}
+
+func (x *QuotaAmounts) GetSessions() uint64 {
+	if x != nil && x.Sessions != nil {
+		return *x.Sessions
+	}
+	return 0
+}
+
+func (x *QuotaAmounts) GetHolds() uint64 {
+	if x != nil && x.Holds != nil {
+		return *x.Holds
+	}
+	return 0
+}
+
+func (x *QuotaAmounts) GetWaiters() uint64 {
+	if x != nil && x.Waiters != nil {
+		return *x.Waiters
+	}
+	return 0
+}
+
+func (x *QuotaAmounts) GetMarks() uint64 {
+	if x != nil && x.Marks != nil {
+		return *x.Marks
+	}
+	return 0
+}
+
+func (x *QuotaAmounts) GetTakes() uint64 {
+	if x != nil && x.Takes != nil {
+		return *x.Takes
+	}
+	return 0
+}
+
+func (x *QuotaAmounts) GetJobs() uint64 {
+	if x != nil && x.Jobs != nil {
+		return *x.Jobs
+	}
+	return 0
+}
+
+func (x *QuotaAmounts) GetShardGroups() uint64 {
+	if x != nil && x.ShardGroups != nil {
+		return *x.ShardGroups
+	}
+	return 0
+}
+
+func (x *QuotaAmounts) GetBytes() uint64 {
+	if x != nil && x.Bytes != nil {
+		return *x.Bytes
+	}
+	return 0
+}
+
+// NamespaceQuota describes the usage and the limits of a namespace.
+type NamespaceQuota struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"` // "*" for the default quota
+	Usage         *QuotaAmounts          `protobuf:"bytes,2,opt,name=usage,proto3" json:"usage,omitempty"`
+	Limits        *QuotaAmounts          `protobuf:"bytes,3,opt,name=limits,proto3" json:"limits,omitempty"` // in effect: the namespace's own, else the default, else built in
+	Own           *QuotaAmounts          `protobuf:"bytes,4,opt,name=own,proto3" json:"own,omitempty"`       // set for this namespace
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NamespaceQuota) Reset() {
+	*x = NamespaceQuota{}
+	mi := &file_coordd_proto_msgTypes[92]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NamespaceQuota) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NamespaceQuota) ProtoMessage() {}
+
+func (x *NamespaceQuota) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[92]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NamespaceQuota.ProtoReflect.Descriptor instead.
+func (*NamespaceQuota) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{92}
+}
+
+func (x *NamespaceQuota) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *NamespaceQuota) GetUsage() *QuotaAmounts {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
+func (x *NamespaceQuota) GetLimits() *QuotaAmounts {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+func (x *NamespaceQuota) GetOwn() *QuotaAmounts {
+	if x != nil {
+		return x.Own
+	}
+	return nil
+}
+
+// QuotaSetRequest is sent to coord.admin.v1.quota.set. An omitted limit keeps its value.
+type QuotaSetRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"` // "*" for the default quota
+	Cluster       string                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Reset_        bool                   `protobuf:"varint,3,opt,name=reset,proto3" json:"reset,omitempty"` // unsets all limits first; without new limits, this deletes the record
+	Sessions      *uint64                `protobuf:"varint,4,opt,name=sessions,proto3,oneof" json:"sessions,omitempty"`
+	Holds         *uint64                `protobuf:"varint,5,opt,name=holds,proto3,oneof" json:"holds,omitempty"`
+	Waiters       *uint64                `protobuf:"varint,6,opt,name=waiters,proto3,oneof" json:"waiters,omitempty"`
+	Marks         *uint64                `protobuf:"varint,7,opt,name=marks,proto3,oneof" json:"marks,omitempty"`
+	Takes         *uint64                `protobuf:"varint,8,opt,name=takes,proto3,oneof" json:"takes,omitempty"`
+	Jobs          *uint64                `protobuf:"varint,9,opt,name=jobs,proto3,oneof" json:"jobs,omitempty"`
+	ShardGroups   *uint64                `protobuf:"varint,10,opt,name=shard_groups,json=shardGroups,proto3,oneof" json:"shard_groups,omitempty"`
+	Bytes         *uint64                `protobuf:"varint,11,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaSetRequest) Reset() {
+	*x = QuotaSetRequest{}
+	mi := &file_coordd_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaSetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaSetRequest) ProtoMessage() {}
+
+func (x *QuotaSetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaSetRequest.ProtoReflect.Descriptor instead.
+func (*QuotaSetRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *QuotaSetRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *QuotaSetRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *QuotaSetRequest) GetReset_() bool {
+	if x != nil {
+		return x.Reset_
+	}
+	return false
+}
+
+func (x *QuotaSetRequest) GetSessions() uint64 {
+	if x != nil && x.Sessions != nil {
+		return *x.Sessions
+	}
+	return 0
+}
+
+func (x *QuotaSetRequest) GetHolds() uint64 {
+	if x != nil && x.Holds != nil {
+		return *x.Holds
+	}
+	return 0
+}
+
+func (x *QuotaSetRequest) GetWaiters() uint64 {
+	if x != nil && x.Waiters != nil {
+		return *x.Waiters
+	}
+	return 0
+}
+
+func (x *QuotaSetRequest) GetMarks() uint64 {
+	if x != nil && x.Marks != nil {
+		return *x.Marks
+	}
+	return 0
+}
+
+func (x *QuotaSetRequest) GetTakes() uint64 {
+	if x != nil && x.Takes != nil {
+		return *x.Takes
+	}
+	return 0
+}
+
+func (x *QuotaSetRequest) GetJobs() uint64 {
+	if x != nil && x.Jobs != nil {
+		return *x.Jobs
+	}
+	return 0
+}
+
+func (x *QuotaSetRequest) GetShardGroups() uint64 {
+	if x != nil && x.ShardGroups != nil {
+		return *x.ShardGroups
+	}
+	return 0
+}
+
+func (x *QuotaSetRequest) GetBytes() uint64 {
+	if x != nil && x.Bytes != nil {
+		return *x.Bytes
+	}
+	return 0
+}
+
+// QuotaSetReply confirms the change.
+type QuotaSetReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaSetReply) Reset() {
+	*x = QuotaSetReply{}
+	mi := &file_coordd_proto_msgTypes[94]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaSetReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaSetReply) ProtoMessage() {}
+
+func (x *QuotaSetReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[94]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaSetReply.ProtoReflect.Descriptor instead.
+func (*QuotaSetReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{94}
+}
+
+func (x *QuotaSetReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+// QuotaGetRequest reads the usage and the limits of the subject's namespace.
+type QuotaGetRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaGetRequest) Reset() {
+	*x = QuotaGetRequest{}
+	mi := &file_coordd_proto_msgTypes[95]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaGetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaGetRequest) ProtoMessage() {}
+
+func (x *QuotaGetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[95]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaGetRequest.ProtoReflect.Descriptor instead.
+func (*QuotaGetRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{95}
+}
+
+func (x *QuotaGetRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+// QuotaGetReply describes one namespace.
+type QuotaGetReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Quota         *NamespaceQuota        `protobuf:"bytes,2,opt,name=quota,proto3" json:"quota,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaGetReply) Reset() {
+	*x = QuotaGetReply{}
+	mi := &file_coordd_proto_msgTypes[96]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaGetReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaGetReply) ProtoMessage() {}
+
+func (x *QuotaGetReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[96]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaGetReply.ProtoReflect.Descriptor instead.
+func (*QuotaGetReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{96}
+}
+
+func (x *QuotaGetReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *QuotaGetReply) GetQuota() *NamespaceQuota {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
+// QuotaListRequest is sent to coord.admin.v1.quota.list, and lists the namespaces that have a quota
+// or store anything.
+type QuotaListRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	PageSize      uint32                 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken     string                 `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Cluster       string                 `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaListRequest) Reset() {
+	*x = QuotaListRequest{}
+	mi := &file_coordd_proto_msgTypes[97]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaListRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaListRequest) ProtoMessage() {}
+
+func (x *QuotaListRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[97]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaListRequest.ProtoReflect.Descriptor instead.
+func (*QuotaListRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{97}
+}
+
+func (x *QuotaListRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *QuotaListRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *QuotaListRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+// QuotaListReply is one page of namespaces, sorted by name. The default quota, if set, is first.
+type QuotaListReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Quotas        []*NamespaceQuota      `protobuf:"bytes,2,rep,name=quotas,proto3" json:"quotas,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaListReply) Reset() {
+	*x = QuotaListReply{}
+	mi := &file_coordd_proto_msgTypes[98]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaListReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaListReply) ProtoMessage() {}
+
+func (x *QuotaListReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[98]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaListReply.ProtoReflect.Descriptor instead.
+func (*QuotaListReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{98}
+}
+
+func (x *QuotaListReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *QuotaListReply) GetQuotas() []*NamespaceQuota {
+	if x != nil {
+		return x.Quotas
+	}
+	return nil
+}
+
+func (x *QuotaListReply) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
 // FeedRequest lists recent events that concern an operator.
 type FeedRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7756,7 +10225,7 @@ type FeedRequest struct {
 
 func (x *FeedRequest) Reset() {
 	*x = FeedRequest{}
-	mi := &file_coordd_proto_msgTypes[76]
+	mi := &file_coordd_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7768,7 +10237,7 @@ func (x *FeedRequest) String() string {
 func (*FeedRequest) ProtoMessage() {}
 
 func (x *FeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[76]
+	mi := &file_coordd_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7781,7 +10250,7 @@ func (x *FeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
 func (*FeedRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{76}
+	return file_coordd_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *FeedRequest) GetAfter() string {
@@ -7819,7 +10288,7 @@ type FeedReply struct {
 
 func (x *FeedReply) Reset() {
 	*x = FeedReply{}
-	mi := &file_coordd_proto_msgTypes[77]
+	mi := &file_coordd_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7831,7 +10300,7 @@ func (x *FeedReply) String() string {
 func (*FeedReply) ProtoMessage() {}
 
 func (x *FeedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[77]
+	mi := &file_coordd_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7844,7 +10313,7 @@ func (x *FeedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedReply.ProtoReflect.Descriptor instead.
 func (*FeedReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{77}
+	return file_coordd_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *FeedReply) GetIndex() uint64 {
@@ -7902,7 +10371,7 @@ type FeedEvent struct {
 
 func (x *FeedEvent) Reset() {
 	*x = FeedEvent{}
-	mi := &file_coordd_proto_msgTypes[78]
+	mi := &file_coordd_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7914,7 +10383,7 @@ func (x *FeedEvent) String() string {
 func (*FeedEvent) ProtoMessage() {}
 
 func (x *FeedEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[78]
+	mi := &file_coordd_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7927,7 +10396,7 @@ func (x *FeedEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedEvent.ProtoReflect.Descriptor instead.
 func (*FeedEvent) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{78}
+	return file_coordd_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *FeedEvent) GetId() string {
@@ -8036,7 +10505,7 @@ type Sequence struct {
 
 func (x *Sequence) Reset() {
 	*x = Sequence{}
-	mi := &file_coordd_proto_msgTypes[79]
+	mi := &file_coordd_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8048,7 +10517,7 @@ func (x *Sequence) String() string {
 func (*Sequence) ProtoMessage() {}
 
 func (x *Sequence) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[79]
+	mi := &file_coordd_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8061,7 +10530,7 @@ func (x *Sequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sequence.ProtoReflect.Descriptor instead.
 func (*Sequence) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{79}
+	return file_coordd_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Sequence) GetName() string {
@@ -8203,7 +10672,7 @@ type SequenceCreateRequest struct {
 
 func (x *SequenceCreateRequest) Reset() {
 	*x = SequenceCreateRequest{}
-	mi := &file_coordd_proto_msgTypes[80]
+	mi := &file_coordd_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8215,7 +10684,7 @@ func (x *SequenceCreateRequest) String() string {
 func (*SequenceCreateRequest) ProtoMessage() {}
 
 func (x *SequenceCreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[80]
+	mi := &file_coordd_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8228,7 +10697,7 @@ func (x *SequenceCreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceCreateRequest.ProtoReflect.Descriptor instead.
 func (*SequenceCreateRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{80}
+	return file_coordd_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *SequenceCreateRequest) GetSession() uint64 {
@@ -8363,7 +10832,7 @@ type SequenceAllocRequest struct {
 
 func (x *SequenceAllocRequest) Reset() {
 	*x = SequenceAllocRequest{}
-	mi := &file_coordd_proto_msgTypes[81]
+	mi := &file_coordd_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8375,7 +10844,7 @@ func (x *SequenceAllocRequest) String() string {
 func (*SequenceAllocRequest) ProtoMessage() {}
 
 func (x *SequenceAllocRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[81]
+	mi := &file_coordd_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8388,7 +10857,7 @@ func (x *SequenceAllocRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAllocRequest.ProtoReflect.Descriptor instead.
 func (*SequenceAllocRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{81}
+	return file_coordd_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *SequenceAllocRequest) GetSession() uint64 {
@@ -8484,7 +10953,7 @@ type SequenceAllocReply struct {
 
 func (x *SequenceAllocReply) Reset() {
 	*x = SequenceAllocReply{}
-	mi := &file_coordd_proto_msgTypes[82]
+	mi := &file_coordd_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8496,7 +10965,7 @@ func (x *SequenceAllocReply) String() string {
 func (*SequenceAllocReply) ProtoMessage() {}
 
 func (x *SequenceAllocReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[82]
+	mi := &file_coordd_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8509,7 +10978,7 @@ func (x *SequenceAllocReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAllocReply.ProtoReflect.Descriptor instead.
 func (*SequenceAllocReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{82}
+	return file_coordd_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SequenceAllocReply) GetIndex() uint64 {
@@ -8579,7 +11048,7 @@ type SequenceAdvanceRequest struct {
 
 func (x *SequenceAdvanceRequest) Reset() {
 	*x = SequenceAdvanceRequest{}
-	mi := &file_coordd_proto_msgTypes[83]
+	mi := &file_coordd_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8591,7 +11060,7 @@ func (x *SequenceAdvanceRequest) String() string {
 func (*SequenceAdvanceRequest) ProtoMessage() {}
 
 func (x *SequenceAdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[83]
+	mi := &file_coordd_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8604,7 +11073,7 @@ func (x *SequenceAdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAdvanceRequest.ProtoReflect.Descriptor instead.
 func (*SequenceAdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{83}
+	return file_coordd_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SequenceAdvanceRequest) GetSession() uint64 {
@@ -8688,7 +11157,7 @@ type SequenceRequest struct {
 
 func (x *SequenceRequest) Reset() {
 	*x = SequenceRequest{}
-	mi := &file_coordd_proto_msgTypes[84]
+	mi := &file_coordd_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8700,7 +11169,7 @@ func (x *SequenceRequest) String() string {
 func (*SequenceRequest) ProtoMessage() {}
 
 func (x *SequenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[84]
+	mi := &file_coordd_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8713,7 +11182,7 @@ func (x *SequenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceRequest.ProtoReflect.Descriptor instead.
 func (*SequenceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{84}
+	return file_coordd_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SequenceRequest) GetSession() uint64 {
@@ -8790,7 +11259,7 @@ type SequenceReply struct {
 
 func (x *SequenceReply) Reset() {
 	*x = SequenceReply{}
-	mi := &file_coordd_proto_msgTypes[85]
+	mi := &file_coordd_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8802,7 +11271,7 @@ func (x *SequenceReply) String() string {
 func (*SequenceReply) ProtoMessage() {}
 
 func (x *SequenceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[85]
+	mi := &file_coordd_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8815,7 +11284,7 @@ func (x *SequenceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReply.ProtoReflect.Descriptor instead.
 func (*SequenceReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{85}
+	return file_coordd_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SequenceReply) GetIndex() uint64 {
@@ -8851,7 +11320,7 @@ type SequenceReserveRequest struct {
 
 func (x *SequenceReserveRequest) Reset() {
 	*x = SequenceReserveRequest{}
-	mi := &file_coordd_proto_msgTypes[86]
+	mi := &file_coordd_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8863,7 +11332,7 @@ func (x *SequenceReserveRequest) String() string {
 func (*SequenceReserveRequest) ProtoMessage() {}
 
 func (x *SequenceReserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[86]
+	mi := &file_coordd_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8876,7 +11345,7 @@ func (x *SequenceReserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReserveRequest.ProtoReflect.Descriptor instead.
 func (*SequenceReserveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{86}
+	return file_coordd_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *SequenceReserveRequest) GetSession() uint64 {
@@ -8949,7 +11418,7 @@ type SequenceReserveReply struct {
 
 func (x *SequenceReserveReply) Reset() {
 	*x = SequenceReserveReply{}
-	mi := &file_coordd_proto_msgTypes[87]
+	mi := &file_coordd_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8961,7 +11430,7 @@ func (x *SequenceReserveReply) String() string {
 func (*SequenceReserveReply) ProtoMessage() {}
 
 func (x *SequenceReserveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[87]
+	mi := &file_coordd_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8974,7 +11443,7 @@ func (x *SequenceReserveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReserveReply.ProtoReflect.Descriptor instead.
 func (*SequenceReserveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{87}
+	return file_coordd_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SequenceReserveReply) GetIndex() uint64 {
@@ -9033,7 +11502,7 @@ type SequenceConfirmRequest struct {
 
 func (x *SequenceConfirmRequest) Reset() {
 	*x = SequenceConfirmRequest{}
-	mi := &file_coordd_proto_msgTypes[88]
+	mi := &file_coordd_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9045,7 +11514,7 @@ func (x *SequenceConfirmRequest) String() string {
 func (*SequenceConfirmRequest) ProtoMessage() {}
 
 func (x *SequenceConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[88]
+	mi := &file_coordd_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9058,7 +11527,7 @@ func (x *SequenceConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceConfirmRequest.ProtoReflect.Descriptor instead.
 func (*SequenceConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{88}
+	return file_coordd_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *SequenceConfirmRequest) GetSession() uint64 {
@@ -9149,7 +11618,7 @@ type SequenceConfirmReply struct {
 
 func (x *SequenceConfirmReply) Reset() {
 	*x = SequenceConfirmReply{}
-	mi := &file_coordd_proto_msgTypes[89]
+	mi := &file_coordd_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9161,7 +11630,7 @@ func (x *SequenceConfirmReply) String() string {
 func (*SequenceConfirmReply) ProtoMessage() {}
 
 func (x *SequenceConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[89]
+	mi := &file_coordd_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9174,7 +11643,7 @@ func (x *SequenceConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceConfirmReply.ProtoReflect.Descriptor instead.
 func (*SequenceConfirmReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{89}
+	return file_coordd_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SequenceConfirmReply) GetIndex() uint64 {
@@ -9213,7 +11682,7 @@ type IdNextRequest struct {
 
 func (x *IdNextRequest) Reset() {
 	*x = IdNextRequest{}
-	mi := &file_coordd_proto_msgTypes[90]
+	mi := &file_coordd_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9225,7 +11694,7 @@ func (x *IdNextRequest) String() string {
 func (*IdNextRequest) ProtoMessage() {}
 
 func (x *IdNextRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[90]
+	mi := &file_coordd_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9238,7 +11707,7 @@ func (x *IdNextRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdNextRequest.ProtoReflect.Descriptor instead.
 func (*IdNextRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{90}
+	return file_coordd_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *IdNextRequest) GetSession() uint64 {
@@ -9322,7 +11791,7 @@ type IdNextReply struct {
 
 func (x *IdNextReply) Reset() {
 	*x = IdNextReply{}
-	mi := &file_coordd_proto_msgTypes[91]
+	mi := &file_coordd_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9334,7 +11803,7 @@ func (x *IdNextReply) String() string {
 func (*IdNextReply) ProtoMessage() {}
 
 func (x *IdNextReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[91]
+	mi := &file_coordd_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9347,7 +11816,7 @@ func (x *IdNextReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdNextReply.ProtoReflect.Descriptor instead.
 func (*IdNextReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{91}
+	return file_coordd_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *IdNextReply) GetIndex() uint64 {
@@ -9378,7 +11847,7 @@ type IdInspectRequest struct {
 
 func (x *IdInspectRequest) Reset() {
 	*x = IdInspectRequest{}
-	mi := &file_coordd_proto_msgTypes[92]
+	mi := &file_coordd_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9390,7 +11859,7 @@ func (x *IdInspectRequest) String() string {
 func (*IdInspectRequest) ProtoMessage() {}
 
 func (x *IdInspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[92]
+	mi := &file_coordd_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9403,7 +11872,7 @@ func (x *IdInspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdInspectRequest.ProtoReflect.Descriptor instead.
 func (*IdInspectRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{92}
+	return file_coordd_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *IdInspectRequest) GetId() string {
@@ -9439,7 +11908,7 @@ type IdInspectReply struct {
 
 func (x *IdInspectReply) Reset() {
 	*x = IdInspectReply{}
-	mi := &file_coordd_proto_msgTypes[93]
+	mi := &file_coordd_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9451,7 +11920,7 @@ func (x *IdInspectReply) String() string {
 func (*IdInspectReply) ProtoMessage() {}
 
 func (x *IdInspectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[93]
+	mi := &file_coordd_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9464,7 +11933,7 @@ func (x *IdInspectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdInspectReply.ProtoReflect.Descriptor instead.
 func (*IdInspectReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{93}
+	return file_coordd_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *IdInspectReply) GetIndex() uint64 {
@@ -9510,7 +11979,7 @@ type IdParts struct {
 
 func (x *IdParts) Reset() {
 	*x = IdParts{}
-	mi := &file_coordd_proto_msgTypes[94]
+	mi := &file_coordd_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9522,7 +11991,7 @@ func (x *IdParts) String() string {
 func (*IdParts) ProtoMessage() {}
 
 func (x *IdParts) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[94]
+	mi := &file_coordd_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9535,7 +12004,7 @@ func (x *IdParts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdParts.ProtoReflect.Descriptor instead.
 func (*IdParts) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{94}
+	return file_coordd_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *IdParts) GetId() string {
@@ -9628,7 +12097,7 @@ type IdOrigin struct {
 
 func (x *IdOrigin) Reset() {
 	*x = IdOrigin{}
-	mi := &file_coordd_proto_msgTypes[95]
+	mi := &file_coordd_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9640,7 +12109,7 @@ func (x *IdOrigin) String() string {
 func (*IdOrigin) ProtoMessage() {}
 
 func (x *IdOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[95]
+	mi := &file_coordd_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9653,7 +12122,7 @@ func (x *IdOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdOrigin.ProtoReflect.Descriptor instead.
 func (*IdOrigin) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{95}
+	return file_coordd_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *IdOrigin) GetKnown() bool {
@@ -9769,7 +12238,7 @@ type IdWhoseRequest struct {
 
 func (x *IdWhoseRequest) Reset() {
 	*x = IdWhoseRequest{}
-	mi := &file_coordd_proto_msgTypes[96]
+	mi := &file_coordd_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9781,7 +12250,7 @@ func (x *IdWhoseRequest) String() string {
 func (*IdWhoseRequest) ProtoMessage() {}
 
 func (x *IdWhoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[96]
+	mi := &file_coordd_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9794,7 +12263,7 @@ func (x *IdWhoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdWhoseRequest.ProtoReflect.Descriptor instead.
 func (*IdWhoseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{96}
+	return file_coordd_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *IdWhoseRequest) GetNumber() int64 {
@@ -9836,7 +12305,7 @@ type IdWhoseReply struct {
 
 func (x *IdWhoseReply) Reset() {
 	*x = IdWhoseReply{}
-	mi := &file_coordd_proto_msgTypes[97]
+	mi := &file_coordd_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9848,7 +12317,7 @@ func (x *IdWhoseReply) String() string {
 func (*IdWhoseReply) ProtoMessage() {}
 
 func (x *IdWhoseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[97]
+	mi := &file_coordd_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9861,7 +12330,7 @@ func (x *IdWhoseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdWhoseReply.ProtoReflect.Descriptor instead.
 func (*IdWhoseReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{97}
+	return file_coordd_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *IdWhoseReply) GetIndex() uint64 {
@@ -9904,7 +12373,7 @@ type WorkerAcquireRequest struct {
 
 func (x *WorkerAcquireRequest) Reset() {
 	*x = WorkerAcquireRequest{}
-	mi := &file_coordd_proto_msgTypes[98]
+	mi := &file_coordd_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9916,7 +12385,7 @@ func (x *WorkerAcquireRequest) String() string {
 func (*WorkerAcquireRequest) ProtoMessage() {}
 
 func (x *WorkerAcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[98]
+	mi := &file_coordd_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9929,7 +12398,7 @@ func (x *WorkerAcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcquireRequest.ProtoReflect.Descriptor instead.
 func (*WorkerAcquireRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{98}
+	return file_coordd_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *WorkerAcquireRequest) GetSession() uint64 {
@@ -10029,7 +12498,7 @@ type WorkerExtendRequest struct {
 
 func (x *WorkerExtendRequest) Reset() {
 	*x = WorkerExtendRequest{}
-	mi := &file_coordd_proto_msgTypes[99]
+	mi := &file_coordd_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10041,7 +12510,7 @@ func (x *WorkerExtendRequest) String() string {
 func (*WorkerExtendRequest) ProtoMessage() {}
 
 func (x *WorkerExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[99]
+	mi := &file_coordd_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10054,7 +12523,7 @@ func (x *WorkerExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerExtendRequest.ProtoReflect.Descriptor instead.
 func (*WorkerExtendRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{99}
+	return file_coordd_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *WorkerExtendRequest) GetSession() uint64 {
@@ -10144,7 +12613,7 @@ type WorkerReply struct {
 
 func (x *WorkerReply) Reset() {
 	*x = WorkerReply{}
-	mi := &file_coordd_proto_msgTypes[100]
+	mi := &file_coordd_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10156,7 +12625,7 @@ func (x *WorkerReply) String() string {
 func (*WorkerReply) ProtoMessage() {}
 
 func (x *WorkerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[100]
+	mi := &file_coordd_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10169,7 +12638,7 @@ func (x *WorkerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReply.ProtoReflect.Descriptor instead.
 func (*WorkerReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{100}
+	return file_coordd_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *WorkerReply) GetIndex() uint64 {
@@ -10244,7 +12713,7 @@ type WorkerReleaseRequest struct {
 
 func (x *WorkerReleaseRequest) Reset() {
 	*x = WorkerReleaseRequest{}
-	mi := &file_coordd_proto_msgTypes[101]
+	mi := &file_coordd_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10256,7 +12725,7 @@ func (x *WorkerReleaseRequest) String() string {
 func (*WorkerReleaseRequest) ProtoMessage() {}
 
 func (x *WorkerReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[101]
+	mi := &file_coordd_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10269,7 +12738,7 @@ func (x *WorkerReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReleaseRequest.ProtoReflect.Descriptor instead.
 func (*WorkerReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{101}
+	return file_coordd_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *WorkerReleaseRequest) GetSession() uint64 {
@@ -10359,7 +12828,7 @@ type WorkerReleaseReply struct {
 
 func (x *WorkerReleaseReply) Reset() {
 	*x = WorkerReleaseReply{}
-	mi := &file_coordd_proto_msgTypes[102]
+	mi := &file_coordd_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10371,7 +12840,7 @@ func (x *WorkerReleaseReply) String() string {
 func (*WorkerReleaseReply) ProtoMessage() {}
 
 func (x *WorkerReleaseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[102]
+	mi := &file_coordd_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10384,7 +12853,7 @@ func (x *WorkerReleaseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReleaseReply.ProtoReflect.Descriptor instead.
 func (*WorkerReleaseReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{102}
+	return file_coordd_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *WorkerReleaseReply) GetIndex() uint64 {
@@ -10404,7 +12873,7 @@ type WorkerPoolRequest struct {
 
 func (x *WorkerPoolRequest) Reset() {
 	*x = WorkerPoolRequest{}
-	mi := &file_coordd_proto_msgTypes[103]
+	mi := &file_coordd_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10416,7 +12885,7 @@ func (x *WorkerPoolRequest) String() string {
 func (*WorkerPoolRequest) ProtoMessage() {}
 
 func (x *WorkerPoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[103]
+	mi := &file_coordd_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10429,7 +12898,7 @@ func (x *WorkerPoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolRequest.ProtoReflect.Descriptor instead.
 func (*WorkerPoolRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{103}
+	return file_coordd_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *WorkerPoolRequest) GetCluster() string {
@@ -10456,7 +12925,7 @@ type WorkerPool struct {
 
 func (x *WorkerPool) Reset() {
 	*x = WorkerPool{}
-	mi := &file_coordd_proto_msgTypes[104]
+	mi := &file_coordd_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10468,7 +12937,7 @@ func (x *WorkerPool) String() string {
 func (*WorkerPool) ProtoMessage() {}
 
 func (x *WorkerPool) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[104]
+	mi := &file_coordd_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10481,7 +12950,7 @@ func (x *WorkerPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPool.ProtoReflect.Descriptor instead.
 func (*WorkerPool) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{104}
+	return file_coordd_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *WorkerPool) GetName() string {
@@ -10536,7 +13005,7 @@ type WorkerSlot struct {
 
 func (x *WorkerSlot) Reset() {
 	*x = WorkerSlot{}
-	mi := &file_coordd_proto_msgTypes[105]
+	mi := &file_coordd_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10548,7 +13017,7 @@ func (x *WorkerSlot) String() string {
 func (*WorkerSlot) ProtoMessage() {}
 
 func (x *WorkerSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[105]
+	mi := &file_coordd_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10561,7 +13030,7 @@ func (x *WorkerSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerSlot.ProtoReflect.Descriptor instead.
 func (*WorkerSlot) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{105}
+	return file_coordd_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *WorkerSlot) GetWorker() uint32 {
@@ -10624,7 +13093,7 @@ type WorkerPoolReply struct {
 
 func (x *WorkerPoolReply) Reset() {
 	*x = WorkerPoolReply{}
-	mi := &file_coordd_proto_msgTypes[106]
+	mi := &file_coordd_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10636,7 +13105,7 @@ func (x *WorkerPoolReply) String() string {
 func (*WorkerPoolReply) ProtoMessage() {}
 
 func (x *WorkerPoolReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[106]
+	mi := &file_coordd_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10649,7 +13118,7 @@ func (x *WorkerPoolReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolReply.ProtoReflect.Descriptor instead.
 func (*WorkerPoolReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{106}
+	return file_coordd_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *WorkerPoolReply) GetIndex() uint64 {
@@ -10679,7 +13148,7 @@ type WorkerPoolListRequest struct {
 
 func (x *WorkerPoolListRequest) Reset() {
 	*x = WorkerPoolListRequest{}
-	mi := &file_coordd_proto_msgTypes[107]
+	mi := &file_coordd_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10691,7 +13160,7 @@ func (x *WorkerPoolListRequest) String() string {
 func (*WorkerPoolListRequest) ProtoMessage() {}
 
 func (x *WorkerPoolListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[107]
+	mi := &file_coordd_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10704,7 +13173,7 @@ func (x *WorkerPoolListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolListRequest.ProtoReflect.Descriptor instead.
 func (*WorkerPoolListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{107}
+	return file_coordd_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *WorkerPoolListRequest) GetPrefix() string {
@@ -10750,7 +13219,7 @@ type WorkerPoolListReply struct {
 
 func (x *WorkerPoolListReply) Reset() {
 	*x = WorkerPoolListReply{}
-	mi := &file_coordd_proto_msgTypes[108]
+	mi := &file_coordd_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10762,7 +13231,7 @@ func (x *WorkerPoolListReply) String() string {
 func (*WorkerPoolListReply) ProtoMessage() {}
 
 func (x *WorkerPoolListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[108]
+	mi := &file_coordd_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10775,7 +13244,7 @@ func (x *WorkerPoolListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolListReply.ProtoReflect.Descriptor instead.
 func (*WorkerPoolListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{108}
+	return file_coordd_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *WorkerPoolListReply) GetIndex() uint64 {
@@ -10820,7 +13289,7 @@ type WorkerWhoseRequest struct {
 
 func (x *WorkerWhoseRequest) Reset() {
 	*x = WorkerWhoseRequest{}
-	mi := &file_coordd_proto_msgTypes[109]
+	mi := &file_coordd_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10832,7 +13301,7 @@ func (x *WorkerWhoseRequest) String() string {
 func (*WorkerWhoseRequest) ProtoMessage() {}
 
 func (x *WorkerWhoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[109]
+	mi := &file_coordd_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10845,7 +13314,7 @@ func (x *WorkerWhoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerWhoseRequest.ProtoReflect.Descriptor instead.
 func (*WorkerWhoseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{109}
+	return file_coordd_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *WorkerWhoseRequest) GetWorker() uint32 {
@@ -10869,6 +13338,130 @@ func (x *WorkerWhoseRequest) GetCluster() string {
 	return ""
 }
 
+// FenceAdvanceRequest is an admin request that makes all later fencing tokens, in every namespace,
+// greater than above. clock is the operator's own time in RFC 3339 format, and must be within a
+// minute of the leader's. confirm allows the first tokens that overflow a signed 32-bit integer.
+type FenceAdvanceRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Above         uint64                 `protobuf:"varint,1,opt,name=above,proto3" json:"above,omitempty"`
+	Clock         string                 `protobuf:"bytes,2,opt,name=clock,proto3" json:"clock,omitempty"`
+	Confirm       bool                   `protobuf:"varint,3,opt,name=confirm,proto3" json:"confirm,omitempty"`
+	Cluster       string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FenceAdvanceRequest) Reset() {
+	*x = FenceAdvanceRequest{}
+	mi := &file_coordd_proto_msgTypes[133]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FenceAdvanceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FenceAdvanceRequest) ProtoMessage() {}
+
+func (x *FenceAdvanceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[133]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FenceAdvanceRequest.ProtoReflect.Descriptor instead.
+func (*FenceAdvanceRequest) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{133}
+}
+
+func (x *FenceAdvanceRequest) GetAbove() uint64 {
+	if x != nil {
+		return x.Above
+	}
+	return 0
+}
+
+func (x *FenceAdvanceRequest) GetClock() string {
+	if x != nil {
+		return x.Clock
+	}
+	return ""
+}
+
+func (x *FenceAdvanceRequest) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
+	}
+	return false
+}
+
+func (x *FenceAdvanceRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+// FenceAdvanceReply reports the fencing counter. All later tokens are greater.
+type FenceAdvanceReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Fence         uint64                 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FenceAdvanceReply) Reset() {
+	*x = FenceAdvanceReply{}
+	mi := &file_coordd_proto_msgTypes[134]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FenceAdvanceReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FenceAdvanceReply) ProtoMessage() {}
+
+func (x *FenceAdvanceReply) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[134]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FenceAdvanceReply.ProtoReflect.Descriptor instead.
+func (*FenceAdvanceReply) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{134}
+}
+
+func (x *FenceAdvanceReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *FenceAdvanceReply) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
 // WorkerAcceptClockRequest is an admin request that resets the highest recorded clock to the
 // leader's clock. clock is the operator's own time in RFC 3339 format, and must be within a minute
 // of the leader's.
@@ -10882,7 +13475,7 @@ type WorkerAcceptClockRequest struct {
 
 func (x *WorkerAcceptClockRequest) Reset() {
 	*x = WorkerAcceptClockRequest{}
-	mi := &file_coordd_proto_msgTypes[110]
+	mi := &file_coordd_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10894,7 +13487,7 @@ func (x *WorkerAcceptClockRequest) String() string {
 func (*WorkerAcceptClockRequest) ProtoMessage() {}
 
 func (x *WorkerAcceptClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[110]
+	mi := &file_coordd_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10907,7 +13500,7 @@ func (x *WorkerAcceptClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcceptClockRequest.ProtoReflect.Descriptor instead.
 func (*WorkerAcceptClockRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{110}
+	return file_coordd_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *WorkerAcceptClockRequest) GetClock() string {
@@ -10935,7 +13528,7 @@ type WorkerAcceptClockReply struct {
 
 func (x *WorkerAcceptClockReply) Reset() {
 	*x = WorkerAcceptClockReply{}
-	mi := &file_coordd_proto_msgTypes[111]
+	mi := &file_coordd_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10947,7 +13540,7 @@ func (x *WorkerAcceptClockReply) String() string {
 func (*WorkerAcceptClockReply) ProtoMessage() {}
 
 func (x *WorkerAcceptClockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[111]
+	mi := &file_coordd_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10960,7 +13553,7 @@ func (x *WorkerAcceptClockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcceptClockReply.ProtoReflect.Descriptor instead.
 func (*WorkerAcceptClockReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{111}
+	return file_coordd_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *WorkerAcceptClockReply) GetIndex() uint64 {
@@ -10991,7 +13584,7 @@ type WorkerConfirmRequest struct {
 
 func (x *WorkerConfirmRequest) Reset() {
 	*x = WorkerConfirmRequest{}
-	mi := &file_coordd_proto_msgTypes[112]
+	mi := &file_coordd_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11003,7 +13596,7 @@ func (x *WorkerConfirmRequest) String() string {
 func (*WorkerConfirmRequest) ProtoMessage() {}
 
 func (x *WorkerConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[112]
+	mi := &file_coordd_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11016,7 +13609,7 @@ func (x *WorkerConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerConfirmRequest.ProtoReflect.Descriptor instead.
 func (*WorkerConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{112}
+	return file_coordd_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *WorkerConfirmRequest) GetFloor() int64 {
@@ -11052,7 +13645,7 @@ type TimestampRequest struct {
 
 func (x *TimestampRequest) Reset() {
 	*x = TimestampRequest{}
-	mi := &file_coordd_proto_msgTypes[113]
+	mi := &file_coordd_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11064,7 +13657,7 @@ func (x *TimestampRequest) String() string {
 func (*TimestampRequest) ProtoMessage() {}
 
 func (x *TimestampRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[113]
+	mi := &file_coordd_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11077,7 +13670,7 @@ func (x *TimestampRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampRequest.ProtoReflect.Descriptor instead.
 func (*TimestampRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{113}
+	return file_coordd_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *TimestampRequest) GetCount() uint32 {
@@ -11107,7 +13700,7 @@ type TimestampReply struct {
 
 func (x *TimestampReply) Reset() {
 	*x = TimestampReply{}
-	mi := &file_coordd_proto_msgTypes[114]
+	mi := &file_coordd_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11119,7 +13712,7 @@ func (x *TimestampReply) String() string {
 func (*TimestampReply) ProtoMessage() {}
 
 func (x *TimestampReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[114]
+	mi := &file_coordd_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11132,7 +13725,7 @@ func (x *TimestampReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampReply.ProtoReflect.Descriptor instead.
 func (*TimestampReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{114}
+	return file_coordd_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *TimestampReply) GetIndex() uint64 {
@@ -11170,7 +13763,7 @@ type SequenceListRequest struct {
 
 func (x *SequenceListRequest) Reset() {
 	*x = SequenceListRequest{}
-	mi := &file_coordd_proto_msgTypes[115]
+	mi := &file_coordd_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11182,7 +13775,7 @@ func (x *SequenceListRequest) String() string {
 func (*SequenceListRequest) ProtoMessage() {}
 
 func (x *SequenceListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[115]
+	mi := &file_coordd_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11195,7 +13788,7 @@ func (x *SequenceListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceListRequest.ProtoReflect.Descriptor instead.
 func (*SequenceListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{115}
+	return file_coordd_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *SequenceListRequest) GetPrefix() string {
@@ -11246,7 +13839,7 @@ type SequenceListReply struct {
 
 func (x *SequenceListReply) Reset() {
 	*x = SequenceListReply{}
-	mi := &file_coordd_proto_msgTypes[116]
+	mi := &file_coordd_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11258,7 +13851,7 @@ func (x *SequenceListReply) String() string {
 func (*SequenceListReply) ProtoMessage() {}
 
 func (x *SequenceListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[116]
+	mi := &file_coordd_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11271,7 +13864,7 @@ func (x *SequenceListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceListReply.ProtoReflect.Descriptor instead.
 func (*SequenceListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{116}
+	return file_coordd_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *SequenceListReply) GetIndex() uint64 {
@@ -11324,7 +13917,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_coordd_proto_msgTypes[117]
+	mi := &file_coordd_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11336,7 +13929,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[117]
+	mi := &file_coordd_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11349,7 +13942,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{117}
+	return file_coordd_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *BatchRequest) GetSession() uint64 {
@@ -11428,7 +14021,7 @@ type BatchCommand struct {
 
 func (x *BatchCommand) Reset() {
 	*x = BatchCommand{}
-	mi := &file_coordd_proto_msgTypes[118]
+	mi := &file_coordd_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11440,7 +14033,7 @@ func (x *BatchCommand) String() string {
 func (*BatchCommand) ProtoMessage() {}
 
 func (x *BatchCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[118]
+	mi := &file_coordd_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11453,7 +14046,7 @@ func (x *BatchCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCommand.ProtoReflect.Descriptor instead.
 func (*BatchCommand) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{118}
+	return file_coordd_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *BatchCommand) GetSeq() uint64 {
@@ -11496,7 +14089,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_coordd_proto_msgTypes[119]
+	mi := &file_coordd_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11508,7 +14101,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[119]
+	mi := &file_coordd_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11521,7 +14114,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{119}
+	return file_coordd_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *BatchReply) GetResults() []*BatchResult {
@@ -11549,7 +14142,7 @@ type BatchResult struct {
 
 func (x *BatchResult) Reset() {
 	*x = BatchResult{}
-	mi := &file_coordd_proto_msgTypes[120]
+	mi := &file_coordd_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11561,7 +14154,7 @@ func (x *BatchResult) String() string {
 func (*BatchResult) ProtoMessage() {}
 
 func (x *BatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[120]
+	mi := &file_coordd_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11574,7 +14167,7 @@ func (x *BatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResult.ProtoReflect.Descriptor instead.
 func (*BatchResult) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{120}
+	return file_coordd_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *BatchResult) GetRaw() []byte {
@@ -11610,7 +14203,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_coordd_proto_msgTypes[121]
+	mi := &file_coordd_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11622,7 +14215,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[121]
+	mi := &file_coordd_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11635,7 +14228,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{121}
+	return file_coordd_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *Event) GetEventSeq() uint64 {
@@ -11720,7 +14313,7 @@ type LeaderTransferRequest struct {
 
 func (x *LeaderTransferRequest) Reset() {
 	*x = LeaderTransferRequest{}
-	mi := &file_coordd_proto_msgTypes[122]
+	mi := &file_coordd_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11732,7 +14325,7 @@ func (x *LeaderTransferRequest) String() string {
 func (*LeaderTransferRequest) ProtoMessage() {}
 
 func (x *LeaderTransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[122]
+	mi := &file_coordd_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11745,7 +14338,7 @@ func (x *LeaderTransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderTransferRequest.ProtoReflect.Descriptor instead.
 func (*LeaderTransferRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{122}
+	return file_coordd_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *LeaderTransferRequest) GetTo() string {
@@ -11774,7 +14367,7 @@ type LeaderTransferReply struct {
 
 func (x *LeaderTransferReply) Reset() {
 	*x = LeaderTransferReply{}
-	mi := &file_coordd_proto_msgTypes[123]
+	mi := &file_coordd_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11786,7 +14379,7 @@ func (x *LeaderTransferReply) String() string {
 func (*LeaderTransferReply) ProtoMessage() {}
 
 func (x *LeaderTransferReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[123]
+	mi := &file_coordd_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11799,7 +14392,7 @@ func (x *LeaderTransferReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderTransferReply.ProtoReflect.Descriptor instead.
 func (*LeaderTransferReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{123}
+	return file_coordd_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *LeaderTransferReply) GetIndex() uint64 {
@@ -11840,7 +14433,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_coordd_proto_msgTypes[124]
+	mi := &file_coordd_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11852,7 +14445,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[124]
+	mi := &file_coordd_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11865,7 +14458,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{124}
+	return file_coordd_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *Member) GetName() string {
@@ -11927,7 +14520,7 @@ type MemberListRequest struct {
 
 func (x *MemberListRequest) Reset() {
 	*x = MemberListRequest{}
-	mi := &file_coordd_proto_msgTypes[125]
+	mi := &file_coordd_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11939,7 +14532,7 @@ func (x *MemberListRequest) String() string {
 func (*MemberListRequest) ProtoMessage() {}
 
 func (x *MemberListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[125]
+	mi := &file_coordd_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11952,7 +14545,7 @@ func (x *MemberListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberListRequest.ProtoReflect.Descriptor instead.
 func (*MemberListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{125}
+	return file_coordd_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *MemberListRequest) GetCluster() string {
@@ -11973,7 +14566,7 @@ type MemberListReply struct {
 
 func (x *MemberListReply) Reset() {
 	*x = MemberListReply{}
-	mi := &file_coordd_proto_msgTypes[126]
+	mi := &file_coordd_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11985,7 +14578,7 @@ func (x *MemberListReply) String() string {
 func (*MemberListReply) ProtoMessage() {}
 
 func (x *MemberListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[126]
+	mi := &file_coordd_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11998,7 +14591,7 @@ func (x *MemberListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberListReply.ProtoReflect.Descriptor instead.
 func (*MemberListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{126}
+	return file_coordd_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *MemberListReply) GetIndex() uint64 {
@@ -12032,7 +14625,7 @@ type MemberAddRequest struct {
 
 func (x *MemberAddRequest) Reset() {
 	*x = MemberAddRequest{}
-	mi := &file_coordd_proto_msgTypes[127]
+	mi := &file_coordd_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12044,7 +14637,7 @@ func (x *MemberAddRequest) String() string {
 func (*MemberAddRequest) ProtoMessage() {}
 
 func (x *MemberAddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[127]
+	mi := &file_coordd_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12057,7 +14650,7 @@ func (x *MemberAddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberAddRequest.ProtoReflect.Descriptor instead.
 func (*MemberAddRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{127}
+	return file_coordd_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *MemberAddRequest) GetName() string {
@@ -12115,7 +14708,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_coordd_proto_msgTypes[128]
+	mi := &file_coordd_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12127,7 +14720,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[128]
+	mi := &file_coordd_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12140,7 +14733,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{128}
+	return file_coordd_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *MemberRequest) GetName() string {
@@ -12181,7 +14774,7 @@ type MemberReplaceRequest struct {
 
 func (x *MemberReplaceRequest) Reset() {
 	*x = MemberReplaceRequest{}
-	mi := &file_coordd_proto_msgTypes[129]
+	mi := &file_coordd_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12193,7 +14786,7 @@ func (x *MemberReplaceRequest) String() string {
 func (*MemberReplaceRequest) ProtoMessage() {}
 
 func (x *MemberReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[129]
+	mi := &file_coordd_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12206,7 +14799,7 @@ func (x *MemberReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReplaceRequest.ProtoReflect.Descriptor instead.
 func (*MemberReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{129}
+	return file_coordd_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *MemberReplaceRequest) GetName() string {
@@ -12257,7 +14850,7 @@ type MemberStandbyRequest struct {
 
 func (x *MemberStandbyRequest) Reset() {
 	*x = MemberStandbyRequest{}
-	mi := &file_coordd_proto_msgTypes[130]
+	mi := &file_coordd_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12269,7 +14862,7 @@ func (x *MemberStandbyRequest) String() string {
 func (*MemberStandbyRequest) ProtoMessage() {}
 
 func (x *MemberStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[130]
+	mi := &file_coordd_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12282,7 +14875,7 @@ func (x *MemberStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStandbyRequest.ProtoReflect.Descriptor instead.
 func (*MemberStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{130}
+	return file_coordd_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *MemberStandbyRequest) GetName() string {
@@ -12318,7 +14911,7 @@ type MemberReply struct {
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_coordd_proto_msgTypes[131]
+	mi := &file_coordd_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12330,7 +14923,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[131]
+	mi := &file_coordd_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12343,7 +14936,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{131}
+	return file_coordd_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *MemberReply) GetIndex() uint64 {
@@ -12381,7 +14974,7 @@ type MemberEvent struct {
 
 func (x *MemberEvent) Reset() {
 	*x = MemberEvent{}
-	mi := &file_coordd_proto_msgTypes[132]
+	mi := &file_coordd_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12393,7 +14986,7 @@ func (x *MemberEvent) String() string {
 func (*MemberEvent) ProtoMessage() {}
 
 func (x *MemberEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[132]
+	mi := &file_coordd_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12406,7 +14999,7 @@ func (x *MemberEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberEvent.ProtoReflect.Descriptor instead.
 func (*MemberEvent) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{132}
+	return file_coordd_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *MemberEvent) GetKind() MemberEvent_Kind {
@@ -12482,7 +15075,7 @@ type SnapshotSaveRequest struct {
 
 func (x *SnapshotSaveRequest) Reset() {
 	*x = SnapshotSaveRequest{}
-	mi := &file_coordd_proto_msgTypes[133]
+	mi := &file_coordd_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12494,7 +15087,7 @@ func (x *SnapshotSaveRequest) String() string {
 func (*SnapshotSaveRequest) ProtoMessage() {}
 
 func (x *SnapshotSaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[133]
+	mi := &file_coordd_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12507,7 +15100,7 @@ func (x *SnapshotSaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSaveRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotSaveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{133}
+	return file_coordd_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *SnapshotSaveRequest) GetSnapshot() string {
@@ -12552,7 +15145,7 @@ type SnapshotSaveReply struct {
 
 func (x *SnapshotSaveReply) Reset() {
 	*x = SnapshotSaveReply{}
-	mi := &file_coordd_proto_msgTypes[134]
+	mi := &file_coordd_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12564,7 +15157,7 @@ func (x *SnapshotSaveReply) String() string {
 func (*SnapshotSaveReply) ProtoMessage() {}
 
 func (x *SnapshotSaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[134]
+	mi := &file_coordd_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12577,7 +15170,7 @@ func (x *SnapshotSaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSaveReply.ProtoReflect.Descriptor instead.
 func (*SnapshotSaveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{134}
+	return file_coordd_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *SnapshotSaveReply) GetIndex() uint64 {
@@ -12627,7 +15220,7 @@ type SnapshotCompactRequest struct {
 
 func (x *SnapshotCompactRequest) Reset() {
 	*x = SnapshotCompactRequest{}
-	mi := &file_coordd_proto_msgTypes[135]
+	mi := &file_coordd_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12639,7 +15232,7 @@ func (x *SnapshotCompactRequest) String() string {
 func (*SnapshotCompactRequest) ProtoMessage() {}
 
 func (x *SnapshotCompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[135]
+	mi := &file_coordd_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12652,7 +15245,7 @@ func (x *SnapshotCompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotCompactRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotCompactRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{135}
+	return file_coordd_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *SnapshotCompactRequest) GetMember() string {
@@ -12680,7 +15273,7 @@ type SnapshotCompactReply struct {
 
 func (x *SnapshotCompactReply) Reset() {
 	*x = SnapshotCompactReply{}
-	mi := &file_coordd_proto_msgTypes[136]
+	mi := &file_coordd_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12692,7 +15285,7 @@ func (x *SnapshotCompactReply) String() string {
 func (*SnapshotCompactReply) ProtoMessage() {}
 
 func (x *SnapshotCompactReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[136]
+	mi := &file_coordd_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12705,7 +15298,7 @@ func (x *SnapshotCompactReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotCompactReply.ProtoReflect.Descriptor instead.
 func (*SnapshotCompactReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{136}
+	return file_coordd_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *SnapshotCompactReply) GetIndex() uint64 {
@@ -12735,7 +15328,7 @@ type CompactedLog struct {
 
 func (x *CompactedLog) Reset() {
 	*x = CompactedLog{}
-	mi := &file_coordd_proto_msgTypes[137]
+	mi := &file_coordd_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12747,7 +15340,7 @@ func (x *CompactedLog) String() string {
 func (*CompactedLog) ProtoMessage() {}
 
 func (x *CompactedLog) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[137]
+	mi := &file_coordd_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12760,7 +15353,7 @@ func (x *CompactedLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactedLog.ProtoReflect.Descriptor instead.
 func (*CompactedLog) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{137}
+	return file_coordd_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *CompactedLog) GetName() string {
@@ -12806,7 +15399,7 @@ type ProbeReply struct {
 
 func (x *ProbeReply) Reset() {
 	*x = ProbeReply{}
-	mi := &file_coordd_proto_msgTypes[138]
+	mi := &file_coordd_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12818,7 +15411,7 @@ func (x *ProbeReply) String() string {
 func (*ProbeReply) ProtoMessage() {}
 
 func (x *ProbeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[138]
+	mi := &file_coordd_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12831,7 +15424,7 @@ func (x *ProbeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeReply.ProtoReflect.Descriptor instead.
 func (*ProbeReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{138}
+	return file_coordd_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *ProbeReply) GetName() string {
@@ -12865,7 +15458,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_coordd_proto_msgTypes[139]
+	mi := &file_coordd_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12877,7 +15470,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[139]
+	mi := &file_coordd_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12890,7 +15483,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{139}
+	return file_coordd_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *StatusRequest) GetActivity() bool {
@@ -12973,7 +15566,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_coordd_proto_msgTypes[140]
+	mi := &file_coordd_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12985,7 +15578,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[140]
+	mi := &file_coordd_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12998,7 +15591,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{140}
+	return file_coordd_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -13375,7 +15968,7 @@ type TLSStatus struct {
 
 func (x *TLSStatus) Reset() {
 	*x = TLSStatus{}
-	mi := &file_coordd_proto_msgTypes[141]
+	mi := &file_coordd_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13387,7 +15980,7 @@ func (x *TLSStatus) String() string {
 func (*TLSStatus) ProtoMessage() {}
 
 func (x *TLSStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[141]
+	mi := &file_coordd_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13400,7 +15993,7 @@ func (x *TLSStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TLSStatus.ProtoReflect.Descriptor instead.
 func (*TLSStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{141}
+	return file_coordd_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *TLSStatus) GetFingerprint() string {
@@ -13457,7 +16050,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_coordd_proto_msgTypes[142]
+	mi := &file_coordd_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13469,7 +16062,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[142]
+	mi := &file_coordd_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13482,7 +16075,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{142}
+	return file_coordd_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *Activity) GetStep() *durationpb.Duration {
@@ -13514,7 +16107,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_coordd_proto_msgTypes[143]
+	mi := &file_coordd_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13526,7 +16119,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[143]
+	mi := &file_coordd_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13539,7 +16132,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{143}
+	return file_coordd_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *ActivitySample) GetAt() *timestamppb.Timestamp {
@@ -13572,18 +16165,22 @@ func (x *ActivitySample) GetCommitP99() *durationpb.Duration {
 
 // PeerLink is a node's Raft connection to another member, which does not use NATS.
 type PeerLink struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	Connected     bool                   `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
-	Error         string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"` // reason if not connected
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Address   string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	Connected bool                   `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
+	Error     string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"` // reason if not connected
+	// The following fields are present only if true. Released nodes accept them, because those nodes
+	// reject unknown fields only at the top level of a protobuf message.
+	HandshakeFailed   *bool `protobuf:"varint,5,opt,name=handshake_failed,json=handshakeFailed,proto3,oneof" json:"handshake_failed,omitempty"`       // the peer is running, but the handshake failed
+	BootstrapRejected *bool `protobuf:"varint,6,opt,name=bootstrap_rejected,json=bootstrapRejected,proto3,oneof" json:"bootstrap_rejected,omitempty"` // first_start describes a rejected handshake with the peer
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *PeerLink) Reset() {
 	*x = PeerLink{}
-	mi := &file_coordd_proto_msgTypes[144]
+	mi := &file_coordd_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13595,7 +16192,7 @@ func (x *PeerLink) String() string {
 func (*PeerLink) ProtoMessage() {}
 
 func (x *PeerLink) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[144]
+	mi := &file_coordd_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13608,7 +16205,7 @@ func (x *PeerLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLink.ProtoReflect.Descriptor instead.
 func (*PeerLink) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{144}
+	return file_coordd_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *PeerLink) GetName() string {
@@ -13639,6 +16236,20 @@ func (x *PeerLink) GetError() string {
 	return ""
 }
 
+func (x *PeerLink) GetHandshakeFailed() bool {
+	if x != nil && x.HandshakeFailed != nil {
+		return *x.HandshakeFailed
+	}
+	return false
+}
+
+func (x *PeerLink) GetBootstrapRejected() bool {
+	if x != nil && x.BootstrapRejected != nil {
+		return *x.BootstrapRejected
+	}
+	return false
+}
+
 // PeerStatus is the leader's replication progress for one peer.
 type PeerStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -13655,7 +16266,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_coordd_proto_msgTypes[145]
+	mi := &file_coordd_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13667,7 +16278,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[145]
+	mi := &file_coordd_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13680,7 +16291,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{145}
+	return file_coordd_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *PeerStatus) GetName() string {
@@ -13747,7 +16358,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_coordd_proto_msgTypes[146]
+	mi := &file_coordd_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13759,7 +16370,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[146]
+	mi := &file_coordd_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13772,7 +16383,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{146}
+	return file_coordd_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *ClusterInfo) GetId() string {
@@ -13828,14 +16439,18 @@ const file_coordd_proto_rawDesc = "" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x1c\n" +
 	"\tretryable\x18\x04 \x01(\bR\tretryable\x12\x16\n" +
 	"\x06leader\x18\x05 \x01(\tR\x06leader\x121\n" +
-	"\adetails\x18\x06 \x01(\v2\x17.coordd.v1.ErrorDetailsR\adetails\"\xa2\x01\n" +
+	"\adetails\x18\x06 \x01(\v2\x17.coordd.v1.ErrorDetailsR\adetails\"\xe9\x01\n" +
 	"\fErrorDetails\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\tR\x06holder\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\x04R\x05queue\x128\n" +
 	"\n" +
 	"expires_in\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\x12\x14\n" +
-	"\x05cycle\x18\x05 \x03(\tR\x05cycle\"4\n" +
+	"\x05cycle\x18\x05 \x03(\tR\x05cycle\x12\x15\n" +
+	"\x03seq\x18\x06 \x01(\x04H\x00R\x03seq\x88\x01\x01\x12\x1b\n" +
+	"\x06reason\x18\a \x01(\tH\x01R\x06reason\x88\x01\x01B\x06\n" +
+	"\x04_seqB\t\n" +
+	"\a_reason\"4\n" +
 	"\n" +
 	"ErrorReply\x12&\n" +
 	"\x05error\x18\x01 \x01(\v2\x10.coordd.v1.ErrorR\x05error\"\xa5\x02\n" +
@@ -14089,7 +16704,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05fence\x18\x05 \x01(\x04R\x05fence\x123\n" +
 	"\adone_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x06doneAt\x128\n" +
 	"\n" +
-	"expires_in\x18\a \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\"\xc4\x02\n" +
+	"expires_in\x18\a \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\"\xee\x02\n" +
 	"\x0fLockOnceRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12+\n" +
 	"\x03per\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03per\x12\x14\n" +
@@ -14099,13 +16714,20 @@ const file_coordd_proto_rawDesc = "" +
 	"\x04cron\x18\x06 \x01(\tR\x04cron\x12\x1a\n" +
 	"\btimezone\x18\a \x01(\tR\btimezone\x12.\n" +
 	"\x04time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x123\n" +
-	"\aelapsed\x18\t \x01(\v2\x19.google.protobuf.DurationR\aelapsed\"\xa3\x01\n" +
+	"\aelapsed\x18\t \x01(\v2\x19.google.protobuf.DurationR\aelapsed\x12\x1c\n" +
+	"\aby_time\x18\n" +
+	" \x01(\bH\x00R\x06byTime\x88\x01\x01B\n" +
+	"\n" +
+	"\b_by_time\"\x9d\x02\n" +
 	"\rLockOnceReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12#\n" +
 	"\x04mark\x18\x03 \x01(\v2\x0f.coordd.v1.MarkR\x04mark\x12+\n" +
 	"\arunning\x18\x04 \x01(\v2\x11.coordd.v1.HolderR\arunning\x12\x18\n" +
-	"\awarning\x18\x05 \x01(\tR\awarning\"\xb6\x02\n" +
+	"\awarning\x18\x05 \x01(\tR\awarning\x12\x1b\n" +
+	"\tfirst_key\x18\x06 \x01(\tR\bfirstKey\x12=\n" +
+	"\fscheduled_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\vscheduledAt\x12\x1c\n" +
+	"\trecording\x18\b \x01(\bR\trecording\"\xb6\x02\n" +
 	"\x0fLockDoneRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
@@ -14124,7 +16746,25 @@ const file_coordd_proto_rawDesc = "" +
 	"\x04keep\x18\v \x01(\v2\x19.google.protobuf.DurationR\x04keep\";\n" +
 	"\rLockDoneReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
-	"\x05fence\x18\x02 \x01(\x04R\x05fence\"\x85\x02\n" +
+	"\x05fence\x18\x02 \x01(\x04R\x05fence\"\xbd\x02\n" +
+	"\x0fLockFailRequest\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
+	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\x12\x10\n" +
+	"\x03seq\x18\x04 \x01(\x04R\x03seq\x12\x10\n" +
+	"\x03ack\x18\x05 \x01(\x04R\x03ack\x12\x18\n" +
+	"\acluster\x18\x06 \x01(\tR\acluster\x12\x1b\n" +
+	"\tnot_after\x18\a \x01(\x03R\bnotAfter\x12\x1f\n" +
+	"\vevents_seen\x18\b \x01(\x04R\n" +
+	"eventsSeen\x12\x14\n" +
+	"\x05fence\x18\t \x01(\x04R\x05fence\x12 \n" +
+	"\texit_code\x18\n" +
+	" \x01(\x05H\x00R\bexitCode\x88\x01\x01\x12\x16\n" +
+	"\x06reason\x18\v \x01(\tR\x06reasonB\f\n" +
+	"\n" +
+	"_exit_code\"\x9e\x02\n" +
 	"\x11LockUnmarkRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
@@ -14139,7 +16779,8 @@ const file_coordd_proto_rawDesc = "" +
 	"eventsSeen\x12\x10\n" +
 	"\x03key\x18\t \x01(\tR\x03key\x12\x10\n" +
 	"\x03all\x18\n" +
-	" \x01(\bR\x03all\"A\n" +
+	" \x01(\bR\x03all\x12\x17\n" +
+	"\aby_time\x18\v \x01(\bR\x06byTime\"A\n" +
 	"\x0fLockUnmarkReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x18\n" +
 	"\adeleted\x18\x02 \x01(\x04R\adeleted\"\x80\x01\n" +
@@ -14152,7 +16793,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\x0eLockMarksReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12%\n" +
 	"\x05marks\x18\x02 \x03(\v2\x0f.coordd.v1.MarkR\x05marks\x12&\n" +
-	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\xae\x01\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\xf8\x01\n" +
 	"\x0eJobListRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -14160,14 +16801,42 @@ const file_coordd_proto_rawDesc = "" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x18\n" +
 	"\acluster\x18\x04 \x01(\tR\acluster\x12\x1a\n" +
 	"\bcontains\x18\x05 \x01(\tR\bcontains\x12\x12\n" +
-	"\x04runs\x18\x06 \x01(\rR\x04runs\"\xdf\x01\n" +
+	"\x04runs\x18\x06 \x01(\rR\x04runs\x12*\n" +
+	"\x05state\x18\a \x01(\x0e2\x14.coordd.v1.Job.StateR\x05state\x12\x1c\n" +
+	"\tunhealthy\x18\b \x01(\bR\tunhealthy\"\xfd\x01\n" +
 	"\fJobListReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\"\n" +
 	"\x04jobs\x18\x02 \x03(\v2\x0e.coordd.v1.JobR\x04jobs\x12&\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12+\n" +
 	"\x03age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x10\n" +
 	"\x03now\x18\x05 \x01(\x03R\x03now\x12.\n" +
-	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xc4\x01\n" +
+	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1c\n" +
+	"\trecording\x18\a \x01(\bR\trecording\"=\n" +
+	"\rJobGetRequest\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12\x12\n" +
+	"\x04runs\x18\x02 \x01(\rR\x04runs\"\xd2\x01\n" +
+	"\vJobGetReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12 \n" +
+	"\x03job\x18\x02 \x01(\v2\x0e.coordd.v1.JobR\x03job\x12+\n" +
+	"\x03age\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x10\n" +
+	"\x03now\x18\x04 \x01(\x03R\x03now\x12.\n" +
+	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1c\n" +
+	"\trecording\x18\x06 \x01(\bR\trecording\"\xe0\x01\n" +
+	"\x10JobForgetRequest\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
+	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\x12\x10\n" +
+	"\x03seq\x18\x04 \x01(\x04R\x03seq\x12\x10\n" +
+	"\x03ack\x18\x05 \x01(\x04R\x03ack\x12\x18\n" +
+	"\acluster\x18\x06 \x01(\tR\acluster\x12\x1b\n" +
+	"\tnot_after\x18\a \x01(\x03R\bnotAfter\x12\x1f\n" +
+	"\vevents_seen\x18\b \x01(\x04R\n" +
+	"eventsSeen\"@\n" +
+	"\x0eJobForgetReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x18\n" +
+	"\adeleted\x18\x02 \x01(\bR\adeleted\"\xec\x02\n" +
 	"\x03Job\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\x04runs\x18\x02 \x03(\v2\x0f.coordd.v1.MarkR\x04runs\x12\x1c\n" +
@@ -14175,14 +16844,53 @@ const file_coordd_proto_rawDesc = "" +
 	"\arunning\x18\x04 \x01(\v2\x11.coordd.v1.HolderR\arunning\x12\x1f\n" +
 	"\vrunning_key\x18\x05 \x01(\tR\n" +
 	"runningKey\x12\x18\n" +
-	"\awaiting\x18\x06 \x01(\x04R\awaiting\"\x9c\x01\n" +
+	"\awaiting\x18\x06 \x01(\x04R\awaiting\x12*\n" +
+	"\x05state\x18\a \x01(\x0e2\x14.coordd.v1.Job.StateR\x05state\x12,\n" +
+	"\x06record\x18\b \x01(\v2\x14.coordd.v1.JobRecordR\x06record\"L\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\x06\n" +
+	"\x02OK\x10\x01\x12\v\n" +
+	"\aRUNNING\x10\x02\x12\n" +
+	"\n" +
+	"\x06FAILED\x10\x03\x12\v\n" +
+	"\aOVERDUE\x10\x04\"\xa9\x03\n" +
+	"\tJobRecord\x12\x12\n" +
+	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x1a\n" +
+	"\btimezone\x18\x02 \x01(\tR\btimezone\x121\n" +
+	"\battempts\x18\x03 \x03(\v2\x15.coordd.v1.JobAttemptR\battempts\x128\n" +
+	"\flast_success\x18\x04 \x01(\v2\x15.coordd.v1.JobAttemptR\vlastSuccess\x121\n" +
+	"\x14consecutive_failures\x18\x05 \x01(\rR\x13consecutiveFailures\x12=\n" +
+	"\fscheduled_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vscheduledAt\x12\x1b\n" +
+	"\tfirst_key\x18\a \x01(\tR\bfirstKey\x125\n" +
+	"\bnext_due\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\anextDue\x129\n" +
+	"\n" +
+	"overdue_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\toverdueAt\"\xfb\x02\n" +
+	"\n" +
+	"JobAttempt\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x14\n" +
+	"\x05fence\x18\x03 \x01(\x04R\x05fence\x125\n" +
+	"\bended_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aendedAt\x125\n" +
+	"\bduration\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\bduration\x127\n" +
+	"\aoutcome\x18\x06 \x01(\x0e2\x1d.coordd.v1.JobAttempt.OutcomeR\aoutcome\x12 \n" +
+	"\texit_code\x18\a \x01(\x05H\x00R\bexitCode\x88\x01\x01\x12\x16\n" +
+	"\x06reason\x18\b \x01(\tR\x06reason\"@\n" +
+	"\aOutcome\x12\x17\n" +
+	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x06\n" +
+	"\x02OK\x10\x01\x12\n" +
+	"\n" +
+	"\x06FAILED\x10\x02\x12\b\n" +
+	"\x04LOST\x10\x03B\f\n" +
+	"\n" +
+	"_exit_code\"\xba\x01\n" +
 	"\x10ShardListRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x18\n" +
 	"\acluster\x18\x04 \x01(\tR\acluster\x12\x1a\n" +
-	"\bcontains\x18\x05 \x01(\tR\bcontains\"\xaa\x01\n" +
+	"\bcontains\x18\x05 \x01(\tR\bcontains\x12\x1c\n" +
+	"\tunhealthy\x18\x06 \x01(\bR\tunhealthy\"\xaa\x01\n" +
 	"\x0eShardListReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12-\n" +
 	"\x06groups\x18\x02 \x03(\v2\x15.coordd.v1.ShardGroupR\x06groups\x12&\n" +
@@ -14190,7 +16898,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\x03age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03age\"A\n" +
 	"\x0fShardGetRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\tR\x05group\"\xf7\x01\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\xd8\x02\n" +
 	"\rShardGetReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12+\n" +
 	"\x05group\x18\x02 \x01(\v2\x15.coordd.v1.ShardGroupR\x05group\x120\n" +
@@ -14198,7 +16906,11 @@ const file_coordd_proto_rawDesc = "" +
 	"\x06owners\x18\x04 \x03(\x11R\x06owners\x12\x16\n" +
 	"\x06moving\x18\x05 \x03(\rR\x06moving\x12\x14\n" +
 	"\x05stuck\x18\x06 \x03(\rR\x05stuck\x12+\n" +
-	"\x03age\x18\a \x01(\v2\x19.google.protobuf.DurationR\x03age\"\x98\x01\n" +
+	"\x03age\x18\a \x01(\v2\x19.google.protobuf.DurationR\x03age\x12/\n" +
+	"\aentries\x18\b \x03(\v2\x15.coordd.v1.ShardEntryR\aentries\x12\x10\n" +
+	"\x03now\x18\t \x01(\x03R\x03now\x12\x1c\n" +
+	"\trecording\x18\n" +
+	" \x01(\bR\trecording\"\xa5\x03\n" +
 	"\n" +
 	"ShardGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -14206,17 +16918,112 @@ const file_coordd_proto_rawDesc = "" +
 	"\aworkers\x18\x03 \x01(\rR\aworkers\x12\x18\n" +
 	"\aunowned\x18\x04 \x01(\rR\aunowned\x12\x16\n" +
 	"\x06moving\x18\x05 \x01(\rR\x06moving\x12\x14\n" +
-	"\x05stuck\x18\x06 \x01(\rR\x05stuck\"\x84\x02\n" +
+	"\x05stuck\x18\x06 \x01(\rR\x05stuck\x121\n" +
+	"\x05state\x18\a \x01(\x0e2\x1b.coordd.v1.ShardGroup.StateR\x05state\x12\x18\n" +
+	"\afailing\x18\b \x01(\rR\afailing\x12\x18\n" +
+	"\astalled\x18\t \x01(\rR\astalled\x12%\n" +
+	"\x0erecorded_count\x18\n" +
+	" \x01(\rR\rrecordedCount\x12\x18\n" +
+	"\acrashes\x18\v \x01(\rR\acrashes\x12\x16\n" +
+	"\x06broken\x18\f \x01(\rR\x06broken\"K\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\x06\n" +
+	"\x02OK\x10\x01\x12\f\n" +
+	"\bDEGRADED\x10\x02\x12\b\n" +
+	"\x04DOWN\x10\x03\x12\v\n" +
+	"\aSTOPPED\x10\x04\"\xcd\x02\n" +
 	"\vShardWorker\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x16\n" +
 	"\x06shards\x18\x03 \x01(\rR\x06shards\x12\x18\n" +
 	"\aleaving\x18\x04 \x01(\bR\aleaving\x12@\n" +
 	"\bmetadata\x18\x05 \x03(\v2$.coordd.v1.ShardWorker.MetadataEntryR\bmetadata\x12\x16\n" +
-	"\x06absent\x18\x06 \x01(\bR\x06absent\x1a;\n" +
+	"\x06absent\x18\x06 \x01(\bR\x06absent\x12\"\n" +
+	"\funresponsive\x18\a \x01(\bR\funresponsive\x12#\n" +
+	"\rcrash_looping\x18\b \x01(\bR\fcrashLooping\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x89\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf1\x03\n" +
+	"\n" +
+	"ShardEntry\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
+	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x16\n" +
+	"\x06origin\x18\x03 \x01(\tR\x06origin\x121\n" +
+	"\x05phase\x18\x04 \x01(\x0e2\x1b.coordd.v1.ShardEntry.PhaseR\x05phase\x12/\n" +
+	"\x05drain\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x05drain\x12\x16\n" +
+	"\x06broken\x18\x06 \x01(\bR\x06broken\x12\x18\n" +
+	"\afailing\x18\a \x01(\rR\afailing\x123\n" +
+	"\bfailures\x18\b \x03(\v2\x17.coordd.v1.ShardFailureR\bfailures\x12\x14\n" +
+	"\x05since\x18\t \x01(\x03R\x05since\x12\x18\n" +
+	"\acrashed\x18\n" +
+	" \x01(\bR\acrashed\x12\x1d\n" +
+	"\n" +
+	"crashed_at\x18\v \x01(\x03R\tcrashedAt\x129\n" +
+	"\n" +
+	"crash_time\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\tcrashTime\"D\n" +
+	"\x05Phase\x12\x15\n" +
+	"\x11PHASE_UNSPECIFIED\x10\x00\x12\v\n" +
+	"\aWAITING\x10\x01\x12\n" +
+	"\n" +
+	"\x06ACTIVE\x10\x02\x12\v\n" +
+	"\aLEAVING\x10\x03\":\n" +
+	"\fShardFailure\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\"\x9d\x04\n" +
+	"\x12ShardReportRequest\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
+	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\x12\x10\n" +
+	"\x03seq\x18\x04 \x01(\x04R\x03seq\x12\x10\n" +
+	"\x03ack\x18\x05 \x01(\x04R\x03ack\x12\x18\n" +
+	"\acluster\x18\x06 \x01(\tR\acluster\x12\x1b\n" +
+	"\tnot_after\x18\a \x01(\x03R\bnotAfter\x12\x1f\n" +
+	"\vevents_seen\x18\b \x01(\x04R\n" +
+	"eventsSeen\x12\x14\n" +
+	"\x05group\x18\t \x01(\tR\x05group\x12\x14\n" +
+	"\x05count\x18\n" +
+	" \x01(\rR\x05count\x12\x16\n" +
+	"\x06worker\x18\v \x01(\tR\x06worker\x12\x16\n" +
+	"\x06origin\x18\f \x01(\tR\x06origin\x121\n" +
+	"\x05phase\x18\r \x01(\x0e2\x1b.coordd.v1.ShardEntry.PhaseR\x05phase\x12/\n" +
+	"\x05drain\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\x05drain\x12\x16\n" +
+	"\x06broken\x18\x0f \x01(\bR\x06broken\x12\x18\n" +
+	"\afailing\x18\x10 \x01(\rR\afailing\x123\n" +
+	"\bfailures\x18\x11 \x03(\v2\x17.coordd.v1.ShardFailureR\bfailures\x12\x12\n" +
+	"\x04exit\x18\x12 \x01(\bR\x04exit\"\xe0\x02\n" +
+	"\x10ShardReportReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12:\n" +
+	"\x06result\x18\x02 \x01(\x0e2\".coordd.v1.ShardReportReply.ResultR\x06result\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\rR\x05count\x12\x1d\n" +
+	"\n" +
+	"decided_by\x18\x04 \x01(\tR\tdecidedBy\x12:\n" +
+	"\vretry_after\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"retryAfter\x12/\n" +
+	"\aentries\x18\x06 \x03(\v2\x15.coordd.v1.ShardEntryR\aentries\x12\x10\n" +
+	"\x03now\x18\a \x01(\x03R\x03now\"F\n" +
+	"\x06Result\x12\x16\n" +
+	"\x12RESULT_UNSPECIFIED\x10\x00\x12\f\n" +
+	"\bACCEPTED\x10\x01\x12\f\n" +
+	"\bMISMATCH\x10\x02\x12\b\n" +
+	"\x04WAIT\x10\x03\"\xf8\x01\n" +
+	"\x12ShardForgetRequest\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
+	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\x12\x10\n" +
+	"\x03seq\x18\x04 \x01(\x04R\x03seq\x12\x10\n" +
+	"\x03ack\x18\x05 \x01(\x04R\x03ack\x12\x18\n" +
+	"\acluster\x18\x06 \x01(\tR\acluster\x12\x1b\n" +
+	"\tnot_after\x18\a \x01(\x03R\bnotAfter\x12\x1f\n" +
+	"\vevents_seen\x18\b \x01(\x04R\n" +
+	"eventsSeen\x12\x14\n" +
+	"\x05group\x18\t \x01(\tR\x05group\"B\n" +
+	"\x10ShardForgetReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x18\n" +
+	"\adeleted\x18\x02 \x01(\bR\adeleted\"\x89\x02\n" +
 	"\x13LockHandOverRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x1e\n" +
@@ -14294,7 +17101,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12#\n" +
 	"\x04lock\x18\x02 \x01(\v2\x0f.coordd.v1.LockR\x04lock\x12+\n" +
 	"\x03age\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x10\n" +
-	"\x03now\x18\x04 \x01(\x03R\x03now\"\xb7\x02\n" +
+	"\x03now\x18\x04 \x01(\x03R\x03now\"\xdc\x02\n" +
 	"\x0fLockListRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -14304,17 +17111,22 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05order\x18\x05 \x01(\x0e2 .coordd.v1.LockListRequest.OrderR\x05order\x12\x1c\n" +
 	"\telections\x18\x06 \x01(\bR\telections\x12\x1b\n" +
 	"\tmin_index\x18\a \x01(\x04R\bminIndex\x12\x1a\n" +
-	"\bcontains\x18\b \x01(\tR\bcontains\"'\n" +
+	"\bcontains\x18\b \x01(\tR\bcontains\x12#\n" +
+	"\runless_digest\x18\t \x01(\tR\funlessDigest\"'\n" +
 	"\x05Order\x12\b\n" +
 	"\x04NAME\x10\x00\x12\v\n" +
 	"\aWAITING\x10\x01\x12\a\n" +
-	"\x03AGE\x10\x02\"\xb3\x01\n" +
+	"\x03AGE\x10\x02\"\x97\x02\n" +
 	"\rLockListReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12%\n" +
 	"\x05locks\x18\x02 \x03(\v2\x0f.coordd.v1.LockR\x05locks\x12&\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12+\n" +
 	"\x03age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x10\n" +
-	"\x03now\x18\x05 \x01(\x03R\x03now\"\xb9\x04\n" +
+	"\x03now\x18\x05 \x01(\x03R\x03now\x12(\n" +
+	"\rshard_records\x18\x06 \x01(\bH\x00R\fshardRecords\x88\x01\x01\x12\x1b\n" +
+	"\x06digest\x18\a \x01(\tH\x01R\x06digest\x88\x01\x01B\x10\n" +
+	"\x0e_shard_recordsB\t\n" +
+	"\a_digest\"\xb9\x04\n" +
 	"\n" +
 	"Transition\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12.\n" +
@@ -14550,16 +17362,88 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04HELD\x10\x01\x12\v\n" +
-	"\aWAITING\x10\x02\")\n" +
+	"\aWAITING\x10\x02\"A\n" +
 	"\rTotalsRequest\x12\x18\n" +
-	"\acluster\x18\x01 \x01(\tR\acluster\"\xb6\x01\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
+	"\x06health\x18\x02 \x01(\bR\x06health\"\x90\x02\n" +
 	"\vTotalsReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05locks\x18\x02 \x01(\x04R\x05locks\x12\x18\n" +
 	"\aholders\x18\x03 \x01(\x04R\aholders\x12\x18\n" +
 	"\awaiters\x18\x04 \x01(\x04R\awaiters\x12\x1a\n" +
 	"\bsessions\x18\x05 \x01(\x04R\bsessions\x12+\n" +
-	"\x03age\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x03age\"S\n" +
+	"\x03age\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12(\n" +
+	"\x04jobs\x18\a \x01(\v2\x14.coordd.v1.JobTotalsR\x04jobs\x12.\n" +
+	"\x06shards\x18\b \x01(\v2\x16.coordd.v1.ShardTotalsR\x06shards\"]\n" +
+	"\tJobTotals\x12\x18\n" +
+	"\afailing\x18\x01 \x01(\rR\afailing\x12\x18\n" +
+	"\aoverdue\x18\x02 \x01(\rR\aoverdue\x12\x1c\n" +
+	"\tunhealthy\x18\x03 \x01(\rR\tunhealthy\"W\n" +
+	"\vShardTotals\x12\x1a\n" +
+	"\bdegraded\x18\x01 \x01(\rR\bdegraded\x12\x12\n" +
+	"\x04down\x18\x02 \x01(\rR\x04down\x12\x18\n" +
+	"\astopped\x18\x03 \x01(\rR\astopped\"\xd6\x02\n" +
+	"\fQuotaAmounts\x12\x1f\n" +
+	"\bsessions\x18\x01 \x01(\x04H\x00R\bsessions\x88\x01\x01\x12\x19\n" +
+	"\x05holds\x18\x02 \x01(\x04H\x01R\x05holds\x88\x01\x01\x12\x1d\n" +
+	"\awaiters\x18\x03 \x01(\x04H\x02R\awaiters\x88\x01\x01\x12\x19\n" +
+	"\x05marks\x18\x04 \x01(\x04H\x03R\x05marks\x88\x01\x01\x12\x19\n" +
+	"\x05takes\x18\x05 \x01(\x04H\x04R\x05takes\x88\x01\x01\x12\x17\n" +
+	"\x04jobs\x18\x06 \x01(\x04H\x05R\x04jobs\x88\x01\x01\x12&\n" +
+	"\fshard_groups\x18\a \x01(\x04H\x06R\vshardGroups\x88\x01\x01\x12\x19\n" +
+	"\x05bytes\x18\b \x01(\x04H\aR\x05bytes\x88\x01\x01B\v\n" +
+	"\t_sessionsB\b\n" +
+	"\x06_holdsB\n" +
+	"\n" +
+	"\b_waitersB\b\n" +
+	"\x06_marksB\b\n" +
+	"\x06_takesB\a\n" +
+	"\x05_jobsB\x0f\n" +
+	"\r_shard_groupsB\b\n" +
+	"\x06_bytes\"\xb9\x01\n" +
+	"\x0eNamespaceQuota\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12-\n" +
+	"\x05usage\x18\x02 \x01(\v2\x17.coordd.v1.QuotaAmountsR\x05usage\x12/\n" +
+	"\x06limits\x18\x03 \x01(\v2\x17.coordd.v1.QuotaAmountsR\x06limits\x12)\n" +
+	"\x03own\x18\x04 \x01(\v2\x17.coordd.v1.QuotaAmountsR\x03own\"\xa7\x03\n" +
+	"\x0fQuotaSetRequest\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x18\n" +
+	"\acluster\x18\x02 \x01(\tR\acluster\x12\x14\n" +
+	"\x05reset\x18\x03 \x01(\bR\x05reset\x12\x1f\n" +
+	"\bsessions\x18\x04 \x01(\x04H\x00R\bsessions\x88\x01\x01\x12\x19\n" +
+	"\x05holds\x18\x05 \x01(\x04H\x01R\x05holds\x88\x01\x01\x12\x1d\n" +
+	"\awaiters\x18\x06 \x01(\x04H\x02R\awaiters\x88\x01\x01\x12\x19\n" +
+	"\x05marks\x18\a \x01(\x04H\x03R\x05marks\x88\x01\x01\x12\x19\n" +
+	"\x05takes\x18\b \x01(\x04H\x04R\x05takes\x88\x01\x01\x12\x17\n" +
+	"\x04jobs\x18\t \x01(\x04H\x05R\x04jobs\x88\x01\x01\x12&\n" +
+	"\fshard_groups\x18\n" +
+	" \x01(\x04H\x06R\vshardGroups\x88\x01\x01\x12\x19\n" +
+	"\x05bytes\x18\v \x01(\x04H\aR\x05bytes\x88\x01\x01B\v\n" +
+	"\t_sessionsB\b\n" +
+	"\x06_holdsB\n" +
+	"\n" +
+	"\b_waitersB\b\n" +
+	"\x06_marksB\b\n" +
+	"\x06_takesB\a\n" +
+	"\x05_jobsB\x0f\n" +
+	"\r_shard_groupsB\b\n" +
+	"\x06_bytes\"%\n" +
+	"\rQuotaSetReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"+\n" +
+	"\x0fQuotaGetRequest\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\"V\n" +
+	"\rQuotaGetReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12/\n" +
+	"\x05quota\x18\x02 \x01(\v2\x19.coordd.v1.NamespaceQuotaR\x05quota\"h\n" +
+	"\x10QuotaListRequest\x12\x1b\n" +
+	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\x12\x18\n" +
+	"\acluster\x18\x03 \x01(\tR\acluster\"\x81\x01\n" +
+	"\x0eQuotaListReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x121\n" +
+	"\x06quotas\x18\x02 \x03(\v2\x19.coordd.v1.NamespaceQuotaR\x06quotas\x12&\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"S\n" +
 	"\vFeedRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x18\n" +
@@ -14901,7 +17785,15 @@ const file_coordd_proto_rawDesc = "" +
 	"\x12WorkerWhoseRequest\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\rR\x06worker\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x03R\ttimestamp\x12\x18\n" +
-	"\acluster\x18\x03 \x01(\tR\acluster\"J\n" +
+	"\acluster\x18\x03 \x01(\tR\acluster\"u\n" +
+	"\x13FenceAdvanceRequest\x12\x14\n" +
+	"\x05above\x18\x01 \x01(\x04R\x05above\x12\x14\n" +
+	"\x05clock\x18\x02 \x01(\tR\x05clock\x12\x18\n" +
+	"\aconfirm\x18\x03 \x01(\bR\aconfirm\x12\x18\n" +
+	"\acluster\x18\x04 \x01(\tR\acluster\"?\n" +
+	"\x11FenceAdvanceReply\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
+	"\x05fence\x18\x02 \x01(\x04R\x05fence\"J\n" +
 	"\x18WorkerAcceptClockRequest\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\tR\x05clock\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\"M\n" +
@@ -15168,12 +18060,16 @@ const file_coordd_proto_rawDesc = "" +
 	"\n" +
 	"commit_p50\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\tcommitP50\x128\n" +
 	"\n" +
-	"commit_p99\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\tcommitP99\"l\n" +
+	"commit_p99\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\tcommitP99\"\xfc\x01\n" +
 	"\bPeerLink\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1c\n" +
 	"\tconnected\x18\x03 \x01(\bR\tconnected\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"\xfb\x01\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\x12.\n" +
+	"\x10handshake_failed\x18\x05 \x01(\bH\x00R\x0fhandshakeFailed\x88\x01\x01\x122\n" +
+	"\x12bootstrap_rejected\x18\x06 \x01(\bH\x01R\x11bootstrapRejected\x88\x01\x01B\x13\n" +
+	"\x11_handshake_failedB\x15\n" +
+	"\x13_bootstrap_rejected\"\xfb\x01\n" +
 	"\n" +
 	"PeerStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -15222,8 +18118,8 @@ func file_coordd_proto_rawDescGZIP() []byte {
 	return file_coordd_proto_rawDescData
 }
 
-var file_coordd_proto_enumTypes = make([]protoimpl.EnumInfo, 16)
-var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 159)
+var file_coordd_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
+var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 184)
 var file_coordd_proto_goTypes = []any{
 	(Mode)(0),                        // 0: coordd.v1.Mode
 	(Order)(0),                       // 1: coordd.v1.Order
@@ -15232,336 +18128,400 @@ var file_coordd_proto_goTypes = []any{
 	(LockAcquireReply_State)(0),      // 4: coordd.v1.LockAcquireReply.State
 	(LockCancelReply_State)(0),       // 5: coordd.v1.LockCancelReply.State
 	(LockReleaseReply_State)(0),      // 6: coordd.v1.LockReleaseReply.State
-	(LockHandOverReply_State)(0),     // 7: coordd.v1.LockHandOverReply.State
-	(Lock_State)(0),                  // 8: coordd.v1.Lock.State
-	(LockListRequest_Order)(0),       // 9: coordd.v1.LockListRequest.Order
-	(Transition_Kind)(0),             // 10: coordd.v1.Transition.Kind
-	(SessionLock_State)(0),           // 11: coordd.v1.SessionLock.State
-	(FeedEvent_Kind)(0),              // 12: coordd.v1.FeedEvent.Kind
-	(SequenceConfirmReply_State)(0),  // 13: coordd.v1.SequenceConfirmReply.State
-	(Event_Kind)(0),                  // 14: coordd.v1.Event.Kind
-	(MemberEvent_Kind)(0),            // 15: coordd.v1.MemberEvent.Kind
-	(*Error)(nil),                    // 16: coordd.v1.Error
-	(*ErrorDetails)(nil),             // 17: coordd.v1.ErrorDetails
-	(*ErrorReply)(nil),               // 18: coordd.v1.ErrorReply
-	(*SessionOpenRequest)(nil),       // 19: coordd.v1.SessionOpenRequest
-	(*SessionOpenReply)(nil),         // 20: coordd.v1.SessionOpenReply
-	(*SessionKeepaliveRequest)(nil),  // 21: coordd.v1.SessionKeepaliveRequest
-	(*SessionResumeRequest)(nil),     // 22: coordd.v1.SessionResumeRequest
-	(*Hold)(nil),                     // 23: coordd.v1.Hold
-	(*Wait)(nil),                     // 24: coordd.v1.Wait
-	(*SessionReply)(nil),             // 25: coordd.v1.SessionReply
-	(*SessionCloseRequest)(nil),      // 26: coordd.v1.SessionCloseRequest
-	(*SessionCloseReply)(nil),        // 27: coordd.v1.SessionCloseReply
-	(*LockAcquireRequest)(nil),       // 28: coordd.v1.LockAcquireRequest
-	(*LockAcquireAllRequest)(nil),    // 29: coordd.v1.LockAcquireAllRequest
-	(*NamedFence)(nil),               // 30: coordd.v1.NamedFence
-	(*LockAcquireReply)(nil),         // 31: coordd.v1.LockAcquireReply
-	(*LockTakeRequest)(nil),          // 32: coordd.v1.LockTakeRequest
-	(*LockTakeReply)(nil),            // 33: coordd.v1.LockTakeReply
-	(*LockCancelRequest)(nil),        // 34: coordd.v1.LockCancelRequest
-	(*LockCancelReply)(nil),          // 35: coordd.v1.LockCancelReply
-	(*LockReleaseRequest)(nil),       // 36: coordd.v1.LockReleaseRequest
-	(*LockReleaseReply)(nil),         // 37: coordd.v1.LockReleaseReply
-	(*Mark)(nil),                     // 38: coordd.v1.Mark
-	(*LockOnceRequest)(nil),          // 39: coordd.v1.LockOnceRequest
-	(*LockOnceReply)(nil),            // 40: coordd.v1.LockOnceReply
-	(*LockDoneRequest)(nil),          // 41: coordd.v1.LockDoneRequest
-	(*LockDoneReply)(nil),            // 42: coordd.v1.LockDoneReply
-	(*LockUnmarkRequest)(nil),        // 43: coordd.v1.LockUnmarkRequest
-	(*LockUnmarkReply)(nil),          // 44: coordd.v1.LockUnmarkReply
-	(*LockMarksRequest)(nil),         // 45: coordd.v1.LockMarksRequest
-	(*LockMarksReply)(nil),           // 46: coordd.v1.LockMarksReply
-	(*JobListRequest)(nil),           // 47: coordd.v1.JobListRequest
-	(*JobListReply)(nil),             // 48: coordd.v1.JobListReply
-	(*Job)(nil),                      // 49: coordd.v1.Job
-	(*ShardListRequest)(nil),         // 50: coordd.v1.ShardListRequest
-	(*ShardListReply)(nil),           // 51: coordd.v1.ShardListReply
-	(*ShardGetRequest)(nil),          // 52: coordd.v1.ShardGetRequest
-	(*ShardGetReply)(nil),            // 53: coordd.v1.ShardGetReply
-	(*ShardGroup)(nil),               // 54: coordd.v1.ShardGroup
-	(*ShardWorker)(nil),              // 55: coordd.v1.ShardWorker
-	(*LockHandOverRequest)(nil),      // 56: coordd.v1.LockHandOverRequest
-	(*LockHandOverReply)(nil),        // 57: coordd.v1.LockHandOverReply
-	(*LockForceReleaseRequest)(nil),  // 58: coordd.v1.LockForceReleaseRequest
-	(*Holder)(nil),                   // 59: coordd.v1.Holder
-	(*Waiter)(nil),                   // 60: coordd.v1.Waiter
-	(*Lock)(nil),                     // 61: coordd.v1.Lock
-	(*LockGetRequest)(nil),           // 62: coordd.v1.LockGetRequest
-	(*LockGetReply)(nil),             // 63: coordd.v1.LockGetReply
-	(*LockListRequest)(nil),          // 64: coordd.v1.LockListRequest
-	(*LockListReply)(nil),            // 65: coordd.v1.LockListReply
-	(*Transition)(nil),               // 66: coordd.v1.Transition
-	(*LockChangesRequest)(nil),       // 67: coordd.v1.LockChangesRequest
-	(*LockChangesReply)(nil),         // 68: coordd.v1.LockChangesReply
-	(*LockWhyRequest)(nil),           // 69: coordd.v1.LockWhyRequest
-	(*LockWhyReply)(nil),             // 70: coordd.v1.LockWhyReply
-	(*ElectionCampaignRequest)(nil),  // 71: coordd.v1.ElectionCampaignRequest
-	(*ElectionObserveRequest)(nil),   // 72: coordd.v1.ElectionObserveRequest
-	(*ElectionLeader)(nil),           // 73: coordd.v1.ElectionLeader
-	(*ElectionObserveReply)(nil),     // 74: coordd.v1.ElectionObserveReply
-	(*ElectionProclaimRequest)(nil),  // 75: coordd.v1.ElectionProclaimRequest
-	(*ElectionProclaimReply)(nil),    // 76: coordd.v1.ElectionProclaimReply
-	(*BarrierWaitRequest)(nil),       // 77: coordd.v1.BarrierWaitRequest
-	(*LockResizeRequest)(nil),        // 78: coordd.v1.LockResizeRequest
-	(*LockResizeReply)(nil),          // 79: coordd.v1.LockResizeReply
-	(*LatchSetRequest)(nil),          // 80: coordd.v1.LatchSetRequest
-	(*LatchCountDownRequest)(nil),    // 81: coordd.v1.LatchCountDownRequest
-	(*LatchReply)(nil),               // 82: coordd.v1.LatchReply
-	(*LatchWaitRequest)(nil),         // 83: coordd.v1.LatchWaitRequest
-	(*SessionInfo)(nil),              // 84: coordd.v1.SessionInfo
-	(*SessionListRequest)(nil),       // 85: coordd.v1.SessionListRequest
-	(*SessionListReply)(nil),         // 86: coordd.v1.SessionListReply
-	(*SessionGetRequest)(nil),        // 87: coordd.v1.SessionGetRequest
-	(*SessionGetReply)(nil),          // 88: coordd.v1.SessionGetReply
-	(*SessionLock)(nil),              // 89: coordd.v1.SessionLock
-	(*TotalsRequest)(nil),            // 90: coordd.v1.TotalsRequest
-	(*TotalsReply)(nil),              // 91: coordd.v1.TotalsReply
-	(*FeedRequest)(nil),              // 92: coordd.v1.FeedRequest
-	(*FeedReply)(nil),                // 93: coordd.v1.FeedReply
-	(*FeedEvent)(nil),                // 94: coordd.v1.FeedEvent
-	(*Sequence)(nil),                 // 95: coordd.v1.Sequence
-	(*SequenceCreateRequest)(nil),    // 96: coordd.v1.SequenceCreateRequest
-	(*SequenceAllocRequest)(nil),     // 97: coordd.v1.SequenceAllocRequest
-	(*SequenceAllocReply)(nil),       // 98: coordd.v1.SequenceAllocReply
-	(*SequenceAdvanceRequest)(nil),   // 99: coordd.v1.SequenceAdvanceRequest
-	(*SequenceRequest)(nil),          // 100: coordd.v1.SequenceRequest
-	(*SequenceReply)(nil),            // 101: coordd.v1.SequenceReply
-	(*SequenceReserveRequest)(nil),   // 102: coordd.v1.SequenceReserveRequest
-	(*SequenceReserveReply)(nil),     // 103: coordd.v1.SequenceReserveReply
-	(*SequenceConfirmRequest)(nil),   // 104: coordd.v1.SequenceConfirmRequest
-	(*SequenceConfirmReply)(nil),     // 105: coordd.v1.SequenceConfirmReply
-	(*IdNextRequest)(nil),            // 106: coordd.v1.IdNextRequest
-	(*IdNextReply)(nil),              // 107: coordd.v1.IdNextReply
-	(*IdInspectRequest)(nil),         // 108: coordd.v1.IdInspectRequest
-	(*IdInspectReply)(nil),           // 109: coordd.v1.IdInspectReply
-	(*IdParts)(nil),                  // 110: coordd.v1.IdParts
-	(*IdOrigin)(nil),                 // 111: coordd.v1.IdOrigin
-	(*IdWhoseRequest)(nil),           // 112: coordd.v1.IdWhoseRequest
-	(*IdWhoseReply)(nil),             // 113: coordd.v1.IdWhoseReply
-	(*WorkerAcquireRequest)(nil),     // 114: coordd.v1.WorkerAcquireRequest
-	(*WorkerExtendRequest)(nil),      // 115: coordd.v1.WorkerExtendRequest
-	(*WorkerReply)(nil),              // 116: coordd.v1.WorkerReply
-	(*WorkerReleaseRequest)(nil),     // 117: coordd.v1.WorkerReleaseRequest
-	(*WorkerReleaseReply)(nil),       // 118: coordd.v1.WorkerReleaseReply
-	(*WorkerPoolRequest)(nil),        // 119: coordd.v1.WorkerPoolRequest
-	(*WorkerPool)(nil),               // 120: coordd.v1.WorkerPool
-	(*WorkerSlot)(nil),               // 121: coordd.v1.WorkerSlot
-	(*WorkerPoolReply)(nil),          // 122: coordd.v1.WorkerPoolReply
-	(*WorkerPoolListRequest)(nil),    // 123: coordd.v1.WorkerPoolListRequest
-	(*WorkerPoolListReply)(nil),      // 124: coordd.v1.WorkerPoolListReply
-	(*WorkerWhoseRequest)(nil),       // 125: coordd.v1.WorkerWhoseRequest
-	(*WorkerAcceptClockRequest)(nil), // 126: coordd.v1.WorkerAcceptClockRequest
-	(*WorkerAcceptClockReply)(nil),   // 127: coordd.v1.WorkerAcceptClockReply
-	(*WorkerConfirmRequest)(nil),     // 128: coordd.v1.WorkerConfirmRequest
-	(*TimestampRequest)(nil),         // 129: coordd.v1.TimestampRequest
-	(*TimestampReply)(nil),           // 130: coordd.v1.TimestampReply
-	(*SequenceListRequest)(nil),      // 131: coordd.v1.SequenceListRequest
-	(*SequenceListReply)(nil),        // 132: coordd.v1.SequenceListReply
-	(*BatchRequest)(nil),             // 133: coordd.v1.BatchRequest
-	(*BatchCommand)(nil),             // 134: coordd.v1.BatchCommand
-	(*BatchReply)(nil),               // 135: coordd.v1.BatchReply
-	(*BatchResult)(nil),              // 136: coordd.v1.BatchResult
-	(*Event)(nil),                    // 137: coordd.v1.Event
-	(*LeaderTransferRequest)(nil),    // 138: coordd.v1.LeaderTransferRequest
-	(*LeaderTransferReply)(nil),      // 139: coordd.v1.LeaderTransferReply
-	(*Member)(nil),                   // 140: coordd.v1.Member
-	(*MemberListRequest)(nil),        // 141: coordd.v1.MemberListRequest
-	(*MemberListReply)(nil),          // 142: coordd.v1.MemberListReply
-	(*MemberAddRequest)(nil),         // 143: coordd.v1.MemberAddRequest
-	(*MemberRequest)(nil),            // 144: coordd.v1.MemberRequest
-	(*MemberReplaceRequest)(nil),     // 145: coordd.v1.MemberReplaceRequest
-	(*MemberStandbyRequest)(nil),     // 146: coordd.v1.MemberStandbyRequest
-	(*MemberReply)(nil),              // 147: coordd.v1.MemberReply
-	(*MemberEvent)(nil),              // 148: coordd.v1.MemberEvent
-	(*SnapshotSaveRequest)(nil),      // 149: coordd.v1.SnapshotSaveRequest
-	(*SnapshotSaveReply)(nil),        // 150: coordd.v1.SnapshotSaveReply
-	(*SnapshotCompactRequest)(nil),   // 151: coordd.v1.SnapshotCompactRequest
-	(*SnapshotCompactReply)(nil),     // 152: coordd.v1.SnapshotCompactReply
-	(*CompactedLog)(nil),             // 153: coordd.v1.CompactedLog
-	(*ProbeReply)(nil),               // 154: coordd.v1.ProbeReply
-	(*StatusRequest)(nil),            // 155: coordd.v1.StatusRequest
-	(*NodeStatus)(nil),               // 156: coordd.v1.NodeStatus
-	(*TLSStatus)(nil),                // 157: coordd.v1.TLSStatus
-	(*Activity)(nil),                 // 158: coordd.v1.Activity
-	(*ActivitySample)(nil),           // 159: coordd.v1.ActivitySample
-	(*PeerLink)(nil),                 // 160: coordd.v1.PeerLink
-	(*PeerStatus)(nil),               // 161: coordd.v1.PeerStatus
-	(*ClusterInfo)(nil),              // 162: coordd.v1.ClusterInfo
-	nil,                              // 163: coordd.v1.SessionOpenRequest.MetadataEntry
-	nil,                              // 164: coordd.v1.LockAcquireRequest.MetadataEntry
-	nil,                              // 165: coordd.v1.LockAcquireAllRequest.MetadataEntry
-	nil,                              // 166: coordd.v1.LockTakeRequest.MetadataEntry
-	nil,                              // 167: coordd.v1.ShardWorker.MetadataEntry
-	nil,                              // 168: coordd.v1.Holder.MetadataEntry
-	nil,                              // 169: coordd.v1.ElectionCampaignRequest.MetadataEntry
-	nil,                              // 170: coordd.v1.ElectionLeader.MetadataEntry
-	nil,                              // 171: coordd.v1.SessionInfo.MetadataEntry
-	nil,                              // 172: coordd.v1.Member.MetadataEntry
-	nil,                              // 173: coordd.v1.MemberAddRequest.MetadataEntry
-	nil,                              // 174: coordd.v1.NodeStatus.SettingsEntry
-	(*durationpb.Duration)(nil),      // 175: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 176: google.protobuf.Timestamp
+	(Job_State)(0),                   // 7: coordd.v1.Job.State
+	(JobAttempt_Outcome)(0),          // 8: coordd.v1.JobAttempt.Outcome
+	(ShardGroup_State)(0),            // 9: coordd.v1.ShardGroup.State
+	(ShardEntry_Phase)(0),            // 10: coordd.v1.ShardEntry.Phase
+	(ShardReportReply_Result)(0),     // 11: coordd.v1.ShardReportReply.Result
+	(LockHandOverReply_State)(0),     // 12: coordd.v1.LockHandOverReply.State
+	(Lock_State)(0),                  // 13: coordd.v1.Lock.State
+	(LockListRequest_Order)(0),       // 14: coordd.v1.LockListRequest.Order
+	(Transition_Kind)(0),             // 15: coordd.v1.Transition.Kind
+	(SessionLock_State)(0),           // 16: coordd.v1.SessionLock.State
+	(FeedEvent_Kind)(0),              // 17: coordd.v1.FeedEvent.Kind
+	(SequenceConfirmReply_State)(0),  // 18: coordd.v1.SequenceConfirmReply.State
+	(Event_Kind)(0),                  // 19: coordd.v1.Event.Kind
+	(MemberEvent_Kind)(0),            // 20: coordd.v1.MemberEvent.Kind
+	(*Error)(nil),                    // 21: coordd.v1.Error
+	(*ErrorDetails)(nil),             // 22: coordd.v1.ErrorDetails
+	(*ErrorReply)(nil),               // 23: coordd.v1.ErrorReply
+	(*SessionOpenRequest)(nil),       // 24: coordd.v1.SessionOpenRequest
+	(*SessionOpenReply)(nil),         // 25: coordd.v1.SessionOpenReply
+	(*SessionKeepaliveRequest)(nil),  // 26: coordd.v1.SessionKeepaliveRequest
+	(*SessionResumeRequest)(nil),     // 27: coordd.v1.SessionResumeRequest
+	(*Hold)(nil),                     // 28: coordd.v1.Hold
+	(*Wait)(nil),                     // 29: coordd.v1.Wait
+	(*SessionReply)(nil),             // 30: coordd.v1.SessionReply
+	(*SessionCloseRequest)(nil),      // 31: coordd.v1.SessionCloseRequest
+	(*SessionCloseReply)(nil),        // 32: coordd.v1.SessionCloseReply
+	(*LockAcquireRequest)(nil),       // 33: coordd.v1.LockAcquireRequest
+	(*LockAcquireAllRequest)(nil),    // 34: coordd.v1.LockAcquireAllRequest
+	(*NamedFence)(nil),               // 35: coordd.v1.NamedFence
+	(*LockAcquireReply)(nil),         // 36: coordd.v1.LockAcquireReply
+	(*LockTakeRequest)(nil),          // 37: coordd.v1.LockTakeRequest
+	(*LockTakeReply)(nil),            // 38: coordd.v1.LockTakeReply
+	(*LockCancelRequest)(nil),        // 39: coordd.v1.LockCancelRequest
+	(*LockCancelReply)(nil),          // 40: coordd.v1.LockCancelReply
+	(*LockReleaseRequest)(nil),       // 41: coordd.v1.LockReleaseRequest
+	(*LockReleaseReply)(nil),         // 42: coordd.v1.LockReleaseReply
+	(*Mark)(nil),                     // 43: coordd.v1.Mark
+	(*LockOnceRequest)(nil),          // 44: coordd.v1.LockOnceRequest
+	(*LockOnceReply)(nil),            // 45: coordd.v1.LockOnceReply
+	(*LockDoneRequest)(nil),          // 46: coordd.v1.LockDoneRequest
+	(*LockDoneReply)(nil),            // 47: coordd.v1.LockDoneReply
+	(*LockFailRequest)(nil),          // 48: coordd.v1.LockFailRequest
+	(*LockUnmarkRequest)(nil),        // 49: coordd.v1.LockUnmarkRequest
+	(*LockUnmarkReply)(nil),          // 50: coordd.v1.LockUnmarkReply
+	(*LockMarksRequest)(nil),         // 51: coordd.v1.LockMarksRequest
+	(*LockMarksReply)(nil),           // 52: coordd.v1.LockMarksReply
+	(*JobListRequest)(nil),           // 53: coordd.v1.JobListRequest
+	(*JobListReply)(nil),             // 54: coordd.v1.JobListReply
+	(*JobGetRequest)(nil),            // 55: coordd.v1.JobGetRequest
+	(*JobGetReply)(nil),              // 56: coordd.v1.JobGetReply
+	(*JobForgetRequest)(nil),         // 57: coordd.v1.JobForgetRequest
+	(*JobForgetReply)(nil),           // 58: coordd.v1.JobForgetReply
+	(*Job)(nil),                      // 59: coordd.v1.Job
+	(*JobRecord)(nil),                // 60: coordd.v1.JobRecord
+	(*JobAttempt)(nil),               // 61: coordd.v1.JobAttempt
+	(*ShardListRequest)(nil),         // 62: coordd.v1.ShardListRequest
+	(*ShardListReply)(nil),           // 63: coordd.v1.ShardListReply
+	(*ShardGetRequest)(nil),          // 64: coordd.v1.ShardGetRequest
+	(*ShardGetReply)(nil),            // 65: coordd.v1.ShardGetReply
+	(*ShardGroup)(nil),               // 66: coordd.v1.ShardGroup
+	(*ShardWorker)(nil),              // 67: coordd.v1.ShardWorker
+	(*ShardEntry)(nil),               // 68: coordd.v1.ShardEntry
+	(*ShardFailure)(nil),             // 69: coordd.v1.ShardFailure
+	(*ShardReportRequest)(nil),       // 70: coordd.v1.ShardReportRequest
+	(*ShardReportReply)(nil),         // 71: coordd.v1.ShardReportReply
+	(*ShardForgetRequest)(nil),       // 72: coordd.v1.ShardForgetRequest
+	(*ShardForgetReply)(nil),         // 73: coordd.v1.ShardForgetReply
+	(*LockHandOverRequest)(nil),      // 74: coordd.v1.LockHandOverRequest
+	(*LockHandOverReply)(nil),        // 75: coordd.v1.LockHandOverReply
+	(*LockForceReleaseRequest)(nil),  // 76: coordd.v1.LockForceReleaseRequest
+	(*Holder)(nil),                   // 77: coordd.v1.Holder
+	(*Waiter)(nil),                   // 78: coordd.v1.Waiter
+	(*Lock)(nil),                     // 79: coordd.v1.Lock
+	(*LockGetRequest)(nil),           // 80: coordd.v1.LockGetRequest
+	(*LockGetReply)(nil),             // 81: coordd.v1.LockGetReply
+	(*LockListRequest)(nil),          // 82: coordd.v1.LockListRequest
+	(*LockListReply)(nil),            // 83: coordd.v1.LockListReply
+	(*Transition)(nil),               // 84: coordd.v1.Transition
+	(*LockChangesRequest)(nil),       // 85: coordd.v1.LockChangesRequest
+	(*LockChangesReply)(nil),         // 86: coordd.v1.LockChangesReply
+	(*LockWhyRequest)(nil),           // 87: coordd.v1.LockWhyRequest
+	(*LockWhyReply)(nil),             // 88: coordd.v1.LockWhyReply
+	(*ElectionCampaignRequest)(nil),  // 89: coordd.v1.ElectionCampaignRequest
+	(*ElectionObserveRequest)(nil),   // 90: coordd.v1.ElectionObserveRequest
+	(*ElectionLeader)(nil),           // 91: coordd.v1.ElectionLeader
+	(*ElectionObserveReply)(nil),     // 92: coordd.v1.ElectionObserveReply
+	(*ElectionProclaimRequest)(nil),  // 93: coordd.v1.ElectionProclaimRequest
+	(*ElectionProclaimReply)(nil),    // 94: coordd.v1.ElectionProclaimReply
+	(*BarrierWaitRequest)(nil),       // 95: coordd.v1.BarrierWaitRequest
+	(*LockResizeRequest)(nil),        // 96: coordd.v1.LockResizeRequest
+	(*LockResizeReply)(nil),          // 97: coordd.v1.LockResizeReply
+	(*LatchSetRequest)(nil),          // 98: coordd.v1.LatchSetRequest
+	(*LatchCountDownRequest)(nil),    // 99: coordd.v1.LatchCountDownRequest
+	(*LatchReply)(nil),               // 100: coordd.v1.LatchReply
+	(*LatchWaitRequest)(nil),         // 101: coordd.v1.LatchWaitRequest
+	(*SessionInfo)(nil),              // 102: coordd.v1.SessionInfo
+	(*SessionListRequest)(nil),       // 103: coordd.v1.SessionListRequest
+	(*SessionListReply)(nil),         // 104: coordd.v1.SessionListReply
+	(*SessionGetRequest)(nil),        // 105: coordd.v1.SessionGetRequest
+	(*SessionGetReply)(nil),          // 106: coordd.v1.SessionGetReply
+	(*SessionLock)(nil),              // 107: coordd.v1.SessionLock
+	(*TotalsRequest)(nil),            // 108: coordd.v1.TotalsRequest
+	(*TotalsReply)(nil),              // 109: coordd.v1.TotalsReply
+	(*JobTotals)(nil),                // 110: coordd.v1.JobTotals
+	(*ShardTotals)(nil),              // 111: coordd.v1.ShardTotals
+	(*QuotaAmounts)(nil),             // 112: coordd.v1.QuotaAmounts
+	(*NamespaceQuota)(nil),           // 113: coordd.v1.NamespaceQuota
+	(*QuotaSetRequest)(nil),          // 114: coordd.v1.QuotaSetRequest
+	(*QuotaSetReply)(nil),            // 115: coordd.v1.QuotaSetReply
+	(*QuotaGetRequest)(nil),          // 116: coordd.v1.QuotaGetRequest
+	(*QuotaGetReply)(nil),            // 117: coordd.v1.QuotaGetReply
+	(*QuotaListRequest)(nil),         // 118: coordd.v1.QuotaListRequest
+	(*QuotaListReply)(nil),           // 119: coordd.v1.QuotaListReply
+	(*FeedRequest)(nil),              // 120: coordd.v1.FeedRequest
+	(*FeedReply)(nil),                // 121: coordd.v1.FeedReply
+	(*FeedEvent)(nil),                // 122: coordd.v1.FeedEvent
+	(*Sequence)(nil),                 // 123: coordd.v1.Sequence
+	(*SequenceCreateRequest)(nil),    // 124: coordd.v1.SequenceCreateRequest
+	(*SequenceAllocRequest)(nil),     // 125: coordd.v1.SequenceAllocRequest
+	(*SequenceAllocReply)(nil),       // 126: coordd.v1.SequenceAllocReply
+	(*SequenceAdvanceRequest)(nil),   // 127: coordd.v1.SequenceAdvanceRequest
+	(*SequenceRequest)(nil),          // 128: coordd.v1.SequenceRequest
+	(*SequenceReply)(nil),            // 129: coordd.v1.SequenceReply
+	(*SequenceReserveRequest)(nil),   // 130: coordd.v1.SequenceReserveRequest
+	(*SequenceReserveReply)(nil),     // 131: coordd.v1.SequenceReserveReply
+	(*SequenceConfirmRequest)(nil),   // 132: coordd.v1.SequenceConfirmRequest
+	(*SequenceConfirmReply)(nil),     // 133: coordd.v1.SequenceConfirmReply
+	(*IdNextRequest)(nil),            // 134: coordd.v1.IdNextRequest
+	(*IdNextReply)(nil),              // 135: coordd.v1.IdNextReply
+	(*IdInspectRequest)(nil),         // 136: coordd.v1.IdInspectRequest
+	(*IdInspectReply)(nil),           // 137: coordd.v1.IdInspectReply
+	(*IdParts)(nil),                  // 138: coordd.v1.IdParts
+	(*IdOrigin)(nil),                 // 139: coordd.v1.IdOrigin
+	(*IdWhoseRequest)(nil),           // 140: coordd.v1.IdWhoseRequest
+	(*IdWhoseReply)(nil),             // 141: coordd.v1.IdWhoseReply
+	(*WorkerAcquireRequest)(nil),     // 142: coordd.v1.WorkerAcquireRequest
+	(*WorkerExtendRequest)(nil),      // 143: coordd.v1.WorkerExtendRequest
+	(*WorkerReply)(nil),              // 144: coordd.v1.WorkerReply
+	(*WorkerReleaseRequest)(nil),     // 145: coordd.v1.WorkerReleaseRequest
+	(*WorkerReleaseReply)(nil),       // 146: coordd.v1.WorkerReleaseReply
+	(*WorkerPoolRequest)(nil),        // 147: coordd.v1.WorkerPoolRequest
+	(*WorkerPool)(nil),               // 148: coordd.v1.WorkerPool
+	(*WorkerSlot)(nil),               // 149: coordd.v1.WorkerSlot
+	(*WorkerPoolReply)(nil),          // 150: coordd.v1.WorkerPoolReply
+	(*WorkerPoolListRequest)(nil),    // 151: coordd.v1.WorkerPoolListRequest
+	(*WorkerPoolListReply)(nil),      // 152: coordd.v1.WorkerPoolListReply
+	(*WorkerWhoseRequest)(nil),       // 153: coordd.v1.WorkerWhoseRequest
+	(*FenceAdvanceRequest)(nil),      // 154: coordd.v1.FenceAdvanceRequest
+	(*FenceAdvanceReply)(nil),        // 155: coordd.v1.FenceAdvanceReply
+	(*WorkerAcceptClockRequest)(nil), // 156: coordd.v1.WorkerAcceptClockRequest
+	(*WorkerAcceptClockReply)(nil),   // 157: coordd.v1.WorkerAcceptClockReply
+	(*WorkerConfirmRequest)(nil),     // 158: coordd.v1.WorkerConfirmRequest
+	(*TimestampRequest)(nil),         // 159: coordd.v1.TimestampRequest
+	(*TimestampReply)(nil),           // 160: coordd.v1.TimestampReply
+	(*SequenceListRequest)(nil),      // 161: coordd.v1.SequenceListRequest
+	(*SequenceListReply)(nil),        // 162: coordd.v1.SequenceListReply
+	(*BatchRequest)(nil),             // 163: coordd.v1.BatchRequest
+	(*BatchCommand)(nil),             // 164: coordd.v1.BatchCommand
+	(*BatchReply)(nil),               // 165: coordd.v1.BatchReply
+	(*BatchResult)(nil),              // 166: coordd.v1.BatchResult
+	(*Event)(nil),                    // 167: coordd.v1.Event
+	(*LeaderTransferRequest)(nil),    // 168: coordd.v1.LeaderTransferRequest
+	(*LeaderTransferReply)(nil),      // 169: coordd.v1.LeaderTransferReply
+	(*Member)(nil),                   // 170: coordd.v1.Member
+	(*MemberListRequest)(nil),        // 171: coordd.v1.MemberListRequest
+	(*MemberListReply)(nil),          // 172: coordd.v1.MemberListReply
+	(*MemberAddRequest)(nil),         // 173: coordd.v1.MemberAddRequest
+	(*MemberRequest)(nil),            // 174: coordd.v1.MemberRequest
+	(*MemberReplaceRequest)(nil),     // 175: coordd.v1.MemberReplaceRequest
+	(*MemberStandbyRequest)(nil),     // 176: coordd.v1.MemberStandbyRequest
+	(*MemberReply)(nil),              // 177: coordd.v1.MemberReply
+	(*MemberEvent)(nil),              // 178: coordd.v1.MemberEvent
+	(*SnapshotSaveRequest)(nil),      // 179: coordd.v1.SnapshotSaveRequest
+	(*SnapshotSaveReply)(nil),        // 180: coordd.v1.SnapshotSaveReply
+	(*SnapshotCompactRequest)(nil),   // 181: coordd.v1.SnapshotCompactRequest
+	(*SnapshotCompactReply)(nil),     // 182: coordd.v1.SnapshotCompactReply
+	(*CompactedLog)(nil),             // 183: coordd.v1.CompactedLog
+	(*ProbeReply)(nil),               // 184: coordd.v1.ProbeReply
+	(*StatusRequest)(nil),            // 185: coordd.v1.StatusRequest
+	(*NodeStatus)(nil),               // 186: coordd.v1.NodeStatus
+	(*TLSStatus)(nil),                // 187: coordd.v1.TLSStatus
+	(*Activity)(nil),                 // 188: coordd.v1.Activity
+	(*ActivitySample)(nil),           // 189: coordd.v1.ActivitySample
+	(*PeerLink)(nil),                 // 190: coordd.v1.PeerLink
+	(*PeerStatus)(nil),               // 191: coordd.v1.PeerStatus
+	(*ClusterInfo)(nil),              // 192: coordd.v1.ClusterInfo
+	nil,                              // 193: coordd.v1.SessionOpenRequest.MetadataEntry
+	nil,                              // 194: coordd.v1.LockAcquireRequest.MetadataEntry
+	nil,                              // 195: coordd.v1.LockAcquireAllRequest.MetadataEntry
+	nil,                              // 196: coordd.v1.LockTakeRequest.MetadataEntry
+	nil,                              // 197: coordd.v1.ShardWorker.MetadataEntry
+	nil,                              // 198: coordd.v1.Holder.MetadataEntry
+	nil,                              // 199: coordd.v1.ElectionCampaignRequest.MetadataEntry
+	nil,                              // 200: coordd.v1.ElectionLeader.MetadataEntry
+	nil,                              // 201: coordd.v1.SessionInfo.MetadataEntry
+	nil,                              // 202: coordd.v1.Member.MetadataEntry
+	nil,                              // 203: coordd.v1.MemberAddRequest.MetadataEntry
+	nil,                              // 204: coordd.v1.NodeStatus.SettingsEntry
+	(*durationpb.Duration)(nil),      // 205: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 206: google.protobuf.Timestamp
 }
 var file_coordd_proto_depIdxs = []int32{
-	17,  // 0: coordd.v1.Error.details:type_name -> coordd.v1.ErrorDetails
-	175, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
-	16,  // 2: coordd.v1.ErrorReply.error:type_name -> coordd.v1.Error
-	175, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
-	163, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
-	175, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
-	175, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
+	22,  // 0: coordd.v1.Error.details:type_name -> coordd.v1.ErrorDetails
+	205, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
+	21,  // 2: coordd.v1.ErrorReply.error:type_name -> coordd.v1.Error
+	205, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
+	193, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
+	205, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
+	205, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
 	0,   // 7: coordd.v1.Hold.mode:type_name -> coordd.v1.Mode
 	3,   // 8: coordd.v1.Wait.state:type_name -> coordd.v1.Wait.State
-	175, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
-	175, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
-	23,  // 11: coordd.v1.SessionReply.holds:type_name -> coordd.v1.Hold
-	24,  // 12: coordd.v1.SessionReply.waits:type_name -> coordd.v1.Wait
+	205, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
+	205, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
+	28,  // 11: coordd.v1.SessionReply.holds:type_name -> coordd.v1.Hold
+	29,  // 12: coordd.v1.SessionReply.waits:type_name -> coordd.v1.Wait
 	0,   // 13: coordd.v1.LockAcquireRequest.mode:type_name -> coordd.v1.Mode
-	175, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
-	175, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
-	175, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
-	164, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
-	175, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
-	175, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
-	175, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
-	165, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
+	205, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
+	205, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
+	205, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
+	194, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
+	205, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
+	205, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
+	205, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
+	195, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
 	4,   // 22: coordd.v1.LockAcquireReply.state:type_name -> coordd.v1.LockAcquireReply.State
-	59,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
-	30,  // 24: coordd.v1.LockAcquireReply.fences:type_name -> coordd.v1.NamedFence
-	175, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
-	175, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
+	77,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
+	35,  // 24: coordd.v1.LockAcquireReply.fences:type_name -> coordd.v1.NamedFence
+	205, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
+	205, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
 	0,   // 27: coordd.v1.LockTakeRequest.mode:type_name -> coordd.v1.Mode
-	175, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
-	175, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
-	175, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
-	166, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
-	175, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
-	175, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
-	175, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
+	205, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
+	205, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
+	205, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
+	196, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
+	205, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
+	205, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
+	205, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
 	4,   // 35: coordd.v1.LockTakeReply.state:type_name -> coordd.v1.LockAcquireReply.State
-	59,  // 36: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
+	77,  // 36: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
 	5,   // 37: coordd.v1.LockCancelReply.state:type_name -> coordd.v1.LockCancelReply.State
 	6,   // 38: coordd.v1.LockReleaseReply.state:type_name -> coordd.v1.LockReleaseReply.State
-	176, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
-	175, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
-	175, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
-	175, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
-	176, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
-	175, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
-	38,  // 45: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
-	59,  // 46: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
-	175, // 47: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
-	38,  // 48: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
-	49,  // 49: coordd.v1.JobListReply.jobs:type_name -> coordd.v1.Job
-	175, // 50: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
-	176, // 51: coordd.v1.JobListReply.time:type_name -> google.protobuf.Timestamp
-	38,  // 52: coordd.v1.Job.runs:type_name -> coordd.v1.Mark
-	59,  // 53: coordd.v1.Job.running:type_name -> coordd.v1.Holder
-	54,  // 54: coordd.v1.ShardListReply.groups:type_name -> coordd.v1.ShardGroup
-	175, // 55: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
-	54,  // 56: coordd.v1.ShardGetReply.group:type_name -> coordd.v1.ShardGroup
-	55,  // 57: coordd.v1.ShardGetReply.workers:type_name -> coordd.v1.ShardWorker
-	175, // 58: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
-	167, // 59: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
-	7,   // 60: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
-	0,   // 61: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
-	175, // 62: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
-	168, // 63: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
-	0,   // 64: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
-	8,   // 65: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
-	59,  // 66: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
-	60,  // 67: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
-	175, // 68: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
-	61,  // 69: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
-	175, // 70: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
-	9,   // 71: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
-	61,  // 72: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
-	175, // 73: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
-	10,  // 74: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
-	0,   // 75: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
-	66,  // 76: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
-	61,  // 77: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
-	66,  // 78: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
-	175, // 79: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
-	175, // 80: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
-	175, // 81: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
-	175, // 82: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
-	169, // 83: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
-	170, // 84: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
-	73,  // 85: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
-	175, // 86: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
-	175, // 87: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
-	175, // 88: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
-	175, // 89: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
-	171, // 90: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
-	84,  // 91: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
-	175, // 92: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
-	84,  // 93: coordd.v1.SessionGetReply.session:type_name -> coordd.v1.SessionInfo
-	89,  // 94: coordd.v1.SessionGetReply.locks:type_name -> coordd.v1.SessionLock
-	175, // 95: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
-	11,  // 96: coordd.v1.SessionLock.state:type_name -> coordd.v1.SessionLock.State
-	0,   // 97: coordd.v1.SessionLock.mode:type_name -> coordd.v1.Mode
-	175, // 98: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
-	94,  // 99: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
-	175, // 100: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
-	12,  // 101: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
-	176, // 102: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
-	1,   // 103: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
-	1,   // 104: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
-	2,   // 105: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
-	95,  // 106: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
-	13,  // 107: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
-	110, // 108: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
-	111, // 109: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
-	111, // 110: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
-	175, // 111: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	175, // 112: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
-	121, // 113: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
-	120, // 114: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
-	120, // 115: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
-	95,  // 116: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
-	175, // 117: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
-	134, // 118: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
-	136, // 119: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
-	16,  // 120: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
-	14,  // 121: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	172, // 122: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
-	140, // 123: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	173, // 124: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	175, // 125: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	175, // 126: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	175, // 127: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
-	140, // 128: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
-	15,  // 129: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
-	140, // 130: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
-	153, // 131: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
-	175, // 132: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	162, // 133: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	161, // 134: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	175, // 135: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
-	140, // 136: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	175, // 137: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	176, // 138: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	176, // 139: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	174, // 140: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	160, // 141: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	158, // 142: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	175, // 143: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
-	175, // 144: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
-	157, // 145: coordd.v1.NodeStatus.tls:type_name -> coordd.v1.TLSStatus
-	176, // 146: coordd.v1.TLSStatus.external_end:type_name -> google.protobuf.Timestamp
-	175, // 147: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	159, // 148: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	176, // 149: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	175, // 150: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	175, // 151: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	175, // 152: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	153, // [153:153] is the sub-list for method output_type
-	153, // [153:153] is the sub-list for method input_type
-	153, // [153:153] is the sub-list for extension type_name
-	153, // [153:153] is the sub-list for extension extendee
-	0,   // [0:153] is the sub-list for field type_name
+	206, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
+	205, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
+	205, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
+	205, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
+	206, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
+	205, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
+	43,  // 45: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
+	77,  // 46: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
+	206, // 47: coordd.v1.LockOnceReply.scheduled_at:type_name -> google.protobuf.Timestamp
+	205, // 48: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
+	43,  // 49: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
+	7,   // 50: coordd.v1.JobListRequest.state:type_name -> coordd.v1.Job.State
+	59,  // 51: coordd.v1.JobListReply.jobs:type_name -> coordd.v1.Job
+	205, // 52: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
+	206, // 53: coordd.v1.JobListReply.time:type_name -> google.protobuf.Timestamp
+	59,  // 54: coordd.v1.JobGetReply.job:type_name -> coordd.v1.Job
+	205, // 55: coordd.v1.JobGetReply.age:type_name -> google.protobuf.Duration
+	206, // 56: coordd.v1.JobGetReply.time:type_name -> google.protobuf.Timestamp
+	43,  // 57: coordd.v1.Job.runs:type_name -> coordd.v1.Mark
+	77,  // 58: coordd.v1.Job.running:type_name -> coordd.v1.Holder
+	7,   // 59: coordd.v1.Job.state:type_name -> coordd.v1.Job.State
+	60,  // 60: coordd.v1.Job.record:type_name -> coordd.v1.JobRecord
+	61,  // 61: coordd.v1.JobRecord.attempts:type_name -> coordd.v1.JobAttempt
+	61,  // 62: coordd.v1.JobRecord.last_success:type_name -> coordd.v1.JobAttempt
+	206, // 63: coordd.v1.JobRecord.scheduled_at:type_name -> google.protobuf.Timestamp
+	206, // 64: coordd.v1.JobRecord.next_due:type_name -> google.protobuf.Timestamp
+	206, // 65: coordd.v1.JobRecord.overdue_at:type_name -> google.protobuf.Timestamp
+	206, // 66: coordd.v1.JobAttempt.ended_at:type_name -> google.protobuf.Timestamp
+	205, // 67: coordd.v1.JobAttempt.duration:type_name -> google.protobuf.Duration
+	8,   // 68: coordd.v1.JobAttempt.outcome:type_name -> coordd.v1.JobAttempt.Outcome
+	66,  // 69: coordd.v1.ShardListReply.groups:type_name -> coordd.v1.ShardGroup
+	205, // 70: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
+	66,  // 71: coordd.v1.ShardGetReply.group:type_name -> coordd.v1.ShardGroup
+	67,  // 72: coordd.v1.ShardGetReply.workers:type_name -> coordd.v1.ShardWorker
+	205, // 73: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
+	68,  // 74: coordd.v1.ShardGetReply.entries:type_name -> coordd.v1.ShardEntry
+	9,   // 75: coordd.v1.ShardGroup.state:type_name -> coordd.v1.ShardGroup.State
+	197, // 76: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
+	10,  // 77: coordd.v1.ShardEntry.phase:type_name -> coordd.v1.ShardEntry.Phase
+	205, // 78: coordd.v1.ShardEntry.drain:type_name -> google.protobuf.Duration
+	69,  // 79: coordd.v1.ShardEntry.failures:type_name -> coordd.v1.ShardFailure
+	206, // 80: coordd.v1.ShardEntry.crash_time:type_name -> google.protobuf.Timestamp
+	10,  // 81: coordd.v1.ShardReportRequest.phase:type_name -> coordd.v1.ShardEntry.Phase
+	205, // 82: coordd.v1.ShardReportRequest.drain:type_name -> google.protobuf.Duration
+	69,  // 83: coordd.v1.ShardReportRequest.failures:type_name -> coordd.v1.ShardFailure
+	11,  // 84: coordd.v1.ShardReportReply.result:type_name -> coordd.v1.ShardReportReply.Result
+	205, // 85: coordd.v1.ShardReportReply.retry_after:type_name -> google.protobuf.Duration
+	68,  // 86: coordd.v1.ShardReportReply.entries:type_name -> coordd.v1.ShardEntry
+	12,  // 87: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
+	0,   // 88: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
+	205, // 89: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
+	198, // 90: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
+	0,   // 91: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
+	13,  // 92: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
+	77,  // 93: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
+	78,  // 94: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
+	205, // 95: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
+	79,  // 96: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
+	205, // 97: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
+	14,  // 98: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
+	79,  // 99: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
+	205, // 100: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
+	15,  // 101: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
+	0,   // 102: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
+	84,  // 103: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
+	79,  // 104: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
+	84,  // 105: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
+	205, // 106: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
+	205, // 107: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
+	205, // 108: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
+	205, // 109: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
+	199, // 110: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
+	200, // 111: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
+	91,  // 112: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
+	205, // 113: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
+	205, // 114: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
+	205, // 115: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
+	205, // 116: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
+	201, // 117: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
+	102, // 118: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
+	205, // 119: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
+	102, // 120: coordd.v1.SessionGetReply.session:type_name -> coordd.v1.SessionInfo
+	107, // 121: coordd.v1.SessionGetReply.locks:type_name -> coordd.v1.SessionLock
+	205, // 122: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
+	16,  // 123: coordd.v1.SessionLock.state:type_name -> coordd.v1.SessionLock.State
+	0,   // 124: coordd.v1.SessionLock.mode:type_name -> coordd.v1.Mode
+	205, // 125: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
+	110, // 126: coordd.v1.TotalsReply.jobs:type_name -> coordd.v1.JobTotals
+	111, // 127: coordd.v1.TotalsReply.shards:type_name -> coordd.v1.ShardTotals
+	112, // 128: coordd.v1.NamespaceQuota.usage:type_name -> coordd.v1.QuotaAmounts
+	112, // 129: coordd.v1.NamespaceQuota.limits:type_name -> coordd.v1.QuotaAmounts
+	112, // 130: coordd.v1.NamespaceQuota.own:type_name -> coordd.v1.QuotaAmounts
+	113, // 131: coordd.v1.QuotaGetReply.quota:type_name -> coordd.v1.NamespaceQuota
+	113, // 132: coordd.v1.QuotaListReply.quotas:type_name -> coordd.v1.NamespaceQuota
+	122, // 133: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
+	205, // 134: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
+	17,  // 135: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
+	206, // 136: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
+	1,   // 137: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
+	1,   // 138: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
+	2,   // 139: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
+	123, // 140: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
+	18,  // 141: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
+	138, // 142: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
+	139, // 143: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
+	139, // 144: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
+	205, // 145: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
+	205, // 146: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
+	149, // 147: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
+	148, // 148: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
+	148, // 149: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
+	123, // 150: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
+	205, // 151: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
+	164, // 152: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
+	166, // 153: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
+	21,  // 154: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
+	19,  // 155: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
+	202, // 156: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	170, // 157: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
+	203, // 158: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	205, // 159: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	205, // 160: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	205, // 161: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	170, // 162: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
+	20,  // 163: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
+	170, // 164: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
+	183, // 165: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
+	205, // 166: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	192, // 167: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	191, // 168: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	205, // 169: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	170, // 170: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
+	205, // 171: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	206, // 172: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	206, // 173: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	204, // 174: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	190, // 175: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	188, // 176: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	205, // 177: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
+	205, // 178: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
+	187, // 179: coordd.v1.NodeStatus.tls:type_name -> coordd.v1.TLSStatus
+	206, // 180: coordd.v1.TLSStatus.external_end:type_name -> google.protobuf.Timestamp
+	205, // 181: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	189, // 182: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	206, // 183: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	205, // 184: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	205, // 185: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	205, // 186: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	187, // [187:187] is the sub-list for method output_type
+	187, // [187:187] is the sub-list for method input_type
+	187, // [187:187] is the sub-list for extension type_name
+	187, // [187:187] is the sub-list for extension extendee
+	0,   // [0:187] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }
@@ -15569,16 +18529,24 @@ func file_coordd_proto_init() {
 	if File_coordd_proto != nil {
 		return
 	}
+	file_coordd_proto_msgTypes[1].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[9].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[80].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[138].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[23].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[27].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[40].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[62].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[91].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[93].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[103].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[163].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[169].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordd_proto_rawDesc), len(file_coordd_proto_rawDesc)),
-			NumEnums:      16,
-			NumMessages:   159,
+			NumEnums:      21,
+			NumMessages:   184,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -11,6 +11,16 @@ const ReasonForced = "forced"
 // OnceMetadata is the lock metadata key that stores the key of the running job.
 const OnceMetadata = "once"
 
+// Lock metadata keys that pass a job's cron expression and time zone to the job's record.
+const (
+	OnceCronMetadata = "once.cron"
+	OnceZoneMetadata = "once.zone"
+)
+
+// OnceByTimeMetadata is the lock metadata key that a job with by_time sets to "true". Otherwise a
+// holder that skips a run which another schedule completed is recorded as failed.
+const OnceByTimeMetadata = "once.by_time"
+
 // CapturedBy returns the JetStream stream name if body is a publish acknowledgement, and ""
 // otherwise. A stream that captures a subject acknowledges every request on that subject, so the
 // client receives the acknowledgement as well as the real response.

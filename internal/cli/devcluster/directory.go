@@ -59,7 +59,8 @@ func lockDirectory(dir string) (*os.File, error) {
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		owner, _ := os.ReadFile(path) // the PID is used only in the error message
 		_ = f.Close()
-		return nil, fmt.Errorf("%s is in use by another coordd dev (process %s)", dir, cmp.Or(strings.TrimSpace(string(owner)), "-"))
+		return nil, fmt.Errorf("%s is in use by another coordd dev (process %s)",
+			dir, cmp.Or(strings.TrimSpace(string(owner)), "-"))
 	}
 	if err := f.Truncate(0); err != nil {
 		return nil, errors.Join(err, f.Close())

@@ -61,7 +61,8 @@ func newPlan(o Options, dir string, out io.Writer) (*Plan, error) {
 			return nil, fmt.Errorf("failed to parse %s: %w", path, err)
 		}
 		if len(p.Nodes) != o.Nodes {
-			return nil, usagef("%s contains a cluster of %d nodes; use --nodes %d or another directory", dir, len(p.Nodes), len(p.Nodes))
+			return nil, usagef("%s contains a cluster of %d nodes; use --nodes %d or another directory",
+				dir, len(p.Nodes), len(p.Nodes))
 		}
 		for _, n := range p.Nodes {
 			for _, addr := range []string{n.Peer, n.Route} {
@@ -96,7 +97,8 @@ func newPlan(o Options, dir string, out io.Writer) (*Plan, error) {
 		return nil, err
 	}
 	for i, n := range p.Nodes {
-		n.NATSPort, n.HTTPPort = nats+i, http+i
+		n.NATSPort = nats + i
+		n.HTTPPort = http + i
 	}
 	return p, nil
 }
@@ -108,16 +110,16 @@ func portBlock(flag string, first, n int, fixed bool, other int, out io.Writer) 
 	if first < 1 || first+n-1 > 65535 {
 		return 0, usagef("invalid --%s: ports %d to %d must be between 1 and 65535", flag, first, first+n-1)
 	}
-	taken := firstInUse(first, n)
-	if taken == 0 {
+	inUse := firstInUse(first, n)
+	if inUse == 0 {
 		return first, nil
 	}
 	if fixed {
-		return 0, fmt.Errorf("--%s %d: port %d is in use", flag, first, taken)
+		return 0, fmt.Errorf("--%s %d: port %d is in use", flag, first, inUse)
 	}
 	for block := first + n; block+n-1 <= 65535; block += n {
 		if !Overlap(block, other, n) && firstInUse(block, n) == 0 {
-			fmt.Fprintf(out, "port %d is in use; using %d to %d for --%s\n", taken, block, block+n-1, flag)
+			fmt.Fprintf(out, "port %d is in use; using %d to %d for --%s\n", inUse, block, block+n-1, flag)
 			return block, nil
 		}
 	}

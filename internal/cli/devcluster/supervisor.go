@@ -95,16 +95,18 @@ func (s *supervisor) start(ctx context.Context) error {
 			return err
 		}
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, readyLimit, fmt.Errorf("timed out after %v waiting for the nodes to become ready", readyLimit))
+	ctx, cancel := context.WithTimeoutCause(ctx, readyLimit,
+		fmt.Errorf("timed out after %v waiting for the nodes to become ready", readyLimit))
 	defer cancel()
 	for !s.allReady(ctx) {
 		select {
 		case c := <-s.ended:
-			if taken := s.addressInUse(c); taken != "" {
-				return fmt.Errorf("failed to start %s: %s", c.node.Name, taken)
+			if inUse := s.addressInUse(c); inUse != "" {
+				return fmt.Errorf("failed to start %s: %s", c.node.Name, inUse)
 			}
 			if c.attempts >= maxAttempts || s.o.NoRestart {
-				return fmt.Errorf("%s exited before becoming ready (%v); last lines of %s:\n%s", c.node.Name, c.err, s.plan.logPath(c.node), s.logTail(c.node))
+				return fmt.Errorf("%s exited before becoming ready (%v); last lines of %s:\n%s",
+					c.node.Name, c.err, s.plan.logPath(c.node), s.logTail(c.node))
 			}
 			s.restart(ctx, c)
 		case <-ctx.Done():
@@ -136,7 +138,8 @@ func (s *supervisor) supervise(ctx context.Context) error {
 
 // restart restarts a node in the background after restartDelay.
 func (s *supervisor) restart(ctx context.Context, c *child) {
-	s.logf("%s (pid %d) exited: %s; restarting in %v", c.node.Name, c.cmd.Process.Pid, cmp.Or(s.addressInUse(c), c.err.Error()), restartDelay)
+	s.logf("%s (pid %d) exited: %s; restarting in %v",
+		c.node.Name, c.cmd.Process.Pid, cmp.Or(s.addressInUse(c), c.err.Error()), restartDelay)
 	attempts := c.attempts + 1
 	s.mu.Lock()
 	if c.ready {
@@ -156,24 +159,24 @@ func (s *supervisor) restart(ctx context.Context, c *child) {
 			return
 		}
 		s.mu.Lock()
-		again, announced := s.children[c.node.Name], s.announced
+		restarted, announced := s.children[c.node.Name], s.announced
 		s.mu.Unlock()
-		if again == nil || !announced {
+		if restarted == nil || !announced {
 			return
 		}
 		if err := s.writeState(); err != nil {
 			s.logf("failed to write dev.json: %v", err)
 		}
-		for !s.isReady(ctx, again) {
+		for !s.isReady(ctx, restarted) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-again.exited:
+			case <-restarted.exited:
 				return // supervise reports the exit
 			case <-time.After(pollInterval):
 			}
 		}
-		s.logf("%s is ready again (pid %d)", c.node.Name, again.cmd.Process.Pid)
+		s.logf("%s is ready again (pid %d)", c.node.Name, restarted.cmd.Process.Pid)
 	}()
 }
 
@@ -189,7 +192,8 @@ func (s *supervisor) launch(n *Node, attempts int) error {
 		return err
 	}
 	cmd.Env = childEnv()
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.ExtraFiles = []*os.File{s.pipeR}
 	cmd.SysProcAttr = supervise.ChildAttributes()
 	cmd.SysProcAttr.Setpgid = true
@@ -220,9 +224,10 @@ func (s *supervisor) launch(n *Node, attempts int) error {
 
 // arguments returns a node's `coordd serve` command line. The parent pipe is file descriptor 3.
 func (s *supervisor) arguments(n *Node) []string {
-	args := []string{"serve", "--parent-fd", "3", "--name", n.Name, "--cluster", s.plan.Cluster, "--data-dir", s.plan.dataDir(n),
-		"--peer-listen", n.Peer, "--nats-listen", fmt.Sprintf("127.0.0.1:%d", n.NATSPort),
-		"--http-listen", fmt.Sprintf("127.0.0.1:%d", n.HTTPPort), "--log-level", s.o.LogLevel, "--peer-transport", s.o.Transport}
+	args := []string{"serve", "--parent-fd", "3", "--name", n.Name, "--cluster", s.plan.Cluster,
+		"--data-dir", s.plan.dataDir(n), "--peer-listen", n.Peer,
+		"--nats-listen", fmt.Sprintf("127.0.0.1:%d", n.NATSPort), "--http-listen",
+		fmt.Sprintf("127.0.0.1:%d", n.HTTPPort), "--log-level", s.o.LogLevel, "--peer-transport", s.o.Transport}
 	if len(s.plan.Nodes) == 1 {
 		return args
 	}
@@ -233,7 +238,8 @@ func (s *supervisor) arguments(n *Node) []string {
 			routes = append(routes, p.Route)
 		}
 	}
-	return append(args, "--peers", strings.Join(peers, ","), "--nats-cluster-listen", n.Route, "--nats-routes", strings.Join(routes, ","))
+	return append(args, "--peers", strings.Join(peers, ","), "--nats-cluster-listen", n.Route,
+		"--nats-routes", strings.Join(routes, ","))
 }
 
 func (s *supervisor) allReady(ctx context.Context) bool {
@@ -280,7 +286,7 @@ func (s *supervisor) isReady(ctx context.Context, c *child) bool {
 		return false
 	}
 	// Another process, such as a second dev cluster, may have bound the port first.
-	if pid, err := pidBehind(ctx, c.node); err != nil || pid != c.cmd.Process.Pid {
+	if pid, err := listenerPID(ctx, c.node); err != nil || pid != c.cmd.Process.Pid {
 		return false
 	}
 	s.mu.Lock()
@@ -289,8 +295,8 @@ func (s *supervisor) isReady(ctx context.Context, c *child) bool {
 	return true
 }
 
-// pidBehind returns the PID of the process that serves the node's NATS port.
-func pidBehind(ctx context.Context, n *Node) (int, error) {
+// listenerPID returns the PID of the process that serves the node's NATS port.
+func listenerPID(ctx context.Context, n *Node) (int, error) {
 	cl, err := client.Connect(ctx, n.NATSURL(), client.WithTimeout(time.Second))
 	if err != nil {
 		return 0, err
@@ -328,7 +334,8 @@ func (s *supervisor) writeState() error {
 	}{Cluster: s.plan.Cluster, NATSURL: s.plan.NATSURLs()}
 	pids := s.pids()
 	for _, n := range s.plan.Nodes {
-		doc.Nodes = append(doc.Nodes, node{n.Name, pids[n.Name], n.NATSURL(), n.HTTPURL(), n.Peer, s.plan.dataDir(n), s.plan.logPath(n)})
+		doc.Nodes = append(doc.Nodes,
+			node{n.Name, pids[n.Name], n.NATSURL(), n.HTTPURL(), n.Peer, s.plan.dataDir(n), s.plan.logPath(n)})
 	}
 	b, err := json.MarshalIndent(doc, "", "  ")
 	if err != nil {
@@ -370,13 +377,13 @@ func (s *supervisor) stop(limit time.Duration) {
 	for _, c := range children {
 		_ = c.cmd.Process.Signal(syscall.SIGTERM) // may have exited already
 	}
-	over := time.After(limit)
+	timeout := time.After(limit)
 	for _, c := range children {
 		select {
 		case <-c.exited:
 			continue
-		case <-over:
-			over = closedTime
+		case <-timeout:
+			timeout = firedTimer
 		}
 		_ = syscall.Kill(-c.cmd.Process.Pid, syscall.SIGKILL)
 		<-c.exited
@@ -392,8 +399,8 @@ func (s *supervisor) stop(limit time.Duration) {
 	_ = s.pipeR.Close()
 }
 
-// closedTime acts as a timer that has already fired.
-var closedTime = func() <-chan time.Time {
+// firedTimer acts as a timer that has already fired.
+var firedTimer = func() <-chan time.Time {
 	c := make(chan time.Time)
 	close(c)
 	return c

@@ -71,7 +71,8 @@ func (p *group) start(o Options) error {
 	attr.Sys = ChildAttributes()
 	attr.Sys.Setpgid = true
 	if p.tty.shouldHandOver() {
-		attr.Sys.Foreground, attr.Sys.Ctty = true, p.tty.fd()
+		attr.Sys.Foreground = true
+		attr.Sys.Ctty = p.tty.fd()
 	}
 	if o.Watchdog != nil {
 		var err error
@@ -129,7 +130,8 @@ func (p *group) wait() {
 			if pid == p.watchdogPID {
 				watchdog = 0 // a descendant may reuse the ID
 			}
-			if exited = exited || pid == p.pid; exited {
+			exited = exited || pid == p.pid
+			if exited {
 				p.checkEmpty(watchdog)
 			}
 		}
@@ -201,7 +203,7 @@ func (p *group) killAll() {
 	limit := time.Now().Add(killLimit)
 	for {
 		p.signalAll(unix.SIGKILL)
-		if !p.anyLeft() || time.Now().After(limit) {
+		if !p.hasKillable() || time.Now().After(limit) {
 			return
 		}
 		time.Sleep(2 * time.Millisecond)

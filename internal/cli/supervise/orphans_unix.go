@@ -34,7 +34,7 @@ func (r *runner) cleanUpOrphans() {
 
 // terminateOrphans gracefully terminates the remaining processes while the lock is still held.
 func (r *runner) terminateOrphans() {
-	if !r.p.anyLeft() {
+	if !r.p.hasKillable() {
 		return
 	}
 	advice := ""
@@ -45,17 +45,42 @@ func (r *runner) terminateOrphans() {
 		processNames(r.p.killable()), r.o.noun(), advice)
 	r.killedOrphans = true
 	r.p.signalAll(unix.SIGTERM)
-	limit := r.stopBy // the command and its orphans share the grace period of a requested stop
-	if limit.IsZero() {
-		limit = time.Now().Add(r.o.Grace)
+	if r.stopDeadline.IsZero() { // otherwise the orphans share the command's deadline
+		r.stopDeadline = time.Now().Add(r.o.Grace)
 	}
-	for r.p.anyLeft() {
-		if time.Now().After(limit) || (!r.o.KeepOnLost && r.hold.Remaining() <= 0) {
-			r.p.killAll()
-			return
+	if !r.awaitOrphans() {
+		r.killed = true
+		r.p.killAll()
+	}
+}
+
+// awaitOrphans reports whether the orphans exit before the stop deadline and the end of the lock.
+// A drain can outlast the TTL, so the watchdog must keep receiving the lock's renewals.
+func (r *runner) awaitOrphans() bool {
+	var lost <-chan struct{}
+	if !r.o.KeepOnLost {
+		lost = r.hold.Context().Done()
+	}
+	start := time.Now()
+	for r.p.hasKillable() {
+		r.limitUnwatchedDrain()
+		interval := 5*time.Millisecond + time.Since(start)/20 // each poll reads /proc
+		wait := min(interval, pollInterval, time.Until(r.stopDeadline))
+		if !r.o.KeepOnLost {
+			left := r.hold.Remaining()
+			r.p.watchdog.setRemaining(left)
+			wait = min(wait, left, left/2+time.Millisecond) // poll again before the watchdog's deadline
 		}
-		time.Sleep(5 * time.Millisecond)
+		if wait <= 0 {
+			return false
+		}
+		select {
+		case <-lost:
+			return false
+		case <-time.After(wait):
+		}
 	}
+	return r.o.KeepOnLost || r.hold.Remaining() > 3*watchdogPrecision // otherwise the watchdog killed them
 }
 
 // orphansExit waits briefly for the remaining processes to exit, such as the other end of a pipe,
@@ -69,7 +94,7 @@ func (p *group) orphansExit(limit time.Duration) bool {
 			return false
 		}
 	}
-	for soon := time.Now().Add(limit); time.Now().Before(soon); time.Sleep(2 * time.Millisecond) {
+	for deadline := time.Now().Add(limit); time.Now().Before(deadline); time.Sleep(2 * time.Millisecond) {
 		if len(p.remaining()) == 0 && errors.Is(p.kill(-p.pid, 0), unix.ESRCH) {
 			return true
 		}
@@ -93,7 +118,8 @@ func (r *runner) scanForeign() {
 	}
 	if foreign := r.p.listedForeign(); len(foreign) > 0 && !r.warnedForeign {
 		r.warnedForeign = true
-		r.o.Warn("%s runs as another user, so coordd cannot kill it if the %s is lost; run coordd itself under sudo instead", processNames(foreign), r.o.noun())
+		r.o.Warn("%s runs as another user, so coordd cannot kill it if the %s is lost; "+
+			"run coordd itself under sudo instead", processNames(foreign), r.o.noun())
 	}
 }
 
@@ -102,11 +128,14 @@ func (r *runner) scanForeign() {
 func (r *runner) reportSurvivors() {
 	var rest []string
 	if foreign := r.p.foreign(); len(foreign) > 0 {
-		rest = append(rest, fmt.Sprintf("%s cannot be killed by this user and IS STILL RUNNING WITHOUT THE %s; kill it as its owner or as root (kill %s)",
-			processNames(foreign), strings.ToUpper(r.o.noun()), strings.Replace(strconv.Itoa(foreign[0]), "-", "-- -", 1)))
+		rest = append(rest, fmt.Sprintf("%s cannot be killed by this user and IS STILL RUNNING WITHOUT THE %s; "+
+			"kill it as its owner or as root (kill %s)",
+			processNames(foreign), strings.ToUpper(r.o.noun()),
+			strings.Replace(strconv.Itoa(foreign[0]), "-", "-- -", 1)))
 	}
 	if kept := r.p.kept(); len(kept) > 0 {
-		rest = append(rest, fmt.Sprintf("%s is still running without the %s (--keep-daemons)", processNames(kept), r.o.noun()))
+		rest = append(rest, fmt.Sprintf("%s is still running without the %s (--keep-daemons)",
+			processNames(kept), r.o.noun()))
 	}
 	if text := strings.Join(rest, "; "); text != "" && text != r.lastSurvivors {
 		r.lastSurvivors = text
@@ -125,7 +154,8 @@ func (r *runner) reportUndelivered(s os.Signal) {
 	}
 	if foreign := r.p.listedForeign(); len(foreign) > 0 {
 		name := strings.TrimPrefix(unix.SignalName(sig), "SIG")
-		r.o.Warn("cannot forward %s to %s, which runs as another user; send it as that user or as root (kill -%s %d)", name, processNames(foreign), name, foreign[0])
+		r.o.Warn("cannot forward %s to %s, which runs as another user; send it as that user or as root (kill -%s %d)",
+			name, processNames(foreign), name, foreign[0])
 	}
 }
 
@@ -206,8 +236,8 @@ func (p *group) foreignAmong(all []int) []int {
 	return slices.DeleteFunc(all, func(pid int) bool { return !errors.Is(p.kill(pid, 0), unix.EPERM) })
 }
 
-// anyLeft reports whether the command has a live process that this user can signal.
-func (p *group) anyLeft() bool {
+// hasKillable reports whether the command has a live process that this user can signal.
+func (p *group) hasKillable() bool {
 	if !descendantsKnown {
 		return p.kill(-p.pid, 0) == nil
 	}

@@ -25,13 +25,13 @@ import (
 // orphan with neither is a stray. A stray may belong to any command, so the pool terminates it when
 // any command ends.
 type Pool struct {
-	run      string
-	watchdog *Watchdog
-	null     *os.File      // the commands' stdin
-	starting chan struct{} // one element for each command that is starting up
-	forks    chan func()   // executed on one thread, to which the parent-death signals are tied
-	closed   chan struct{}
-	exposed  chan struct{} // closed when the watchdog exits
+	run            string
+	watchdog       *Watchdog
+	null           *os.File      // the commands' stdin
+	starting       chan struct{} // one element for each command that is starting up
+	forks          chan func()   // executed on one thread, to which the parent-death signals are tied
+	closed         chan struct{}
+	watchdogExited chan struct{}
 
 	// mu is held to start, reap or list children. A child's ID is therefore valid, and the list of
 	// children is exact, while mu is held.
@@ -39,13 +39,13 @@ type Pool struct {
 	byPID  map[int]*group    // by the ID of the command and its process group
 	byRun  map[string]*group // by run ID
 	owners map[int]*group    // the attributed children; nil for a child that is not from a command
-	last   *census
+	last   *childScan
 }
 
 // NewPool starts the watchdog, which must be the [WatchdogCommand] of run.
 func NewPool(run string, watchdog *exec.Cmd) (*Pool, error) {
 	p := &Pool{run: run, starting: make(chan struct{}, 2*runtime.GOMAXPROCS(0)), forks: make(chan func()),
-		closed: make(chan struct{}), exposed: make(chan struct{}),
+		closed: make(chan struct{}), watchdogExited: make(chan struct{}),
 		byPID: make(map[int]*group), byRun: make(map[string]*group), owners: make(map[int]*group)}
 	var err error
 	if p.null, err = os.Open(os.DevNull); err != nil {
@@ -91,7 +91,7 @@ func (p *Pool) Close() {
 
 // WatchdogExited returns a channel that is closed if the watchdog exits. The commands could then
 // outlive their locks if this process were stopped.
-func (p *Pool) WatchdogExited() <-chan struct{} { return p.exposed }
+func (p *Pool) WatchdogExited() <-chan struct{} { return p.watchdogExited }
 
 // Signal sends s to the process group of every command.
 func (p *Pool) Signal(s os.Signal) {
@@ -103,8 +103,8 @@ func (p *Pool) Signal(s os.Signal) {
 }
 
 // Run is like the function [Run], but the command has no input and does not get the terminal. When
-// ctx ends, the command's group receives SIGTERM, and SIGKILL after o.Grace. If ctx or the lock
-// ends before the command starts, Run returns [context.Canceled].
+// ctx ends, the command's group receives SIGTERM, and SIGKILL after o.Drain or o.Grace. If ctx or
+// the lock ends before the command starts, Run returns [context.Canceled].
 //
 // Run calls env for the command's environment, which must come from [Environ] with the given run.
 // It ignores o.Env and o.Watchdog, and does not support o.KeepOnLost or o.KeepDaemons.
@@ -168,8 +168,11 @@ func (p *Pool) start(g *group, o Options) error {
 		return err
 	}
 	g.pid = proc.Pid
-	g.watchdog.pgid, g.watchdog.until = g.pid, 0 // the first check sends the group
-	p.byPID[g.pid], p.byRun[g.watchdog.run], p.owners[g.pid] = g, g, g
+	g.watchdog.pgid = g.pid
+	g.watchdog.until = 0 // the first check sends the group
+	p.byPID[g.pid] = g
+	p.byRun[g.watchdog.run] = g
+	p.owners[g.pid] = g
 	_ = proc.Release() // cannot fail on Unix
 	return nil
 }
@@ -202,36 +205,37 @@ func (p *Pool) reap() {
 		delete(p.owners, pid)
 		if pid == p.watchdog.pid {
 			p.watchdog.pid = 0 // a descendant may reuse the ID
-			close(p.exposed)
+			close(p.watchdogExited)
 		}
 	}
 }
 
-// census lists the children of this process by command. It is not modified once complete.
-type census struct {
+// childScan lists the children of this process by command. It is not modified once complete.
+type childScan struct {
 	began      time.Time
 	children   map[*group][]int
-	strays     []int
+	unowned    []int
 	childrenOf func(pid int) []int
 }
 
-// census returns a census that began after the call. Concurrent callers share one, so that stopping
-// n commands does not list the children n times.
-func (p *Pool) census() *census {
-	called := time.Now()
+// scanChildren returns a scan that began after the call. Concurrent callers share one, so that
+// stopping n commands does not list the children n times.
+func (p *Pool) scanChildren() *childScan {
+	calledAt := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.last != nil && p.last.began.After(called) {
+	if p.last != nil && p.last.began.After(calledAt) {
 		return p.last
 	}
-	c := &census{began: time.Now(), children: make(map[*group][]int)}
+	c := &childScan{began: time.Now(), children: make(map[*group][]int)}
 	p.reap()
 	c.childrenOf = childLister()
 	for _, pid := range c.childrenOf(os.Getpid()) {
 		g, known := p.owners[pid]
 		if !known {
-			if g = p.ownerOf(pid); g == nil {
-				c.strays = append(c.strays, pid)
+			g = p.ownerOf(pid)
+			if g == nil {
+				c.unowned = append(c.unowned, pid)
 				continue
 			}
 			p.owners[pid] = g
@@ -259,10 +263,10 @@ func (p *Pool) ownerOf(pid int) *group {
 //
 // The result can miss a process while others exit, but it is empty only if no process is left.
 // Every descendant of a subreaper is, or descends from, one of its children, and a child that exits
-// during the census is still listed.
+// during the scan is still listed.
 func (p *Pool) descendants(g *group) []int {
-	c := p.census()
-	found := slices.Concat(c.children[g], c.strays)
+	c := p.scanChildren()
+	found := slices.Concat(c.children[g], c.unowned)
 	seen := make(map[int]bool)
 	for i := 0; i < len(found); i++ {
 		for _, pid := range c.childrenOf(found[i]) {

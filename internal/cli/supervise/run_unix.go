@@ -34,6 +34,9 @@ type Options struct {
 	Argv  []string // Argv[0] as the user typed it
 	Env   []string
 	Grace time.Duration // time between SIGTERM and SIGKILL
+	// Drain, unless 0, replaces Grace when the context of [Pool.Run] ends. The command must still
+	// end before its lock expires, and within Grace if the watchdog exits.
+	Drain time.Duration
 	// MaxHoldReached reports whether the deadline is set by --max-hold, which renewals cannot
 	// extend. Optional.
 	MaxHoldReached func() bool
@@ -58,6 +61,7 @@ type Result struct {
 	Code          int  // the command's exit code; 128 + n for signal n
 	Lost          bool // the lock was lost or about to expire while the command ran
 	Interrupted   bool // a stop signal was received
+	Killed        bool // the command or its orphans did not exit in time, and received SIGKILL
 	KilledOrphans bool // the command left processes running, which were then terminated
 }
 
@@ -82,7 +86,7 @@ func Run(l Hold, o Options, sigs <-chan os.Signal) (Result, error) {
 }
 
 // supervise returns once the command and its descendants have exited. When stop is closed, the
-// group receives SIGTERM, and SIGKILL after o.Grace.
+// group receives SIGTERM, and SIGKILL after o.Drain or o.Grace.
 func (p *group) supervise(l Hold, o Options, sigs <-chan os.Signal, stop <-chan struct{}) Result {
 	// The first scan is delayed, because the command has not started other processes yet.
 	r := &runner{hold: l, o: o, p: p, nextScan: time.Now().Add(pollInterval)}
@@ -101,7 +105,8 @@ func (p *group) supervise(l Hold, o Options, sigs <-chan os.Signal, stop <-chan 
 				r.lost = true
 				o.Warn("the %s was lost while the command was exiting: %s", o.noun(), o.reason(l.Context()))
 			}
-			return Result{Code: ev.code, Lost: r.lost, Interrupted: r.interrupted, KilledOrphans: r.killedOrphans}
+			return Result{Code: ev.code, Lost: r.lost, Interrupted: r.interrupted,
+				Killed: r.killed, KilledOrphans: r.killedOrphans}
 		case s := <-sigs:
 			if r.isDuplicate(s) {
 				continue
@@ -129,14 +134,15 @@ func (p *group) supervise(l Hold, o Options, sigs <-chan os.Signal, stop <-chan 
 
 // runner is the state of one call to Run.
 type runner struct {
-	hold        Hold
-	o           Options
-	p           *group
-	interrupted bool // a stop signal was received
-	lost        bool // the lock was lost or is about to expire
-	killed      bool
-	killAt      time.Time // set together with lost
-	stopBy      time.Time // end of the grace period of a requested stop; zero without a request
+	hold         Hold
+	o            Options
+	p            *group
+	interrupted  bool // a stop signal was received
+	lost         bool // the lock was lost or is about to expire
+	killed       bool
+	killAt       time.Time // set together with lost
+	stopDeadline time.Time // end of the grace period of a requested stop; zero without a request
+	draining     bool      // Drain determines stopDeadline
 
 	killedOrphans bool // see Result
 
@@ -161,7 +167,8 @@ func (r *runner) isDuplicate(s os.Signal) bool {
 	if s == r.lastSignal && time.Since(r.lastSignalAt) < SignalWindow {
 		return true
 	}
-	r.lastSignal, r.lastSignalAt = s, time.Now()
+	r.lastSignal = s
+	r.lastSignalAt = time.Now()
 	return false
 }
 
@@ -180,9 +187,11 @@ func (r *runner) check() time.Duration {
 		r.p.watchdog.setRemaining(left)
 	}
 	next := pollInterval
-	if !r.stopBy.IsZero() {
-		if next = min(next, time.Until(r.stopBy)); next <= 0 {
-			r.o.Warn("the command did not exit within %v of SIGTERM (--grace); killing the command", r.o.Grace)
+	if !r.stopDeadline.IsZero() {
+		r.limitUnwatchedDrain()
+		next = min(next, time.Until(r.stopDeadline))
+		if next <= 0 {
+			r.warnStopTimeout()
 			r.kill()
 			return pollInterval
 		}
@@ -198,13 +207,14 @@ func (r *runner) check() time.Duration {
 		r.terminateOnLoss()
 		return pollInterval
 	case left <= r.o.Grace:
-		r.lost, r.killAt = true, time.Now().Add(left)
-		why := "failed to renew the " + r.o.noun()
+		r.lost = true
+		r.killAt = time.Now().Add(left)
+		reason := "failed to renew the " + r.o.noun()
 		if r.o.MaxHoldReached != nil && r.o.MaxHoldReached() {
-			why = "the lock is about to reach --max-hold"
+			reason = "the lock is about to reach --max-hold"
 		}
-		r.o.Warn("%s; terminating the command, %s remaining", why, left.Round(time.Millisecond))
-		if r.stopBy.IsZero() {
+		r.o.Warn("%s; terminating the command, %s remaining", reason, left.Round(time.Millisecond))
+		if r.stopDeadline.IsZero() {
 			r.p.terminate()
 		}
 		return min(left, next)
@@ -215,28 +225,54 @@ func (r *runner) check() time.Duration {
 // beginStop starts the grace period of a requested stop, unless the loss of the lock already ends
 // the command.
 func (r *runner) beginStop() {
-	if !r.lost && r.hold.Context().Err() == nil {
-		r.stopBy = time.Now().Add(r.o.Grace)
-		r.p.terminate()
+	if r.lost || r.hold.Context().Err() != nil {
+		return
 	}
+	r.draining = r.o.Drain > 0
+	r.stopDeadline = time.Now().Add(cmp.Or(r.o.Drain, r.o.Grace))
+	r.p.terminate()
+}
+
+// limitUnwatchedDrain shortens a drain to the grace period once the watchdog has exited. The command
+// would outlive its lock if this process were stopped during the drain.
+func (r *runner) limitUnwatchedDrain() {
+	if !r.draining || time.Until(r.stopDeadline) <= r.o.Grace {
+		return
+	}
+	select {
+	case <-r.p.pool.WatchdogExited():
+		r.o.Warn("the watchdog process exited; ending the drain within %v (--grace)", r.o.Grace)
+		r.draining = false
+		r.stopDeadline = time.Now().Add(r.o.Grace)
+	default:
+	}
+}
+
+func (r *runner) warnStopTimeout() {
+	const format = "the command did not exit within %v of SIGTERM (%s); killing the command"
+	if r.draining {
+		r.o.Warn(format, r.o.Drain, "--drain")
+		return
+	}
+	r.o.Warn(format, r.o.Grace, "--grace")
 }
 
 // terminateOnLoss kills the command because the lock is lost, and reports the reason. Remaining can
 // reach zero before or after the context is canceled, so the cause may not be available yet.
 func (r *runner) terminateOnLoss() {
-	why := "the " + r.o.noun() + " expired"
+	reason := "the " + r.o.noun() + " expired"
 	if ctx := r.hold.Context(); ctx.Err() != nil {
-		why = "the " + r.o.noun() + " was lost: " + r.o.reason(ctx)
+		reason = "the " + r.o.noun() + " was lost: " + r.o.reason(ctx)
 	}
 	if r.lost && r.killed {
 		return
 	}
 	r.lost = true
 	if r.o.KeepOnLost {
-		r.o.Warn("%s; the command keeps running (--on-lost ignore)", why)
+		r.o.Warn("%s; the command keeps running (--on-lost ignore)", reason)
 		return
 	}
-	r.o.Warn("%s; terminating the command", why)
+	r.o.Warn("%s; terminating the command", reason)
 	r.p.signal(unix.SIGTERM)
 	r.kill()
 }
@@ -244,7 +280,8 @@ func (r *runner) terminateOnLoss() {
 func (r *runner) kill() {
 	r.killed = true
 	r.p.killAll()
-	r.nextScan, r.scanInterval = time.Time{}, 2*time.Second
+	r.nextScan = time.Time{}
+	r.scanInterval = 2 * time.Second
 	r.scanForeign()
 }
 

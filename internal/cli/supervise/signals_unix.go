@@ -33,8 +33,8 @@ func NotIgnored(signals ...os.Signal) []os.Signal {
 // without a terminal. With a terminal, it suspends this process, as the shell expects; Ctrl-Z goes
 // to the command (see stoppedBy).
 func ForwardedSignals() []os.Signal {
-	all := NotIgnored(syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGCONT,
-		syscall.SIGWINCH, syscall.SIGALRM)
+	all := NotIgnored(syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGUSR1,
+		syscall.SIGUSR2, syscall.SIGCONT, syscall.SIGWINCH, syscall.SIGALRM)
 	if tty := openTerminal(); tty != nil {
 		tty.close()
 	} else if !signal.Ignored(syscall.SIGTSTP) {

@@ -13,7 +13,7 @@ import (
 // terminal is the controlling terminal of this process. A nil terminal does nothing.
 type terminal struct {
 	file       *os.File
-	ours       int // process group of this process
+	ownPGID    int // process group of this process
 	handedOver bool
 }
 
@@ -23,7 +23,7 @@ func openTerminal() *terminal {
 	if err != nil {
 		return nil
 	}
-	return &terminal{file: f, ours: unix.Getpgrp()}
+	return &terminal{file: f, ownPGID: unix.Getpgrp()}
 }
 
 func (t *terminal) fd() int { return int(t.file.Fd()) }
@@ -40,7 +40,8 @@ func (t *terminal) foreground() int {
 // pipeline, because other processes, such as a pager, also need the terminal. The command then gets
 // the terminal on demand (SIGTTIN).
 func (t *terminal) shouldHandOver() bool {
-	if t == nil || t.foreground() != t.ours || !term.IsTerminal(int(os.Stdin.Fd())) || !term.IsTerminal(int(os.Stdout.Fd())) {
+	if t == nil || t.foreground() != t.ownPGID || !term.IsTerminal(int(os.Stdin.Fd())) ||
+		!term.IsTerminal(int(os.Stdout.Fd())) {
 		return false
 	}
 	t.handedOver = true
@@ -49,7 +50,7 @@ func (t *terminal) shouldHandOver() bool {
 
 // handOver moves pgrp to the foreground if this process is in the foreground.
 func (t *terminal) handOver(pgrp int) bool {
-	if t == nil || t.foreground() != t.ours {
+	if t == nil || t.foreground() != t.ownPGID {
 		return false
 	}
 	t.handedOver = unix.IoctlSetPointerInt(t.fd(), unix.TIOCSPGRP, pgrp) == nil
@@ -62,7 +63,7 @@ func (t *terminal) reclaim() bool {
 		return false
 	}
 	t.handedOver = false
-	return unix.IoctlSetPointerInt(t.fd(), unix.TIOCSPGRP, t.ours) == nil
+	return unix.IoctlSetPointerInt(t.fd(), unix.TIOCSPGRP, t.ownPGID) == nil
 }
 
 // ignoreOutputStop ignores SIGTTOU, so that this process can change the foreground group from the

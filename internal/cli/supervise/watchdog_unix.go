@@ -34,9 +34,10 @@ const EnvRun = "COORDD_RUN"
 //
 // The commands of a [Pool] share one watchdog process, and each has its own handle.
 type Watchdog struct {
-	pid   int
-	pipe  *os.File
-	until time.Duration // the last deadline sent
+	pid     int
+	process *os.Process
+	pipe    *os.File
+	until   time.Duration // the last deadline sent
 
 	run  string // in a Pool, the command's run ID
 	pgid int    // in a Pool, the command's process group once it has started
@@ -54,8 +55,7 @@ func startWatchdog(cmd *exec.Cmd) (*Watchdog, error) {
 		_ = w.Close()
 		return nil, fmt.Errorf("failed to start the watchdog: %w", err)
 	}
-	dog := &Watchdog{pid: cmd.Process.Pid, pipe: w}
-	return dog, cmd.Process.Release() // reaped by group.wait, or after this process exits
+	return &Watchdog{pid: cmd.Process.Pid, process: cmd.Process, pipe: w}, nil
 }
 
 func (w *Watchdog) watch(pgid int, keepDaemons bool) {
@@ -116,8 +116,13 @@ func (w *Watchdog) Release() {
 			time.Sleep(10 * time.Millisecond)
 		}
 	default:
-		_ = w.send("done") // the watchdog may have been killed
-		_ = w.pipe.Close() // the watchdog exits on "done"
+		// An enclosing run would count a watchdog that is still exiting as a leftover process. Any
+		// error except a full pipe means that the watchdog has exited.
+		if err := w.send("done"); err == nil || errors.Is(err, unix.EAGAIN) {
+			_ = w.process.Kill()
+			_, _ = w.process.Wait() // fails if group.wait reaps the process first
+		}
+		_ = w.pipe.Close()
 	}
 }
 
@@ -147,7 +152,7 @@ func RunWatchdog(r io.Reader, run string) error {
 			lines <- sc.Text()
 		}
 	}()
-	list := watchlist{own: run, session: -1, runs: map[string]watched{run: {}}}
+	list := watchlist{own: run, session: -1, runs: map[string]watchedRun{run: {}}}
 	// poll, because timers do not advance during a system suspend.
 	poll := time.NewTicker(pollInterval)
 	defer poll.Stop()
@@ -168,8 +173,8 @@ func RunWatchdog(r io.Reader, run string) error {
 	}
 }
 
-// watched is what the watchdog knows about one run.
-type watched struct {
+// watchedRun is what the watchdog knows about one run.
+type watchedRun struct {
 	pgid  int           // 0 means no group
 	until time.Duration // since boot; 0 means no deadline
 }
@@ -178,15 +183,15 @@ type watched struct {
 type watchlist struct {
 	own     string // the run on the watchdog's command line
 	session int
-	runs    map[string]watched
+	runs    map[string]watchedRun
 	next    time.Duration // no deadline is earlier; 0 means that there is none
 }
 
 // apply executes one line from the supervising process.
 func (l *watchlist) apply(line string) {
-	what, arg, _ := strings.Cut(line, " ")
+	command, arg, _ := strings.Cut(line, " ")
 	run, w := l.own, l.runs[l.own]
-	switch what {
+	switch command {
 	case "watch":
 		w.pgid, _ = strconv.Atoi(arg)
 	case "session":
@@ -224,12 +229,13 @@ func (l *watchlist) killExpired() time.Duration {
 			return min(pollInterval, l.next-now)
 		}
 		l.next = 0
-		expired := make(map[string]watched)
+		expired := make(map[string]watchedRun)
 		for run, w := range l.runs {
 			// The commands of a Pool share a lease, and their deadlines differ only by rounding.
 			// Killing them together needs one scan of /proc.
 			if w.until != 0 && w.until <= now+2*watchdogPrecision {
-				expired[run], l.runs[run] = w, watched{pgid: w.pgid}
+				expired[run] = w
+				l.runs[run] = watchedRun{pgid: w.pgid}
 			} else {
 				l.schedule(w.until)
 			}
@@ -243,7 +249,7 @@ func (l *watchlist) killExpired() time.Duration {
 
 // killRuns kills the process groups of the runs, and all of their processes in the given session.
 // Session -1 matches all sessions.
-func killRuns(runs map[string]watched, session int) {
+func killRuns(runs map[string]watchedRun, session int) {
 	ids := make(map[string]bool)
 	for limit := time.Now().Add(killLimit); ; time.Sleep(2 * time.Millisecond) {
 		for run, w := range runs {
@@ -263,7 +269,7 @@ func killRuns(runs map[string]watched, session int) {
 }
 
 // KillRun kills the process group pgid, unless pgid is 0, and all of the run's processes.
-func KillRun(pgid int, run string) { killRuns(map[string]watched{run: {pgid: pgid}}, -1) }
+func KillRun(pgid int, run string) { killRuns(map[string]watchedRun{run: {pgid: pgid}}, -1) }
 
 // WatchdogCommand returns the command that starts this program as the watchdog of a run.
 func WatchdogCommand(run string) (*exec.Cmd, error) { return SelfCommand("lock", "guard", run) }

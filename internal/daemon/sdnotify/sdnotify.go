@@ -31,7 +31,8 @@ func FromEnv(getenv func(string) string) (Manager, error) {
 		return Manager{}, nil
 	}
 	if m.socket[0] != '/' && m.socket[0] != '@' {
-		return Manager{}, fmt.Errorf("invalid $NOTIFY_SOCKET %q: must be an absolute path or an abstract socket (@name)", m.socket)
+		return Manager{}, fmt.Errorf(
+			"invalid $NOTIFY_SOCKET %q: must be an absolute path or an abstract socket (@name)", m.socket)
 	}
 	usec, pid := getenv("WATCHDOG_USEC"), getenv("WATCHDOG_PID")
 	if usec == "" || pid != "" && pid != strconv.Itoa(os.Getpid()) { // no watchdog for this process
@@ -45,8 +46,8 @@ func FromEnv(getenv func(string) string) (Manager, error) {
 	return m, nil
 }
 
-// Listens reports whether a manager is configured.
-func (m Manager) Listens() bool { return m.socket != "" }
+// Enabled reports whether a manager is configured.
+func (m Manager) Enabled() bool { return m.socket != "" }
 
 // Watchdog returns how long the manager waits for [Alive] before it kills the service, or 0 if the
 // watchdog is disabled.

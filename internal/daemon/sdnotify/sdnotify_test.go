@@ -51,7 +51,7 @@ func TestNotifySendsOneDatagram(t *testing.T) {
 			t.Parallel()
 			c := listen(t, socket)
 			m, err := FromEnv(env(map[string]string{"NOTIFY_SOCKET": socket}))
-			if err != nil || !m.Listens() {
+			if err != nil || !m.Enabled() {
 				t.Fatalf("%v %v", m, err)
 			}
 			if err := m.Send(Ready, Status("two\nlines")); err != nil {
@@ -88,7 +88,7 @@ func TestReloadingIncludesTimestamp(t *testing.T) {
 func TestNotifyWithoutListener(t *testing.T) {
 	t.Parallel()
 	m, err := FromEnv(env(nil))
-	if err != nil || m.Listens() || m.Send(Ready) != nil {
+	if err != nil || m.Enabled() || m.Send(Ready) != nil {
 		t.Errorf("%v %v", m, err)
 	}
 	gone, err := FromEnv(env(map[string]string{"NOTIFY_SOCKET": filepath.Join(t.TempDir(), "gone")}))

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/verb"
 )
@@ -38,6 +39,9 @@ func (u *user) permissions() (publish, subscribe []string) {
 			}
 		case verb.SubjectOperator:
 			if u.Admin {
+				publish = append(publish, verb.UserSubject(subjects.EncodeName(u.id()), s.All("*")))
+			}
+			if u.Admin && !(u.Audited && s.Verb.Audit) {
 				publish = append(publish, s.All("*"))
 			}
 		case verb.SubjectStatus:

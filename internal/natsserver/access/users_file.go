@@ -17,6 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/coordd/coordd/internal/certlogin"
 	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/internal/natsserver"
@@ -35,14 +36,16 @@ type file struct {
 
 // user is one entry of the users file. Anything that the entry does not grant is denied.
 type user struct {
-	User       string     `yaml:"user"`
-	Password   string     `yaml:"password"` // plaintext or bcrypt hash
-	NKey       string     `yaml:"nkey"`     // public key; replaces User and Password
-	Namespaces stringList `yaml:"namespaces"`
-	Names      []string   `yaml:"names"` // allowed names in the namespaces; empty: all
-	ReadOnly   bool       `yaml:"read_only"`
-	Status     bool       `yaml:"status"`
-	Admin      bool       `yaml:"admin"`
+	User        string     `yaml:"user"`
+	Password    string     `yaml:"password"`    // plaintext or bcrypt hash
+	NKey        string     `yaml:"nkey"`        // public key; replaces User and Password
+	Certificate []string   `yaml:"certificate"` // names in client certificates; replaces Password
+	Namespaces  stringList `yaml:"namespaces"`
+	Names       []string   `yaml:"names"` // allowed names in the namespaces; empty: all
+	ReadOnly    bool       `yaml:"read_only"`
+	Status      bool       `yaml:"status"`
+	Admin       bool       `yaml:"admin"`
+	Audited     bool       `yaml:"audited"` // audited admin verbs only on the user's own subjects
 }
 
 // stringList is a list that may also be written as one string, because its items never contain a
@@ -62,7 +65,8 @@ func (w *stringList) UnmarshalYAML(n *yaml.Node) error {
 // because its items may contain spaces and commas.
 func textForList(n *yaml.Node) (key string, line int) {
 	for i, c := range n.Content {
-		if n.Kind == yaml.MappingNode && i%2 == 1 && c.Kind == yaml.ScalarNode && slices.Contains([]string{"names", "accounts", "users"}, n.Content[i-1].Value) {
+		if n.Kind == yaml.MappingNode && i%2 == 1 && c.Kind == yaml.ScalarNode &&
+			slices.Contains([]string{"names", "certificate", "accounts", "users"}, n.Content[i-1].Value) {
 			return n.Content[i-1].Value, n.Content[i-1].Line
 		}
 		if key, line = textForList(c); key != "" {
@@ -110,7 +114,8 @@ func Load(path string) (*natsserver.Access, error) {
 	a := &natsserver.Access{}
 	switch {
 	case f.Operator != "" && len(f.Users) > 0:
-		err = errors.New("users and operator are mutually exclusive; with an operator, users present account-signed credentials")
+		err = errors.New(
+			"users and operator are mutually exclusive; with an operator, users present account-signed credentials")
 	case f.Operator != "":
 		err = f.operator(a, filepath.Dir(path))
 	case len(f.Accounts) > 0 || f.NodeCredentials != "":
@@ -127,9 +132,22 @@ func Load(path string) (*natsserver.Access, error) {
 var (
 	unknownKey = regexp.MustCompile(`^line (\d+): field (.+) not found in type`)
 	wrongKind  = regexp.MustCompile(`(?s)^line (\d+): cannot unmarshal !!(\w+).* into (\S+)$`)
-	kinds      = map[string]string{"str": "a string", "seq": "a list", "map": "a mapping", "int": "a number", "float": "a number", "bool": "a boolean"}
-	forms      = map[string]string{"bool": "true or false (unquoted)", "string": "a string", "[]string": "a list like [x, y]", "access.stringList": "a list like [x, y]",
-		"access.user": "a mapping like {user: NAME, password: …}", "access.file": "a mapping with the key users"}
+	kinds      = map[string]string{
+		"str":   "a string",
+		"seq":   "a list",
+		"map":   "a mapping",
+		"int":   "a number",
+		"float": "a number",
+		"bool":  "a boolean",
+	}
+	forms = map[string]string{
+		"bool":              "true or false (unquoted)",
+		"string":            "a string",
+		"[]string":          "a list like [x, y]",
+		"access.stringList": "a list like [x, y]",
+		"access.user":       "a mapping like {user: NAME, password: …}",
+		"access.file":       "a mapping with the key users",
+	}
 )
 
 // describeError describes the first schema error in terms of the file instead of Go types. It omits
@@ -143,11 +161,11 @@ func describeError(path string, err error) error {
 		return fmt.Errorf("%s:%s: unknown key %q", path, m[1], m[2])
 	}
 	if m := wrongKind.FindStringSubmatch(wrong.Errors[0]); m != nil {
-		what := kinds[m[2]]
-		if what == "" {
-			what = m[2]
+		kind := kinds[m[2]]
+		if kind == "" {
+			kind = m[2]
 		}
-		return fmt.Errorf("%s:%s: expected %s, got %s", path, m[1], cmp.Or(forms[m[3]], "another type"), what)
+		return fmt.Errorf("%s:%s: expected %s, got %s", path, m[1], cmp.Or(forms[m[3]], "another type"), kind)
 	}
 	return fmt.Errorf("%s: %s", path, wrong.Errors[0])
 }
@@ -157,6 +175,7 @@ func (f *file) users() (list []natsserver.User, err error) {
 		return nil, errors.New("no users are defined, so no client could connect: list them under the key users")
 	}
 	seen := make(map[string]bool)
+	userByName := make(map[string]string)
 	for i := range f.Users {
 		u := &f.Users[i]
 		if err := u.check(); err != nil {
@@ -166,8 +185,23 @@ func (f *file) users() (list []natsserver.User, err error) {
 			return nil, fmt.Errorf("user %s is listed twice", u.id())
 		}
 		seen[u.id()] = true
+		for _, name := range u.Certificate {
+			if other, listed := userByName[name]; listed && other != u.User {
+				return nil, fmt.Errorf("certificate name %s is listed for both %s and %s", name, other, u.User)
+			}
+			userByName[name] = u.User
+		}
 		publish, subscribe := u.permissions()
-		list = append(list, natsserver.User{Name: u.User, Password: u.Password, NKey: u.NKey, Publish: publish, Subscribe: subscribe, Home: u.home(), Reads: u.reads()})
+		list = append(list, natsserver.User{
+			Name:             u.User,
+			Password:         u.Password,
+			NKey:             u.NKey,
+			CertificateNames: u.Certificate,
+			Publish:          publish,
+			Subscribe:        subscribe,
+			DefaultNamespace: u.defaultNamespace(),
+			Reads:            u.reads(),
+		})
 	}
 	return append(list, console()...), nil
 }
@@ -180,13 +214,14 @@ func console() (list []natsserver.User) {
 	} {
 		publish, subscribe := u.permissions()
 		publish = append(publish, verb.MemberList.Subject("", ""))
-		list = append(list, natsserver.User{Name: u.User, Inside: true, Publish: publish, Subscribe: subscribe})
+		list = append(list, natsserver.User{Name: u.User, InProcessOnly: true, Publish: publish, Subscribe: subscribe})
 	}
 	return list
 }
 
-// home returns the user's default namespace, which is set only if the user has exactly one.
-func (u *user) home() string {
+// defaultNamespace returns the user's default namespace, which is set only if the user has exactly
+// one.
+func (u *user) defaultNamespace() string {
 	if len(u.Namespaces) == 1 && u.Namespaces[0] != "*" {
 		return u.Namespaces[0]
 	}
@@ -209,6 +244,8 @@ func (u *user) check() error {
 	switch {
 	case len(u.Namespaces) == 0 && (len(u.Names) > 0 || u.ReadOnly):
 		return errors.New("names and read_only require namespaces")
+	case u.Audited && !u.Admin:
+		return errors.New("audited requires admin, because NATS verifies the user only for admin requests")
 	case len(u.Namespaces) == 0 && !u.Admin && !u.Status:
 		return errors.New("no permissions: set namespaces, status or admin")
 	}
@@ -222,6 +259,8 @@ func (u *user) checkIdentity() error {
 	case strings.HasPrefix(u.NKey, "S"):
 		u.NKey = "S…"
 		return errors.New("nkey is a private seed: use the public key, which starts with U")
+	case u.Certificate != nil && (u.NKey != "" || u.Password != ""):
+		return errors.New("certificate cannot be combined with nkey or password")
 	case u.NKey != "" && !nkeys.IsValidPublicUserKey(u.NKey):
 		return errors.New("nkey is not a valid public user key")
 	case u.NKey != "":
@@ -230,13 +269,28 @@ func (u *user) checkIdentity() error {
 		return fmt.Errorf("invalid user name %q: must be 1 to 64 characters from A-Za-z0-9_-", u.User)
 	case u.User == natsserver.NodeUser:
 		return errors.New("this user name is reserved for the nodes: choose another")
+	case len(u.Certificate) > 0:
+		return u.parseCertificateNames()
 	case u.Password == "":
-		return errors.New("missing password")
+		return errors.New("missing password or certificate")
 	}
 	if strings.HasPrefix(u.Password, "$2") {
 		if _, err := bcrypt.Cost([]byte(u.Password)); err != nil {
 			return errors.New("password looks like a bcrypt hash but is malformed")
 		}
+	}
+	return nil
+}
+
+// parseCertificateNames validates and normalizes the names.
+func (u *user) parseCertificateNames() error {
+	for i, text := range u.Certificate {
+		name, err := certlogin.ParseName(text)
+		if err != nil {
+			// The value is omitted, because a pasted PEM file may include a private key.
+			return fmt.Errorf("invalid certificate name %d: %w", i+1, err)
+		}
+		u.Certificate[i] = name
 	}
 	return nil
 }
@@ -285,7 +339,8 @@ func (f *file) operator(a *natsserver.Access, dir string) (err error) {
 	if err != nil {
 		return fmt.Errorf("node_credentials %s: %w", f.NodeCredentials, err)
 	}
-	if a.NodeAccount = c.IssuerAccount; a.NodeAccount == "" {
+	a.NodeAccount = c.IssuerAccount
+	if a.NodeAccount == "" {
 		a.NodeAccount = c.Issuer
 	}
 	if a.Accounts[a.NodeAccount] == "" {

@@ -19,6 +19,8 @@ import (
 type batch struct {
 	items []item
 	texts int // total number of IDs requested as text
+
+	audited []AuditedItem
 }
 
 // item is one entry of a batch: an error, a read, or the command at Request.Commands[cmd].
@@ -65,7 +67,7 @@ func decodeBatch(body []byte, maxCommands int) (m *coorddv1.BatchRequest, cmds [
 				return nil, nil, BadRequest("command %d: raw must not be JSON in a protobuf batch", i)
 			}
 			if len(c.ProtoReflect().GetUnknown()) > 0 {
-				return nil, nil, BadRequest("command %d has an unknown field", i)
+				return nil, nil, verb.WithReason(BadRequest("command %d has an unknown field", i), verb.ReasonUnknownField)
 			}
 			cmds = append(cmds, nested{seq: c.Seq, verb: c.Verb, name: c.Name, body: c.Raw})
 		}
@@ -103,12 +105,12 @@ func decodeBatch(body []byte, maxCommands int) (m *coorddv1.BatchRequest, cmds [
 	return m, cmds, nil
 }
 
-func checkBatchSize(n, most int) *coorddv1.Error {
+func checkBatchSize(n, limit int) *coorddv1.Error {
 	switch {
 	case n == 0:
 		return BadRequest("batch has no commands")
-	case n > most:
-		return Errorf(coorddv1.CodeTooLarge, "batch too large: %d commands (limit %d)", n, most)
+	case n > limit:
+		return Errorf(coorddv1.CodeTooLarge, "batch too large: %d commands (limit %d)", n, limit)
 	}
 	return nil
 }
@@ -136,7 +138,7 @@ func decodeNested(raw json.RawMessage) (c nested, bad *coorddv1.Error) {
 		case "body":
 			c.body = v
 		default:
-			return c, BadRequest("unknown field %s", document.Quote(key))
+			return c, verb.WithReason(BadRequest("unknown field %s", document.Quote(key)), verb.ReasonUnknownField)
 		}
 		if err != nil {
 			return c, BadRequest("invalid value for %s", key)
@@ -187,8 +189,13 @@ func (r *Request) addItem(node Node, it *item, outer *envelope, n *nested) *coor
 		return BadName("%s does not accept a name", v.Name)
 	}
 	h := handlerOf(v)
-	it.verb, it.handler, it.name = v, h, n.name
+	it.verb = v
+	it.handler = h
+	it.name = n.name
 	body := h.newRequest()
+	if v.Audit {
+		r.batch.audited = append(r.batch.audited, AuditedItem{Verb: v, Name: n.name, Message: body, item: it})
+	}
 	if bad := document.Decode(n.body, body); bad != nil {
 		return bad
 	}
@@ -222,7 +229,8 @@ func (r *Request) addItem(node Node, it *item, outer *envelope, n *nested) *coor
 		it.message = body
 	}
 	if v == verb.IDNext {
-		if r.batch.texts += int(cmd.Body.(*machine.SeqAlloc).Count); r.batch.texts > verb.MaxIDTexts {
+		r.batch.texts += int(cmd.Body.(*machine.SeqAlloc).Count)
+		if r.batch.texts > verb.MaxIDTexts {
 			return tooManyTexts(r.batch.texts)
 		}
 	}
@@ -244,16 +252,16 @@ const (
 func (r *Request) encodeBatch(node Node) ([]byte, error) {
 	out := &coorddv1.BatchReply{Index: r.Index}
 	var list []json.RawMessage
-	room := node.MaxResponseBytes() - batchMargin
+	bytesLeft := node.MaxResponseBytes() - batchMargin
 	for i := range r.batch.items {
 		it := &r.batch.items[i]
 		reserve := resultReserve * (len(r.batch.items) - i - 1)
-		raw, e, err := r.encodeItem(node, it, room-reserve)
+		raw, e, err := r.encodeItem(node, it, bytesLeft-reserve)
 		if err != nil {
 			return nil, err
 		}
 		if !r.JSON {
-			room -= len(raw) + proto.Size(e) + 16
+			bytesLeft -= len(raw) + proto.Size(e) + 16
 			out.Results = append(out.Results, &coorddv1.BatchResult{Raw: raw, Error: e})
 			continue
 		}
@@ -262,7 +270,7 @@ func (r *Request) encodeBatch(node Node) ([]byte, error) {
 				return nil, err
 			}
 		}
-		room -= len(raw) + 1
+		bytesLeft -= len(raw) + 1
 		list = append(list, raw)
 	}
 	if !r.JSON {
@@ -275,16 +283,16 @@ func (r *Request) encodeBatch(node Node) ([]byte, error) {
 }
 
 // encodeItem encodes one response or error in at most room bytes.
-func (r *Request) encodeItem(node Node, it *item, room int) (raw []byte, e *coorddv1.Error, err error) {
+func (r *Request) encodeItem(node Node, it *item, bytesLeft int) (raw []byte, e *coorddv1.Error, err error) {
 	m, e := r.itemResult(node, it)
 	if e != nil {
-		if 2*proto.Size(e)+resultReserve > room {
+		if 2*proto.Size(e)+resultReserve > bytesLeft {
 			e = &coorddv1.Error{Code: e.Code, Number: e.Number, Retryable: e.Retryable}
 		}
 		return nil, e, nil
 	}
 	raw, err = document.Encode(m, r.JSON)
-	if err != nil || len(raw) <= room {
+	if err != nil || len(raw) <= bytesLeft {
 		return raw, nil, err
 	}
 	if it.message != nil {
@@ -294,7 +302,9 @@ func (r *Request) encodeItem(node Node, it *item, room int) (raw []byte, e *coor
 	case *coorddv1.LockAcquireReply:
 		m.Holders = nil
 	case *coorddv1.SessionReply:
-		m.Holds, m.Waits, m.Incomplete = nil, nil, true
+		m.Holds = nil
+		m.Waits = nil
+		m.Incomplete = true
 	case *coorddv1.SequenceReply:
 		m.Sequence = nil
 	}

@@ -9,7 +9,4 @@
 //
 // There is no central list; a test fails if a verb has no handler. Verbs of scope verb.Admin act on
 // the Raft node instead of the state machine, and package service binds them.
-//
-// The machine's error texts are stored data and never change. messages.go translates them into the
-// wording that clients see.
 package handler

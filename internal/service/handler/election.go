@@ -24,7 +24,8 @@ func buildProclaim(_ operation, m *coorddv1.ElectionProclaimRequest) (machine.Bo
 	if m.Fence == 0 {
 		return nil, BadRequest("fence is required; use the fencing token from the grant")
 	}
-	return &machine.Proclaim{Fence: m.Fence, Value: m.Value}, checkFailure(machine.CodeTooLarge, machine.CheckValue(m.Value))
+	return &machine.Proclaim{Fence: m.Fence, Value: m.Value}, checkFailure(machine.CodeTooLarge,
+		machine.CheckValue(m.Value))
 }
 
 func replyProclaim(_ operation, r *machine.Reply) *coorddv1.ElectionProclaimReply {
@@ -33,12 +34,21 @@ func replyProclaim(_ operation, r *machine.Reply) *coorddv1.ElectionProclaimRepl
 
 // readObserve returns an election's leader. It ignores a holder in lock-delay, which has already
 // lost leadership.
-func readObserve(op operation, v *machine.View, _ *coorddv1.ElectionObserveRequest) (*coorddv1.ElectionObserveReply, *coorddv1.Error) {
+func readObserve(
+	op operation, v *machine.View, _ *coorddv1.ElectionObserveRequest,
+) (*coorddv1.ElectionObserveReply, *coorddv1.Error) {
 	x, _ := v.Lock(op.ns, op.name)
 	m := &coorddv1.ElectionObserveReply{Index: v.Index(), Campaigning: x.Waiting}
 	for i := range x.Holders {
 		if h := &x.Holders[i]; !h.Delayed {
-			m.Leader = &coorddv1.ElectionLeader{Session: h.Session, Owner: h.Owner, Value: h.Value, Fence: h.Fence, Since: h.Since, Metadata: h.Metadata}
+			m.Leader = &coorddv1.ElectionLeader{
+				Session:  h.Session,
+				Owner:    h.Owner,
+				Value:    h.Value,
+				Fence:    h.Fence,
+				Since:    h.Since,
+				Metadata: h.Metadata,
+			}
 			break
 		}
 	}

@@ -76,8 +76,12 @@ func (e *envelope) check(v *verb.Spec) *coorddv1.Error {
 }
 
 func (e *envelope) into(c *machine.Command) {
-	c.Session, c.Generation, c.Seq, c.Ack = e.session, e.generation, e.seq, e.ack
-	c.NotAfter, c.EventsSeen = e.notAfter, e.eventsSeen
+	c.Session = e.session
+	c.Generation = e.generation
+	c.Seq = e.seq
+	c.Ack = e.ack
+	c.NotAfter = e.notAfter
+	c.EventsSeen = e.eventsSeen
 	if len(e.secret) > 0 {
 		c.Secret = HashSecret(e.secret)
 	}
@@ -114,7 +118,8 @@ func (e *envelope) checkCluster(n Node) *coorddv1.Error {
 		return nil
 	}
 	if id := n.ClusterID(); e.cluster != id {
-		return Errorf(coorddv1.CodeWrongCluster, "request is for cluster %s, but this is cluster %s (%s)", document.Quote(e.cluster), id, n.Settings().ClusterName)
+		return Errorf(coorddv1.CodeWrongCluster, "request is for cluster %s, but this is cluster %s (%s)",
+			document.Quote(e.cluster), id, n.Settings().ClusterName)
 	}
 	return nil
 }

@@ -31,8 +31,8 @@ func NeedsUpgrade(v *verb.Spec) *coorddv1.Error {
 	return Errorf(coorddv1.CodeBusy, "%s is unavailable until all cluster members are upgraded", v.Name)
 }
 
-func unsupported(what string) *coorddv1.Error {
-	return BadRequest("%s is not supported by this version", what)
+func unsupported(subject string) *coorddv1.Error {
+	return BadRequest("%s is not supported by this version", subject)
 }
 
 // checkFailure converts the result of one of the machine's Check functions to an error. It returns
@@ -41,7 +41,7 @@ func checkFailure(code machine.Code, text string) *coorddv1.Error {
 	if text == "" {
 		return nil
 	}
-	return coorddv1.NewError(code.String(), Present(text))
+	return coorddv1.NewError(code.String(), text)
 }
 
 func badRequestIf(text string) *coorddv1.Error { return checkFailure(machine.CodeBadRequest, text) }
@@ -50,8 +50,21 @@ func badRequestIf(text string) *coorddv1.Error { return checkFailure(machine.Cod
 func ReplyError(n Node, v *verb.Spec, name string, r *machine.Reply) *coorddv1.Error {
 	e := coorddv1.NewError(r.Code.String(), errorText(v, name, r))
 	e.Leader = n.Settings().Name
-	if d := r.Detail; d != nil && (d.Holder != "" || d.Fence != 0 || d.Queue != 0 || d.ExpiresIn != 0 || len(d.Cycle) > 0) {
-		e.Details = &coorddv1.ErrorDetails{Holder: d.Holder, Fence: d.Fence, Queue: d.Queue, ExpiresIn: durationOf(d.ExpiresIn), Cycle: presentCycle(d.Cycle)}
+	if d := r.Detail; d != nil &&
+		(d.Holder != "" || d.Fence != 0 || d.Queue != 0 || d.ExpiresIn != 0 || len(d.Cycle) > 0) {
+		e.Details = &coorddv1.ErrorDetails{
+			Holder:    d.Holder,
+			Fence:     d.Fence,
+			Queue:     d.Queue,
+			ExpiresIn: durationOf(d.ExpiresIn),
+			Cycle:     presentCycle(d.Cycle),
+		}
+	}
+	if d := r.Detail; d != nil && d.Seq != 0 {
+		e.Details.Seq = new(d.Seq)
+	}
+	if v == verb.FenceAdvance && e.Details.GetFence() == machine.MaxUnconfirmedFence {
+		return verb.WithReason(e, verb.ReasonConfirmationRequired)
 	}
 	return e
 }
@@ -63,21 +76,22 @@ func errorText(v *verb.Spec, name string, r *machine.Reply) string {
 		if d.Holder == "" {
 			holder = fmt.Sprintf("session %d", d.HolderID)
 		}
-		what, why := "lock "+document.Quote(name), d.Text
+		subject, cause := "lock "+document.Quote(name), d.Text
 		// Identifies one lock of an acquire-all.
-		if which, ok := strings.CutPrefix(why, "the lock is held: "); ok {
-			what, why = "lock "+which, ""
+		if named, ok := strings.CutPrefix(cause, machine.TextLockHeld+": "); ok {
+			subject, cause = "lock "+named, ""
 		} else if name == "" {
-			what = "a requested lock"
+			subject = "a requested lock"
 		}
-		text := fmt.Sprintf("%s is held by %s (fence %d, %.1f s left)", what, holder, d.Fence, time.Duration(d.ExpiresIn).Seconds())
-		if why != "" && why != "the lock is held" {
-			text += "; " + document.SingleLine(Present(why))
+		text := fmt.Sprintf("%s is held by %s (fence %d, %.1f s left)",
+			subject, holder, d.Fence, time.Duration(d.ExpiresIn).Seconds())
+		if cause != "" && cause != machine.TextLockHeld {
+			text += "; " + document.SingleLine(cause)
 		}
 		return text
 	}
 	if d != nil && d.Text != "" {
-		return withName(v.Name, name, r.Code.String(), document.SingleLine(Present(d.Text)))
+		return withName(v.Name, name, r.Code.String(), document.SingleLine(d.Text))
 	}
 	if name != "" {
 		return fmt.Sprintf("%s %s: %s", v.Name, document.Quote(name), meaning(r.Code.String()))
@@ -92,9 +106,20 @@ func meaning(code string) string {
 
 // nameSpecificCodes are the codes for errors that concern a particular sequence or pool. Other
 // errors, such as an expired session, are unrelated to the name.
-var nameSpecificCodes = map[string]bool{coorddv1.CodeSeqNotFound: true, coorddv1.CodeSeqConflict: true, coorddv1.CodeSeqBackward: true, coorddv1.CodeSeqExhausted: true,
-	coorddv1.CodeRestored: true, coorddv1.CodeCountTooLarge: true, coorddv1.CodeBadRequest: true, coorddv1.CodeNotHeld: true, coorddv1.CodeQuota: true,
-	coorddv1.CodePoolFull: true, coorddv1.CodeLimitMismatch: true, coorddv1.CodeLeaseLost: true, coorddv1.CodeNotFound: true,
+var nameSpecificCodes = map[string]bool{
+	coorddv1.CodeSeqNotFound:   true,
+	coorddv1.CodeSeqConflict:   true,
+	coorddv1.CodeSeqBackward:   true,
+	coorddv1.CodeSeqExhausted:  true,
+	coorddv1.CodeRestored:      true,
+	coorddv1.CodeCountTooLarge: true,
+	coorddv1.CodeBadRequest:    true,
+	coorddv1.CodeNotHeld:       true,
+	coorddv1.CodeQuota:         true,
+	coorddv1.CodePoolFull:      true,
+	coorddv1.CodeLimitMismatch: true,
+	coorddv1.CodeLeaseLost:     true,
+	coorddv1.CodeNotFound:      true,
 }
 
 // withName inserts the name of the sequence or pool into an error text, which pkg/idgen writes
@@ -111,9 +136,9 @@ func withName(verb, name, code, text string) string {
 	default:
 		return text
 	}
-	which := noun + " " + document.Quote(name)
+	named := noun + " " + document.Quote(name)
 	if rest, ok := strings.CutPrefix(text, noun+" "); ok {
-		return which + " " + rest
+		return named + " " + rest
 	}
-	return which + ": " + text
+	return named + ": " + text
 }

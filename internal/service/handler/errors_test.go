@@ -5,6 +5,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // Every code that the machine can return is defined in the API.
@@ -41,6 +42,36 @@ func TestRejectionsNameTheirResource(t *testing.T) {
 	} {
 		if got := withName(tt.verb, tt.name, tt.code, tt.text); got != tt.want {
 			t.Errorf("%s of %s, %s: %q, want %q", tt.verb, tt.name, tt.text, got, tt.want)
+		}
+	}
+}
+
+func TestErrorTextNamesResourceAndHolder(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		verb   *verb.Spec
+		name   string
+		code   machine.Code
+		detail machine.Detail
+		want   string
+	}{
+		{verb.IDAlloc, "orders", machine.CodeSeqNotFound, machine.Detail{Text: "sequence not found"},
+			`sequence "orders" not found`},
+		{verb.LockAcquire, "a", machine.CodeLocked, machine.Detail{Text: "the lock is held", Holder: "w1", Fence: 4},
+			`lock "a" is held by "w1" (fence 4, 0.0 s left)`},
+		{verb.LockAcquireAll, "", machine.CodeLocked, machine.Detail{Text: `the lock is held: "b"`, Holder: "w1", Fence: 4},
+			`lock "b" is held by "w1" (fence 4, 0.0 s left)`},
+		{verb.LockAcquire, "a", machine.CodeLocked, machine.Detail{Text: "other requests are already queued for the lock", HolderID: 2, Fence: 4},
+			`lock "a" is held by session 2 (fence 4, 0.0 s left); other requests are already queued for the lock`},
+		{verb.LockAcquireAll, "", machine.CodeLocked, machine.Detail{Text: `other requests are already queued for the lock: "b: \"c\""`},
+			`other requests are already queued for the lock: "b: \"c\""`},
+		// A reply that an earlier release cached keeps its text.
+		{verb.IDAlloc, "orders", machine.CodeSeqNotFound, machine.Detail{Text: "no such sequence"},
+			`sequence "orders": no such sequence`},
+		{verb.LockAcquire, "a", machine.CodeInternal, machine.Detail{Text: "100% unknown"}, "100% unknown"},
+	} {
+		if got := errorText(tt.verb, tt.name, &machine.Reply{Code: tt.code, Detail: &tt.detail}); got != tt.want {
+			t.Errorf("errorText(%q) = %q, want %q", tt.detail.Text, got, tt.want)
 		}
 	}
 }

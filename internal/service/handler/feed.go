@@ -64,14 +64,23 @@ type feedEvent struct {
 func NewFeed() *Feed { return &Feed{spaces: map[string]*list.Element{}} }
 
 // Skip records that the state was replaced by a snapshot, which holds no events.
-func (f *Feed) Skip(index, term uint64) { f.skipped, f.term = index, term }
+func (f *Feed) Skip(index, term uint64) {
+	f.skipped = index
+	f.term = term
+}
 
 // Add records the events of an applied entry. It reports whether the entry is the first command of
 // a new leader. A leader's no-op entry does not count, because that entry has no wall-clock time.
 func (f *Feed) Add(e *machine.Entry, r *machine.Result) (newLeader bool) {
-	if newLeader = e.Command && e.Term != f.term; newLeader {
+	newLeader = e.Command && e.Term != f.term
+	if newLeader {
 		f.term = e.Term
-		f.leaders.add(feedEvent{position: position{index: e.Index}, kind: coorddv1.FeedEvent_LEADER, wall: e.Wall, term: e.Term})
+		f.leaders.add(feedEvent{
+			position: position{index: e.Index},
+			kind:     coorddv1.FeedEvent_LEADER,
+			wall:     e.Wall,
+			term:     e.Term,
+		})
 	}
 	for i := range r.Changes {
 		if c := &r.Changes[i]; c.Kind == machine.TransitionExpired || c.Kind == machine.TransitionForced {
@@ -84,7 +93,13 @@ func (f *Feed) Add(e *machine.Entry, r *machine.Result) (newLeader bool) {
 		if more := len(d.Cycle) - len(cycle); more > 0 {
 			cycle = append(cycle, fmt.Sprintf("and %d more", more))
 		}
-		f.logOf(d.Namespace).addAt(e, feedEvent{kind: coorddv1.FeedEvent_DEADLOCK, name: d.Name, session: d.Session, owner: d.Owner, cycle: cycle})
+		f.logOf(d.Namespace).addAt(e, feedEvent{
+			kind:    coorddv1.FeedEvent_DEADLOCK,
+			name:    d.Name,
+			session: d.Session,
+			owner:   d.Owner,
+			cycle:   cycle,
+		})
 	}
 	return newLeader
 }
@@ -101,17 +116,20 @@ func (f *Feed) addLoss(e *machine.Entry, c *machine.Change) {
 		return
 	}
 	for i := len(l.events) - 1; i >= 0 && l.events[i].index == e.Index; i-- {
-		if old := &l.events[i]; old.session == c.Session && old.kind == coorddv1.FeedEvent_EXPIRED && old.reason == c.Reason {
+		if old := &l.events[i]; old.session == c.Session && old.kind == coorddv1.FeedEvent_EXPIRED &&
+			old.reason == c.Reason {
 			old.count++
 			return
 		}
 	}
-	event.kind, event.reason, event.count = coorddv1.FeedEvent_EXPIRED, c.Reason, 1
+	event.kind = coorddv1.FeedEvent_EXPIRED
+	event.reason = c.Reason
+	event.count = 1
 	l.addAt(e, event)
 }
 
-// NameLeader names the leader of a term, if that is the latest term in the feed.
-func (f *Feed) NameLeader(term uint64, name string) {
+// SetLeaderName names the leader of a term, if that is the latest term in the feed.
+func (f *Feed) SetLeaderName(term uint64, name string) {
 	if n := len(f.leaders.events); n > 0 && f.leaders.events[n-1].term == term && name != "" {
 		f.leaders.events[n-1].name = name
 	}
@@ -136,7 +154,8 @@ func (f *Feed) logOf(namespace string) *eventLog {
 
 // addAt appends an event of entry e.
 func (l *eventLog) addAt(e *machine.Entry, event feedEvent) {
-	event.position, event.wall = position{e.Index, 1}, e.Wall
+	event.position = position{e.Index, 1}
+	event.wall = e.Wall
 	if n := len(l.events); n > 0 && l.events[n-1].index == e.Index {
 		event.ordinal += l.events[n-1].ordinal
 	}
@@ -150,7 +169,8 @@ func (l *eventLog) add(event feedEvent) {
 	}
 	l.bytes += event.bytes
 	for len(l.events) == feedLength || len(l.events) > 0 && l.bytes > feedBytes {
-		l.evicted, l.bytes = l.events[0].index, l.bytes-l.events[0].bytes
+		l.evicted = l.events[0].index
+		l.bytes = l.bytes - l.events[0].bytes
 		l.events[0] = feedEvent{}
 		l.events = l.events[1:]
 	}
@@ -198,7 +218,10 @@ func readFeed(op operation, v *machine.View, r *coorddv1.FeedRequest) (*coorddv1
 	slices.SortFunc(found, func(a, b *feedEvent) int {
 		return cmp.Or(cmp.Compare(b.index, a.index), cmp.Compare(b.ordinal, a.ordinal))
 	})
-	m := &coorddv1.FeedReply{Index: v.Index(), Cursor: strconv.FormatUint(max(after, f.skipped, f.leaders.lastIndex(), own.lastIndex()), 10)}
+	m := &coorddv1.FeedReply{
+		Index:  v.Index(),
+		Cursor: strconv.FormatUint(max(after, f.skipped, f.leaders.lastIndex(), own.lastIndex()), 10),
+	}
 	for i, e := range found {
 		shown := e.message()
 		if i == p.size || !p.fits(shown, i == 0) {
@@ -214,10 +237,21 @@ func readFeed(op operation, v *machine.View, r *coorddv1.FeedRequest) (*coorddv1
 
 func (e *feedEvent) message() *coorddv1.FeedEvent {
 	if !e.presented { // translating is slow, so it is done once, and only if the event is read
-		e.cycle, e.presented = presentCycle(e.cycle), true
+		e.cycle = presentCycle(e.cycle)
+		e.presented = true
 	}
-	m := &coorddv1.FeedEvent{Id: fmt.Sprintf("%d-%d", e.index, e.ordinal), Kind: e.kind, Name: e.name, Session: e.session, Owner: e.owner,
-		Fence: e.fence, Reason: e.reason, Cycle: e.cycle, Term: e.term, Count: e.count}
+	m := &coorddv1.FeedEvent{
+		Id:      fmt.Sprintf("%d-%d", e.index, e.ordinal),
+		Kind:    e.kind,
+		Name:    e.name,
+		Session: e.session,
+		Owner:   e.owner,
+		Fence:   e.fence,
+		Reason:  e.reason,
+		Cycle:   e.cycle,
+		Term:    e.term,
+		Count:   e.count,
+	}
 	if e.wall != 0 {
 		m.Time = timestamppb.New(time.Unix(0, e.wall))
 	}

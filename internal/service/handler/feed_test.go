@@ -55,8 +55,8 @@ func TestFeedResumesAfterCursor(t *testing.T) {
 	f.force("ns", "a")
 	f.force("ns", "b")
 	f.apply(2, machine.Result{})
-	f.NameLeader(1, "outdated")
-	f.NameLeader(2, "n2")
+	f.SetLeaderName(1, "outdated")
+	f.SetLeaderName(2, "n2")
 	f.apply(2, machine.Result{})
 	for _, tc := range []struct {
 		verb  *verb.Spec

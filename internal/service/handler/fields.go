@@ -17,7 +17,8 @@ func Duration(field string, d *durationpb.Duration, absent time.Duration) (time.
 	if d == nil {
 		return absent, nil
 	}
-	if d.CheckValid() != nil || d.Seconds > math.MaxInt64/int64(time.Second) || d.Seconds < math.MinInt64/int64(time.Second) {
+	if d.CheckValid() != nil || d.Seconds > math.MaxInt64/int64(time.Second) ||
+		d.Seconds < math.MinInt64/int64(time.Second) {
 		return 0, BadRequest("%s is out of range", field)
 	}
 	return d.AsDuration(), nil
@@ -32,7 +33,8 @@ func durationOf(ns int64) *durationpb.Duration { return durationpb.New(time.Dura
 
 // setDuration is like durationOf, but fills and returns an existing message.
 func setDuration(d *durationpb.Duration, ns int64) *durationpb.Duration {
-	d.Seconds, d.Nanos = ns/1e9, int32(ns%1e9)
+	d.Seconds = ns / 1e9
+	d.Nanos = int32(ns % 1e9)
 	return d
 }
 
@@ -47,7 +49,7 @@ func wallText(ns int64) string {
 // CheckName validates the name of a lock or another primitive.
 func CheckName(name string) *coorddv1.Error {
 	if err := subjects.CheckName(name); err != nil {
-		return BadName("%s", Present("the name "+err.Error()))
+		return BadName("invalid name: %v", err)
 	}
 	return nil
 }

@@ -26,6 +26,8 @@ type Node interface {
 	Supports(machine.Kind) bool
 	// MaxResponseBytes returns the size of the largest response that can be delivered.
 	MaxResponseBytes() int
+	// ShardGroups is like v.ShardGroups, but may return a shared result that is a few seconds old.
+	ShardGroups(v *machine.View, ns string, now int64) []machine.ShardGroupInfo
 }
 
 // Settings is the part of a node's configuration that affects commands and responses.
@@ -42,11 +44,12 @@ type operation struct {
 	node     Node
 	verb     *verb.Spec
 	ns, name string
-	secret   []byte        // generated for a new session
-	view     *machine.View // state after a command; see withView
-	history  *History      // for scans
-	feed     *Feed         // for namespace.feed
-	now      int64         // cluster time of a read
+	secret   []byte         // generated for a new session
+	view     *machine.View  // state after a command; see withView
+	history  *History       // for scans
+	feed     *Feed          // for namespace.feed
+	totals   machine.Totals // for namespace.totals
+	now      int64          // cluster time of a read
 }
 
 // handler translates one verb. Write handlers set build and either reply or compose; read handlers
@@ -100,8 +103,10 @@ func bindCommand[Rep proto.Message, T any, Req message[T]](v *verb.Spec, kind ma
 }
 
 // bindComposed is like bindCommand, for verbs whose reply function needs the request or can fail.
-func bindComposed[Rep proto.Message, T any, Req message[T]](v *verb.Spec, kind machine.Kind,
-	build func(operation, Req) (machine.Body, *coorddv1.Error), compose func(Req, *machine.Reply) (Rep, *coorddv1.Error)) {
+func bindComposed[Rep proto.Message, T any, Req message[T]](
+	v *verb.Spec, kind machine.Kind, build func(operation, Req) (machine.Body, *coorddv1.Error),
+	compose func(Req, *machine.Reply) (Rep, *coorddv1.Error),
+) {
 	bind[Rep, T, Req](v, &handler{kind: kind,
 		build:   func(op operation, m proto.Message) (machine.Body, *coorddv1.Error) { return build(op, m.(Req)) },
 		compose: func(m proto.Message, r *machine.Reply) (proto.Message, *coorddv1.Error) { return compose(m.(Req), r) }})
@@ -138,7 +143,9 @@ func (h *handler) command(op operation, m proto.Message, e *envelope) (c machine
 	if bad := e.check(op.verb); bad != nil {
 		return c, bad
 	}
-	c.Kind, c.Namespace, c.Name = h.kind, op.ns, op.name
+	c.Kind = h.kind
+	c.Namespace = op.ns
+	c.Name = op.name
 	e.into(&c)
 	c.Body, bad = h.build(op, m)
 	return c, bad
@@ -150,7 +157,7 @@ func (h *handler) respond(op operation, request proto.Message, r *machine.Reply)
 	case r.Code != machine.OK:
 		e := ReplyError(op.node, op.verb, op.name, r)
 		if r.Code == machine.CodePoolFull && op.view != nil {
-			e.Message += mainOwners(op.view, op.ns, op.name)
+			e.Message += topOwners(op.view, op.ns, op.name)
 		}
 		return nil, e
 	case h.compose != nil:

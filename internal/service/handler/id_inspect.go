@@ -16,7 +16,9 @@ func init() {
 }
 
 // readInspect decodes an ID and looks up its origin if the ID contains enough information.
-func readInspect(op operation, v *machine.View, r *coorddv1.IdInspectRequest) (*coorddv1.IdInspectReply, *coorddv1.Error) {
+func readInspect(
+	op operation, v *machine.View, r *coorddv1.IdInspectRequest,
+) (*coorddv1.IdInspectReply, *coorddv1.Error) {
 	if r.Id == "" {
 		return nil, BadRequest("id is required")
 	}
@@ -24,9 +26,20 @@ func readInspect(op operation, v *machine.View, r *coorddv1.IdInspectRequest) (*
 	if err != nil {
 		return nil, BadRequest("%s", document.SingleLine(err.Error()))
 	}
-	m := &coorddv1.IdInspectReply{Index: v.Index(), Origin: &coorddv1.IdOrigin{}, Parts: &coorddv1.IdParts{Id: r.Id, Layout: p.Layout,
-		Number: p.Number, Domain: uint32(p.Domain), SequenceId: p.SequenceID, Worker: uint32(p.Worker), Step: uint32(p.Step),
-		OwnDomain: p.Domain != 0 && p.Domain == v.Domain()}}
+	m := &coorddv1.IdInspectReply{
+		Index:  v.Index(),
+		Origin: &coorddv1.IdOrigin{},
+		Parts: &coorddv1.IdParts{
+			Id:         r.Id,
+			Layout:     p.Layout,
+			Number:     p.Number,
+			Domain:     uint32(p.Domain),
+			SequenceId: p.SequenceID,
+			Worker:     uint32(p.Worker),
+			Step:       uint32(p.Step),
+			OwnDomain:  p.Domain != 0 && p.Domain == v.Domain(),
+		},
+	}
 	if !p.Time.IsZero() {
 		m.Parts.Time = p.Time.UTC().Format(time.RFC3339Nano)
 	}
@@ -52,7 +65,10 @@ func readWhose(op operation, v *machine.View, r *coorddv1.IdWhoseRequest) (*coor
 		}
 		id = x.SequenceID
 	}
-	return &coorddv1.IdWhoseReply{Index: v.Index(), Origin: origin(v.Whose(op.ns, op.name, id, r.Generation, r.Number))}, nil
+	return &coorddv1.IdWhoseReply{
+		Index:  v.Index(),
+		Origin: origin(v.Whose(op.ns, op.name, id, r.Generation, r.Number)),
+	}, nil
 }
 
 // origin converts an allocation history record. known is false if no record was found.
@@ -60,6 +76,20 @@ func origin(o machine.Origin, known bool) *coorddv1.IdOrigin {
 	if !known {
 		return &coorddv1.IdOrigin{}
 	}
-	return &coorddv1.IdOrigin{Known: true, Index: o.Index, Session: o.Session, Owner: o.Owner, At: o.At, Wall: wallText(o.Wall), Name: o.Name,
-		Lo: o.Lo, Count: o.Count, Step: o.Step, Generation: o.Generation, Worker: o.Worker, TsLo: o.TsLo, TsHi: o.TsHi}
+	return &coorddv1.IdOrigin{
+		Known:      true,
+		Index:      o.Index,
+		Session:    o.Session,
+		Owner:      o.Owner,
+		At:         o.At,
+		Wall:       wallText(o.Wall),
+		Name:       o.Name,
+		Lo:         o.Lo,
+		Count:      o.Count,
+		Step:       o.Step,
+		Generation: o.Generation,
+		Worker:     o.Worker,
+		TsLo:       o.TsLo,
+		TsHi:       o.TsHi,
+	}
 }

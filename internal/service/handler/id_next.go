@@ -16,7 +16,8 @@ func init() {
 }
 
 func tooManyTexts(n int) *coorddv1.Error {
-	return Errorf(coorddv1.CodeCountTooLarge, "too many IDs for one response: %d (limit %d); use id.alloc to allocate a range", n, verb.MaxIDTexts)
+	return Errorf(coorddv1.CodeCountTooLarge,
+		"too many IDs for one response: %d (limit %d); use id.alloc to allocate a range", n, verb.MaxIDTexts)
 }
 
 // textFormat specifies how the numbers of a range are formatted as IDs.
@@ -33,9 +34,13 @@ var textFormats = map[string]textFormat{
 		u, err := idgen.V7(r.Stamp, uint64(n), r.Domain)
 		return u.String(), err
 	}},
-	idgen.FormatInt:    {write: func(n int64, _ *machine.RangeReply) (string, error) { return idgen.EncodeInt(n), nil }},
-	idgen.FormatBase32: {write: func(n int64, _ *machine.RangeReply) (string, error) { return idgen.EncodeBase32(uint64(n)), nil }},
-	idgen.FormatBase62: {write: func(n int64, _ *machine.RangeReply) (string, error) { return idgen.EncodeBase62(uint64(n)), nil }},
+	idgen.FormatInt: {write: func(n int64, _ *machine.RangeReply) (string, error) { return idgen.EncodeInt(n), nil }},
+	idgen.FormatBase32: {write: func(n int64, _ *machine.RangeReply) (string, error) {
+		return idgen.EncodeBase32(uint64(n)), nil
+	}},
+	idgen.FormatBase62: {write: func(n int64, _ *machine.RangeReply) (string, error) {
+		return idgen.EncodeBase62(uint64(n)), nil
+	}},
 	idgen.FormatReversed: {write: func(n int64, _ *machine.RangeReply) (string, error) {
 		v, err := idgen.Reverse(n)
 		return v.String(), err
@@ -57,7 +62,8 @@ func buildNext(op operation, m *coorddv1.IdNextRequest) (machine.Body, *coorddv1
 	case name == idgen.FormatSnowflake, name == idgen.FormatInt53:
 		return nil, BadRequest("format %s is not generated from a sequence; lease a worker ID with worker.acquire", name)
 	case !ok:
-		return nil, BadRequest("invalid format %s: must be one of uuid, uuid7, int, base32, base62, reversed; for snowflake IDs, use a worker pool", document.Quote(name))
+		return nil, BadRequest("invalid format %s: must be one of uuid, uuid7, int, base32, base62, reversed; "+
+			"for snowflake IDs, use a worker pool", document.Quote(name))
 	case m.Count > verb.MaxIDTexts:
 		return nil, tooManyTexts(int(m.Count))
 	}

@@ -10,6 +10,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/pkg/idgen"
 )
 
 // lockFixture applies lock commands to a machine, with one session for each namespace and owner.
@@ -27,6 +28,10 @@ func newLockFixture(t testing.TB) *lockFixture {
 }
 
 func (*lockFixture) MaxResponseBytes() int { return 1 << 20 }
+
+func (f *lockFixture) WallClock() (time.Time, idgen.Clock) {
+	return twoOClock.Add(time.Duration(f.now)), idgen.Clock{}
+}
 
 func (f *lockFixture) op(v *verb.Spec) operation {
 	return operation{node: f, verb: v, ns: f.ns, now: f.now}

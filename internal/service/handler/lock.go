@@ -51,7 +51,9 @@ type lockRequest interface {
 }
 
 // fillTerms copies the common fields into an acquire and validates the result.
-func fillTerms(a *machine.Acquire, m lockRequest, check func(longest int64) (machine.Code, string)) (bad *coorddv1.Error) {
+func fillTerms(
+	a *machine.Acquire, m lockRequest, check func(longest int64) (machine.Code, string),
+) (bad *coorddv1.Error) {
 	a.Metadata = m.GetMetadata()
 	if m, ok := m.(interface{ GetHolding() []uint64 }); ok {
 		a.Holding = m.GetHolding()
@@ -65,7 +67,8 @@ func fillTerms(a *machine.Acquire, m lockRequest, check func(longest int64) (mac
 	if a.MaxHold, bad = nanoseconds("max_hold", m.GetMaxHold()); bad != nil {
 		return bad
 	}
-	if bad = CheckMetadata(a.Metadata); bad != nil {
+	bad = CheckMetadata(a.Metadata)
+	if bad != nil {
 		return bad
 	}
 	return checkFailure(check(int64(longestWait)))
@@ -117,7 +120,13 @@ func acquireState(state machine.LockState) (s coorddv1.LockAcquireReply_State) {
 
 func replyAcquire(op operation, r *machine.Reply) *coorddv1.LockAcquireReply {
 	x := r.Lock
-	m := &coorddv1.LockAcquireReply{Index: r.Index, State: acquireState(x.State), Fence: x.Fence, Until: x.Until, Position: x.Position}
+	m := &coorddv1.LockAcquireReply{
+		Index:    r.Index,
+		State:    acquireState(x.State),
+		Fence:    x.Fence,
+		Until:    x.Until,
+		Position: x.Position,
+	}
 	for _, f := range x.Fences {
 		m.Fences = append(m.Fences, &coorddv1.NamedFence{Name: f.Name, Fence: f.Fence, Until: f.Until})
 	}
@@ -154,17 +163,32 @@ func buildTake(op operation, m *coorddv1.LockTakeRequest) (machine.Body, *coordd
 
 // replyTake combines the responses to a session open and an acquire.
 func replyTake(op operation, r *machine.Reply) *coorddv1.LockTakeReply {
-	x, t, a := r.Session, r.Take, r.Lock
+	x := r.Session
+	t := r.Take
+	a := r.Lock
 	var all struct { // one allocation for the three messages
 		reply        coorddv1.LockTakeReply
 		ttl, safeFor durationpb.Duration
 	}
 	m := &all.reply
-	*m = coorddv1.LockTakeReply{Index: r.Index, Session: x.ID, Ttl: setDuration(&all.ttl, x.TTL), Now: x.Now, Deadline: x.Deadline,
-		State: acquireState(a.State), Fence: a.Fence, Until: a.Until, Position: a.Position, Holders: holders(a.Holders, op.node.Now(0)),
-		Sealed: t.Sealed, Repeated: t.Repeated, Ended: t.Ended}
+	*m = coorddv1.LockTakeReply{
+		Index:    r.Index,
+		Session:  x.ID,
+		Ttl:      setDuration(&all.ttl, x.TTL),
+		Now:      x.Now,
+		Deadline: x.Deadline,
+		State:    acquireState(a.State),
+		Fence:    a.Fence,
+		Until:    a.Until,
+		Position: a.Position,
+		Holders:  holders(a.Holders, op.node.Now(0)),
+		Sealed:   t.Sealed,
+		Repeated: t.Repeated,
+		Ended:    t.Ended,
+	}
 	if !t.Repeated {
-		m.Secret, m.SafeFor = op.secret, setDuration(&all.safeFor, safeNanos(op.node, x))
+		m.Secret = op.secret
+		m.SafeFor = setDuration(&all.safeFor, safeNanos(op.node, x))
 	}
 	return m
 }
@@ -197,7 +221,11 @@ func buildRelease(_ operation, m *coorddv1.LockReleaseRequest) (machine.Body, *c
 }
 
 func replyRelease(_ operation, r *machine.Reply) *coorddv1.LockReleaseReply {
-	return &coorddv1.LockReleaseReply{Index: r.Index, State: coorddv1.LockReleaseReply_RELEASED, Remaining: r.Lock.Entries}
+	return &coorddv1.LockReleaseReply{
+		Index:     r.Index,
+		State:     coorddv1.LockReleaseReply_RELEASED,
+		Remaining: r.Lock.Entries,
+	}
 }
 
 func buildHandOver(_ operation, m *coorddv1.LockHandOverRequest) (machine.Body, *coorddv1.Error) {
@@ -212,7 +240,7 @@ func buildHandOver(_ operation, m *coorddv1.LockHandOverRequest) (machine.Body, 
 
 func replyHandOver(_ operation, r *machine.Reply) *coorddv1.LockHandOverReply {
 	m := &coorddv1.LockHandOverReply{Index: r.Index, State: coorddv1.LockHandOverReply_HANDED_OVER, Fence: r.Lock.Fence}
-	if r.Lock.State == machine.StateAsked {
+	if r.Lock.State == machine.StateHandOverRequested {
 		m.State = coorddv1.LockHandOverReply_ASKED
 	}
 	return m
@@ -271,12 +299,20 @@ func lockMessage(x *machine.LockInfo, now int64) *coorddv1.Lock {
 		m.State = coorddv1.Lock_DELAYED
 		m.DelayedFor = durationOf(max(0, x.Until-now))
 	}
-	room := maxShownBytes
+	bytesLeft := maxShownBytes
 	for i := range x.Queue[:min(len(x.Queue), maxShown)] {
 		w := &x.Queue[i]
-		shown := &coorddv1.Waiter{Session: w.Session, Owner: w.Owner, Ticket: w.Ticket, Mode: coorddv1.Mode(w.Mode), Since: w.Since,
-			Count: w.Count, Names: w.Names[:min(len(w.Names), maxShownNames)]}
-		if room -= proto.Size(shown); room < 0 {
+		shown := &coorddv1.Waiter{
+			Session: w.Session,
+			Owner:   w.Owner,
+			Ticket:  w.Ticket,
+			Mode:    coorddv1.Mode(w.Mode),
+			Since:   w.Since,
+			Count:   w.Count,
+			Names:   w.Names[:min(len(w.Names), maxShownNames)],
+		}
+		bytesLeft -= proto.Size(shown)
+		if bytesLeft < 0 {
 			break
 		}
 		m.Queue = append(m.Queue, shown)
@@ -286,10 +322,11 @@ func lockMessage(x *machine.LockInfo, now int64) *coorddv1.Lock {
 
 // holders converts as many of a lock's holders as the response limits allow.
 func holders(all []machine.HolderInfo, now int64) (shown []*coorddv1.Holder) {
-	room := maxShownBytes
+	bytesLeft := maxShownBytes
 	for i := range all[:min(len(all), maxShown)] {
 		h := holder(&all[i], now)
-		if room -= proto.Size(h); room < 0 {
+		bytesLeft -= proto.Size(h)
+		if bytesLeft < 0 {
 			break
 		}
 		shown = append(shown, h)
@@ -298,6 +335,17 @@ func holders(all []machine.HolderInfo, now int64) (shown []*coorddv1.Holder) {
 }
 
 func holder(h *machine.HolderInfo, now int64) *coorddv1.Holder {
-	return &coorddv1.Holder{Session: h.Session, Owner: h.Owner, Fence: h.Fence, Mode: coorddv1.Mode(h.Mode), Count: h.Count,
-		Since: h.Since, ExpiresIn: durationOf(max(0, h.Deadline-now)), Metadata: h.Metadata, Until: h.Until, Delayed: h.Delayed, Value: h.Value}
+	return &coorddv1.Holder{
+		Session:   h.Session,
+		Owner:     h.Owner,
+		Fence:     h.Fence,
+		Mode:      coorddv1.Mode(h.Mode),
+		Count:     h.Count,
+		Since:     h.Since,
+		ExpiresIn: durationOf(max(0, h.Deadline-now)),
+		Metadata:  h.Metadata,
+		Until:     h.Until,
+		Delayed:   h.Delayed,
+		Value:     h.Value,
+	}
 }

@@ -91,7 +91,8 @@ func (h *History) Since(t int64) iter.Seq[*machine.Change] {
 // after returns up to limit lock transitions in a namespace after position p, oldest first.
 // complete reports whether all transitions after p are still retained.
 func (h *History) after(p position, ns, prefix string, limit int) (found []*machine.Change, complete bool) {
-	for i := h.first(func(c *machine.Change) bool { return p.before(positionOf(c)) }); i < h.changes.Len() && len(found) < limit; i++ {
+	for i := h.first(func(c *machine.Change) bool { return p.before(positionOf(c)) }); i < h.changes.Len() &&
+		len(found) < limit; i++ {
 		if c := h.changes.At(i); c.Namespace == ns && strings.HasPrefix(c.Name, prefix) {
 			found = append(found, c)
 		}
@@ -99,7 +100,9 @@ func (h *History) after(p position, ns, prefix string, limit int) (found []*mach
 	return found, !p.before(h.evicted)
 }
 
-func readChanges(op operation, v *machine.View, r *coorddv1.LockChangesRequest) (*coorddv1.LockChangesReply, *coorddv1.Error) {
+func readChanges(
+	op operation, v *machine.View, r *coorddv1.LockChangesRequest,
+) (*coorddv1.LockChangesReply, *coorddv1.Error) {
 	after := position{r.AfterIndex, r.AfterOrdinal}
 	switch {
 	case r.AfterOrdinal == 0:
@@ -118,7 +121,8 @@ func readChanges(op operation, v *machine.View, r *coorddv1.LockChangesRequest) 
 	m.Complete = complete && r.AfterIndex <= m.Index
 	for i, c := range found {
 		t := ChangeMessage(c)
-		if m.More = i == p.size || !p.fits(t, i == 0); m.More {
+		m.More = i == p.size || !p.fits(t, i == 0)
+		if m.More {
 			break
 		}
 		m.Changes = append(m.Changes, t)
@@ -127,13 +131,27 @@ func readChanges(op operation, v *machine.View, r *coorddv1.LockChangesRequest) 
 }
 
 func transition(t *machine.Transition) *coorddv1.Transition {
-	return &coorddv1.Transition{Number: t.Number, Kind: coorddv1.Transition_Kind(t.Kind), At: t.At, Index: t.Index, Session: t.Session,
-		Owner: t.Owner, Ticket: t.Ticket, Fence: t.Fence, Mode: coorddv1.Mode(t.Mode), Count: t.Count, Until: t.Until, Reason: t.Reason}
+	return &coorddv1.Transition{
+		Number:  t.Number,
+		Kind:    coorddv1.Transition_Kind(t.Kind),
+		At:      t.At,
+		Index:   t.Index,
+		Session: t.Session,
+		Owner:   t.Owner,
+		Ticket:  t.Ticket,
+		Fence:   t.Fence,
+		Mode:    coorddv1.Mode(t.Mode),
+		Count:   t.Count,
+		Until:   t.Until,
+		Reason:  t.Reason,
+	}
 }
 
 // ChangeMessage converts a transition, including its lock name and position.
 func ChangeMessage(c *machine.Change) *coorddv1.Transition {
 	m := transition(&c.Transition)
-	m.Name, m.Value, m.Ordinal = c.Name, c.Value, c.Ordinal
+	m.Name = c.Name
+	m.Value = c.Value
+	m.Ordinal = c.Ordinal
 	return m
 }

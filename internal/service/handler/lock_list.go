@@ -1,11 +1,16 @@
 package handler
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
+	"encoding/hex"
 	"fmt"
+	"strconv"
+	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/shard"
 )
 
 func readLocks(op operation, v *machine.View, r *coorddv1.LockListRequest) (*coorddv1.LockListReply, *coorddv1.Error) {
@@ -24,7 +29,14 @@ func readLocks(op operation, v *machine.View, r *coorddv1.LockListRequest) (*coo
 	if bad != nil {
 		return nil, bad
 	}
-	q := machine.LockQuery{Namespace: op.ns, Prefix: r.Prefix, Elections: r.Elections, Order: order, Search: search, Limit: p.size + 1}
+	q := machine.LockQuery{
+		Namespace: op.ns,
+		Prefix:    r.Prefix,
+		Elections: r.Elections,
+		Order:     order,
+		Search:    search,
+		Limit:     p.size + 1,
+	}
 	windowed := search != nil && order != machine.ByName
 	place, ok := p.after, true
 	if windowed && place != "" {
@@ -42,15 +54,45 @@ func readLocks(op operation, v *machine.View, r *coorddv1.LockListRequest) (*coo
 		window = windowText(machine.NameWindow{After: q.Window.After, Last: last})
 	}
 	m := &coorddv1.LockListReply{Index: v.Index(), Now: op.now}
-	m.Locks, m.NextPageToken = paginate(&p, found, func(x *machine.LockInfo) *coorddv1.Lock { return lockMessage(x, op.now) },
-		func(x *machine.LockInfo) string { return window + placeText(order, x) })
+	if strings.HasPrefix(r.Prefix, shard.Root) && op.node.Supports(machine.KindShardReport) {
+		m.ShardRecords = new(true)
+		if r.PageToken == "" && last == "" && len(found) <= p.size {
+			m.Digest = new(holdsDigest(found))
+			if *m.Digest == r.UnlessDigest {
+				return m, nil
+			}
+		}
+	}
+	m.Locks, m.NextPageToken = paginate(&p, found,
+		func(x *machine.LockInfo) *coorddv1.Lock { return lockMessage(x, op.now) }, func(x *machine.LockInfo) string {
+			return window + placeText(order, x)
+		})
 	if m.NextPageToken == "" && last != "" {
 		if windowed {
 			last = windowText(machine.NameWindow{After: last})
 		}
 		m.NextPageToken = p.token(last)
 	}
+	if m.NextPageToken != "" { // the size limit of a response split the list
+		m.Digest = nil
+	}
 	return m, nil
+}
+
+// holdsDigest lets shard workers poll their group's slots without receiving an unchanged list.
+func holdsDigest(locks []machine.LockInfo) string {
+	data := make([]byte, 0, 64*len(locks))
+	for i := range locks {
+		l := &locks[i]
+		data = append(data, l.Name...)
+		data = binary.BigEndian.AppendUint64(data, l.Holds)
+		for _, h := range l.Holders {
+			data = binary.BigEndian.AppendUint64(data, h.Fence)
+			data = strconv.AppendBool(data, h.Delayed)
+		}
+	}
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:16])
 }
 
 // windowText encodes a window for the beginning of a page token; cutWindow is its inverse.

@@ -26,8 +26,13 @@ func readWhy(op operation, v *machine.View, _ *coorddv1.LockWhyRequest) (*coordd
 		x = machine.LockInfo{Namespace: op.ns, Name: op.name}
 	}
 	past := v.Timeline(op.ns, op.name)
-	m := &coorddv1.LockWhyReply{Index: v.Index(), Now: op.now, Lock: lockMessage(&x, op.now), Explanation: explain(&x, past, op.now),
-		EvictedIndex: v.EvictedIndex()}
+	m := &coorddv1.LockWhyReply{
+		Index:        v.Index(),
+		Now:          op.now,
+		Lock:         lockMessage(&x, op.now),
+		Explanation:  explain(&x, past, op.now),
+		EvictedIndex: v.EvictedIndex(),
+	}
 	for i := range past {
 		m.Timeline = append(m.Timeline, transition(&past[i]))
 	}
@@ -77,19 +82,21 @@ func seconds(ns int64) string { return fmt.Sprintf("%.1f s", time.Duration(max(0
 func explainHolder(x *machine.LockInfo, h *machine.HolderInfo, now int64) string {
 	var b strings.Builder
 	if h.Delayed {
-		fmt.Fprintf(&b, "%s lost the lock (fence %d); lock-delay: %s remaining", describeSession(h.Owner, h.Session), h.Fence, seconds(h.Deadline-now))
+		fmt.Fprintf(&b, "%s lost the lock (fence %d); lock-delay: %s remaining",
+			describeSession(h.Owner, h.Session), h.Fence, seconds(h.Deadline-now))
 		return b.String() + "."
 	}
-	how := ""
+	manner := ""
 	switch {
 	case h.Mode == machine.Shared:
-		how = " in shared mode"
+		manner = " in shared mode"
 	case h.Mode == machine.Semaphore:
-		how = fmt.Sprintf(" (permits: %d)", h.Count)
+		manner = fmt.Sprintf(" (permits: %d)", h.Count)
 	case h.Count > 1:
-		how = fmt.Sprintf(", acquired %d times,", h.Count)
+		manner = fmt.Sprintf(", acquired %d times,", h.Count)
 	}
-	fmt.Fprintf(&b, "%s has held %s%s for %s with fencing token %d", describeSession(h.Owner, h.Session), document.Quote(x.Name), how, seconds(now-h.Since), h.Fence)
+	fmt.Fprintf(&b, "%s has held %s%s for %s with fencing token %d",
+		describeSession(h.Owner, h.Session), document.Quote(x.Name), manner, seconds(now-h.Since), h.Fence)
 	fmt.Fprintf(&b, "; its session expires in %s unless renewed", seconds(h.Deadline-now))
 	if h.Until != 0 {
 		fmt.Fprintf(&b, "; the maximum hold time expires in %s", seconds(h.Until-now))
@@ -100,7 +107,8 @@ func explainHolder(x *machine.LockInfo, h *machine.HolderInfo, now int64) string
 func explainWaiter(x *machine.LockInfo, i int, now int64) string {
 	w := &x.Queue[i]
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s has been waiting for %s with ticket %d", describeSession(w.Owner, w.Session), seconds(now-w.Since), w.Ticket)
+	fmt.Fprintf(&b, "%s has been waiting for %s with ticket %d",
+		describeSession(w.Owner, w.Session), seconds(now-w.Since), w.Ticket)
 	switch {
 	case len(w.Names) > 0:
 		fmt.Fprintf(&b, ", requesting all of %s", names(w.Names))
@@ -124,13 +132,13 @@ func explainWaiter(x *machine.LockInfo, i int, now int64) string {
 
 // names formats a list of names for display, truncating a long list.
 func names(all []string) string {
-	const most = 5
+	const maxListed = 5
 	var quoted []string
-	for _, name := range all[:min(len(all), most)] {
+	for _, name := range all[:min(len(all), maxListed)] {
 		quoted = append(quoted, document.Quote(name))
 	}
 	list := strings.Join(quoted, ", ")
-	if more := len(all) - most; more > 0 {
+	if more := len(all) - maxListed; more > 0 {
 		list += fmt.Sprintf(" and %d more", more)
 	}
 	return list
@@ -157,16 +165,17 @@ func lastLoss(past []machine.Transition) (last *machine.Transition) {
 }
 
 func explainLoss(t *machine.Transition, now int64) string {
-	how := "released the lock"
+	manner := "released the lock"
 	switch t.Kind {
 	case machine.TransitionExpired:
-		how = "lost the lock"
+		manner = "lost the lock"
 	case machine.TransitionForced:
-		how = "lost the lock to a forced release"
+		manner = "lost the lock to a forced release"
 	case machine.TransitionHandedOver:
-		how = "handed the lock over"
+		manner = "handed the lock over"
 	}
-	text := fmt.Sprintf("The previous holder, %s with fencing token %d, %s %s ago", describeSession(t.Owner, t.Session), t.Fence, how, seconds(now-t.At))
+	text := fmt.Sprintf("The previous holder, %s with fencing token %d, %s %s ago",
+		describeSession(t.Owner, t.Session), t.Fence, manner, seconds(now-t.At))
 	if t.Reason != "" {
 		text += ": " + document.SingleLine(t.Reason)
 	}

@@ -7,13 +7,28 @@ import (
 )
 
 func init() {
-	bindRead(verb.NamespaceTotals, func(op operation, v *machine.View, _ *coorddv1.TotalsRequest) (*coorddv1.TotalsReply, *coorddv1.Error) {
-		return Totals(v, op.ns), nil
-	})
+	bindRead(verb.NamespaceTotals, readTotals) // a scan if the request sets health; see Request.Scans
 }
 
-// Totals returns a namespace's totals. v must be the live view.
-func Totals(v *machine.View, ns string) *coorddv1.TotalsReply {
-	t := v.Totals(ns)
-	return &coorddv1.TotalsReply{Index: v.Index(), Locks: t.Locks, Holders: t.Holds, Waiters: t.Waiters, Sessions: t.Sessions}
+func readTotals(op operation, v *machine.View, r *coorddv1.TotalsRequest) (*coorddv1.TotalsReply, *coorddv1.Error) {
+	m := Totals(v.Index(), op.totals)
+	if r.Health {
+		AddHealth(m, op.node, v, op.ns, op.now)
+	}
+	return m, nil
+}
+
+// Totals converts a namespace's counters at a log index.
+func Totals(index uint64, t machine.Totals) *coorddv1.TotalsReply {
+	return &coorddv1.TotalsReply{Index: index, Locks: t.Locks, Holders: t.Holds, Waiters: t.Waiters, Sessions: t.Sessions}
+}
+
+// AddHealth counts a namespace's unhealthy jobs and shard groups. The scan reads every shard lock,
+// and must not run on the applier goroutine.
+func AddHealth(m *coorddv1.TotalsReply, node Node, v *machine.View, ns string, now int64) {
+	m.Shards = shardTotals(node.ShardGroups(v, ns, now))
+	wall, _ := node.WallClock()
+	if failing, overdue, unhealthy := v.UnhealthyJobs(ns, wall.UnixNano()); unhealthy > 0 {
+		m.Jobs = &coorddv1.JobTotals{Failing: failing, Overdue: overdue, Unhealthy: unhealthy}
+	}
 }

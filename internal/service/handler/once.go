@@ -7,11 +7,13 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/internal/verb"
 )
 
 func init() {
 	bindCommand(verb.LockDone, machine.KindLockDone, buildDone, replyDone)
+	bindCommand(verb.LockFail, machine.KindLockFail, buildFail, replyRelease)
 	bindCommand(verb.LockUnmark, machine.KindLockUnmark, buildUnmark, replyUnmark)
 	bindRead(verb.LockOnce, readOnce)
 	bindScan(verb.LockMarks, readMarks)
@@ -20,35 +22,63 @@ func init() {
 // readOnce returns the job status for a key. If the caller is about to start the job, readOnce also
 // verifies that its completion can be recorded.
 func readOnce(op operation, v *machine.View, r *coorddv1.LockOnceRequest) (*coorddv1.LockOnceReply, *coorddv1.Error) {
-	key, warning, bad := jobKey(r, readClock(op.node, op.now, v.Clock()))
+	clock := readClock(op.node, op.now, v.Clock())
+	key, warning, bad := jobKey(r, clock)
 	if bad == nil {
 		_, bad = keepOf(key, r.Keep)
 	}
 	if bad != nil {
 		return nil, bad
 	}
-	m := &coorddv1.LockOnceReply{Index: v.Index(), Key: key, Warning: warning}
-	if k, done := v.Mark(op.ns, op.name, key); done {
-		m.Mark = markMessage(&k, op.now)
+	status := policy.LookUpRun(v, policy.RunQuery{
+		Namespace:    op.ns,
+		Name:         op.name,
+		Key:          key,
+		FromSchedule: r.Cron != "",
+		ByTime:       r.ByTime,
+	})
+	m := &coorddv1.LockOnceReply{
+		Index:     v.Index(),
+		Key:       status.Key,
+		FirstKey:  status.FirstKey,
+		Warning:   warning,
+		Recording: v.JobsEnabled(),
+	}
+	run := machine.ParseRun(key)
+	if run.Scheduled() {
+		m.ScheduledAt = wallTime(run.Time)
+	}
+	if status.Done {
+		m.Mark = markMessage(&status.Mark, op.now)
+		m.Warning = joinWarnings(m.Warning, offScheduleWarning(r, run, clock, "is skipped"))
 		return m, nil
 	}
+	if status.OtherKey != "" {
+		m.Warning = joinWarnings(m.Warning, repeatedTimeWarning(status.OtherKey))
+	}
 	if r.Fence != 0 {
-		if bad := checkFailure(v.MayBegin(op.ns, op.name, r.Fence)); bad != nil {
+		if bad := checkFailure(v.CheckJobStart(op.ns, op.name, r.Fence)); bad != nil {
 			return nil, bad
 		}
 		if !op.node.Supports(machine.KindLockDone) {
 			return nil, NeedsUpgrade(op.verb)
 		}
 	}
-	if l, _ := v.Lock(op.ns, op.name); len(l.Holders) == 1 && !l.Delayed && l.Holders[0].Metadata[coorddv1.OnceMetadata] == key {
+	if l, _ := v.Lock(op.ns, op.name); len(l.Holders) == 1 && !l.Delayed &&
+		machine.SameRun(l.Holders[0].Metadata[coorddv1.OnceMetadata], key, r.GetByTime()) {
 		m.Running = holder(&l.Holders[0], op.now)
+		if m.Running.Fence != r.Fence {
+			m.Warning = joinWarnings(m.Warning, offScheduleWarning(r, run, clock, "is already running"))
+		}
 	}
 	return m, nil
 }
 
+func wallTime(unixNano int64) *timestamppb.Timestamp { return timestamppb.New(time.Unix(0, unixNano)) }
+
 func markMessage(k *machine.Mark, now int64) *coorddv1.Mark {
 	return &coorddv1.Mark{Name: k.Name, Key: k.Key, Owner: k.Owner, Session: k.Session, Fence: k.Fence,
-		DoneAt: timestamppb.New(time.Unix(0, k.Wall)), ExpiresIn: durationOf(max(0, k.Until-now))}
+		DoneAt: wallTime(k.Wall), ExpiresIn: durationOf(max(0, k.Until-now))}
 }
 
 func readMarks(op operation, v *machine.View, r *coorddv1.LockMarksRequest) (*coorddv1.LockMarksReply, *coorddv1.Error) {
@@ -77,8 +107,20 @@ func replyDone(_ operation, r *machine.Reply) *coorddv1.LockDoneReply {
 	return &coorddv1.LockDoneReply{Index: r.Index, Fence: r.Lock.Fence}
 }
 
+func buildFail(_ operation, m *coorddv1.LockFailRequest) (machine.Body, *coorddv1.Error) {
+	if m.Fence == 0 {
+		return nil, BadRequest("fence is required; use the fencing token from the grant")
+	}
+	return &machine.Fail{
+		Fence:       m.Fence,
+		HasExitCode: m.ExitCode != nil,
+		ExitCode:    int64(m.GetExitCode()),
+		Reason:      machine.TruncateJobReason(m.Reason),
+	}, nil
+}
+
 func buildUnmark(_ operation, m *coorddv1.LockUnmarkRequest) (machine.Body, *coorddv1.Error) {
-	body := &machine.Unmark{Key: m.Key}
+	body := &machine.Unmark{Key: m.Key, ByTime: m.ByTime && machine.ParseRun(m.Key).Cron}
 	switch {
 	case !m.All:
 		return body, badRequestIf(machine.CheckKey(m.Key))

@@ -44,16 +44,19 @@ func (c leaderClock) checkAgainst(earlier idgen.Clock, tolerance time.Duration) 
 	if !earlier.Seen() || c.wall.Sub(expected).Abs() <= tolerance {
 		return nil
 	}
-	return Errorf(coorddv1.CodeTimeOverflow, "the leader's clock has jumped: it reads %s, but should read %s, give or take %v; "+
-		"correct the clock, or run `coordd worker accept-clock` if it is correct", clockText(c.wall), clockText(expected), tolerance)
+	return Errorf(coorddv1.CodeTimeOverflow,
+		"the leader's clock has jumped: it reads %s, but should read %s, give or take %v; "+
+			"correct the clock, or run `coordd worker accept-clock` if it is correct",
+		clockText(c.wall), clockText(expected), tolerance)
 }
 
 func (c leaderClock) checkCaller(caller time.Time, tolerance time.Duration) *coorddv1.Error {
 	if c.wall.Sub(caller).Abs() <= tolerance {
 		return nil
 	}
-	return Errorf(coorddv1.CodeTimeOverflow, "the caller's clock reads %s and the leader's clock reads %s, but they may differ by at most %v; correct the wrong clock",
-		clockText(caller), clockText(c.wall), tolerance)
+	return Errorf(coorddv1.CodeTimeOverflow,
+		"the caller's clock reads %s and the leader's clock reads %s, but they may differ by at most %v; "+
+			"correct the wrong clock", clockText(caller), clockText(c.wall), tolerance)
 }
 
 func clockText(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -17,10 +17,10 @@ import (
 const (
 	// defaultKeep is the default retention time, which is long enough for monthly keys.
 	defaultKeep = 35 * 24 * time.Hour
-	// A period's completion record is kept for keptPeriods periods or keptAtLeast, whichever is
+	// A period's completion record is kept for keptPeriods periods or minRetention, whichever is
 	// longer. Scaling with the period keeps a job that runs every minute from exhausting the quota.
-	keptPeriods = 10
-	keptAtLeast = time.Hour
+	keptPeriods  = 10
+	minRetention = time.Hour
 
 	// periodLead is how long before its nominal time a period starts. Jobs are typically scheduled
 	// at round times, and hosts with slightly fast or slow clocks must still agree on the period.
@@ -48,7 +48,7 @@ func jobKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string
 	case r.Time != nil && !r.Time.IsValid():
 		bad = BadRequest("time is out of range")
 	case r.Cron != "":
-		key, bad = cronKey(r, clock)
+		return cronKey(r, clock)
 	case r.Per != nil:
 		return perKey(r, clock)
 	default:
@@ -60,30 +60,37 @@ func jobKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string
 // cronKey returns the key for a scheduled run, made up of its scheduled time and interval length:
 // 2026-12-22T01:00:00Z/cron/24h. Any job started within the interval counts as that run. The key
 // includes the length because lock.done receives only the key.
-func cronKey(r *coorddv1.LockOnceRequest, clock leaderClock) (string, *coorddv1.Error) {
+func cronKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string, bad *coorddv1.Error) {
 	s, err := schedule.Parse(r.Cron, r.Timezone)
 	if err != nil {
-		return "", BadRequest("%v", err)
+		return "", "", BadRequest("%v", err)
 	}
 	elapsed, bad := Duration("elapsed", r.Elapsed, 0)
 	if bad != nil {
-		return "", bad
+		return "", "", bad
 	}
 	if elapsed < 0 || elapsed > verb.MaxPeriod {
-		return "", BadRequest("invalid elapsed %v: must be between 0s and %v", elapsed, verb.MaxPeriod)
+		return "", "", BadRequest("invalid elapsed %v: must be between 0s and %v", elapsed, verb.MaxPeriod)
 	}
-	now := clock.wall
 	if r.Time != nil {
-		now = r.Time.AsTime()
-		bad = clock.checkCaller(now, maxCallerSkew)
+		bad = clock.checkCaller(r.Time.AsTime(), maxCallerSkew)
 	} else {
 		bad = clock.checkJump(maxCallerSkew)
 	}
 	if bad != nil {
-		return "", bad
+		return "", "", bad
 	}
-	due, end := s.Run(now.Add(-elapsed))
-	return due.Format(time.RFC3339) + "/" + cronKeyPrefix + lengthText(end.Sub(due)), nil
+	due, end := s.Run(startTime(r, clock))
+	return due.Format(time.RFC3339) + "/" + cronKeyPrefix + lengthText(end.Sub(due)), s.Warning(), nil
+}
+
+// startTime returns when the scheduler started the caller.
+func startTime(r *coorddv1.LockOnceRequest, clock leaderClock) time.Time {
+	now := clock.wall
+	if r.Time != nil {
+		now = r.Time.AsTime()
+	}
+	return now.Add(-r.Elapsed.AsDuration())
 }
 
 func perKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string, bad *coorddv1.Error) {
@@ -92,7 +99,8 @@ func perKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string
 		return "", "", bad
 	}
 	if per < time.Second || per > verb.MaxPeriod || per%time.Second != 0 {
-		return "", "", BadRequest("invalid per %v: must be a whole number of seconds between 1s and %v", per, verb.MaxPeriod)
+		return "", "", BadRequest("invalid per %v: must be a whole number of seconds between 1s and %v",
+			per, verb.MaxPeriod)
 	}
 	if r.Time != nil && clock.seen.At < clock.base.At && clock.checkCaller(r.Time.AsTime(), maxCallerSkew) == nil {
 		// The caller's clock agrees with the leader's, so the time gap since the previous leader
@@ -135,8 +143,8 @@ func boundaryWarning(now time.Time, per time.Duration) string {
 	if distance >= min(nearBoundary, per/4) {
 		return ""
 	}
-	return fmt.Sprintf("start time is %v from the period boundary at %s, so the job may run twice or be skipped", distance.Round(time.Millisecond),
-		boundary.UTC().Format(time.RFC3339Nano))
+	return fmt.Sprintf("start time is %v from the period boundary at %s, so the job may run twice or be skipped",
+		distance.Round(time.Millisecond), boundary.UTC().Format(time.RFC3339Nano))
 }
 
 // lengthOf returns the duration encoded in a period or scheduled-run key, or 0 for any other key.
@@ -157,14 +165,15 @@ func keepOf(key string, d *durationpb.Duration) (int64, *coorddv1.Error) {
 	length, scheduled := lengthOf(key)
 	usual, period := defaultKeep, min(length, verb.MaxPeriod)
 	if period != 0 {
-		usual = max(keptPeriods*period, keptAtLeast)
+		usual = max(keptPeriods*period, minRetention)
 	}
 	keep, bad := Duration("keep", d, usual)
 	if bad != nil {
 		return 0, bad
 	}
 	if !scheduled && period != 0 && keep < period {
-		return 0, BadRequest("keep %v is shorter than the period %v, so the job could run twice in one period", keep, period)
+		return 0, BadRequest("keep %v is shorter than the period %v, so the job could run twice in one period",
+			keep, period)
 	}
 	if bad := badRequestIf(machine.CheckKeep(int64(keep))); bad != nil {
 		return 0, bad

@@ -56,7 +56,7 @@ func TestJobMarkOutlastsScheduleInterval(t *testing.T) {
 			}
 		}
 	}
-	if keep, _ := keepOf("2027-01-04T02:00:00Z/cron/1m", nil); time.Duration(keep) != keptAtLeast {
+	if keep, _ := keepOf("2027-01-04T02:00:00Z/cron/1m", nil); time.Duration(keep) != minRetention {
 		t.Errorf("the mark of a frequent job is kept for %v", time.Duration(keep))
 	}
 }

@@ -23,23 +23,28 @@ type page struct {
 	prefix, after string
 	listing       string // see operation.listing
 	size          int
-	room          int // bytes remaining in the response
+	bytesLeft     int // bytes remaining in the response
 }
 
 // page validates the paging fields of a list request. A token is valid only for the listing that
 // issued it.
 func (op *operation) page(prefix string, size uint32, token string) (p page, bad *coorddv1.Error) {
-	p = page{prefix: prefix, listing: op.listing(prefix), size: int(min(size, maxPage)), room: op.node.MaxResponseBytes() - 1024}
+	p = page{
+		prefix:    prefix,
+		listing:   op.listing(prefix),
+		size:      int(min(size, maxPage)),
+		bytesLeft: op.node.MaxResponseBytes() - 1024,
+	}
 	if p.size == 0 {
 		p.size = defaultPage
 	}
 	if token != "" {
 		raw, err := base64.RawURLEncoding.Strict().DecodeString(token)
-		after, ours := strings.CutPrefix(string(raw), p.listing)
-		if twin := staleTwin(op.verb); !ours && twin != nil {
-			after, ours = strings.CutPrefix(string(raw), op.listingOf(twin, prefix))
+		after, sameListing := strings.CutPrefix(string(raw), p.listing)
+		if counterpart := counterpartRead(op.verb); !sameListing && counterpart != nil {
+			after, sameListing = strings.CutPrefix(string(raw), op.listingOf(counterpart, prefix))
 		}
-		if err != nil || !ours || after == "" {
+		if err != nil || !sameListing || after == "" {
 			return p, invalidToken()
 		}
 		p.after = after
@@ -49,9 +54,12 @@ func (op *operation) page(prefix string, size uint32, token string) (p page, bad
 
 // searchPage is like page, for a listing that is also filtered by a substring. The search is nil if
 // contains is empty.
-func (op *operation) searchPage(prefix, contains string, size uint32, token string) (page, *machine.Search, *coorddv1.Error) {
+func (op *operation) searchPage(
+	prefix, contains string, size uint32, token string,
+) (page, *machine.Search, *coorddv1.Error) {
 	if len(contains) > machine.MaxSearchBytes {
-		return page{}, nil, BadRequest("contains is %d bytes long; the limit is %d", len(contains), machine.MaxSearchBytes)
+		return page{}, nil, BadRequest("contains is %d bytes long; the limit is %d",
+			len(contains), machine.MaxSearchBytes)
 	}
 	selected := prefix
 	if contains != "" {
@@ -63,7 +71,8 @@ func (op *operation) searchPage(prefix, contains string, size uint32, token stri
 }
 
 func invalidToken() *coorddv1.Error {
-	return BadRequest("invalid page_token: a token is valid only with the verb, namespace, prefix and order that returned it")
+	return BadRequest("invalid page_token: a token is valid only with the verb, namespace, " +
+		"prefix and order that returned it")
 }
 
 // listing returns the leading part of a page token, which identifies the verb, namespace and
@@ -76,9 +85,10 @@ func (op *operation) listingOf(v *verb.Spec, prefix string) string {
 	return string(sum[:6])
 }
 
-// staleTwin returns the stale variant of a leader's read, or the reverse, or nil. The two accept
-// each other's tokens, so that a caller can continue a listing when the quorum is lost or restored.
-func staleTwin(v *verb.Spec) *verb.Spec {
+// counterpartRead returns the stale variant of a leader's read, or the reverse, or nil. The two
+// accept each other's tokens, so that a caller can continue a listing when the quorum is lost or
+// restored.
+func counterpartRead(v *verb.Spec) *verb.Spec {
 	if v.Scope == verb.Stale {
 		return v.Base
 	}
@@ -93,13 +103,15 @@ func (p *page) token(last string) string {
 // fits reports whether m fits in the response. The first message always fits.
 func (p *page) fits(m proto.Message, first bool) bool {
 	// In JSON, with field names, these messages are up to seven times larger than in protobuf.
-	p.room -= 7*proto.Size(m) + 256
-	return first || p.room >= 0
+	p.bytesLeft -= 7*proto.Size(m) + 256
+	return first || p.bytesLeft >= 0
 }
 
 // paginate converts one page of found and returns the token for the next page, which identifies the
 // last item returned.
-func paginate[T any, M proto.Message](p *page, found []T, show func(*T) M, name func(*T) string) (shown []M, token string) {
+func paginate[T any, M proto.Message](
+	p *page, found []T, show func(*T) M, name func(*T) string,
+) (shown []M, token string) {
 	for i := range found {
 		m := show(&found[i])
 		if len(shown) == p.size || !p.fits(m, len(shown) == 0) {

@@ -37,6 +37,8 @@ type Request struct {
 	Feed     *Feed           // for namespace.feed; valid only on the applier goroutine
 	Now      int64           // cluster time of the read
 	Age      time.Duration   // stale reads: time since the leader's last message
+	// Totals, for namespace.totals, holds the counters that only the live state has.
+	Totals machine.Totals
 
 	handler *handler           // nil for a batch and for admin verbs
 	batch   *batch             // nil unless the request is a batch
@@ -55,7 +57,8 @@ func (r *Request) Decode(node Node, body []byte) *coorddv1.Error {
 		return r.addBatch(node, m, cmds)
 	}
 	h := handlerOf(r.Verb)
-	r.handler, r.Keepalive = h, r.Verb == verb.SessionKeepalive
+	r.handler = h
+	r.Keepalive = r.Verb == verb.SessionKeepalive
 	m := h.newRequest()
 	if bad := document.Decode(body, m); bad != nil {
 		return bad
@@ -64,7 +67,7 @@ func (r *Request) Decode(node Node, body []byte) *coorddv1.Error {
 	if bad := e.checkCluster(node); bad != nil {
 		return bad
 	}
-	if h.reply == nil {
+	if h.reply == nil || r.Verb.Audit {
 		r.Message = m
 	}
 	switch {
@@ -95,7 +98,18 @@ func (r *Request) add(cmd machine.Command) {
 }
 
 func (r *Request) operation(node Node, v *verb.Spec, name string) operation {
-	return operation{node: node, verb: v, ns: r.Namespace, name: name, secret: r.secret, view: r.View, history: r.History, feed: r.Feed, now: r.Now}
+	return operation{
+		node:    node,
+		verb:    v,
+		ns:      r.Namespace,
+		name:    name,
+		secret:  r.secret,
+		view:    r.View,
+		history: r.History,
+		feed:    r.Feed,
+		totals:  r.Totals,
+		now:     r.Now,
+	}
 }
 
 // NumCommands returns the number of commands that the request adds to a log entry.
@@ -108,7 +122,12 @@ func (r *Request) Bytes() int { return r.bytes }
 func (r *Request) IsBatch() bool { return r.batch != nil }
 
 // Scans reports whether the request is a slow read. The caller sets View instead of calling Read.
-func (r *Request) Scans() bool { return r.handler != nil && r.handler.scans }
+func (r *Request) Scans() bool {
+	if totals, ok := r.Message.(*coorddv1.TotalsRequest); ok {
+		return totals.Health
+	}
+	return r.handler != nil && r.handler.scans
+}
 
 // NeedsView reports whether Encode needs View to respond to a command or a batch.
 func (r *Request) NeedsView() bool {
@@ -170,9 +189,15 @@ func (r *Request) Encode(node Node, buffer []byte) (body []byte, e *coorddv1.Err
 	return body, nil, err
 }
 
-// Reset drops the references to the state and to the log entry.
+// Reset drops the references to the payload, the state and the log entry.
 func (r *Request) Reset() {
-	r.View, r.History, r.Commands, r.Replies, r.batch = nil, nil, nil, nil, nil
+	r.View = nil
+	r.History = nil
+	r.Commands = nil
+	clear(r.one[:])
+	r.Message = nil
+	r.Replies = nil
+	r.batch = nil
 }
 
 // setAge sets the field age, which the reply of every stale read has.

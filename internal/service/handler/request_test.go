@@ -30,6 +30,10 @@ func (fakeNode) WallClock() (time.Time, idgen.Clock) { return time.Now(), idgen.
 func (fakeNode) Supports(machine.Kind) bool          { return true }
 func (fakeNode) MaxResponseBytes() int               { return 1 << 20 }
 
+func (fakeNode) ShardGroups(v *machine.View, ns string, now int64) []machine.ShardGroupInfo {
+	return v.ShardGroups(ns, now)
+}
+
 // checkError checks that an error has a known code and is safe in a header.
 func checkError(t *testing.T, e *coorddv1.Error) {
 	t.Helper()

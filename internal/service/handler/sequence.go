@@ -19,7 +19,13 @@ func init() {
 }
 
 func buildCreate(_ operation, m *coorddv1.SequenceCreateRequest) (machine.Body, *coorddv1.Error) {
-	s := &machine.SeqCreate{Cycle: m.Cycle, HasMin: m.Min != nil, HasMax: m.Max != nil && *m.Max == 0, HasStart: m.Start != nil, Dense: m.Dense}
+	s := &machine.SeqCreate{
+		Cycle:    m.Cycle,
+		HasMin:   m.Min != nil,
+		HasMax:   m.Max != nil && *m.Max == 0,
+		HasStart: m.Start != nil,
+		Dense:    m.Dense,
+	}
 	switch {
 	case m.Step != nil && *m.Step == 0:
 		return nil, BadRequest("step must not be 0; use a positive step, or a negative one for a descending sequence")
@@ -37,8 +43,11 @@ func buildCreate(_ operation, m *coorddv1.SequenceCreateRequest) (machine.Body, 
 	default:
 		return nil, BadRequest("unknown order %d", m.Order)
 	}
-	s.Min, s.Max, s.Step = m.GetMin(), m.GetMax(), m.GetStep()
-	s.Start, s.MaxRange = m.GetStart(), m.GetMaxRange()
+	s.Min = m.GetMin()
+	s.Max = m.GetMax()
+	s.Step = m.GetStep()
+	s.Start = m.GetStart()
+	s.MaxRange = m.GetMaxRange()
 	return s, nil
 }
 
@@ -73,7 +82,8 @@ func buildAlloc(op operation, m *coorddv1.SequenceAllocRequest) (machine.Body, *
 // access to the cluster's version 7 counter.
 func checkV7Name(p machine.Purpose, name string) *coorddv1.Error {
 	if p == machine.ForUUID7s && name != machine.V7Name {
-		return BadRequest("version 7 UUIDs use one cluster-wide sequence: the name must be %s, got %s", machine.V7Name, document.Quote(name))
+		return BadRequest("version 7 UUIDs use one cluster-wide sequence: the name must be %s, got %s",
+			machine.V7Name, document.Quote(name))
 	}
 	return nil
 }
@@ -105,7 +115,13 @@ func replyRange(_ operation, r *machine.Reply) *coorddv1.SequenceAllocReply {
 
 func replyReserve(_ operation, r *machine.Reply) *coorddv1.SequenceReserveReply {
 	x := r.Number
-	return &coorddv1.SequenceReserveReply{Index: r.Index, Number: x.Number, Fence: x.Fence, SequenceId: x.SequenceID, Generation: x.Generation}
+	return &coorddv1.SequenceReserveReply{
+		Index:      r.Index,
+		Number:     x.Number,
+		Fence:      x.Fence,
+		SequenceId: x.SequenceID,
+		Generation: x.Generation,
+	}
 }
 
 func replyConfirm(_ operation, r *machine.Reply) *coorddv1.SequenceConfirmReply {
@@ -121,9 +137,24 @@ func sequence(x *machine.SeqInfo) *coorddv1.Sequence {
 	if x.Strict {
 		order = coorddv1.Order_STRICT
 	}
-	return &coorddv1.Sequence{Name: x.Name, SequenceId: x.SequenceID, Generation: x.Generation, Next: x.Next, Remaining: x.Remaining,
-		Min: x.Min, Max: x.Max, Step: x.Step, Start: x.Start, Cycle: x.Cycle, Order: order, MaxRange: x.MaxRange,
-		Dense: x.Dense, Reserved: x.Reserved, Returned: x.Returned, Restored: x.Restored}
+	return &coorddv1.Sequence{
+		Name:       x.Name,
+		SequenceId: x.SequenceID,
+		Generation: x.Generation,
+		Next:       x.Next,
+		Remaining:  x.Remaining,
+		Min:        x.Min,
+		Max:        x.Max,
+		Step:       x.Step,
+		Start:      x.Start,
+		Cycle:      x.Cycle,
+		Order:      order,
+		MaxRange:   x.MaxRange,
+		Dense:      x.Dense,
+		Reserved:   x.Reserved,
+		Returned:   x.Returned,
+		Restored:   x.Restored,
+	}
 }
 
 func readSequence(op operation, v *machine.View, r *coorddv1.SequenceRequest) (*coorddv1.SequenceReply, *coorddv1.Error) {
@@ -141,7 +172,9 @@ func noSequence(ns, name string) *coorddv1.Error {
 	return Errorf(coorddv1.CodeSeqNotFound, "sequence %s not found in namespace %s", document.Quote(name), ns)
 }
 
-func readSequences(op operation, v *machine.View, r *coorddv1.SequenceListRequest) (*coorddv1.SequenceListReply, *coorddv1.Error) {
+func readSequences(
+	op operation, v *machine.View, r *coorddv1.SequenceListRequest,
+) (*coorddv1.SequenceListReply, *coorddv1.Error) {
 	p, search, bad := op.searchPage(r.Prefix, r.Contains, r.PageSize, r.PageToken)
 	if bad != nil {
 		return nil, bad

@@ -12,7 +12,8 @@ import (
 
 func init() {
 	bindCommand(verb.SessionOpen, machine.KindSessionOpen, buildOpen, replyOpen)
-	bindCommand(verb.SessionKeepalive, machine.KindSessionKeepalive, noBody[*coorddv1.SessionKeepaliveRequest], replySession)
+	bindCommand(verb.SessionKeepalive, machine.KindSessionKeepalive, noBody[*coorddv1.SessionKeepaliveRequest],
+		replySession)
 	bindCommand(verb.SessionResume, machine.KindSessionResume, buildResume, replySession)
 	bindCommand(verb.SessionClose, machine.KindSessionClose, buildClose, replyClose)
 	bindScan(verb.SessionList, readSessions)
@@ -43,7 +44,8 @@ func sessionTTL(n Node, m interface {
 	GetSecret() []byte
 }) (int64, *coorddv1.Error) {
 	if size := len(m.GetSecret()); size > 0 && size < minSecretBytes || size > maxSecretBytes {
-		return 0, BadRequest("invalid secret length %d: must be between %d and %d bytes", size, minSecretBytes, maxSecretBytes)
+		return 0, BadRequest("invalid secret length %d: must be between %d and %d bytes",
+			size, minSecretBytes, maxSecretBytes)
 	}
 	ttl, bad := Duration("ttl", m.GetTtl(), n.Settings().DefaultTTL)
 	return int64(ttl), bad
@@ -74,8 +76,17 @@ func safeNanos(n Node, r *machine.SessionReply) int64 {
 
 func replyOpen(op operation, r *machine.Reply) *coorddv1.SessionOpenReply {
 	x := r.Session
-	return &coorddv1.SessionOpenReply{Index: r.Index, Session: x.ID, Secret: op.secret, Ttl: durationOf(x.TTL),
-		Now: x.Now, Deadline: x.Deadline, SafeFor: safeFor(op.node, x), Cluster: op.node.ClusterID(), Domain: uint32(x.Domain)}
+	return &coorddv1.SessionOpenReply{
+		Index:    r.Index,
+		Session:  x.ID,
+		Secret:   op.secret,
+		Ttl:      durationOf(x.TTL),
+		Now:      x.Now,
+		Deadline: x.Deadline,
+		SafeFor:  safeFor(op.node, x),
+		Cluster:  op.node.ClusterID(),
+		Domain:   uint32(x.Domain),
+	}
 }
 
 // holdBytes is an upper bound on the JSON size of a held lock or pending request, excluding its
@@ -84,33 +95,56 @@ const holdBytes = 160
 
 func replySession(op operation, r *machine.Reply) *coorddv1.SessionReply {
 	x := r.Session
-	m := &coorddv1.SessionReply{Index: r.Index, Ttl: durationOf(x.TTL), Now: x.Now, Deadline: x.Deadline, SafeFor: safeFor(op.node, x),
-		Generation: x.Generation, EventSeq: x.EventSeq, HighestSeq: x.HighestSeq, Domain: uint32(x.Domain)}
+	m := &coorddv1.SessionReply{
+		Index:      r.Index,
+		Ttl:        durationOf(x.TTL),
+		Now:        x.Now,
+		Deadline:   x.Deadline,
+		SafeFor:    safeFor(op.node, x),
+		Generation: x.Generation,
+		EventSeq:   x.EventSeq,
+		HighestSeq: x.HighestSeq,
+		Domain:     uint32(x.Domain),
+	}
 	if x.Unlisted {
 		m.Incomplete = true
 		m.Unchanged = new(true)
 		return m
 	}
-	room := op.node.MaxResponseBytes() - 1024
+	bytesLeft := op.node.MaxResponseBytes() - 1024
 	for i := range x.Holds {
 		h := &x.Holds[i]
-		if room -= escapedBytes(h.Name) + holdBytes; room < 0 {
+		bytesLeft -= escapedBytes(h.Name) + holdBytes
+		if bytesLeft < 0 {
 			m.Incomplete = true
 			return m
 		}
-		m.Holds = append(m.Holds, &coorddv1.Hold{Name: h.Name, Fence: h.Fence, Mode: coorddv1.Mode(h.Mode), Count: h.Count, Ticket: h.Ticket, Until: h.Until})
+		m.Holds = append(m.Holds, &coorddv1.Hold{
+			Name:   h.Name,
+			Fence:  h.Fence,
+			Mode:   coorddv1.Mode(h.Mode),
+			Count:  h.Count,
+			Ticket: h.Ticket,
+			Until:  h.Until,
+		})
 	}
 	for i := range x.Waits {
 		w := &x.Waits[i]
-		room -= escapedBytes(w.Name) + holdBytes
+		bytesLeft -= escapedBytes(w.Name) + holdBytes
 		for _, name := range w.Names {
-			room -= escapedBytes(name) + 3
+			bytesLeft -= escapedBytes(name) + 3
 		}
-		if room < 0 {
+		if bytesLeft < 0 {
 			m.Incomplete = true
 			return m
 		}
-		m.Waits = append(m.Waits, &coorddv1.Wait{Name: w.Name, Seq: w.Seq, State: coorddv1.Wait_State(w.State), Position: w.Position, Names: w.Names})
+		m.Waits = append(m.Waits, &coorddv1.Wait{
+			Name:     w.Name,
+			Seq:      w.Seq,
+			State:    coorddv1.Wait_State(w.State),
+			Position: w.Position,
+			Names:    w.Names,
+		})
 	}
 	return m
 }
@@ -121,7 +155,9 @@ func replyClose(_ operation, r *machine.Reply) *coorddv1.SessionCloseReply {
 
 // readSessions lists sessions by ID. The response contains no credentials: secrets are never
 // stored, and their hashes are never returned.
-func readSessions(op operation, v *machine.View, r *coorddv1.SessionListRequest) (*coorddv1.SessionListReply, *coorddv1.Error) {
+func readSessions(
+	op operation, v *machine.View, r *coorddv1.SessionListRequest,
+) (*coorddv1.SessionListReply, *coorddv1.Error) {
 	p, search, bad := op.searchPage(r.Owner, r.Contains, r.PageSize, r.PageToken)
 	if bad != nil {
 		return nil, bad
@@ -136,18 +172,30 @@ func readSessions(op operation, v *machine.View, r *coorddv1.SessionListRequest)
 	}
 	found := v.SearchSessions(op.ns, p.prefix, search, after, p.size+1)
 	m := &coorddv1.SessionListReply{Index: v.Index()}
-	m.Sessions, m.NextPageToken = paginate(&p, found, op.sessionInfo, func(x *machine.SessionInfo) string { return strconv.FormatUint(x.ID, 10) })
+	m.Sessions, m.NextPageToken = paginate(&p, found, op.sessionInfo, func(x *machine.SessionInfo) string {
+		return strconv.FormatUint(x.ID, 10)
+	})
 	return m, nil
 }
 
 func (op *operation) sessionInfo(x *machine.SessionInfo) *coorddv1.SessionInfo {
-	return &coorddv1.SessionInfo{Session: x.ID, Owner: x.Owner, Ttl: durationOf(x.TTL), ExpiresIn: durationOf(max(0, x.Deadline-op.now)),
-		Generation: x.Generation, Holds: x.Holds, Waits: x.Waits, Metadata: x.Metadata}
+	return &coorddv1.SessionInfo{
+		Session:    x.ID,
+		Owner:      x.Owner,
+		Ttl:        durationOf(x.TTL),
+		ExpiresIn:  durationOf(max(0, x.Deadline-op.now)),
+		Generation: x.Generation,
+		Holds:      x.Holds,
+		Waits:      x.Waits,
+		Metadata:   x.Metadata,
+	}
 }
 
 // readSession returns a session and one page of its locks. The error is the same for a session that
 // has ended, never existed or belongs to another namespace: session IDs are cluster-wide.
-func readSession(op operation, v *machine.View, r *coorddv1.SessionGetRequest) (*coorddv1.SessionGetReply, *coorddv1.Error) {
+func readSession(
+	op operation, v *machine.View, r *coorddv1.SessionGetRequest,
+) (*coorddv1.SessionGetReply, *coorddv1.Error) {
 	if r.Session == 0 {
 		return nil, BadRequest("session is required")
 	}
@@ -161,13 +209,20 @@ func readSession(op operation, v *machine.View, r *coorddv1.SessionGetRequest) (
 	}
 	m := &coorddv1.SessionGetReply{Index: v.Index(), Now: op.now, Session: op.sessionInfo(&s)}
 	p.fits(m.Session, true)
-	m.Locks, m.NextPageToken = paginate(&p, v.SessionLocks(s.ID, p.after, p.size+1), func(x *machine.SessionLock) *coorddv1.SessionLock {
-		l := &coorddv1.SessionLock{Name: x.Name, State: coorddv1.SessionLock_HELD, Mode: coorddv1.Mode(x.Mode), Fence: x.Fence, Since: x.Since}
-		if x.Fence == 0 {
-			l.State = coorddv1.SessionLock_WAITING
-		}
-		return l
-	}, func(x *machine.SessionLock) string { return x.Place })
+	m.Locks, m.NextPageToken = paginate(&p, v.SessionLocks(s.ID, p.after, p.size+1),
+		func(x *machine.SessionLock) *coorddv1.SessionLock {
+			l := &coorddv1.SessionLock{
+				Name:  x.Name,
+				State: coorddv1.SessionLock_HELD,
+				Mode:  coorddv1.Mode(x.Mode),
+				Fence: x.Fence,
+				Since: x.Since,
+			}
+			if x.Fence == 0 {
+				l.State = coorddv1.SessionLock_WAITING
+			}
+			return l
+		}, func(x *machine.SessionLock) string { return x.Place })
 	return m, nil
 }
 

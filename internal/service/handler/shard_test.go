@@ -10,6 +10,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/shard"
 	"github.com/coordd/coordd/internal/verb"
 )
@@ -48,8 +49,9 @@ func TestShardGetReportsOwnersAndHandovers(t *testing.T) {
 	f.acquire("b", g.Numbered(shard.Shard, 0))
 
 	got := f.group(string(g))
-	want := &coorddv1.ShardGetReply{Index: got.Index,
-		Group: &coorddv1.ShardGroup{Name: "eu/orders", Count: 12, Workers: 2, Unowned: 7, Moving: 1, Stuck: 2},
+	want := &coorddv1.ShardGetReply{Index: got.Index, Now: got.Now,
+		Group: &coorddv1.ShardGroup{Name: "eu/orders", Count: 12, Workers: 2, Unowned: 7, Moving: 1, Stuck: 2,
+			State: coorddv1.ShardGroup_DEGRADED},
 		Workers: []*coorddv1.ShardWorker{
 			{Name: "a", Session: f.sessions["ns a"].Session, Shards: 3, Leaving: true},
 			{Name: "b", Session: f.sessions["ns b"].Session, Shards: 1, Metadata: map[string]string{"zone": "1"}},
@@ -111,14 +113,13 @@ func TestShardListPagesThroughNestedGroups(t *testing.T) {
 	for maxLocks := 1; maxLocks < 40; maxLocks++ {
 		var got []string
 		for after, more := "", true; more; more = after != "" {
-			s := shardReader{v: f.m.View(), ns: f.ns}
-			var groups []*coorddv1.ShardGroup
-			groups, after = s.groups("", after, func(string) bool { return true }, 100, maxLocks)
-			for _, g := range groups {
-				got = append(got, g.Name)
-			}
-			if s.examined > maxLocks+15 { // a group that was started is finished
-				t.Errorf("examined %d locks with a limit of %d", s.examined, maxLocks)
+			s := machine.ShardReader{View: f.m.View(), Namespace: f.ns}
+			after = s.Scan("", after, nil, maxLocks, func(g machine.ShardGroupInfo) bool {
+				got = append(got, string(g.Name))
+				return true
+			})
+			if s.Examined > maxLocks+15 { // a group that was started is finished
+				t.Errorf("examined %d locks with a limit of %d", s.Examined, maxLocks)
 			}
 		}
 		if !slices.Equal(got, all) {
@@ -156,5 +157,32 @@ func BenchmarkShardGet(b *testing.B) {
 	f := largestGroup(b, "")
 	for b.Loop() {
 		f.group("large")
+	}
+}
+
+// BenchmarkShardHealth scans 100,000 shard locks, as a health request or a metrics scrape does.
+func BenchmarkShardHealth(b *testing.B) {
+	for _, count := range []int{20, 1000} {
+		b.Run(fmt.Sprintf("shards=%d", count), func(b *testing.B) {
+			const workers = 4
+			groups := 100_000 / count
+			f := newLockFixture(b)
+			for i := range groups {
+				g := shard.Group(fmt.Sprint("group-", i))
+				for n := range count {
+					worker := fmt.Sprint("worker-", i%100, "-", n%workers)
+					if n < workers {
+						f.join(g, count, worker, n)
+					}
+					f.acquire(worker, g.Numbered(shard.Shard, n))
+				}
+			}
+			v := f.m.View()
+			for b.Loop() {
+				if got := len(v.ShardGroups(f.ns, f.now)); got != groups {
+					b.Fatalf("ShardGroups returned %d groups, want %d", got, groups)
+				}
+			}
+		})
 	}
 }

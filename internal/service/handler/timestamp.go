@@ -12,7 +12,8 @@ func init() {
 // checkTimestamps validates a request that the leader's timestamp oracle serves.
 func checkTimestamps(m *coorddv1.TimestampRequest) *coorddv1.Error {
 	if m.Count > verb.MaxTimestamps {
-		return Errorf(coorddv1.CodeCountTooLarge, "count %d exceeds the limit of %d timestamps per request", m.Count, verb.MaxTimestamps)
+		return Errorf(coorddv1.CodeCountTooLarge, "count %d exceeds the limit of %d timestamps per request",
+			m.Count, verb.MaxTimestamps)
 	}
 	return nil
 }

@@ -45,8 +45,10 @@ func buildWorkerAcquire(_ operation, m *coorddv1.WorkerAcquireRequest) (machine.
 	if bad != nil {
 		return nil, bad
 	}
-	if most := cmp.Or(window, time.Duration(idgen.DefaultWindow)); m.FirstWindow != nil && (first < time.Millisecond || first > most) {
-		return nil, BadRequest("invalid first_window %v: must be between %v and the window (%v)", first, time.Millisecond, most)
+	if maxFirst := cmp.Or(window, time.Duration(idgen.DefaultWindow)); m.FirstWindow != nil &&
+		(first < time.Millisecond || first > maxFirst) {
+		return nil, BadRequest("invalid first_window %v: must be between %v and the window (%v)",
+			first, time.Millisecond, maxFirst)
 	}
 	return &machine.WorkerAcquire{Workers: m.Workers, Window: int64(window), First: int64(first)}, nil
 }
@@ -59,7 +61,8 @@ func buildWorkerRelease(_ operation, m *coorddv1.WorkerReleaseRequest) (machine.
 	// Reject values that are not Unix milliseconds, because they could release a time range that
 	// was already used.
 	if m.UnusedFrom != 0 && (m.UnusedFrom < idgen.Epoch || m.UnusedFrom > idgen.LastMilli+1) {
-		return nil, BadRequest("invalid unused_from %d: must be between %d and %d (Unix milliseconds)", m.UnusedFrom, idgen.Epoch, idgen.LastMilli+1)
+		return nil, BadRequest("invalid unused_from %d: must be between %d and %d (Unix milliseconds)",
+			m.UnusedFrom, idgen.Epoch, idgen.LastMilli+1)
 	}
 	return workerLease(m.Worker, m.Lease, m.UnusedFrom)
 }
@@ -76,18 +79,26 @@ func workerLease(worker uint32, lease uint64, unusedFrom int64) (machine.Body, *
 
 func replyWorker(_ operation, r *machine.Reply) *coorddv1.WorkerReply {
 	x := r.Worker
-	return &coorddv1.WorkerReply{Index: r.Index, Worker: x.Worker, TsLo: x.TsLo, TsHi: x.TsHi, Lease: x.Lease, Until: x.Until, Workers: x.Workers}
+	return &coorddv1.WorkerReply{
+		Index:   r.Index,
+		Worker:  x.Worker,
+		TsLo:    x.TsLo,
+		TsHi:    x.TsHi,
+		Lease:   x.Lease,
+		Until:   x.Until,
+		Workers: x.Workers,
+	}
 }
 
 func replyWorkerRelease(_ operation, r *machine.Reply) *coorddv1.WorkerReleaseReply {
 	return &coorddv1.WorkerReleaseReply{Index: r.Index}
 }
 
-// mostOwners is the maximum number of owners listed in a POOL_FULL error.
-const mostOwners = 3
+// maxListedOwners is the maximum number of owners listed in a POOL_FULL error.
+const maxListedOwners = 3
 
-// mainOwners returns the suffix of a POOL_FULL message that names the owners with the most workers.
-func mainOwners(v *machine.View, ns, name string) string {
+// topOwners returns the suffix of a POOL_FULL message that names the owners with the most workers.
+func topOwners(v *machine.View, ns, name string) string {
 	x, _ := v.Pool(ns, name)
 	held := make(map[string]int)
 	for i := range x.Slots {
@@ -102,12 +113,14 @@ func mainOwners(v *machine.View, ns, name string) string {
 	if len(held) == 0 {
 		return ""
 	}
-	owners := slices.SortedFunc(maps.Keys(held), func(a, b string) int { return cmp.Or(held[b]-held[a], cmp.Compare(a, b)) })
+	owners := slices.SortedFunc(maps.Keys(held), func(a, b string) int {
+		return cmp.Or(held[b]-held[a], cmp.Compare(a, b))
+	})
 	var parts []string
-	for _, owner := range owners[:min(len(owners), mostOwners)] {
+	for _, owner := range owners[:min(len(owners), maxListedOwners)] {
 		parts = append(parts, fmt.Sprintf("%s holds %d", owner, held[owner]))
 	}
-	if more := len(owners) - mostOwners; more > 0 {
+	if more := len(owners) - maxListedOwners; more > 0 {
 		parts = append(parts, fmt.Sprintf("and %d more", more))
 	}
 	return "; main owners: " + strings.Join(parts, ", ")
@@ -123,7 +136,9 @@ func pool(x *machine.PoolInfo) *coorddv1.WorkerPool {
 func readPool(op operation, v *machine.View, _ *coorddv1.WorkerPoolRequest) (*coorddv1.WorkerPoolReply, *coorddv1.Error) {
 	x, ok := v.Pool(op.ns, op.name)
 	if !ok {
-		return nil, Errorf(coorddv1.CodeNotFound, "worker pool %s not found in namespace %s; a pool is created when its first worker ID is leased", document.Quote(op.name), op.ns)
+		return nil, Errorf(coorddv1.CodeNotFound,
+			"worker pool %s not found in namespace %s; a pool is created when its first worker ID is leased",
+			document.Quote(op.name), op.ns)
 	}
 	return &coorddv1.WorkerPoolReply{Index: v.Index(), Pool: poolWithSlots(&x, op.node.MaxResponseBytes())}, nil
 }
@@ -132,14 +147,21 @@ func readPool(op operation, v *machine.View, _ *coorddv1.WorkerPoolRequest) (*co
 // too large.
 func poolWithSlots(x *machine.PoolInfo, maxBytes int) *coorddv1.WorkerPool {
 	m := pool(x)
-	room := maxBytes - 1024
+	bytesLeft := maxBytes - 1024
 	for i := range x.Slots {
-		room -= escapedBytes(x.Slots[i].Owner) + slotBytes
+		bytesLeft -= escapedBytes(x.Slots[i].Owner) + slotBytes
 	}
 	for i := range x.Slots {
 		slot := &x.Slots[i]
-		shown := &coorddv1.WorkerSlot{Worker: slot.Worker, Lease: slot.Lease, Floor: slot.Floor, Leased: slot.Leased, Session: slot.Session, Until: slot.Until}
-		if room >= 0 {
+		shown := &coorddv1.WorkerSlot{
+			Worker:  slot.Worker,
+			Lease:   slot.Lease,
+			Floor:   slot.Floor,
+			Leased:  slot.Leased,
+			Session: slot.Session,
+			Until:   slot.Until,
+		}
+		if bytesLeft >= 0 {
 			shown.Owner = slot.Owner
 		}
 		m.Slots = append(m.Slots, shown)
@@ -147,7 +169,9 @@ func poolWithSlots(x *machine.PoolInfo, maxBytes int) *coorddv1.WorkerPool {
 	return m
 }
 
-func readPools(op operation, v *machine.View, r *coorddv1.WorkerPoolListRequest) (*coorddv1.WorkerPoolListReply, *coorddv1.Error) {
+func readPools(
+	op operation, v *machine.View, r *coorddv1.WorkerPoolListRequest,
+) (*coorddv1.WorkerPoolListReply, *coorddv1.Error) {
 	p, bad := op.page(r.Prefix, r.PageSize, r.PageToken)
 	if bad != nil {
 		return nil, bad
@@ -162,22 +186,35 @@ func readPools(op operation, v *machine.View, r *coorddv1.WorkerPoolListRequest)
 }
 
 func buildAcceptClock(_ operation, m *coorddv1.WorkerAcceptClockRequest) (machine.Body, *coorddv1.Error) {
-	if m.Clock == "" {
-		return nil, BadRequest("clock is required; pass your current time in RFC 3339 format, such as 2006-01-02T15:04:05Z")
+	clock, bad := parseCallerClock(m.Clock)
+	if bad != nil {
+		return nil, bad
 	}
-	t, err := time.Parse(time.RFC3339Nano, m.Clock)
+	return &machine.AcceptClock{Clock: clock}, nil
+}
+
+// parseCallerClock converts the clock field of a request to Unix nanoseconds.
+func parseCallerClock(text string) (int64, *coorddv1.Error) {
+	if text == "" {
+		return 0, BadRequest("clock is required; pass your current time in RFC 3339 format, " +
+			"such as 2006-01-02T15:04:05Z")
+	}
+	t, err := time.Parse(time.RFC3339Nano, text)
 	if err != nil || t.Before(time.Unix(0, 0)) || t.Year() >= 2262 {
-		return nil, BadRequest("invalid clock %s: must be an RFC 3339 time such as 2006-01-02T15:04:05Z", document.Quote(m.Clock))
+		return 0, BadRequest("invalid clock %s: must be an RFC 3339 time such as 2006-01-02T15:04:05Z",
+			document.Quote(text))
 	}
-	return &machine.AcceptClock{Clock: t.UnixNano()}, nil
+	return t.UnixNano(), nil
 }
 
 func buildWorkerConfirm(_ operation, m *coorddv1.WorkerConfirmRequest) (machine.Body, *coorddv1.Error) {
 	if !m.OldClusterStopped {
-		return nil, BadRequest("old_cluster_stopped is required: this cluster must not lease worker IDs while the backup's source cluster is still running")
+		return nil, BadRequest("old_cluster_stopped is required: " +
+			"this cluster must not lease worker IDs while the backup's source cluster is still running")
 	}
 	if m.Floor <= 0 {
-		return nil, BadRequest("invalid floor %d: must be a time in Unix milliseconds, later than any that the old cluster leased", m.Floor)
+		return nil, BadRequest("invalid floor %d: must be a time in Unix milliseconds, "+
+			"later than any that the old cluster leased", m.Floor)
 	}
 	return &machine.WorkerConfirm{Floor: m.Floor}, nil
 }
@@ -199,6 +236,11 @@ func replyPool(op operation, r *machine.Reply) *coorddv1.WorkerPoolReply {
 }
 
 // readWorkerWhose looks up the holder of a worker ID at a given time.
-func readWorkerWhose(op operation, v *machine.View, r *coorddv1.WorkerWhoseRequest) (*coorddv1.IdWhoseReply, *coorddv1.Error) {
-	return &coorddv1.IdWhoseReply{Index: v.Index(), Origin: origin(v.WhoseWorker(op.ns, op.name, r.Worker, r.Timestamp))}, nil
+func readWorkerWhose(
+	op operation, v *machine.View, r *coorddv1.WorkerWhoseRequest,
+) (*coorddv1.IdWhoseReply, *coorddv1.Error) {
+	return &coorddv1.IdWhoseReply{
+		Index:  v.Index(),
+		Origin: origin(v.WhoseWorker(op.ns, op.name, r.Worker, r.Timestamp)),
+	}, nil
 }

@@ -8,11 +8,11 @@ const (
 	slowRenewals = 32
 	// overloadMemory is how long an overload lasts without further evidence.
 	overloadMemory = time.Second
-	// leastSlow is the minimum latency of a slow keepalive. It equals the time after which the Go
+	// minSlowLatency is the minimum latency of a slow keepalive. It equals the time after which the Go
 	// client resends one.
-	leastSlow = 500 * time.Millisecond
-	// trickle is the interval at which an overloaded leader still admits a new session.
-	trickle = 50 * time.Millisecond
+	minSlowLatency = 500 * time.Millisecond
+	// overloadAdmitInterval is the interval at which an overloaded leader still admits a new session.
+	overloadAdmitInterval = 50 * time.Millisecond
 
 	// ShedDelay is how long a leader waits before it rejects a new session. Clients retry a BUSY
 	// response within milliseconds, so an immediate one would increase the load. The delay is
@@ -27,13 +27,13 @@ type Admission struct {
 	slow         int           // consecutive slow keepalives
 	slowUntil    time.Duration // when slow becomes obsolete
 	backlogUntil time.Duration
-	nextTrickle  time.Duration
+	nextAdmitAt  time.Duration
 }
 
 // SlowRenewal returns the latency above which a keepalive is slow. The election timeout reflects
 // the normal latency of the cluster's network and disks.
 func SlowRenewal(keepaliveWindow, electionTimeout time.Duration) time.Duration {
-	return max(leastSlow, keepaliveWindow+electionTimeout)
+	return max(minSlowLatency, keepaliveWindow+electionTimeout)
 }
 
 // Renewed records that the leader has responded to keepalives.
@@ -42,7 +42,8 @@ func (a *Admission) Renewed(now time.Duration, keepalives int, slow bool) {
 		a.slow = 0
 	}
 	if slow {
-		a.slow, a.slowUntil = a.slow+keepalives, now+overloadMemory
+		a.slow = a.slow + keepalives
+		a.slowUntil = now + overloadMemory
 	}
 }
 
@@ -55,9 +56,9 @@ func (a *Admission) AdmitSession(now time.Duration) bool {
 	if !overloaded {
 		return true
 	}
-	if now < a.nextTrickle {
+	if now < a.nextAdmitAt {
 		return false
 	}
-	a.nextTrickle = now + trickle
+	a.nextAdmitAt = now + overloadAdmitInterval
 	return true
 }

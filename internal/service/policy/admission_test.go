@@ -30,7 +30,7 @@ func TestAdmissionShedsSessionsWhileRenewalsAreSlow(t *testing.T) {
 	a.Renewed(now, 1, true)
 	expect("after many slow renewals", 1)
 	expect("at the same time", 0)
-	now += trickle
+	now += overloadAdmitInterval
 	expect("after the trickle interval", 1)
 	a.Renewed(now, 1, false)
 	expect("after a fast renewal", 100)
@@ -50,7 +50,7 @@ func TestAdmissionShedsSessionsWhileRenewalsAreSlow(t *testing.T) {
 
 func TestSlowRenewalScalesWithElectionTimeout(t *testing.T) {
 	const window = 100 * time.Millisecond
-	if local, distant := SlowRenewal(window, 300*time.Millisecond), SlowRenewal(window, 2*time.Second); local != leastSlow || distant != 2*time.Second+window {
+	if local, distant := SlowRenewal(window, 300*time.Millisecond), SlowRenewal(window, 2*time.Second); local != minSlowLatency || distant != 2*time.Second+window {
 		t.Errorf("got %v and %v", local, distant)
 	}
 }

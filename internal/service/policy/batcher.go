@@ -55,33 +55,33 @@ const idle = time.Hour
 const urgentEntries = 2
 
 // Put queues a call. It reports false after Close.
-func (j *Batcher[C]) Put(c C, keepalive bool) bool {
+func (b *Batcher[C]) Put(c C, keepalive bool) bool {
 	switch {
-	case j.closed:
+	case b.closed:
 		return false
 	case keepalive:
-		j.keepalives = append(j.keepalives, c)
+		b.keepalives = append(b.keepalives, c)
 	default:
-		if j.queue == nil {
-			j.queue = make([]C, 0, 16) // saves growing the slice for a typical entry
+		if b.queue == nil {
+			b.queue = make([]C, 0, 16) // saves growing the slice for a typical entry
 		}
-		j.queue = append(j.queue, c)
-		j.waiting += c.NumCommands()
+		b.queue = append(b.queue, c)
+		b.waiting += c.NumCommands()
 	}
 	return true
 }
 
 // Expedite proposes the queued keepalives without waiting for the end of the window, as soon as few
 // keepalive entries are in flight.
-func (j *Batcher[C]) Expedite() { j.urgent = len(j.keepalives) > 0 }
+func (b *Batcher[C]) Expedite() { b.urgent = len(b.keepalives) > 0 }
 
 // mayExpedite reports whether the queued keepalives are ready before the end of the window.
-func (j *Batcher[C]) mayExpedite() bool {
-	if !j.urgent {
+func (b *Batcher[C]) mayExpedite() bool {
+	if !b.urgent {
 		return false
 	}
 	inFlight := 0
-	for _, commands := range j.entries {
+	for _, commands := range b.entries {
 		if commands == 0 {
 			inFlight++
 		}
@@ -91,84 +91,88 @@ func (j *Batcher[C]) mayExpedite() bool {
 
 // Next dequeues the calls of the next entry, keepalives first. If none are ready, it returns nil
 // and the delay before the next check. The caller must call Finished once for each entry returned.
-func (j *Batcher[C]) Next(now time.Duration, b Bounds) (calls []C, again time.Duration) {
-	if j.closed {
+func (b *Batcher[C]) Next(now time.Duration, bounds Bounds) (calls []C, retryAfter time.Duration) {
+	if b.closed {
 		return nil, idle
 	}
-	if len(j.split) > 0 {
-		calls, j.split = j.split[:1:1], j.split[1:]
-		j.entries = append(j.entries, 0)
+	if len(b.split) > 0 {
+		calls = b.split[:1:1]
+		b.split = b.split[1:]
+		b.entries = append(b.entries, 0)
 		return calls, 0
 	}
-	again = idle
-	if len(j.keepalives) > 0 {
+	retryAfter = idle
+	if len(b.keepalives) > 0 {
 		// The first keepalive after an idle period is proposed immediately. At the end of the
 		// window, keepalives do not wait for entries in flight.
-		again = b.KeepaliveWindow - (now - j.lastKeepalive)
-		if !j.keepaliveSent || again <= 0 || j.mayExpedite() {
-			calls, j.keepalives = cutEntry(j.keepalives, b)
-			if len(j.keepalives) == 0 {
-				j.lastKeepalive = now
-				j.keepaliveSent = true
-				j.keepalives = nil
-				j.urgent = false
+		retryAfter = bounds.KeepaliveWindow - (now - b.lastKeepalive)
+		if !b.keepaliveSent || retryAfter <= 0 || b.mayExpedite() {
+			calls, b.keepalives = splitEntry(b.keepalives, bounds)
+			if len(b.keepalives) == 0 {
+				b.lastKeepalive = now
+				b.keepaliveSent = true
+				b.keepalives = nil
+				b.urgent = false
 			}
-			j.entries = append(j.entries, 0)
+			b.entries = append(b.entries, 0)
 			return calls, 0
 		}
 	}
-	if len(j.queue) == 0 || len(j.entries) >= b.Entries {
-		return nil, again
+	if len(b.queue) == 0 || len(b.entries) >= bounds.Entries {
+		return nil, retryAfter
 	}
-	if wait := j.last + b.Delay - now; wait > 0 && j.waiting < j.inFlight {
-		return nil, min(again, wait)
+	if wait := b.last + bounds.Delay - now; wait > 0 && b.waiting < b.inFlight {
+		return nil, min(retryAfter, wait)
 	}
-	if calls, j.queue = cutEntry(j.queue, b); len(j.queue) == 0 {
-		j.queue = nil
+	if calls, b.queue = splitEntry(b.queue, bounds); len(b.queue) == 0 {
+		b.queue = nil
 	}
 	commands := 0
 	for _, c := range calls {
 		commands += c.NumCommands()
 	}
-	j.waiting -= commands
-	j.inFlight += commands
-	j.entries = append(j.entries, commands)
-	j.last = now
+	b.waiting -= commands
+	b.inFlight += commands
+	b.entries = append(b.entries, commands)
+	b.last = now
 	return calls, 0
 }
 
 // Split requeues the calls from an entry that failed to encode. Each call is then proposed in a
 // separate entry, so that a command not yet supported by all members does not fail the other calls.
-func (j *Batcher[C]) Split(calls []C) {
-	j.Finished()
-	j.split = calls
+func (b *Batcher[C]) Split(calls []C) {
+	b.Finished()
+	b.split = calls
 }
 
 // Finished records that an entry is no longer in flight. Entries are assumed to finish in order.
-func (j *Batcher[C]) Finished() {
-	j.inFlight -= j.entries[0]
-	j.entries = j.entries[:copy(j.entries, j.entries[1:])]
+func (b *Batcher[C]) Finished() {
+	b.inFlight -= b.entries[0]
+	b.entries = b.entries[:copy(b.entries, b.entries[1:])]
 }
 
 // HasQueued reports whether a queued call may become ready after Finished.
-func (j *Batcher[C]) HasQueued() bool { return len(j.queue) > 0 || j.urgent }
+func (b *Batcher[C]) HasQueued() bool { return len(b.queue) > 0 || b.urgent }
 
 // Close stops the batcher and returns the calls that were never proposed.
-func (j *Batcher[C]) Close() []C {
-	j.closed = true
-	left := slices.Concat(j.split, j.keepalives, j.queue)
-	j.split, j.keepalives, j.queue, j.waiting = nil, nil, nil, 0
+func (b *Batcher[C]) Close() []C {
+	b.closed = true
+	left := slices.Concat(b.split, b.keepalives, b.queue)
+	b.split = nil
+	b.keepalives = nil
+	b.queue = nil
+	b.waiting = 0
 	return left
 }
 
-// cutEntry splits off as many calls from the front of q as fit in one entry, and always at least
+// splitEntry splits off as many calls from the front of q as fit in one entry, and always at least
 // one.
-func cutEntry[C Call](q []C, b Bounds) (entry, rest []C) {
-	n, commands, bytes := 0, 0, 0
+func splitEntry[C Call](q []C, bounds Bounds) (entry, rest []C) {
+	var n, commands, bytes int
 	for n < len(q) {
 		commands += q[n].NumCommands()
 		bytes += q[n].Bytes()
-		if n > 0 && (commands > b.Commands || bytes > b.Bytes) {
+		if n > 0 && (commands > bounds.Commands || bytes > bounds.Bytes) {
 			break
 		}
 		n++

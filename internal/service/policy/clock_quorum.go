@@ -15,9 +15,9 @@ const (
 	// minClockGap is the gap above which a leader has its clock confirmed. The other half of
 	// idgen.MaxClockAhead remains for corrections of the clock during the term.
 	minClockGap = idgen.MaxClockAhead / 2
-	// maxLoneGap is the largest gap that a single voter accepts. No second clock checks that voter,
-	// and timestamps that were issued in the future cannot be revoked.
-	maxLoneGap = int64(7 * 24 * time.Hour)
+	// maxSingleVoterGap is the largest gap that a single voter accepts. No second clock checks that
+	// voter, and timestamps that were issued in the future cannot be revoked.
+	maxSingleVoterGap = int64(7 * 24 * time.Hour)
 )
 
 // ClockGap describes how far a leader's wall clock is ahead of the time that the replicated state
@@ -50,7 +50,7 @@ func (g ClockGap) NeedsQuorum() bool {
 		// No outage explains a jump during the term, and one bad time server moves all clocks.
 		return false
 	}
-	return g.Voters > 1 || g.Size() <= maxLoneGap
+	return g.Voters > 1 || g.Size() <= maxSingleVoterGap
 }
 
 // Confirmed reports whether a quorum of clocks agrees with the leader's. walls has the wall clock

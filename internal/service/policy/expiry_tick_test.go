@@ -25,8 +25,8 @@ func TestPartingTickIsProposedOnlyWhenIdleAndServing(t *testing.T) {
 		{time.Second, false, false},
 		{time.Millisecond, true, false},
 	} {
-		if got := PartingTick(5, 5+int64(c.idle), c.serving); got != c.want {
-			t.Errorf("PartingTick after %v with serving %v = %v, want %v", c.idle, c.serving, got, c.want)
+		if got := NeedsFinalTick(5, 5+int64(c.idle), c.serving); got != c.want {
+			t.Errorf("NeedsFinalTick after %v with serving %v = %v, want %v", c.idle, c.serving, got, c.want)
 		}
 	}
 }

@@ -84,7 +84,8 @@ type Readers[C any] struct {
 
 // Put queues a read. Call Begin afterward.
 func (r *Readers[C]) Put(c C, now time.Duration) {
-	r.calls, r.arrived = append(r.calls, c), append(r.arrived, now)
+	r.calls = append(r.calls, c)
+	r.arrived = append(r.arrived, now)
 }
 
 // Begin reports whether to request a barrier now. If it returns true, the caller must call End when
@@ -93,7 +94,8 @@ func (r *Readers[C]) Begin() bool {
 	if r.inFlight || len(r.calls) == 0 {
 		return false
 	}
-	r.inFlight, r.covered = true, len(r.calls)
+	r.inFlight = true
+	r.covered = len(r.calls)
 	return true
 }
 
@@ -104,17 +106,18 @@ func (r *Readers[C]) End() []C {
 	return r.pop(r.covered)
 }
 
-// Expire dequeues the reads that have timed out, which the caller rejects as ReadLagging. again is
-// the delay before the next check, or 0 if no reads are waiting.
-func (r *Readers[C]) Expire(now, timeout time.Duration) (late []C, again time.Duration) {
+// Expire dequeues the reads that have timed out, which the caller rejects as ReadLagging.
+// recheckAfter is the delay before the next check, or 0 if no reads are waiting.
+func (r *Readers[C]) Expire(now, timeout time.Duration) (late []C, recheckAfter time.Duration) {
 	n := 0
 	for n < len(r.arrived) && now-r.arrived[n] >= timeout {
 		n++
 	}
-	if late = r.pop(n); len(r.arrived) > 0 {
-		again = r.arrived[0] + timeout - now
+	late = r.pop(n)
+	if len(r.arrived) > 0 {
+		recheckAfter = r.arrived[0] + timeout - now
 	}
-	return late, again
+	return late, recheckAfter
 }
 
 // Len returns the number of waiting reads.
@@ -122,7 +125,8 @@ func (r *Readers[C]) Len() int { return len(r.calls) }
 
 func (r *Readers[C]) pop(n int) []C {
 	calls := slices.Clone(r.calls[:n])
-	r.calls, r.arrived = slices.Delete(r.calls, 0, n), slices.Delete(r.arrived, 0, n)
+	r.calls = slices.Delete(r.calls, 0, n)
+	r.arrived = slices.Delete(r.arrived, 0, n)
 	r.covered = max(r.covered-n, 0)
 	return calls
 }

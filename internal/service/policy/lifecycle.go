@@ -39,10 +39,10 @@ const (
 // to clients, then enables expiry for as long as NATS is connected. The zero value is the state of
 // a new leader.
 type Lifecycle struct {
-	begun       Action        // most recent startup action returned (InitDomain or Listen)
-	listenedAt  time.Duration // when Listen was returned
-	attempted   bool          // whether a leader transfer was attempted
-	attemptedAt time.Duration
+	startupAction Action        // most recent startup action returned (InitDomain or Listen)
+	listenedAt    time.Duration // when Listen was returned
+	attempted     bool          // whether a leader transfer was attempted
+	attemptedAt   time.Duration
 }
 
 // Next returns the action to perform now and the delay after it. connected reports whether probes
@@ -51,11 +51,12 @@ type Lifecycle struct {
 // that, it looks for a member that clients can reach.
 func (c *Lifecycle) Next(now, timeout time.Duration, connected, serving bool) (action Action, delay time.Duration) {
 	switch {
-	case c.begun == Nothing:
-		c.begun = InitDomain
+	case c.startupAction == Nothing:
+		c.startupAction = InitDomain
 		return InitDomain, 0
-	case c.begun == InitDomain:
-		c.begun, c.listenedAt = Listen, now
+	case c.startupAction == InitDomain:
+		c.startupAction = Listen
+		c.listenedAt = now
 		return Listen, 0
 	case connected && serving: // healthy
 		return Nothing, HealthInterval
@@ -64,7 +65,8 @@ func (c *Lifecycle) Next(now, timeout time.Duration, connected, serving bool) (a
 	case connected, now-c.listenedAt <= timeout:
 		return Serve, RetryBackoff
 	case !c.attempted || now-c.attemptedAt > HandOverBackoff:
-		c.attempted, c.attemptedAt = true, now
+		c.attempted = true
+		c.attemptedAt = now
 		return HandOver, HealthInterval
 	}
 	return Nothing, HealthInterval

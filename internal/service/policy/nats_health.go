@@ -39,13 +39,15 @@ func (a *Attempts) Add(to raft.MemberID) {
 // that it is healthy and still fail to lead.
 func (a Attempts) Order(members []raft.Member, caughtUp func(raft.MemberID) bool) []raft.Member {
 	rank := func(m raft.Member) int {
-		turn := slices.Index(a, m.ID)
+		position := slices.Index(a, m.ID)
 		if !caughtUp(m.ID) {
-			turn += len(a) + 1
+			position += len(a) + 1
 		}
-		return turn
+		return position
 	}
-	return slices.SortedStableFunc(slices.Values(members), func(x, y raft.Member) int { return cmp.Compare(rank(x), rank(y)) })
+	return slices.SortedStableFunc(slices.Values(members), func(x, y raft.Member) int {
+		return cmp.Compare(rank(x), rank(y))
+	})
 }
 
 // Successor picks the transfer target for a leader that has lost NATS connectivity, or returns 0 if

@@ -26,15 +26,15 @@ type Stamps[C StampCall] struct {
 	reserving bool          // a reservation is in flight
 	closed    bool
 
-	fresh   []C // arrived after the last round started
-	proving []C // covered by the round in flight
-	proven  []C // can be served as soon as a window has room
+	unconfirmed []C // arrived after the last round started
+	confirming  []C // covered by the round in flight
+	confirmed   []C // can be served as soon as a window has room
 }
 
 // StampStep lists the actions that the caller of Next must perform.
 type StampStep[C StampCall] struct {
 	Assigned []C  // calls that have been assigned timestamps and need a response
-	Prove    bool // confirm leadership with a heartbeat round, then call Proved
+	Confirm  bool // confirm leadership with a heartbeat round, then call Confirmed
 	// If nonzero, reserve timestamps up to this exclusive bound, then call Reserved or Rejected.
 	Hi int64
 }
@@ -44,7 +44,7 @@ func (t *Stamps[C]) Put(c C) bool {
 	if t.closed {
 		return false
 	}
-	t.fresh = append(t.fresh, c)
+	t.unconfirmed = append(t.unconfirmed, c)
 	return true
 }
 
@@ -55,28 +55,32 @@ func (t *Stamps[C]) Next(wall, reserved int64) (next StampStep[C]) {
 		return next
 	}
 	next.Assigned = t.assign(wall)
-	if len(t.fresh) > 0 && len(t.proving) == 0 {
-		t.proving, t.fresh, next.Prove = t.fresh, nil, true
+	if len(t.unconfirmed) > 0 && len(t.confirming) == 0 {
+		t.confirming = t.unconfirmed
+		t.unconfirmed = nil
+		next.Confirm = true
 	}
 	next.Hi = t.window(wall, reserved)
 	return next
 }
 
 // assign assigns timestamps to as many calls as the window allows, in order.
-func (t *Stamps[C]) assign(wall int64) (given []C) {
-	for n, c := range t.proven {
+func (t *Stamps[C]) assign(wall int64) (assigned []C) {
+	for n, c := range t.confirmed {
 		lo, ok := int64(0), false
 		if t.oracle != nil {
 			lo, ok = t.oracle.Take(wall, c.Stamps())
 		}
 		if !ok {
-			given, t.proven = t.proven[:n:n], t.proven[n:]
-			return given
+			assigned = t.confirmed[:n:n]
+			t.confirmed = t.confirmed[n:]
+			return assigned
 		}
 		c.Stamped(lo, t.index)
 	}
-	given, t.proven = t.proven, nil
-	return given
+	assigned = t.confirmed
+	t.confirmed = nil
+	return assigned
 }
 
 // window returns the upper bound of the next window to reserve, or 0 if no reservation is needed.
@@ -97,15 +101,15 @@ func (t *Stamps[C]) window(wall, reserved int64) int64 {
 	return hi
 }
 
-// Proved records the outcome of a heartbeat round. If leadership was not confirmed, it returns the
-// round's calls, which must be dropped without a response.
-func (t *Stamps[C]) Proved(leads bool) (silent []C) {
-	calls := t.proving
-	t.proving = nil
+// Confirmed records the outcome of a heartbeat round. If leadership was not confirmed, it returns
+// the round's calls, which must be dropped without a response.
+func (t *Stamps[C]) Confirmed(leads bool) (silent []C) {
+	calls := t.confirming
+	t.confirming = nil
 	if !leads {
 		return calls
 	}
-	t.proven = append(t.proven, calls...)
+	t.confirmed = append(t.confirmed, calls...)
 	return nil
 }
 
@@ -116,18 +120,25 @@ func (t *Stamps[C]) Reserved(hi int64, index uint64, before int64) {
 		t.oracle = idgen.NewOracle(before)
 	}
 	t.oracle.Raise(hi)
-	t.hi, t.index, t.reserving = hi, index, false
+	t.hi = hi
+	t.index = index
+	t.reserving = false
 }
 
 // Rejected records that a reservation failed, and returns the calls that were waiting for it.
 func (t *Stamps[C]) Rejected() (waiting []C) {
-	waiting, t.proven, t.reserving = t.proven, nil, false
+	waiting = t.confirmed
+	t.confirmed = nil
+	t.reserving = false
 	return waiting
 }
 
 // Close stops the oracle and returns the pending calls, which are left to the next leader.
 func (t *Stamps[C]) Close() []C {
-	left := append(append(t.fresh, t.proving...), t.proven...)
-	t.fresh, t.proving, t.proven, t.closed = nil, nil, nil, true
+	left := append(append(t.unconfirmed, t.confirming...), t.confirmed...)
+	t.unconfirmed = nil
+	t.confirming = nil
+	t.confirmed = nil
+	t.closed = true
 	return left
 }

@@ -26,27 +26,27 @@ func TestTimestampsRequireQuorumRoundAndWindow(t *testing.T) {
 	first, second, third := &stampRequest{count: 2}, &stampRequest{count: 1}, &stampRequest{count: 1}
 	s.Put(first)
 	step := s.Next(wall, reserved)
-	if !step.Prove || step.Hi <= reserved || len(step.Assigned) > 0 {
+	if !step.Confirm || step.Hi <= reserved || len(step.Assigned) > 0 {
 		t.Fatalf("a request leads to %+v", step)
 	}
 	s.Put(second) // while the round is in flight
-	if step := s.Next(wall, reserved); step.Prove || step.Hi != 0 {
+	if step := s.Next(wall, reserved); step.Confirm || step.Hi != 0 {
 		t.Errorf("a second round, or a second window: %+v", step)
 	}
-	s.Proved(true)
-	if step := s.Next(wall, reserved); len(step.Assigned) > 0 || !step.Prove {
+	s.Confirmed(true)
+	if step := s.Next(wall, reserved); len(step.Assigned) > 0 || !step.Confirm {
 		t.Errorf("before there is a window: %+v", step)
 	}
 	s.Reserved(step.Hi, 7, reserved)
 	if step := s.Next(wall, step.Hi); !slices.Equal(step.Assigned, []*stampRequest{first}) || *first != (stampRequest{2, reserved, 7}) {
 		t.Errorf("got step %+v and first request %+v", step, first)
 	}
-	if silent := s.Proved(false); !slices.Equal(silent, []*stampRequest{second}) {
+	if silent := s.Confirmed(false); !slices.Equal(silent, []*stampRequest{second}) {
 		t.Errorf("failed round dropped %v, want the second request", silent)
 	}
 	s.Put(third)
 	s.Next(wall, step.Hi)
-	s.Proved(true)
+	s.Confirmed(true)
 	if waiting := s.Rejected(); !slices.Equal(waiting, []*stampRequest{third}) {
 		t.Errorf("%v waited for the window", waiting)
 	}

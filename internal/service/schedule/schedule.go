@@ -10,7 +10,6 @@
 package schedule
 
 import (
-	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -28,22 +27,18 @@ const (
 	allHours = 1<<24 - 1
 )
 
-// Classic cron runs a job if either day field matches. The longest interval is eight years, for
-// February 29 around 2100.
-var parser = cron.MustNewParser(cron.SecondOptional | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom).
-	WithMaxSearchYears(9)
-
 // Schedule is a cron expression in a time zone.
 type Schedule struct {
-	walls  *cron.SpecSchedule
-	zone   *time.Location
-	hourly bool
+	wallSchedule *cron.SpecSchedule
+	zone         *time.Location
+	hourly       bool
+	warning      string
 }
 
 // Parse parses five fields, six with seconds first, or a macro such as @daily. An empty zone means
 // UTC.
 func Parse(expr, zone string) (*Schedule, error) {
-	walls, err := parseExpression(strings.TrimSpace(expr))
+	walls, warning, err := parseExpression(strings.TrimSpace(expr))
 	if err != nil {
 		return nil, fmt.Errorf("invalid cron expression %.200q: %.200s", expr, err)
 	}
@@ -51,28 +46,12 @@ func Parse(expr, zone string) (*Schedule, error) {
 	if !ok {
 		return nil, fmt.Errorf("unknown time zone %.100q: use an IANA name such as Europe/Berlin", zone)
 	}
-	return &Schedule{walls: walls, zone: location, hourly: walls.Hour&allHours == allHours}, nil
+	return &Schedule{wallSchedule: walls, zone: location, hourly: walls.Hour&allHours == allHours, warning: warning}, nil
 }
 
-func parseExpression(expr string) (*cron.SpecSchedule, error) {
-	if strings.Contains(expr, "TZ=") {
-		return nil, errors.New("specify the time zone separately, not in the expression")
-	}
-	parsed, err := parser.Parse(expr)
-	if err != nil {
-		return nil, err
-	}
-	walls, ok := parsed.(*cron.SpecSchedule)
-	if !ok {
-		return nil, errors.New("interval expressions such as @every are not supported")
-	}
-	walls.Location = time.UTC
-	// An empty field would make the search step through every second of the search range.
-	if min(walls.Second, walls.Minute, walls.Hour, walls.Dom, walls.Month, walls.Dow) == 0 || walls.Next(time.Unix(0, 0)).IsZero() {
-		return nil, errors.New("the expression never matches")
-	}
-	return walls, nil
-}
+// Warning returns a message if Debian's cron accepts the expression but matches other wall times.
+// Otherwise Warning returns "".
+func (s *Schedule) Warning() string { return s.warning }
 
 // zoneName excludes files such as localtime, whose meaning depends on the host.
 var zoneName = regexp.MustCompile(`^[A-Z][\w+-]*(/[\w+-]+)*$`)
@@ -109,13 +88,26 @@ func (s *Schedule) Run(start time.Time) (due, end time.Time) {
 	return time.Unix(first, 0).UTC(), time.Unix(s.next(last), 0).UTC()
 }
 
+// Next returns the scheduled time of the first run after the given time, in the schedule's zone.
+func (s *Schedule) Next(after time.Time) time.Time {
+	for at := s.next(after.Unix()); ; at = s.next(at) {
+		if first, _ := s.occurrences(at); first == at {
+			return time.Unix(at, 0).In(s.zone)
+		}
+	}
+}
+
 // Below, instants are Unix seconds. A wall time is an instant plus the zone's offset.
 
 // wallUpTo returns the latest matching wall time that is not after wall.
-func (s *Schedule) wallUpTo(wall int64) int64 { return s.walls.Prev(time.Unix(wall+1, 0)).Unix() }
+func (s *Schedule) wallUpTo(wall int64) int64 {
+	return s.wallSchedule.Prev(time.Unix(wall+1, 0)).Unix()
+}
 
 // wallFrom returns the earliest matching wall time that is not before wall.
-func (s *Schedule) wallFrom(wall int64) int64 { return s.walls.Next(time.Unix(wall-1, 0)).Unix() }
+func (s *Schedule) wallFrom(wall int64) int64 {
+	return s.wallSchedule.Next(time.Unix(wall-1, 0)).Unix()
+}
 
 // latest returns the latest instant at or before t at which the job is due.
 func (s *Schedule) latest(t int64) int64 {
@@ -124,8 +116,8 @@ func (s *Schedule) latest(t int64) int64 {
 		at := s.wallUpTo(t+p.offset) - p.offset
 		if first, ok := s.firstSkipped(p); ok {
 			at = max(at, p.start)
-			if wall := s.wallUpTo(min(t+p.before, p.start+p.offset-1)); wall > first {
-				at = max(at, wall-p.before)
+			if wall := s.wallUpTo(min(t+p.prevOffset, p.start+p.offset-1)); wall > first {
+				at = max(at, wall-p.prevOffset)
 			}
 		}
 		if at >= p.start {
@@ -144,8 +136,8 @@ func (s *Schedule) next(t int64) int64 {
 			if t == p.start {
 				return t
 			}
-			if wall := s.wallFrom(max(first+1, t+p.before)); wall < p.start+p.offset {
-				at = min(at, wall-p.before)
+			if wall := s.wallFrom(max(first+1, t+p.prevOffset)); wall < p.start+p.offset {
+				at = min(at, wall-p.prevOffset)
 			}
 		}
 		if at < p.end {
@@ -157,10 +149,10 @@ func (s *Schedule) next(t int64) int64 {
 
 // firstSkipped returns the first matching wall time skipped by the offset change at the start of p.
 func (s *Schedule) firstSkipped(p span) (int64, bool) {
-	if s.hourly || p.offset <= p.before {
+	if s.hourly || p.offset <= p.prevOffset {
 		return 0, false
 	}
-	wall := s.wallFrom(p.start + p.before)
+	wall := s.wallFrom(p.start + p.prevOffset)
 	return wall, wall < p.start+p.offset
 }
 
@@ -170,27 +162,29 @@ func (s *Schedule) occurrences(at int64) (first, last int64) {
 		return at, at
 	}
 	p := s.spanOf(at)
-	if back := p.before - p.offset; at < p.start+back {
-		return at - back, at
+	if setback := p.prevOffset - p.offset; at < p.start+setback {
+		return at - setback, at
 	}
-	if back := p.offset - s.offsetAt(p.end); at >= p.end-back {
-		return at, at + back
+	if setback := p.offset - s.offsetAt(p.end); at >= p.end-setback {
+		return at, at + setback
 	}
 	return at, at
 }
 
 // span is a range of instants in which the zone's offset is constant.
 type span struct {
-	start, end     int64 // end is exclusive
-	offset, before int64 // UTC offset within the span and just before it
+	start, end         int64 // end is exclusive
+	offset, prevOffset int64 // UTC offset within the span and just before it
 }
 
 func (s *Schedule) spanOf(t int64) span {
 	const forever, day = 1 << 40, 24 * 60 * 60
 	p := span{start: -forever, end: forever, offset: s.offsetAt(t)}
 	start, end := time.Unix(t, 0).In(s.zone).ZoneBounds()
-	if p.before = p.offset; !start.IsZero() {
-		p.start, p.before = start.Unix(), s.offsetAt(start.Unix()-1)
+	p.prevOffset = p.offset
+	if !start.IsZero() {
+		p.start = start.Unix()
+		p.prevOffset = s.offsetAt(start.Unix() - 1)
 	}
 	if !end.IsZero() {
 		p.end = end.Unix()

@@ -130,15 +130,16 @@ func (p *prometheus) unknown(expr string) (wrong []string) {
 	return wrong
 }
 
-// checkQueries verifies that all rules and panels use only existing metrics. Under load, each panel
-// must also return data, even if only zeros.
-func (p *prometheus) checkQueries() {
-	for _, r := range rules(p.t) {
+// checkQueries verifies that the selected rules and panels use only existing metrics. Under load,
+// each panel must also return data, even if only zeros.
+func (p *prometheus) checkQueries(selected func(expr string) bool) {
+	alerts := slices.DeleteFunc(rules(p.t), func(r rule) bool { return !selected(r.Expr) })
+	for _, r := range alerts {
 		if wrong := p.unknown(r.Expr); wrong != nil {
 			p.t.Errorf("%s queries metrics or labels that no node exposes: %q", r.Alert, wrong)
 		}
 	}
-	panels := dashboards(p.t)
+	panels := slices.DeleteFunc(dashboards(p.t), func(q drawn) bool { return !selected(q.expr) })
 	for _, q := range panels {
 		expr := variables.Replace(q.expr)
 		if wrong := p.unknown(expr); wrong != nil {
@@ -159,12 +160,16 @@ func (p *prometheus) checkQueries() {
 	if wrong := p.unknown(`sum by (color) (coordd_term{job="nobody"}) + coordd_no_such_metric + coordd_term{shape!="round"}`); len(wrong) != 4 {
 		p.t.Errorf("got unknown parts %q, want 4", wrong)
 	}
-	p.t.Logf("%d rules and %d panels query only existing metrics", len(rules(p.t)), len(panels))
+	p.t.Logf("%d rules and %d panels query only existing metrics", len(alerts), len(panels))
 }
 
 // TestAlertsFiles runs promtool on the shipped configuration, rules and rule tests.
 func TestAlertsFiles(t *testing.T) {
-	for _, args := range [][]string{{"check", "config", "prometheus.yml"}, {"check", "rules", "alerts.yml"}, {"test", "rules", "alerts_test.yml", "alerts_long_test.yml"}} {
+	for _, args := range [][]string{
+		{"check", "config", "prometheus.yml"},
+		{"check", "rules", "alerts.yml"},
+		{"test", "rules", "alerts_test.yml", "alerts_long_test.yml", "alerts_jobs_test.yml", "alerts_shards_test.yml"},
+	} {
 		cmd := exec.Command("promtool", args...)
 		cmd.Dir = prometheusConfigDir
 		if out, err := cmd.CombinedOutput(); err != nil {

@@ -110,6 +110,12 @@ func (w *alertMonitor) report(missing map[string]string) {
 		switch why, excused := missing[r.Alert]; {
 		case i >= 0:
 			fmt.Fprintf(&b, "\n%-30s %-80s %.1f", r.Alert, w.fired[i].fault, w.fired[i].after.Seconds())
+		case usesJobMetrics(r.Expr):
+			fmt.Fprintf(&b, "\n%-30s see TestAlertsCronJobs", r.Alert)
+		case usesShardMetrics(r.Expr):
+			fmt.Fprintf(&b, "\n%-30s see TestAlertsShardGroups", r.Alert)
+		case usesQuotaMetrics(r.Expr):
+			fmt.Fprintf(&b, "\n%-30s see TestAlertsLeakingTenant", r.Alert)
 		case notCaused[r.Alert] != "":
 			fmt.Fprintf(&b, "\n%-30s NOT CAUSED: %s", r.Alert, why)
 		case excused:
@@ -155,7 +161,9 @@ func TestAlerts(t *testing.T) {
 		delete(now, "CoorddNoBackup "+scheduledJob) // this fault exists from the start
 		return now != nil && !slices.Contains(slices.Collect(maps.Values(now)), "firing")
 	})
-	p.checkQueries()
+	p.checkQueries(func(expr string) bool {
+		return !usesJobMetrics(expr) && !usesShardMetrics(expr) && !usesQuotaMetrics(expr)
+	})
 
 	var loneFired sync.WaitGroup
 	for _, l := range lone {

@@ -40,6 +40,8 @@ type task struct {
 
 	Binary string   // jobs: path of coordd
 	HTTP   []string // jobs: the nodes' addresses
+
+	Actor actorOptions // client-actor
 }
 
 // TestChildProcess is not a real test. It is the entry point of the child processes that other
@@ -56,6 +58,7 @@ func TestChildProcess(t *testing.T) {
 	map[string]func(*testing.T){
 		"hammer": k.hammer, "holder": k.holdForever, "ids": k.drawIDs, "flake": k.drawFlakes, "jobs": k.doJobs,
 		"turns": k.runTurns, "client-candidate": k.runCandidate, "client-jobs": k.runJobCalls,
+		"client-actor": k.runActor,
 	}[k.Role](t)
 }
 

@@ -76,7 +76,7 @@ func TestClientsExamples(t *testing.T) {
 	const imported = "importing with fence N\norder N is tea\norder N is a cup\n"
 	want := []string{
 		imported + imported + "importing with fence N\norder N is milk\n" + imported,
-		"the leader is N.N.N.N:N\nwriting report N for N-N-NTN:N:NZ/cron/Nh\nran\nalready done\n" +
+		"the leader is N.N.N.N:N\nwriting report N for N-N\nran\nalready done\n" +
 			"the leader is N.N.N.N:N\nalready done\n",
 	}
 	blocks := shellBlocks.FindAllStringSubmatch(string(readme), -1)

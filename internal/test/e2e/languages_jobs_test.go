@@ -32,6 +32,7 @@ func TestClientsJobs(t *testing.T) {
 	j := runSharedJobs(c)
 	j.checkDerivedKey(jobOptions{Per: 24 * 60 * 60})
 	j.checkDerivedKey(jobOptions{Cron: "30 2 * * *", Timezone: "Asia/Kolkata"})
+	j.checkEditedSchedule(true)
 }
 
 // mixedJobs collects the events that testdata/clients/jobs.py describes.
@@ -259,5 +260,32 @@ func (j *mixedJobs) checkDerivedKey(options jobOptions) {
 			}
 		}
 		first++
+	}
+}
+
+// checkEditedSchedule fails a run in Python and JavaScript, and retries the run under another
+// schedule. If the server supports by_time, the retry gets the first attempt's key. An older server
+// must still run both attempts.
+func (j *mixedJobs) checkEditedSchedule(supportsByTime bool) {
+	t := j.t
+	original := jobOptions{Key: "2026-01-05T02:00:00Z/cron/24h", ByTime: true}
+	edited := jobOptions{Key: "2026-01-05T02:00:00Z/cron/12h", ByTime: true}
+	wantKey := edited.Key
+	if supportsByTime {
+		wantKey = original.Key
+	}
+	for _, w := range j.workers[0] {
+		if w.kind == goClient {
+			continue
+		}
+		name := fmt.Sprint("edited-", len(j.calls))
+		failed := j.call(w, jobCall{name, original, "fail"}, func() {})
+		if failed.started == 0 || failed.err == "" {
+			t.Errorf("the failing job returned %+v, want a start and an error", failed)
+		}
+		retry := j.callUntilMarked(w, jobCall{name, edited, "succeed"}, func() {})
+		if retry.key != wantKey {
+			t.Errorf("the retry returned %+v, want key %s", retry, wantKey)
+		}
 	}
 }

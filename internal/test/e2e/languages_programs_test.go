@@ -131,6 +131,7 @@ type jobOptions struct {
 	Per      int    `json:"per,omitempty"` // seconds
 	Cron     string `json:"cron,omitempty"`
 	Timezone string `json:"timezone,omitempty"`
+	ByTime   bool   `json:"by_time,omitempty"` // only for Python and JavaScript
 }
 
 // key returns the job key that the Go client derives.

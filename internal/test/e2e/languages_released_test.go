@@ -25,9 +25,24 @@ func forEachClientRelease(t *testing.T, test func(*testing.T, release)) {
 func TestClientsReleasedTests(t *testing.T) { forEachClientRelease(t, testReleasedTests) }
 
 func testReleasedTests(t *testing.T, r release) {
-	released := r.export(t, "clients")
 	s := shell{t: t, dir: t.TempDir()}
 	s.copyTree("package.json", "LICENSE", "README.md", "clients/python", "clients/js", ":!clients/python/tests", ":!clients/js/test")
+	runReleasedTests(s, r)
+}
+
+// TestClientsReleasedSingleFiles runs the tests of 0.2.0, whose clients were single files, against
+// the files that replace them.
+func TestClientsReleasedSingleFiles(t *testing.T) {
+	s := shell{t: t, dir: t.TempDir()}
+	s.copyTree("clients/js/package.json")
+	vendorSingleFiles(s)
+	runReleasedTests(s, releases[1])
+}
+
+// runReleasedTests runs a release's tests against the clients in the shell's directory.
+func runReleasedTests(s shell, r release) {
+	t := s.t
+	released := r.export(t, "clients")
 	for _, dir := range []string{"clients/python/tests", "clients/js/test", "clients/testdata"} {
 		testenv.Must(t, os.Rename(filepath.Join(released, dir), filepath.Join(s.dir, dir)))
 	}
@@ -68,17 +83,20 @@ func testReleasedServer(t *testing.T, r release) {
 	if r.version != "0.2.0" { // which has no cron schedules
 		j.checkDerivedKey(jobOptions{Cron: "30 2 * * *", Timezone: "Asia/Kolkata"})
 	}
+	j.checkEditedSchedule(false)
 	runElection(c)
 }
 
 // runClientSuites runs the Python and JavaScript tests below root against the working tree's
 // server.
 func runClientSuites(t *testing.T, root string) {
+	runClientScripts(t, root, "python3 -m unittest discover -b clients/python/tests",
+		"node --test --test-reporter=tap clients/js/test/*.test.mjs")
+}
+
+func runClientScripts(t *testing.T, root, python, javaScript string) {
 	binary := buildBinary(t)
-	for name, script := range map[string]string{
-		"Python":     "python3 -m unittest discover -b clients/python/tests",
-		"JavaScript": "node --test --test-reporter=tap clients/js/test/*.test.mjs",
-	} {
+	for name, script := range map[string]string{"Python": python, "JavaScript": javaScript} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cmd := exec.CommandContext(t.Context(), "sh", "-c", script)

@@ -225,6 +225,7 @@ func (m *manual) expectRejected(script, want string) {
 func TestManualOperations(t *testing.T) {
 	m := newManual(newSite(t, buildBinary(t), "n1", "n2", "n3", "n4"), "deploy", "membership", "backup")
 	m.deploy()
+	m.follow("deploy: Set a default quota")
 	client := m.blocks("deploy: Connect a client")
 	fence := m.acquire(client, 0)
 	m.expectRejected("curl -fsS --cacert pki/ca.crt -X POST https://10.0.0.1:8411/api/v1/locks/a", "401")
@@ -292,6 +293,9 @@ func testManualUpgrade(t *testing.T, version string) {
 		m.expectBinary(step.binary)
 		m.expectVoters("n1", "n2", "n3")
 		expectHeld()
+	}
+	for _, b := range m.blocks("deploy: Set a default quota") {
+		m.eventually(b.text) // the leader must first learn that all members support quotas
 	}
 	m.acquire(client, fence)
 	m.expectAllRun()

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -172,6 +173,21 @@ func (f *workerLease) verify(_ context.Context, c *cluster) error {
 type marks struct {
 	client *client.Client
 	fences map[string]uint64 // fencing token under which each key's job ran
+
+	mu        sync.Mutex // held during an operation
+	suspended bool       // no new job starts
+}
+
+// suspendJobs stops or resumes new jobs. A job that starts while all members are upgraded enables
+// job records, which rules out a rollback. [TestUpgradeWithScheduledJobs] covers that case.
+func (u *upgrade) suspendJobs(suspended bool) {
+	for _, f := range u.features {
+		if m, ok := f.(*marks); ok {
+			m.mu.Lock()
+			m.suspended = suspended
+			m.mu.Unlock()
+		}
+	}
 }
 
 const markedLock = "upgrade-job"
@@ -181,27 +197,37 @@ func newMarks(ctx context.Context, w *workload) feature {
 	testenv.Must(w.t, err)
 	w.t.Cleanup(func() { _ = c.Close() }) // after a failure the cluster may be down
 	f := &marks{client: c, fences: map[string]uint64{}}
-	testenv.Must(w.t, f.operate(ctx))
+	testenv.Must(w.t, f.runNextJob(ctx))
 	return f
 }
 
 func jobKey(n int) string { return fmt.Sprint("key-", n) }
 
-// operate runs the job of a new key, and checks that the first job does not run again.
+// operate checks that the first job does not run again, and runs the job of a new key.
 func (f *marks) operate(ctx context.Context) error {
-	key := jobKey(len(f.fences))
-	var fence uint64
-	if _, err := f.client.Once(ctx, markedLock, key, func(_ context.Context, l *client.Lock) error {
-		fence = l.Fence()
-		return nil
-	}); err != nil {
-		return err
-	}
-	f.fences[key] = fence
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	_, err := f.client.Once(ctx, markedLock, jobKey(0), func(context.Context, *client.Lock) error {
 		return fmt.Errorf("job %s ran twice", jobKey(0))
 	})
-	return err
+	if err != nil || f.suspended {
+		return err
+	}
+	return f.runNextJob(ctx)
+}
+
+func (f *marks) runNextJob(ctx context.Context) error {
+	key := jobKey(len(f.fences))
+	var fence uint64
+	_, err := f.client.Once(ctx, markedLock, key, func(_ context.Context, l *client.Lock) error {
+		fence = l.Fence()
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	f.fences[key] = fence
+	return nil
 }
 
 // verify checks that every job has a completion record with the fencing token under which it ran.

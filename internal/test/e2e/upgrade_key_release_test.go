@@ -25,25 +25,21 @@ func TestUpgradeWithIdempotencyRelease(t *testing.T) {
 	f := newKeyReleases(t.Context(), u.workload).(*keyReleases)
 	u.features = append(u.features, f)
 	u.loads = append(u.loads, &featureLoad{operate: f.operate})
-	restart := func(what string, nd *node, bin string) {
-		u.bin = bin
-		u.do(what, func() { nd.terminate(t); u.start(nd) })
-	}
 	last := u.waitLeader(nil)
 	first := u.others(last)
 	u.underLoad(func() {
-		restart("upgrade", first[0], u.new)
+		u.restartWith("upgrade", first[0], u.new)
 		u.serveUnder(last)
-		restart("upgrade", first[1], u.new)
+		u.restartWith("upgrade", first[1], u.new)
 		u.serveUnder(first[0])
-		restart("downgrade in place", first[0], u.old)
+		u.restartWith("downgrade in place", first[0], u.old)
 		u.serveUnder(first[0])
-		restart("upgrade", first[0], u.new)
+		u.restartWith("upgrade", first[0], u.new)
 		u.serveUnder(first[1])
 		if n := f.rejected.Load(); n > 0 {
 			t.Errorf("%d duplicates were rejected while a member ran 0.3.0, want the same grant for all", n)
 		}
-		restart("upgrade", last, u.new)
+		u.restartWith("upgrade", last, u.new)
 		testenv.Eventually(t, "a duplicate to be rejected", func() bool { return f.rejected.Load() > 0 })
 		u.serveUnder(last)
 	})

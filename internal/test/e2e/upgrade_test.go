@@ -134,8 +134,18 @@ func (u *upgrade) forward() {
 	u.serveUnder(last)
 	upgrade(first[1])
 	u.serveUnder(last)
+	u.suspendJobs(true)
 	upgrade(last)
 	u.serveUnder(u.waitLeader(nil))
+}
+
+// restartWith restarts a node with another binary.
+func (u *upgrade) restartWith(what string, nd *node, bin string) {
+	u.bin = bin
+	u.do(what, func() {
+		nd.terminate(u.t)
+		u.start(nd)
+	})
 }
 
 // verify checks the state of all features in c.
@@ -241,6 +251,7 @@ func (u *upgrade) downgrade() {
 		} else {
 			u.do("downgrade in place", func() { nd.terminate(u.t); u.start(nd) })
 		}
+		u.suspendJobs(false)
 		u.serveUnder(u.waitLeader(nil))
 	}
 	u.expectVoters("n1", "n2", "n3")

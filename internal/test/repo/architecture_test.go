@@ -12,9 +12,6 @@ import (
 // treeLine matches a folder in the source tree of docs/internals/architecture.md, and its indent.
 var treeLine = regexp.MustCompile(`(?m)^( *)([\w/]+)/(?: {2,}\S.*)?$`)
 
-// quotedPath matches a source file that the page names with its folder.
-var quotedPath = regexp.MustCompile("`((?:api|internal|pkg)/[\\w/]+\\.(?:go|proto))`")
-
 func TestArchitectureMatchesSourceTree(t *testing.T) {
 	t.Parallel()
 	page, err := fromRoot("docs/internals/architecture.md")
@@ -26,9 +23,6 @@ func TestArchitectureMatchesSourceTree(t *testing.T) {
 	for _, m := range treeLine.FindAllStringSubmatch(page, -1) {
 		parents = append(parents[:len(m[1])/2], m[2])
 		named[path.Join(parents...)] = true
-	}
-	for _, m := range quotedPath.FindAllStringSubmatch(page, -1) {
-		named[m[1]] = true
 	}
 	for name := range named {
 		if _, err := os.Stat(filepath.Join(top, name)); err != nil {

@@ -24,9 +24,9 @@ func TestDocsNamesExist(t *testing.T) {
 		t.Fatal(err)
 	}
 	packages := map[string]map[string]bool{}
-	for _, dir := range []string{"pkg/raft", "pkg/raft/node", "pkg/raft/node/dispatch", "pkg/raft/node/failure", "pkg/raft/redirect", "pkg/raft/storage", "pkg/raft/storage/storagetest",
+	for _, dir := range []string{"pkg/raft", "pkg/raft/node", "pkg/raft/node/chunked", "pkg/raft/node/dispatch", "pkg/raft/node/failure", "pkg/raft/redirect", "pkg/raft/storage", "pkg/raft/storage/storagetest",
 		"pkg/raft/storage/badgerlog", "pkg/raft/storage/snapstore",
-		"pkg/transport", "pkg/transport/transporttest", "pkg/transport/tcp"} {
+		"pkg/transport", "pkg/transport/credentials", "pkg/transport/transporttest", "pkg/transport/tcp"} {
 		packages[filepath.Base(dir)] = names(t, dir)
 	}
 	exists := func(of, name string) bool {

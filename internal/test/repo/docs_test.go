@@ -103,7 +103,7 @@ func TestDocsCheckDetectsWrongExcerpt(t *testing.T) {
 		}
 	}
 	if got := notFrom("<!-- from a.go -->\n```go\n  g()\n  h()\n```\n", read); len(got) != 0 {
-		t.Errorf("a right excerpt is called wrong: %v", got)
+		t.Errorf("the excerpt check reported %v for a correct excerpt, want nothing", got)
 	}
 }
 

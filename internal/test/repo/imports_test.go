@@ -18,31 +18,35 @@ var allowedImports = map[string][]string{
 	"cmd/coordd":                     {"internal/cli"},
 	"internal/cli/supervise":         {},
 	"internal/cli/devcluster":        {"internal/cli/supervise", "internal/ports", "pkg/client"},
-	"internal/cli":                   {"internal/backup", "internal/certchain", "internal/cli/supervise", "internal/cli/devcluster", "internal/rolling", "internal/memberplan", "internal/shard", "internal/verb", "internal/retry", "internal/versiongate", "internal/document", "internal/latency", "internal/ports", "internal/config", "internal/daemon", "internal/datadir", "pkg/transport/credentials", "pkg/client", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen", "internal/duration", "internal/files", "internal/flagvalue", "internal/natsconn", "internal/yamlfile"},
-	"internal/daemon":                {"internal/certchain", "internal/dialerr", "api/coordd/v1", "api/coordd/v1/subjects", "internal/config", "internal/console", "internal/datadir", "internal/files", "internal/gateway", "internal/latency", "internal/machine", "internal/natsconn", "internal/natsserver", "internal/service", "pkg/metrics", "pkg/raft", "pkg/raft/node", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials"},
-	"internal/config":                {"internal/dns", "api/coordd/v1/subjects", "internal/files", "internal/flagvalue", "internal/gateway", "internal/natsconn", "internal/natsserver", "pkg/raft", "pkg/raft/node", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials"},
-	"internal/datadir":               {"internal/dialerr", "internal/dns", "internal/config", "internal/files", "internal/machine", "pkg/raft", "pkg/raft/storage", "pkg/transport"},
+	"internal/cli":                   {"internal/audit", "internal/remedy", "internal/compat", "internal/service/schedule", "internal/backup", "internal/certchain", "internal/cli/supervise", "internal/cli/devcluster", "internal/rolling", "internal/memberplan", "internal/shard", "internal/verb", "internal/retry", "internal/versiongate", "internal/document", "internal/latency", "internal/ports", "internal/config", "internal/daemon", "internal/datadir", "pkg/transport/credentials", "pkg/client", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen", "internal/duration", "internal/files", "internal/flagvalue", "internal/natsconn", "internal/yamlfile"},
+	"internal/daemon":                {"internal/audit", "internal/certlogin", "internal/remedy", "internal/shard", "internal/verb", "internal/certchain", "internal/dialerr", "api/coordd/v1", "api/coordd/v1/subjects", "internal/config", "internal/console", "internal/datadir", "internal/files", "internal/gateway", "internal/latency", "internal/machine", "internal/natsconn", "internal/natsserver", "internal/service", "internal/usage", "pkg/metrics", "pkg/raft", "pkg/raft/node", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials"},
+	"internal/config":                {"internal/certchain", "internal/certlogin", "internal/remedy", "internal/dns", "api/coordd/v1/subjects", "internal/files", "internal/flagvalue", "internal/gateway", "internal/natsconn", "internal/natsserver", "pkg/raft", "pkg/raft/node", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials"},
+	"internal/datadir":               {"internal/dialerr", "internal/dns", "internal/config", "internal/files", "internal/machine", "pkg/raft", "pkg/raft/node", "pkg/raft/storage", "pkg/transport"},
 	"internal/backup":                {"internal/datadir", "internal/files", "internal/machine", "pkg/raft/storage"},
-	"internal/natsserver":            {"internal/verb", "api/coordd/v1", "api/coordd/v1/subjects", "internal/files", "internal/natsconn", "internal/yamlfile"},
+	"internal/natsserver":            {"internal/certlogin", "internal/verb", "api/coordd/v1", "api/coordd/v1/subjects", "internal/files", "internal/natsconn", "internal/yamlfile"},
 	"internal/hold":                  {"internal/verb", "internal/session", "pkg/client/lease", "api/coordd/v1"},
-	"internal/gateway":               {"internal/verb", "internal/rolling", "internal/hold", "internal/retry", "internal/session", "internal/document", "internal/memberevent", "pkg/client", "api/coordd/v1", "api/coordd/v1/subjects", "internal/duration"},
-	"internal/service":               {"internal/fenceset", "internal/verb", "internal/natsserver", "internal/versiongate", "internal/document", "internal/memberevent", "internal/ring", "internal/latency", "pkg/client/lease", "internal/machine", "internal/service/handler", "internal/service/policy", "pkg/raft/node", "pkg/raft", "pkg/transport", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
+	"internal/gateway":               {"internal/audit", "internal/verb", "internal/rolling", "internal/hold", "internal/retry", "internal/session", "internal/document", "internal/memberevent", "pkg/client", "api/coordd/v1", "api/coordd/v1/subjects", "internal/duration"},
+	"internal/service":               {"internal/audit", "internal/remedy", "internal/fenceset", "internal/verb", "internal/natsserver", "internal/versiongate", "internal/document", "internal/memberevent", "internal/ring", "internal/latency", "pkg/client/lease", "internal/machine", "internal/service/handler", "internal/service/policy", "pkg/raft/node", "pkg/raft", "pkg/transport", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
 	"internal/console":               {"internal/service", "internal/machine", "pkg/raft/node", "pkg/raft", "pkg/raft/redirect", "api/coordd/v1"},
-	"internal/document":              {"api/coordd/v1"},
+	"internal/document":              {"internal/verb", "api/coordd/v1"},
 	"internal/verb":                  {"api/coordd/v1", "api/coordd/v1/subjects"},
 	"internal/shard":                 {},
+	"internal/shard/worker":          {"internal/shard"},
 	"internal/fenceset":              {},
+	"internal/remedy":                {},
+	"internal/audit":                 {},
 	"internal/ring":                  {},
 	"internal/latency":               {},
-	"internal/machine":               {"internal/fenceset", "internal/ring", "pkg/locks", "pkg/idgen", "api/coordd/v1/subjects"},
+	"internal/machine":               {"internal/shard", "internal/fenceset", "internal/ring", "pkg/locks", "pkg/idgen", "api/coordd/v1/subjects"},
 	"internal/test/repo":             {},
 	"internal/test/testenv/allocs":   {},
 	"internal/ports":                 {},
 	"internal/test/testenv":          {"internal/verb", "internal/natsserver", "internal/ports", "internal/machine", "internal/service", "pkg/raft", "pkg/raft/node", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials"},
 	"internal/duration":              {},
 	"internal/flagvalue":             {"internal/duration", "internal/natsconn"},
-	"internal/bootstrap":             {},
+	"internal/bootstrap":             {"pkg/raft"},
 	"internal/certchain":             {},
+	"internal/certlogin":             {"internal/certchain", "pkg/transport/credentials"},
 	"internal/dialerr":               {},
 	"internal/dns":                   {},
 	"internal/yamlfile":              {},
@@ -64,24 +68,26 @@ var allowedImports = map[string][]string{
 	"pkg/raft/storage":               {"pkg/raft", "pkg/raft/storage/ledger", "internal/files"},
 	"pkg/raft/storage/ledger":        {"pkg/raft", "pkg/raft/storage"},
 	"pkg/raft/pipeline":              {"pkg/raft", "pkg/raft/storage"},
-	"internal/rolling":               {"api/coordd/v1", "internal/retry", "internal/verb", "pkg/client"},
+	"internal/rolling":               {"internal/shard", "api/coordd/v1", "internal/retry", "internal/verb", "pkg/client"},
+	"internal/compat":                {},
 	"internal/retry":                 {"api/coordd/v1"},
 	"internal/session":               {"internal/fenceset", "pkg/client/lease", "api/coordd/v1"},
 	"internal/memberevent":           {"api/coordd/v1"},
 	"internal/memberplan":            {},
-	"internal/test/sim":              {"internal/fenceset", "internal/bootstrap", "internal/versiongate", "internal/hold", "internal/session", "api/coordd/v1", "pkg/raft", "pkg/idgen", "pkg/raft/storage", "pkg/raft/pipeline", "internal/machine", "internal/service/policy", "pkg/client/lease", "pkg/client/fence", "pkg/raft/storage/ledger", "pkg/transport"},
+	"internal/test/sim":              {"internal/shard", "internal/shard/worker", "internal/fenceset", "internal/bootstrap", "internal/versiongate", "internal/hold", "internal/session", "api/coordd/v1", "pkg/raft", "pkg/idgen", "pkg/raft/storage", "pkg/raft/pipeline", "internal/machine", "internal/service/policy", "pkg/client/lease", "pkg/client/fence", "pkg/raft/storage/ledger", "pkg/transport"},
 	"internal/versiongate":           {"pkg/raft"},
-	"pkg/raft/node":                  {"internal/bootstrap", "internal/dns", "internal/versiongate", "pkg/raft", "pkg/raft/storage", "pkg/raft/pipeline", "pkg/transport"},
+	"pkg/raft/node":                  {"internal/remedy", "internal/bootstrap", "internal/dns", "internal/memberplan", "internal/versiongate", "pkg/raft", "pkg/raft/storage", "pkg/raft/pipeline", "pkg/transport"},
 	"pkg/raft/redirect":              {},
-	"pkg/transport":                  {"internal/dialerr", "internal/dns", "pkg/raft", "pkg/transport/credentials"},
+	"pkg/transport":                  {"internal/remedy", "internal/dialerr", "internal/dns", "pkg/raft", "pkg/transport/credentials"},
 	"pkg/server":                     {"internal/config", "internal/daemon", "internal/flagvalue", "pkg/client", "pkg/transport"},
 	"pkg/locks":                      {},
 	"pkg/idgen":                      {"pkg/idgen/ff1"},
 	"pkg/idgen/ff1":                  {},
 	"pkg/idgen/alloc":                {"pkg/idgen"},
-	"pkg/client":                     {"internal/fenceset", "internal/shard", "internal/verb", "internal/memberevent", "internal/retry", "internal/session", "pkg/client/lease", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen", "pkg/idgen/alloc", "internal/natsconn"},
+	"pkg/client":                     {"internal/compat", "internal/fenceset", "internal/shard", "internal/shard/worker", "internal/verb", "internal/memberevent", "internal/retry", "internal/session", "pkg/client/lease", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen", "pkg/idgen/alloc", "internal/natsconn"},
 	"pkg/client/coorddtest":          {"internal/verb", "pkg/client", "pkg/client/lease", "api/coordd/v1", "api/coordd/v1/subjects", "internal/service", "internal/machine", "pkg/raft/node", "pkg/raft"},
 	"examples":                       {"pkg/raft", "pkg/raft/node", "pkg/raft/redirect", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials"},
+	"internal/usage":                 {"internal/machine"},
 	"pkg/metrics":                    {"internal/verb", "pkg/raft/node", "pkg/raft", "pkg/raft/storage", "pkg/transport", "api/coordd/v1"},
 
 	"pkg/transport/credentials":    {"internal/certchain", "internal/files"},
@@ -137,12 +143,12 @@ func layerOf(path string) string {
 	return best
 }
 
-// forbiddenImports returns every import that the rules forbid, as "from → to".
-func forbiddenImports(pkgs []listedPackage) (wrong []string) {
+// forbiddenImports describes every forbidden import and every package without a layer.
+func forbiddenImports(pkgs []listedPackage) (violations []string) {
 	for _, p := range pkgs {
 		from := layerOf(p.ImportPath)
 		if from == "" {
-			wrong = append(wrong, p.ImportPath+" stands in no room")
+			violations = append(violations, p.ImportPath+" belongs to no layer")
 			continue
 		}
 		for _, imp := range p.Imports {
@@ -151,21 +157,21 @@ func forbiddenImports(pkgs []listedPackage) (wrong []string) {
 			}
 			to := layerOf(imp)
 			if to != from && !slices.Contains(allowedImports[from], to) {
-				wrong = append(wrong, p.ImportPath+" → "+imp)
+				violations = append(violations, p.ImportPath+" must not import "+imp)
 			}
 		}
 	}
-	return wrong
+	return violations
 }
 
 func TestImportsFollowLayers(t *testing.T) {
 	t.Parallel()
 	pkgs := packages(t)
 	if len(pkgs) < 15 {
-		t.Fatalf("only %d packages listed", len(pkgs))
+		t.Fatalf("go list returned %d packages, want at least 15", len(pkgs))
 	}
 	for _, w := range forbiddenImports(pkgs) {
-		t.Errorf("wrong arrow: %s", w)
+		t.Errorf("%s: change the code, or allowedImports in this test", w)
 	}
 }
 
@@ -179,11 +185,11 @@ func TestImportCheckDetectsViolation(t *testing.T) {
 		{ImportPath: module + "/elsewhere"},
 	} {
 		if got := forbiddenImports([]listedPackage{p}); len(got) != 1 {
-			t.Errorf("%v: found %v, want one wrong arrow", p, got)
+			t.Errorf("forbiddenImports(%v) = %q, want one violation", p, got)
 		}
 	}
 	ok := listedPackage{ImportPath: module + "/pkg/raft/storage/badgerlog", Imports: []string{module + "/pkg/raft", module + "/pkg/raft/storage", "os"}}
 	if got := forbiddenImports([]listedPackage{ok}); len(got) != 0 {
-		t.Errorf("a right arrow is called wrong: %v", got)
+		t.Errorf("forbiddenImports(%v) = %q, want no violation", ok, got)
 	}
 }

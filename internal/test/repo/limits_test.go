@@ -38,6 +38,7 @@ var limits = []struct {
 		{"Session or hold metadata (keys and values)", "internal/machine.MaxMetadataBytes", bytesOf, "`BAD_REQUEST`"},
 		{"Member metadata", "internal/config.MaxMetadataBytes", bytesOf, "the node does not start"},
 		{"Election value", "internal/machine.MaxValueBytes", bytesOf, "`TOO_LARGE`"},
+		{"Reason for a failed job attempt", "internal/machine.MaxJobReasonBytes", bytesOf, "the reason is truncated"},
 		{"Reason for a forced release", "internal/machine.MaxReasonBytes", bytesOf, "`BAD_REQUEST`"},
 		{"Minimum session secret", "internal/service/handler.minSecretBytes", bytesOf, "`BAD_REQUEST`"},
 		{"Maximum session secret", "internal/service/handler.maxSecretBytes", bytesOf, "`BAD_REQUEST`"},
@@ -55,6 +56,10 @@ var limits = []struct {
 		{"Minimum max-hold", "internal/machine.MinMaxHold", times, "`BAD_REQUEST`"},
 		{"Maximum wait timeout, unless the wait is unlimited", "internal/service/handler.longestWait", times, "`BAD_REQUEST`"},
 		{"Retention of a `lock.take` result (`remember`)", "internal/machine.MaxRemember", times, "`BAD_REQUEST`"},
+		{"Retention of a job's record, plus twice the interval", "internal/machine.JobRetention", times, "the record expires"},
+		{"Minimum tolerance for a late job (a tenth of the interval)", "internal/machine.shortestLateness", times,
+			"the job is overdue"},
+		{"Maximum tolerance for a late job", "internal/machine.longestLateness", times, "the job is overdue"},
 		{"Minimum retention of a job's completion record", "internal/machine.MinKeep", times, "`BAD_REQUEST`"},
 		{"Maximum retention of a job's completion record", "internal/machine.MaxKeep", times, "`BAD_REQUEST`"},
 		{"Maximum job period", "internal/verb.MaxPeriod", times, "`BAD_REQUEST`"},
@@ -66,6 +71,7 @@ var limits = []struct {
 		{"Barrier parties", "internal/machine.MaxParties", number, "`BAD_REQUEST`"},
 		{"Unacknowledged requests per session", "internal/machine.Window", number, "`WINDOW_FULL`"},
 		{"Transitions per lock in `lock why`", "internal/machine.Transitions", number, "the oldest are evicted"},
+		{"Attempts in a job's record", "internal/machine.MaxJobAttempts", number, "the oldest are evicted"},
 		{"Free locks with a retained history", "internal/machine.MaxFreeTimelines", number, "the oldest are evicted"},
 	}},
 	{"Quotas", []limit{
@@ -73,6 +79,7 @@ var limits = []struct {
 		{"Sessions per namespace", "internal/machine.MaxSessionsPerNamespace", number, "`QUOTA`"},
 		{"Holds and waiters per cluster", "internal/machine.MaxTickets", number, "`QUOTA`"},
 		{"Holds, waiters and reserved numbers per session", "internal/machine.MaxTicketsPerSession", number, "`QUOTA`"},
+		{"Namespaces with their own quota, including `*`", "internal/machine.MaxQuotas", number, "`QUOTA`"},
 		{"Holds per namespace", "internal/machine.MaxHoldsPerNamespace", number, "`QUOTA`"},
 		{"Waiters per namespace", "internal/machine.MaxWaitersPerNamespace", number, "`QUOTA`"},
 		{"Retained `lock.take` results per cluster", "internal/machine.MaxRemembered", number, "`QUOTA`"},
@@ -82,6 +89,9 @@ var limits = []struct {
 		{"Job completion records (marks) per cluster", "internal/machine.MaxMarks", number, "`QUOTA`, before the job starts"},
 		{"Job completion records per namespace", "internal/machine.MaxMarksPerNamespace", number, "`QUOTA`, before the job starts"},
 		{"Extra completion records for jobs that had already started", "internal/machine.SpareMarks", number, "`QUOTA`"},
+		{"Job records per cluster", "internal/machine.MaxJobBytes", bytesOf, "as for a namespace"},
+		{"Job records per namespace", "internal/machine.MaxJobBytesPerNamespace", bytesOf,
+			"the namespace's unscheduled records are evicted; then histories shrink and new jobs run unrecorded"},
 		{"Barriers and latches per namespace", "internal/machine.MaxGatesPerNamespace", number, "`QUOTA`"},
 		{"Sequences per cluster", "internal/machine.MaxSequences", number, "`QUOTA`"},
 		{"Sequences per namespace", "internal/machine.MaxSequencesPerNamespace", number, "`QUOTA`"},
@@ -95,7 +105,19 @@ var limits = []struct {
 		{"Workers per group", "internal/shard.MaxWorkers", number, "`QUOTA`"},
 		{"Group name", "internal/shard.MaxGroupBytes", bytesOf, "`BAD_NAME`"},
 		{"Worker name", "internal/machine.MaxOwnerBytes", bytesOf, "`BAD_NAME`"},
-		{"Locks examined under one prefix of a group, such as `shards/GROUP/s/`", "internal/service/handler.maxLocksOfKind", number, "`shard.get` and `shard.list` ignore the rest"},
+		{"Locks examined under one prefix of a group, such as `shards/GROUP/s/`", "internal/machine.maxLocksOfKind", number, "`shard.get` and `shard.list` ignore the rest"},
+		{"Drain time", "internal/shard.MaxDrain", times, "`BAD_REQUEST`"},
+		{"Linger time", "internal/shard.MaxLinger", times, "`BAD_REQUEST`"},
+		{"Group records per cluster", "internal/machine.MaxShardBytes", bytesOf, "as for a namespace"},
+		{"Group records per namespace", "internal/machine.MaxShardBytesPerNamespace", bytesOf,
+			"`QUOTA`; new workers run without reports, and other reports lose their examples"},
+		{"Retention of a crash, and of a group without workers", "internal/machine.ShardRetention", times,
+			"the entry or record expires"},
+		{"Crashes recorded per group", "internal/machine.MaxShardCrashes", number, "the earliest is dropped"},
+		{"Examples of failing shards per worker", "internal/shard.MaxFailures", number, "the rest are only counted"},
+		{"Error of a failing shard", "internal/shard.MaxErrorBytes", bytesOf, "the text is truncated"},
+		{"Groups named in metrics (`--metrics-names`)", "internal/daemon.maxNamedShardGroups", number,
+			"the rest are only counted"},
 	}},
 	{"IDs", []limit{
 		{"IDs per `id.next` request or batch", "internal/verb.MaxIDTexts", number, "`COUNT_TOO_LARGE`"},
@@ -108,7 +130,8 @@ var limits = []struct {
 		{"Minimum worker window", "pkg/idgen.MinWindow", times, "`BAD_REQUEST`"},
 		{"Maximum worker window", "pkg/idgen.MaxWindow", times, "`BAD_REQUEST`"},
 		{"Forward jump of the leader's clock", "pkg/idgen.MaxClockAhead", times, "`TIME_OVERFLOW`"},
-		{"Clock skew between the leader and the caller of `worker accept-clock`", "pkg/idgen.MaxClockApart", times, "`BAD_REQUEST`"},
+		{"Clock skew between the leader and the caller of `worker accept-clock` or `fence advance`", "pkg/idgen.MaxClockApart", times, "`BAD_REQUEST`"},
+		{"`fence advance` without confirmation, while tokens fit in 32 bits", "internal/machine.MaxUnconfirmedFence", number, "`BAD_REQUEST`"},
 		{"`worker confirm --floor` ahead of the clock", "pkg/idgen.maxConfirmAhead", times, "`BAD_REQUEST`"},
 	}},
 	{"Requests and connections", []limit{
@@ -120,6 +143,7 @@ var limits = []struct {
 		{"Namespaces per page of `GET /namespaces`", "internal/gateway.maxNamespacePage", number, "the rest is on the next page"},
 		{"Entries per list page", "internal/service/handler.maxPage", number, "the rest is on the next page"},
 		{"Locks examined per `job.list` or `shard.list` request", "internal/service/handler.maxScannedLocks", number, "the rest is on the next page"},
+		{"Jobs named in metrics with `--metrics-names`", "internal/daemon.maxNamedJobs", number, "the others are only counted"},
 		{"Completed runs per job in `job.list`", "internal/service/handler.maxJobRuns", number, "`lock.marks` lists all"},
 		{"Events in the feed per namespace, and leader changes", "internal/service/handler.feedLength", number, "the oldest event is evicted"},
 		{"Text in the feed per namespace", "internal/service/handler.feedBytes", bytesOf, "the oldest event is evicted"},
@@ -127,6 +151,9 @@ var limits = []struct {
 		{"Holders and waiters listed per lock, each", "internal/service/handler.maxShown", number, "the list is truncated; the counts include all"},
 		{"Requests in flight per client, excluding keepalives", "internal/service.ClientOutstanding", number, "`BUSY`"},
 		{"Requests in flight for all clients", "internal/service.Outstanding", number, "`BUSY`"},
+		{"Large requests in flight per namespace, excluding keepalives", "internal/service.namespaceBytesInFlight", bytesOf, "`BUSY`"},
+		{"Large requests in flight for all namespaces", "internal/service.totalBytesInFlight", bytesOf, "`BUSY`"},
+		{"Extra room for large renewals and releases in flight", "internal/service.upkeepBytesInFlight", bytesOf, "`BUSY`"},
 		{"Administrative requests in flight", "internal/service.adminCalls", number, "`BUSY`"},
 		{"Client connections per embedded NATS server, given enough file descriptors", "internal/daemon.maxClientConns", number, "the connection is rejected"},
 		{"File descriptors reserved for the node itself (at most half of all)", "internal/daemon.reservedDescriptors", number, ""},
@@ -144,7 +171,7 @@ var limits = []struct {
 		{"Lifetime of an HTTP hold's session after the wait or hold ends", "internal/hold.Linger", times, "the session expires"},
 		{"Snowflake pools per user over HTTP", "internal/gateway.maxPools", number, "`BUSY`"},
 		{"Maximum wait for a member to become a voter", "internal/service.longestChangeWait", times, "`BAD_REQUEST`"},
-		{"Idle time of a snapshot download", "internal/service.saveKept", times, "`NOT_FOUND`"},
+		{"Idle time of a snapshot download", "internal/service.saveRetention", times, "`NOT_FOUND`"},
 	}},
 	{"Nodes", []limit{
 		{"Minimum free disk space for writes", "internal/daemon.reserveBytes", bytesOf, "the node transfers leadership"},
@@ -156,12 +183,12 @@ var limits = []struct {
 
 // noLimits matches constants that are named like limits but are not user-visible: cache and display
 // sizes, parts of other limits, and copies of a limit that is checked earlier.
-var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxResumes|MaxShown\w+)|` +
-	`internal/service\.(?:max(?:Buckets|Traces|IdleClients|Watched)|longest(?:Trace|Header))|` +
-	`internal/service/handler\.(?:max(?:Explained|ShownBytes|ShownNames)|(?:longest|shortest)Window)|` +
+var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxResumes|minReplyBytes|MaxShown\w+)|` +
+	`internal/service\.(?:max(?:Buckets|Traces|IdleClients|Watched|SnapshotReaders)|minCachedShards|longest(?:Trace|Header))|` +
+	`internal/service/handler\.(?:max(?:Explained|ListedOwners|ShownBytes|ShownNames)|minRetention|(?:longest|shortest)Window)|` +
 	`internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/gateway\.max(?:FailingAddresses|Segments|KeptBody)|` +
-	`internal/daemon\.max(?:PeerFrameBytes|AuthorityNameBytes)|internal/cli\.(?:longest|shortest)Window|` +
-	`pkg/client\.(?:max(?:NameBytes|Buffered|Window|Flights|LoneFlights|Deferred|Dials|Overdue)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
+	`internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:longest|shortest)Window|internal/cli\.longestPreview|` +
+	`pkg/client\.(?:max(?:NameBytes|ReasonBytes|Buffered|Window|Flights|UnbatchedFlights|Deferred|Dials|Overdue)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
 
 // constants evaluates the constants in the source code.
 type constants struct {
@@ -275,7 +302,7 @@ func TestReferenceLimits(t *testing.T) {
 	t.Parallel()
 	c := &constants{t, make(map[string]map[string]ast.Expr)}
 	p := refpage.New("Limits and quotas")
-	p.Text("These limits are fixed; [Server settings](settings.md) lists what you can configure.",
+	p.Text("[Quotas](../quotas.md) can lower some limits; [Server settings](settings.md) lists the other options.",
 		"A rejected request changes nothing, and coordd never evicts a lock or session to make room.",
 		"[Error codes](errors.md) gives the remedy for each code.",
 		"Quotas on state that expires also limit [sustained rates](../http.md#sustained-rates).")

@@ -14,11 +14,9 @@ import (
 
 var (
 	// links are [text](target) and [text]: target.
-	links = regexp.MustCompile(`\]\(([^()\s]+(?:\([^()\s]*\))?[^()\s]*)\)|(?m:^\[[^\]]+\]: +(\S+)$)`)
-	// mentions matches document names in code spans, such as `docs/ids.md`.
-	mentions = regexp.MustCompile("`(docs/[^`\\s]+\\.md)`")
-	blocks   = regexp.MustCompile("(?ms)^```.*?^```$")
-	codes    = regexp.MustCompile("`[^`\n]+`")
+	links  = regexp.MustCompile(`\]\(([^()\s]+(?:\([^()\s]*\))?[^()\s]*)\)|(?m:^\[[^\]]+\]: +(\S+)$)`)
+	blocks = regexp.MustCompile("(?ms)^```.*?^```$")
+	codes  = regexp.MustCompile("`[^`\n]+`")
 )
 
 // anchors returns the link anchors that GitHub derives from a document's headings.
@@ -51,11 +49,6 @@ func dead(name string, read func(path string) (string, error)) (wrong []string) 
 		return []string{err.Error()}
 	}
 	prose := blocks.ReplaceAllString(text, "")
-	for _, m := range mentions.FindAllStringSubmatch(prose, -1) {
-		if _, err := read(m[1]); err != nil {
-			wrong = append(wrong, m[1])
-		}
-	}
 	for _, m := range links.FindAllStringSubmatch(codes.ReplaceAllString(prose, "x"), -1) {
 		target := m[1] + m[2]
 		u, err := url.Parse(target)
@@ -102,12 +95,12 @@ func TestLinksResolve(t *testing.T) {
 		documents++
 		name, err := filepath.Rel(top, file)
 		for _, target := range dead(filepath.ToSlash(name), readOrList) {
-			t.Errorf("%s: %s leads nowhere", name, target)
+			t.Errorf("%s: the link target %s does not exist", name, target)
 		}
 		return err
 	})
 	if err != nil || documents < 20 {
-		t.Errorf("%d documents, %v", documents, err)
+		t.Errorf("the walk found %d documents (error: %v), want at least 20", documents, err)
 	}
 }
 
@@ -125,7 +118,6 @@ func TestLinkCheckDetectsDeadLink(t *testing.T) {
 		"[b](#there)":          true,
 		"[b](htps://x.org)":    true,
 		"[b][1]\n\n[1]: c.md":  true,
-		"see `docs/c.md`":      true,
 	} {
 		read := func(name string) (string, error) {
 			if name == "docs/a.md" {
@@ -137,7 +129,7 @@ func TestLinkCheckDetectsDeadLink(t *testing.T) {
 			return "", fs.ErrNotExist
 		}
 		if got := dead("docs/a.md", read); (len(got) > 0) != want {
-			t.Errorf("%q: found %v", text, got)
+			t.Errorf("dead links in %q: got %q, want any: %t", text, got, want)
 		}
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/internal/remedy"
 )
 
 var (
@@ -46,6 +48,7 @@ func messages(f *ast.File) (all []string) {
 		}
 		text, ok := message(e)
 		if ok {
+			text = remedy.ForDaemon(text)
 			text = strings.NewReplacer("%%", "%", "`", "").Replace(formatVerbs.ReplaceAllString(text, "…"))
 			all = append(all, strings.Join(strings.Fields(text), " "))
 		}

@@ -15,7 +15,7 @@ import (
 )
 
 // pure are the folders whose code is a function of its inputs alone.
-var pure = []string{"pkg/raft", "pkg/raft/quorum", "pkg/raft/tracker", "pkg/raft/pipeline", "pkg/raft/storage/ledger", "pkg/locks", "pkg/idgen", "internal/hold", "internal/ring", "internal/fenceset", "internal/latency", "internal/machine", "internal/memberplan", "internal/service/policy", "internal/session", "internal/shard", "internal/versiongate", "pkg/client/lease", "api/coordd/v1/subjects",
+var pure = []string{"pkg/raft", "pkg/raft/quorum", "pkg/raft/tracker", "pkg/raft/pipeline", "pkg/raft/storage/ledger", "pkg/locks", "pkg/idgen", "internal/hold", "internal/ring", "internal/fenceset", "internal/latency", "internal/machine", "internal/memberplan", "internal/service/policy", "internal/session", "internal/shard", "internal/shard/worker", "internal/versiongate", "pkg/client/lease", "api/coordd/v1/subjects",
 	"internal/bootstrap", "pkg/transport/udp/flow", "pkg/transport/udp/seal", "pkg/transport/udp/window"}
 
 // impureImports bring clocks, random numbers, concurrency, I/O or logging with them.
@@ -72,7 +72,7 @@ func TestPurityOfCorePackages(t *testing.T) {
 		}
 	}
 	if files < 20 {
-		t.Errorf("only %d files were looked at", files)
+		t.Errorf("the purity check read only %d files, want all files of the core", files)
 	}
 }
 
@@ -86,7 +86,7 @@ func TestPurityCheckDetectsViolation(t *testing.T) {
 		"package p\nimport \"maps\"\nvar k = maps.Keys(map[int]int{})",
 	} {
 		if len(impurities(parse(t, "p.go", src))) != 1 {
-			t.Errorf("nothing found in %q", src)
+			t.Errorf("the purity check accepted %q, want a violation", src)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func (w *world) startHolders() {
 			w.fail("holder %d has no session in a healthy cluster; %s", h.c.number, w.describe())
 		}
 		acquire := &replicated.Acquire{Mode: replicated.Exclusive}
-		h.c.session.requestTicket("try", replicated.Command{Kind: replicated.KindLockAcquire, Name: h.lock, Body: acquire}, h.lock)
+		h.c.session.requestTicket("try-lock", replicated.Command{Kind: replicated.KindLockAcquire, Name: h.lock, Body: acquire}, h.lock)
 	}
 	w.writeFor(2 * time.Second)
 	w.checkHolders("the start")

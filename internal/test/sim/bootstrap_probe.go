@@ -14,7 +14,7 @@ const FirstJoinSeed = 7_000_000
 func isJoinSeed(seed uint64) bool { return seed >= FirstJoinSeed && seed < FirstJoinSeed+1_000_000 }
 
 // joinOps lists the outcomes that must occur in a run of many join seeds.
-var joinOps = []string{"bootstrap proceeds", "bootstrap waits", "bootstrap waits beside a cluster", "bootstrap finds a cluster"}
+var joinOps = []string{"bootstrap proceeds", "bootstrap waits", "bootstrap waits while a cluster exists", "bootstrap finds a cluster"}
 
 // prober runs the bootstrap decision of one process, like the announcer in package node.
 type prober struct {
@@ -70,7 +70,7 @@ func (p *prober) round() {
 	case decision == bootstrap.Join:
 		w.operated("bootstrap finds a cluster")
 	case exists:
-		w.operated("bootstrap waits beside a cluster")
+		w.operated("bootstrap waits while a cluster exists")
 	default:
 		w.operated("bootstrap waits")
 	}

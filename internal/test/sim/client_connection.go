@@ -95,8 +95,8 @@ func (n *connection) rejects(l link) bool {
 }
 
 // situation returns the input of a decision. s is nil unless a lease depends on the decision.
-func (n *connection) situation(s *clientSession, began time.Duration) core.Situation {
-	situation := core.Situation{Servers: len(n.c.w.nodes)}
+func (n *connection) situation(s *clientSession, began time.Duration) core.FailoverInput {
+	situation := core.FailoverInput{Servers: len(n.c.w.nodes)}
 	if s != nil {
 		situation.Renewal = core.Renewal{TTL: s.ttl, Elapsed: n.now() - began, Left: s.remainingAt(n.c.w.now), Waiting: s.core.Waiting()}
 	}

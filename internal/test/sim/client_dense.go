@@ -57,7 +57,7 @@ func (s *clientSession) settle(x *reservation, giveBack bool) {
 	s.reservations = slices.Delete(s.reservations, i, i+1)
 	what := "confirm"
 	if giveBack {
-		what = "give back"
+		what = "return a number"
 	}
 	c := s.c
 	if c.w.faulty && c.rnd.chance(12) { // wrong fencing token

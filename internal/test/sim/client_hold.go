@@ -15,7 +15,8 @@ type hold struct {
 	s      *clientSession
 	ticket uint64
 	mode   replicated.Mode
-	job    *job // job that the lock was acquired for, or nil
+	job    *job     // job that the lock was acquired for, or nil
+	call   *jobCall // scheduled job that the lock was acquired for, or nil
 }
 
 // holds returns the session's holds, ordered by fencing token.
@@ -29,7 +30,7 @@ func (s *clientSession) holds() (all []*hold) {
 // remaining returns how much longer the holder would consider the lock held, by its own clock.
 func (h *hold) remaining() time.Duration {
 	left := h.s.remainingAt(h.s.c.w.now)
-	if own, bounded := core.OwnTime(h.Term, h.s.c.instant()); bounded {
+	if own, bounded := core.MaxHoldLeft(h.Term, h.s.c.instant()); bounded {
 		left = min(left, own)
 	}
 	return left
@@ -43,7 +44,7 @@ func (s *clientSession) addHold(g core.Grant, t *ticket, index uint64) {
 	if !s.alive() {
 		return
 	}
-	h := &hold{Hold: core.Hold{Grant: g}, s: s, ticket: t.Seq, mode: replicated.Exclusive, job: t.job}
+	h := &hold{Hold: core.Hold{Grant: g}, s: s, ticket: t.Seq, mode: replicated.Exclusive, job: t.job, call: t.call}
 	if a := replicated.As[*replicated.Acquire](t.cmd.Body); a != nil {
 		h.mode = a.Mode
 	}
@@ -65,6 +66,10 @@ func (s *clientSession) hold(h *hold, index uint64, again bool) {
 
 // use accesses the protected resource for a while and then releases the lock.
 func (h *hold) use() {
+	if h.call != nil {
+		h.confirmRun()
+		return
+	}
 	if h.job != nil {
 		h.beginJob()
 		return
@@ -100,10 +105,10 @@ func (h *hold) held() bool {
 	if h.Ended != nil || !h.s.alive() {
 		return false
 	}
-	if left, bounded := core.OwnTime(h.Term, h.s.c.instant()); !bounded || left > 0 {
+	if left, bounded := core.MaxHoldLeft(h.Term, h.s.c.instant()); !bounded || left > 0 {
 		return true
 	}
-	h.s.c.w.operated("hold lost by its own end")
+	h.s.c.w.operated("hold expired locally at max-hold")
 	h.s.core.Drop(h.Fence, core.ErrLost)
 	return false
 }
@@ -115,7 +120,7 @@ func (h *hold) unlock() {
 	case !h.held():
 	case c.w.jobs && !c.w.rolling && c.rnd.chance(3):
 		// During a rolling upgrade the lock could stay held forever.
-		h.done("done without a look", jobKeys[c.rnd.intn(len(jobKeys))])
+		h.done("job completion without a status check", jobKeys[c.rnd.intn(len(jobKeys))])
 	default:
 		h.s.core.Leave(&h.Hold)
 		h.s.release(h.Name, h.Fence)
@@ -125,7 +130,7 @@ func (h *hold) unlock() {
 // handOverRequested handles the event that a waiter has requested a handover.
 func (h *hold) handOverRequested() {
 	c := h.s.c
-	c.w.operated("told that a waiter asks")
+	c.w.operated("holder notified of a handover request")
 	if c.rnd.chance(2) {
 		c.later(c.rnd.between(0, 100*time.Millisecond), func() { h.handOver() })
 	}
@@ -142,7 +147,7 @@ func (s *clientSession) release(lock string, fence uint64) {
 	})
 	// As a new command, which finds no hold.
 	if w.faulty && s.c.rnd.chance(20) && !s.mayHoldUnder(fence) {
-		s.execute("release again", cmd, func(r *replicated.Reply) {
+		s.execute("duplicate release", cmd, func(r *replicated.Reply) {
 			if r.Code == replicated.CodeNotHeld {
 				w.operated("released twice")
 			}
@@ -172,7 +177,7 @@ func (h *hold) proclaim() {
 	c.proclaimed++
 	h.s.execute("proclaim", replicated.Command{Kind: replicated.KindElectionProclaim, Namespace: namespace, Name: h.Name,
 		Body: &replicated.Proclaim{Fence: h.Fence, Value: c.value()}}, func(r *replicated.Reply) {
-		if r.Code != replicated.OK && r.Code != replicated.CodeNotHeld {
+		if r.Code != replicated.OK && r.Code != replicated.CodeNotHeld && r.Code != replicated.CodeQuota {
 			c.w.fail("client %d: proclaim returned %s", c.number, r.Code)
 		}
 	})
@@ -203,7 +208,7 @@ func (s *clientSession) handOver(lock string, fence, to uint64) {
 		switch r.Code {
 		case replicated.OK, replicated.CodeNotHeld:
 		case replicated.CodeNotFound:
-			w.operated("hand-over to one who left")
+			w.operated("handover to a departed waiter")
 			s.release(lock, fence)
 		default:
 			w.fail("client %d: handover returned %s", s.c.number, r.Code)

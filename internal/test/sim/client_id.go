@@ -171,7 +171,7 @@ func (c *client) read(q query) {
 	case q.lock != "":
 		what = "read a lock"
 	case q.origin != nil:
-		what = "ask where a number came from"
+		what = "query a number's origin"
 	}
 	attempts := 0
 	begun := c.w.now

@@ -35,9 +35,9 @@ func isElection(name string) bool {
 func (w *world) drawWait() (wait int64, what string) {
 	switch w.act.intn(4) {
 	case 0:
-		return 0, "try"
+		return 0, "try-lock"
 	case 1:
-		return int64(w.between(10*time.Millisecond, 3*time.Second)), "acquire for a while"
+		return int64(w.between(10*time.Millisecond, 3*time.Second)), "acquire with max-hold"
 	}
 	return replicated.NoWaitLimit, "acquire"
 }
@@ -127,7 +127,7 @@ func (w *world) acquireAll(s *clientSession) {
 	names = names[:2+w.act.intn(2)]
 	wait, _ := w.drawWait()
 	delay, maxHold := w.ends(s)
-	s.requestTicket("acquire several", replicated.Command{Kind: replicated.KindLockAcquireAll,
+	s.requestTicket("acquire multiple locks", replicated.Command{Kind: replicated.KindLockAcquireAll,
 		Body: &replicated.AcquireAll{Names: names, Acquire: replicated.Acquire{Wait: wait, Delay: delay, MaxHold: maxHold, Holding: w.holding(s)}}}, names...)
 }
 
@@ -136,7 +136,7 @@ func (w *world) campaign(s *clientSession) {
 	name := electionNames[w.act.intn(len(electionNames))]
 	if slices.ContainsFunc(s.tickets(), func(t *ticket) bool { return t.Name == name && t.State == core.Queued }) {
 		if fence := w.seen.holderOf(name); fence != 0 {
-			s.execute("ask for a hand-over", replicated.Command{Kind: replicated.KindLockHandOver, Namespace: namespace, Name: name,
+			s.execute("request a handover", replicated.Command{Kind: replicated.KindLockHandOver, Namespace: namespace, Name: name,
 				Body: &replicated.HandOver{Fence: fence}}, func(*replicated.Reply) {})
 		}
 		return
@@ -163,7 +163,7 @@ func (w *world) reenter(s *clientSession) {
 	if w.chance(4) {
 		mode = replicated.Exclusive // an upgrade if the hold is shared
 	}
-	s.requestTicket("acquire again", replicated.Command{Kind: replicated.KindLockAcquire, Name: h.Name,
+	s.requestTicket("reentrant acquire", replicated.Command{Kind: replicated.KindLockAcquire, Name: h.Name,
 		Body: &replicated.Acquire{Mode: mode, Wait: replicated.NoWaitLimit, Reentrant: !w.chance(4), Holding: []uint64{h.Fence}}}, h.Name)
 }
 

@@ -40,7 +40,7 @@ func (w *world) useJobs(s *clientSession) {
 			Body: &replicated.Unmark{Key: j.key}}, func(*replicated.Reply) {})
 	case k < 13:
 		if f := w.seen.holderOf(j.lock); f != 0 && w.seen.fences[f].key.session != s.id {
-			s.done("done under another's fence", j, f, func(*replicated.Reply) {})
+			s.done("job completion under another holder's fence", j, f, func(*replicated.Reply) {})
 		}
 	default:
 		w.reenter(s) // a re-entered hold cannot record a completion
@@ -68,7 +68,7 @@ func (w *world) once(s *clientSession, j job) {
 
 // checkJob queries whether a job is complete and, given a fencing token, whether it may start.
 func (s *clientSession) checkJob(j job, fence uint64, then func(*readResult)) {
-	s.c.request("look at a job", 0, func() (message, bool) {
+	s.c.request("check a job's status", 0, func() (message, bool) {
 		return message{read: &query{job: &j, fence: fence, floor: s.c.w.oracle.highestAck}}, s.alive()
 	}, func(a *response, _ lease.Instant) { then(a.seen) })
 }
@@ -82,7 +82,7 @@ func (h *hold) beginJob() {
 			w.operated("job found done under its lock")
 			h.unlock()
 		case !seen.mayBegin:
-			w.operated("job refused")
+			w.operated("job rejected")
 			h.unlock()
 		case h.held():
 			w.seen.jobBegins(h)
@@ -103,11 +103,11 @@ func (h *hold) endJob() {
 		h.s.core.Leave(&h.Hold)
 		h.s.release(h.Name, h.Fence)
 	case w.faulty && c.rnd.chance(16):
-		w.operated("died before the mark")
+		w.operated("client died before job completion")
 		c.crash()
 		w.after(c.rnd.between(0, time.Second), c.start)
 	default:
-		h.done("done", h.job.key)
+		h.done("job completion", h.job.key)
 		if c.rnd.chance(4) {
 			c.later(c.rnd.between(0, time.Second), h.doneLate)
 		}
@@ -129,7 +129,7 @@ func (h *hold) done(what, key string) {
 func (h *hold) doneLate() {
 	s := h.s
 	if s.alive() && !s.mayHoldUnder(h.Fence) {
-		s.done("done too late", *h.job, h.Fence, func(*replicated.Reply) {})
+		s.done("late job completion", *h.job, h.Fence, func(*replicated.Reply) {})
 	}
 }
 

@@ -34,7 +34,7 @@ type client struct {
 	opening      bool
 	ranges       []numbers // allocated from sequences
 	millis       int64     // timestamp for UUIDv7; never decreases
-	worker       *worker   // nil if no worker is leased
+	worker       *idWorker // nil if no worker is leased
 	leasing      bool
 	// stampJump is the error of the clock used for snowflake timestamps.
 	stampJump      time.Duration
@@ -186,7 +186,7 @@ func (x *exchange) attempt() {
 	m.via = c.conn.link()
 	x.sent = append(x.sent, c.instant()) // a lease is measured from before the send
 	if len(x.sent) > 1 {
-		c.w.operated("repeated request")
+		c.w.operated("duplicate request")
 	}
 	x.transmit(&m)
 	x.arm(x.probe.Sent(x.sent[m.try].Mono, c.conn.timeout(x)), x.expired)
@@ -236,7 +236,7 @@ func (x *exchange) transmit(m *message) {
 		w.after(c.rnd.between(500*time.Millisecond, 3*c.ttl), leave)
 	case c.duplicateRequests > 0:
 		c.duplicateRequests--
-		w.happened("repeated request")
+		w.happened("duplicate request")
 		leave()
 		w.after(c.rnd.between(0, 2*time.Second), leave)
 	default:
@@ -260,7 +260,7 @@ func (x *exchange) arm(d time.Duration, f func()) {
 func (x *exchange) receive(try int, a *response) {
 	c := x.c
 	if x.over {
-		c.w.operated("answer that comes too late")
+		c.w.operated("response arrived too late")
 		return
 	}
 	c.conn.received(x, try, a)

@@ -47,7 +47,7 @@ func (w *world) readAnywhere() {
 func (c *client) readAt(q query) {
 	w, what := c.w, "read at any node"
 	if q.stale = q.atLeast != 0; q.stale {
-		what = "read at least at an index"
+		what = "read with a minimum index"
 	}
 	attempts, begun := 0, w.now
 	c.request(what, 0, func() (message, bool) {

@@ -140,7 +140,7 @@ func (s *clientSession) forget() {
 func (s *clientSession) closeAbandoned() {
 	s.ended = true
 	begun := s.c.w.now
-	s.c.request("farewell", 0, func() (message, bool) {
+	s.c.request("close an abandoned session", 0, func() (message, bool) {
 		return message{cmd: s.command(replicated.KindSessionClose, "", 0)}, s.c.w.now-begun < 2*s.ttl
 	}, func(*response, lease.Instant) {})
 }

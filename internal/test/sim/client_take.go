@@ -32,7 +32,7 @@ func (c *client) lockTake() {
 	if c.w.rolling { // some members may lack support for a long time; fall back to a plain open
 		timeout = time.Second
 	}
-	x.send("take", timeout, func(a *response, s *clientSession, sent lease.Instant) {
+	x.send("lock.take", timeout, func(a *response, s *clientSession, sent lease.Instant) {
 		if c.opening = false; a == nil {
 			return // a session that was opened anyway will expire
 		}
@@ -90,7 +90,7 @@ func (x *takeRequest) send(what string, timeout time.Duration, then func(*respon
 		s := &clientSession{c: c, id: a.reply.Session.ID, ttl: time.Duration(a.reply.Session.TTL), core: core.New(1, 0, c.w.clientDrift)}
 		if s.secret = secrets[e.replied]; a.reply.Take.Repeated {
 			copy(s.secret[:], a.reply.Take.Sealed)
-			c.w.operated("take answered by an earlier one")
+			c.w.operated("lock.take deduplicated")
 		}
 		then(a, s, sent)
 	})
@@ -100,13 +100,13 @@ func (x *takeRequest) send(what string, timeout time.Duration, then func(*respon
 func (x *takeRequest) handleResponse(a *response, s *clientSession, sent lease.Instant) {
 	c, w, r := x.c, x.c.w, &a.reply
 	switch {
-	case r.Code == replicated.CodeLocked || r.Code == replicated.CodeLimitMismatch:
-		w.operated("take refused")
+	case r.Code == replicated.CodeLocked || r.Code == replicated.CodeLimitMismatch || r.Code == replicated.CodeQuota:
+		w.operated("lock.take rejected")
 		return
 	case r.Code != replicated.OK:
 		w.fail("client %d: lock.take returned %s: %+v", c.number, r.Code, r.Detail)
 	case r.Take.Ended:
-		w.operated("told that what was taken is over")
+		w.operated("lock.take response reports an ended hold")
 		return
 	}
 	seq := s.core.Seqs.Begin()
@@ -127,9 +127,9 @@ func (x *takeRequest) resendLate() {
 	if x.c.w.idle || x.c.down {
 		return
 	}
-	x.send("take again", 2*x.c.ttl, func(a *response, s *clientSession, _ lease.Instant) {
+	x.send("lock.take retry", 2*x.c.ttl, func(a *response, s *clientSession, _ lease.Instant) {
 		if s != nil && !a.reply.Take.Repeated {
-			x.c.w.operated("take that was forgotten")
+			x.c.w.operated("lock.take retry executed as a new request")
 			s.closeAbandoned()
 		}
 	})

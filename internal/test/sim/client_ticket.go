@@ -16,15 +16,16 @@ type ticket struct {
 	cmd     replicated.Command // kind, name and body, for retries
 	handled core.State         // latest state that the client has handled
 	job     *job               // job that the lock is for, or nil
+	call    *jobCall           // scheduled job that the lock is for, or nil
 }
 
 func (s *clientSession) newTicket(cmd replicated.Command, names []string) *ticket {
-	want := &core.Want{Name: names[0], Passage: cmd.Kind == replicated.KindBarrierWait || cmd.Kind == replicated.KindLatchWait}
+	want := &core.Request{Name: names[0], NoHold: cmd.Kind == replicated.KindBarrierWait || cmd.Kind == replicated.KindLatchWait}
 	if len(names) > 1 {
 		want.Name, want.Names = "", names
 	}
 	t := &ticket{s: s, cmd: cmd}
-	t.Want, t.Owner = want, t
+	t.Request, t.Owner = want, t
 	if a := replicated.As[*replicated.Acquire](cmd.Body); a != nil {
 		want.Reentrant = a.Reentrant
 		for _, h := range s.holds() {
@@ -64,12 +65,13 @@ func (t *ticket) handleReply(r *replicated.Reply) {
 		t.follow()
 		return
 	case replicated.CodeWaitTimeout, replicated.CodeNotHeld, replicated.CodeDeadlock, replicated.CodeLimitMismatch:
+	case replicated.CodeQuota: // the observer has verified the rejection
 	case replicated.CodeLocked:
-		w.operated("try refused")
+		w.operated("try-lock rejected")
 	case replicated.CodeBadRequest:
-		w.operated("upgrade refused") // the observer has verified the reason
+		w.operated("upgrade rejected") // the observer has verified the reason
 	default:
-		w.fail("client %d: request for %s returned %s: %+v", s.c.number, t.Place(), r.Code, r.Detail)
+		w.fail("client %d: request for %s returned %s: %+v", s.c.number, t.QueueName(), r.Code, r.Detail)
 	}
 	s.core.EndTicket(&t.Ticket, core.ErrCancelled)
 }
@@ -93,17 +95,17 @@ func (t *ticket) follow() {
 		w.operated("granted from the queue")
 	}
 	switch {
-	case t.Passage:
+	case t.NoHold:
 		w.seen.knows(s, t)
-		w.operated("let through")
+		w.operated("client passed a barrier or latch")
 	case t.Withdrawn: // the cancel reply lists the holds to release
-		w.operated("granted to one who left")
+		w.operated("granted to a departed waiter")
 	default:
-		for _, g := range t.Got {
+		for _, g := range t.Grants {
 			s.addHold(g, t, t.Index)
 		}
-		if len(t.Got) > 1 {
-			w.operated("several locks at once")
+		if len(t.Grants) > 1 {
+			w.operated("multiple locks granted")
 		}
 	}
 }
@@ -111,10 +113,10 @@ func (t *ticket) follow() {
 // cancel cancels a wait and releases the lock if it was already granted.
 func (s *clientSession) cancel(t *ticket) {
 	t.Withdrawn = true
-	cmd := replicated.Command{Kind: replicated.KindLockCancel, Namespace: namespace, Name: t.Place(), Body: &replicated.Cancel{Ticket: t.Seq}}
+	cmd := replicated.Command{Kind: replicated.KindLockCancel, Namespace: namespace, Name: t.QueueName(), Body: &replicated.Cancel{Ticket: t.Seq}}
 	s.execute("cancel", cmd, func(r *replicated.Reply) {
 		if r.Code != replicated.OK {
-			s.c.w.fail("client %d: cancel of ticket %d for %s returned %s: %+v", s.c.number, t.Seq, t.Place(), r.Code, r.Detail)
+			s.c.w.fail("client %d: cancel of ticket %d for %s returned %s: %+v", s.c.number, t.Seq, t.QueueName(), r.Code, r.Detail)
 		}
 		if r.Lock.State == replicated.StateAlreadyGranted {
 			s.c.w.happened("cancel races with the grant")
@@ -133,16 +135,16 @@ func (s *clientSession) cancel(t *ticket) {
 func (s *clientSession) event(e *replicated.Event) {
 	w := s.c.w
 	if e.Kind == replicated.EventSessionExpired && e.Reason != "expired" {
-		w.operated("told that another process took over")
+		w.operated("client notified of a session takeover")
 	}
 	n := s.core.Event(eventMessage(e), s.c.instant())
 	for _, l := range n.Lost {
-		entries := s.core.Drop(l.Fence, l.Why)
+		entries := s.core.Drop(l.Fence, l.Cause)
 		if len(entries) > 0 {
-			w.operated("told that a lock is lost")
+			w.operated("client notified of a lost lock")
 		}
 		if w.jobs && !w.rolling { // simulate a lock.done that races with the event
-			s.done("done too late", job{e.Name, jobKeys[0]}, l.Fence, func(*replicated.Reply) {})
+			s.done("late job completion", job{e.Name, jobKeys[0]}, l.Fence, func(*replicated.Reply) {})
 		}
 		if e.Until != 0 && s.c.rnd.chance(2) {
 			for _, h := range entries {
@@ -152,7 +154,7 @@ func (s *clientSession) event(e *replicated.Event) {
 		}
 	}
 	n.Lost = nil
-	if i := slices.IndexFunc(s.holds(), func(h *hold) bool { return h.Fence == e.Fence }); i >= 0 && e.Kind == replicated.EventHandOverAsked {
+	if i := slices.IndexFunc(s.holds(), func(h *hold) bool { return h.Fence == e.Fence }); i >= 0 && e.Kind == replicated.EventHandOverRequested {
 		s.holds()[i].handOverRequested()
 	}
 	if n.RenewNow {
@@ -163,7 +165,7 @@ func (s *clientSession) event(e *replicated.Event) {
 
 // follow performs the actions that result from an event or a renewal.
 func (s *clientSession) follow(n *core.Actions) {
-	if n.Over != "" {
+	if n.EndReason != "" {
 		s.end(true)
 		return
 	}
@@ -171,8 +173,8 @@ func (s *clientSession) follow(n *core.Actions) {
 		t.Owner.(*ticket).follow()
 	}
 	for _, l := range n.Lost {
-		s.core.Drop(l.Fence, l.Why)
-		s.c.w.operated("hold missing in an answer")
+		s.core.Drop(l.Fence, l.Cause)
+		s.c.w.operated("hold missing from a response")
 	}
 	for _, t := range n.Resend {
 		t.Owner.(*ticket).retry()
@@ -189,7 +191,7 @@ func (s *clientSession) follow(n *core.Actions) {
 // the ticket's current state.
 func (t *ticket) retry() {
 	s := t.s
-	s.c.w.operated("asked for a ticket again")
+	s.c.w.operated("ticket request retried")
 	s.c.request("acquire", 0, func() (message, bool) {
 		return message{cmd: s.enveloped(t.cmd, t.Seq)}, t.State < core.Granted && s.alive()
 	}, func(a *response, _ lease.Instant) {

@@ -34,9 +34,9 @@ var workerPools = []workerPool{
 	}},
 }
 
-// worker is a leased worker ID and the time range in which it may generate IDs. It outlives the
+// idWorker is a leased worker ID and the time range in which it may generate IDs. It outlives the
 // session that leased it.
-type worker struct {
+type idWorker struct {
 	replicated.WorkerReply
 	c      *client
 	pool   *workerPool
@@ -74,7 +74,7 @@ func (c *client) lease() {
 		if c.leasing = false; r == nil || r.Code != replicated.OK || c.life != life {
 			return
 		}
-		k := &worker{WorkerReply: *r.Worker, c: c, pool: pool, window: spanOf(r.Worker), from: sent}
+		k := &idWorker{WorkerReply: *r.Worker, c: c, pool: pool, window: spanOf(r.Worker), from: sent}
 		c.worker = k
 		c.inspect(k.origin(r), r.Worker.TsLo)
 		k.plan(k.window / 2)
@@ -86,7 +86,7 @@ func (c *client) lease() {
 }
 
 // endJob simulates the exit of a short-lived process and the start of the next one.
-func (k *worker) endJob() {
+func (k *idWorker) endJob() {
 	if k.gone || k.c.w.idle {
 		return
 	}
@@ -101,10 +101,10 @@ func spanOf(r *replicated.WorkerReply) time.Duration {
 }
 
 // plan schedules a lease extension after d, which callers choose so that half a window remains.
-func (k *worker) plan(d time.Duration) { k.c.later(d, k.extend) }
+func (k *idWorker) plan(d time.Duration) { k.c.later(d, k.extend) }
 
 // extend requests the next rectangle, using the client's current session.
-func (k *worker) extend() {
+func (k *idWorker) extend() {
 	c := k.c
 	s := c.session
 	if k.gone || c.w.idle {
@@ -132,7 +132,7 @@ func (k *worker) extend() {
 	})
 }
 
-func (k *worker) command(kind replicated.Kind) replicated.Command {
+func (k *idWorker) command(kind replicated.Kind) replicated.Command {
 	return replicated.Command{Kind: kind, Namespace: namespace, Name: k.pool.name, Body: &replicated.WorkerLease{Worker: k.Worker, Lease: k.Lease}}
 }
 
@@ -154,7 +154,7 @@ func (s *clientSession) leases(cmd replicated.Command, what string, then func(*r
 
 // addRectangle stores the next rectangle. It returns false if the rectangle is already known, which
 // happens when the extension was requested too early.
-func (k *worker) addRectangle(r *replicated.WorkerReply) bool {
+func (k *idWorker) addRectangle(r *replicated.WorkerReply) bool {
 	if r.TsLo <= k.TsLo || k.next != nil && r.TsLo <= k.next.TsLo {
 		return false
 	}
@@ -168,19 +168,19 @@ func (k *worker) addRectangle(r *replicated.WorkerReply) bool {
 
 // origin returns the expected allocation history record for a rectangle. It omits the log index,
 // which the client may not know.
-func (k *worker) origin(r *replicated.Reply) replicated.Origin {
+func (k *idWorker) origin(r *replicated.Reply) replicated.Origin {
 	return replicated.Origin{Name: k.pool.name, Worker: k.Worker, TsLo: r.Worker.TsLo, TsHi: r.Worker.TsHi}
 }
 
 // drop discards the client's state for the lease.
-func (k *worker) drop() {
+func (k *idWorker) drop() {
 	if k.gone = true; k.c.worker == k {
 		k.c.worker = nil
 	}
 }
 
 // release releases the worker. The client stops generating IDs before it sends the request.
-func (k *worker) release() {
+func (k *idWorker) release() {
 	s := k.c.session
 	if k.gone || s == nil || !s.alive() {
 		return
@@ -197,7 +197,7 @@ func (k *worker) release() {
 func (c *client) stampClock() time.Duration { return c.instant().Mono + c.stampJump }
 
 // stamp generates up to n IDs from the client's clock, within the leased time range.
-func (k *worker) stamp(n int) {
+func (k *idWorker) stamp(n int) {
 	if k.closed {
 		return
 	}
@@ -212,7 +212,7 @@ func (k *worker) stamp(n int) {
 		}
 		if at >= k.TsHi {
 			if k.next == nil {
-				k.c.w.operated("stamp refused")
+				k.c.w.operated("snowflake timestamp outside the leased window")
 				return
 			}
 			k.TsLo, k.TsHi, k.from, k.next = k.next.TsLo, k.next.TsHi, now, nil

@@ -10,46 +10,55 @@ import (
 
 // clientOps lists the client operations and their outcomes. Each must occur in a run of many seeds.
 var clientOps = []string{
-	"open", "resume", "keepalive", "close", "farewell", "acquire", "acquire for a while", "try", "cancel", "release", "release again",
-	"acquire shared", "acquire permits", "acquire several", "acquire again", "campaign", "proclaim", "hand over", "ask for a hand-over",
-	"wait at a barrier", "set a latch", "count down", "wait at a latch",
-	"concurrent readers", "permits beside each other", "several locks at once", "entered again", "left a hold that was entered again",
-	"upgrade refused", "another limit refused", "deadlock refused", "handed over", "hand-over to one who left", "asked for a hand-over",
-	"told that a waiter asks", "proclaimed", "barrier passed", "latch opened", "let through", "delayed after its end", "max-hold over",
-	"hold lost by its own end", "command that not all members know", "ended by ticks alone",
-	"allocate", "allocate without a session", "create", "create refused", "advance", "advance refused", "delete", "exhausted", "cycled",
-	"purpose refused", "UUID made", "UUID of version 7 made", "reserve", "confirm", "give back", "number given once more", "reservation came back",
-	"confirmation refused", "lease a worker", "extend a worker's lease", "release a worker", "worker taken over", "lease lost", "pool full",
-	"another pool size refused", "rectangle told again", "clock refused", "accept a clock", "clock accepted", "other clock not accepted",
-	"short rectangle", "unused time returned", "returned time leased again",
-	"snowflake made", "stamp refused", "millisecond borrowed", "timestamps", "timestamps after a round", "window of timestamps refused",
-	"ask where a number came from", "restored number refused", "restored pool refused", "pool confirmed",
-	"read a lock", "read a sequence", "stale read", "write",
-	"forced release", "forced release now",
-	"try refused", "granted from the queue", "granted to one who left", "wait timed out", "released twice", "session expired",
-	"session lost by the local clock", "session taken over", "hold taken over", "told that another process took over", "told that a lock is lost",
-	"hold missing in an answer", "renewal without lists", "gap in the events", "late write refused", "write of an earlier holder refused",
-	"repeated request", "answer that comes too late", "no responders", "BUSY", "request to two leaders",
-	"tick", "time stopped without NATS", "served again", "hand-over without NATS", "sessions got their grace", "answered from the reply cache",
-	"two grants in one entry",
-	"client left a server without a leader", "client left a hung server", "client's server closed the connection", "reconnect timed out",
-	"client probed a silent server",
-	"take", "take again", "take refused", "take answered by an earlier one", "take that was forgotten",
-	"what became of a take was remembered",
-	"look at a job", "acquire for a job", "job found done", "job found done under its lock", "job refused", "job begun", "job failed",
-	"died before the mark", "done", "done too late", "done without a look", "done under another's fence", "done with what was marked",
-	"done under a hold that is over", "done under a hold that is lost", "done under a hold that is not exclusive",
-	"done under a hold that is entered twice", "unmark", "mark deleted", "mark expired", "job that not all members could mark",
-	"marked after an upgrade",
-	"read at any node", "read at least at an index", "read answered by a follower", "reads share a barrier", "barrier waits for entries",
-	"read refused: removed", "read refused: recovering", "read refused: cut off", "read refused: lagging", "read refused: index of the future",
+	"open", "resume", "keepalive", "close", "close an abandoned session", "acquire", "acquire with max-hold",
+	"try-lock", "cancel", "release", "duplicate release", "acquire shared", "acquire permits",
+	"acquire multiple locks", "reentrant acquire", "campaign", "proclaim", "hand over", "request a handover",
+	"wait at a barrier", "set a latch", "count down", "wait at a latch", "concurrent readers",
+	"concurrent permit holders", "multiple locks granted", "hold reentered", "reentrant hold released by one level",
+	"upgrade rejected", "limit mismatch rejected", "deadlock rejected", "handed over",
+	"handover to a departed waiter", "handover requested", "holder notified of a handover request", "proclaimed",
+	"barrier passed", "latch opened", "client passed a barrier or latch", "lock-delay after an ended hold",
+	"max-hold expired", "hold expired locally at max-hold", "command unsupported by a member",
+	"state expired by ticks alone",
+	"allocate", "allocate without a session", "create", "create rejected", "advance", "advance rejected", "delete",
+	"sequence exhausted", "sequence cycled", "purpose rejected", "UUID generated", "UUIDv7 generated", "reserve",
+	"confirm", "return a number", "returned number reissued", "reservation returned", "confirmation rejected",
+	"lease a worker", "extend a worker's lease", "release a worker", "worker taken over", "lease lost", "pool full",
+	"pool size mismatch rejected", "worker extension returned the current window", "clock rejected", "accept a clock",
+	"clock accepted", "mismatched clock not accepted", "short worker window", "unused time returned",
+	"returned time leased again", "snowflake generated", "snowflake timestamp outside the leased window",
+	"millisecond borrowed", "timestamps", "timestamps after a quorum round", "timestamp window rejected",
+	"query a number's origin", "restored number rejected", "restored pool rejected", "pool confirmed",
+	"read a lock", "read a sequence", "stale read", "write", "forced release", "immediate forced release",
+	"try-lock rejected", "granted from the queue", "granted to a departed waiter", "wait timed out", "released twice",
+	"session expired", "session lost by the local clock", "session taken over", "hold taken over",
+	"client notified of a session takeover", "client notified of a lost lock", "hold missing from a response",
+	"renewal without lists", "gap in the events", "late write rejected", "write of an earlier holder rejected",
+	"duplicate request", "response arrived too late", "no responders", "BUSY", "request to two leaders", "tick",
+	"time stopped without NATS", "leader resumed serving", "leadership transfer without NATS",
+	"sessions received a grace period", "response from the reply cache", "two grants in one entry",
+	"client left a server without a leader", "client left a hung server", "client's server closed the connection",
+	"reconnect timed out", "client probed a silent server",
+	"lock.take", "lock.take retry", "lock.take rejected", "lock.take deduplicated",
+	"lock.take retry executed as a new request", "retained lock.take result returned",
+	"check a job's status", "acquire for a job", "job found done", "job found done under its lock", "job rejected",
+	"job started", "job failed", "client died before job completion", "job completion", "late job completion",
+	"job completion without a status check", "job completion under another holder's fence",
+	"completion of an already completed job", "job completion under a hold that is over",
+	"job completion under a hold that is lost", "job completion under a hold that is not exclusive",
+	"job completion under a hold that is entered twice", "unmark", "mark deleted", "mark expired",
+	"job completion unsupported by a member", "job completed after an upgrade",
+	"read at any node", "read with a minimum index", "read served by a follower", "reads share a barrier",
+	"barrier waits for entries", "read rejected: removed", "read rejected: recovering", "read rejected: partitioned",
+	"read rejected: lagging", "read rejected: future index",
 }
 
 // serve creates the clients and the service observers.
 func (w *world) serve() {
 	rnd := newStream(w.opt.Seed, "clients", 0)
 	w.bus.calm()
-	w.jobs = slices.Contains(jobSeeds, w.opt.Seed%jobCycle)
+	w.schedules = isScheduleSeed(w.opt.Seed)
+	w.jobs = !w.schedules && slices.Contains(jobSeeds, w.opt.Seed%jobCycle)
 	w.readers = slices.Contains(readerSeeds, w.opt.Seed%readerCycle)
 	w.seen, w.http = newObserver(w), newHTTPWorld(w)
 	// Clients usually allow for the drift of all clocks. Otherwise only fencing tokens provide
@@ -61,13 +70,14 @@ func (w *world) serve() {
 	if isGraySeed(w.opt.Seed) {
 		w.clientDrift, w.timely = lease.Drift, true
 	}
-	w.rolling = rnd.chance(6)
+	w.rolling = rnd.chance(6) && !w.schedules
 	w.parties = uint64(2 + rnd.intn(2))
 	// Separate stream, so that other seeds are unaffected.
 	takes := newStream(w.opt.Seed, "takes", 0)
 	w.useLockTake = takes.chance(3)
 	w.shortLeases = w.opt.Seed >= firstShortLeaseSeed && w.opt.Seed%shortLeaseCycle == firstShortLeaseSeed%shortLeaseCycle
-	if w.gated = isVersionSeed(w.opt.Seed); w.gated {
+	w.gated = isVersionSeed(w.opt.Seed) || w.schedules && w.opt.Seed%2 == 1
+	if w.gated {
 		w.rolling, w.useLockTake, w.versions = true, true, map[position]uint32{}
 	}
 	count := 5 + rnd.intn(16)
@@ -115,6 +125,10 @@ func (w *world) use() {
 			return
 		}
 		c.open()
+		return
+	}
+	if w.schedules && w.chance(2) {
+		w.useSchedules(s)
 		return
 	}
 	if w.jobs && w.chance(3) {

@@ -33,9 +33,9 @@ func (o *pendingMessages) settle(lane flow.Lane, body []byte) (wrong string) {
 	i := slices.IndexFunc(o.messages[lane], func(p posted) bool { return p.sum == sum })
 	switch {
 	case i < 0:
-		return "it is a duplicate or was never sent"
+		return "the message is a duplicate or was never sent"
 	case i > 0 && lane == flow.Bulk:
-		return "it is out of order"
+		return "the message is out of order"
 	}
 	o.messages[lane] = slices.Delete(o.messages[lane], i, i+1)
 	return ""

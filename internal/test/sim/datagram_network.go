@@ -88,13 +88,13 @@ var datagramFaults = []fault{
 	{"altered datagrams", 6, func(w *world, n *node) bool {
 		return w.impairRoute(n, w.aWhile(), func(l *route) { l.corrupt = 1 + w.act.intn(10) }, func(l *route) { l.corrupt = 0 })
 	}},
-	{"narrower path", 6, func(w *world, n *node) bool {
+	{"reduced path MTU", 6, func(w *world, n *node) bool {
 		return w.impairRoute(n, w.aWhile(), func(l *route) { l.narrow = 1200 + w.act.intn(300) }, func(l *route) { l.narrow = 0 })
 	}},
-	{"datagrams swallowed", 6, func(w *world, n *node) bool {
+	{"datagrams dropped", 6, func(w *world, n *node) bool {
 		return w.impairRoute(n, w.aWhile(), func(l *route) { l.swallows = true }, func(l *route) { l.swallows = false })
 	}},
-	{"appends refused", 6, func(w *world, n *node) bool {
+	{"appends blocked", 6, func(w *world, n *node) bool {
 		w.blockAppends(n, true)
 		w.healLater(w.between(10*time.Millisecond, 400*time.Millisecond), func() { w.blockAppends(n, false) })
 		return true

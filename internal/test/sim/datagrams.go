@@ -108,7 +108,7 @@ func (w *world) agree(a, b *node) {
 		e.armed = e.begins
 		w.after(e.begins-w.now, e.fire)
 	}
-	w.operated("session of datagrams")
+	w.operated("UDP session opened")
 }
 
 // hangUp closes a session and its connection. Messages in flight are lost.
@@ -136,12 +136,12 @@ func (w *world) post(from *node, m *raft.Message) bool {
 		lane, most = flow.Bulk, flow.MaxMessage
 	}
 	if !e.flow.Room(lane) {
-		w.operated("no room for a message")
+		w.operated("no buffer space for a message")
 		return true
 	}
 	body := wire.AppendMessage(e.flow.Buffer(), m)
 	if len(body) > most {
-		w.operated("too large for datagrams")
+		w.operated("message too large for UDP")
 		return false
 	}
 	e.undelivered.add(w.now, lane, body)
@@ -180,7 +180,7 @@ func (e *end) flush() {
 	}
 	if up := e.flow.Heard() && e.flow.Unanswered(w.now) < abandonAfter; up != e.up {
 		if e.up = up; !up {
-			w.operated("datagrams do not get through")
+			w.operated("UDP path failed")
 		}
 	}
 	if late := at + e.node.lag; at >= 0 && (e.armed == 0 || late < e.armed) {
@@ -206,7 +206,7 @@ func (w *world) receive(from raft.MemberID, to *node, b []byte, altered bool) {
 	defer w.udp.release(b)
 	e := w.udp.ends[to.id][from]
 	if id, _ := seal.IDOf(b); !e.lives() || w.now < e.begins || id != e.id {
-		w.operated("datagram of no session")
+		w.operated("datagram without a session")
 		return
 	}
 	if !w.linked(e.other.node, to) {
@@ -253,15 +253,15 @@ func (e *end) open(b []byte, altered bool) (number uint64, packet []byte, ok boo
 	w.hash = w.hash.word(uint64(w.now)).word(number)
 	switch {
 	case errors.Is(err, seal.ErrReplay):
-		w.operated("datagram that came before")
+		w.operated("duplicate datagram")
 		if !altered && fresh {
-			w.fail("node %d rejects datagram %d from node %d as a replay; it never accepted it", to, claimed, from)
+			w.fail("node %d rejects datagram %d from node %d as a replay, but never accepted that datagram", to, claimed, from)
 		}
 		return 0, nil, false
 	case err != nil:
-		w.operated("datagram that is not authentic")
+		w.operated("datagram failed authentication")
 		if !altered {
-			w.fail("node %d rejects datagram %d from node %d as forged; it was not altered", to, claimed, from)
+			w.fail("node %d rejects the unaltered datagram %d from node %d as forged", to, claimed, from)
 		}
 		return 0, nil, false
 	case altered:

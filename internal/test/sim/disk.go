@@ -132,7 +132,7 @@ func (n *node) place(p *ledger.Plan, items []*item) (ledger.Write, ledger.Span) 
 		if made, at, ok = d.wal.place(p, items); !ok {
 			w.fail("node %d: a write of %d bytes does not fit in a WAL of %d", n.id, made.Bytes, d.wal.size)
 		}
-		w.happened("journal full")
+		w.happened("WAL full")
 	}
 	return made, at
 }
@@ -369,7 +369,7 @@ func (n *node) crash() {
 		w.happened("crash before old entries are removed")
 	}
 	if lacks := len(d.wal.parts); lacks > 0 { // a random prefix of the transactions survives
-		w.happened("crash before the log has what the journal has")
+		w.happened("crash before the WAL is drained to the log")
 		d.drain(d.rnd.intn(lacks + 1))
 	}
 	d.wal.parts, d.draining = nil, false
@@ -387,19 +387,19 @@ func (n *node) crashInPart(p *ledger.Plan, cut, more bool) reach {
 		far |= slotTorn
 	}
 	if far&writeThere == 0 && d.rnd.chance(2) {
-		w.happened("torn write of the journal")
+		w.happened("torn WAL write")
 		far |= writeTorn
 	}
 	switch {
 	case far == allThere && more:
 		w.happened("crash between the parts of a batch")
 	case far == slotThere && p.Beside:
-		w.happened("crash with the slot alone durable")
+		w.happened("crash with only the slot durable")
 	case far&writeThere != 0 && far != allThere && p.Beside:
-		w.happened("crash with the write of the journal alone durable")
+		w.happened("crash with only the WAL write durable")
 	}
 	if cut && far != allThere {
-		w.happened("crash in a batch that cuts the log")
+		w.happened("crash in a batch that truncates the log")
 	}
 	return far
 }

@@ -18,15 +18,15 @@ var causes = []struct {
 	err  error
 	name string
 }{
-	{ledger.ErrForeign, "refused: another member's directory"},
-	{ledger.ErrNoSidecar, "refused: no sidecar"},
-	{ledger.ErrBadSidecar, "refused: no slot can be read"},
-	{ledger.ErrLogLost, "refused: the log is gone"},
-	{ledger.ErrMismatch, "refused: log and sidecar of two directories"},
-	{ledger.ErrVoteConflict, "refused: two votes in one term"},
-	{ledger.ErrDamaged, "refused: the hard state can't be read"},
-	{ledger.ErrJournalLost, "refused: another journal, or none"},
-	{errLostState, "refused: no snapshot"},
+	{ledger.ErrForeign, "rejected: another member's directory"},
+	{ledger.ErrNoSidecar, "rejected: no sidecar"},
+	{ledger.ErrBadSidecar, "rejected: no readable slot"},
+	{ledger.ErrLogLost, "rejected: missing log"},
+	{ledger.ErrMismatch, "rejected: log and sidecar from different directories"},
+	{ledger.ErrVoteConflict, "rejected: two votes in one term"},
+	{ledger.ErrDamaged, "rejected: unreadable hard state"},
+	{ledger.ErrJournalLost, "rejected: foreign or missing WAL"},
+	{errLostState, "rejected: no snapshot"},
 }
 
 // verifyAll makes one open in this many decode every entry, including those untouched by faults.
@@ -127,7 +127,7 @@ func (n *node) rejectDirectory(err error) {
 		w.fail("node %d rejects its directory, which %s: %v", n.id, d.damage, err)
 	}
 	w.operated(causes[cause].name)
-	w.note("node %d refuses its directory: %v", n.id, err)
+	w.note("node %d rejects its directory: %v", n.id, err)
 	n.openErr = err
 	n.soft = raft.SoftState{}
 }
@@ -145,19 +145,19 @@ func (n *node) checkOpened(st *storage.State) {
 	case r != nil && st.Last == 0:
 		w.fail("node %d opens an empty log that once reached %d/%d", n.id, r.Last, r.LastTerm)
 	case r != nil && d.mark == nil:
-		w.fail("node %d is recovering up to %d/%d; it lost nothing", n.id, r.Last, r.LastTerm)
+		w.fail("node %d is recovering up to %d/%d, but lost no entries", n.id, r.Last, r.LastTerm)
 	case r != nil && r.Before(*d.mark) && !d.unaware:
 		w.fail("node %d lost entries up to %d/%d but recovers only up to %d/%d", n.id, d.mark.Last, d.mark.LastTerm, r.Last, r.LastTerm)
 	case r == nil && lacks && !d.unaware:
-		w.fail("node %d opens as intact up to %d/%d but had acknowledged up to %d/%d; it %s", n.id, end.Last, end.LastTerm, d.mark.Last, d.mark.LastTerm, d.damage)
+		w.fail("node %d opens as intact up to %d/%d but had acknowledged up to %d/%d; its directory %s", n.id, end.Last, end.LastTerm, d.mark.Last, d.mark.LastTerm, d.damage)
 	case d.damage != nil && r == nil && !d.damage.intact:
-		w.fail("node %d opens as intact up to %d/%d although it %s", n.id, end.Last, end.LastTerm, d.damage)
+		w.fail("node %d opens as intact up to %d/%d although its directory %s", n.id, end.Last, end.LastTerm, d.damage)
 	case d.damage != nil && r != nil && !d.damage.recovering:
-		w.fail("node %d is recovering up to %d/%d although it only %s", n.id, r.Last, r.LastTerm, d.damage)
+		w.fail("node %d is recovering up to %d/%d although its directory only %s", n.id, r.Last, r.LastTerm, d.damage)
 	case st.HardState.Term < d.hard.Term && !d.unaware,
 		st.HardState.Term == d.hard.Term && d.hard.Vote != 0 && st.HardState.Vote != d.hard.Vote && !d.unaware,
 		st.HardState.Promise < d.hard.Promise && !d.unaware:
-		w.fail("node %d lost the hard state %+v: it opens with %+v", n.id, d.hard, st.HardState)
+		w.fail("node %d lost the hard state %+v and opens with %+v", n.id, d.hard, st.HardState)
 	}
 	if d.damage == nil && (st.Base.Last != d.base || st.Last != d.segment.last()) {
 		w.fail("node %d opens with entries %d to %d; entries %d to %d are durable", n.id, st.First, st.Last, d.base+1, d.segment.last())
@@ -168,7 +168,7 @@ func (n *node) checkOpened(st *storage.State) {
 			w.fail("node %d opens with entry %d missing or corrupt", n.id, i)
 		}
 		if at, known := d.segment.at(i); known && at != it.ref && (d.damage == nil || !d.damage.older) {
-			w.fail("node %d opens with a different entry %d than before; it %s", n.id, i, d.damage)
+			w.fail("node %d opens with a different entry %d than before; its directory %s", n.id, i, d.damage)
 		}
 	}
 }

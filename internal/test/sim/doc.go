@@ -52,9 +52,25 @@
 // and run package bootstrap, while their name servers fail. All static members may be wiped. No
 // node may be allowed to bootstrap once a cluster has committed an entry.
 //
+// In the million seeds from [FirstMajoritySeed], an explicitly bootstrapped majority must form the
+// cluster despite crashes. The usual faults follow, or wiped members must fail to elect a leader.
+//
+// In the million seeds from [FirstQuotaSeed], an operator changes quotas at random. All members must
+// count the same usage, and no quota may reject a retry, a renewal or a release.
+//
 // The million seeds from [FirstGraySeed] check availability instead: after each gray failure that
 // leaves a healthy quorum, writes must resume within the documented bound, and holders with the
 // default TTL must keep their locks.
+//
+// In the million seeds from [FirstScheduleSeed], old and new callers run scheduled jobs with
+// conflicting schedules, while operators forget, unmark and force-release those jobs. In odd seeds,
+// the members are upgraded meanwhile. Each run must complete once and keep its first key. After
+// every entry, the records, states and counters must match the attempts that the log implies.
+//
+// The million seeds from [FirstShardSeed] run a shard group instead (shard_*.go): package worker and
+// a model of release 0.3.0, against one state machine without Raft. Each seed checks one rule in
+// isolation, and then injects random faults. No shard may have two owners, and after the faults
+// every healthy shard must run within the documented bound.
 //
 // In one seed in four, the network carries datagrams and each pair of nodes runs the protocol and
 // cipher of the UDP transport. Datagrams are also corrupted, forged, black-holed and replayed. Each

@@ -54,13 +54,13 @@ var clientFaults = []fault{
 	}},
 	{"lost requests", 2, func(w *world, _ *node) bool { w.anyClient().loseRequests += 1 + w.act.intn(4); return true }},
 	{"late requests", 2, func(w *world, _ *node) bool { w.anyClient().lateRequests += 1 + w.act.intn(2); return true }},
-	{"repeated requests", 2, func(w *world, _ *node) bool { w.anyClient().duplicateRequests += 1 + w.act.intn(4); return true }},
+	{"duplicate requests", 2, func(w *world, _ *node) bool { w.anyClient().duplicateRequests += 1 + w.act.intn(4); return true }},
 	{"lost replies", 2, func(w *world, _ *node) bool { w.anyClient().loseResponses += 1 + w.act.intn(4); return true }},
 	{"late replies", 4, func(w *world, _ *node) bool { w.anyClient().lateResponses += 1 + w.act.intn(3); return true }},
 	{"replies delivered twice", 2, func(w *world, _ *node) bool { w.anyClient().duplicateResponses += 1 + w.act.intn(4); return true }},
 	{"lost events", 2, func(w *world, _ *node) bool { w.anyClient().loseEvents += 1 + w.act.intn(6); return true }},
-	{"keepalives lost for long", 1, func(w *world, _ *node) bool { w.holder().loseBeats += 3 + w.act.intn(12); return true }},
-	{"client cut from NATS", 1, func(w *world, _ *node) bool {
+	{"prolonged keepalive loss", 1, func(w *world, _ *node) bool { w.holder().loseBeats += 3 + w.act.intn(12); return true }},
+	{"client disconnected from NATS", 1, func(w *world, _ *node) bool {
 		c := w.holder()
 		c.disconnected = true
 		w.after(w.between(100*time.Millisecond, 2*c.ttl), func() { c.disconnected = false })
@@ -89,7 +89,7 @@ var clientFaults = []fault{
 		w.after(w.outage(), func() { w.bus.cut[n.id] = false })
 		return true
 	}},
-	{"leader cut from NATS alone", 3, func(w *world, _ *node) bool {
+	{"leader disconnected from NATS only", 3, func(w *world, _ *node) bool {
 		l := w.leader()
 		if l == nil {
 			return false
@@ -103,20 +103,20 @@ var clientFaults = []fault{
 		w.after(w.outage(), func() { w.bus.down = false })
 		return true
 	}},
-	{"bad NATS", 2, func(w *world, _ *node) bool {
+	{"unreliable NATS", 2, func(w *world, _ *node) bool {
 		w.bus.loss, w.bus.twice, w.bus.slow = 2+w.act.intn(10), 2+w.act.intn(10), w.between(busSlow, 100*time.Millisecond)
 		w.after(w.between(100*time.Millisecond, 3*time.Second), func() { w.bus.loss, w.bus.twice, w.bus.slow = 0, 0, busSlow })
 		return true
 	}},
-	{"write that takes its time", 2, func(w *world, _ *node) bool {
+	{"delayed resource write", 2, func(w *world, _ *node) bool {
 		w.lateWrites += 1 + w.act.intn(3)
 		return true
 	}},
 }
 
 // clientConsequences arise from client activity while faults are enabled.
-var clientConsequences = []string{"lost request", "late request", "repeated request", "lost reply", "late reply", "reply delivered twice",
-	"lost event", "cancel races with the grant", "NATS away for longer than a TTL", "write under way for long"}
+var clientConsequences = []string{"lost request", "late request", "duplicate request", "lost reply", "late reply", "reply delivered twice",
+	"lost event", "cancel races with the grant", "NATS unavailable for longer than a TTL", "resource write in flight for a long time"}
 
 // holder returns a random client, preferring one that holds or waits for a lock.
 func (w *world) holder() *client {
@@ -141,7 +141,7 @@ func (w *world) outage() time.Duration {
 	}
 	for _, c := range w.clients {
 		if c.ttl < d {
-			w.happened("NATS away for longer than a TTL")
+			w.happened("NATS unavailable for longer than a TTL")
 			break
 		}
 	}
@@ -166,7 +166,7 @@ func (w *world) force() bool {
 	now := w.chance(3)
 	what := "forced release"
 	if now {
-		what = "forced release now"
+		what = "immediate forced release"
 	}
 	w.sendAsOperator(what, replicated.Command{Kind: replicated.KindLockForceRelease, Namespace: namespace, Name: lock,
 		Body: &replicated.Force{Fence: fence, Reason: "drill", Now: now}})

@@ -55,7 +55,7 @@ var stormFaults = []fault{
 		}
 		return true
 	}},
-	{"hand-over to a dying waiter", 6, func(w *world, _ *node) bool {
+	{"handover to a dying waiter", 6, func(w *world, _ *node) bool {
 		for _, c := range w.clients {
 			if c.down || c.paused || c.session == nil {
 				continue
@@ -108,7 +108,7 @@ var stormFaults = []fault{
 		}
 		return true
 	}},
-	{"crowd at a lock while the leader dies", 2, func(w *world, _ *node) bool {
+	{"lock contention while the leader dies", 2, func(w *world, _ *node) bool {
 		cs, l := w.ready(10), w.leader()
 		if len(cs) < 3 || l == nil {
 			return false
@@ -130,7 +130,7 @@ var stormFaults = []fault{
 		})
 		return true
 	}},
-	{"hold outlived by a paused holder", 3, func(w *world, _ *node) bool {
+	{"holder paused past its max-hold", 3, func(w *world, _ *node) bool {
 		cs := w.ready(1)
 		if len(cs) < 1 || w.rolling {
 			return false

@@ -6,7 +6,7 @@ import "time"
 // configured with. In those seeds leases guarantee nothing, and only fencing tokens and Raft's own
 // safety properties hold.
 var clockFaults = []fault{
-	{"another drift", 2, func(w *world, n *node) bool {
+	{"clock drift changed", 2, func(w *world, n *node) bool {
 		n.setRate(n.drawRate(w.act))
 		return true
 	}},
@@ -15,7 +15,7 @@ var clockFaults = []fault{
 		w.after(w.between(100*time.Millisecond, 3*time.Second), func() { n.lag = 0 })
 		return true
 	}},
-	{"clock runs wild", 3, func(w *world, n *node) bool {
+	{"clock exceeds the drift bound", 3, func(w *world, n *node) bool {
 		if !w.wildClocks {
 			return false
 		}
@@ -122,6 +122,7 @@ func (n *node) suspend(most time.Duration, woken func(d time.Duration)) bool {
 			return
 		}
 		n.jump(stopped - n.clock())
+		n.suspendedFor += d
 		woken(d)
 		thaw()
 	})

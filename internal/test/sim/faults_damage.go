@@ -22,7 +22,7 @@ func (h *damageEffect) String() string {
 	if h == nil {
 		return "was not damaged"
 	}
-	return "suffered a " + h.kind
+	return "had the fault: " + h.kind
 }
 
 func (h *damageEffect) allows(cause error) bool {
@@ -44,22 +44,22 @@ var damages = []fault{
 	damaging("manifest deleted", deleteManifest),
 	damaging("log deleted", deleteLog),
 	{oldCopy, 4, (*world).restoreCopy},
-	where(hasOlder, damaging("old log beside the sidecar", restoreLog)),
-	harmless("old sidecar beside the log", restoreSidecar),
+	where(hasOlder, damaging("old log with a current sidecar", restoreLog)),
+	harmless("old sidecar with a current log", restoreSidecar),
 	damaging("another member's directory", swapDirectory),
 	damaging("another member's log", swapLog),
-	damaging("journal deleted", loseWAL),
-	damaging("another member's journal", swapWAL),
-	damaging("old journal beside the log", restoreWAL),
-	harmless("bit flip in the journal", flipWAL),
+	damaging("WAL deleted", loseWAL),
+	damaging("another member's WAL", swapWAL),
+	damaging("old WAL with a current log", restoreWAL),
+	harmless("bit flip in the WAL", flipWAL),
 	{walHole, 3, (*world).makeWALHole},
 	damaging("sidecar of a copy that voted", otherVote),
 	damaging("lost suffix", loseSuffix),
 	damaging("lost middle", loseMiddle),
-	where(hasTruncation, damaging("batch that cuts the log undone", undoTruncation)),
+	where(hasTruncation, damaging("log truncation undone", undoTruncation)),
 	where(hasStale, damaging("old version of an entry", staleEntry)),
-	damaging("other content at the end", otherEnd),
-	harmless("deleted entries behind the end back", resurrect),
+	damaging("different content at the end of the log", otherEnd),
+	harmless("deleted entries reappear after the end of the log", resurrect),
 	damaging("snapshot damaged", damageSnapshot(func(d *disk) { d.broken = true })),
 	damaging("snapshot missing", damageSnapshot(func(d *disk) { d.snap = nil })),
 }

@@ -40,8 +40,8 @@ var diskFaults = slices.Concat([]fault{
 // diskConsequences arise from the nodes' own activity.
 var diskConsequences = []string{
 	"failed sync ends the process", "crash before an install is durable", "torn slot", "torn snapshot", "crash between the parts of a batch",
-	"crash with the slot alone durable", "crash with the write of the journal alone durable", "crash in a batch that cuts the log",
-	"torn write of the journal", "journal full", "crash before the log has what the journal has",
+	"crash with only the slot durable", "crash with only the WAL write durable", "crash in a batch that truncates the log",
+	"torn WAL write", "WAL full", "crash before the WAL is drained to the log",
 	"crash before old entries are removed", "crash while recovering",
 	"mark written to the WAL", "batch waits for an overdue mark", "slot waits for a mark write",
 	"crash in a superseded mark write",
@@ -66,7 +66,7 @@ func (n *node) suspendCampaigns(after time.Duration) {
 		if !n.disk.stalled && !n.disk.full {
 			return
 		}
-		n.w.operated("stand aside")
+		n.w.operated("campaigns suspended by a disk fault")
 		n.campaignsSuspended = true
 		n.core.SetStandby(true, n.clock())
 		n.turn()

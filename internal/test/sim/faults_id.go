@@ -19,7 +19,7 @@ var idFaults = []fault{
 		k.c.pause(w.between(k.window/2, 3*k.window))
 		return true
 	}},
-	{"worker dies with its time", 2, func(w *world, _ *node) bool {
+	{"worker dies with an active lease", 2, func(w *world, _ *node) bool {
 		k := w.someWorker()
 		if k == nil {
 			return false
@@ -29,12 +29,12 @@ var idFaults = []fault{
 		w.after(w.between(50*time.Millisecond, c.ttl), c.start)
 		return true
 	}},
-	{"clock for stamps jumps", 2, func(w *world, _ *node) bool {
+	{"snowflake clock jumps", 2, func(w *world, _ *node) bool {
 		c := w.anyClient()
 		c.stampJump += w.between(0, 2*time.Hour) - time.Hour
 		return true
 	}},
-	{"clock for stamps steps back and forth", 2, func(w *world, _ *node) bool {
+	{"snowflake clock steps back and forth", 2, func(w *world, _ *node) bool {
 		c := w.anyClient()
 		if k := w.someWorker(); k != nil {
 			c = k.c
@@ -51,7 +51,7 @@ var idFaults = []fault{
 		}
 		return true
 	}},
-	{"more stamps than a millisecond has", 1, func(w *world, _ *node) bool {
+	{"snowflakes of one millisecond exhausted", 1, func(w *world, _ *node) bool {
 		k := w.someWorker()
 		if k == nil {
 			return false
@@ -59,7 +59,7 @@ var idFaults = []fault{
 		k.stamp(k.pool.steps + w.act.intn(200))
 		return true
 	}},
-	{"rush for workers", 2, func(w *world, _ *node) bool {
+	{"burst of worker lease requests", 2, func(w *world, _ *node) bool {
 		if w.rolling {
 			return false
 		}
@@ -71,7 +71,7 @@ var idFaults = []fault{
 		}
 		return true
 	}},
-	{"client dies with numbers at hand", 2, func(w *world, _ *node) bool {
+	{"client dies with cached numbers", 2, func(w *world, _ *node) bool {
 		for i, first := 0, w.act.intn(len(w.clients)); i < len(w.clients); i++ {
 			if c := w.clients[(first+i)%len(w.clients)]; len(c.ranges) > 0 && !c.down {
 				c.crash()
@@ -81,7 +81,7 @@ var idFaults = []fault{
 		}
 		return false
 	}},
-	{"crowd draws while the leader dies", 2, func(w *world, _ *node) bool {
+	{"burst of allocations while the leader dies", 2, func(w *world, _ *node) bool {
 		cs, l := w.ready(10), w.leader()
 		if len(cs) < 3 || l == nil {
 			return false
@@ -105,7 +105,7 @@ var idFaults = []fault{
 		})
 		return true
 	}},
-	{"timestamps asked of a leader that is cut off", 3, func(w *world, _ *node) bool {
+	{"timestamps requested from a partitioned leader", 3, func(w *world, _ *node) bool {
 		l := w.leader()
 		if l == nil || w.rolling {
 			return false
@@ -129,7 +129,7 @@ var idFaults = []fault{
 		}
 		return true
 	}},
-	{"crowd at a dense sequence, of whom some die", 3, func(w *world, _ *node) bool {
+	{"clients die during contention for a gapless sequence", 3, func(w *world, _ *node) bool {
 		cs := w.ready(8)
 		if len(cs) < 3 || w.rolling {
 			return false
@@ -143,11 +143,11 @@ var idFaults = []fault{
 		}
 		return true
 	}},
-	{"restore while the old cluster goes on", 2, func(w *world, _ *node) bool { return w.restore() }},
+	{"restore while the old cluster runs", 2, func(w *world, _ *node) bool { return w.restore() }},
 }
 
 // someWorker returns a random running worker, or nil.
-func (w *world) someWorker() *worker {
+func (w *world) someWorker() *idWorker {
 	for i, first := 0, w.act.intn(len(w.clients)); i < len(w.clients); i++ {
 		if c := w.clients[(first+i)%len(w.clients)]; c.worker != nil && !c.down && !c.paused {
 			return c.worker

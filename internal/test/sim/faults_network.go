@@ -13,12 +13,12 @@ var networkFaults = []fault{
 	{"leader in the minority", 3, func(w *world, _ *node) bool { return w.splitLeader(false) }},
 	{"isolation", 1, func(w *world, n *node) bool { return w.isolate(n) }},
 	{"isolation of the leader", 2, func(w *world, _ *node) bool { return w.isolate(w.leader()) }},
-	{"one-way cut", 1, func(w *world, n *node) bool {
+	{"one-way partition", 1, func(w *world, n *node) bool {
 		o := w.anyNode()
 		w.cutRoutes(func(a, b raft.MemberID) bool { return a == n.id && b == o.id }, w.aWhile())
 		return o != n
 	}},
-	{"swallowing address", 1, func(w *world, n *node) bool {
+	{"inbound traffic dropped", 1, func(w *world, n *node) bool {
 		w.cutRoutes(func(_, b raft.MemberID) bool { return b == n.id }, w.aWhile())
 		return true
 	}},
@@ -60,7 +60,7 @@ var networkFaults = []fault{
 		w.healLater(w.between(100*time.Millisecond, 4*time.Second), func() { w.unclog(l) })
 		return true
 	}},
-	{"bad network", 2, func(w *world, _ *node) bool {
+	{"unreliable network", 2, func(w *world, _ *node) bool {
 		w.net.loss, w.net.twice, w.net.slow = 2+w.act.intn(10), 2+w.act.intn(10), w.between(time.Millisecond, 60*time.Millisecond)
 		w.healLater(w.between(100*time.Millisecond, 2*time.Second), func() { w.net.loss, w.net.twice, w.net.slow = 0, 0, goodNetwork })
 		return true

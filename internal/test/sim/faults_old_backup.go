@@ -88,7 +88,7 @@ func (n *node) goBack() {
 	d.unaware = true
 	d.directory, d.snap = b.directory.copied(), b.snap
 	w.happened(oldCopy)
-	w.note("node %d goes back to a copy up to %d/%d", n.id, b.end.Last, b.end.LastTerm)
+	w.note("node %d reverts to a copy up to %d/%d", n.id, b.end.Last, b.end.LastTerm)
 }
 
 // isRedundant reports whether a quorum that excludes n has all of n's entries, and all other voters

@@ -22,7 +22,7 @@ var processFaults = []fault{
 		}
 		return true
 	}},
-	{"crash at a start", 1, func(w *world, n *node) bool {
+	{"crash during startup", 1, func(w *world, n *node) bool {
 		n.stop()
 		at := w.between(time.Millisecond, 200*time.Millisecond)
 		w.after(at, n.start)
@@ -90,7 +90,7 @@ func (w *world) freezeAll(nodes ...*node) bool {
 
 // processConsequences are faults between two steps of a node's own activity.
 var processConsequences = []string{
-	"slow snapshot", "snapshot lost", "snapshot repeated", "crash at an install", "crash between a snapshot and the cut",
+	"slow snapshot", "snapshot lost", "snapshot duplicated", "crash during a snapshot install", "crash between a snapshot and compaction",
 }
 
 // restart crashes a node and restarts it after a delay, sometimes so soon that its lease promises

@@ -76,7 +76,7 @@ func (wr *walWrite) damage(w *world) {
 
 // walHole is the name of the fault that corrupts a write in the middle of the WAL before it is
 // drained into the log.
-const walHole = "hole in the journal"
+const walHole = "hole in the WAL"
 
 func (w *world) makeWALHole(n *node) bool {
 	d := &n.disk

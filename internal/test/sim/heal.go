@@ -19,20 +19,20 @@ var lastingFaults = []struct {
 	name  string
 	begin func(w *world, n *node)
 }{
-	{"one stays crashed", func(w *world, n *node) { n.stop() }},
-	{"one stays frozen", func(w *world, n *node) { n.freeze() }},
-	{"one stays cut", func(w *world, n *node) {
+	{"one node stays crashed", func(w *world, n *node) { n.stop() }},
+	{"one node stays frozen", func(w *world, n *node) { n.freeze() }},
+	{"one node stays partitioned", func(w *world, n *node) {
 		for i := range w.net.routes {
 			w.net.routes[i][n.id].cuts++
 			w.net.routes[n.id][i].cuts++
 		}
 	}},
-	{"one stays deaf", func(w *world, n *node) {
+	{"one node stays unable to receive", func(w *world, n *node) {
 		for i := range w.net.routes {
 			w.net.routes[i][n.id].cuts++
 		}
 	}},
-	{"one stays slow", func(w *world, n *node) { w.slowPeer(n, 400*time.Millisecond) }},
+	{"one node stays slow", func(w *world, n *node) { w.slowPeer(n, 400*time.Millisecond) }},
 	{"one disk stays stalled", func(w *world, n *node) {
 		n.disk.stalled = true
 		n.suspendCampaigns(0) // as the daemon does
@@ -53,11 +53,11 @@ func (w *world) liveWithout(until time.Duration) {
 		return
 	}
 	ill := lastingFaults[rnd.intn(len(lastingFaults))]
-	if ill.name == "one stays deaf" && !w.checkQuorum {
+	if ill.name == "one node stays unable to receive" && !w.checkQuorum {
 		// Without check-quorum, a leader that receives nothing never steps down.
 		ill = lastingFaults[0]
 	}
-	w.note("everything heals but node %d: %s", bad.id, ill.name)
+	w.note("all faults end except on node %d: %s", bad.id, ill.name)
 	w.healAll()
 	ill.begin(w, bad)
 	bad.held = true
@@ -115,7 +115,7 @@ func (n *node) heal() {
 
 // heal permanently ends all faults. From then on, operators only replace lost members.
 func (w *world) heal() {
-	w.note("everything heals")
+	w.note("all faults end")
 	w.healAll()
 	w.repair()
 	w.openAgain()
@@ -152,7 +152,7 @@ func (w *world) repair() {
 			continue
 		}
 		if next, err := conf.Replaced(m.ID, ""); err == nil {
-			w.proposeConf(l, next, "replace what is lost")
+			w.proposeConf(l, next, "replace a lost member")
 		}
 		return
 	}
@@ -161,7 +161,7 @@ func (w *world) repair() {
 // beginQuietPhase starts the phase in which no node may campaign, including removed members that
 // are still running.
 func (w *world) beginQuietPhase() {
-	w.note("the calm begins")
+	w.note("the quiet phase begins")
 	w.calm = true
 	l := w.leader()
 	if l == nil {
@@ -213,7 +213,7 @@ func (w *world) checkServing() {
 		case m.Promote:
 			w.fail("learner %d is never promoted; %s", m.ID, w.describe())
 		case n.machine.applied+200 < l.machine.applied:
-			w.fail("node %d never catches up: it applied %d, the leader %d; %s", n.id, n.machine.applied, l.machine.applied, w.describe())
+			w.fail("node %d never catches up: its applied index is %d, the leader's %d; %s", n.id, n.machine.applied, l.machine.applied, w.describe())
 		case n.soft.Recovering || n.soft.Blank || n.soft.Removed:
 			w.fail("member %d is still recovering, uninitialized or removed; %s", m.ID, w.describe())
 		}
@@ -227,7 +227,7 @@ func (w *world) describe() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "committed %s ", describe(&w.oracle.active().conf))
 	for _, n := range w.nodes {
-		fmt.Fprintf(&b, "\n[node %d up %v %s term %d leader %d base %d commit %d last %d applied %d recovering %v blank %v removed %v conf %d %s] ",
+		fmt.Fprintf(&b, "\n[node %d up %v %s term %d leader %d base %d commit %d last %d applied %d recovering %v uninitialized %v removed %v conf %d %s] ",
 			n.id, n.core != nil, n.soft.Role, n.soft.Term, n.soft.Leader, n.log.base, n.soft.Commit, n.soft.Last, n.machine.applied,
 			n.soft.Recovering, n.soft.Blank, n.soft.Removed, n.inEffect().index, describe(n.conf()))
 	}
@@ -245,7 +245,7 @@ const (
 // releasing, everything that its session holds. Then all clients crash, and everything that is due
 // must expire without any client proposals.
 func (w *world) fallSilent() {
-	w.note("clients ask for nothing new")
+	w.note("clients stop sending new requests")
 	w.idle = true
 	if w.readers {
 		w.readEverywhere()
@@ -331,5 +331,5 @@ func (o *observer) endedInTime() {
 			w.fail("the mark of %v should have expired at %v but exists at %v", k.job, time.Duration(k.until), time.Duration(now))
 		}
 	}
-	w.operated("ended by ticks alone")
+	w.operated("state expired by ticks alone")
 }

@@ -12,8 +12,8 @@ import (
 
 const (
 	// FirstHTTPSeed is the first of a million seeds that all have HTTP callers. After those, every
-	// fourth seed has them. Earlier seeds have none, so changes here do not invalidate the seeds
-	// recorded for other mutants.
+	// fourth seed without scheduled jobs has them. Earlier seeds have none, so changes here do not
+	// invalidate the seeds recorded for other mutants.
 	FirstHTTPSeed = 1_000_000
 	// firstForgetSeed is the offset, in each million seeds, from which all HTTP callers send
 	// Idempotency-Release. Below that offset, only the seeds that end in 8 or 9 do.
@@ -27,10 +27,14 @@ const (
 
 // httpOps lists the events that must occur in a run of many seeds with HTTP callers.
 var httpOps = []string{"HTTP: gateway restarted", "HTTP: caller disconnected", "HTTP: command resent", "HTTP: lost command", "HTTP: late command",
-	"HTTP: lost response", "HTTP: late response", "HTTP: lost event", "HTTP: request lost", "HTTP: request late", "HTTP: request duplicated",
-	"HTTP: response lost", "HTTP: take superseded", "HTTP: take of version 5", "HTTP: retry got the same grant", "HTTP: retry got a grant that is over",
-	"HTTP: retry in another period", "HTTP: value proclaimed", "HTTP: seq taken", "HTTP: job done", "HTTP: released by key", "HTTP: session lingers",
-	"HTTP: result forgotten", "HTTP: result kept for an old member", "HTTP: release with another key", "HTTP: duplicate of a forgotten result rejected",
+	"HTTP: lost response", "HTTP: late response", "HTTP: lost event", "HTTP: request lost", "HTTP: request late",
+	"HTTP: request duplicated",
+	"HTTP: response lost", "HTTP: lock.take superseded", "HTTP: lock.take of version 5",
+	"HTTP: retry got the same grant", "HTTP: retry got an ended grant",
+	"HTTP: retry in another period", "HTTP: value proclaimed", "HTTP: seq already used", "HTTP: job done",
+	"HTTP: released by key", "HTTP: session lingers",
+	"HTTP: result forgotten", "HTTP: result kept for an old member", "HTTP: release with another key",
+	"HTTP: duplicate of a forgotten result rejected",
 	"HTTP: LOCKED", "HTTP: WAIT_TIMEOUT", "HTTP: NOT_HELD", "HTTP: NOT_LEADER", "HTTP: BUSY", "HTTP: TIMEOUT"}
 
 // httpWorld holds the HTTP callers and gateways of a run.
@@ -49,7 +53,7 @@ type nodeLife struct {
 
 func newHTTPWorld(w *world) *httpWorld {
 	seed := w.opt.Seed
-	if seed < FirstHTTPSeed || seed >= 2*FirstHTTPSeed && seed%4 != 0 {
+	if seed < FirstHTTPSeed || seed >= 2*FirstHTTPSeed && seed%4 != 0 || isScheduleSeed(seed) || isQuotaSeed(seed) {
 		return nil
 	}
 	rnd := newStream(seed, "http", 0)

@@ -43,6 +43,8 @@ type httpRequest struct {
 	gone    bool // the caller has disconnected
 	over    bool
 
+	suspendedBefore time.Duration // n.suspendedFor when the request arrived
+
 	requestRecord
 }
 
@@ -60,6 +62,7 @@ func (h *httpWorld) accept(n *node, spec httphold.Spec, rnd stream, reply func(*
 	h.requests++
 	spec.Timeout = commandTimeout
 	r := &httpRequest{h: h, id: h.requests, n: n, life: n.life, g: g, rnd: rnd, spec: spec, reply: reply}
+	r.suspendedBefore = n.suspendedFor
 	r.core = httphold.New(r, spec)
 	g.requests = append(g.requests, r)
 	h.observer.began(r)

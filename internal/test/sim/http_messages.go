@@ -89,7 +89,7 @@ func (w *world) httpRead(v *replicated.View, name string, request, reply proto.M
 		return nil
 	}
 	if q.Fence != 0 {
-		if code, bad := v.MayBegin(httpNamespace, name, q.Fence); bad != "" {
+		if code, bad := v.CheckJobStart(httpNamespace, name, q.Fence); bad != "" {
 			return coorddv1.NewError(code.String(), bad)
 		}
 	}

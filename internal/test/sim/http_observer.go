@@ -106,7 +106,7 @@ func (t *httpObserver) command(r *httpRequest, c *replicated.Command, reply *rep
 	w.show("entry %d: kind %d %q of HTTP request %d, session %d seq %d: %s %+v %+v", index, c.Kind, c.Name, r.id, c.Session, c.Seq, reply.Code, reply.Lock, reply.Take)
 	switch {
 	case reply.Code == replicated.CodeRequestReused && replicated.As[*replicated.Take](c.Body) == nil:
-		w.operated("HTTP: seq taken")
+		w.operated("HTTP: seq already used")
 	case reply.Code == replicated.CodeRequestReused && c.Body.(*replicated.Take).AfterIndex != 0:
 		if all := t.byKey[httpKey(c.Body.(*replicated.Take).Nonce)]; len(all) == 0 || all[len(all)-1].once {
 			w.fail("entry %d rejects HTTP request %d as different from the first request with its key", index, r.id)
@@ -125,14 +125,14 @@ func (t *httpObserver) command(r *httpRequest, c *replicated.Command, reply *rep
 			t.closedWithNonce(s, replicated.As[*replicated.Close](c.Body))
 		}
 	case reply.Session.ID == 0:
-		w.operated("HTTP: take superseded")
+		w.operated("HTTP: lock.take superseded")
 	case !reply.Take.Repeated:
 		if r.void != "" {
 			w.fail("entry %d opens a session for HTTP request %d, which %s", index, r.id, r.void)
 		}
 		s := &httpSession{id: reply.Session.ID, by: r, opened: index, once: c.Body.(*replicated.Take).AfterIndex != 0, jobKey: c.Body.(*replicated.Take).Metadata[coorddv1.OnceMetadata]}
 		if !s.once {
-			w.operated("HTTP: take of version 5")
+			w.operated("HTTP: lock.take of version 5")
 		}
 		t.sessions[s.id], t.live, r.opened = s, append(t.live, s), append(r.opened, s)
 		if key, ok := r.spec.Key.(httpKey); ok {
@@ -265,12 +265,14 @@ func (t *httpObserver) visible(r *httpRequest) {
 	}
 }
 
-// withinMaxHold checks that the lease in a response ends before the lock's max_hold.
+// withinMaxHold checks that the lease in a response ends before the lock's max_hold. A gateway
+// cannot subtract the time that its clock missed; the caller counts from before the request.
 func (t *httpObserver) withinMaxHold(r *httpRequest) {
+	missed := r.n.suspendedFor - r.suspendedBefore
 	lock, _ := t.view.Lock(httpNamespace, r.spec.Name)
 	for _, h := range lock.Holders {
 		left := time.Duration(max(0, h.Until-t.view.Now()))
-		if h.Fence == r.result.Fence && h.Until != 0 && r.result.ExpiresIn > left {
+		if h.Fence == r.result.Fence && h.Until != 0 && r.result.ExpiresIn > left+missed {
 			t.w.fail("HTTP request %d reports a lease of %v, but its max_hold ends in %v", r.id, r.result.ExpiresIn, left)
 		}
 	}
@@ -310,7 +312,7 @@ func (t *httpObserver) sameGrant(r *httpRequest) {
 		case s.holds:
 			t.w.operated("HTTP: retry got the same grant")
 		default:
-			t.w.operated("HTTP: retry got a grant that is over")
+			t.w.operated("HTTP: retry got an ended grant")
 		}
 	}
 }

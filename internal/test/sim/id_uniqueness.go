@@ -60,8 +60,8 @@ func (b *idObserver) useUUID(c *client, u idgen.UUID) {
 	}
 	b.made.uuids[u] = c.number
 	if u.Version() == 7 {
-		b.w.operated("UUID of version 7 made")
+		b.w.operated("UUIDv7 generated")
 	} else {
-		b.w.operated("UUID made")
+		b.w.operated("UUID generated")
 	}
 }

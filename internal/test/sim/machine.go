@@ -79,6 +79,9 @@ const hashEvery = 128
 func (n *node) checkService(e *raft.Entry, res *replicated.Result) {
 	c := &n.w.oracle.committed[e.Index-1]
 	figures := n.machine.figures(res)
+	if isQuotaSeed(n.w.opt.Seed) {
+		figures = n.machine.withQuota(figures)
+	}
 	if c.figures == 0 {
 		c.figures = figures
 	} else if c.figures != figures {
@@ -182,6 +185,7 @@ func (s *snapshot) load(w *world) machine {
 	if m.service, err = replicated.Restore(bytes.NewReader(s.file)); err != nil {
 		w.fail("failed to read the snapshot at %d: %v", s.meta.Index, err)
 	}
+	w.seen.jobs.checkSnapshot(s.file, m.applied)
 	w.seen.sameMarks("the snapshot", m.service.Live(), m.applied)
 	return m
 }

@@ -219,8 +219,8 @@ func (n *node) step(m raft.Message) {
 	if !me || listed || n.w.oracle.leaders[m.Term] == m.From {
 		return
 	}
-	n.w.operated("term raised by a node that is no member")
-	n.w.note("node %d goes from term %d to %d for a %s of %d, which it does not list", n.id, term, n.soft.Term, m.Type, m.From)
+	n.w.operated("term raised by a non-member")
+	n.w.note("node %d goes from term %d to %d for a %s of non-member %d", n.id, term, n.soft.Term, m.Type, m.From)
 	if n.w.calm {
 		n.w.fail("non-member %d raises the term of node %d from %d to %d", m.From, n.id, term, n.soft.Term)
 	}

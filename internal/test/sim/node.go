@@ -45,16 +45,17 @@ type node struct {
 	log      segment // the core's log, including entries that are not durable
 	configs  []*configEntry
 	// unchecked lists the configurations that this node appended as leader in this turn.
-	unchecked  []*configEntry
-	machine    machine
-	handed     uint64 // last entry handed out for applying
-	applyAt    time.Duration
-	saving     bool // a snapshot is in progress
-	frozen     bool
-	thaws      int
-	blindUntil time.Duration // see blind
-	deferred   []func()
-	tick       uint64 // generation of the current timer
+	unchecked    []*configEntry
+	machine      machine
+	handed       uint64 // last entry handed out for applying
+	applyAt      time.Duration
+	saving       bool // a snapshot is in progress
+	frozen       bool
+	thaws        int
+	blindUntil   time.Duration // see blind
+	suspendedFor time.Duration // total time that the monotonic clock has missed
+	deferred     []func()
+	tick         uint64 // generation of the current timer
 
 	voteRequests [maxID + 1]voteRequest
 	sessions     [maxID + 1]session
@@ -211,7 +212,7 @@ func (n *node) restored(st *storage.State) raft.Restored {
 		if at, _ := d.segment.at(m.applied); at.term == m.term {
 			n.machine = *m // take ownership of the saved state
 			d.machine = nil
-			w.operated("restart from the machine's own state")
+			w.operated("restart from the state machine's own state")
 		}
 	}
 	r.Applied, n.handed = n.machine.applied, n.machine.applied

@@ -13,6 +13,7 @@ import (
 type observer struct {
 	w        *world
 	ids      *idObserver
+	jobs     *jobObserver // nil without scheduled jobs
 	proposed map[position][]replicated.Command
 	applied  uint64
 
@@ -46,6 +47,8 @@ type observer struct {
 	renewals map[uint64]uint64 // replaced tokens and their replacements
 	events   []replicated.Event
 	ending   bool // some hold has its own deadline
+
+	quotas quotaModel
 }
 
 // grant describes the grant of one fencing token.
@@ -81,6 +84,12 @@ func newObserver(w *world) *observer {
 	if w.jobs {
 		o.locks = append(o.locks, newSeenLock(o, jobLock))
 	}
+	if w.schedules {
+		o.jobs = newJobObserver(o)
+		for _, name := range scheduledLocks {
+			o.locks = append(o.locks, newSeenLock(o, name))
+		}
+	}
 	for _, name := range slices.Concat(barrierNames, latchNames) {
 		o.seenGates = append(o.seenGates, &seenGate{name: name, latch: slices.Contains(latchNames, name), history: recorder{w: w, name: name, isGate: true}})
 	}
@@ -105,9 +114,15 @@ func (o *observer) observe(n *node, e *raft.Entry, res *replicated.Result) {
 	}
 	o.upTo = v.EndedUpTo()
 	o.beforeMarks(e, cmds)
+	if o.w.schedules && e.Wall != 0 {
+		o.jobs.wall = e.Wall
+	}
 	o.entry(v, e, cmds, res)
-	if o.w.jobs {
+	if o.w.jobs || o.w.schedules {
 		o.sameMarks("the state", v, e.Index)
+	}
+	if o.w.schedules {
+		o.jobs.verify(v)
 	}
 }
 
@@ -133,7 +148,9 @@ func (o *observer) entry(v *replicated.View, e *raft.Entry, cmds []replicated.Co
 		}
 	}
 	o.show(cmds, res)
+	o.jobs.beginEntry(cmds, res)
 	for i := range cmds {
+		o.jobs.command(&cmds[i], &res.Replies[i])
 		o.command(v, &cmds[i], &res.Replies[i])
 		beats = beats && cmds[i].Kind == replicated.KindSessionKeepalive
 	}
@@ -268,7 +285,13 @@ func (o *observer) event(ev *replicated.Event) {
 
 // command checks the reply to a command.
 func (o *observer) command(v *replicated.View, c *replicated.Command, r *replicated.Reply) {
+	if r.Code == replicated.CodeQuota {
+		o.checkQuotaRejection(c, r)
+	}
 	switch c.Kind {
+	case replicated.KindQuotaSet:
+		o.quotaChanged(v, c.Body.(*replicated.QuotaSet), r)
+		return
 	case replicated.KindServing:
 		o.served()
 		return
@@ -283,7 +306,10 @@ func (o *observer) command(v *replicated.View, c *replicated.Command, r *replica
 		o.touches(c)
 		o.forced(c, r)
 		return
-	case replicated.KindTick, replicated.KindInit, replicated.KindNotServing:
+	case replicated.KindFenceAdvance:
+		o.fenceAdvanced(c.Body.(*replicated.FenceAdvance), r)
+		return
+	case replicated.KindTick, replicated.KindInit, replicated.KindNotServing, replicated.KindEnableJobs:
 		return
 	case replicated.KindTimestampWindow, replicated.KindWorkerAcceptClock, replicated.KindWorkerConfirm:
 		o.ids.command(c, r)
@@ -361,7 +387,9 @@ func (o *observer) touches(c *replicated.Command) {
 func (o *observer) executed(s *seenSession, c *replicated.Command, r *replicated.Reply) {
 	switch c.Kind {
 	case replicated.KindLockRelease:
-		o.released(s, c, r)
+		o.released(s, c, c.Body.(*replicated.Release).Fence, r)
+	case replicated.KindLockFail:
+		o.released(s, c, c.Body.(*replicated.Fail).Fence, r)
 	case replicated.KindLockCancel:
 		if a := s.acquires[c.Body.(*replicated.Cancel).Ticket]; r.Lock.State == replicated.StateCancelled && a != nil && a.phase == phaseQueued {
 			a.phase = phaseOver
@@ -384,9 +412,9 @@ func (o *observer) repeated(s *seenSession, seq uint64, r *replicated.Reply) boo
 		s.replies[seq] = d
 		return false
 	}
-	o.w.operated("answered from the reply cache")
+	o.w.operated("response from the reply cache")
 	if first != d {
-		o.w.fail("entry %d: seq %d of session %d gets a different reply than before: it was executed twice", o.index, seq, s.id)
+		o.w.fail("entry %d: seq %d of session %d gets a different reply than before: the command was executed twice", o.index, seq, s.id)
 	}
 	return true
 }
@@ -433,7 +461,7 @@ func (o *observer) served() {
 		}
 	}
 	if late {
-		o.w.operated("sessions got their grace")
+		o.w.operated("sessions received a grace period")
 	}
 }
 

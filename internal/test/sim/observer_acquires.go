@@ -160,7 +160,7 @@ func (o *observer) entered(s *seenSession, c *replicated.Command, r *replicated.
 	}
 	if !o.repeated(s, c.Seq, r) {
 		*g.inside()++
-		o.w.operated("entered again")
+		o.w.operated("hold reentered")
 	}
 	return true
 }
@@ -188,12 +188,12 @@ func (o *observer) checkRejection(s *seenSession, c *replicated.Command, r *repl
 			o.w.fail("entry %d: the valid request of session %d for %v is rejected as invalid: %+v", o.index, s.id, names, r.Detail)
 		}
 	case replicated.CodeLimitMismatch:
-		o.w.operated("another limit refused")
+		o.w.operated("limit mismatch rejected")
 		if m := o.gate(c.Name); m == nil && replicated.As[*replicated.Acquire](c.Body) != nil && !o.lock(c.Name).inUse(o) {
 			o.w.fail("entry %d denies %s to session %d for a limit mismatch although it is unused", o.index, names[0], s.id)
 		}
 	case replicated.CodeDeadlock:
-		o.w.operated("deadlock refused")
+		o.w.operated("deadlock rejected")
 		if a := o.newAcquire(s, c); !o.inCycle(a) {
 			o.w.fail("entry %d: session %d, which declares the holds %v and waits for %v, gets a deadlock error without a cycle; %v", o.index, s.id, a.holding, names, r.Detail.Cycle)
 		}
@@ -310,15 +310,14 @@ func (o *observer) gone(g grant, fence uint64) {
 	}
 }
 
-func (o *observer) released(s *seenSession, c *replicated.Command, r *replicated.Reply) {
-	f := c.Body.(*replicated.Release).Fence
+func (o *observer) released(s *seenSession, c *replicated.Command, f uint64, r *replicated.Reply) {
 	g := o.ownGrant(s, "releases", c.Name, f)
 	if r.Lock.Entries > 0 {
 		in := g.inside()
 		if *in--; *in != r.Lock.Entries {
 			o.w.fail("entry %d reports to session %d that %d entries of %s remain; want %d", o.index, s.id, r.Lock.Entries, c.Name, *in)
 		}
-		o.w.operated("left a hold that was entered again")
+		o.w.operated("reentrant hold released by one level")
 		return
 	}
 	if n := *g.inside(); n > 1 {
@@ -334,7 +333,7 @@ func (o *observer) released(s *seenSession, c *replicated.Command, r *replicated
 
 func (o *observer) handedOver(s *seenSession, c *replicated.Command, r *replicated.Reply) {
 	if r.Lock.State != replicated.StateHandedOver {
-		o.w.operated("asked for a hand-over")
+		o.w.operated("handover requested")
 		return
 	}
 	o.w.operated("handed over")

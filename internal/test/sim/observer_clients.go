@@ -91,7 +91,7 @@ func (o *observer) checkRead(n *node, q *query, s *readResult) {
 	if !q.stale && at < q.floor && !o.w.opt.unproven {
 		o.w.fail("node %d reads at %d, but %d was acknowledged before the request", n.id, at, q.floor)
 	}
-	if q.origin != nil || q.job != nil {
+	if q.origin != nil || q.job != nil || q.run != nil {
 		return
 	}
 	if q.lock == "" {
@@ -130,7 +130,7 @@ func (h *hold) write() {
 	late := w.faulty && w.lateWrites > 0
 	if late {
 		w.lateWrites--
-		w.happened("write under way for long")
+		w.happened("resource write in flight for a long time")
 		d = c.rnd.between(20*time.Millisecond, 2*c.ttl)
 	}
 	w.after(d, func() { w.seen.write(h, late) })
@@ -155,9 +155,9 @@ func (o *observer) write(h *hold, late bool) {
 	}
 	if g.Check(of) != nil {
 		if late {
-			w.operated("late write refused")
+			w.operated("late write rejected")
 		} else {
-			w.operated("write of an earlier holder refused")
+			w.operated("write of an earlier holder rejected")
 		}
 		return
 	}

@@ -43,7 +43,7 @@ func (b *idObserver) reserves(session uint64, c *replicated.Command, r *replicat
 	case q.dense == nil:
 		b.wrong(c, r, "the sequence is not gapless")
 	case r.Code == replicated.CodeRestored && q.restored:
-		b.w.operated("restored number refused")
+		b.w.operated("restored number rejected")
 		return
 	}
 	n, there := q.lowest()
@@ -52,7 +52,7 @@ func (b *idObserver) reserves(session uint64, c *replicated.Command, r *replicat
 	}
 	x := r.Number
 	if r.Code != replicated.OK || !there || q.restored {
-		b.wrong(c, r, "that contradicts the available numbers")
+		b.wrong(c, r, "the reply contradicts the available numbers")
 	}
 	d := q.dense
 	if x.SequenceID != q.id || x.Generation != q.generation || x.Number != n {
@@ -61,7 +61,7 @@ func (b *idObserver) reserves(session uint64, c *replicated.Command, r *replicat
 	b.newFence(x.Fence)
 	if len(d.returned) > 0 {
 		d.returned = d.returned[1:]
-		b.w.operated("number given once more")
+		b.w.operated("returned number reissued")
 	} else {
 		b.recordIssued(q, n)
 	}
@@ -84,10 +84,10 @@ func (b *idObserver) confirms(session uint64, c *replicated.Command, r *replicat
 	})
 	switch {
 	case r.Code == replicated.CodeNotHeld && i < 0:
-		b.w.operated("confirmation refused")
+		b.w.operated("confirmation rejected")
 		return
 	case r.Code != replicated.OK || i < 0:
-		b.wrong(c, r, "that contradicts the reservations")
+		b.wrong(c, r, "the reply contradicts the reservations")
 	case r.Number.Number != in.Number || r.Number.SequenceID != q.id || r.Number.GivenBack != in.GiveBack:
 		b.w.fail("entry %d returns %+v for %+v", b.index, *r.Number, *in)
 	}
@@ -114,7 +114,7 @@ func (b *idObserver) sessionOver(session uint64) {
 			if x.session == session {
 				q.dense.comesBack(x.number)
 				q.touched = true
-				b.w.operated("reservation came back")
+				b.w.operated("reservation returned")
 			}
 			return x.session == session
 		})

@@ -65,7 +65,7 @@ func (b *idObserver) command(c *replicated.Command, r *replicated.Reply) {
 		q.touched = true
 	}
 	switch {
-	case r.Code == replicated.CodeDeadline:
+	case r.Code == replicated.CodeDeadline, r.Code == replicated.CodeQuota:
 	case isWorker(c.Kind):
 		b.workers(c, r)
 	case c.Kind == replicated.KindTimestampWindow:
@@ -168,7 +168,7 @@ func (b *idObserver) created(c *replicated.Command, r *replicated.Reply, q *seen
 	in, x := c.Body.(*replicated.SeqCreate), r.Seq
 	switch {
 	case r.Code == replicated.CodeSeqConflict && q != nil && !q.like(in):
-		b.w.operated("create refused")
+		b.w.operated("create rejected")
 	case r.Code != replicated.OK:
 		b.wrong(c, r, "the sequence can be created")
 	case q == nil:
@@ -221,12 +221,12 @@ func (b *idObserver) allocated(c *replicated.Command, r *replicated.Reply, q *se
 	}
 	switch {
 	case r.Code == replicated.CodeBadRequest && (q.dense != nil || q.cycle && in.Purpose == replicated.ForUUIDs):
-		b.w.operated("purpose refused")
+		b.w.operated("purpose rejected")
 		return
 	case q.dense != nil, q.cycle && in.Purpose == replicated.ForUUIDs:
 		b.wrong(c, r, "the sequence does not support that purpose")
 	case r.Code == replicated.CodeRestored && q.restored && in.Purpose == replicated.ForNumbers:
-		b.w.operated("restored number refused")
+		b.w.operated("restored number rejected")
 		return
 	case q.restored && in.Purpose == replicated.ForNumbers && r.Code == replicated.OK:
 		b.wrong(c, r, "the restored sequence has not been advanced")
@@ -242,7 +242,7 @@ func (b *idObserver) allocated(c *replicated.Command, r *replicated.Reply, q *se
 		if !q.exhausted && q.left(q.next, least) == least || q.cycle && q.left(q.begin(), least) == least {
 			b.wrong(c, r, "enough numbers remain")
 		}
-		b.w.operated("exhausted")
+		b.w.operated("sequence exhausted")
 		return
 	default:
 		b.wrong(c, r, "the allocation should succeed")
@@ -253,7 +253,7 @@ func (b *idObserver) allocated(c *replicated.Command, r *replicated.Reply, q *se
 	switch {
 	case g.Generation == q.generation && !q.exhausted && g.Lo == q.next:
 	case g.Generation == q.generation+1 && q.cycle && g.Lo == q.begin():
-		b.w.operated("cycled")
+		b.w.operated("sequence cycled")
 	default:
 		b.w.fail("entry %d allocates %d numbers of sequence %d from %d, generation %d; want %d, generation %d", b.index, g.Count, q.id,
 			g.Lo, g.Generation, q.next, q.generation)
@@ -296,7 +296,7 @@ func (b *idObserver) advanced(c *replicated.Command, r *replicated.Reply, q *see
 		q.restored = false
 		q.moved(b.index, to)
 	case r.Code == replicated.CodeSeqBackward && q.behind(to):
-		b.w.operated("advance refused")
+		b.w.operated("advance rejected")
 	case r.Code == replicated.CodeBadRequest && (to < q.min || to > q.max):
 	default:
 		b.wrong(c, r, "the target is valid")

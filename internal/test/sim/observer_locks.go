@@ -132,14 +132,14 @@ func (l *seenLock) now(o *observer, info *replicated.LockInfo) (holds []seenHold
 			w.fail("entry %d: %s is held by session %d, which has ended", o.index, l.name, h.Session)
 		}
 		if h.Mode != a.mode || a.limit > 0 && h.Count != a.count || a.limit != info.Limit {
-			w.fail("entry %d: session %d holds %s in mode %d, %d of %d; it requested mode %d, %d of %d", o.index, h.Session, l.name,
+			w.fail("entry %d: session %d holds %s in mode %d, %d of %d; want mode %d, %d of %d", o.index, h.Session, l.name,
 				h.Mode, h.Count, info.Limit, a.mode, a.count, a.limit)
 		}
 		if n := *g.inside(); a.limit == 0 && h.Count != n && !h.Delayed {
 			w.fail("entry %d: session %d has entered %s %d times, but the state shows %d", o.index, h.Session, l.name, n, h.Count)
 		}
 		if h.Until != a.ends() {
-			w.fail("entry %d: hold %d of %s expires at %d; it was granted until %d", o.index, h.Fence, l.name, h.Until, a.ends())
+			w.fail("entry %d: hold %d of %s expires at %d; want %d, as granted", o.index, h.Fence, l.name, h.Until, a.ends())
 		}
 		if string(h.Value) != a.value {
 			w.fail("entry %d: %s has the value %q; its holder %d set %q", o.index, l.name, h.Value, h.Session, a.value)
@@ -192,7 +192,7 @@ func (l *seenLock) becomesDelayed(o *observer, h *seenHold, s *seenSession) {
 	case h.until < least:
 		o.w.fail("entry %d: the ended hold %d of %s blocks the lock only until %d; its delay ends at %d", o.index, h.fence, l.name, h.until, least)
 	default:
-		o.w.operated("delayed after its end")
+		o.w.operated("lock-delay after an ended hold")
 	}
 }
 
@@ -210,7 +210,7 @@ func (l *seenLock) mayEnd(o *observer, h *seenHold) bool {
 	}
 	end := l.endOf(o, a)
 	if end < math.MaxInt64 && !o.dead[s.id] {
-		o.w.operated("max-hold over")
+		o.w.operated("max-hold expired")
 		if !o.lost[h.fence] {
 			o.w.fail("entry %d ends hold %d of %s without notifying its holder", o.index, h.fence, l.name)
 		}
@@ -271,7 +271,7 @@ func (l *seenLock) together(o *observer) {
 	case modes[replicated.Shared] > 1:
 		o.w.operated("concurrent readers")
 	case modes[replicated.Semaphore] > 1:
-		o.w.operated("permits beside each other")
+		o.w.operated("concurrent permit holders")
 	}
 }
 

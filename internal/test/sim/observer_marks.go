@@ -82,7 +82,7 @@ func (o *observer) done(v *replicated.View, s *seenSession, c *replicated.Comman
 	if r.Code != due {
 		w.fail("entry %d returns %s to session %d for completing %v under hold %d, which is %s", o.index, r.Code, s.id, j, f, how)
 	}
-	if w.operated("done under a hold that is " + how); due != replicated.OK {
+	if w.operated("job completion under a hold that is " + how); due != replicated.OK {
 		return
 	}
 	k := o.markAt(j, o.index)
@@ -90,10 +90,10 @@ func (o *observer) done(v *replicated.View, s *seenSession, c *replicated.Comman
 		k = &seenMark{job: j, session: s.id, fence: f, until: o.now + c.Body.(*replicated.Done).Keep, from: o.index}
 		o.marks, o.allMarks = append(o.marks, k), append(o.allMarks, k)
 		if w.rolling {
-			w.operated("marked after an upgrade")
+			w.operated("job completed after an upgrade")
 		}
 	} else {
-		w.operated("done with what was marked")
+		w.operated("completion of an already completed job")
 	}
 	if r.Lock.Fence != k.fence {
 		w.fail("entry %d marks %v under fence %d; entry %d already marked it under %d", o.index, j, r.Lock.Fence, k.from, k.fence)
@@ -105,8 +105,11 @@ func (o *observer) done(v *replicated.View, s *seenSession, c *replicated.Comman
 }
 
 func (o *observer) unmarked(c *replicated.Command, r *replicated.Reply) {
-	key := c.Body.(*replicated.Unmark).Key
-	n := o.endMarks("mark deleted", func(k *seenMark) bool { return k.lock == c.Name && (key == "" || k.key == key) })
+	u := c.Body.(*replicated.Unmark)
+	key := u.Key
+	n := o.endMarks("mark deleted", func(k *seenMark) bool {
+		return k.lock == c.Name && (key == "" || k.key == key || o.jobs.unmarksByTime(u, k.key))
+	})
 	if r.Code != replicated.OK || r.Lock.Entries != n {
 		o.w.fail("entry %d should delete %d marks of %s for key %q, but returns %s %+v", o.index, n, c.Name, key, r.Code, r.Lock)
 	}
@@ -124,7 +127,7 @@ func (o *observer) sameMarks(what string, v *replicated.View, index uint64) {
 		}
 		n++
 		if got, _ := v.Mark(namespace, k.lock, k.key); got.Fence != k.fence || got.Session != k.session || got.Until != k.until {
-			o.w.fail("%s at %d lacks the mark of %v under fence %d, which lasts until %v; it has %+v", what, index, k.job, k.fence, time.Duration(k.until), got)
+			o.w.fail("%s at %d lacks the mark of %v under fence %d, which lasts until %v; got %+v", what, index, k.job, k.fence, time.Duration(k.until), got)
 		}
 	}
 	if has := v.Marks(namespace, "", "", 0); uint64(len(has)) != n {
@@ -136,12 +139,12 @@ func (o *observer) sameMarks(what string, v *replicated.View, index uint64) {
 func (n *node) readJob(q *query, s *readResult) {
 	v := n.machine.service.Live()
 	if _, s.found = v.Mark(namespace, q.job.lock, q.job.key); !s.found && q.fence != 0 {
-		_, bad := v.MayBegin(namespace, q.job.lock, q.fence)
+		_, bad := v.CheckJobStart(namespace, q.job.lock, q.fence)
 		s.mayBegin = bad == ""
 	}
 	n.w.seen.checkJobRead(n, q, s)
 	if s.mayBegin && n.commandVersion() < marksVersion {
-		n.w.operated("job that not all members could mark")
+		n.w.operated("job completion unsupported by a member")
 		s.mayBegin = false
 	}
 }
@@ -165,7 +168,7 @@ func (o *observer) checkJobRead(n *node, q *query, s *readResult) {
 // jobBegins checks that a completed job does not start again, except where only fencing tokens
 // provide safety.
 func (o *observer) jobBegins(h *hold) {
-	o.w.operated("job begun")
+	o.w.operated("job started")
 	if k := o.markAt(*h.job, o.applied); k != nil && !o.excused(h) && !o.w.opt.unproven {
 		o.w.fail("client %d starts %v under fence %d; entry %d already marked it under %d", h.s.c.number, *h.job, h.Fence, k.from, k.fence)
 	}

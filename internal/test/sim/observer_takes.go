@@ -58,7 +58,7 @@ func (o *observer) checkRepeatedTake(first *seenTake, c *replicated.Command, r *
 	if f := r.Lock.Fence; f == 0 || f != first.fences[0] {
 		o.w.fail("entry %d reports that the hold of session %d ended with fence %d; want %d", o.index, first.key.session, f, first.fences[0])
 	}
-	o.w.operated("what became of a take was remembered")
+	o.w.operated("retained lock.take result returned")
 }
 
 // grantedBefore records a grant from the queue that the current entry made before this lock.take.

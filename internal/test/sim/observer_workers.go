@@ -101,7 +101,7 @@ func isWorker(k replicated.Kind) bool {
 // rejectsClock records that the leader's clock was rejected, which prompts an operator to accept
 // it.
 func (b *idObserver) rejectsClock() {
-	b.w.operated("clock refused")
+	b.w.operated("clock rejected")
 	b.clockRejected = true
 }
 
@@ -116,7 +116,7 @@ func (b *idObserver) workers(c *replicated.Command, r *replicated.Reply) {
 	case replicated.KindWorkerRelease:
 		s := p.leasedSlot(c)
 		if (r.Code == replicated.OK) != (s != nil) || r.Code != replicated.OK && r.Code != replicated.CodeLeaseLost && p != nil {
-			b.wrong(c, r, "that contradicts the current lease")
+			b.wrong(c, r, "the reply contradicts the current lease")
 		}
 		if s != nil {
 			b.returnUnused(c, s)
@@ -218,15 +218,15 @@ func (b *idObserver) leased(c *replicated.Command, r *replicated.Reply, p *seenP
 	}
 	switch {
 	case r.Code == replicated.CodeRestored && p.restored:
-		b.w.operated("restored pool refused")
+		b.w.operated("restored pool rejected")
 	case r.Code == replicated.CodeLimitMismatch && in.Workers != 0 && in.Workers != p.workers:
-		b.w.operated("another pool size refused")
+		b.w.operated("pool size mismatch rejected")
 	case r.Code == replicated.CodePoolFull && (!free || lo*1e6 > b.limit(p)+int64(time.Hour)-clockSlack):
 		b.w.operated("pool full")
 	case r.Code == replicated.CodeTimeOverflow && b.overflows(lo, window):
 		b.rejectsClock()
 	case r.Code != replicated.OK || p.restored || !free || in.Workers != 0 && in.Workers != p.workers:
-		b.wrong(c, r, "that contradicts the available workers")
+		b.wrong(c, r, "the reply contradicts the available workers")
 	default:
 		s := p.slots[x.Worker]
 		if s == nil {
@@ -247,7 +247,7 @@ func (b *idObserver) leased(c *replicated.Command, r *replicated.Reply, p *seenP
 		s.window, s.span, s.short = window, window, in.First != 0
 		if s.short {
 			s.span = in.First
-			b.w.operated("short rectangle")
+			b.w.operated("short worker window")
 		}
 		s.lease, b.lease, b.pools[c.Name] = x.Lease, x.Lease, p
 		b.rectangle(c, r, p, s, 0)
@@ -283,7 +283,7 @@ func (b *idObserver) extended(c *replicated.Command, r *replicated.Reply, p *see
 	case r.Code == replicated.CodeLeaseLost && s == nil:
 		b.w.operated("lease lost")
 	case r.Code == replicated.CodeRestored && p != nil && p.restored:
-		b.w.operated("restored pool refused")
+		b.w.operated("restored pool rejected")
 	case r.Code != replicated.OK && s == nil:
 		if p != nil {
 			b.wrong(c, r, "the lease is lost")
@@ -303,10 +303,10 @@ func (b *idObserver) extended(c *replicated.Command, r *replicated.Reply, p *see
 			b.w.fail("entry %d replies to lease %d of worker %d of %q with %+v, granted at %v, at %v", b.index, s.lease, x.Worker, c.Name, *x, time.Duration(s.at),
 				time.Duration(b.now))
 		}
-		b.w.operated("rectangle told again")
+		b.w.operated("worker extension returned the current window")
 	default:
 		if s.until-b.now > s.span && s.issued[len(s.issued)-1].of(c) {
-			b.w.fail("entry %d extends lease %d of worker %d of %q too early: it lasts until %v at %v", b.index, s.lease, x.Worker, c.Name,
+			b.w.fail("entry %d extends lease %d of worker %d of %q too early: the lease lasts until %v at %v", b.index, s.lease, x.Worker, c.Name,
 				time.Duration(s.until), time.Duration(b.now))
 		}
 		s.span = min(2*s.span, s.window)
@@ -331,7 +331,7 @@ func (b *idObserver) acceptedClock(c *replicated.Command, r *replicated.Reply) {
 		}
 		b.w.operated("clock accepted")
 	default:
-		b.w.operated("other clock not accepted")
+		b.w.operated("mismatched clock not accepted")
 	}
 }
 
@@ -365,7 +365,7 @@ type snowflake struct {
 
 // useSnowflake checks that a client generates an ID within its leased time, and that the ID is
 // unique.
-func (b *idObserver) useSnowflake(k *worker, at int64, step int) {
+func (b *idObserver) useSnowflake(k *idWorker, at int64, step int) {
 	issued := false
 	if p := b.pools[k.pool.name]; p != nil && p.slots[k.Worker] != nil {
 		for _, s := range p.slots[k.Worker].issued {
@@ -384,5 +384,5 @@ func (b *idObserver) useSnowflake(k *worker, at int64, step int) {
 		b.w.fail("clients %d and %d both use timestamp %d, step %d, with worker %d of %q", other, k.c.number, at, step, k.Worker, k.pool.name)
 	}
 	b.made.snowflakes[key] = k.c.number
-	b.w.operated("snowflake made")
+	b.w.operated("snowflake generated")
 }

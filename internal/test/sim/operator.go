@@ -13,18 +13,21 @@ import (
 // opKinds lists the operator and client actions and their outcomes. Each must occur in a run of
 // many seeds.
 var opKinds = []string{
-	"add", "add without promotion", "remove", "remove the leader", "replace", "replace a live directory", "replace what is lost",
-	"promote", "demote", "standby", "back from standby", "announce a version",
-	"refused: one is pending", "refused: two voters at once", "refused: the last voter", "refused: not the leader", "refused: before the first commit of the term",
-	"member added", "member removed", "member replaced", "learner promoted", "warm-up given up", "leader removed itself", "version raised",
-	"one voter", "two voters", "six voters",
-	"transfer to anybody", "transfer to a voter", "transfer to a dead member", "transfer to a learner", "transfer to a standby",
-	"storm of transfers", "change during a partition",
-	"one stays crashed", "one stays frozen", "one stays cut", "one stays deaf", "one stays slow", "one disk stays stalled",
-	"transfer to no member", "transfer to a lagging member", "transfer refused",
-	"snapshot taken", "snapshot sent", "snapshot installed", "log cut", "restart from the machine's own state",
-	"stand aside", "step down", "told what it lost", "lease read", "read through a follower", "removed node stops", "removed ID comes back",
-	"session of datagrams", "datagrams do not get through", "datagram of no session", "datagram that came before", "datagram that is not authentic",
+	"add", "add without promotion", "remove", "remove the leader", "replace", "replace a live directory",
+	"replace a lost member", "promote", "demote", "standby", "disable standby", "announce a version",
+	"rejected: another change is pending", "rejected: two voters at once", "rejected: the last voter",
+	"rejected: not the leader", "rejected: before the first commit of the term",
+	"member added", "member removed", "member replaced", "learner promoted", "learner warm-up abandoned",
+	"leader removed itself", "version raised", "one voter", "two voters", "six voters",
+	"transfer to any member", "transfer to a voter", "transfer to a dead member", "transfer to a learner",
+	"transfer to a standby", "storm of transfers", "change during a partition", "one node stays crashed",
+	"one node stays frozen", "one node stays partitioned", "one node stays unable to receive", "one node stays slow", "one disk stays stalled",
+	"transfer to a non-member", "transfer to a lagging member", "transfer rejected",
+	"snapshot taken", "snapshot sent", "snapshot installed", "log compacted",
+	"restart from the state machine's own state", "campaigns suspended by a disk fault", "step down",
+	"peer reported lost entries", "lease read", "read through a follower", "removed node stops", "removed ID reused",
+	"UDP session opened", "UDP path failed", "datagram without a session", "duplicate datagram",
+	"datagram failed authentication",
 }
 
 // operate makes an operator perform one action, usually on the leader.
@@ -39,6 +42,9 @@ func (w *world) operate() {
 		w.seen.ids.clockRejected = false
 		w.acceptClock()
 		return
+	}
+	if isQuotaSeed(w.opt.Seed) && w.chance(2) {
+		w.advanceFence()
 	}
 	if isJoinSeed(w.opt.Seed) && w.chance(4) && w.wipeStaticMember() {
 		return
@@ -96,7 +102,7 @@ func (w *world) operateOn(n *node) {
 			if m.Standby {
 				return "standby"
 			}
-			return "back from standby"
+			return "disable standby"
 		})
 	case 12:
 		if w.gated {
@@ -134,7 +140,7 @@ func (w *world) proposeConf(n *node, next raft.Configuration, what string) bool 
 	before := *n.inEffect()
 	ready := n.soft.Ready
 	_, err := n.core.ProposeConfChange(next, n.clock())
-	w.note("node %d is asked to %s: %v", n.id, what, err)
+	w.note("node %d handles the request %q: %v", n.id, what, err)
 	switch {
 	case err == nil:
 		w.operated(what)
@@ -142,17 +148,17 @@ func (w *world) proposeConf(n *node, next raft.Configuration, what string) bool 
 			w.operated("change during a partition")
 		}
 	case errors.Is(err, raft.ErrNotLeader):
-		w.operated("refused: not the leader")
+		w.operated("rejected: not the leader")
 	case errors.Is(err, raft.ErrChangePending) && !ready:
-		w.operated("refused: before the first commit of the term")
+		w.operated("rejected: before the first commit of the term")
 	case errors.Is(err, raft.ErrChangePending):
-		w.operated("refused: one is pending")
+		w.operated("rejected: another change is pending")
 	}
 	if err == nil && w.chance(3) {
 		if _, err := n.core.ProposeConfChange(before.conf, n.clock()); n.core.Status().Proposed != nil && err == nil {
 			w.fail("node %d accepts a second change while one is pending", n.id)
 		} else if err != nil {
-			w.operated("refused: one is pending")
+			w.operated("rejected: another change is pending")
 		}
 	}
 	n.turn()
@@ -189,7 +195,7 @@ func (w *world) add(n *node, conf *raft.Configuration) {
 	}
 	fresh := w.newNode(id, flags)
 	if old != nil {
-		w.operated("removed ID comes back")
+		w.operated("removed ID reused")
 	}
 	if w.chance(2) {
 		m.Incarnation = fresh.incarnation // the node announced its incarnation
@@ -207,7 +213,7 @@ func (w *world) addTwo(n *node, conf *raft.Configuration) {
 	if _, err := n.core.ProposeConfChange(next, n.clock()); err == nil {
 		w.fail("node %d accepts two new voters in one change", n.id)
 	}
-	w.operated("refused: two voters at once")
+	w.operated("rejected: two voters at once")
 	n.turn()
 }
 
@@ -221,7 +227,7 @@ func (w *world) remove(n *node, conf *raft.Configuration, m raft.Member) {
 		if _, err := n.core.ProposeConfChange(next, n.clock()); err == nil {
 			w.fail("node %d removes the last voter", n.id)
 		}
-		w.operated("refused: the last voter")
+		w.operated("rejected: the last voter")
 		n.turn()
 		return
 	}
@@ -253,7 +259,7 @@ func (w *world) replace(n *node, conf *raft.Configuration, m raft.Member) {
 	what := "replace"
 	switch {
 	case lost:
-		if what = "replace what is lost"; old == nil || old.gone || old.openErr != nil || old.incarnation == m.Former || w.chance(3) {
+		if what = "replace a lost member"; old == nil || old.gone || old.openErr != nil || old.incarnation == m.Former || w.chance(3) {
 			fresh()
 		}
 	case w.chance(3):
@@ -307,12 +313,12 @@ func (w *world) transfer(n *node) {
 	what, allowed := n.transferKind(id)
 	err := n.core.TransferLeadership(id, n.clock())
 	w.operated(what)
-	w.note("node %d is asked for a %s, %d: %v", n.id, what, id, err)
+	w.note("node %d handles the request %q for member %d: %v", n.id, what, id, err)
 	if err == nil && !allowed {
-		w.fail("node %d starts a %s, %d", n.id, what, id)
+		w.fail("node %d starts a %s (member %d); want a rejection", n.id, what, id)
 	}
 	if err != nil {
-		w.operated("transfer refused")
+		w.operated("transfer rejected")
 	}
 	n.turn()
 }
@@ -322,9 +328,9 @@ func (n *node) transferKind(id raft.MemberID) (what string, allowed bool) {
 	to := n.w.byID[id]
 	switch {
 	case id == 0:
-		return "transfer to anybody", true
+		return "transfer to any member", true
 	case !listed:
-		return "transfer to no member", false
+		return "transfer to a non-member", false
 	case m.Learner:
 		return "transfer to a learner", false
 	case m.Standby:
@@ -361,7 +367,7 @@ func (w *world) changed(from, to *raft.Configuration, by raft.MemberID) {
 		case !was.Incarnation.IsZero() && is.Incarnation != was.Incarnation:
 			w.operated("member replaced")
 		case was.Promote && !is.Promote && is.Learner:
-			w.operated("warm-up given up")
+			w.operated("learner warm-up abandoned")
 		}
 	}
 }

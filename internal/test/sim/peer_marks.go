@@ -59,11 +59,11 @@ func (n *node) handlePeerMark(s peerMark) {
 	lost := d.mark != nil && d.record.End.Before(s.mark)
 	switch {
 	case r != nil && d.mark == nil:
-		w.fail("node %d is recovering up to %d/%d after a peer's report; it lost nothing", n.id, r.Last, r.LastTerm)
+		w.fail("node %d is recovering up to %d/%d after a peer's report, but lost no entries", n.id, r.Last, r.LastTerm)
 	case r == nil && lost:
 		w.fail("a peer reported that node %d had entries up to %d/%d, but the node lacks them and is not recovering", n.id, s.mark.Last, s.mark.LastTerm)
 	case lost && d.unaware:
 		d.unaware = r.Before(*d.mark)
-		w.operated("told what it lost")
+		w.operated("peer reported lost entries")
 	}
 }

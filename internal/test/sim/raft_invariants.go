@@ -16,7 +16,7 @@ func (n *node) checkState(s raft.SoftState) {
 	case s.Last != last:
 		w.fail("node %d reports last index %d; want %d", n.id, s.Last, last)
 	case s.Commit > s.Last || n.handed > s.Commit || n.machine.applied > n.handed || n.log.base > s.Commit:
-		w.fail("node %d: base %d, applied %d, handed out %d, committed %d, last %d", n.id, n.log.base, n.machine.applied, n.handed, s.Commit, s.Last)
+		w.fail("node %d has inconsistent indexes: base %d, applied %d, delivered %d, committed %d, last %d", n.id, n.log.base, n.machine.applied, n.handed, s.Commit, s.Last)
 	case n.disk.snap != nil && n.disk.snap.meta.Index < n.disk.base:
 		w.fail("node %d: its log on disk starts after %d, but its snapshot is at %d", n.id, n.disk.base, n.disk.snap.meta.Index)
 	case s.ConfigIndex != n.inEffect().index:

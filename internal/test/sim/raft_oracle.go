@@ -69,7 +69,7 @@ func (t *oracle) appended(w *world, n *node, e *raft.Entry, self, prev ref) {
 		before = t.entries[position{e.Index - 1, prev.term}]
 	}
 	if e.Time < before.time {
-		w.fail("entry %d/%d has time %d, its predecessor %d", e.Index, e.Term, e.Time, before.time)
+		w.fail("entry %d/%d has time %d; want at least its predecessor's time %d", e.Index, e.Term, e.Time, before.time)
 	}
 	if most := time.Duration(float64(w.now-before.at)*(1+w.drift)) + time.Microsecond; !w.wildClocks && time.Duration(e.Time-before.time) > most {
 		w.fail("entry %d/%d: cluster time advanced by %v while at most %v passed", e.Index, e.Term, time.Duration(e.Time-before.time), most)

@@ -139,7 +139,7 @@ func (n *node) leaseRead() {
 	}
 	n.w.operated("lease read")
 	if !n.blind() && n.soft.Commit < n.w.oracle.highestAck {
-		n.w.fail("stale lease on node %d: it has committed %d, and %d was acknowledged", n.id, n.soft.Commit, n.w.oracle.highestAck)
+		n.w.fail("stale lease on node %d: its commit index is %d, but %d was acknowledged", n.id, n.soft.Commit, n.w.oracle.highestAck)
 	}
 }
 

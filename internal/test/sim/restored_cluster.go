@@ -49,6 +49,9 @@ func (w *world) restore() bool {
 		base: m.service.Live().Now(), client: &client{w: w, number: -number}}
 	w.domain = max(w.domain, old)
 	r := replicated.Renewal{Domain: old - uint16(x.rnd.intn(int(min(old, 3)))), Second: int64(w.now/time.Second) + int64(number)}
+	if isQuotaSeed(w.opt.Seed) {
+		r.Second += beginSecond // the ceiling of fence advances relies on the true time
+	}
 	if err := m.service.Renew(r); !errors.Is(err, replicated.ErrDomainNotGreater) {
 		w.fail("a state of domain %d is restored under domain %d: %v", old, r.Domain, err)
 	}
@@ -57,11 +60,12 @@ func (w *world) restore() bool {
 	if err := m.service.Renew(r); err != nil {
 		w.fail("failed to restore the state at %d under domain %d: %v", m.applied, r.Domain, err)
 	}
-	w.seen.sameMarks("the cluster that is restored", m.service.Live(), m.applied)
+	w.seen.sameMarks("the restored cluster", m.service.Live(), m.applied)
 	x.fence = m.service.Live().Fence()
 	x.ids = w.seen.ids.restored(x)
 	w.restored = append(w.restored, x)
 	w.note("a cluster is restored from node %d at %d, under domain %d", n.id, m.applied, r.Domain)
+	x.resetQuotas()
 	x.open()
 	x.goOn(0)
 	return true
@@ -242,7 +246,7 @@ func (x *restored) act() {
 		p := &workerPools[rnd.intn(len(workerPools))]
 		r := x.execute(replicated.Command{Kind: replicated.KindWorkerAcquire, Name: p.name, Body: &replicated.WorkerAcquire{Workers: p.workers, Window: int64(time.Second)}})
 		if r.Code == replicated.OK {
-			k := &worker{WorkerReply: *r.Worker, c: x.client, pool: p}
+			k := &idWorker{WorkerReply: *r.Worker, c: x.client, pool: p}
 			b.useSnowflake(k, k.TsLo, 0)
 			b.useSnowflake(k, k.TsHi-1, 0)
 		}

@@ -58,7 +58,7 @@ func (n *node) followLeadership() {
 		n.leadership = &leadership{n: n, term: n.soft.Term, proven: n.clock()}
 		n.leadership.soon(n.leadership.next)
 	case r != nil && (n.soft.Role != raft.Leader || n.soft.Term != r.term):
-		n.w.note("node %d does not serve any more", n.id)
+		n.w.note("node %d stops serving", n.id)
 		r.batcher.Close()
 		n.leadership = nil // drop requests in flight; the next leader's responses are authoritative
 	}
@@ -106,14 +106,14 @@ func (r *leadership) next() {
 		r.watching = true
 		r.later(n.rnd.between(100*time.Microsecond, 2*time.Millisecond), func() {
 			r.subscribed = true
-			n.w.note("node %d takes commands in term %d", n.id, r.term)
+			n.w.note("node %d accepts commands in term %d", n.id, r.term)
 			r.resendEvents()
 			r.later(0, func() { r.watchClock(new(policy.ClockWatch)) })
 			on()
 		})
 	case act == policy.Serve && n.w.carried(n):
 		if r.stopped {
-			n.w.operated("served again")
+			n.w.operated("leader resumed serving")
 		}
 		r.control(replicated.Command{Kind: replicated.KindServing, Body: &replicated.Serving{ElectionTimeout: int64(electionMax)}}, func() {
 			r.serving, r.stopped = true, false
@@ -240,6 +240,10 @@ func (r *leadership) entry(calls []*message) {
 	for i, m := range calls {
 		cmds[i] = m.cmd
 	}
+	r.enableJobsFor(cmds)
+	if r.n.leadership != r { // the leadership ended during that proposal
+		return
+	}
 	err := r.propose(cmds, calls, nil)
 	unknown := errors.Is(err, replicated.ErrVersion)
 	if unknown && len(calls) > 1 {
@@ -247,7 +251,7 @@ func (r *leadership) entry(calls []*message) {
 		return
 	}
 	if unknown {
-		r.n.w.operated("command that not all members know")
+		r.n.w.operated("command unsupported by a member")
 		err = raft.ErrBusy // until all members are upgraded
 	}
 	if err != nil {

@@ -17,7 +17,7 @@ var leaseOps = []string{"client read under a lease", "lease read waits for entri
 // leaseFaults replace a leader without its knowledge, as quickly as the rules allow. The leader
 // stays reachable for clients.
 var leaseFaults = []fault{
-	{"leader hears nothing after a transfer", 4, func(w *world, _ *node) bool {
+	{"leader receives nothing after a transfer", 4, func(w *world, _ *node) bool {
 		l := w.leader()
 		if l == nil || l.core.TransferLeadership(0, l.clock()) != nil {
 			return false
@@ -55,7 +55,7 @@ var leaseFaults = []fault{
 		l.turn()
 		return true
 	}},
-	{"leader cut off from the voters only", 6, func(w *world, _ *node) bool {
+	{"leader partitioned from the voters only", 6, func(w *world, _ *node) bool {
 		l := w.leader()
 		if l == nil {
 			return false

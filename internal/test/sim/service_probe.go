@@ -40,9 +40,9 @@ func (r *leadership) handOver(reason string, suitable func(*node) bool) (attempt
 	}
 	n.handovers.Add(successor)
 	err := n.core.TransferLeadership(successor, n.clock())
-	w.note("node %d hands over to %d %s: %v", n.id, successor, reason, err)
+	w.note("node %d transfers leadership to %d %s: %v", n.id, successor, reason, err)
 	if err == nil {
-		w.operated("hand-over " + reason)
+		w.operated("leadership transfer " + reason)
 	}
 	n.turn()
 	return true

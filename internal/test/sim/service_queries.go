@@ -2,6 +2,7 @@ package sim
 
 import (
 	replicated "github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -10,6 +11,7 @@ type query struct {
 	lock, sequence string
 	origin         *origin
 	job            *job
+	run            *policy.RunQuery
 	view           func(*replicated.View) // set by a gateway, which reads the view directly
 	fence          uint64                 // fencing token under which the job is about to start
 	stale          bool
@@ -26,6 +28,7 @@ type readResult struct {
 	mayBegin bool   // the job may start
 	id       uint64
 	next     int64 // the sequence's next number
+	run      *runResult
 }
 
 // indexedRead is a read that waits for its index to be applied.
@@ -72,6 +75,8 @@ func (n *node) serveQuery(m *message) {
 	if q.origin != nil {
 		got, found := q.origin.lookup(v)
 		w.seen.checkOrigin(n, q.origin, got, found)
+	} else if q.run != nil {
+		s.run = n.lookUpRun(*q.run, q.fence)
 	} else if q.job != nil {
 		n.readJob(q, s)
 	} else if q.lock != "" {

@@ -13,10 +13,10 @@ const readTimeout = electionMax
 
 // rejections names the decisions that make a client retry on another node.
 var rejections = map[policy.ReadDecision]string{
-	policy.ReadRemoved:    "read refused: removed",
-	policy.ReadRecovering: "read refused: recovering",
-	policy.ReadCutOff:     "read refused: cut off",
-	policy.ReadLagging:    "read refused: lagging",
+	policy.ReadRemoved:    "read rejected: removed",
+	policy.ReadRecovering: "read rejected: recovering",
+	policy.ReadCutOff:     "read rejected: partitioned",
+	policy.ReadLagging:    "read rejected: lagging",
 }
 
 // localRead is a read that a node, leader or follower, serves from its own state.
@@ -172,13 +172,13 @@ func (n *node) endRead(r *localRead, v policy.ReadDecision) {
 	case v == policy.ReadFuture && r.atLeast <= r.committed:
 		w.fail("node %d rejects %d as a future index, but %d was committed before the request", n.id, r.atLeast, r.committed)
 	case v == policy.ReadFuture:
-		w.operated("read refused: index of the future")
+		w.operated("read rejected: future index")
 	case at < r.atLeast:
 		w.fail("node %d reads at %d, but the request required at least %d", n.id, at, r.atLeast)
 	case r.atLeast == 0 && at < r.committed:
 		w.fail("node %d reads at %d, but %d was committed before the request", n.id, at, r.committed)
 	case n.soft.Role != raft.Leader:
-		w.operated("read answered by a follower")
+		w.operated("read served by a follower")
 	}
 	g.open = slices.Delete(g.open, i, i+1)
 	r.done(v)

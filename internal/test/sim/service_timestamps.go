@@ -29,7 +29,7 @@ func (r *leadership) stamp() {
 		n.w.seen.ids.checkTimestamps(n, m.stamps.first, m.count)
 		r.respond([]*message{m}, &response{stamps: m.stamps})
 	}
-	if next.Prove {
+	if next.Confirm {
 		r.proveStamps()
 	}
 	if next.Hi != 0 && n.leadership == r {
@@ -44,9 +44,9 @@ func (r *leadership) proveStamps() {
 			return
 		}
 		if proven {
-			r.n.w.operated("timestamps after a round")
+			r.n.w.operated("timestamps after a quorum round")
 		}
-		r.calls -= len(r.stamps.Proved(proven))
+		r.calls -= len(r.stamps.Confirmed(proven))
 		r.soon(r.stamp)
 	}
 	r.n.prove(pendingRead{floor: r.n.w.oracle.highestAck, done: func(raft.ReadState) { over(true) }, failed: func() { over(false) }})
@@ -111,7 +111,7 @@ func (b *idObserver) reservedStamps(c *replicated.Command, r *replicated.Reply) 
 	default:
 		b.wrong(c, r, "the window can be reserved")
 	}
-	b.w.operated("window of timestamps refused")
+	b.w.operated("timestamp window rejected")
 }
 
 // stamped checks that the timestamps a client received exceed all timestamps returned before it

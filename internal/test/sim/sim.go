@@ -144,6 +144,7 @@ type world struct {
 	lateWrites  int
 	parties     uint64 // barrier size
 	jobs        bool   // clients run one-time jobs
+	schedules   bool   // clients run scheduled jobs
 	readers     bool   // clients read from any node
 	shortLeases bool   // workers start with short rectangles and return unused time
 	useLockTake bool   // clients open sessions with lock.take
@@ -204,10 +205,23 @@ func Run(opt Options) (rep Report, err error) {
 		w.report.Decided = w.decided
 		rep = w.report
 	}()
+	if isShardSeed(opt.Seed) {
+		runShardGroup(w)
+		return w.report, nil
+	}
 	w.build()
 	if isGraySeed(opt.Seed) {
 		w.runGrayFailures()
 		return w.report, nil
+	}
+	if isMajoritySeed(opt.Seed) {
+		if !w.bootstrapMajority() {
+			return w.report, nil
+		}
+		opt.For += w.now
+	}
+	if isQuotaSeed(opt.Seed) {
+		w.startQuotaChanges()
 	}
 	w.after(opt.Pace.Client, w.propose)
 	w.after(opt.Pace.Disturb, w.disturb)

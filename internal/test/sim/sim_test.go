@@ -72,12 +72,25 @@ func TestSeedsWithGrayFailures(t *testing.T) {
 	runSeeds(t, FirstGraySeed, 4)
 }
 
+// TestSeedsWithScheduledJobs runs a few seeds of the range that TestSeeds reaches with
+// -sim.seed=8000000.
+func TestSeedsWithScheduledJobs(t *testing.T) {
+	t.Parallel()
+	total := runSeeds(t, FirstScheduleSeed, 6)
+	for _, op := range []string{"attempt completed", "attempt failed", "waiter skipped a run", "run kept its first key"} {
+		if total.Ops[op] == 0 {
+			t.Errorf("the seeds produced no %q, want at least one", op)
+		}
+	}
+}
+
 // TestSeedsThatOnceFailed replays what the explore group of .ci/run has found.
 func TestSeedsThatOnceFailed(t *testing.T) {
 	t.Parallel()
 	for _, seed := range []uint64{
 		134649, 4134839, // a handover while a reentrant acquire was in flight
 		134808, 1134756, 1134824, // a suspended node that another fault thawed or restarted
+		11000036, // a gateway that was suspended during a request with max_hold
 	} {
 		opt := optionsOf(t, seed, *flagPace)
 		if rep, err := Run(opt); err != nil {
@@ -130,6 +143,10 @@ func runSeeds(t *testing.T, first, count uint64) Report {
 // demandAll checks that every kind of fault, operation and outcome has occurred.
 func demandAll(t *testing.T, total *Report, first, count uint64) {
 	t.Helper()
+	if isShardSeed(first) {
+		demandShardCoverage(t, total)
+		return
+	}
 	if isGraySeed(first) {
 		for _, f := range grayFailureKinds {
 			if total.Faults[f.name] == 0 {
@@ -139,8 +156,8 @@ func demandAll(t *testing.T, total *Report, first, count uint64) {
 		return
 	}
 	for _, k := range FaultKinds() {
-		// Some faults need commands that old nodes block.
-		if total.Faults[k] == 0 && !isVersionSeed(first) {
+		// Some faults need commands that old nodes block. Many majority seeds end early.
+		if total.Faults[k] == 0 && !isVersionSeed(first) && !isScheduleSeed(first) && !isMajoritySeed(first) {
 			t.Errorf("the fault %q never happened", k)
 		}
 	}
@@ -153,6 +170,15 @@ func demandAll(t *testing.T, total *Report, first, count uint64) {
 		ops, least = leaseOps, 0
 	} else if isJoinSeed(first) {
 		ops, least = joinOps, 0
+	} else if isMajoritySeed(first) {
+		ops = majorityOps
+		least = 0
+	} else if isQuotaSeed(first) {
+		ops = quotaOps
+		least = 0
+	} else if isScheduleSeed(first) {
+		ops = scheduleOps
+		least = 0
 	}
 	for _, k := range ops {
 		if count >= least && total.Ops[k] == 0 {
@@ -272,7 +298,7 @@ func TestSeedsWithShortLeases(t *testing.T) {
 		}
 		total.add(rep)
 	}
-	for _, op := range []string{"short rectangle", "unused time returned", "returned time leased again"} {
+	for _, op := range []string{"short worker window", "unused time returned", "returned time leased again"} {
 		if total.Ops[op] == 0 {
 			t.Errorf("%q never happened", op)
 		}

@@ -43,7 +43,7 @@ func (n *node) save(s *snapshot) {
 	w.operated("snapshot taken")
 	w.note("node %d has a snapshot at %d/%d", n.id, s.meta.Index, s.meta.Term)
 	if w.faulty && n.rnd.chance(12) {
-		w.happened("crash between a snapshot and the cut")
+		w.happened("crash between a snapshot and compaction")
 		n.stop()
 		w.after(n.rnd.between(20*time.Millisecond, time.Second), n.start)
 		return
@@ -72,8 +72,8 @@ func (n *node) compactLogTo(to uint64) {
 	}
 	n.core.Compacted(to, n.clock())
 	n.log.compact(to)
-	w.operated("log cut")
-	w.note("node %d cuts its log up to %d", n.id, to)
+	w.operated("log compacted")
+	w.note("node %d compacts its log up to %d", n.id, to)
 	n.turn()
 	n.later(n.rnd.between(0, 10*time.Millisecond), func() { n.compact(to) })
 }
@@ -133,7 +133,7 @@ func (n *node) receive(s *snapshot, m raft.Message, report func(ok bool)) {
 		if w.faulty && n.rnd.chance(8) {
 			// Usually while the batch that installs it is being written.
 			n.later(n.rnd.between(0, 2*time.Millisecond), func() {
-				w.happened("crash at an install")
+				w.happened("crash during a snapshot install")
 				n.stop()
 				w.after(n.rnd.between(20*time.Millisecond, time.Second), n.start)
 			})
@@ -141,7 +141,7 @@ func (n *node) receive(s *snapshot, m raft.Message, report func(ok bool)) {
 	}
 	n.later(n.rnd.between(0, 3*time.Millisecond), hand)
 	if w.faulty && n.rnd.chance(6) {
-		w.happened("snapshot repeated")
+		w.happened("snapshot duplicated")
 		n.later(n.rnd.between(time.Millisecond, 1500*time.Millisecond), hand)
 	}
 	w.after(3*time.Millisecond, func() { report(n.life == life && n.core != nil) })

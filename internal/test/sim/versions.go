@@ -21,8 +21,9 @@ func isVersionSeed(seed uint64) bool {
 
 // versionOps lists the events that must occur in a run of many such seeds.
 var versionOps = []string{
-	"old node admitted", "old node rejected", "old node rejected for an uncommitted entry", "old node rejected for the snapshot",
-	"old node upgraded", "message of an unreported learner dropped", "new command beside an unreported member",
+	"old node admitted", "old node rejected", "old node rejected for an uncommitted entry",
+	"old node rejected for the snapshot",
+	"old node upgraded", "message of an unreported learner dropped", "new command while a member's version is unknown",
 	"new command rejected for an old member",
 }
 
@@ -33,10 +34,18 @@ type program struct {
 	log     versiongate.Log
 }
 
-// install chooses the release for a new data directory. The bootstrap members run the current one.
+// install chooses the release for a new data directory. The bootstrap members run the current one,
+// except in the seeds with scheduled jobs.
 func (n *node) install(which uint64) {
 	w, p := n.w, &n.program
 	p.rnd, p.version = newStream(w.opt.Seed, "program", which), replicated.CommandVersion
+	if w.schedules {
+		if w.gated && w.faulty && (w.now == 0 || p.rnd.chance(3)) {
+			p.version = replicated.OnceVersion
+			w.after(p.rnd.between(time.Second, 4*time.Second), n.upgrade)
+		}
+		return
+	}
 	if w.gated && w.faulty && w.now > 0 && !p.rnd.chance(3) {
 		p.version = uint32(3 + p.rnd.intn(replicated.OnceVersion-3))
 		if w.http.forgets() && p.rnd.chance(2) {
@@ -199,7 +208,7 @@ func (n *node) checkEncoding(cmds []replicated.Command, err error) {
 	case rejected:
 		n.w.operated("new command rejected for an old member")
 	case unreported:
-		n.w.operated("new command beside an unreported member")
+		n.w.operated("new command while a member's version is unknown")
 	}
 }
 

@@ -62,7 +62,7 @@ func (n *node) checkCampaign() {
 		return
 	}
 	if s := n.disk.snap; s == nil || s.meta.Index < n.log.base || n.machine.applied < n.log.base {
-		n.w.fail("node %d campaigns before installing its snapshot at %d; it has applied %d", n.id, n.log.base, n.machine.applied)
+		n.w.fail("node %d campaigns before installing its snapshot at %d; its applied index is %d", n.id, n.log.base, n.machine.applied)
 	}
 }
 

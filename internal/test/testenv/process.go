@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -66,15 +67,26 @@ func Launch(cmd *exec.Cmd, log string) (*Process, error) {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = childAttr()
 	}
-	if err := cmd.Start(); err != nil {
+	p := &Process{Cmd: cmd, log: log, logFrom: info.Size(), done: make(chan struct{})}
+	started := make(chan error)
+	go p.run(started)
+	if err := <-started; err != nil {
 		return nil, err
 	}
-	p := &Process{Cmd: cmd, log: log, logFrom: info.Size(), done: make(chan struct{})}
-	go func() {
-		p.err = cmd.Wait()
-		close(p.done)
-	}()
 	return p, nil
+}
+
+// run starts the process and waits for its exit. Linux sends Pdeathsig when the parent thread exits,
+// so run reserves that thread: another goroutine could lock the thread and end it.
+func (p *Process) run(started chan<- error) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	err := p.Cmd.Start()
+	started <- err
+	if err == nil {
+		p.err = p.Cmd.Wait()
+		close(p.done)
+	}
 }
 
 // PID returns the process ID.

@@ -26,8 +26,16 @@ func makeArchive(folder string, at time.Time, contents []file) ([]byte, error) {
 		if i > 0 && contents[i-1].name == f.name {
 			return nil, fmt.Errorf("duplicate file %s", f.name)
 		}
-		header := &tar.Header{Typeflag: tar.TypeReg, Name: folder + "/" + f.name, Size: int64(len(f.data)), Mode: f.mode, ModTime: at,
-			Uname: "root", Gname: "root", Format: tar.FormatUSTAR}
+		header := &tar.Header{
+			Typeflag: tar.TypeReg,
+			Name:     folder + "/" + f.name,
+			Size:     int64(len(f.data)),
+			Mode:     f.mode,
+			ModTime:  at,
+			Uname:    "root",
+			Gname:    "root",
+			Format:   tar.FormatUSTAR,
+		}
 		if err := w.WriteHeader(header); err != nil {
 			return nil, err
 		}

@@ -24,21 +24,25 @@ func relink(all []file, revision string) []file {
 	names := make(map[string]string) // keyed by repository path
 	for _, f := range all {
 		if f.from != "" {
-			names[f.from], names[path.Dir(f.from)] = f.name, path.Dir(f.name)
+			names[f.from] = f.name
+			names[path.Dir(f.from)] = path.Dir(f.name)
 		}
 	}
 	out := make([]file, len(all))
 	for i, f := range all {
-		if out[i] = f; path.Ext(f.name) != ".md" || f.from == "" {
+		out[i] = f
+		if path.Ext(f.name) != ".md" || f.from == "" {
 			continue
 		}
-		text, begin, b := string(f.data), 0, strings.Builder{}
+		text := string(f.data)
+		begin := 0
+		var b strings.Builder
 		change := func(prose string) {
 			b.WriteString(relative.ReplaceAllStringFunc(prose, func(link string) string {
 				m := relative.FindStringSubmatch(link)
 				to := path.Join(path.Dir(f.from), m[1])
-				name, there := names[to]
-				if !there {
+				name, found := names[to]
+				if !found {
 					return "](" + repository + cmp.Or(revision, "main") + "/" + to + m[2] + ")"
 				}
 				below, _ := filepath.Rel(path.Dir(f.name), name) // both are relative

@@ -1,6 +1,7 @@
 // Command dist packages coordd binaries for release. For each binary it writes an SBOM (CycloneDX
 // JSON) and an archive with the binary, licences and extra files. With -nfpm, it also writes a
-// .deb and an .rpm for each Linux binary. The last output is the list of checksums.
+// .deb and an .rpm for each Linux binary. It always writes the single-file Python and JavaScript
+// clients. The last output is the list of checksums.
 //
 // The output is reproducible: it contains only the commit's timestamp, no file owners, and entries
 // sorted by name.
@@ -26,9 +27,13 @@ import (
 )
 
 // packed lists the repository files in every archive, in the format of -add.
-var packed = []string{"LICENSE=LICENSE", "README.md=README.md", "CHANGELOG.md=CHANGELOG.md", "SECURITY.md=SECURITY.md", "docs=docs", "systemd/README.md=deploy/systemd/README.md",
-	"systemd/coordd.service=deploy/systemd/coordd.service", "systemd/coordd.yaml=deploy/systemd/coordd.yaml", "systemd/tls.conf=deploy/systemd/tls.conf",
-	"systemd/setup.sh=deploy/systemd/setup.sh"}
+var packed = []string{
+	"LICENSE=LICENSE", "README.md=README.md", "CHANGELOG.md=CHANGELOG.md", "SECURITY.md=SECURITY.md",
+	"docs=docs", "systemd/README.md=deploy/systemd/README.md",
+	"systemd/coordd.service=deploy/systemd/coordd.service",
+	"systemd/coordd.yaml=deploy/systemd/coordd.yaml", "systemd/tls.conf=deploy/systemd/tls.conf",
+	"systemd/setup.sh=deploy/systemd/setup.sh",
+}
 
 func main() {
 	version := flag.String("version", "", "version to package")
@@ -43,11 +48,16 @@ func main() {
 			os.Exit(1)
 		}
 	}
-	if *version == "" || flag.NArg() == 0 {
-		fmt.Fprintln(os.Stderr, "usage: dist -version VERSION [-out DIR] [-nfpm PATH] [-add NAME=FILE]... BINARY...")
+	if *version == "" {
+		fmt.Fprintln(os.Stderr, "usage: dist -version VERSION [-out DIR] [-nfpm PATH] [-add NAME=FILE]... [BINARY]...")
 		os.Exit(2)
 	}
-	if err := pack(*version, *out, *nfpm, added, flag.Args()); err != nil {
+	clients, err := singleFileClients(os.DirFS("clients"), *version)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "dist:", err)
+		os.Exit(1)
+	}
+	if err := pack(*version, *out, *nfpm, added, flag.Args(), clients...); err != nil {
 		fmt.Fprintln(os.Stderr, "dist:", err)
 		os.Exit(1)
 	}
@@ -57,14 +67,20 @@ func main() {
 // formats support.
 var unknownTime = time.Date(1980, 1, 1, 0, 0, 0, 0, time.UTC)
 
-func pack(version, out, nfpm string, added files, binaries []string) error {
+func pack(version, out, nfpm string, added files, binaries []string, clients ...file) error {
 	var sums []string
+	for _, client := range clients {
+		if err := os.WriteFile(filepath.Join(out, client.name), client.data, 0o644); err != nil {
+			return err
+		}
+		sums = append(sums, client.checksumLine())
+	}
 	for _, binary := range binaries {
-		made, err := packOne(version, out, nfpm, added, binary)
+		created, err := packOne(version, out, nfpm, added, binary)
 		if err != nil {
 			return fmt.Errorf("%s: %w", binary, err)
 		}
-		sums = append(sums, made...)
+		sums = append(sums, created...)
 	}
 	slices.SortFunc(sums, func(a, b string) int { return strings.Compare(a[64:], b[64:]) })
 	text := strings.Join(sums, "")
@@ -97,13 +113,18 @@ func packOne(version, out, nfpm string, added files, binary string) (sums []stri
 		return nil, err
 	}
 	contents := append(relink(added, setting(info, "vcs.revision")), file{name: "coordd", data: program, mode: 0o755},
-		file{name: "coordd.cdx.json", data: bom, mode: 0o644}, file{name: "THIRD-PARTY-LICENSES", data: notices, mode: 0o644})
+		file{name: "coordd.cdx.json", data: bom, mode: 0o644},
+		file{name: "THIRD-PARTY-LICENSES", data: notices, mode: 0o644})
 	folder := strings.Replace(name, "coordd-", "coordd-"+version+"-", 1)
 	archive, err := makeArchive(folder, built, contents)
 	if err != nil {
 		return nil, err
 	}
-	outputs := []file{{name: name, data: program}, {name: name + ".cdx.json", data: bom}, {name: folder + ".tar.gz", data: archive}}
+	outputs := []file{
+		{name: name, data: program},
+		{name: name + ".cdx.json", data: bom},
+		{name: folder + ".tar.gz", data: archive},
+	}
 	if nfpm != "" && setting(info, "GOOS") == "linux" {
 		p, err := newPackager(nfpm, version)
 		if err != nil {
@@ -115,13 +136,13 @@ func packOne(version, out, nfpm string, added files, binary string) (sums []stri
 		}
 		outputs = append(outputs, packages...)
 	}
-	for _, made := range outputs {
-		if made.name != name {
-			if err := os.WriteFile(filepath.Join(out, made.name), made.data, 0o644); err != nil {
+	for _, created := range outputs {
+		if created.name != name {
+			if err := os.WriteFile(filepath.Join(out, created.name), created.data, 0o644); err != nil {
 				return nil, err
 			}
 		}
-		sums = append(sums, fmt.Sprintf("%x  %s\n", sha256.Sum256(made.data), made.name))
+		sums = append(sums, created.checksumLine())
 	}
 	return sums, nil
 }
@@ -153,6 +174,8 @@ type file struct {
 	from string // path in the repository, or "" if generated
 }
 
+func (f file) checksumLine() string { return fmt.Sprintf("%x  %s\n", sha256.Sum256(f.data), f.name) }
+
 // files holds the values of -add.
 type files []file
 
@@ -173,7 +196,12 @@ func (f *files) Set(s string) error {
 			return err
 		}
 		data, err := os.ReadFile(at)
-		*f = append(*f, file{name: path.Join(name, filepath.ToSlash(below)), data: data, mode: 0o644, from: filepath.ToSlash(filepath.Clean(at))})
+		*f = append(*f, file{
+			name: path.Join(name, filepath.ToSlash(below)),
+			data: data,
+			mode: 0o644,
+			from: filepath.ToSlash(filepath.Clean(at)),
+		})
 		return err
 	})
 }

@@ -40,7 +40,8 @@ func readNotices(info *debug.BuildInfo) ([]byte, error) {
 	}
 	for i, m := range info.Deps {
 		if !strings.HasSuffix(dirs[i], "@"+m.Version) {
-			return nil, fmt.Errorf("the binary contains %s %s, but go.mod requires %s", m.Path, m.Version, filepath.Base(dirs[i]))
+			return nil, fmt.Errorf("the binary contains %s %s, but go.mod requires %s",
+				m.Path, m.Version, filepath.Base(dirs[i]))
 		}
 		if err := addNotices(&out, m.Path+" "+m.Version, dirs[i]); err != nil {
 			return nil, err

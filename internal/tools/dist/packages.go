@@ -23,8 +23,8 @@ const (
 )
 
 var (
-	// described matches the output of `git describe --dirty` at or after a release tag.
-	described = regexp.MustCompile(`^v?(\d+\.\d+\.\d+)(?:-(rc\.\d+))?(?:-(\d+)-(g[0-9a-f]+))?(-dirty)?$`)
+	// describePattern matches the output of `git describe --dirty` at or after a release tag.
+	describePattern = regexp.MustCompile(`^v?(\d+\.\d+\.\d+)(?:-(rc\.\d+))?(?:-(\d+)-(g[0-9a-f]+))?(-dirty)?$`)
 	// separators matches the characters that are replaced in a package version.
 	separators = regexp.MustCompile(`[^0-9A-Za-z]+`)
 )
@@ -35,12 +35,17 @@ var (
 // If no tag precedes the commit, the result is a prerelease of next, the number in the file
 // VERSION, and is ordered by the number of commits.
 func packageVersion(describe, next string, commits int) string {
-	m := described.FindStringSubmatch(describe)
+	m := describePattern.FindStringSubmatch(describe)
 	if m == nil {
 		next, _, _ = strings.Cut(next, "-")
-		return strings.TrimRight(fmt.Sprintf("%s~dev.%d.g%s", next, commits, separators.ReplaceAllString(describe, ".")), ".")
+		return strings.TrimRight(fmt.Sprintf("%s~dev.%d.g%s", next, commits,
+			separators.ReplaceAllString(describe, ".")), ".")
 	}
-	version, candidate, distance, commit, dirty := m[1], m[2], m[3], m[4], m[5] != ""
+	version := m[1]
+	candidate := m[2]
+	distance := m[3]
+	commit := m[4]
+	dirty := m[5] != ""
 	if candidate != "" {
 		version += "~" + candidate
 	}
@@ -114,7 +119,8 @@ func (p *packager) layout(at time.Time, contents []file) ([]file, error) {
 	if err := staged.Set(".=" + packageSources); err != nil {
 		return nil, err
 	}
-	changelog := fmt.Sprintf("coordd (%s-1) unstable; urgency=medium\n\n  * See CHANGELOG.md in this directory.\n\n -- %s  %s\n",
+	changelog := fmt.Sprintf(
+		"coordd (%s-1) unstable; urgency=medium\n\n  * See CHANGELOG.md in this directory.\n\n -- %s  %s\n",
 		p.version, maintainer, at.Format(time.RFC1123Z))
 	staged = append(staged, compress(file{name: "changelog.Debian", data: []byte(changelog), mode: 0o644}))
 	for _, f := range contents {
@@ -153,7 +159,8 @@ func compress(f file) file {
 func stage(dir string, at time.Time, staged []file) error {
 	for _, f := range staged {
 		name, mode := filepath.Join(dir, f.name), fs.FileMode(f.mode)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, f.data, mode), os.Chmod(name, mode)); err != nil {
+		err := errors.Join(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, f.data, mode), os.Chmod(name, mode))
+		if err != nil {
 			return err
 		}
 	}

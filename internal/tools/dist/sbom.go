@@ -80,8 +80,14 @@ func makeBOM(info *debug.BuildInfo, version string, built time.Time, program []b
 	}
 	std := newComponent("library", "std", strings.TrimPrefix(info.GoVersion, "go"))
 	main.Components = []component{std}
-	doc := bom{Schema: "http://cyclonedx.org/schema/bom-1.6.schema.json", Format: "CycloneDX", SpecVersion: "1.6", Version: 1,
-		Metadata: metadata{built.Format(time.RFC3339), main}, Components: []component{}}
+	doc := bom{
+		Schema:      "http://cyclonedx.org/schema/bom-1.6.schema.json",
+		Format:      "CycloneDX",
+		SpecVersion: "1.6",
+		Version:     1,
+		Metadata:    metadata{built.Format(time.RFC3339), main},
+		Components:  []component{},
+	}
 	uses := dependency{Ref: main.Ref, DependsOn: []string{std.Ref}}
 	for _, m := range info.Deps {
 		if m.Replace != nil {

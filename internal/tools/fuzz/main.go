@@ -29,7 +29,8 @@ import (
 func main() {
 	each := flag.Duration("time", 20*time.Second, "how long each target runs")
 	jobs := flag.Int("jobs", runtime.NumCPU(), "number of targets to run concurrently, each with one worker")
-	pattern := flag.String("run", "", "run only the targets whose package and name, as in pkg/idgen.FuzzInspect, match this expression")
+	pattern := flag.String("run", "",
+		"run only the targets whose package and name, as in pkg/idgen.FuzzInspect, match this expression")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -41,14 +42,14 @@ func main() {
 
 // run fuzzes the targets that match the pattern.
 func run(ctx context.Context, each time.Duration, jobs int, pattern string) error {
-	wanted, err := regexp.Compile(pattern)
+	filter, err := regexp.Compile(pattern)
 	if err != nil {
 		return err
 	}
 	if each <= 0 || jobs <= 0 {
 		return errors.New("-time and -jobs must be positive")
 	}
-	targets, err := find(".", wanted)
+	targets, err := find(".", filter)
 	if err != nil {
 		return err
 	}
@@ -61,9 +62,9 @@ func run(ctx context.Context, each time.Duration, jobs int, pattern string) erro
 	for range jobs {
 		workers.Go(func() {
 			for t := range next {
-				said, err := t.fuzz(ctx, each)
+				output, err := t.fuzz(ctx, each)
 				mu.Lock()
-				fmt.Printf("%-60s %s\n", t, said)
+				fmt.Printf("%-60s %s\n", t, output)
 				if err != nil {
 					failed = append(failed, fmt.Errorf("%s failed: %w", t, err))
 				}
@@ -89,14 +90,14 @@ func (t target) String() string { return t.dir + "." + t.function }
 var declaration = regexp.MustCompile(`(?m)^func (Fuzz\w+)\(\w+ \*testing\.F\)`)
 
 // find lists the targets under a directory.
-func find(root string, wanted *regexp.Regexp) (targets []target, err error) {
+func find(root string, filter *regexp.Regexp) (targets []target, err error) {
 	err = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || !strings.HasSuffix(path, "_test.go") {
 			return err
 		}
 		source, err := os.ReadFile(path)
 		for _, m := range declaration.FindAllSubmatch(source, -1) {
-			if t := (target{filepath.ToSlash(filepath.Dir(path)), string(m[1])}); wanted.MatchString(t.String()) {
+			if t := (target{filepath.ToSlash(filepath.Dir(path)), string(m[1])}); filter.MatchString(t.String()) {
 				targets = append(targets, t)
 			}
 		}
@@ -111,8 +112,9 @@ func find(root string, wanted *regexp.Regexp) (targets []target, err error) {
 // fuzz runs the target with one worker and returns its statistics or, on failure, its full output.
 // Minimization is limited to a few attempts: by default Go may spend a minute on it for each new
 // input, and fuzzes nothing meanwhile.
-func (t target) fuzz(ctx context.Context, d time.Duration) (said string, err error) {
-	cmd := exec.CommandContext(ctx, "go", "test", "-run=^$", "-fuzz=^"+t.function+"$", "-fuzztime="+d.String(), "-parallel=1", "-fuzzminimizetime=200x", "-timeout=0", "./"+t.dir)
+func (t target) fuzz(ctx context.Context, d time.Duration) (output string, err error) {
+	cmd := exec.CommandContext(ctx, "go", "test", "-run=^$", "-fuzz=^"+t.function+"$", "-fuzztime="+d.String(),
+		"-parallel=1", "-fuzzminimizetime=200x", "-timeout=0", "./"+t.dir)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = 30 * time.Second
 	out, err := cmd.CombinedOutput()
@@ -120,12 +122,13 @@ func (t target) fuzz(ctx context.Context, d time.Duration) (said string, err err
 		return string(out), err
 	}
 	progress := strings.Split(string(out), "fuzz: elapsed: ") // the last line has the totals
-	said, _, _ = strings.Cut(progress[len(progress)-1], "\n")
-	return said, nil
+	output, _, _ = strings.Cut(progress[len(progress)-1], "\n")
+	return output, nil
 }
 
 // endedInTime detects a false failure: if a worker is still busy at the deadline, Go's fuzzer exits
 // with "context deadline exceeded" and no failing input.
-func endedInTime(said string) bool {
-	return strings.Contains(said, "\n    context deadline exceeded\n") && !strings.Contains(said, "Failing input written")
+func endedInTime(output string) bool {
+	return strings.Contains(output, "\n    context deadline exceeded\n") &&
+		!strings.Contains(output, "Failing input written")
 }

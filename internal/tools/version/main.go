@@ -93,19 +93,20 @@ func set(root, version string) error {
 
 // check returns the version, and an error for each copy that differs.
 func check(root string) (string, error) {
-	_, want, _, err := locations[0].read(root)
+	_, expected, _, err := locations[0].read(root)
 	if err != nil {
 		return "", err
 	}
-	errs := []error{validate(want)}
+	errs := []error{validate(expected)}
 	for _, l := range locations[1:] {
 		_, got, _, err := l.read(root)
-		if err == nil && got != want {
-			err = fmt.Errorf("%s has version %s, but VERSION has %s: run `make set-version TO=%[3]s`", l.file, got, want)
+		if err == nil && got != expected {
+			err = fmt.Errorf("%s has version %s, but VERSION has %s: run `make set-version TO=%[3]s`",
+				l.file, got, expected)
 		}
 		errs = append(errs, err)
 	}
-	return want, errors.Join(errs...)
+	return expected, errors.Join(errs...)
 }
 
 func checkTag(root, tag string) error {
@@ -114,7 +115,8 @@ func checkTag(root, tag string) error {
 		return err
 	}
 	if tag != "v"+version {
-		return fmt.Errorf("cannot release %q: VERSION has %s, so release a clean checkout of the tag v%[2]s", tag, version)
+		return fmt.Errorf("cannot release %q: VERSION has %s, so release a clean checkout of the tag v%[2]s",
+			tag, version)
 	}
 	if strings.Contains(version, "-rc.") {
 		return nil // the changelog has no sections for release candidates

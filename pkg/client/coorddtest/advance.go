@@ -27,25 +27,25 @@ func (s *Server) Now() time.Duration { return s.time.read() }
 // stops at each deadline on the way, so every event happens at its scheduled time. The test's own
 // goroutines that Advance unblocks may not have run yet.
 func (s *Server) Advance(d time.Duration) {
-	s.moving.Lock()
-	defer s.moving.Unlock()
+	s.advanceMu.Lock()
+	defer s.advanceMu.Unlock()
 	s.advance(d, nil)
 }
 
-// advance moves time forward by d, or until the optional function enough returns true. The caller
-// must hold s.moving.
-func (s *Server) advance(d time.Duration, enough func() bool) {
+// advance moves time forward by d, or until the optional function done returns true. The caller
+// must hold s.advanceMu.
+func (s *Server) advance(d time.Duration, done func() bool) {
 	s.settle()
 	until := s.time.read() + max(d, 0)
-	for enough == nil || !enough() {
-		at, some := s.time.next(until)
+	for done == nil || !done() {
+		at, found := s.time.next(until)
 		if due, ok := s.node.nextDue(at); ok {
-			at, some = due, true
+			at, found = due, true
 		}
 		s.time.moveTo(at)
 		s.svc.TimePassed()
 		s.settle()
-		if !some {
+		if !found {
 			return
 		}
 	}
@@ -54,25 +54,25 @@ func (s *Server) advance(d time.Duration, enough func() bool) {
 // settle blocks until the service and all clients are idle.
 func (s *Server) settle() {
 	limit := time.Now().Add(settleTimeout)
-	calm, last := 0, uint64(0)
-	for calm < idleRounds {
+	idle, last := 0, uint64(0)
+	for idle < idleRounds {
 		if err := s.relay.barrier(s.cfg.namespace); err != nil {
 			return // the server is shutting down
 		}
 		for range 4 {
 			runtime.Gosched()
 		}
-		now, why := s.activity(), s.unsettled()
-		if now == last && why == "" {
-			calm++
+		now, pending := s.activity(), s.pendingWork()
+		if now == last && pending == "" {
+			idle++
 			continue
 		}
-		calm, last = 0, now
-		if why == "" {
+		idle, last = 0, now
+		if pending == "" {
 			continue
 		}
 		if time.Now().After(limit) {
-			s.fail("not idle after %v: %s", settleTimeout, why)
+			s.fail("not idle after %v: %s", settleTimeout, pending)
 			return
 		}
 		time.Sleep(20 * time.Microsecond)
@@ -87,8 +87,8 @@ func (s *Server) activity() uint64 {
 	return s.relay.traffic() + applied + s.time.changes
 }
 
-// unsettled describes the pending work, or returns "" if none is known.
-func (s *Server) unsettled() string {
+// pendingWork returns a description, or "" if no work is known.
+func (s *Server) pendingWork() string {
 	s.time.poll()
 	if _, more := s.node.applied(); more {
 		return "entries are waiting to be applied"
@@ -97,13 +97,13 @@ func (s *Server) unsettled() string {
 		if n := s.relay.inFlight(); n > 0 {
 			return fmt.Sprintf("%d requests are in flight", n)
 		}
-		if s.node.behind() {
+		if s.node.expiryOverdue() {
 			return "an expiry is overdue"
 		}
 	}
 	for _, g := range s.allClients() {
-		if why := s.time.rest(g.clock, s.relay.messages(g.name)); why != "" {
-			return "client " + g.name + ": " + why
+		if pending := s.time.pendingWork(g.clock, s.relay.messages(g.name)); pending != "" {
+			return "client " + g.name + ": " + pending
 		}
 	}
 	return ""
@@ -118,8 +118,8 @@ func (s *Server) catchUp() {
 		return
 	}
 	s.pending.Go(func() {
-		s.moving.Lock()
-		defer s.moving.Unlock()
+		s.advanceMu.Lock()
+		defer s.advanceMu.Unlock()
 		s.settle()
 		if s.relay.unrecovered() == 0 {
 			return
@@ -138,8 +138,8 @@ func (s *Server) isClosed() bool {
 	}
 }
 
-// flow advances virtual time in step with real time.
-func (s *Server) flow() {
+// followRealTime advances virtual time in step with real time.
+func (s *Server) followRealTime() {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	last := time.Now()

@@ -103,9 +103,9 @@ func (k *clientClock) Now() lease.Instant {
 	return lease.Instant{Mono: now, Wall: now}
 }
 
-// NeverSleeps makes clock.Sleeps return false: after a pause, the wall and monotonic clocks advance
-// by the same amount.
-func (k *clientClock) NeverSleeps() {}
+// NeverSuspends makes clock.CanSuspend return false: after a pause, the wall and monotonic clocks
+// advance by the same amount.
+func (k *clientClock) NeverSuspends() {}
 
 // UnixMilli returns the virtual wall time for clock.UnixMilli.
 func (k *clientClock) UnixMilli() int64 {
@@ -117,7 +117,8 @@ func (k *clientClock) UnixMilli() int64 {
 func (k *clientClock) pause() {
 	k.t.mu.Lock()
 	defer k.t.mu.Unlock()
-	k.paused, k.at = true, k.t.now
+	k.paused = true
+	k.at = k.t.now
 }
 
 // resume unfreezes the clock and fires its overdue timers.
@@ -139,7 +140,7 @@ func (k *clientClock) Work(n int) {
 }
 
 // Notify records a call of clock.Notify.
-func (k *clientClock) Notify(n clock.Note) {
+func (k *clientClock) Notify(n clock.Event) {
 	k.t.mu.Lock()
 	defer k.t.mu.Unlock()
 	k.t.changes++
@@ -148,7 +149,7 @@ func (k *clientClock) Notify(n clock.Note) {
 		k.sent++
 	case clock.Received:
 		k.received++
-	case clock.Waits:
+	case clock.Queued:
 		k.unhandled++
 	case clock.Handled:
 		k.unhandled--
@@ -157,12 +158,13 @@ func (k *clientClock) Notify(n clock.Note) {
 	}
 }
 
-// connectedAgain resets the message counts after a reconnect, to discount messages lost with the
+// reconnected resets the message counts after a reconnect, to discount messages lost with the
 // old connection.
-func (k *clientClock) connectedAgain(m messages) {
+func (k *clientClock) reconnected(m messages) {
 	k.t.mu.Lock()
 	defer k.t.mu.Unlock()
-	k.sent, k.received = m.arrived, m.responses
+	k.sent = m.arrived
+	k.received = m.responses
 }
 
 // NewTimer implements clock.Clock.
@@ -189,23 +191,23 @@ const (
 
 // timer implements clock.Timer.
 type timer struct {
-	k       *clientClock
-	f       func()
-	ch      chan time.Time
-	request bool   // belongs to a pending request; stopped when the response is handled
-	made    uint64 // timeline.changes at creation
+	k         *clientClock
+	f         func()
+	ch        chan time.Time
+	request   bool   // belongs to a pending request; stopped when the response is handled
+	createdAt uint64 // timeline.changes at creation
 
-	state timerState
-	due   time.Duration
-	went  uint64 // timeline.changes when the timer fired
-	since uint64 // timeline.polls when the timer fired
+	state       timerState
+	due         time.Duration
+	firedAt     uint64 // timeline.changes when the timer fired
+	firedAtPoll uint64 // timeline.polls when the timer fired
 }
 
 func (x *timer) start(d time.Duration) {
 	t := x.k.t
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	x.made = t.changes + 1
+	x.createdAt = t.changes + 1
 	x.setLocked(d)
 }
 
@@ -224,10 +226,10 @@ func (x *timer) setLocked(d time.Duration) {
 func (x *timer) fireLocked() {
 	t := x.k.t
 	t.changes++
-	x.went = t.changes
+	x.firedAt = t.changes
 	if x.f == nil {
 		x.state = fired
-		x.since = t.polls
+		x.firedAtPoll = t.polls
 		x.ch <- t.base.Add(t.now) // never blocks, because stopLocked drains the channel
 		return
 	}
@@ -266,10 +268,10 @@ func (x *timer) stopLocked() bool {
 // goroutines, which keeps it valid on a loaded host.
 const unobservedPolls = 1000
 
-// wakes reports whether the timer has fired and its goroutine has yet to reset or stop it. A
+// unhandled reports whether the timer has fired and its goroutine has yet to reset or stop it. A
 // request timer always has such a goroutine, however long that goroutine stalls.
-func (x *timer) wakes() bool {
-	return x.state == fired && (x.request || len(x.ch) == 0 || x.k.t.polls-x.since < unobservedPolls)
+func (x *timer) unhandled() bool {
+	return x.state == fired && (x.request || len(x.ch) == 0 || x.k.t.polls-x.firedAtPoll < unobservedPolls)
 }
 
 // C implements clock.Timer.
@@ -297,8 +299,8 @@ type messages struct {
 	open               int    // requests without a final response
 }
 
-// rest describes what a client must still do before time may advance, or returns "" if the client
-// is idle. A client is idle when all of these hold:
+// pendingWork describes what a client must still do before time may advance, or returns "" if the
+// client is idle. A client is idle when all of these hold:
 //
 //   - Every message sent has arrived, and every response has been handled.
 //   - Every pending request has armed its timer. Otherwise the request would miss the time that
@@ -310,7 +312,7 @@ type messages struct {
 //     handed the request to another goroutine.
 //   - The client has no more request timers than open requests. An excess means that a response has
 //     yet to be handled.
-func (t *timeline) rest(k *clientClock, m messages) string {
+func (t *timeline) pendingWork(k *clientClock, m messages) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.running > 0 {
@@ -337,7 +339,7 @@ func (t *timeline) rest(k *clientClock, m messages) string {
 				return "a request has not armed its timer"
 			}
 		}
-		if x.wakes() && (x.request || t.coverLocked(x) < 0) {
+		if x.unhandled() && (x.request || t.coverLocked(x) < 0) {
 			return "a fired timer has not been handled"
 		}
 	}
@@ -351,14 +353,14 @@ func (t *timeline) rest(k *clientClock, m messages) string {
 }
 
 // coverLocked returns the number of the client's armed timers created since x fired, minus the
-// number of timers that must be covered (see rest): x and every timer that fired after it.
+// number of timers that must be covered (see pendingWork): x and every timer that fired after it.
 func (t *timeline) coverLocked(x *timer) (n int) {
 	for y := range t.timers {
 		switch {
 		case y.k != x.k:
-		case y.state == armed && y.made > x.went:
+		case y.state == armed && y.createdAt > x.firedAt:
 			n++
-		case y.wakes() && y.went >= x.went:
+		case y.unhandled() && y.firedAt >= x.firedAt:
 			n--
 		}
 	}

@@ -16,11 +16,11 @@ func TestClockWaitsForTimeoutToBeSet(t *testing.T) {
 	timer := k.NewTimer(clock.Never)
 	asked := messages{arrived: 1, open: 1}
 	k.Notify(clock.Sent)
-	if why := line.rest(k, asked); why == "" {
+	if why := line.pendingWork(k, asked); why == "" {
 		t.Error("the client is idle before its timer is armed")
 	}
 	timer.Reset(time.Second)
-	if why := line.rest(k, asked); why != "" {
+	if why := line.pendingWork(k, asked); why != "" {
 		t.Errorf("with the timer armed: %s", why)
 	}
 }
@@ -37,11 +37,11 @@ func TestClockWaitsForRetry(t *testing.T) {
 	line.moveTo(time.Second)
 	<-request.C()
 	k.NewTimer(time.Minute)
-	if why := line.rest(k, asked); why == "" {
+	if why := line.pendingWork(k, asked); why == "" {
 		t.Error("the client is idle before the request is retried")
 	}
 	request.Reset(time.Second)
-	if why := line.rest(k, asked); why != "" {
+	if why := line.pendingWork(k, asked); why != "" {
 		t.Errorf("after the retry: %s", why)
 	}
 }
@@ -57,7 +57,7 @@ func TestClockWaitsForStalledRequest(t *testing.T) {
 	for range 2 * unobservedPolls {
 		line.poll()
 	}
-	if why := line.rest(k, messages{arrived: 1, open: 1}); why == "" {
+	if why := line.pendingWork(k, messages{arrived: 1, open: 1}); why == "" {
 		t.Error("time may advance before the request is retried")
 	}
 }

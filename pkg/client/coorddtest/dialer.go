@@ -11,25 +11,25 @@ import (
 type dialer struct {
 	provider nats.InProcessConnProvider
 
-	again func() // called on every reconnect
+	onReconnect func()
 
-	mu     sync.Mutex
-	cond   *sync.Cond
-	closed bool
-	made   int
+	mu      sync.Mutex
+	cond    *sync.Cond
+	blocked bool
+	dials   int
 }
 
-func newDialer(p nats.InProcessConnProvider, again func()) *dialer {
-	d := &dialer{provider: p, again: again}
+func newDialer(p nats.InProcessConnProvider, onReconnect func()) *dialer {
+	d := &dialer{provider: p, onReconnect: onReconnect}
 	d.cond = sync.NewCond(&d.mu)
 	return d
 }
 
-// set blocks or unblocks traffic in both directions. Blocked data is delayed, not lost.
-func (d *dialer) set(shut bool) {
+// setBlocked blocks or unblocks traffic in both directions. Blocked data is delayed, not lost.
+func (d *dialer) setBlocked(blocked bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.closed = shut
+	d.blocked = blocked
 	d.cond.Broadcast()
 }
 
@@ -40,11 +40,11 @@ func (d *dialer) InProcessConn() (net.Conn, error) {
 		return nil, err
 	}
 	d.mu.Lock()
-	d.made++
-	first := d.made == 1
+	d.dials++
+	first := d.dials == 1
 	d.mu.Unlock()
 	if !first {
-		d.again()
+		d.onReconnect()
 	}
 	c := &dialedConn{Conn: inner, d: d}
 	go c.pump()
@@ -81,7 +81,7 @@ func (c *dialedConn) pump() {
 func (c *dialedConn) Read(b []byte) (int, error) {
 	c.d.mu.Lock()
 	defer c.d.mu.Unlock()
-	for !c.closed && (c.d.closed || len(c.read) == 0 && c.err == nil) {
+	for !c.closed && (c.d.blocked || len(c.read) == 0 && c.err == nil) {
 		c.d.cond.Wait()
 	}
 	switch {
@@ -97,7 +97,7 @@ func (c *dialedConn) Read(b []byte) (int, error) {
 
 func (c *dialedConn) Write(b []byte) (int, error) {
 	c.d.mu.Lock()
-	for !c.closed && c.d.closed {
+	for !c.closed && c.d.blocked {
 		c.d.cond.Wait()
 	}
 	c.d.mu.Unlock()

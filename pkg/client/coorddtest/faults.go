@@ -16,13 +16,13 @@ const electionTimeout = 300 * time.Millisecond
 // clients retry after their attempt timeout, initially 250 ms. The server advances virtual time
 // automatically until they have retried.
 func (s *Server) DropReply(n int, matches ...Match) {
-	s.relay.add(&rule{left: n, matches: matches, drop: true})
+	s.relay.add(&rule{remaining: n, matches: matches, drop: true})
 }
 
 // DuplicateRequest delivers each of the next n requests that satisfy all matches twice. The client
 // receives both responses.
 func (s *Server) DuplicateRequest(n int, matches ...Match) {
-	s.relay.add(&rule{left: n, matches: matches, twice: true})
+	s.relay.add(&rule{remaining: n, matches: matches, duplicate: true})
 }
 
 // Pause freezes a client created by [Server.Client], as SIGSTOP freezes a process. Until wake is
@@ -37,14 +37,14 @@ func (s *Server) Pause(c *client.Client) (wake func()) {
 		s.fail("failed to pause client: not created by this server")
 		return func() {}
 	}
-	s.moving.Lock()
-	defer s.moving.Unlock()
+	s.advanceMu.Lock()
+	defer s.advanceMu.Unlock()
 	s.settle()
 	g.clock.pause()
-	g.dialer.set(true)
+	g.dialer.setBlocked(true)
 	return func() {
-		s.moving.Lock()
-		defer s.moving.Unlock()
+		s.advanceMu.Lock()
+		defer s.advanceMu.Unlock()
 		g.resume()
 		s.settle()
 	}
@@ -52,7 +52,7 @@ func (s *Server) Pause(c *client.Client) (wake func()) {
 
 func (g *clientState) resume() {
 	g.clock.resume()
-	g.dialer.set(false)
+	g.dialer.setBlocked(false)
 }
 
 // PauseClient pauses a client, advances time by d for the cluster and the other clients, and then
@@ -80,12 +80,12 @@ func (s *Server) ExpireClient(c *client.Client) {
 }
 
 func (s *Server) expire(sessions ...uint64) {
-	s.moving.Lock()
-	defer s.moving.Unlock()
+	s.advanceMu.Lock()
+	defer s.advanceMu.Unlock()
 	s.settle()
-	s.relay.setCut(true, sessions)
+	s.relay.setPartitioned(true, sessions)
 	defer s.settle()
-	defer s.relay.setCut(false, sessions)
+	defer s.relay.setPartitioned(false, sessions)
 	s.advance(longestTTL, func() bool {
 		gone := true
 		s.node.inspect(func() {
@@ -100,14 +100,14 @@ func (s *Server) expire(sessions ...uint64) {
 // longestTTL is longer than the maximum session TTL.
 const longestTTL = verb.MaxTTL + time.Second
 
-func (r *relay) setCut(cut bool, sessions []uint64) {
+func (r *relay) setPartitioned(partitioned bool, sessions []uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, id := range sessions {
-		if cut {
-			r.cut[id] = true
+		if partitioned {
+			r.partitioned[id] = true
 		} else {
-			delete(r.cut, id)
+			delete(r.partitioned, id)
 		}
 	}
 }
@@ -120,17 +120,17 @@ func (s *Server) Failover() { s.Outage(electionTimeout) }
 // Outage is like [Server.Failover], but the cluster has no leader for d. During the outage the
 // cluster serves no requests and expires nothing, while the clients' clocks keep running.
 func (s *Server) Outage(d time.Duration) {
-	s.moving.Lock()
-	defer s.moving.Unlock()
+	s.advanceMu.Lock()
+	defer s.advanceMu.Unlock()
 	s.settle()
 	s.node.stepDown()
 	if err := s.await("the leader to step down", func() bool { return !s.svc.Serving() }); err != nil {
 		s.fail("%v", err)
 		return
 	}
-	s.relay.forget()
+	s.relay.discardInFlight()
 	s.advance(d, nil)
-	s.relay.forget()
+	s.relay.discardInFlight()
 	s.node.elect()
 	if err := s.await("a new leader", s.svc.Serving); err != nil {
 		s.fail("%v", err)

@@ -57,9 +57,9 @@ func Named(name string) Match {
 
 // rule is a fault to inject into upcoming requests that satisfy all of its matchers.
 type rule struct {
-	left        int
-	matches     []Match
-	drop, twice bool
+	remaining       int
+	matches         []Match
+	drop, duplicate bool
 }
 
 func (u *rule) applies(q Request) bool {
@@ -68,23 +68,24 @@ func (u *rule) applies(q Request) bool {
 			return false
 		}
 	}
-	return u.left > 0
+	return u.remaining > 0
 }
 
-// fateLocked applies the oldest matching rule of each kind to a request.
-func (r *relay) fateLocked(q Request) (drop, twice bool) {
+// applyRulesLocked applies the oldest matching rule of each kind to a request.
+func (r *relay) applyRulesLocked(q Request) (drop, duplicate bool) {
 	kept := r.rules[:0]
 	for _, u := range r.rules {
-		if (u.drop && !drop || u.twice && !twice) && u.applies(q) {
-			u.left--
-			drop, twice = drop || u.drop, twice || u.twice
+		if (u.drop && !drop || u.duplicate && !duplicate) && u.applies(q) {
+			u.remaining--
+			drop = drop || u.drop
+			duplicate = duplicate || u.duplicate
 		}
-		if u.left > 0 {
+		if u.remaining > 0 {
 			kept = append(kept, u)
 		}
 	}
 	r.rules = kept
-	return drop, twice
+	return drop, duplicate
 }
 
 func (r *relay) add(u *rule) {
@@ -149,11 +150,11 @@ func sessionOf(v *verb.Spec, body []byte) uint64 {
 	return k.GetSession()
 }
 
-// withoutCutLocked filters the traffic of partitioned sessions out of a request. In a batch of
-// keepalives it corrupts their secrets, so the service rejects those keepalives and still processes
-// the others.
-func (r *relay) withoutCutLocked(q Request, body []byte) (left []byte, pass bool) {
-	if r.cut[q.session] {
+// filterPartitionedLocked filters the traffic of partitioned sessions out of a request. In a batch
+// of keepalives it corrupts their secrets, so the service rejects those keepalives and still
+// processes the others.
+func (r *relay) filterPartitionedLocked(q Request, body []byte) (filtered []byte, pass bool) {
+	if r.partitioned[q.session] {
 		return nil, false
 	}
 	if q.Verb != verb.Batch.Name || q.session != 0 {
@@ -165,7 +166,7 @@ func (r *relay) withoutCutLocked(q Request, body []byte) (left []byte, pass bool
 	}
 	for _, c := range batch.GetCommands() {
 		var k coorddv1.SessionKeepaliveRequest
-		if proto.Unmarshal(c.GetRaw(), &k) != nil || !r.cut[k.GetSession()] {
+		if proto.Unmarshal(c.GetRaw(), &k) != nil || !r.partitioned[k.GetSession()] {
 			continue
 		}
 		k.Secret = []byte("cut off by session " + strconv.FormatUint(k.GetSession(), 10))

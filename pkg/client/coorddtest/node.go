@@ -22,7 +22,7 @@ type localNode struct {
 
 	mu       sync.Mutex
 	work     []func()
-	wakeup   chan struct{}
+	signalCh chan struct{}
 	closed   bool
 	done     chan struct{}
 	busy     bool
@@ -37,7 +37,13 @@ type localNode struct {
 var _ service.Node = (*localNode)(nil)
 
 func newLocalNode(sm *service.StateMachine, t *timeline) *localNode {
-	n := &localNode{sm: sm, time: t, wakeup: make(chan struct{}, 1), done: make(chan struct{}), watchers: make(map[chan node.Event]struct{})}
+	n := &localNode{
+		sm:       sm,
+		time:     t,
+		signalCh: make(chan struct{}, 1),
+		done:     make(chan struct{}),
+		watchers: make(map[chan node.Event]struct{}),
+	}
 	n.leading, n.depose = context.WithCancel(context.Background())
 	n.depose()
 	go n.apply()
@@ -75,7 +81,15 @@ func (n *localNode) notify() {
 	defer n.mu.Unlock()
 	for w := range n.watchers {
 		select {
-		case w <- node.Event{Kind: node.EventLeading, Role: st.Role, Term: st.Term, Leader: st.Leader, LeaderName: st.LeaderName, Leading: n.leads, Ready: true}:
+		case w <- node.Event{
+			Kind:       node.EventLeading,
+			Role:       st.Role,
+			Term:       st.Term,
+			Leader:     st.Leader,
+			LeaderName: st.LeaderName,
+			Leading:    n.leads,
+			Ready:      true,
+		}:
 		default: // the watcher already has a pending event
 		}
 	}
@@ -99,7 +113,7 @@ func (n *localNode) enqueue(f func()) {
 
 func (n *localNode) signal() {
 	select {
-	case n.wakeup <- struct{}{}:
+	case n.signalCh <- struct{}{}:
 	default:
 	}
 }
@@ -110,7 +124,8 @@ func (n *localNode) apply() {
 	for {
 		n.mu.Lock()
 		work, closed := n.work, n.closed
-		n.work, n.busy = nil, len(work) > 0
+		n.work = nil
+		n.busy = len(work) > 0
 		n.mu.Unlock()
 		for _, f := range work {
 			f()
@@ -119,7 +134,7 @@ func (n *localNode) apply() {
 			if closed {
 				return
 			}
-			<-n.wakeup
+			<-n.signalCh
 		}
 	}
 }
@@ -129,7 +144,14 @@ func (n *localNode) entry(kind raft.EntryKind, data []byte) node.Result {
 	now := n.time.read()
 	n.mu.Lock()
 	n.index++
-	e := raft.Entry{Index: n.index, Term: n.term, Time: int64(now), Wall: n.time.wallAt(now).UnixNano(), Kind: kind, Data: data}
+	e := raft.Entry{
+		Index: n.index,
+		Term:  n.term,
+		Time:  int64(now),
+		Wall:  n.time.wallAt(now).UnixNano(),
+		Kind:  kind,
+		Data:  data,
+	}
 	n.mu.Unlock()
 	v, err := n.sm.Apply(e)
 	if err != nil {
@@ -224,7 +246,9 @@ func (n *localNode) Status() node.Status {
 	st := node.Status{ID: 1, Name: nodeName, Role: raft.Follower, Term: n.term, ClusterID: raft.ClusterID{1},
 		Active: raft.Configuration{Members: []raft.Member{{ID: 1, Name: nodeName, Version: n.ClusterVersion()}}}}
 	if n.leads {
-		st.Role, st.Leader, st.LeaderName = raft.Leader, 1, nodeName
+		st.Role = raft.Leader
+		st.Leader = 1
+		st.LeaderName = nodeName
 	}
 	return st
 }
@@ -246,8 +270,8 @@ func (n *localNode) TransferLeadership(context.Context, raft.MemberID) error {
 	return node.ErrTransferFailed
 }
 
-// behind reports whether an expiry is due but has not been applied yet.
-func (n *localNode) behind() (late bool) {
+// expiryOverdue reports whether an expiry is due but has not been applied yet.
+func (n *localNode) expiryOverdue() (late bool) {
 	n.inspect(func() {
 		due, ok := n.sm.Machine().NextDue()
 		late = ok && due <= int64(n.time.read()) && n.isLeading()
@@ -259,7 +283,7 @@ func (n *localNode) behind() (late bool) {
 // expires without a leader.
 func (n *localNode) nextDue(limit time.Duration) (at time.Duration, ok bool) {
 	n.inspect(func() {
-		if due, some := n.sm.Machine().NextDue(); some && due <= int64(limit) && n.isLeading() {
+		if due, found := n.sm.Machine().NextDue(); found && due <= int64(limit) && n.isLeading() {
 			at, ok = time.Duration(due), true
 		}
 	})

@@ -131,3 +131,38 @@ func TestJobCronKeyFollowsTestClock(t *testing.T) {
 		t.Errorf("Advance counts as a clock jump: %v", err)
 	}
 }
+
+func TestJobBecomesOverdueOnTestClock(t *testing.T) {
+	t.Parallel()
+	s := coorddtest.New(t)
+	c := s.Client()
+	wantJobs := func(state client.JobState, want int) {
+		t.Helper()
+		got := 0
+		for _, err := range c.ListJobs(t.Context(), "", state) {
+			if err != nil {
+				t.Fatalf("ListJobs(%q) failed: %v", state, err)
+			}
+			got++
+		}
+		if got != want {
+			t.Errorf("ListJobs(%q) returned %d jobs, want %d", state, got, want)
+		}
+	}
+	wantOnce(t, c, "", true, client.Cron("* * * * *", ""))
+	wantJobs(client.JobOK, 1)
+	wantJobs(client.JobOverdue, 0)
+	s.Advance(3 * time.Minute)
+	wantJobs(client.JobOverdue, 1)
+	for _, want := range []bool{true, false} {
+		if deleted, err := c.ForgetJob(t.Context(), "job"); deleted != want || err != nil {
+			t.Errorf("ForgetJob returned %t, %v, want %t", deleted, err, want)
+		}
+	}
+	wantJobs(client.JobOverdue, 0)
+	wantJobs("", 1) // the mark remains
+	_, err := c.JobInfo(t.Context(), "unknown")
+	if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != "NOT_FOUND" {
+		t.Errorf("JobInfo of an unknown job returned %v, want NOT_FOUND", err)
+	}
+}

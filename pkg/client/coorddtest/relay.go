@@ -35,12 +35,12 @@ type relay struct {
 	arrived   map[string]uint64   // request count by client
 	responses map[string]uint64   // response count by client
 	// Verbs of outstanding requests, keyed by client and request.
-	pending  map[string]map[string]string
-	lost     map[string]bool   // pending requests whose response was dropped
-	owners   map[uint64]string // client name by session
-	rules    []*rule
-	cut      map[uint64]bool // sessions partitioned from the service
-	barriers map[uint64]chan struct{}
+	pending     map[string]map[string]string
+	lost        map[string]bool   // pending requests whose response was dropped
+	owners      map[uint64]string // client name by session
+	rules       []*rule
+	partitioned map[uint64]bool // sessions partitioned from the service
+	barriers    map[uint64]chan struct{}
 }
 
 // forward is a request that was forwarded to the service.
@@ -53,9 +53,18 @@ type forward struct {
 }
 
 func newRelay(out, in *nats.Conn) *relay {
-	return &relay{out: out, in: in, forwards: make(map[uint64]*forward),
-		arrived: make(map[string]uint64), responses: make(map[string]uint64), pending: make(map[string]map[string]string),
-		lost: make(map[string]bool), owners: make(map[uint64]string), cut: make(map[uint64]bool), barriers: make(map[uint64]chan struct{})}
+	return &relay{
+		out:         out,
+		in:          in,
+		forwards:    make(map[uint64]*forward),
+		arrived:     make(map[string]uint64),
+		responses:   make(map[string]uint64),
+		pending:     make(map[string]map[string]string),
+		lost:        make(map[string]bool),
+		owners:      make(map[uint64]string),
+		partitioned: make(map[uint64]bool),
+		barriers:    make(map[uint64]chan struct{}),
+	}
 }
 
 // start starts forwarding. Each side has a single subscription, which preserves message order.
@@ -72,9 +81,9 @@ func (r *relay) start() error {
 	return r.out.Flush()
 }
 
-// caller extracts the client name and request ID from a reply subject. Reply subjects for attempts
-// of the same request differ only after the last hyphen.
-func caller(reply string) (client, request string) {
+// parseReplySubject extracts the client name and request ID from a reply subject. Reply subjects
+// for attempts of the same request differ only after the last hyphen.
+func parseReplySubject(reply string) (client, request string) {
 	rest, ok := strings.CutPrefix(reply, inboxPrefix)
 	if !ok {
 		return "", reply
@@ -89,7 +98,7 @@ func caller(reply string) (client, request string) {
 // fromClient forwards one request.
 func (r *relay) fromClient(m *nats.Msg) {
 	q, ok := requestOf(m)
-	client, request := caller(m.Reply)
+	client, request := parseReplySubject(m.Reply)
 	// Count only after forwarding, or a barrier could overtake the request and advance time too
 	// early.
 	defer func() {
@@ -105,14 +114,14 @@ func (r *relay) fromClient(m *nats.Msg) {
 	}
 	r.pending[client][request] = q.Verb
 	data, pass := m.Data, true
-	if ok && len(r.cut) > 0 {
-		data, pass = r.withoutCutLocked(q, data)
+	if ok && len(r.partitioned) > 0 {
+		data, pass = r.filterPartitionedLocked(q, data)
 	}
 	copies := 1
 	if pass {
-		drop, twice := r.fateLocked(q)
+		drop, duplicate := r.applyRulesLocked(q)
 		f.drop = drop
-		if twice {
+		if duplicate {
 			copies = 2
 		}
 	}
@@ -128,7 +137,12 @@ func (r *relay) fromClient(m *nats.Msg) {
 	r.mu.Unlock()
 	for _, n := range numbers {
 		// Publishing fails only after the server is closed.
-		_ = r.in.PublishMsg(&nats.Msg{Subject: m.Subject, Reply: replyPrefix + strconv.FormatUint(n, 10), Data: data, Header: m.Header})
+		_ = r.in.PublishMsg(&nats.Msg{
+			Subject: m.Subject,
+			Reply:   replyPrefix + strconv.FormatUint(n, 10),
+			Data:    data,
+			Header:  m.Header,
+		})
 	}
 }
 
@@ -158,7 +172,7 @@ func (r *relay) fromService(m *nats.Msg) {
 	r.mu.Lock()
 	r.passed++
 	session, _ := strconv.ParseUint(parts[4], 10, 64)
-	pass := parts[3] == "watch" || !r.cut[session]
+	pass := parts[3] == "watch" || !r.partitioned[session]
 	r.mu.Unlock()
 	if pass {
 		_ = r.out.PublishMsg(&nats.Msg{Subject: m.Subject, Data: m.Data, Header: m.Header})
@@ -170,11 +184,11 @@ func (r *relay) respond(number uint64, m *nats.Msg) {
 	r.passed++
 	f := r.forwards[number]
 	delete(r.forwards, number)
-	if f == nil || r.cut[f.session] {
+	if f == nil || r.partitioned[f.session] {
 		r.mu.Unlock()
 		return
 	}
-	r.learnLocked(f, m)
+	r.recordOwnerLocked(f, m)
 	if f.drop {
 		r.lost[f.request] = true
 		r.mu.Unlock()
@@ -203,8 +217,8 @@ func final(m *nats.Msg) bool {
 	return proto.Unmarshal(m.Data, &e) != nil || !e.GetError().GetRetryable()
 }
 
-// learnLocked records which client owns a session.
-func (r *relay) learnLocked(f *forward, m *nats.Msg) {
+// recordOwnerLocked records which client owns a session.
+func (r *relay) recordOwnerLocked(f *forward, m *nats.Msg) {
 	if m.Header.Get(coorddv1.ErrorCodeHeader) != "" || f.client == "" {
 		return
 	}
@@ -258,8 +272,8 @@ func (r *relay) inFlight() int {
 	return len(r.forwards)
 }
 
-// forget discards the in-flight requests, which were lost with the leader.
-func (r *relay) forget() {
+// discardInFlight discards the in-flight requests, which were lost with the leader.
+func (r *relay) discardInFlight() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.forwards)

@@ -26,19 +26,19 @@ type Server struct {
 	cfg  settings
 	fail func(format string, args ...any)
 
-	nats  *server.Server
-	time  *timeline
-	node  *localNode
-	svc   *service.Service
-	inner *nats.Conn // the service's connection
-	relay *relay
+	nats        *server.Server
+	time        *timeline
+	node        *localNode
+	svc         *service.Service
+	serviceConn *nats.Conn
+	relay       *relay
 
-	moving sync.Mutex // held while time advances or the leader changes
+	advanceMu sync.Mutex // held while time advances or the leader changes
 
 	mu      sync.Mutex
 	clients []*clientState
 	closed  bool
-	pending sync.WaitGroup // catchUp and flow goroutines
+	pending sync.WaitGroup // catchUp and followRealTime goroutines
 	stop    chan struct{}
 }
 
@@ -97,7 +97,7 @@ func Start(opts ...Option) (*Server, error) {
 		return nil, errors.Join(err, s.Close())
 	}
 	if s.cfg.flowing {
-		s.pending.Go(s.flow)
+		s.pending.Go(s.followRealTime)
 	}
 	return s, nil
 }
@@ -108,9 +108,20 @@ const serviceUser = "service"
 
 func (s *Server) start(sm *service.StateMachine) (err error) {
 	clients, own := server.NewAccount("clients"), server.NewAccount("service")
-	s.nats, err = server.NewServer(&server.Options{ServerName: "coorddtest", DontListen: true, NoLog: true, NoSigs: true, NoSystemAccount: true,
-		AuthTimeout: realTimeout.Seconds(), Accounts: []*server.Account{clients, own}, NoAuthUser: "client",
-		Users: []*server.User{{Username: "client", Password: "client", Account: clients}, {Username: serviceUser, Password: serviceUser, Account: own}}})
+	s.nats, err = server.NewServer(&server.Options{
+		ServerName:      "coorddtest",
+		DontListen:      true,
+		NoLog:           true,
+		NoSigs:          true,
+		NoSystemAccount: true,
+		AuthTimeout:     realTimeout.Seconds(),
+		Accounts:        []*server.Account{clients, own},
+		NoAuthUser:      "client",
+		Users: []*server.User{
+			{Username: "client", Password: "client", Account: clients},
+			{Username: serviceUser, Password: serviceUser, Account: own},
+		},
+	})
 	if err != nil {
 		return err
 	}
@@ -119,10 +130,11 @@ func (s *Server) start(sm *service.StateMachine) (err error) {
 		return errors.New("NATS server failed to start")
 	}
 	connect := func(opts ...nats.Option) (*nats.Conn, error) {
-		return nats.Connect("", append(opts, nats.InProcessServer(s.nats), nats.Timeout(realTimeout), nats.NoReconnect(), nats.ReconnectBufSize(-1))...)
+		return nats.Connect("", append(opts, nats.InProcessServer(s.nats),
+			nats.Timeout(realTimeout), nats.NoReconnect(), nats.ReconnectBufSize(-1))...)
 	}
 	asService := nats.UserInfo(serviceUser, serviceUser)
-	if s.inner, err = connect(asService); err != nil {
+	if s.serviceConn, err = connect(asService); err != nil {
 		return err
 	}
 	out, err := connect(nats.NoEcho())
@@ -140,8 +152,16 @@ func (s *Server) start(sm *service.StateMachine) (err error) {
 		return err
 	}
 	// Disable probes and keepalive batching, which would depend on real time.
-	s.svc, err = service.New(service.Config{Node: s.node, StateMachine: sm, Conn: s.inner, Name: nodeName, ClusterName: "coorddtest", WallClock: s.time.wall,
-		ElectionTimeoutMax: electionTimeout, Timing: service.Timing{KeepaliveWindow: 1, NATSLost: time.Hour, ProbeInterval: time.Hour}})
+	s.svc, err = service.New(service.Config{
+		Node:               s.node,
+		StateMachine:       sm,
+		Conn:               s.serviceConn,
+		Name:               nodeName,
+		ClusterName:        "coorddtest",
+		WallClock:          s.time.wall,
+		ElectionTimeoutMax: electionTimeout,
+		Timing:             service.Timing{KeepaliveWindow: 1, NATSLost: time.Hour, ProbeInterval: time.Hour},
+	})
 	if err != nil {
 		return err
 	}
@@ -173,16 +193,16 @@ func (s *Server) Close() error {
 		return nil
 	}
 	s.closed = true
-	guests := slices.Clone(s.clients)
+	clients := slices.Clone(s.clients)
 	s.mu.Unlock()
 	close(s.stop)
 	s.pending.Wait()
 
 	var errs []error
-	for _, g := range guests {
+	for _, g := range clients {
 		g.resume()
 	}
-	for _, g := range guests {
+	for _, g := range clients {
 		if g.client != nil {
 			errs = append(errs, g.client.Close())
 		}
@@ -197,8 +217,8 @@ func (s *Server) Close() error {
 		s.relay.out.Close()
 		s.relay.in.Close()
 	}
-	if s.inner != nil {
-		s.inner.Close()
+	if s.serviceConn != nil {
+		s.serviceConn.Close()
 	}
 	if s.nats != nil {
 		s.nats.Shutdown()
@@ -237,7 +257,7 @@ func (s *Server) newClientState() (*clientState, []client.Option) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g := &clientState{name: fmt.Sprintf("c%d", len(s.clients)+1), clock: s.time.clock()}
-	g.dialer = newDialer(s.nats, func() { g.clock.connectedAgain(s.relay.messages(g.name)) })
+	g.dialer = newDialer(s.nats, func() { g.clock.reconnected(s.relay.messages(g.name)) })
 	s.clients = append(s.clients, g)
 	return g, []client.Option{
 		clock.Option(g.clock).(client.Option),

@@ -16,9 +16,9 @@ import (
 func TestConnectSurvivesStalledHandshake(t *testing.T) {
 	t.Parallel()
 	g, opts := New(t).newClientState()
-	g.dialer.set(true)
+	g.dialer.setBlocked(true)
 	// Longer than the default timeouts of the client (1 s) and of the NATS server (2 s).
-	defer time.AfterFunc(2500*time.Millisecond, func() { g.dialer.set(false) }).Stop()
+	defer time.AfterFunc(2500*time.Millisecond, func() { g.dialer.setBlocked(false) }).Stop()
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	c, err := client.Connect(ctx, URL, opts...)

@@ -68,7 +68,8 @@ type StaleError struct {
 
 // Error describes the rejected hold and the fence that superseded it.
 func (e *StaleError) Error() string {
-	return fmt.Sprintf("stale %s hold: fence %d is superseded by fence %d", strings.ToLower(string(e.Mode)), e.Fence, e.Seen)
+	return fmt.Sprintf("stale %s hold: fence %d is superseded by fence %d",
+		strings.ToLower(string(e.Mode)), e.Fence, e.Seen)
 }
 
 // Is reports whether target is [ErrStale].
@@ -158,6 +159,7 @@ func (g *Gate) UnmarshalText(text []byte) error {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.exclusive, g.newest = max(g.exclusive, exclusive), max(g.newest, newest)
+	g.exclusive = max(g.exclusive, exclusive)
+	g.newest = max(g.newest, newest)
 	return nil
 }

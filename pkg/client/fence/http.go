@@ -181,7 +181,8 @@ func CheckResponse(resp *http.Response) error {
 	stale := &StaleError{Seen: seen}
 	if resp.Request != nil {
 		if h, err := FromRequest(resp.Request); err == nil {
-			stale.Fence, stale.Mode = h.Fence(), h.Mode()
+			stale.Fence = h.Fence()
+			stale.Mode = h.Mode()
 		}
 	}
 	return stale

@@ -81,7 +81,8 @@ func (d Dialect) WithTable(schema, table string) Dialect {
 	if d.engine == nil {
 		return d
 	}
-	d.table, d.invalid = d.engine.quote(schema)+"."+d.engine.quote(table), ""
+	d.table = d.engine.quote(schema) + "." + d.engine.quote(table)
+	d.invalid = ""
 	for _, name := range []string{schema, table} {
 		if name == "" || !utf8.ValidString(name) || strings.ContainsRune(name, 0) {
 			d.invalid = fmt.Sprintf("%q must be non-empty UTF-8 without NUL", name)
@@ -127,15 +128,28 @@ type engine interface {
 	probe(ctx context.Context, q querier, mark int64) (txState, error)
 	// inTransaction reports whether any transaction is open. It is called after raise.
 	inTransaction(ctx context.Context, q querier) (bool, error)
-	// raise locks the resource's row, raises its fences to at least the given values, and returns
-	// its three columns. The columns identify a newer holder and, unlike the affected row count, do
-	// not depend on connection flags.
-	raise(ctx context.Context, q querier, table, name string, exclusive, newest uint64) (scanner, error)
+	// raise locks the resource's row, raises its fences to at least those of hold, and returns the
+	// row from before or after the change. The columns identify a newer holder and, unlike the
+	// affected row count, do not depend on connection flags. raise fails if the snapshot lacks a
+	// previous holder's commit; a fresh transaction has no snapshot yet.
+	raise(ctx context.Context, q querier, table string, hold fenceRow, fresh bool) (fenceRow, error)
 	// read returns the resource's two fences without locking the row.
 	read(ctx context.Context, q querier, table, name string) scanner
 	missing(err error) bool    // the table does not exist
 	contended(err error) bool  // a conflict with another transaction
 	rolledBack(err error) bool // this error rolls back the whole transaction
+}
+
+// fenceRow is a row of the fence table. In the row of a shared hold, exclusive is 0.
+type fenceRow struct {
+	name              string
+	exclusive, newest uint64
+}
+
+func scanFenceRow(s scanner) (fenceRow, error) {
+	var row fenceRow
+	err := s.Scan(&row.name, &row.exclusive, &row.newest)
+	return row, err
 }
 
 // savepoint marks a fenced transaction in MySQL and SQLite.
@@ -146,7 +160,8 @@ func quote(identifier, delimiter string) string {
 }
 
 func createTable(table, nameType string) string {
-	return "CREATE TABLE IF NOT EXISTS " + table + " (resource " + nameType + " NOT NULL PRIMARY KEY, exclusive_seen BIGINT NOT NULL, newest_seen BIGINT NOT NULL)"
+	return "CREATE TABLE IF NOT EXISTS " + table + " (resource " + nameType +
+		" NOT NULL PRIMARY KEY, exclusive_seen BIGINT NOT NULL, newest_seen BIGINT NOT NULL)"
 }
 
 // errorContains matches an error by its text, because reading a driver's error codes would require

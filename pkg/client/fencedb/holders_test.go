@@ -12,6 +12,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strconv"
@@ -149,7 +150,7 @@ func (j job) hammer(ctx context.Context, c *client.Client) {
 
 type holder struct {
 	*testenv.Process
-	in  io.Closer
+	in  io.WriteCloser
 	out *bufio.Reader
 }
 
@@ -157,6 +158,10 @@ func startHolder(t *testing.T, j job) holder {
 	j.URL, j.Profile = nodeURL, profile
 	cmd := command(must(os.Executable()))
 	cmd.Env = append(os.Environ(), "FENCEDB_HOLDER="+string(must(json.Marshal(j))))
+	return startPiped(t, cmd)
+}
+
+func startPiped(t *testing.T, cmd *exec.Cmd) holder {
 	r, w, err := os.Pipe()
 	ok(t, err)
 	defer w.Close()

@@ -5,9 +5,11 @@ package fencedb
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,15 +21,26 @@ import (
 // python is the interpreter for which Debian installs database drivers.
 var python = cmp.Or(os.Getenv("FENCEDB_PYTHON"), "/usr/bin/python3")
 
-// runClient runs a program in clients/ with the addresses of the database servers.
+var clientDialects = map[string]string{"pgx": "postgres", "mysql": "mysql", "sqlite3": "sqlite"}
+
+// clientCommand returns a program in clients/ with the addresses of the node and the databases.
+func clientCommand(name string, args ...string) *exec.Cmd {
+	options := map[string]string{}
+	if profile.Secure() {
+		options = map[string]string{"user": profile.App.Name, "password": profile.App.Password, "ca": profile.CA}
+	}
+	cmd := command(name, args...)
+	cmd.Dir = must(filepath.Abs("../../../clients"))
+	cmd.Env = append(os.Environ(), "FENCEDB_POSTGRES="+postgresPort, "FENCEDB_MYSQL="+dir+"/mysql",
+		"COORDD_HTTP_URL="+nodeHTTPURL, "LOGIN="+string(must(json.Marshal(options))),
+		"PYTHONPATH="+cmd.Dir+"/python:"+cmd.Dir+"/python/tests", "PYTHONDONTWRITEBYTECODE=1")
+	return cmd
+}
+
 func runClient(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	requires(t, name)
-	root := must(filepath.Abs("../../.."))
-	cmd := command(name, args...)
-	cmd.Dir = root + "/clients"
-	cmd.Env = append(os.Environ(), "FENCEDB_POSTGRES="+postgresPort, "FENCEDB_MYSQL="+dir+"/mysql",
-		"PYTHONPATH="+root+"/clients/python", "PYTHONDONTWRITEBYTECODE=1")
+	cmd := clientCommand(name, args...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %v\n%s", cmd, err, out)
@@ -37,6 +50,16 @@ func runClient(t *testing.T, name string, args ...string) string {
 
 func TestPythonClient(t *testing.T) {
 	t.Log(runClient(t, python, "-m", "unittest", "discover", "-s", "python/tests", "-p", "test_fencedb.py"))
+}
+
+func TestPythonORMs(t *testing.T) {
+	t.Parallel()
+	t.Log(runClient(t, python, "-m", "unittest", "fencedb_orm"))
+}
+
+func TestJavaScriptDrivers(t *testing.T) {
+	t.Parallel()
+	t.Log(runClient(t, "node", "--test", "js/test/fencedb.drivers.mjs"))
 }
 
 func TestJavaScriptClient(t *testing.T) {
@@ -49,7 +72,7 @@ func TestLanguagesRejectEachOthersStaleFences(t *testing.T) {
 	requires(t, "Python and Node.js")
 	const name = `accounts/ä 'x' "🔒" %s?`
 	each(t, func(t *testing.T, ctx context.Context, s *store) {
-		dialect, database := map[string]string{"pgx": "postgres", "mysql": "mysql", "sqlite3": "sqlite"}[s.Driver], s.Name
+		dialect, database := clientDialects[s.Driver], s.Name
 		if s.Driver == "sqlite3" {
 			database = filepath.Join(dir, s.Name+".db")
 		}

@@ -2,6 +2,7 @@ package fencedb
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"time"
 )
@@ -68,14 +69,69 @@ func (mysql) release(ctx context.Context, q querier, name string) (txState, erro
 	return txOpen, err
 }
 
-func (mysql) raise(ctx context.Context, q querier, table, name string, exclusive, newest uint64) (scanner, error) {
-	err := q.exec(ctx, fmt.Sprintf(`INSERT INTO %s (resource, exclusive_seen, newest_seen) VALUES (X'%x', %[3]d, %[4]d)
-		ON DUPLICATE KEY UPDATE exclusive_seen = GREATEST(exclusive_seen, %[3]d), newest_seen = GREATEST(newest_seen, %[4]d)`, table, name, exclusive, newest))
-	if err != nil {
-		return nil, err
+// raise changes either the resource's row or its counter row, so that every commit is detectable.
+// Unlike the other databases, InnoDB writes to a row that is newer than the snapshot without an
+// error.
+func (m mysql) raise(ctx context.Context, q querier, table string, hold fenceRow, fresh bool) (fenceRow, error) {
+	insert := "INSERT INTO " + table + " (resource, exclusive_seen, newest_seen) VALUES "
+	// Lock without a change, which would make the latest row visible. Create missing rows, because
+	// a locking read would lock their gaps and block other names.
+	rows := fmt.Sprintf("(X'%x', 0, 0)", hold.name)
+	if !fresh {
+		rows += fmt.Sprintf(", (X'%x', 0, 0)", counterName(hold.name))
 	}
-	// FOR UPDATE reads the latest row, even in a transaction that has an older snapshot.
-	return q.queryRow(ctx, fmt.Sprintf("SELECT CAST(resource AS BINARY), exclusive_seen, newest_seen FROM %s WHERE resource = X'%x' FOR UPDATE", table, name)), nil
+	if err := q.exec(ctx, insert+rows+" ON DUPLICATE KEY UPDATE newest_seen = newest_seen"); err != nil {
+		return fenceRow{}, err
+	}
+	seen, err := scanFenceRow(q.queryRow(ctx, fmt.Sprintf(
+		"SELECT CAST(resource AS BINARY), exclusive_seen, newest_seen FROM %s WHERE resource = X'%x' FOR UPDATE",
+		table, hold.name)))
+	if err != nil || seen.name != hold.name {
+		return seen, err
+	}
+	column := "newest_seen"
+	stale := hold.newest < seen.newest
+	if hold.exclusive == 0 {
+		column = "exclusive_seen"
+		stale = hold.newest < seen.exclusive
+	}
+	if stale {
+		return seen, nil
+	}
+	if !fresh {
+		if err := m.checkSnapshot(ctx, q, table, column, hold.name); err != nil {
+			return seen, err
+		}
+	}
+	if hold.newest > seen.newest || hold.exclusive > seen.exclusive {
+		return seen, q.exec(ctx, fmt.Sprintf(`UPDATE %s SET exclusive_seen = GREATEST(exclusive_seen, %d),
+			newest_seen = GREATEST(newest_seen, %d) WHERE resource = X'%x'`,
+			table, hold.exclusive, hold.newest, hold.name))
+	}
+	return seen, q.exec(ctx, insert+fmt.Sprintf(`(X'%x', %[2]d, 1) ON DUPLICATE KEY UPDATE
+		exclusive_seen = exclusive_seen + %[2]d, newest_seen = newest_seen + 1`,
+		counterName(hold.name), min(hold.exclusive, 1)))
+}
+
+// counterName names the row that counts the checks that did not change a resource's fences. No lock
+// name contains NUL. The Python and JavaScript clients use the same row.
+func counterName(name string) string {
+	sum := sha256.Sum256([]byte(name))
+	return fmt.Sprintf("~\x00%x", sum[:8])
+}
+
+// checkSnapshot compares plain reads, which use the snapshot, with locking reads, which do not.
+func (mysql) checkSnapshot(ctx context.Context, q querier, table, column, name string) error {
+	unchanged := func(resource string) string {
+		read := fmt.Sprintf("SELECT %s FROM %s WHERE resource = X'%x'", column, table, resource)
+		return fmt.Sprintf("COALESCE((%[1]s), 0) = (%[1]s FOR UPDATE)", read)
+	}
+	var current bool
+	err := q.queryRow(ctx, "SELECT "+unchanged(name)+" AND "+unchanged(counterName(name))).Scan(&current)
+	if err == nil && !current {
+		return ErrOldSnapshot
+	}
+	return err
 }
 
 func (mysql) read(ctx context.Context, q querier, table, name string) scanner {

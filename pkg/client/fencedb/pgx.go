@@ -35,7 +35,9 @@ type pgxStatements[Row scanner, Tag any] interface {
 //
 // A pgx.Tx is not safe for concurrent use, so TxPgx cannot roll back while fn runs. If the lock is
 // lost, the next holder waits until fn returns or the idle timeout expires.
-func TxPgx[T pgxTx[Row, Tag], Row scanner, Tag any](ctx context.Context, db pgxPool[T, Row, Tag], dialect Dialect, lock Lock, fn func(tx T) error) error {
+func TxPgx[T pgxTx[Row, Tag], Row scanner, Tag any](
+	ctx context.Context, db pgxPool[T, Row, Tag], dialect Dialect, lock Lock, fn func(tx T) error,
+) error {
 	if err := validatePgx(dialect); err != nil {
 		return err
 	}
@@ -144,7 +146,8 @@ func pgxBusy(conn any) bool {
 	if v.Kind() != reflect.Pointer {
 		return false
 	}
-	if v = call(v.MethodByName("PgConn")); !v.IsValid() {
+	v = call(v.MethodByName("PgConn"))
+	if !v.IsValid() {
 		return false
 	}
 	pg, ok := v.Interface().(interface{ IsBusy() bool })

@@ -27,7 +27,8 @@ func (postgres) start(ctx context.Context, q querier, idle time.Duration) (id in
 		CASE WHEN current_setting('idle_in_transaction_session_timeout')::interval NOT BETWEEN '1ms' AND $1::text::interval
 			THEN set_config('idle_in_transaction_session_timeout', $1, true) END,
 		CASE WHEN (current_setting('tcp_user_timeout') || 'ms')::interval NOT BETWEEN '1ms' AND $1::text::interval
-			THEN set_config('tcp_user_timeout', $1, true) END`, fmt.Sprintf("%ds", idle/time.Second)).Scan(&id, new(any), new(any))
+			THEN set_config('tcp_user_timeout', $1, true) END`,
+		fmt.Sprintf("%ds", idle/time.Second)).Scan(&id, new(any), new(any))
 	if err == nil && id == 0 {
 		err = ErrForeignTx
 	}
@@ -57,10 +58,10 @@ func (postgres) inTransaction(ctx context.Context, q querier) (bool, error) {
 	return id != 0, err
 }
 
-func (postgres) raise(ctx context.Context, q querier, table, name string, exclusive, newest uint64) (scanner, error) {
-	return q.queryRow(ctx, `INSERT INTO `+table+` AS f (resource, exclusive_seen, newest_seen) VALUES ($1, $2, $3)
+func (postgres) raise(ctx context.Context, q querier, table string, hold fenceRow, _ bool) (fenceRow, error) {
+	return scanFenceRow(q.queryRow(ctx, `INSERT INTO `+table+` AS f (resource, exclusive_seen, newest_seen) VALUES ($1, $2, $3)
 		ON CONFLICT (resource) DO UPDATE SET exclusive_seen = GREATEST(f.exclusive_seen, $2), newest_seen = GREATEST(f.newest_seen, $3)
-		RETURNING resource, exclusive_seen, newest_seen`, name, int64(exclusive), int64(newest)), nil
+		RETURNING resource, exclusive_seen, newest_seen`, hold.name, int64(hold.exclusive), int64(hold.newest)))
 }
 
 func (postgres) read(ctx context.Context, q querier, table, name string) scanner {
@@ -97,7 +98,8 @@ func createOnlyTable(ctx context.Context, db database, idle time.Duration) error
 	// Identify fence tables by their columns, regardless of name. Unlike information_schema, the
 	// catalog also lists tables that the role cannot access.
 	var existing string
-	err = s.queryRow(ctx, `SELECT COALESCE(string_agg(format('%I.%I', n.nspname, c.relname), ', ' ORDER BY n.nspname, c.relname), '')
+	err = s.queryRow(ctx,
+		`SELECT COALESCE(string_agg(format('%I.%I', n.nspname, c.relname), ', ' ORDER BY n.nspname, c.relname), '')
 		FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 		WHERE c.relkind IN ('r', 'p', 'f') AND c.relpersistence <> 't' AND 3 = (SELECT count(*) FROM pg_catalog.pg_attribute
 			WHERE attrelid = c.oid AND attname IN ('resource', 'exclusive_seen', 'newest_seen'))`).Scan(&existing)
@@ -105,7 +107,8 @@ func createOnlyTable(ctx context.Context, db database, idle time.Duration) error
 		return err
 	}
 	if existing != "" {
-		return fmt.Errorf("the database already stores fencing tokens in %s, and a second table would let stale holders write; select the table with Dialect.WithTable", existing)
+		return fmt.Errorf("the database already stores fencing tokens in %s, "+
+			"and a second table would let stale holders write; select the table with Dialect.WithTable", existing)
 	}
 	if err := s.exec(ctx, Postgres.Schema()); err != nil {
 		return err

@@ -49,7 +49,8 @@ return reply`
 func Redis(ctx context.Context, do RedisFunc, lock Lock, command, key string, args ...any) (any, error) {
 	reply, err := evalFenced(ctx, do, lock, redisCommand, []string{key}, append([]any{command}, args...))
 	if errorContains(err, "too many results to unpack") {
-		return nil, fmt.Errorf("%s was not executed: Lua limits a command to fewer than 8,000 arguments; split the command, or loop in RedisEval: %w", command, err)
+		return nil, fmt.Errorf("%s was not executed: Lua limits a command to fewer than 8,000 arguments; "+
+			"split the command, or loop in RedisEval: %w", command, err)
 	}
 	if err != nil {
 		return reply, err
@@ -80,7 +81,8 @@ func RedisEval(ctx context.Context, do RedisFunc, lock Lock, script string, keys
 
 func exact(reply any) (any, error) {
 	if rounded(reply) {
-		return nil, errors.New("the command was executed, but its reply contains an integer of magnitude 2^53 or more, which Lua may have rounded; read the value as a string")
+		return nil, errors.New("the command was executed, but its reply contains an integer of magnitude 2^53 or more, " +
+			"which Lua may have rounded; read the value as a string")
 	}
 	return reply, nil
 }
@@ -119,7 +121,8 @@ func evalFenced(ctx context.Context, do RedisFunc, lock Lock, script string, key
 	call = append(append(call, number, strings.ToLower(string(lock.Mode()))), args...)
 	reply, err := do(ctx, call...)
 	if errorContains(err, "NOSCRIPT") {
-		call[0], call[1] = "EVAL", script
+		call[0] = "EVAL"
+		call[1] = script
 		reply, err = do(ctx, call...)
 	}
 	if err != nil {

@@ -33,6 +33,7 @@ var sqliteOnly = flag.Bool("sqlite-only", false, "start no database server, and 
 
 var (
 	dir, nodeURL, postgresPort string
+	nodeHTTPURL                string
 	profile                    *testenv.Profile // of the node at nodeURL
 	drivers                    = []string{"pgx", "mysql", "sqlite3"}
 	dialects                   = map[string]Dialect{"pgx": Postgres, "mysql": MariaDB, "sqlite3": SQLite}
@@ -128,6 +129,7 @@ func startNode() (stop func()) {
 		panic(errors.Join(err, c.Kill()))
 	}
 	nodeURL = c.NATSURLs()
+	nodeHTTPURL = c.Members[0].HTTPURL
 	return func() { must(0, c.Kill()) }
 }
 

@@ -107,6 +107,22 @@ func checkTakeover(shards [][]ownership, windows []faultWindow, end, limit time.
 	return figures, violations
 }
 
+// meanOwned returns the mean number of ownerships between from and to.
+func meanOwned(all []ownership, from, to time.Duration) float64 {
+	var total time.Duration
+	for _, o := range all {
+		total += max(0, min(o.to, to)-max(o.from, from))
+	}
+	return float64(total) / float64(to-from)
+}
+
+func TestShardsCheckerCountsOnlyTheMeasuredPeriod(t *testing.T) {
+	all := []ownership{{"a", 0, 1, 0, 300}, {"a", 1, 2, 0, 50}, {"b", 1, 3, 175, 300}}
+	if got := meanOwned(all, 100, 200); got != 1.25 {
+		t.Errorf("meanOwned returned %v, want 1.25", got)
+	}
+}
+
 func wantViolation(t *testing.T, name string, violations []string, want string) {
 	t.Helper()
 	if want == "" && len(violations) == 0 || want != "" && len(violations) == 1 && strings.Contains(violations[0], want) {

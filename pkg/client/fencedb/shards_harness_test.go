@@ -72,7 +72,7 @@ type workerProcess struct {
 func startWorker(t *testing.T, j shardJob) *workerProcess {
 	cmd := command(must(os.Executable()))
 	cmd.Env = append(os.Environ(), "FENCEDB_SHARD_WORKER="+string(must(json.Marshal(j))))
-	cmd.Args = append(cmd.Args, j.Name) // names the worker in the output of a failed test
+	cmd.Args[0] = j.Name // appears in the default worker name, and in the output of a failed test
 	r, out, err := os.Pipe()
 	ok(t, err)
 	defer out.Close()

@@ -23,7 +23,7 @@ const (
 	takeoverLimit = shardTTL + 2*time.Second
 )
 
-// shardRun is the state of TestShardsUnderFaults.
+// shardRun is the a cluster, a database and the workers of one group.
 type shardRun struct {
 	t        *testing.T
 	rand     *rand.Rand
@@ -44,14 +44,17 @@ var shardFaults = []struct {
 	{"kill a worker", func(r *shardRun) { r.pick().Kill() }},
 	{"stop a worker", func(r *shardRun) { ok(r.t, r.pick().Stop()) }},
 	{"add a worker", func(r *shardRun) { r.add() }},
-	{"restart a worker", func(r *shardRun) { r.restart(r.pick()) }},
+	{"restart a worker", func(r *shardRun) { r.restart(r.pickNew()) }},
 	{"pause a worker", func(r *shardRun) { r.pause(func() {}) }},
 	{"kill the leader", func(r *shardRun) {
 		r.killLeader(func() {})
 		r.settle(machineTime() + shardTTL) // all leases from the old leader have run out by then
 	}},
 	{"kill the leader and a worker", func(r *shardRun) { r.killLeader(r.pick().Kill) }},
-	{"kill the leader, restart a worker", func(r *shardRun) { r.killLeader(func() { r.restart(r.pick()) }) }},
+	{"kill the leader, restart a worker", func(r *shardRun) {
+		w := r.pickNew()
+		r.killLeader(func() { r.restart(w) })
+	}},
 	{"restart a worker, kill two leaders", (*shardRun).restartAcrossElections},
 	{"kill the leader, pause a worker", func(r *shardRun) { r.pause(func() { r.killLeader(func() {}) }) }},
 	{"kill the leader during a join", func(r *shardRun) {
@@ -72,16 +75,12 @@ var shardFaults = []struct {
 func TestShardsUnderFaults(t *testing.T) {
 	seed := cmp.Or(*shardSeed, rand.Uint64N(1e9)+1)
 	t.Logf("seed %d", seed)
-	r := &shardRun{t: t, rand: rand.New(rand.NewPCG(seed, 0)), store: newStore(t, "pgx")}
-	p := testenv.DefaultProfile(t)
-	r.cluster = testenv.StartCluster(t, coorddBinary(), p, 3)
-	r.store.exec(t, shardSchema)
-	r.observer = must(client.Connect(bounded(t), r.cluster.NATSURLs(), login(p, p.App)))
-	defer r.observer.Close()
+	r := newShardRun(t)
+	r.rand = rand.New(rand.NewPCG(seed, 0))
 
 	// The history also explains a run that fails to settle.
 	var end time.Duration
-	defer func() { r.check(end) }()
+	defer func() { r.checkTakeovers(r.checkSafety(), end) }()
 
 	r.step("start the workers", (*shardRun).replenish)
 	for _, i := range r.rand.Perm(len(shardFaults)) {
@@ -92,6 +91,16 @@ func TestShardsUnderFaults(t *testing.T) {
 	}
 	end = machineTime()
 	r.settle(end)
+}
+
+func newShardRun(t *testing.T) *shardRun {
+	r := &shardRun{t: t, store: newStore(t, "pgx")}
+	p := testenv.DefaultProfile(t)
+	r.cluster = testenv.StartCluster(t, coorddBinary(), p, 3)
+	r.store.exec(t, shardSchema)
+	r.observer = must(client.Connect(bounded(t), r.cluster.NATSURLs(), login(p, p.App)))
+	t.Cleanup(func() { _ = r.observer.Close() }) // after a failure the cluster may be down
+	return r
 }
 
 // step injects a fault, and waits until the cluster is healthy and the group has settled.
@@ -105,14 +114,21 @@ func (r *shardRun) step(name string, inject func(*shardRun)) {
 func (r *shardRun) openWindow(name string) {
 	r.t.Logf("%s %s", time.Now().Format("15:04:05.000"), name)
 	now := machineTime()
-	r.windows = append(r.windows, faultWindow{name, now, now})
+	r.windows = append(r.windows, faultWindow{name: name, began: now, recovered: now})
 }
 
 func (r *shardRun) start(name string) *workerProcess {
+	w := r.launch(name, hostHealthy)
+	r.active = append(r.active, w)
+	return w
+}
+
+// launch starts a worker that settle does not wait for.
+func (r *shardRun) launch(name string, fault hostFault) *workerProcess {
 	// PostgreSQL never crashes here, and its syncs would compete with those of the nodes.
 	dsn := r.store.DSN + "&synchronous_commit=off"
-	w := startWorker(r.t, shardJob{Name: name, URLs: r.cluster.NATSURLs(), DSN: dsn, Profile: r.cluster.Profile})
-	r.all, r.active = append(r.all, w), append(r.active, w)
+	w := startWorker(r.t, shardJob{Name: name, URLs: r.cluster.NATSURLs(), DSN: dsn, Profile: r.cluster.Profile, Fault: fault})
+	r.all = append(r.all, w)
 	return w
 }
 
@@ -132,6 +148,20 @@ func (r *shardRun) pick() *workerProcess {
 	return w
 }
 
+// pickNew replaces a random worker, and removes the replacement from the active ones. An older
+// worker may have lost sessions in earlier faults, so its restart would count as a crash loop.
+func (r *shardRun) pickNew() *workerProcess {
+	window := &r.windows[len(r.windows)-1]
+	fault := window.name
+	window.name = "replace a worker"
+	ok(r.t, r.pick().Stop())
+	w := r.add()
+	r.settle(machineTime())
+	r.active = r.active[:len(r.active)-1]
+	r.openWindow(fault)
+	return w
+}
+
 // restart kills a worker and starts another with the same name, while the old session is alive.
 func (r *shardRun) restart(w *workerProcess) {
 	w.Kill()
@@ -141,7 +171,7 @@ func (r *shardRun) restart(w *workerProcess) {
 // restartAcrossElections makes two new leaders extend the session of a killed worker. The worker's
 // successor must not mistake that for the renewals of a running worker with its name.
 func (r *shardRun) restartAcrossElections() {
-	w := r.pick()
+	w := r.pickNew()
 	name := "shards/" + shardGroup + "/m/" + w.name
 	before, err := r.observer.LockInfo(r.t.Context(), name)
 	ok(r.t, err)
@@ -240,8 +270,8 @@ func (r *shardRun) settle(since time.Duration) {
 	}))
 }
 
-// check stops the workers and checks their history. Every shard must have had an owner at end.
-func (r *shardRun) check(end time.Duration) {
+// checkSafety stops the workers, checks their history, and returns the ownerships of each shard.
+func (r *shardRun) checkSafety() [][]ownership {
 	t := r.t
 	var history []ownership
 	acknowledged, rejected := map[shardToken]int{}, 0
@@ -261,21 +291,10 @@ func (r *shardRun) check(end time.Duration) {
 		}
 	}
 	shards, writes := byShard(shardCount, history), r.writes()
-	figures, late := checkTakeover(shards, r.windows, end, takeoverLimit)
-	for i, w := range r.windows {
-		t.Logf("%-34s cluster recovered after %5.2f s; %3d grants, the last %4.2f s after the recovery",
-			w.name, (w.recovered - w.began).Seconds(), figures[i].grants, figures[i].slowest.Seconds())
-	}
 	t.Logf("%d ownerships, %d writes committed, %d stale writes rejected", len(history), len(writes), rejected)
 
-	for _, violations := range [][]string{checkSingleOwner(shards), checkNoStaleWrite(writes), late} {
-		if len(violations) > 0 {
-			t.Errorf("%d violations, including:", len(violations))
-		}
-		for _, v := range violations[:min(len(violations), 10)] {
-			t.Error(v)
-		}
-	}
+	r.report(checkSingleOwner(shards))
+	r.report(checkNoStaleWrite(writes))
 	if rejected == 0 {
 		t.Error("the database rejected no stale write")
 	}
@@ -286,6 +305,26 @@ func (r *shardRun) check(end time.Duration) {
 		if missing > 0 {
 			t.Fatalf("the database lacks %d acknowledged writes to shard %d with token %d", missing, id.shard, id.fence)
 		}
+	}
+	return shards
+}
+
+// checkTakeovers checks the delay of each grant. Every shard must have had an owner at end.
+func (r *shardRun) checkTakeovers(shards [][]ownership, end time.Duration) {
+	figures, late := checkTakeover(shards, r.windows, end, takeoverLimit)
+	for i, w := range r.windows {
+		r.t.Logf("%-34s cluster recovered after %5.2f s; %3d grants, the last %4.2f s after the recovery",
+			w.name, (w.recovered - w.began).Seconds(), figures[i].grants, figures[i].slowest.Seconds())
+	}
+	r.report(late)
+}
+
+func (r *shardRun) report(violations []string) {
+	if len(violations) > 0 {
+		r.t.Errorf("%d violations, including:", len(violations))
+	}
+	for _, v := range violations[:min(len(violations), 10)] {
+		r.t.Error(v)
 	}
 }
 

@@ -33,9 +33,10 @@ const (
 )
 
 // shardSchema orders each shard's writes by a counter. The counter's row lock makes that the commit
-// order, whether or not fencing works.
+// order, whether or not fencing works. A shard in shard_poison makes its function panic.
 const shardSchema = `
 	CREATE TABLE shard_counters (shard INT PRIMARY KEY, writes INT NOT NULL);
+	CREATE TABLE shard_poison (shard INT PRIMARY KEY);
 	CREATE TABLE shard_writes (shard INT, n INT, fence BIGINT NOT NULL, PRIMARY KEY (shard, n))`
 
 const shardInsert = `
@@ -69,15 +70,35 @@ type shardEvent struct {
 	Fence uint64        `json:",omitempty"`
 }
 
+// hostFault is a defect that affects all shards of one worker.
+type hostFault string
+
+const (
+	hostHealthy          hostFault = ""
+	hostBroken           hostFault = "broken"           // every call fails
+	hostCrashesAtStartup hostFault = "crash-at-startup" // exits crashDelay after it has connected
+	hostCrashesAtWork    hostFault = "crash-at-work"    // exits crashDelay after its first shard has started
+)
+
+const (
+	crashDelay = time.Second
+	crashCode  = 42
+	panicValue = "malformed record"
+)
+
+func scheduleCrash() { time.AfterFunc(crashDelay, func() { os.Exit(crashCode) }) }
+
 // shardJob is the task of a worker process.
 type shardJob struct {
 	Name, URLs, DSN string
 	Profile         *testenv.Profile
+	Fault           hostFault
 }
 
 // shardWorker is the state of a worker process.
 type shardWorker struct {
-	db *sql.DB
+	db    *sql.DB
+	fault hostFault
 
 	mu    sync.Mutex
 	out   *json.Encoder
@@ -93,6 +114,7 @@ func runShardWorker(text string) {
 	defer stop()
 
 	w := &shardWorker{db: must(sql.Open("pgx", j.DSN)), out: json.NewEncoder(os.Stdout), owned: map[shardToken]func() bool{}}
+	w.fault = j.Fault
 	defer w.db.Close()
 	w.db.SetMaxOpenConns(2)
 	go func() {
@@ -103,7 +125,15 @@ func runShardWorker(text string) {
 
 	c := must(client.Connect(ctx, j.URLs, login(j.Profile, j.Profile.App), client.WithTTL(shardTTL), client.WithLogger(hclog.Default())))
 	defer c.Close()
-	if err := c.Shards(shardGroup, shardCount, client.ShardWorker(j.Name)).Run(ctx, w.serve); !errors.Is(err, context.Canceled) {
+	// A crash loop does the most harm under the default name, which differs for each process.
+	var opts []client.ShardOption
+	switch j.Fault {
+	case hostHealthy, hostBroken:
+		opts = append(opts, client.ShardWorker(j.Name))
+	case hostCrashesAtStartup:
+		scheduleCrash()
+	}
+	if err := c.Shards(shardGroup, shardCount, opts...).Run(ctx, w.serve); !errors.Is(err, context.Canceled) {
 		log.Fatalf("Run returned %v", err)
 	}
 }
@@ -115,8 +145,17 @@ func (w *shardWorker) serve(ctx context.Context, shard int, lock *client.Lock) e
 	// During a handover ctx has ended, but the worker owns the shard until serve returns.
 	w.begin(id, func() bool { return ctx.Err() == nil || lock.Context().Err() == nil })
 	defer w.end(id)
+	switch w.fault {
+	case hostBroken:
+		return errors.New("the data volume is not mounted")
+	case hostCrashesAtWork:
+		scheduleCrash()
+	}
 	for ctx.Err() == nil {
 		w.write(lock.Name(), id)
+		if shard == panickingShard && w.isPoisoned(shard) {
+			panic(panicValue)
+		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(rand.N(2 * writeInterval)):
@@ -126,13 +165,27 @@ func (w *shardWorker) serve(ctx context.Context, shard int, lock *client.Lock) e
 	return nil
 }
 
+func (w *shardWorker) isPoisoned(shard int) (poisoned bool) {
+	mustSucceed("a read", func() error {
+		return w.db.QueryRow("SELECT count(*) > 0 FROM shard_poison WHERE shard = $1", shard).Scan(&poisoned)
+	})
+	return poisoned
+}
+
+// mustSucceed retries an operation, and exits after a timeout. Run would recover a panic.
+func mustSucceed(what string, operation func() error) {
+	if err := testenv.Poll(what, operation); err != nil {
+		log.Fatal(err)
+	}
+}
+
 // write retries until the write commits or is rejected. It passes the token without its lease, so
 // that only the database can reject the write.
 func (w *shardWorker) write(name string, id shardToken) {
 	// The server must abort a paused worker's transaction before the next owner needs the row.
 	dialect := Postgres.WithIdleTimeout(shardTTL / 2)
 	kind := eventCommitted
-	must(0, testenv.Poll("a write", func() error {
+	mustSucceed("a write", func() error {
 		err := Tx(context.Background(), w.db, dialect, Named(name, fence.Exclusive(id.fence)), func(tx *sql.Tx) error {
 			_, err := tx.Exec(shardInsert, id.shard, int64(id.fence))
 			return err
@@ -145,7 +198,7 @@ func (w *shardWorker) write(name string, id shardToken) {
 			log.Printf("retrying the write to shard %d: %v", id.shard, err)
 		}
 		return err
-	}))
+	})
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.reportLocked(kind, 0, id)

@@ -57,10 +57,10 @@ func (sqlite) inTransaction(ctx context.Context, q querier) (bool, error) {
 	return false, err // the caller's rollback ends the new transaction
 }
 
-func (sqlite) raise(ctx context.Context, q querier, table, name string, exclusive, newest uint64) (scanner, error) {
-	return q.queryRow(ctx, `INSERT INTO `+table+` AS f (resource, exclusive_seen, newest_seen) VALUES (?, ?, ?)
+func (sqlite) raise(ctx context.Context, q querier, table string, hold fenceRow, _ bool) (fenceRow, error) {
+	return scanFenceRow(q.queryRow(ctx, `INSERT INTO `+table+` AS f (resource, exclusive_seen, newest_seen) VALUES (?, ?, ?)
 		ON CONFLICT (resource) DO UPDATE SET exclusive_seen = MAX(exclusive_seen, excluded.exclusive_seen), newest_seen = MAX(newest_seen, excluded.newest_seen)
-		RETURNING resource, exclusive_seen, newest_seen`, name, int64(exclusive), int64(newest)), nil
+		RETURNING resource, exclusive_seen, newest_seen`, hold.name, int64(hold.exclusive), int64(hold.newest)))
 }
 
 func (sqlite) read(ctx context.Context, q querier, table, name string) scanner {
@@ -75,5 +75,6 @@ func (sqlite) contended(err error) bool {
 
 // rolledBack matches an interrupted write, after which SQLite rolls back the whole transaction.
 func (sqlite) rolledBack(err error) bool {
-	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errorContains(err, "interrupted")
+	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
+		errorContains(err, "interrupted")
 }

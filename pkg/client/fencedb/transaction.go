@@ -130,11 +130,12 @@ func (t *transaction) attempt(ctx context.Context) error {
 	if err != nil {
 		return classify(t.dialect, err)
 	}
-	t.session, t.began = s, time.Now()
+	t.session = s
+	t.began = time.Now()
 	if t.mark, err = t.dialect.engine.start(ctx, s, t.idle); err != nil {
 		err = classify(t.dialect, err)
 	} else {
-		err = pass(ctx, s, t.dialect, t.lock)
+		err = recordFence(ctx, s, t.dialect, t.lock, true)
 	}
 	if err != nil {
 		s.close()
@@ -199,7 +200,8 @@ func (t *transaction) explain(ctx context.Context, err error) error {
 			cause = checkFence(t.lock, exclusive, newest)
 		}
 		if cause == nil {
-			return fmt.Errorf("%w (the server aborts a fenced transaction that is idle for %v; see WithIdleTimeout)", err, t.idle)
+			return fmt.Errorf("%w (the server aborts a fenced transaction that is idle for %v; see WithIdleTimeout)",
+				err, t.idle)
 		}
 	}
 	if cause == nil || errors.Is(err, cause) {

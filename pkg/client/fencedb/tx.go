@@ -22,6 +22,11 @@ var (
 	// committed, even after those of a newer holder, so do not retry blindly. The error never
 	// matches [ErrStale].
 	ErrTxEnded = errors.New("the fenced transaction ended early: writes may have committed unfenced")
+	// ErrOldSnapshot means that a transaction in MySQL or MariaDB began to read before a previous
+	// holder committed, so its writes could undo that holder's. Roll back and retry. PostgreSQL and
+	// SQLite report this case with their own errors.
+	ErrOldSnapshot = errors.New("the transaction's snapshot is older than the last commit under this lock: " +
+		"roll back, and check the fence before the first read")
 )
 
 // Tx starts a transaction, checks the lock's fence and calls fn at most once. It commits if fn
@@ -56,7 +61,8 @@ var (
 // Check checks and records the lock's fence in an existing transaction, such as one started by an
 // ORM. Call it before the transaction reads or writes, and roll back on error. Newer holders are
 // blocked until the transaction ends. Unlike [Tx], Check does not create the table, retry, or set a
-// timeout or isolation level.
+// timeout or isolation level. Check fails if the transaction's snapshot lacks a previous holder's
+// commit; see [ErrOldSnapshot].
 //
 // Check returns [ErrTxEnded] if the connection is no longer in a transaction. Call Check again just
 // before committing, to detect both that case and an expired lease.
@@ -74,7 +80,7 @@ func check(ctx context.Context, q querier, d Dialect, lock Lock) error {
 	if err := validate(lock); err != nil {
 		return err
 	}
-	result := pass(ctx, q, d, lock)
+	result := recordFence(ctx, q, d, lock, false)
 	if result != nil && !errors.Is(result, ErrStale) {
 		return result
 	}
@@ -116,23 +122,21 @@ func classify(d Dialect, err error) error {
 	return fmt.Errorf("failed to check fence: %w", err)
 }
 
-// pass records the lock's fence and checks it against the stored fences.
-func pass(ctx context.Context, q querier, d Dialect, l Lock) error {
-	var name string
-	var exclusive, newest uint64
+// recordFence records the lock's fence and checks it against the stored fences.
+// fresh means that the transaction has read nothing yet.
+func recordFence(ctx context.Context, q querier, d Dialect, l Lock, fresh bool) error {
+	hold := fenceRow{name: l.Name(), newest: l.Fence()}
 	if l.Mode() == fence.ModeExclusive {
-		exclusive = l.Fence()
+		hold.exclusive = l.Fence()
 	}
-	row, err := d.engine.raise(ctx, q, d.tableName(), l.Name(), exclusive, l.Fence())
-	if err == nil {
-		err = row.Scan(&name, &exclusive, &newest)
-	}
+	seen, err := d.engine.raise(ctx, q, d.tableName(), hold, fresh)
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return classify(d, err)
 	}
-	if name != l.Name() {
-		return fmt.Errorf("the fence table truncates the name %q or treats it as equal to another; define the resource column as in %s", l.Name(), d.Schema())
+	if seen.name != l.Name() {
+		return fmt.Errorf("the fence table truncates the name %q or treats it as equal to another; "+
+			"define the resource column as in %s", l.Name(), d.Schema())
 	}
 	// Revalidate the lock, because its lease may have expired while waiting for the row lock.
-	return cmp.Or(checkFence(l, exclusive, newest), validate(l))
+	return cmp.Or(checkFence(l, seen.exclusive, seen.newest), validate(l))
 }

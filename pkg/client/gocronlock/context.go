@@ -9,20 +9,30 @@ type taskContext struct {
 	check  func()
 }
 
-// bind returns a context that has the values of job and ends with job or held, a lock's context.
+// bind returns a context that has the values and the deadline of job, and ends with job or held, a
+// lock's context.
 func bind(job, held context.Context) (context.Context, context.CancelFunc) {
 	// Derive from the lock, so that the context is canceled before a release is sent.
 	inner, cancel := context.WithCancelCause(held)
+	stopTimer := func() {}
+	deadline, hasDeadline := job.Deadline()
+	if hasDeadline {
+		inner, stopTimer = context.WithDeadline(inner, deadline)
+	}
 	check := func() {
-		if held.Err() != nil {
+		switch jobErr := job.Err(); {
+		case held.Err() != nil:
 			cancel(context.Cause(held))
-		} else if job.Err() != nil {
+		case jobErr == context.DeadlineExceeded && hasDeadline:
+			<-inner.Done() // cancel would replace the error with context.Canceled
+		case jobErr != nil:
 			cancel(context.Cause(job))
 		}
 	}
 	stop := context.AfterFunc(job, check)
 	return taskContext{inner, context.WithoutCancel(job), check}, func() {
 		stop()
+		stopTimer()
 		cancel(nil)
 	}
 }

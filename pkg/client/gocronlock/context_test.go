@@ -3,6 +3,7 @@ package gocronlock
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -17,6 +18,22 @@ type overdue struct {
 func (c overdue) Err() error {
 	c.cancel(client.ErrSessionExpired)
 	return c.Context.Err()
+}
+
+func TestTaskContextHasJobDeadline(t *testing.T) {
+	t.Parallel()
+	want := time.Now().Add(10 * time.Millisecond)
+	job, cancelJob := context.WithDeadline(t.Context(), want)
+	defer cancelJob()
+	ctx, cancel := bind(job, t.Context())
+	defer cancel()
+	if got, _ := ctx.Deadline(); !got.Equal(want) {
+		t.Errorf("Deadline returned %v, want %v", got, want)
+	}
+	<-job.Done()
+	if err := ctx.Err(); err != context.DeadlineExceeded {
+		t.Errorf("Err returned %v, want DeadlineExceeded", err)
+	}
 }
 
 func TestTaskContextChecksLeaseInErr(t *testing.T) {

@@ -4,12 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/coordd/coordd/pkg/client"
+)
+
+const (
+	// runGrace is how long IsLeader waits for the first call of Run.
+	runGrace = 10 * time.Second
+	// grantGrace is how long a candidate waits for its own grant after it has observed a leader.
+	grantGrace = 5 * time.Second
 )
 
 var errNotLeader = fmt.Errorf("this scheduler is not the leader: %w", client.ErrNotHeld)
@@ -20,6 +29,11 @@ var errNotLeader = fmt.Errorf("this scheduler is not the leader: %w", client.Err
 type Elector struct {
 	election *client.Election
 	running  atomic.Bool
+
+	decided      chan struct{} // closed when the first campaign has a result
+	decideOnce   sync.Once
+	runDeadline  time.Time // runGrace after the first wait for a decision
+	deadlineOnce sync.Once
 
 	mu   sync.Mutex
 	term *term // nil unless this scheduler leads
@@ -34,7 +48,9 @@ type term struct {
 
 // NewElector returns an elector for gocron.WithDistributedElector. The scheduler runs jobs only
 // while [Elector.Run] is running.
-func NewElector(election *client.Election) *Elector { return &Elector{election: election} }
+func NewElector(election *client.Election) *Elector {
+	return &Elector{election: election, decided: make(chan struct{})}
+}
 
 // Run campaigns with value until ctx is done, and campaigns again after each loss. Before Run resigns
 // or campaigns again, it waits for the tasks from [Elector.Task]. It returns the errors of
@@ -44,14 +60,66 @@ func (e *Elector) Run(ctx context.Context, value []byte, opts ...client.LockOpti
 		return errors.New("the elector is already running")
 	}
 	defer e.running.Store(false)
-	return e.election.Run(ctx, value, func(ctx context.Context, l *client.Leadership) error {
-		t := &term{ctx: ctx, lead: l}
-		e.setTerm(t)
-		<-ctx.Done()
-		e.setTerm(nil)
-		t.tasks.Wait()
-		return nil
-	}, opts...)
+	defer e.decide()
+
+	// A queued campaign does not report that another candidate leads, so the first one does not wait.
+	err := e.election.Run(ctx, value, e.lead, append(slices.Clip(opts), client.Wait(0))...)
+	switch {
+	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
+		return err
+	case isLocked(err):
+		e.decide()
+	case isOutage(err):
+		observing, stop := context.WithCancel(ctx)
+		defer stop()
+		go e.decideAfterOutage(observing)
+	default:
+		return err
+	}
+	return e.election.Run(ctx, value, e.lead, opts...)
+}
+
+// lead serves one term.
+func (e *Elector) lead(ctx context.Context, l *client.Leadership) error {
+	t := &term{ctx: ctx, lead: l}
+	e.setTerm(t)
+	e.decide()
+	<-ctx.Done()
+	e.setTerm(nil)
+	t.tasks.Wait()
+	return nil
+}
+
+func (e *Elector) decide() { e.decideOnce.Do(func() { close(e.decided) }) }
+
+// decideAfterOutage ends the wait of IsLeader if another candidate is elected.
+func (e *Elector) decideAfterOutage(ctx context.Context) {
+	for leader, err := range e.election.Observe(ctx) {
+		// A rejection also shows that the outage is over.
+		if err != nil || leader.Fence != 0 {
+			break
+		}
+	}
+	sleep(ctx, grantGrace)
+	e.decide()
+}
+
+// awaitDecision waits for the result of the first campaign, unless Run is not called in time.
+func (e *Elector) awaitDecision(ctx context.Context) {
+	e.deadlineOnce.Do(func() { e.runDeadline = time.Now().Add(runGrace) })
+	deadline := time.After(time.Until(e.runDeadline))
+	for {
+		select {
+		case <-e.decided:
+			return
+		case <-ctx.Done():
+			return
+		case <-deadline:
+			if !e.running.Load() {
+				return
+			}
+		}
+	}
 }
 
 func (e *Elector) setTerm(t *term) {
@@ -73,8 +141,15 @@ func (e *Elector) enter() *term {
 
 // IsLeader returns nil if this scheduler leads, and otherwise an error that matches
 // [client.ErrNotHeld]. It checks the lease on the local clock and sends no request.
-func (e *Elector) IsLeader(context.Context) error {
+//
+// So that jobs that are due at startup run, IsLeader first waits until the first campaign has a
+// result or ctx is done. If [Elector.Run] is not called within 10 seconds, the wait ends.
+func (e *Elector) IsLeader(ctx context.Context) error {
+	e.awaitDecision(ctx)
 	t := e.enter()
+	if t == nil && ctx.Err() != nil {
+		return errors.Join(errNotLeader, ctx.Err())
+	}
 	if t == nil {
 		return errNotLeader
 	}
@@ -84,12 +159,14 @@ func (e *Elector) IsLeader(context.Context) error {
 
 // Task returns a task that calls f with the leadership, whose Fence method returns the fencing
 // token. ctx is canceled when the scheduler or [Elector.Run] stops, and before another scheduler can
-// lead. If the leadership is lost while f runs, the task fails with the cause even if f returns nil.
+// lead. If the leadership is lost or the client closes while f runs, the task fails with the cause
+// even if f returns nil.
 func (e *Elector) Task(f func(ctx context.Context, l *client.Leadership) error) gocron.Task {
 	if f == nil {
 		return nil // gocron rejects a nil task
 	}
 	return gocron.NewTask(func(ctx context.Context) error {
+		e.awaitDecision(ctx)
 		t := e.enter()
 		if t == nil {
 			return errNotLeader
@@ -98,9 +175,18 @@ func (e *Elector) Task(f func(ctx context.Context, l *client.Leadership) error) 
 		inner, cancel := bind(ctx, t.ctx)
 		defer cancel()
 		err := f(inner, t.lead)
-		if cause := t.lead.Valid(); !errors.Is(cause, client.ErrReleased) {
-			return errors.Join(err, cause)
-		}
-		return err
+		return errors.Join(err, t.loss(ctx))
 	})
+}
+
+// loss returns why the leadership has ended, or nil if the leadership continues or a task resigned.
+func (t *term) loss(ctx context.Context) error {
+	if cause := t.lead.Valid(); !errors.Is(cause, client.ErrReleased) {
+		return cause
+	}
+	// Verify sends no request for a released lock, and distinguishes Close from a resignation.
+	if err := t.lead.Verify(ctx); errors.Is(err, client.ErrLockLost) {
+		return err
+	}
+	return nil
 }

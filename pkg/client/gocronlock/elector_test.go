@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
+	"github.com/coordd/coordd/pkg/client/coorddtest"
 	"github.com/coordd/coordd/pkg/client/gocronlock"
 )
 
@@ -136,6 +137,32 @@ func TestElectorResignsAfterItsTasks(t *testing.T) {
 	}
 }
 
+func TestElectorTaskReportsCloseButNotResignation(t *testing.T) {
+	t.Parallel()
+	for action, want := range map[string]error{"Close": client.ErrLockLost, "Resign": nil} {
+		t.Run(action, func(t *testing.T) {
+			t.Parallel()
+			leader := newCluster(t).Client()
+			e, _ := campaign(t, leader)
+			awaitLeader(t, e)
+			task := e.Task(func(ctx context.Context, l *client.Leadership) error {
+				if action == "Close" {
+					return leader.Close()
+				}
+				return l.Resign(context.WithoutCancel(ctx))
+			})
+			s := newScheduler(t, gocron.WithDistributedElector(e))
+			results := make(chan error, 1)
+			_, err := s.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), task, listen(results))
+			testenv.Must(t, err)
+			s.Start()
+			if err := receive(t, results); !errors.Is(err, want) {
+				t.Errorf("the task returned %v after %s, want %v", err, action, want)
+			}
+		})
+	}
+}
+
 func TestJobFailsInSchedulerWithElector(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -148,5 +175,47 @@ func TestJobFailsInSchedulerWithElector(t *testing.T) {
 	testenv.Must(t, h.job.RunNow())
 	if err := receive(t, h.results); err == nil || !strings.Contains(err.Error(), "remove the elector") {
 		t.Errorf("got %v, want an error that names the elector", err)
+	}
+}
+
+func TestElectorDecidesStartupJobsByFirstCampaign(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		lostReplies int
+		want        error
+	}{
+		"leader":                   {},
+		"leader after an outage":   {lostReplies: 30},
+		"follower":                 {want: errSkipped},
+		"follower after an outage": {lostReplies: 30, want: errSkipped},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t)
+			if tc.want != nil {
+				other, _ := campaign(t, c.Client())
+				awaitLeader(t, other)
+			}
+			if tc.lostReplies > 0 {
+				c.DropReply(tc.lostReplies, coorddtest.Verb("session.open"))
+			}
+			e := gocronlock.NewElector(c.Client().Election("report"))
+			results := make(chan error, 1)
+			s := newScheduler(t, gocron.WithDistributedElector(e), gocron.WithMonitor(skips{results: results}))
+			once := gocron.OneTimeJob(gocron.OneTimeJobStartImmediately())
+			_, err := s.NewJob(once, gocron.NewTask(func() {}), listen(results))
+			testenv.Must(t, err)
+			s.Start()
+			stopped := make(chan error, 1)
+			go func() { stopped <- e.Run(t.Context(), nil) }()
+			t.Cleanup(func() { receive(t, stopped) })
+			testenv.Eventually(t, "the job's result", func() bool {
+				c.Advance(time.Second)
+				return len(results) > 0
+			})
+			if err := <-results; !errors.Is(err, tc.want) {
+				t.Errorf("the startup job reported %v, want %v", err, tc.want)
+			}
+		})
 	}
 }

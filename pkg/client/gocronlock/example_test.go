@@ -25,21 +25,22 @@ func ExampleNewJob() {
 	defer service.Close()
 	c := service.Client() // in production, client.Connect
 	done := make(chan bool)
-	writeReport := func(ctx context.Context, key string, fence uint64) error {
-		done <- key != "" && fence > 0
+	writeReport := func(ctx context.Context, due time.Time, key string, fence uint64) error {
+		done <- !due.IsZero() && key != "" && fence > 0
 		return nil
 	}
 
 	s := must(gocron.NewScheduler())
 	defer s.Shutdown()
 	job, err := gocronlock.NewJob(s, c, gocronlock.Job{
-		Name:     "reports/nightly",
-		Cron:     "0 2 * * *",
-		Timezone: "Europe/Berlin",
+		Name:        "reports/nightly",
+		Cron:        "0 2 * * *",
+		Timezone:    "Europe/Berlin",
+		LockOptions: []client.LockOption{client.ByTime(true)},
 		Task: func(ctx context.Context, run *client.Job) error {
-			return writeReport(ctx, run.Key(), run.Fence())
+			return writeReport(ctx, run.ScheduledTime(), run.Key(), run.Fence())
 		},
-	})
+	}, gocron.WithDaylightSavingsTimePolicy(gocron.DaylightSavingsTimeRunAfterTransition))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -48,8 +49,8 @@ func ExampleNewJob() {
 	if err := job.RunNow(); err != nil { // executes the latest scheduled run, unless it is complete
 		log.Fatal(err)
 	}
-	fmt.Println("ran with a key and a fencing token:", <-done)
-	// Output: ran with a key and a fencing token: true
+	fmt.Println("ran with a time, a key and a fencing token:", <-done)
+	// Output: ran with a time, a key and a fencing token: true
 }
 
 func ExampleElector() {

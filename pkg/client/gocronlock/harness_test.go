@@ -123,3 +123,9 @@ func skipped(err error) bool {
 	_, done := errors.AsType[*client.DoneError](err)
 	return done
 }
+
+func jobInfo(t *testing.T, c *client.Client) client.JobInfo {
+	info, err := c.JobInfo(t.Context(), "report")
+	testenv.Must(t, err)
+	return info
+}

@@ -3,6 +3,7 @@ package gocronlock_test
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"maps"
 	"strings"
 	"testing"
@@ -10,6 +11,8 @@ import (
 	_ "time/tzdata"
 
 	"github.com/go-co-op/gocron/v2"
+	"github.com/hashicorp/go-hclog"
+	"github.com/jonboulle/clockwork"
 
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
@@ -162,7 +165,7 @@ func TestJobCoalescesRunsBehindStuckTask(t *testing.T) {
 	receive(t, runs)
 	c.Advance(time.Minute)
 	h.fire(due.Add(time.Minute))
-	c.Advance(2 * time.Minute)
+	c.Advance(2*time.Minute + 45*time.Second) // the adapter subtracts the real time that the run has waited
 	close(release)
 	if err := receive(t, h.results); !errors.Is(err, client.ErrLockLost) {
 		t.Errorf("stuck run: got %v, want ErrLockLost", err)
@@ -215,11 +218,14 @@ func TestNewJobRejectsInvalidJobs(t *testing.T) {
 	t.Parallel()
 	s, c := newScheduler(t), coorddtest.New(t).Client()
 	for want, job := range map[string]gocronlock.Job{
-		"the name is empty":      {Cron: "@daily", Task: succeed},
+		"name must not be empty": {Cron: "@daily", Task: succeed},
 		"the task is nil":        {Name: "a", Cron: "@daily"},
 		"exactly one":            {Name: "a", Task: succeed},
 		"one of Cron and Every":  {Name: "a", Cron: "@daily", Every: time.Hour, Task: succeed},
 		"1.5s is not":            {Name: "a", Every: 1500 * time.Millisecond, Task: succeed},
+		"longer than 365 days":   {Name: "a", Every: 366 * 24 * time.Hour, Task: succeed},
+		"use an IANA name":       {Name: "a", Cron: "@daily", Timezone: "Europe//Berlin", Task: succeed},
+		"a field has no value":   {Name: "a", Cron: "0 0 , * 1", Task: succeed},
 		"-1s is not":             {Name: "a", Every: -time.Second, Task: succeed},
 		"use Cron with Timezone": {Name: "a", Every: time.Hour, Timezone: "UTC", Task: succeed},
 		"set Timezone instead":   {Name: "a", Cron: "CRON_TZ=UTC 0 2 * * *", Task: succeed},
@@ -234,5 +240,125 @@ func TestNewJobRejectsInvalidJobs(t *testing.T) {
 	}
 	if _, err := gocronlock.NewJob(s, nil, gocronlock.Job{Name: "a", Cron: "@daily", Task: succeed}); err == nil || len(s.Jobs()) != 0 {
 		t.Errorf("nil client: got %v and %d jobs, want an error and no job", err, len(s.Jobs()))
+	}
+}
+
+func TestJobRecordsScheduleAndFailure(t *testing.T) {
+	t.Parallel()
+	for reason, task := range map[string]func(context.Context, *client.Job) error{
+		"*fs.PathError": func(context.Context, *client.Job) error { return &fs.PathError{Err: fs.ErrNotExist} },
+		"panic":         func(context.Context, *client.Job) error { panic("secret") },
+	} {
+		h := newCluster(t).start(gocronlock.Job{Cron: "0 0/24 * * *", Timezone: "Europe/Berlin", Task: task})
+		testenv.Must(t, h.job.RunNow())
+		receive(t, h.results)
+		info := jobInfo(t, h.client)
+		if info.Cron != "0 0 * * *" || info.Timezone != "Europe/Berlin" {
+			t.Errorf("JobInfo returned %q in %q, want 0 0 * * * in Europe/Berlin", info.Cron, info.Timezone)
+		}
+		if len(info.Attempts) != 1 || info.Attempts[0].Reason != reason {
+			t.Errorf("JobInfo returned the attempts %+v, want one with the reason %q", info.Attempts, reason)
+		}
+	}
+}
+
+func TestJobWithEditedScheduleSkipsOrWarns(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	due := c.now().Truncate(time.Hour)
+	run := func(expr string, opts ...client.LockOption) (logged string, err error) {
+		var log strings.Builder
+		logger := hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn})
+		task := func(_ context.Context, run *client.Job) error {
+			if got := run.ScheduledTime(); !got.Equal(due) {
+				t.Errorf("ScheduledTime returned %v, want %v", got, due)
+			}
+			return nil
+		}
+		results := make(chan error, 1)
+		s := newScheduler(t, gocron.WithClock(clockwork.NewFakeClockAt(c.now())))
+		_, err = gocronlock.NewJob(s, c.Client(client.WithLogger(logger)),
+			gocronlock.Job{Name: "report", Cron: expr, Task: task, LockOptions: opts},
+			listen(results), gocron.WithStartAt(gocron.WithStartImmediately()))
+		testenv.Must(t, err)
+		s.Start()
+		err = receive(t, results)
+		return log.String(), err
+	}
+	_, err := run("0 * * * *")
+	testenv.Must(t, err)
+	logged, err := run("0,30 * * * *", client.ByTime(true))
+	if !skipped(err) || logged != "" {
+		t.Errorf("the start with ByTime returned %v and logged %q, want a DoneError and no warning", err, logged)
+	}
+	logged, err = run("0,30 * * * *")
+	if err != nil || !strings.Contains(logged, "schedule") {
+		t.Errorf("the start without ByTime returned %v and logged %q, want a run and a warning", err, logged)
+	}
+}
+
+// The schedule and the policy are those of ExampleNewJob.
+func TestJobStartsAtSkippedTimeWithPolicy(t *testing.T) {
+	t.Parallel()
+	change := time.Date(2027, 3, 28, 1, 0, 0, 0, time.UTC)
+	s := newScheduler(t, gocron.WithClock(clockwork.NewFakeClockAt(change.Add(-24*time.Hour))))
+	job, err := gocronlock.NewJob(s, coorddtest.New(t).Client(),
+		gocronlock.Job{Name: "report", Cron: "0 2 * * *", Timezone: "Europe/Berlin", Task: succeed},
+		gocron.WithDaylightSavingsTimePolicy(gocron.DaylightSavingsTimeRunAfterTransition))
+	testenv.Must(t, err)
+	s.Start()
+	if next, err := job.NextRun(); err != nil || !next.Equal(change) {
+		t.Errorf("NextRun returned %v and %v, want %v", next, err, change)
+	}
+}
+
+// Later starts must not inherit the offset of the first start, which here is a period boundary.
+func TestJobStaysAlignedAfterImmediateStart(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	due := c.now().Truncate(time.Hour).Add(time.Hour)
+	c.advanceTo(due.Add(-151 * time.Second))
+	h := &host{t: t, clock: clockwork.NewFakeClockAt(c.now()), results: make(chan error, 100)}
+	h.Scheduler = newScheduler(t, gocron.WithClock(h.clock))
+	var err error
+	h.job, err = gocronlock.NewJob(h, c.Client(), gocronlock.Job{Name: "report", Every: time.Hour, Task: succeed},
+		listen(h.results), gocron.WithStartAt(gocron.WithStartImmediately()))
+	testenv.Must(t, err)
+	h.Start()
+	testenv.Must(t, receive(t, h.results))
+
+	c.advanceTo(due)
+	h.fire(due)
+	testenv.Must(t, receive(t, h.results))
+	if got := c.marks(); len(got) != 2 {
+		t.Errorf("ListMarks returned %v, want the marks of two periods", got)
+	}
+}
+
+func TestJobStartsInRepeatedHour(t *testing.T) {
+	t.Parallel()
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	testenv.Must(t, err)
+	first := time.Date(2026, 10, 25, 0, 0, 0, 0, time.UTC) // 02:00 in summer time
+	for _, tc := range []struct {
+		job  gocronlock.Job
+		want time.Duration
+	}{
+		{gocronlock.Job{Name: "every", Every: time.Hour}, time.Hour},
+		// The manual states that gocron omits this start.
+		{gocronlock.Job{Name: "cron", Cron: "0 * * * *", Timezone: "Europe/Berlin"}, 2 * time.Hour},
+	} {
+		clock := clockwork.NewFakeClockAt(first.Add(-time.Minute))
+		s := newScheduler(t, gocron.WithClock(clock), gocron.WithLocation(berlin))
+		tc.job.Task = succeed
+		job, err := gocronlock.NewJob(s, coorddtest.New(t).Client(), tc.job,
+			gocron.WithStartAt(gocron.WithStartDateTime(first.In(berlin))))
+		testenv.Must(t, err)
+		s.Start()
+		runs, err := job.NextRuns(2)
+		testenv.Must(t, err)
+		if got := runs[1].Sub(first); got != tc.want {
+			t.Errorf("NextRuns of %q returned a gap of %v, want %v", tc.job.Name, got, tc.want)
+		}
 	}
 }

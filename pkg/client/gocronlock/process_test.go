@@ -286,3 +286,45 @@ func TestJobRunsOnceInRealTime(t *testing.T) {
 		})
 	}
 }
+
+func TestJobExecutesNoSupersededRun(t *testing.T) {
+	t.Parallel()
+	accounts := startNode(t, "cron", "every", "limited")
+	for name, job := range map[string]gocronlock.Job{
+		"cron":    {Cron: "* * * * * *"},
+		"every":   {Every: time.Second},
+		"limited": {Every: time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := connect(t, accounts[name])
+			blocker, err := c.Lock(t.Context(), "report")
+			testenv.Must(t, err)
+			times := make(chan time.Time, 1000)
+			job.Name = "report"
+			job.Task = func(_ context.Context, run *client.Job) error {
+				times <- run.ScheduledTime()
+				return nil
+			}
+			var opts []gocron.SchedulerOption
+			if name == "limited" {
+				opts = append(opts, gocron.WithLimitConcurrentJobs(1, gocron.LimitModeWait))
+			}
+			waiter := connect(t, accounts[name])
+			s := newScheduler(t, opts...)
+			_, err = gocronlock.NewJob(s, waiter, job)
+			testenv.Must(t, err)
+			s.Start()
+			testenv.Eventually(t, "a waiter", func() bool {
+				info, err := c.LockInfo(t.Context(), "report")
+				return err == nil && info.Waiting > 0
+			})
+			latest := time.Now().Truncate(time.Second).Add(2 * time.Second)
+			testenv.Eventually(t, "two later runs", func() bool { return time.Since(latest) > 200*time.Millisecond })
+			testenv.Must(t, blocker.Unlock(t.Context()))
+			if got := receive(t, times); got.Before(latest) {
+				t.Errorf("the task received the run of %v, want %v or later", got, latest.UTC())
+			}
+		})
+	}
+}

@@ -9,7 +9,8 @@
 // client-go cancels its own context only after renewals have failed for RenewDeadline. A leader
 // that resumes after a pause keeps that context, and IsLeader may return true, while another
 // candidate already leads. Do the leader's work under [Lock.Context], which ends with the lock and
-// carries the fencing token.
+// carries the fencing token. To stop work that does not use this context, such as the controllers
+// of other libraries, exit the process in [Lock.OnLoss].
 //
 // # Timing
 //
@@ -23,7 +24,7 @@
 //
 // With ReleaseOnCancel, the lock is released when Run ends. Otherwise the work gets time to stop:
 // the lock is released LeaseDuration plus one second after the last renewal, or when the coordd
-// client is closed.
+// client is closed. After a loss, Run does not wait for the release.
 //
 // Coordinated leader election is not supported, and no Kubernetes events are recorded.
 package kubelock

@@ -28,7 +28,7 @@ const (
 var errShared = fmt.Errorf("two electors use one kubelock.Lock; create one for each: %w", client.ErrLockLost)
 
 // Lock is one candidate in a coordd election. It implements [resourcelock.Interface]; applications
-// call only [Lock.Context].
+// call only [Lock.Context] and [Lock.OnLoss].
 //
 // A Lock serves one Run at a time. A Run that loses the lock never acquires it again; the next Run
 // may use the same Lock, and gets a new fencing token.
@@ -37,6 +37,7 @@ type Lock struct {
 	name     string
 	identity string
 	reads    atomic.Uint64
+	onLoss   atomic.Pointer[func(error)]
 
 	mu   sync.Mutex
 	term *term // set from Create until the Run stops leading, even after a loss
@@ -82,6 +83,20 @@ func (l *Lock) Context(parent context.Context) (ctx context.Context, cancel cont
 	return ctx, func() {}
 }
 
+// OnLoss sets a function to call when a term ends although its Run was not canceled: the lock was
+// lost, RenewDeadline passed, or the coordd client was closed. f runs in its own goroutine, once
+// for each such term. Call OnLoss before the Run starts. A later call replaces f; nil removes f.
+//
+// Under controller-runtime, f should exit the process. A graceful shutdown is too slow, because the
+// manager stops the leader's runnables only after the other runnables have returned.
+func (l *Lock) OnLoss(f func(cause error)) { l.onLoss.Store(&f) }
+
+func (l *Lock) reportLoss(cause error) {
+	if f := l.onLoss.Load(); f != nil && *f != nil {
+		(*f)(l.wrap(cause))
+	}
+}
+
 // Get returns a record with the leader's identity, or a NotFound error if there is no leader.
 // Another candidate with this Lock's identity is reported as "IDENTITY (session ID)".
 func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
@@ -97,8 +112,16 @@ func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []b
 
 func (l *Lock) holder(ctx context.Context) (string, error) {
 	// No request is sent for the Lock's own term, so that a release also starts during an outage.
-	if t := l.current(); t != nil && t.Valid() == nil {
-		return l.identity, nil
+	if t := l.current(); t != nil {
+		cause := t.Valid()
+		if cause == nil {
+			return l.identity, nil
+		}
+		// This read precedes the release, and client-go reports the loss only afterwards.
+		if t.renewalOverdue() {
+			return "", l.wrap(cause)
+		}
+		t.beginRenewal(ctx)
 	}
 	leader, err := l.client.Election(l.name).Leader(ctx)
 	if err != nil {
@@ -125,7 +148,7 @@ func (l *Lock) Create(ctx context.Context, record resourcelock.LeaderElectionRec
 	if t := l.current(); t != nil {
 		return l.wrap(fmt.Errorf("cannot acquire twice in one Run: %w", cmp.Or(t.Valid(), errors.New("already held"))))
 	}
-	t, err := acquire(ctx, l.client, l.name, l.identity, record.LeaseDurationSeconds)
+	t, err := l.acquire(ctx, record.LeaseDurationSeconds)
 	if err != nil {
 		return err
 	}
@@ -149,7 +172,7 @@ func (l *Lock) Update(ctx context.Context, record resourcelock.LeaderElectionRec
 		if t == nil {
 			return nil
 		}
-		return l.wrap(t.release(ctx, client.ErrReleased))
+		return l.wrap(t.resign(ctx))
 	}
 	if err := l.checkHolder(record); err != nil {
 		return err
@@ -171,13 +194,15 @@ func (l *Lock) RecordEvent(event string) {
 	switch event {
 	case eventStarted:
 		// Get and Update cannot distinguish two electors, so both would lead.
-		if l.runs++; l.runs > 1 {
+		l.runs++
+		if l.runs > 1 {
 			l.term.end(errShared)
 		}
 	case eventStopped:
 		// The work may still be stopping, so the term's timer releases the lock later.
-		l.term.end(client.ErrReleased)
-		if l.runs = max(l.runs-1, 0); l.runs == 0 {
+		l.term.stop()
+		l.runs = max(l.runs-1, 0)
+		if l.runs == 0 {
 			l.term = nil
 		}
 	}
@@ -197,7 +222,8 @@ func (l *Lock) current() *term {
 
 func (l *Lock) checkHolder(record resourcelock.LeaderElectionRecord) error {
 	if record.HolderIdentity != l.identity {
-		return l.wrap(fmt.Errorf("%w: invalid holder %q: must be %q", client.ErrBadRequest, record.HolderIdentity, l.identity))
+		return l.wrap(fmt.Errorf("%w: invalid holder %q: must be %q",
+			client.ErrBadRequest, record.HolderIdentity, l.identity))
 	}
 	return nil
 }

@@ -26,11 +26,11 @@ func TestNewRejectsBadArguments(t *testing.T) {
 		name, identity, want string
 	}{
 		{nil, "e", "a", "client is nil"},
-		{c, "", "a", "election name is empty"},
+		{c, "", "a", "election name must not be empty"},
 		{c, "e\n", "a", "control character"},
-		{c, "e", "", "identity is empty"},
-		{c, "e", strings.Repeat("a", 513), "identity has 513 bytes"},
-		{c, "e", "\xff", "not UTF-8"},
+		{c, "e", "", "identity must not be empty"},
+		{c, "e", strings.Repeat("a", 513), "identity too long: 513 bytes"},
+		{c, "e", "\xff", "not valid UTF-8"},
 	} {
 		_, err := kubelock.New(test.client, test.name, test.identity)
 		if !errors.Is(err, client.ErrBadRequest) || !strings.Contains(err.Error(), test.want) {

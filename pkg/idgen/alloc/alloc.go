@@ -46,20 +46,20 @@ type Allocator struct {
 
 	refilling atomic.Bool // set by compare-and-swap while a refill is in flight; cleared under mu
 
-	mu         sync.Mutex
-	spare      *segment      // prefetched segment that follows cur
-	changed    chan struct{} // closed when a refill succeeds or fails
-	begun      uint64        // number of refills started
-	err        error         // error from the last refill; nil after a success
-	failed     uint64        // serial number of the refill that set err
-	fails      int           // consecutive refill failures
-	retryAt    time.Time     // earliest time of the next prefetch
-	emptySince time.Time     // when the numbers ran out; zero while any remain
-	retired    int64         // numbers issued from previous segments
-	latest     Range         // most recently installed range
-	need       int64         // largest count requested by a blocked caller
-	size       sizer
-	closed     bool
+	mu             sync.Mutex
+	spare          *segment      // prefetched segment that follows cur
+	changed        chan struct{} // closed when a refill succeeds or fails
+	refillsStarted uint64        // number of refills started
+	err            error         // error from the last refill; nil after a success
+	failed         uint64        // serial number of the refill that set err
+	fails          int           // consecutive refill failures
+	retryAt        time.Time     // earliest time of the next prefetch
+	emptySince     time.Time     // when the numbers ran out; zero while any remain
+	retired        int64         // numbers issued from previous segments
+	latest         Range         // most recently installed range
+	need           int64         // largest count requested by a blocked caller
+	size           sizer
+	closed         bool
 }
 
 // New returns an empty allocator. The first request for a number fetches a range.
@@ -88,7 +88,7 @@ func (a *Allocator) Close() {
 func (a *Allocator) Next(ctx context.Context) (int64, error) {
 	s := a.cur.Load()
 	i := s.used.Add(1)
-	if i <= s.soft.Load() {
+	if i <= s.fastLimit.Load() {
 		return s.lo + (i-1)*s.step, nil
 	}
 	v, _, err := a.past(ctx, s, i)
@@ -100,7 +100,7 @@ func (a *Allocator) Next(ctx context.Context) (int64, error) {
 func (a *Allocator) Take(ctx context.Context) (int64, *Origin, error) {
 	s := a.cur.Load()
 	i := s.used.Add(1)
-	if i <= s.soft.Load() {
+	if i <= s.fastLimit.Load() {
 		return s.lo + (i-1)*s.step, &s.origin, nil
 	}
 	return a.past(ctx, s, i)
@@ -110,7 +110,7 @@ func (a *Allocator) Take(ctx context.Context) (int64, *Origin, error) {
 func (a *Allocator) TakeV8(ctx context.Context, u *idgen.UUID) error {
 	s := a.cur.Load()
 	i := s.used.Add(1)
-	if i <= s.soft.Load() {
+	if i <= s.fastLimit.Load() {
 		s.origin.V8.Put(u, uint64(s.lo+(i-1)*s.step))
 		return nil
 	}
@@ -121,11 +121,11 @@ func (a *Allocator) TakeV8(ctx context.Context, u *idgen.UUID) error {
 	return err
 }
 
-// past is the slow path for claim i in segment s. The claim is beyond the soft limit and may be
+// past is the slow path for claim i in segment s. The claim is beyond fastLimit and may be
 // beyond the end of the segment.
 func (a *Allocator) past(ctx context.Context, s *segment, i int64) (int64, *Origin, error) {
 	for {
-		if i > s.soft.Load() {
+		if i > s.fastLimit.Load() {
 			a.ahead(s)
 		}
 		if i <= s.count {
@@ -146,7 +146,7 @@ func (a *Allocator) TryNext() (int64, bool) {
 		s := a.cur.Load()
 		i, got := s.claim(1)
 		if got > 0 {
-			if i > s.soft.Load() {
+			if i > s.fastLimit.Load() {
 				a.ahead(s)
 			}
 			return s.at(i), true
@@ -187,7 +187,7 @@ func (a *Allocator) Run(ctx context.Context, n int64) (v, step, got int64, err e
 	for {
 		s := a.cur.Load()
 		i, got := s.claim(n)
-		if i+max(got, 1)-1 > s.soft.Load() {
+		if i+max(got, 1)-1 > s.fastLimit.Load() {
 			a.ahead(s)
 		}
 		if got > 0 {
@@ -238,7 +238,7 @@ func (a *Allocator) advance(ctx context.Context, s *segment, want int64) error {
 	for first := true; ; first = false {
 		a.mu.Lock()
 		if first {
-			before = a.begun
+			before = a.refillsStarted
 		}
 		if a.swapLocked(s) {
 			a.mu.Unlock()
@@ -274,9 +274,10 @@ func (a *Allocator) ahead(s *segment) {
 	a.mu.Lock()
 	due := a.spare == nil && a.cur.Load() == s && (a.fails == 0 || !time.Now().Before(a.retryAt))
 	if due {
-		at, used := a.size.due(s.count, a.size.pace(a.markLocked())), s.used.Load()
-		if due = used > at; !due {
-			s.soft.Store(nextCheck(s.count, used, at))
+		at, used := a.size.due(s.count, a.size.rateAt(a.markLocked())), s.used.Load()
+		due = used > at
+		if !due {
+			s.fastLimit.Store(nextCheck(s.count, used, at))
 		}
 	}
 	a.mu.Unlock()
@@ -301,22 +302,22 @@ func (a *Allocator) start(want int64) {
 	if !a.emptySince.IsZero() {
 		now.at = a.emptySince // exclude the time that the allocator was empty from the rate
 	}
-	rate := a.size.pace(now)
+	rate := a.size.rateAt(now)
 	size := a.size.next(rate)
-	ask := min(max(size, want, a.need), a.size.maxSize)
+	requested := min(max(size, want, a.need), a.size.maxSize)
 	a.need = 0
-	a.begun++
-	serial := a.begun
+	a.refillsStarted++
+	serial := a.refillsStarted
 	a.wg.Go(func() {
-		began := time.Now()
-		r, err := a.lease(ask)
+		start := time.Now()
+		r, err := a.lease(requested)
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		if err == nil {
 			if !a.emptySince.IsZero() {
 				now = a.markLocked()
 			}
-			a.size.recordRefill(size, now, time.Since(began))
+			a.size.recordRefill(size, now, time.Since(start))
 			a.installLocked(r, rate)
 		} else {
 			a.failLocked(serial, err)
@@ -334,8 +335,8 @@ func (a *Allocator) markLocked() mark {
 }
 
 var (
-	errBadRange = errors.New("service returned an invalid range")
-	errRepeated = errors.New("service returned numbers that were already leased")
+	errBadRange       = errors.New("service returned an invalid range")
+	errDuplicateRange = errors.New("service returned numbers that were already leased")
 )
 
 // leaseAttempts limits the requests per refill when responses contain previously leased numbers.
@@ -343,18 +344,19 @@ const leaseAttempts = 3
 
 // lease fetches a range that comes after all installed ranges. It discards any other range as a
 // late or duplicate response, because its numbers may already have been issued.
-func (a *Allocator) lease(ask int64) (Range, error) {
-	for try := 1; ; try++ {
-		r, err := a.fetch(a.ctx, ask, 1)
+func (a *Allocator) lease(requested int64) (Range, error) {
+	for attempt := 1; ; attempt++ {
+		r, err := a.fetch(a.ctx, requested, 1)
 		switch {
 		case err != nil:
 			return Range{}, err
 		case !r.valid():
-			return Range{}, fmt.Errorf("range with count %d, start %d and step %d: %w", r.Count, r.Lo, r.Step, errBadRange)
+			return Range{}, fmt.Errorf("range with count %d, start %d and step %d: %w",
+				r.Count, r.Lo, r.Step, errBadRange)
 		case r.after(a.latest): // only refills modify latest
 			return r, nil
-		case try == leaseAttempts:
-			return Range{}, fmt.Errorf("range starting at %d: %w", r.Lo, errRepeated)
+		case attempt == leaseAttempts:
+			return Range{}, fmt.Errorf("range starting at %d: %w", r.Lo, errDuplicateRange)
 		}
 	}
 }
@@ -362,14 +364,16 @@ func (a *Allocator) lease(ask int64) (Range, error) {
 // installLocked installs r as the spare segment. rate is the consumption rate when r was requested.
 // The first caller to find cur exhausted swaps the spare in.
 func (a *Allocator) installLocked(r Range, rate float64) {
-	a.err, a.fails, a.latest = nil, 0, r
+	a.err = nil
+	a.fails = 0
+	a.latest = r
 	a.spare = newSegment(r, nextCheck(r.Count, 0, a.size.due(r.Count, rate)))
 	cur := a.cur.Load()
 	if cur.left() == 0 {
 		a.swapLocked(cur)
 		return
 	}
-	cur.soft.Store(cur.count) // no refill is due before cur runs out
+	cur.fastLimit.Store(cur.count) // no refill is due before cur runs out
 }
 
 // failLocked records a failed refill. The next prefetch is delayed until the backoff has elapsed
@@ -378,9 +382,10 @@ func (a *Allocator) failLocked(serial uint64, err error) {
 	if a.closed {
 		err = ErrClosed
 	}
-	a.err, a.failed = err, serial
+	a.err = err
+	a.failed = serial
 	a.fails++
 	a.retryAt = time.Now().Add(min(time.Second, 10*time.Millisecond<<min(a.fails, 10)))
 	cur := a.cur.Load()
-	cur.soft.Store(min(cur.count, cur.used.Load()+cur.left()/64))
+	cur.fastLimit.Store(min(cur.count, cur.used.Load()+cur.left()/64))
 }

@@ -307,7 +307,7 @@ func TestRefillPrefetchBacksOff(t *testing.T) {
 		src.mu.Lock()
 		src.fail = errors.New("no leader")
 		src.mu.Unlock()
-		for range 31 { // past the soft limit, but no call blocks
+		for range 31 { // past the fastLimit limit, but no call blocks
 			if _, err := a.Next(t.Context()); err != nil {
 				t.Fatal(err)
 			}

@@ -36,9 +36,13 @@ func (b *Block) Next(ctx context.Context) (v int64, err error) {
 func (b *Block) more(ctx context.Context) (int64, error) {
 	lo, step, got, err := b.run(ctx, b.n)
 	if err != nil {
-		b.v, b.step = b.end, 0 // retry on the next call
+		// Retry on the next call.
+		b.v = b.end
+		b.step = 0
 		return 0, err
 	}
-	b.v, b.step, b.end = lo+step, step, lo+got*step
+	b.v = lo + step
+	b.step = step
+	b.end = lo + got*step
 	return lo, nil
 }

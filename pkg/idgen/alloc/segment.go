@@ -28,11 +28,13 @@ func (r Range) valid() bool {
 		return false
 	}
 	// Unsigned, so distances cannot overflow.
-	steps, room, stride := uint64(r.Count-1), uint64(math.MaxInt64)-uint64(r.Lo), uint64(r.Step)
+	steps := uint64(r.Count - 1)
+	headroom := uint64(math.MaxInt64) - uint64(r.Lo)
+	stride := uint64(r.Step)
 	if r.Step < 0 {
-		room, stride = uint64(r.Lo)+1<<63, -stride
+		headroom, stride = uint64(r.Lo)+1<<63, -stride
 	}
-	return steps <= room/stride
+	return steps <= headroom/stride
 }
 
 // last returns the last number of a valid range.
@@ -63,16 +65,16 @@ type segment struct {
 	_ [120]byte
 
 	lo, step int64
-	// Claims up to soft use the fast path; later claims check whether a refill is due.
-	soft   atomic.Int64
-	count  int64
-	origin Origin
+	// Claims up to fastLimit use the fast path; later claims check whether a refill is due.
+	fastLimit atomic.Int64
+	count     int64
+	origin    Origin
 }
 
-func newSegment(r Range, soft int64) *segment {
+func newSegment(r Range, fastLimit int64) *segment {
 	s := &segment{lo: r.Lo, step: r.Step, count: r.Count,
 		origin: Origin{r, idgen.NewV8Series(uint64(r.Lo), r.Domain, uint32(r.SequenceID))}}
-	s.soft.Store(min(max(soft, 0), r.Count))
+	s.fastLimit.Store(min(max(fastLimit, 0), r.Count))
 	return s
 }
 

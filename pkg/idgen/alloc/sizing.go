@@ -30,9 +30,9 @@ type mark struct {
 	issued int64
 }
 
-// pace returns the rate in numbers per second between the last refill and now, or 0 before the
+// rateAt returns the rate in numbers per second between the last refill and now, or 0 before the
 // first refill.
-func (z *sizer) pace(now mark) float64 {
+func (z *sizer) rateAt(now mark) float64 {
 	if z.size == 0 {
 		return 0
 	}
@@ -47,20 +47,21 @@ func (z *sizer) next(rate float64) int64 {
 	if z.size == 0 {
 		return min(minSize, z.maxSize)
 	}
-	size, most := z.maxSize, z.maxSize
+	size, limit := z.maxSize, z.maxSize
 	if w := math.Ceil(rate * rangeSpan.Seconds()); w < float64(z.maxSize) {
 		size = int64(w)
 	}
-	if z.size < most/4 {
-		most = 4 * z.size
+	if z.size < limit/4 {
+		limit = 4 * z.size
 	}
-	return min(max(size, z.size/2, minSize), most)
+	return min(max(size, z.size/2, minSize), limit)
 }
 
 // recordRefill records the requested size, start and duration of a successful refill.
-func (z *sizer) recordRefill(size int64, requested mark, took time.Duration) {
-	z.size, z.last = size, requested
-	z.rtts[z.nRTT%len(z.rtts)] = took
+func (z *sizer) recordRefill(size int64, requested mark, elapsed time.Duration) {
+	z.size = size
+	z.last = requested
+	z.rtts[z.nRTT%len(z.rtts)] = elapsed
 	z.nRTT++
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/dns"
+	"github.com/coordd/coordd/internal/remedy"
 	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
@@ -40,12 +41,19 @@ type announcement struct {
 // duplicateMemberError adds a remedy after probing the recorded member.
 var errOtherDirectory = errors.New("node: member is registered with a different data directory")
 
-// errForeign rejects an announcement that does not match the identity of its sender.
-var errForeign = errors.New("node: announcement does not match the sender's identity")
+// errSenderMismatch rejects an announcement that does not match the identity of its sender.
+var errSenderMismatch = errors.New("node: announcement does not match the sender's identity")
 
 func (n *Node) announcement() announcement {
-	a := announcement{ID: n.cfg.ID, Name: n.cfg.Name, Incarnation: n.found.Incarnation, Address: n.cfg.Address, Version: n.cfg.Version,
-		Standby: n.announceStandby.Load(), Uptime: n.clock.now()}
+	a := announcement{
+		ID:          n.cfg.ID,
+		Name:        n.cfg.Name,
+		Incarnation: n.startupState.Incarnation,
+		Address:     n.cfg.Address,
+		Version:     n.cfg.Version,
+		Standby:     n.announceStandby.Load(),
+		Uptime:      n.clock.now(),
+	}
 	if n.cfg.Metadata != nil {
 		a.Metadata = &n.cfg.Metadata
 	}
@@ -84,23 +92,27 @@ func (n *Node) SetMetadata(metadata map[string]string) {
 // apply updates m from the announcement and reports whether anything changed.
 func (a *announcement) apply(m *raft.Member) (changed bool) {
 	if a.Address != "" && a.Address != m.Address {
-		m.Address, changed = a.Address, true
+		m.Address = a.Address
+		changed = true
 	}
 	if a.Version != 0 && a.Version != m.Version {
-		m.Version, changed = a.Version, true
+		m.Version = a.Version
+		changed = true
 	}
 	if a.Standby && !m.Standby {
-		m.Standby, changed = true, true
+		m.Standby = true
+		changed = true
 	}
 	if a.Metadata != nil && !maps.Equal(*a.Metadata, m.Metadata) {
-		m.Metadata, changed = maps.Clone(*a.Metadata), true
+		m.Metadata = maps.Clone(*a.Metadata)
+		changed = true
 	}
 	return changed
 }
 
-// recordedAs reports whether the incarnation matches the member's record. If the record has no
-// incarnation yet, any incarnation except the retired one matches.
-func recordedAs(m *raft.Member, in raft.Incarnation) bool {
+// matchesIncarnation reports whether the incarnation matches the member's record. If the record has
+// no incarnation yet, any incarnation except the retired one matches.
+func matchesIncarnation(m *raft.Member, in raft.Incarnation) bool {
 	return m.Incarnation == in || (m.Incarnation.IsZero() && in != m.Former)
 }
 
@@ -109,7 +121,7 @@ func recordedAs(m *raft.Member, in raft.Incarnation) bool {
 func (n *Node) admit(ctx context.Context, a *announcement) (raft.Configuration, error) {
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
-	record, err := n.gated(a, n.recordingUnlessRemoved(a))
+	record, err := n.gated(a, n.announcementEditUnlessRemoved(a))
 	if err == nil {
 		_, err = n.change(ctx, false, record)
 	}
@@ -133,16 +145,18 @@ func (a *announcement) record(c raft.Configuration) (raft.Configuration, error) 
 	changed := a.apply(&m)
 	switch {
 	case !listed && a.UpdateOnly:
-		text := fmt.Sprintf("member %s was removed from the cluster; to rejoin, start it with an empty data directory and --join", nameOf(&m))
+		text := fmt.Sprintf("member %s was removed from the cluster; "+
+			"to rejoin, start it with an empty data directory and --join", nameOf(&m))
 		return c, &remoteError{text: text, err: errRemoved}
 	case !listed && m.Address == "":
 		return c, fmt.Errorf("node: member %s did not announce an address", nameOf(&m))
 	case !listed:
 		return c.Joined(m)
-	case !recordedAs(&m, a.Incarnation) && m.Incarnation.IsZero():
+	case !matchesIncarnation(&m, a.Incarnation) && m.Incarnation.IsZero():
 		// The node uses the retired data directory, and no replacement has connected yet.
-		return c, fmt.Errorf("member %s was replaced, and incarnation %s is its retired data directory; start the node with an empty data directory and --join", nameOf(&m), a.Incarnation)
-	case !recordedAs(&m, a.Incarnation):
+		return c, fmt.Errorf("member %s was replaced, and incarnation %s is its retired data directory; "+
+			"start the node with an empty data directory and --join", nameOf(&m), a.Incarnation)
+	case !matchesIncarnation(&m, a.Incarnation):
 		return c, errOtherDirectory
 	case !changed:
 		return c, errNoChange
@@ -166,9 +180,9 @@ func (n *Node) forwardAnnouncement(ctx context.Context, a *announcement) (raft.C
 	case leader == 0 || a.Brought:
 		return raft.Configuration{}, n.notLeader()
 	default:
-		brought := *a
-		brought.Brought = true
-		return n.sendAnnouncement(ctx, leader, &brought)
+		forwarded := *a
+		forwarded.Brought = true
+		return n.sendAnnouncement(ctx, leader, &forwarded)
 	}
 }
 
@@ -176,7 +190,7 @@ func (n *Node) forwardAnnouncement(ctx context.Context, a *announcement) (raft.C
 func (n *Node) sendAnnouncement(ctx context.Context, to raft.MemberID, a *announcement) (raft.Configuration, error) {
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
-	b, err := n.request(ctx, to, frameAnnounce, a.encode())
+	b, err := n.requestLeader(ctx, to, frameAnnounce, a.encode())
 	if err != nil {
 		return raft.Configuration{}, err
 	}
@@ -230,18 +244,20 @@ func (n *Node) handleAnnouncement(ctx context.Context, body []byte) ([]byte, err
 }
 
 // Announced implements transport.MessageHandler. It handles a join request.
-func (h handler) Announced(ctx context.Context, from transport.Identity, body []byte) ([]byte, error) {
+func (h handler) Announced(ctx context.Context, from transport.Identity, body []byte) (_ []byte, err error) {
+	defer h.failOnPanic(&err)
 	a, err := decodeAnnouncement(body)
 	if err != nil {
 		return nil, err
 	}
 	if a.ID != from.Member || a.Incarnation != from.Incarnation || a.Name != from.Name {
-		return encodeResult(raft.Configuration{}, errForeign), nil
+		return encodeResult(raft.Configuration{}, errSenderMismatch), nil
 	}
-	if a.ID == h.n.cfg.ID && a.Incarnation == h.n.found.Incarnation {
+	if a.ID == h.n.cfg.ID && a.Incarnation == h.n.startupState.Incarnation {
 		return encodeResult(raft.Configuration{}, errJoinSelf), nil
 	}
-	a.Brought, from.Address = false, a.Address
+	a.Brought = false
+	from.Address = a.Address
 	h.n.observeAddress(&from)
 	conf, err := h.n.forwardAnnouncement(ctx, &a)
 	if errors.Is(err, raft.ErrNotLeader) {
@@ -252,23 +268,25 @@ func (h handler) Announced(ctx context.Context, from transport.Identity, body []
 
 // Refused implements transport.MessageHandler.
 func (h handler) Refused(by raft.MemberID, r *transport.Refusal) {
+	defer h.n.haltOnPanic()
 	if h.n.rejections.recordOutbound(by, r, h.n.clock.now()) {
-		h.n.cfg.Logger.Error("peer rejected this node", "peer", by, "kind", string(r.Kind), "reason", r.Text)
+		h.n.cfg.Logger.Error("peer rejected this node", "peer", by, "kind", string(r.Kind),
+			"reason", remedy.ForLibrary(r.Text))
 	}
 }
 
 // announcer sends this node's announcements to the leader. It sends join requests until the node is
 // a member, and then sends an update whenever the member record is out of date.
 type announcer struct {
-	n          *Node
-	ready      chan struct{} // signals a possible leader or configuration change
-	joins      bool          // the node started with an empty log and a source of join addresses
-	failed     []string      // join addresses that failed in the current pass
-	untried    bool          // the current pass has more addresses
-	reported   joinResult    // the join failure that Status shows
-	next       int           // next member to send an update to
-	lastLogged string        // last message logged
-	failures   logDedup      // join failures already logged
+	n             *Node
+	ready         chan struct{} // signals a possible leader or configuration change
+	joins         bool          // the node started with an empty log and a source of join addresses
+	failed        []string      // join addresses that failed in the current pass
+	moreAddresses bool          // in the current pass
+	reported      joinResult    // the join failure that Status shows
+	next          int           // next member to send an update to
+	lastLogged    string        // last message logged
+	failures      logDedup      // join failures already logged
 }
 
 const (
@@ -284,7 +302,11 @@ const (
 )
 
 func newAnnouncer(n *Node) *announcer {
-	return &announcer{n: n, ready: make(chan struct{}, 1), joins: n.found.Last == 0 && n.cfg.joins() && n.cfg.Transport != nil}
+	return &announcer{
+		n:     n,
+		ready: make(chan struct{}, 1),
+		joins: n.startupState.Last == 0 && n.cfg.joins() && n.cfg.Transport != nil,
+	}
 }
 
 // run sends announcements until the node halts.
@@ -301,10 +323,11 @@ func (a *announcer) run() {
 			backoff = a.n.cfg.ElectionTimeoutMin / 2
 		case isRejection(err):
 			backoff = rejectedBackoff
-		case a.untried:
+		case a.moreAddresses:
 			// A list that is shared by all nodes has addresses that do not exist yet. Back off only
 			// between passes, so that those addresses do not delay the others.
-			a.untried, backoff = false, a.n.cfg.ElectionTimeoutMin/2
+			a.moreAddresses = false
+			backoff = a.n.cfg.ElectionTimeoutMin / 2
 		default:
 			failures = min(failures+1, announceBackoffMax)
 		}
@@ -351,8 +374,11 @@ func isRejection(err error) bool {
 	case !errors.As(err, &remote):
 		return false
 	}
-	for _, passing := range []error{errJoinSelf, raft.ErrNotLeader, raft.ErrChangePending, raft.ErrBusy, raft.ErrLeadershipLost, ErrStopped, context.DeadlineExceeded} {
-		if errors.Is(err, passing) {
+	for _, transient := range []error{
+		errJoinSelf, raft.ErrNotLeader, raft.ErrChangePending, raft.ErrBusy, raft.ErrLeadershipLost,
+		ErrStopped, context.DeadlineExceeded,
+	} {
+		if errors.Is(err, transient) {
 			return false
 		}
 	}
@@ -377,7 +403,7 @@ func (a *announcer) recorded(c *raft.Configuration) bool {
 		return false // c is only the static member list
 	}
 	self, listed := c.Member(a.n.cfg.ID)
-	return listed && recordedAs(&self, a.n.found.Incarnation)
+	return listed && matchesIncarnation(&self, a.n.startupState.Incarnation)
 }
 
 // step sends one announcement if needed.
@@ -412,18 +438,17 @@ func (a *announcer) nextAddress(addresses []string) string {
 func (a *announcer) requestJoin() error {
 	addresses, err := a.addresses()
 	if len(addresses) == 0 {
-		what := err.Error()
-		a.n.joining.Store(&what)
+		a.n.joining.Store(&joinProgress{text: err.Error()})
 		return errNoJoinAddress
 	}
 	address := a.nextAddress(addresses)
 	ctx, cancel := context.WithTimeout(a.n.ctx, forwardTimeout)
 	defer cancel()
-	pending := describeNoResponse(address)
+	pending := joinProgress{text: describeNoResponse(address), pending: true}
 	slow := time.AfterFunc(pendingDelay, func() { a.n.joining.CompareAndSwap(nil, &pending) })
 	defer slow.Stop()
 	conf, err := a.n.sendJoin(ctx, address)
-	a.untried = err != nil && len(a.failed)+1 < len(addresses)
+	a.moreAddresses = err != nil && len(a.failed)+1 < len(addresses)
 	if err != nil {
 		a.failed = append(a.failed, address)
 		if ctx.Err() != nil && !dns.Failed(err) {
@@ -467,9 +492,9 @@ func (a *announcer) updateRecord(v *view) error {
 func (a *announcer) reportUpdate(err error) {
 	what := ""
 	if err != nil {
-		what = fmt.Sprintf("failed to update the member record: %v", err)
+		what = "failed to update the member record: " + remedy.ForLibrary(err.Error())
 	}
-	a.n.joining.Store(&what)
+	a.n.joining.Store(&joinProgress{text: what})
 	if what == a.lastLogged {
 		return
 	}

@@ -11,12 +11,12 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage"
 )
 
-// retryFull is the retry interval for a write that failed because the disk is full.
-const retryFull = 200 * time.Millisecond
+// diskFullRetryInterval is the retry interval for a write that failed because the disk is full.
+const diskFullRetryInterval = 200 * time.Millisecond
 
-// errEnded indicates that the node stopped while an operation was waiting, for example for disk
-// space.
-var errEnded = errors.New("node stopped before the operation completed")
+// errInterrupted indicates that the node stopped while an operation was waiting, for example for
+// disk space.
+var errInterrupted = errors.New("node stopped before the operation completed")
 
 // written reports to the loop that a batch and all earlier batches are durable. If full is set, it
 // instead reports that writes are blocked until disk space is available.
@@ -51,7 +51,7 @@ func (a *appender) run() {
 		items, closed := a.queue.drain(spare)
 		for rest := items; len(rest) > 0; {
 			n, err := a.write(rest)
-			if errors.Is(err, errEnded) {
+			if errors.Is(err, errInterrupted) {
 				return // safe because nothing was acknowledged, as in a crash before the write
 			}
 			if err != nil {
@@ -73,23 +73,23 @@ func (a *appender) run() {
 // write persists as many items as fit into one write, sends their ThenSend messages in order and
 // reports the completion. It returns the number of items consumed.
 func (a *appender) write(items []pipeline.Item) (count int, err error) {
-	joined, count, err := a.writer.Join(items)
+	batch, count, err := a.writer.Join(items)
 	if err != nil {
 		return count, err
 	}
-	if joined.Any {
-		elapsed, err := a.store(&joined.Write)
+	if batch.Any {
+		elapsed, err := a.store(&batch.Write)
 		if err != nil {
-			return count, fmt.Errorf("failed to append to the log after index %d: %w", joined.Write.TruncateAfter, err)
+			return count, fmt.Errorf("failed to append to the log after index %d: %w", batch.Write.TruncateAfter, err)
 		}
-		storeMax(&a.committed, joined.Committed())
+		storeMax(&a.committed, batch.Committed())
 		a.wrote.broadcast()
-		a.observer.Appended(elapsed.Seconds(), len(joined.Write.Entries), joined.Bytes)
+		a.observer.Appended(elapsed.Seconds(), len(batch.Write.Entries), batch.Bytes)
 	}
-	if len(joined.Send) > 0 {
-		a.send(joined.Send)
+	if len(batch.Send) > 0 {
+		a.send(batch.Send)
 	}
-	a.report(written{seq: joined.Seq, term: joined.Term, last: joined.Last, probed: joined.Probed})
+	a.report(written{seq: batch.Seq, term: batch.Term, last: batch.Last, probed: batch.Probed})
 	return count, nil
 }
 
@@ -106,8 +106,8 @@ func (a *appender) store(b *storage.Batch) (elapsed time.Duration, err error) {
 		if !waited {
 			a.report(written{full: err})
 		}
-		if a.endedWithin(retryFull) {
-			return 0, errEnded
+		if a.endedWithin(diskFullRetryInterval) {
+			return 0, errInterrupted
 		}
 	}
 }

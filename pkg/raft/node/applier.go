@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/pipeline"
@@ -15,36 +16,42 @@ type pending = pipeline.Proposal[func(Result, error)]
 // job is a unit of work for the applier. The fields that are set are processed in declaration
 // order.
 type job struct {
-	restore  *raft.SnapshotMeta // replaces the state machine's state
-	entries  []raft.Entry
-	waiting  []pending // proposals for some of the entries, in index order
-	read     *readGroup
-	abandon  *readGroup // canceled read to discard
-	inspect  func(applied uint64)
-	snapshot func(error) // take a snapshot now and report the result
+	restore    *raft.SnapshotMeta // replaces the state machine's state
+	entries    []raft.Entry
+	waiting    []pending // proposals for some of the entries, in index order
+	read       *readGroup
+	abandon    *readGroup // canceled read to discard
+	inspect    func(applied uint64)
+	snapshot   func(error) // take a snapshot now and report the result
+	checkpoint func(error) // run a step of incremental compaction now and report the result
 }
 
 // readGroup is a set of reads that share a read index.
 type readGroup struct {
-	index uint64 // the reads complete once this index is applied
-	proof bool   // only confirm leadership; do not wait for index to be applied
-	done  []func(index uint64, err error)
+	requested time.Duration // when the loop requested the read index
+
+	index       uint64 // the reads complete once this index is applied
+	confirmOnly bool   // only confirm leadership; do not wait for index to be applied
+	done        []func(index uint64, err error)
 }
 
-func (g *readGroup) complete(index uint64, err error) {
+func (g *readGroup) complete(n *Node, index uint64, err error) {
 	for _, done := range g.done {
-		done(index, err)
+		runCallback(n, done, index, err)
 	}
 }
 
 // applier runs the state machine and has exclusive access to it.
 type applier struct {
+	n        *Node
 	machine  StateMachine
 	queue    *queue[job]
 	fail     func(error)
 	halted   <-chan struct{} // closed to stop applying
 	observer Observer
 	capturer capturer
+
+	forwarded forwardedResults
 
 	at          pipeline.Position // last applied entry
 	applied     atomic.Uint64     // index of the last applied entry
@@ -56,7 +63,7 @@ type applier struct {
 	reads           []*readGroup // reads waiting for their index to be applied
 	inspect         atomic.Int64 // Inspect functions that have not run yet
 	open            atomic.Int64 // pending reads, at any stage
-	broken          bool         // set if Apply failed; the state machine must not be used afterwards
+	applyFailed     bool         // set if Apply failed; the state machine must not be used afterwards
 }
 
 // run processes jobs until the queue is closed and drained, and then fails the remaining reads.
@@ -65,7 +72,7 @@ func (a *applier) run() {
 	for range a.queue.ready {
 		jobs, closed := a.queue.drain(spare)
 		for i := range jobs {
-			a.do(&jobs[i])
+			a.doProtected(&jobs[i])
 		}
 		clear(jobs)
 		spare = jobs
@@ -79,6 +86,17 @@ func (a *applier) run() {
 	a.reads = nil
 }
 
+// doProtected lets the applier outlive a panic, because the remaining jobs need their results.
+func (a *applier) doProtected(j *job) {
+	defer func() {
+		if value := recover(); value != nil {
+			a.applyFailed = true
+			a.n.haltAfterPanic(value)
+		}
+	}()
+	a.do(j)
+}
+
 func (a *applier) do(j *job) {
 	if j.restore != nil {
 		a.restore(j.restore)
@@ -90,7 +108,7 @@ func (a *applier) do(j *job) {
 		a.captureIfDue()
 	}
 	if j.read != nil {
-		if j.read.index <= a.applied.Load() && !a.broken {
+		if j.read.index <= a.applied.Load() && !a.applyFailed {
 			a.completeRead(j.read, j.read.index, nil)
 		} else {
 			a.reads = append(a.reads, j.read)
@@ -104,45 +122,53 @@ func (a *applier) do(j *job) {
 	}
 	if j.inspect != nil {
 		a.inspect.Add(-1)
-		if !a.broken {
+		if !a.applyFailed {
 			j.inspect(a.applied.Load())
 		}
 	}
 	if j.snapshot != nil {
 		a.capture(j.snapshot)
 	}
+	if j.checkpoint != nil {
+		a.checkpoint(j.checkpoint)
+	}
 }
 
 // apply applies entries and completes their proposals. If the node has failed or is stopping, apply
 // skips the remaining entries and fails their proposals with an unknown outcome.
 func (a *applier) apply(entries []raft.Entry, waiting []pending) {
-	count, completed, bytes := 0, 0, 0
-	a.awaitBefore(&entries[len(entries)-1])
+	var count, completed, bytes int
+	a.n.protect(func() { a.awaitBefore(&entries[len(entries)-1]) })
 	for i := range entries {
-		if a.broken || a.isHalted() {
+		if a.applyFailed || a.isHalted() {
 			break
 		}
 		e := &entries[i]
-		value, err := a.machine.Apply(*e)
+		var value any
+		err := catchPanic(func() (err error) {
+			value, err = a.machine.Apply(*e)
+			return err
+		})
 		if err == nil {
 			err = a.at.Follow(e)
 		}
 		if err != nil {
-			a.broken = true
+			a.applyFailed = true
 			a.fail(fmt.Errorf("failed to apply entry %d (term %d): %w", e.Index, e.Term, err))
 			break
 		}
+		a.forwarded.record(e, value)
 		a.applied.Store(e.Index)
 		count++
 		bytes += e.Size()
 		if rest, is := pipeline.Decided(e, waiting); is {
-			waiting[0].Value(Result{Index: e.Index, Term: e.Term, Value: value}, nil)
+			runCallback(a.n, waiting[0].Value, Result{Index: e.Index, Term: e.Term, Value: value}, nil)
 			waiting = rest
 			completed++
 		}
 	}
 	for _, p := range waiting {
-		p.Value(Result{}, errAbandoned)
+		runCallback(a.n, p.Value, Result{}, errAbandoned)
 	}
 	if completed > 0 {
 		a.observer.Proposals(OutcomeApplied, completed)
@@ -172,7 +198,7 @@ func (a *applier) isHalted() bool {
 
 // completeReads completes the reads whose index has been applied.
 func (a *applier) completeReads() {
-	if len(a.reads) == 0 || a.broken {
+	if len(a.reads) == 0 || a.applyFailed {
 		return
 	}
 	applied := a.applied.Load()
@@ -190,5 +216,5 @@ func (a *applier) completeReads() {
 
 func (a *applier) completeRead(g *readGroup, index uint64, err error) {
 	a.open.Add(-int64(len(g.done)))
-	g.complete(index, err)
+	g.complete(a.n, index, err)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/internal/remedy"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -41,9 +42,9 @@ func (s *Status) FirstStart() string {
 			more = append(more, "at "+a.Address+": "+a.Refusal)
 		}
 	}
-	text := "bootstrap requires all members in --peers: " + describeMissing(names)
-	for _, why := range append(more, s.unknownPeers...) {
-		text += "; " + why
+	text := "bootstrap requires all members in node.Config.Members: " + describeMissing(names)
+	for _, reason := range append(more, s.unknownPeers...) {
+		text += "; " + reason
 	}
 	return text
 }
@@ -77,7 +78,7 @@ func (h *rejectionLog) explain(awaited []Awaited, now time.Duration) (members []
 		if call.HasBegun() {
 			return nil, nil
 		}
-		m.Refusal = call.Text
+		m.Refusal = remedy.ForLibrary(call.Text)
 	}
 	for _, c := range h.inbound {
 		switch {
@@ -85,7 +86,7 @@ func (h *rejectionLog) explain(awaited []Awaited, now time.Duration) (members []
 		case !c.Cluster.IsZero():
 			return nil, nil
 		case !slices.ContainsFunc(members, func(m Awaited) bool { return m.Refusal != "" && m.Address == c.Address }):
-			unknown = append(unknown, label(c.Identity)+" connected from "+c.Address+": "+c.Text)
+			unknown = append(unknown, label(c.Identity)+" connected from "+c.Address+": "+remedy.ForLibrary(c.Text))
 		}
 	}
 	slices.Sort(unknown)
@@ -105,7 +106,7 @@ func awaitedOf(ids []raft.MemberID, c *raft.Configuration) (out []Awaited) {
 // bootstrapLog tracks what the node has logged about members that are missing during bootstrap.
 type bootstrapLog struct {
 	since      time.Duration // when a member was first found missing
-	waits      bool
+	waiting    bool
 	lastLogged string
 	at         time.Duration // when lastLogged was logged
 }
@@ -120,11 +121,13 @@ func (f *bootstrapLog) report(n *Node, s *Status, now time.Duration) {
 			n.cfg.Logger.Info("no longer waiting for members to bootstrap")
 		}
 		*f = bootstrapLog{}
-	case !f.waits:
-		f.waits, f.since = true, now
+	case !f.waiting:
+		f.waiting = true
+		f.since = now
 	case now-f.since < bootstrapLogDelay, now-f.at < bootstrapLogDelay && f.lastLogged != "":
 	case text != f.lastLogged || now-f.at >= bootstrapLogInterval:
-		f.lastLogged, f.at = text, now
+		f.lastLogged = text
+		f.at = now
 		n.cfg.Logger.Warn(text)
 	}
 }

@@ -28,12 +28,13 @@ var errBootstrapping = errors.New("no existing cluster found")
 // mayBootstrapOrJoin reports whether the node started with an empty log and with both static
 // members and join addresses. A node that has voted completed the check before its restart.
 func (n *Node) mayBootstrapOrJoin() bool {
-	return len(n.cfg.Members) > 0 && n.cfg.joins() && n.cfg.Transport != nil && n.found.Last == 0 && n.found.HardState.Vote == 0
+	return len(n.cfg.Members) > 0 && n.cfg.joins() && n.cfg.Transport != nil &&
+		n.startupState.Last == 0 && n.startupState.HardState.Vote == 0
 }
 
-// noteCaller cancels the bootstrap if a peer belongs to an existing cluster with this node's
+// recordCaller cancels the bootstrap if a peer belongs to an existing cluster with this node's
 // cluster name.
-func (n *Node) noteCaller(peer *transport.Identity) {
+func (n *Node) recordCaller(peer *transport.Identity) {
 	if !peer.Cluster.IsZero() && peer.NameHash == n.cfg.NameHash {
 		n.cancelBootstrap(peer.Address)
 	}
@@ -116,6 +117,7 @@ func (a *announcer) probeAll(addresses []string) ([]bootstrap.Result, []error) {
 	for i, address := range addresses {
 		probes.Go(func() {
 			defer finished[i].Store(true)
+			defer n.haltOnPanic()
 			conf, err := n.sendJoin(ctx, address)
 			errs[i] = err
 			results[i] = classifyProbe(&conf, err)
@@ -143,8 +145,8 @@ func describePending(addresses []string, finished []atomic.Bool) string {
 	if len(pending) == 0 {
 		return ""
 	}
-	return describeNoResponse(strings.Join(pending, ", ")) + "; this node does not bootstrap until each request has a result, " +
-		"because a member may be running there: check the name servers and the network"
+	return describeNoResponse(strings.Join(pending, ", ")) + "; this node does not bootstrap until each request " +
+		"has a result, because a member may be running there: check the name servers and the network"
 }
 
 // hidesAddresses reports whether an error of Config.Discover leaves the address list unknown.
@@ -158,7 +160,7 @@ func classifyProbe(conf *raft.Configuration, err error) bootstrap.Result {
 	var rejection *transport.Refusal
 	var remote *remoteError
 	switch {
-	case showsCluster(conf, err):
+	case provesClusterExists(conf, err):
 		return bootstrap.Exists
 	case errors.As(err, &remote): // this node, or another one without a cluster
 		return bootstrap.Absent
@@ -189,16 +191,16 @@ func (a *announcer) describeUnknown(address string, err error) string {
 	switch {
 	case address == a.n.cfg.Address, slices.Contains(a.n.discovery.static, address): // the cluster needs this member
 	case slices.Contains(a.n.cfg.Join, address):
-		remedy += " or, if no member has ever run there, restart this node without the address in --join"
+		remedy += " or, if no member has ever run there, restart this node without the address in node.Config.Join"
 	default:
 		remedy += " or, if no member has ever run there, delete its SRV record"
 	}
-	return fmt.Sprintf("join request sent to %s: %s; this node does not bootstrap until the request has a result, because a member may be "+
-		"running there: %s", address, reason, remedy)
+	return fmt.Sprintf("join request sent to %s: %s; this node does not bootstrap until the request has a result, "+
+		"because a member may be running there: %s", address, reason, remedy)
 }
 
-// showsCluster reports whether the result of a join request proves that the cluster exists.
-func showsCluster(conf *raft.Configuration, err error) bool {
+// provesClusterExists reports whether the result of a join request proves that the cluster exists.
+func provesClusterExists(conf *raft.Configuration, err error) bool {
 	var rejection *transport.Refusal
 	var remote *remoteError
 	switch {

@@ -224,7 +224,7 @@ func TestMemberRemovedBeforeAnyResponseDoesNotRejoin(t *testing.T) {
 func TestBootstrapWaitNamesSourceOfAddress(t *testing.T) {
 	t.Parallel()
 	for remedy, change := range map[string]func(*Config){
-		"restart this node without the address in --join": func(cfg *Config) { cfg.Join = []string{"other"} },
+		"restart this node without the address in node.Config.Join": func(cfg *Config) { cfg.Join = []string{"other"} },
 		"delete its SRV record": func(cfg *Config) {
 			cfg.Discover = func(context.Context) ([]string, error) { return []string{"other"}, nil }
 		},

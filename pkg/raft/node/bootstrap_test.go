@@ -43,7 +43,7 @@ func awaits(m *member) string {
 	return s.FirstStart()
 }
 
-const everyMember = "bootstrap requires all members in --peers: "
+const everyMember = "bootstrap requires all members in node.Config.Members: "
 
 func TestBootstrapNamesMissingMembers(t *testing.T) {
 	virtual(t, func(t *testing.T) {
@@ -106,12 +106,12 @@ func TestBootstrapExplainsRejectedMember(t *testing.T) {
 		change func(*Config)
 		want   string
 	}{
-		"another list":         {func(cfg *Config) { cfg.ClusterHash = [16]byte{2} }, "at host3: member n3 (3) and member n1 (1) were started with different member lists (--peers)"},
-		"another cluster name": {func(cfg *Config) { cfg.ClusterHash, cfg.NameHash = [16]byte{2}, [16]byte{3} }, "at host3: member n3 (3) and member n1 (1) were started with different cluster names (--cluster)"},
+		"another list":         {func(cfg *Config) { cfg.ClusterHash = [16]byte{2} }, "at host3: member n3 (3) and member n1 (1) were started with different member lists (node.Config.Members)"},
+		"another cluster name": {func(cfg *Config) { cfg.ClusterHash, cfg.NameHash = [16]byte{2}, [16]byte{3} }, "at host3: member n3 (3) and member n1 (1) were started with different cluster names (node.Config.NameHash)"},
 		"another name": {func(cfg *Config) {
 			cfg.ID, cfg.Name, cfg.ClusterHash = 33, "n33", [16]byte{2}
 			cfg.Members = []raft.Member{{ID: 1, Name: "n1", Address: "host1"}, {ID: 2, Name: "n2", Address: "host2"}, {ID: 33, Name: "n33", Address: "host3"}}
-		}, "at host3: member n33 (33) and member n1 (1) were started with different member lists (--peers)"},
+		}, "at host3: member n33 (33) and member n1 (1) were started with different member lists (node.Config.Members)"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtual(t, func(t *testing.T) {
@@ -169,8 +169,8 @@ func TestLeaderlessMemberRevealsOnlyClusterID(t *testing.T) {
 	t.Parallel()
 	for _, id := range []raft.ClusterID{{}, {7}} {
 		conf, err := decodeResult(encodeResult(raft.Configuration{ClusterID: id}, raft.ErrNotLeader))
-		if got := showsCluster(&conf, err); got == id.IsZero() {
-			t.Errorf("cluster ID %s: showsCluster returned %v", id, got)
+		if got := provesClusterExists(&conf, err); got == id.IsZero() {
+			t.Errorf("cluster ID %s: provesClusterExists returned %v", id, got)
 		}
 	}
 }

@@ -1,14 +1,15 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"sort"
 	"sync"
 )
 
 // CompactionMode controls whether applying entries blocks while a snapshot is saved. In every mode,
-// the state is captured between two entries, and the log is compacted only after the snapshot is
-// durable.
+// the state is captured between two entries, and the log is compacted only after the snapshot or
+// checkpoint is durable.
 type CompactionMode uint8
 
 const (
@@ -23,9 +24,16 @@ const (
 	// CompactionSequential pauses the applier until the snapshot is durable and the log is
 	// compacted. The view uses no extra memory, but no entries are applied during the save.
 	CompactionSequential
+	// CompactionIncremental compacts the log in small steps on a separate goroutine, up to the
+	// checkpoint that a [Checkpointer] reports as durable. The cost of a step does not depend on the
+	// size of the state. The node takes a snapshot only for a follower or for Node.SaveSnapshot.
+	//
+	// The CompactionPolicy decides when a step is due, by default after 4 MiB or 4,096 entries. Its
+	// LogStats count from the previous step, and SnapshotBytes is 0.
+	CompactionIncremental
 )
 
-var compactionNames = [...]string{"background", "foreground", "sequential"}
+var compactionNames = [...]string{"background", "foreground", "sequential", "incremental"}
 
 // String returns the name of the mode.
 func (m CompactionMode) String() string {
@@ -56,13 +64,14 @@ type CompactionPolicy interface {
 // Entries since the last snapshot. The log must also have grown by the size of that snapshot, so
 // that snapshots of a large state write no more data than the log does.
 type LogSize struct {
-	Bytes   int64  // 64 MiB in the default policy
-	Entries uint64 // 500,000 in the default policy
+	Bytes   int64  // 0 selects 64 MiB
+	Entries uint64 // 0 selects 500,000
 }
 
 // Due implements CompactionPolicy.
 func (p LogSize) Due(s LogStats) bool {
-	return (s.Bytes >= p.Bytes || s.Entries >= p.Entries) && s.Bytes >= s.SnapshotBytes
+	grown := s.Bytes >= cmp.Or(p.Bytes, 64<<20) || s.Entries >= cmp.Or(p.Entries, 500_000)
+	return grown && s.Bytes >= s.SnapshotBytes
 }
 
 // logSizes estimates the size of the entries between two indexes. The applier records the entries
@@ -87,7 +96,8 @@ const sampleBytes = 64 << 10
 func (s *logSizes) restart(index uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.index, s.bytes = index, 0
+	s.index = index
+	s.bytes = 0
 	s.samples = append(s.samples[:0], sizeSample{index: index})
 }
 

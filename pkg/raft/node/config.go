@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -45,6 +43,9 @@ type Config struct {
 	// wraps a *net.DNSError with IsNotFound set. Discover may be called concurrently, and must return
 	// when its context ends.
 	Discover func(ctx context.Context) ([]string, error)
+	// ConfigurationStore, if set, receives a copy of the committed configuration, and is another
+	// source of join addresses.
+	ConfigurationStore ConfigurationStore
 	// Address is this member's advertised peer address. Version is the highest command version that
 	// it supports, and Metadata is arbitrary data about the member. The node updates its record in
 	// the cluster configuration if these values differ from the record. An empty address, version 0
@@ -95,7 +96,8 @@ type Config struct {
 	OnVersion func(version uint32)
 	// OnRequest handles messages sent with Request; if it is nil, such requests are rejected.
 	// OnNotify handles messages sent with Notify. Both run on separate goroutines and may block
-	// until their context is canceled or the node stops.
+	// until their context is canceled or the node stops. The node logs a panic in either handler and
+	// keeps running. A panic in any other hook or dependency stops the node.
 	OnRequest func(ctx context.Context, from raft.MemberID, body []byte) ([]byte, error)
 	OnNotify  func(from raft.MemberID, body []byte)
 
@@ -109,40 +111,21 @@ type Config struct {
 }
 
 // joins reports whether the node has a source of join addresses.
-func (c *Config) joins() bool { return len(c.Join) > 0 || c.Discover != nil }
+func (c *Config) joins() bool {
+	return len(c.Join) > 0 || c.Discover != nil || c.ConfigurationStore != nil
+}
 
 // withDefaults replaces zero values with defaults and validates the result.
 func (c Config) withDefaults() (Config, error) {
-	switch {
-	case c.ID == 0:
-		return c, errors.New("node: member ID must not be 0")
-	case c.Log == nil:
-		return c, errors.New("node: Config.Log is required")
-	case c.StateMachine == nil:
-		return c, errors.New("node: Config.StateMachine is required")
+	if err := c.validateRequired(); err != nil {
+		return c, err
 	}
 	c.ElectionTimeoutMin = cmp.Or(c.ElectionTimeoutMin, 150*time.Millisecond)
 	c.ElectionTimeoutMax = cmp.Or(c.ElectionTimeoutMax, 2*c.ElectionTimeoutMin)
 	c.HeartbeatThreshold = cmp.Or(c.HeartbeatThreshold, 0.5)
 	c.DriftBound = cmp.Or(c.DriftBound, raft.DefaultDriftBound)
-	c.AppendStallLimit = cmp.Or(c.AppendStallLimit, 4*c.ElectionTimeoutMax)
+	c.AppendStallLimit = min(cmp.Or(c.AppendStallLimit, 4*c.ElectionTimeoutMax), maxTimeout)
 	c.WarmupRounds = cmp.Or(c.WarmupRounds, raft.DefaultWarmupRounds)
-	switch {
-	case len(c.Members) > 0 && c.joins() && !slices.ContainsFunc(c.Members, func(m raft.Member) bool { return m.ID == c.ID }):
-		return c, errors.New("node: static members and join addresses are mutually exclusive unless the static members include this node")
-	case c.WarmupRounds < 0:
-		return c, fmt.Errorf("node: invalid number of warm-up rounds %d: must not be negative", c.WarmupRounds)
-	case c.Compaction > CompactionSequential:
-		return c, fmt.Errorf("node: invalid compaction mode %v", c.Compaction)
-	case c.ElectionTimeoutMin < 0 || c.ElectionTimeoutMax <= c.ElectionTimeoutMin:
-		return c, fmt.Errorf("node: invalid election timeout range %v to %v: minimum must be positive and less than maximum", c.ElectionTimeoutMin, c.ElectionTimeoutMax)
-	case c.HeartbeatThreshold < 0 || c.HeartbeatThreshold >= 1:
-		return c, fmt.Errorf("node: invalid heartbeat threshold %v: must be between 0 and 1", c.HeartbeatThreshold)
-	case c.DriftBound < 1:
-		return c, fmt.Errorf("node: invalid drift bound %v: must be at least 1", c.DriftBound)
-	case c.AppendStallLimit < 0:
-		return c, fmt.Errorf("node: invalid append stall limit %v: must not be negative", c.AppendStallLimit)
-	}
 	if c.WallClock == nil {
 		c.WallClock = time.Now
 	}
@@ -155,9 +138,17 @@ func (c Config) withDefaults() (Config, error) {
 	if _, ok := c.Log.(*storage.Memory); ok && c.Snapshots == nil {
 		c.Snapshots = snapstore.NewMemory()
 	}
+	if err := c.completeIncremental(); err != nil {
+		return c, err
+	}
 	if c.CompactionPolicy == nil {
-		c.CompactionPolicy = LogSize{Bytes: 64 << 20, Entries: 500_000}
+		c.CompactionPolicy = LogSize{}
 	}
 	c.Limits.withDefaults()
+	err := errors.Join(c.validateTiming(), c.validateMembers(), c.validateCompaction(), c.validateLimits())
+	if err != nil {
+		return c, err
+	}
+	c.fitEntryLimit()
 	return c, nil
 }

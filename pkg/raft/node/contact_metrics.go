@@ -31,7 +31,8 @@ func (c *contact) received(o Observer, m *raft.Message, leader raft.MemberID, no
 		if c.leader == leader {
 			o.LeaderContact(leader, (now - c.at).Seconds())
 		}
-		c.leader, c.at = leader, now
+		c.leader = leader
+		c.at = now
 		return true
 	case raft.MsgHeartbeatResp:
 		for i := range c.rounds {
@@ -53,7 +54,8 @@ next:
 		}
 		for j := range c.rounds {
 			if r := &c.rounds[j]; r.peer == m.To {
-				r.id, r.at = m.Round, now
+				r.id = m.Round
+				r.at = now
 				continue next
 			}
 		}

@@ -11,7 +11,7 @@ import (
 // newCore creates the Raft core from the stored log and the position of the state machine.
 func newCore(n *Node, from *restored) (*raft.Core, error) {
 	cfg, lim := &n.cfg, &n.cfg.Limits
-	tail, err := loadTail(cfg.Log, n.found.First, n.found.Last, lim.TailBytes)
+	tail, err := loadTail(cfg.Log, n.startupState.First, n.startupState.Last, lim.TailBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -20,9 +20,11 @@ func newCore(n *Node, from *restored) (*raft.Core, error) {
 		return nil, fmt.Errorf("failed to generate a cluster ID: %w", err)
 	}
 	found := raft.Restored{
-		HardState: n.found.HardState, Base: n.found.Base, First: n.found.First, Last: n.found.Last, LastTerm: n.found.LastTerm,
-		Runs: n.found.Runs, Tail: tail, Config: n.found.Config, ConfigPrev: n.found.ConfigPrev, Recovering: n.found.Recovering,
-		Applied: from.at.Index,
+		HardState: n.startupState.HardState, Base: n.startupState.Base, First: n.startupState.First,
+		Last: n.startupState.Last, LastTerm: n.startupState.LastTerm,
+		Runs: n.startupState.Runs, Tail: tail, Config: n.startupState.Config,
+		ConfigPrev: n.startupState.ConfigPrev, Recovering: n.startupState.Recovering,
+		Applied: from.at.Index, Snapshot: from.checkpoint,
 	}
 	if from.snapshot != nil {
 		found.Snapshot = &from.snapshot.Meta
@@ -34,7 +36,7 @@ func newCore(n *Node, from *restored) (*raft.Core, error) {
 		WarmupRounds:     cfg.WarmupRounds,
 		MaxInflightBytes: lim.MaxInflightBytes, MaxMessageBytes: lim.MaxMessageBytes,
 		MaxUncommittedBytes: lim.MaxUncommittedBytes, MaxApplyBytes: lim.MaxApplyBytes, MaxTailBytes: lim.MaxTailBytes,
-		Rand: mathrand.Uint64N, NewClusterID: cluster, Incarnation: n.found.Incarnation,
+		Rand: mathrand.Uint64N, NewClusterID: cluster, Incarnation: n.startupState.Incarnation,
 	}, found, n.clock.now())
 	if err != nil {
 		return nil, fmt.Errorf("failed to restore the Raft core: %w", err)

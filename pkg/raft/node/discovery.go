@@ -33,7 +33,7 @@ func (n *Node) observedAddress(id raft.MemberID) string {
 // member.
 func (n *Node) discoveryConfig(a *announcement) raft.Configuration {
 	c := n.view.Load().config
-	if m, listed := c.Member(a.ID); !listed || !recordedAs(&m, a.Incarnation) {
+	if m, listed := c.Member(a.ID); !listed || !matchesIncarnation(&m, a.Incarnation) {
 		return raft.Configuration{ClusterID: n.clusterID()}
 	}
 	return n.withObservedAddresses(c)
@@ -54,11 +54,11 @@ func (n *Node) withObservedAddresses(c raft.Configuration) raft.Configuration {
 	return c
 }
 
-// recording returns the edit that applies an announcement. If another member is recorded at the
-// announced address, that member may also have moved without announcing it yet, so the edit is
+// announcementEdit returns the edit that applies an announcement. If another member is recorded at
+// the announced address, that member may also have moved without announcing it yet, so the edit is
 // retried with the observed addresses. The announcing node keeps its recorded address in that
 // retry, so that the edit still detects the change.
-func (n *Node) recording(a *announcement) edit {
+func (n *Node) announcementEdit(a *announcement) edit {
 	return func(c raft.Configuration) (raft.Configuration, error) {
 		next, err := a.record(c)
 		if !errors.Is(err, raft.ErrMemberExists) {
@@ -80,7 +80,8 @@ func (n *Node) observeAddress(peer *transport.Identity) {
 	if v == nil || peer.Address == "" {
 		return
 	}
-	if m, listed := v.config.Member(peer.Member); listed && recordedAs(&m, peer.Incarnation) && cmp.Or(n.observedAddress(m.ID), m.Address) != peer.Address {
+	if m, listed := v.config.Member(peer.Member); listed && matchesIncarnation(&m, peer.Incarnation) &&
+		cmp.Or(n.observedAddress(m.ID), m.Address) != peer.Address {
 		n.in.call(func(time.Duration) { n.loop.setObservedAddress(m.ID, peer.Address) })
 	}
 }
@@ -105,9 +106,11 @@ func (l *loop) setObservedAddress(id raft.MemberID, address string) {
 	if s := l.n.observed.Load(); s != nil {
 		next = maps.Clone(*s)
 	}
-	if delete(next, id); m.Address != address {
+	delete(next, id)
+	if m.Address != address {
 		next[id] = address
-		l.n.cfg.Logger.Info("member address differs from the configuration; trying both", "peer", nameOf(&m), "address", address, "record", m.Address)
+		l.n.cfg.Logger.Info("member address differs from the configuration; trying both",
+			"peer", nameOf(&m), "address", address, "record", m.Address)
 	}
 	l.n.observed.Store(&next)
 	l.setPeers()
@@ -136,18 +139,40 @@ type discoverer struct {
 
 	mu           sync.Mutex // the announcer also calls joinAddresses
 	hookFailures logDedup   // failures of Config.Discover already logged
+	loadFailures logDedup   // failures of ConfigurationStore.Load already logged
 	hookTimeouts int        // recent timeouts of Config.Discover, each of which doubles the next
 }
 
 // maxHookTimeouts limits how often the timeout of Config.Discover doubles.
 const maxHookTimeouts = 3
 
-// errNoJoinAddress indicates that Config.Discover returned no address.
+// errNoJoinAddress indicates that discovery found no address.
 var errNoJoinAddress = errors.New("discovery returned no addresses")
 
-// joinAddresses returns Config.Join, followed by the current result of Config.Discover. If the
-// hook fails or finds nothing, joinAddresses logs and returns the reason, along with any addresses.
+// joinAddresses returns the result of hookAddresses, followed by the addresses in
+// Config.ConfigurationStore. The error explains why the result is empty or may be incomplete.
 func (s *discoverer) joinAddresses() ([]string, error) {
+	addresses, hookErr := s.hookAddresses()
+	mirrored, err := s.n.mirroredAddresses()
+	if err != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.n.ctx.Err() == nil && s.loadFailures.shouldLog("", "", time.Now()) {
+			s.n.cfg.Logger.Warn("failed to discover join addresses; retrying", "reason", err)
+		}
+		return addresses, err
+	}
+	mirrored = slices.DeleteFunc(mirrored, func(address string) bool { return slices.Contains(addresses, address) })
+	addresses = slices.Concat(addresses, mirrored)
+	if len(addresses) == 0 && hookErr == nil {
+		return nil, errNoJoinAddress
+	}
+	return addresses, hookErr
+}
+
+// hookAddresses returns Config.Join, followed by the current result of Config.Discover. If the
+// hook fails or finds nothing, hookAddresses logs and returns the reason, along with any addresses.
+func (s *discoverer) hookAddresses() ([]string, error) {
 	cfg := &s.n.cfg
 	if cfg.Discover == nil {
 		return cfg.Join, nil
@@ -181,7 +206,7 @@ func (s *discoverer) joinAddresses() ([]string, error) {
 }
 
 func newDiscoverer(n *Node) *discoverer {
-	s := &discoverer{n: n, failures: make(logDedup), hookFailures: make(logDedup)}
+	s := &discoverer{n: n, failures: make(logDedup), hookFailures: make(logDedup), loadFailures: make(logDedup)}
 	for _, m := range n.cfg.Members {
 		if m.ID != n.cfg.ID && m.Address != "" {
 			s.static = append(s.static, m.Address)
@@ -251,8 +276,11 @@ func (s *discoverer) probe(address string) {
 // because the transport logs those.
 func (s *discoverer) logUnreachable(address string, err error) {
 	recorded := func(m raft.Member) bool { return m.Address == address }
-	if errors.Is(err, errJoinSelf) || s.n.ctx.Err() != nil || slices.ContainsFunc(s.n.view.Load().config.Members, recorded) || !s.failures.shouldLog(address, rootCause(err), time.Now()) {
+	if errors.Is(err, errJoinSelf) || s.n.ctx.Err() != nil ||
+		slices.ContainsFunc(s.n.view.Load().config.Members, recorded) ||
+		!s.failures.shouldLog(address, rootCause(err), time.Now()) {
 		return
 	}
-	s.n.cfg.Logger.Warn("no leader known and no member found at configured address; retrying", "address", address, "reason", err)
+	s.n.cfg.Logger.Warn("no leader known and no member found at configured address; retrying",
+		"address", address, "reason", err)
 }

@@ -196,7 +196,7 @@ func TestStopDoesNotWaitForDiskSpace(t *testing.T) {
 		if err := n.Stop(c.ctx()); err != nil {
 			t.Error(err)
 		}
-		if elapsed := time.Since(start); elapsed > 2*n.cfg.ElectionTimeoutMax+retryFull {
+		if elapsed := time.Since(start); elapsed > 2*n.cfg.ElectionTimeoutMax+diskFullRetryInterval {
 			t.Errorf("Stop took %v", elapsed)
 		}
 		if err := <-completed; !errors.Is(err, raft.ErrLeadershipLost) {

@@ -12,8 +12,8 @@ import (
 // leader cannot complete any work that needs its disk. A full disk is handled the same way, because
 // the append stays unfinished until space is available.
 type diskWatch struct {
-	limit      time.Duration
-	unfinished []unfinished // in seq order
+	limit   time.Duration
+	pending []pendingWrite // in seq order
 
 	checkedAt time.Duration // when watchDisk last ran
 	// End of the grace period after a process pause; no stall is reported until then.
@@ -28,28 +28,28 @@ type diskWatch struct {
 	probeAt        time.Duration
 }
 
-type unfinished struct {
+type pendingWrite struct {
 	seq uint64
 	at  time.Duration // when the batch was passed to the appender
 }
 
 func (d *diskWatch) submitted(b *raft.AppendBatch, now time.Duration) {
 	if b.MustWrite {
-		d.unfinished = append(d.unfinished, unfinished{b.Seq, now})
+		d.pending = append(d.pending, pendingWrite{b.Seq, now})
 	}
 }
 
 func (d *diskWatch) finished(seq uint64) {
 	i := 0
-	for i < len(d.unfinished) && d.unfinished[i].seq <= seq {
+	for i < len(d.pending) && d.pending[i].seq <= seq {
 		i++
 	}
-	d.unfinished = d.unfinished[:copy(d.unfinished, d.unfinished[i:])]
+	d.pending = d.pending[:copy(d.pending, d.pending[i:])]
 }
 
 // overdue reports whether the oldest unfinished append has exceeded the limit.
 func (d *diskWatch) overdue(now time.Duration) bool {
-	return len(d.unfinished) > 0 && now-d.unfinished[0].at >= d.limit
+	return len(d.pending) > 0 && now-d.pending[0].at >= d.limit
 }
 
 // next returns the time at which the loop must wake up for the disk watch, if any.
@@ -57,10 +57,10 @@ func (d *diskWatch) next() (time.Duration, bool) {
 	switch {
 	case d.stalled && !d.steppedDown:
 		return d.stepDownAt, true
-	case !d.stalled && len(d.unfinished) > 0:
+	case !d.stalled && len(d.pending) > 0:
 		// Check at half the stall limit, so that a gap longer than the limit indicates a process
 		// pause.
-		return min(max(d.unfinished[0].at+d.limit, d.graceUntil), d.checkedAt+d.limit/2), true
+		return min(max(d.pending[0].at+d.limit, d.graceUntil), d.checkedAt+d.limit/2), true
 	}
 	return 0, false
 }
@@ -83,7 +83,8 @@ func (l *loop) feedWritten(ws []written) {
 		now := l.n.clock.now()
 		if w.full != nil {
 			d.full = true
-			l.n.cfg.Logger.Error("disk is full; writes and acknowledgements are paused until space is available", "error", w.full)
+			l.n.cfg.Logger.Error("disk is full; writes and acknowledgements are paused until space is available",
+				"error", w.full)
 			continue
 		}
 		if d.full { // reports arrive in write order
@@ -145,9 +146,12 @@ func (l *loop) watchDisk(now time.Duration) {
 	d := &l.disk
 	d.tick(now)
 	if !d.stalled && d.overdue(now) && now >= d.graceUntil {
-		d.stalled, d.steppedDown, d.stepDownAt = true, false, now+l.n.cfg.ElectionTimeoutMax
-		if d.stalledOnSpace = d.full; !d.full {
-			l.n.cfg.Logger.Error("disk stalled", "age", now-d.unfinished[0].at, "limit", d.limit)
+		d.stalled = true
+		d.steppedDown = false
+		d.stepDownAt = now + l.n.cfg.ElectionTimeoutMax
+		d.stalledOnSpace = d.full
+		if !d.full {
+			l.n.cfg.Logger.Error("disk stalled", "age", now-d.pending[0].at, "limit", d.limit)
 		}
 		l.n.cfg.Observer.DiskStalled(true)
 		l.core.SetStandby(true, now)
@@ -164,7 +168,8 @@ func (l *loop) watchDisk(now time.Duration) {
 		l.core.StepDown(now)
 	}
 	if !d.probing && !d.overdue(now) {
-		d.probing, d.probeAt = true, now
+		d.probing = true
+		d.probeAt = now
 		l.n.append.queue.push(pipeline.Item{Probe: true})
 	}
 }

@@ -64,7 +64,9 @@
 // The applier captures a view between two entries when the [CompactionPolicy] or an operator
 // requests a snapshot. The snapshotter saves the view, notifies the core, compacts the log and
 // removes obsolete snapshots. It keeps the latest snapshot, and the previous one for as long as the
-// log reaches it. [CompactionMode] controls what blocks during the save.
+// log reaches it. [CompactionMode] controls what blocks during the save. With
+// [CompactionIncremental], a checkpoint in the state machine's storage replaces the snapshot until
+// a follower or a backup needs one (incremental_compaction.go, checkpoint.go).
 //
 // When a follower needs a snapshot, the core emits a message that the loop intercepts
 // (snapshot_send.go). The latest snapshot file is sent as rate-limited Messenger requests,

@@ -34,7 +34,12 @@ func (n *Node) duplicateMemberError(ctx context.Context, a *announcement) error 
 	if n.Answers(ctx, m.ID) {
 		peer.Answers = m.Address
 	}
-	r := transport.SameDirectory(transport.Identity{Member: a.ID, Name: a.Name, Incarnation: a.Incarnation, Address: a.Address}, peer)
+	r := transport.SameDirectory(transport.Identity{
+		Member:      a.ID,
+		Name:        a.Name,
+		Incarnation: a.Incarnation,
+		Address:     a.Address,
+	}, peer)
 	if r == nil {
 		return raft.ErrChangePending // the record changed during the probe
 	}

@@ -32,7 +32,9 @@ const (
 	EventConfiguration
 )
 
-var eventNames = [...]string{"state", "role", "leader", "leading", "ready", "member-added", "member-removed", "status", "configuration"}
+var eventNames = [...]string{
+	"state", "role", "leader", "leading", "ready", "member-added", "member-removed", "status", "configuration",
+}
 
 // String returns the name of the kind.
 func (k EventKind) String() string {
@@ -83,7 +85,9 @@ func (h *eventHub) subscribe() (<-chan Event, func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	first := h.state
-	first.Kind, first.Member, first.Reachable = EventState, raft.Member{}, false
+	first.Kind = EventState
+	first.Member = raft.Member{}
+	first.Reachable = false
 	s.events <- first
 	if h.closed {
 		close(s.events)
@@ -110,7 +114,8 @@ func (h *eventHub) publish(kind EventKind, change func(e *Event)) {
 	if h.closed {
 		return
 	}
-	h.state.Member, h.state.Reachable = raft.Member{}, false
+	h.state.Member = raft.Member{}
+	h.state.Reachable = false
 	h.state.Kind = kind
 	change(&h.state)
 	for s := range h.subs {
@@ -128,7 +133,8 @@ func (s *subscriber) put(e Event) {
 		default: // the subscriber drained the buffer first
 		}
 	}
-	e.Missed, s.missed = s.missed, 0
+	e.Missed = s.missed
+	s.missed = 0
 	s.events <- e
 }
 

@@ -19,7 +19,9 @@ func TestClusterExamples(t *testing.T) {
 		run  func()
 		want string
 	}{
+		{"ExampleNode_ApplyMembers", ExampleNode_ApplyMembers, "removed n3\n"},
 		{"ExampleNode_Propose", ExampleNode_Propose, "leader\n"},
+		{"ExampleNode_Forward", ExampleNode_Forward, "1 items\n2 items\n3 items\n"},
 		{"ExampleNode_ReadBarrier", ExampleNode_ReadBarrier, "hello\nhello\nhello\n"},
 		{"ExampleNode_RequestLeader", ExampleNode_RequestLeader, "the leader received hello\nthe leader received hello\n"},
 	} {

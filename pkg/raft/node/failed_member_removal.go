@@ -65,7 +65,8 @@ func (l *loop) recordHeartbeat(m *raft.Message, now time.Duration) {
 // reset discards the detectors and starts a grace period if the term has changed.
 func (w *failureMonitor) reset(l *loop, now time.Duration) {
 	if w.term != l.soft.Term {
-		w.term, w.detectors = l.soft.Term, make(map[raft.MemberID]failure.Detector)
+		w.term = l.soft.Term
+		w.detectors = make(map[raft.MemberID]failure.Detector)
 		w.graceUntil = now + graceHeartbeats*l.n.heartbeatPeriod()
 	}
 }
@@ -94,11 +95,13 @@ func (l *loop) watchMembers(now time.Duration) {
 		return
 	}
 	w.nextAt = now + period
-	if w.reset(l, now); now < w.graceUntil {
+	w.reset(l, now)
+	if now < w.graceUntil {
 		return
 	}
 	if id, ok := l.suspect(now); ok {
-		w.removed, w.removing = id, &change{edit: removingFailed(id), result: make(chan changeResult, 1)}
+		w.removed = id
+		w.removing = &change{edit: removingFailed(id), result: make(chan changeResult, 1)}
 		l.n.cfg.Logger.Warn("removing failed member", "member", id, "phi", w.detectors[id].Level(now))
 		l.change(w.removing, now)
 	}
@@ -121,11 +124,14 @@ func (l *loop) suspect(now time.Duration) (worst raft.MemberID, found bool) {
 	for i := range l.config.Members {
 		m := &l.config.Members[i]
 		d := l.failureMonitor.detectors[m.ID]
-		if m.ID == l.n.cfg.ID || d == nil || !d.Failed(now) || d.Level(now) < level || !canRemove(&l.config, m.ID) {
+		failed := m.ID != l.n.cfg.ID && d != nil && d.Failed(now)
+		if !failed || d.Level(now) < level || !canRemove(&l.config, m.ID) {
 			continue
 		}
 		if l.othersHaveQuorum(m.ID, now) {
-			worst, level, found = m.ID, d.Level(now), true
+			worst = m.ID
+			level = d.Level(now)
+			found = true
 		}
 	}
 	return worst, found
@@ -149,7 +155,7 @@ func canRemove(c *raft.Configuration, id raft.MemberID) bool {
 
 // othersHaveQuorum reports whether a majority of the voters, excluding the given one, responded
 // within an election timeout.
-func (l *loop) othersHaveQuorum(than raft.MemberID, now time.Duration) bool {
+func (l *loop) othersHaveQuorum(excluded raft.MemberID, now time.Duration) bool {
 	voters, responsive := 0, 0
 	contact := make(map[raft.MemberID]time.Duration)
 	for _, p := range l.core.Status().Peers {
@@ -157,7 +163,7 @@ func (l *loop) othersHaveQuorum(than raft.MemberID, now time.Duration) bool {
 	}
 	for i := range l.config.Members {
 		m := &l.config.Members[i]
-		if m.Learner || m.ID == than {
+		if m.Learner || m.ID == excluded {
 			continue
 		}
 		voters++
@@ -175,7 +181,8 @@ func removingFailed(id raft.MemberID) edit {
 			return c, raft.ErrLastVoter
 		}
 		next, err := c.Without(id)
-		if next.SetVoters = c.SetVoters; c.SetVoters == 0 {
+		next.SetVoters = c.SetVoters
+		if c.SetVoters == 0 {
 			next.SetVoters = uint32(len(c.Voters()))
 		}
 		return next, err
@@ -184,7 +191,8 @@ func removingFailed(id raft.MemberID) edit {
 
 // phi returns the suspicion level of a member.
 func (l *loop) phi(id raft.MemberID, now time.Duration) float64 {
-	if d := l.failureMonitor.detectors[id]; d != nil && l.soft.Role == raft.Leader && l.failureMonitor.term == l.soft.Term {
+	if d := l.failureMonitor.detectors[id]; d != nil && l.soft.Role == raft.Leader &&
+		l.failureMonitor.term == l.soft.Term {
 		return d.Level(now)
 	}
 	return 0

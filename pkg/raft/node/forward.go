@@ -56,7 +56,8 @@ func encodeResult(conf raft.Configuration, err error) []byte {
 		v.Cluster = conf.ClusterID[:]
 	}
 	if err != nil {
-		v.Code, v.Text = "failed", err.Error()
+		v.Code = "failed"
+		v.Text = err.Error()
 		for _, c := range resultCodes {
 			if errors.Is(err, c.err) {
 				v.Code = c.code
@@ -110,6 +111,12 @@ func decodeResult(b []byte) (conf raft.Configuration, err error) {
 func (n *Node) forwardToLeader(ctx context.Context, o memberOp) error {
 	for unknown := false; ; {
 		leader, err := n.awaitLeader(ctx)
+		if o == opLeave && errors.Is(err, ErrRemoved) {
+			return nil
+		}
+		if err != nil && unknown {
+			return unknownOutcome(ctx, fmt.Sprintf("an earlier attempt may have been executed: %v", err))
+		}
 		if err != nil {
 			return err
 		}
@@ -120,6 +127,12 @@ func (n *Node) forwardToLeader(ctx context.Context, o memberOp) error {
 		switch {
 		case o == opLeave && unknown && errors.Is(err, raft.ErrNoMember):
 			return nil // an earlier attempt succeeded
+		case o == opLeave && n.view.Load().soft.Removed:
+			return nil
+		case errors.Is(err, errLeaderGone) && n.view.Load().soft.Removed:
+			return err
+		case o == opResign && errors.Is(err, errLeaderGone):
+			return nil // another member leads
 		case errors.Is(err, raft.ErrNotLeader):
 		case late && o != opResign, errors.Is(err, raft.ErrLeadershipLost) && o != opResign:
 			unknown = true
@@ -137,7 +150,7 @@ func (n *Node) sendOp(ctx context.Context, leader raft.MemberID, o memberOp) err
 	if leader == n.cfg.ID {
 		return n.executeOp(ctx, n.cfg.ID, o)
 	}
-	b, err := n.request(ctx, leader, frameMemberOp, []byte(o))
+	b, err := n.requestLeader(ctx, leader, frameMemberOp, []byte(o))
 	if err != nil {
 		return err
 	}

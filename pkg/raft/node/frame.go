@@ -18,6 +18,7 @@ const (
 	frameAnnounce                  // announcement to forward to the leader
 	frameMemberOp                  // operation forwarded to the leader
 	frameProbe                     // liveness probe
+	frameProposal                  // proposal forwarded to the leader
 )
 
 // framed returns body prefixed with kind.
@@ -67,12 +68,14 @@ func decodeChunk(b []byte) (c chunk, err error) {
 		b = b[n:]
 		return v
 	}
-	c.term, c.session = number(1<<63), number(1<<63)
+	c.term = number(1 << 63)
+	c.session = number(1 << 63)
 	if len(b) < len(c.incarnation) {
 		return c, errFrame
 	}
 	b = b[copy(c.incarnation[:], b):]
-	c.size, c.offset = int64(number(maxFileBytes)), int64(number(maxFileBytes))
+	c.size = int64(number(maxFileBytes))
+	c.offset = int64(number(maxFileBytes))
 	length := number(uint64(len(b)))
 	if err != nil || length > uint64(len(b)) {
 		return c, errFrame
@@ -80,7 +83,8 @@ func decodeChunk(b []byte) (c chunk, err error) {
 	if c.meta, err = raft.DecodeSnapshotMeta(b[:length]); err != nil {
 		return c, fmt.Errorf("%w: %w", errFrame, err)
 	}
-	if c.data = b[length:]; c.offset+int64(len(c.data)) > c.size {
+	c.data = b[length:]
+	if c.offset+int64(len(c.data)) > c.size {
 		return c, errFrame
 	}
 	return c, nil

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coordd/coordd/internal/remedy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 )
@@ -33,7 +34,7 @@ type inboundRejection struct {
 
 // recordOutbound records the rejection of an outbound handshake and reports whether it is new. The
 // same rejection recurs on every attempt.
-func (h *rejectionLog) recordOutbound(by raft.MemberID, r *transport.Refusal, now time.Duration) (news bool) {
+func (h *rejectionLog) recordOutbound(by raft.MemberID, r *transport.Refusal, now time.Duration) (changed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.outbound == nil {
@@ -48,7 +49,9 @@ func (h *rejectionLog) recordOutbound(by raft.MemberID, r *transport.Refusal, no
 func (h *rejectionLog) recordInbound(caller transport.Identity, r *transport.Refusal, now time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.inbound = slices.DeleteFunc(h.inbound, func(c inboundRejection) bool { return c.Address == caller.Address || now-c.at >= rejectionTTL })
+	h.inbound = slices.DeleteFunc(h.inbound, func(c inboundRejection) bool {
+		return c.Address == caller.Address || now-c.at >= rejectionTTL
+	})
 	if len(h.inbound) < maxInboundRejections {
 		h.inbound = append(h.inbound, inboundRejection{caller, outboundRejection{r, now}})
 	}
@@ -61,9 +64,13 @@ func (h *rejectionLog) recordInbound(caller transport.Identity, r *transport.Ref
 // to any client that still uses its address.
 func (h handler) TurnedAway(caller transport.Identity, r *transport.Refusal) {
 	n := h.n
+	defer n.haltOnPanic()
 	n.rejections.recordInbound(caller, r, n.clock.now())
-	n.noteCaller(&caller)
-	if r.Kind != transport.RejectCluster || caller.Cluster.IsZero() || caller.NameHash != n.cfg.NameHash || len(n.cfg.Members) == 0 && n.cfg.joins() {
+	n.recordCaller(&caller)
+	if r.Kind != transport.RejectCluster || caller.Cluster.IsZero() || caller.NameHash != n.cfg.NameHash {
+		return
+	}
+	if len(n.cfg.Members) == 0 && n.cfg.joins() {
 		return
 	}
 	v := n.view.Load()
@@ -71,8 +78,8 @@ func (h handler) TurnedAway(caller transport.Identity, r *transport.Refusal) {
 	if alone && n.base.Load() == 0 { // a restored or recovered cluster starts from a snapshot
 		n.halt(fmt.Errorf("%w: member %s of cluster %s expects this member here, "+
 			"but this node is the only member of cluster %s. "+
-			"If the data directory was lost, run `coordd member replace` on the other cluster, "+
-			"move the current directory aside, and start with an empty data directory and --join. "+
+			"If the data directory was lost, call `Node.ReplaceMember` on the other cluster, "+
+			"move the current directory aside, and start with an empty data directory and node.Config.Join. "+
 			"To run a separate cluster, use a different address",
 			ErrOtherCluster, label(caller), caller.Cluster, n.clusterID()))
 	}
@@ -103,7 +110,7 @@ func (h *rejectionLog) rejectedBy(now time.Duration, configurations ...*raft.Con
 				name = m.Name
 			}
 		}
-		out = append(out, name+": "+call.Text)
+		out = append(out, name+": "+remedy.ForLibrary(call.Text))
 	}
 	slices.Sort(out)
 	return out

@@ -29,9 +29,9 @@ type proposal struct {
 
 // inbox is the bounded input queue of the loop.
 type inbox struct {
-	ready  chan struct{} // holds a token while inputs may be pending
-	urgent func()        // processes commit-critical inputs, inline if possible
-	limits Limits
+	ready         chan struct{} // holds a token while inputs may be pending
+	processUrgent func()        // processes commit-critical inputs, inline if possible
+	limits        Limits
 
 	mu            sync.Mutex
 	in            inputs
@@ -47,7 +47,7 @@ type senderUsage struct{ control, bulk, bytes int }
 
 func newInbox(l Limits) *inbox {
 	b := &inbox{ready: make(chan struct{}, 1), limits: l, senders: map[raft.MemberID]senderUsage{}}
-	b.urgent = func() { notify(b.ready) }
+	b.processUrgent = func() { notify(b.ready) }
 	return b
 }
 
@@ -61,9 +61,11 @@ func (b *inbox) receive(m raft.Message) {
 	}
 	b.mu.Lock()
 	from := b.senders[m.From]
+	// An empty queue accepts any size, because the leader would resend the same append forever.
+	fits := b.messageBytes == 0 || b.messageBytes+size <= b.limits.MessageBytes
 	switch bulk := m.Type == raft.MsgAppend || m.Type == raft.MsgAppendResp; {
 	case b.closed:
-	case bulk && len(b.in.bulk) < b.limits.Messages && b.messageBytes+size <= b.limits.MessageBytes &&
+	case bulk && len(b.in.bulk) < b.limits.Messages && fits &&
 		2*from.bulk < b.limits.Messages && (from.bulk == 0 || 2*(from.bytes+size) <= b.limits.MessageBytes):
 		b.in.bulk = append(b.in.bulk, m)
 		b.messageBytes += size
@@ -77,7 +79,7 @@ func (b *inbox) receive(m raft.Message) {
 	}
 	b.senders[m.From] = from
 	b.mu.Unlock()
-	b.urgent()
+	b.processUrgent()
 }
 
 // propose queues a proposal. It returns false if the node has stopped, in which case done is never
@@ -96,7 +98,7 @@ func (b *inbox) propose(p proposal) bool {
 		b.proposalBytes += len(p.data)
 	}
 	b.mu.Unlock()
-	b.urgent()
+	b.processUrgent()
 	return true
 }
 
@@ -107,7 +109,7 @@ func (b *inbox) wrote(w written) {
 		b.in.written = append(b.in.written, w)
 	}
 	b.mu.Unlock()
-	b.urgent()
+	b.processUrgent()
 }
 
 // put calls add with the lock held. It returns false if the node has stopped.
@@ -147,30 +149,31 @@ func (b *inbox) drain(spare *inputs) {
 	spare.reset()
 	b.mu.Lock()
 	b.in, *spare = *spare, b.in
-	b.proposalBytes, b.messageBytes = 0, 0
+	b.proposalBytes = 0
+	b.messageBytes = 0
 	clear(b.senders)
 	b.mu.Unlock()
 }
 
 // reset empties the slices, keeping their capacity but releasing the references that they hold.
 func (in *inputs) reset() {
-	in.control = emptied(in.control)
-	in.bulk = emptied(in.bulk)
-	in.seen = emptied(in.seen)
-	in.proposals = emptied(in.proposals)
-	in.rejected = emptied(in.rejected)
-	in.reads = emptied(in.reads)
-	in.written = emptied(in.written)
-	in.fetched = emptied(in.fetched)
-	in.calls = emptied(in.calls)
+	in.control = resetSlice(in.control)
+	in.bulk = resetSlice(in.bulk)
+	in.seen = resetSlice(in.seen)
+	in.proposals = resetSlice(in.proposals)
+	in.rejected = resetSlice(in.rejected)
+	in.reads = resetSlice(in.reads)
+	in.written = resetSlice(in.written)
+	in.fetched = resetSlice(in.fetched)
+	in.calls = resetSlice(in.calls)
 	in.dropped = 0
 }
 
-// keptItems limits the capacity that an idle queue retains after a burst.
-const keptItems = 8192
+// maxIdleCapacity limits the capacity that an idle queue retains after a burst.
+const maxIdleCapacity = 8192
 
-func emptied[T any](s []T) []T {
-	if cap(s) > keptItems {
+func resetSlice[T any](s []T) []T {
+	if cap(s) > maxIdleCapacity {
 		return nil
 	}
 	clear(s)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/internal/remedy"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -19,6 +20,12 @@ const pendingDelay = time.Second
 // errJoinSelf is returned to a node that sends a join request to itself, which happens when all
 // nodes are given the same address list.
 var errJoinSelf = errors.New("address belongs to this node")
+
+// joinProgress holds Status.Joining and Status.JoinPending.
+type joinProgress struct {
+	text    string
+	pending bool
+}
 
 // logDedup records when each message was last logged, so that retries do not flood the log.
 type logDedup map[[2]string]time.Time
@@ -42,11 +49,13 @@ func (t logDedup) shouldLog(address, what string, now time.Time) bool {
 func (a *announcer) reportJoin(address string, known []string, err error) {
 	what := "join request sent to " + address
 	if err == nil {
-		a.n.joining.Store(&what)
+		a.n.joining.Store(&joinProgress{text: what, pending: true})
 		if what != a.lastLogged {
 			a.n.cfg.Logger.Info("cluster admitted this node", "how", what)
 		}
-		a.lastLogged, a.failures, a.reported = what, nil, joinResult{}
+		a.lastLogged = what
+		a.failures = nil
+		a.reported = joinResult{}
 		return
 	}
 	if errors.Is(err, errJoinSelf) && len(known) > 1 {
@@ -57,16 +66,17 @@ func (a *announcer) reportJoin(address string, known []string, err error) {
 		reason = "the node at this address has no leader"
 		if a.n.clusterExists.Load() {
 			reason += "; the cluster already exists, so this node does not bootstrap: start the other members, " +
-				"or run `coordd member recover` on a surviving member if a majority has lost its data"
+				"or call `node.LoadSurvivor` on a surviving member if a majority has lost its data"
 		}
 	}
 	what += ": " + reason
 	a.lastLogged = what
 	// Keep the most useful failure in Status: an address that does not resolve must not hide the
 	// advice from a member.
-	if r := (joinResult{address, usefulness(err)}); r.rank >= a.reported.rank || address == a.reported.address || !slices.Contains(known, a.reported.address) {
+	r := joinResult{address, joinFailureRank(err)}
+	if r.rank >= a.reported.rank || address == a.reported.address || !slices.Contains(known, a.reported.address) {
 		a.reported = r
-		a.n.joining.Store(&what)
+		a.n.joining.Store(&joinProgress{text: what, pending: true})
 	}
 	if a.failures == nil {
 		a.failures = make(logDedup)
@@ -82,7 +92,7 @@ func (a *announcer) reportJoin(address string, known []string, err error) {
 // reportWait stores the unknown result that holds the bootstrap for Status, and logs it once for
 // each key.
 func (a *announcer) reportWait(key, what string) {
-	a.n.joining.Store(&what)
+	a.n.joining.Store(&joinProgress{text: what, pending: true})
 	if a.failures == nil {
 		a.failures = make(logDedup)
 	}
@@ -98,7 +108,7 @@ func (a *announcer) reportWhilePending(work func(), describe func() string) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		work()
+		a.n.protect(work)
 	}()
 	ticker := time.NewTicker(pendingDelay)
 	defer ticker.Stop()
@@ -122,17 +132,17 @@ func describeNoResponse(address string) string {
 
 // joinFailure returns the text of a failed join request without the transport's prefix.
 func joinFailure(address string, err error) string {
-	return strings.TrimPrefix(fmt.Sprint(err), "announce to "+address+": ")
+	return strings.TrimPrefix(remedy.ForLibrary(fmt.Sprint(err)), "announce to "+address+": ")
 }
 
 // joinResult identifies a failed join request.
 type joinResult struct {
 	address string
-	rank    int // see usefulness
+	rank    int // see joinFailureRank
 }
 
-// usefulness ranks a join failure: a rejection, any other response, or no response.
-func usefulness(err error) int {
+// joinFailureRank ranks a join failure: a rejection, any other response, or no response.
+func joinFailureRank(err error) int {
 	var remote *remoteError
 	switch {
 	case isRejection(err):

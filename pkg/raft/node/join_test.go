@@ -74,7 +74,7 @@ func TestJoinRejectsDuplicateMemberName(t *testing.T) {
 					time.Sleep(20 * time.Second) // virtual time
 					s := second.Status()
 					reported := s.Joining + strings.Join(s.RefusedBy, " ")
-					if want := "is already running on another machine at " + l.Status().Active.Members[id-1].Address + ": start this node with a unique name"; !strings.Contains(reported, want) || strings.Contains(reported, "member replace") {
+					if want := "is already running on another machine at " + l.Status().Active.Members[id-1].Address + ": start this node with a unique name"; !strings.Contains(reported, want) || strings.Contains(reported, "Node.ReplaceMember") {
 						t.Errorf("duplicate of member %d reports %q", id, reported)
 					}
 					second.kill()
@@ -94,7 +94,7 @@ func TestAnnouncementFollowsCurrentState(t *testing.T) {
 	self := raft.Member{ID: 2, Incarnation: own, Address: "here"}
 	moved, lost := self, self
 	moved.Address, lost.Incarnation = "elsewhere", other
-	a := &announcer{n: &Node{cfg: Config{ID: 2, Address: "here"}, found: storage.State{Incarnation: own}}, joins: true}
+	a := &announcer{n: &Node{cfg: Config{ID: 2, Address: "here"}, startupState: storage.State{Incarnation: own}}, joins: true}
 	for _, step := range []struct {
 		name   string
 		view   view
@@ -189,7 +189,7 @@ func TestDirectoryReplacedIsNotified(t *testing.T) {
 				t.Fatalf("%s: %+v", when, s)
 			}
 			for _, why := range s.RefusedBy {
-				if !strings.Contains(why, "was replaced") || !strings.Contains(why, "empty data directory and --join") {
+				if !strings.Contains(why, "was replaced") || !strings.Contains(why, "empty data directory and node.Config.Join") {
 					t.Errorf("%s: got reason %q", when, why)
 				}
 			}

@@ -43,7 +43,7 @@ func (l *loop) transfer(to raft.MemberID, now time.Duration, result chan<- error
 		return
 	}
 	term := l.soft.Term
-	giveUp := now + 2*l.n.cfg.ElectionTimeoutMax // the core aborts after one election timeout
+	deadline := now + 2*l.n.cfg.ElectionTimeoutMax // the core aborts after one election timeout
 	l.watch(func(now time.Duration) bool {
 		s := l.soft
 		switch {
@@ -51,7 +51,7 @@ func (l *loop) transfer(to raft.MemberID, now time.Duration, result chan<- error
 			result <- nil
 		case s.Term > term && s.Leader != 0 && s.Leader != l.n.cfg.ID:
 			result <- fmt.Errorf("%w: member %s was elected instead", ErrTransferFailed, s.Leader)
-		case s.Role == raft.Leader && l.core.Status().Transferee == 0, now >= giveUp:
+		case s.Role == raft.Leader && l.core.Status().Transferee == 0, now >= deadline:
 			result <- fmt.Errorf("%w: the target did not become leader before the timeout", ErrTransferFailed)
 		default:
 			return false

@@ -2,6 +2,8 @@ package node
 
 import (
 	"cmp"
+	"fmt"
+	"math"
 
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -33,13 +35,17 @@ type Limits struct {
 	// negative value retains only the trailing entries.
 	CatchUpEntries, CatchUpBytes int
 
-	// The remaining limits are passed to the core; see raft.Config.
+	// The remaining limits are passed to the core; see raft.Config. Start lowers MaxMessageBytes to
+	// the largest entry that the log and the transport accept.
 	MaxInflightBytes    int
 	MaxMessageBytes     int
 	MaxUncommittedBytes int
 	MaxApplyBytes       int
 	MaxTailBytes        int
 }
+
+// maxLimit replaces larger limits, so that sums of limits do not overflow.
+const maxLimit = math.MaxInt / 4
 
 func (l *Limits) withDefaults() {
 	for _, bound := range []struct {
@@ -54,6 +60,60 @@ func (l *Limits) withDefaults() {
 		{&l.MaxUncommittedBytes, raft.DefaultMaxUncommittedBytes}, {&l.MaxApplyBytes, raft.DefaultMaxApplyBytes},
 		{&l.MaxTailBytes, raft.DefaultMaxTailBytes},
 	} {
-		*bound.value = cmp.Or(*bound.value, bound.def)
+		*bound.value = min(cmp.Or(*bound.value, bound.def), maxLimit)
+	}
+	l.TailBytes = max(l.TailBytes, 1) // the core needs the last entry
+}
+
+// validateLimits rejects the limits under which a node cannot make progress.
+func (c *Config) validateLimits() error {
+	l := &c.Limits
+	smallestEntry := new(raft.Entry).Size() + 1
+	for _, bound := range []struct {
+		field        string
+		value, least int
+	}{
+		{"Proposals", l.Proposals, 1},
+		{"Reads", l.Reads, 1},
+		{"Inspects", l.Inspects, 1},
+		{"Messages", l.Messages, 1},
+		{"MessageBytes", l.MessageBytes, 1},
+		{"MaxInflightBytes", l.MaxInflightBytes, 1},
+		{"MaxMessageBytes", l.MaxMessageBytes, smallestEntry},
+		{"MaxUncommittedBytes", l.MaxUncommittedBytes, smallestEntry},
+		{"MaxApplyBytes", l.MaxApplyBytes, 1},
+		{"MaxTailBytes", l.MaxTailBytes, 1},
+	} {
+		if bound.value < bound.least {
+			return invalidField("Limits."+bound.field, bound.value, "must be at least %d, or 0 for the default", bound.least)
+		}
+	}
+	if limit, source := c.entryCapacity(); limit < smallestEntry {
+		return fmt.Errorf("node: %s is too small for any entry", source)
+	}
+	return nil
+}
+
+// entryCapacity returns the largest raft.Entry.Size that both the log and the transport accept, and
+// the setting that determines the size.
+func (c *Config) entryCapacity() (limit int, source string) {
+	limit = maxLimit
+	if bytes := c.Log.State().MaxEntryBytes; bytes > 0 {
+		limit = bytes
+		source = "the entry limit of Config.Log (MemTableBytes in badgerlog)"
+	}
+	if t, ok := c.Transport.(interface{ MaxAppendBytes() int }); ok && t.MaxAppendBytes() < limit {
+		limit = t.MaxAppendBytes()
+		source = "the frame limit of Config.Transport (MaxFrameBytes)"
+	}
+	return limit, source
+}
+
+// fitEntryLimit makes the leader reject an entry that would stop every member's log, or that could
+// never be sent. Start does not fail instead, because such a configuration works with small entries.
+func (c *Config) fitEntryLimit() {
+	if limit, source := c.entryCapacity(); limit < c.Limits.MaxMessageBytes {
+		c.Logger.Warn("lowering Config.Limits.MaxMessageBytes to "+source, "from", c.Limits.MaxMessageBytes, "to", limit)
+		c.Limits.MaxMessageBytes = limit
 	}
 }

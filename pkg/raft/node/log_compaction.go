@@ -15,14 +15,18 @@ import (
 const compactionStep = 65536
 
 // compactLog removes the entries covered by the latest snapshot, except for the tail retained for
-// slow followers. It notifies the core first, so that the core does not request entries that are
-// about to be removed.
+// slow followers.
 func (s *snapshotter) compactLog() error {
 	info := s.newest.Load()
 	if info == nil {
 		return nil
 	}
-	target := s.compactionIndex(info.Meta.Index)
+	return s.compactTo(s.compactionIndex(info.Meta.Index))
+}
+
+// compactTo removes the entries up to target. It notifies the core first, so that the core does not
+// request entries that are about to be removed.
+func (s *snapshotter) compactTo(target uint64) error {
 	base := s.n.base.Load()
 	if target <= base {
 		return nil
@@ -31,7 +35,8 @@ func (s *snapshotter) compactLog() error {
 		return err
 	}
 	for to := base; to < target; {
-		if to = min(to+compactionStep, target); s.n.cfg.Compaction != CompactionBackground {
+		to = min(to+compactionStep, target)
+		if mode := s.n.cfg.Compaction; mode == CompactionForeground || mode == CompactionSequential {
 			to = target
 		}
 		if err := s.inLoop(func(now time.Duration) { s.n.loop.compacted(to, now) }); err != nil {
@@ -57,7 +62,7 @@ func (l *loop) compacted(index uint64, now time.Duration) {
 }
 
 // compactionIndex returns the index up to which the log can be compacted, given a durable snapshot
-// at index.
+// or checkpoint at index.
 func (s *snapshotter) compactionIndex(index uint64) uint64 {
 	lim := &s.n.cfg.Limits
 	tail := pipeline.Tail{Snapshot: index, Commit: s.n.commit.Load(),
@@ -100,17 +105,17 @@ const unreachableAfter = 10
 // write, commitDurably triggers a write.
 func (s *snapshotter) commitDurably(index uint64) error {
 	for {
-		rung := s.n.append.wrote.wait()
+		wrote := s.n.append.wrote.wait()
 		if s.n.append.committed.Load() >= index {
 			return nil
 		}
 		if !s.n.append.queue.push(pipeline.Item{Commit: index}) {
-			return errEnded
+			return errInterrupted
 		}
 		select {
-		case <-rung:
+		case <-wrote:
 		case <-s.n.halted:
-			return errEnded
+			return errInterrupted
 		}
 	}
 }

@@ -13,11 +13,13 @@ import (
 // loop owns the core and all state that must stay consistent with it. In each turn, the loop drains
 // its inputs, feeds them to the core and processes one Output. A turn never blocks.
 type loop struct {
-	free chan struct{} // holds a token while the loop is running and idle
+	idleToken chan struct{} // holds a token while the loop is running and idle
 
 	n    *Node
 	core *raft.Core
 	in   inputs // inputs of the current turn
+
+	panicked bool // see withCore
 
 	pending  pipeline.Proposals[func(Result, error)] // proposals that the core has appended
 	groups   map[uint64]*readGroup                   // reads waiting for a read index
@@ -68,8 +70,16 @@ func newLoop(n *Node, from *restored) (*loop, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &loop{n: n, core: core, groups: make(map[uint64]*readGroup), counts: make(map[Outcome]int),
-		timer: time.NewTimer(0), applied: from.at.Index, free: make(chan struct{}, 1), fired: make(chan time.Duration, 1)}
+	l := &loop{
+		n:         n,
+		core:      core,
+		groups:    make(map[uint64]*readGroup),
+		counts:    make(map[Outcome]int),
+		timer:     time.NewTimer(0),
+		applied:   from.at.Index,
+		idleToken: make(chan struct{}, 1),
+		fired:     make(chan time.Duration, 1),
+	}
 	l.disk.limit = n.cfg.AppendStallLimit
 	l.config, l.configIndex = core.Config()
 	n.gate.configured(&l.config)
@@ -89,7 +99,7 @@ const yieldPending = 8
 func (l *loop) run() {
 	defer l.timer.Stop()
 	for {
-		l.free <- struct{}{}
+		l.idleToken <- struct{}{}
 		due := false
 		select {
 		case <-l.n.halted:
@@ -97,7 +107,7 @@ func (l *loop) run() {
 		case <-l.timer.C:
 			due = true
 		}
-		<-l.free
+		<-l.idleToken
 		if l.n.Err() != nil {
 			l.finish()
 			return // keep the token, so that no further turn runs
@@ -117,21 +127,21 @@ func (l *loop) run() {
 	}
 }
 
-// turnNow runs a turn inline if no other turn is running. It is called by the goroutine that
+// tryTurnInline runs a turn inline if no other turn is running. It is called by the goroutine that
 // delivers a peer message, a proposal or a write completion. Waking the loop goroutine takes longer
 // than most turns and would happen several times per commit. If several proposals are pending,
-// turnNow wakes the loop goroutine anyway, because the delay lets more inputs be batched into one
-// turn. Failure callbacks always run on the loop goroutine, because they may need locks that the
-// caller holds.
-func (l *loop) turnNow() {
+// tryTurnInline wakes the loop goroutine anyway, because the delay lets more inputs be batched into
+// one turn. Failure callbacks always run on the loop goroutine, because they may need locks that
+// the caller holds.
+func (l *loop) tryTurnInline() {
 	select {
-	case <-l.free:
+	case <-l.idleToken:
 	default:
 		notify(l.n.in.ready)
 		return
 	}
-	defer func() { l.free <- struct{}{} }()
-	if l.pending.Len() > 1 {
+	defer func() { l.idleToken <- struct{}{} }()
+	if l.pending.Len() > 1 || l.n.Err() != nil {
 		notify(l.n.in.ready)
 		return
 	}
@@ -141,12 +151,21 @@ func (l *loop) turnNow() {
 	}
 }
 
+// turn handles the queued inputs. Reads and proposals get a result even if the core panics.
 func (l *loop) turn() {
-	if l.n.clock.detectResume() {
-		l.core.Slept()
-	}
+	l.withCore(func() {
+		if l.n.clock.detectResume() {
+			l.core.Slept()
+		}
+	})
 	l.n.in.drain(&l.in)
-	l.feed()
+	l.withCore(l.feedEvents)
+	l.feedRequests()
+	l.withCore(l.advance)
+}
+
+// advance runs the core's timers and dispatches its output.
+func (l *loop) advance() {
 	now := l.n.clock.now()
 	if now >= l.core.NextTick() {
 		l.core.Tick(now)
@@ -159,9 +178,9 @@ func (l *loop) turn() {
 	l.setTimer(l.n.clock.now())
 }
 
-// feed passes the inputs to the core. Completions go first, because they free capacity. Control
+// feedEvents passes events to the core. Completions go first, because they free capacity. Control
 // messages go next, so that a heartbeat resets the election timer before the timer is checked.
-func (l *loop) feed() {
+func (l *loop) feedEvents() {
 	in, now := &l.in, l.n.clock.now
 	for _, m := range in.seen {
 		l.core.Witnessed(m, now())
@@ -180,6 +199,11 @@ func (l *loop) feed() {
 	for i := range in.bulk {
 		l.step(&in.bulk[i])
 	}
+}
+
+// feedRequests passes reads, proposals and calls to the core.
+func (l *loop) feedRequests() {
+	in := &l.in
 	if len(in.reads) > 0 {
 		l.read(in.reads)
 	}
@@ -192,10 +216,10 @@ func (l *loop) feed() {
 	// Run calls after proposals, so that a leader transfer does not reject proposals that were
 	// queued before it.
 	for _, call := range in.calls {
-		call(now())
+		l.withCore(func() { call(l.n.clock.now()) })
 	}
 	if in.dropped > 0 {
-		l.n.cfg.Observer.Dropped(in.dropped)
+		l.n.protect(func() { l.n.cfg.Observer.Dropped(in.dropped) })
 	}
 }
 
@@ -206,6 +230,7 @@ func (l *loop) step(m *raft.Message) {
 	now := l.n.clock.now()
 	if l.contact.received(l.n.cfg.Observer, m, l.soft.Leader, now) {
 		l.n.leaderContact.Store(int64(now))
+		l.receiveFreshness(m, now)
 	}
 	if m.Type == raft.MsgHeartbeatResp {
 		l.recordHeartbeat(m, now)
@@ -222,19 +247,23 @@ func (l *loop) read(done []func(uint64, error)) {
 func (l *loop) requestReadIndex(g *readGroup) {
 	l.lastRead++
 	l.groups[l.lastRead] = g
-	l.core.ReadIndex(l.lastRead, l.n.clock.now())
+	g.requested = l.n.clock.now()
+	l.withCore(func() { l.core.ReadIndex(l.lastRead, g.requested) })
 }
 
 // propose passes proposals to the core, which accepts all or none. If the core rejects the batch
 // because of its size, propose retries each half, so that an oversized proposal fails alone and the
 // proposals that fit are accepted.
 func (l *loop) propose(ps []proposal) {
-	wall := l.n.cfg.WallClock().UnixNano()
+	var wall int64
+	l.withCore(func() { wall = l.n.cfg.WallClock().UnixNano() })
 	l.scratch = l.scratch[:0]
 	for i := range ps {
 		l.scratch = append(l.scratch, raft.Proposal{Kind: raft.EntryCommand, Wall: wall, Data: ps[i].data})
 	}
-	first, term, err := l.core.Propose(l.scratch, l.n.clock.now())
+	var first, term uint64
+	err := ErrStopped
+	l.withCore(func() { first, term, err = l.core.Propose(l.scratch, l.n.clock.now()) })
 	clear(l.scratch)
 	switch {
 	case err == nil:
@@ -267,11 +296,11 @@ func (l *loop) failProposal(done func(Result, error), err error) {
 
 func (l *loop) deliverFailures() {
 	for i := range l.failures {
-		l.failures[i].done(Result{}, l.failures[i].err)
+		runCallback(l.n, l.failures[i].done, Result{}, l.failures[i].err)
 	}
-	l.failures = emptied(l.failures)
+	l.failures = resetSlice(l.failures)
 	for outcome, count := range l.counts {
-		l.n.cfg.Observer.Proposals(outcome, count)
+		l.n.protect(func() { l.n.cfg.Observer.Proposals(outcome, count) })
 		delete(l.counts, outcome)
 	}
 }
@@ -296,7 +325,9 @@ func outcomeOf(err error) Outcome {
 func (l *loop) processOutput(now time.Duration) {
 	out := l.core.Output()
 	l.publishState(&out, now)
-	if out.Send = l.startSnapshots(out.Send); len(out.Send) > 0 {
+	out.Send = l.startSnapshots(out.Send)
+	l.shareFreshness(&out, now)
+	if len(out.Send) > 0 {
 		l.contact.sent(out.Send, now)
 		l.n.send(out.Send)
 	}
@@ -353,7 +384,8 @@ func (l *loop) finishRead(r raft.ReadState) {
 	}
 	delete(l.groups, r.ID)
 	if r.Err == nil {
-		if g.proof { // no need to wait for the applier
+		l.n.recordCommitPoint(r.Index, g.requested)
+		if g.confirmOnly { // no need to wait for the applier
 			l.completeRead(g, nil)
 			return
 		}
@@ -370,7 +402,7 @@ func (l *loop) completeRead(g *readGroup, err error) {
 		err = l.n.notLeader()
 	}
 	l.n.apply.open.Add(-int64(len(g.done)))
-	l.failures = append(l.failures, failedProposal{func(_ Result, err error) { g.complete(0, err) }, err})
+	l.failures = append(l.failures, failedProposal{func(_ Result, err error) { g.complete(l.n, 0, err) }, err})
 }
 
 // setTimer arms the timer for the next deadline. A timer that fires early only costs an extra turn,
@@ -411,6 +443,6 @@ func (l *loop) finish() {
 		delete(l.groups, id)
 		l.completeRead(g, ErrStopped)
 	}
-	l.publishEnd()
+	l.n.protect(l.publishEnd)
 	l.deliverFailures()
 }

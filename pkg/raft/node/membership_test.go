@@ -348,7 +348,7 @@ func TestBootstrapRequiresIdenticalLists(t *testing.T) {
 			if s.Leader != 0 || s.Term != 0 || !s.Blank {
 				t.Errorf("node %d went ahead: %+v", m.id, s)
 			}
-			if m.id == 3 && (len(s.RefusedBy) == 0 || !strings.HasPrefix(s.RefusedBy[0], "n1: ") || !strings.Contains(s.RefusedBy[0], "different member lists (--peers)")) {
+			if m.id == 3 && (len(s.RefusedBy) == 0 || !strings.HasPrefix(s.RefusedBy[0], "n1: ") || !strings.Contains(s.RefusedBy[0], "different member lists (node.Config.Members)")) {
 				t.Errorf("node 3 has RefusedBy %q", s.RefusedBy)
 			}
 		}

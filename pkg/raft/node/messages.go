@@ -41,12 +41,19 @@ func (n *Node) request(ctx context.Context, to raft.MemberID, kind frameKind, bo
 // RequestLeader is like Request, but sends to the leader, which may be this member. If no leader is
 // known, it waits for one until the context is done. The recipient may have lost leadership in the
 // meantime; OnRequest must check that if it matters.
+//
+// If the recipient is unreachable and another member becomes the leader, RequestLeader returns
+// raft.ErrLeadershipLost. The handler may have run, so the request is not sent to the new leader. A
+// member that has learned of its removal returns [ErrRemoved] instead of waiting for a leader.
 func (n *Node) RequestLeader(ctx context.Context, body []byte) ([]byte, error) {
 	leader, err := n.awaitLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return n.Request(ctx, leader, body)
+	if leader == n.cfg.ID {
+		return n.Request(ctx, leader, body)
+	}
+	return n.requestLeader(ctx, leader, frameUser, body)
 }
 
 // Notify sends body to the OnNotify handler of a member, which may be this one. It does not block
@@ -55,7 +62,7 @@ func (n *Node) Notify(to raft.MemberID, body []byte) error {
 	switch {
 	case to == n.cfg.ID:
 		if n.cfg.OnNotify != nil {
-			go n.cfg.OnNotify(to, append([]byte(nil), body...))
+			go n.userNotify(to, append([]byte(nil), body...))
 		}
 		return nil
 	case n.cfg.Transport == nil:
@@ -78,8 +85,12 @@ func (n *Node) awaitLeader(ctx context.Context) (raft.MemberID, error) {
 				return 0, ErrStopped
 			}
 			// Events lag behind the view, so the first event may still name a former leader.
-			if id := n.view.Load().soft.Leader; id != 0 {
-				return id, nil
+			soft := n.view.Load().soft
+			if soft.Leader != 0 {
+				return soft.Leader, nil
+			}
+			if soft.Removed {
+				return 0, fmt.Errorf("%w: %w", ErrRemoved, &NotLeaderError{})
 			}
 		case <-ctx.Done():
 			return 0, fmt.Errorf("stopped waiting for a leader: %w", errors.Join(&NotLeaderError{}, ctx.Err()))
@@ -89,15 +100,35 @@ func (n *Node) awaitLeader(ctx context.Context) (raft.MemberID, error) {
 	}
 }
 
-func (n *Node) userRequest(ctx context.Context, from raft.MemberID, body []byte) ([]byte, error) {
+// userRequest runs Config.OnRequest. A panic fails only the request, as in net/http. Otherwise the
+// retries of one request could stop every member.
+func (n *Node) userRequest(ctx context.Context, from raft.MemberID, body []byte) (_ []byte, err error) {
 	if n.cfg.OnRequest == nil {
 		return nil, transport.ErrNoHandler
 	}
+	defer func() {
+		if value := recover(); value != nil {
+			n.cfg.Logger.Error("Config.OnRequest panicked", "from", from, "error", panicError(value))
+			err = fmt.Errorf("%w: %v", errHandlerPanicked, value)
+		}
+	}()
 	return n.cfg.OnRequest(ctx, from, body)
 }
 
+// userNotify runs Config.OnNotify. A panic loses only the message.
+func (n *Node) userNotify(from raft.MemberID, body []byte) {
+	defer n.haltOnPanic() // for the logger
+	defer func() {
+		if value := recover(); value != nil {
+			n.cfg.Logger.Error("Config.OnNotify panicked", "from", from, "error", panicError(value))
+		}
+	}()
+	n.cfg.OnNotify(from, body)
+}
+
 // Requested implements transport.MessageHandler.
-func (h handler) Requested(ctx context.Context, from raft.MemberID, body []byte) ([]byte, error) {
+func (h handler) Requested(ctx context.Context, from raft.MemberID, body []byte) (_ []byte, err error) {
+	defer h.failOnPanic(&err)
 	if len(body) == 0 {
 		return nil, errFrame
 	}
@@ -110,6 +141,8 @@ func (h handler) Requested(ctx context.Context, from raft.MemberID, body []byte)
 		return h.n.handleAnnouncement(ctx, body)
 	case frameMemberOp:
 		return h.n.handleOp(ctx, from, body)
+	case frameProposal:
+		return h.n.handleProposal(ctx, from, body)
 	case frameProbe:
 		return nil, nil
 	default:
@@ -120,6 +153,6 @@ func (h handler) Requested(ctx context.Context, from raft.MemberID, body []byte)
 // Notified implements transport.MessageHandler.
 func (h handler) Notified(from raft.MemberID, body []byte) {
 	if len(body) > 0 && frameKind(body[0]) == frameUser && h.n.cfg.OnNotify != nil {
-		h.n.cfg.OnNotify(from, body[1:])
+		h.n.userNotify(from, body[1:])
 	}
 }

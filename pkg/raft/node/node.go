@@ -24,7 +24,7 @@ type Result struct {
 // Node is a running member of a Raft cluster. Its methods are safe for concurrent use.
 type Node struct {
 	cfg              Config
-	found            storage.State // log state at startup
+	startupState     storage.State // log state at startup
 	clock            clock
 	in               *inbox
 	loop             *loop // its fields may be accessed only on the loop
@@ -42,6 +42,7 @@ type Node struct {
 	gate       versionGate
 	witness    witness
 	rejections rejectionLog
+	freshness  freshness
 	observed   atomic.Pointer[observedAddresses] // written only by the loop; may be nil
 	waiters    sync.Pool                         // holds *waiter
 
@@ -54,11 +55,18 @@ type Node struct {
 	leaderContact   atomic.Int64  // time of the leader's last message, in monotonic nanoseconds
 	progressAt      atomic.Int64  // when the log last committed an entry or had none waiting
 	version         atomic.Uint32 // highest command version that may be proposed
-	joining         atomic.Pointer[string]
+	joining         atomic.Pointer[joinProgress]
 	clusterExists   atomic.Bool // set by cancelBootstrap
+	lacksSnapshots  atomic.Bool // a leader sent a snapshot, but snapshots are not enabled
 	wasMember       atomic.Bool // set by sendJoin
 	leadership      *conditionContext
 	consensus       *conditionContext
+
+	mirror          mirror
+	applyingMembers atomic.Bool // ApplyMembers is running
+
+	sentProposals     sentProposals
+	receivedProposals receivedProposals
 
 	ready chan struct{}
 
@@ -69,6 +77,8 @@ type Node struct {
 	cause    error         // reason for the shutdown; set before halted is closed
 	done     chan struct{} // closed when shutdown is complete
 	stopping atomic.Bool
+
+	firstPanic atomic.Pointer[error] // lets Stop report a panic that follows the halt
 }
 
 // view is the state last published by the loop. Any goroutine may read it.
@@ -91,12 +101,20 @@ func Start(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, found: cfg.Log.State(), in: newInbox(cfg.Limits), clock: clock{origin: time.Now(), wall: cfg.WallClock},
-		waiters: sync.Pool{New: newWaiter},
-		ready:   make(chan struct{}), halted: make(chan struct{}), done: make(chan struct{}),
-		leadership: newConditionContext(raft.ErrNotLeader), consensus: newConditionContext(raft.ErrNotLeader)}
+	n := &Node{
+		cfg:          cfg,
+		startupState: cfg.Log.State(),
+		in:           newInbox(cfg.Limits),
+		clock:        clock{origin: time.Now(), wall: cfg.WallClock},
+		waiters:      sync.Pool{New: newWaiter},
+		ready:        make(chan struct{}),
+		halted:       make(chan struct{}),
+		done:         make(chan struct{}),
+		leadership:   newConditionContext(raft.ErrNotLeader),
+		consensus:    newConditionContext(raft.ErrNotLeader),
+	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	if err := n.open(); err != nil {
+	if err := catchPanic(n.open); err != nil {
 		n.cancel()
 		n.events.close() // OnStart may have subscribed
 		return nil, err
@@ -107,10 +125,17 @@ func Start(cfg Config) (*Node, error) {
 
 // open restores the node's state and starts the transport.
 func (n *Node) open() error {
-	n.base.Store(n.found.Base.Last)
-	from, err := restoreState(&n.cfg, &n.found)
+	if err := checkNewLog(&n.cfg, &n.startupState); err != nil {
+		return err
+	}
+	n.base.Store(n.startupState.Base.Last)
+	from, err := restoreState(&n.cfg, &n.startupState)
 	if err != nil {
 		return err
+	}
+	if base := n.base.Load(); base > 0 && n.cfg.Snapshots == nil { // restored from a checkpoint
+		return fmt.Errorf("%w, but followers need a snapshot for the entries up to index %d: set Config.Snapshots",
+			ErrNoSnapshots, base)
 	}
 	if err := n.openGate(); err != nil {
 		return err
@@ -121,14 +146,14 @@ func (n *Node) open() error {
 	}
 	n.initWorkers(&from)
 	n.loop = l
-	n.in.urgent = l.turnNow
+	n.in.processUrgent = l.tryTurnInline
 	l.publish(n.clock.now())
 	if n.cfg.OnStart != nil {
 		n.start()
 	}
 	l.setPeers() // before listening: a transport rejects unknown peers
 	if t := n.cfg.Transport; t != nil {
-		if err := t.Start(handler{n}); err != nil {
+		if err := catchPanic(func() error { return t.Start(handler{n}) }); err != nil {
 			ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 			defer cancel()
 			return errors.Join(fmt.Errorf("failed to start the transport: %w", err), t.Close(ctx))
@@ -151,22 +176,34 @@ func (n *Node) start() {
 func (n *Node) initWorkers(from *restored) {
 	cfg := &n.cfg
 	n.append = &appender{log: cfg.Log, queue: newQueue[pipeline.Item](),
-		writer: pipeline.NewWriter(n.found.HardState, n.found.Last, cfg.Limits.AppendBytes),
+		writer: pipeline.NewWriter(n.startupState.HardState, n.startupState.Last, cfg.Limits.AppendBytes),
 		send:   n.send, report: n.in.wrote, fail: n.halt, observer: cfg.Observer, now: n.clock.now}
-	n.append.committed.Store(n.found.HardState.Commit)
+	n.append.committed.Store(n.startupState.HardState.Commit)
 	n.apply = &applier{machine: cfg.StateMachine, queue: newQueue[job](), fail: n.halt, halted: n.halted, at: from.at,
 		observer: cfg.Observer, advanced: func() { notify(n.in.ready) }, notifyBytes: cfg.Limits.MaxApplyBytes / 4,
 		capturer: capturer{mode: cfg.Compaction, waitDurable: n.awaitDurable, now: n.clock.now,
 			base: func(index uint64) { storeMax(&n.base, index) },
 			open: func(m *raft.SnapshotMeta) (storage.SnapshotReader, error) { return cfg.Snapshots.Open(m.Index, m.Term) }}}
+	n.apply.n = n
 	n.apply.applied.Store(from.at.Index)
 	_, n.apply.capturer.lagging = cfg.StateMachine.(Durable)
 	if _, ok := cfg.StateMachine.(Snapshotter); ok && cfg.Snapshots != nil {
 		n.snaps = newSnapshotter(n, from.snapshot, from.at.Index)
-		n.apply.capturer.snaps, n.apply.capturer.policy = n.snaps, cfg.CompactionPolicy
+		n.apply.capturer.snaps = n.snaps
+		n.apply.capturer.checkpointIndex = n.startupState.Base.Last
+		n.apply.capturer.policy = cfg.CompactionPolicy
 	}
-	n.snapshotSender, n.snapshotReceiver, n.announcer, n.discovery = newSnapshotSender(n), &snapshotReceiver{n: n}, newAnnouncer(n), newDiscoverer(n)
-	n.fetch = &fetcher{log: cfg.Log, queue: newQueue[raft.FetchRequest](), report: n.fetched, fail: n.halt, logger: cfg.Logger}
+	n.snapshotSender = newSnapshotSender(n)
+	n.snapshotReceiver = &snapshotReceiver{n: n}
+	n.announcer = newAnnouncer(n)
+	n.discovery = newDiscoverer(n)
+	n.fetch = &fetcher{
+		log:    cfg.Log,
+		queue:  newQueue[raft.FetchRequest](),
+		report: n.fetched,
+		fail:   n.halt,
+		logger: cfg.Logger,
+	}
 }
 
 // waiter adapts a callback to a blocking call. Waiters are pooled.
@@ -212,7 +249,7 @@ func (n *Node) Propose(ctx context.Context, data []byte) (Result, error) {
 // another of the node's goroutines, never on the caller's.
 func (n *Node) Submit(data []byte, done func(Result, error)) {
 	if !n.in.propose(proposal{data, done}) {
-		go done(Result{}, ErrStopped)
+		go runCallback(n, done, Result{}, ErrStopped)
 	}
 }
 
@@ -253,22 +290,24 @@ func (n *Node) ClusterTime() (int64, bool) { return n.clock.clusterTime() }
 func (n *Node) Lease() bool { return n.clock.leased() }
 
 // Ready returns a channel that is closed once this member is in the configuration and has caught up
-// to a commit index obtained after it found a leader.
+// to a commit index obtained after it found a leader. WaitReady also reports why a node is not
+// ready.
 func (n *Node) Ready() <-chan struct{} { return n.ready }
 
 // Alive checks that the node's event loop is responsive. It returns nil once the loop has run a
 // turn, or the context's error if the context is done first. The check does not depend on a leader,
-// the disk or any peer. A stopping node counts as alive; use Done to wait for shutdown.
+// the disk or any peer. If the node has failed, Alive returns the cause. A node that Stop has
+// stopped counts as alive; use Done to wait for shutdown.
 func (n *Node) Alive(ctx context.Context) error {
 	turn := make(chan struct{})
 	if !n.in.call(func(time.Duration) { close(turn) }) {
-		return nil
+		return n.failure()
 	}
 	select {
 	case <-turn:
-		return nil
+		return n.failure()
 	case <-n.halted:
-		return nil
+		return n.failure()
 	case <-ctx.Done():
 		return fmt.Errorf("node event loop is unresponsive: %w", ctx.Err())
 	}
@@ -294,7 +333,8 @@ func (n *Node) notLeader() error {
 	v := n.view.Load()
 	e := &NotLeaderError{Leader: v.soft.Leader, LeaderName: v.leaderName()}
 	if e.Leader == n.cfg.ID { // just elected or deposed; do not redirect to this member
-		e.Leader, e.LeaderName = 0, ""
+		e.Leader = 0
+		e.LeaderName = ""
 	}
 	return e
 }
@@ -303,7 +343,7 @@ func (n *Node) clusterID() raft.ClusterID {
 	if v := n.view.Load(); v != nil && !v.config.ClusterID.IsZero() {
 		return v.config.ClusterID
 	}
-	return n.found.ClusterID
+	return n.startupState.ClusterID
 }
 
 func (n *Node) send(ms []raft.Message) {

@@ -59,8 +59,8 @@ func (l *loop) publishState(out *raft.Output, now time.Duration) {
 	}
 	if stalls := l.core.Stats.CommitStalls; stalls != l.commitStalls {
 		l.commitStalls = stalls
-		l.n.cfg.Logger.Warn("stepping down because entries do not reach a quorum; check this node's network for packet loss or a wrong MTU",
-			"commit", l.soft.Commit, "last", l.soft.Last)
+		l.n.cfg.Logger.Warn("stepping down because entries do not reach a quorum; "+
+			"check this node's network for packet loss or a wrong MTU", "commit", l.soft.Commit, "last", l.soft.Last)
 	}
 	if old.Role == raft.Leader && (l.soft.Role != raft.Leader || l.soft.Term != old.Term) {
 		l.n.snapshotSender.cancelAll()
@@ -69,7 +69,8 @@ func (l *loop) publishState(out *raft.Output, now time.Duration) {
 		l.n.leaderContact.Store(int64(now)) // a leader is always in contact with itself
 	}
 	// These fields change in every turn, so they are published separately.
-	old.Commit, old.Last = l.soft.Commit, l.soft.Last
+	old.Commit = l.soft.Commit
+	old.Last = l.soft.Last
 	if l.soft != old {
 		l.publish(now)
 		l.publishEvents(old)
@@ -92,6 +93,9 @@ func (l *loop) stepDownCause() error {
 
 // publish stores the view and the status.
 func (l *loop) publish(now time.Duration) {
+	if l.soft.Role == raft.Leader {
+		l.n.receivedProposals.lead(l.soft.Term)
+	}
 	l.n.view.Store(&view{soft: l.soft, config: l.config, active: l.active})
 	l.refreshStatus(now)
 	notify(l.n.announcer.ready)
@@ -110,13 +114,19 @@ func (l *loop) publishEvents(old raft.SoftState) {
 	if s.Role != old.Role || s.Term != old.Term {
 		l.logRole(old)
 		l.n.cfg.Observer.RoleChanged(s.Role, s.Term)
-		l.n.events.publish(EventRole, func(e *Event) { e.Role, e.Term = s.Role, s.Term })
+		l.n.events.publish(EventRole, func(e *Event) {
+			e.Role = s.Role
+			e.Term = s.Term
+		})
 	}
 	if s.Leader != old.Leader {
 		l.lostPreVote = false
 		l.n.cfg.Logger.Info("leader changed", "leader", s.Leader.String(), "name", v.leaderName(), "term", s.Term)
 		l.n.events.publish(EventLeader, func(e *Event) {
-			e.Leader, e.LeaderName, e.Role, e.Term = s.Leader, v.leaderName(), s.Role, s.Term
+			e.Leader = s.Leader
+			e.LeaderName = v.leaderName()
+			e.Role = s.Role
+			e.Term = s.Term
 		})
 	}
 }
@@ -141,7 +151,7 @@ func (l *loop) reconfigure() {
 	l.n.gate.configured(&l.config)
 	l.followStandby(old, recorded)
 	for _, m := range l.config.Members {
-		if _, was := old.Member(m.ID); !was {
+		if _, existed := old.Member(m.ID); !existed {
 			l.n.events.publish(EventMemberAdded, func(e *Event) { e.Member = m })
 		}
 	}
@@ -155,12 +165,17 @@ func (l *loop) reconfigure() {
 // activate adopts the last committed configuration.
 func (l *loop) activate() {
 	core := l.core.Status()
-	was := l.active.Version
-	l.active, l.activeIndex = core.Active, core.ActiveIndex
+	previous := l.active.Version
+	l.active = core.Active
+	l.activeIndex = core.ActiveIndex
+	l.mirrorActive()
 	l.setPeers() // reject replaced data directories from now on
 	l.n.version.Store(l.active.Version)
-	l.n.events.publish(EventConfiguration, func(e *Event) { e.ConfigIndex, e.ClusterVersion = l.activeIndex, l.active.Version })
-	if l.active.Version != was && l.n.cfg.OnVersion != nil {
+	l.n.events.publish(EventConfiguration, func(e *Event) {
+		e.ConfigIndex = l.activeIndex
+		e.ClusterVersion = l.active.Version
+	})
+	if l.active.Version != previous && l.n.cfg.OnVersion != nil {
 		l.n.cfg.OnVersion(l.active.Version)
 	}
 }
@@ -183,13 +198,13 @@ func (n *Node) LowestVersion() uint32 {
 // records this member as a standby, so that an operator can clear the flag. A static member list is
 // only local input and does not count as a record.
 func (l *loop) followStandby(old raft.Configuration, recorded bool) {
-	was, _ := old.Member(l.n.cfg.ID)
-	was.Standby = was.Standby && recorded
+	previous, _ := old.Member(l.n.cfg.ID)
+	previous.Standby = previous.Standby && recorded
 	is, listed := l.config.Member(l.n.cfg.ID)
-	if listed && (was.Standby || is.Standby) {
+	if listed && (previous.Standby || is.Standby) {
 		l.n.announceStandby.Store(false)
 	}
-	if listed && was.Standby && !is.Standby {
+	if listed && previous.Standby && !is.Standby {
 		l.setStandby(false, l.n.clock.now())
 	}
 }
@@ -267,7 +282,7 @@ func (l *loop) watchReadiness(now time.Duration) {
 		return
 	}
 	self, ok := l.active.Member(l.n.cfg.ID)
-	if !ok || !recordedAs(&self, l.n.found.Incarnation) || (self.Learner && self.Promote) {
+	if !ok || !matchesIncarnation(&self, l.n.startupState.Incarnation) || (self.Learner && self.Promote) {
 		return
 	}
 	r.requested = true
@@ -277,7 +292,10 @@ func (l *loop) watchReadiness(now time.Duration) {
 			l.n.events.publish(EventReady, func(e *Event) { e.Ready = true })
 			return
 		}
-		l.n.in.call(func(now time.Duration) { r.requested, r.retry = false, now+l.n.cfg.ElectionTimeoutMin })
+		l.n.in.call(func(now time.Duration) {
+			r.requested = false
+			r.retry = now + l.n.cfg.ElectionTimeoutMin
+		})
 	})
 }
 
@@ -293,6 +311,7 @@ func (l *loop) publishEnd() {
 	if l.soft.Role == raft.Leader {
 		l.soft.Role = raft.Follower
 	}
-	l.soft.Leader, l.soft.Ready = 0, false
+	l.soft.Leader = 0
+	l.soft.Ready = false
 	l.publish(l.n.clock.now())
 }

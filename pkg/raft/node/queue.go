@@ -41,7 +41,8 @@ func (q *queue[T]) push(item T) bool {
 func (q *queue[T]) drain(spare []T) (items []T, closed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	items, q.items = q.items, spare[:0]
+	items = q.items
+	q.items = spare[:0]
 	return items, q.closed
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/coordd/coordd/pkg/raft"
@@ -30,9 +29,10 @@ const (
 type ReadResult struct {
 	// Index is a log index that the state machine has already applied.
 	Index uint64
-	// Age is an upper bound on the staleness of a Stale read: the time since this member's last
-	// contact with a leader. It is 0 on the leader, and the maximum duration if the member has had
-	// no contact.
+	// Age bounds the staleness of a Stale read: the state includes every write that completed more
+	// than Age ago, plus the network delay of one heartbeat. Age is 0 on a leader that holds the
+	// lease and has applied all committed entries. It grows while this member lags or its leader has
+	// no quorum, and is the maximum duration if the member has not caught up since it started.
 	Age time.Duration
 }
 
@@ -44,7 +44,8 @@ func (n *Node) Read(ctx context.Context, mode ReadMode) (ReadResult, error) {
 		if n.Err() != nil {
 			return ReadResult{}, ErrStopped
 		}
-		return ReadResult{n.apply.applied.Load(), n.age()}, nil
+		age := n.age() // first, so that the index is at least as recent
+		return ReadResult{n.apply.applied.Load(), age}, nil
 	case Lease:
 		if commit, ok := n.leaseIndex(); ok {
 			return ReadResult{Index: commit}, n.WaitApplied(ctx, commit)
@@ -67,18 +68,6 @@ func (n *Node) leaseIndex() (commit uint64, ok bool) {
 		return 0, false
 	}
 	return n.commit.Load(), true
-}
-
-// age returns the time since this member's last contact with a leader.
-func (n *Node) age() time.Duration {
-	if n.leadership.context().Err() == nil {
-		return 0
-	}
-	at := n.leaderContact.Load()
-	if at == 0 {
-		return math.MaxInt64
-	}
-	return max(n.clock.now()-time.Duration(at), 0)
 }
 
 // ReadBarrier blocks until this member has applied every entry that was committed in the cluster at
@@ -109,7 +98,7 @@ func (n *Node) SubmitRead(done func(index uint64, err error)) {
 		}
 	}
 	n.apply.open.Add(-1)
-	go done(0, err)
+	go runCallback(n, done, 0, err)
 }
 
 // SubmitLeaseRead is like SubmitRead, but relies on the leader's lease instead of a heartbeat round
@@ -157,12 +146,15 @@ func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
 // EnsureConsistency blocks until this member has applied an entry from the current leader's term
 // and all entries committed before it. The local state is then at least as recent as the start of
 // that term. EnsureConsistency retries across leader changes. Possible errors are [ErrStopped],
-// raft.ErrBusy and the context's error.
+// [ErrRemoved], raft.ErrBusy and the context's error.
 func (n *Node) EnsureConsistency(ctx context.Context) error {
 	for {
 		_, err := n.ReadBarrier(ctx)
 		if err == nil || !errors.Is(err, raft.ErrNotLeader) && !errors.Is(err, raft.ErrLeadershipLost) {
 			return wrapf(err, "failed to ensure consistency")
+		}
+		if soft := n.view.Load().soft; soft.Removed && soft.Leader == 0 {
+			return wrapf(ErrRemoved, "failed to ensure consistency")
 		}
 		if err := n.waitHeartbeat(ctx); err != nil {
 			return wrapf(err, "failed to ensure consistency")
@@ -189,7 +181,7 @@ func (n *Node) waitHeartbeat(ctx context.Context) error {
 // ReadBarrier.
 func (n *Node) ForceReplication(ctx context.Context) error {
 	result := make(chan error, 1)
-	g := &readGroup{proof: true, done: []func(uint64, error){func(_ uint64, err error) { result <- err }}}
+	g := &readGroup{confirmOnly: true, done: []func(uint64, error){func(_ uint64, err error) { result <- err }}}
 	if n.apply.open.Add(1) > int64(n.cfg.Limits.Reads) {
 		n.apply.open.Add(-1)
 		return raft.ErrBusy

@@ -37,15 +37,16 @@ func (r removals) since(id raft.MemberID, started time.Duration) bool {
 	return removed && at > started
 }
 
-// recordingUnlessRemoved is like recording, but does not add a process that started before the
-// removal of its member. Transit time makes a process seem younger, so a new one is never rejected.
-func (n *Node) recordingUnlessRemoved(a *announcement) edit {
+// announcementEditUnlessRemoved is like announcementEdit, but does not add a process that started
+// before the removal of its member. Transit time makes a process seem younger, so a new one is
+// never rejected.
+func (n *Node) announcementEditUnlessRemoved(a *announcement) edit {
 	started := n.clock.now() - a.Uptime
 	return func(c raft.Configuration) (raft.Configuration, error) {
 		checked := *a
 		if n.loop.removals.since(a.ID, started) {
 			checked.UpdateOnly = true
 		}
-		return n.recording(&checked)(c)
+		return n.announcementEdit(&checked)(c)
 	}
 }

@@ -15,24 +15,26 @@ import (
 
 // restored describes the state from which a member resumes at startup.
 type restored struct {
-	snapshot *storage.SnapshotInfo // latest snapshot contiguous with the log, or nil
-	at       pipeline.Position     // position of the state machine
+	snapshot   *storage.SnapshotInfo // latest snapshot contiguous with the log, or nil
+	checkpoint *raft.SnapshotMeta    // the state machine's checkpoint, if it replaces the snapshot
+	at         pipeline.Position     // position of the state machine
 }
 
 // restoreState prepares the state machine for log replay. It restores the latest intact snapshot
-// that is contiguous with the log; without one, replay starts at the beginning of the log. A
-// Durable state machine that is already further ahead is left unchanged.
+// that is contiguous with the log; without one, replay starts at the state machine's checkpoint or
+// at the beginning of the log. A Durable state machine that is further ahead is left unchanged.
 func restoreState(cfg *Config, found *storage.State) (restored, error) {
 	has := uint64(0)
 	if d, ok := cfg.StateMachine.(Durable); ok {
 		has = d.LastApplied()
 	}
 	if has > found.Last {
-		return restored{}, fmt.Errorf("state machine has applied entry %d, but the log ends at index %d: they belong to different data directories", has, found.Last)
+		return restored{}, fmt.Errorf("state machine has applied entry %d, but the log ends at index %d: "+
+			"they belong to different data directories", has, found.Last)
 	}
 	var damage error
 	for _, info := range usableSnapshots(cfg, found) {
-		if has < info.Meta.Index {
+		if has < info.Meta.Index || has == info.Meta.Index && mayBeginCluster(&info.Meta) {
 			err := restoreOne(cfg, &info)
 			if isDamage(err) {
 				cfg.Logger.Error("corrupt snapshot; trying an older one", "index", info.Meta.Index, "error", err)
@@ -45,14 +47,30 @@ func restoreState(cfg *Config, found *storage.State) (restored, error) {
 			if err != nil {
 				return restored{}, fmt.Errorf("failed to restore the snapshot at index %d: %w", info.Meta.Index, err)
 			}
-			return restored{&info, pipeline.PositionOf(&info.Meta)}, nil
+			return restored{snapshot: &info, at: pipeline.PositionOf(&info.Meta)}, nil
 		}
 		at, err := positionInLog(cfg, found, has, pipeline.PositionOf(&info.Meta))
-		return restored{&info, at}, err
+		return restored{snapshot: &info, at: at}, err
+	}
+	checkpoint, err := usableCheckpoint(cfg, found, has)
+	if err != nil {
+		return restored{}, errors.Join(err, damage)
+	}
+	if checkpoint != nil {
+		at, err := positionInLog(cfg, found, has, pipeline.PositionOf(checkpoint))
+		return restored{checkpoint: checkpoint, at: at}, err
 	}
 	if found.Base.Last > 0 {
+		if _, ok := cfg.StateMachine.(Snapshotter); !ok || cfg.Snapshots == nil {
+			return restored{}, fmt.Errorf("%w, but the log is compacted up to index %d: set Config.Snapshots, "+
+				"and implement Snapshotter in Config.StateMachine", ErrNoSnapshots, found.Base.Last)
+		}
 		if s, ok := cfg.Snapshots.(interface{ Damaged() []error }); ok && damage == nil {
 			damage = errors.Join(s.Damaged()...) // snapshots too corrupt to be listed
+		}
+		if _, ok := cfg.StateMachine.(Checkpointer); ok {
+			damage = errors.Join(damage, fmt.Errorf("nor does a checkpoint of the state machine, "+
+				"whose state ends at index %d", has))
 		}
 		return restored{}, &lostStateError{base: found.Base.Last, damage: damage}
 	}
@@ -68,13 +86,14 @@ type lostStateError struct {
 }
 
 func (e *lostStateError) Error() string {
-	why := ""
+	reason := ""
 	if e.damage != nil {
-		why = fmt.Sprintf(" (%s)", strings.ReplaceAll(e.damage.Error(), "\n", "; "))
+		reason = fmt.Sprintf(" (%s)", strings.ReplaceAll(e.damage.Error(), "\n", "; "))
 	}
-	return fmt.Sprintf("log is compacted up to index %d, but no intact snapshot covers that index%s. No data was deleted. "+
-		"If you have a copy of the snapshot file, put it back. If the other members are running, run `coordd member replace` for this member "+
-		"and start it with an empty data directory. Otherwise, create a new cluster from a backup with `coordd snapshot restore`", e.base, why)
+	return fmt.Sprintf("log is compacted up to index %d, but no intact snapshot covers that index%s. "+
+		"No data was deleted. If you have a copy of the snapshot file, put it back. "+
+		"If the other members are running, call `Node.ReplaceMember` for this member and start it with an empty "+
+		"data directory. Otherwise, create a new cluster from a backup with `node.LoadBackup`", e.base, reason)
 }
 
 func (e *lostStateError) Unwrap() error { return e.damage }
@@ -87,7 +106,7 @@ func staticPosition(cfg *Config) pipeline.Position {
 
 // usableSnapshots returns the snapshots that are contiguous with the log, newest first.
 func usableSnapshots(cfg *Config, found *storage.State) (out []storage.SnapshotInfo) {
-	if _, ok := cfg.StateMachine.(Snapshotter); !ok {
+	if _, ok := cfg.StateMachine.(Snapshotter); !ok || cfg.Snapshots == nil {
 		return nil
 	}
 	for _, info := range cfg.Snapshots.List() {
@@ -104,7 +123,8 @@ func usableSnapshots(cfg *Config, found *storage.State) (out []storage.SnapshotI
 }
 
 func isDamage(err error) bool {
-	return errors.Is(err, storage.ErrSnapshotDamaged) || errors.Is(err, storage.ErrSnapshotVersion) || errors.Is(err, storage.ErrNoSnapshot)
+	return errors.Is(err, storage.ErrSnapshotDamaged) || errors.Is(err, storage.ErrSnapshotVersion) ||
+		errors.Is(err, storage.ErrNoSnapshot)
 }
 
 // restoreOne verifies the whole snapshot before passing it to the state machine, because a partial

@@ -392,7 +392,7 @@ func TestMemberWipedRequiresReplace(t *testing.T) {
 				fresh := c.startOne(gone)
 				time.Sleep(10 * time.Second) // virtual time
 				s := fresh.Status()
-				if reported := s.Joining + strings.Join(s.RefusedBy, " "); !strings.Contains(reported, "member replace") || s.Term > l.Status().Term || !s.Blank {
+				if reported := s.Joining + strings.Join(s.RefusedBy, " "); !strings.Contains(reported, "Node.ReplaceMember") || s.Term > l.Status().Term || !s.Blank {
 					t.Fatalf("a wiped member: %+v", s)
 				}
 				if text := s.FirstStart(); text != "" {

@@ -9,11 +9,11 @@ const (
 	// delayMargin is the ratio of the minimum election timeout to the scheduling delay that a node
 	// aims for. A heartbeat and its response wait for a CPU several times.
 	delayMargin = 4
-	// delayMemory outlasts the interval between the garbage collections of a loaded node, which cause
+	// delayWindow outlasts the interval between the garbage collections of a loaded node, which cause
 	// most of the long delays.
-	delayMemory = 20 * time.Second
-	// longestStretch equals the core's limit.
-	longestStretch = 5
+	delayWindow = 20 * time.Second
+	// maxStretch equals the core's limit.
+	maxStretch = 5
 )
 
 // timeoutStretch derives the factor for raft.Core.StretchTimeouts from scheduling delays.
@@ -24,12 +24,13 @@ type timeoutStretch struct {
 
 // observe records a delay, and reports whether the factor has changed.
 func (s *timeoutStretch) observe(now, delay, timeout time.Duration) (changed bool) {
-	needed := min(1+int(delayMargin*delay/timeout), longestStretch)
+	needed := min(1+int(delayMargin*delay/timeout), maxStretch)
 	if needed < s.factor && now < s.until {
 		return false
 	}
 	changed = needed != max(s.factor, 1)
-	s.factor, s.until = needed, now+delayMemory
+	s.factor = needed
+	s.until = now + delayWindow
 	return changed
 }
 
@@ -51,7 +52,8 @@ func (n *Node) watchSchedulingDelay() {
 			}
 			factor := stretch.factor
 			if before <= 1 {
-				n.cfg.Logger.Info("node is short of CPU; using longer election timeouts", "delay", (now - due).Round(time.Millisecond))
+				n.cfg.Logger.Info("node is short of CPU; using longer election timeouts",
+					"delay", (now - due).Round(time.Millisecond))
 			} else if factor == 1 {
 				n.cfg.Logger.Info("node has enough CPU again; using the configured election timeouts")
 			}

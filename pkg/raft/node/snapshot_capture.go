@@ -24,6 +24,10 @@ type capturer struct {
 	// lagging is true if entries must be durable in the local log before they are applied.
 	lagging bool
 	waitFor <-chan struct{} // if not nil, the applier waits for this snapshot to finish
+
+	// The policy of CompactionIncremental counts from the last checkpoint, durable or not.
+	checkpointIndex      uint64
+	bytesSinceCheckpoint int64
 }
 
 // awaitDurable blocks until an entry is durable in the log or compacted. A newer snapshot may have
@@ -38,6 +42,7 @@ func (t *capturer) awaitDurable(index, term uint64) error {
 func (t *capturer) recordApplied(index uint64, bytes int) {
 	if t.snaps != nil {
 		t.snaps.sizes.record(index, bytes)
+		t.bytesSinceCheckpoint += int64(bytes)
 	}
 }
 
@@ -48,9 +53,9 @@ func (a *applier) awaitBefore(last *raft.Entry) {
 		a.await(t.waitFor)
 		t.waitFor = nil
 	}
-	if t.lagging && !a.broken {
-		if err := t.awaitDurable(last.Index, last.Term); err != nil && !errors.Is(err, errEnded) {
-			a.broken = true
+	if t.lagging && !a.applyFailed {
+		if err := t.awaitDurable(last.Index, last.Term); err != nil && !errors.Is(err, errInterrupted) {
+			a.applyFailed = true
 			a.fail(fmt.Errorf("failed to confirm that entry %d is durable before applying it: %w", last.Index, err))
 		}
 	}
@@ -63,10 +68,14 @@ func (a *applier) await(c <-chan struct{}) {
 	}
 }
 
-// captureIfDue takes a snapshot if the compaction policy requires one.
+// captureIfDue takes a snapshot or a checkpoint if the compaction policy requires one.
 func (a *applier) captureIfDue() {
 	t := &a.capturer
-	if t.policy == nil || a.broken || !t.snaps.mayCapture() || !t.policy.Due(t.snaps.stats(a.at.Index)) {
+	if t.mode == CompactionIncremental {
+		a.checkpointIfDue()
+		return
+	}
+	if t.policy == nil || a.applyFailed || !t.snaps.mayCapture() || !t.policy.Due(t.snaps.stats(a.at.Index)) {
 		return
 	}
 	done := make(chan struct{})
@@ -80,7 +89,7 @@ func (a *applier) captureIfDue() {
 		a.await(done)
 	case CompactionForeground:
 		t.waitFor = done
-	case CompactionBackground:
+	case CompactionBackground, CompactionIncremental:
 	}
 }
 
@@ -90,14 +99,18 @@ func (a *applier) capture(done func(error)) {
 	order := capturedView{meta: a.at.Meta(), done: done}
 	newest := a.capturer.snaps.newest.Load()
 	switch {
-	case a.broken:
+	case a.applyFailed:
 		done(ErrStopped)
 		return
 	case a.at.Index == 0, newest != nil && newest.Meta.Index >= a.at.Index:
 	default:
-		view, err := a.machine.(Snapshotter).Snapshot()
+		var view SnapshotView
+		err := catchPanic(func() (err error) {
+			view, err = a.machine.(Snapshotter).Snapshot()
+			return err
+		})
 		if err != nil {
-			a.broken = true
+			a.applyFailed = true
 			a.fail(fmt.Errorf("failed to take a snapshot at index %d: %w", a.at.Index, err))
 			done(ErrStopped)
 			return
@@ -108,7 +121,7 @@ func (a *applier) capture(done func(error)) {
 		if order.view != nil {
 			order.view.Release()
 		}
-		done(errEnded)
+		done(errInterrupted)
 	}
 }
 
@@ -116,16 +129,16 @@ func (a *applier) capture(done func(error)) {
 // the log has durably restarted after the snapshot. Otherwise a Durable state machine could be
 // ahead of the log after a crash.
 func (a *applier) restore(m *raft.SnapshotMeta) {
-	if a.broken || a.isHalted() {
+	if a.applyFailed || a.isHalted() {
 		return
 	}
 	start := a.capturer.now()
 	size, err := a.restoreFrom(m)
-	if errors.Is(err, errEnded) {
+	if errors.Is(err, errInterrupted) {
 		return
 	}
 	if err != nil {
-		a.broken = true
+		a.applyFailed = true
 		a.fail(fmt.Errorf("failed to restore the snapshot at index %d: %w", m.Index, err))
 		return
 	}
@@ -155,7 +168,7 @@ func (a *applier) restoreFrom(m *raft.SnapshotMeta) (size int64, err error) {
 // readInto restores a state machine from a snapshot, and then drains the reader so that the whole
 // file is verified.
 func readInto(machine Snapshotter, r io.Reader) error {
-	if err := machine.Restore(r); err != nil {
+	if err := catchPanic(func() error { return machine.Restore(r) }); err != nil {
 		return err
 	}
 	_, err := io.Copy(io.Discard, r)

@@ -21,6 +21,8 @@ type snapshotReceiver struct {
 	meta     raft.SnapshotMeta
 	size     int64
 	receiver storage.SnapshotReceiver // nil if no transfer is in progress
+	// startTerm is the term in which the transfer's first byte arrived, or 0 if that is unknown.
+	startTerm uint64
 	// unreadable is the last snapshot that was logged as having an unsupported version.
 	unreadable raft.Mark
 }
@@ -32,6 +34,7 @@ func (in *snapshotReceiver) handleChunk(from raft.MemberID, body []byte) ([]byte
 		return nil, err
 	}
 	if in.n.snaps == nil {
+		in.n.lacksSnapshots.Store(true)
 		return nil, ErrNoSnapshots
 	}
 	if c.term < in.n.view.Load().soft.Term {
@@ -54,10 +57,20 @@ func (in *snapshotReceiver) handleChunk(from raft.MemberID, body []byte) ([]byte
 			in.n.cfg.Logger.Error("snapshot from leader has an unsupported version; upgrade this node", "from", from,
 				"index", c.meta.Index, "error", err)
 		}
-		in.receiver, response = nil, progress{state: progressBusy}
+		in.receiver = nil
+		response = progress{state: progressBusy}
+	case errors.Is(err, storage.ErrSnapshotDamaged) && in.receiver != nil && in.startTerm != c.term:
+		// The first part may come from a member of another release, which encodes the same state
+		// differently. If the leader's file is corrupt, the restarted transfer fails too.
+		in.n.cfg.Logger.Info("partial snapshot does not match the leader's; restarting transfer",
+			"from", from, "index", c.meta.Index)
+		in.receiver.Abort()
+		in.receiver = nil
+		response = progress{offset: 0}
 	case errors.Is(err, storage.ErrSnapshotDamaged):
 		in.n.cfg.Logger.Warn("corrupt snapshot; restarting transfer", "from", from, "index", c.meta.Index, "error", err)
-		in.receiver, response = nil, progress{state: progressCorrupt}
+		in.receiver = nil
+		response = progress{state: progressCorrupt}
 	case isNoSpace(err):
 		in.n.cfg.Logger.Warn("not enough disk space to receive snapshot", "from", from, "index", c.meta.Index, "error", err)
 		in.suspend()
@@ -82,7 +95,13 @@ func (in *snapshotReceiver) add(from raft.MemberID, c *chunk) (progress, error) 
 		if err != nil {
 			return progress{}, err
 		}
-		in.receiver, in.meta, in.size = r, c.meta, c.size
+		in.receiver = r
+		in.meta = c.meta
+		in.size = c.size
+		in.startTerm = 0
+	}
+	if in.receiver.Offset() == 0 {
+		in.startTerm = c.term
 	}
 	if len(c.data) > 0 && c.offset == in.receiver.Offset() {
 		if _, err := in.receiver.Write(c.data); err != nil {
@@ -112,8 +131,15 @@ func (in *snapshotReceiver) has(m *raft.SnapshotMeta) bool {
 
 // deliver passes the leader's MsgSnapshot to the local core.
 func (in *snapshotReceiver) deliver(from raft.MemberID, c *chunk, meta raft.SnapshotMeta) {
-	m := raft.Message{Type: raft.MsgSnapshot, From: from, To: in.n.cfg.ID, Term: c.term, Session: c.session, Snapshot: &meta,
-		Incarnation: c.incarnation}
+	m := raft.Message{
+		Type:        raft.MsgSnapshot,
+		From:        from,
+		To:          in.n.cfg.ID,
+		Term:        c.term,
+		Session:     c.session,
+		Snapshot:    &meta,
+		Incarnation: c.incarnation,
+	}
 	in.n.in.call(func(time.Duration) { in.n.loop.step(&m) })
 }
 

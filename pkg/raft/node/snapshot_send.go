@@ -32,6 +32,7 @@ const (
 type snapshotSender struct {
 	n       *Node
 	slots   chan struct{} // semaphore for running transfers
+	opening chan struct{} // lock that makes concurrent transfers share an on-demand snapshot
 	limiter rateLimiter
 
 	mu        sync.Mutex
@@ -48,8 +49,13 @@ type snapshotTransfer struct {
 }
 
 func newSnapshotSender(n *Node) *snapshotSender {
-	return &snapshotSender{n: n, slots: make(chan struct{}, maxSnapshotSends), transfers: make(map[raft.MemberID]*snapshotTransfer),
-		limiter: rateLimiter{perSecond: float64(n.cfg.Limits.SnapshotBytesPerSecond)}}
+	return &snapshotSender{
+		n:         n,
+		slots:     make(chan struct{}, maxSnapshotSends),
+		opening:   make(chan struct{}, 1),
+		transfers: make(map[raft.MemberID]*snapshotTransfer),
+		limiter:   rateLimiter{perSecond: float64(n.cfg.Limits.SnapshotBytesPerSecond)},
+	}
 }
 
 // start starts the transfer that a MsgSnapshot requests. It cancels any earlier transfer to the
@@ -67,6 +73,7 @@ func (o *snapshotSender) start(m raft.Message) {
 	t := &snapshotTransfer{message: m, cancel: cancel}
 	o.transfers[m.To] = t
 	o.running.Go(func() {
+		defer o.n.haltOnPanic()
 		defer cancel()
 		err := o.run(ctx, t)
 		if !o.remove(t) {
@@ -128,21 +135,22 @@ func (o *snapshotSender) run(ctx context.Context, t *snapshotTransfer) error {
 		return ctx.Err()
 	}
 	for damaged := 0; ; {
-		r, err := o.n.openNewest()
+		r, err := o.open(ctx)
 		if err != nil {
 			return fmt.Errorf("failed to open the latest snapshot: %w", err)
 		}
 		err = o.stream(ctx, t, r)
 		if errors.Is(err, errDamaged) {
 			// Check whether the local file is corrupt, so that it is not resent forever.
-			if damaged++; damaged < maxCorruptRetries {
+			damaged++
+			if damaged < maxCorruptRetries {
 				err = o.n.verify(r)
 			}
 		}
 		if cerr := r.Close(); cerr != nil && err == nil {
 			err = cerr
 		}
-		if errors.Is(err, errNewer) || errors.Is(err, errAgain) {
+		if errors.Is(err, errNewerSnapshot) || errors.Is(err, errRestartTransfer) {
 			continue
 		}
 		return err
@@ -150,10 +158,10 @@ func (o *snapshotSender) run(ctx context.Context, t *snapshotTransfer) error {
 }
 
 var (
-	errDamaged = errors.New("snapshot failed verification on the receiver")
-	errNotNow  = errors.New("member is not ready to accept a snapshot")
-	errNewer   = errors.New("a newer snapshot exists")
-	errAgain   = errors.New("transfer must be restarted")
+	errDamaged         = errors.New("snapshot failed verification on the receiver")
+	errReceiverBusy    = errors.New("member is not ready to accept a snapshot")
+	errNewerSnapshot   = errors.New("a newer snapshot is required")
+	errRestartTransfer = errors.New("transfer must be restarted")
 )
 
 // verify checks a local snapshot by reading all of it. A corrupt snapshot is set aside and replaced
@@ -161,7 +169,7 @@ var (
 func (n *Node) verify(r storage.SnapshotReader) error {
 	_, err := io.Copy(io.Discard, r)
 	if err == nil {
-		return errAgain
+		return errRestartTransfer
 	}
 	m := r.Info().Meta
 	n.cfg.Logger.Error("local snapshot is corrupt; taking a new one", "index", m.Index, "error", err)
@@ -174,7 +182,13 @@ func (n *Node) verify(r storage.SnapshotReader) error {
 func (o *snapshotSender) stream(ctx context.Context, t *snapshotTransfer, r storage.SnapshotReader) error {
 	info, m := r.Info(), &t.message
 	t.size.Store(info.Size)
-	c := chunk{term: m.Term, session: m.Session, incarnation: o.n.found.Incarnation, meta: info.Meta, size: info.Size}
+	c := chunk{
+		term:        m.Term,
+		session:     m.Session,
+		incarnation: o.n.startupState.Incarnation,
+		meta:        info.Meta,
+		size:        info.Size,
+	}
 	buffer := make([]byte, chunkBytes)
 	for {
 		response, err := o.sendChunk(ctx, m.To, &c)
@@ -188,7 +202,7 @@ func (o *snapshotSender) stream(ctx context.Context, t *snapshotTransfer, r stor
 		case response.state == progressCorrupt:
 			return errDamaged
 		case response.state == progressBusy:
-			return errNotNow
+			return errReceiverBusy
 		case response.offset > info.Size || (response.offset == info.Size && len(c.data) > 0):
 			return fmt.Errorf("member requested invalid offset %d of %d bytes: %w", response.offset, info.Size, errFrame)
 		}
@@ -196,14 +210,15 @@ func (o *snapshotSender) stream(ctx context.Context, t *snapshotTransfer, r stor
 			o.n.cfg.Observer.SnapshotSent(m.To, int(accepted))
 		}
 		t.sent.Store(response.offset)
-		if newest := o.n.snaps.newest.Load(); newest != nil && newest.Meta.Index > info.Meta.Index && o.n.base.Load() > info.Meta.Index {
-			return errNewer // the entries after this snapshot are already compacted
+		if o.n.base.Load() > info.Meta.Index {
+			return errNewerSnapshot // the entries after this snapshot are already compacted
 		}
 		n, err := r.ReadAt(buffer[:min(chunkBytes, info.Size-response.offset)], response.offset)
 		if err != nil && (!errors.Is(err, io.EOF) || response.offset+int64(n) != info.Size) {
 			return fmt.Errorf("failed to read the snapshot: %w", err)
 		}
-		c.offset, c.data = response.offset, buffer[:n]
+		c.offset = response.offset
+		c.data = buffer[:n]
 		if err := o.limiter.wait(ctx, n); err != nil {
 			return err
 		}
@@ -222,20 +237,20 @@ func (o *snapshotSender) sendChunk(ctx context.Context, to raft.MemberID, c *chu
 
 // rateLimiter limits throughput in bytes per second.
 type rateLimiter struct {
-	perSecond float64
-	mu        sync.Mutex
-	free      time.Time // earliest time of the next send
+	perSecond  float64
+	mu         sync.Mutex
+	nextSendAt time.Time
 }
 
 // wait blocks until the given number of bytes may be sent.
 func (p *rateLimiter) wait(ctx context.Context, bytes int) error {
 	p.mu.Lock()
 	now := time.Now()
-	if p.free.Before(now) {
-		p.free = now
+	if p.nextSendAt.Before(now) {
+		p.nextSendAt = now
 	}
-	wait := p.free.Sub(now)
-	p.free = p.free.Add(time.Duration(float64(bytes) / p.perSecond * float64(time.Second)))
+	wait := p.nextSendAt.Sub(now)
+	p.nextSendAt = p.nextSendAt.Add(time.Duration(float64(bytes) / p.perSecond * float64(time.Second)))
 	p.mu.Unlock()
 	if wait <= 0 {
 		return ctx.Err()

@@ -165,7 +165,7 @@ func TestSnapshotCorruptIsKeptOnFailedStart(t *testing.T) {
 			if err == nil {
 				t.Fatal("started without its state")
 			}
-			for _, want := range []string{"put it back", "member replace", "snapshot restore", storage.ErrSnapshotDamaged.Error()} {
+			for _, want := range []string{"put it back", "Node.ReplaceMember", "node.LoadBackup", storage.ErrSnapshotDamaged.Error()} {
 				if !strings.Contains(err.Error(), want) {
 					t.Errorf("error does not contain %q: %v", want, err)
 				}
@@ -206,7 +206,7 @@ func TestSnapshotsUnusableAreNamedOnFailedStart(t *testing.T) {
 		if !errors.Is(err, storage.ErrSnapshotDamaged) || !errors.Is(err, storage.ErrSnapshotVersion) {
 			t.Fatalf("start with unusable snapshots: %v", err)
 		}
-		for _, want := range []string{"1-50.snap: torn", "1-40.snap", "member replace"} {
+		for _, want := range []string{"1-50.snap: torn", "1-40.snap", "Node.ReplaceMember"} {
 			if !strings.Contains(err.Error(), want) {
 				t.Errorf("error does not contain %q: %v", want, err)
 			}
@@ -270,7 +270,7 @@ func TestSnapshotWithoutDiskSpaceIsNotFatal(t *testing.T) {
 			t.Fatalf("the node: %v, %d snapshots", k.Err(), len(k.snapshots.List()))
 		}
 		k.snapshots.err = nil
-		time.Sleep(retrySave) // virtual time
+		time.Sleep(saveBackoff) // virtual time
 		k.put(t, 200, 300)
 		synctest.Wait()
 		if len(k.snapshots.List()) == 0 {

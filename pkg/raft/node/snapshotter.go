@@ -14,18 +14,20 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage"
 )
 
-// retrySave is the backoff after a snapshot could not be saved because the disk is full.
-const retrySave = 10 * time.Second
+// saveBackoff is the backoff after a snapshot could not be saved because the disk is full.
+const saveBackoff = 10 * time.Second
 
 // errSuperseded indicates that a snapshot from the leader replaced the state that was being saved.
 var errSuperseded = errors.New("superseded by a snapshot from the leader")
 
 // capturedView is a request to save a view as a snapshot. If view is nil, the snapshotter only
-// compacts the log up to the latest snapshot. done is called once with the result.
+// compacts the log up to the checkpoint, if set, or the latest snapshot. done is called once with
+// the result.
 type capturedView struct {
-	view SnapshotView
-	meta raft.SnapshotMeta // Hash is not set yet
-	done func(error)
+	view       SnapshotView
+	meta       raft.SnapshotMeta // Hash is not set yet
+	checkpoint *raft.SnapshotMeta
+	done       func(error)
 }
 
 // snapshotter saves the views captured by the applier, one at a time. After each save, it compacts
@@ -38,6 +40,7 @@ type snapshotter struct {
 	newest  atomic.Pointer[storage.SnapshotInfo] // nil if no snapshot exists
 	saving  atomic.Bool                          // a policy-triggered snapshot is in progress
 	retryAt atomic.Int64                         // the policy is suspended until this monotonic time
+	opening atomic.Int32                         // callers that are about to open the latest snapshot
 }
 
 func newSnapshotter(n *Node, newest *storage.SnapshotInfo, applied uint64) *snapshotter {
@@ -58,17 +61,20 @@ func (s *snapshotter) stats(applied uint64) LogStats {
 
 // mayCapture reports whether the compaction policy may trigger a snapshot now.
 func (s *snapshotter) mayCapture() bool {
-	return !s.saving.Load() && int64(s.n.clock.now()) >= s.retryAt.Load()
+	return !s.saving.Load() && !s.backingOff()
 }
+
+// backingOff reports whether a full disk recently made a snapshot fail.
+func (s *snapshotter) backingOff() bool { return int64(s.n.clock.now()) < s.retryAt.Load() }
 
 // run saves views until the queue is closed, and then releases the unsaved ones.
 func (s *snapshotter) run() {
-	s.prune()
+	s.n.protect(s.prune)
 	var spare []capturedView
 	for range s.queue.ready {
 		items, closed := s.queue.drain(spare)
 		for i := range items {
-			s.handle(&items[i])
+			s.n.protect(func() { s.handle(&items[i]) })
 		}
 		clear(items)
 		spare = items
@@ -83,9 +89,9 @@ func (s *snapshotter) run() {
 func (s *snapshotter) handle(t *capturedView) {
 	err := s.saveAndCompact(t)
 	switch {
-	case err == nil, errors.Is(err, errSuperseded), errors.Is(err, errEnded):
+	case err == nil, errors.Is(err, errSuperseded), errors.Is(err, errInterrupted):
 	case isNoSpace(err):
-		s.retryAt.Store(int64(s.n.clock.now() + retrySave))
+		s.retryAt.Store(int64(s.n.clock.now() + saveBackoff))
 		s.n.cfg.Logger.Warn("not enough disk space for snapshot; log compaction postponed", "error", err)
 	default:
 		s.n.halt(err)
@@ -105,7 +111,13 @@ func (s *snapshotter) saveAndCompact(t *capturedView) error {
 			return err
 		}
 	}
-	if err := s.compactLog(); err != nil {
+	var err error
+	if t.checkpoint != nil {
+		err = s.compactToCheckpoint(t.checkpoint)
+	} else {
+		err = s.compactLog()
+	}
+	if err != nil {
 		return err
 	}
 	s.prune()
@@ -131,7 +143,8 @@ func (s *snapshotter) save(t *capturedView) error {
 	elapsed := s.n.clock.now() - start
 	s.advance(info)
 	s.n.cfg.Observer.SnapshotSaved(elapsed.Seconds(), info.Size)
-	s.n.cfg.Logger.Info("snapshot saved", "index", info.Meta.Index, "term", info.Meta.Term, "bytes", info.Size, "took", elapsed)
+	s.n.cfg.Logger.Info("snapshot saved",
+		"index", info.Meta.Index, "term", info.Meta.Term, "bytes", info.Size, "took", elapsed)
 	return s.inLoop(func(now time.Duration) { s.n.loop.core.SetSnapshot(info.Meta, now) })
 }
 
@@ -141,7 +154,7 @@ func (s *snapshotter) write(t *capturedView) (storage.SnapshotInfo, error) {
 		return storage.SnapshotInfo{}, err
 	}
 	defer w.Abort()
-	if err := t.view.Save(untilHalted{w, s.n.halted}); err != nil {
+	if err := catchPanic(func() error { return t.view.Save(untilHalted{w, s.n.halted}) }); err != nil {
 		return storage.SnapshotInfo{}, err
 	}
 	return w.Commit()
@@ -157,7 +170,7 @@ type untilHalted struct {
 func (w untilHalted) Write(p []byte) (int, error) {
 	select {
 	case <-w.halted:
-		return 0, errEnded
+		return 0, errInterrupted
 	default:
 		runtime.Gosched() // yield to the applier, which is latency-sensitive
 		return w.Writer.Write(p)
@@ -168,13 +181,13 @@ func (w untilHalted) Write(p []byte) (int, error) {
 func (s *snapshotter) inLoop(f func(now time.Duration)) error {
 	ran := make(chan struct{})
 	if !s.n.in.call(func(now time.Duration) { f(now); close(ran) }) {
-		return errEnded
+		return errInterrupted
 	}
 	select {
 	case <-ran:
 		return nil
 	case <-s.n.halted:
-		return errEnded
+		return errInterrupted
 	}
 }
 
@@ -183,7 +196,7 @@ func (s *snapshotter) inLoop(f func(now time.Duration)) error {
 // quorum.
 func (n *Node) awaitDurable(index, term uint64) (raft.Mark, error) {
 	for {
-		rung := n.append.wrote.wait()
+		wrote := n.append.wrote.wait()
 		mark, err := n.cfg.Log.Position(index)
 		switch {
 		case err == nil && mark.LastTerm == term:
@@ -192,9 +205,9 @@ func (n *Node) awaitDurable(index, term uint64) (raft.Mark, error) {
 			return raft.Mark{}, err
 		}
 		select { // not written yet, or a stale entry is about to be overwritten
-		case <-rung:
+		case <-wrote:
 		case <-n.halted:
-			return raft.Mark{}, errEnded
+			return raft.Mark{}, errInterrupted
 		}
 	}
 }
@@ -202,16 +215,26 @@ func (n *Node) awaitDurable(index, term uint64) (raft.Mark, error) {
 // takeSnapshot takes and saves a snapshot regardless of the policy, and blocks until the log is
 // compacted. If nothing was applied since the latest snapshot, that snapshot is reused.
 func (n *Node) takeSnapshot(ctx context.Context) error {
+	return n.runCompaction(ctx, func(done func(error)) job { return job{snapshot: done} })
+}
+
+// takeCheckpoint is like takeSnapshot, for a step of incremental compaction.
+func (n *Node) takeCheckpoint(ctx context.Context) error {
+	return n.runCompaction(ctx, func(done func(error)) job { return job{checkpoint: done} })
+}
+
+// runCompaction queues a job for the applier and waits for the result.
+func (n *Node) runCompaction(ctx context.Context, newJob func(done func(error)) job) error {
 	if n.snaps == nil {
 		return ErrNoSnapshots
 	}
 	result := make(chan error, 1)
-	if !n.apply.queue.push(job{snapshot: func(err error) { result <- err }}) {
+	if !n.apply.queue.push(newJob(func(err error) { result <- err })) {
 		return ErrStopped
 	}
 	select {
 	case err := <-result:
-		if errors.Is(err, errEnded) {
+		if errors.Is(err, errInterrupted) {
 			return ErrStopped
 		}
 		return err
@@ -226,8 +249,15 @@ func (n *Node) takeSnapshot(ctx context.Context) error {
 // that slow followers need are retained. Possible errors are [ErrNoSnapshots], storage.ErrNoSpace
 // (the node keeps running and retries later), [ErrStopped] and the context's error. Canceling the
 // context does not abort the compaction.
+//
+// With [CompactionIncremental], Compact saves a checkpoint instead of a snapshot, and compacts the
+// log up to the latest durable checkpoint.
 func (n *Node) Compact(ctx context.Context) error {
-	if err := n.takeSnapshot(ctx); err != nil && !errors.Is(err, errSuperseded) {
+	compact := n.takeSnapshot
+	if n.cfg.Compaction == CompactionIncremental {
+		compact = n.takeCheckpoint
+	}
+	if err := compact(ctx); err != nil && !errors.Is(err, errSuperseded) {
 		return fmt.Errorf("failed to compact the log: %w", err)
 	}
 	return nil
@@ -238,10 +268,7 @@ func (n *Node) Compact(ctx context.Context) error {
 // returns the same errors as Compact, storage.ErrNoSnapshot if no entry has ever been applied, or
 // an error from w.
 func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) (storage.SnapshotInfo, error) {
-	if err := n.takeSnapshot(ctx); err != nil && !errors.Is(err, errSuperseded) {
-		return storage.SnapshotInfo{}, fmt.Errorf("failed to save a snapshot: %w", err)
-	}
-	r, err := n.openNewest()
+	r, err := n.openCurrent(ctx)
 	if err != nil {
 		return storage.SnapshotInfo{}, fmt.Errorf("failed to save a snapshot: %w", err)
 	}
@@ -260,8 +287,28 @@ func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) (storage.SnapshotI
 	}
 }
 
+// openCurrent takes a snapshot, unless the latest one is current, and opens the snapshot.
+func (n *Node) openCurrent(ctx context.Context) (storage.SnapshotReader, error) {
+	if n.snaps == nil {
+		return nil, ErrNoSnapshots
+	}
+	n.snaps.opening.Add(1)
+	defer n.snaps.opening.Add(-1)
+	err := n.takeSnapshot(ctx)
+	for errors.Is(err, errSuperseded) { // the leader's snapshot may not be restored yet
+		err = n.takeSnapshot(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return n.openNewest()
+}
+
 // openNewest opens the latest snapshot that belongs to this member's log.
 func (n *Node) openNewest() (storage.SnapshotReader, error) {
+	if n.snaps == nil {
+		return nil, ErrNoSnapshots
+	}
 	info := n.snaps.newest.Load()
 	if info == nil {
 		return nil, storage.ErrNoSnapshot

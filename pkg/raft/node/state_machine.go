@@ -8,7 +8,7 @@ import (
 
 // StateMachine is the replicated application state. Implement [Snapshotter] as well to enable log
 // compaction, and [Durable] if the state machine persists its own state. All methods are called by
-// one goroutine at a time.
+// one goroutine at a time. A panic in any method stops the node, but not the process.
 type StateMachine interface {
 	// Apply applies one committed entry. It is called on the applier goroutine, in log order, for
 	// entries of all kinds, including no-ops and configurations. The result is returned to the
@@ -34,7 +34,7 @@ type Snapshotter interface {
 // affect it.
 type SnapshotView interface {
 	// Save writes the state to w. It may be called on any of the node's goroutines. The same state
-	// must always produce the same bytes.
+	// should produce the same bytes; otherwise a transfer restarts when the leader changes.
 	Save(w io.Writer) error
 	// Release is called once when the view is no longer needed, whether or not it was saved.
 	Release()
@@ -47,6 +47,26 @@ type Durable interface {
 	// LastApplied returns the index of the last entry or snapshot that the state includes, or 0 if
 	// the state is empty. It is called once, at startup. Later entries are replayed.
 	LastApplied() (index uint64)
+}
+
+// Checkpointer is implemented by Durable state machines that support [CompactionIncremental]. A
+// checkpoint is a small opaque record of a log position and of the configuration at that position.
+// The node removes the entries up to a durable checkpoint without taking a snapshot, so the state
+// machine's storage becomes the member's only copy of those entries.
+//
+// Restore must replace the stored state atomically, and may keep or discard the checkpoint.
+type Checkpointer interface {
+	StateMachine
+	Durable
+	Snapshotter
+	// SaveCheckpoint stores checkpoint with the state, replacing the previous checkpoint
+	// atomically. The checkpoint must not become durable before the entries applied so far.
+	// SaveCheckpoint blocks the applier, so it may return first and sync later. The state machine
+	// may retain the slice. An error stops the node.
+	SaveCheckpoint(checkpoint []byte) error
+	// SyncedCheckpoint returns the latest checkpoint that would survive a power failure, or nil if
+	// none exists. The node calls it at startup and after SaveCheckpoint. An error stops the node.
+	SyncedCheckpoint() ([]byte, error)
 }
 
 // ConsensusOnly is a state machine without state, for clusters that need only leader election,

@@ -44,9 +44,14 @@ type Status struct {
 	Stalled    bool // the disk is stalled or full, so this member does not campaign
 	Full       bool // a write is waiting for disk space
 	Removed    bool // this member was removed from the cluster
+	// NotReady is the reason why Ready is false. It is empty once the node is ready.
+	NotReady string
 	// Joining describes the progress of a pending request to join the cluster or to update this
 	// member's record. It is empty if no request is pending.
 	Joining string
+	// JoinPending is true if Joining describes a join request, and not an update or a lack of join
+	// addresses.
+	JoinPending bool
 	// RefusedBy lists the members that rejected this node's connections in the last 10 s, each as
 	// "name: reason".
 	RefusedBy []string
@@ -103,14 +108,16 @@ type PeerStatus struct {
 // refreshStatus publishes the periodically refreshed parts of Status. The stored value is never
 // modified afterwards.
 func (l *loop) refreshStatus(now time.Duration) {
-	l.refreshed, l.stale = now, false
+	l.refreshed = now
+	l.stale = false
 	core, n := l.core.Status(), l.n
 	leader, _ := l.config.Member(l.soft.Leader)
 	s := &Status{
-		ID: n.cfg.ID, Name: n.cfg.Name, Incarnation: n.found.Incarnation,
+		ID: n.cfg.ID, Name: n.cfg.Name, Incarnation: n.startupState.Incarnation,
 		Role: l.soft.Role, Term: l.soft.Term, Leader: l.soft.Leader, LeaderName: leader.Name,
 		Durable: core.Durable, Removed: core.Removed,
-		Recovering: l.soft.Recovering, Blank: l.soft.Blank, Stalled: l.disk.stalled, Full: l.disk.full, Transferee: core.Transferee,
+		Recovering: l.soft.Recovering, Blank: l.soft.Blank, Stalled: l.disk.stalled,
+		Full: l.disk.full, Transferee: core.Transferee,
 		Active: core.Active, ActiveIndex: core.ActiveIndex, Proposed: core.Proposed, ProposedIndex: core.ProposedIndex,
 		Core: l.core.Stats, Awaited: awaitedOf(core.Awaited, &l.config),
 	}
@@ -130,7 +137,7 @@ func (l *loop) refreshStatus(now time.Duration) {
 			Role: roleOf(&m), WarmupRound: p.WarmupRound, SnapshotIndex: p.SnapshotIndex, Phi: l.phi(p.ID, now)})
 	}
 	n.status.Store(s)
-	if l.bootstrapLog.waits || len(s.Awaited) > 0 {
+	if l.bootstrapLog.waiting || len(s.Awaited) > 0 {
 		status := *s
 		status.Awaited, status.unknownPeers = n.rejections.explain(s.Awaited, now)
 		l.bootstrapLog.report(n, &status, now)
@@ -146,7 +153,10 @@ func (l *loop) reachable(m raft.Member, responsive bool) {
 		l.unreachable = make(map[raft.MemberID]bool)
 	}
 	l.unreachable[m.ID] = !responsive
-	l.n.events.publish(EventStatus, func(e *Event) { e.Member, e.Reachable = m, responsive })
+	l.n.events.publish(EventStatus, func(e *Event) {
+		e.Member = m
+		e.Reachable = responsive
+	})
 }
 
 // roleOf returns a member's configured role, regardless of its current election state.
@@ -171,10 +181,13 @@ func (n *Node) Status() Status {
 	s.RefusedBy = n.rejections.rejectedBy(now, &s.Active, s.Proposed)
 	s.Awaited, s.unknownPeers = n.rejections.explain(s.Awaited, now)
 	if n.clusterExists.Load() {
-		s.Awaited, s.unknownPeers = nil, nil // the loop may not have refreshed the status yet
+		// The loop may not have refreshed the status yet.
+		s.Awaited = nil
+		s.unknownPeers = nil
 	}
-	if what := n.joining.Load(); what != nil {
-		s.Joining = *what
+	if progress := n.joining.Load(); progress != nil {
+		s.Joining = progress.text
+		s.JoinPending = progress.pending
 	}
 	if n.snaps != nil {
 		if info := n.snaps.newest.Load(); info != nil {
@@ -185,7 +198,9 @@ func (n *Node) Status() Status {
 		s.LogBytes = sizer.Bytes()
 	}
 	s.First = n.base.Load() + 1
-	s.Applied, s.Commit, s.Last = n.apply.applied.Load(), n.commit.Load(), n.last.Load()
+	s.Applied = n.apply.applied.Load()
+	s.Commit = n.commit.Load()
+	s.Last = n.last.Load()
 	s.CommitStall = n.commitStall(&s, now)
 	if s.Leader != 0 && s.Leader != s.ID {
 		s.LeaderContact = max(now-time.Duration(n.leaderContact.Load()), 0)
@@ -207,6 +222,7 @@ func (n *Node) Status() Status {
 	case <-n.ready:
 		s.Ready = true
 	default:
+		s.NotReady = n.notReadyReason(&s)
 	}
 	return s
 }

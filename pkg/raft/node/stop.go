@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/pipeline"
 )
 
 // closeTimeout limits how long a stopping node waits for its transport to close.
@@ -16,17 +17,21 @@ const closeTimeout = 5 * time.Second
 // run starts the node's goroutines and, after a halt, shuts them down in data-flow order.
 func (n *Node) run(l *loop) {
 	var behind sync.WaitGroup
-	behind.Go(n.append.run)
-	behind.Go(n.apply.run)
-	behind.Go(n.fetch.run)
+	start := func(worker func()) { behind.Go(func() { n.protect(worker) }) }
+	start(n.append.run)
+	start(n.apply.run)
+	start(n.fetch.run)
 	if n.snaps != nil {
-		behind.Go(n.snaps.run)
+		start(n.snaps.run)
 	}
-	behind.Go(n.watchSchedulingDelay)
-	behind.Go(n.announcer.run)
-	behind.Go(n.discovery.run)
+	start(n.watchSchedulingDelay)
+	start(n.logNotReady)
+	start(n.announcer.run)
+	start(n.discovery.run)
+	start(n.runMirror)
 	l.run()
 	n.snapshotSender.close()
+	n.storeCommit()
 	n.append.queue.close()
 	n.apply.queue.close()
 	n.fetch.queue.close()
@@ -35,33 +40,57 @@ func (n *Node) run(l *loop) {
 	}
 	behind.Wait()
 	if n.cfg.OnStop != nil {
-		n.cfg.OnStop(n)
+		n.protect(func() { n.cfg.OnStop(n) })
 	}
 	n.events.close()
+	n.protect(n.closeTransport)
+	n.protect(n.snapshotReceiver.close)
+	n.protect(n.closeSnapshots)
+	n.protect(n.closeLog)
+	close(n.done)
+}
+
+func (n *Node) closeTransport() {
 	if t := n.cfg.Transport; t != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+		defer cancel()
 		if err := t.Close(ctx); err != nil {
 			n.cfg.Logger.Warn("failed to close transport", "error", err)
 		}
-		cancel()
 	}
-	n.snapshotReceiver.close()
+}
+
+func (n *Node) closeSnapshots() {
 	if n.cfg.Snapshots != nil {
 		if err := n.cfg.Snapshots.Close(); err != nil {
 			n.cfg.Logger.Warn("failed to close snapshot store", "error", err)
 		}
 	}
+}
+
+func (n *Node) closeLog() {
 	if err := n.cfg.Log.Close(); err != nil {
 		n.cfg.Logger.Error("failed to close log", "error", err)
 	}
-	close(n.done)
+}
+
+// storeCommit queues a write of the commit index during a graceful stop. The log otherwise stores
+// that index with the next batch, so Replay would omit the last acknowledged commands.
+func (n *Node) storeCommit() {
+	graceful := n.stopping.Load() && errors.Is(n.cause, ErrStopped)
+	if commit := n.commit.Load(); graceful && commit > n.append.committed.Load() {
+		n.append.queue.push(pipeline.Item{Commit: commit})
+	}
 }
 
 // halt starts the shutdown. Only the first cause is recorded.
 func (n *Node) halt(cause error) {
 	n.haltOnce.Do(func() {
 		if !errors.Is(cause, ErrStopped) {
-			n.cfg.Logger.Error("stopping node after fatal error", "cause", cause)
+			_ = catchPanic(func() error { // the logger may be the cause, which Err reports
+				n.cfg.Logger.Error("stopping node after fatal error", "cause", cause)
+				return nil
+			})
 		}
 		n.cause = cause
 		close(n.halted)
@@ -95,6 +124,9 @@ func (n *Node) Stop(ctx context.Context) error {
 	if !errors.Is(n.cause, ErrStopped) {
 		return n.cause
 	}
+	if err := n.firstPanic.Load(); err != nil {
+		return *err
+	}
 	return nil
 }
 
@@ -105,8 +137,8 @@ func (n *Node) quiesce(ctx context.Context) {
 	if n.hasPeers() {
 		// Finish pending proposals first. Once another member is the leader, this node cannot
 		// report their outcome.
-		soon, cancel := context.WithTimeout(ctx, n.cfg.ElectionTimeoutMin)
-		_ = n.await(soon, n.loop.idle)
+		shortCtx, cancel := context.WithTimeout(ctx, n.cfg.ElectionTimeoutMin)
+		_ = n.await(shortCtx, n.loop.idle)
 		cancel()
 		if err := n.TransferLeadership(ctx, 0); err != nil && !errors.Is(err, raft.ErrNotLeader) {
 			n.cfg.Logger.Warn("leadership transfer failed; stopping anyway", "error", err)
@@ -127,7 +159,7 @@ func (n *Node) hasPeers() bool {
 
 // idle reports whether no proposals, writes or unapplied committed entries are pending.
 func (l *loop) idle() bool {
-	return l.pending.Len() == 0 && len(l.disk.unfinished) == 0 && l.n.apply.applied.Load() >= l.soft.Commit
+	return l.pending.Len() == 0 && len(l.disk.pending) == 0 && l.n.apply.applied.Load() >= l.soft.Commit
 }
 
 // watch registers a callback that runs at the end of every turn until it returns true.

@@ -29,6 +29,13 @@ type tcpCluster struct {
 
 func startTCPCluster(tb testing.TB, size int) *tcpCluster {
 	tb.Helper()
+	r := newTCPCluster(tb, size)
+	r.start()
+	return r
+}
+
+func newTCPCluster(tb testing.TB, size int) *tcpCluster {
+	tb.Helper()
 	dir := tb.TempDir() // removed after the nodes have stopped
 	r := &tcpCluster{newCluster(tb, size), make(map[raft.MemberID]net.Listener), make(map[raft.MemberID]string), make(map[raft.MemberID]*tcp.Transport), nil}
 	for i := range r.members {
@@ -38,7 +45,6 @@ func startTCPCluster(tb testing.TB, size int) *tcpCluster {
 		r.listeners[m.ID], r.dirs[m.ID], m.Address = l, filepath.Join(dir, m.Name), l.Addr().String()
 	}
 	r.change = r.configure
-	r.start()
 	return r
 }
 

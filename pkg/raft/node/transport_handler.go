@@ -21,19 +21,22 @@ func (h handler) Receive(m raft.Message) { h.n.in.receive(m) }
 
 func (h handler) Identity() transport.Identity {
 	n := h.n
-	slot, mark := n.cfg.Log.Mark()
+	var slot uint64
+	var mark raft.Mark
+	n.protect(func() { slot, mark = n.cfg.Log.Mark() })
 	hash := n.cfg.ClusterHash
 	if n.clusterExists.Load() {
 		hash = [16]byte{} // the static members of a joining node need not match the cluster's
 	}
 	return transport.Identity{Cluster: n.clusterID(), ClusterHash: hash, NameHash: n.cfg.NameHash, Member: n.cfg.ID,
-		Name: n.cfg.Name, Incarnation: n.found.Incarnation, MarkSlot: slot, Mark: mark, ConfigIndex: n.configIndex()}
+		Name: n.cfg.Name, Incarnation: n.startupState.Incarnation, MarkSlot: slot, Mark: mark, ConfigIndex: n.configIndex()}
 }
 
 func (h handler) Witness(id raft.MemberID) transport.Witnessed { return h.n.witness.latest(id) }
 
 func (h handler) Seen(peer transport.Identity, ours transport.Witnessed) {
-	h.n.noteCaller(&peer)
+	defer h.n.haltOnPanic()
+	h.n.recordCaller(&peer)
 	if !h.n.view.Load().trustsMarks(&peer) {
 		// The peer reports its mark again, and it is accepted once the peer is listed or no leader
 		// is known.
@@ -46,12 +49,13 @@ func (h handler) Seen(peer transport.Identity, ours transport.Witnessed) {
 	}
 	// Check the incarnation here instead of relying on the transport, because accepting a mark is
 	// permanent.
-	ours = ours.Of(h.n.found.Incarnation)
+	ours = ours.Of(h.n.startupState.Incarnation)
 	slot, mark := h.n.cfg.Log.Mark()
 	if ours.Slot > slot || (ours.Slot == slot && mark.Before(ours.Mark)) {
 		// The peer has seen a write that this data directory no longer contains.
 		if h.n.witness.shouldLog(ours.Slot) {
-			h.n.cfg.Logger.Warn("local log is missing entries that it once acknowledged", "peer", peer.Name, "index", ours.Mark.Last, "term", ours.Mark.LastTerm)
+			h.n.cfg.Logger.Warn("local log is missing entries that it once acknowledged",
+				"peer", peer.Name, "index", ours.Mark.Last, "term", ours.Mark.LastTerm)
 		}
 		h.n.in.put(func(in *inputs) { in.seen = append(in.seen, ours.Mark) })
 		// The core has been notified. Also persist the mark, so that recovery survives a restart.
@@ -78,7 +82,10 @@ func (v *view) trustsMarks(peer *transport.Identity) bool {
 	return !led
 }
 
-func (h handler) Unreachable(id raft.MemberID) { h.n.cfg.Observer.SendFailed(id) }
+func (h handler) Unreachable(id raft.MemberID) {
+	defer h.n.haltOnPanic()
+	h.n.cfg.Observer.SendFailed(id)
+}
 
 func (h handler) SetConnected(id raft.MemberID, connected bool) {
 	h.n.in.call(func(now time.Duration) { h.n.loop.core.SetConnected(id, connected, now) })
@@ -138,7 +145,14 @@ func (n *Node) peersOf(members []raft.Member, committed *raft.Configuration) []t
 	for _, m := range members {
 		if m.ID != n.cfg.ID {
 			is, _ := committed.Member(m.ID)
-			peers = append(peers, transport.Peer{ID: m.ID, Name: m.Name, Address: m.Address, Elsewhere: n.observedAddress(m.ID), Incarnation: m.Incarnation, Former: is.Former})
+			peers = append(peers, transport.Peer{
+				ID:          m.ID,
+				Name:        m.Name,
+				Address:     m.Address,
+				Elsewhere:   n.observedAddress(m.ID),
+				Incarnation: m.Incarnation,
+				Former:      is.Former,
+			})
 		}
 	}
 	return peers

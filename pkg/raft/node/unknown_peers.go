@@ -36,7 +36,9 @@ func (l *loop) hasStableLeader(now time.Duration) bool {
 
 // replace reports whether an unknown peer has the ID of m but a different data directory.
 func (s *unknownPeers) replace(m *raft.Member) bool {
-	return slices.ContainsFunc(s.known, func(id transport.Identity) bool { return id.Member == m.ID && id.Incarnation != m.Incarnation })
+	return slices.ContainsFunc(s.known, func(id transport.Identity) bool {
+		return id.Member == m.ID && id.Incarnation != m.Incarnation
+	})
 }
 
 // addUnknownPeer accepts a node with a newer configuration as a peer, unless the leader is stable.
@@ -44,7 +46,8 @@ func (l *loop) addUnknownPeer(id transport.Identity, now time.Duration) {
 	if id.ConfigIndex <= l.soft.ConfigIndex || l.hasStableLeader(now) || !l.unknownPeers.add(id) {
 		return
 	}
-	l.n.cfg.Logger.Info("unknown peer has a newer configuration", "peer", id.Name, "id", id.Member.String(), "index", id.ConfigIndex)
+	l.n.cfg.Logger.Info("unknown peer has a newer configuration",
+		"peer", id.Name, "id", id.Member.String(), "index", id.ConfigIndex)
 	l.setPeers()
 }
 

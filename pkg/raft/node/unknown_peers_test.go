@@ -173,7 +173,7 @@ func TestBootstrapNodeWipedStops(t *testing.T) {
 		case <-c.ctx().Done():
 			t.Fatalf("node is still running: %+v", wiped.Status())
 		}
-		if err := wiped.Err(); !errors.Is(err, ErrOtherCluster) || !strings.Contains(err.Error(), "coordd member replace") || !strings.Contains(err.Error(), "--join") {
+		if err := wiped.Err(); !errors.Is(err, ErrOtherCluster) || !strings.Contains(err.Error(), "Node.ReplaceMember") || !strings.Contains(err.Error(), "node.Config.Join") {
 			t.Errorf("node stopped with %v", err)
 		}
 		if s := two.Status(); s.Role != raft.Leader || len(s.Active.Members) != 3 {

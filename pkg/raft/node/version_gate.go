@@ -43,11 +43,12 @@ func (n *Node) openGate() error {
 		return nil
 	}
 	g := &n.gate
-	g.format, g.logged = m.VersionFormat(), make(logDedup)
-	for next := n.found.Base.Last + 1; next <= n.found.Last; {
-		entries, err := n.cfg.Log.Entries(next, n.found.Last+1, 1<<20)
+	g.format = m.VersionFormat()
+	g.logged = make(logDedup)
+	for next := n.startupState.Base.Last + 1; next <= n.startupState.Last; {
+		entries, err := n.cfg.Log.Entries(next, n.startupState.Last+1, 1<<20)
 		if err != nil {
-			return fmt.Errorf("failed to read the command versions of entries %d to %d: %w", next, n.found.Last, err)
+			return fmt.Errorf("failed to read the command versions of entries %d to %d: %w", next, n.startupState.Last, err)
 		}
 		g.appended(entries)
 		next += uint64(len(entries))
@@ -163,6 +164,7 @@ func (n *Node) logTooOld(a *announcement, err error) {
 	n.gate.mu.Lock()
 	defer n.gate.mu.Unlock()
 	if n.gate.logged.shouldLog(a.Address, err.Error(), time.Now()) {
-		n.cfg.Logger.Error("rejected node because its version is too old", "peer", a.Name, "address", a.Address, "reason", err)
+		n.cfg.Logger.Error("rejected node because its version is too old",
+			"peer", a.Name, "address", a.Address, "reason", err)
 	}
 }

@@ -160,7 +160,7 @@ func TestVersionGateAdmissionRacesWithCommand(t *testing.T) {
 			virtual(t, func(t *testing.T) {
 				c, l := upgraded(t, 3)
 				a := &announcement{ID: 4, Name: "n4", Incarnation: raft.Incarnation{4}, Address: "host4", Version: oldVersion}
-				record, err := l.gated(a, l.recording(a))
+				record, err := l.gated(a, l.announcementEdit(a))
 				must(t, err)
 				admission, proposed := &change{edit: record, result: make(chan changeResult, 1)}, make(chan error, 1)
 				l.in.call(func(now time.Duration) {

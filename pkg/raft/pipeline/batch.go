@@ -33,13 +33,17 @@ func (j *Joined) add(b *raft.AppendBatch) error {
 	case b.Snapshot != nil && j.Any:
 		return fmt.Errorf("batch %d has a snapshot but is not first in its write: %w", b.Seq, ErrGap)
 	case w.Base != nil && b.TruncateAfter < w.TruncateAfter:
-		return fmt.Errorf("batch %d starts after index %d, before the snapshot at index %d: %w", b.Seq, b.TruncateAfter, w.TruncateAfter, ErrGap)
+		return fmt.Errorf("batch %d starts after index %d, before the snapshot at index %d: %w",
+			b.Seq, b.TruncateAfter, w.TruncateAfter, ErrGap)
 	case !j.Any || b.TruncateAfter < w.TruncateAfter:
-		j.Any, j.owned, j.Bytes = true, false, EntriesBytes(b.Entries)
+		j.Any = true
+		j.owned = false
+		j.Bytes = EntriesBytes(b.Entries)
 		j.Write = storage.Batch{HardState: b.HardState, TruncateAfter: b.TruncateAfter, Entries: b.Entries}
 		if m := b.Snapshot; m != nil {
 			base := m.Mark()
-			j.Write.Base, j.Write.ClusterID = &base, m.Config.ClusterID
+			j.Write.Base = &base
+			j.Write.ClusterID = m.Config.ClusterID
 		}
 		return nil
 	}
@@ -59,7 +63,8 @@ func (j *Joined) add(b *raft.AppendBatch) error {
 	}
 	if !j.owned {
 		own := make([]raft.Entry, 0, 2*(len(w.Entries)+len(b.Entries)))
-		w.Entries, j.owned = append(own, w.Entries...), true
+		w.Entries = append(own, w.Entries...)
+		j.owned = true
 	}
 	w.Entries = append(w.Entries, b.Entries...)
 	j.Bytes += EntriesBytes(b.Entries)
@@ -69,7 +74,8 @@ func (j *Joined) add(b *raft.AppendBatch) error {
 // forceHardState ensures that the write is not empty, by writing only hs if necessary.
 func (j *Joined) forceHardState(hs raft.HardState, last uint64) {
 	if !j.Any {
-		j.Write, j.Any = storage.Batch{HardState: hs, TruncateAfter: last}, true
+		j.Write = storage.Batch{HardState: hs, TruncateAfter: last}
+		j.Any = true
 	}
 	j.Write.HardState.Commit = max(j.Write.HardState.Commit, hs.Commit)
 }

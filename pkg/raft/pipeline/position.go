@@ -17,13 +17,21 @@ func PositionOf(m *raft.SnapshotMeta) Position {
 
 // Meta returns the metadata for a snapshot taken at this position.
 func (p *Position) Meta() raft.SnapshotMeta {
-	return raft.SnapshotMeta{Index: p.Index, Term: p.Term, Time: p.Time, ConfigIndex: p.ConfigIndex, Config: p.Config.Clone()}
+	return raft.SnapshotMeta{
+		Index:       p.Index,
+		Term:        p.Term,
+		Time:        p.Time,
+		ConfigIndex: p.ConfigIndex,
+		Config:      p.Config.Clone(),
+	}
 }
 
 // Follow advances the position to an applied entry. It returns an error if the entry holds an
 // invalid configuration.
 func (p *Position) Follow(e *raft.Entry) error {
-	p.Index, p.Term, p.Time = e.Index, e.Term, e.Time
+	p.Index = e.Index
+	p.Term = e.Term
+	p.Time = e.Time
 	if e.Kind != raft.EntryConfig {
 		return nil
 	}
@@ -31,6 +39,7 @@ func (p *Position) Follow(e *raft.Entry) error {
 	if err != nil {
 		return err
 	}
-	p.ConfigIndex, p.Config = e.Index, conf
+	p.ConfigIndex = e.Index
+	p.Config = conf
 	return nil
 }

@@ -84,11 +84,13 @@ func (q *Proposals[T]) popTo(index uint64, into []Proposal[T]) []Proposal[T] {
 	clear(q.items[from:q.head])
 	switch {
 	case q.head == len(q.items):
-		q.items, q.head = q.items[:0], 0
+		q.items = q.items[:0]
+		q.head = 0
 	case q.head > 1024 && q.head > len(q.items)/2:
 		left := copy(q.items, q.items[q.head:])
 		clear(q.items[left:])
-		q.items, q.head = q.items[:left], 0
+		q.items = q.items[:left]
+		q.head = 0
 	}
 	return into
 }

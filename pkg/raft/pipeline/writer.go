@@ -62,10 +62,13 @@ func (w *Writer) Join(items []Item) (j Joined, count int, err error) {
 			if err := j.add(b); err != nil {
 				return j, count, err
 			}
-			w.hardState, w.last = b.HardState, b.Last
+			w.hardState = b.HardState
+			w.last = b.Last
 		}
 		j.Send = append(j.Send, b.ThenSend...)
-		j.Seq, j.Term, j.Last = b.Seq, b.LastTerm, b.Last
+		j.Seq = b.Seq
+		j.Term = b.LastTerm
+		j.Last = b.Last
 	}
 	return j, count, nil
 }

@@ -52,11 +52,11 @@ func (o Outcome) String() string {
 
 // Decide returns the outcome of a vote, given the number of voters and of grants and rejections so
 // far.
-func Decide(voters, granted, refused int) Outcome {
+func Decide(voters, granted, rejected int) Outcome {
 	switch {
 	case granted >= Majority(voters):
 		return Won
-	case voters-refused < Majority(voters):
+	case voters-rejected < Majority(voters):
 		return Lost
 	}
 	return Pending

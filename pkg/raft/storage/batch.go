@@ -27,8 +27,8 @@ func (b *Batch) Check(first, last, commit, base uint64) error {
 	term := base
 	for i := range b.Entries {
 		e := &b.Entries[i]
-		if want := b.TruncateAfter + 1 + uint64(i); e.Index != want {
-			return fmt.Errorf("%w: got entry %d, want %d", ErrBadBatch, e.Index, want)
+		if expected := b.TruncateAfter + 1 + uint64(i); e.Index != expected {
+			return fmt.Errorf("%w: got entry %d, want %d", ErrBadBatch, e.Index, expected)
 		}
 		if e.Term < term {
 			return fmt.Errorf("%w: entry %d has term %d, lower than the preceding term %d", ErrBadBatch, e.Index, e.Term, term)
@@ -75,7 +75,8 @@ func CheckHardState(prev, next raft.HardState) error {
 	case next.Term < prev.Term:
 		return fmt.Errorf("%w: term decreased from %d to %d", ErrBadBatch, prev.Term, next.Term)
 	case next.Term == prev.Term && prev.Vote != 0 && next.Vote != prev.Vote:
-		return fmt.Errorf("%w: cannot vote for %s in term %d: already voted for %s", ErrBadBatch, next.Vote, next.Term, prev.Vote)
+		return fmt.Errorf("%w: cannot vote for %s in term %d: already voted for %s",
+			ErrBadBatch, next.Vote, next.Term, prev.Vote)
 	}
 	return nil
 }

@@ -52,7 +52,8 @@ func (m *Memory) Reopen() *Memory {
 		}
 		if e.Kind == raft.EntryConfig {
 			c := *e
-			n.state.ConfigPrev, n.state.Config = n.state.Config, &c
+			n.state.ConfigPrev = n.state.Config
+			n.state.Config = &c
 		}
 	}
 	if c := n.state.Config; c != nil {
@@ -102,8 +103,11 @@ func (m *Memory) Append(b Batch) error {
 	b.HardState.Commit = max(b.HardState.Commit, m.hs.Commit)
 	if b.Base != nil {
 		b.HardState.Commit = max(b.HardState.Commit, b.Base.Last)
-		m.base, m.cluster = *b.Base, b.ClusterID
-		m.entries, m.hashes, m.bytes = nil, nil, 0
+		m.base = *b.Base
+		m.cluster = b.ClusterID
+		m.entries = nil
+		m.hashes = nil
+		m.bytes = 0
 	}
 	m.hs = b.HardState
 	keep := int(b.TruncateAfter - m.base.Last)
@@ -138,7 +142,8 @@ func (m *Memory) Entries(lo, hi uint64, maxBytes int) ([]raft.Entry, error) {
 	bytes := window[0].Size()
 	n := 1
 	for ; n < len(window); n++ {
-		if bytes += window[n].Size(); bytes > maxBytes {
+		bytes += window[n].Size()
+		if bytes > maxBytes {
 			break
 		}
 	}
@@ -157,8 +162,8 @@ func (m *Memory) Position(index uint64) (raft.Mark, error) {
 	}
 }
 
-// hashesAtOnce limits how many entries position hashes while holding the lock.
-const hashesAtOnce = 1000
+// hashBatchSize limits how many entries position hashes while holding the lock.
+const hashBatchSize = 1000
 
 // position performs one step of Position. done is false if more entries need hashing.
 func (m *Memory) position(index uint64) (mark raft.Mark, done bool, err error) {
@@ -166,27 +171,28 @@ func (m *Memory) position(index uint64) (mark raft.Mark, done bool, err error) {
 	case m.closed:
 		return mark, false, ErrClosed
 	case index < m.base.Last:
-		return mark, false, fmt.Errorf("cannot get position of entry %d: log starts at %d: %w", index, m.base.Last+1, ErrCompacted)
+		return mark, false, fmt.Errorf("cannot get position of entry %d: log starts at %d: %w",
+			index, m.base.Last+1, ErrCompacted)
 	case index > m.last():
 		return mark, false, fmt.Errorf("cannot get position of entry %d: log ends at %d: %w", index, m.last(), ErrUnavailable)
 	case index == m.base.Last:
 		return m.base, true, nil
 	}
-	want := int(index - m.base.Last)
+	needed := int(index - m.base.Last)
 	prev := m.base.Hash
 	if n := len(m.hashes); n > 0 {
 		prev = m.hashes[n-1]
 	}
 	var link []byte
-	for n := 0; len(m.hashes) < want && n < hashesAtOnce; n++ {
+	for n := 0; len(m.hashes) < needed && n < hashBatchSize; n++ {
 		link = AppendLink(link[:0], prev, &m.entries[len(m.hashes)])
 		prev = HashLink(link)
 		m.hashes = append(m.hashes, prev)
 	}
-	if len(m.hashes) < want {
+	if len(m.hashes) < needed {
 		return mark, false, nil
 	}
-	return raft.Mark{LastTerm: m.termAt(index), Last: index, Hash: m.hashes[want-1]}, true, nil
+	return raft.Mark{LastTerm: m.termAt(index), Last: index, Hash: m.hashes[needed-1]}, true, nil
 }
 
 // Compact implements Log.
@@ -208,17 +214,18 @@ func (m *Memory) Compact(index uint64) error {
 	if todo, err := m.compactable(index); !todo || err != nil {
 		return err // a concurrent snapshot install or Close ran first
 	}
-	gone := m.entries[:index-m.base.Last]
-	for i := range gone {
-		e := &gone[i]
+	compacted := m.entries[:index-m.base.Last]
+	for i := range compacted {
+		e := &compacted[i]
 		if e.Kind == raft.EntryConfig {
 			c, _ := raft.DecodeConfiguration(e.Data) // validated by Append
 			m.cluster = c.ClusterID
 		}
 		m.bytes -= int64(e.Size())
 	}
-	clear(gone) // free the data now; the array remains until it is reallocated
-	m.entries, m.hashes = m.entries[len(gone):], m.hashes[len(gone):]
+	clear(compacted) // free the data now; the array remains until it is reallocated
+	m.entries = m.entries[len(compacted):]
+	m.hashes = m.hashes[len(compacted):]
 	m.base = base
 	return nil
 }

@@ -24,10 +24,10 @@ type Snapshots interface {
 	// transfer is discarded.
 	Receive(meta raft.SnapshotMeta, size int64) (SnapshotReceiver, error)
 	// SetAside removes a corrupt snapshot from the list. Opening the snapshot then fails with the
-	// error why. The snapshot may be the only copy of its entries, so the file is kept for repair
+	// error cause. The snapshot may be the only copy of its entries, so the file is kept for repair
 	// until a complete snapshot with the same or a higher index exists. A reopened store may list
 	// the snapshot again. SetAside ignores snapshots that are not listed.
-	SetAside(index, term uint64, why error) error
+	SetAside(index, term uint64, cause error) error
 	// Remove deletes a snapshot. It returns nil if the snapshot does not exist.
 	Remove(index, term uint64) error
 	// Close stops all writes and transfers in progress. It does not wait for readers.

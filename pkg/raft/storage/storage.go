@@ -25,6 +25,9 @@ type State struct {
 
 	Incarnation raft.Incarnation
 	ClusterID   raft.ClusterID // zero until a configuration with a cluster ID is stored
+
+	// MaxEntryBytes is the largest raft.Entry.Size that Append accepts, or 0 if there is no limit.
+	MaxEntryBytes int
 }
 
 // Batch is one atomic, durable write.
@@ -58,9 +61,11 @@ type Log interface {
 	// snapshot header. It returns ErrCompacted if index is below the base, and ErrUnavailable if
 	// index is above the last index.
 	Position(index uint64) (raft.Mark, error)
-	// Compact removes the entries up to index, which a durable snapshot must cover, and makes index
-	// the new base. It returns once the base is durable; disk space is reclaimed later. An index
-	// that is already compacted is not an error. Compact returns ErrBadBatch for an index above the
+	// Compact removes the entries up to index, and makes index the new base. A durable snapshot or
+	// the state machine's own storage must cover those entries.
+	//
+	// Compact returns once the base is durable; disk space is reclaimed later. An index that is
+	// already compacted is not an error. Compact returns ErrBadBatch for an index above the
 	// stored commit index and for the last entry, which must be kept. Any other error except
 	// ErrNoSpace is fatal. One goroutine at a time may call Compact, concurrently with Append and
 	// Entries.

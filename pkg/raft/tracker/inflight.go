@@ -1,7 +1,7 @@
 package tracker
 
-// flight is an append message in flight.
-type flight struct {
+// inflightAppend is an append message in flight.
+type inflightAppend struct {
 	last  uint64 // index of its last entry
 	bytes int
 }
@@ -9,7 +9,7 @@ type flight struct {
 // Inflight is a queue of the unacknowledged append messages sent to a peer, oldest first. The zero
 // value is ready to use.
 type Inflight struct {
-	ring  []flight
+	ring  []inflightAppend
 	head  int
 	count int
 	bytes int
@@ -24,13 +24,14 @@ func (f *Inflight) Len() int { return f.count }
 // Add records a sent message. last must be higher than that of all earlier messages.
 func (f *Inflight) Add(last uint64, bytes int) {
 	if f.count == len(f.ring) {
-		grown := make([]flight, max(8, 2*len(f.ring)))
+		grown := make([]inflightAppend, max(8, 2*len(f.ring)))
 		for i := range f.count {
 			grown[i] = f.ring[(f.head+i)%len(f.ring)]
 		}
-		f.ring, f.head = grown, 0
+		f.ring = grown
+		f.head = 0
 	}
-	f.ring[(f.head+f.count)%len(f.ring)] = flight{last, bytes}
+	f.ring[(f.head+f.count)%len(f.ring)] = inflightAppend{last, bytes}
 	f.count++
 	f.bytes += bytes
 }
@@ -45,4 +46,8 @@ func (f *Inflight) FreeTo(index uint64) {
 }
 
 // Reset empties the queue but retains its buffer.
-func (f *Inflight) Reset() { f.head, f.count, f.bytes = 0, 0, 0 }
+func (f *Inflight) Reset() {
+	f.head = 0
+	f.count = 0
+	f.bytes = 0
+}

@@ -80,7 +80,10 @@ func (p *Progress) Reset(last, session uint64, now time.Duration) {
 }
 
 // Answered records a response from the peer.
-func (p *Progress) Answered(now time.Duration) { p.Contact, p.Unheard = now, false }
+func (p *Progress) Answered(now time.Duration) {
+	p.Contact = now
+	p.Unheard = false
+}
 
 // CanSend reports whether another append with entries may be sent.
 func (p *Progress) CanSend(maxInflightBytes int) bool {
@@ -114,8 +117,8 @@ func (p *Progress) Sent(last uint64, bytes int) {
 // Acked records that the peer's log is durable and matches up to index. It reports whether Match
 // advanced.
 func (p *Progress) Acked(index uint64) bool {
-	news := index > p.Match
-	if news {
+	advanced := index > p.Match
+	if advanced {
 		p.Match = index
 		p.stalls = 0
 	}
@@ -124,17 +127,22 @@ func (p *Progress) Acked(index uint64) bool {
 	if (p.State == Probe && index >= p.Match) || (p.State == Snapshot && index >= p.Pending) {
 		// Only a response at or above Match shows where the logs currently match. In state
 		// Snapshot, the peer may already have the entries that the snapshot covers.
-		p.State, p.Waiting, p.Pending = Replicate, false, 0
+		p.State = Replicate
+		p.Waiting = false
+		p.Pending = 0
 		p.Next = p.Match + 1
 		p.Inflight.Reset()
 	}
-	return news
+	return advanced
 }
 
 // ToProbe switches to state Probe. Appends in flight are treated as lost, and sending resumes at
 // next.
 func (p *Progress) ToProbe(next uint64) {
-	p.State, p.Waiting, p.stalls, p.Pending = Probe, false, 0, 0
+	p.State = Probe
+	p.Waiting = false
+	p.stalls = 0
+	p.Pending = 0
 	p.Next = max(next, p.Match+1)
 	p.Inflight.Reset()
 }
@@ -142,7 +150,10 @@ func (p *Progress) ToProbe(next uint64) {
 // ToSnapshot switches to state Snapshot for a snapshot at index. No appends are sent until the
 // transfer ends.
 func (p *Progress) ToSnapshot(index uint64) {
-	p.State, p.Waiting, p.stalls, p.Pending = Snapshot, false, 0, index
+	p.State = Snapshot
+	p.Waiting = false
+	p.stalls = 0
+	p.Pending = index
 	p.Inflight.Reset()
 }
 
@@ -161,7 +172,8 @@ func (p *Progress) SnapshotDone(ok bool) {
 // current session. The rejection may have been sent before the acknowledgement and reordered.
 // Responses in the new session are guaranteed to be newer than both messages.
 func (p *Progress) Doubted(session uint64) {
-	p.Session, p.Known = session, p.Match
+	p.Session = session
+	p.Known = p.Match
 	p.ToProbe(p.Match + 1)
 }
 
@@ -169,7 +181,8 @@ func (p *Progress) Doubted(session uint64) {
 // to index. It starts a new session, so that older acknowledgements cannot count again.
 func (p *Progress) Lowered(index, session uint64) {
 	p.Match = min(p.Match, index)
-	p.Session, p.Known = session, p.Match
+	p.Session = session
+	p.Known = p.Match
 	p.ToProbe(index + 1)
 }
 
@@ -181,7 +194,7 @@ const stallLimit = 2
 // HeartbeatAnswered must be called for each heartbeat response. It allows a probe to be retried,
 // and reports whether appends appear to be lost. In that case the caller sends an empty append,
 // which the peer either acknowledges, covering all earlier entries, or rejects.
-func (p *Progress) HeartbeatAnswered() (seemsLost bool) {
+func (p *Progress) HeartbeatAnswered() (presumedLost bool) {
 	switch p.State {
 	case Probe:
 		p.Waiting = false

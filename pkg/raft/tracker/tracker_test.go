@@ -12,14 +12,14 @@ func TestInflightMatchesModel(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		var f Inflight
-		var list []flight
+		var list []inflightAppend
 		last := uint64(0)
 		t.Repeat(map[string]func(*rapid.T){
 			"add": func(t *rapid.T) {
 				last += rapid.Uint64Range(1, 5).Draw(t, "step")
 				n := rapid.IntRange(1, 100).Draw(t, "bytes")
 				f.Add(last, n)
-				list = append(list, flight{last, n})
+				list = append(list, inflightAppend{last, n})
 			},
 			"free": func(t *rapid.T) {
 				to := rapid.Uint64Range(0, last+1).Draw(t, "to")

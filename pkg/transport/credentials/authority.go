@@ -37,8 +37,16 @@ func NewAuthority(cluster string, now time.Time, valid time.Duration) (*Authorit
 	if !part.MatchString(cluster) {
 		return nil, Pair{}, fmt.Errorf("invalid cluster name %q: must be 1 to 64 characters from A-Z a-z 0-9 _ -", cluster)
 	}
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: authorityName(cluster, now), Organization: []string{organization(cluster)}},
-		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign}
+	template := &x509.Certificate{
+		Subject: pkix.Name{
+			CommonName:   authorityName(cluster, now),
+			Organization: []string{organization(cluster)},
+		},
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		MaxPathLenZero:        true,
+		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+	}
 	cert, key, pair, err := create(template, nil, nil, now, valid)
 	return &Authority{cluster: cluster, cert: cert, key: key}, pair, err
 }
@@ -81,7 +89,7 @@ func ParseAuthority(p Pair) (*Authority, error) {
 		_, _ = fmt.Sscanf(org[0], "coordd %s", &a.cluster) // an empty name is rejected below
 	}
 	if !part.MatchString(a.cluster) {
-		return nil, errors.New("CA certificate does not name a cluster: create a CA with `coordd pki init`")
+		return nil, errors.New("CA certificate does not name a cluster: create a CA with `credentials.NewAuthority`")
 	}
 	return a, nil
 }
@@ -104,8 +112,12 @@ func (a *Authority) Issue(name Name, hosts []string, now time.Time, valid time.D
 	if err != nil {
 		return Pair{}, err
 	}
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: name.Member + name.Client, Organization: []string{organization(name.Cluster)}},
-		URIs: []*url.URL{uri}, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+	template := &x509.Certificate{
+		Subject:     pkix.Name{CommonName: name.Member + name.Client, Organization: []string{organization(name.Cluster)}},
+		URIs:        []*url.URL{uri},
+		KeyUsage:    x509.KeyUsageDigitalSignature,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	}
 	if name.Member != "" {
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
@@ -121,7 +133,9 @@ func (a *Authority) Issue(name Name, hosts []string, now time.Time, valid time.D
 }
 
 // create generates a key and a certificate signed by parent, or self-signed if parent is nil.
-func create(template, parent *x509.Certificate, signer crypto.Signer, now time.Time, valid time.Duration) (*x509.Certificate, crypto.Signer, Pair, error) {
+func create(
+	template, parent *x509.Certificate, signer crypto.Signer, now time.Time, valid time.Duration,
+) (*x509.Certificate, crypto.Signer, Pair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, Pair{}, err
@@ -129,7 +143,8 @@ func create(template, parent *x509.Certificate, signer crypto.Signer, now time.T
 	if template.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127)); err != nil {
 		return nil, nil, Pair{}, err
 	}
-	template.NotBefore, template.NotAfter = now.Add(-backdated), now.Add(valid)
+	template.NotBefore = now.Add(-backdated)
+	template.NotAfter = now.Add(valid)
 	if parent == nil {
 		parent, signer = template, key
 	} else if template.NotAfter.After(parent.NotAfter) {

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/coordd/coordd/internal/certchain"
+	"github.com/coordd/coordd/internal/files"
 )
 
 // Reasons for rejecting a remote certificate. Other verification failures are crypto/x509 errors.
@@ -30,6 +33,10 @@ type Config struct {
 	// AuthorityDir is an optional directory whose *.crt files hold more trusted CAs. The directory
 	// may be missing, and its files may be empty.
 	AuthorityDir string
+	// ClientAuthorities, if not nil, returns the CAs that the program reserves for its own clients. A
+	// chain through such a CA proves no name in the cluster, even if the chain ends at a trusted CA.
+	// The function must be safe for concurrent use.
+	ClientAuthorities func() []*x509.Certificate
 
 	Cluster, Member string
 
@@ -63,6 +70,10 @@ func Load(cfg Config) (*Credentials, error) {
 	}
 	c := &Credentials{cfg: cfg}
 	if err := c.Reload(); err != nil {
+		return nil, err
+	}
+	// The working directory may change before the next reload.
+	if err := files.MakeAbsolute(&c.cfg.Cert, &c.cfg.Key, &c.cfg.Authority, &c.cfg.AuthorityDir); err != nil {
 		return nil, err
 	}
 	return c, nil
@@ -102,8 +113,8 @@ func (c *Credentials) State() State {
 func (c *Credentials) Peers() *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
-		GetCertificate:         func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.own(), nil },
-		GetClientCertificate:   func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return c.own(), nil },
+		GetCertificate:         func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.certificate(), nil },
+		GetClientCertificate:   func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return c.certificate(), nil },
 		ClientAuth:             tls.RequireAnyClientCert, // VerifyConnection verifies against the current CAs
 		InsecureSkipVerify:     true,                     // verification is done in VerifyConnection
 		SessionTicketsDisabled: true,                     // require a full handshake on every connection
@@ -127,7 +138,7 @@ func (c *Credentials) Clients(demand bool) *tls.Config {
 	}
 	return &tls.Config{
 		MinVersion:     tls.VersionTLS13,
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.own(), nil },
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.certificate(), nil },
 		ClientAuth:     clientAuth,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if len(s.PeerCertificates) == 0 && !demand {
@@ -139,7 +150,7 @@ func (c *Credentials) Clients(demand bool) *tls.Config {
 	}
 }
 
-func (c *Credentials) own() *tls.Certificate { return &c.current.Load().cert }
+func (c *Credentials) certificate() *tls.Certificate { return &c.current.Load().cert }
 
 // PeerOf returns the name of the remote member on a connection that was configured with Peers, or
 // "" before the handshake.
@@ -163,13 +174,28 @@ func (c *Credentials) nameOf(s tls.ConnectionState) (Name, error) {
 	if err != nil {
 		return Name{}, fmt.Errorf("invalid certificate %q: %w", s.PeerCertificates[0].Subject, err)
 	}
-	if _, err := verify(s.PeerCertificates, c.current.Load().roots, time.Now()); err != nil {
+	chains, err := verify(s.PeerCertificates, c.current.Load().roots, time.Now())
+	if err == nil {
+		err = c.cfg.rejectClientAuthorities(chains...)
+	}
+	if err != nil {
 		return Name{}, fmt.Errorf("failed to verify certificate for %s: %w", name, err)
 	}
 	if name.Cluster != c.cfg.Cluster {
 		return Name{}, fmt.Errorf("%s is not valid in cluster %q: %w", name, c.cfg.Cluster, ErrOtherCluster)
 	}
 	return name, nil
+}
+
+// rejectClientAuthorities returns an error if any chain contains one of cfg.ClientAuthorities.
+func (cfg *Config) rejectClientAuthorities(chains ...[]*x509.Certificate) error {
+	if cfg.ClientAuthorities == nil {
+		return nil
+	}
+	if ca := certchain.FindAuthority(cfg.ClientAuthorities(), chains...); ca != nil {
+		return fmt.Errorf("%q is a client CA: use a separate CA for members", ca.Subject)
+	}
+	return nil
 }
 
 // verify verifies a chain against the roots. verify requires the clientAuth key usage, which is

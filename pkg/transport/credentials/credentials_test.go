@@ -47,7 +47,7 @@ func TestLoadRejectsInvalidFiles(t *testing.T) {
 		"good":            {good, ours.Cert, 0o600, ""},
 		"for the group":   {good, ours.Cert, 0o640, ""},
 		"world-readable":  {good, ours.Cert, 0o644, "chmod 600"},
-		"without a name":  {root, ours.Cert, 0o600, "exactly one URI of the form coordd://CLUSTER/MEMBER: issue a new certificate with `coordd pki issue --name n1`"},
+		"without a name":  {root, ours.Cert, 0o600, "exactly one URI of the form coordd://CLUSTER/MEMBER: issue a new certificate with `credentials.Authority.Issue` for `n1`"},
 		"expired":         {ours.Pair(t, n1, -time.Minute), ours.Cert, 0o600, ": expired on "},
 		"clock behind":    {late, ours.Cert, 0o600, "not valid yet: the certificate is valid from "},
 		"late authority":  {early, afterCert.Cert, 0o600, "not valid yet: "},

@@ -52,7 +52,11 @@ type authorityFile struct {
 
 // digest identifies the contents.
 func (r fileContents) digest() string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%x", r))
+	texts := [][]byte{r.cert, r.key}
+	for _, file := range r.authorities {
+		texts = append(texts, file.text)
+	}
+	sum := sha256.Sum256(fmt.Appendf(nil, "%x", texts))
 	return string(sum[:])
 }
 
@@ -79,7 +83,10 @@ func readFiles(cfg *Config) (r fileContents, err error) {
 	}
 	// Report swapped files first, because the permission error would be misleading.
 	if isKey(r.cert) && !isKey(r.key) && bytes.Contains(r.key, []byte(certificateBegins)) {
-		return r, &FileError{Certificate, cfg.Cert, fmt.Errorf("contains a private key, and key file %s contains a certificate: the two files are swapped", cfg.Key)}
+		return r, &FileError{
+			Certificate, cfg.Cert, fmt.Errorf("contains a private key, and key file %s contains a certificate: "+
+				"the two files are swapped", cfg.Key),
+		}
 	}
 	if mode := info.Mode().Perm(); mode&0o007 != 0 {
 		return r, &FileError{Key, cfg.Key, fmt.Errorf("accessible to all users (mode %04o): run chmod 600 %s, "+
@@ -136,6 +143,9 @@ func check(cfg *Config, r fileContents, now time.Time) (*loaded, error) {
 		if err := h.trust(file.text); err != nil {
 			return nil, &FileError{Authorities, file.path, err}
 		}
+		if err := cfg.rejectClientAuthorities(h.authorities); err != nil {
+			return nil, &FileError{Authorities, file.path, err}
+		}
 	}
 	chain, err := files.Certificates(r.cert)
 	if err != nil {
@@ -145,8 +155,10 @@ func check(cfg *Config, r fileContents, now time.Time) (*loaded, error) {
 		return nil, &FileError{Key, cfg.Key, err}
 	}
 	if h.cert, err = files.KeyPair(r.cert, r.key); err != nil {
-		return nil, &FileError{Key, cfg.Key, fmt.Errorf("does not match the certificate in %s (%w): use the key that the certificate "+
-			"was issued for", cfg.Cert, err)}
+		return nil, &FileError{
+			Key, cfg.Key, fmt.Errorf("does not match the certificate in %s (%w): "+
+				"use the key that the certificate was issued for", cfg.Cert, err),
+		}
 	}
 	if err := verifyLeaf(cfg, h.cert.Leaf, now); err != nil {
 		return nil, &FileError{Certificate, cfg.Cert, err}
@@ -154,6 +166,9 @@ func check(cfg *Config, r fileContents, now time.Time) (*loaded, error) {
 	h.chains, err = verify(chain, h.roots, now)
 	if err != nil {
 		return nil, &FileError{Certificate, cfg.Cert, explainChainError(cfg, err, now)}
+	}
+	if err := cfg.rejectClientAuthorities(h.chains...); err != nil {
+		return nil, &FileError{Certificate, cfg.Cert, err}
 	}
 	h.expiring = certchain.FirstToExpire(h.chains)
 	return h, nil
@@ -181,28 +196,34 @@ func (h *loaded) trust(text []byte) error {
 // may be transient if the clock is behind.
 var ErrNotYetValid = errors.New("not valid yet")
 
-func notYet(what string, cert *x509.Certificate, now time.Time) error {
-	return fmt.Errorf("%w: %s is valid from %s, but the local clock shows %s", ErrNotYetValid, what, cert.NotBefore.Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+func notYetValidError(what string, cert *x509.Certificate, now time.Time) error {
+	return fmt.Errorf("%w: %s is valid from %s, but the local clock shows %s",
+		ErrNotYetValid, what, cert.NotBefore.Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 }
 
 // verifyLeaf validates this member's certificate with the same checks that its peers apply.
 func verifyLeaf(cfg *Config, leaf *x509.Certificate, now time.Time) error {
-	again := fmt.Sprintf("issue a new certificate with `coordd pki issue --name %s`", cfg.Member)
+	remedy := fmt.Sprintf("issue a new certificate with `credentials.Authority.Issue` for `%s`", cfg.Member)
 	switch name, err := NameOf(leaf); {
 	case err != nil:
-		return fmt.Errorf("%w: %s", err, again)
+		return fmt.Errorf("%w: %s", err, remedy)
 	case name.Cluster != cfg.Cluster:
-		return fmt.Errorf("issued for cluster %q, but this node is in cluster %q: set --cluster %s, or %s", name.Cluster, cfg.Cluster, name.Cluster, again)
+		return fmt.Errorf("issued for cluster %q, but this node is in cluster %q: "+
+			"set credentials.Config.Cluster to %s, or %s",
+			name.Cluster, cfg.Cluster, name.Cluster, remedy)
 	case name.Member == "":
-		return fmt.Errorf("issued for client %q, not for a member: %s", name.Client, again)
+		return fmt.Errorf("issued for client %q, not for a member: %s", name.Client, remedy)
 	case name.Member != cfg.Member:
-		return fmt.Errorf("issued for member %q, but this node is member %q: use the certificate of %s, or %s", name.Member, cfg.Member, cfg.Member, again)
+		return fmt.Errorf("issued for member %q, but this node is member %q: use the certificate of %s, or %s",
+			name.Member, cfg.Member, cfg.Member, remedy)
 	case now.After(leaf.NotAfter):
-		return fmt.Errorf("expired on %s: %s", leaf.NotAfter.Format(time.RFC3339), again)
+		return fmt.Errorf("expired on %s: %s", leaf.NotAfter.Format(time.RFC3339), remedy)
 	case now.Before(leaf.NotBefore):
-		return notYet("the certificate", leaf, now)
-	case !slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageServerAuth) || !slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageClientAuth):
-		return errors.New("must have the extended key usages serverAuth and clientAuth, because a member acts as both server and client")
+		return notYetValidError("the certificate", leaf, now)
+	case !slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageServerAuth) ||
+		!slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageClientAuth):
+		return errors.New("must have the extended key usages serverAuth and clientAuth, " +
+			"because a member acts as both server and client")
 	}
 	return nil
 }
@@ -215,7 +236,7 @@ func explainChainError(cfg *Config, err error, now time.Time) error {
 	}
 	issuer := fmt.Sprintf("the issuer certificate %q", invalid.Cert.Subject)
 	if now.Before(invalid.Cert.NotBefore) {
-		return notYet(issuer, invalid.Cert, now)
+		return notYetValidError(issuer, invalid.Cert, now)
 	}
 	return fmt.Errorf("%s has expired (%w): renew or replace that CA", issuer, err)
 }

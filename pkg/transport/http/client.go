@@ -10,10 +10,10 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"strconv"
 	"sync/atomic"
 	"syscall"
 
+	"github.com/coordd/coordd/pkg/transport/internal/exchange"
 	"github.com/coordd/coordd/pkg/transport/tcp"
 )
 
@@ -34,8 +34,8 @@ func (c call) CloseWrite() error { return c.body.Close() }
 func (c *carrier) Open(ctx context.Context, address string, connect func() (net.Conn, error)) (tcp.Stream, error) {
 	source, body := io.Pipe()
 	s := &stream{local: addr(""), remote: addr(address), ended: make(chan struct{})}
-	client, https := c.given, c.secure
-	var own *watched
+	client, https := c.roundTripper, c.secure
+	var own *watchedConn
 	if client == nil {
 		conn, err := connect()
 		if err != nil {
@@ -47,10 +47,10 @@ func (c *carrier) Open(ctx context.Context, address string, connect func() (net.
 		}
 		// net/http does not report a closed connection while it is blocked reading the request
 		// body.
-		own = &watched{Conn: conn, closed: func() { source.Close() }}
+		own = &watchedConn{Conn: conn, closed: func() { source.Close() }}
 		client, https = c.clientOn(own, s.state)
 	}
-	lasting, cancel := context.WithCancel(context.Background())
+	streamCtx, cancel := context.WithCancel(context.Background())
 	s.interrupt = func() {
 		if own != nil {
 			own.Close()
@@ -59,14 +59,15 @@ func (c *carrier) Open(ctx context.Context, address string, connect func() (net.
 		source.Close()
 	}
 	stop := context.AfterFunc(ctx, func() { s.Close() })
-	response, err := client.RoundTrip(c.request(address, https, source).WithContext(lasting))
+	response, err := sendRequest(client, c.request(address, https, source).WithContext(streamCtx))
 	if err == nil {
-		context.AfterFunc(lasting, func() { response.Body.Close() })
+		context.AfterFunc(streamCtx, func() { response.Body.Close() })
 	}
 	switch {
 	case !stop():
 		if err = context.Cause(ctx); errors.Is(err, os.ErrDeadlineExceeded) {
-			err = fmt.Errorf("no response: the member is stalled, or a proxy buffers bodies instead of streaming them in both directions: %w", err)
+			err = fmt.Errorf("no response: the member is stalled, "+
+				"or a proxy buffers bodies instead of streaming them in both directions: %w", err)
 		}
 	case err == nil:
 		err = c.checkResponse(response)
@@ -80,7 +81,8 @@ func (c *carrier) Open(ctx context.Context, address string, connect func() (net.
 	if own == nil {
 		s.state = response.TLS
 	}
-	s.in.move, s.out.move = response.Body.Read, body.Write
+	s.in.transfer = response.Body.Read
+	s.out.transfer = body.Write
 	return call{s, body}, nil
 }
 
@@ -97,13 +99,13 @@ func (c *carrier) request(address string, https bool, body io.ReadCloser) *http.
 
 // clientOn returns a client that sends one request on an established connection. Only HTTP/2 needs
 // to know whether the connection uses TLS, because HTTP/2 sends the scheme.
-func (c *carrier) clientOn(conn *watched, state *tls.ConnectionState) (client *http.Transport, https bool) {
+func (c *carrier) clientOn(conn *watchedConn, state *tls.ConnectionState) (client *http.Transport, https bool) {
 	https = state != nil && state.NegotiatedProtocol == "h2"
 	var protocols http.Protocols
 	switch {
 	case https:
 		protocols.SetHTTP2(true)
-	case state == nil && c.version == Version2:
+	case state == nil && !c.permits(1):
 		protocols.SetUnencryptedHTTP2(true)
 	default:
 		protocols.SetHTTP1(true)
@@ -130,13 +132,21 @@ func (c *carrier) checkResponse(r *http.Response) error {
 	case r.StatusCode == http.StatusNotImplemented:
 		return fmt.Errorf("status %d: %s", r.StatusCode, noStreams)
 	case r.StatusCode == http.StatusServiceUnavailable && r.Header.Get(stoppedHeader) != "":
-		return fmt.Errorf("status %d: the server is up, but the member is not running: %w", r.StatusCode, syscall.ECONNREFUSED)
+		return fmt.Errorf("status %d: the server is up, but the member is not running: %w",
+			r.StatusCode, syscall.ECONNREFUSED)
 	case r.StatusCode >= http.StatusInternalServerError:
-		return fmt.Errorf("status %d: the server is up, but the member is not running or not reachable from there", r.StatusCode)
+		return fmt.Errorf("status %d: the server is up, but the member is not running or not reachable from there",
+			r.StatusCode)
 	case r.StatusCode != http.StatusOK, r.Header.Get("Content-Type") != contentType:
-		return fmt.Errorf("status %d: the server has no member at this path; use the member's --peer-listen address", r.StatusCode)
-	case c.version != Auto && string(c.version) != strconv.Itoa(r.ProtoMajor):
-		return fmt.Errorf("server responded with %s, but HTTP version %s is required", r.Proto, c.version)
+		return fmt.Errorf("status %d: the server has no member at this path; use the member's tcp.Config.Listen address",
+			r.StatusCode)
+	case !c.permits(r.ProtoMajor):
+		return fmt.Errorf("server responded with %s, but HTTP version %s is required", r.Proto, c.permitted())
 	}
 	return nil
+}
+
+func sendRequest(client http.RoundTripper, request *http.Request) (_ *http.Response, err error) {
+	defer exchange.PanicAsError("Config.RoundTripper", &err)
+	return client.RoundTrip(request)
 }

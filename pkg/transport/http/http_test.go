@@ -169,9 +169,9 @@ func TestTLSMismatchIsRejected(t *testing.T) {
 			bare, err := tcp.New(two.cfg.TCP)
 			transporttest.Must(t, err)
 			one.calls(two.startOn(t, bare))
-			one.fails(t, two, "start all members with the same --peer-transport")
+			one.fails(t, two, "start all members with the same kind of node.Config.Transport")
 			two.calls(one)
-			two.fails(t, one, "start all members with the same --peer-transport")
+			two.fails(t, one, "start all members with the same kind of node.Config.Transport")
 			if _, err := tcp.Ask(t.Context(), one.Addr()); err != nil {
 				t.Errorf("Ask failed: %v", err)
 			}

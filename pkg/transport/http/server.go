@@ -41,7 +41,8 @@ func serve(w http.ResponseWriter, r *http.Request, abort func(), accept func(*st
 	case r.Header.Get("Content-Type") != contentType:
 		http.Error(w, "unsupported content type: the peer endpoint requires "+contentType, http.StatusUnsupportedMediaType)
 		return
-	case errors.Join(control.EnableFullDuplex(), control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Time{})) != nil:
+	case errors.Join(control.EnableFullDuplex(), control.SetReadDeadline(time.Time{}),
+		control.SetWriteDeadline(time.Time{})) != nil:
 		http.Error(w, noStreams, http.StatusNotImplemented)
 		return
 	}
@@ -51,8 +52,8 @@ func serve(w http.ResponseWriter, r *http.Request, abort func(), accept func(*st
 		return
 	}
 	s := &stream{local: addr(r.Host), remote: addr(r.RemoteAddr), state: r.TLS, ended: make(chan struct{})}
-	s.in.move = r.Body.Read
-	s.out.move = func(b []byte) (int, error) {
+	s.in.transfer = r.Body.Read
+	s.out.transfer = func(b []byte) (int, error) {
 		if _, err := w.Write(b); err != nil {
 			return 0, err
 		}
@@ -81,7 +82,7 @@ func serve(w http.ResponseWriter, r *http.Request, abort func(), accept func(*st
 // so package tcp's connection limits also apply to streams.
 func (c *carrier) Accept(ctx context.Context, conn net.Conn, state *tls.ConnectionState) (tcp.Stream, error) {
 	open, closed := context.WithCancel(context.Background())
-	own := &watched{Conn: conn, closed: closed}
+	own := &watchedConn{Conn: conn, closed: closed}
 	streams := make(chan tcp.Stream)
 	var used atomic.Bool
 	handler := func(w http.ResponseWriter, r *http.Request) {
@@ -122,8 +123,8 @@ func (c *carrier) Accept(ctx context.Context, conn net.Conn, state *tls.Connecti
 // ends.
 type accepted struct {
 	*stream
-	buffered bool // an HTTP/2 flush returns before the bytes reach the kernel
-	gone     <-chan struct{}
+	buffered   bool // an HTTP/2 flush returns before the bytes reach the kernel
+	clientGone <-chan struct{}
 }
 
 // Finish gives the connecting peer time to read the last frame and disconnect. If the request ended
@@ -132,7 +133,7 @@ func (a accepted) Finish() {
 	a.Close()
 	if a.buffered || a.drained.Load() {
 		select {
-		case <-a.gone:
+		case <-a.clientGone:
 		case <-time.After(closeTimeout):
 		}
 	}

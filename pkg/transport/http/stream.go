@@ -27,7 +27,7 @@ type stream struct {
 
 // direction is the read or write half of a stream.
 type direction struct {
-	move func([]byte) (int, error)
+	transfer func([]byte) (int, error)
 
 	busy  sync.Mutex // held during a call
 	timer *time.Timer
@@ -63,7 +63,7 @@ func (s *stream) call(d *direction, b []byte) (int, error) {
 		}
 		defer d.timer.Stop()
 	}
-	n, err := d.move(b)
+	n, err := d.transfer(b)
 	if err == io.EOF {
 		s.drained.Store(true)
 	}
@@ -117,14 +117,14 @@ type addr string
 func (addr) Network() string  { return "tcp" }
 func (a addr) String() string { return string(a) }
 
-// watched wraps a connection that was passed to net/http, and reports when net/http closes it.
-type watched struct {
+// watchedConn wraps a connection that was passed to net/http, and reports when net/http closes it.
+type watchedConn struct {
 	net.Conn
 	closed   func() // may be called more than once
 	received atomic.Bool
 }
 
-func (w *watched) Read(b []byte) (int, error) {
+func (w *watchedConn) Read(b []byte) (int, error) {
 	n, err := w.Conn.Read(b)
 	if n > 0 {
 		w.received.Store(true)
@@ -134,7 +134,7 @@ func (w *watched) Read(b []byte) (int, error) {
 
 // Close closes the underlying socket directly. Closing the TLS connection would first send
 // close_notify, which blocks if the peer is not reading.
-func (w *watched) Close() error {
+func (w *watchedConn) Close() error {
 	defer w.closed()
 	for conn := w.Conn; ; {
 		wrapper, ok := conn.(interface{ NetConn() net.Conn })

@@ -48,7 +48,9 @@ func (v Version) Check() error {
 	case Auto, Version1, Version2:
 		return nil
 	case "3":
-		return errors.New("HTTP/3 is not supported, because Go's standard library has no QUIC; use auto, 1 or 2, or the udp transport on lossy networks (a Go program can add HTTP/3: see examples/http3)")
+		return errors.New("HTTP/3 is not supported, because Go's standard library has no QUIC; " +
+			"use auto, 1 or 2, or the udp transport on lossy networks (a Go program can add HTTP/3: " +
+			"see examples/http3)")
 	}
 	return fmt.Errorf("invalid value %q: must be one of auto, 1, 2", string(v))
 }
@@ -64,6 +66,9 @@ type Config struct {
 	Path string
 	// Version is the HTTP version for outgoing connections. The default is Auto.
 	Version Version
+	// VersionPolicy permits versions below or above Version. The default is VersionExact. Auto
+	// permits every version under any policy.
+	VersionPolicy VersionPolicy
 	// KeepAlive is the idle timeout of the connection for Messenger requests, including snapshots.
 	// The default is TCP.MessagesIdle if set, and otherwise DefaultKeepAlive. The heartbeat and
 	// append connections are never idle.
@@ -92,18 +97,30 @@ var (
 
 // New validates the configuration and returns a transport, which is idle until Start.
 func New(cfg Config) (*Transport, error) {
+	if err := cfg.VersionPolicy.check(); err != nil {
+		return nil, err
+	}
 	streams := cfg.TCP
-	c := &carrier{path: cmp.Or(cfg.Path, DefaultPath), version: cmp.Or(cfg.Version, Auto), given: cfg.RoundTripper, secure: streams.Credentials != nil}
+	c := &carrier{
+		path:         cmp.Or(cfg.Path, DefaultPath),
+		version:      cmp.Or(cfg.Version, Auto),
+		policy:       cfg.VersionPolicy,
+		roundTripper: cfg.RoundTripper,
+		secure:       streams.Credentials != nil,
+	}
 	mounted := streams.Listen == "" && streams.Listener == nil
 	switch err := c.version.Check(); {
 	case err != nil:
-		return nil, fmt.Errorf("http: version: %w", err)
+		return nil, fmt.Errorf("http: Config.Version: %w", err)
 	case !strings.HasPrefix(c.path, "/"):
-		return nil, fmt.Errorf("http: invalid path %q: must start with a slash", c.path)
+		return nil, fmt.Errorf("http: invalid path %q: Config.Path must start with a slash", c.path)
+	case cfg.KeepAlive < 0:
+		return nil, fmt.Errorf("http: invalid KeepAlive %s: must not be negative", cfg.KeepAlive)
 	case mounted && streams.Advertise == "":
 		return nil, errors.New("http: no address: set TCP.Listen, or TCP.Advertise to use an application's server")
-	case c.given != nil && c.secure && streams.Plaintext:
-		return nil, errors.New("http: RoundTripper cannot be combined with TCP.Plaintext, which requires a fallback to plaintext")
+	case c.roundTripper != nil && c.secure && streams.Plaintext:
+		return nil, errors.New("http: RoundTripper cannot be combined with TCP.Plaintext, " +
+			"which requires a fallback to plaintext")
 	}
 	t := &Transport{}
 	if mounted {
@@ -122,16 +139,17 @@ func New(cfg Config) (*Transport, error) {
 
 // carrier implements tcp.Carrier.
 type carrier struct {
-	path    string
-	version Version
-	given   http.RoundTripper // optional
-	secure  bool
+	path         string
+	version      Version
+	policy       VersionPolicy
+	roundTripper http.RoundTripper // optional
+	secure       bool
 }
 
 func (*carrier) Name() string { return Name }
 
 func (c *carrier) Protocols(caller bool) []string {
-	if caller && c.version == Version1 {
+	if caller && !c.permits(2) {
 		return []string{"http/1.1"}
 	}
 	return []string{"h2", "http/1.1"}

@@ -88,7 +88,8 @@ func (t *Transport) after(ctx context.Context, delay time.Duration, f func()) {
 func (l *lane) dispatch(s session, p exchange.Envelope) {
 	r := l.route
 	if s.target.enter() == nil {
-		if l.outbox.Requeue(); !p.Request {
+		l.outbox.Requeue()
+		if !p.Request {
 			r.countDropped(1)
 		}
 		return
@@ -106,14 +107,16 @@ func (l *lane) dispatch(s session, p exchange.Envelope) {
 }
 
 // sendReply delivers a reply to the requester after the link's delay.
-func (t *Transport) sendReply(asker *Transport, caller transport.Identity, reply wire.Reply, outbox *exchange.Outbox) {
+func (t *Transport) sendReply(
+	requester *Transport, caller transport.Identity, reply wire.Reply, outbox *exchange.Outbox,
+) {
 	link, _ := t.network.conditions(t.self, caller.Member)
 	if link.cut {
 		return
 	}
 	t.after(t.alive, link.delay, func() {
 		reply.Body = bytes.Clone(reply.Body)
-		t.counted(asker, transport.Peer{ID: caller.Member, Name: caller.Name}, t.handler.Identity(), len(reply.Body))
+		t.counted(requester, transport.Peer{ID: caller.Member, Name: caller.Name}, t.handler.Identity(), len(reply.Body))
 		outbox.Reply(reply)
 	})
 }
@@ -137,8 +140,8 @@ func (t *Transport) Announce(ctx context.Context, address string, body []byte) (
 	})
 }
 
-// announced is the result of an announcement.
-type announced struct {
+// announceResult is the result of an announcement.
+type announceResult struct {
 	status wire.Status
 	body   []byte
 	ok     bool
@@ -154,7 +157,9 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 	if theirHandler == nil {
 		return 0, nil, syscall.ECONNREFUSED
 	}
-	ours, theirs, result := t.handler.Identity(), theirHandler.Identity(), make(chan announced, 1)
+	ours := t.handler.Identity()
+	theirs := theirHandler.Identity()
+	result := make(chan announceResult, 1)
 	if rejection := transport.AdmitStranger(theirs, ours); rejection != nil {
 		target.receiving.RUnlock()
 		target.reject(ours.Member, rejection)
@@ -163,16 +168,16 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	reachable := func() bool {
-		there, _ := t.network.conditions(t.self, target.self)
+		outbound, _ := t.network.conditions(t.self, target.self)
 		back, _ := t.network.conditions(target.self, t.self)
-		return !there.cut && !back.cut
+		return !outbound.cut && !back.cut
 	}
 	connected := reachable()
 	if connected {
 		target.running.Go(func() {
 			status, response, ok := target.server.Announce(ctx, t.Addr(), ours, body)
 			if reachable() { // a partition drops the response
-				result <- announced{status, bytes.Clone(response), ok}
+				result <- announceResult{status, bytes.Clone(response), ok}
 			}
 		})
 	}

@@ -36,7 +36,10 @@ func NewNetwork() *Network {
 
 // Cut silently drops all traffic between two members, in both directions, until Heal.
 func (n *Network) Cut(a, b raft.MemberID) {
-	n.change(func() { n.fault(a, b).cut, n.fault(b, a).cut = true, true })
+	n.change(func() {
+		n.fault(a, b).cut = true
+		n.fault(b, a).cut = true
+	})
 }
 
 // CutOneWay silently drops all traffic from one member to another. Established connections keep
@@ -47,7 +50,10 @@ func (n *Network) CutOneWay(from, to raft.MemberID) {
 
 // Heal removes the partition between two members, in both directions.
 func (n *Network) Heal(a, b raft.MemberID) {
-	n.change(func() { n.fault(a, b).cut, n.fault(b, a).cut = false, false })
+	n.change(func() {
+		n.fault(a, b).cut = false
+		n.fault(b, a).cut = false
+	})
 }
 
 // Isolate silently drops all traffic to and from a member, until Rejoin.
@@ -71,13 +77,13 @@ func (n *Network) SetDelay(from, to raft.MemberID, d time.Duration) {
 	n.fault(from, to).delay = d
 }
 
-// SetDrop installs a filter that drops a Raft message from one member to another if lose returns
+// SetDrop installs a filter that drops a Raft message from one member to another if drop returns
 // true. A nil function removes the filter. The filter runs on the transport's goroutines and must
 // not call the Network.
-func (n *Network) SetDrop(from, to raft.MemberID, lose func(raft.Message) bool) {
+func (n *Network) SetDrop(from, to raft.MemberID, drop func(raft.Message) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.fault(from, to).filter = lose
+	n.fault(from, to).filter = drop
 }
 
 // change applies f and forces all connections to be revalidated.

@@ -31,6 +31,7 @@ type route struct {
 	mu          sync.Mutex
 	incarnation raft.Incarnation
 	lastError   string
+	rejected    bool // lastError is a rejected handshake
 }
 
 // lane delivers the messages of one class in order. The lane for transport.Messages has an outbox
@@ -61,10 +62,10 @@ func newRoute(t *Transport, peer transport.Peer) *route {
 	for _, l := range r.lanes[:transport.Messages] {
 		t.running.Go(func() { l.run(ctx) })
 	}
-	mail := &lane{route: r, outbox: t.client.Open(peer.ID)}
-	r.lanes[transport.Messages] = mail
-	mail.outbox.Requeue() // resend requests that were in flight to the peer's old address
-	t.running.Go(func() { mail.forwardAll(ctx) })
+	requestLane := &lane{route: r, outbox: t.client.Open(peer.ID)}
+	r.lanes[transport.Messages] = requestLane
+	requestLane.outbox.Requeue() // resend requests that were in flight to the peer's old address
+	t.running.Go(func() { requestLane.forwardAll(ctx) })
 	return r
 }
 
@@ -98,7 +99,7 @@ func (r *route) countDropped(n int) {
 
 // stats returns the connection statistics for the peer.
 func (r *route) stats() transport.PeerStats {
-	there, _ := r.t.network.conditions(r.t.self, r.peer.ID)
+	outbound, _ := r.t.network.conditions(r.t.self, r.peer.ID)
 	back, _ := r.t.network.conditions(r.peer.ID, r.t.self)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -109,8 +110,9 @@ func (r *route) stats() transport.PeerStats {
 
 		MessagesConnected: r.lanes[transport.Messages].connected.Load(),
 
-		RoundTrip:   there.delay + back.delay,
+		RoundTrip:   outbound.delay + back.delay,
 		Incarnation: r.incarnation, Dropped: r.dropped.Load(), LastError: r.lastError,
+		HandshakeFailed: r.rejected,
 	}
 }
 
@@ -122,6 +124,15 @@ func (r *route) recordAttempt(incarnation raft.Incarnation, problem string) {
 		r.incarnation = incarnation
 	}
 	r.lastError = problem
+	r.rejected = false
+}
+
+// recordRejection records a rejected handshake.
+func (r *route) recordRejection(rejection *transport.Refusal) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.lastError = rejection.Error()
+	r.rejected = true
 }
 
 // run connects, delivers messages and reconnects until ctx is canceled.
@@ -189,12 +200,13 @@ func (l *lane) ensure() bool {
 	link, epoch := r.t.network.conditions(r.t.self, r.peer.ID)
 	peer := r.peer.At(l.failed)
 	target := r.t.network.lookup(peer.Address)
-	if s := l.session; s.target != nil && s.target == target && s.epoch == epoch && target.knows(s.ours) {
+	if s := l.session; s.target != nil && s.target == target && s.epoch == epoch && target.admits(s.ours) {
 		return true
 	}
 	back, _ := r.t.network.conditions(r.peer.ID, r.t.self)
-	had := l.session.target != nil
-	if had && l.session.target == target && !link.cut && back.cut && target.knows(l.session.ours) {
+	wasConnected := l.session.target != nil
+	sameTarget := wasConnected && l.session.target == target
+	if sameTarget && !link.cut && back.cut && target.admits(l.session.ours) {
 		return true // an established connection survives a partition in the reverse direction
 	}
 	l.session = session{}
@@ -203,7 +215,7 @@ func (l *lane) ensure() bool {
 		r.recordAttempt(raft.Incarnation{}, "connection timed out")
 	case target == nil:
 		r.recordAttempt(raft.Incarnation{}, "connection refused by "+peer.Address)
-		if had || (l.queue != nil && l.queue.Len() > 0) {
+		if wasConnected || (l.queue != nil && l.queue.Len() > 0) {
 			l.unreachable()
 		}
 	default:
@@ -230,7 +242,8 @@ func (l *lane) refresh() {
 		return
 	}
 	if theirHandler := s.target.enter(); theirHandler != nil {
-		s.ours.MarkSlot, s.ours.Mark = ours.MarkSlot, ours.Mark
+		s.ours.MarkSlot = ours.MarkSlot
+		s.ours.Mark = ours.Mark
 		theirHandler.Seen(s.ours, transport.Witnessed{})
 		s.target.receiving.RUnlock()
 	}
@@ -244,24 +257,26 @@ func (r *route) handshake(target *Transport, epoch uint64) session {
 	}
 	defer target.receiving.RUnlock()
 	ours, theirs := r.t.handler.Identity(), theirHandler.Identity()
-	ours.Address, theirs.Address = r.t.Addr(), target.Addr()
-	if rejection := transport.Admit(theirs, ours, r.peer.ID, transport.Looked(target.list(), ours.Member, target.reachableAt)); rejection != nil {
+	ours.Address = r.t.Addr()
+	theirs.Address = target.Addr()
+	theirPeers := transport.Looked(target.list(), ours.Member, target.reachableAt)
+	if rejection := transport.Admit(theirs, ours, r.peer.ID, theirPeers); rejection != nil {
 		target.reject(ours.Member, rejection)
 		if r.peer.ID == theirs.Member {
 			theirHandler.TurnedAway(ours, rejection)
 		}
 		r.t.handler.Refused(r.peer.ID, rejection)
-		r.recordAttempt(raft.Incarnation{}, rejection.Error())
+		r.recordRejection(rejection)
 		return session{}
 	}
 	if rejection := transport.Confirm(ours, theirs, r.peer); rejection != nil {
 		r.t.reject(r.peer.ID, rejection)
-		r.recordAttempt(raft.Incarnation{}, rejection.Error())
+		r.recordRejection(rejection)
 		return session{}
 	}
-	ofTheirs, ofOurs := r.t.handler.Witness(theirs.Member), theirHandler.Witness(ours.Member)
-	theirHandler.Seen(ours, ofTheirs.Of(theirs.Incarnation))
-	r.t.handler.Seen(theirs, ofOurs.Of(ours.Incarnation))
+	theirMark, ourMark := r.t.handler.Witness(theirs.Member), theirHandler.Witness(ours.Member)
+	theirHandler.Seen(ours, theirMark.Of(theirs.Incarnation))
+	r.t.handler.Seen(theirs, ourMark.Of(ours.Incarnation))
 	r.recordAttempt(theirs.Incarnation, "")
 	return session{target: target, epoch: epoch, ours: ours}
 }

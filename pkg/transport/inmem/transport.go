@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/coordd/coordd/internal/remedy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/internal/exchange"
@@ -80,6 +81,7 @@ func (n *Network) New(cfg Config) *Transport {
 	if cfg.RetryInterval <= 0 {
 		cfg.RetryInterval = 10 * time.Millisecond
 	}
+	cfg.RetryInterval = boundInterval(cfg.RetryInterval)
 	if cfg.ControlItems <= 0 {
 		cfg.ControlItems = 4096
 	}
@@ -92,12 +94,22 @@ func (n *Network) New(cfg Config) *Transport {
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}
+	cfg.Observer = exchange.ProtectObserver(cfg.Observer, cfg.Logger)
 	if cfg.ResendInterval <= 0 {
 		cfg.ResendInterval = 10 * cfg.RetryInterval
 	}
+	cfg.ResendInterval = boundInterval(cfg.ResendInterval)
 	alive, end := context.WithCancel(context.Background())
-	return &Transport{network: n, cfg: cfg, routes: map[raft.MemberID]*route{}, rejected: map[raft.MemberID]transport.Rejection{},
-		client: exchange.NewClient(cfg.ResendInterval), unreachable: exchange.NewUnreachablePeers(), alive: alive, end: end}
+	return &Transport{
+		network:     n,
+		cfg:         cfg,
+		routes:      map[raft.MemberID]*route{},
+		rejected:    map[raft.MemberID]transport.Rejection{},
+		client:      exchange.NewClient(cfg.ResendInterval),
+		unreachable: exchange.NewUnreachablePeers(),
+		alive:       alive,
+		end:         end,
+	}
 }
 
 // Start registers the transport with the network and starts connecting to its peers.
@@ -112,7 +124,8 @@ func (t *Transport) Start(h transport.Handler) error {
 		return errors.New("inmem: start called twice")
 	}
 	// Set the handler before publishing the address.
-	t.handler, t.self = h, self
+	t.handler = h
+	t.self = self
 	t.server = exchange.NewServer(h, transport.NewJournal(t.cfg.JournalBytes, t.cfg.JournalExpiry), t.running.Go)
 	address, err := t.network.listen(t, t.cfg.Address)
 	if err != nil {
@@ -144,14 +157,14 @@ func (t *Transport) SetPeers(peers []transport.Peer) {
 
 // reroute updates the routes to match the peer list. The caller must hold t.mu.
 func (t *Transport) reroute() {
-	wanted := map[raft.MemberID]transport.Peer{}
+	desired := map[raft.MemberID]transport.Peer{}
 	for _, p := range t.peers {
 		if p.ID != t.self {
-			wanted[p.ID] = p
+			desired[p.ID] = p
 		}
 	}
 	for id, r := range t.routes {
-		if p, ok := wanted[id]; !ok || p != r.peer {
+		if p, ok := desired[id]; !ok || p != r.peer {
 			r.end()
 			delete(t.routes, id)
 			if !ok {
@@ -159,7 +172,7 @@ func (t *Transport) reroute() {
 			}
 		}
 	}
-	for id, p := range wanted {
+	for id, p := range desired {
 		if t.routes[id] == nil {
 			t.routes[id] = newRoute(t, p)
 		}
@@ -239,8 +252,8 @@ func (t *Transport) enter() transport.Handler {
 	return t.handler
 }
 
-// knows reports whether an admitted caller may stay connected.
-func (t *Transport) knows(caller transport.Identity) bool {
+// admits reports whether an admitted caller may stay connected.
+func (t *Transport) admits(caller transport.Identity) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return !t.ended && exchange.Admits(t.handler, t.peers, caller)
@@ -267,10 +280,15 @@ func (t *Transport) list() []transport.Peer {
 func (t *Transport) reject(caller raft.MemberID, r *transport.Refusal) {
 	t.cfg.Observer.PeerRejected(r.Kind)
 	t.mu.Lock()
-	news := t.rejected[caller] != r.Kind
+	changed := t.rejected[caller] != r.Kind
 	t.rejected[caller] = r.Kind
 	t.mu.Unlock()
-	if news {
-		t.cfg.Logger.Warn("peer refused", "kind", string(r.Kind), "reason", r.Text)
+	if changed {
+		t.cfg.Logger.Warn("peer refused", "kind", string(r.Kind), "reason", remedy.ForLibrary(r.Text))
 	}
+}
+
+// boundInterval prevents a busy loop, and an overflow in multiples of the interval.
+func boundInterval(d time.Duration) time.Duration {
+	return min(max(d, time.Millisecond), 365*24*time.Hour)
 }

@@ -25,7 +25,7 @@ func (t *Transport) Announce(ctx context.Context, address string, body []byte) (
 	started := t.handler != nil
 	t.mu.Unlock()
 	return exchange.RetryAnnounce(ctx, address, body, func(ctx context.Context) (wire.Status, []byte, error) {
-		if !started || t.soft.Err() != nil {
+		if !started || t.closingCtx.Err() != nil {
 			return 0, nil, ErrClosed
 		}
 		return t.announce(ctx, address, body)
@@ -92,7 +92,9 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 			if strongest == clusterFound {
 				break
 			}
-			result := t.announceOnce(ctx, address, body, func(context.Context, string) ([]netip.Addr, error) { return []netip.Addr{addr}, nil })
+			result := t.announceOnce(ctx, address, body, func(context.Context, string) ([]netip.Addr, error) {
+				return []netip.Addr{addr}, nil
+			})
 			if e := result.evidence(addr); e > strongest {
 				best = result
 				strongest = e
@@ -106,7 +108,7 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 func (t *Transport) announceOnce(ctx context.Context, address string, body []byte, resolve resolver) announceResult {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(t.soft, cancel)()
+	defer context.AfterFunc(t.closingCtx, cancel)()
 	conn, err := t.open(ctx, address, resolve, t.cfg.Plaintext)
 	if err != nil {
 		return announceResult{err: t.orClosed(err)}
@@ -114,8 +116,13 @@ func (t *Transport) announceOnce(ctx context.Context, address string, body []byt
 	defer closeNow(conn)
 	defer context.AfterFunc(ctx, func() { closeNow(conn) })()
 	tune(conn, &t.cfg)
-	frame := wire.AppendAnnounce(nil, &wire.Announce{MinVersion: wire.MinVersionOf(transport.Messages), MaxVersion: wire.MaxVersion,
-		Self: t.identity(), Address: address, Body: body})
+	frame := wire.AppendAnnounce(nil, &wire.Announce{
+		MinVersion: wire.MinVersionOf(transport.Messages),
+		MaxVersion: wire.MaxVersion,
+		Self:       t.identity(),
+		Address:    address,
+		Body:       body,
+	})
 	// One deadline covers the first frame and any TLS exchange before it.
 	conn.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout))
 	if _, err := conn.Write(frame); err != nil {
@@ -126,7 +133,7 @@ func (t *Transport) announceOnce(ctx context.Context, address string, body []byt
 	response, err := wire.NewReader(conn, wire.AnnouncedLimit).Next()
 	if err != nil {
 		if isAlert(err) {
-			return announceResult{err: &transport.Refusal{Kind: transport.RejectTLS, Text: address + ": " + notAccepted(err)}}
+			return announceResult{err: &transport.Refusal{Kind: transport.RejectTLS, Text: address + ": " + describeAlert(err)}}
 		}
 		if foreign := foreignProtocolError(err); foreign != nil {
 			return announceResult{err: foreign}
@@ -161,12 +168,15 @@ func (t *Transport) checkAnnounceReply(conn net.Conn, frame wire.Frame, address 
 		}
 		return announceResult{err: &transport.Refusal{Kind: rejected.Kind, Text: rejected.Text}}
 	}
-	return announceResult{err: rejectionOf(fmt.Errorf("%w: unexpected frame kind %d in response to an announcement", wire.ErrMalformed, frame.Kind), address)}
+	return announceResult{
+		err: rejectionOf(fmt.Errorf("%w: unexpected frame kind %d in response to an announcement",
+			wire.ErrMalformed, frame.Kind), address),
+	}
 }
 
 // orClosed returns ErrClosed if the transport is closing, and err otherwise.
 func (t *Transport) orClosed(err error) error {
-	if t.soft.Err() != nil {
+	if t.closingCtx.Err() != nil {
 		return ErrClosed
 	}
 	return err
@@ -200,7 +210,7 @@ func (t *Transport) handleAnnounce(conn net.Conn, frame wire.Frame, entry *pendi
 		return
 	}
 	conn.SetDeadline(time.Time{})
-	ctx, cancel := context.WithCancel(t.hard)
+	ctx, cancel := context.WithCancel(t.closedCtx)
 	defer cancel()
 	// The connecting peer sends nothing more, so the read returns only when the connecting peer
 	// disconnects or misbehaves.
@@ -213,7 +223,12 @@ func (t *Transport) handleAnnounce(conn net.Conn, frame wire.Frame, entry *pendi
 	if !ok {
 		return
 	}
-	response := wire.AppendAnnounced(nil, &wire.Announced{Version: version, Self: t.identity(), Status: status, Body: body})
+	response := wire.AppendAnnounced(nil, &wire.Announced{
+		Version: version,
+		Self:    t.identity(),
+		Status:  status,
+		Body:    body,
+	})
 	out := newWriter(conn, &t.cfg)
 	// The response is not resent: the connecting peer retries the announcement.
 	out.write([][]byte{response}, "")

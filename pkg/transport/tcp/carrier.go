@@ -118,7 +118,7 @@ func (t *Transport) unwrap(conn net.Conn) (net.Conn, error) {
 			return begun, nil
 		}
 	}
-	ctx, cancel := context.WithDeadlineCause(t.hard, deadline, os.ErrDeadlineExceeded)
+	ctx, cancel := context.WithDeadlineCause(t.closedCtx, deadline, os.ErrDeadlineExceeded)
 	defer cancel()
 	conn.SetDeadline(time.Time{})
 	stream, err := t.cfg.Carrier.Accept(ctx, begun, tlsOf(conn))

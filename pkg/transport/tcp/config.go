@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/credentials"
+	"github.com/coordd/coordd/pkg/transport/internal/exchange"
 	"github.com/coordd/coordd/pkg/transport/wire"
 )
 
@@ -123,24 +124,16 @@ func (c *Config) frameLimit(class transport.Class) int {
 func (c Config) withDefaults() (Config, error) {
 	if c.Listener == nil {
 		if _, _, err := net.SplitHostPort(c.Listen); err != nil {
-			return c, fmt.Errorf("tcp: invalid listen address %q: %w", c.Listen, err)
+			return c, fmt.Errorf("tcp: invalid listen address %q in Config.Listen: %w", c.Listen, err)
 		}
 	}
 	if c.Advertise != "" {
 		if _, _, err := net.SplitHostPort(c.Advertise); err != nil {
-			return c, fmt.Errorf("tcp: invalid advertised address %q: %w", c.Advertise, err)
+			return c, fmt.Errorf("tcp: invalid advertised address %q in Config.Advertise: %w", c.Advertise, err)
 		}
 	}
-	for _, d := range []time.Duration{c.ConnectTimeout, c.RequestTimeout, c.HandshakeTimeout, c.IdleTimeout,
-		c.PingInterval, c.BackoffMin, c.BackoffMax, c.JournalExpiry, c.ResendInterval, c.MessagesIdle} {
-		if d < 0 {
-			return c, errors.New("tcp: timeouts must not be negative")
-		}
-	}
-	for _, n := range []int{c.BlockSize, c.Backlog, c.IPTTL, c.MaxFrameBytes, c.ControlQueue, c.BulkQueueBytes, c.JournalBytes} {
-		if n < 0 {
-			return c, errors.New("tcp: sizes must not be negative")
-		}
+	if err := errors.Join(c.boundDurations(), c.boundSizes()); err != nil {
+		return c, err
 	}
 	orDefault(&c.ConnectTimeout, 75*time.Millisecond)
 	orDefault(&c.RequestTimeout, max(75*time.Millisecond, c.ConnectTimeout))
@@ -154,17 +147,22 @@ func (c Config) withDefaults() (Config, error) {
 	orDefault(&c.MaxFrameBytes, 16<<20)
 	orDefault(&c.ControlQueue, 4096)
 	orDefault(&c.BulkQueueBytes, 8<<20)
-	orDefault(&c.ResendInterval, 40*c.RequestTimeout)
+	orDefault(&c.ResendInterval, min(40*c.RequestTimeout, maxDuration))
 	orDefault(&c.MessagesIdle, 30*time.Second)
 	switch {
 	case c.ConnectTimeout > c.RequestTimeout:
-		return c, fmt.Errorf("tcp: connect timeout %s must not exceed request timeout %s", c.ConnectTimeout, c.RequestTimeout)
+		return c, fmt.Errorf("tcp: invalid connect timeout: ConnectTimeout %s must not exceed RequestTimeout %s",
+			c.ConnectTimeout, c.RequestTimeout)
 	case c.PingInterval >= c.IdleTimeout:
-		return c, fmt.Errorf("tcp: ping interval %s must be shorter than idle timeout %s", c.PingInterval, c.IdleTimeout)
+		return c, fmt.Errorf("tcp: invalid ping interval: PingInterval %s must be shorter than IdleTimeout %s",
+			c.PingInterval, c.IdleTimeout)
 	case c.BackoffMin > c.BackoffMax:
-		return c, fmt.Errorf("tcp: minimum backoff %s must not exceed maximum backoff %s", c.BackoffMin, c.BackoffMax)
+		return c, fmt.Errorf("tcp: invalid backoff: BackoffMin %s must not exceed BackoffMax %s",
+			c.BackoffMin, c.BackoffMax)
 	case c.IPTTL > 255:
-		return c, fmt.Errorf("tcp: IP TTL %d must not exceed 255", c.IPTTL)
+		return c, fmt.Errorf("tcp: IPTTL %d must not exceed 255", c.IPTTL)
+	case c.MaxFrameBytes < appendHeaderBytes:
+		return c, fmt.Errorf("tcp: MaxFrameBytes %d must be at least %d", c.MaxFrameBytes, appendHeaderBytes)
 	}
 	if c.Carrier != nil {
 		c.RequestTimeout = max(c.RequestTimeout, c.IdleTimeout/3)
@@ -178,6 +176,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Logger == nil {
 		c.Logger = hclog.NewNullLogger()
 	}
+	c.Observer = exchange.ProtectObserver(c.Observer, c.Logger)
 	return c, nil
 }
 
@@ -188,3 +187,10 @@ func orDefault[T comparable](v *T, fallback T) {
 		*v = fallback
 	}
 }
+
+// appendHeaderBytes bounds the encoded size of an append without its entries.
+const appendHeaderBytes = 128
+
+// MaxAppendBytes returns the largest total raft.Entry.Size that fits in one message. A node keeps
+// its entries and appends within this limit.
+func (t *Transport) MaxAppendBytes() int { return max(t.cfg.MaxFrameBytes-appendHeaderBytes, 0) }

@@ -11,17 +11,20 @@ import (
 // Overlapping requests share a connection, because a peer keeps only one connection per class. The
 // zero value never signals.
 type singleUse struct {
-	spent chan struct{} // closed when the last pending response arrives
+	done chan struct{} // closed when the last pending response arrives
 
 	mu      sync.Mutex
-	awaited map[transport.RequestID]bool // nil once spent is closed
+	awaited map[transport.RequestID]bool // nil once done is closed
 }
 
-func (s *singleUse) begin() { s.spent, s.awaited = make(chan struct{}), map[transport.RequestID]bool{} }
+func (s *singleUse) begin() {
+	s.done = make(chan struct{})
+	s.awaited = map[transport.RequestID]bool{}
+}
 
 // track drains the envelopes to send on this connection and records their request IDs.
 func (s *singleUse) track(outbox *exchange.Outbox) []exchange.Envelope {
-	if s.spent == nil {
+	if s.done == nil {
 		return outbox.Drain(nil, drainBytes)
 	}
 	s.mu.Lock()
@@ -43,8 +46,9 @@ func (s *singleUse) track(outbox *exchange.Outbox) []exchange.Envelope {
 func (s *singleUse) complete(id transport.RequestID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.awaited, id); s.awaited != nil && len(s.awaited) == 0 {
+	delete(s.awaited, id)
+	if s.awaited != nil && len(s.awaited) == 0 {
 		s.awaited = nil
-		close(s.spent)
+		close(s.done)
 	}
 }

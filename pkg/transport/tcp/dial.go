@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/dialerr"
+	"github.com/coordd/coordd/internal/remedy"
 	"github.com/coordd/coordd/pkg/transport"
+	"github.com/coordd/coordd/pkg/transport/internal/exchange"
 	"github.com/coordd/coordd/pkg/transport/wire"
 )
 
@@ -22,7 +24,7 @@ func (l *link) connect(ctx context.Context, peer transport.Peer) (*session, erro
 	// Stop dialing once the transport is closing. Established connections may continue.
 	dialling, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(t.soft, cancel)()
+	defer context.AfterFunc(t.closingCtx, cancel)()
 
 	// Never fall back to plaintext for a peer that has used TLS. Otherwise an attacker could force
 	// a downgrade by resetting connections.
@@ -37,7 +39,7 @@ func (l *link) connect(ctx context.Context, peer transport.Peer) (*session, erro
 	tune(conn, &t.cfg)
 	l.secure.Store(tlsOf(conn) != nil)
 	release := context.AfterFunc(ctx, func() { closeNow(conn) })
-	abort := context.AfterFunc(t.soft, func() { closeNow(conn) })
+	abort := context.AfterFunc(t.closingCtx, func() { closeNow(conn) })
 	s, err := l.handshake(conn, peer)
 	if !abort() && err == nil {
 		err = ErrClosed
@@ -74,13 +76,15 @@ func (l *link) handshake(conn net.Conn, peer transport.Peer) (*session, error) {
 			Text: fmt.Sprintf("%s does not speak the peer protocol: %s", peer.Address, cmp.Or(foreignProtocolError(err), err))})
 	}
 	if isAlert(err) {
-		return nil, l.rejectedBy(peer, &transport.Refusal{Kind: transport.RejectTLS, Text: notAccepted(err)})
+		return nil, l.rejectedBy(peer, &transport.Refusal{Kind: transport.RejectTLS, Text: describeAlert(err)})
 	}
 	return nil, fmt.Errorf("failed to read handshake response from %s: %w", peer.Address, err)
 }
 
 // checkHelloReply validates the response to a hello and creates the session.
-func (l *link) checkHelloReply(conn net.Conn, frame wire.Frame, ours transport.Identity, peer transport.Peer) (*session, error) {
+func (l *link) checkHelloReply(
+	conn net.Conn, frame wire.Frame, ours transport.Identity, peer transport.Peer,
+) (*session, error) {
 	t := l.route.t
 	key := "refused " + peer.ID.String()
 	switch frame.Kind {
@@ -116,7 +120,9 @@ func (l *link) checkHelloReply(conn net.Conn, frame wire.Frame, ours transport.I
 		}
 		return nil, l.rejectedBy(peer, &transport.Refusal{Kind: rejected.Kind, Text: rejected.Text})
 	}
-	return nil, t.recordRejection(key, rejectionOf(fmt.Errorf("%w: unexpected frame kind %d in response to a hello", wire.ErrMalformed, frame.Kind), peer.Address))
+	return nil, t.recordRejection(key,
+		rejectionOf(fmt.Errorf("%w: unexpected frame kind %d in response to a hello", wire.ErrMalformed, frame.Kind),
+			peer.Address))
 }
 
 // rejectedBy logs a rejection by the peer and reports it to the handler. The rejection is counted
@@ -124,7 +130,8 @@ func (l *link) checkHelloReply(conn net.Conn, frame wire.Frame, ours transport.I
 func (l *link) rejectedBy(peer transport.Peer, r *transport.Refusal) error {
 	t := l.route.t
 	if t.logDedup.rejection("refused "+peer.ID.String(), string(r.Kind)+" "+r.Text, time.Now()) {
-		t.cfg.Logger.Error("refused by peer", "peer", peer.Label(), "address", peer.Address, "kind", string(r.Kind), "reason", r.Text)
+		t.cfg.Logger.Error("refused by peer",
+			"peer", peer.Label(), "address", peer.Address, "kind", string(r.Kind), "reason", remedy.ForLibrary(r.Text))
 	}
 	t.handler.Refused(peer.ID, r)
 	return r
@@ -139,9 +146,11 @@ func foreignProtocolError(err error) error {
 	}
 	switch foreign.Protocol {
 	case "HTTP":
-		return errors.New("address belongs to an HTTP server, such as a node's --http-listen port; use the member's --peer-listen address, and the same --peer-transport on all members")
+		return errors.New("address belongs to an HTTP server, such as a node's HTTP client port; " +
+			"use the member's tcp.Config.Listen address, and the same kind of node.Config.Transport on all members")
 	case "NATS":
-		return errors.New("address belongs to a NATS server, such as a node's --nats-listen port; use the member's --peer-listen address")
+		return errors.New("address belongs to a NATS server, such as a node's NATS client port; " +
+			"use the member's tcp.Config.Listen address")
 	}
 	return fmt.Errorf("address belongs to a %s server, not to a member", foreign.Protocol)
 }
@@ -159,12 +168,12 @@ func rejectionOf(err error, address string) *transport.Refusal {
 // rejection logged under the same key.
 func (t *Transport) recordRejection(key string, r *transport.Refusal) error {
 	t.cfg.Observer.PeerRejected(r.Kind)
-	news := string(r.Kind)
+	dedupText := string(r.Kind)
 	if r.Kind != transport.RejectFrame { // the error text for garbage input differs every time
-		news += " " + r.Text
+		dedupText += " " + r.Text
 	}
-	if t.logDedup.rejection(key, news, time.Now()) {
-		t.cfg.Logger.Error("peer refused", "kind", string(r.Kind), "reason", r.Text)
+	if t.logDedup.rejection(key, dedupText, time.Now()) {
+		t.cfg.Logger.Error("peer refused", "kind", string(r.Kind), "reason", remedy.ForLibrary(r.Text))
 	}
 	return r
 }
@@ -177,17 +186,18 @@ type resolver func(ctx context.Context, host string) ([]netip.Addr, error)
 func (t *Transport) resolvePeer(ctx context.Context, host string) ([]netip.Addr, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.HandshakeTimeout)
 	defer cancel()
-	return t.hosts.ResolveOrRecall(ctx, host, t.cfg.ConnectTimeout)
+	return t.hosts.ResolveOrCached(ctx, host, t.cfg.ConnectTimeout)
 }
 
 // dial resolves address and tries the resulting IP addresses in order.
-func (t *Transport) dial(ctx context.Context, address string, resolve resolver) (net.Conn, error) {
+func (t *Transport) dial(ctx context.Context, address string, resolve resolver) (_ net.Conn, err error) {
 	if address == "" {
 		return nil, errors.New("peer address is unknown")
 	}
 	if t.cfg.Dial != nil {
 		ctx, cancel := context.WithTimeout(ctx, t.cfg.ConnectTimeout)
 		defer cancel()
+		defer exchange.PanicAsError("Config.Dial", &err)
 		return t.cfg.Dial(ctx, "tcp", address)
 	}
 	host, port, err := net.SplitHostPort(address)

@@ -31,7 +31,7 @@ func (t *Transport) rejectDuplicate(caller transport.Identity, remote string) *t
 		case <-poll.C:
 		case <-limit.C:
 			return nil
-		case <-t.soft.Done():
+		case <-t.closingCtx.Done():
 			return nil
 		}
 		if !r.isDuplicate(caller) {
@@ -40,14 +40,20 @@ func (t *Transport) rejectDuplicate(caller transport.Identity, remote string) *t
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if from := net.ParseIP(remote); (caller.Address == "" || caller.Address == r.address) && from != nil && !from.IsLoopback() {
+	if from := net.ParseIP(remote); (caller.Address == "" || caller.Address == r.address) &&
+		from != nil && !from.IsLoopback() {
 		caller.Address = remote // the advertised address does not distinguish the two processes
 	}
-	if other := transport.SameDirectory(caller, transport.Peer{Incarnation: r.incarnation, Answers: r.address}); other != nil {
+	running := transport.Peer{Incarnation: r.incarnation, Answers: r.address}
+	if other := transport.SameDirectory(caller, running); other != nil {
 		return &transport.Refusal{Kind: transport.RejectMember, Text: other.Text}
 	}
-	return &transport.Refusal{Kind: transport.RejectMember, Text: fmt.Sprintf("%s is running twice, on copies of the same data directory: at %s and at %s. "+
-		"Stop the copy; to add that machine as a new member, give it an empty data directory and a unique name", caller.Name, r.address, cmp.Or(caller.Address, remote))}
+	return &transport.Refusal{
+		Kind: transport.RejectMember,
+		Text: fmt.Sprintf("%s is running twice, on copies of the same data directory: at %s and at %s. "+
+			"Stop the copy; to add that machine as a new member, give it an empty data directory and a unique name",
+			caller.Name, r.address, cmp.Or(caller.Address, remote)),
+	}
 }
 
 // isDuplicate reports whether the connected peer and connecting peer are different processes.

@@ -25,7 +25,11 @@ func Ask(ctx context.Context, address string) (transport.Identity, error) {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	request := wire.AppendAnnounce(nil, &wire.Announce{MinVersion: wire.MinVersionOf(transport.Messages), MaxVersion: wire.MaxVersion, Address: address})
+	request := wire.AppendAnnounce(nil, &wire.Announce{
+		MinVersion: wire.MinVersionOf(transport.Messages),
+		MaxVersion: wire.MaxVersion,
+		Address:    address,
+	})
 	if _, err := conn.Write(request); err != nil {
 		return transport.Identity{}, fmt.Errorf("%w: %w", ErrNobody, err)
 	}

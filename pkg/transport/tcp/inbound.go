@@ -45,7 +45,7 @@ func (t *Transport) acceptAll(listener net.Listener) {
 	for {
 		conn, err := listener.Accept()
 		if err != nil {
-			if t.soft.Err() != nil || errors.Is(err, net.ErrClosed) {
+			if t.closingCtx.Err() != nil || errors.Is(err, net.ErrClosed) {
 				return
 			}
 			// The usual cause is file descriptor exhaustion, which is transient.
@@ -54,7 +54,7 @@ func (t *Transport) acceptAll(listener net.Listener) {
 			}
 			select {
 			case <-time.After(backoff):
-			case <-t.soft.Done():
+			case <-t.closingCtx.Done():
 				return
 			}
 			backoff = min(2*backoff, time.Second)
@@ -70,7 +70,7 @@ func (t *Transport) acceptAll(listener net.Listener) {
 // connection closes.
 func (t *Transport) serveConn(conn net.Conn, entry *pendingEntry) {
 	defer closeNow(conn)
-	defer context.AfterFunc(t.hard, func() { closeNow(conn) })()
+	defer context.AfterFunc(t.closedCtx, func() { closeNow(conn) })()
 	tune(conn, &t.cfg)
 	conn.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout))
 	in, version := t.admit(conn, entry)
@@ -87,9 +87,11 @@ func (t *Transport) serveConn(conn net.Conn, entry *pendingEntry) {
 	if !t.register(in) {
 		// Do not send a rejection. The handler has seen the connecting peer's newer configuration
 		// index, so a later attempt may be admitted.
-		if t.soft.Err() == nil {
-			t.recordRejection(callerLogKey(originOf(conn), 0, transport.RejectMember), &transport.Refusal{Kind: transport.RejectMember, Text: fmt.Sprintf(
-				"member %s (%s) reports a newer configuration, but its identity does not match the local configuration", in.caller.Member, in.caller.Name)})
+		if t.closingCtx.Err() == nil {
+			t.recordRejection(callerLogKey(originOf(conn), 0, transport.RejectMember),
+				&transport.Refusal{Kind: transport.RejectMember, Text: fmt.Sprintf(
+					"member %s (%s) reports a newer configuration, but its identity does not match the local configuration",
+					in.caller.Member, in.caller.Name)})
 		}
 		return
 	}
@@ -100,7 +102,8 @@ func (t *Transport) serveConn(conn net.Conn, entry *pendingEntry) {
 		return
 	}
 	if in.class == transport.Messages {
-		in.replies, in.ended = newReplies(), make(chan struct{})
+		in.replies = newReplies()
+		in.ended = make(chan struct{})
 		defer close(in.ended)
 		t.running.Go(in.writeReplies)
 	}
@@ -207,7 +210,12 @@ func (t *Transport) rejectCaller(conn net.Conn, member raft.MemberID, r *transpo
 
 // rejectionFrame encodes a rejection for the connecting peer.
 func rejectionFrame(r *transport.Refusal) []byte {
-	return wire.AppendRefuse(nil, &wire.Refuse{MinVersion: wire.MinVersion, MaxVersion: wire.MaxVersion, Kind: r.Kind, Text: r.Text})
+	return wire.AppendRefuse(nil, &wire.Refuse{
+		MinVersion: wire.MinVersion,
+		MaxVersion: wire.MaxVersion,
+		Kind:       r.Kind,
+		Text:       r.Text,
+	})
 }
 
 // accept sends the Accept response to the hello.
@@ -226,7 +234,7 @@ func (in *inbound) accept(version uint16) bool {
 func (t *Transport) register(in *inbound) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.soft.Err() != nil || !t.admits(in.caller) { // the peer list may have changed since admit
+	if t.closingCtx.Err() != nil || !t.admits(in.caller) { // the peer list may have changed since admit
 		return false
 	}
 	key := inboundKey{in.caller.Member, in.class}
@@ -251,7 +259,7 @@ func (t *Transport) unregister(in *inbound) {
 // It reports the peer's current state, because a new connection may have replaced this one.
 func (t *Transport) reportConnection(in *inbound) {
 	h, ok := t.handler.(transport.ConnectionHandler)
-	if !ok || in.class != transport.Control || t.soft.Err() != nil {
+	if !ok || in.class != transport.Control || t.closingCtx.Err() != nil {
 		return
 	}
 	t.reporting.Lock()
@@ -283,7 +291,8 @@ func (in *inbound) read() {
 			r = rejectionOf(err, label)
 		}
 		if r == nil {
-			t.cfg.Logger.Debug("incoming peer connection closed", "peer", label, "class", in.class.String(), "error", closedBy(err))
+			t.cfg.Logger.Debug("incoming peer connection closed",
+				"peer", label, "class", in.class.String(), "error", closedBy(err))
 			return
 		}
 		key := "stream " + in.caller.Member.String()
@@ -308,13 +317,14 @@ func (in *inbound) handleFrame(frame wire.Frame) error {
 		}
 		if m.From != in.caller.Member || m.To != in.t.self {
 			return &transport.Refusal{Kind: transport.RejectMember, Text: fmt.Sprintf(
-				"member %s sent a message with sender %s and recipient %s on its connection to %s", in.caller.Member, m.From, m.To, in.t.self)}
+				"member %s sent a message with sender %s and recipient %s on its connection to %s",
+				in.caller.Member, m.From, m.To, in.t.self)}
 		}
 		m.Incarnation = in.caller.Incarnation
 		in.t.handler.Receive(m)
 		return nil
 	case frame.Kind == wire.KindOffer && in.class == transport.Control:
-		return in.offered(frame.Body)
+		return in.handleOffer(frame.Body)
 	case frame.Kind == wire.KindPing:
 		ping, err := wire.DecodePing(frame.Body)
 		if err != nil {
@@ -325,9 +335,10 @@ func (in *inbound) handleFrame(frame wire.Frame) error {
 		}
 		if ping.Slot > in.slot {
 			in.slot = ping.Slot
-			news := in.caller
-			news.MarkSlot, news.Mark = ping.Slot, ping.Mark
-			in.t.handler.Seen(news, transport.Witnessed{})
+			updated := in.caller
+			updated.MarkSlot = ping.Slot
+			updated.Mark = ping.Mark
+			in.t.handler.Seen(updated, transport.Witnessed{})
 		}
 		return nil
 	}

@@ -22,7 +22,7 @@ func (s *session) writeNow() bool {
 	}
 	defer s.mu.Unlock()
 	l := s.link
-	if s.over || len(s.rest) > 0 || l.queue.Bytes() > directBytes {
+	if s.inlineDisabled || len(s.rest) > 0 || l.queue.Bytes() > directBytes {
 		return false
 	}
 	s.batch = l.queue.Drain(s.batch[:0], directBytes)
@@ -44,7 +44,8 @@ func (s *session) writeNow() bool {
 		l.route.t.cfg.Observer.PeerSent(l.route.peer.Load().Label(), l.route.t.cfg.label(), n)
 	}
 	if n < len(frames) {
-		s.rest, s.late = frames[n:], len(s.batch)
+		s.rest = frames[n:]
+		s.restMessages = len(s.batch)
 		return false
 	}
 	s.frames.Reset(keepBytes)
@@ -59,9 +60,10 @@ func (s *session) writeRest() error {
 	}
 	err := s.out.write(append(s.out.pieces(), s.rest), s.link.route.peer.Load().Label())
 	if err != nil {
-		s.link.route.countDropped(s.late)
+		s.link.route.countDropped(s.restMessages)
 	}
-	s.rest, s.late = nil, 0
+	s.rest = nil
+	s.restMessages = 0
 	s.frames.Reset(keepBytes)
 	return err
 }
@@ -71,7 +73,8 @@ func (s *session) stopInlineWrites() {
 	s.link.live.CompareAndSwap(s, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.over = true
-	s.link.route.countDropped(s.late)
-	s.rest, s.late = nil, 0
+	s.inlineDisabled = true
+	s.link.route.countDropped(s.restMessages)
+	s.rest = nil
+	s.restMessages = 0
 }

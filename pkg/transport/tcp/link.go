@@ -163,12 +163,12 @@ func (l *link) interrupt() {
 func (l *link) run(ctx context.Context) {
 	t := l.route.t
 	backoff := t.cfg.BackoffMin
-	for ctx.Err() == nil && t.soft.Err() == nil {
+	for ctx.Err() == nil && t.closingCtx.Err() == nil {
 		if l.outbox != nil && !l.awaitDemand(ctx) {
 			break
 		}
-		lived := l.attempt(ctx)
-		if lived >= t.cfg.BackoffMax {
+		uptime := l.attempt(ctx)
+		if uptime >= t.cfg.BackoffMax {
 			backoff = t.cfg.BackoffMin
 		}
 		if l.backoff(ctx, backoff) {
@@ -188,7 +188,7 @@ func (l *link) awaitDemand(ctx context.Context) bool {
 		case <-l.outbox.Ready():
 		case <-ctx.Done():
 			return false
-		case <-l.route.t.soft.Done():
+		case <-l.route.t.closingCtx.Done():
 			return false
 		}
 	}
@@ -197,7 +197,7 @@ func (l *link) awaitDemand(ctx context.Context) bool {
 
 // backoff sleeps for a random time between d/2 and d, and reports whether a redial signal
 // interrupted the sleep.
-func (l *link) backoff(ctx context.Context, d time.Duration) (poked bool) {
+func (l *link) backoff(ctx context.Context, d time.Duration) (signaled bool) {
 	timer := time.NewTimer(d/2 + rand.N(d/2+1))
 	defer timer.Stop()
 	select {
@@ -205,14 +205,14 @@ func (l *link) backoff(ctx context.Context, d time.Duration) (poked bool) {
 		return true
 	case <-timer.C:
 	case <-ctx.Done():
-	case <-l.route.t.soft.Done():
+	case <-l.route.t.closingCtx.Done():
 	}
 	return false
 }
 
 // attempt dials once and, on success, sends until the connection closes. attempt returns how long
 // the connection was open.
-func (l *link) attempt(parent context.Context) (lived time.Duration) {
+func (l *link) attempt(parent context.Context) (uptime time.Duration) {
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
 	l.mu.Lock()
@@ -225,7 +225,7 @@ func (l *link) attempt(parent context.Context) (lived time.Duration) {
 	s, err := l.connect(ctx, peer)
 	if err != nil {
 		l.failed++ // switch addresses only on failure, so the last working address is tried first
-		if parent.Err() == nil && l.route.t.soft.Err() == nil {
+		if parent.Err() == nil && l.route.t.closingCtx.Err() == nil {
 			l.down(peer, err, false)
 			if l.outbox != nil {
 				l.drop() // drop notifications rather than deliver them late
@@ -243,7 +243,7 @@ func (l *link) attempt(parent context.Context) (lived time.Duration) {
 		err = cause
 	}
 	l.close()
-	if parent.Err() == nil && l.route.t.soft.Err() == nil && !errors.Is(err, errIdle) {
+	if parent.Err() == nil && l.route.t.closingCtx.Err() == nil && !errors.Is(err, errIdle) {
 		l.down(peer, err, true)
 		l.unreachable()
 	}
@@ -263,14 +263,15 @@ func (l *link) up(peer transport.Peer) {
 // down records why a peer is unreachable and logs the reason once per outage. If the link was not
 // connected, logging waits for outageLogDelay, because nodes that start simultaneously take a
 // moment to find each other.
-func (l *link) down(peer transport.Peer, err error, was bool) {
+func (l *link) down(peer transport.Peer, err error, wasConnected bool) {
 	t := l.route.t
 	l.route.failed(err)
 	if l.downSince.IsZero() {
 		l.downSince = time.Now()
 	}
 	var rejection *transport.Refusal
-	if errors.As(err, &rejection) || l.class != transport.Control || !(was || time.Since(l.downSince) >= outageLogDelay) {
+	if errors.As(err, &rejection) || l.class != transport.Control ||
+		!(wasConnected || time.Since(l.downSince) >= outageLogDelay) {
 		return // rejections are logged separately
 	}
 	if t.logDedup.changed("state "+peer.ID.String(), "down") {

@@ -44,9 +44,9 @@ func (n *logDedup) changed(key, text string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	e := n.entry(key, time.Time{})
-	news := e.text != text
+	changed := e.text != text
 	e.text = text
-	return news
+	return changed
 }
 
 // rejection is like changed but rate-limited. Use it for text that a remote node can influence.
@@ -58,7 +58,8 @@ func (n *logDedup) rejection(key, text string, now time.Time) bool {
 		return false
 	}
 	if now.Sub(e.since) >= rejectionWindow {
-		e.rejections, e.since = 0, now
+		e.rejections = 0
+		e.since = now
 	}
 	if e.text == text || e.rejections >= maxRejections {
 		return false

@@ -88,7 +88,8 @@ func (p *pendingHandshakes) evict(host string) {
 func (p *pendingHandshakes) removeAt(i int) *pendingEntry {
 	e := p.waiting[i]
 	p.waiting = append(p.waiting[:i], p.waiting[i+1:]...)
-	if p.byHost[e.host]--; p.byHost[e.host] == 0 {
+	p.byHost[e.host]--
+	if p.byHost[e.host] == 0 {
 		delete(p.byHost, e.host)
 	}
 	return e

@@ -2,6 +2,7 @@ package tcp
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,7 +30,7 @@ type route struct {
 	incarnation raft.Incarnation // zero before the first handshake
 	process     uint64           // the peer's Identity.Process, if sent
 	address     string           // address of the last successful handshake
-	lastError   string
+	lastError   error
 }
 
 // newRoute starts the links to a peer. The caller must hold t.mu, and the transport must be
@@ -37,7 +38,7 @@ type route struct {
 func newRoute(t *Transport, peer transport.Peer) *route {
 	r := &route{t: t}
 	r.peer.Store(&peer)
-	ctx, end := context.WithCancel(t.hard)
+	ctx, end := context.WithCancel(t.closedCtx)
 	r.end = end
 	for class := range r.links {
 		l := newLink(r, transport.Class(class))
@@ -100,15 +101,17 @@ func (r *route) measured(d time.Duration) {
 func (r *route) recordHandshake(peer transport.Identity, address string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.incarnation, r.process, r.address = peer.Incarnation, peer.Process, address
-	r.lastError = ""
+	r.incarnation = peer.Incarnation
+	r.process = peer.Process
+	r.address = address
+	r.lastError = nil
 }
 
 // failed records a connection error.
 func (r *route) failed(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.lastError = err.Error()
+	r.lastError = err
 }
 
 // stats returns the connection statistics for the peer.
@@ -128,8 +131,10 @@ func (r *route) stats() transport.PeerStats {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s.Incarnation = r.incarnation
-	if !s.Connected || !s.BulkConnected {
-		s.LastError = r.lastError
+	if r.lastError != nil && (!s.Connected || !s.BulkConnected) {
+		s.LastError = r.lastError.Error()
+		_, rejected := errors.AsType[*transport.Refusal](r.lastError)
+		s.HandshakeFailed = rejected || errors.Is(r.lastError, errPlaintext)
 	}
 	return s
 }

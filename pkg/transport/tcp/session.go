@@ -21,8 +21,8 @@ const (
 	drainBytes = 1 << 20
 	// flushBytes is the buffered data size that triggers a write.
 	flushBytes = 256 << 10
-	// referBytes is the minimum size of entry data that is written without copying.
-	referBytes = 4 << 10
+	// minZeroCopyBytes is the minimum size of entry data that is written without copying.
+	minZeroCopyBytes = 4 << 10
 	// keepBytes is the maximum size of a buffer that is reused for the next batch.
 	keepBytes = 1 << 20
 )
@@ -36,15 +36,15 @@ type session struct {
 	version     uint16
 	sideChannel atomic.Pointer[Way] // side channel whose offer is awaiting a response
 
-	mu        sync.Mutex // guards all writes; only the link's goroutine may block while holding it
-	out       writer
-	tryWriter tryWriter      // nil if inline writes are unsupported
-	rest      []byte         // unwritten remainder of an inline write; aliases frames
-	late      int            // number of messages in the partially written batch
-	over      bool           // set when inline writes are disabled
-	frames    wire.Batch     // encoded Raft messages
-	buffer    []byte         // encoded requests and notifications
-	batch     []raft.Message // messages drained from the queue
+	mu             sync.Mutex // guards all writes; only the link's goroutine may block while holding it
+	out            writer
+	tryWriter      tryWriter // nil if inline writes are unsupported
+	rest           []byte    // unwritten remainder of an inline write; aliases frames
+	restMessages   int       // number of messages in the partially written batch
+	inlineDisabled bool
+	frames         wire.Batch     // encoded Raft messages
+	buffer         []byte         // encoded requests and notifications
+	batch          []raft.Message // messages drained from the queue
 
 	singleUse singleUse
 	used      time.Time     // time of the last activity; class Messages only
@@ -54,13 +54,13 @@ type session struct {
 // run sends queued messages until the connection fails, ctx is canceled or the transport closes.
 func (s *session) run(ctx context.Context) error {
 	t := s.link.route.t
-	heard := make(chan error, 1)
-	t.running.Go(func() { heard <- s.readReplies() })
+	readDone := make(chan error, 1)
+	t.running.Go(func() { readDone <- s.readReplies() })
 	defer func() {
 		s.stopInlineWrites()
 		s.release()
 		closeNow(s.conn)
-		<-heard
+		<-readDone
 	}()
 	s.used = time.Now()
 	end, err := s.offer()
@@ -84,19 +84,19 @@ func (s *session) run(ctx context.Context) error {
 		case <-ticker.C:
 			ping = true
 			if s.idle() {
-				s.closeGracefully(ctx, heard)
+				s.closeGracefully(ctx, readDone)
 				return errIdle
 			}
-		case <-s.singleUse.spent:
-			s.closeGracefully(ctx, heard)
+		case <-s.singleUse.done:
+			s.closeGracefully(ctx, readDone)
 			s.link.redial.Notify() // not a failure, so skip the backoff
 			return errIdle
-		case err := <-heard:
-			heard <- err
+		case err := <-readDone:
+			readDone <- err
 			return err
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-t.soft.Done():
+		case <-t.closingCtx.Done():
 			for {
 				if err := s.flush(false); err != nil {
 					return err
@@ -106,7 +106,7 @@ func (s *session) run(ctx context.Context) error {
 				}
 			}
 			s.stopInlineWrites()
-			s.closeGracefully(ctx, heard)
+			s.closeGracefully(ctx, readDone)
 			return ErrClosed
 		}
 		if err := s.flush(ping); err != nil {
@@ -118,17 +118,17 @@ func (s *session) run(ctx context.Context) error {
 // closeGracefully half-closes the connection and briefly waits for the peer to read the remaining
 // data and close its side. Closing a socket with unread data would reset the connection and lose
 // the most recently sent data.
-func (s *session) closeGracefully(ctx context.Context, heard chan error) {
+func (s *session) closeGracefully(ctx context.Context, readDone chan error) {
 	half, ok := s.conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
 		return
 	}
-	moment := time.NewTimer(min(s.link.route.t.cfg.RequestTimeout, time.Second))
-	defer moment.Stop()
+	timeout := time.NewTimer(min(s.link.route.t.cfg.RequestTimeout, time.Second))
+	defer timeout.Stop()
 	select {
-	case err := <-heard:
-		heard <- err
-	case <-moment.C:
+	case err := <-readDone:
+		readDone <- err
+	case <-timeout.C:
 	case <-ctx.Done():
 	}
 }
@@ -145,7 +145,7 @@ func (s *session) flush(ping bool) error {
 		return err
 	}
 	if s.out.vectored {
-		s.frames.Refer = referBytes
+		s.frames.Refer = minZeroCopyBytes
 	}
 	if ping {
 		s.frames.AddPing(s.ping())
@@ -215,7 +215,8 @@ func (s *session) ping() wire.Ping {
 	p := wire.Ping{Stamp: uint64(time.Since(t.started)) | 1}
 	if s.link.class == transport.Control {
 		id := t.handler.Identity()
-		p.Slot, p.Mark = id.MarkSlot, id.Mark
+		p.Slot = id.MarkSlot
+		p.Mark = id.Mark
 	}
 	s.stamp.Store(p.Stamp)
 	return p
@@ -269,9 +270,10 @@ func (s *session) handleFrame(frame wire.Frame) error {
 		s.link.outbox.Reply(reply)
 		return nil
 	case frame.Kind == wire.KindAgree:
-		return s.agreed(frame.Body)
+		return s.handleOfferReply(frame.Body)
 	}
-	return fmt.Errorf("%w: unexpected response frame kind %d on %s connection", wire.ErrMalformed, frame.Kind, s.link.class)
+	return fmt.Errorf("%w: unexpected response frame kind %d on %s connection",
+		wire.ErrMalformed, frame.Kind, s.link.class)
 }
 
 // closedBy replaces io.EOF with a descriptive error.

@@ -18,15 +18,15 @@ type Beside interface {
 	Name() string
 	// Offer is called for each outgoing control connection with the peer's identity and address.
 	// The returned offer is sent to the peer, unless the returned Way is nil.
-	Offer(peer transport.Identity, remote net.Addr) (offer []byte, way Way)
+	Offer(peer transport.Identity, remote net.Addr) (offer []byte, channel Way)
 	// Accept handles a connecting peer's offer. Return a nil Way to decline the offer.
-	Accept(caller transport.Identity, offer []byte) (answer []byte, way Way, err error)
+	Accept(caller transport.Identity, offer []byte) (response []byte, channel Way, err error)
 }
 
 // Way is a side channel to a peer.
 type Way interface {
 	// Agreed is called with the peer's response to an offer.
-	Agreed(answer []byte) error
+	Agreed(response []byte) error
 	// End is called after the control connection has closed.
 	End()
 }
@@ -42,7 +42,8 @@ func (t *Transport) name() string {
 // identity returns the handler's identity with the transport name and process ID filled in.
 func (t *Transport) identity() transport.Identity {
 	id := t.handler.Identity()
-	id.Transport, id.Process = t.name(), t.process
+	id.Transport = t.name()
+	id.Process = t.process
 	return id
 }
 
@@ -61,8 +62,8 @@ func (s *session) offer() (end func(), err error) {
 	return channel.End, s.write(wire.AppendOffer(nil, wire.KindOffer, offer))
 }
 
-// agreed handles the response to an offer.
-func (s *session) agreed(response []byte) error {
+// handleOfferReply handles the response to an offer.
+func (s *session) handleOfferReply(response []byte) error {
 	channel := s.sideChannel.Swap(nil)
 	if channel == nil {
 		return fmt.Errorf("%w: side channel response without an offer", wire.ErrMalformed)
@@ -73,8 +74,8 @@ func (s *session) agreed(response []byte) error {
 	return nil
 }
 
-// offered handles a connecting peer's offer. A connection can have only one side channel.
-func (in *inbound) offered(offer []byte) error {
+// handleOffer handles a connecting peer's offer. A connection can have only one side channel.
+func (in *inbound) handleOffer(offer []byte) error {
 	b := in.t.cfg.Beside
 	if b == nil || in.sideChannel != nil {
 		return fmt.Errorf("%w: unexpected side channel offer", wire.ErrMalformed)

@@ -9,7 +9,7 @@ import (
 // tune applies the configured socket options to the underlying TCP connection, if any. Errors are
 // ignored, because the connection still works without an unsupported option.
 func tune(conn net.Conn, cfg *Config) {
-	tcp, ok := bare(conn).(*net.TCPConn)
+	tcp, ok := underlyingConn(conn).(*net.TCPConn)
 	if !ok {
 		return
 	}
@@ -37,8 +37,8 @@ func controlTTL(ttl int) func(network, address string, raw syscall.RawConn) erro
 	}
 }
 
-// bare returns the connection underlying a wrapper such as tls.Conn, or conn itself.
-func bare(conn net.Conn) net.Conn {
+// underlyingConn returns the connection underlying a wrapper such as tls.Conn, or conn itself.
+func underlyingConn(conn net.Conn) net.Conn {
 	if wrapped, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		return wrapped.NetConn()
 	}
@@ -49,8 +49,8 @@ func bare(conn net.Conn) net.Conn {
 // which blocks for seconds if the peer is not reading. Frames are self-delimiting, so the alert is
 // unnecessary.
 func closeNow(conn net.Conn) {
-	if under := bare(conn); under != conn {
-		under.Close()
+	if inner := underlyingConn(conn); inner != conn {
+		inner.Close()
 	}
 	conn.Close()
 }

@@ -44,7 +44,9 @@ func tryWriterOf(conn net.Conn) tryWriter {
 // TryWrite implements tryWriter. TryWrite avoids RawConn.Write, which would wait for other writers
 // and fail on an expired deadline.
 func (s *socket) TryWrite(b []byte) (n int, err error) {
-	s.b, s.n, s.err = b, 0, nil
+	s.b = b
+	s.n = 0
+	s.err = nil
 	closed := s.raw.Control(s.write)
 	s.b = nil
 	if errors.Is(s.err, syscall.EAGAIN) {

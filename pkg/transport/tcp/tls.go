@@ -11,18 +11,22 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coordd/coordd/internal/remedy"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )
 
 // tlsAdvice explains how to fix a connection where only one side uses TLS.
-const tlsAdvice = "start both nodes with --node-tls-cert, --node-tls-key and --node-tls-ca; during a rolling migration to TLS, set " +
-	"--insecure on the nodes that have certificates so that they also accept plaintext"
+const tlsAdvice = "start both nodes with --node-tls-cert, --node-tls-key and --node-tls-ca; " +
+	"during a rolling migration to TLS, set --insecure on the nodes that have certificates so that they also " +
+	"accept plaintext"
 
 // dialVerified dials address and, if credentials are configured, authenticates the remote side as a
 // cluster member. If plaintext is true, dialVerified falls back to plaintext when the remote side
 // does not support TLS.
-func (t *Transport) dialVerified(ctx context.Context, address string, resolve resolver, plaintext bool) (net.Conn, error) {
+func (t *Transport) dialVerified(
+	ctx context.Context, address string, resolve resolver, plaintext bool,
+) (net.Conn, error) {
 	conn, err := t.dial(ctx, address, resolve)
 	if err != nil || t.cfg.Credentials == nil {
 		return conn, err
@@ -50,7 +54,8 @@ func (t *Transport) clientHandshake(ctx context.Context, conn net.Conn, address 
 	var noTLS tls.RecordHeaderError
 	switch {
 	case errors.As(err, &noTLS), isPeerClosed(err):
-		return nil, fmt.Errorf("TLS handshake with %s: %w: %w: %s", address, errPlaintext, closedBy(err), tlsAdvice)
+		return nil, fmt.Errorf("TLS handshake with %s: %w: %w: %s",
+			address, errPlaintext, closedBy(err), remedy.ForLibrary(tlsAdvice))
 	case err != nil:
 		return nil, tlsRejection(err, address)
 	}
@@ -69,12 +74,15 @@ func (t *Transport) serverHandshake(conn net.Conn) (net.Conn, error) {
 	case !begun.isTLS():
 		return begun, nil
 	case t.cfg.Credentials == nil:
-		r := &transport.Refusal{Kind: transport.RejectTLS, Text: fmt.Sprintf("%s uses TLS, but this member has no certificate: %s", remote, tlsAdvice)}
+		r := &transport.Refusal{
+			Kind: transport.RejectTLS,
+			Text: fmt.Sprintf("%s uses TLS, but this member has no certificate: %s", remote, tlsAdvice),
+		}
 		conn.Write(rejectionFrame(r)) // send the reason in plaintext instead of just closing
 		return nil, r
 	}
 	secured := tls.Server(begun, t.tlsConfig(false))
-	if err := secured.HandshakeContext(t.hard); err != nil {
+	if err := secured.HandshakeContext(t.closedCtx); err != nil {
 		return nil, tlsRejection(err, remote)
 	}
 	return secured, nil
@@ -105,7 +113,7 @@ func (t *Transport) verifyIdentity(conn net.Conn, claimed transport.Identity) *t
 			"%s claims to be member %q but presented the certificate of %q", remote, claimed.Name, member)}
 	}
 	for _, p := range t.list() {
-		if p.ID == claimed.Member && !t.named(&p, claimed) {
+		if p.ID == claimed.Member && !t.matchesName(&p, claimed) {
 			return &transport.Refusal{Kind: transport.RejectMember, Text: fmt.Sprintf(
 				"%s claims to be member %s (%q) but presented the certificate of %q", remote, p.ID, p.Name, member)}
 		}
@@ -113,9 +121,9 @@ func (t *Transport) verifyIdentity(conn net.Conn, claimed transport.Identity) *t
 	return nil
 }
 
-// named reports whether the peer list entry matches the authenticated name. Without credentials,
-// named always returns true.
-func (t *Transport) named(p *transport.Peer, proved transport.Identity) bool {
+// matchesName reports whether the peer list entry matches the authenticated name. Without
+// credentials, matchesName always returns true.
+func (t *Transport) matchesName(p *transport.Peer, proved transport.Identity) bool {
 	return t.cfg.Credentials == nil || p.Name == proved.Name
 }
 
@@ -128,15 +136,15 @@ func tlsRejection(err error, remote string) error {
 	case errors.Is(err, credentials.ErrOtherCluster):
 		kind = transport.RejectCluster
 	case isAlert(err):
-		text = notAccepted(err)
+		text = describeAlert(err)
 	}
 	return &transport.Refusal{Kind: kind, Text: remote + ": " + text}
 }
 
 // isPeerClosed reports whether err means that the remote side closed the connection.
 func isPeerClosed(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, io.ErrClosedPipe) ||
-		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) ||
+		errors.Is(err, io.ErrClosedPipe) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // isAlert reports whether err is a TLS alert from the remote side. In TLS 1.3, a client learns that
@@ -146,8 +154,8 @@ func isAlert(err error) bool {
 	return errors.As(err, &op) && op.Op == "remote error"
 }
 
-// notAccepted explains a TLS alert from the remote side.
-func notAccepted(err error) string {
+// describeAlert explains a TLS alert from the remote side.
+func describeAlert(err error) string {
 	return fmt.Sprintf("peer rejected this member's certificate (%s): see the peer's log for the reason", err)
 }
 

@@ -35,7 +35,7 @@ func TestTLSRejectsInvalidCredentials(t *testing.T) {
 		transporttest.Must(t, err)
 		return c
 	}
-	const both = "start both nodes with --node-tls-cert"
+	const both = "start both nodes with tcp.Config.Credentials"
 	for name, test := range map[string]struct {
 		called, caller *credentials.Credentials
 		kind           transport.Rejection
@@ -53,6 +53,9 @@ func TestTLSRejectsInvalidCredentials(t *testing.T) {
 			tcp.Meet(one, two)
 			testenv.Eventually(t, "both members log the reason", func() bool {
 				return one.Lines(test.here) > 0 && two.Lines(test.there) > 0 && one.Rejections(test.kind) > 5
+			})
+			testenv.Eventually(t, "Stats reports the failed handshake", func() bool {
+				return one.Stats()[2].HandshakeFailed && two.Stats()[1].HandshakeFailed
 			})
 			if lines := one.Lines("peer refused"); lines > 4 {
 				t.Errorf("got %d log lines for %d rejections", lines, one.Rejections(test.kind))

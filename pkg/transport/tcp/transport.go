@@ -26,12 +26,12 @@ type Transport struct {
 	started time.Time
 	process uint64 // Identity.Process
 
-	// soft is canceled when Close starts: dialing stops and the queues are flushed. hard is
+	// closingCtx is canceled when Close starts: dialing stops and the queues are flushed. closedCtx is
 	// canceled when flushing has finished or timed out.
-	soft, hard       context.Context
-	softEnd, hardEnd context.CancelFunc
-	running          sync.WaitGroup // all goroutines
-	sending          sync.WaitGroup // goroutines that may have messages to flush
+	closingCtx, closedCtx   context.Context
+	beginClose, finishClose context.CancelFunc
+	running                 sync.WaitGroup // all goroutines
+	sending                 sync.WaitGroup // goroutines that may have messages to flush
 
 	// routes is copy-on-write, so that Send can read it without locking.
 	routes atomic.Pointer[map[raft.MemberID]*route]
@@ -67,10 +67,12 @@ func New(cfg Config) (*Transport, error) {
 	}
 	t := &Transport{cfg: cfg, started: time.Now(), process: rand.Uint64() | 1, inbound: map[inboundKey]*inbound{},
 		client: exchange.NewClient(cfg.ResendInterval), logDedup: newLogDedup(), unreachable: exchange.NewUnreachablePeers()}
-	t.pending = newPendingHandshakes(4*cfg.Backlog, 2*cfg.Backlog, func() { cfg.Observer.PeerRejected(transport.RejectTimeout) })
-	t.hard, t.hardEnd = context.WithCancel(context.Background())
-	t.soft, t.softEnd = context.WithCancel(t.hard)
-	t.hosts = dns.NewHosts(t.soft)
+	t.pending = newPendingHandshakes(4*cfg.Backlog, 2*cfg.Backlog, func() {
+		cfg.Observer.PeerRejected(transport.RejectTimeout)
+	})
+	t.closedCtx, t.finishClose = context.WithCancel(context.Background())
+	t.closingCtx, t.beginClose = context.WithCancel(t.closedCtx)
+	t.hosts = dns.NewHosts(t.closingCtx)
 	t.routes.Store(&map[raft.MemberID]*route{})
 	return t, nil
 }
@@ -80,7 +82,7 @@ func (t *Transport) Start(h transport.Handler) error {
 	self := h.Identity().Member
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.soft.Err() != nil {
+	if t.closingCtx.Err() != nil {
 		return ErrClosed
 	}
 	if t.handler != nil {
@@ -90,13 +92,15 @@ func (t *Transport) Start(h transport.Handler) error {
 	if listener == nil {
 		lc := net.ListenConfig{Control: controlTTL(t.cfg.IPTTL)}
 		var err error
-		if listener, err = lc.Listen(t.soft, "tcp", t.cfg.Listen); err != nil {
+		if listener, err = lc.Listen(t.closingCtx, "tcp", t.cfg.Listen); err != nil {
 			return fmt.Errorf("tcp: failed to listen for peers: %w", err)
 		}
 	}
-	t.handler, t.self, t.listener = h, self, listener
+	t.handler = h
+	t.self = self
+	t.listener = listener
 	t.server = exchange.NewServer(h, transport.NewJournal(t.cfg.JournalBytes, t.cfg.JournalExpiry), t.running.Go)
-	t.running.Go(func() { t.unreachable.Run(t.hard, h.Unreachable) })
+	t.running.Go(func() { t.unreachable.Run(t.closedCtx, h.Unreachable) })
 	t.running.Go(func() { t.acceptAll(listener) })
 	t.reroute()
 	return nil
@@ -127,7 +131,7 @@ func (t *Transport) SetPeers(peers []transport.Peer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.peers = append([]transport.Peer(nil), peers...)
-	if t.handler == nil || t.soft.Err() != nil {
+	if t.handler == nil || t.closingCtx.Err() != nil {
 		return
 	}
 	t.reroute()
@@ -164,7 +168,7 @@ func (t *Transport) reroute() {
 
 // admits reports whether an admitted peer may stay connected. The caller must hold t.mu.
 func (t *Transport) admits(caller transport.Identity) bool {
-	misnamed := func(p transport.Peer) bool { return p.ID == caller.Member && !t.named(&p, caller) }
+	misnamed := func(p transport.Peer) bool { return p.ID == caller.Member && !t.matchesName(&p, caller) }
 	return exchange.Admits(t.handler, t.peers, caller) && !slices.ContainsFunc(t.peers, misnamed)
 }
 
@@ -224,7 +228,7 @@ func (t *Transport) Stats() map[raft.MemberID]transport.PeerStats {
 // the handler is no longer called. If ctx is canceled first, Close closes the connections
 // immediately; if a handler call then remains blocked, Close returns the context's cause.
 func (t *Transport) Close(ctx context.Context) error {
-	t.softEnd()
+	t.beginClose()
 	t.client.Close()
 	t.closeOnce.Do(func() {
 		t.mu.Lock()
@@ -242,7 +246,7 @@ func (t *Transport) Close(ctx context.Context) error {
 		t.pending.closeAll()
 	})
 	exchange.Wait(ctx, &t.sending)
-	t.hardEnd()
+	t.finishClose()
 	if err := exchange.WaitLast(ctx, &t.running); err != nil {
 		return fmt.Errorf("tcp: %w", err)
 	}

@@ -74,7 +74,8 @@ func (w *writer) writeBlock(pieces [][]byte) (written int, err error) {
 	for _, p := range pieces {
 		p = p[:min(len(p), room)]
 		w.block = append(w.block, p)
-		if room -= len(p); room == 0 {
+		room -= len(p)
+		if room == 0 {
 			break
 		}
 	}

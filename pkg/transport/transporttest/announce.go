@@ -15,7 +15,10 @@ import (
 // testAnnounce sends announcements from nodes that are not in the receiver's peer list.
 func testAnnounce(t *testing.T, h Harness, _ []*node) {
 	name, other := transport.NameHash("x"), transport.NameHash("y")
-	one := newNode(t, h, 1, "", func(id *transport.Identity) { id.NameHash, id.ClusterHash = name, [16]byte{1} }).start(t)
+	one := newNode(t, h, 1, "", func(id *transport.Identity) {
+		id.NameHash = name
+		id.ClusterHash = [16]byte{1}
+	}).start(t)
 	one.SetPeers([]transport.Peer{one.peer()})
 	one.OnAnnounce(func(_ context.Context, from transport.Identity, body []byte) ([]byte, error) {
 		if from.Member == 8 {
@@ -24,30 +27,41 @@ func testAnnounce(t *testing.T, h Harness, _ []*node) {
 		return append([]byte("welcome "), body...), nil
 	})
 	uninitialized := func(hash [16]byte) func(*transport.Identity) {
-		return func(id *transport.Identity) { id.Cluster, id.NameHash = raft.ClusterID{}, hash }
+		return func(id *transport.Identity) {
+			id.Cluster = raft.ClusterID{}
+			id.NameHash = hash
+		}
 	}
 	joining := newNode(t, h, 7, "", uninitialized(name)).start(t)
 	if got, err := joining.Announce(limited(t), one.Addr(), []byte("n7")); err != nil || string(got) != "welcome n7" {
 		t.Errorf("Announce = %q, %v, want the handler's response", got, err)
 	}
-	if s := one.Strangers(); len(s) != 1 || s[0].Member != 7 || s[0].Name != "n7" || s[0].Incarnation != (raft.Incarnation{7}) || s[0].NameHash != name {
+	if s := one.Strangers(); len(s) != 1 || s[0].Member != 7 || s[0].Name != "n7" ||
+		s[0].Incarnation != (raft.Incarnation{7}) || s[0].NameHash != name {
 		t.Errorf("announcers = %+v, want only member 7", s)
 	}
-	if s := joining.seen(1); len(s) != 1 || s[0].Peer.Address != one.Addr() || s[0].Peer.Incarnation != (raft.Incarnation{1}) {
+	if s := joining.seen(1); len(s) != 1 || s[0].Peer.Address != one.Addr() ||
+		s[0].Peer.Incarnation != (raft.Incarnation{1}) {
 		t.Errorf("joining node saw %+v, want member 1", s)
 	}
 	// A node that already has the cluster ID may announce itself too.
-	if got, err := newNode(t, h, 2, "", nil).start(t).Announce(limited(t), one.Addr(), []byte("n2")); err != nil || string(got) != "welcome n2" {
+	if got, err := newNode(t, h, 2, "", nil).start(t).Announce(limited(t), one.Addr(), []byte("n2")); err != nil ||
+		string(got) != "welcome n2" {
 		t.Errorf("Announce with the same cluster ID = %q, %v, want the handler's response", got, err)
 	}
 	var remote *transport.RemoteError
-	if _, err := newNode(t, h, 8, "", uninitialized(name)).start(t).Announce(limited(t), one.Addr(), nil); !errors.As(err, &remote) || remote.Text != "a membership change is in progress" {
+	eight := newNode(t, h, 8, "", uninitialized(name)).start(t)
+	if _, err := eight.Announce(limited(t), one.Addr(), nil); !errors.As(err, &remote) ||
+		remote.Text != "a membership change is in progress" {
 		t.Errorf("got error %v, want the handler's error", err)
 	}
 	heard := len(one.Strangers())
 	for what, unknown := range map[string]*node{
-		"cluster": newNode(t, h, 9, "", func(id *transport.Identity) { id.Cluster, id.NameHash = raft.ClusterID{9}, name }),
-		"name":    newNode(t, h, 10, "", uninitialized(other)),
+		"cluster": newNode(t, h, 9, "", func(id *transport.Identity) {
+			id.Cluster = raft.ClusterID{9}
+			id.NameHash = name
+		}),
+		"name": newNode(t, h, 10, "", uninitialized(other)),
 	} {
 		var refusal *transport.Refusal
 		_, err := unknown.start(t).Announce(limited(t), one.Addr(), nil)
@@ -56,7 +70,8 @@ func testAnnounce(t *testing.T, h Harness, _ []*node) {
 		}
 	}
 	if n := len(one.Strangers()); n != heard || one.Rejections(transport.RejectCluster) < 2 {
-		t.Errorf("handled %d announcements, want %d; counted %d rejections, want at least 2", n, heard, one.Rejections(transport.RejectCluster))
+		t.Errorf("handled %d announcements, want %d; counted %d rejections, want at least 2",
+			n, heard, one.Rejections(transport.RejectCluster))
 	}
 	// An announcement does not make the caller a member.
 	joining.SetPeers([]transport.Peer{one.peer()})

@@ -28,8 +28,13 @@ func testConcurrentVotes(t *testing.T, h Harness, nodes []*node) {
 				var ms []raft.Message
 				for _, to := range nodes {
 					if to != n {
-						ms = append(ms, raft.Message{Type: raft.MsgAppend, From: n.id, To: to.id, Term: term, Entries: []raft.Entry{{Data: make([]byte, 32<<10)}}},
-							raft.Message{Type: raft.MsgVote, From: n.id, To: to.id, Term: term})
+						ms = append(ms, raft.Message{
+							Type:    raft.MsgAppend,
+							From:    n.id,
+							To:      to.id,
+							Term:    term,
+							Entries: []raft.Entry{{Data: make([]byte, 32<<10)}},
+						}, raft.Message{Type: raft.MsgVote, From: n.id, To: to.id, Term: term})
 					}
 				}
 				n.Send(ms)
@@ -43,7 +48,9 @@ func testConcurrentVotes(t *testing.T, h Harness, nodes []*node) {
 				continue
 			}
 			for _, kind := range []raft.MessageType{raft.MsgVote, raft.MsgVoteResp} {
-				Await(t, fmt.Sprintf("%s messages from member %s reach %s", kind, from.id, n.id), func() bool { return len(n.received(from.id, kind)) == terms })
+				Await(t, fmt.Sprintf("%s messages from member %s reach %s", kind, from.id, n.id), func() bool {
+					return len(n.received(from.id, kind)) == terms
+				})
 				for i, m := range n.received(from.id, kind) {
 					if m.Term != uint64(i)+1 && kind == raft.MsgVote {
 						t.Fatalf("vote at position %d has term %d", i, m.Term)
@@ -58,7 +65,9 @@ func testConcurrentVotes(t *testing.T, h Harness, nodes []*node) {
 // delay the other members.
 func testSlowPeer(t *testing.T, h Harness, nodes []*node) {
 	const appends = 40
-	one, slow, quick := nodes[0], nodes[1], nodes[2]
+	one := nodes[0]
+	slow := nodes[1]
+	quick := nodes[2]
 	slow.Hook(func(m raft.Message) {
 		if m.Type == raft.MsgAppend {
 			time.Sleep(10 * time.Millisecond) // simulates a slow disk
@@ -67,10 +76,14 @@ func testSlowPeer(t *testing.T, h Harness, nodes []*node) {
 	data := pattern(100<<10, 1)
 	for i := range uint64(appends) { // 4 MiB in total, which fits in every queue
 		for _, to := range []*node{slow, quick} {
-			one.Send([]raft.Message{{Type: raft.MsgAppend, From: 1, To: to.id, Round: i, Entries: []raft.Entry{{Index: i, Data: data}}}})
+			one.Send([]raft.Message{
+				{Type: raft.MsgAppend, From: 1, To: to.id, Round: i, Entries: []raft.Entry{{Index: i, Data: data}}},
+			})
 		}
 	}
-	Await(t, "the fast peer receives all appends", func() bool { return len(quick.received(1, raft.MsgAppend)) == appends })
+	Await(t, "the fast peer receives all appends", func() bool {
+		return len(quick.received(1, raft.MsgAppend)) == appends
+	})
 	Await(t, "the slow peer receives all appends", func() bool { return len(slow.received(1, raft.MsgAppend)) == appends })
 	for i, m := range slow.received(1, raft.MsgAppend) {
 		if m.Round != uint64(i) {

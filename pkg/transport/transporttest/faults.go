@@ -92,7 +92,9 @@ func testBlackHole(t *testing.T, h Harness, _ []*node) {
 			for i, n := range []*node{one, two} {
 				other := []*node{two, one}[i]
 				within(t, "a message despite a black hole at "+hole, func() {
-					n.Send([]raft.Message{{Type: raft.MsgVote, From: n.id, To: 3, Round: round}, {Type: raft.MsgAppend, From: n.id, To: 3, Entries: big}})
+					n.Send([]raft.Message{
+						{Type: raft.MsgVote, From: n.id, To: 3, Round: round}, {Type: raft.MsgAppend, From: n.id, To: 3, Entries: big},
+					})
 					n.Notify(3, big[0].Data)
 					n.reaches(t, other)
 					if round%20 == 0 {
@@ -181,14 +183,17 @@ func testMove(t *testing.T, h Harness, nodes []*node) {
 	moved, before := one.Stats()[2].Address, old.count(1)
 	one.reaches(t, two)
 	if moved != two.Addr() || old.count(1) != before {
-		t.Fatalf("member 1 sends to %s, want %s; the old address received %d messages", moved, two.Addr(), old.count(1)-before)
+		t.Fatalf("member 1 sends to %s, want %s; the old address received %d messages",
+			moved, two.Addr(), old.count(1)-before)
 	}
 }
 
 // testObservedAddress checks that members are reached through Peer.Elsewhere when their recorded
 // address is unused or belongs to another member.
 func testObservedAddress(t *testing.T, h Harness, _ []*node) {
-	one, two, three := newNode(t, h, 1, "", nil).start(t), newNode(t, h, 2, "", nil).start(t), newNode(t, h, 3, "", nil).start(t)
+	one := newNode(t, h, 1, "", nil).start(t)
+	two := newNode(t, h, 2, "", nil).start(t)
+	three := newNode(t, h, 3, "", nil).start(t)
 	moved := func(n *node, record string) transport.Peer {
 		return transport.Peer{ID: n.id, Name: n.peer().Name, Address: record, Elsewhere: n.Addr()}
 	}

@@ -53,7 +53,10 @@ func testWrongCluster(t *testing.T, h Harness, _ []*node) {
 
 func testWrongHash(t *testing.T, h Harness, _ []*node) {
 	uninitialized := func(hash byte) func(*transport.Identity) {
-		return func(id *transport.Identity) { id.Cluster, id.ClusterHash = raft.ClusterID{}, [16]byte{hash} }
+		return func(id *transport.Identity) {
+			id.Cluster = raft.ClusterID{}
+			id.ClusterHash = [16]byte{hash}
+		}
 	}
 	one, two := pair(t, h, uninitialized(1), uninitialized(2))
 	awaitRejected(t, transport.RejectCluster, one, two)
@@ -62,7 +65,10 @@ func testWrongHash(t *testing.T, h Harness, _ []*node) {
 
 func testHalfKnownCluster(t *testing.T, h Harness, _ []*node) {
 	one, two := pair(t, h, func(id *transport.Identity) { id.ClusterHash = [16]byte{7} },
-		func(id *transport.Identity) { id.Cluster, id.ClusterHash = raft.ClusterID{}, [16]byte{7} })
+		func(id *transport.Identity) {
+			id.Cluster = raft.ClusterID{}
+			id.ClusterHash = [16]byte{7}
+		})
 	one.reaches(t, two)
 	two.reaches(t, one)
 }
@@ -103,7 +109,7 @@ func testWrongIncarnation(t *testing.T, h Harness, _ []*node) {
 	one.SetPeers([]transport.Peer{one.peer(), recorded})
 	two.SetPeers([]transport.Peer{one.peer(), two.peer()})
 	awaitRejected(t, transport.RejectIncarnation, one, two)
-	if one.Lines("coordd member replace") == 0 {
+	if one.Lines("coordd member replace")+one.Lines("Node.ReplaceMember") == 0 {
 		t.Fatal("the log does not mention the remedy")
 	}
 	if two.count(1) != 0 {
@@ -126,10 +132,11 @@ func testReplacedIncarnation(t *testing.T, h Harness, nodes []*node) {
 	one.SetPeers([]transport.Peer{one.peer(), replaced})
 	Await(t, "the old incarnation is disconnected and receives the remedy", func() bool {
 		rs := two.Refusals(1)
-		return len(rs) > 0 && rs[len(rs)-1].Kind == transport.RejectIncarnation && strings.Contains(rs[len(rs)-1].Text, "empty data directory and --join") &&
+		return len(rs) > 0 && rs[len(rs)-1].Kind == transport.RejectIncarnation &&
+			strings.Contains(rs[len(rs)-1].Text, "empty data directory and --join") &&
 			one.Rejections(transport.RejectIncarnation) > 0 && !one.Stats()[2].Connected && !two.Stats()[1].Connected
 	})
-	if one.Lines("coordd member replace") != 0 {
+	if one.Lines("coordd member replace")+one.Lines("Node.ReplaceMember") != 0 {
 		t.Error("the log recommends another replacement")
 	}
 	replaced.Former = raft.Incarnation{3}
@@ -150,10 +157,11 @@ func testDuplicateMember(t *testing.T, h Harness, nodes []*node) {
 	second.SetPeers([]transport.Peer{one.peer()})
 	Await(t, "the duplicate is rejected", func() bool { return len(second.Refusals(1)) > 0 })
 	if r := second.Refusals(1)[0]; r.Kind != transport.RejectIncarnation ||
-		!strings.Contains(r.Text, "n2 is already running on another machine at "+two.Addr()+": start this node with a unique name") {
+		!strings.Contains(r.Text,
+			"n2 is already running on another machine at "+two.Addr()+": start this node with a unique name") {
 		t.Errorf("got rejection %+v, want a duplicate member rejection", r)
 	}
-	if one.Lines("coordd member replace") != 0 {
+	if one.Lines("coordd member replace")+one.Lines("Node.ReplaceMember") != 0 {
 		t.Error("the log recommends replacing a reachable member")
 	}
 	one.reaches(t, two)
@@ -167,7 +175,8 @@ func testLateIncarnation(t *testing.T, h Harness, nodes []*node) {
 		t.Fatalf("Stats reports the wrong incarnation %s", got)
 	}
 	right, wrong := two.peer(), two.peer()
-	right.Incarnation, wrong.Incarnation = raft.Incarnation{2}, raft.Incarnation{99}
+	right.Incarnation = raft.Incarnation{2}
+	wrong.Incarnation = raft.Incarnation{99}
 	one.SetPeers([]transport.Peer{one.peer(), right})
 	one.reaches(t, two)
 	one.SetPeers([]transport.Peer{one.peer(), wrong})

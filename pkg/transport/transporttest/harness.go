@@ -164,7 +164,12 @@ type node struct {
 func newNode(t testing.TB, h Harness, id raft.MemberID, address string, edit func(*transport.Identity)) *node {
 	t.Helper()
 	n := &node{id: id, Watch: NewWatch()}
-	identity := transport.Identity{Cluster: raft.ClusterID{1}, Member: id, Name: fmt.Sprintf("n%d", id), Incarnation: raft.Incarnation{byte(id)}}
+	identity := transport.Identity{
+		Cluster:     raft.ClusterID{1},
+		Member:      id,
+		Name:        fmt.Sprintf("n%d", id),
+		Incarnation: raft.Incarnation{byte(id)},
+	}
 	if edit != nil {
 		edit(&identity)
 	}

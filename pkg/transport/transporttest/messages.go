@@ -26,8 +26,22 @@ func allTypes() (types []raft.MessageType) {
 
 // fullMessage returns a message with every field set.
 func fullMessage(kind raft.MessageType, from, to raft.MemberID) raft.Message {
-	m := raft.Message{Type: kind, From: from, To: to, Term: 1 << 60, Index: 12, LogTerm: 1<<60 - 1, Commit: 7, Hint: 1 << 40,
-		Round: ^uint64(0), Session: 5, Promise: 150 * time.Millisecond, Reject: true, Transfer: true, Blank: true}
+	m := raft.Message{
+		Type:     kind,
+		From:     from,
+		To:       to,
+		Term:     1 << 60,
+		Index:    12,
+		LogTerm:  1<<60 - 1,
+		Commit:   7,
+		Hint:     1 << 40,
+		Round:    ^uint64(0),
+		Session:  5,
+		Promise:  150 * time.Millisecond,
+		Reject:   true,
+		Transfer: true,
+		Blank:    true,
+	}
 	if kind == raft.MsgAppend {
 		m.Entries = []raft.Entry{
 			{Index: 13, Term: 1 << 60, Time: 1e18, Wall: -5, Kind: raft.EntryNoOp},
@@ -101,18 +115,26 @@ func testBatchesConsumed(t *testing.T, h Harness, consumes string) {
 			}
 			sent := raft.Message{Type: raft.MsgAppend, From: from.id, To: to.id, Term: 3, Index: 100, LogTerm: 2}
 			for i := range entries {
-				sent.Entries = append(sent.Entries, raft.Entry{Index: 101 + uint64(i), Term: 3, Time: int64(i), Kind: raft.EntryCommand,
-					Data: bytes.Repeat([]byte{byte(i)}, size)})
+				sent.Entries = append(sent.Entries, raft.Entry{
+					Index: 101 + uint64(i),
+					Term:  3,
+					Time:  int64(i),
+					Kind:  raft.EntryCommand,
+					Data:  bytes.Repeat([]byte{byte(i)}, size),
+				})
 			}
 			to.forget()
 			from.Send([]raft.Message{sent})
-			Await(t, fmt.Sprintf("%d entries of %d bytes arrive", entries, size), func() bool { return len(to.received(from.id)) == 1 })
+			Await(t, fmt.Sprintf("%d entries of %d bytes arrive", entries, size), func() bool {
+				return len(to.received(from.id)) == 1
+			})
 			got := to.received(from.id)[0]
 			switch consumes {
 			case "all":
 				same(t, sent, got)
 			case "the first":
-				if len(got.Entries) != entries || (entries > 0 && !reflect.DeepEqual(plain(got).Entries[0], plain(sent).Entries[0])) {
+				if len(got.Entries) != entries ||
+					(entries > 0 && !reflect.DeepEqual(plain(got).Entries[0], plain(sent).Entries[0])) {
 					t.Fatalf("the first of %d entries of %d bytes was corrupted in transit", entries, size)
 				}
 			}
@@ -227,24 +249,39 @@ func testForgedSender(t *testing.T, h Harness, nodes []*node) {
 // afterwards.
 func testMarks(t *testing.T, h Harness, _ []*node) {
 	mark := func(n uint64) raft.Mark { return raft.Mark{LastTerm: n, Last: 10 * n, Hash: [16]byte{byte(n)}} }
-	one := newNode(t, h, 1, "", func(id *transport.Identity) { id.MarkSlot, id.Mark = 4, mark(4) }).start(t)
-	two := newNode(t, h, 2, "", func(id *transport.Identity) { id.MarkSlot, id.Mark = 9, mark(9) })
+	one := newNode(t, h, 1, "", func(id *transport.Identity) {
+		id.MarkSlot = 4
+		id.Mark = mark(4)
+	}).start(t)
+	two := newNode(t, h, 2, "", func(id *transport.Identity) {
+		id.MarkSlot = 9
+		id.Mark = mark(9)
+	})
 	// Simulate lost entries on member 1 by giving member 2 a witnessed mark that is ahead of member
 	// 1's log.
-	two.Recorder.Seen(transport.Identity{Member: 1, Incarnation: raft.Incarnation{1}, MarkSlot: 6, Mark: mark(6)}, transport.Witnessed{})
+	two.Recorder.Seen(transport.Identity{
+		Member:      1,
+		Incarnation: raft.Incarnation{1},
+		MarkSlot:    6,
+		Mark:        mark(6),
+	}, transport.Witnessed{})
 	two.start(t)
 	join(one, two)
 	one.connected(t, 2)
 	two.connected(t, 1)
 	Await(t, "member 1 receives its witnessed mark", func() bool {
 		for _, s := range one.seen(2) {
-			if s.Ours == (transport.Witnessed{Incarnation: raft.Incarnation{1}, Slot: 6, Mark: mark(6)}) && s.Peer.Mark == mark(9) && s.Peer.Incarnation == (raft.Incarnation{2}) {
+			if s.Ours == (transport.Witnessed{Incarnation: raft.Incarnation{1}, Slot: 6, Mark: mark(6)}) &&
+				s.Peer.Mark == mark(9) && s.Peer.Incarnation == (raft.Incarnation{2}) {
 				return true
 			}
 		}
 		return false
 	})
-	one.edit(func(id *transport.Identity) { id.MarkSlot, id.Mark = 7, mark(7) })
+	one.edit(func(id *transport.Identity) {
+		id.MarkSlot = 7
+		id.Mark = mark(7)
+	})
 	Await(t, "member 2 witnesses the new mark of member 1", func() bool {
 		return two.Witness(1) == transport.Witnessed{Incarnation: raft.Incarnation{1}, Slot: 7, Mark: mark(7)}
 	})
@@ -255,7 +292,12 @@ func testMarks(t *testing.T, h Harness, _ []*node) {
 func testMarksOfCaller(t *testing.T, h Harness, _ []*node) {
 	newest := raft.Mark{LastTerm: 3, Last: 30, Hash: [16]byte{3}}
 	one := newNode(t, h, 1, "", func(id *transport.Identity) { id.MarkSlot = 8 })
-	one.Recorder.Seen(transport.Identity{Member: 2, Incarnation: raft.Incarnation{2}, MarkSlot: 5, Mark: newest}, transport.Witnessed{})
+	one.Recorder.Seen(transport.Identity{
+		Member:      2,
+		Incarnation: raft.Incarnation{2},
+		MarkSlot:    5,
+		Mark:        newest,
+	}, transport.Witnessed{})
 	one.start(t)
 	two := newNode(t, h, 2, "", nil).start(t)
 	two.SetPeers([]transport.Peer{{ID: 1, Name: "n1"}, two.peer()})
@@ -273,7 +315,12 @@ func testMarksOfCaller(t *testing.T, h Harness, _ []*node) {
 // previous incarnation.
 func testMarksOfAnotherIncarnation(t *testing.T, h Harness, _ []*node) {
 	former := func(id raft.MemberID) transport.Identity {
-		return transport.Identity{Member: id, Incarnation: raft.Incarnation{99}, MarkSlot: 60, Mark: raft.Mark{LastTerm: 6, Last: 600}}
+		return transport.Identity{
+			Member:      id,
+			Incarnation: raft.Incarnation{99},
+			MarkSlot:    60,
+			Mark:        raft.Mark{LastTerm: 6, Last: 600},
+		}
 	}
 	one, two := newNode(t, h, 1, "", nil), newNode(t, h, 2, "", nil)
 	one.Recorder.Seen(former(2), transport.Witnessed{})

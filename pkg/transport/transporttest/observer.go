@@ -21,7 +21,12 @@ type Watch struct {
 
 // NewWatch returns an empty Watch.
 func NewWatch() *Watch {
-	return &Watch{bytesTo: map[string]int{}, bytesFrom: map[string]int{}, failures: map[string]int{}, rejected: map[transport.Rejection]int{}}
+	return &Watch{
+		bytesTo:   map[string]int{},
+		bytesFrom: map[string]int{},
+		failures:  map[string]int{},
+		rejected:  map[transport.Rejection]int{},
+	}
 }
 
 func (w *Watch) locked(f func()) {

@@ -45,7 +45,9 @@ func runProtocolViolations(t *testing.T, harness func(t testing.TB) Harness) {
 			}
 		}, 0},
 		{"another protocol", transport.RejectFrame, func(t *testing.T, dial func() net.Conn) {
-			for _, text := range []string{"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03 a TLS hello", "INFO {}\r\n"} {
+			for _, text := range []string{
+				"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03 a TLS hello", "INFO {}\r\n",
+			} {
 				expectDisconnect(t, dial(), []byte(text))
 			}
 		}, 0},
@@ -79,9 +81,21 @@ func runProtocolViolations(t *testing.T, harness func(t testing.TB) Harness) {
 		}, 0},
 		{"member with another transport", transport.RejectTransport, func(t *testing.T, dial func() net.Conn) {
 			conn := dial()
-			conn.Write(wire.AppendHello(nil, &wire.Hello{MinVersion: wire.MinVersion, MaxVersion: wire.MaxVersion, Class: transport.Control, Expected: 1,
-				Self: transport.Identity{Cluster: raft.ClusterID{1}, Member: 7, Name: "n7", Incarnation: raft.Incarnation{7}, Transport: "pigeons"}}))
-			if r := readRejection(t, conn); r.Kind != transport.RejectTransport || !strings.Contains(r.Text, "pigeons") || !strings.Contains(r.Text, "--peer-transport") {
+			conn.Write(wire.AppendHello(nil, &wire.Hello{
+				MinVersion: wire.MinVersion,
+				MaxVersion: wire.MaxVersion,
+				Class:      transport.Control,
+				Expected:   1,
+				Self: transport.Identity{
+					Cluster:     raft.ClusterID{1},
+					Member:      7,
+					Name:        "n7",
+					Incarnation: raft.Incarnation{7},
+					Transport:   "pigeons",
+				},
+			}))
+			if r := readRejection(t, conn); r.Kind != transport.RejectTransport ||
+				!strings.Contains(r.Text, "pigeons") || !strings.Contains(r.Text, "--peer-transport") {
 				t.Errorf("got rejection %+v, want a transport mismatch", r)
 			}
 			ended(t, conn)
@@ -104,7 +118,8 @@ func runProtocolViolations(t *testing.T, harness func(t testing.TB) Harness) {
 		}, 0},
 		{"oversized request from a member", transport.RejectFrame, claims(transport.Messages, wire.BodyLimit+1), 0},
 		{"oversized notification from a member", transport.RejectFrame, func(t *testing.T, dial func() net.Conn) {
-			expectDisconnect(t, handshakeAs(t, dial, transport.Messages), wire.AppendNotify(nil, make([]byte, transport.MaxBodyBytes+1)))
+			expectDisconnect(t, handshakeAs(t, dial, transport.Messages),
+				wire.AppendNotify(nil, make([]byte, transport.MaxBodyBytes+1)))
 		}, 0},
 		{"member that retries without reading responses", "", func(t *testing.T, dial func() net.Conn) {
 			conn := handshakeAs(t, dial, transport.Messages)
@@ -126,12 +141,19 @@ func runProtocolViolations(t *testing.T, harness func(t testing.TB) Harness) {
 			conn := handshakeAs(t, dial, transport.Messages)
 			conn.SetWriteDeadline(time.Now().Add(waitLimit))
 			for i := range byte(100) {
-				conn.Write(wire.AppendRequest(nil, &wire.Request{ID: transport.RequestID{i}, Body: make([]byte, transport.MaxBodyBytes)}))
+				conn.Write(wire.AppendRequest(nil, &wire.Request{
+					ID:   transport.RequestID{i},
+					Body: make([]byte, transport.MaxBodyBytes),
+				}))
 			}
 		}, 0},
 		{"control message as large as an append", transport.RejectFrame, claims(transport.Control, 64<<10), 0},
 		{"malformed announcements", transport.RejectFrame, func(t *testing.T, dial func() net.Conn) {
-			whole := wire.AppendAnnounce(nil, &wire.Announce{MinVersion: wire.MaxVersion, MaxVersion: wire.MaxVersion, Body: []byte("join")})
+			whole := wire.AppendAnnounce(nil, &wire.Announce{
+				MinVersion: wire.MaxVersion,
+				MaxVersion: wire.MaxVersion,
+				Body:       []byte("join"),
+			})
 			expectDisconnect(t, dial(), wire.EndFrame(bytes.Clone(whole[:len(whole)-2]), 0))
 			expectDisconnect(t, dial(), wire.AppendAnnounced(nil, &wire.Announced{Version: wire.MaxVersion}))
 			// Only one frame is allowed.
@@ -141,13 +163,15 @@ func runProtocolViolations(t *testing.T, harness func(t testing.TB) Harness) {
 			conn := dial()
 			conn.Write(wire.AppendHello(nil, &wire.Hello{MinVersion: wire.MaxVersion + 1, MaxVersion: wire.MaxVersion + 9}))
 			rejection := readRejection(t, conn)
-			if rejection.Kind != transport.RejectProtocol || rejection.MinVersion != wire.MinVersion || rejection.MaxVersion != wire.MaxVersion {
+			if rejection.Kind != transport.RejectProtocol || rejection.MinVersion != wire.MinVersion ||
+				rejection.MaxVersion != wire.MaxVersion {
 				t.Errorf("got rejection %+v, want a protocol version mismatch", rejection)
 			}
 			ended(t, conn)
 		}, 0},
 		{"member with a forged sender", transport.RejectMember, func(t *testing.T, dial func() net.Conn) {
-			expectDisconnect(t, handshake(t, dial), wire.AppendMessageFrame(nil, &raft.Message{Type: raft.MsgVoteResp, From: 2, To: 1}))
+			expectDisconnect(t, handshake(t, dial),
+				wire.AppendMessageFrame(nil, &raft.Message{Type: raft.MsgVoteResp, From: 2, To: 1}))
 		}, 0},
 		{"idle member", "", func(t *testing.T, dial func() net.Conn) { ended(t, handshake(t, dial)) }, brief},
 		{"truncated hello", transport.RejectTimeout, func(t *testing.T, dial func() net.Conn) {
@@ -229,8 +253,18 @@ func runProtocolViolations(t *testing.T, harness func(t testing.TB) Harness) {
 
 // hello returns a hello frame from the given member to member 1.
 func hello(from raft.MemberID, class transport.Class) []byte {
-	return wire.AppendHello(nil, &wire.Hello{MinVersion: wire.MinVersion, MaxVersion: wire.MaxVersion, Class: class,
-		Expected: 1, Self: transport.Identity{Cluster: raft.ClusterID{1}, Member: from, Name: fmt.Sprintf("n%d", from), Incarnation: raft.Incarnation{7}}})
+	return wire.AppendHello(nil, &wire.Hello{
+		MinVersion: wire.MinVersion,
+		MaxVersion: wire.MaxVersion,
+		Class:      class,
+		Expected:   1,
+		Self: transport.Identity{
+			Cluster:     raft.ClusterID{1},
+			Member:      from,
+			Name:        fmt.Sprintf("n%d", from),
+			Incarnation: raft.Incarnation{7},
+		},
+	})
 }
 
 // handshake opens a control connection as member 7 and completes the handshake.

@@ -109,10 +109,12 @@ func testRequestErrors(t *testing.T, h Harness, nodes []*node) {
 		return nil, errors.New("no such chunk:\n" + string(body))
 	})
 	var remote *transport.RemoteError
-	if _, err := one.Request(limited(t), 2, []byte("7")); !errors.As(err, &remote) || remote.Text != "no such chunk: 7" && remote.Text != "no such chunk:\n7" {
+	if _, err := one.Request(limited(t), 2, []byte("7")); !errors.As(err, &remote) ||
+		remote.Text != "no such chunk: 7" && remote.Text != "no such chunk:\n7" {
 		t.Errorf("got error %v, want the handler's error", err)
 	}
-	if _, err := one.Request(limited(t), 2, []byte("large")); !errors.As(err, &remote) || !strings.Contains(remote.Text, "too large") {
+	if _, err := one.Request(limited(t), 2, []byte("large")); !errors.As(err, &remote) ||
+		!strings.Contains(remote.Text, "too large") {
 		t.Errorf("oversized response: got %v, want a remote size error", err)
 	}
 	for _, unknown := range []raft.MemberID{1, 9} {
@@ -130,7 +132,8 @@ func testRequestErrors(t *testing.T, h Harness, nodes []*node) {
 	if err := one.Notify(2, beyond); !errors.Is(err, transport.ErrTooLarge) {
 		t.Errorf("oversized notification: got %v, want ErrTooLarge", err)
 	}
-	if _, err := one.Announce(limited(t), two.Addr(), beyond[:transport.MaxAnnounceBytes+1]); !errors.Is(err, transport.ErrTooLarge) {
+	oversized := beyond[:transport.MaxAnnounceBytes+1]
+	if _, err := one.Announce(limited(t), two.Addr(), oversized); !errors.Is(err, transport.ErrTooLarge) {
 		t.Errorf("oversized announcement: got %v, want ErrTooLarge", err)
 	}
 	if n := len(two.Requests()); n != 2 {
@@ -203,7 +206,9 @@ func testRequestRunsOnce(t *testing.T, h Harness, nodes []*node) {
 	one, two := nodes[0], nodes[1]
 	var runs atomic.Int64
 	for _, responded := range []bool{false, true} {
-		began, release, left := make(chan struct{}, 9), make(chan struct{}), make(chan struct{}, 9)
+		began := make(chan struct{}, 9)
+		release := make(chan struct{})
+		left := make(chan struct{}, 9)
 		two.OnRequest(func(_ context.Context, _ raft.MemberID, body []byte) ([]byte, error) {
 			number := runs.Add(1)
 			began <- struct{}{}
@@ -215,7 +220,10 @@ func testRequestRunsOnce(t *testing.T, h Harness, nodes []*node) {
 		responses := one.requestAsync(t, 2, "run ")
 		<-began
 		h.Cut(1, 2)
-		Await(t, "the broken connection is detected", func() bool { one.send(2, raft.MsgHeartbeat, 0); return !one.Stats()[2].Connected })
+		Await(t, "the broken connection is detected", func() bool {
+			one.send(2, raft.MsgHeartbeat, 0)
+			return !one.Stats()[2].Connected
+		})
 		if responded {
 			close(release)
 			<-left
@@ -374,7 +382,8 @@ func testMessagesDoNotBlockRaft(t *testing.T, h Harness, nodes []*node) {
 			nodes[0].send(2, raft.MsgHeartbeat, i)
 			nodes[0].send(2, raft.MsgAppend, i)
 			Await(t, "both arrive", func() bool {
-				return len(nodes[1].received(1, raft.MsgHeartbeat)) == int(i)+1 && len(nodes[1].received(1, raft.MsgAppend)) == int(i)+1
+				return len(nodes[1].received(1, raft.MsgHeartbeat)) == int(i)+1 &&
+					len(nodes[1].received(1, raft.MsgAppend)) == int(i)+1
 			})
 		})
 	}
@@ -425,7 +434,9 @@ func testChunksAndEntries(t *testing.T, h Harness, nodes []*node) {
 
 // testSnapshotIsNotSent checks that a transport drops raft.MsgSnapshot.
 func testSnapshotIsNotSent(t *testing.T, h Harness, nodes []*node) {
-	nodes[0].Send([]raft.Message{{Type: raft.MsgSnapshot, From: 1, To: 2, Term: 1, Snapshot: &raft.SnapshotMeta{Index: 7}}})
+	nodes[0].Send([]raft.Message{
+		{Type: raft.MsgSnapshot, From: 1, To: 2, Term: 1, Snapshot: &raft.SnapshotMeta{Index: 7}},
+	})
 	nodes[0].reaches(t, nodes[1])
 	if s := nodes[0].Stats()[2]; s.Dropped != 1 || !s.Connected || !s.BulkConnected {
 		t.Errorf("%+v", s)

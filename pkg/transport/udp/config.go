@@ -1,7 +1,6 @@
 package udp
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
 	"time"
@@ -59,17 +58,17 @@ func (c Config) withDefaults() (Config, error) {
 		c.DatagramSize = DefaultDatagramSize
 	}
 	if c.DatagramSize < MinDatagramSize || c.DatagramSize > MaxDatagramSize {
-		return c, fmt.Errorf("%w, got %d", ErrDatagramSize, c.DatagramSize)
+		return c, fmt.Errorf("%w, got %d in Config.DatagramSize", ErrDatagramSize, c.DatagramSize)
 	}
 	if c.BacklogBytes < 0 {
-		return c, errors.New("udp: backlog must not be negative")
+		return c, fmt.Errorf("udp: invalid BacklogBytes %d: the backlog must not be negative", c.BacklogBytes)
 	}
 	if c.BacklogBytes == 0 {
 		c.BacklogBytes = 2 << 20
 	}
 	if c.Local != "" {
 		if _, err := netip.ParseAddrPort(c.Local); err != nil {
-			return c, fmt.Errorf("udp: invalid local address %q: %w", c.Local, err)
+			return c, fmt.Errorf("udp: invalid local address %q in Config.Local: %w", c.Local, err)
 		}
 	}
 	if c.TCP.IdleTimeout == 0 {
@@ -94,3 +93,7 @@ func (c *Config) packetSizes() []int {
 
 // Assert at compile time that the smallest datagram can hold flow.MinPacket bytes.
 var _ = [1]struct{}{}[min(0, MinDatagramSize-seal.Overhead-flow.MinPacket)]
+
+// MaxAppendBytes returns the limit of [tcp.Transport.MaxAppendBytes], because TCP carries the large
+// appends.
+func (t *Transport) MaxAppendBytes() int { return t.tcp.MaxAppendBytes() }

@@ -61,7 +61,13 @@ func newKeyShare(self transport.Identity, port uint16) (*ecdh.PrivateKey, keySha
 	if err != nil {
 		return nil, keyShare{}, err
 	}
-	t := keyShare{member: self.Member, incarnation: self.Incarnation, cluster: self.Cluster, port: port, public: [32]byte(private.PublicKey().Bytes())}
+	t := keyShare{
+		member:      self.Member,
+		incarnation: self.Incarnation,
+		cluster:     self.Cluster,
+		port:        port,
+		public:      [32]byte(private.PublicKey().Bytes()),
+	}
 	rand.Read(t.session[:])
 	return private, t, nil
 }
@@ -69,7 +75,8 @@ func newKeyShare(self transport.Identity, port uint16) (*ecdh.PrivateKey, keySha
 // verify checks that the key share belongs to the connection's peer.
 func (t *keyShare) verify(peer transport.Identity) error {
 	if t.member != peer.Member || t.incarnation != peer.Incarnation {
-		return fmt.Errorf("%w: member %s sent a key share with a different member ID or incarnation (member %s)", errKeyShare, peer.Member, t.member)
+		return fmt.Errorf("%w: member %s sent a key share with a different member ID or incarnation (member %s)",
+			errKeyShare, peer.Member, t.member)
 	}
 	return nil
 }

@@ -42,34 +42,36 @@ func (f *orderBarrier) raise(now time.Duration) {
 // up reports whether appends must follow a large append over TCP.
 func (f *orderBarrier) up(now time.Duration) bool {
 	if f.since > 0 && now-f.since >= barrierTimeout {
-		f.since, f.sent = 0, f.arrived
+		f.since = 0
+		f.sent = f.arrived
 	}
 	return f.since > 0
 }
 
 // lower records the number of large appends that the peer has acknowledged.
 func (f *orderBarrier) lower(arrived uint64) {
-	if f.arrived = arrived; arrived >= f.sent {
+	f.arrived = arrived
+	if arrived >= f.sent {
 		f.since = 0
 	}
 }
 
-// tap wraps the TCP transport's handler to acknowledge large appends.
-type tap struct {
+// largeAckHandler wraps the TCP transport's handler to acknowledge large appends.
+type largeAckHandler struct {
 	transport.Handler
 	t *Transport
 }
 
 // SetConnected implements transport.ConnectionHandler. Datagrams cannot reveal that a peer has
 // crashed, but its TCP control connection does.
-func (h tap) SetConnected(peer raft.MemberID, connected bool) {
+func (h largeAckHandler) SetConnected(peer raft.MemberID, connected bool) {
 	if inner, ok := h.Handler.(transport.ConnectionHandler); ok {
 		inner.SetConnected(peer, connected)
 	}
 }
 
 // Receive implements transport.Handler.
-func (h tap) Receive(m raft.Message) {
+func (h largeAckHandler) Receive(m raft.Message) {
 	large := isLarge(&m) // check first: Receive takes ownership of m
 	h.Handler.Receive(m)
 	if w := (*h.t.sessionsByPeer.Load())[m.From]; w != nil && large {

@@ -37,7 +37,8 @@ var (
 func (t *Transport) count(carrier int, m *raft.Message) {
 	kind := 0
 	if transport.ClassOf(m.Type) == transport.Bulk {
-		if kind = 1; entriesBytes(m) > SmallAppend {
+		kind = 1
+		if entriesBytes(m) > SmallAppend {
 			kind = 2
 		}
 	}
@@ -50,8 +51,14 @@ func (t *Transport) count(carrier int, m *raft.Message) {
 // Paths returns the message counts since the transport was created.
 func (t *Transport) Paths() Paths {
 	c := &t.paths.counts
-	return Paths{ControlUDP: c[1][0].Load(), ControlTCP: c[0][0].Load(), SmallAppendsUDP: c[1][1].Load(), SmallAppendsTCP: c[0][1].Load(),
-		LargeAppendsUDP: c[1][2].Load(), LargeAppendsTCP: c[0][2].Load()}
+	return Paths{
+		ControlUDP:      c[1][0].Load(),
+		ControlTCP:      c[0][0].Load(),
+		SmallAppendsUDP: c[1][1].Load(),
+		SmallAppendsTCP: c[0][1].Load(),
+		LargeAppendsUDP: c[1][2].Load(),
+		LargeAppendsTCP: c[0][2].Load(),
+	}
 }
 
 // Send queues messages for their recipients. A message is sent over UDP if the path works and the

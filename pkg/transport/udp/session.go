@@ -49,9 +49,9 @@ type session struct {
 	timer         *time.Timer
 
 	// up is true while the UDP path works. Otherwise messages use TCP.
-	up       atomic.Bool
-	reported atomic.Bool // set once Unreachable has been called for dropped appends
-	began    time.Duration
+	up        atomic.Bool
+	reported  atomic.Bool // set once Unreachable has been called for dropped appends
+	startedAt time.Duration
 
 	barrierMu sync.Mutex
 	barrier   orderBarrier
@@ -76,10 +76,17 @@ type session struct {
 
 // newSession returns a session that has not been started.
 func newSession(t *Transport, peer transport.Identity) *session {
-	w := &session{t: t, peer: peer, label: peer.Label(),
-		control: queue.New[raft.Message](queue.DropOldest, controlQueue, 0), bulk: queue.New[raft.Message](queue.DropNewest, 0, bulkQueueBytes),
-		inbound: queue.New[raft.Message](queue.DropNewest, 0, 0), signal: queue.NewSignal(), armed: never}
-	w.ctx, w.end = context.WithCancel(t.ctx)
+	w := &session{
+		t:       t,
+		peer:    peer,
+		label:   peer.Label(),
+		control: queue.New[raft.Message](queue.DropOldest, controlQueue, 0),
+		bulk:    queue.New[raft.Message](queue.DropNewest, 0, bulkQueueBytes),
+		inbound: queue.New[raft.Message](queue.DropNewest, 0, 0),
+		signal:  queue.NewSignal(),
+		armed:   never,
+	}
+	w.ctx, w.end = context.WithCancel(t.closedCtx)
 	return w
 }
 
@@ -87,10 +94,11 @@ func newSession(t *Transport, peer transport.Identity) *session {
 func (w *session) start(theirs *keyShare, ours, others []byte) {
 	t := w.t
 	w.private = nil
-	w.sealer, w.opener = seal.NewSealer(theirs.session, ours), seal.NewOpener(others)
+	w.sealer = seal.NewSealer(theirs.session, ours)
+	w.opener = seal.NewOpener(others)
 	w.flow = flow.New(flow.Config{Sizes: t.sizes})
 	w.flow.Ping()
-	w.began = t.now()
+	w.startedAt = t.now()
 	_, w.logged = t.warned.Load(w.peer.Member)
 	w.timer = time.NewTimer(never)
 	if !t.register(w) {
@@ -110,7 +118,7 @@ func (w *session) End() {
 // acknowledged or the linger time has elapsed.
 func (w *session) run() {
 	defer w.timer.Stop()
-	closing, last := w.t.soft.Done(), (<-chan time.Time)(nil)
+	closing, last := w.t.closingCtx.Done(), (<-chan time.Time)(nil)
 	for {
 		select {
 		case <-w.control.Ready():
@@ -136,7 +144,8 @@ func (w *session) flush() (left int) {
 	w.mu.Lock()
 	now := w.t.now()
 	to := w.remote
-	w.buffer, w.ends = w.buffer[:0], w.ends[:0]
+	w.buffer = w.buffer[:0]
+	w.ends = w.ends[:0]
 	if to.IsValid() {
 		w.fillFlow()
 		w.seal(now)
@@ -195,8 +204,8 @@ func (w *session) seal(now time.Duration) {
 // arm sets the timer to the flow's next deadline. The caller must hold w.mu.
 func (w *session) arm(now time.Duration) {
 	at := w.flow.Deadline()
-	if give := w.began + w.t.outageLogDelay(); !w.flow.Heard() && !w.logged && (at < 0 || give < at) {
-		at = give // wake up in time to log the UDP outage
+	if logAt := w.startedAt + w.t.outageLogDelay(); !w.flow.Heard() && !w.logged && (at < 0 || logAt < at) {
+		at = logAt // wake up in time to log the UDP outage
 	}
 	if at >= 0 && (at < w.armed || w.armed <= now) {
 		w.armed = at
@@ -215,7 +224,7 @@ func (w *session) selectPath(now time.Duration) {
 		}
 	}
 	if !w.flow.Heard() {
-		silence = now - w.began
+		silence = now - w.startedAt
 	}
 	switch {
 	case up && w.logged:
@@ -225,8 +234,8 @@ func (w *session) selectPath(now time.Duration) {
 	case !up && !w.logged && silence >= w.t.outageLogDelay():
 		w.logged = true
 		w.t.warned.Store(w.peer.Member, nil)
-		w.t.cfg.TCP.Logger.Warn("peer unreachable over UDP; falling back to TCP; check that the firewall allows UDP between the peers",
-			"peer", w.label, "address", w.remote.String())
+		w.t.cfg.TCP.Logger.Warn("peer unreachable over UDP; falling back to TCP; "+
+			"check that the firewall allows UDP between the peers", "peer", w.label, "address", w.remote.String())
 	}
 }
 
@@ -306,7 +315,9 @@ func (w *session) locate(now time.Duration, number uint64, from netip.AddrPort) 
 	if from != w.remote && w.flow.Heard() && now-w.seenAt < w.t.outageLogDelay() {
 		return
 	}
-	w.newest, w.remote, w.seenAt = number, from, now
+	w.newest = number
+	w.remote = from
+	w.seenAt = now
 }
 
 // dispatch passes a message to the handler. Appends go through the deliver goroutine, because the

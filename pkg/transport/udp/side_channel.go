@@ -33,7 +33,9 @@ func (b sideChannel) Offer(peer transport.Identity, remote net.Addr) ([]byte, tc
 		return nil, nil
 	}
 	w := newSession(t, peer)
-	w.private, w.local, w.remote = private, mine, unmapped(address.AddrPort())
+	w.private = private
+	w.local = mine
+	w.remote = unmapped(address.AddrPort())
 	return mine.append(nil), w
 }
 
@@ -68,7 +70,9 @@ func (b sideChannel) Accept(caller transport.Identity, offer []byte) ([]byte, tc
 		return nil, nil, err
 	}
 	t.mu.Lock()
-	self, port, ready := t.handler.Identity(), t.port, t.socket != nil
+	self := t.handler.Identity()
+	port := t.port
+	ready := t.socket != nil
 	t.mu.Unlock()
 	if !ready {
 		return nil, nil, nil

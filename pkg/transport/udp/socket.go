@@ -71,7 +71,7 @@ func (t *Transport) listen(local netip.AddrPort) (*net.UDPConn, error) {
 		}
 		return err
 	}}
-	conn, err := lc.ListenPacket(t.ctx, "udp", local.String())
+	conn, err := lc.ListenPacket(t.closedCtx, "udp", local.String())
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func (t *Transport) read(socket Socket) {
 	buffer := make([]byte, 1<<16)
 	for {
 		n, from, err := socket.ReadFromUDPAddrPort(buffer)
-		if errors.Is(err, net.ErrClosed) || t.ctx.Err() != nil {
+		if errors.Is(err, net.ErrClosed) || t.closedCtx.Err() != nil {
 			return
 		}
 		if err != nil { // ICMP error for an earlier datagram, such as port unreachable

@@ -35,11 +35,11 @@ type Transport struct {
 	tcp     *tcp.Transport
 	started time.Time
 
-	// soft is canceled when Close starts, and the queues are then flushed. ctx is canceled when
-	// flushing has finished or timed out.
-	soft, ctx        context.Context
-	softEnd, ctxEnd  context.CancelFunc
-	running, sending sync.WaitGroup
+	// closingCtx is canceled when Close starts, and the queues are then flushed. closedCtx is
+	// canceled when flushing has finished or timed out.
+	closingCtx, closedCtx   context.Context
+	beginClose, finishClose context.CancelFunc
+	running, sending        sync.WaitGroup
 
 	// The session maps are copy-on-write, so that Send and the reader need no lock.
 	sessionsByPeer atomic.Pointer[map[raft.MemberID]*session]
@@ -51,8 +51,8 @@ type Transport struct {
 	socket  Socket
 	port    uint16 // UDP port, if different from the listener's
 	// time when each peer was first seen connected without a session.
-	since map[raft.MemberID]time.Duration
-	lost  map[raft.MemberID]*atomic.Uint64 // dropped messages
+	since   map[raft.MemberID]time.Duration
+	dropped map[raft.MemberID]*atomic.Uint64 // dropped messages
 
 	// warned holds the members whose datagram outage was logged. An outage can outlast a session.
 	warned sync.Map
@@ -81,15 +81,22 @@ func New(cfg Config) (*Transport, error) {
 	if cfg.TCP.Logger == nil {
 		cfg.TCP.Logger = hclog.NewNullLogger()
 	}
-	t := &Transport{started: time.Now(), unreachable: exchange.NewUnreachablePeers(), since: map[raft.MemberID]time.Duration{}, lost: map[raft.MemberID]*atomic.Uint64{}}
+	cfg.TCP.Observer = exchange.ProtectObserver(cfg.TCP.Observer, cfg.TCP.Logger)
+	t := &Transport{
+		started:     time.Now(),
+		unreachable: exchange.NewUnreachablePeers(),
+		since:       map[raft.MemberID]time.Duration{},
+		dropped:     map[raft.MemberID]*atomic.Uint64{},
+	}
 	cfg.TCP.Beside = sideChannel{t}
 	t.pathObserver, _ = cfg.TCP.Observer.(transport.PathObserver)
-	t.cfg, t.sizes = cfg, cfg.packetSizes()
+	t.cfg = cfg
+	t.sizes = cfg.packetSizes()
 	if t.tcp, err = tcp.New(cfg.TCP); err != nil {
 		return nil, err
 	}
-	t.ctx, t.ctxEnd = context.WithCancel(context.Background())
-	t.soft, t.softEnd = context.WithCancel(t.ctx)
+	t.closedCtx, t.finishClose = context.WithCancel(context.Background())
+	t.closingCtx, t.beginClose = context.WithCancel(t.closedCtx)
 	t.sessionsByPeer.Store(&map[raft.MemberID]*session{})
 	t.sessionsByID.Store(&map[seal.ID]*session{})
 	return t, nil
@@ -100,26 +107,27 @@ func (t *Transport) now() time.Duration { return time.Since(t.started) }
 
 // outageLogDelay returns how long UDP must fail before the outage is logged. The delay exceeds
 // IdleTimeout, so that a dead peer is not reported as a UDP outage.
-func (t *Transport) outageLogDelay() time.Duration { return 2 * t.cfg.TCP.IdleTimeout }
+func (t *Transport) outageLogDelay() time.Duration { return 2 * min(t.cfg.TCP.IdleTimeout, time.Hour) }
 
 // Start binds the listener and the socket, and starts dialing the peers.
 func (t *Transport) Start(h transport.Handler) error {
 	t.mu.Lock() // a peer may connect before the socket is open
 	defer t.mu.Unlock()
 	if t.handler == nil {
-		t.handler, t.self = h, h.Identity().Member
+		t.handler = h
+		t.self = h.Identity().Member
 	}
-	if err := t.tcp.Start(tap{h, t}); err != nil {
+	if err := t.tcp.Start(largeAckHandler{h, t}); err != nil {
 		return err
 	}
 	socket, err := t.open()
 	if err != nil {
-		gone, cancel := context.WithCancel(context.Background())
+		canceled, cancel := context.WithCancel(context.Background())
 		cancel()
-		return errors.Join(err, t.tcp.Close(gone))
+		return errors.Join(err, t.tcp.Close(canceled))
 	}
 	t.socket = socket
-	t.running.Go(func() { t.unreachable.Run(t.ctx, h.Unreachable) })
+	t.running.Go(func() { t.unreachable.Run(t.closedCtx, h.Unreachable) })
 	t.running.Go(func() { t.read(socket) })
 	return nil
 }
@@ -162,7 +170,7 @@ func (t *Transport) SetPeers(peers []transport.Peer) {
 func (t *Transport) register(w *session) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.soft.Err() != nil {
+	if t.closingCtx.Err() != nil {
 		return false
 	}
 	byPeer, byID := maps.Clone(*t.sessionsByPeer.Load()), maps.Clone(*t.sessionsByID.Load())
@@ -170,7 +178,8 @@ func (t *Transport) register(w *session) bool {
 		old.end()
 		delete(byID, old.local.session)
 	}
-	byPeer[w.peer.Member], byID[w.local.session] = w, w
+	byPeer[w.peer.Member] = w
+	byID[w.local.session] = w
 	t.sessionsByPeer.Store(&byPeer)
 	t.sessionsByID.Store(&byID)
 	delete(t.since, w.peer.Member)
@@ -202,10 +211,10 @@ func (t *Transport) countDropped(w *session, n int) {
 		return
 	}
 	t.mu.Lock()
-	lost := t.lost[w.peer.Member]
+	lost := t.dropped[w.peer.Member]
 	if lost == nil {
 		lost = new(atomic.Uint64)
-		t.lost[w.peer.Member] = lost
+		t.dropped[w.peer.Member] = lost
 	}
 	t.mu.Unlock()
 	lost.Add(uint64(n))
@@ -217,15 +226,17 @@ func (t *Transport) countDropped(w *session, n int) {
 // Stats returns the connection statistics for each peer. A peer that is reachable over TCP counts
 // as connected only after the UDP path has been confirmed or has timed out.
 func (t *Transport) Stats() map[raft.MemberID]transport.PeerStats {
-	stats, byPeer, now := t.tcp.Stats(), *t.sessionsByPeer.Load(), t.now()
+	stats := t.tcp.Stats()
+	byPeer := *t.sessionsByPeer.Load()
+	now := t.now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id, s := range stats {
-		if lost := t.lost[id]; lost != nil {
+		if lost := t.dropped[id]; lost != nil {
 			s.Dropped += lost.Load()
 		}
 		if w := byPeer[id]; w != nil {
-			s.Connected = s.Connected && (w.up.Load() || now-w.began >= t.outageLogDelay())
+			s.Connected = s.Connected && (w.up.Load() || now-w.startedAt >= t.outageLogDelay())
 			w.mu.Lock()
 			if trip := w.flow.RoundTrip(); trip > 0 {
 				s.RoundTrip = trip
@@ -260,13 +271,13 @@ func (t *Transport) Announce(ctx context.Context, address string, body []byte) (
 // Close flushes the queues and briefly waits for acknowledgments, unless ctx is canceled first.
 // Close then behaves like the TCP transport's Close.
 func (t *Transport) Close(ctx context.Context) error {
-	t.softEnd()
+	t.beginClose()
 	t.mu.Lock() // ensures that Wait covers sessions that are being registered
 	socket := t.socket
 	t.mu.Unlock()
 	exchange.Wait(ctx, &t.sending)
 	err := t.tcp.Close(ctx)
-	t.ctxEnd()
+	t.finishClose()
 	if socket != nil {
 		socket.Close()
 	}

@@ -36,7 +36,9 @@ func (b *Batch) AddPing(p Ping) { b.copied = AppendPing(b.copied, p) }
 // or the message has more than MaxEntries entries. AddMessage returns the payload size and whether
 // the frame was appended.
 func (b *Batch) AddMessage(m *raft.Message, limit int) (size int, ok bool) {
-	start, refs, before := len(b.copied), len(b.refs), b.Len()
+	start := len(b.copied)
+	refs := len(b.refs)
+	before := b.Len()
 	b.copied = appendHead(BeginFrame(b.copied, KindMessage), m)
 	previous := entriesBegin(m)
 	for i := range m.Entries {
@@ -52,7 +54,9 @@ func (b *Batch) AddMessage(m *raft.Message, limit int) (size int, ok bool) {
 	size = b.Len() - before - HeaderBytes
 	if size > limit || len(m.Entries) > MaxEntries {
 		clear(b.refs[refs:])
-		b.copied, b.refs, b.referred = b.copied[:start], b.refs[:refs], before-start
+		b.copied = b.copied[:start]
+		b.refs = b.refs[:refs]
+		b.referred = before - start
 		return size, false
 	}
 	b.endFrame(start, b.refs[refs:], size)
@@ -91,7 +95,9 @@ func (b *Batch) Pieces(dst [][]byte) [][]byte {
 // is at most keepBytes.
 func (b *Batch) Reset(keepBytes int) {
 	clear(b.refs)
-	b.copied, b.refs, b.referred = b.copied[:0], b.refs[:0], 0
+	b.copied = b.copied[:0]
+	b.refs = b.refs[:0]
+	b.referred = 0
 	if cap(b.copied) > keepBytes {
 		b.copied = nil
 	}

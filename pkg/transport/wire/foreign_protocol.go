@@ -20,12 +20,13 @@ func (e *ForeignError) Unwrap() error { return e.err }
 // foreign wraps err in a ForeignError if the first frame's header looks like the start of another
 // protocol.
 func (r *Reader) foreign(err error) error {
-	if r.begun {
+	if r.sawValidFrame {
 		return err
 	}
 	h := &r.header
 	switch begin := string(h[:4]); {
-	case begin == "HTTP", begin == "GET ", begin == "HEAD", begin == "POST", begin == "PUT ", begin == "OPTI", begin == "PRI ":
+	case begin == "HTTP", begin == "GET ", begin == "HEAD", begin == "POST", begin == "PUT ",
+		begin == "OPTI", begin == "PRI ":
 		return &ForeignError{"HTTP", err}
 	case begin == "INFO", begin == "CONN", begin == "PING":
 		return &ForeignError{"NATS", err}

@@ -97,11 +97,11 @@ func (f Frame) Message() (raft.Message, error) { return decodeMessage(f.Body, f.
 
 // Reader reads frames from a stream. Reader is not safe for concurrent use.
 type Reader struct {
-	source io.Reader
-	limit  int
-	begun  bool // set after the first valid frame, which rules out a foreign protocol
-	header [HeaderBytes]byte
-	small  [smallFrameBytes]byte
+	source        io.Reader
+	limit         int
+	sawValidFrame bool // set after the first valid frame, which rules out a foreign protocol
+	header        [HeaderBytes]byte
+	small         [smallFrameBytes]byte
 }
 
 // NewReader returns a Reader for source, which should be buffered. The Reader rejects a payload
@@ -139,7 +139,7 @@ func (r *Reader) Next() (Frame, error) {
 	if kind == 0 || kind >= numKinds {
 		return Frame{}, fmt.Errorf("%w: unknown frame kind %d", ErrMalformed, kind)
 	}
-	r.begun = true
+	r.sawValidFrame = true
 	return Frame{Kind: kind, Body: payload[1:], Owned: owned}, nil
 }
 

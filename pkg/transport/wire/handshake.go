@@ -89,7 +89,7 @@ func AppendHello(dst []byte, h *Hello) []byte {
 	dst = appendText(dst, h.Address, maxAddressBytes)
 	dst = appendWitnessed(dst, &h.Witnessed)
 	if h.MaxVersion >= messagesVersion {
-		dst = appendMore(dst, &h.Self)
+		dst = appendIdentityExtension(dst, &h.Self)
 	}
 	dst = appendProcess(appendTransport(dst, h.MaxVersion, &h.Self), &h.Self)
 	return EndFrame(dst, start)
@@ -113,7 +113,7 @@ func DecodeHello(b []byte) (Hello, error) {
 	h.Address = c.text(maxAddressBytes)
 	h.Witnessed = witnessed(&c)
 	if h.MaxVersion >= messagesVersion {
-		more(&c, &h.Self)
+		identityExtension(&c, &h.Self)
 	}
 	h.Self.Transport = transportName(&c, h.MaxVersion)
 	h.Self.Process = process(&c)
@@ -130,7 +130,7 @@ func AppendAccept(dst []byte, a *Accept) []byte {
 	dst = appendIdentity(dst, &a.Self)
 	dst = appendWitnessed(dst, &a.Witnessed)
 	if a.Version >= messagesVersion {
-		dst = appendMore(dst, &a.Self)
+		dst = appendIdentityExtension(dst, &a.Self)
 	}
 	dst = appendProcess(appendTransport(dst, a.Version, &a.Self), &a.Self)
 	return EndFrame(dst, start)
@@ -145,7 +145,7 @@ func DecodeAccept(b []byte) (Accept, error) {
 	a.Self = identity(&c)
 	a.Witnessed = witnessed(&c)
 	if a.Version >= messagesVersion {
-		more(&c, &a.Self)
+		identityExtension(&c, &a.Self)
 	}
 	a.Self.Transport = transportName(&c, a.Version)
 	a.Self.Process = process(&c)
@@ -184,7 +184,8 @@ func DecodeRefuse(b []byte) (Refuse, error) {
 func Choose(theirMin, theirMax uint16) (uint16, error) {
 	chosen := min(theirMax, MaxVersion)
 	if chosen < max(theirMin, MinVersion) {
-		return 0, fmt.Errorf("%w: peer supports versions %d to %d, this node supports %d to %d", ErrVersion, theirMin, theirMax, MinVersion, MaxVersion)
+		return 0, fmt.Errorf("%w: peer supports versions %d to %d, this node supports %d to %d",
+			ErrVersion, theirMin, theirMax, MinVersion, MaxVersion)
 	}
 	return chosen, nil
 }
@@ -223,12 +224,15 @@ func identity(c *cursor) (id transport.Identity) {
 	return id
 }
 
-// appendMore encodes the identity fields added in version 3.
-func appendMore(dst []byte, id *transport.Identity) []byte {
+// appendIdentityExtension encodes the identity fields added in version 3.
+func appendIdentityExtension(dst []byte, id *transport.Identity) []byte {
 	return binary.LittleEndian.AppendUint64(append(dst, id.NameHash[:]...), id.ConfigIndex)
 }
 
-func more(c *cursor, id *transport.Identity) { id.NameHash, id.ConfigIndex = c.array16(), c.uint64() }
+func identityExtension(c *cursor, id *transport.Identity) {
+	id.NameHash = c.array16()
+	id.ConfigIndex = c.uint64()
+}
 
 // appendTransport encodes the identity field added in version 4. The field is encoded after all
 // older fields, so that earlier versions ignore it.
@@ -289,7 +293,8 @@ func appendMark(dst []byte, slot uint64, m raft.Mark) []byte {
 
 func mark(c *cursor) (slot uint64, m raft.Mark) {
 	slot = c.uint64()
-	m.LastTerm, m.Last = c.uint64(), c.uint64()
+	m.LastTerm = c.uint64()
+	m.Last = c.uint64()
 	m.Hash = c.array16()
 	return slot, m
 }

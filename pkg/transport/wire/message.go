@@ -67,20 +67,20 @@ func appendHead(dst []byte, m *raft.Message) []byte {
 	return binary.AppendUvarint(dst, uint64(len(m.Entries)))
 }
 
-// place is the base for delta-encoding an entry.
-type place struct{ index, term, at, wall uint64 }
+// deltaBase is the base for delta-encoding an entry.
+type deltaBase struct{ index, term, at, wall uint64 }
 
 // entriesBegin returns the delta base for a message's first entry.
-func entriesBegin(m *raft.Message) place { return place{index: m.Index, term: m.LogTerm} }
+func entriesBegin(m *raft.Message) deltaBase { return deltaBase{index: m.Index, term: m.LogTerm} }
 
 // appendEntryHead encodes an entry without its data, and advances previous to that entry.
-func appendEntryHead(dst []byte, previous *place, e *raft.Entry) []byte {
+func appendEntryHead(dst []byte, previous *deltaBase, e *raft.Entry) []byte {
 	dst = appendDelta(dst, previous.index+1, e.Index)
 	dst = appendDelta(dst, previous.term, e.Term)
 	dst = appendDelta(dst, previous.at, uint64(e.Time))
 	dst = appendDelta(dst, previous.wall, uint64(e.Wall))
 	dst = append(dst, byte(e.Kind))
-	*previous = place{e.Index, e.Term, uint64(e.Time), uint64(e.Wall)}
+	*previous = deltaBase{e.Index, e.Term, uint64(e.Time), uint64(e.Wall)}
 	return binary.AppendUvarint(dst, uint64(len(e.Data)))
 }
 
@@ -99,7 +99,9 @@ func decodeMessage(b []byte, owned bool) (raft.Message, error) {
 	if !m.Type.Valid() || m.Type == raft.MsgSnapshot || flags&^knownFlags != 0 {
 		return raft.Message{}, fmt.Errorf("%w: message of type %d with flags %#x", ErrMalformed, uint8(m.Type), flags)
 	}
-	m.Reject, m.Transfer, m.Blank = flags&flagReject != 0, flags&flagTransfer != 0, flags&flagBlank != 0
+	m.Reject = flags&flagReject != 0
+	m.Transfer = flags&flagTransfer != 0
+	m.Blank = flags&flagBlank != 0
 	m.From = raft.MemberID(c.uint64())
 	m.To = raft.MemberID(c.uint64())
 	m.Term = c.uvarint()
@@ -122,14 +124,17 @@ func decodeMessage(b []byte, owned bool) (raft.Message, error) {
 		decodeEntries(&c, &m)
 	}
 	if c.bad || len(c.rest) != 0 {
-		return raft.Message{}, fmt.Errorf("%w: invalid %s message (%d bytes, %d entries)", ErrMalformed, m.Type, len(b), count)
+		return raft.Message{}, fmt.Errorf("%w: invalid %s message (%d bytes, %d entries)",
+			ErrMalformed, m.Type, len(b), count)
 	}
 	return m, nil
 }
 
 // decodeEntries fills m.Entries.
 func decodeEntries(c *cursor, m *raft.Message) {
-	index, term, at, wall := m.Index, m.LogTerm, uint64(0), uint64(0)
+	index := m.Index
+	term := m.LogTerm
+	var at, wall uint64
 	for i := range m.Entries {
 		e := &m.Entries[i]
 		index = c.delta(index + 1)

@@ -137,7 +137,7 @@ type Announced struct {
 func AppendAnnounce(dst []byte, a *Announce) []byte {
 	start := len(dst)
 	dst = appendPreamble(BeginFrame(dst, KindAnnounce), a.MinVersion, a.MaxVersion)
-	dst = appendMore(appendIdentity(dst, &a.Self), &a.Self)
+	dst = appendIdentityExtension(appendIdentity(dst, &a.Self), &a.Self)
 	dst = appendText(dst, a.Address, maxAddressBytes)
 	dst = binary.LittleEndian.AppendUint16(dst, uint16(len(a.Body)))
 	dst = appendProcess(appendTransport(append(dst, a.Body...), a.MaxVersion, &a.Self), &a.Self)
@@ -158,7 +158,7 @@ func DecodeAnnounce(b []byte) (Announce, error) {
 			fmt.Errorf("%w: announcing peer supports versions %d to %d", ErrVersion, a.MinVersion, a.MaxVersion)
 	}
 	a.Self = identity(&c)
-	more(&c, &a.Self)
+	identityExtension(&c, &a.Self)
 	a.Address = c.text(maxAddressBytes)
 	n := c.uint16()
 	if n > transport.MaxAnnounceBytes {
@@ -166,7 +166,8 @@ func DecodeAnnounce(b []byte) (Announce, error) {
 	}
 	a.Body = c.bytes(uint64(n))
 	a.Self.Transport = transportName(&c, a.MaxVersion)
-	if a.Self.Process = process(&c); c.bad {
+	a.Self.Process = process(&c)
+	if c.bad {
 		return Announce{}, fmt.Errorf("%w: invalid announcement (%d bytes)", ErrMalformed, len(b))
 	}
 	return a, nil
@@ -176,7 +177,7 @@ func DecodeAnnounce(b []byte) (Announce, error) {
 func AppendAnnounced(dst []byte, a *Announced) []byte {
 	start := len(dst)
 	dst = appendPreamble(BeginFrame(dst, KindAnnounced), a.Version, a.Version)
-	dst = appendMore(appendIdentity(dst, &a.Self), &a.Self)
+	dst = appendIdentityExtension(appendIdentity(dst, &a.Self), &a.Self)
 	dst = append(appendTransport(dst, a.Version, &a.Self), byte(a.Status))
 	return EndFrame(append(dst, a.Body...), start)
 }
@@ -194,7 +195,7 @@ func DecodeAnnounced(b []byte) (Announced, error) {
 		return Announced{}, fmt.Errorf("%w: peer selected unsupported version %d", ErrVersion, highest)
 	}
 	a.Self = identity(&c)
-	more(&c, &a.Self)
+	identityExtension(&c, &a.Self)
 	a.Self.Transport = transportName(&c, a.Version)
 	if a.Status, a.Body = outcome(&c); c.bad || lowest != highest {
 		return Announced{}, fmt.Errorf("%w: invalid announcement response (%d bytes)", ErrMalformed, len(b))

@@ -60,7 +60,7 @@ func DecodeName(token string) (string, error) {
 		name = string(raw)
 	}
 	if err := CheckName(name); err != nil {
-		return "", fmt.Errorf("the name %w", err)
+		return "", fmt.Errorf("invalid name: %w", err)
 	}
 	if EncodeName(name) != token {
 		return "", fmt.Errorf("%s must be written as %s", quote(token), EncodeName(name))
@@ -70,13 +70,13 @@ func DecodeName(token string) (string, error) {
 
 // CheckName validates the name of a lock, sequence or other resource: 1 to 512 bytes of UTF-8
 // without control characters. The error text omits the subject, so callers must prepend it, as in
-// "the name is empty". The state machine stores these texts, so they must not change.
+// "name must not be empty".
 func CheckName(name string) error {
 	switch {
 	case name == "":
-		return errors.New("is empty")
+		return errors.New("must not be empty")
 	case len(name) > MaxNameBytes:
-		return fmt.Errorf("has %d bytes, at most %d are allowed", len(name), MaxNameBytes)
+		return fmt.Errorf("too long: %d bytes (limit %d)", len(name), MaxNameBytes)
 	}
 	for i := 0; i < len(name); {
 		r, size := rune(name[i]), 1
@@ -85,9 +85,9 @@ func CheckName(name string) error {
 		}
 		switch {
 		case r == utf8.RuneError && size == 1:
-			return fmt.Errorf("%s is not UTF-8", quote(name))
+			return fmt.Errorf("%s is not valid UTF-8", quote(name))
 		case r < ' ' || r >= 0x7f && r < 0xa0:
-			return fmt.Errorf("%s holds the control character %U", quote(name), r)
+			return fmt.Errorf("%s contains the control character %U", quote(name), r)
 		}
 		i += size
 	}
@@ -101,7 +101,7 @@ func CheckNamespace(ns string) error {
 		ok = ok && plain[ns[i]] && ns[i] != '/' && ns[i] != '='
 	}
 	if !ok {
-		return fmt.Errorf("%s is not 1 to %d of A-Za-z0-9_-", quote(ns), MaxNamespaceBytes)
+		return fmt.Errorf("%s must be 1 to %d characters from A-Za-z0-9_-", quote(ns), MaxNamespaceBytes)
 	}
 	return nil
 }

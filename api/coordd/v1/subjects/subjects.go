@@ -60,7 +60,8 @@ const maxPrefixBytes = 64
 // CheckPrefix validates a cluster's subject prefix. An empty prefix is valid and means no prefix.
 func CheckPrefix(prefix string) error {
 	if prefix != "" && (len(prefix) > maxPrefixBytes || !prefixShape.MatchString(prefix)) {
-		return errors.New("must be 1 to 64 characters from A-Za-z0-9_-, optionally separated by dots, such as blue or team.blue")
+		return errors.New("must be 1 to 64 characters from A-Za-z0-9_-, optionally separated by dots, " +
+			"such as blue or team.blue")
 	}
 	return nil
 }

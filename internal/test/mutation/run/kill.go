@@ -20,6 +20,8 @@ const (
 	seedRange = 1_000_000
 	// fallbackSeeds is the number of seeds that a replay tries if the recorded seed is stale.
 	fallbackSeeds = 100
+	// testAttempts allows for tests whose random input or goroutine order can miss a mutant.
+	testAttempts = 3
 	// testTimeout is shorter than testenv.Timeout, so a hang cannot pass for a failed assertion.
 	testTimeout      = "-test.timeout=100s"
 	simulatorTimeout = "-test.timeout=10m"
@@ -69,13 +71,18 @@ func (r *runner) kill(ctx context.Context, m mutation.Mutant) (res result) {
 	}
 	for _, name := range m.Tests {
 		err := checkDeclared(r.top, name)
-		if err == nil && !res.killed() {
-			if res.failure, err = r.tryTest(ctx, m.Name, name); res.killed() {
-				res.test = name
-			}
-		}
 		if err != nil {
 			res.note("%s: %v", name, err)
+			continue
+		}
+		for attempt := 1; attempt <= testAttempts && !res.killed(); attempt++ {
+			res.failure, err = r.tryTest(ctx, m.Name, name)
+			if err != nil {
+				res.note("attempt %d of %s: %v", attempt, name, err)
+				r.baselines.Delete(name)
+			} else {
+				res.test = name
+			}
 		}
 	}
 	return res

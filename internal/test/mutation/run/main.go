@@ -152,6 +152,8 @@ func (r *runner) killAll(ctx context.Context, out io.Writer, mutants []mutation.
 		mu   sync.Mutex // protects out, the patch files and the named results
 		wg   sync.WaitGroup
 		work = make(chan mutation.Mutant)
+
+		survivors strings.Builder // repeated at the end, where a truncated log shows them
 	)
 	for range max(1, r.parallel) {
 		wg.Go(func() {
@@ -165,6 +167,7 @@ func (r *runner) killAll(ctx context.Context, out io.Writer, mutants []mutation.
 				fmt.Fprintf(out, "%-27s %6v  %v\n", m.Name, since(start), res)
 				if !res.killed() {
 					survived++
+					fmt.Fprintf(&survivors, "%s %v\n", m.Name, res)
 				} else if r.record && res.seed != m.Seed {
 					err = errors.Join(err, mutation.RecordSeed(r.top, m.Name, res.seed))
 				}
@@ -182,6 +185,7 @@ func (r *runner) killAll(ctx context.Context, out io.Writer, mutants []mutation.
 	if ctx.Err() != nil {
 		return 0, errors.New("interrupted")
 	}
+	fmt.Fprint(out, survivors.String())
 	fmt.Fprintf(out, "mutants: %d killed, %d survived\n", len(mutants)-survived, survived)
 	return survived, err
 }

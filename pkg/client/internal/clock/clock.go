@@ -92,18 +92,18 @@ func (c *system) NewTimer(d time.Duration) Timer { return timer{time.NewTimer(d)
 
 func (c *system) AfterFunc(d time.Duration, f func()) Timer { return timer{time.AfterFunc(d, f)} }
 
-// Flows reports whether c uses the system's monotonic clock, which advances by itself.
-func Flows(c Clock) bool {
-	_, ok := c.(interface{ flows() })
+// IsRealTime reports whether c uses the system's monotonic clock, which advances by itself.
+func IsRealTime(c Clock) bool {
+	_, ok := c.(interface{ realTime() })
 	return ok
 }
 
-func (*system) flows() {}
+func (*system) realTime() {}
 
-// Sleeps reports whether c can be affected by a system suspend, which stops monotonic time and
+// CanSuspend reports whether c can be affected by a system suspend, which stops monotonic time and
 // timers.
-func Sleeps(c Clock) bool {
-	_, never := c.(interface{ NeverSleeps() })
+func CanSuspend(c Clock) bool {
+	_, never := c.(interface{ NeverSuspends() })
 	return !never
 }
 
@@ -130,18 +130,18 @@ func Work(c Clock, n int) {
 	}
 }
 
-// Note is a message event that a client reports to a test clock, so that the test server can track
+// Event is a message event that a client reports to a test clock, so that the test server can track
 // messages in flight.
-type Note uint8
+type Event uint8
 
 // Message events.
 const (
 	// Sent means that a request was published.
-	Sent Note = iota
+	Sent Event = iota
 	// Received means that a message arrived in the inbox.
 	Received
-	// Waits means that a response was queued for the requesting goroutine.
-	Waits
+	// Queued means that a response was queued for the requesting goroutine.
+	Queued
 	// Handled means that a queued response was fully processed or discarded.
 	Handled
 	// Closed means that the client is closed and reports nothing further.
@@ -149,8 +149,8 @@ const (
 )
 
 // Notify reports n to c if c is a test clock.
-func Notify(c Clock, n Note) {
-	if w, ok := c.(interface{ Notify(Note) }); ok {
+func Notify(c Clock, n Event) {
+	if w, ok := c.(interface{ Notify(Event) }); ok {
 		w.Notify(n)
 	}
 }
@@ -169,7 +169,7 @@ func Sleep(c Clock, d time.Duration, done <-chan struct{}) {
 // time, so with a virtual clock the context's error is Canceled instead of DeadlineExceeded. The
 // cause is the same.
 func WithTimeout(ctx context.Context, c Clock, d time.Duration, cause error) (context.Context, context.CancelFunc) {
-	if Flows(c) {
+	if IsRealTime(c) {
 		return context.WithTimeoutCause(ctx, d, cause)
 	}
 	inner, cancel := context.WithCancelCause(ctx)

@@ -17,9 +17,9 @@ const (
 	// cheaper than reading the clock directly.
 	startReads  = 256
 	startWithin = 20 * time.Millisecond
-	// Every countTicks ticks, the ticker stops if it was used fewer than enoughUses times.
+	// Every countTicks ticks, the ticker stops if it was used fewer than minUses times.
 	countTicks = 16
-	enoughUses = 64
+	minUses    = 64
 )
 
 // Spawn runs a function in a goroutine that the owner cancels and waits for. It returns false if
@@ -32,20 +32,23 @@ type Ticker struct {
 	on atomic.Bool // the ticker is running and has ticked
 	_  [60]byte
 
-	clock   clock.Clock
-	spawn   Spawn
-	tick    func()
-	uses    func() int64
-	running atomic.Bool
-	reads   atomic.Int64
-	mark    atomic.Int64 // monotonic nanoseconds when reads was last a multiple of startReads
+	clock     clock.Clock
+	spawn     Spawn
+	tick      func()
+	uses      func() int64
+	running   atomic.Bool
+	reads     atomic.Int64
+	sampledAt atomic.Int64 // monotonic nanoseconds when reads was last a multiple of startReads
 }
 
-// Init initializes the ticker. While running, the ticker calls beat every millisecond and polls
+// Init initializes the ticker. While running, the ticker calls tick every millisecond and polls
 // uses for the cumulative use count. The two functions are never called concurrently. The ticker
 // never runs with a virtual clock.
-func (p *Ticker) Init(c clock.Clock, spawn Spawn, beat func(), uses func() int64) {
-	p.clock, p.spawn, p.tick, p.uses = c, spawn, beat, uses
+func (p *Ticker) Init(c clock.Clock, spawn Spawn, tick func(), uses func() int64) {
+	p.clock = c
+	p.spawn = spawn
+	p.tick = tick
+	p.uses = uses
 }
 
 // On reports whether the ticker is running. If not, callers must read the clock themselves and call
@@ -58,7 +61,8 @@ func (p *Ticker) RecordRead(at time.Duration) {
 	if p.reads.Add(1)%startReads != 0 {
 		return
 	}
-	if before := p.mark.Swap(int64(at)); int64(at)-before < int64(startWithin) && clock.Flows(p.clock) && p.running.CompareAndSwap(false, true) {
+	before := p.sampledAt.Swap(int64(at))
+	if int64(at)-before < int64(startWithin) && clock.IsRealTime(p.clock) && p.running.CompareAndSwap(false, true) {
 		if !p.spawn(p.run) {
 			p.running.Store(false)
 		}
@@ -83,7 +87,7 @@ func (p *Ticker) run(ctx context.Context) {
 			}
 		}
 		uses := p.uses()
-		if uses-seen < enoughUses {
+		if uses-seen < minUses {
 			return
 		}
 		seen = uses

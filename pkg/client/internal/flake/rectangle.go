@@ -37,53 +37,58 @@ func (w *Window) Span() time.Duration { return time.Duration(w.Hi-w.Lo) * time.M
 
 // Begin computes Start from until, the cluster time at which the window ends. A follow-up window
 // therefore starts when its predecessor ends, not immediately. now is the cluster time reported in
-// the response, and heard is the local send time of the request.
-func (w *Window) Begin(heard lease.Instant, now, until int64) {
+// the response, and sent is the local send time of the request.
+func (w *Window) Begin(sent lease.Instant, now, until int64) {
 	w.Start = w.Sent.Mono
 	if until != 0 {
-		w.Start = min(max(w.Start, heard.Mono+time.Duration(until-now)-w.Span()), w.Start+w.Span())
+		w.Start = min(max(w.Start, sent.Mono+time.Duration(until-now)-w.Span()), w.Start+w.Span())
 	}
 }
 
-// rectangle is a worker window in use. Its IDs remain reserved regardless of the current time; the
-// clock only selects which millisecond of the window an ID carries.
+// activeWindow is a worker window in use. Its IDs remain reserved regardless of the current time;
+// the clock only selects which millisecond of the window an ID carries.
 //
 // state packs the last issued ID as the milliseconds since Lo and the step within that millisecond,
 // so incrementing past the last step carries into the next millisecond. state may exceed limit, but
 // only values below limit are valid.
-type rectangle struct {
+type activeWindow struct {
 	state atomic.Int64
 	_     [120]byte // padding: state is contended, and the fields below are read-mostly
 
 	base            int64        // ID of state 0
 	stepBits, shift uint8        // bit offsets of the worker and the timestamp
-	soft            atomic.Int64 // states below this take the fast path
+	fastLimit       atomic.Int64 // states below this take the fast path
 	limit           int64        // number of valid states
 	dropped         bool         // guarded by the owner's mutex
 	Window
 	_ [24]byte
 }
 
-func newRectangle(l Layout, w Window) *rectangle {
-	r := &rectangle{Window: w, stepBits: uint8(l.StepBits), shift: uint8(l.WorkerBits + l.StepBits), limit: (w.Hi - w.Lo) << l.StepBits}
+func newActiveWindow(l Layout, w Window) *activeWindow {
+	r := &activeWindow{
+		Window:   w,
+		stepBits: uint8(l.StepBits),
+		shift:    uint8(l.WorkerBits + l.StepBits),
+		limit:    (w.Hi - w.Lo) << l.StepBits,
+	}
 	r.base = (w.Lo-idgen.Epoch)<<r.shift | int64(w.Worker)<<l.StepBits
 	r.state.Store(-1)
-	r.soft.Store(r.limit / 2)
+	r.fastLimit.Store(r.limit / 2)
 	return r
 }
 
 // id converts a state to an ID.
-func (r *rectangle) id(state int64) int64 {
+func (r *activeWindow) id(state int64) int64 {
 	return r.base + state>>r.stepBits<<r.shift + state&(1<<r.stepBits-1)
 }
 
 // raise advances the state to the millisecond that corresponds to now.
-func (r *rectangle) raise(now time.Duration) {
+func (r *activeWindow) raise(now time.Duration) {
 	r.raiseTo(r.Lo + int64(now-r.Start)/int64(time.Millisecond))
 }
 
 // raiseTo advances the state so that no later ID has a timestamp before milli.
-func (r *rectangle) raiseTo(milli int64) {
+func (r *activeWindow) raiseTo(milli int64) {
 	if milli <= r.Lo {
 		return
 	}
@@ -92,19 +97,19 @@ func (r *rectangle) raiseTo(milli int64) {
 	}
 }
 
-// over reports whether all IDs have been issued or skipped.
-func (r *rectangle) over() bool { return r.state.Load() >= r.limit-1 }
+// exhausted reports whether all IDs have been issued or skipped.
+func (r *activeWindow) exhausted() bool { return r.state.Load() >= r.limit-1 }
 
 // lastMilli returns an upper bound on the timestamp of the last issued ID. The result is below Lo
 // if none was issued.
-func (r *rectangle) lastMilli() int64 { return r.Lo + min(r.state.Load(), r.limit-1)>>r.stepBits }
+func (r *activeWindow) lastMilli() int64 { return r.Lo + min(r.state.Load(), r.limit-1)>>r.stepBits }
 
 // drop stops issuing IDs and returns the timestamp of the last one.
-func (r *rectangle) drop() int64 { return r.Lo + min(r.state.Swap(r.limit), r.limit-1)>>r.stepBits }
+func (r *activeWindow) drop() int64 { return r.Lo + min(r.state.Swap(r.limit), r.limit-1)>>r.stepBits }
 
-// past reports whether the window has elapsed by the wall clock but not by the monotonic clock.
-// That happens after a suspend, or after the wall clock is stepped forward.
-func (r *rectangle) past(now lease.Instant) bool {
+// elapsedByWallClock reports whether the window has elapsed by the wall clock but not by the
+// monotonic clock. That happens after a suspend, or after the wall clock is stepped forward.
+func (r *activeWindow) elapsedByWallClock(now lease.Instant) bool {
 	mono, wall := now.Mono-r.Sent.Mono, now.Wall-r.Sent.Wall
 	return wall-mono > lease.JumpLimit && wall-(r.Start-r.Sent.Mono) >= r.Span()
 }

@@ -41,8 +41,8 @@ var (
 	// ErrTimeout means that no window was granted within Config.Wait.
 	ErrTimeout = errors.New("timed out waiting for a window")
 	// ErrCancelled means that the caller's context was done before a window was granted.
-	ErrCancelled = errors.New("canceled while waiting for a window")
-	errOld       = errors.New("service returned a window that it had already leased")
+	ErrCancelled   = errors.New("canceled while waiting for a window")
+	errStaleWindow = errors.New("service returned a window that it had already leased")
 )
 
 // Config configures a Source.
@@ -52,6 +52,11 @@ type Config struct {
 	Spawn  coarseclock.Spawn
 	Lessor Lessor
 	Wait   time.Duration // maximum time that a call waits for a window
+	// FullSpan is the length to which windows grow, or 0 if they do not grow.
+	FullSpan time.Duration
+	// LeaseEarly replaces Lessor.Lease if callers exhaust a window that is shorter than FullSpan
+	// before the next window is due.
+	LeaseEarly func(ctx context.Context, last *Window) (Window, error)
 	// Idle is how long the source keeps renewing its lease after issuing its last ID. If 0, it
 	// defaults to the service's default window length.
 	Idle time.Duration
@@ -62,7 +67,7 @@ type Config struct {
 
 // Source generates IDs. It is safe for concurrent use.
 type Source struct {
-	cur    atomic.Pointer[rectangle] // never nil
+	cur    atomic.Pointer[activeWindow] // never nil
 	_      [56]byte
 	ticker coarseclock.Ticker
 
@@ -74,25 +79,29 @@ type Source struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	idle      time.Duration
-	forgotten func() bool
+	idle       time.Duration
+	forgotten  func() bool
+	fullSpan   time.Duration
+	leaseEarly func(context.Context, *Window) (Window, error)
 
 	windows windows
 
 	// Used only by the ticker's goroutine.
-	seenOf  *rectangle
-	seen    int64 // state of seenOf after the last tick
-	counted int64 // IDs issued up to the last tick
+	seenWindow *activeWindow
+	seen       int64 // state of seenWindow after the last tick
+	counted    int64 // IDs issued up to the last tick
 }
 
 // New returns a Source that has no window yet. The first ID request leases one.
 func New(cfg Config) *Source {
 	s := &Source{layout: cfg.Layout, clock: cfg.Clock, wait: cfg.Wait, lessor: cfg.Lessor,
-		idle: cmp.Or(cfg.Idle, time.Duration(idgen.DefaultWindow)), forgotten: cfg.Forgotten}
+		idle: cmp.Or(cfg.Idle, time.Duration(idgen.DefaultWindow)), forgotten: cfg.Forgotten,
+		fullSpan: cfg.FullSpan, leaseEarly: cfg.LeaseEarly}
 	s.ticker.Init(cfg.Clock, cfg.Spawn, s.onTick, func() int64 { return s.counted })
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	none := newRectangle(cfg.Layout, Window{Lo: idgen.Epoch, Hi: idgen.Epoch})
-	s.windows.newest, s.windows.changed = none, make(chan struct{})
+	none := newActiveWindow(cfg.Layout, Window{Lo: idgen.Epoch, Hi: idgen.Epoch})
+	s.windows.newest = none
+	s.windows.changed = make(chan struct{})
 	s.cur.Store(none)
 	return s
 }
@@ -103,16 +112,16 @@ func (s *Source) Next(ctx context.Context) (int64, error) {
 	if s.ticker.On() {
 		r := s.cur.Load()
 		v := r.state.Add(1)
-		if v < r.soft.Load() {
+		if v < r.fastLimit.Load() {
 			return r.id(v), nil
 		}
 		if v < r.limit {
-			s.half(r)
+			s.handleHalfUsed(r)
 			return r.id(v), nil
 		}
 	}
 	for {
-		id, r, ok := s.draw()
+		id, r, ok := s.issue()
 		if ok {
 			return id, nil
 		}
@@ -126,32 +135,32 @@ func (s *Source) Next(ctx context.Context) (int64, error) {
 // that is due.
 func (s *Source) TryNext() (int64, bool) {
 	for {
-		id, r, ok := s.draw()
+		id, r, ok := s.issue()
 		if ok || !s.swap(r) {
 			return id, ok
 		}
 	}
 }
 
-// draw reads the clock and takes an ID from the current window, unless the window is exhausted.
-func (s *Source) draw() (int64, *rectangle, bool) {
+// issue reads the clock and takes an ID from the current window, unless the window is exhausted.
+func (s *Source) issue() (int64, *activeWindow, bool) {
 	r, now := s.cur.Load(), s.clock.Now()
 	s.ticker.RecordRead(now.Mono)
-	s.move(r, now)
+	s.syncToClock(r, now)
 	v := r.state.Add(1)
 	if v >= r.limit {
 		return 0, r, false
 	}
-	if v >= r.soft.Load() {
-		s.half(r)
+	if v >= r.fastLimit.Load() {
+		s.handleHalfUsed(r)
 	}
 	return r.id(v), r, true
 }
 
-// move advances a window to the current millisecond.
-func (s *Source) move(r *rectangle, now lease.Instant) {
+// syncToClock advances a window to the current millisecond.
+func (s *Source) syncToClock(r *activeWindow, now lease.Instant) {
 	r.raise(now.Mono)
-	if r.past(now) && !r.over() {
+	if r.elapsedByWallClock(now) && !r.exhausted() {
 		s.drop(r)
 	}
 }
@@ -159,10 +168,11 @@ func (s *Source) move(r *rectangle, now lease.Instant) {
 // onTick advances the current window on behalf of callers that do not read the clock.
 func (s *Source) onTick() {
 	r := s.cur.Load()
-	if r != s.seenOf {
-		s.seenOf, s.seen = r, -1
+	if r != s.seenWindow {
+		s.seenWindow = r
+		s.seen = -1
 	}
 	s.counted += max(0, r.state.Load()-s.seen)
-	s.move(r, s.clock.Now())
+	s.syncToClock(r, s.clock.Now())
 	s.seen = r.state.Load()
 }

@@ -140,7 +140,7 @@ func TestSnowflakesStayWithinWindow(t *testing.T) {
 	t.Parallel()
 	inOurTime(t, func(t *testing.T) {
 		s, _ := newPools().flake(t, Snowflake, 3, time.Second)
-		if id, _, ok := s.draw(); ok {
+		if id, _, ok := s.issue(); ok {
 			t.Errorf("issued ID %d without a lease", id)
 		}
 	})
@@ -355,7 +355,7 @@ func TestSnowflakeIgnoresStaleWindow(t *testing.T) {
 			if id, ok := s.TryNext(); ok {
 				t.Errorf("got an ID with time %v after response %+v", idgen.Snowflake(id).Time(), odd)
 			}
-			if _, err := s.Next(t.Context()); !errors.Is(err, errOld) || s.windows.newest != newest {
+			if _, err := s.Next(t.Context()); !errors.Is(err, errStaleWindow) || s.windows.newest != newest {
 				t.Errorf("got %v after response %+v, want errOld", err, odd)
 			}
 		}

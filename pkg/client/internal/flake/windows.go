@@ -21,10 +21,10 @@ const (
 // windows tracks a source's windows and lease requests. At most one request is in flight at a time.
 type windows struct {
 	mu       sync.Mutex
-	newest   *rectangle    // the spare window if any, otherwise the current one
-	spare    *rectangle    // the next window, or nil
+	newest   *activeWindow // the spare window if any, otherwise the current one
+	spare    *activeWindow // the next window, or nil
 	last     int64         // timestamp of the last ID from finished windows
-	parked   int           // number of blocked calls
+	waiters  int
 	inFlight bool          // a lease request is in flight
 	begun    uint64        // number of requests started
 	err      error         // error of the last request; nil after a success
@@ -40,11 +40,10 @@ type windows struct {
 	usedAt time.Duration // monotonic time at which seen last changed
 }
 
-// half is called when more than half of r is used.
-func (s *Source) half(r *rectangle) {
+func (s *Source) handleHalfUsed(r *activeWindow) {
 	s.windows.mu.Lock()
 	defer s.windows.mu.Unlock()
-	r.soft.Store(r.limit) // trigger only once
+	r.fastLimit.Store(r.limit) // trigger only once
 	if s.cur.Load() == r {
 		s.stepLocked()
 	}
@@ -59,15 +58,19 @@ func (s *Source) tick() {
 // stepLocked switches to the spare window or leases the next one if either is due, and otherwise
 // arms the timer.
 func (s *Source) stepLocked() {
-	w, r, now := &s.windows, s.cur.Load(), s.clock.Now()
-	if state := r.state.Load(); state != w.seen || w.parked > 0 {
-		w.seen, w.usedAt = state, now.Mono
+	w := &s.windows
+	r := s.cur.Load()
+	now := s.clock.Now()
+	if state := r.state.Load(); state != w.seen || w.waiters > 0 {
+		w.seen = state
+		w.usedAt = now.Mono
 	}
 	if w.closed || now.Mono-w.usedAt >= s.idle || s.forgotten != nil && s.forgotten() {
 		return
 	}
 	if w.spare != nil {
-		if r.raise(now.Mono); !r.over() {
+		r.raise(now.Mono)
+		if !r.exhausted() {
 			w.seen = r.state.Load()
 			s.timerLocked(r.Start + r.Span() - now.Mono)
 			return
@@ -76,10 +79,16 @@ func (s *Source) stepLocked() {
 		r = s.cur.Load()
 	}
 	due := r.Start + r.Span()/2
-	if w.parked > 0 || r.state.Load() >= r.limit/2 {
+	if w.waiters > 0 || r.state.Load() >= r.limit/2 {
 		due = 0
 	}
-	switch wait := max(due, s.readyLocked()) - now.Mono; {
+	ready := s.readyLocked()
+	extend := s.lessor.Lease
+	if ready > now.Mono && r.exhausted() && s.growingLocked() {
+		ready = s.readyEarlyLocked()
+		extend = s.leaseEarly
+	}
+	switch wait := max(due, ready) - now.Mono; {
 	case w.inFlight:
 	case wait > 0:
 		s.timerLocked(wait)
@@ -89,7 +98,7 @@ func (s *Source) stepLocked() {
 		clock.Work(s.clock, 1)
 		s.wg.Go(func() {
 			defer clock.Work(s.clock, -1)
-			s.refill()
+			s.refill(extend)
 		})
 	}
 }
@@ -104,6 +113,28 @@ func (s *Source) readyLocked() time.Duration {
 	return max(s.windows.backoff, n.Sent.Mono+n.Span()/2, n.Start)
 }
 
+// readyEarlyLocked is readyLocked for a burst. Short windows follow each other immediately. The
+// first full window waits, which limits how far the IDs run ahead of the clock.
+func (s *Source) readyEarlyLocked() time.Duration {
+	n := s.windows.newest
+	if 2*n.Span() < s.fullSpan {
+		return s.windows.backoff
+	}
+	return max(s.windows.backoff, n.Sent.Mono+n.Span()/2)
+}
+
+// Growing reports whether the source has a lease whose windows are still short.
+func (s *Source) Growing() bool {
+	s.windows.mu.Lock()
+	defer s.windows.mu.Unlock()
+	return s.growingLocked()
+}
+
+func (s *Source) growingLocked() bool {
+	n := s.windows.newest
+	return n.Lease != 0 && n.Span() < s.fullSpan
+}
+
 func (s *Source) timerLocked(d time.Duration) {
 	if s.windows.timer == nil {
 		s.windows.timer = s.clock.AfterFunc(d, s.tick)
@@ -113,7 +144,7 @@ func (s *Source) timerLocked(d time.Duration) {
 }
 
 // refill leases a window.
-func (s *Source) refill() {
+func (s *Source) refill(extend func(context.Context, *Window) (Window, error)) {
 	w := &s.windows
 	w.mu.Lock()
 	last, serial := w.newest.Window, w.begun
@@ -121,7 +152,7 @@ func (s *Source) refill() {
 	var l Window
 	var err error
 	if last.Lease != 0 {
-		l, err = s.lessor.Lease(s.ctx, &last)
+		l, err = extend(s.ctx, &last)
 	}
 	if last.Lease == 0 || errors.Is(err, ErrLost) {
 		l, err = s.lessor.Lease(s.ctx, nil)
@@ -133,16 +164,20 @@ func (s *Source) refill() {
 	switch {
 	case err != nil:
 	case l.Lease == last.Lease && l.Hi == last.Hi && l.Worker == last.Worker:
-		w.err, w.backoff = nil, now+min(earlyBackoff, l.Span()/10)
+		w.err = nil
+		w.backoff = now + min(earlyBackoff, l.Span()/10)
 	case l.Lease < last.Lease, l.Lease == last.Lease && (l.Lo < last.Hi || l.Worker != last.Worker):
-		err = errOld
+		err = errStaleWindow
 	default:
-		w.err, w.fails, w.backoff = nil, 0, 0
-		w.spare = newRectangle(s.layout, l)
+		w.err = nil
+		w.fails = 0
+		w.backoff = 0
+		w.spare = newActiveWindow(s.layout, l)
 		w.newest = w.spare
 	}
 	if err != nil {
-		w.err, w.failed = err, serial
+		w.err = err
+		w.failed = serial
 		w.backoff = now + jitter(min(longestRetry, firstRetry<<min(w.fails, 10)))
 		w.fails++
 	}
@@ -152,7 +187,7 @@ func (s *Source) refill() {
 }
 
 // drop discards the unused IDs of an outdated window.
-func (s *Source) drop(r *rectangle) {
+func (s *Source) drop(r *activeWindow) {
 	s.windows.mu.Lock()
 	defer s.windows.mu.Unlock()
 	if !r.dropped {
@@ -163,7 +198,7 @@ func (s *Source) drop(r *rectangle) {
 
 // swap switches from the exhausted window r to the next one, and reports whether one was available.
 // If not, it schedules a lease request.
-func (s *Source) swap(r *rectangle) bool {
+func (s *Source) swap(r *activeWindow) bool {
 	s.windows.mu.Lock()
 	defer s.windows.mu.Unlock()
 	s.windows.usedAt = s.clock.Now().Mono
@@ -172,7 +207,7 @@ func (s *Source) swap(r *rectangle) bool {
 	return ok
 }
 
-func (s *Source) swapLocked(r *rectangle) bool {
+func (s *Source) swapLocked(r *activeWindow) bool {
 	w := &s.windows
 	if s.cur.Load() != r {
 		return true
@@ -185,14 +220,15 @@ func (s *Source) swapLocked(r *rectangle) bool {
 		w.last = max(w.last, r.lastMilli())
 	}
 	n.raiseTo(w.last + 1) // the new window may belong to another worker and start earlier
-	w.spare, w.seen = nil, n.state.Load()
+	w.spare = nil
+	w.seen = n.state.Load()
 	s.cur.Store(n)
 	return true
 }
 
 // Ready blocks like Next until a window is available, but does not consume an ID.
 func (s *Source) Ready(ctx context.Context) error {
-	if r := s.cur.Load(); r.over() {
+	if r := s.cur.Load(); r.exhausted() {
 		return s.advance(ctx, r)
 	}
 	return nil
@@ -200,15 +236,15 @@ func (s *Source) Ready(ctx context.Context) error {
 
 // advance blocks until a new window replaces the exhausted window r. It returns a lease request's
 // error only if that request started after advance was called.
-func (s *Source) advance(ctx context.Context, r *rectangle) error {
+func (s *Source) advance(ctx context.Context, r *activeWindow) error {
 	w := &s.windows
 	// Wait slightly longer, so that a failure to open a session is reported instead of a timeout.
 	timer := s.clock.NewTimer(s.wait + s.wait/10)
 	defer timer.Stop()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.parked++
-	defer func() { w.parked-- }()
+	w.waiters++
+	defer func() { w.waiters-- }()
 	for before := w.begun; ; {
 		s.stepLocked()
 		switch {

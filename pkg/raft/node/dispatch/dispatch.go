@@ -64,7 +64,9 @@ type Command[C, R any] struct {
 // invalid command in the result instead.
 //
 // Register panics if the ID is already registered, or if the codec or the handler is nil.
-func Register[C, R any](d *Dispatcher, id uint16, codec Codec[C], handler func(raft.Entry, C) (R, error)) *Command[C, R] {
+func Register[C, R any](
+	d *Dispatcher, id uint16, codec Codec[C], handler func(raft.Entry, C) (R, error),
+) *Command[C, R] {
 	switch {
 	case codec == nil || handler == nil:
 		panic(fmt.Sprintf("dispatch: command ID %d requires a codec and a handler", id))
@@ -106,8 +108,10 @@ func (d *Dispatcher) lookup(data []byte) (r route, payload []byte, err error) {
 		return nil, nil, fmt.Errorf("%w: the entry is too short to contain an ID", ErrUnknownCommand)
 	}
 	id := binary.BigEndian.Uint16(data)
-	if r = d.routes[id]; r == nil {
-		return nil, nil, fmt.Errorf("%w: ID %d is not registered; run a version of the program that supports the command", ErrUnknownCommand, id)
+	r = d.routes[id]
+	if r == nil {
+		return nil, nil, fmt.Errorf("%w: ID %d is not registered; "+
+			"run a version of the program that supports the command", ErrUnknownCommand, id)
 	}
 	return r, data[idBytes:], nil
 }
@@ -129,18 +133,30 @@ func (c *Command[C, R]) Encode(command C) ([]byte, error) {
 // Propose replicates a command, and returns the handler's result and the entry's index. The errors
 // are those of Encode, which mean that nothing was proposed, and those of Node.Propose.
 func (c *Command[C, R]) Propose(ctx context.Context, n *node.Node, command C) (result R, index uint64, err error) {
+	return c.replicate(ctx, n.Propose, command)
+}
+
+// Forward is like Propose, but works on any member, and returns the errors of Node.Forward.
+func (c *Command[C, R]) Forward(ctx context.Context, n *node.Node, command C) (result R, index uint64, err error) {
+	return c.replicate(ctx, n.Forward, command)
+}
+
+func (c *Command[C, R]) replicate(
+	ctx context.Context, propose func(context.Context, []byte) (node.Result, error), command C,
+) (result R, index uint64, err error) {
 	data, err := c.Encode(command)
 	if err != nil {
 		return result, 0, err
 	}
-	applied, err := n.Propose(ctx, data)
+	applied, err := propose(ctx, data)
 	if err != nil {
-		return result, 0, err
+		return result, applied.Index, err
 	}
 	result, ok := applied.Value.(R)
 	// If R is an interface type, a nil result fails the type assertion.
 	if !ok && (applied.Value != nil || any(result) != nil) {
-		return result, applied.Index, fmt.Errorf("dispatch: command ID %d was applied, but the state machine returned %T instead of the handler's result", c.id, applied.Value)
+		return result, applied.Index, fmt.Errorf("dispatch: command ID %d was applied, "+
+			"but the state machine returned %T instead of the handler's result", c.id, applied.Value)
 	}
 	return result, applied.Index, nil
 }

@@ -119,6 +119,15 @@ func TestProposeRejectsCommandThatWouldStopTheCluster(t *testing.T) {
 	}
 }
 
+func TestForwardReturnsHandlerResult(t *testing.T) {
+	var d dispatch.Dispatcher
+	c := dispatch.Register(&d, 1, text{}, echo)
+	result, index, err := c.Forward(t.Context(), start(t, &d), "x")
+	if result != "x" || index == 0 || err != nil {
+		t.Errorf("Forward returned %q, %d, %v; want \"x\" and an index", result, index, err)
+	}
+}
+
 func TestProposeReportsForeignResult(t *testing.T) {
 	var d dispatch.Dispatcher
 	c := dispatch.Register(&d, 1, text{}, echo)

@@ -41,11 +41,11 @@ type PhiConfig struct {
 
 // Phi is the φ accrual failure detector.
 type Phi struct {
-	cfg   PhiConfig
-	ring  []float64 // recent intervals in seconds; the oldest is overwritten
-	next  int
-	heard bool
-	last  time.Duration
+	cfg          PhiConfig
+	ring         []float64 // recent intervals in seconds; the oldest is overwritten
+	next         int
+	hasHeartbeat bool
+	last         time.Duration
 }
 
 var _ Detector = (*Phi)(nil)
@@ -79,15 +79,16 @@ func (p *Phi) add(interval time.Duration) {
 
 // Heard implements Detector.
 func (p *Phi) Heard(now time.Duration) {
-	if p.heard {
+	if p.hasHeartbeat {
 		p.add(max(now-p.last, 0))
 	}
-	p.heard, p.last = true, max(now, p.last)
+	p.hasHeartbeat = true
+	p.last = max(now, p.last)
 }
 
 // Level implements Detector by returning φ.
 func (p *Phi) Level(now time.Duration) float64 {
-	if !p.heard {
+	if !p.hasHeartbeat {
 		return 0
 	}
 	mean, deviation := p.spread()
@@ -95,7 +96,9 @@ func (p *Phi) Level(now time.Duration) float64 {
 }
 
 // Failed implements Detector.
-func (p *Phi) Failed(now time.Duration) bool { return p.heard && p.Level(now) >= p.cfg.Threshold }
+func (p *Phi) Failed(now time.Duration) bool {
+	return p.hasHeartbeat && p.Level(now) >= p.cfg.Threshold
+}
 
 // spread returns the mean and standard deviation of the recorded intervals, in seconds.
 func (p *Phi) spread() (mean, deviation float64) {

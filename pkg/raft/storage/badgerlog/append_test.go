@@ -134,12 +134,12 @@ func TestWriteFailureIsFinal(t *testing.T) {
 			l := mustOpen(t, opt)
 			es := storagetest.Entries(1, 4, 1, 10)
 			storagetest.Append(t, l, hs(1, 1, 0), es[:2]...)
-			l.both = fail
+			l.runWrites = fail
 			for range 2 {
 				if err := l.Append(storage.Batch{HardState: hs(2, 1, 0), TruncateAfter: 2, Entries: es[2:]}); !errors.Is(err, boom) {
 					t.Fatalf("%v, want the failure", err)
 				}
-				l.both = runConcurrently
+				l.runWrites = runConcurrently
 			}
 			if _, err := l.Entries(1, 2, 1); !errors.Is(err, boom) {
 				t.Fatalf("entries: %v, want the failure", err)
@@ -159,7 +159,7 @@ func TestBackgroundFailureIsReportedImmediately(t *testing.T) {
 	t.Parallel()
 	for name, fail := range map[string]func(l *Log){
 		"the sidecar": func(l *Log) { l.sidecar.f.Close() },
-		"badger":      func(l *Log) { l.badger.Errorf("error flushing memtable to disk: %v, retrying", os.ErrInvalid) },
+		"badger":      func(l *Log) { l.badger.Errorf("writeRequests: %v", os.ErrInvalid) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -168,7 +168,7 @@ func TestBackgroundFailureIsReportedImmediately(t *testing.T) {
 			opt.Fatal = func(err error) { reported <- err }
 			l := mustOpen(t, opt)
 			settled(t, l)
-			l.both = func(slot, write func() error) error {
+			l.runWrites = func(slot, write func() error) error {
 				defer fail(l)
 				return runConcurrently(slot, write)
 			}

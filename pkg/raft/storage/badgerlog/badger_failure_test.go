@@ -131,7 +131,6 @@ func TestFlushIsSkippedAfterFailure(t *testing.T) {
 	if now := globFiles(t, path, "*"+badgerWALSuffix); len(now) != len(logs) || len(tables) > 0 {
 		t.Errorf("write-ahead logs %v, then %v and tables %v", logs, now, tables)
 	}
-	opt.Dir = copyDir(t, opt.Dir) // the state that the next process would see
 	again := mustOpen(t, opt)
 	defer again.Close()
 	storagetest.Want(t, again, es)

@@ -16,6 +16,8 @@ const (
 	severityCompaction          // a compaction failed; the severity depends on its error
 )
 
+const flushFailed = "error flushing memtable to disk: %v, retrying"
+
 // knownMessages classifies all error and warning format strings of Badger v4.9.6.
 var knownMessages = map[string]severity{
 	// Logged during open. If Badger logs an error and continues, the error is treated as
@@ -34,11 +36,11 @@ var knownMessages = map[string]severity{
 	"unable to decrease reference of table: %s while verifying checksum with error: %s": severityHarmless,
 
 	// Logged during writes and reads.
-	"writeRequests: %v":                                                       severityDataLoss,
-	"error flushing memtable to disk: %v, retrying":                           severityDataLoss,
-	"While trying to flush memtable: %v":                                      severityDataLoss,
-	"Error while curlf sync: %v\n":                                            severityDataLoss,
-	"Invalid read: vp: %+v":                                                   severityDataLoss,
+	"writeRequests: %v":                  severityDataLoss,
+	flushFailed:                          severityDataLoss,
+	"While trying to flush memtable: %v": severityDataLoss,
+	"Error while curlf sync: %v\n":       severityDataLoss,
+	"Invalid read: vp: %+v":              severityDataLoss,
 	"Unable to read: Key: %v, Version : %v, meta: %v, userMeta: %v Error: %v": severityDataLoss,
 	"Key: %v, Version : %v, meta: %v, userMeta: %v valuePointer: %+v":         severityDataLoss,
 

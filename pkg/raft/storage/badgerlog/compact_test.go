@@ -54,7 +54,7 @@ func unswept(t testing.TB, change func(l *Log)) Options {
 	l := mustOpen(t, opt)
 	storagetest.Append(t, l, hs(2, 1, 30), storagetest.Entries(1, 40, 2, 30)...)
 	settled(t, l)
-	must(t, l.sweeper.end(false))
+	l.sweeper.end()
 	l.sweeper = &sweeper{log: l, signal: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
 	close(l.sweeper.done) // this sweeper never runs
 	drained(t, l)
@@ -244,7 +244,7 @@ func TestCompactOnAFullDisk(t *testing.T) {
 	l := mustOpen(t, opt)
 	storagetest.Append(t, l, hs(1, 1, 20), storagetest.Entries(1, 20, 1, 10)...)
 	settled(t, l)
-	l.sweeper.end(false)
+	l.sweeper.end()
 	free.Store(opt.ReserveBytes / 2)
 	if err := l.Append(storage.Batch{HardState: hs(1, 1, 20), TruncateAfter: 20, Entries: storagetest.Entries(21, 21, 1, 1)}); !errors.Is(err, storage.ErrNoSpace) {
 		t.Fatalf("append: %v, want ErrNoSpace", err)

@@ -62,7 +62,7 @@ func TestCrashBetweenTransactionAndSlot(t *testing.T) {
 						settled(t, l)
 					}
 					var dir string
-					l.both = inTurn(slotGoesFirst, func() { dir = copyDir(t, l.opt.Dir) })
+					l.runWrites = inTurn(slotGoesFirst, func() { dir = copyDir(t, l.opt.Dir) })
 					storagetest.Write(t, l, b)
 					m := &storagetest.Model{Log: before}
 					m.Append(b)
@@ -119,7 +119,7 @@ func TestCrashBetweenParts(t *testing.T) {
 				storagetest.Append(t, l, hs(4, 1, 0), before[20:]...)
 				settled(t, l)
 				var dirs []string
-				l.both = inTurn(slotGoesFirst, func() { dirs = append(dirs, copyDir(t, opt.Dir)) })
+				l.runWrites = inTurn(slotGoesFirst, func() { dirs = append(dirs, copyDir(t, opt.Dir)) })
 				storagetest.Write(t, l, b)
 				if len(dirs) < 3 {
 					t.Fatalf("%d parts, want at least 3", len(dirs))
@@ -229,12 +229,12 @@ func againstModel(t *testing.T, run func(property func(*rapid.T))) {
 			kind := rapid.SampledFrom([]string{"", "", "", "", "restart", "crash before", "slot only", "transaction only", "crash after", "crash later"}).Draw(rt, "then")
 			dir := ""
 			capture := func() { dir = copyDir(t, opt.Dir) }
-			l.both = runConcurrently
+			l.runWrites = runConcurrently
 			switch kind {
 			case "crash before":
 				capture()
 			case "slot only", "transaction only":
-				l.both = inTurn(kind == "slot only", capture)
+				l.runWrites = inTurn(kind == "slot only", capture)
 			}
 			if err := l.Append(b); err != nil {
 				rt.Fatalf("append: %v", err)

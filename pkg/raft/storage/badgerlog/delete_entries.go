@@ -14,11 +14,21 @@ func newEntryIterator(txn *badger.Txn) *badger.Iterator {
 	return txn.NewIterator(badger.IteratorOptions{Prefix: []byte{ledger.EntryPrefix}})
 }
 
+// iterate returns an iterator over the entries, unless the log has failed.
+func (l *Log) iterate(txn *badger.Txn) (*badger.Iterator, error) {
+	l.commitMu.RLock()
+	defer l.commitMu.RUnlock()
+	if err := l.err(); err != nil {
+		return nil, err
+	}
+	return newEntryIterator(txn), nil
+}
+
 // deleteFrom deletes the entries from index lo during startup, and returns the number deleted.
 // The space for startup covers only the first transaction.
 func (l *Log) deleteFrom(lo uint64) (int, error) {
 	for swept := 0; ; {
-		n, next, err := sweepSome(l.db, lo, math.MaxUint64, l.limits.entries/2)
+		n, next, err := l.sweepBatch(lo, math.MaxUint64, l.limits.entries/2)
 		if err != nil || n == 0 {
 			return swept, err
 		}
@@ -29,14 +39,17 @@ func (l *Log) deleteFrom(lo uint64) (int, error) {
 	}
 }
 
-// sweepSome deletes entries from the start of [lo, hi] in one transaction, limited by the most
+// sweepBatch deletes entries from the start of [lo, hi] in one transaction, limited by the most
 // parameter. It returns the number deleted and the next index to delete, so that the next iteration
 // can skip the tombstones.
-func sweepSome(db *badger.DB, lo, hi uint64, most int) (n int, next uint64, err error) {
+func (l *Log) sweepBatch(lo, hi uint64, most int) (n int, next uint64, err error) {
 	next = lo
 	var keys [][]byte
-	err = db.View(func(txn *badger.Txn) error {
-		it := newEntryIterator(txn)
+	err = l.db.View(func(txn *badger.Txn) error {
+		it, err := l.iterate(txn)
+		if err != nil {
+			return err
+		}
 		defer it.Close()
 		for it.Seek(ledger.AppendEntryKey(nil, lo)); it.Valid() && len(keys) < most; it.Next() {
 			index, ok := ledger.EntryKeyIndex(it.Item().Key())
@@ -53,13 +66,12 @@ func sweepSome(db *badger.DB, lo, hi uint64, most int) (n int, next uint64, err 
 	if err != nil || len(keys) == 0 {
 		return 0, next, err
 	}
-	err = db.Update(func(txn *badger.Txn) error {
-		for _, key := range keys {
-			if err := txn.Delete(key); err != nil {
-				return err
-			}
+	txn := l.db.NewTransaction(true)
+	defer txn.Discard()
+	for _, key := range keys {
+		if err := txn.Delete(key); err != nil {
+			return 0, next, err
 		}
-		return nil
-	})
-	return len(keys), next, err
+	}
+	return len(keys), next, l.commitTxn(txn)
 }

@@ -71,7 +71,9 @@ func inUse(dir string, pid int) error {
 	if pid == os.Getpid() {
 		detail += ", the same as this process, so the owner is a node in this program or in another container"
 	}
-	return ledger.Refuse(dir, ErrInUse, "stop that process first, or use a different --data-dir to run a second node", "%s", detail)
+	return ledger.Refuse(dir, ErrInUse,
+		"stop that process first, or use a different badgerlog.Options.Dir to run a second node",
+		"%s", detail)
 }
 
 func writePID(f *os.File) error {

@@ -28,13 +28,13 @@ func TestOpenOnFullDisk(t *testing.T) {
 	opt := testOptions(t, t.TempDir())
 	opt.BallastBytes = 4 << 20
 	ballast, lock := filepath.Join(opt.Dir, ballastName), filepath.Join(opt.Dir, lockName)
-	opt.free = func(string) (int64, error) { return 1 << 40, nil }
+	opt.freeBytes = func(string) (int64, error) { return 1 << 40, nil }
 	l := mustOpen(t, opt)
 	es := storagetest.Entries(1, 1, 1, 100)
 	storagetest.Append(t, l, hs(1, 1, 0), es...)
 	l.Close()
 
-	opt.free = func(string) (int64, error) {
+	opt.freeBytes = func(string) (int64, error) {
 		if have, err := exists(ballast); have || err != nil {
 			return 0, err
 		}

@@ -24,7 +24,7 @@ func filling(t *testing.T, change func(*Options)) (*Log, *atomic.Int64) {
 	change(&opt)
 	l := mustOpen(t, opt)
 	drained(t, l)
-	l.space.ample = time.Hour
+	l.space.cachedUntil = time.Hour
 	free.Store(100)
 	return l, free
 }
@@ -57,7 +57,7 @@ func TestCloseDuringInstallOnFullDisk(t *testing.T) {
 	testenv.Eventually(t, "the install waits for room", func() bool {
 		l.queue.mu.Lock()
 		defer l.queue.mu.Unlock()
-		return l.queue.short != nil
+		return l.queue.spaceErr != nil
 	})
 	l.Close()
 	if err := <-installed; !errors.Is(err, storage.ErrClosed) {
@@ -88,14 +88,18 @@ func TestCloseOnFullDiskDoesNotWriteToBadger(t *testing.T) {
 	storagetest.Write(t, l, storage.Batch{HardState: hs(1, 1, 20), TruncateAfter: 20}) // deferred until Close
 	settled(t, l)
 	drained(t, l)
-	version := l.db.MaxVersion()
+	memtable := globFiles(t, filepath.Join(opt.Dir, badgerDir), "*"+badgerWALSuffix)[0]
+	before, err := os.ReadFile(memtable)
+	must(t, err)
 	free.Store(0)
 	must(t, l.Close())
 	if got := tables(t, opt.Dir); len(got) > 0 {
 		t.Fatalf("Close wrote the tables %v, want none", got)
 	}
-	if got := l.db.MaxVersion(); got != version {
-		t.Errorf("Close advanced Badger to version %d, want %d", got, version)
+	after, err := os.ReadFile(memtable)
+	must(t, err)
+	if !bytes.Equal(after, before) {
+		t.Errorf("Close modified %s, want no write", memtable)
 	}
 	if _, err := Open(opt); !errors.Is(err, storage.ErrNoSpace) || len(tables(t, opt.Dir)) > 0 {
 		t.Fatalf("Open returned %v and wrote the tables %v, want ErrNoSpace and none", err, tables(t, opt.Dir))
@@ -119,18 +123,13 @@ func TestBallastAllowsReplayOnFullDisk(t *testing.T) {
 	storagetest.Write(t, l, storage.Batch{HardState: hs(1, 1, 0), Entries: es})
 	opt.Dir = copyDir(t, opt.Dir) // simulate a crash
 	opt.BallastBytes = 0
-	var freed atomic.Bool
-	opt.free = func(dir string) (int64, error) {
-		if freed.Load() {
-			return ample, nil
-		}
+	opt.freeBytes = func(dir string) (int64, error) {
 		if have, err := exists(filepath.Join(dir, ballastName)); have || err != nil {
 			return 0, err
 		}
 		return 8<<20 - 8192, nil // Open itself uses a few blocks
 	}
 	wantIntact(t, opt, es, 20)
-	freed.Store(true) // lets the cleanup close Badger
 }
 
 func TestBallastIsRestoredWhileRunning(t *testing.T) {

@@ -24,14 +24,15 @@ const (
 // writes at least once. The temporary file is unlinked immediately, so nothing remains even if the
 // process crashes.
 func Probe(ctx context.Context, dir string, limit time.Duration, took func(time.Duration)) (err error) {
-	f, err := namelessFile(dir, probeBytes)
+	f, err := createUnlinkedFile(dir, probeBytes)
 	if err != nil {
 		return fmt.Errorf("failed to create temporary file in %s: %w", dir, err)
 	}
 	j := &wal{f: f}
 	defer func() { err = errors.Join(err, j.close()) }()
 	if again, direct, err := disk.OpenDirect(fmt.Sprintf("/dev/fd/%d", f.Fd())); err == nil {
-		j.f, j.direct = again, direct
+		j.f = again
+		j.direct = direct
 		if err := f.Close(); err != nil {
 			return fmt.Errorf("failed to close temporary file in %s: %w", dir, err)
 		}
@@ -49,8 +50,8 @@ func Probe(ctx context.Context, dir string, limit time.Duration, took func(time.
 	return nil
 }
 
-// namelessFile creates an unlinked file and fills it with zeros, as createWAL does for the WAL.
-func namelessFile(dir string, size int) (*os.File, error) {
+// createUnlinkedFile returns a file filled with zeros, as createWAL does for the WAL.
+func createUnlinkedFile(dir string, size int) (*os.File, error) {
 	f, err := os.CreateTemp(dir, ".coordd-check-*")
 	if err != nil {
 		return nil, err

@@ -18,22 +18,22 @@ const ballastName = "ballast"
 // SIGBUS, including on every restart. Batches are therefore rejected early enough to leave a
 // reserve for flushes and compactions.
 type space struct {
-	dir     string
-	reserve int64
-	free    func(dir string) (int64, error)
+	dir       string
+	reserve   int64
+	freeBytes func(dir string) (int64, error)
 
 	recheckAfter time.Duration // how long check caches its result when space is plentiful
-	ample        time.Duration // expiry of the cached result, as measured by clock
+	cachedUntil  time.Duration // expiry of the cached result, as measured by clock
 }
 
 // check returns ErrNoSpace if writing n bytes would use the reserve. A batch counts twice, because
 // Badger writes it to its own WAL and then to a table. Only the appender calls check.
 func (s *space) check(n int) error {
 	now := clock()
-	if now < s.ample {
+	if now < s.cachedUntil {
 		return nil
 	}
-	free, err := s.free(s.dir)
+	free, err := s.freeBytes(s.dir)
 	if err != nil {
 		return fmt.Errorf("failed to get free disk space: %w", err)
 	}
@@ -41,7 +41,7 @@ func (s *space) check(n int) error {
 		return fmt.Errorf("%w: %d bytes available in %s, need %d", storage.ErrNoSpace, free, s.dir, need)
 	}
 	if free > 16*s.reserve {
-		s.ample = now + s.recheckAfter
+		s.cachedUntil = now + s.recheckAfter
 	}
 	return nil
 }
@@ -52,7 +52,7 @@ func (s *space) checkForShrink() error { return s.checkForCopy(0) }
 
 // checkForCopy is like checkForShrink, but for an operation that first copies n bytes.
 func (s *space) checkForCopy(n int64) error {
-	free, err := s.free(s.dir)
+	free, err := s.freeBytes(s.dir)
 	if err != nil {
 		return fmt.Errorf("failed to get free disk space: %w", err)
 	}
@@ -63,16 +63,16 @@ func (s *space) checkForCopy(n int64) error {
 	return nil
 }
 
-// short reports whether free space may be too low for a Badger compaction.
-func (s *space) short() bool {
-	free, err := s.free(s.dir)
+// isLow reports whether free space may be too low for a Badger compaction.
+func (s *space) isLow() bool {
+	free, err := s.freeBytes(s.dir)
 	return err == nil && free < 2*s.reserve
 }
 
 // prepare runs during startup. It deletes the ballast if the disk is nearly full, and fails if
 // the openBytes that startup writes still do not fit.
 func (s *space) prepare(openBytes int64, warn func(msg string, args ...any)) error {
-	free, err := s.free(s.dir)
+	free, err := s.freeBytes(s.dir)
 	if err != nil {
 		return fmt.Errorf("failed to get free disk space: %w", err)
 	}
@@ -87,7 +87,7 @@ func (s *space) prepare(openBytes int64, warn func(msg string, args ...any)) err
 		if err := os.Remove(path); err != nil {
 			return fmt.Errorf("failed to delete ballast file: %w", err)
 		}
-		if free, err = s.free(s.dir); err != nil {
+		if free, err = s.freeBytes(s.dir); err != nil {
 			return fmt.Errorf("failed to get free disk space: %w", err)
 		}
 	}
@@ -109,7 +109,7 @@ func (s *space) keepBallast(ballast int64, warn func(msg string, args ...any)) (
 	if ballast <= 0 || err == nil && info.Size() >= ballast {
 		return false, nil
 	}
-	free, err := s.free(s.dir)
+	free, err := s.freeBytes(s.dir)
 	if err != nil {
 		return false, fmt.Errorf("failed to get free disk space: %w", err)
 	}

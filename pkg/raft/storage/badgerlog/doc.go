@@ -97,7 +97,7 @@
 //
 // # Requirements
 //
-// The process must exit after a call to Options.Fatal, or after an Append error other than
+// Close the log after a call to Options.Fatal, or after an Append error other than
 // storage.ErrTooLarge, ErrBadBatch or ErrNoSpace. A failed sync is never retried (Rebello et al.,
 // "Can Applications Recover from fsync Failures?", 2020), and Badger would serve data whose sync
 // failed. ErrNoSpace is returned before the disk is full, because Badger's memory-mapped files

@@ -37,7 +37,7 @@ func (d *drainer) run() {
 		select {
 		case <-d.stop:
 			last = true
-			d.log.queue.wantAll()
+			d.log.queue.markAllDue()
 		case <-d.log.queue.filled:
 			last = d.wait(drainDelay)
 		}
@@ -67,7 +67,7 @@ func (d *drainer) wait(wait time.Duration) (last bool) {
 		last = true
 	case <-timer.C:
 	}
-	d.log.queue.wantAll()
+	d.log.queue.markAllDue()
 	return last
 }
 
@@ -126,7 +126,8 @@ func (t *transaction) fill(parts []part) {
 
 // set populates the transaction with the record and the entry values, starting at index first.
 func (t *transaction) set(first uint64, values [][]byte, r *ledger.Record) {
-	t.keys, t.entries = t.keys[:0], t.entries[:0]
+	t.keys = t.keys[:0]
+	t.entries = t.entries[:0]
 	for i, value := range values {
 		t.keys = ledger.AppendEntryKey(t.keys, first+uint64(i))
 		t.entries = append(t.entries, badger.Entry{Value: value})
@@ -168,10 +169,24 @@ func (l *Log) update(entries []badger.Entry) error {
 			return fmt.Errorf("failed to add entry to transaction: %w", err)
 		}
 	}
-	if err := txn.Commit(); err != nil {
+	if err := l.commitTxn(txn); err != nil {
 		return fmt.Errorf("failed to commit transaction: %w", err)
 	}
 	return l.syncBadgerDir()
+}
+
+// commitTxn commits txn, unless the log has failed.
+func (l *Log) commitTxn(txn *badger.Txn) error {
+	l.commitMu.Lock()
+	defer l.commitMu.Unlock()
+	if err := l.err(); err != nil {
+		return err
+	}
+	err := txn.Commit()
+	if err != nil { // Badger may log the error only after Commit has returned
+		l.badger.report(fmt.Errorf("failed to commit Badger transaction: %w", err))
+	}
+	return err
 }
 
 // syncBadgerDir persists the names of new memtable and value log files, which Badger does not sync

@@ -29,15 +29,15 @@ type queue struct {
 	urgent chan struct{} // capacity 1; signaled when a caller is blocked or a transaction is full
 
 	mu            sync.Mutex
-	moved         sync.Cond // broadcast when the drain state changes
+	stateChanged  sync.Cond // broadcast when the drain state changes
 	parts         []part
 	bytes         int
 	blocks        int64
 	ring          ledger.Ring
 	drained       uint64
 	added         uint64
-	wanted        uint64 // number of parts to drain even if they do not fill a transaction
-	short         error  // set while a full disk blocks draining
+	flushTarget   uint64 // number of parts to drain even if they do not fill a transaction
+	spaceErr      error  // set while a full disk blocks draining
 	waitsCanceled bool   // set once waiting for disk space has been canceled
 	ended         error  // set when draining has stopped permanently
 
@@ -56,8 +56,13 @@ type tail struct {
 }
 
 func newQueue(r ledger.Record, g ledger.Ring) *queue {
-	q := &queue{filled: make(chan struct{}, 1), urgent: make(chan struct{}, 1), ring: g, tail: tail{record: r, from: r.End.Last + 1}}
-	q.moved.L = &q.mu
+	q := &queue{
+		filled: make(chan struct{}, 1),
+		urgent: make(chan struct{}, 1),
+		ring:   g,
+		tail:   tail{record: r, from: r.End.Last + 1},
+	}
+	q.stateChanged.L = &q.mu
 	return q
 }
 
@@ -91,9 +96,9 @@ func (q *queue) reserve(n int, waitForSpace bool) (ledger.Span, error) {
 		if err := q.waitError(waitForSpace); err != nil {
 			return ledger.Span{}, err
 		}
-		q.wanted = q.added
+		q.flushTarget = q.added
 		signal(q.urgent)
-		q.moved.Wait()
+		q.stateChanged.Wait()
 	}
 }
 
@@ -110,7 +115,7 @@ func (q *queue) add(p part, s ledger.Span, enough int) {
 	q.parts = append(q.parts, p)
 	q.bytes += p.bytes
 	q.added++
-	q.follow(&p)
+	q.updateView(&p)
 	signal(q.filled)
 	if q.isDue(enough) {
 		signal(q.urgent)
@@ -120,7 +125,7 @@ func (q *queue) add(p part, s ledger.Span, enough int) {
 // isDue reports whether a transaction must start now. Each transaction costs several syncs that
 // delay the WAL's writes, so the parts wait until they fill one, or half of the WAL.
 func (q *queue) isDue(enough int) bool {
-	return q.drained < q.wanted || q.bytes >= enough || q.blocks >= q.ring.Size/2
+	return q.drained < q.flushTarget || q.bytes >= enough || q.blocks >= q.ring.Size/2
 }
 
 // due is like isDue, for the drainer. It keeps filled signaled while parts remain.
@@ -133,15 +138,15 @@ func (q *queue) due(enough int) bool {
 	return q.isDue(enough)
 }
 
-// wantAll makes all currently queued parts due.
-func (q *queue) wantAll() {
+// markAllDue makes all currently queued parts due.
+func (q *queue) markAllDue() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.wanted = q.added
+	q.flushTarget = q.added
 }
 
-// follow applies a part to the readers' view.
-func (q *queue) follow(p *part) {
+// updateView applies a part to the readers' view.
+func (q *queue) updateView(p *part) {
 	t := &q.tail
 	if p.install || p.after < t.record.End.Last || p.record.Base != t.record.Base {
 		t.generation++
@@ -150,7 +155,8 @@ func (q *queue) follow(p *part) {
 	end := t.from + uint64(len(t.values)) // index after the last value
 	switch {
 	case p.install || p.after+1 < t.from || p.after+1 > end:
-		t.from, t.values = p.after+1, nil
+		t.from = p.after + 1
+		t.values = nil
 	case p.after+1 < end: // copy, because readers may hold the old slice
 		t.values = append([][]byte(nil), t.values[:p.after+1-t.from]...)
 	}
@@ -181,7 +187,7 @@ func (q *queue) done(n int) {
 	q.parts = append([]part(nil), q.parts[n:]...)
 	q.ring.Free(writes)
 	q.drained += uint64(n)
-	q.short = nil
+	q.spaceErr = nil
 	t := &q.tail
 	from := t.record.End.Last + 1
 	for i := range q.parts {
@@ -189,32 +195,33 @@ func (q *queue) done(n int) {
 	}
 	if from > t.from {
 		t.values = t.values[min(from-t.from, uint64(len(t.values))):]
-		if t.from = from; len(t.values) == 0 {
+		t.from = from
+		if len(t.values) == 0 {
 			t.values = nil
 		}
 	}
-	q.moved.Broadcast()
+	q.stateChanged.Broadcast()
 }
 
 // full records that a full disk blocks draining, and wakes the waiters so that they can fail.
 func (q *queue) full(err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.short = err
-	q.moved.Broadcast()
+	q.spaceErr = err
+	q.stateChanged.Broadcast()
 }
 
 // waitError returns the error that aborts a wait while the disk is full, or nil to keep waiting.
 func (q *queue) waitError(waitForSpace bool) error {
 	switch {
-	case q.short == nil:
+	case q.spaceErr == nil:
 		return nil
 	case q.waitsCanceled:
 		return storage.ErrClosed
 	case waitForSpace:
 		return nil
 	}
-	return q.short
+	return q.spaceErr
 }
 
 // cancelWaits cancels all operations that are waiting for disk space, even if the caller set
@@ -223,7 +230,7 @@ func (q *queue) cancelWaits() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waitsCanceled = true
-	q.moved.Broadcast()
+	q.stateChanged.Broadcast()
 }
 
 // flush waits until Badger has stored all currently queued parts. If waitForSpace is set, flush
@@ -231,8 +238,8 @@ func (q *queue) cancelWaits() {
 func (q *queue) flush(waitForSpace bool) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.wanted = q.added
-	for all := q.added; q.drained < all; q.moved.Wait() {
+	q.flushTarget = q.added
+	for all := q.added; q.drained < all; q.stateChanged.Wait() {
 		if q.ended != nil {
 			return q.ended
 		}
@@ -251,5 +258,5 @@ func (q *queue) end(err error) {
 	if q.ended == nil {
 		q.ended = err
 	}
-	q.moved.Broadcast()
+	q.stateChanged.Broadcast()
 }

@@ -27,8 +27,9 @@ func TestDrainSyncsNewMemtableFiles(t *testing.T) {
 	}
 	l := mustOpen(t, opt)
 	seen := map[string]bool{}
-	for i := uint64(1); len(seen) < 3; i++ {
-		storagetest.Append(t, l, hs(1, 1, 0), storagetest.Entry(i, 1, l.MaxDataBytes()))
+	for i := uint64(1); len(seen) < 3; i += 100 {
+		// Larger entries would fill the value log instead.
+		storagetest.Append(t, l, hs(1, 1, 0), storagetest.Entries(i, i+99, 1, 100)...)
 		drained(t, l)
 		files := globFiles(t, filepath.Join(opt.Dir, badgerDir), "*"+badgerWALSuffix)
 		newest := filepath.Base(files[len(files)-1])
@@ -66,7 +67,7 @@ func TestDirectorySyncFailureKeepsWAL(t *testing.T) {
 
 	replay, _, _ := withWAL(t)
 	replay.syncDir = opt.syncDir
-	replay.both = func(slot, write func() error) error {
+	replay.runWrites = func(slot, write func() error) error {
 		t.Error("Open wrote to the WAL before the replayed entries were durable")
 		return runConcurrently(slot, write)
 	}
@@ -99,7 +100,7 @@ func TestDrainWaitsForFullTransaction(t *testing.T) {
 	add(1)
 	q.done(1)
 	want("with a small remainder", false)
-	q.wantAll()
+	q.markAllDue()
 	want("after the timer", true)
 	q.done(1)
 	for range 4 {

@@ -283,7 +283,7 @@ func wantIntact(t testing.TB, opt Options, es []raft.Entry, n uint64) *Log {
 func (o *Options) room() *atomic.Int64 {
 	free := new(atomic.Int64)
 	free.Store(ample)
-	o.free = func(string) (int64, error) { return free.Load(), nil }
+	o.freeBytes = func(string) (int64, error) { return free.Load(), nil }
 	return free
 }
 

@@ -56,12 +56,7 @@ func mustOpen(t testing.TB, opt Options) *Log {
 	if err != nil {
 		t.Fatalf("open: %v", err)
 	}
-	t.Cleanup(func() {
-		l.Close()
-		if l.err() != nil {
-			_ = l.db.Close() // before the directory is deleted
-		}
-	})
+	t.Cleanup(func() { l.Close() })
 	return l
 }
 

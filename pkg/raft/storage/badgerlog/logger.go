@@ -3,6 +3,7 @@ package badgerlog
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"strings"
 	"sync/atomic"
 
@@ -15,40 +16,48 @@ import (
 // retries a failed compaction, including a failed MANIFEST sync.
 type badgerLogger struct {
 	log       hclog.Logger
-	failed    atomic.Pointer[func(error)] // failure callback; nil while closing
-	abandoned atomic.Bool                 // Badger was left open after a failure; drop its messages
+	failed    atomic.Pointer[func(error)] // failure callback; may be nil
+	memtables atomic.Pointer[memtables]   // of the open database; may be nil
 }
 
-func (l *badgerLogger) onError(f func(error)) {
-	if f == nil {
-		l.failed.Store(nil)
-		return
+func (l *badgerLogger) onError(f func(error)) { l.failed.Store(&f) }
+
+// Errorf also ends Badger's flush goroutine after a failure. The endless retries would otherwise
+// block DB.Close.
+func (l *badgerLogger) Errorf(format string, args ...any) {
+	m := l.memtables.Load()
+	l.emit(l.log.Error, format, args)
+	if m != nil && format == flushFailed {
+		m.skipFlushes()
+		runtime.Goexit()
 	}
-	l.failed.Store(&f)
 }
 
-func (l *badgerLogger) Errorf(format string, args ...any)   { l.emit(l.log.Error, format, args) }
 func (l *badgerLogger) Warningf(format string, args ...any) { l.emit(l.log.Warn, format, args) }
 
 func (l *badgerLogger) emit(log func(string, ...any), format string, args []any) {
-	if l.abandoned.Load() {
-		return
-	}
 	text := "badger: " + line(format, args)
 	log(text)
-	if f := l.failed.Load(); f != nil && losesData(format, args) {
-		(*f)(errors.New(text))
+	if losesData(format, args) {
+		l.report(errors.New(text))
+	}
+}
+
+// report passes err to the failure callback.
+func (l *badgerLogger) report(err error) {
+	if f := l.failed.Load(); f != nil {
+		(*f)(err)
 	}
 }
 
 func (l *badgerLogger) Infof(format string, args ...any) {
-	if l.log.IsDebug() && !l.abandoned.Load() {
+	if l.log.IsDebug() {
 		l.log.Debug("badger: " + line(format, args))
 	}
 }
 
 func (l *badgerLogger) Debugf(format string, args ...any) {
-	if l.log.IsTrace() && !l.abandoned.Load() {
+	if l.log.IsTrace() {
 		l.log.Trace("badger: " + line(format, args))
 	}
 }

@@ -75,7 +75,7 @@ func TestPermissionErrorIsNotCorruption(t *testing.T) {
 			if !errors.Is(err, ErrNotWritable) || !strings.Contains(logged, strings.TrimSuffix(path, "/")+",") || !strings.Contains(logged, " "+opt.Dir+")") && !strings.Contains(logged, " "+opt.Dir+";") || !strings.Contains(logged, "runs as user") {
 				t.Errorf("%s: %v", path, err)
 			}
-			if strings.Contains(logged, "replace") || strings.Contains(logged, "loss") || strings.Contains(logged, "empty") {
+			if strings.Contains(strings.ToLower(logged), "replace") || strings.Contains(logged, "loss") || strings.Contains(logged, "empty") {
 				t.Errorf("%s: error treats the data as lost: %v", path, err)
 			}
 		}

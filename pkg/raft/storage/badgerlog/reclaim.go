@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -15,9 +14,6 @@ import (
 // discardName is the file with the statistics of Badger's garbage collector, which the log never
 // runs. The file would grow with each value log file.
 const discardName = "DISCARD"
-
-// failurePoll is the interval between checks for a failure while Badger closes.
-const failurePoll = 100 * time.Millisecond
 
 // reclaim deletes the value log files that hold only entries up to base, which must be durable
 // (docs/internals/decisions.md, decision 0003).
@@ -80,7 +76,7 @@ func (l *Log) checkReopen() error {
 	if err != nil {
 		return err
 	}
-	// Unlike closeIfSpace, this accepts half of the reserve, as the drainer does: a log that has
+	// Unlike closeBadger, this accepts half of the reserve, as the drainer does: a log that has
 	// reached the reserve can free space only by deleting these files.
 	if err := l.space.checkForCopy(max(need-l.space.reserve/2, 0)); err != nil {
 		return err
@@ -108,7 +104,7 @@ func (l *Log) reopenWithout(names []string) error {
 func (l *Log) replaceDB(without []string) error {
 	opt := l.db.Opts()
 	tableBytes := l.tableBytes()
-	if err := l.closeUntilFailure(); err != nil {
+	if err := l.flushAndClose(); err != nil {
 		return fmt.Errorf("failed to close Badger: %w", err)
 	}
 	for _, name := range without {
@@ -118,7 +114,7 @@ func (l *Log) replaceDB(without []string) error {
 	}
 	// The flush has added a table, so the reopened database may start a compaction at once.
 	opt = l.opt.badgerOptions(opt.Dir, l.badger)
-	if l.space.short() && l.space.checkForCopy(tableBytes) != nil {
+	if l.space.isLow() && l.space.checkForCopy(tableBytes) != nil {
 		opt = withoutMerges(opt)
 	}
 	db, err := l.openUnlocked(opt.Dir, func() (*badger.DB, error) { return badger.Open(opt) })
@@ -126,22 +122,6 @@ func (l *Log) replaceDB(without []string) error {
 		return fmt.Errorf("failed to reopen Badger: %w", err)
 	}
 	l.db = db
+	l.badger.memtables.Store(memtablesOf(db))
 	return l.syncBadgerDir()
-}
-
-// closeUntilFailure closes Badger, and stops waiting once the log has failed. Badger retries a
-// failed flush forever, which would block every user of dbMu.
-func (l *Log) closeUntilFailure() error {
-	closed := make(chan error, 1)
-	go func() { closed <- l.db.Close() }()
-	poll := time.NewTicker(failurePoll)
-	defer poll.Stop()
-	for l.err() == nil {
-		select {
-		case err := <-closed:
-			return errors.Join(err, l.err())
-		case <-poll.C:
-		}
-	}
-	return l.err()
 }

@@ -94,7 +94,7 @@ func TestReclaimResumesAfterCrash(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l, es := withValueLogs(t, &opt)
-	must(t, l.sweeper.end(false))
+	l.sweeper.end()
 	l.sweeper = &sweeper{log: l, signal: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
 	close(l.sweeper.done) // this sweeper never runs
 	storagetest.Compact(t, l, 100)

@@ -14,26 +14,28 @@ import (
 )
 
 // inspectWAL reads the WAL and reports whether a new one must be created.
-func (l *Log) inspectWAL(slots *ledger.Slots) (at ledger.JournalFile, remake bool, err error) {
+func (l *Log) inspectWAL(slots *ledger.Slots) (at ledger.JournalFile, recreate bool, err error) {
 	used := slots.Latest.JournalBytes > 0
 	if used {
 		at = readWAL(l.opt.Dir, &slots.Latest.Owner)
 	}
-	if e := files.ExplainIn(l.opt.Dir, at.Err); e != nil && !(errors.Is(e, syscall.EIO) && (l.opt.AcceptLoss || slots.Latest.Drained)) {
+	if e := files.ExplainIn(l.opt.Dir, at.Err); e != nil &&
+		!(errors.Is(e, syscall.EIO) && (l.opt.AcceptLoss || slots.Latest.Drained)) {
 		// The WAL may be intact, so replace it only if its contents are not needed.
 		return at, false, e
 	}
 	if l.opt.AcceptLoss { // assume a clean shutdown, but still replay readable writes
 		slots.Latest.Drained = true
 	}
-	remake, err = ledger.CheckJournal(l.opt.Dir, slots, &at, l.opt.walBytes())
-	if err == nil && remake {
+	recreate, err = ledger.CheckJournal(l.opt.Dir, slots, &at, l.opt.walBytes())
+	if err == nil && recreate {
 		if used {
-			l.logger.Warn("recreating WAL", "dir", l.opt.Dir, "missing", at.Missing, "bytes", at.Bytes, "foreign", at.Foreign, "err", at.Err)
+			l.logger.Warn("recreating WAL",
+				"dir", l.opt.Dir, "missing", at.Missing, "bytes", at.Bytes, "foreign", at.Foreign, "err", at.Err)
 		}
 		at.Found = l.salvage(at.Found, &slots.Latest.Owner)
 	}
-	return at, remake, err
+	return at, recreate, err
 }
 
 // salvage loads the readable writes from a WAL that is about to be recreated. After an unclean
@@ -54,7 +56,7 @@ func (l *Log) salvage(found []ledger.Write, owner *ledger.Identity) []ledger.Wri
 
 // recover replays the WAL, compares the log with the acknowledged mark, truncates any corrupt
 // suffix and persists the result.
-func (l *Log) recover(slots *ledger.Slots, at ledger.JournalFile, remade bool) error {
+func (l *Log) recover(slots *ledger.Slots, at ledger.JournalFile, recreated bool) error {
 	owner := slots.Latest.Owner
 	rec, have, err := l.readRecord(&owner)
 	if err != nil {
@@ -89,7 +91,7 @@ func (l *Log) recover(slots *ledger.Slots, at ledger.JournalFile, remade bool) e
 		l.logger.Warn("log is missing previously acknowledged entries; starting recovery", "dir", l.opt.Dir,
 			"last", scan.End.Last, "term", scan.End.LastTerm, "mark", r.Last, "mark_term", r.LastTerm, "cause", scan.Broken)
 	}
-	if remade && len(at.Found) > 0 {
+	if recreated && len(at.Found) > 0 {
 		if err := l.recreateWAL(); err != nil {
 			return err
 		}
@@ -136,7 +138,8 @@ func (l *Log) replay(writes []ledger.Write, owner *ledger.Identity) error {
 			p.values = append(p.values, value)
 		}
 		if len(p.values) != w.Entries {
-			return fmt.Errorf("WAL write %d contains %d entries, but its header declares %d: %w", w.Number, len(p.values), w.Entries, ErrDamaged)
+			return fmt.Errorf("WAL write %d contains %d entries, but its header declares %d: %w",
+				w.Number, len(p.values), w.Entries, ErrDamaged)
 		}
 		p.bytes = costOf(p.values)
 		parts = append(parts, p)
@@ -180,7 +183,8 @@ func (l *Log) commitRecovery(found []ledger.Write, fresh bool) (err error) {
 	}
 	l.queue = newQueue(g.Record, ledger.NewRing(l.wal.size, found, g.Record.Journal))
 	hs := g.Record.HardState
-	if _, err := l.write(&storage.Batch{HardState: hs, TruncateAfter: g.Record.End.Last}, g.Record.End, false); err != nil {
+	batch := storage.Batch{HardState: hs, TruncateAfter: g.Record.End.Last}
+	if _, err := l.write(&batch, g.Record.End, false); err != nil {
 		return err
 	}
 	writes := "direct"
@@ -189,12 +193,12 @@ func (l *Log) commitRecovery(found []ledger.Write, fresh bool) (err error) {
 	}
 	l.logger.Info("opened WAL", "dir", l.opt.Dir, "bytes", l.wal.size, "writes", writes)
 	slot, record := g.TakeJournal(l.wal.size)
-	if err := l.putAlone(slot); err != nil {
+	if err := l.persistSlot(slot); err != nil {
 		return err
 	}
 	if fresh { // record the WAL in both slots in case one is corrupted
 		slot, _ = g.TakeJournal(l.wal.size)
-		if err := l.putAlone(slot); err != nil {
+		if err := l.persistSlot(slot); err != nil {
 			return err
 		}
 	}

@@ -101,8 +101,8 @@ func TestDirectoriesOfReleasedVersionOpen(t *testing.T) {
 				steps = append(steps, copyDir(t, opt.Dir))
 			}
 			o := opt
-			o.free = func(string) (int64, error) { step(); return 1 << 40, nil }
-			o.both = func(slot, write func() error) error { step(); defer step(); return runConcurrently(slot, write) }
+			o.freeBytes = func(string) (int64, error) { step(); return 1 << 40, nil }
+			o.runWrites = func(slot, write func() error) error { step(); defer step(); return runConcurrently(slot, write) }
 			l := mustOpen(t, o)
 			wantReleased(t, l, name)
 			step()

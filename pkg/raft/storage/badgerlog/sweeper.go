@@ -61,20 +61,10 @@ func (s *sweeper) notify(base uint64) {
 	signal(s.signal)
 }
 
-// end stops the sweeper and waits for it to exit. If the log has failed, end waits with a timeout,
-// because Badger may be stuck.
-func (s *sweeper) end(failed bool) error {
+// end stops the sweeper and waits for it to exit.
+func (s *sweeper) end() {
 	close(s.stop)
-	var limit <-chan time.Time
-	if failed {
-		limit = time.After(closeLimit)
-	}
-	select {
-	case <-s.done:
-		return nil
-	case <-limit:
-		return errors.New("timed out waiting for the deletion of old entries to stop")
-	}
+	<-s.done
 }
 
 // errStopped makes the sweeper exit without reporting a failure.
@@ -130,7 +120,7 @@ func (s *sweeper) restoreBallast() <-chan time.Time {
 // tables before it deletes the old ones, so flatten requires space for a copy of all tables.
 func (s *sweeper) flatten() {
 	size := s.log.tableBytes()
-	if size > flattenBytes {
+	if size > flattenBytes || s.log.err() != nil {
 		return
 	}
 	err := s.log.space.checkForCopy(size)
@@ -171,11 +161,13 @@ func (s *sweeper) sweep(next *uint64) (removed int, err error) {
 		if err := s.mayWrite(); err != nil {
 			return removed, err
 		}
-		n, after, err := sweepSome(l.db, *next, base, min(sweepKeys, l.limits.entries/2))
+		n, after, err := l.sweepBatch(*next, base, min(sweepKeys, l.limits.entries/2))
 		if err != nil {
 			return removed, err
 		}
-		if removed, *next = removed+n, after; n == 0 {
+		removed += n
+		*next = after
+		if n == 0 {
 			*next = base + 1
 			return removed, nil
 		}

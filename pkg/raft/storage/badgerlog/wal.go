@@ -18,11 +18,11 @@ const walName = "journal"
 // write. All blocks are zero-filled in advance, so that later writes do not change file system
 // metadata.
 type wal struct {
-	f      *os.File
-	size   int64
-	direct bool // writes bypass the page cache and are durable on return
-	proven bool // at least one write has succeeded
-	buf    []byte
+	f          *os.File
+	size       int64
+	direct     bool // writes bypass the page cache and are durable on return
+	hasWritten bool
+	buf        []byte
 }
 
 // createWAL atomically creates a zero-filled WAL file.
@@ -68,7 +68,7 @@ func (j *wal) write(w *ledger.Write, s ledger.Span) error {
 	n := len(w.Append(j.buf[:0]))
 	clear(j.buf[n:size])
 	err := j.put(j.buf[:size], s.From)
-	if errors.Is(err, syscall.EINVAL) && j.direct && !j.proven {
+	if errors.Is(err, syscall.EINVAL) && j.direct && !j.hasWritten {
 		if err = j.disableDirectIO(); err == nil {
 			err = j.put(j.buf[:size], s.From)
 		}
@@ -76,7 +76,7 @@ func (j *wal) write(w *ledger.Write, s ledger.Span) error {
 	if err != nil {
 		return fmt.Errorf("failed to write WAL: %w", err)
 	}
-	j.proven = true
+	j.hasWritten = true
 	return nil
 }
 
@@ -96,7 +96,8 @@ func (j *wal) disableDirectIO() error {
 		return err
 	}
 	old := j.f
-	j.f, j.direct = f, false
+	j.f = f
+	j.direct = false
 	return old.Close()
 }
 
@@ -121,7 +122,9 @@ func readWAL(dir string, owner *ledger.Identity) (at ledger.JournalFile) {
 // findWrites scans the WAL through a small buffer, because the file is larger than a node's usual
 // memory footprint.
 func findWrites(f *os.File, owner *ledger.Identity, at *ledger.JournalFile) error {
-	window, from, large := make([]byte, 128<<10), int64(0), []byte(nil)
+	window := make([]byte, 128<<10)
+	var from int64
+	var large []byte
 	for off := int64(0); off+ledger.BlockBytes <= at.Bytes; off += ledger.BlockBytes {
 		if off == 0 || off >= from+int64(len(window)) {
 			n, err := f.ReadAt(window, off)

@@ -57,7 +57,7 @@ func TestWALReplayAfterCrash(t *testing.T) {
 	var mu sync.Mutex
 	var dirs []string
 	o := opt
-	o.free = func(dir string) (int64, error) { // called before each transaction
+	o.freeBytes = func(dir string) (int64, error) { // called before each transaction
 		mu.Lock()
 		defer mu.Unlock()
 		dirs = append(dirs, copyDir(t, dir))
@@ -381,7 +381,7 @@ func TestWALIsNotDrainedToFullDisk(t *testing.T) {
 	free := opt.room()
 	l := mustOpen(t, opt)
 	// The disk filled up after the last check.
-	l.space.ample, l.space.recheckAfter = time.Hour, time.Hour
+	l.space.cachedUntil, l.space.recheckAfter = time.Hour, time.Hour
 	free.Store(opt.ReserveBytes/2 - 1)
 	es := storagetest.Entries(1, 1000, 2, 100)
 	n := 0

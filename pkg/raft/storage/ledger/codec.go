@@ -171,8 +171,15 @@ func ParseRecord(b []byte) (Record, error) {
 		return Record{}, errVersion
 	}
 	r := Record{Incarnation: raft.Incarnation(d.bytes16()), Member: raft.MemberID(d.uint64())}
-	r.HardState = raft.HardState{Term: d.uint64(), Vote: raft.MemberID(d.uint64()), Commit: d.uint64(), Promise: time.Duration(d.uint64())}
-	r.First, r.Base, r.End = d.uint64(), d.mark(), d.mark()
+	r.HardState = raft.HardState{
+		Term:    d.uint64(),
+		Vote:    raft.MemberID(d.uint64()),
+		Commit:  d.uint64(),
+		Promise: time.Duration(d.uint64()),
+	}
+	r.First = d.uint64()
+	r.Base = d.mark()
+	r.End = d.mark()
 	if version >= recordVersion2 {
 		r.Cluster = raft.ClusterID(d.bytes16())
 	}

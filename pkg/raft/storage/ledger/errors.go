@@ -58,8 +58,8 @@ func (e *RefusedError) Unwrap() error { return e.Cause }
 // AdviceReplace is the remedy for a directory whose contents cannot be trusted. Restarting with an
 // empty directory is not enough, because peers reject the new incarnation until the member is
 // replaced.
-const AdviceReplace = "keep the directory aside and start this member with an empty one after `coordd member replace`;" +
-	" where no majority is left, `coordd member recover --accept-loss` on the best copy"
+const AdviceReplace = "keep the directory aside and start this member with an empty one after `coordd member " +
+	"replace`; where no majority is left, `coordd member recover --accept-loss` on the best copy"
 
 // AdviceJournal is the remedy for a lost WAL that may have held the only copy of some entries.
 const AdviceJournal = "put the file `journal` back as it was; otherwise " + AdviceReplace
@@ -70,8 +70,10 @@ const AdviceNewer = "start that version, or a newer one"
 // rewordAdvice converts the advice to standard terminology. The constants themselves cannot change,
 // because their values are part of the released API.
 var rewordAdvice = strings.NewReplacer(
-	AdviceReplace, "if the other members have a quorum, move the directory aside, run `coordd member replace`, and start this member with an empty directory;"+
-		" if the quorum is lost, run `coordd member recover --accept-loss` on the most up-to-date intact directory, or `coordd snapshot restore` with a backup",
+	AdviceReplace, "if the other members have a quorum, move the directory aside, call `Node.ReplaceMember`, "+
+		"and start this member with an empty directory; if the quorum is lost, "+
+		"call `node.LoadSurvivor` with badgerlog.Options.AcceptLoss on the most up-to-date intact directory, "+
+		"or `node.LoadBackup` with a backup",
 	strings.TrimSuffix(AdviceJournal, AdviceReplace), "restore the original WAL file `journal`; otherwise ",
 	AdviceNewer, "run the version that wrote the directory, or a newer one",
 )

@@ -21,10 +21,10 @@ type Ledger struct {
 	// is nil unless the member is in recovery.
 	Recovering *raft.Mark
 
-	configs   []ConfigAt
-	unsettled bool   // set if the stored and recovered records differ
-	sidecar   uint64 // number of the latest slot in the hard-state file, including a slot in flight
-	marks     markState
+	configs     []ConfigAt
+	recordDirty bool   // set if the stored and recovered records differ
+	sidecar     uint64 // number of the latest slot in the hard-state file, including a slot in flight
+	marks       markState
 }
 
 // Plan describes one durable write. The record and slot go into one WAL write with the entries. In
@@ -49,7 +49,13 @@ type Plan struct {
 
 // Write returns the WAL write for the plan. The caller sets its offset and entry values.
 func (p *Plan) Write() Write {
-	return Write{Link: Link{Number: p.Slot.Number}, Prev: p.Record.Journal[0], Slot: p.Slot, Record: p.Record, Entries: int(p.next.Last - p.base.Last)}
+	return Write{
+		Link:    Link{Number: p.Slot.Number},
+		Prev:    p.Record.Journal[0],
+		Slot:    p.Slot,
+		Record:  p.Record,
+		Entries: int(p.next.Last - p.base.Last),
+	}
 }
 
 // Begin validates a batch before any write. at is the log's mark at b.TruncateAfter, or the log's
@@ -73,7 +79,7 @@ func (g *Ledger) Begin(b *storage.Batch, at raft.Mark) (base raft.Mark, write bo
 	}
 	b.HardState.Commit = max(b.HardState.Commit, r.HardState.Commit)
 	if b.Base != nil {
-		if err := g.agrees(*b.Base, at); err != nil {
+		if err := g.checkSnapshotHash(*b.Base, at); err != nil {
 			return at, false, err
 		}
 		b.HardState.Commit = max(b.HardState.Commit, b.Base.Last)
@@ -89,16 +95,16 @@ func (g *Ledger) Begin(b *storage.Batch, at raft.Mark) (base raft.Mark, write bo
 	return at, false, nil
 }
 
-// agrees returns ErrDiverged if a snapshot's hash differs from this log's hash at the same
-// position, which means that the snapshot or the log has diverged from the cluster. own is the
+// checkSnapshotHash returns ErrDiverged if a snapshot's hash differs from this log's hash at the
+// same position, which means that the snapshot or the log has diverged from the cluster. own is the
 // log's mark at the snapshot's index, or the log's end.
-func (g *Ledger) agrees(base, own raft.Mark) error {
+func (g *Ledger) checkSnapshotHash(base, own raft.Mark) error {
 	known := []raft.Mark{own, g.Record.Base, g.Record.End, g.Slot.Mark}
 	if g.Recovering != nil {
 		known = append(known, *g.Recovering)
 	}
 	for _, m := range known {
-		if differ(m, base) {
+		if marksConflict(m, base) {
 			return Refuse(g.Dir, ErrDiverged, AdviceReplace, "snapshot at index %d, term %d", base.Last, base.LastTerm)
 		}
 	}
@@ -108,7 +114,7 @@ func (g *Ledger) agrees(base, own raft.Mark) error {
 // Reaches returns ErrDiverged if m is at the position of the recovery target but has a different
 // hash, which means that an entry up to m differs from the acknowledged one.
 func (g *Ledger) Reaches(m raft.Mark) error {
-	if g.Recovering != nil && differ(m, *g.Recovering) {
+	if g.Recovering != nil && marksConflict(m, *g.Recovering) {
 		return Refuse(g.Dir, ErrDiverged, AdviceReplace, "entry at index %d, term %d", m.Last, m.LastTerm)
 	}
 	return nil
@@ -118,20 +124,28 @@ func (g *Ledger) Reaches(m raft.Mark) error {
 // state and, if set, the Base that replaces all earlier entries.
 func (g *Ledger) Plan(b *storage.Batch, base, next raft.Mark) Plan {
 	r := &g.Record
-	before, truncated, was := r.End, b.Base != nil || base.Last < r.End.Last, r.HardState
+	before := r.End
+	truncated := b.Base != nil || base.Last < r.End.Last
+	oldHardState := r.HardState
 	if b.Base != nil {
-		r.Base, r.First, r.Cluster = *b.Base, b.Base.Last+1, b.ClusterID
+		r.Base = *b.Base
+		r.First = b.Base.Last + 1
+		r.Cluster = b.ClusterID
 		g.configs = nil
 	}
-	r.HardState, r.End = b.HardState, next
+	r.HardState = b.HardState
+	r.End = next
 	p := Plan{base: base, next: next}
-	p.Beside = r.HardState.Term != was.Term || r.HardState.Vote != was.Vote || r.HardState.Promise != was.Promise
+	p.Beside = r.HardState.Term != oldHardState.Term || r.HardState.Vote != oldHardState.Vote ||
+		r.HardState.Promise != oldHardState.Promise
 	s := g.nextSlot(g.markBehind(before, truncated))
 	if p.Beside {
-		s.Number = g.free(s.Number)
+		s.Number = g.nextFreeSlot(s.Number)
 		p.AfterMark = g.marking()
 	}
-	p.Record, p.Slot, p.SlotFirst = *r, s, s.Mark.Before(g.Slot.Mark)
+	p.Record = *r
+	p.Slot = s
+	p.SlotFirst = s.Mark.Before(g.Slot.Mark)
 	return p
 }
 
@@ -155,7 +169,7 @@ func (g *Ledger) Journaled(p *Plan, w *Write, es []raft.Entry) (recovered bool) 
 func (g *Ledger) wrote(p *Plan, es []raft.Entry) (recovered bool) {
 	g.Slot = p.Slot
 	g.LazyCommit = false
-	g.follow(p.base, es)
+	g.trackConfigs(p.base, es)
 	if g.Recovering == nil || p.next.Before(*g.Recovering) {
 		return false
 	}
@@ -170,10 +184,13 @@ func (g *Ledger) WroteSlot(s Slot) {
 }
 
 // WroteRecord records that the current Record is durable.
-func (g *Ledger) WroteRecord() { g.LazyCommit, g.unsettled = false, false }
+func (g *Ledger) WroteRecord() {
+	g.LazyCommit = false
+	g.recordDirty = false
+}
 
-// follow updates the list of configuration entries after a write.
-func (g *Ledger) follow(base raft.Mark, es []raft.Entry) {
+// trackConfigs updates the list of configuration entries after a write.
+func (g *Ledger) trackConfigs(base raft.Mark, es []raft.Entry) {
 	for n := len(g.configs); n > 0 && g.configs[n-1].Index > base.Last; n-- {
 		g.configs = g.configs[:n-1]
 	}
@@ -206,9 +223,9 @@ func (g *Ledger) nextSlot(mark raft.Mark) Slot {
 	}
 }
 
-// free returns the lowest slot number ≥ n that does not overwrite the latest slot in the hard-state
-// file.
-func (g *Ledger) free(n uint64) uint64 {
+// nextFreeSlot returns the lowest slot number ≥ n that does not overwrite the latest slot in the
+// hard-state file.
+func (g *Ledger) nextFreeSlot(n uint64) uint64 {
 	if n%2 == g.sidecar%2 {
 		n++
 	}
@@ -238,7 +255,7 @@ func (g *Ledger) clusterID(mark raft.Mark) raft.ClusterID {
 func (g *Ledger) CatchUp() (Slot, bool) {
 	mark := g.markBehind(g.Record.End, false)
 	s := g.nextSlot(mark)
-	s.Number = g.free(s.Number)
+	s.Number = g.nextFreeSlot(s.Number)
 	return s, mark != g.Slot.Mark
 }
 
@@ -247,7 +264,7 @@ func (g *Ledger) CatchUp() (Slot, bool) {
 func (g *Ledger) Settle() (s Slot, slot, record bool) {
 	s, behind := g.CatchUp()
 	hs, now := &g.Record.HardState, &g.Slot
-	return s, behind || now.Term != hs.Term || now.Vote != hs.Vote || now.Promise != hs.Promise, g.unsettled
+	return s, behind || now.Term != hs.Term || now.Vote != hs.Vote || now.Promise != hs.Promise, g.recordDirty
 }
 
 // TakeJournal is like Settle for a log that starts using a WAL of the given size. The returned slot
@@ -255,7 +272,7 @@ func (g *Ledger) Settle() (s Slot, slot, record bool) {
 func (g *Ledger) TakeJournal(bytes int64) (s Slot, record bool) {
 	g.Slot.JournalBytes = bytes
 	s, _ = g.CatchUp()
-	return s, g.unsettled
+	return s, g.recordDirty
 }
 
 // Closed returns the slot that records a clean shutdown, after which the key-value store contains
@@ -270,7 +287,7 @@ func (g *Ledger) Closed() Slot {
 // number means that this directory is an older copy of the member's data. In that case Witness
 // returns a slot that records the data loss, and the caller must write the slot, after any mark
 // write in flight.
-func (g *Ledger) Witness(number uint64, mark raft.Mark) (s Slot, news bool, err error) {
+func (g *Ledger) Witness(number uint64, mark raft.Mark) (s Slot, changed bool, err error) {
 	if number >= 1<<63 {
 		return s, false, fmt.Errorf("storage: invalid slot number %d", number)
 	}
@@ -283,7 +300,7 @@ func (g *Ledger) Witness(number uint64, mark raft.Mark) (s Slot, news bool, err 
 	// Resume numbering above the slot number reported by the peer, so that peers accept this
 	// member's marks again. Choose a number that overwrites the older slot.
 	s = g.nextSlot(g.markBehind(g.Record.End, false))
-	s.Number = g.free(number + 1)
+	s.Number = g.nextFreeSlot(number + 1)
 	return s, true, nil
 }
 
@@ -298,7 +315,8 @@ func (g *Ledger) Compactable(index uint64) (bool, error) {
 // Compact advances the base to the given log position. The caller must persist the record.
 func (g *Ledger) Compact(base raft.Mark) {
 	g.Record.Cluster = g.clusterID(base)
-	g.Record.Base, g.Record.First = base, base.Last+1
+	g.Record.Base = base
+	g.Record.First = base.Last + 1
 	// Drop the configurations covered by the base. The record retains their cluster ID.
 	n := 0
 	for n < len(g.configs) && g.configs[n].Index <= base.Last {

@@ -29,8 +29,8 @@ const (
 type markState struct {
 	stored raft.Mark // mark of the hard-state file's latest slot, including a slot in flight
 
-	flight      Slot          // mark write in flight; Number is 0 if there is none
-	flightFirst time.Duration // time of the first batch that flight covers
+	inFlight      Slot          // mark write in flight; Number is 0 if there is none
+	inFlightFirst time.Duration // time of the first batch that inFlight covers
 
 	pending     bool          // a batch was appended after the last mark write began
 	first, last time.Duration // times of the first and last such batch
@@ -41,10 +41,11 @@ type markState struct {
 func (g *Ledger) Appended(now time.Duration) (wait bool) {
 	m := &g.marks
 	if !m.pending {
-		m.pending, m.first = true, now
+		m.pending = true
+		m.first = now
 	}
 	m.last = now
-	return g.marking() && now-m.flightFirst >= markWindow
+	return g.marking() && now-m.inFlightFirst >= markWindow
 }
 
 // MarkDue returns the time at which the mark of the last batch must be written, or false if no
@@ -70,21 +71,25 @@ func (g *Ledger) BeginMark() (Slot, bool) {
 	if s.Mark == m.stored {
 		return s, false
 	}
-	m.flight, m.flightFirst = s, m.first
+	m.inFlight = s
+	m.inFlightFirst = m.first
 	g.useSidecar(&s)
 	return s, true
 }
 
 // EndMark records that the slot from BeginMark is durable.
 func (g *Ledger) EndMark() {
-	if s := g.marks.flight; s.Number > g.Slot.Number { // otherwise a batch has superseded the slot
+	if s := g.marks.inFlight; s.Number > g.Slot.Number { // otherwise a batch has superseded the slot
 		g.Slot = s
 	}
-	g.marks.flight = Slot{}
+	g.marks.inFlight = Slot{}
 }
 
 // marking reports whether a mark write is in flight.
-func (g *Ledger) marking() bool { return g.marks.flight.Number != 0 }
+func (g *Ledger) marking() bool { return g.marks.inFlight.Number != 0 }
 
 // useSidecar makes s the latest slot of the hard-state file.
-func (g *Ledger) useSidecar(s *Slot) { g.sidecar, g.marks.stored = s.Number, s.Mark }
+func (g *Ledger) useSidecar(s *Slot) {
+	g.sidecar = s.Number
+	g.marks.stored = s.Mark
+}

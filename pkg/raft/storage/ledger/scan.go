@@ -45,10 +45,10 @@ func (s *Scan) More() bool { return s.Broken == nil && s.End.Last < min(s.record
 // Want reports whether key, the next key in the store, belongs to the expected entry. If not, it
 // sets Broken.
 func (s *Scan) Want(key []byte) bool {
-	want := s.End.Last + 1
+	expected := s.End.Last + 1
 	index, ok := EntryKeyIndex(key)
-	if !ok || index != want {
-		s.Broken = fmt.Errorf("entry %d is missing", want)
+	if !ok || index != expected {
+		s.Broken = fmt.Errorf("entry %d is missing", expected)
 		return false
 	}
 	return true
@@ -60,7 +60,7 @@ func (s *Scan) Finish() {
 		s.Broken = fmt.Errorf("entry %d is missing", s.End.Last+1)
 	}
 	if s.Broken == nil && s.limit < math.MaxUint64 {
-		s.Broken = errHole
+		s.Broken = errUnreadableWrite
 	}
 }
 
@@ -84,7 +84,9 @@ func (s *Scan) Add(value []byte) error {
 // AddKnown is like Add for an entry that was decoded earlier and cannot have changed. It retains
 // e.Data if e is a configuration entry.
 func (s *Scan) AddKnown(e *raft.Entry, prev, hash storage.Hash) error {
-	index, end, last := s.End.Last+1, &s.End, &s.record.End
+	index := s.End.Last + 1
+	end := &s.End
+	last := &s.record.End
 	switch {
 	case e.Index != index:
 		s.Broken = fmt.Errorf("entry %d contains index %d", index, e.Index)
@@ -100,7 +102,7 @@ func (s *Scan) AddKnown(e *raft.Entry, prev, hash storage.Hash) error {
 	for _, m := range [...]raft.Mark{*last, s.mark} {
 		// An entry with a different term may have replaced the marked entry, but an entry with the
 		// same term must be identical.
-		if differ(next, m) {
+		if marksConflict(next, m) {
 			s.Broken = fmt.Errorf("hash of entry %d differs from the acknowledged hash", index)
 			return nil
 		}
@@ -116,7 +118,8 @@ func (s *Scan) AddKnown(e *raft.Entry, prev, hash storage.Hash) error {
 		}
 		s.Configs = append(s.Configs, ConfigAt{Index: index, ClusterID: c.ClusterID})
 		own := *e
-		s.ConfigPrev, s.Config = s.Config, &own
+		s.ConfigPrev = s.Config
+		s.Config = &own
 	}
 	s.Bytes += int64(e.Size())
 	if n := len(s.Runs); n == 0 || s.Runs[n-1].Term != e.Term {

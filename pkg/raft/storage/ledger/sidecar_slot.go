@@ -114,12 +114,16 @@ func ParseSlot(page []byte) (Slot, error) {
 	s.Owner.MemberName = d.string()
 	s.Owner.Incarnation = raft.Incarnation(d.bytes16())
 	s.ClusterID = raft.ClusterID(d.bytes16())
-	s.Term, s.Vote, s.Promise = d.uint64(), raft.MemberID(d.uint64()), time.Duration(d.uint64())
-	s.Mark, s.Drained = d.mark(), true
+	s.Term = d.uint64()
+	s.Vote = raft.MemberID(d.uint64())
+	s.Promise = time.Duration(d.uint64())
+	s.Mark = d.mark()
+	s.Drained = true
 	if version == slotVersion {
 		s.JournalBytes = int64(d.uint64())
 		drained := d.byte()
-		if s.Drained = drained == 1; drained > 1 {
+		s.Drained = drained == 1
+		if drained > 1 {
 			return Slot{}, errFlag
 		}
 	}
@@ -148,7 +152,7 @@ type superseded struct {
 // ReadSlots decodes both slots; pages[0] holds the even-numbered slot. If one slot is unreadable,
 // ReadSlots uses the other. If both are unreadable, it returns a RefusedError.
 func ReadSlots(dir string, pages [2][]byte) (Slots, error) {
-	var sound []Slot
+	var intact []Slot
 	var causes []error
 	for i, page := range pages {
 		s, err := ParseSlot(page)
@@ -159,18 +163,18 @@ func ReadSlots(dir string, pages [2][]byte) (Slots, error) {
 			causes = append(causes, fmt.Errorf("slot %d: %w", i, err))
 			continue
 		}
-		sound = append(sound, s)
+		intact = append(intact, s)
 	}
-	switch len(sound) {
+	switch len(intact) {
 	case 0:
 		if errors.Is(errors.Join(causes...), ErrNewer) {
 			return Slots{}, Refuse(dir, ErrNewer, AdviceNewer, "unsupported hard-state file version")
 		}
 		return Slots{}, Refuse(dir, ErrBadSidecar, AdviceReplace, "%v", errors.Join(causes...))
 	case 1:
-		return Slots{Latest: sound[0], Damage: causes[0], last: sound[0].Number}, nil
+		return Slots{Latest: intact[0], Damage: causes[0], last: intact[0].Number}, nil
 	}
-	latest, older := sound[0], sound[1]
+	latest, older := intact[0], intact[1]
 	if older.Number > latest.Number {
 		latest, older = older, latest
 	}
@@ -179,5 +183,9 @@ func ReadSlots(dir string, pages [2][]byte) (Slots, error) {
 
 // FirstSlots returns the initial slots of a new data directory.
 func FirstSlots(owner Identity) Slots {
-	return Slots{Latest: Slot{Number: 2, Owner: owner, Drained: true}, Older: &Slot{Number: 1, Owner: owner, Drained: true}, last: 2}
+	return Slots{
+		Latest: Slot{Number: 2, Owner: owner, Drained: true},
+		Older:  &Slot{Number: 1, Owner: owner, Drained: true},
+		last:   2,
+	}
 }

@@ -9,14 +9,16 @@ import (
 )
 
 // CheckOwner rejects a directory that belongs to another member or cluster.
-func CheckOwner(dir string, have, want Identity) error {
-	advice := fmt.Sprintf("the directory is intact: use it with --name %s --cluster %s, or specify a different --data-dir", have.MemberName, have.ClusterName)
-	if have.ClusterName != want.ClusterName {
-		return Refuse(dir, ErrForeign, advice, "found cluster %q, expected %q", have.ClusterName, want.ClusterName)
+func CheckOwner(dir string, stored, expected Identity) error {
+	advice := fmt.Sprintf("the directory is intact: use it with the badgerlog.Options.Member of %s "+
+		"and badgerlog.Options.ClusterName %s, "+
+		"or specify a different badgerlog.Options.Dir", stored.MemberName, stored.ClusterName)
+	if stored.ClusterName != expected.ClusterName {
+		return Refuse(dir, ErrForeign, advice, "found cluster %q, expected %q", stored.ClusterName, expected.ClusterName)
 	}
-	if have.Member != want.Member {
+	if stored.Member != expected.Member {
 		return Refuse(dir, ErrForeign, advice, "found member %q (%s), expected %q (%s)",
-			have.MemberName, have.Member, want.MemberName, want.Member)
+			stored.MemberName, stored.Member, expected.MemberName, expected.Member)
 	}
 	return nil
 }
@@ -35,7 +37,8 @@ func CheckNew(dir string, f Files) error {
 	if f.All == 0 {
 		return nil
 	}
-	return Refuse(dir, ErrNoSidecar, "restore the original hard-state file `sidecar`; otherwise "+AdviceReplace, "%s contains %d files", f.Path, f.All)
+	return Refuse(dir, ErrNoSidecar, "restore the original hard-state file `sidecar`; otherwise "+AdviceReplace,
+		"%s contains %d files", f.Path, f.All)
 }
 
 // CheckFiles rejects a key-value store that once held data but would open empty.
@@ -43,7 +46,8 @@ func CheckFiles(dir, index string, f Files, m raft.Mark) error {
 	if f.Index || f.Data == 0 && m == (raft.Mark{}) {
 		return nil
 	}
-	return Refuse(dir, ErrLogLost, AdviceReplace, "%s is missing from %s, which contains %d data files; acknowledged up to index %d, term %d",
+	return Refuse(dir, ErrLogLost, AdviceReplace,
+		"%s is missing from %s, which contains %d data files; acknowledged up to index %d, term %d",
 		index, f.Path, f.Data, m.Last, m.LastTerm)
 }
 
@@ -58,7 +62,8 @@ func ReadRecord(value []byte, member raft.MemberID, incarnation raft.Incarnation
 	case !rec.valid():
 		return rec, fmt.Errorf("inconsistent hard state: %w", ErrDamaged)
 	case rec.Incarnation != incarnation:
-		return rec, fmt.Errorf("log has incarnation %s, hard-state file has %s: %w", rec.Incarnation, incarnation, ErrMismatch)
+		return rec, fmt.Errorf("log has incarnation %s, hard-state file has %s: %w",
+			rec.Incarnation, incarnation, ErrMismatch)
 	case rec.Member != member:
 		return rec, fmt.Errorf("log has member ID %s, hard-state file has %s: %w", rec.Member, member, ErrMismatch)
 	}
@@ -89,14 +94,14 @@ func RefuseUnread(dir string, err error) error {
 }
 
 // Judge is like Replay.Judge for a log without a WAL.
-func Judge(dir string, slots *Slots, rec *Record, have bool, s *Scan) (*Ledger, error) {
-	return noReplay(rec).Judge(dir, slots, rec, have, s)
+func Judge(dir string, slots *Slots, rec *Record, stored bool, s *Scan) (*Ledger, error) {
+	return noReplay(rec).Judge(dir, slots, rec, stored, s)
 }
 
 // Judge validates a scanned log against the hard-state file and the WAL. Call it after replaying
 // the writes in p. It returns either a RefusedError or a Ledger; the caller must persist the
 // Ledger's state as directed by Settle or TakeJournal.
-func (p *Replay) Judge(dir string, slots *Slots, rec *Record, have bool, s *Scan) (*Ledger, error) {
+func (p *Replay) Judge(dir string, slots *Slots, rec *Record, stored bool, s *Scan) (*Ledger, error) {
 	now := slots.Latest
 	ballots := []ballot{{rec.HardState.Term, rec.HardState.Vote}, {now.Term, now.Vote}}
 	promise := max(rec.HardState.Promise, now.Promise)
@@ -112,7 +117,7 @@ func (p *Replay) Judge(dir string, slots *Slots, rec *Record, have bool, s *Scan
 	if err != nil {
 		return nil, Refuse(dir, ErrVoteConflict, AdviceReplace, "%v", err)
 	}
-	if differ(rec.Base, now.Mark) {
+	if marksConflict(rec.Base, now.Mark) {
 		return nil, Refuse(dir, ErrDiverged, AdviceReplace, "log base at index %d, term %d", rec.Base.Last, rec.Base.LastTerm)
 	}
 	recovering := target(s, p, rec, now.Mark)
@@ -127,9 +132,12 @@ func (p *Replay) Judge(dir string, slots *Slots, rec *Record, have bool, s *Scan
 		hs.Commit = rec.Base.Last
 	}
 	g := &Ledger{Dir: dir, Record: *rec, Slot: now, Recovering: recovering, configs: s.Configs, sidecar: slots.last,
-		unsettled: !have || hs != rec.HardState || s.End != rec.End || p.links != rec.Journal}
-	g.Record.HardState, g.Record.End, g.Record.Journal = hs, s.End, p.links
-	g.Record.Member, g.Record.Incarnation = now.Owner.Member, now.Owner.Incarnation
+		recordDirty: !stored || hs != rec.HardState || s.End != rec.End || p.links != rec.Journal}
+	g.Record.HardState = hs
+	g.Record.End = s.End
+	g.Record.Journal = p.links
+	g.Record.Member = now.Owner.Member
+	g.Record.Incarnation = now.Owner.Incarnation
 	return g, nil
 }
 
@@ -199,7 +207,7 @@ func slotMark(before, after raft.Mark, truncates bool, recovering *raft.Mark) ra
 	return m
 }
 
-// differ reports whether two marks have the same index and term but different hashes.
-func differ(a, b raft.Mark) bool {
+// marksConflict reports whether two marks have the same index and term but different hashes.
+func marksConflict(a, b raft.Mark) bool {
 	return a.Last == b.Last && a.LastTerm == b.LastTerm && a.Hash != b.Hash
 }

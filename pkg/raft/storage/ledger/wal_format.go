@@ -84,7 +84,8 @@ func NextValue(values []byte) (value, rest []byte) {
 		return nil, nil
 	}
 	n := uint64(binary.BigEndian.Uint32(values))
-	if values = values[valueLengthBytes:]; n > uint64(len(values)) {
+	values = values[valueLengthBytes:]
+	if n > uint64(len(values)) {
 		return nil, nil
 	}
 	return values[:n:n], values[n:]
@@ -113,8 +114,8 @@ func (w *Write) Append(dst []byte) []byte {
 	return dst
 }
 
-// errPlace indicates that a write was found at a different offset than its header records.
-var errPlace = errors.New("offset mismatch")
+// errOffsetMismatch indicates that a write was found at a different offset than its header records.
+var errOffsetMismatch = errors.New("offset mismatch")
 
 // WriteLength returns the size of the write that starts with head, or 0 if head is not a write
 // header.
@@ -155,14 +156,20 @@ func ParseWrite(b []byte, offset int64, owner *Identity) (Write, error) {
 	w := Write{Bytes: n, Offset: int64(d.uint64())}
 	w.Link = Link{Number: d.uint64(), Sum: binary.BigEndian.Uint32(b[n-4:])}
 	w.Prev = d.link()
-	w.Slot = Slot{Number: w.Number, Owner: Identity{Member: member, Incarnation: incarnation}, ClusterID: raft.ClusterID(d.bytes16()), Mark: d.mark()}
+	w.Slot = Slot{
+		Number:    w.Number,
+		Owner:     Identity{Member: member, Incarnation: incarnation},
+		ClusterID: raft.ClusterID(d.bytes16()),
+		Mark:      d.mark(),
+	}
 	value := d.next(EncodedRecordBytes)
-	w.Entries, w.Values = int(d.uint32()), d.b
+	w.Entries = int(d.uint32())
+	w.Values = d.b
 	switch {
 	case d.err != nil:
 		return Write{}, d.err
 	case w.Offset != offset:
-		return Write{}, errPlace
+		return Write{}, errOffsetMismatch
 	}
 	var err error
 	if w.Record, err = ReadRecord(value, member, incarnation); err != nil {
@@ -172,7 +179,9 @@ func ParseWrite(b []byte, offset int64, owner *Identity) (Write, error) {
 		return Write{}, errNotZero
 	}
 	hs := &w.Record.HardState
-	w.Slot.Term, w.Slot.Vote, w.Slot.Promise = hs.Term, hs.Vote, hs.Promise
+	w.Slot.Term = hs.Term
+	w.Slot.Vote = hs.Vote
+	w.Slot.Promise = hs.Promise
 	w.Record.Journal = [2]Link{w.Link, w.Prev}
 	if uint64(w.Entries) > w.Record.End.Last-w.Record.Base.Last {
 		return Write{}, fmt.Errorf("write has %d entries, more than the log holds: %w", w.Entries, errLength)

@@ -33,11 +33,11 @@ type JournalFile struct {
 	Err     error   // read error, if any
 }
 
-// CheckJournal reports whether a new WAL of want bytes must be created, either because there is no
-// WAL yet or because the WAL is unusable but fully drained. If the latest write is newer than the
-// latest slot, the write supersedes the slot; both carry the same fields and share one counter.
+// CheckJournal reports whether a new WAL of configuredBytes must be created, either because there
+// is no WAL yet or because the WAL is unusable but fully drained. If the latest write is newer than
+// the latest slot, the write supersedes the slot; both carry the same fields and share one counter.
 // CheckJournal rejects an unusable WAL that may have held the only copy of some entries.
-func CheckJournal(dir string, slots *Slots, f *JournalFile, want int64) (remake bool, err error) {
+func CheckJournal(dir string, slots *Slots, f *JournalFile, configuredBytes int64) (recreate bool, err error) {
 	now := &slots.Latest
 	switch {
 	case now.JournalBytes == 0:
@@ -45,13 +45,13 @@ func CheckJournal(dir string, slots *Slots, f *JournalFile, want int64) (remake 
 	case errors.Is(f.Err, ErrNewer):
 		return false, Refuse(dir, ErrNewer, AdviceNewer, "unsupported WAL version")
 	case !f.Missing && f.Err == nil && f.Bytes == now.JournalBytes && !f.Foreign:
-		remake = now.Drained && f.Bytes != want
+		recreate = now.Drained && f.Bytes != configuredBytes
 		for i := range f.Found {
 			if w := &f.Found[i]; w.Number >= slots.Latest.Number {
 				slots.supersede(w.Slot)
 			}
 		}
-		return remake, nil
+		return recreate, nil
 	case now.Drained:
 		return true, nil
 	case f.Missing:
@@ -66,14 +66,16 @@ func CheckJournal(dir string, slots *Slots, f *JournalFile, want int64) (remake 
 	return false, err
 }
 
-// errHole indicates that an unreadable WAL write ended the scan early.
-var errHole = errors.New("WAL contains an unreadable write")
+// errUnreadableWrite indicates that an unreadable WAL write ended the scan early.
+var errUnreadableWrite = errors.New("WAL contains an unreadable write")
 
 // supersede makes next the latest slot. The hard-state file is not written for every batch, so its
 // slot may be outdated.
 func (s *Slots) supersede(next Slot) {
 	s.superseded = &superseded{s.Latest, s.superseded}
-	next.Owner, next.JournalBytes, next.Drained = s.Latest.Owner, s.Latest.JournalBytes, s.Latest.Drained
+	next.Owner = s.Latest.Owner
+	next.JournalBytes = s.Latest.JournalBytes
+	next.Drained = s.Latest.Drained
 	s.Latest = next
 }
 
@@ -86,8 +88,11 @@ func NewReplay(dir string, slots *Slots, r *Record, found []Write) (*Replay, err
 	// corrupt.
 	if at.Number > slots.Latest.Number {
 		s := slots.Latest
-		s.Number, s.Mark = at.Number, r.End
-		s.Term, s.Vote, s.Promise = r.HardState.Term, r.HardState.Vote, r.HardState.Promise
+		s.Number = at.Number
+		s.Mark = r.End
+		s.Term = r.HardState.Term
+		s.Vote = r.HardState.Vote
+		s.Promise = r.HardState.Promise
 		slots.supersede(s)
 	}
 	found = slices.Clone(found)
@@ -100,15 +105,18 @@ func NewReplay(dir string, slots *Slots, r *Record, found []Write) (*Replay, err
 		switch {
 		case w.Number <= at.Number:
 		case p.Lost == nil && w.Prev == at:
-			p.Next, at = append(p.Next, *w), w.Link
+			p.Next = append(p.Next, *w)
+			at = w.Link
 			p.links = [2]Link{w.Link, w.Prev}
 		default:
-			p.Lost, p.limit = w, min(p.limit, w.After())
+			p.Lost = w
+			p.limit = min(p.limit, w.After())
 			p.links = [2]Link{w.Link, p.links[0]}
 		}
 	}
 	if !known && len(p.Next) == 0 && p.Lost == nil && !slots.Latest.Drained {
-		return nil, Refuse(dir, ErrJournalLost, AdviceJournal, "file ends before write %d, which the log already contains", at.Number)
+		return nil, Refuse(dir, ErrJournalLost, AdviceJournal,
+			"file ends before write %d, which the log already contains", at.Number)
 	}
 	if p.Lost != nil {
 		// The lost write was durable, so it may have been acknowledged.

@@ -50,14 +50,15 @@ func (r *Ring) Place(n int) (Span, bool) {
 
 // Take marks s as occupied by a write.
 func (r *Ring) Take(s Span) {
-	r.used, r.next = append(r.used, s), s.To
+	r.used = append(r.used, s)
+	r.next = s.To
 	r.undrained++
 }
 
 // Free marks the oldest n undrained writes as drained.
 func (r *Ring) Free(n int) {
 	r.undrained = max(r.undrained-n, 0)
-	if had := len(r.used) - r.undrained; had > 2 {
-		r.used = append(r.used[:0], r.used[had-2:]...)
+	if drained := len(r.used) - r.undrained; drained > 2 {
+		r.used = append(r.used[:0], r.used[drained-2:]...)
 	}
 }

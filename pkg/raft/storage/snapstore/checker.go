@@ -22,21 +22,21 @@ type checker struct {
 	// onPart is called for each valid part, in order.
 	onPart func(part) error
 
-	buf  []byte // bytes of the current part received so far
-	want int    // length of buf needed for the next step
+	buf         []byte // bytes of the current part received so far
+	neededBytes int    // length of buf needed for the next step
 
-	meta    *raft.SnapshotMeta // nil until the header is verified
-	header  int                // header size
-	trailer *trailer           // set after the last part
-	blocks  uint32
-	bytes   uint64
-	short   bool // set after a partial block, which must be the last block
-	sum     hash.Hash
-	offset  int64 // end of the last valid part
+	meta            *raft.SnapshotMeta // nil until the header is verified
+	header          int                // header size
+	trailer         *trailer           // set after the last part
+	blocks          uint32
+	bytes           uint64
+	sawPartialBlock bool // set after a partial block, which must be the last block
+	sum             hash.Hash
+	offset          int64 // end of the last valid part
 }
 
 func newChecker(onPart func(part) error) *checker {
-	return &checker{onPart: onPart, want: headerFixed, sum: sha256.New()}
+	return &checker{onPart: onPart, neededBytes: headerFixed, sum: sha256.New()}
 }
 
 // feed verifies the next bytes of the file. Data after the trailer is an error. After an error,
@@ -46,20 +46,21 @@ func (c *checker) feed(b []byte) error {
 		if c.trailer != nil {
 			return fmt.Errorf("at offset %d: %d unexpected bytes after the trailer", c.offset, len(b))
 		}
-		n := min(len(b), c.want-len(c.buf))
-		c.buf, b = append(c.buf, b[:n]...), b[n:]
-		if len(c.buf) < c.want {
+		n := min(len(b), c.neededBytes-len(c.buf))
+		c.buf = append(c.buf, b[:n]...)
+		b = b[n:]
+		if len(c.buf) < c.neededBytes {
 			return nil
 		}
 		if err := c.step(); err != nil {
-			return fmt.Errorf("at offset %d, %s: %w", c.offset, c.place(), err)
+			return fmt.Errorf("at offset %d, %s: %w", c.offset, c.describePart(), err)
 		}
 	}
 	return nil
 }
 
-// place names the current part for error messages.
-func (c *checker) place() string {
+// describePart names the current part for error messages.
+func (c *checker) describePart() string {
 	switch {
 	case c.meta == nil:
 		return "header"
@@ -69,20 +70,20 @@ func (c *checker) place() string {
 	return fmt.Sprintf("block %d", c.blocks)
 }
 
-// step processes the current part once buf holds want bytes.
+// step processes the current part once buf holds neededBytes.
 func (c *checker) step() (err error) {
 	switch {
-	case c.meta == nil && c.want == headerFixed:
-		c.want, err = headerBytes(c.buf)
+	case c.meta == nil && c.neededBytes == headerFixed:
+		c.neededBytes, err = headerBytes(c.buf)
 		return err
 	case c.meta == nil:
 		return c.handleHeader()
-	case c.want == 1:
+	case c.neededBytes == 1:
 		return c.begin()
 	case c.buf[0] == kindEnd:
 		return c.handleEnd()
-	case c.want == blockFixed:
-		c.want, err = blockBytes(c.buf, c.blocks)
+	case c.neededBytes == blockFixed:
+		c.neededBytes, err = blockBytes(c.buf, c.blocks)
 		return err
 	}
 	return c.handleBlock()
@@ -92,13 +93,13 @@ func (c *checker) step() (err error) {
 func (c *checker) begin() error {
 	switch kind := c.buf[0]; {
 	case kind == kindEnd:
-		c.want = endBytes
-	case kind == kindBlock && c.short:
+		c.neededBytes = endBytes
+	case kind == kindBlock && c.sawPartialBlock:
 		return errors.New("unexpected block after the final block")
 	case kind == kindBlock && c.blocks == math.MaxUint32:
 		return errors.New("too many blocks")
 	case kind == kindBlock:
-		c.want = blockFixed
+		c.neededBytes = blockFixed
 	default:
 		return fmt.Errorf("unknown part type %#x", kind)
 	}
@@ -113,7 +114,8 @@ func (c *checker) handleHeader() error {
 	if err := c.onPart(part{raw: c.buf}); err != nil {
 		return err
 	}
-	c.meta, c.header = &meta, len(c.buf)
+	c.meta = &meta
+	c.header = len(c.buf)
 	c.done()
 	return nil
 }
@@ -126,7 +128,9 @@ func (c *checker) handleBlock() error {
 	if err := c.onPart(part{raw: c.buf, data: data}); err != nil {
 		return err
 	}
-	c.blocks, c.bytes, c.short = c.blocks+1, c.bytes+uint64(len(data)), len(data) < BlockBytes
+	c.blocks++
+	c.bytes += uint64(len(data))
+	c.sawPartialBlock = len(data) < BlockBytes
 	c.done()
 	return nil
 }
@@ -137,7 +141,8 @@ func (c *checker) handleEnd() error {
 	case err != nil:
 		return err
 	case e.blocks != uint64(c.blocks) || e.bytes != c.bytes:
-		return fmt.Errorf("found %d blocks with %d bytes, but the trailer declares %d blocks with %d bytes", c.blocks, c.bytes, e.blocks, e.bytes)
+		return fmt.Errorf("found %d blocks with %d bytes, but the trailer declares %d blocks with %d bytes",
+			c.blocks, c.bytes, e.blocks, e.bytes)
 	case !bytes.Equal(e.sum[:], c.sum.Sum(nil)):
 		return errors.New("file checksum mismatch")
 	}
@@ -158,8 +163,9 @@ func (c *checker) done() {
 
 // restart discards the buffered bytes of the current part.
 func (c *checker) restart() {
-	c.buf, c.want = c.buf[:0], 1
+	c.buf = c.buf[:0]
+	c.neededBytes = 1
 	if c.meta == nil {
-		c.want = headerFixed
+		c.neededBytes = headerFixed
 	}
 }

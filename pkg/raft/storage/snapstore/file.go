@@ -14,20 +14,20 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
 )
 
-// portionBytes is the chunk size for incremental writeback. Without writeback, the final sync would
-// write the whole snapshot and delay concurrent log syncs until it finished.
-const portionBytes = 2 << 20
+// writebackBytes is the chunk size for incremental writeback. Without writeback, the final sync
+// would write the whole snapshot and delay concurrent log syncs until it finished.
+const writebackBytes = 2 << 20
 
 // spaceCheck keeps snapshots from using the reserved free space on a shared disk.
 type spaceCheck struct {
-	dir     string
-	reserve int64
-	free    func(string) (int64, error)
+	dir       string
+	reserve   int64
+	freeBytes func(string) (int64, error)
 }
 
 // check returns storage.ErrNoSpace if writing n bytes would use the reserve.
 func (r *spaceCheck) check(n int64) error {
-	free, err := r.free(r.dir)
+	free, err := r.freeBytes(r.dir)
 	if err != nil {
 		return fmt.Errorf("failed to get free disk space: %w", err)
 	}
@@ -39,19 +39,19 @@ func (r *spaceCheck) check(n int64) error {
 
 // fileSink writes to a temporary file and renames it on commit.
 type fileSink struct {
-	f      *os.File
-	temp   string // temporary path
-	path   string // final path
-	space  *spaceCheck
-	at     int64 // current write offset
-	begun  int64 // writeback has been started up to this offset
-	listed func(storage.SnapshotInfo)
+	f               *os.File
+	temp            string // temporary path
+	path            string // final path
+	space           *spaceCheck
+	at              int64 // current write offset
+	writebackOffset int64 // writeback has been started up to this offset
+	onCommit        func(storage.SnapshotInfo)
 }
 
 // Write implements sink.
 func (s *fileSink) Write(b []byte) (int, error) {
-	if s.at == s.begun { // start of a chunk
-		if err := s.space.check(portionBytes); err != nil {
+	if s.at == s.writebackOffset { // start of a chunk
+		if err := s.space.check(writebackBytes); err != nil {
 			return 0, err
 		}
 	}
@@ -63,24 +63,24 @@ func (s *fileSink) Write(b []byte) (int, error) {
 	if err != nil {
 		return n, err
 	}
-	if s.at-s.begun >= portionBytes {
-		return n, s.portion()
+	if s.at-s.writebackOffset >= writebackBytes {
+		return n, s.advanceWriteback()
 	}
 	return n, nil
 }
 
-// portion waits for the previous chunk's writeback to finish and starts writeback of the current
-// chunk.
-func (s *fileSink) portion() error {
-	if before := max(s.begun-2*portionBytes, 0); before < s.begun {
-		if err := disk.WaitWritten(s.f, before, s.begun-before); err != nil {
+// advanceWriteback waits for the previous chunk's writeback to finish and starts writeback of the
+// current chunk.
+func (s *fileSink) advanceWriteback() error {
+	if before := max(s.writebackOffset-2*writebackBytes, 0); before < s.writebackOffset {
+		if err := disk.WaitWritten(s.f, before, s.writebackOffset-before); err != nil {
 			return err
 		}
 	}
-	if err := disk.StartWriting(s.f, s.begun, s.at-s.begun); err != nil {
+	if err := disk.StartWriting(s.f, s.writebackOffset, s.at-s.writebackOffset); err != nil {
 		return err
 	}
-	s.begun = s.at
+	s.writebackOffset = s.at
 	return nil
 }
 
@@ -96,8 +96,8 @@ func (s *fileSink) commit(info storage.SnapshotInfo) error {
 	if err := disk.SyncDir(filepath.Dir(s.path)); err != nil {
 		return err
 	}
-	if s.listed != nil {
-		s.listed(info)
+	if s.onCommit != nil {
+		s.onCommit(info)
 	}
 	return nil
 }
@@ -152,7 +152,12 @@ func newFile(path string) (*fileSink, error) {
 	if err != nil {
 		return nil, fmt.Errorf("failed to create snapshot: %w", files.Explain(err))
 	}
-	return &fileSink{f: f, temp: f.Name(), path: path, space: &spaceCheck{dir: filepath.Dir(path), free: disk.FreeBytes}}, nil
+	return &fileSink{
+		f:     f,
+		temp:  f.Name(),
+		path:  path,
+		space: &spaceCheck{dir: filepath.Dir(path), freeBytes: disk.FreeBytes},
+	}, nil
 }
 
 // CreateFile starts a snapshot at path, outside any store. Commit replaces an existing file.

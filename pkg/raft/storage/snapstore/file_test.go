@@ -121,10 +121,10 @@ func TestSnapshotWithoutDiskSpace(t *testing.T) {
 	t.Parallel()
 	var free atomic.Int64
 	free.Store(1 << 40)
-	opt := Options{Dir: t.TempDir(), free: func(string) (int64, error) { return free.Load(), nil }}
+	opt := Options{Dir: t.TempDir(), freeBytes: func(string) (int64, error) { return free.Load(), nil }}
 	s := mustOpen(t, opt)
 	defer s.Close()
-	state := storagetest.State(3 * portionBytes)
+	state := storagetest.State(3 * writebackBytes)
 	info := storagetest.Save(t, s, storagetest.Meta(70, 3), state)
 	raw := storagetest.WantSnapshot(t, s, info, state)
 	w, err := s.Create(storagetest.Meta(80, 3))

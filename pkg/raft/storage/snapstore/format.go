@@ -133,7 +133,8 @@ func parseTrailer(b []byte) (e trailer, err error) {
 	if !sealed(b) {
 		return e, errChecksum
 	}
-	e.blocks, e.bytes = binary.BigEndian.Uint64(b[1:]), binary.BigEndian.Uint64(b[9:])
+	e.blocks = binary.BigEndian.Uint64(b[1:])
+	e.bytes = binary.BigEndian.Uint64(b[9:])
 	e.sum = [32]byte(b[17:])
 	return e, nil
 }

@@ -19,10 +19,10 @@ type storeIndex struct {
 	logger hclog.Logger
 	erase  func(id) error // deletes a snapshot's data; called under mu
 
-	// oneReceive is held while resuming a transfer, which may read a lot of data. Writers and
-	// receivers never acquire oneReceive while holding their own mutex, and acquire mu only when
+	// receiveMu is held while resuming a transfer, which may read a lot of data. Writers and
+	// receivers never acquire receiveMu while holding their own mutex, and acquire mu only when
 	// they finish.
-	oneReceive sync.Mutex
+	receiveMu sync.Mutex
 
 	mu        sync.Mutex
 	list      []storage.SnapshotInfo // newest first
@@ -49,9 +49,9 @@ func (s *storeIndex) insert(info storage.SnapshotInfo) {
 
 // unlist removes a snapshot from the list and reports whether it was listed.
 func (s *storeIndex) unlist(i id) bool {
-	had := len(s.list)
+	before := len(s.list)
 	s.list = slices.DeleteFunc(s.list, func(o storage.SnapshotInfo) bool { return idOf(o) == i })
-	return len(s.list) < had
+	return len(s.list) < before
 }
 
 // add adds a complete snapshot to the list and deletes the corrupt snapshots that it supersedes.
@@ -98,7 +98,7 @@ func (s *storeIndex) create(meta raft.SnapshotMeta, begin func() (sink, error)) 
 	if err != nil {
 		return nil, err
 	}
-	w.over = func() {
+	w.onRelease = func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.writers, w)
@@ -129,8 +129,8 @@ func (s *storeIndex) open(i id, name string, open func() (*reader, error)) (stor
 
 // receive closes the previous receiver and calls begin to start or resume a transfer.
 func (s *storeIndex) receive(begin func() (*receiver, error)) (storage.SnapshotReceiver, error) {
-	s.oneReceive.Lock()
-	defer s.oneReceive.Unlock()
+	s.receiveMu.Lock()
+	defer s.receiveMu.Unlock()
 	if err := s.setReceiving(nil); err != nil {
 		return nil, err
 	}
@@ -168,14 +168,14 @@ func (s *storeIndex) setReceiving(r *receiver) error {
 }
 
 // SetAside implements storage.Snapshots. It does not move or delete the data.
-func (s *storeIndex) SetAside(index, term uint64, why error) error {
+func (s *storeIndex) SetAside(index, term uint64, cause error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return storage.ErrClosed
 	}
 	if i := (id{index, term}); s.unlist(i) {
-		s.damaged[i] = why
+		s.damaged[i] = cause
 	}
 	return nil
 }

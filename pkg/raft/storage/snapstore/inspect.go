@@ -42,7 +42,13 @@ func Verify(path string) (Details, error) {
 }
 
 func (r *reader) details() Details {
-	return Details{SnapshotInfo: r.info, Version: version, Blocks: r.trailer.blocks, Bytes: r.trailer.bytes, SHA256: r.trailer.sum}
+	return Details{
+		SnapshotInfo: r.info,
+		Version:      version,
+		Blocks:       r.trailer.blocks,
+		Bytes:        r.trailer.bytes,
+		SHA256:       r.trailer.sum,
+	}
 }
 
 func readHeader(src io.ReaderAt, size int64) (*raft.SnapshotMeta, int, error) {
@@ -81,8 +87,9 @@ func readTrailer(src io.ReaderAt, size int64, header int) (trailer, error) {
 	if err != nil {
 		return trailer{}, fmt.Errorf("trailer: %w", err)
 	}
-	if want, ok := e.fileBytes(header); !ok || want != size {
-		return trailer{}, fmt.Errorf("trailer declares %d blocks with %d bytes, which does not match file size %d", e.blocks, e.bytes, size)
+	if expected, ok := e.fileBytes(header); !ok || expected != size {
+		return trailer{}, fmt.Errorf("trailer declares %d blocks with %d bytes, which does not match file size %d",
+			e.blocks, e.bytes, size)
 	}
 	return e, nil
 }

@@ -36,7 +36,8 @@ func (m *Memory) Reopen() *Memory {
 	n := NewMemory()
 	maps.Copy(n.files, m.files)
 	maps.Copy(n.damaged, m.damaged)
-	n.list, n.part = slices.Clone(m.list), m.part
+	n.list = slices.Clone(m.list)
+	n.part = m.part
 	return n
 }
 
@@ -111,7 +112,8 @@ func (m *Memory) Receive(meta raft.SnapshotMeta, size int64) (storage.SnapshotRe
 		}
 		part.to = m
 		part.buf.Truncate(int(have))
-		r.sink, m.part = part, part
+		r.sink = part
+		m.part = part
 		return r, nil
 	})
 }

@@ -85,7 +85,8 @@ func (r *reader) Read(p []byte) (int, error) {
 			return 0, r.err
 		}
 		if err := r.step(); err != nil {
-			r.err, r.data = r.classify(err), nil
+			r.err = r.classify(err)
+			r.data = nil
 			return 0, r.err
 		}
 		if len(p) == 0 {
@@ -100,7 +101,7 @@ func (r *reader) Read(p []byte) (int, error) {
 // step feeds the checker exactly the bytes that it needs, so that it yields at most one part.
 func (r *reader) step() error {
 	c := r.checker
-	n := c.want - len(c.buf)
+	n := c.neededBytes - len(c.buf)
 	if cap(r.raw) < n {
 		r.raw = make([]byte, max(n, maxBlock))
 	}

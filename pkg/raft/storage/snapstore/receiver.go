@@ -30,7 +30,8 @@ func newReceiver(meta *raft.SnapshotMeta, size int64, have io.Reader, path strin
 			return nil, 0, fmt.Errorf("failed to receive snapshot: %w", err)
 		}
 		if min := int64(headerFixed + len(r.meta) + sumBytes + endBytes); size < min {
-			return nil, 0, fmt.Errorf("invalid snapshot size %d: must be at least %d bytes: %w", size, min, storage.ErrSnapshotDamaged)
+			return nil, 0, fmt.Errorf("invalid snapshot size %d: must be at least %d bytes: %w",
+				size, min, storage.ErrSnapshotDamaged)
 		}
 	}
 	r.checker = newChecker(r.handlePart)
@@ -122,7 +123,8 @@ func (r *receiver) Commit() (storage.SnapshotInfo, error) {
 	}
 	c := r.checker
 	if c.trailer == nil {
-		return storage.SnapshotInfo{}, fmt.Errorf("snapshot is incomplete at offset %d: %w", c.offset+int64(len(c.buf)), io.ErrUnexpectedEOF)
+		return storage.SnapshotInfo{}, fmt.Errorf("snapshot is incomplete at offset %d: %w",
+			c.offset+int64(len(c.buf)), io.ErrUnexpectedEOF)
 	}
 	info := storage.SnapshotInfo{Meta: *c.meta, Size: c.offset}
 	if err := r.commit(info); err != nil {

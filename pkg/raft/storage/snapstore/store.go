@@ -28,7 +28,7 @@ type Options struct {
 	ReserveBytes int64
 
 	// If nil, the file system is queried; tests set this to simulate a full disk.
-	free func(dir string) (int64, error)
+	freeBytes func(dir string) (int64, error)
 }
 
 // Store implements storage.Snapshots in a directory.
@@ -43,18 +43,26 @@ type Store struct {
 // omitted from List, reported by Damaged and Store.Open, and kept until a newer snapshot exists.
 func Open(opt Options) (*Store, error) {
 	if opt.Dir == "" {
-		return nil, errors.New("failed to open snapshot store: directory is required")
+		return nil, errors.New("failed to open snapshot store: directory is required: set Options.Dir")
+	}
+	if opt.ReserveBytes > disk.MaxBytes {
+		return nil, fmt.Errorf("failed to open snapshot store: invalid ReserveBytes %d: must be at most %d",
+			opt.ReserveBytes, disk.MaxBytes)
+	}
+	if err := files.MakeAbsolute(&opt.Dir); err != nil {
+		return nil, fmt.Errorf("failed to open snapshot store: %w", err)
 	}
 	if opt.ReserveBytes == 0 {
 		opt.ReserveBytes = defaultReserve
 	}
-	if opt.free == nil {
-		opt.free = disk.FreeBytes
+	opt.ReserveBytes = max(opt.ReserveBytes, 0)
+	if opt.freeBytes == nil {
+		opt.freeBytes = disk.FreeBytes
 	}
 	if opt.Logger == nil {
 		opt.Logger = hclog.NewNullLogger()
 	}
-	s := &Store{opt: opt, space: spaceCheck{dir: opt.Dir, reserve: opt.ReserveBytes, free: opt.free}}
+	s := &Store{opt: opt, space: spaceCheck{dir: opt.Dir, reserve: opt.ReserveBytes, freeBytes: opt.freeBytes}}
 	s.storeIndex = newStoreIndex(opt.Logger, s.eraseFile)
 	if err := s.load(); err != nil {
 		// Snapshots have the same owner as the data directory.
@@ -96,7 +104,8 @@ func (s *Store) loadFile(name string) error {
 	}
 	d, err := Inspect(path)
 	if err == nil && (d.Meta.Index != i.index || d.Meta.Term != i.term) {
-		err = damaged(path, fmt.Errorf("header has index %d, term %d, which does not match the file name", d.Meta.Index, d.Meta.Term))
+		err = damaged(path,
+			fmt.Errorf("header has index %d, term %d, which does not match the file name", d.Meta.Index, d.Meta.Term))
 	}
 	var bad *FileError
 	if errors.As(err, &bad) {
@@ -129,7 +138,7 @@ func (s *Store) Create(meta raft.SnapshotMeta) (storage.SnapshotWriter, error) {
 		if err != nil {
 			return nil, fmt.Errorf("failed to create snapshot: %w", err)
 		}
-		return &fileSink{f: f, temp: f.Name(), path: path, space: &s.space, listed: s.add}, nil
+		return &fileSink{f: f, temp: f.Name(), path: path, space: &s.space, onCommit: s.add}, nil
 	})
 }
 
@@ -165,7 +174,15 @@ func (s *Store) Receive(meta raft.SnapshotMeta, size int64) (storage.SnapshotRec
 			f.Close()
 			return nil, err
 		}
-		r.sink = &fileSink{f: f, temp: part, path: s.path(i.fileName()), space: &s.space, at: have, begun: have, listed: s.add}
+		r.sink = &fileSink{
+			f:               f,
+			temp:            part,
+			path:            s.path(i.fileName()),
+			space:           &s.space,
+			at:              have,
+			writebackOffset: have,
+			onCommit:        s.add,
+		}
 		return r, nil
 	})
 }

@@ -52,7 +52,7 @@ func (s *stream) Read(p []byte) (int, error) {
 // step feeds the checker at most one part.
 func (s *stream) step() error {
 	c := s.checker
-	raw := s.raw[:min(len(s.raw), c.want-len(c.buf))]
+	raw := s.raw[:min(len(s.raw), c.neededBytes-len(c.buf))]
 	n, err := io.ReadFull(s.from, raw)
 	switch {
 	case errors.Is(err, io.EOF) && c.trailer != nil:

@@ -27,10 +27,10 @@ var errFinished = errors.New("snapstore: snapshot writer is closed")
 
 // draft is an incomplete snapshot. It holds the state common to writers and receivers.
 type draft struct {
-	mu   sync.Mutex
-	sink sink   // nil once finished
-	err  error  // sticky error
-	over func() // optional; called once when the sink is released
+	mu        sync.Mutex
+	sink      sink   // nil once finished
+	err       error  // sticky error
+	onRelease func() // optional; called once when the sink is released
 }
 
 // usable returns an error if the draft no longer accepts writes.
@@ -41,15 +41,15 @@ func (d *draft) usable() error {
 	return d.err
 }
 
-// end finalizes the sink with the function how and releases the sink.
-func (d *draft) end(how func(sink) error) error {
+// end finalizes the sink with finish and releases the sink.
+func (d *draft) end(finish func(sink) error) error {
 	if d.sink == nil {
 		return nil
 	}
-	err := how(d.sink)
+	err := finish(d.sink)
 	d.sink = nil
-	if d.over != nil {
-		d.over()
+	if d.onRelease != nil {
+		d.onRelease()
 	}
 	return err
 }
@@ -97,12 +97,12 @@ func newWriter(meta raft.SnapshotMeta, to sink) (*writer, error) {
 	}
 	if err != nil {
 		to.discard()
-		return nil, w.named(err)
+		return nil, w.wrapError(err)
 	}
 	return w, nil
 }
 
-func (w *writer) named(err error) error {
+func (w *writer) wrapError(err error) error {
 	return fmt.Errorf("failed to write snapshot at index %d, term %d: %w", w.meta.Index, w.meta.Term, err)
 }
 
@@ -122,10 +122,11 @@ func (w *writer) Write(p []byte) (n int, err error) {
 	}
 	for len(p) > 0 {
 		k := min(len(p), BlockBytes-len(w.data))
-		w.data, p = append(w.data, p[:k]...), p[k:]
+		w.data = append(w.data, p[:k]...)
+		p = p[k:]
 		if len(w.data) == BlockBytes {
 			if err := w.block(); err != nil {
-				w.err = w.named(err)
+				w.err = w.wrapError(err)
 				return n, w.err
 			}
 		}
@@ -136,7 +137,8 @@ func (w *writer) Write(p []byte) (n int, err error) {
 
 func (w *writer) block() error {
 	w.buf = appendBlock(w.buf[:0], uint32(w.last.blocks), w.data)
-	w.last.blocks, w.last.bytes = w.last.blocks+1, w.last.bytes+uint64(len(w.data))
+	w.last.blocks++
+	w.last.bytes += uint64(len(w.data))
 	w.data = w.data[:0]
 	return w.put(w.buf)
 }
@@ -147,7 +149,7 @@ func (w *writer) Commit() (info storage.SnapshotInfo, err error) {
 	defer w.mu.Unlock()
 	if err = w.usable(); err == nil {
 		if info, err = w.finish(); err != nil {
-			w.err = w.named(err)
+			w.err = w.wrapError(err)
 			err = w.err
 		}
 	}

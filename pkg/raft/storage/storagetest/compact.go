@@ -78,12 +78,40 @@ func installs(l *logHarness) {
 		{name: "into an empty log", base: raft.Mark{Last: 7, LastTerm: 3}},
 		{name: "into an empty log, with entries", base: raft.Mark{Last: 7, LastTerm: 3}, es: Entries(8, 30, 3, 9)},
 		{name: "at index 1", base: raft.Mark{Last: 1, LastTerm: 1}},
-		{name: "beyond the end", have: Entries(1, 20, 2, 9), commit: 20, base: raft.Mark{Last: 3000, LastTerm: 3}, es: Entries(3001, 3002, 5, 9)},
-		{name: "directly after the end", have: Entries(1, 20, 2, 9), base: raft.Mark{Last: 21, LastTerm: 2}, es: Entries(22, 23, 4, 9)},
+		{
+			name:   "beyond the end",
+			have:   Entries(1, 20, 2, 9),
+			commit: 20,
+			base:   raft.Mark{Last: 3000, LastTerm: 3},
+			es:     Entries(3001, 3002, 5, 9),
+		},
+		{
+			name: "directly after the end",
+			have: Entries(1, 20, 2, 9),
+			base: raft.Mark{Last: 21, LastTerm: 2},
+			es:   Entries(22, 23, 4, 9),
+		},
 		// Keys 13 to 40 still exist but do not belong to the log after the new base.
-		{name: "inside a log with lower terms", have: Entries(1, 40, 2, 30), commit: 5, base: raft.Mark{Last: 12, LastTerm: 3}},
-		{name: "inside, with entries", have: Entries(1, 40, 2, 30), commit: 12, base: raft.Mark{Last: 12, LastTerm: 3}, es: Entries(13, 15, 4, 9)},
-		{name: "inside a log with higher terms", have: append(Entries(1, 5, 1, 9), Entries(6, 40, 4, 9)...), commit: 5, base: raft.Mark{Last: 12, LastTerm: 2}, es: Entries(13, 13, 3, 9)},
+		{
+			name:   "inside a log with lower terms",
+			have:   Entries(1, 40, 2, 30),
+			commit: 5,
+			base:   raft.Mark{Last: 12, LastTerm: 3},
+		},
+		{
+			name:   "inside, with entries",
+			have:   Entries(1, 40, 2, 30),
+			commit: 12,
+			base:   raft.Mark{Last: 12, LastTerm: 3},
+			es:     Entries(13, 15, 4, 9),
+		},
+		{
+			name:   "inside a log with higher terms",
+			have:   append(Entries(1, 5, 1, 9), Entries(6, 40, 4, 9)...),
+			commit: 5,
+			base:   raft.Mark{Last: 12, LastTerm: 2},
+			es:     Entries(13, 13, 3, 9),
+		},
 	} {
 		l.Logf("%s", c.name) // identifies the failing case
 		// All cases share one store, so offset each case's indexes to start after the previous
@@ -95,8 +123,12 @@ func installs(l *logHarness) {
 			}
 			return out
 		}
-		have, es, base := move(c.have), move(c.es), c.base
-		base.Last, base.LastTerm, base.Hash = base.Last+shift, base.LastTerm+terms, storage.Hash{byte(shift), 1}
+		have := move(c.have)
+		es := move(c.es)
+		base := c.base
+		base.Last += shift
+		base.LastTerm += terms
+		base.Hash = storage.Hash{byte(shift), 1}
 		term, commit := terms+6, uint64(0)
 		if c.commit > 0 {
 			commit = c.commit + shift
@@ -104,7 +136,13 @@ func installs(l *logHarness) {
 		if len(have) > 0 {
 			l.add(hs(term, 1, commit), have...)
 		}
-		l.write(storage.Batch{HardState: hs(term, 1, 0), TruncateAfter: base.Last, Base: &base, ClusterID: raft.ClusterID{byte(term)}, Entries: es})
+		l.write(storage.Batch{
+			HardState:     hs(term, 1, 0),
+			TruncateAfter: base.Last,
+			Base:          &base,
+			ClusterID:     raft.ClusterID{byte(term)},
+			Entries:       es,
+		})
 		l.restart()
 		// Replaced entries must not reappear when the log grows past them.
 		l.add(hs(term, 1, base.Last), Entry(base.Last+uint64(len(es))+1, term, 4))
@@ -120,8 +158,18 @@ func installsRejected(l *logHarness) {
 		"zero base":                       {HardState: hs(3, 0, 0), Base: mark(0, 0)},
 		"base without a term":             {HardState: hs(3, 0, 0), TruncateAfter: 20, Base: mark(20, 0)},
 		"TruncateAfter differs from base": {HardState: hs(3, 0, 0), TruncateAfter: 9, Base: mark(20, 3)},
-		"gap after base":                  {HardState: hs(3, 0, 0), TruncateAfter: 20, Base: mark(20, 3), Entries: Entries(22, 22, 3, 1)},
-		"entry term below base term":      {HardState: hs(3, 0, 0), TruncateAfter: 20, Base: mark(20, 3), Entries: Entries(21, 21, 2, 1)},
+		"gap after base": {
+			HardState:     hs(3, 0, 0),
+			TruncateAfter: 20,
+			Base:          mark(20, 3),
+			Entries:       Entries(22, 22, 3, 1),
+		},
+		"entry term below base term": {
+			HardState:     hs(3, 0, 0),
+			TruncateAfter: 20,
+			Base:          mark(20, 3),
+			Entries:       Entries(21, 21, 2, 1),
+		},
 		"hard state term below base term": {HardState: hs(3, 0, 0), TruncateAfter: 20, Base: mark(20, 4)},
 		"decreasing hard state term":      {HardState: hs(2, 0, 0), TruncateAfter: 20, Base: mark(20, 2)},
 	})
@@ -166,7 +214,8 @@ func compactsRejected(l *logHarness) {
 
 func compactsConfigs(l *logHarness) {
 	one, two := raft.ClusterID{1}, raft.ClusterID{2}
-	l.add(hs(2, 0, 7), Config(1, 1, one), Entry(2, 1, 3), Config(3, 2, two), Entry(4, 2, 3), Config(5, 2, two), Entry(6, 2, 1), Entry(7, 2, 1))
+	l.add(hs(2, 0, 7), Config(1, 1, one), Entry(2, 1, 3), Config(3, 2, two), Entry(4, 2, 3),
+		Config(5, 2, two), Entry(6, 2, 1), Entry(7, 2, 1))
 	for _, upTo := range []uint64{1, 3, 4, 5, 6} {
 		l.compact(upTo)
 		l.restart()

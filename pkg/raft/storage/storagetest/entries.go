@@ -90,7 +90,8 @@ func WantBehind(t testing.TB, l storage.Log, base uint64, es []raft.Entry) {
 func Equal(want, got []raft.Entry) error {
 	for i := range min(len(want), len(got)) {
 		w, g := &want[i], &got[i]
-		if w.Index != g.Index || w.Term != g.Term || w.Time != g.Time || w.Wall != g.Wall || w.Kind != g.Kind || !bytes.Equal(w.Data, g.Data) {
+		if w.Index != g.Index || w.Term != g.Term || w.Time != g.Time || w.Wall != g.Wall ||
+			w.Kind != g.Kind || !bytes.Equal(w.Data, g.Data) {
 			return fmt.Errorf("entry %d (-want +got):\n%.2000s", w.Index, cmp.Diff(*w, *g))
 		}
 	}

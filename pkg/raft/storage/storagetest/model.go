@@ -28,7 +28,9 @@ func (m *Model) Append(b storage.Batch) {
 	b.HardState.Commit = max(b.HardState.Commit, m.HardState.Commit)
 	if b.Base != nil {
 		b.HardState.Commit = max(b.HardState.Commit, b.Base.Last)
-		m.Base, m.Cluster, m.Log = *b.Base, b.ClusterID, nil
+		m.Base = *b.Base
+		m.Cluster = b.ClusterID
+		m.Log = nil
 	}
 	m.HardState = b.HardState
 	keep := b.TruncateAfter - m.Base.Last
@@ -48,7 +50,8 @@ func (m *Model) Compact(index uint64) {
 			m.Cluster = c.ClusterID
 		}
 	}
-	m.Base, m.Log = base, m.Log[len(gone):]
+	m.Base = base
+	m.Log = m.Log[len(gone):]
 }
 
 // Last returns the index of the last entry.
@@ -93,7 +96,8 @@ func (m *Model) Draw(t *rapid.T, used Terms) storage.Batch {
 	case 0, 1:
 		after = rapid.Uint64Range(min(h.Commit, last), last).Draw(t, "after")
 	case 2:
-		if base = m.drawBase(t, used, h); base != nil {
+		base = m.drawBase(t, used, h)
+		if base != nil {
 			after, cluster = base.Last, raft.ClusterID{0xba, byte(base.Last)}
 			h.Commit = max(h.Commit, after)
 		}
@@ -181,7 +185,8 @@ func (m *Model) State() storage.State {
 			s.Runs = append(s.Runs, raft.TermRun{First: e.Index, Term: e.Term})
 		}
 		if e.Kind == raft.EntryConfig {
-			s.ConfigPrev, s.Config = s.Config, &e
+			s.ConfigPrev = s.Config
+			s.Config = &e
 			c, _ := raft.DecodeConfiguration(e.Data)
 			s.ClusterID = c.ClusterID
 		}
@@ -193,6 +198,7 @@ func (m *Model) State() storage.State {
 func (m *Model) Check(t testing.TB, l storage.Log) {
 	t.Helper()
 	got, want := l.State(), m.State()
+	want.MaxEntryBytes = got.MaxEntryBytes // each log has its own limit
 	want.Incarnation = got.Incarnation
 	if d := cmp.Diff(want, got); d != "" {
 		t.Fatalf("state (-want +got):\n%s", d)

@@ -115,8 +115,20 @@ func (s *storeHarness) remove(index, term uint64) {
 
 // Meta returns snapshot metadata for the given index and term.
 func Meta(index, term uint64) raft.SnapshotMeta {
-	return raft.SnapshotMeta{Index: index, Term: term, Time: int64(index) * 1000, Hash: storage.Hash{byte(index), byte(term)}, ConfigIndex: 1,
-		Config: raft.Configuration{ClusterID: raft.ClusterID{7}, Version: 1, Members: []raft.Member{{ID: 1, Name: "a", Address: "127.0.0.1:1"}, {ID: 2, Name: "b", Address: "127.0.0.1:2", Learner: true}}}}
+	return raft.SnapshotMeta{
+		Index:       index,
+		Term:        term,
+		Time:        int64(index) * 1000,
+		Hash:        storage.Hash{byte(index), byte(term)},
+		ConfigIndex: 1,
+		Config: raft.Configuration{
+			ClusterID: raft.ClusterID{7},
+			Version:   1,
+			Members: []raft.Member{
+				{ID: 1, Name: "a", Address: "127.0.0.1:1"}, {ID: 2, Name: "b", Address: "127.0.0.1:2", Learner: true},
+			},
+		},
+	}
 }
 
 // State returns n bytes of pseudorandom state machine data. No two blocks are equal.
@@ -360,7 +372,9 @@ func snapshotsClosed(s *storeHarness) {
 	_, openErr := s.Open(5, 2)
 	_, createErr := s.Create(Meta(8, 2))
 	_, receiveErr := s.Receive(Meta(8, 2), 1000)
-	for _, err := range []error{openErr, createErr, receiveErr, s.Remove(5, 2), s.SetAside(5, 2, storage.ErrSnapshotDamaged)} {
+	for _, err := range []error{
+		openErr, createErr, receiveErr, s.Remove(5, 2), s.SetAside(5, 2, storage.ErrSnapshotDamaged),
+	} {
 		if !errors.Is(err, storage.ErrClosed) {
 			s.Errorf("got %v, want ErrClosed", err)
 		}

@@ -127,7 +127,8 @@ func hs(term uint64, vote raft.MemberID, commit uint64) raft.HardState {
 func survivesReopen(l *logHarness) {
 	es := append(Entries(1, 5, 1, 20), Entries(6, 9, 3, 0)...)
 	es[3].Kind = raft.EntryNoOp
-	es[4].Time, es[4].Wall = math.MaxInt64, -1
+	es[4].Time = math.MaxInt64
+	es[4].Wall = -1
 	l.add(hs(1, 1, 0), es[:5]...)
 	l.add(hs(3, 2, 4), es[5:7]...)
 	l.add(hs(3, 2, 6), es[7:]...)
@@ -196,7 +197,9 @@ func reopenCommitted(l *logHarness) {
 	l.add(hs(1, 1, 6), Entry(11, 1, 20))
 	for range 2 {
 		l.restart()
-		l.rejects(map[string]storage.Batch{"overwriting entry 6": {HardState: hs(2, 1, 0), TruncateAfter: 5, Entries: Entries(6, 6, 2, 1)}})
+		l.rejects(map[string]storage.Batch{
+			"overwriting entry 6": {HardState: hs(2, 1, 0), TruncateAfter: 5, Entries: Entries(6, 6, 2, 1)},
+		})
 	}
 	// A new leader may permanently overwrite uncommitted entries.
 	l.add(hs(2, 1, 6), Entry(7, 2, 20))
@@ -204,7 +207,9 @@ func reopenCommitted(l *logHarness) {
 }
 
 func hardState(l *logHarness) {
-	for _, h := range []raft.HardState{{Term: 1}, {Term: 1, Vote: 3}, {Term: 7, Vote: 2, Promise: 300 * time.Millisecond}, {Term: 8, Promise: time.Second}} {
+	for _, h := range []raft.HardState{
+		{Term: 1}, {Term: 1, Vote: 3}, {Term: 7, Vote: 2, Promise: 300 * time.Millisecond}, {Term: 8, Promise: time.Second},
+	} {
 		l.truncate(h, 0)
 		l.restart()
 	}
@@ -266,12 +271,20 @@ func committed(l *logHarness) {
 func rejected(l *logHarness) {
 	l.add(hs(2, 0, 0), Entries(1, 3, 2, 8)...)
 	l.rejects(map[string]storage.Batch{
-		"gap before the batch":             {HardState: hs(2, 0, 0), TruncateAfter: 4, Entries: Entries(5, 5, 2, 1)},
-		"wrong index":                      {HardState: hs(2, 0, 0), TruncateAfter: 3, Entries: Entries(5, 5, 2, 1)},
-		"gap within the batch":             {HardState: hs(2, 0, 0), TruncateAfter: 3, Entries: []raft.Entry{Entry(4, 2, 1), Entry(6, 2, 1)}},
+		"gap before the batch": {HardState: hs(2, 0, 0), TruncateAfter: 4, Entries: Entries(5, 5, 2, 1)},
+		"wrong index":          {HardState: hs(2, 0, 0), TruncateAfter: 3, Entries: Entries(5, 5, 2, 1)},
+		"gap within the batch": {
+			HardState:     hs(2, 0, 0),
+			TruncateAfter: 3,
+			Entries:       []raft.Entry{Entry(4, 2, 1), Entry(6, 2, 1)},
+		},
 		"decreasing term":                  {HardState: hs(2, 0, 0), TruncateAfter: 3, Entries: Entries(4, 4, 1, 1)},
 		"hard state term below entry term": {HardState: hs(2, 0, 0), TruncateAfter: 3, Entries: Entries(4, 4, 3, 1)},
-		"invalid configuration":            {HardState: hs(2, 0, 0), TruncateAfter: 3, Entries: []raft.Entry{{Index: 4, Term: 2, Kind: raft.EntryConfig, Data: []byte{99}}}},
+		"invalid configuration": {
+			HardState:     hs(2, 0, 0),
+			TruncateAfter: 3,
+			Entries:       []raft.Entry{{Index: 4, Term: 2, Kind: raft.EntryConfig, Data: []byte{99}}},
+		},
 	})
 	l.add(hs(2, 0, 0), Entry(4, 2, 8))
 }
@@ -290,7 +303,10 @@ func bounded(l *logHarness) {
 		lo, hi uint64
 		bytes  int
 		want   int
-	}{{1, 51, 0, 1}, {1, 51, -1, 1}, {1, 51, 99, 1}, {1, 51, 100, 1}, {1, 51, 199, 1}, {1, 51, 200, 2}, {7, 51, 1000, 10}, {7, 9, 1000, 2}, {50, 99, 1000, 1}, {45, math.MaxUint64, 1 << 20, 6}} {
+	}{
+		{1, 51, 0, 1}, {1, 51, -1, 1}, {1, 51, 99, 1}, {1, 51, 100, 1}, {1, 51, 199, 1},
+		{1, 51, 200, 2}, {7, 51, 1000, 10}, {7, 9, 1000, 2}, {50, 99, 1000, 1}, {45, math.MaxUint64, 1 << 20, 6},
+	} {
 		got, err := l.Entries(c.lo, c.hi, c.bytes)
 		if err := errors.Join(err, Equal(es[c.lo-1:int(c.lo)-1+c.want], got)); err != nil {
 			l.Errorf("entries %d to %d within %d bytes: %v", c.lo, c.hi, c.bytes, err)
@@ -327,7 +343,8 @@ func concurrentReads(l *logHarness) {
 				return
 			}
 			for i := range es {
-				if es[i].Index != uint64(i)+1 || !bytes.Equal(es[i].Data, Entry(es[i].Index, es[i].Term, 10).Data) || i > 0 && es[i].Term < es[i-1].Term {
+				if es[i].Index != uint64(i)+1 || !bytes.Equal(es[i].Data, Entry(es[i].Index, es[i].Term, 10).Data) ||
+					i > 0 && es[i].Term < es[i-1].Term {
 					result <- fmt.Errorf("read %d: entry %d is %+v", reads, i, es[i])
 					return
 				}

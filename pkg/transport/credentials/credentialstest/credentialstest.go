@@ -59,7 +59,8 @@ func (a Authority) Files(t testing.TB, dir, name string, others ...Authority) cr
 		roots = append(roots, o.Cert)
 	}
 	cfg := Write(t, dir, a.Pair(t, credentials.Name{Cluster: a.Cluster(), Member: name}, time.Hour), roots...)
-	cfg.Cluster, cfg.Member = a.Cluster(), name
+	cfg.Cluster = a.Cluster()
+	cfg.Member = name
 	return cfg
 }
 
@@ -67,8 +68,14 @@ func (a Authority) Files(t testing.TB, dir, name string, others ...Authority) cr
 // the files.
 func Write(t testing.TB, dir string, pair credentials.Pair, authorities ...[]byte) credentials.Config {
 	t.Helper()
-	cfg := credentials.Config{Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem"), Authority: filepath.Join(dir, "ca.pem")}
-	for file, content := range map[string][]byte{cfg.Cert: pair.Cert, cfg.Key: pair.Key, cfg.Authority: bytes.Join(authorities, nil)} {
+	cfg := credentials.Config{
+		Cert:      filepath.Join(dir, "cert.pem"),
+		Key:       filepath.Join(dir, "key.pem"),
+		Authority: filepath.Join(dir, "ca.pem"),
+	}
+	for file, content := range map[string][]byte{
+		cfg.Cert: pair.Cert, cfg.Key: pair.Key, cfg.Authority: bytes.Join(authorities, nil),
+	} {
 		if err := os.WriteFile(file, content, 0o600); err != nil {
 			t.Fatal(err)
 		}

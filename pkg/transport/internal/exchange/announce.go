@@ -68,7 +68,9 @@ func (s *announceLimiter) release() {
 // Announce handles an announcement on the calling goroutine. The transport must wait for that
 // goroutine at shutdown, and must cancel ctx when the caller disconnects. Callers with the same
 // address share a rate limit. If ok is false, the transport must not send a response.
-func (s *Server) Announce(ctx context.Context, address string, from transport.Identity, body []byte) (status wire.Status, response []byte, ok bool) {
+func (s *Server) Announce(
+	ctx context.Context, address string, from transport.Identity, body []byte,
+) (status wire.Status, response []byte, ok bool) {
 	if !s.announces.admit(address, s.now()) {
 		return wire.StatusBusy, nil, s.ctx.Err() == nil
 	}
@@ -89,7 +91,9 @@ func (s *Server) Announce(ctx context.Context, address string, from transport.Id
 
 // RetryAnnounce retries an announcement, with backoff, while the remote node is busy. Each call of
 // attempt uses one connection.
-func RetryAnnounce(ctx context.Context, address string, body []byte, attempt func(context.Context) (wire.Status, []byte, error)) ([]byte, error) {
+func RetryAnnounce(
+	ctx context.Context, address string, body []byte, attempt func(context.Context) (wire.Status, []byte, error),
+) ([]byte, error) {
 	status, response, err := retryAnnounce(ctx, body, attempt)
 	if err != nil {
 		return nil, fmt.Errorf("announce to %s: %w", address, err)
@@ -100,7 +104,9 @@ func RetryAnnounce(ctx context.Context, address string, body []byte, attempt fun
 	return response, nil
 }
 
-func retryAnnounce(ctx context.Context, body []byte, attempt func(context.Context) (wire.Status, []byte, error)) (wire.Status, []byte, error) {
+func retryAnnounce(
+	ctx context.Context, body []byte, attempt func(context.Context) (wire.Status, []byte, error),
+) (wire.Status, []byte, error) {
 	if len(body) > transport.MaxAnnounceBytes {
 		return 0, nil, transport.ErrTooLarge
 	}

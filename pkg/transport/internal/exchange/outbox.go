@@ -36,7 +36,7 @@ type Envelope struct {
 type call struct {
 	Envelope
 	number   uint64
-	place    *list.Element // position in the queue; nil if not queued
+	element  *list.Element // position in the queue; nil if not queued
 	inFlight bool          // sent and awaiting a response
 	replies  chan wire.Reply
 }
@@ -60,7 +60,12 @@ type Outbox struct {
 }
 
 func newOutbox() *Outbox {
-	return &Outbox{signal: queue.NewSignal(), ended: make(chan struct{}), waiting: list.New(), calls: map[transport.RequestID]*call{}}
+	return &Outbox{
+		signal:  queue.NewSignal(),
+		ended:   make(chan struct{}),
+		waiting: list.New(),
+		calls:   map[transport.RequestID]*call{},
+	}
 }
 
 // Ready returns a channel that signals queued envelopes. Signals are coalesced.
@@ -94,13 +99,15 @@ func (o *Outbox) Drain(dst []Envelope, maxBytes int) []Envelope {
 		if p.Request && o.inFlight > 0 && (o.inFlight >= window || o.inFlightBytes+len(p.Body) > windowBytes) {
 			continue // the window is full, but later notifications can still be sent
 		}
-		if bytes += len(p.Body); bytes > maxBytes && len(dst) > 0 {
+		bytes += len(p.Body)
+		if bytes > maxBytes && len(dst) > 0 {
 			o.signal.Notify()
 			break
 		}
 		o.waiting.Remove(this)
 		if k, ok := this.Value.(*call); ok {
-			k.place, k.inFlight = nil, true
+			k.element = nil
+			k.inFlight = true
 			o.inFlight++
 			o.inFlightBytes += len(p.Body)
 		} else {
@@ -149,7 +156,7 @@ func (o *Outbox) Requeue() {
 	}
 	slices.SortFunc(lost, func(a, b *call) int { return cmp.Compare(b.number, a.number) })
 	for _, k := range lost {
-		k.place = o.waiting.PushFront(k)
+		k.element = o.waiting.PushFront(k)
 	}
 	if len(lost) > 0 {
 		o.signal.Notify()
@@ -169,7 +176,8 @@ func (o *Outbox) DropNotifications() (dropped int) {
 		}
 		e = next
 	}
-	o.notifications, o.bytes = 0, 0
+	o.notifications = 0
+	o.bytes = 0
 	return dropped
 }
 
@@ -211,8 +219,8 @@ func (o *Outbox) retry(k *call) {
 // enqueue queues a request, unless it is already queued or the outbox is closed. The caller must
 // hold o.mu.
 func (o *Outbox) enqueue(k *call) {
-	if k.place == nil && !o.closed {
-		k.place = o.waiting.PushBack(k)
+	if k.element == nil && !o.closed {
+		k.element = o.waiting.PushBack(k)
 		o.signal.Notify()
 	}
 }
@@ -223,9 +231,9 @@ func (o *Outbox) finish(k *call) {
 	defer o.mu.Unlock()
 	delete(o.calls, k.ID)
 	o.release(k)
-	if k.place != nil {
-		o.waiting.Remove(k.place)
-		k.place = nil
+	if k.element != nil {
+		o.waiting.Remove(k.element)
+		k.element = nil
 	}
 }
 
@@ -253,12 +261,13 @@ func (o *Outbox) end(cause error) {
 	if o.closed {
 		return
 	}
-	o.closed, o.cause = true, cause
+	o.closed = true
+	o.cause = cause
 	close(o.ended)
 	for _, k := range o.calls {
-		if k.place != nil {
-			o.waiting.Remove(k.place)
-			k.place = nil
+		if k.element != nil {
+			o.waiting.Remove(k.element)
+			k.element = nil
 		}
 	}
 }

@@ -150,7 +150,8 @@ func (s *Server) admit(from raft.MemberID, size int) bool {
 // release frees a handler slot. The caller must hold s.mu.
 func (s *Server) release(from raft.MemberID, size int) {
 	own := s.running[from]
-	if s.running[from] = (load{own.count - 1, own.bytes - size}); own.count == 1 {
+	s.running[from] = (load{own.count - 1, own.bytes - size})
+	if own.count == 1 {
 		delete(s.running, from)
 	}
 	s.load = load{s.count - 1, s.bytes - size}

@@ -47,7 +47,8 @@ func New[T any](policy Policy, maxItems, maxBytes int) *Queue[T] {
 func (q *Queue[T]) Limit(maxItems, maxBytes int) (dropped int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.maxItems, q.maxBytes = maxItems, maxBytes
+	q.maxItems = maxItems
+	q.maxBytes = maxBytes
 	for q.policy == DropOldest && q.count > 1 && !q.fits(0, 0) {
 		q.pop()
 		dropped++
@@ -114,7 +115,10 @@ func (q *Queue[T]) Clear() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n := q.count
-	q.ring, q.head, q.count, q.bytes = nil, 0, 0, 0
+	q.ring = nil
+	q.head = 0
+	q.count = 0
+	q.bytes = 0
 	return n
 }
 
@@ -153,5 +157,6 @@ func (q *Queue[T]) grow() {
 	for i := range q.count {
 		next[i] = q.ring[(q.head+i)%len(q.ring)]
 	}
-	q.ring, q.head = next, 0
+	q.ring = next
+	q.head = 0
 }

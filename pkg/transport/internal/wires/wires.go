@@ -52,7 +52,8 @@ func (w *Wires) Heal(a, b raft.MemberID) { w.set(a, b, false) }
 func (w *Wires) set(a, b raft.MemberID, cut bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.cuts[[2]raft.MemberID{a, b}], w.cuts[[2]raft.MemberID{b, a}] = cut, cut
+	w.cuts[[2]raft.MemberID{a, b}] = cut
+	w.cuts[[2]raft.MemberID{b, a}] = cut
 }
 
 // IsCut reports whether two members are partitioned.
@@ -125,7 +126,10 @@ func (c *Line) Read(b []byte) (int, error) {
 
 // Harness returns a conformance harness for transports that are built from a tcp.Config. network is
 // a network name of package net. If authority is not nil, the members use mutual TLS.
-func (w *Wires) Harness(network string, authority *credentialstest.Authority, create func(testing.TB, transporttest.Options, tcp.Config) (transporttest.Tested, error)) transporttest.Harness {
+func (w *Wires) Harness(
+	network string, authority *credentialstest.Authority,
+	create func(testing.TB, transporttest.Options, tcp.Config) (transporttest.Tested, error),
+) transporttest.Harness {
 	identity := func(t testing.TB, id raft.MemberID) *credentials.Credentials {
 		if authority == nil {
 			return nil
@@ -134,9 +138,19 @@ func (w *Wires) Harness(network string, authority *credentialstest.Authority, cr
 	}
 	return transporttest.Harness{
 		New: func(t testing.TB, o transporttest.Options) transporttest.Tested {
-			tr, err := create(t, o, tcp.Config{Listen: cmp.Or(o.Address, "127.0.0.1:0"), Observer: o.Observer, Logger: o.Logger, Dial: w.dialer(network, o.Member),
-				ConnectTimeout: o.Silence / 3, HandshakeTimeout: o.Silence, IdleTimeout: o.Silence, PingInterval: 100 * time.Millisecond,
-				JournalExpiry: time.Hour, MessagesIdle: time.Hour, Credentials: identity(t, o.Member)})
+			tr, err := create(t, o, tcp.Config{
+				Listen:           cmp.Or(o.Address, "127.0.0.1:0"),
+				Observer:         o.Observer,
+				Logger:           o.Logger,
+				Dial:             w.dialer(network, o.Member),
+				ConnectTimeout:   o.Silence / 3,
+				HandshakeTimeout: o.Silence,
+				IdleTimeout:      o.Silence,
+				PingInterval:     100 * time.Millisecond,
+				JournalExpiry:    time.Hour,
+				MessagesIdle:     time.Hour,
+				Credentials:      identity(t, o.Member),
+			})
 			if err != nil {
 				t.Fatal(err)
 			}

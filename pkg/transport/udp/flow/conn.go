@@ -45,14 +45,14 @@ const MinPacket = Unit + frameHead + 16
 // concurrent use.
 type Conn struct {
 	// Sender state.
-	lanes    [lanes]outLane
-	sent     ring[packet]
-	free     [][]byte // reusable buffers of acknowledged messages
-	pingDue  bool
-	extra    int // packets allowed beyond the congestion window
-	size     int
-	path     path
-	recovery recovery
+	lanes        [lanes]outLane
+	sent         ring[packet]
+	freeBuffers  [][]byte // reusable buffers of acknowledged messages
+	pingDue      bool
+	extraPackets int // packets allowed beyond the congestion window
+	size         int
+	path         path
+	recovery     recovery
 	// unackedSince is when the sender started waiting for an acknowledgment, or negative if it is
 	// not waiting.
 	unackedSince time.Duration
@@ -97,7 +97,8 @@ func New(cfg Config) *Conn {
 	c := &Conn{size: cfg.Sizes[0], path: path{sizes: cfg.Sizes}, unackedSince: -1}
 	c.sent.first = 1
 	for i := range c.lanes {
-		c.lanes[i].messages.first, c.lanes[i].from = 1, 1
+		c.lanes[i].messages.first = 1
+		c.lanes[i].from = 1
 	}
 	c.received.next = 1
 	c.recovery = newRecovery(c.size, cfg.RoundTrip)
@@ -106,9 +107,9 @@ func New(cfg Config) *Conn {
 
 // Buffer returns a recycled buffer for the next Push, or nil.
 func (c *Conn) Buffer() []byte {
-	if n := len(c.free); n > 0 {
-		b := c.free[n-1]
-		c.free = c.free[:n-1]
+	if n := len(c.freeBuffers); n > 0 {
+		b := c.freeBuffers[n-1]
+		c.freeBuffers = c.freeBuffers[:n-1]
 		return b[:0]
 	}
 	return nil
@@ -162,12 +163,13 @@ func (c *Conn) Waiting() int { return c.lanes[Control].messages.count + c.lanes[
 func (c *Conn) Ready(now time.Duration) bool {
 	c.expire(now)
 	at := c.path.at(c.everAcked)
-	return c.hasUnsent(Control) || (c.open() && c.hasUnsent(Bulk)) || c.pingDue || c.received.ackDue(now) || (at >= 0 && now >= at)
+	return c.hasUnsent(Control) || (c.open() && c.hasUnsent(Bulk)) || c.pingDue ||
+		c.received.ackDue(now) || (at >= 0 && now >= at)
 }
 
 // open reports whether the congestion window allows another packet.
 func (c *Conn) open() bool {
-	return c.extra > 0 || c.recovery.inFlight == 0 || c.recovery.inFlight+c.size <= c.recovery.window
+	return c.extraPackets > 0 || c.recovery.inFlight == 0 || c.recovery.inFlight+c.size <= c.recovery.window
 }
 
 // Next appends the next packet to dst and returns its number, or 0 if no packet is ready. Packet
@@ -216,12 +218,15 @@ func (c *Conn) Next(now time.Duration, dst []byte) (number uint64, out []byte) {
 func (c *Conn) record(now time.Duration, dst []byte, start, probe int) uint64 {
 	n := c.sent.end()
 	p := c.sent.extend()
-	p.at, p.bytes, p.probe, p.lost = now, len(dst)-start, probe, false
+	p.at = now
+	p.bytes = len(dst) - start
+	p.probe = probe
+	p.lost = false
 	if probe > 0 {
 		p.parts = p.parts[:0]
 	} else {
 		c.recovery.inFlight += p.bytes
-		c.extra = max(0, c.extra-1)
+		c.extraPackets = max(0, c.extraPackets-1)
 	}
 	c.recovery.outstanding++
 	c.recovery.lastSentAt = now
@@ -254,7 +259,7 @@ func (c *Conn) fill(dst []byte, limit int, lane Lane, p *packet) []byte {
 			if len(m.body) > room {
 				break
 			}
-			dst = appendWhole(dst, lane, seq, m.body)
+			dst = appendUnfragmented(dst, lane, seq, m.body)
 			m.unsent = 0
 			p.parts = append(p.parts, part{lane, seq, 1})
 			continue

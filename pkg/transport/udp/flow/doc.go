@@ -23,7 +23,8 @@
 //
 //	padding   0, extends to the end of the packet
 //	ping      1, only elicits an acknowledgment
-//	ack       2, highest number, length of the contiguous run below it, bitmap of the 64 numbers below the gap, delay in µs
+//	ack       2, highest number, length of the contiguous run below it,
+//	          bitmap of the 64 numbers below the gap, delay in µs
 //	control   3, sequence number, length, message
 //	bulk      4, sequence number, length, message
 //	fragment  5, sequence number of a bulk message, total length, first unit, length, units

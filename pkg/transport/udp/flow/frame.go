@@ -62,8 +62,8 @@ func appendAck(dst []byte, a ack) []byte {
 	return binary.AppendUvarint(dst, uint64(a.delay/time.Microsecond))
 }
 
-// appendWhole appends a frame with an unfragmented message.
-func appendWhole(dst []byte, lane Lane, seq uint64, body []byte) []byte {
+// appendUnfragmented appends a frame with an unfragmented message.
+func appendUnfragmented(dst []byte, lane Lane, seq uint64, body []byte) []byte {
 	kind := byte(kindControl)
 	if lane == Bulk {
 		kind = kindBulk

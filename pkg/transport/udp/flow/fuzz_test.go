@@ -48,7 +48,7 @@ func FuzzFrames(f *testing.F) {
 			case kindAck:
 				again = appendAck(nil, frame.ack)
 			case kindControl, kindBulk:
-				again = appendWhole(nil, frame.lane(), frame.seq, frame.body)
+				again = appendUnfragmented(nil, frame.lane(), frame.seq, frame.body)
 			case kindFragment:
 				whole := make([]byte, frame.total)
 				copy(whole[frame.first*Unit:], frame.body)
@@ -83,8 +83,8 @@ func FuzzReceive(f *testing.F) {
 				}
 			}
 		})
-		if c.received.held > MaxHeld+MaxMessage || c.recovery.inFlight < 0 || c.recovery.outstanding < 0 {
-			t.Fatalf("%d bytes are held, %d in flight in %d packets", c.received.held, c.recovery.inFlight, c.recovery.outstanding)
+		if c.received.waitingBytes > MaxHeld+MaxMessage || c.recovery.inFlight < 0 || c.recovery.outstanding < 0 {
+			t.Fatalf("%d bytes are held, %d in flight in %d packets", c.received.waitingBytes, c.recovery.inFlight, c.recovery.outstanding)
 		}
 		for range 20 {
 			now += time.Millisecond

@@ -22,11 +22,11 @@ type inbox struct {
 	unacknowledged int           // ack-eliciting packets not yet acknowledged
 	ackAt          time.Duration // when the acknowledgment is due
 
-	control window.Window // received control messages
-	next    uint64        // sequence number of the next bulk message to deliver
-	waiting [maxBulk]incoming
-	held    int // total size of the messages in waiting
-	shut    bool
+	control      window.Window // received control messages
+	next         uint64        // sequence number of the next bulk message to deliver
+	waiting      [maxBulk]incoming
+	waitingBytes int // total size of the messages in waiting
+	paused       bool
 
 	out []Message
 }
@@ -39,7 +39,7 @@ type incoming struct {
 
 // Shut pauses or resumes the receipt of bulk messages, to apply backpressure. While paused, the
 // Conn does not acknowledge new bulk data, so the peer retransmits it.
-func (c *Conn) Shut(shut bool) { c.received.shut = shut }
+func (c *Conn) Shut(paused bool) { c.received.paused = paused }
 
 // Receive processes an authenticated packet and returns the deliverable messages, which are valid
 // until the next call. Duplicate packets are ignored. On error, the frames before the invalid one
@@ -87,7 +87,7 @@ func (in *inbox) bulk(f *frame) bool {
 	if f.seq < in.next {
 		return true
 	}
-	if in.shut || f.seq >= in.next+maxBulk {
+	if in.paused || f.seq >= in.next+maxBulk {
 		return false
 	}
 	m := &in.waiting[f.seq%maxBulk]
@@ -99,10 +99,10 @@ func (in *inbox) bulk(f *frame) bool {
 	}
 	if m.body == nil {
 		// Always accept the next expected message, to guarantee progress.
-		if in.held+f.total > MaxHeld && f.seq != in.next {
+		if in.waitingBytes+f.total > MaxHeld && f.seq != in.next {
 			return false
 		}
-		in.held += f.total
+		in.waitingBytes += f.total
 		m.body = make([]byte, f.total)
 		m.missing = ^uint64(0) >> (64 - max(1, (f.total+Unit-1)/Unit))
 	}
@@ -123,7 +123,7 @@ func (in *inbox) release() {
 			return
 		}
 		in.out = append(in.out, Message{Lane: Bulk, Body: m.body, Owned: true})
-		in.held -= len(m.body)
+		in.waitingBytes -= len(m.body)
 		m.body = nil
 		in.next++
 	}

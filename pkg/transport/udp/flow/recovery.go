@@ -33,12 +33,12 @@ type recovery struct {
 	lossAt      time.Duration // loss timer; negative if no gap is known
 	timeouts    int           // consecutive probe timeouts
 
-	highest   uint64 // highest acknowledged packet
-	inFlight  int    // bytes
-	window    int    // bytes
-	threshold int    // slow start threshold, in bytes
-	reducedAt time.Duration
-	former    int // window before the last reduction
+	highest        uint64 // highest acknowledged packet
+	inFlight       int    // bytes
+	window         int    // bytes
+	threshold      int    // slow start threshold, in bytes
+	reducedAt      time.Duration
+	previousWindow int // window before the last reduction
 
 	// slack is a reordering allowance added to the loss delay of RFC 9002. The allowance grows with
 	// each spurious loss and shrinks with each declared loss. While it is nonzero, the packet
@@ -77,7 +77,8 @@ func (r *recovery) deadline() time.Duration {
 func (r *recovery) measured(latest, delay time.Duration) {
 	r.latest = max(latest, 1)
 	if r.smoothed == 0 {
-		r.smoothed, r.variance = r.latest, r.latest/2
+		r.smoothed = r.latest
+		r.variance = r.latest / 2
 		return
 	}
 	adjusted := max(r.latest-min(delay, maxAckDelay), 1)
@@ -99,7 +100,8 @@ func (c *Conn) expire(now time.Duration) {
 	// window (RFC 9002, section 6.2.4).
 	r.timeouts++
 	r.lastSentAt = now
-	c.extra, c.pingDue = 2, true
+	c.extraPackets = 2
+	c.pingDue = true
 	left := 2
 	for n := c.sent.first; n < c.sent.end() && left > 0; n++ {
 		if p := c.sent.at(n); p.bytes > 0 && p.probe == 0 {
@@ -111,7 +113,7 @@ func (c *Conn) expire(now time.Duration) {
 	case 2:
 		r.window = minWindowPackets * c.size
 	case 3:
-		c.size = c.path.fall(now)
+		c.size = c.path.fallBack(now)
 	}
 }
 
@@ -123,20 +125,21 @@ func (c *Conn) acknowledged(now time.Duration, a ack) error {
 	if p := c.sent.at(a.highest); p != nil && p.bytes > 0 {
 		c.recovery.measured(now-p.at, a.delay)
 	}
-	news, lowest := false, a.highest-a.run
+	newlyAcked, lowest := false, a.highest-a.run
 	for n := max(lowest, c.sent.first); n <= a.highest; n++ {
-		news = c.arrived(now, n) || news
+		newlyAcked = c.arrived(now, n) || newlyAcked
 	}
 	for set := a.bits; set != 0; set &= set - 1 {
 		if below := uint64(bits.TrailingZeros64(set)) + 2; below < lowest {
-			news = c.arrived(now, lowest-below) || news
+			newlyAcked = c.arrived(now, lowest-below) || newlyAcked
 		}
 	}
 	c.recovery.highest = max(c.recovery.highest, a.highest)
-	if !news {
+	if !newlyAcked {
 		return nil
 	}
-	c.recovery.timeouts, c.everAcked = 0, true
+	c.recovery.timeouts = 0
+	c.everAcked = true
 	c.detectLoss(now)
 	c.release()
 	c.unackedSince = -1
@@ -159,7 +162,7 @@ func (c *Conn) arrived(now time.Duration, n uint64) bool {
 	c.recovery.outstanding--
 	if p.probe > 0 {
 		p.bytes = 0
-		c.size = c.path.worked(now, p.probe)
+		c.size = c.path.probeSucceeded(now, p.probe)
 		return true
 	}
 	c.recovery.grow(p, c.size)
@@ -178,7 +181,8 @@ func (c *Conn) arrived(now time.Duration, n uint64) bool {
 func (r *recovery) undoSpuriousLoss(elapsed, sent time.Duration) {
 	r.slack = min(max(2*r.slack, elapsed-r.smoothed, granularity), maxSlack)
 	if sent <= r.reducedAt {
-		r.window, r.former = max(r.window, r.former), 0
+		r.window = max(r.window, r.previousWindow)
+		r.previousWindow = 0
 	}
 }
 
@@ -203,7 +207,7 @@ func (c *Conn) release() {
 		for l.messages.count > 0 && l.messages.at(l.messages.first).missing == 0 {
 			m := l.messages.at(l.messages.first)
 			l.bytes -= len(m.body)
-			c.free = append(c.free, m.body)
+			c.freeBuffers = append(c.freeBuffers, m.body)
 			m.body = nil
 			l.messages.drop()
 		}
@@ -220,7 +224,7 @@ func (c *Conn) detectLoss(now time.Duration) {
 		switch {
 		case p.bytes == 0:
 		case (r.highest-n >= packetThreshold && r.slack == 0) || now >= p.at+lossDelay:
-			c.lost(now, p)
+			c.declareLost(now, p)
 		case r.lossAt < 0 || p.at+lossDelay < r.lossAt:
 			r.lossAt = p.at + lossDelay
 		}
@@ -228,8 +232,8 @@ func (c *Conn) detectLoss(now time.Duration) {
 	c.trim(now)
 }
 
-// lost declares a packet lost and schedules its contents for retransmission.
-func (c *Conn) lost(now time.Duration, p *packet) {
+// declareLost declares a packet lost and schedules its contents for retransmission.
+func (c *Conn) declareLost(now time.Duration, p *packet) {
 	r := &c.recovery
 	r.outstanding--
 	// A lost MTU probe was probably too large, and does not signal congestion (RFC 8899, section
@@ -240,13 +244,16 @@ func (c *Conn) lost(now time.Duration, p *packet) {
 		return
 	}
 	r.inFlight -= p.bytes
-	p.bytes, p.lost = 0, true
-	if r.slack -= r.slack / 16; r.slack < granularity {
+	p.bytes = 0
+	p.lost = true
+	r.slack -= r.slack / 16
+	if r.slack < granularity {
 		r.slack = 0
 	}
 	c.retransmit(p)
 	if p.at > r.reducedAt {
-		r.reducedAt, r.former = now, r.window
+		r.reducedAt = now
+		r.previousWindow = r.window
 		r.threshold = max(r.window/2, minWindowPackets*c.size)
 		r.window = r.threshold
 	}

@@ -22,10 +22,10 @@ async function work(job, outcome) {
 
 async function main() {
   for await (const line of createInterface({ input: process.stdin })) {
-    const { name, options, outcome } = JSON.parse(line)
+    const { name, options: { by_time: byTime, ...options }, outcome } = JSON.parse(line)
     try {
       const { ran, key, mark } =
-        await client.once(name, { wait: '1m', ...options }, (_, job) => work(job, outcome))
+        await client.once(name, { wait: '1m', byTime, ...options }, (_, job) => work(job, outcome))
       console.log(ran ? `ran ${key}` : `found ${key} ${mark.fence}`)
     } catch (err) {
       if (!(err instanceof JobFailed || err instanceof CoorddError)) throw err

@@ -26,3 +26,6 @@ func Aligned(size int) []byte {
 	skip := int(-uintptr(unsafe.Pointer(unsafe.SliceData(b))) & (blockBytes - 1))
 	return b[skip : skip+size : skip+size]
 }
+
+// MaxBytes limits the settings for disk space, so that their sums and multiples do not overflow.
+const MaxBytes int64 = 1 << 50

@@ -55,7 +55,8 @@ func StartWriting(f *os.File, off, n int64) error {
 // journaling file system, it also speeds up syncs of other files, which would otherwise queue
 // behind that final sync.
 func WaitWritten(f *os.File, off, n int64) error {
-	return writeback(f, off, n, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER)
+	return writeback(f, off, n,
+		unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER)
 }
 
 // writeback calls sync_file_range. It must return I/O errors, because the kernel reports each error
@@ -66,7 +67,8 @@ func writeback(f *os.File, off, n int64, flags int) error {
 		switch {
 		case errors.Is(err, unix.EINTR):
 			continue
-		case errors.Is(err, unix.ENOSYS), errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.EINVAL), errors.Is(err, unix.ESPIPE):
+		case errors.Is(err, unix.ENOSYS), errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.EINVAL),
+			errors.Is(err, unix.ESPIPE):
 			return nil // writeback is only a hint
 		}
 		return os.NewSyscallError("sync_file_range", err)
@@ -80,7 +82,8 @@ func OpenDirect(path string) (f *os.File, direct bool, err error) {
 	f, err = os.OpenFile(path, os.O_RDWR|unix.O_DIRECT|unix.O_DSYNC, 0)
 	if err == nil {
 		var s unix.Statx_t
-		if unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_DIOALIGN, &s) != nil || s.Mask&unix.STATX_DIOALIGN == 0 {
+		if unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_DIOALIGN, &s) != nil ||
+			s.Mask&unix.STATX_DIOALIGN == 0 {
 			return f, true, nil // support is unknown until the first write
 		}
 		if s.Dio_offset_align > 0 && s.Dio_offset_align <= blockBytes && s.Dio_mem_align <= blockBytes {

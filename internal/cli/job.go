@@ -1,0 +1,247 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/rolling"
+	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+func jobCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "job", Short: "Show the state, history and schedule of run-once jobs",
+		Long: "Show the state, history and schedule of run-once jobs. To run a job, use\n" +
+			"`coordd lock run` with --once, --once-cron or --once-per.\n\n" +
+			"A job has the first of these states that applies:\n" +
+			"  OVERDUE  the next scheduled run has not started in time\n" +
+			"  RUNNING  an attempt holds the lock\n" +
+			"  FAILED   the last attempt failed or lost its lock\n" +
+			"  OK       none of the above"}
+	parentCommand(cmd)
+	c := addClientFlags(cmd)
+	cmd.AddCommand(jobListCommand(c), jobGetCommand(c), jobForgetCommand(c), jobNextCommand(c))
+	return cmd
+}
+
+func jobListCommand(c *clientFlags) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "ls [PREFIX]", Aliases: []string{"list"}, Short: "List jobs and their states", Args: atMost(1),
+		Long: "List the jobs whose lock names start with PREFIX. FAILURES counts the failed and\n" +
+			"lost attempts since the last success. Times are in this host's time zone.",
+		Example:           "  coordd job ls\n  coordd job ls --state overdue",
+		ValidArgsFunction: c.completeNames(jobNames),
+	}
+	var p pageFlags
+	p.add(cmd)
+	var from readFlags
+	from.addStale(cmd)
+	contains := addContains(cmd, "name")
+	stateName := cmd.Flags().String("state", "", "list only jobs in this state: ok, running, failed or overdue")
+	unhealthy := cmd.Flags().Bool("unhealthy", false,
+		"list only jobs that are overdue or have failed since their last success")
+	commandLineOnly(cmd.Flags(), "state", "unhealthy")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		state := coorddv1.Job_State(coorddv1.Job_State_value[strings.ToUpper(*stateName)])
+		if cmd.Flags().Changed("state") && state == coorddv1.Job_STATE_UNSPECIFIED {
+			return usagef("invalid --state %q: must be ok, running, failed or overdue", *stateName)
+		}
+		return list(c, cmd, &p, &listing[*coorddv1.JobListReply]{
+			field:  "jobs",
+			prefix: strings.Join(args, ""),
+			header: jobHeader,
+			request: func(
+				ctx context.Context, o *client.Operator, prefix string, size uint32, token string,
+			) (*coorddv1.JobListReply, error) {
+				req := &coorddv1.JobListRequest{Prefix: prefix, PageSize: size, PageToken: token,
+					Contains: *contains, State: state, Unhealthy: *unhealthy}
+				return read(ctx, o, from.verb(verb.JobList), "", req, &coorddv1.JobListReply{})
+			},
+			rows: func(r *coorddv1.JobListReply) (rows [][]string) {
+				for _, j := range r.GetJobs() {
+					rows = append(rows, jobRow(j))
+				}
+				return rows
+			},
+			end: func(r *coorddv1.JobListReply) {
+				reportAge(cmd, r.GetIndex(), r.GetAge())
+				if !r.GetRecording() && len(r.GetJobs()) > 0 {
+					fmt.Fprintln(cmd.ErrOrStderr(), "coordd:", notRecording)
+				}
+			},
+		})
+	}
+	return cmd
+}
+
+const notRecording = "the cluster does not record failures yet; " +
+	"recording starts with the first job after all nodes are upgraded"
+
+// jobNames lists jobs for shell completion.
+func jobNames(ctx context.Context, o *client.Operator, typed string) ([]string, error) {
+	req := &coorddv1.JobListRequest{Prefix: typed, PageSize: completionPage}
+	r, err := read(ctx, o, verb.JobList, "", req, &coorddv1.JobListReply{})
+	return namesIn(r.GetJobs()), err
+}
+
+// The schedule is last, because its spaces would shift later columns for awk.
+var jobHeader = []string{"NAME", "STATE", "FAILURES", "SUCCEEDED", "DUE", "ZONE", "SCHEDULE"}
+
+func jobRow(j *coorddv1.Job) []string {
+	record := j.GetRecord()
+	var state, failures, zone string
+	if j.GetState() != coorddv1.Job_STATE_UNSPECIFIED {
+		state = j.GetState().String()
+	}
+	if record != nil {
+		failures = fmt.Sprint(record.GetConsecutiveFailures())
+	}
+	if record.GetCron() != "" {
+		zone = cmp.Or(record.GetTimezone(), "UTC")
+	}
+	succeeded := record.GetLastSuccess().GetEndedAt()
+	if succeeded == nil && len(j.GetRuns()) > 0 {
+		succeeded = j.GetRuns()[0].GetDoneAt()
+	}
+	return []string{columnText(j.GetName()), state, failures, localTime(succeeded), localTime(record.GetNextDue()),
+		columnText(zone), columnText(record.GetCron())}
+}
+
+func localTime(t *timestamppb.Timestamp) string {
+	if t == nil {
+		return ""
+	}
+	return t.AsTime().Local().Format(time.RFC3339)
+}
+
+func jobGetCommand(c *clientFlags) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "get NAME", Short: "Show a job and its recent attempts", Args: exactly(1),
+		Long: "Show a job, its running attempt and its last ten attempts, newest first. Times\n" +
+			"are in this host's time zone. The exit code is 1 if the job is unknown.",
+		Example: "  coordd job get nightly\n\n" +
+			"  # Check the job from a monitoring system\n" +
+			"  coordd job get nightly --check",
+		ValidArgsFunction: c.completeNames(jobNames),
+	}
+	var from readFlags
+	from.addStale(cmd)
+	checkHealth := cmd.Flags().Bool("check", false,
+		"exit with 1 if the job is overdue or has failed since its last success")
+	commandLineOnly(cmd.Flags(), "check")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		name := args[0]
+		if err := checkName("job", name); err != nil {
+			return err
+		}
+		var problem string
+		err := runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.JobGetReply, error) {
+			r, err := getJob(ctx, o, from.verb(verb.JobGet), name)
+			problem = jobProblem(r)
+			return r, err
+		}, func(r *coorddv1.JobGetReply) error {
+			reportAge(cmd, r.GetIndex(), r.GetAge())
+			return printJob(cmd.OutOrStdout(), r)
+		})
+		if err != nil || !*checkHealth || problem == "" {
+			return err
+		}
+		if *c.format == outputText {
+			fmt.Fprintf(cmd.ErrOrStderr(), "coordd: job %q %s\n", name, problem)
+		}
+		return exitStatus(exitError)
+	}
+	return cmd
+}
+
+// getJob reads a job, and fails if the job is unknown.
+func getJob(ctx context.Context, o *client.Operator, v *verb.Spec, name string) (*coorddv1.JobGetReply, error) {
+	r, err := read(ctx, o, v, name, &coorddv1.JobGetRequest{}, &coorddv1.JobGetReply{})
+	if err == nil && r.GetJob() == nil {
+		return nil, &failure{exit: exitError, code: coorddv1.CodeNotFound,
+			err: fmt.Errorf("job %q not found; a job appears with its first attempt", name)}
+	}
+	return r, err
+}
+
+// jobProblem returns why a job fails --check, or "" if the job is healthy.
+func jobProblem(r *coorddv1.JobGetReply) string {
+	record := r.GetJob().GetRecord()
+	failures := int(record.GetConsecutiveFailures())
+	switch {
+	case r.GetJob().GetState() == coorddv1.Job_OVERDUE:
+		return "is overdue: the next run has not started in time"
+	case failures > 0:
+		return fmt.Sprintf("has %d consecutive %s", failures, plural(failures, "failure", "failures"))
+	case !r.GetRecording():
+		return "cannot be checked: " + notRecording
+	}
+	return ""
+}
+
+func printJob(out io.Writer, r *coorddv1.JobGetReply) error {
+	j := r.GetJob()
+	var rows [][]string
+	if j.GetRunningKey() != "" {
+		h := j.GetRunning()
+		elapsed := time.Duration(max(r.GetNow()-h.GetSince(), 0))
+		rows = append(rows, []string{columnText(j.GetRunningKey()), coorddv1.Job_RUNNING.String(), "", "",
+			elapsed.Round(time.Millisecond).String(), columnText(h.GetOwner()), fmt.Sprint(h.GetFence()), ""})
+	}
+	for _, a := range j.GetRecord().GetAttempts() {
+		exit := ""
+		if a.ExitCode != nil {
+			exit = strconv.Itoa(int(a.GetExitCode()))
+		}
+		rows = append(rows, []string{columnText(a.GetKey()), a.GetOutcome().String(), exit, localTime(a.GetEndedAt()),
+			a.GetDuration().AsDuration().Round(time.Millisecond).String(), columnText(a.GetOwner()),
+			fmt.Sprint(a.GetFence()), columnText(a.GetReason())})
+	}
+	if err := table(out, jobHeader, [][]string{jobRow(j)}); err != nil || len(rows) == 0 {
+		return err
+	}
+	fmt.Fprintln(out)
+	return table(out, []string{"KEY", "OUTCOME", "EXIT", "ENDED", "DURATION", "OWNER", "FENCE", "REASON"}, rows)
+}
+
+func jobForgetCommand(c *clientFlags) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "forget NAME", Short: "Delete a job's schedule and history", Args: exactly(1),
+		SuggestFor: []string{"rm", "delete", "remove"},
+		Long: "Delete a job's schedule and history, which clears its alerts. The next attempt\n" +
+			"creates a new record.\n\n" +
+			"The job's marks remain, so no run is repeated, and the job stays listed until\n" +
+			"they expire. `coordd lock unmark` deletes marks.",
+		Example: "  coordd job forget nightly", ValidArgsFunction: c.completeNames(jobNames),
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		name := args[0]
+		if err := checkName("job", name); err != nil {
+			return err
+		}
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.JobForgetReply, error) {
+			if err := rolling.RequireJobRecords(ctx, o, verb.JobForget, name); err != nil {
+				return nil, err
+			}
+			r := &coorddv1.JobForgetReply{}
+			return r, o.Execute(ctx, verb.JobForget.Name, name, &coorddv1.JobForgetRequest{}, r)
+		}, func(r *coorddv1.JobForgetReply) error {
+			format := "job %q has no record\n"
+			if r.GetDeleted() {
+				format = "deleted the record of job %q\n"
+			}
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), format, name)
+			return err
+		})
+	}
+	return cmd
+}

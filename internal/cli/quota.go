@@ -1,0 +1,240 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/flagvalue"
+	"github.com/coordd/coordd/internal/rolling"
+	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+// defaultQuota is the name of the quota from which namespaces inherit their limits.
+const defaultQuota = "*"
+
+// quotaResource is a flag of `quota set`, and a field of the quota messages.
+type quotaResource struct{ flag, usage string }
+
+var quotaResources = []quotaResource{
+	{"bytes", "maximum memory of the state, including names, values and metadata, such as 32MiB"},
+	{"sessions", "maximum number of sessions; each lock held over HTTP has one"},
+	{"holds", "maximum number of holds"},
+	{"waiters", "maximum number of waiters at locks, barriers and latches"},
+	{"marks", "maximum number of job completion records"},
+	{"takes", "maximum number of retained results of HTTP lock requests"},
+	{"jobs", "maximum number of job records"},
+	{"shard-groups", "maximum number of shard group records"},
+}
+
+func (r quotaResource) isBytes() bool { return r.flag == "bytes" }
+
+func (r quotaResource) field(m proto.Message) protoreflect.FieldDescriptor {
+	return m.ProtoReflect().Descriptor().Fields().ByName(protoreflect.Name(strings.ReplaceAll(r.flag, "-", "_")))
+}
+
+// text formats the resource's amount, or returns a dash if the amount is not set.
+func (r quotaResource) text(a *coorddv1.QuotaAmounts) string {
+	if !a.ProtoReflect().Has(r.field(a)) {
+		return "-"
+	}
+	n := a.ProtoReflect().Get(r.field(a)).Uint()
+	if r.isBytes() {
+		return bytesText(n)
+	}
+	return strconv.FormatUint(n, 10)
+}
+
+func quotaCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "quota", Short: "Manage the quotas of namespaces",
+		Long: "Limit the state that each namespace may store, and show its usage.\n\n" +
+			"set and ls require operator permission (the subjects coord.admin.v1.quota.*)."}
+	parentCommand(cmd)
+	c := addClientFlags(cmd)
+	cmd.AddCommand(quotaListCommand(c), quotaGetCommand(c), quotaSetCommand(c))
+	return cmd
+}
+
+func quotaSetCommand(c *clientFlags) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "set NAMESPACE", Short: "Set or reset the quota of a namespace", Args: exactly(1),
+		ValidArgsFunction: c.completeNames(quotaNames),
+		Long: "Set limits for a namespace. Limits that you omit keep their values. A namespace\n" +
+			"inherits its unset limits from the default quota, which has the name '*'.\n\n" +
+			"A request that would exceed a limit fails with QUOTA. A limit below the current\n" +
+			"usage evicts nothing, and 0 allows no new objects. No limit may exceed the\n" +
+			"built-in limit.",
+		Example: "  coordd quota set '*' --bytes 32MiB\n" +
+			"  coordd quota set billing --sessions 2000 --holds 20000 --bytes 64MiB\n" +
+			"  coordd quota set billing --reset",
+	}
+	f := cmd.Flags()
+	var bytes flagvalue.ByteSize
+	limits := make([]uint64, len(quotaResources))
+	for i, r := range quotaResources {
+		if r.isBytes() {
+			f.Var(&bytes, r.flag, r.usage)
+		} else {
+			f.Uint64Var(&limits[i], r.flag, 0, r.usage)
+		}
+		commandLineOnly(f, r.flag)
+	}
+	reset := f.Bool("reset", false, "unset all limits of the namespace before applying the other flags")
+	commandLineOnly(f, "reset")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := subjects.CheckNamespace(args[0]); err != nil && args[0] != defaultQuota {
+			return usagef("invalid namespace: %w", err)
+		}
+		request := &coorddv1.QuotaSetRequest{Namespace: args[0], Reset_: *reset}
+		hasLimit := false
+		for i, r := range quotaResources {
+			if r.isBytes() {
+				limits[i] = uint64(bytes)
+			}
+			if f.Changed(r.flag) {
+				request.ProtoReflect().Set(r.field(request), protoreflect.ValueOfUint64(limits[i]))
+				hasLimit = true
+			}
+		}
+		if !hasLimit && !*reset {
+			return usagef("set requires a limit, such as --bytes 32MiB, or --reset")
+		}
+		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.QuotaSetReply, error) {
+			return quotaRequest(ctx, o, verb.QuotaSet, request, new(coorddv1.QuotaSetReply))
+		}, func(*coorddv1.QuotaSetReply) error {
+			result := "reset"
+			if hasLimit {
+				result = "set"
+			}
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "quota of %q %s\n", args[0], result)
+			return err
+		})
+	}
+	return cmd
+}
+
+func quotaRequest[R proto.Message](
+	ctx context.Context, o *client.Operator, v *verb.Spec, request proto.Message, response R,
+) (R, error) {
+	if err := rolling.RequireQuotas(ctx, o, v); err != nil {
+		return response, err
+	}
+	return response, o.Do(ctx, v.Name, "", request, response)
+}
+
+func quotaGetCommand(c *clientFlags) *cobra.Command {
+	return &cobra.Command{
+		Use: "get", Short: "Show the usage and the limits of your namespace", Args: exactly(0),
+		Long: "Show the usage and the limits of the namespace that --namespace selects. OWN is\n" +
+			"the limit that is set for this namespace; other limits come from the default\n" +
+			"quota or are built in.",
+		Example: "  coordd quota get --namespace billing",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.QuotaGetReply, error) {
+				return read(ctx, o, verb.QuotaGet, "", new(coorddv1.QuotaGetRequest), new(coorddv1.QuotaGetReply))
+			}, func(reply *coorddv1.QuotaGetReply) error {
+				q := reply.GetQuota()
+				var rows [][]string
+				for _, r := range quotaResources {
+					rows = append(rows, []string{r.flag, r.text(q.GetUsage()), r.text(q.GetLimits()), r.text(q.GetOwn())})
+				}
+				return table(cmd.OutOrStdout(), []string{"RESOURCE", "USAGE", "LIMIT", "OWN"}, rows)
+			})
+		},
+	}
+}
+
+func quotaListCommand(c *clientFlags) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "ls", Aliases: []string{"list"}, Short: "List the usage and the limits of all namespaces", Args: exactly(0),
+		Long: "List the default quota, and each namespace that has a quota or stores anything.\n" +
+			"Each column shows usage/limit; a dash means no limit. The worst-case memory of\n" +
+			"the listed namespaces, which is the sum of their byte limits, is printed to\n" +
+			"stderr.",
+		Example: "  coordd quota ls\n  coordd quota ls -o json",
+	}
+	var p pageFlags
+	p.add(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		header := []string{"NAMESPACE"}
+		for _, r := range quotaResources {
+			header = append(header, strings.ToUpper(r.flag))
+		}
+		var memory quotaMemory
+		return list(c, cmd, &p, &listing[*coorddv1.QuotaListReply]{
+			field: "quotas", header: header, request: listQuotas,
+			rows: func(r *coorddv1.QuotaListReply) (rows [][]string) {
+				for _, q := range r.GetQuotas() {
+					rows = append(rows, quotaRow(q))
+					memory.add(q)
+				}
+				return rows
+			},
+			end: func(*coorddv1.QuotaListReply) { fmt.Fprintf(cmd.ErrOrStderr(), "coordd: %s\n", &memory) },
+		})
+	}
+	return cmd
+}
+
+func quotaRow(q *coorddv1.NamespaceQuota) []string {
+	row := []string{q.GetNamespace()}
+	for _, r := range quotaResources {
+		cell := r.text(q.GetLimits())
+		if q.GetNamespace() != defaultQuota {
+			cell = r.text(q.GetUsage()) + "/" + cell
+		}
+		row = append(row, cell)
+	}
+	return row
+}
+
+// quotaMemory sums the bytes of namespaces.
+type quotaMemory struct {
+	used, worstCase uint64
+	unlimited       int // namespaces without a byte quota
+}
+
+func (m *quotaMemory) add(q *coorddv1.NamespaceQuota) {
+	if q.GetNamespace() == defaultQuota {
+		return
+	}
+	m.used += q.GetUsage().GetBytes()
+	m.worstCase += max(q.GetUsage().GetBytes(), q.GetLimits().GetBytes())
+	if limits := q.GetLimits(); limits == nil || limits.Bytes == nil {
+		m.unlimited++
+	}
+}
+
+func (m *quotaMemory) String() string {
+	worstCase := bytesText(m.worstCase)
+	if m.unlimited > 0 {
+		worstCase = fmt.Sprintf("unbounded (namespaces without --bytes: %d)", m.unlimited)
+	}
+	return fmt.Sprintf("state in memory: %s; worst case: %s", bytesText(m.used), worstCase)
+}
+
+func listQuotas(
+	ctx context.Context, o *client.Operator, _ string, size uint32, token string,
+) (*coorddv1.QuotaListReply, error) {
+	request := &coorddv1.QuotaListRequest{PageSize: size, PageToken: token}
+	return quotaRequest(ctx, o, verb.QuotaList, request, new(coorddv1.QuotaListReply))
+}
+
+// quotaNames lists namespaces for shell completion.
+func quotaNames(ctx context.Context, o *client.Operator, typed string) (names []string, err error) {
+	r, err := listQuotas(ctx, o, "", largestPage, "")
+	for _, q := range r.GetQuotas() {
+		if strings.HasPrefix(q.GetNamespace(), typed) {
+			names = append(names, q.GetNamespace())
+		}
+	}
+	return names, err
+}

@@ -1,0 +1,48 @@
+package daemon
+
+import (
+	"context"
+
+	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/pkg/metrics"
+)
+
+// maxNamedJobs limits the jobs that get series of their own with --metrics-names.
+const maxNamedJobs = 100
+
+// jobs returns the job gauges, or nil unless this node is the leader. If the applier is too busy,
+// jobs returns the previous values, because absent series would reset a pending alert.
+func (s *stateSource) jobs(leading bool) *metrics.Jobs {
+	if !leading {
+		s.lastJobs.Store(nil)
+		return nil
+	}
+	names := 0
+	if s.daemon.cfg.MetricsNames {
+		names = maxNamedJobs
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), inspectTimeout)
+	defer cancel()
+	counts, err := s.daemon.svc.JobCounts(ctx, names)
+	if err != nil {
+		s.daemon.log.Debug("failed to count jobs for a scrape", "error", err)
+		return s.lastJobs.Load()
+	}
+	jobs := &metrics.Jobs{
+		OK:      counts.ByState[machine.JobOK],
+		Running: counts.ByState[machine.JobRunning],
+		Failed:  counts.ByState[machine.JobFailed],
+		Overdue: counts.ByState[machine.JobOverdue],
+		Failing: counts.Failing,
+	}
+	for _, job := range counts.Unhealthy {
+		jobs.Named = append(jobs.Named, metrics.NamedJob{
+			Namespace:           job.Namespace,
+			Name:                job.Name,
+			ConsecutiveFailures: job.Failures,
+			Overdue:             job.State == machine.JobOverdue,
+		})
+	}
+	s.lastJobs.Store(jobs)
+	return jobs
+}

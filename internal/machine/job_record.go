@@ -1,0 +1,169 @@
+package machine
+
+import "slices"
+
+// JobOutcome is the result of an attempt. Values are stored in snapshots.
+type JobOutcome uint8
+
+// Outcomes of an attempt.
+const (
+	// OutcomeOK means that the holder completed the job.
+	OutcomeOK JobOutcome = 1
+	// OutcomeFailed means that the holder released the lock without completing the job.
+	OutcomeFailed JobOutcome = 2
+	// OutcomeLost means that the hold expired or was force-released.
+	OutcomeLost JobOutcome = 3
+)
+
+// JobAttempt describes a job's hold that has ended.
+type JobAttempt struct {
+	Key, Owner  string
+	Fence       uint64
+	Wall        int64 // end time, in Unix nanoseconds
+	Duration    int64 // nanoseconds of cluster time
+	Outcome     JobOutcome
+	HasExitCode bool
+	ExitCode    int64
+	Reason      string
+}
+
+// jobHeader holds the fields of a record that determine its state and its index entries. They are
+// encoded first, and can be decoded without an allocation.
+type jobHeader struct {
+	Latest   ScheduledRun // the latest scheduled run that was attempted
+	Failures uint64       // attempts since the last success
+	Until    int64        // expiry, in cluster time
+	updated  int64        // cluster time of the last attempt
+	fence    uint64       // of the last attempt; unique among the records
+}
+
+// JobRecord is the history of the job under one lock name. A record never decides whether a run is
+// done; only marks do. If the byte budget is exhausted, the last four fields may be incomplete.
+type JobRecord struct {
+	jobHeader
+	FirstKey    string       // the first key attempted for Latest.Time
+	Cron, Zone  string       // opaque text from the hold's metadata
+	Attempts    []JobAttempt // newest first
+	LastSuccess *JobAttempt  // may be nil
+}
+
+// add applies an attempt that ended at cluster time now.
+func (r *JobRecord) add(a JobAttempt, metadata map[string]string, now int64) {
+	r.Attempts = slices.Insert(r.Attempts[:min(len(r.Attempts), MaxJobAttempts-1)], 0, a)
+	if a.Outcome == OutcomeOK {
+		r.Failures = 0
+		r.LastSuccess = &a
+	} else {
+		r.Failures++
+	}
+	r.advance(a.Key, metadata, a.Wall)
+	r.updated = now
+	r.fence = a.Fence
+	// A manual run with another key must not expire a yearly job before that job is due.
+	r.Until = after(now, JobRetention+2*max(ParseRun(a.Key).Length, r.Latest.Length))
+}
+
+// advance updates the schedule for an attempt with the given key and hold metadata.
+func (r *JobRecord) advance(key string, metadata map[string]string, wall int64) {
+	run := ParseRun(key)
+	if run.supersedes(r.Latest, wall) {
+		if r.FirstKey == "" || run.Time != r.Latest.Time {
+			r.FirstKey = key
+		}
+		r.Latest = run
+	}
+	// A cron key without an expression keeps the stored one, because clients up to 0.3.0 send none.
+	isPeriod := run.Scheduled() && !run.Cron
+	if run == r.Latest && (metadata[JobCronMetadata] != "" || isPeriod) {
+		r.Cron = metadata[JobCronMetadata]
+		r.Zone = metadata[JobZoneMetadata]
+	}
+}
+
+// shorten removes the least useful part of a record, and reports false if only the fields that
+// determine the job's state and first key remain.
+func (r *JobRecord) shorten() bool {
+	switch {
+	case len(r.Attempts) > 1:
+		r.Attempts = r.Attempts[:len(r.Attempts)-1]
+	case r.LastSuccess != nil:
+		r.LastSuccess = nil
+	case r.Cron != "" || r.Zone != "":
+		r.Cron = ""
+		r.Zone = ""
+	case len(r.Attempts) == 1:
+		r.Attempts = nil
+	default:
+		return false
+	}
+	return true
+}
+
+func (h *jobHeader) fields(f *fields) {
+	f.int(&h.Latest.Time)
+	f.int(&h.Latest.Length)
+	f.bool(&h.Latest.Cron)
+	f.uint(&h.Failures)
+	f.int(&h.Until)
+	f.int(&h.updated)
+	f.uint(&h.fence)
+}
+
+func (r *JobRecord) fields(f *fields) {
+	r.jobHeader.fields(f)
+	f.string(&r.FirstKey)
+	f.string(&r.Cron)
+	f.string(&r.Zone)
+	n := uint64(len(r.Attempts))
+	f.uint(&n)
+	if n > MaxJobAttempts {
+		f.r.fail("too many attempts in a job record")
+		return
+	}
+	if f.reads && n > 0 {
+		r.Attempts = make([]JobAttempt, n)
+	}
+	for i := range r.Attempts {
+		r.Attempts[i].fields(f)
+	}
+	succeeded := r.LastSuccess != nil
+	f.bool(&succeeded)
+	if succeeded {
+		part(f, &r.LastSuccess).fields(f)
+	}
+}
+
+func (a *JobAttempt) fields(f *fields) {
+	f.string(&a.Key)
+	f.string(&a.Owner)
+	f.uint(&a.Fence)
+	f.int(&a.Wall)
+	f.int(&a.Duration)
+	enum(f, &a.Outcome)
+	f.bool(&a.HasExitCode)
+	if a.HasExitCode {
+		f.int(&a.ExitCode)
+	}
+	f.string(&a.Reason)
+}
+
+// encodedJob is a stored JobRecord. The encoded form takes less than half the memory, and its size
+// is easy to account for. The bytes are immutable and always valid.
+type encodedJob []byte
+
+// encode overwrites buf with the record.
+func (r *JobRecord) encode(buf []byte) encodedJob {
+	f := fields{b: buf[:0]}
+	r.fields(&f)
+	return f.b
+}
+
+func (e encodedJob) header() (h jobHeader) {
+	h.fields(&fields{reads: true, r: reader{data: e}})
+	return h
+}
+
+func (e encodedJob) decode() (r JobRecord) {
+	r.fields(&fields{reads: true, r: reader{data: e}})
+	return r
+}

@@ -1,0 +1,76 @@
+package service
+
+import (
+	"sync"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/service/handler"
+)
+
+const (
+	// namespaceBytesInFlight is twice the size of all entries in flight, so one namespace can keep the
+	// log busy. Further requests would only wait, and their clients would resend them.
+	namespaceBytesInFlight = 8 << 20
+	totalBytesInFlight     = 24 << 20
+	// upkeepBytesInFlight is the amount by which renewals and releases may exceed both limits.
+	upkeepBytesInFlight = 8 << 20
+	// smallRequestBytes is the size up to which Limits.Outstanding alone bounds the memory.
+	smallRequestBytes = 512
+)
+
+// byteLimiter bounds the size of the leader's requests in flight. The zero value is ready to use.
+type byteLimiter struct {
+	mu          sync.Mutex
+	total       int
+	byNamespace map[string]int
+}
+
+// acquire charges size bytes to c, unless they exceed a limit by more than extra. A namespace may
+// always have one request in flight, so other namespaces cannot starve it.
+func (l *byteLimiter) acquire(c *call, size, extra int) bool {
+	if size <= smallRequestBytes {
+		return true
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	used := l.byNamespace[c.Namespace]
+	if used > 0 && (used+size > namespaceBytesInFlight+extra || l.total+size > totalBytesInFlight+extra) {
+		return false
+	}
+	if l.byNamespace == nil {
+		l.byNamespace = make(map[string]int)
+	}
+	l.byNamespace[c.Namespace] = used + size
+	l.total += size
+	c.chargedBytes = size
+	return true
+}
+
+func (l *byteLimiter) release(c *call) {
+	if c.chargedBytes == 0 {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.total -= c.chargedBytes
+	l.byNamespace[c.Namespace] -= c.chargedBytes
+	if l.byNamespace[c.Namespace] == 0 {
+		delete(l.byNamespace, c.Namespace)
+	}
+	c.chargedBytes = 0
+}
+
+// reserveBytes charges a decoded call to the bytes in flight, or returns BUSY. Over the limit, only
+// the renewals and releases of a batch remain.
+func (s *Service) reserveBytes(c *call, bodyBytes int) *coorddv1.Error {
+	limiter := &s.responder.bytes
+	if c.Keepalive || limiter.acquire(c, max(bodyBytes, c.Bytes()), 0) {
+		return nil
+	}
+	busy := handler.Errorf(coorddv1.CodeBusy, "leader %s has too many request bytes in flight", s.cfg.Name)
+	upkeep := rateCost(c) == 0 || c.KeepOnlyUpkeep(busy)
+	if upkeep && limiter.acquire(c, c.Bytes(), upkeepBytesInFlight) {
+		return nil
+	}
+	return busy
+}

@@ -1,0 +1,120 @@
+package handler
+
+import (
+	"math"
+
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/verb"
+)
+
+func init() {
+	bindScan(verb.JobGet, readJob)
+	bindCommand(verb.JobForget, machine.KindJobForget, noBody[*coorddv1.JobForgetRequest], replyForget)
+}
+
+var jobStates = map[machine.JobState]coorddv1.Job_State{
+	machine.JobOK:      coorddv1.Job_OK,
+	machine.JobRunning: coorddv1.Job_RUNNING,
+	machine.JobFailed:  coorddv1.Job_FAILED,
+	machine.JobOverdue: coorddv1.Job_OVERDUE,
+}
+
+var jobOutcomes = map[machine.JobOutcome]coorddv1.JobAttempt_Outcome{
+	machine.OutcomeOK:     coorddv1.JobAttempt_OK,
+	machine.OutcomeFailed: coorddv1.JobAttempt_FAILED,
+	machine.OutcomeLost:   coorddv1.JobAttempt_LOST,
+}
+
+// wall returns the time that decides whether a job is overdue, in Unix nanoseconds. The time of the
+// last log entry would not advance on the followers of an idle cluster.
+func (op *operation) wall() int64 {
+	now, _ := op.node.WallClock()
+	return now.UnixNano()
+}
+
+func readJob(op operation, v *machine.View, r *coorddv1.JobGetRequest) (*coorddv1.JobGetReply, *coorddv1.Error) {
+	j := job{name: op.name}
+	v.AscendMarks(op.ns, op.name, "", func(k *machine.Mark) bool {
+		if k.Name != op.name {
+			return false
+		}
+		j.add(k, runLimit(r.Runs))
+		return true
+	})
+	m := &coorddv1.JobGetReply{Index: v.Index(), Now: op.now, Time: leaderTime(op, v), Recording: v.JobsEnabled()}
+	found := jobMessage(op, v, &j, op.wall())
+	if found.Record != nil || found.Completed > 0 || found.RunningKey != "" {
+		m.Job = found
+	}
+	return m, nil
+}
+
+func replyForget(_ operation, r *machine.Reply) *coorddv1.JobForgetReply {
+	return &coorddv1.JobForgetReply{Index: r.Index, Deleted: r.Lock.Entries > 0}
+}
+
+// jobState returns the state of a job. An unrecorded job is known only from its holder or its marks.
+func jobState(v *machine.View, ns, name string, wall int64) coorddv1.Job_State {
+	if state := v.JobState(ns, name, wall); state != machine.JobUnknown {
+		return jobStates[state]
+	}
+	if l, ok := v.LockRef(ns, name); ok && l.Metadata(coorddv1.OnceMetadata) != "" {
+		return coorddv1.Job_RUNNING
+	}
+	return coorddv1.Job_OK
+}
+
+// matchesState reports whether a job passes the filters state and unhealthy.
+func matchesState(r *coorddv1.JobListRequest, v *machine.View, ns, name string, wall int64) bool {
+	state := jobState(v, ns, name, wall)
+	switch {
+	case r.State != coorddv1.Job_STATE_UNSPECIFIED && state != r.State:
+		return false
+	case !r.Unhealthy:
+		return true
+	case state == coorddv1.Job_RUNNING:
+		record, _ := v.JobRecord(ns, name)
+		return record.Failures > 0
+	}
+	return state != coorddv1.Job_OK
+}
+
+func recordMessage(r *machine.JobRecord) *coorddv1.JobRecord {
+	m := &coorddv1.JobRecord{
+		Cron:                r.Cron,
+		Timezone:            r.Zone,
+		ConsecutiveFailures: uint32(min(r.Failures, math.MaxUint32)),
+		FirstKey:            r.FirstKey,
+	}
+	for i := range r.Attempts {
+		m.Attempts = append(m.Attempts, attemptMessage(&r.Attempts[i]))
+	}
+	if r.LastSuccess != nil {
+		m.LastSuccess = attemptMessage(r.LastSuccess)
+	}
+	if r.Latest.Scheduled() {
+		m.ScheduledAt = wallTime(r.Latest.Time)
+		m.NextDue = wallTime(r.Latest.NextDue())
+		m.OverdueAt = wallTime(r.Latest.OverdueAfter())
+	}
+	return m
+}
+
+func attemptMessage(a *machine.JobAttempt) *coorddv1.JobAttempt {
+	m := &coorddv1.JobAttempt{
+		Key:      a.Key,
+		Owner:    a.Owner,
+		Fence:    a.Fence,
+		EndedAt:  wallTime(a.Wall),
+		Duration: durationOf(a.Duration),
+		Outcome:  jobOutcomes[a.Outcome],
+		Reason:   a.Reason,
+	}
+	if a.HasExitCode {
+		m.ExitCode = proto.Int32(int32(a.ExitCode))
+	}
+	return m
+}

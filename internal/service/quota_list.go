@@ -1,0 +1,37 @@
+package service
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/verb"
+)
+
+func init() {
+	bindAdmin(verb.QuotaList, changeTimeout, func(*Config) bool { return true }, runQuotaList)
+}
+
+// runQuotaList reads one page on the applier goroutine, because only the live state has the usage.
+func runQuotaList(ctx context.Context, r *leadership, in *coorddv1.QuotaListRequest) (proto.Message, *coorddv1.Error) {
+	s := r.s
+	var page proto.Message
+	var failed *coorddv1.Error
+	done := make(chan struct{})
+	s.node.SubmitRead(func(_ uint64, err error) {
+		defer close(done)
+		if err != nil {
+			failed = s.adminError("list quotas", err)
+			return
+		}
+		page, failed = handler.ListQuotas(s.handlerNode(), s.sm.machine.Live(), in)
+	})
+	select {
+	case <-done:
+		return page, failed
+	case <-ctx.Done():
+		return nil, nil
+	}
+}

@@ -1,0 +1,117 @@
+package schedule
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	cron "github.com/netresearch/go-cron"
+)
+
+const (
+	// searchYears exceeds the longest interval: 40 years, for February 29 on a given weekday.
+	searchYears = 41
+	// starBit is the library's flag for a field that contains a plain asterisk.
+	starBit = 1 << 63
+)
+
+// parser defines the meaning of every expression that it accepts. Job keys depend on that meaning,
+// so the options must not change.
+var parser = cron.MustNewParser(
+	cron.SecondOptional | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom).
+	WithMaxSearchYears(searchYears)
+
+// parseExpression applies the library's rules, or Debian's if the library rejects the expression.
+func parseExpression(expr string) (walls *cron.SpecSchedule, warning string, err error) {
+	switch {
+	case len(expr) > cron.MaxSpecLength:
+		return nil, "", fmt.Errorf("the expression is longer than %d bytes", cron.MaxSpecLength)
+	case strings.Contains(expr, "TZ="):
+		return nil, "", errors.New("specify the time zone separately, not in the expression")
+	case strings.HasPrefix(expr, "@every"):
+		return nil, "", errors.New("interval expressions such as @every are not supported")
+	}
+	// The library's errors name its options, so parseDebian explains a rejection instead.
+	parsed, err := parser.Parse(expr)
+	walls, ok := parsed.(*cron.SpecSchedule)
+	if err == nil && ok && !timesOf(walls).empty() && walls.Dom != 0 && walls.Dow != 0 {
+		walls.Location = time.UTC
+		return walls, debianWarning(expr, walls), nil
+	}
+	if strings.HasPrefix(expr, "@") {
+		return nil, "", errors.New("unsupported macro: use @hourly, @daily, @weekly, @monthly or @yearly")
+	}
+	walls, ignored, err := parseDebian(strings.Fields(expr))
+	switch {
+	case err != nil:
+		return nil, "", err
+	case ignored != "":
+		// Other schedulers give such text a meaning, as in 5#2, so ignoring it could skip runs.
+		return nil, "", fmt.Errorf("unsupported text %.20q: use only values, ranges, lists and steps", ignored)
+	case timesOf(walls).empty():
+		return nil, "", errors.New("the expression never matches")
+	}
+	return walls, "", nil
+}
+
+// debianWarning explains how Debian's cron departs from walls, the library's reading of expr.
+func debianWarning(expr string, walls *cron.SpecSchedule) string {
+	texts := strings.Fields(expr)
+	if len(texts) != 5 {
+		return ""
+	}
+	debian, ignored, err := parseDebian(texts)
+	if err != nil || timesOf(debian) == timesOf(walls) {
+		return ""
+	}
+	sameDayRule := *debian
+	sameDayRule.DowOrDom = eitherDay(walls)
+	var cause string
+	switch {
+	case ignored != "":
+		cause = fmt.Sprintf("cron ignores %.20q; remove that text", ignored)
+	case timesOf(&sameDayRule) != timesOf(walls):
+		cause = "coordd wraps a descending range around, but cron ignores the range; use ascending ranges"
+	case eitherDay(walls):
+		cause = "coordd requires either day field to match, but cron requires both; " +
+			"replace the leading * with a range, or restrict only one day field"
+	default:
+		cause = "cron runs the job every day, because a day field lists * after another value; use * alone"
+	}
+	return fmt.Sprintf("expression %.200q matches other times in Debian's cron: %s", expr, cause)
+}
+
+// eitherDay reports whether one matching day field suffices.
+func eitherDay(s *cron.SpecSchedule) bool { return s.DowOrDom && (s.Dom|s.Dow)&starBit == 0 }
+
+// times is the canonical form of a set of wall times, as bit sets. Every date falls on every
+// weekday in some year, so two nonempty sets are equal exactly if their forms are.
+type times struct {
+	seconds, minutes, hours uint64
+	days                    [12][7]uint64 // days of the month, by month and weekday
+}
+
+func timesOf(s *cron.SpecSchedule) times {
+	t := times{seconds: s.Second &^ starBit, minutes: s.Minute &^ starBit, hours: s.Hour &^ starBit}
+	for month, length := range [12]int{31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31} {
+		if s.Month&(1<<(month+1)) == 0 {
+			continue
+		}
+		allDays := uint64(1)<<(length+1) - 2
+		for weekday := range 7 {
+			weekdayMatches := s.Dow&(1<<weekday) != 0
+			switch {
+			case weekdayMatches && eitherDay(s):
+				t.days[month][weekday] = allDays
+			case weekdayMatches || eitherDay(s):
+				t.days[month][weekday] = allDays & s.Dom
+			}
+		}
+	}
+	return t
+}
+
+func (t times) empty() bool {
+	return min(t.seconds, t.minutes, t.hours) == 0 || t.days == [12][7]uint64{}
+}

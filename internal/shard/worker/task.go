@@ -1,0 +1,378 @@
+package worker
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/internal/shard"
+)
+
+const (
+	// ShardsPerSession keeps a session's locks within one renewal response and its quota.
+	ShardsPerSession = 1000
+
+	firstBackoff   = 100 * time.Millisecond
+	longestBackoff = 10 * time.Second
+
+	// A shard is failing after failureLimit consecutive early returns, until a call runs for
+	// healthyAfter.
+	failureLimit = 3
+	healthyAfter = time.Minute
+
+	// abandonAfter is how long a call may block its shard after a force-release.
+	abandonAfter = 5 * time.Second
+)
+
+var (
+	errShardMoved  = errors.New("shard is assigned to another worker")
+	errEarlyReturn = errors.New("function returned before its context was done")
+)
+
+// tasks holds the shards of a membership.
+type tasks struct {
+	byShard  []*task // nil if the shard was never assigned
+	byLock   map[ID]*task
+	ready    []*task // wait for room under the cap or in a session
+	sessions []*taskSession
+	opening  bool // an Open for more shards is in flight
+
+	seats    []shard.Seat // the basis of the assignment
+	uncapped bool         // an older worker prevents the cap
+	assigned int
+	failing  int
+	busy     int // shards that are requested, held or being released
+}
+
+type taskSession struct {
+	id   ID
+	busy int
+}
+
+type taskState uint8
+
+const (
+	idle taskState = iota
+	ready
+	acquiring
+	running
+	stopping
+	releasing
+)
+
+// task acquires one shard and runs its calls, for as long as the shard is assigned to the worker.
+type task struct {
+	shard    int
+	assigned bool
+	state    taskState
+	session  *taskSession
+	lock     ID
+	canceled bool  // the worker canceled the request for the lock
+	lost     error // why the lock was lost
+	began    time.Duration
+	history
+}
+
+// history holds the failures of a shard since its assignment.
+type history struct {
+	retries   int
+	retryAt   time.Duration
+	failures  int
+	lastError string
+	lastRun   time.Duration // the duration of the last failed call
+}
+
+func newTasks(count int) tasks { return tasks{byShard: make([]*task, count), byLock: map[ID]*task{}} }
+
+func (ts *tasks) broken() bool { return 2*ts.failing > ts.assigned }
+
+func (t *task) isFailing() bool { return t != nil && t.failures >= failureLimit }
+
+// assign starts and stops tasks to match the occupied slots.
+func (m *membership) assign(seats []shard.Seat) {
+	ts := &m.tasks
+	if slices.Equal(seats, ts.seats) {
+		return
+	}
+	ts.seats = seats
+	uncapped := m.cfg.Cap > 0 && !shard.RulesApply(seats)
+	if uncapped && !ts.uncapped {
+		m.warn("the shard cap does not apply until all workers of the group are upgraded", "cap", m.cfg.Cap)
+	}
+	ts.uncapped = uncapped
+	for number, slot := range shard.Place(m.cfg.Group, m.cfg.Count, seats) {
+		t := ts.byShard[number]
+		if slot != m.slot {
+			m.unassign(t, errShardMoved)
+			continue
+		}
+		if t == nil {
+			t = &task{shard: number}
+			ts.byShard[number] = t
+		}
+		if !t.assigned {
+			t.assigned = true
+			ts.assigned++
+			m.enqueue(t)
+		}
+	}
+	m.acquireReady()
+	m.handleFailureChange()
+}
+
+func (m *membership) stopAll(cause error) {
+	m.tasks.seats = nil
+	for _, t := range m.tasks.byShard {
+		m.unassign(t, cause)
+	}
+}
+
+func (m *membership) unassign(t *task, cause error) {
+	if t == nil || !t.assigned {
+		return
+	}
+	t.assigned = false
+	m.tasks.assigned--
+	m.clearFailures(t)
+	switch t.state {
+	case acquiring:
+		t.canceled = true
+		m.cancel(t.lock)
+	case running:
+		m.stop(t, cause, shard.StuckAfter+m.cfg.Drain)
+	}
+}
+
+// enqueue makes an assigned task ready, unless the task is busy or backing off.
+func (m *membership) enqueue(t *task) {
+	if t.assigned && t.state == idle && m.now >= t.retryAt {
+		t.state = ready
+		m.tasks.ready = append(m.tasks.ready, t)
+	}
+}
+
+// acquireReady requests the locks of the ready tasks. Draining shards count against the cap.
+func (m *membership) acquireReady() {
+	ts := &m.tasks
+	capped := m.cfg.Cap > 0 && !ts.uncapped
+	for ; len(ts.ready) > 0; ts.ready = ts.ready[1:] {
+		t := ts.ready[0]
+		if !t.assigned {
+			t.state = idle
+			continue
+		}
+		if capped && ts.busy >= m.cfg.Cap {
+			return
+		}
+		i := slices.IndexFunc(ts.sessions, func(s *taskSession) bool { return s.busy < ShardsPerSession })
+		if i < 0 {
+			m.addTaskSession()
+			return
+		}
+		m.acquireShard(t, ts.sessions[i])
+	}
+}
+
+func (m *membership) addTaskSession() {
+	if m.tasks.opening {
+		return
+	}
+	m.tasks.opening = true
+	m.open(0, func(session ID) {
+		m.tasks.opening = false
+		m.tasks.sessions = append(m.tasks.sessions, &taskSession{id: session})
+		m.acquireReady()
+	})
+}
+
+func (m *membership) acquireShard(t *task, session *taskSession) {
+	t.state = acquiring
+	t.canceled = false
+	t.lost = nil
+	t.session = session
+	session.busy++
+	m.tasks.busy++
+	t.lock = m.acquire(Acquire{Session: session.id, Name: m.cfg.Group.Numbered(shard.Shard, t.shard)}, func(r Result) {
+		t.began = m.now
+		switch {
+		case r.Code != OK:
+			m.handleAcquireFailure(t, r)
+		case t.assigned:
+			m.start(t)
+		default:
+			m.releaseShard(t)
+		}
+	})
+}
+
+func (m *membership) handleAcquireFailure(t *task, r Result) {
+	t.lock = 0
+	switch {
+	case t.canceled:
+	case r.Code == Denied:
+		m.exit(r.Err)
+	case r.Code == Expired:
+		m.leave(r.Err)
+	case r.Code == Transient:
+		m.backOff(t, r.Err)
+	default:
+		m.backOff(t, r.Err)
+		m.countFailure(t, r.Err.Error())
+	}
+	m.finishAttempt(t)
+}
+
+func (m *membership) start(t *task) {
+	t.state = running
+	m.tasks.byLock[t.lock] = t
+	m.emit(Start{Lock: t.lock, Shard: t.shard})
+	if t.failures > 0 {
+		m.ifStillCalled(t, healthyAfter, func() {
+			m.clearFailures(t)
+			m.handleFailureChange()
+		})
+	}
+}
+
+// ifStillCalled calls f after d, unless the task's current call has returned by then.
+func (m *membership) ifStillCalled(t *task, d time.Duration, f func()) {
+	lock := t.lock
+	m.setTimer(d, func() {
+		if t.lock == lock {
+			f()
+		}
+	})
+}
+
+func (m *membership) stop(t *task, cause error, stuckAfter time.Duration) {
+	t.state = stopping
+	m.emit(Stop{Lock: t.lock, Cause: cause})
+	m.ifStillCalled(t, stuckAfter, func() {
+		m.warn("shard function has not returned since its context was canceled", "shard", t.shard, "after", stuckAfter)
+	})
+}
+
+func (m *membership) handleShardLoss(l Lost) {
+	t := m.tasks.byLock[l.ID]
+	if t == nil || t.lost != nil {
+		return
+	}
+	t.lost = l.Err
+	if t.state == running {
+		m.stop(t, l.Err, shard.StuckAfter)
+	}
+	if l.Forced {
+		m.ifStillCalled(t, max(abandonAfter, m.cfg.Grace+time.Second), func() {
+			m.warn("abandoning the function of a force-released shard", "shard", t.shard)
+			m.abandoned[t.lock] = t.shard
+			m.releaseShard(t)
+		})
+	}
+}
+
+func (m *membership) handleReturn(r Returned) {
+	t := m.tasks.byLock[r.Lock]
+	if t == nil {
+		if r.Err != nil {
+			m.warn("abandoned shard function failed", "shard", m.abandoned[r.Lock], "error", r.Err)
+		}
+		delete(m.abandoned, r.Lock)
+		return
+	}
+	if t.state == running && !r.Canceled {
+		err := cmp.Or(r.Err, errEarlyReturn)
+		m.backOff(t, err)
+		m.countFailure(t, cmp.Or(r.Reason, err.Error()))
+	} else if r.Err != nil {
+		m.warn("shard function failed while stopping", "shard", t.shard, "error", r.Err)
+	}
+	if t.lost != nil && t.assigned {
+		m.backOff(t, t.lost)
+	}
+	m.releaseShard(t)
+}
+
+func (m *membership) releaseShard(t *task) {
+	t.state = releasing
+	delete(m.tasks.byLock, t.lock)
+	m.release(&t.lock, func(r Result) {
+		if r.Code != OK && r.Code != Expired {
+			m.warn("failed to release shard", "shard", t.shard, "error", r.Err)
+		}
+		m.finishAttempt(t)
+	})
+}
+
+func (m *membership) finishAttempt(t *task) {
+	t.state = idle
+	t.session.busy--
+	m.tasks.busy--
+	m.enqueue(t)
+	m.acquireReady()
+}
+
+func (m *membership) backOff(t *task, err error) {
+	if m.now-t.began > longestBackoff {
+		t.retries = 0
+	}
+	backoff := doubled(firstBackoff, t.retries, longestBackoff)
+	t.retries++
+	t.retryAt = m.now + backoff
+	m.warn("shard stopped; retrying", "shard", t.shard, "backoff", backoff, "error", err)
+	m.after(backoff, func() {
+		m.enqueue(t)
+		m.acquireReady()
+	})
+}
+
+func (m *membership) countFailure(t *task, text string) {
+	line, _, _ := strings.Cut(text, "\n")
+	t.lastError = strings.ToValidUTF8(line[:min(len(line), shard.MaxErrorBytes)], "")
+	t.lastRun = m.now - t.began
+	t.failures++
+	if t.failures == failureLimit {
+		m.tasks.failing++
+	}
+	if t.isFailing() {
+		m.handleFailureChange()
+	}
+}
+
+func (m *membership) clearFailures(t *task) {
+	if t.isFailing() {
+		m.tasks.failing--
+	}
+	t.history = history{}
+}
+
+// failures returns a status without a phase.
+func (m *membership) failures() Status {
+	status := Status{Broken: m.tasks.broken(), Failing: m.tasks.failing}
+	for _, t := range m.tasks.byShard {
+		if len(status.Examples) == min(status.Failing, shard.MaxFailures) {
+			break
+		}
+		if t.isFailing() {
+			status.Examples = append(status.Examples, Failure{Shard: t.shard, Error: t.lastError})
+		}
+	}
+	return status
+}
+
+// stillBroken is like tasks.broken, but ignores calls that have far outlasted the last failed call.
+// After a shared outage, the first worker to clear its failures would otherwise get all shards.
+func (m *membership) stillBroken() bool {
+	failing := 0
+	for _, t := range m.tasks.byShard {
+		if !t.isFailing() {
+			continue
+		}
+		recovering := t.state == running && m.now-t.began > 2*t.lastRun+time.Second
+		if !recovering {
+			failing++
+		}
+	}
+	return 2*failing > m.tasks.assigned
+}

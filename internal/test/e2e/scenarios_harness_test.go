@@ -1,0 +1,273 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/natstest"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+const cliClient clientKind = "CLI"
+
+// The forms in which a client runs a function under a lock.
+const (
+	lockForm     = "lock"
+	electionForm = "election"
+	jobForm      = "job"
+)
+
+// clientScenario is a row of clientScenarios.
+type clientScenario struct {
+	name   string
+	actors actorFilter // nil selects all
+	steps  []scenarioStep
+
+	nodes              int // default: 1
+	ttl, wait, timeout time.Duration
+	secure             bool // needs TLS and users, whatever the default profile
+	untrusted          bool // the actors trust another CA
+	dropEvents         bool // NATS clients receive no session events, like HTTP clients
+}
+
+// scenarioRun is a scenario with its own cluster.
+type scenarioRun struct {
+	clientScenario
+	t        *testing.T
+	binary   string
+	cluster  *testenv.Cluster
+	operator *client.Client
+	login    testenv.Profile // of the actors
+	natsURLs string
+	connect  map[string]string // see actorOptions.Connect
+}
+
+func newScenarioRun(t *testing.T, scenario clientScenario) *scenarioRun {
+	s := &scenarioRun{clientScenario: scenario, t: t, binary: buildBinary(t)}
+	s.ttl = cmp.Or(s.ttl, time.Hour)
+	s.wait = cmp.Or(s.wait, time.Hour)
+	s.timeout = cmp.Or(s.timeout, 30*time.Second)
+	profile := testenv.DefaultProfile(t)
+	if s.secure {
+		profile = testenv.Production(t)
+	}
+	s.cluster = testenv.StartCluster(t, s.binary, profile, cmp.Or(s.nodes, 1))
+	testenv.Must(t, testenv.Poll("the operator's connection", func() (err error) {
+		s.operator, err = client.Connect(t.Context(), s.cluster.NATSURLs(), client.WithTTL(time.Hour),
+			client.WithTimeout(testenv.Timeout), client.WithNATSOptions(natstest.Options(profile, profile.Operator)...))
+		return err
+	}))
+	t.Cleanup(func() { _ = s.operator.Close() }) // the scenario may have killed the cluster
+	s.listLeaderFirst()
+	s.login = *profile
+	if s.untrusted {
+		s.login.CA = testenv.Production(t).CA
+	}
+	s.natsURLs = s.cluster.NATSURLs()
+	if s.dropEvents {
+		s.natsURLs = startEventFilter(t, profile, s.cluster.Members[0].Node)
+	}
+	return s
+}
+
+func (s *scenarioRun) run(actors []*actor, steps ...scenarioStep) {
+	for _, step := range steps {
+		step(s, actors)
+	}
+}
+
+// listLeaderFirst makes all clients prefer one node: HTTP clients use the first address, and NATS
+// clients move to the leader.
+func (s *scenarioRun) listLeaderFirst() {
+	members := s.cluster.Members
+	testenv.Eventually(s.t, "a leader", func() bool {
+		list, err := s.operator.Operator().Members(s.t.Context())
+		leader := slices.IndexFunc(list.GetMembers(), (*coorddv1.Member).GetLeader)
+		if err != nil || leader < 0 {
+			return false
+		}
+		name := list.GetMembers()[leader].GetName()
+		i := slices.IndexFunc(members, func(m *testenv.Member) bool { return m.Name == name })
+		members[0], members[i] = members[i], members[0]
+		return true
+	})
+}
+
+func (s *scenarioRun) lockInfo(a *actor) (info client.LockInfo) {
+	testenv.Must(s.t, testenv.Poll("the state of "+a.name, func() (err error) {
+		info, err = s.operator.LockInfo(s.t.Context(), a.name)
+		return err
+	}))
+	return info
+}
+
+// actor is a process that makes one call with one client. testdata/clients/actor.py describes its
+// input and output.
+type actor struct {
+	kind    clientKind
+	form    string
+	name    string // of its lock
+	process *testenv.Process
+	input   io.Writer
+	fence   uint64
+	rival   *client.Lock
+	failed  bool
+}
+
+// actorOptions is the argument of an actor's program. Durations are in seconds.
+type actorOptions struct {
+	Addresses []string `json:"addresses"`
+	Form      string   `json:"form"`
+	Name      string   `json:"name"`
+	TTL       float64  `json:"ttl"`
+	Wait      float64  `json:"wait"`
+	Timeout   float64  `json:"timeout"`
+
+	// Connect replaces the login options of a Python or JavaScript client.
+	Connect map[string]string `json:"connect,omitempty"`
+}
+
+func (s *scenarioRun) startActors() (actors []*actor) {
+	for _, kind := range append([]clientKind{cliClient}, clientKinds...) {
+		for _, form := range []string{lockForm, electionForm, jobForm} {
+			a := &actor{kind: kind, form: form, name: string(kind) + "-" + form}
+			if s.actors != nil && !s.actors(a) {
+				continue
+			}
+			actors = append(actors, a)
+			if kind != cliClient { // starting the CLI is its call
+				s.launch(a)
+				prints("ready")(s, []*actor{a}) // one at a time, to leave CPU time to the nodes
+			}
+		}
+	}
+	return actors
+}
+
+func (s *scenarioRun) launch(a *actor) {
+	cmd := withLogin(s.command(a), &s.login, s.login.App)
+	var err error
+	a.input, err = cmd.StdinPipe()
+	testenv.Must(s.t, err)
+	a.process, err = testenv.Launch(cmd, filepath.Join(s.t.TempDir(), "output"))
+	testenv.Must(s.t, err)
+	s.t.Cleanup(a.process.Kill)
+}
+
+func (s *scenarioRun) command(a *actor) *exec.Cmd {
+	options := actorOptions{
+		Form: a.form, Name: a.name, TTL: s.ttl.Seconds(), Wait: s.wait.Seconds(), Timeout: s.timeout.Seconds(),
+		Connect: s.connect,
+	}
+	for _, m := range s.cluster.Members {
+		options.Addresses = append(options.Addresses, m.HTTPURL)
+	}
+	encode := func(value any) string {
+		text, err := json.Marshal(value)
+		testenv.Must(s.t, err)
+		return string(text)
+	}
+	switch a.kind {
+	case cliClient:
+		return s.cliCommand(a)
+	case javaScriptClient:
+		return exec.Command("node", "testdata/clients/actor.mjs", encode(options))
+	case goClient:
+		cmd := exec.Command("/proc/self/exe", "-test.run", "^TestChildProcess$")
+		k := task{Role: "client-actor", Profile: &s.login, URLs: s.natsURLs, Actor: options}
+		cmd.Env = append(cmd.Environ(), envChild+"="+encode(k))
+		return cmd
+	default:
+		cmd := exec.Command("python3", "-B", "testdata/clients/actor.py", string(a.kind), encode(options))
+		cmd.Env = append(cmd.Environ(), "PYTHONPATH="+clientsFolder+"/python")
+		return cmd
+	}
+}
+
+func (s *scenarioRun) cliCommand(a *actor) *exec.Cmd {
+	// The background reader ignores SIGTERM, which interrupts only the first wait.
+	const work = `exec 3<&0; trap '' TERM; read line <&3 &
+		trap 'echo notified' TERM; echo working $COORDD_FENCE; wait || wait`
+	args := map[string][]string{
+		lockForm:     {"lock", "run"},
+		electionForm: {"election", "campaign"},
+		jobForm:      {"lock", "run", "--once", "key"},
+	}[a.form]
+	timeout := s.timeout
+	if s.wait < timeout { // the first connection gets the whole timeout
+		timeout = 5 * time.Second
+	}
+	args = append(args, a.name, "--nats-url", s.natsURLs, "--ttl", s.ttl.String(), "--wait", s.wait.String(),
+		"--timeout", timeout.String(), "--", "sh", "-c", work)
+	return exec.Command(s.binary, args...)
+}
+
+func (a *actor) send(command string) error {
+	_, err := fmt.Fprintln(a.input, command)
+	return err
+}
+
+func (a *actor) output() string {
+	if a.process == nil {
+		return ""
+	}
+	return a.process.Output()
+}
+
+// printed returns the rest of each complete line that starts with word.
+func (a *actor) printed(word string) (values []string) {
+	for line := range strings.Lines(a.output()) {
+		first, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if first == word && strings.HasSuffix(line, "\n") {
+			values = append(values, rest)
+		}
+	}
+	return values
+}
+
+func (a *actor) ended() bool { return !a.process.Running() || len(a.printed("result")) > 0 }
+
+// await returns the rest of the nth line that starts with word.
+func (a *actor) await(word string, n int) (string, error) {
+	err := testenv.Poll(fmt.Sprintf("line %d with %q", n, word), func() error {
+		if a.ended() || len(a.printed(word)) >= n {
+			return nil
+		}
+		return errors.New("the call is still running")
+	})
+	if err != nil {
+		return "", err
+	}
+	values := a.printed(word)
+	if len(values) < n {
+		return "", fmt.Errorf("the call ended after %d lines with %q, want %d", len(values), word, n)
+	}
+	return values[n-1], nil
+}
+
+// result waits for the end of the call.
+func (a *actor) result() (string, error) {
+	if a.kind != cliClient {
+		return a.await("result", 1)
+	}
+	select {
+	case <-a.process.Done():
+	case <-time.After(testenv.Timeout):
+		return "", fmt.Errorf("the command is still running after %v, want an exit", testenv.Timeout)
+	}
+	results := map[int]string{0: "ok", 4: "lost", 5: "unavailable", 143: "stopped"}
+	return cmp.Or(results[a.process.ExitCode()], "error"), nil
+}

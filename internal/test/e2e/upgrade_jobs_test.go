@@ -1,0 +1,246 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+// The callers of the jobs. Each uses its name as the owner.
+const (
+	oldCLI    = "old-cli"
+	oldPython = "old-python"
+	newCLI    = "new-cli"
+)
+
+var scheduledCallers = []string{oldCLI, oldPython, newCLI}
+
+// twoSchedulesLock is the lock name that two schedules share.
+const twoSchedulesLock = "reports"
+
+// TestUpgradeWithScheduledJobs upgrades 0.3.0 while old and new callers share two schedules under
+// one lock name. Every run must execute exactly once. A rollback must work while a member is old.
+// Afterwards the cluster records the attempts of all callers, and 0.3.0 must reject the log.
+func TestUpgradeWithScheduledJobs(t *testing.T) {
+	t.Parallel()
+	u := newUpgrade(t, releaseOf("0.3.0"))
+	j := &scheduledJobs{
+		u:      u,
+		python: filepath.Join(u.from.export(t, "clients/python"), "clients/python"),
+		first:  time.Now().UTC().Add(-30 * time.Minute),
+	}
+	must(t, "python3", "-m", "compileall", "-q", j.python+"/coordd") // shortens the start of each caller
+	u.features = append(u.features, j)
+	u.loads = append(u.loads, &featureLoad{operate: j.operate})
+	daily, twiceDaily := j.runsOf(0)
+	j.expectExecutions(1, oldCLI, "edited", daily)
+	j.expectExecutions(1, newCLI, "old-leader", daily, "--once-by-time")
+
+	last := u.waitLeader(nil)
+	first := u.others(last)
+	u.underLoad(func() {
+		u.restartWith("upgrade", first[0], u.new)
+		u.serveUnder(last)
+		u.restartWith("upgrade", first[1], u.new)
+		u.serveUnder(first[0])
+		u.restartWith("downgrade in place", first[0], u.old)
+		u.serveUnder(first[0])
+		u.restartWith("upgrade", first[0], u.new)
+		u.serveUnder(first[1])
+		u.restartWith("upgrade", last, u.new)
+		u.serveUnder(first[1])
+		u.serveUnder(last)
+	})
+	u.verify(u.cluster, "after the upgrade")
+
+	// The mark of 0.3.0 counts for every caller, and with the option also for an edited schedule.
+	j.expectExecutions(0, newCLI, "edited", twiceDaily, "--once-by-time")
+	for _, caller := range scheduledCallers {
+		j.expectExecutions(0, caller, "edited", daily)
+		_, err := j.call(t.Context(), caller, "history-"+caller, daily, failureCode)
+		testenv.Must(t, err)
+		j.expectExecutions(1, caller, "history-"+caller, daily)
+	}
+	j.checkHistories(daily)
+
+	u.stopAll()
+	for _, nd := range u.nodes {
+		u.expectRejection(nd, "unsupported command version 9", storedLog)
+	}
+	u.start(u.nodes...)
+	u.verify(u.cluster, "after a restart of all nodes")
+	j.checkHistories(daily)
+	u.finish()
+}
+
+// failureCode is the exit code of a job that fails.
+const failureCode = 42
+
+// scheduledJobs starts one run of each of two schedules in every round.
+type scheduledJobs struct {
+	u      *upgrade
+	python string    // directory of the release's client
+	first  time.Time // scheduled time of round 0
+	rounds int
+}
+
+// scheduledRun is a cron expression and the key of its current run.
+type scheduledRun struct{ cron, key string }
+
+// runsOf returns two runs with the same scheduled time. Each round shifts the expressions by a
+// second instead of waiting for the clock, so the expected keys do not depend on the host's speed.
+func (j *scheduledJobs) runsOf(round int) (daily, twiceDaily scheduledRun) {
+	due := j.first.Add(time.Duration(round) * time.Second)
+	hour, minute, second := due.Clock()
+	daily.cron = fmt.Sprintf("%d %d %d * * *", second, minute, hour)
+	daily.key = due.Format(time.RFC3339) + "/cron/24h"
+	twiceDaily.cron = fmt.Sprintf("%d %d %d,%d * * *", second, minute, hour, (hour+12)%24)
+	twiceDaily.key = due.Format(time.RFC3339) + "/cron/12h"
+	return daily, twiceDaily
+}
+
+// call starts a caller whose job exits with code, and returns the keys that the caller executed.
+func (j *scheduledJobs) call(
+	ctx context.Context, caller, name string, run scheduledRun, code int, flags ...string,
+) ([]string, error) {
+	args := []string{"lock", "run", name, "--once-cron", run.cron, "--owner", caller,
+		"--nats-url", j.u.urls, "--wait", "1m", "--timeout", "1m", "--ttl", upgradeTTL.String()}
+	args = append(args, flags...)
+	args = append(args, "--", "sh", "-c", "echo $COORDD_ONCE_KEY; exit "+strconv.Itoa(code))
+	var cmd *exec.Cmd
+	switch caller {
+	case oldCLI:
+		cmd = exec.CommandContext(ctx, j.u.old, args...)
+	case newCLI:
+		cmd = exec.CommandContext(ctx, j.u.new, args...)
+	default:
+		cmd = exec.CommandContext(ctx, "python3", "-B", "testdata/clients/cron_job.py",
+			j.u.httpURLs(), caller, name, run.cron, strconv.Itoa(code))
+		cmd.Env = append(cmd.Environ(), "PYTHONPATH="+j.python)
+	}
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	out, err := withLogin(cmd, j.u.profile, j.u.profile.App).Output()
+	keys := strings.Fields(string(out))
+	if got := cmd.ProcessState.ExitCode(); got != code {
+		return keys, fmt.Errorf("%s, job %s %s: exit code %d (%v), want %d: %s", caller, name, run.key, got, err, code, &stderr)
+	}
+	return keys, nil
+}
+
+// expectExecutions checks that a call succeeds and executes the run n times.
+func (j *scheduledJobs) expectExecutions(n int, caller, name string, run scheduledRun, flags ...string) {
+	t := j.u.t
+	t.Helper()
+	got, err := j.call(t.Context(), caller, name, run, 0, flags...)
+	testenv.Must(t, err)
+	if want := slices.Repeat([]string{run.key}, n); !slices.Equal(got, want) {
+		t.Errorf("%s, job %s %q: executed %q, want %q", caller, name, flags, got, want)
+	}
+}
+
+// operate runs one round. All callers compete for the first run. The second run then goes to each
+// caller in turn, which must not skip the run because of the other schedule's mark.
+func (j *scheduledJobs) operate(context.Context) error {
+	ctx := j.u.t.Context() // each caller has its own timeout, and a round starts four processes
+	daily, twiceDaily := j.runsOf(j.rounds)
+	turn := j.rounds % len(scheduledCallers)
+	j.rounds++
+	err := errors.Join(
+		j.compete(ctx, daily, scheduledCallers...),
+		j.compete(ctx, twiceDaily, scheduledCallers[turn]),
+	)
+	if err != nil {
+		j.u.t.Log(err) // the workload's report truncates errors
+	}
+	return err
+}
+
+// compete starts callers concurrently, and checks that they execute the run once in total.
+func (j *scheduledJobs) compete(ctx context.Context, run scheduledRun, callers ...string) error {
+	keys := make([][]string, len(callers))
+	errs := make([]error, len(callers))
+	var calls sync.WaitGroup
+	for i, caller := range callers {
+		calls.Go(func() { keys[i], errs[i] = j.call(ctx, caller, twoSchedulesLock, run, 0) })
+	}
+	calls.Wait()
+	if want := []string{run.key}; !slices.Equal(slices.Concat(keys...), want) {
+		errs = append(errs, fmt.Errorf("the callers %q executed %q, want %q in total", callers, keys, want))
+	}
+	return errors.Join(errs...)
+}
+
+// verify checks that every run of both schedules has a mark.
+func (j *scheduledJobs) verify(ctx context.Context, c *cluster) error {
+	reader, err := c.connectApp(ctx)
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	var got, want []string
+	owners := map[string]int{}
+	for mark, err := range reader.ListMarks(ctx, twoSchedulesLock) {
+		if err != nil {
+			return err
+		}
+		got = append(got, mark.Key)
+		owners[mark.Owner]++
+	}
+	for round := range j.rounds {
+		daily, twiceDaily := j.runsOf(round)
+		want = append(want, twiceDaily.key, daily.key)
+	}
+	slices.Sort(got)
+	if diff := cmp.Diff(want, got); diff != "" {
+		return fmt.Errorf("ListMarks returned other keys (-want +got):\n%s", diff)
+	}
+	c.t.Logf("all %d runs have a mark, by owner: %v", len(got), owners)
+	return nil
+}
+
+// checkHistories checks that each caller's job has a failed attempt and then a successful one.
+func (j *scheduledJobs) checkHistories(run scheduledRun) {
+	t := j.u.t
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+	defer cancel()
+	reader, err := j.u.connectApp(ctx)
+	testenv.Must(t, err)
+	defer reader.Close()
+	for _, caller := range scheduledCallers {
+		info, err := reader.JobInfo(ctx, "history-"+caller)
+		testenv.Must(t, err)
+		want := []client.JobAttempt{
+			{Key: run.key, Owner: caller, Outcome: client.AttemptOK},
+			{Key: run.key, Owner: caller, Outcome: client.AttemptFailed},
+		}
+		if caller == newCLI {
+			code := failureCode
+			want[1].ExitCode = &code
+		}
+		varying := cmpopts.IgnoreFields(client.JobAttempt{}, "Fence", "EndedAt", "Duration", "Reason")
+		if diff := cmp.Diff(want, info.Attempts, varying); diff != "" {
+			t.Errorf("JobInfo(%s) returned other attempts (-want +got):\n%s", info.Name, diff)
+		}
+		if due := j.first.Truncate(time.Second).Add(24 * time.Hour); !info.NextDue.Equal(due) {
+			t.Errorf("JobInfo(%s) returned the next due time %v, want %v", info.Name, info.NextDue, due)
+		}
+	}
+}

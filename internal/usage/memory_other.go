@@ -1,0 +1,5 @@
+//go:build !linux
+
+package usage
+
+func hostMemory() uint64 { return noLimit }

@@ -1,0 +1,208 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
+)
+
+// maxReasonBytes is the length at which the cluster truncates a failure's reason.
+const maxReasonBytes = 128
+
+// Job is the lock held while a job runs. Call [Job.Done] on success and [Job.Fail] otherwise, or let
+// [Job.Run] do so. Unlock records a failure with a generic reason.
+type Job struct {
+	*Lock
+	key       string // the key in the hold's metadata
+	firstKey  string
+	keep      *durationpb.Duration
+	recording bool // the cluster supports lock.fail
+}
+
+// Key returns the job's key. With [ByTime], all attempts of a run get the key of the first attempt,
+// even if their schedules differ.
+func (j *Job) Key() string { return cmp.Or(j.firstKey, j.key) }
+
+// ScheduledTime returns the time of the scheduled run or period in UTC, or the zero time if the job
+// has another kind of key.
+func (j *Job) ScheduledTime() time.Time {
+	begin, length, _ := strings.Cut(j.key, "/")
+	at, timeErr := time.Parse(time.RFC3339, begin)
+	d, lengthErr := time.ParseDuration(strings.TrimPrefix(length, "cron/"))
+	if timeErr != nil || lengthErr != nil || d <= 0 {
+		return time.Time{}
+	}
+	return at.UTC()
+}
+
+type jobContextKey struct{}
+
+// JobFromContext returns the job whose function received ctx from [Client.Once] or [Job.Run], or nil.
+func JobFromContext(ctx context.Context) *Job {
+	j, _ := ctx.Value(jobContextKey{}).(*Job)
+	return j
+}
+
+// errJobPanicked is the failure of a function that did not return.
+var errJobPanicked = errors.New("panic")
+
+// Run calls f as [Client.Do] does. If f returns nil, Run calls [Job.Done]. If f fails or panics, Run
+// calls [Job.Fail].
+//
+// A function that stops early must return an error, such as its context's. If f returns nil after
+// ctx is done, Run records the completion and logs a warning.
+func (j *Job) Run(ctx context.Context, f func(context.Context, *Job) error) error {
+	failure := errJobPanicked
+	work := func(inner context.Context, _ *Lock) error {
+		failure = f(inner, j)
+		if failure != nil {
+			return failure
+		}
+		canceled := ctx.Err() != nil
+		// Record the finished work even if ctx is canceled.
+		err := j.Done(context.WithoutCancel(ctx))
+		if err == nil && canceled {
+			j.s.cfg.warnAboutJob(ctx, j.Name(), j.Key(), "the job was marked done after its context was canceled, "+
+				"so the work may be incomplete; return the context's error if the function stops early")
+		}
+		return err
+	}
+	release := func(ctx context.Context) error {
+		err := j.Fail(ctx, failure)
+		if failure == nil {
+			return nil // Done has reported the result
+		}
+		return err
+	}
+	return j.doAndRelease(context.WithValue(ctx, jobContextKey{}, j), work, release)
+}
+
+// Done cancels the lock's context, then records the job's completion and releases the lock in one
+// log entry. It retries until the session ends or ctx is done. A nil result means that the
+// completion is recorded. After an error the job may run again.
+func (j *Job) Done(ctx context.Context) error {
+	err := j.mark(ctx)
+	if err == nil {
+		return nil
+	}
+	// The record may exist anyway, if Done was called twice or the session ended before the
+	// response arrived.
+	req := &coorddv1.LockOnceRequest{Key: j.key}
+	if r, _ := j.s.requestOnce(ctx, j.Name(), req); r.GetMark().GetFence() == j.Fence() {
+		return nil
+	}
+	return fmt.Errorf("failed to record completion of job %q of %q: %w", j.key, j.Name(), err)
+}
+
+func (j *Job) mark(ctx context.Context) error {
+	c, err := newCall(verb.LockDone, j.Name(), &coorddv1.LockDoneRequest{Fence: j.Fence(), Key: j.key, Keep: j.keep})
+	if err != nil {
+		return err
+	}
+	if !j.releaseWith(c) {
+		return j.Valid()
+	}
+	select {
+	case <-c.done:
+		if errors.Is(c.err, ErrNotHeld) || sessionGone(c.err) {
+			return chain(ErrLockLost, c.err)
+		}
+		return c.err
+	case <-ctx.Done():
+		return chain(contextError(ctx), ErrOutcomeUnknown)
+	}
+}
+
+// Fail is like [Lock.Unlock], and also records why the attempt failed. If the cluster does not
+// support or permit the report, Fail only releases the lock.
+//
+// The recorded reason is the type of cause, because messages can contain secrets. An error in cause's
+// chain can supply another reason, of up to 128 bytes, with a method FailureReason() string, and an
+// exit code with a method ExitCode() int, as *exec.ExitError does. cause may be nil.
+func (j *Job) Fail(ctx context.Context, cause error) error {
+	if !j.recording || j.Valid() != nil {
+		return j.Unlock(ctx)
+	}
+	s := j.s
+	req := &coorddv1.LockFailRequest{Fence: j.Fence(), ExitCode: exitCodeOf(cause), Reason: failureReason(cause)}
+	c, err := newCall(verb.LockFail, j.Name(), req)
+	if err != nil {
+		return errors.Join(err, j.Unlock(ctx))
+	}
+	// An external NATS server may not route lock.fail, so an unanswered report becomes a release.
+	// For a reentrant lock, the two commands could release two levels.
+	if !j.hold.Reentrant {
+		timer := s.c.clock.AfterFunc(s.cfg.timeout/2, func() {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			c.abandoned = true
+		})
+		c.onDone = func() { timer.Stop() }
+	}
+	j.releaseWith(c)
+	return j.Unlock(ctx) // waits for the result
+}
+
+// releaseWith ends the hold and submits c, a command that releases the lock. The result is false if
+// the hold had already ended.
+func (l *Lock) releaseWith(c *call) bool {
+	if l.Valid() != nil || !l.end(ErrReleased) {
+		return false
+	}
+	s := l.s
+	cleanup := c.onDone
+	c.onDone = func() {
+		if cleanup != nil {
+			cleanup()
+		}
+		if c.err == nil {
+			l.finishRelease(nil)
+		} else { // a rejected command leaves the lock held
+			s.releaseAfter(c, l.Fence(), l.hold.Reentrant, l.finishRelease)
+		}
+	}
+	s.mu.Lock()
+	l.stopTimerLocked()
+	s.core.Leave(&l.hold)
+	l.release = c
+	s.mu.Unlock()
+	s.submit(c)
+	return true
+}
+
+func exitCodeOf(err error) *int32 {
+	var exit interface{ ExitCode() int }
+	if !errors.As(err, &exit) || exit.ExitCode() < 0 { // os/exec reports a signal as -1
+		return nil
+	}
+	return new(int32(exit.ExitCode()))
+}
+
+// failureReason describes err without the text of its message.
+func failureReason(err error) string {
+	if err == nil {
+		return ""
+	}
+	var custom interface{ FailureReason() string }
+	if errors.As(err, &custom) {
+		reason := custom.FailureReason()
+		return strings.ToValidUTF8(reason[:min(len(reason), maxReasonBytes)], "")
+	}
+	for _, known := range []error{errJobPanicked, context.Canceled, context.DeadlineExceeded} {
+		if errors.Is(err, known) {
+			return known.Error()
+		}
+	}
+	for fmt.Sprintf("%T", err) == "*fmt.wrapError" && errors.Unwrap(err) != nil {
+		err = errors.Unwrap(err)
+	}
+	return fmt.Sprintf("%T", err)
+}
