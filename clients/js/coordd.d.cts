@@ -27,7 +27,14 @@ export interface ConnectOptions {
   password?: string
   /** The CA that issued the nodes' certificates: a file name, or PEM. */
   ca?: string
-  /** Default: the user's own namespace, or `default`. */
+  /**
+   * The path of a client certificate, read for each new connection. Without `user` and `password`,
+   * the certificate identifies the user.
+   */
+  cert?: string
+  /** The path of the certificate's key. Default: the key is in the file `cert`. */
+  key?: string
+  /** Default: the user's own namespace, or `default`; never `$COORDD_NAMESPACE`. */
   namespace?: string
   /** The holder's name that other clients see. Default: program, process ID and host. */
   owner?: string
@@ -60,9 +67,14 @@ export interface LockOptions extends TryOptions {
 export type OnceOptions = LockOptions & {
   /** How long the mark is kept. Default: 35 days, or ten periods and at least an hour. */
   keep?: Duration
+  /**
+   * If true, the scheduled time alone identifies a run, so an edited schedule repeats no run.
+   * If false, each schedule has its own runs. The default is false with a warning.
+   */
+  byTime?: boolean
 } & (
   | { key: string, per?: undefined, cron?: undefined, timezone?: undefined }
-  | { per: Duration, key?: undefined, cron?: undefined, timezone?: undefined }
+  | { per: Duration, key?: undefined, cron?: undefined, timezone?: undefined, byTime?: undefined }
   | { cron: string, timezone?: string, key?: undefined, per?: undefined }
 )
 
@@ -91,6 +103,7 @@ export interface Client {
   /**
    * Runs `fn` under the lock `name` unless the job's key is marked, and marks the key after
    * success. If `fn` succeeded but the mark is missing or unconfirmed, the error has a `result`.
+   * If `fn` throws, the cluster records the error's type, and the next caller runs the job.
    */
   once<T>(name: string, options: OnceOptions, fn: Block<T, Job>): Promise<JobResult<T>>
   /** Draws a UUID that is unique in the cluster. */
@@ -107,6 +120,23 @@ export interface Client {
    */
   close(): Promise<void>
   [Symbol.asyncDispose](): Promise<void>
+}
+
+/** What `connect` returns. Later releases can add methods, so a mock implements {@link Client}. */
+export interface ConnectedClient extends Client {
+  /** Yields the locks in use, sorted by name. Pages are read on demand, and form no snapshot. */
+  listLocks(options?: ListOptions): AsyncGenerator<LockInfo, void>
+}
+
+export interface ListOptions {
+  /** Selects the names that start with this text. */
+  prefix?: string
+  /** Selects the names that contain this text, ignoring case. */
+  contains?: string
+  /** The most locks that one request reads. */
+  pageSize?: number
+  /** Makes the iteration throw the signal's reason. */
+  signal?: AbortSignal
 }
 
 /**
@@ -134,6 +164,7 @@ export interface Lock {
   release(): Promise<void>
   /** The JSON form has the fence as a decimal string, and never the token. */
   toJSON(): { name: string, fence: string, mode: Mode }
+  /** Releases this hold, and rejects with a {@link LockLost} that the scope has not received. */
   [Symbol.asyncDispose](): Promise<void>
 }
 
@@ -150,7 +181,8 @@ export interface Election {
   observe(options?: { signal?: AbortSignal }): AsyncGenerator<Leader | null, void>
   /**
    * Campaigns and runs `fn` as the leader. After a loss, it waits for `fn` to end and campaigns
-   * again. If `fn` ends while still leading, it resigns and settles as `fn` did.
+   * again. If `fn` ends while still leading, it resigns and settles as `fn` did. Aborting
+   * `signal` keeps the leadership until `fn` ends; a loss meanwhile rejects with {@link LockLost}.
    */
   run<T>(value: Value, fn: Block<T, Leadership>, options?: LockOptions): Promise<T>
 }
@@ -176,8 +208,10 @@ export interface Leadership extends Lock {
 }
 
 export interface Job extends Lock {
-  /** The given key, or the key of the period or scheduled run. */
+  /** Identifies the run. With `byTime`, every attempt gets the key of the first attempt. */
   readonly key: string
+  /** The time of the scheduled run or period. Null for other keys. */
+  readonly scheduledAt: Date | null
   toJSON(): { name: string, fence: string, mode: Mode, key: string }
 }
 
@@ -195,7 +229,7 @@ export type JobResult<T> = ({ ran: true, value: T } | { ran: false, value: undef
   key: string
   /** Null only if the node could not read the mark back. */
   mark: Mark | null
-  /** The cluster's warning, such as for a call near a period boundary. */
+  /** The warnings that the call emitted, such as for a start far from any scheduled time. */
   warning: string | null
 }
 
@@ -234,6 +268,10 @@ export interface ErrorDetails {
   queue: string
   expires_in: string
   cycle: unknown[]
+  /** For WINDOW_FULL and REQUEST_STALE: a new guest seq, or the lowest outstanding seq. */
+  seq?: string
+  /** Distinguishes errors with the same code, such as `unknown_field`. */
+  reason?: string
 }
 
 /** The fields of a {@link CoorddError}. */
@@ -265,7 +303,7 @@ export class NoLeader extends CoorddError {}
  * Creates a client without sending a request. The default for `addresses` is `$COORDD_HTTP_URL`,
  * or else `http://127.0.0.1:8411`.
  */
-export function connect(addresses?: Addresses, options?: ConnectOptions): Client
+export function connect(addresses?: Addresses, options?: ConnectOptions): ConnectedClient
 
 declare global {
   interface SymbolConstructor {

@@ -4,7 +4,7 @@
  *
  *     import { FenceTable } from 'coordd/fencedb'
  *     const fences = new FenceTable('postgres')
- *     await fences.transaction(sql => db.query(sql), lock, () => db.query('UPDATE …'))
+ *     await fences.transaction(db, lock, () => db.query('UPDATE …'))
  */
 
 import { CoorddError, LockLost } from './coordd.cjs'
@@ -12,8 +12,16 @@ import { CoorddError, LockLost } from './coordd.cjs'
 /**
  * Runs one statement without parameters, and returns its rows: an array, `{ rows }` as in pg, or
  * `[rows, fields]` as in mysql2. It must use one connection that nothing else uses, never a pool.
+ * The caller must handle that connection's `error` event.
  */
 export type Query = (sql: string) => unknown
+
+/** One connection of pg, mysql or mysql2. `transaction` handles its `error` event. */
+export interface Connection {
+  query(sql: string): unknown
+  on(event: 'error', listener: (error: unknown) => void): unknown
+  removeListener(event: 'error', listener: (error: unknown) => void): unknown
+}
 
 /** A lock, or a fence without its lock, such as one from a request. Semaphores are rejected. */
 export interface Hold {
@@ -56,15 +64,16 @@ export class FenceTable {
   /**
    * Checks and records the fence in the current transaction. Call it before the transaction reads
    * or writes, and roll back on any error. No newer holder passes until the transaction ends.
+   * A snapshot that lacks a previous holder's commit causes OLD_SNAPSHOT or the database's error.
    */
-  check(query: Query, lock: Hold, options?: CheckOptions): Promise<void>
+  check(db: Query | Connection, lock: Hold, options?: CheckOptions): Promise<void>
   /**
    * Calls `fn` once in a new transaction that begins with `check`, and creates a missing table.
    * Commits if `fn` succeeds and the lock is still held, and rolls back otherwise. `fn` must await
    * its statements and must not commit or roll back.
    */
-  transaction<T>(query: Query, lock: Hold, fn: () => T): Promise<Awaited<T>>
-  transaction<T>(query: Query, lock: Hold, options: TransactionOptions, fn: () => T):
+  transaction<T>(db: Query | Connection, lock: Hold, fn: () => T): Promise<Awaited<T>>
+  transaction<T>(db: Query | Connection, lock: Hold, options: TransactionOptions, fn: () => T):
     Promise<Awaited<T>>
 }
 

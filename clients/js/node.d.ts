@@ -54,14 +54,38 @@ declare class AbortController {
   abort(reason?: unknown): void
 }
 
+declare module 'node:child_process' {
+  export function spawn(command: string, args: string[], options: object): {
+    pid?: number
+    stdio?: { unref(): void }[]
+    on(event: 'error', listener: (err: Error) => void): void
+    on(event: 'exit', listener: (status: number | null, signal: string | null) => void): void
+    kill(signal: string): void
+    ref(): void
+    unref(): void
+  }
+}
 declare module 'node:crypto' {
+  export function createHash(algorithm: string):
+    { update(text: string): { digest(encoding: 'hex'): string } }
+  export function createPrivateKey(key: Buffer): object
+  export class X509Certificate {
+    constructor(cert: Buffer)
+    checkPrivateKey(key: object): boolean
+  }
   export function randomBytes(size: number): Buffer
   export function randomUUID(): string
 }
 declare module 'node:events' {
   export function setMaxListeners(n: number, target: AbortSignal): void
 }
-declare module 'node:fs' { export function readFileSync(path: string): Buffer }
+declare module 'node:fs' {
+  export function closeSync(fd: number): void
+  export function mkdtempSync(prefix: string): string
+  export function openSync(path: string, flags: string): number
+  export function readFileSync(path: string): Buffer
+  export function rmSync(path: string, options: object): void
+}
 declare module 'node:net' {
   export interface Socket {
     on(event: 'close' | 'connect' | 'end' | 'secureConnect', listener: () => void): void
@@ -80,15 +104,21 @@ declare module 'node:net' {
 declare module 'node:os' {
   export const constants: { signals: Record<string, number> }
   export function hostname(): string
+  export function tmpdir(): string
 }
-declare module 'node:path' { export function basename(path: string): string }
+declare module 'node:path' {
+  export function basename(path: string): string
+  export function join(...paths: string[]): string
+  export function resolve(path: string): string
+}
 declare module 'node:perf_hooks' { export const performance: { now(): number } }
 declare module 'node:timers' {
   export function setTimeout(callback: () => void, ms: number): NodeJS.Timeout
   export function clearTimeout(timer: NodeJS.Timeout | undefined): void
 }
 declare module 'node:tls' {
-  export function createSecureContext(options: { ca?: string | Buffer }): object
+  export function createSecureContext(
+    options: { ca?: string | Buffer, cert?: Buffer, key?: Buffer }): object
   export function connect(options: {
     host: string
     port: number

@@ -66,6 +66,8 @@ class Acquisition {
   #terms
   #signals
   #reacquiredAtExit
+  /** @type {((err: Error) => void) | undefined} */
+  #report
 
   /** @param {Context} context @param {Target} target @param {Terms} terms */
   constructor(context, target, terms) {
@@ -101,12 +103,23 @@ class Acquisition {
         }
         if (expired) throw err
         if (isRetryable(err) && (onOutage || this.#context.transport.degraded)) {
+          this.#onDegraded(/** @type {Error} */ (err))
           await sleep(inFlightDelay)
         } else if (!(err instanceof Locked || err instanceof WaitTimeout)) {
           throw err
         }
       }
     }
+  }
+
+  /** @param {Error} err of an outage that has outlasted the client timeout */
+  #onDegraded(err) {
+    const { name, path, onOutage } = this.#target
+    const { compat } = this.#context
+    if (compat.applies('wait-timeout', path)) throw err
+    this.#report ??= onOutage ?? this.#context.outageReporter(
+      `the wait for ${inspect(name)}`, compat.hint('wait-timeout', path))
+    this.#report(err)
   }
 
   /** @param {any} document */
@@ -137,14 +150,17 @@ class Acquisition {
         params, headers, wait, signals, attempts,
         attemptTimeout: wait ? Math.min(retryInterval, context.transport.timeout) : undefined,
         onOutage: target.onOutage,
+        onDegraded: err => this.#onDegraded(err),
         matches: document => this.#matches(document),
       })
       return { response, spentKey: response.retried ? undefined : headers['Idempotency-Key'] }
     } catch (err) {
       const aborted = signals.some(signal => signal.aborted)
       if (!attempts.uncertain && !(attempts.sent && (aborted || isRetryable(err)))) throw err
+      // Nodes before 0.4.0 would reject a cancellation with by_time.
+      const cancellation = { params: { ...params, by_time: undefined }, headers }
       const cancelled = context.track(
-        sleep(inFlightDelay).then(() => context.release(target, { params, headers })))
+        sleep(inFlightDelay).then(() => context.release(target, cancellation)))
       if (err !== waitOverdue) throw err
       const failure = await untilAborted(cancelled, signals)
       if (failure && !(failure instanceof LockLost)) throw failure

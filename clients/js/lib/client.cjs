@@ -4,7 +4,7 @@
 
 const { acquireHold, parseTerms } = require('./acquire.cjs')
 const {
-  checkCount, checkFunction, checkOptions, encodeName, rejectUnknown,
+  checkCount, checkFunction, checkOptions, checkSignal, encodeName, rejectUnknown,
 } = require('./arguments.cjs')
 const { Context } = require('./context.cjs')
 const { parseDuration } = require('./duration.cjs')
@@ -13,6 +13,7 @@ const { Snowflake, sequenceSource, uuidSource } = require('./ids.cjs')
 const { once } = require('./job.cjs')
 const { os, path: { basename }, util: { inspect } } = require('./loader.cjs').builtins
 const { Lock, runBlock } = require('./lock.cjs')
+const { checkNamespace } = require('./namespace.cjs')
 const { lockInfoOf } = require('./results.cjs')
 const { Transport } = require('./transport.cjs')
 
@@ -48,15 +49,17 @@ class Client {
   constructor(addresses, options) {
     checkOptions(options)
     const {
-      owner = defaultOwner(), ttl = 15, signals = [], user, password, ca, namespace, timeout,
-      ...rest
+      owner = defaultOwner(), ttl = 15, signals = [], user, password, ca, cert, key, namespace,
+      timeout, ...rest
     } = options
     rejectUnknown(rest)
     checkProcessSignals(signals)
-    const transport = new Transport(addresses, { user, password, ca, namespace, timeout })
+    const transport =
+      new Transport(addresses, { user, password, ca, cert, key, namespace, timeout })
     this.#context = new Context(transport, { owner, ttl: parseDuration('ttl', ttl), signals })
     this.#uuids = uuidSource(this.#context, 'uuid')
     this.#uuid7s = uuidSource(this.#context, 'uuid7')
+    checkNamespace(this.#context, namespace)
   }
 
   /**
@@ -119,6 +122,33 @@ class Client {
       matches: ({ lock }) => lock?.name === name && Array.isArray(lock.holders),
     }).catch(this.#context.fail)
     return lockInfoOf(value.lock)
+  }
+
+  /** @param {import('../coordd.cjs').ListOptions} [options] */
+  async *listLocks(options = {}) {
+    checkOptions(options)
+    const { prefix = '', contains = '', pageSize, signal, ...rest } = options
+    rejectUnknown(rest)
+    checkSignal(signal)
+    /** @type {Record<string, string>} */
+    const query = {}
+    for (const [name, text] of Object.entries({ prefix, contains })) {
+      if (typeof text !== 'string') throw new TypeError(`${name} is a string, not ${inspect(text)}`)
+      if (text) query[name] = text
+    }
+    if (pageSize !== undefined) query.limit = String(checkCount('pageSize', pageSize))
+    do {
+      const { value } = await this.#context.request('GET', '/locks', {
+        query: () => query,
+        signals: this.#context.signals(signal),
+        matches: page => Array.isArray(page.locks) && typeof page.next_page_token === 'string',
+      }).catch(this.#context.fail)
+      for (const lock of value.locks) {
+        signal?.throwIfAborted()
+        yield lockInfoOf(lock)
+      }
+      query.page = value.next_page_token
+    } while (query.page) // a page before the last one can be empty
   }
 
   /** @param {string} name */

@@ -17,6 +17,8 @@ class Connection {
   response = new ResponseParser(false)
   /** @type {Error | undefined} why the connection has ended */
   error
+  /** Why the connection presents an earlier client certificate. */
+  certificateProblem = ''
   /** Called when `ready`, `response` or `error` has changed. */
   onChange = () => {}
 
@@ -67,6 +69,7 @@ class Pool {
   #host
   #port
   #ca
+  #certificate
   /** @type {object | undefined} shared, because loading the CA costs more than a handshake */
   #secureContext
   /** @type {Buffer | undefined} for TLS resumption */
@@ -76,12 +79,16 @@ class Pool {
   /** @type {Connection[]} the latest is last */
   #idle = []
 
-  /** @param {URL} url @param {string | Buffer | undefined} ca */
-  constructor(url, ca) {
+  /**
+   * @param {URL} url @param {string | Buffer | undefined} ca
+   * @param {import('./certificate.cjs').ClientCertificate} [certificate]
+   */
+  constructor(url, ca, certificate) {
     this.#secure = url.protocol === 'https:'
     this.#host = url.hostname.replace(/^\[|\]$/g, '')
     this.#port = Number(url.port || (this.#secure ? 443 : 80))
     this.#ca = ca || undefined
+    this.#certificate = certificate
   }
 
   /** Returns an idle connection, or a new one that is not ready yet. */
@@ -89,7 +96,7 @@ class Pool {
     const idle = this.#idle.pop()
     if (idle) return idle
     const connection = this.#secure
-      ? new Connection(this.#connectTLS(), 'secureConnect')
+      ? this.#connectTLS()
       : new Connection(net.connect({ host: this.#host, port: this.#port }), 'connect')
     this.#open.add(connection)
     connection.socket.on('close', () => this.#open.delete(connection))
@@ -97,17 +104,24 @@ class Pool {
   }
 
   #connectTLS() {
-    this.#secureContext ??= tls.createSecureContext({ ca: this.#ca })
-    const socket = tls.connect({
+    const target = {
       host: this.#host,
       port: this.#port,
       servername: net.isIP(this.#host) ? undefined : this.#host,
-      secureContext: this.#secureContext,
-      session: this.#session,
-    })
+    }
+    if (this.#certificate) { // a resumed session would keep its original certificate
+      const { context, problem } = this.#certificate.reload()
+      const socket = tls.connect({ ...target, secureContext: context })
+      const connection = new Connection(socket, 'secureConnect')
+      connection.certificateProblem = problem
+      return connection
+    }
+    this.#secureContext ??= tls.createSecureContext({ ca: this.#ca })
+    const socket =
+      tls.connect({ ...target, secureContext: this.#secureContext, session: this.#session })
     socket.on('session', session => { this.#session = session })
     socket.on('error', () => { this.#session = undefined })
-    return socket
+    return new Connection(socket, 'secureConnect')
   }
 
   /**

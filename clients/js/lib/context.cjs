@@ -3,6 +3,7 @@
 'use strict'
 
 const { clearTimeout, setTimeout, sleep } = require('./clock.cjs')
+const { Compat } = require('./compat.cjs')
 const { CoorddError, isRetryable, warn } = require('./errors.cjs')
 const { closeOnSignals, unwatchExit, watchExit } = require('./lifecycle.cjs')
 const { events } = require('./loader.cjs').builtins
@@ -29,6 +30,7 @@ class Context {
   exitReleases
   /** Whether the running code is a reaction to the losses that `beforeExit` caused. */
   notifyingExit = false
+  compat = new Compat()
 
   /**
    * @param {import('./transport.cjs').Transport} transport
@@ -70,11 +72,15 @@ class Context {
     throw err
   }
 
-  /** @param {string} subject @returns {(err: Error) => void} warns of the first outage only */
-  outageReporter(subject) {
+  /**
+   * @param {string} subject @param {string} hint
+   * @returns {(err: Error) => void} warns of the first outage only
+   */
+  outageReporter(subject, hint = '') {
     let reported = false
     return err => {
-      if (!reported) warn('COORDD_OUTAGE', `${subject} was interrupted; retrying: ${err.message}`)
+      if (reported) return
+      warn('COORDD_OUTAGE', `${subject} was interrupted; retrying: ${err.message}${hint}`)
       reported = true
     }
   }
@@ -105,6 +111,8 @@ class Context {
     }))
   }
 
+  get holds() { return [...this.#holds] }
+
   /** @param {Hold} hold */
   add(hold) {
     this.#holds.add(hold)
@@ -122,7 +130,7 @@ class Context {
    * @param {Hold[]} holds @param {Error} cause
    */
   #revoke(holds, cause) {
-    for (const hold of holds) hold.lose(cause)
+    for (const hold of holds) hold.endByClose(cause)
     return Promise.all(holds.map(hold => hold.release()))
   }
 

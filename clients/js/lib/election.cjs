@@ -6,7 +6,7 @@ const { acquireHold, parseTerms } = require('./acquire.cjs')
 const {
   checkFunction, checkOptions, checkSignal, encodeName, rejectUnknown,
 } = require('./arguments.cjs')
-const { causedBy, warn } = require('./errors.cjs')
+const { causedBy, hasCode, warn } = require('./errors.cjs')
 const { util: { inspect, types } } = require('./loader.cjs').builtins
 const { Lock, runBlock } = require('./lock.cjs')
 const { observe, readLeader } = require('./observer.cjs')
@@ -53,7 +53,10 @@ class Leadership extends Lock {
       this.#value = bytes
     })
     this.#lastProclaim = proclaimed.catch(() => {})
-    await proclaimed.catch(this.#context.fail)
+    await proclaimed.catch(err => {
+      if (err === this.#hold.ended) this.#hold.reported = true
+      return this.#context.fail(err)
+    })
   }
 
   resign() { return this.release() }
@@ -119,12 +122,20 @@ class Election {
       const terms = parseTerms(this.#context, options)
       const hold = await this.#acquire(bytes, terms)
       const leadership = new Leadership(this.#context, hold, bytes)
+      const stop = terms.signal
+      let endedDuringStop = false
+      hold.signal.addEventListener('abort', () => { endedDuringStop = Boolean(stop?.aborted) })
       try {
-        return await runBlock(hold, terms.signal, signal => fn(signal, leadership))
-      } catch (err) {
-        if (!hold.lost && !(hold.revoked && err === hold.revoked)) await this.#context.fail(err)
+        return await runBlock(hold, stop, signal => fn(signal, leadership))
+      } catch (/** @type {any} */ err) {
+        // No later term repeats the work of a stopped leader, so the caller gets the loss.
+        const rejectedWrite = stop?.aborted && err?.name === 'StaleFence'
+        if (!hold.lost || rejectedWrite) await this.#context.fail(err)
+        if (endedDuringStop && !hasCode(hold.ended?.cause, 'CLOSED')) {
+          await this.#context.fail(causedBy(err, stop?.reason) ? hold.ended : err)
+        }
         // After a loss, any error may be its consequence, such as a rejected fenced write.
-        if (hold.lost && !causedBy(err, hold.ended)) {
+        if (!causedBy(err, hold.ended)) {
           warn('COORDD_LEADER_ERROR', `the leader function of ${inspect(this.name)} failed ` +
             `after the leadership was lost; campaigning again: ${inspect(err)}`)
         }

@@ -68,14 +68,20 @@ class Endpoint {
   /** Of probes. */
   latency = new Latency()
 
-  /** @param {URL} url @param {string | Buffer | undefined} ca */
-  constructor(url, ca) {
+  /**
+   * @param {URL} url @param {string | Buffer | undefined} ca
+   * @param {import('./certificate.cjs').ClientCertificate} [certificate]
+   */
+  constructor(url, ca, certificate) {
     this.origin = url.origin
     if (ca && url.protocol !== 'https:') {
       throw new TypeError(`an authority is for addresses with https://, not for ${url.origin}`)
     }
+    if (certificate && url.protocol !== 'https:') {
+      throw new TypeError(`invalid address ${url.origin}: must begin with https:// if cert is set`)
+    }
     this.#host = url.host
-    this.#pool = new Pool(url, ca)
+    this.#pool = new Pool(url, ca, certificate)
   }
 
   /**
@@ -100,7 +106,7 @@ class Endpoint {
     const connection = this.#pool.acquire()
     await this.#exchange(connection, message, timeouts, attempt)
     if (isStream(message, connection)) return connection
-    const { error, response: { status, body, done } } = connection
+    const { error, certificateProblem, response: { status, body, done, reusable } } = connection
     this.#pool.release(connection)
     if (error && !done) {
       throwIfAborted(signals)
@@ -114,7 +120,14 @@ class Endpoint {
     const text = decodeUTF8(body)
     const document = parseJSON(text)
     if (status === 200 && document && matches?.(document)) return document
+    // The idle connections may have the same expired certificate.
+    if ((status === 401 || status === 503) && !reusable) this.closeIdleConnections()
     throwIfAborted(signals)
+    if (status === 401 && certificateProblem) { // a retry may find the rotation complete
+      throw new NoLeader(
+        `${this.origin} rejected the previous client certificate: ${certificateProblem}`,
+        { code: 'TIMEOUT', retryable: true })
+    }
     throw responseError(document?.error) ?? this.#unexpected(status, text)
   }
 

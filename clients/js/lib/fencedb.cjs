@@ -6,10 +6,11 @@ const { checkFunction, checkOptions, rejectUnknown } = require('./arguments.cjs'
 const { monotonic, sleep } = require('./clock.cjs')
 const { parseDuration } = require('./duration.cjs')
 const { CoorddError, LockLost, hasCode, nameErrors } = require('./errors.cjs')
-const { dialects, postgres, sqlite } = require('./fencesql.cjs')
+const { dialects, foreignTransaction, postgres, sqlite } = require('./fencesql.cjs')
 const { util: { inspect } } = require('./loader.cjs').builtins
 
 /** @typedef {import('../fencedb.cjs').Query} Query */
+/** @typedef {Query | import('../fencedb.cjs').Connection} Database */
 /** @typedef {import('../fencedb.cjs').TransactionOptions} TransactionOptions */
 /** @typedef {import('../fencedb.cjs').Hold & { check?(): void, remaining?(): number }} Hold */
 /** @typedef {import('./fencesql.cjs').Dialect} Dialect */
@@ -37,6 +38,54 @@ function validName(what, value, limit) {
   return value
 }
 
+/** @param {any} db @returns {Query} */
+function queryFunction(db) {
+  if (typeof db === 'function') return db
+  const has = (/** @type {string} */ method) => typeof db?.[method] === 'function'
+  const pool = has('getConnection') || db?.totalCount !== undefined
+  if (pool || !['query', 'on', 'removeListener', 'end'].every(has)) {
+    throw new TypeError('invalid query: must be a function or one connection of pg, mysql or ' +
+      'mysql2, not a pool')
+  }
+  if (!has('promise') && !has('statistics')) return sql => db.query(sql)
+  return sql => new Promise((resolve, reject) => { // the callback API of mysql2 or mysql
+    db.query(sql, (/** @type {unknown} */ error, /** @type {unknown} */ rows) =>
+      error ? reject(error) : resolve(rows))
+  })
+}
+
+/** @type {WeakSet<object>} */
+const busyConnections = new WeakSet()
+
+/**
+ * Reserves the connection, because MySQL merges two transactions that begin concurrently.
+ *
+ * The idle timeout makes the server disconnect. Drivers report that as an error event, which ends
+ * the process unless the connection has a listener.
+ * @param {Database} db @param {() => Promise<unknown>} body
+ */
+async function withConnection(db, body) {
+  if (typeof db === 'function') return body()
+  if (busyConnections.has(db)) throw foreignTransaction()
+  busyConnections.add(db)
+  /** @type {unknown} */
+  let disconnect
+  const listener = (/** @type {unknown} */ error) => { disconnect ??= error }
+  db.on('error', listener)
+  try {
+    return await body()
+  } catch (error) {
+    // The errors of later statements omit the server's reason.
+    if (disconnect && error instanceof Error && error !== disconnect && !('cause' in error)) {
+      Reflect.set(error, 'cause', disconnect)
+    }
+    throw error
+  } finally {
+    busyConnections.delete(db)
+    if (!disconnect) db.removeListener('error', listener) // pg reports one disconnect twice
+  }
+}
+
 /** The check of one hold on one connection. */
 class Check {
   /**
@@ -44,9 +93,6 @@ class Check {
    * @param {string} [name]
    */
   constructor(dialect, table, query, lock, name) {
-    if (typeof query !== 'function') {
-      throw new TypeError('invalid query: must be a function, such as sql => client.query(sql)')
-    }
     const given = lock?.fence
     const fence = typeof given === 'string' && /^\d+$/.test(given) ? BigInt(given) : given
     // A larger number would reject every holder permanently.
@@ -96,11 +142,13 @@ class Check {
       this.dialect.createStatement(this.table), { code: 'NO_FENCE_TABLE', cause })
   }
 
-  async pass() {
+  /** @param {boolean} fresh whether the transaction has read nothing yet */
+  async pass(fresh) {
     const { dialect, table, run, name, fence } = this
     this.requireHeld()
     const shared = this.lock.mode === 'SHARED'
-    const row = await dialect.record(run, table, name, shared ? 0n : fence, fence).catch(error => {
+    const recorded = dialect.record(run, table, name, shared ? 0n : fence, fence, fresh)
+    const row = await recorded.catch(error => {
       throw dialect.missing(error) ? this.missing('', error) : error
     })
     const [, exclusive, newest] = /^(\d+) (\d+) 1$/.exec(row ?? '') ?? []
@@ -157,7 +205,7 @@ class Transaction {
       try {
         if (create) missing = await this.createTable()
         create = false
-        return await this.attempt(this.isolation, () => this.check.pass())
+        return await this.attempt(this.isolation, () => this.check.pass(true))
       } catch (error) {
         if (!(error instanceof FenceTableMissing)) await this.backoffOrThrow(error)
         else if (missing) throw missing
@@ -303,34 +351,36 @@ class FenceTable {
     return this.#dialect.createStatement(this.#table)
   }
 
-  /** @param {Query} query @param {Hold} lock @param {{ name?: string }} options */
-  async check(query, lock, options = {}) {
+  /** @param {Database} db @param {Hold} lock @param {{ name?: string }} options */
+  async check(db, lock, options = {}) {
     checkOptions(options)
     const { name, ...rest } = options
     rejectUnknown(rest)
-    await new Check(this.#dialect, this.#table, query, lock, name).pass()
+    await new Check(this.#dialect, this.#table, queryFunction(db), lock, name).pass(false)
   }
 
   /**
-   * @param {Query} query @param {Hold} lock @param {TransactionOptions | (() => unknown)} options
+   * @param {Database} db @param {Hold} lock @param {TransactionOptions | (() => unknown)} options
    * @param {() => unknown} [fn]
    */
-  async transaction(query, lock, options = {}, fn) {
+  async transaction(db, lock, options = {}, fn) {
     if (typeof options === 'function') [options, fn] = [{}, options]
     checkOptions(options)
     checkFunction('transaction', fn)
     const { name, ...rest } = options
-    const check = new Check(this.#dialect, this.#table, query, lock, name)
+    const check = new Check(this.#dialect, this.#table, queryFunction(db), lock, name)
     const transaction = new Transaction(check, rest)
-    await transaction.enter()
-    let result
-    try {
-      result = await fn?.()
-    } catch (error) {
-      throw await transaction.abort(error)
-    }
-    await transaction.commit()
-    return result
+    return withConnection(db, async () => {
+      await transaction.enter()
+      let result
+      try {
+        result = await fn?.()
+      } catch (error) {
+        throw await transaction.abort(error)
+      }
+      await transaction.commit()
+      return result
+    })
   }
 }
 

@@ -6,6 +6,7 @@
 'use strict'
 
 const { CoorddError } = require('./errors.cjs')
+const { crypto, util: { inspect } } = require('./loader.cjs').builtins
 
 /** @typedef {(sql: string) => Promise<string | undefined>} Run returns the first value as text */
 
@@ -20,9 +21,11 @@ const { CoorddError } = require('./errors.cjs')
  *   mark by which isOpen identifies the transaction
  * @property {(run: Run, mark: string) => Promise<boolean>} isOpen may be called once
  * @property {(run: Run) => Promise<boolean>} inTransaction after record, whether any is open
- * @property {(run: Run, table: string, name: string, exclusive: bigint, newest: bigint) =>
- *   Promise<string | undefined>} record locks the name's row, raises its numbers to at least those
- *   given, and returns "EXCLUSIVE NEWEST MATCH"; MATCH is 1 if the row has exactly this name
+ * @property {(run: Run, table: string, name: string, exclusive: bigint, newest: bigint,
+ *   fresh: boolean) => Promise<string | undefined>} record locks the name's row, raises its numbers
+ *   to at least those given, and returns "EXCLUSIVE NEWEST MATCH" from before or after the change;
+ *   MATCH is 1 if the row has exactly this name. Fails if the snapshot lacks a previous holder's
+ *   commit; a fresh transaction has no snapshot yet
  * @property {(run: Run, mark: string) => Promise<boolean>} [committed] after a rollback, whether
  *   the marked transaction had committed
  * @property {(run: Run) => Promise<string | undefined>} [fenceTables] lists the database's fence
@@ -161,16 +164,43 @@ const mysql = {
     return mysql.isOpen(run, 'coordd_check')
   },
 
-  async record(run, table, name, exclusive, newest) {
+  // InnoDB writes to a row that is newer than the snapshot without an error. Each transaction
+  // therefore changes the name's row or its counter row: see docs/fences.md.
+  async record(run, table, name, exclusive, newest, fresh) {
     const key = `X'${hex(name)}'`
-    await run(`INSERT INTO ${table} (resource, exclusive_seen, newest_seen)
-      VALUES (${key}, ${exclusive}, ${newest}) ON DUPLICATE KEY UPDATE
-      exclusive_seen = GREATEST(exclusive_seen, ${exclusive}),
-      newest_seen = GREATEST(newest_seen, ${newest})`)
-    // FOR UPDATE reads the latest row, even in a transaction that has an older snapshot.
-    return run(`SELECT CONCAT_WS(' ', exclusive_seen, newest_seen,
+    const digest = crypto.createHash('sha256').update(name).digest('hex').slice(0, 16)
+    const counter = `X'7e00${hex(digest)}'`
+    const insert = `INSERT INTO ${table} (resource, exclusive_seen, newest_seen) VALUES`
+    // Lock without a change, which would make the latest row visible. Create missing rows, because
+    // a locking read would lock their gaps and block other names.
+    const rows = fresh ? `(${key}, 0, 0)` : `(${key}, 0, 0), (${counter}, 0, 0)`
+    await run(`${insert} ${rows} ON DUPLICATE KEY UPDATE newest_seen = newest_seen`)
+    const row = await run(`SELECT CONCAT_WS(' ', exclusive_seen, newest_seen,
       CAST(resource AS BINARY) = ${key}) AS result
       FROM ${table} WHERE resource = ${key} FOR UPDATE`)
+    if (!row?.endsWith(' 1')) return row
+    const [exclusiveSeen, newestSeen] = row.split(' ').map(BigInt)
+    if (newest < (exclusive ? newestSeen : exclusiveSeen)) return row
+    if (!fresh) {
+      const column = exclusive ? 'newest_seen' : 'exclusive_seen'
+      const current = [key, counter]
+        .map(resource => `SELECT ${column} FROM ${table} WHERE resource = ${resource}`)
+        .map(read => `COALESCE((${read}), 0) = (${read} FOR UPDATE)`).join(' AND ')
+      if (await run(`SELECT CONCAT(${current}) AS result`) !== '1') {
+        throw new CoorddError(
+          `the transaction's snapshot is older than the last commit under ${inspect(name)}: ` +
+          'roll back, and check the fence before the first read', { code: 'OLD_SNAPSHOT' })
+      }
+    }
+    if (newest > newestSeen || exclusive > exclusiveSeen) {
+      await run(`UPDATE ${table} SET exclusive_seen = GREATEST(exclusive_seen, ${exclusive}),
+        newest_seen = GREATEST(newest_seen, ${newest}) WHERE resource = ${key}`)
+    } else {
+      const step = exclusive ? 1 : 0
+      await run(`${insert} (${counter}, ${step}, 1) ON DUPLICATE KEY UPDATE
+        exclusive_seen = exclusive_seen + ${step}, newest_seen = newest_seen + 1`)
+    }
+    return row
   },
 
   missing: error => hasCode(error, 1146),
@@ -221,4 +251,4 @@ const sqlite = {
 
 const dialects = new Map(Object.entries({ postgres, mysql, mariadb: mysql, sqlite }))
 
-module.exports = { dialects, postgres, sqlite }
+module.exports = { dialects, foreignTransaction, postgres, sqlite }

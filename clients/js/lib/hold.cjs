@@ -4,7 +4,7 @@
 
 const { clearTimeout, now, setTimeout } = require('./clock.cjs')
 const { milliseconds } = require('./duration.cjs')
-const { LockLost, hasCode } = require('./errors.cjs')
+const { LockLost, hasCode, isRetryable, warn } = require('./errors.cjs')
 const { Lease, elapsed } = require('./lease.cjs')
 const { events, util: { inspect } } = require('./loader.cjs').builtins
 
@@ -17,8 +17,9 @@ const native = Object.getOwnPropertyDescriptors(AbortSignal.prototype)
  * Returns a controller whose signal calls `poll` before each read, so that the signal is correct
  * after a pause even if no timer has run yet.
  * @param {() => unknown} poll
+ * @param {() => unknown} [onReason] called when the reason of the aborted signal is read
  */
-function pollingController(poll) {
+function pollingController(poll, onReason) {
   const controller = new AbortController()
   const { signal } = controller
   events.setMaxListeners(0, signal)
@@ -26,7 +27,9 @@ function pollingController(poll) {
   const polling = property => ({
     get() {
       poll()
-      return property.get?.call(signal)
+      const value = property.get?.call(signal)
+      if (value && property === native.reason) onReason?.()
+      return value
     },
   })
   Object.defineProperties(signal, {
@@ -47,6 +50,10 @@ class Hold {
   #length = 0 // of the lease, according to the last response
   /** @type {AbortController | undefined} created on demand: a signal is expensive */
   #controller
+  /** @type {AbortController | undefined} */
+  #renewals
+  /** @type {((reason: LockLost) => void)[]} */
+  #revocationListeners = []
   /** @type {unknown} */
   #renewalError
   /** @type {Error | undefined} */
@@ -60,8 +67,10 @@ class Hold {
   /** @type {LockLost | 'released' | undefined} */
   #ending
 
-  /** @type {LockLost | undefined} set if the release revealed a forced release */
-  revoked
+  /** Whether the holder has received the error that ended the hold. */
+  reported = false
+  /** @type {string | undefined} why the job failed, for the release to report */
+  failure
   reacquiredAtExit = false
 
   /**
@@ -85,7 +94,7 @@ class Hold {
 
   get signal() {
     if (!this.#controller) {
-      this.#controller = pollingController(() => this.remaining())
+      this.#controller = pollingController(() => this.remaining(), () => { this.reported = true })
       if (this.ended) this.#controller.abort(this.ended)
     }
     return this.#controller.signal
@@ -156,8 +165,9 @@ class Hold {
     this.#renewing = true
     const leaseLeft = () => this.#lease.left(now())
     const timeouts = { timeout: this.#length, attemptTimeout: this.#length / 4, leaseLeft }
+    this.#renewals ??= pollingController(() => this.remaining())
     try {
-      await this.renew({ ...timeouts, signals: [this.signal], background: true })
+      await this.renew({ ...timeouts, signals: [this.#renewals.signal], background: true })
       this.#renewalError = undefined
     } catch (err) {
       this.#renewalError = err
@@ -174,10 +184,13 @@ class Hold {
 
   /** Returns the rest of the lease in milliseconds, and ends the hold if the lease has expired. */
   remaining() {
-    if (this.#invalidation && !this.#ending) this.lose(this.#invalidation)
+    if (this.#invalidation && !this.#ending) this.endByClose(this.#invalidation)
     if (this.#ending) return 0
     const left = this.#lease.left(now())
-    if (!left) this.lose(this.#renewalError, 'its lease expired')
+    if (!left) {
+      const cause = this.#renewalError
+      this.lose(cause, `its lease expired${cause instanceof Error ? `: ${cause.message}` : ''}`)
+    }
     return left
   }
 
@@ -186,8 +199,18 @@ class Hold {
    * @param {Error} cause
    */
   invalidate(cause) {
+    if (this.#closeReleases) return
     this.#invalidation = cause
     clearTimeout(this.#timer)
+  }
+
+  get #closeReleases() { return this.#context.compat.applies('close-release', this.#target.path) }
+
+  /** @param {Error} cause why the client ends its holds */
+  endByClose(cause) {
+    const hint = this.#context.compat.hint('close-release', this.#target.path)
+    if (this.#closeReleases) this.#endAsReleased()
+    else this.lose(cause, cause.message + hint)
   }
 
   /**
@@ -206,6 +229,7 @@ class Hold {
     this.#ending = reason
     clearTimeout(this.#timer)
     this.#context.remove(this)
+    this.#renewals?.abort(this.ended)
     this.#controller?.abort(this.ended)
   }
 
@@ -216,13 +240,42 @@ class Hold {
   /** @returns {Promise<void>} never rejects */
   release() {
     this.#endAsReleased()
-    return this.#released ??= this.#sendRelease()
+    this.#released ??= this.failure ? this.#context.track(this.#sendFailure()) : this.#sendRelease()
+    return this.#released
+  }
+
+  async #sendFailure() {
+    const headers = this.#releaseHeaders
+    try {
+      await this.#context.transport.request('POST', `${this.#target.path}/fail`, {
+        params: { reason: this.failure },
+        headers,
+        matches: ({ name, state }) => name === this.name && state === 'RELEASED',
+      })
+    } catch (err) {
+      // Nodes before 0.4.0 lack the route. A plain release also counts as a failure.
+      const background = isRetryable(err) // an outage has used up the caller's timeout
+      const released = this.#context.release(this.#target, { headers, background })
+      if (!background) await released
+    }
   }
 
   async #sendRelease() {
     const err = await this.#context.release(this.#target, { headers: this.#releaseHeaders })
-    if (err instanceof LockLost && this.#lease.left(now())) this.revoked = err
+    if (!(err instanceof Error) || isRetryable(err) || hasCode(err, 'CLOSED') || this.lost) return
+    if (!hasCode(err, 'NOT_HELD', 'WRONG_CLUSTER')) {
+      warn('COORDD_RELEASE', `cannot release the lock ${inspect(this.name)}, which expires ` +
+        `within ${this.#target.ttl / 1000} s: ${err.message}`)
+    } else if (this.#lease.left(now())) { // otherwise the lock may have expired after the work
+      const loss = new LockLost(err.message, { code: 'NOT_HELD', cause: err })
+      this.#ending = loss
+      this.reported = false
+      for (const listener of this.#revocationListeners) Promise.resolve(loss).then(listener)
+    }
   }
+
+  /** @param {(reason: LockLost) => void} listener called if the release reveals a loss */
+  onRevoked(listener) { this.#revocationListeners.push(listener) }
 
   /**
    * Ends the hold with a request that also releases the lock. If that request fails, an ordinary

@@ -15,12 +15,55 @@ const { markOf, serializable } = require('./results.cjs')
 /** @typedef {import('./hold.cjs').Hold} Hold */
 /** @typedef {import('../coordd.cjs').OnceOptions} OnceOptions */
 /** @typedef {Record<string, string>} Selector the parameters that select a job's key */
+/** @template T @typedef {(signal: AbortSignal, job: Job) => T | PromiseLike<T>} Work */
+/** @template T @typedef {import('../coordd.cjs').JobResult<T>} JobResult */
+
+const maxMetadataBytes = 4096
+const timedKey = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)Z\/(cron\/)?(\d+[hms])+$/
+
+const byTimeIgnored =
+  'a node does not support byTime, so an edited schedule may repeat this run: upgrade all nodes'
+const markedAfterAbort = 'the function returned after its signal was aborted, so the job is ' +
+  'marked as done but may be incomplete: call signal.throwIfAborted() to stop without a mark'
+
+/** @param {string} key */
+function scheduledAt(key) {
+  const match = timedKey.exec(key)
+  if (!match) return null
+  const time = new Date(`${match[1]}Z`)
+  return time.toJSON()?.startsWith(match[1]) ? time : null // Date accepts February 30
+}
+
+/**
+ * Returns the type of a thrown value, because its message can contain secrets.
+ * @param {any} err
+ */
+function failureReason(err) {
+  // A subclass inherits the name "Error" unless the subclass sets its own.
+  const name = err instanceof Error && err.name !== 'Error' ? err.name : err?.constructor?.name
+  return name && typeof name === 'string' ? name : typeof err
+}
+
+/**
+ * Adds the schedule for the job's record, unless the metadata would exceed its limit.
+ * @param {Record<string, string> | undefined} metadata
+ * @param {Selector} selector @param {string} key @param {boolean | undefined} byTime
+ */
+function withSchedule(metadata, { cron, timezone }, key, byTime) {
+  const valid = typeof (metadata ?? {}) === 'object' && !Array.isArray(metadata)
+  if (!cron || !valid) return metadata
+  const extended = { 'once.cron': cron, ...timezone && { 'once.zone': timezone }, ...metadata }
+  const addedByNode = { once: key, ...byTime && { 'once.by_time': 'true' } }
+  const size = Buffer.byteLength(Object.entries({ ...extended, ...addedByNode }).flat().join(''))
+  return size <= maxMetadataBytes ? extended : metadata
+}
 
 class Job extends Lock {
   /** @param {Hold} hold @param {string} key */
   constructor(hold, key) {
     super(hold)
     this.key = key
+    this.scheduledAt = scheduledAt(key)
   }
 
   toJSON() { return { ...super.toJSON(), key: this.key } }
@@ -29,12 +72,18 @@ class Job extends Lock {
 /** @param {OnceOptions} options */
 function parseOptions(options) {
   checkOptions(options)
-  const { key, per, cron, timezone, keep, ...lockOptions } = options
+  const { key, per, cron, timezone, keep, byTime, ...lockOptions } = options
   if ([key, per, cron].filter(value => value !== undefined).length !== 1) {
     throw new TypeError('once takes exactly one of the options key, per and cron')
   }
   if (timezone !== undefined && cron === undefined) {
     throw new TypeError('timezone applies only to cron; remove it or set cron')
+  }
+  if (byTime !== undefined && typeof byTime !== 'boolean') {
+    throw new TypeError(`byTime must be true or false, not ${inspect(byTime)}`)
+  }
+  if (byTime !== undefined && per !== undefined) {
+    throw new TypeError('byTime does not apply to per; remove byTime or use cron')
   }
   const durations = { per: optionalDuration('per', per), keep: optionalDuration('keep', keep) }
   /** @type {Selector} */
@@ -47,36 +96,7 @@ function parseOptions(options) {
     }
     selector[option] = value
   }
-  return { selector, lockOptions }
-}
-
-/**
- * Reads the job's key and mark. The key is fixed before the wait, because a wait may need several
- * requests and outlast the period. The read also validates `keep` before the job runs.
- * @param {Context} context @param {string} path @param {Selector} selector
- * @param {import('./transport.cjs').Request} request
- */
-async function readJob(context, path, selector, request) {
-  const began = monotonic()
-  /** @param {boolean} withTime */
-  const read = withTime => context.request('GET', path, {
-    ...request,
-    query() {
-      const query = { ...selector }
-      if (withTime) query.time = new Date(wallClock()).toISOString()
-      // A retry must still select the run for which the scheduler started this call.
-      if (selector.cron) query.elapsed = formatDuration(Math.floor(monotonic() - began))
-      return query
-    },
-    matches: ({ key }) => typeof key === 'string' && key && key === (selector.key ?? key),
-  })
-  try {
-    return (await read(!selector.key)).value
-  } catch (err) {
-    // Release 0.2.0 rejects `time`, which is optional for a period.
-    if (!selector.per || !hasCode(err, 'BAD_REQUEST')) throw err
-    return (await read(false)).value
-  }
+  return { selector, byTime, lockOptions }
 }
 
 /**
@@ -94,53 +114,174 @@ function unmarkedError(name, result, cause, uncertain) {
   return Object.assign(error, { result })
 }
 
-/**
- * @template T
- * @param {Context} context @param {string} name @param {OnceOptions} options
- * @param {(signal: AbortSignal, job: Job) => T | PromiseLike<T>} fn
- * @returns {Promise<import('../coordd.cjs').JobResult<T>>}
- */
-async function once(context, name, options, fn) {
-  const path = `/jobs/${encodeName('a job', name)}`
-  const { selector, lockOptions } = parseOptions(options)
-  checkFunction('once', fn)
-  const terms = parseTerms(context, lockOptions)
-  const onOutage = context.outageReporter(`the wait for the job ${inspect(name)}`)
+/** One call of `once`. */
+class Once {
+  #context
+  #name
+  #path
+  #selector
+  #byTime
+  #terms
+  #onOutage
+  #began = monotonic()
+  #key // that the call acquires and marks
+  #stableKey = '' // that the caller sees
+  /** @type {string[]} */
+  #warnings = []
 
-  let state = { key: selector.key, mark: undefined, warning: '' }
-  if (!selector.key || selector.keep) {
-    const wait = terms.waits ? Math.max(terms.deadline - monotonic(), 1) : 0
-    const signals = context.signals(terms.signal)
-    state = await readJob(context, path, selector, { signals, retryFor: wait, onOutage })
+  /** @param {Context} context @param {string} name @param {OnceOptions} options */
+  constructor(context, name, options) {
+    this.#context = context
+    this.#name = name
+    this.#path = `/jobs/${encodeName('a job', name)}`
+    const { selector, byTime, lockOptions } = parseOptions(options)
+    this.#selector = selector
+    this.#key = selector.key
+    this.#byTime = byTime
+    this.#terms = parseTerms(context, lockOptions)
+    this.#onOutage = context.outageReporter(`the wait for the job ${inspect(name)}`)
   }
-  const { key } = state
-  const warning = state.warning || null
-  if (warning) warn('COORDD_JOB', `job ${inspect(name)}: ${warning}`)
-  /** @param {unknown} mark */
-  const skipped = mark => serializable({
-    ran: /** @type {const} */ (false), key, value: undefined, mark: markOf(mark), warning,
-  })
-  if (state.mark) return skipped(state.mark)
 
-  const { hold, document } = await acquire(
-    context, { name, path, mode: 'EXCLUSIVE', key, params: { key }, onOutage }, terms)
-  if (!hold) return skipped(document.mark)
-  try {
-    const value = await runHeld(hold, terms.signal, signal => fn(signal, new Job(hold, key)))
-    const result = { ran: /** @type {const} */ (true), key, value, mark: markOf(null), warning }
-    serializable(result)
-    if (!hold.remaining()) throw unmarkedError(name, result, hold.ended, false)
+  /** @template T @param {Work<T>} fn @returns {Promise<JobResult<T>>} */
+  async run(fn) {
+    if (!this.#key || this.#selector.keep) {
+      const state = await this.#withFallback(() => this.#resolve())
+      this.#key = state.key
+      this.#apply(state)
+      if (state.mark) return this.#result(false, undefined, state.mark)
+    }
+    const { hold, document } = await this.#withFallback(() => this.#acquire())
+    this.#apply(document)
+    if (!hold) return this.#result(false, undefined, document.mark)
+    try {
+      const job = new Job(hold, this.#stableKey)
+      const value = await runHeld(hold, this.#terms.signal, signal => fn(signal, job))
+      return await this.#finish(hold, value)
+    } catch (err) {
+      hold.failure = failureReason(err)
+      throw err
+    } finally {
+      await hold.release()
+    }
+  }
+
+  /** @template {boolean} R @template T @param {R} ran @param {T} value @param {unknown} mark */
+  #result(ran, value, mark) {
+    const warning = this.#warnings.join('; ') || null
+    return serializable({ ran, key: this.#stableKey, value, mark: markOf(mark), warning })
+  }
+
+  /** @param {string | undefined} warning */
+  #warn(warning) {
+    // The lookup and the acquire can return the same warning.
+    if (!warning || this.#warnings.some(earlier => earlier.includes(warning))) return
+    this.#warnings.push(warning)
+    warn('COORDD_JOB', `job ${inspect(this.#name)}: ${warning}`)
+  }
+
+  /** @param {{ first_key?: string, warning?: string }} document */
+  #apply(document) {
+    this.#stableKey = document.first_key || this.#key
+    this.#warn(document.warning)
+  }
+
+  /**
+   * Retries a rejected step without `by_time`, which nodes before 0.4.0 do not support.
+   * @template T @param {() => Promise<T>} step
+   */
+  async #withFallback(step) {
+    const byTime = this.#byTime
+    try {
+      return await step()
+    } catch (err) {
+      if (byTime === undefined || !hasCode(err, 'BAD_REQUEST')) throw err
+    }
+    this.#byTime = undefined
+    const result = await step()
+    if (byTime) this.#warn(byTimeIgnored)
+    return result
+  }
+
+  /**
+   * Reads the job's key and mark. The key is fixed before the wait, because a wait may need several
+   * requests and outlast the period. The read also validates `keep` before the job runs.
+   */
+  async #resolve() {
+    try {
+      return await this.#read(!this.#selector.key)
+    } catch (err) {
+      // Release 0.2.0 rejects `time`, which is optional for a period.
+      if (!this.#selector.per || !hasCode(err, 'BAD_REQUEST')) throw err
+      return this.#read(false)
+    }
+  }
+
+  /** @param {boolean} withTime */
+  async #read(withTime) {
+    const { waits, deadline, signal } = this.#terms
+    const { value } = await this.#context.request('GET', this.#path, {
+      signals: this.#context.signals(signal),
+      retryFor: waits ? Math.max(deadline - monotonic(), 1) : 0,
+      onOutage: this.#onOutage,
+      query: () => this.#query(withTime),
+      matches: ({ key }) => typeof key === 'string' && key && key === (this.#selector.key ?? key),
+    })
+    return value
+  }
+
+  /** @param {boolean} withTime */
+  #query(withTime) {
+    const query = { ...this.#selector }
+    if (this.#byTime !== undefined) query.by_time = String(this.#byTime)
+    if (withTime) query.time = new Date(wallClock()).toISOString()
+    // A retry must still select the run for which the scheduler started this call.
+    if (query.cron) query.elapsed = formatDuration(Math.floor(monotonic() - this.#began))
+    return query
+  }
+
+  #acquire() {
+    const key = this.#key
+    const { params } = this.#terms
+    const metadata = withSchedule(params.metadata, this.#selector, key, this.#byTime)
+    return acquire(this.#context, {
+      name: this.#name,
+      path: this.#path,
+      mode: 'EXCLUSIVE',
+      key,
+      params: { key, by_time: this.#byTime },
+      onOutage: this.#onOutage,
+    }, { ...this.#terms, params: { ...params, metadata } })
+  }
+
+  /**
+   * Marks the key and releases the lock, in one log entry.
+   * @template T @param {Hold} hold @param {T} value
+   */
+  async #finish(hold, value) {
+    const name = this.#name
+    const key = this.#key
+    const aborted = this.#terms.signal?.aborted
+    const unmarked = this.#result(true, value, null)
+    if (!hold.remaining()) throw unmarkedError(name, unmarked, hold.ended, false)
     const attempts = { sent: false, uncertain: false }
-    const response = await hold.releaseWith(`${path}/done`, {
-      params: { key, keep: selector.keep },
+    const response = await hold.releaseWith(`${this.#path}/done`, {
+      params: { key, keep: this.#selector.keep },
       attempts,
       matches: done => done.name === name && done.key === key && done.state === 'DONE',
-    }).catch(err => { throw unmarkedError(name, result, err, attempts.uncertain) })
-    result.mark = markOf(response.value.mark)
-    return result
-  } finally {
-    await hold.release()
+    }).catch(err => { throw unmarkedError(name, unmarked, err, attempts.uncertain) })
+    if (aborted) this.#warn(markedAfterAbort)
+    return this.#result(true, value, response.value.mark)
   }
+}
+
+/**
+ * @template T
+ * @param {Context} context @param {string} name @param {OnceOptions} options @param {Work<T>} fn
+ */
+async function once(context, name, options, fn) {
+  const call = new Once(context, name, options)
+  checkFunction('once', fn)
+  return call.run(fn)
 }
 
 module.exports = { once }

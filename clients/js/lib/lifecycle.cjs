@@ -103,4 +103,4 @@ function closeOnSignals(signals, close) {
   }
 }
 
-module.exports = { closeOnSignals, unwatchExit, watchExit }
+module.exports = { closeOnSignals, holders, unwatchExit, watchExit }

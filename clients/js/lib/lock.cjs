@@ -3,7 +3,7 @@
 'use strict'
 
 const { checkFunction } = require('./arguments.cjs')
-const { causedBy } = require('./errors.cjs')
+const { causedBy, hasCode, warn } = require('./errors.cjs')
 const { pollingController } = require('./hold.cjs')
 const { util: { inspect } } = require('./loader.cjs').builtins
 
@@ -26,20 +26,37 @@ class Lock {
   get lost() { return this.#hold.lost }
   valid() { return this.#hold.remaining() > 0 }
   remaining() { return this.#hold.remaining() / 1000 }
-  check() { if (!this.valid()) throw this.#hold.ended }
   release() { return this.#hold.release() }
+
+  check() {
+    if (this.valid()) return
+    this.#hold.reported = true
+    throw this.#hold.ended
+  }
 
   /** @param {(reason: import('../coordd.cjs').LockLost) => void} callback */
   onLost(callback) {
     checkFunction('onLost', callback)
-    const notify = () => { if (this.lost) callback(this.signal.reason) }
+    const hold = this.#hold
+    const notify = () => {
+      if (hold.lost && hold.ended) callback(hold.ended)
+      else hold.onRevoked(callback)
+    }
     if (this.valid()) this.signal.addEventListener('abort', notify)
     else Promise.resolve().then(notify)
   }
 
   toJSON() { return { name: this.name, fence: String(this.fence), mode: this.mode } }
 
-  [Symbol.asyncDispose]() { return this.release() }
+  async [Symbol.asyncDispose]() {
+    const hold = this.#hold
+    await this.release()
+    // A second error would wrap the block's own LockLost in a SuppressedError.
+    if (!hold.lost || hold.reported) return
+    // A scope may close its client as its last statement.
+    if (!hasCode(hold.ended?.cause, 'CLOSED')) throw hold.ended
+    warn('COORDD_RELEASE', `the client was closed inside the scope of ${inspect(this.name)}`)
+  }
 
   [inspect.custom]() {
     const { name, fence } = this
@@ -94,7 +111,6 @@ async function runBlock(hold, callerSignal, fn) {
     await hold.release()
   }
   if (hold.lost) throw hold.ended
-  if (hold.revoked) throw hold.revoked
   return value
 }
 

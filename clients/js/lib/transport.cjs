@@ -4,6 +4,7 @@
 
 const { parseAddresses } = require('./arguments.cjs')
 const { Attempt } = require('./attempt.cjs')
+const { ClientCertificate } = require('./certificate.cjs')
 const { monotonic, now, sleep } = require('./clock.cjs')
 const { parseDuration } = require('./duration.cjs')
 const { Endpoint, Latency, attemptTimedOut } = require('./endpoint.cjs')
@@ -44,6 +45,8 @@ const { Monitor } = require('./monitor.cjs')
  * @property {number} [wait] how long the cluster may delay its response. During that time,
  *   `timeout` restarts whenever a node accepts the request.
  * @property {(err: CoorddError) => void} [onOutage] called instead of failing during `retryFor`
+ * @property {(err: CoorddError) => void} [onDegraded] called when nodes have rejected a wait for
+ *   longer than the timeout; throws to end the wait
  * @property {number} [retryFor] how long to outlast an outage; default: `wait`
  * @property {() => number} [leaseLeft] the rest of the lease that the request renews
  * @property {boolean} [repeatable] false if a late duplicate does harm. Such a request follows a
@@ -53,6 +56,7 @@ const { Monitor } = require('./monitor.cjs')
 
 const maxTimeout = 86_400_000 // far below the delay at which Node's timers overflow
 const waitGrace = 1000 // how late the response to a wait may arrive
+const retryGrace = 2000 // how long after the end of a wait a failed attempt is retried
 const minShare = 500 // a healthy node needs less time for a renewal
 // A wrong CA, or another protocol than TLS or HTTP.
 const permanentFailure = /CERT|SIGNATURE|EPROTO|WRONG_VERSION|PACKET_LENGTH|_ALERT_|NOT_HTTP/
@@ -77,12 +81,14 @@ class Transport {
   #lastRejection = -Infinity
   #headers = ''
   #namespace
+  /** @type {(() => void) | undefined} */
+  onSuccess
 
   /**
    * @param {import('../coordd.cjs').Addresses | undefined} addresses
    * @param {import('../coordd.cjs').ConnectOptions} options
    */
-  constructor(addresses, { user, password, ca, namespace, timeout = 5 }) {
+  constructor(addresses, { user, password, ca, cert, key, namespace, timeout = 5 }) {
     const urls = parseAddresses(addresses)
     this.timeout = parseDuration('timeout', timeout)
     if (this.timeout > maxTimeout) {
@@ -91,12 +97,19 @@ class Transport {
     this.#namespace = namespace === undefined ? '' : String(new URLSearchParams({ namespace }))
     user ??= decodeURIComponent(urls[0].username)
     password ??= decodeURIComponent(urls[0].password)
+    const hasCert = cert !== undefined && cert !== null
+    if (key && !hasCert) throw new TypeError('invalid credentials: key requires cert')
+    if (hasCert && user && !password) {
+      throw new TypeError('invalid credentials: omit user, because cert identifies the user')
+    }
+    this.hasLogin = Boolean(user) || hasCert
     if (user) {
       const credentials = Buffer.from(`${user}:${password}`).toString('base64')
       this.#headers = headerLines({ Authorization: `Basic ${credentials}` })
     }
     const authority = ca && !ca.includes('-----BEGIN') ? fs.readFileSync(ca) : ca
-    this.#endpoints = urls.map(url => new Endpoint(url, authority))
+    const certificate = hasCert ? new ClientCertificate(authority, cert, key) : undefined
+    this.#endpoints = urls.map(url => new Endpoint(url, authority, certificate))
     this.#monitors = this.#endpoints.map(endpoint =>
       new Monitor(endpoint, this.#endpoints, this.#latency, (frozen, other) => {
         if (this.#endpoints[this.#current] !== frozen) return
@@ -129,7 +142,9 @@ class Transport {
     const waitEnd = wait ? start + wait : Infinity
     const unusable = new Set()
     let retried = false
+    let failures = 0
     let interruptions = 0
+    let rejectedSince = Infinity
     let uncertainError, retryableError
     for (let backoff = 20; ; backoff = Math.min(2 * backoff, 500)) {
       const index = this.#current
@@ -154,6 +169,7 @@ class Transport {
         const sent = now()
         const value = await endpoint.send(message, timeouts, attempt)
         if (!wait) this.#latency.record(monotonic() - began)
+        this.onSuccess?.()
         return { value, sent, received: now(), retried, monitor }
       } catch (err) {
         const delivered = attempt.sent
@@ -181,6 +197,9 @@ class Transport {
         start += paused
         end += paused
         if (wait && delivered) {
+          // The time of an attempt does not count, because the request may have been queued.
+          rejectedSince = rejected ? Math.min(rejectedSince + failed - began, failed) : Infinity
+          if (failed - rejectedSince >= timeout) request.onDegraded?.(uncertainError ?? err)
           connectTimeout = minConnectTimeout
           start = rejected || timedOut ? failed : start + failed - began - paused
         } else if (timedOut && wait) {
@@ -195,7 +214,10 @@ class Transport {
         if (err.retryable) retryableError = err
         backoff = Math.min(backoff, Math.max(20, this.#share(leaseLeft()) / 5))
         const next = failed + backoff
-        if (next >= Math.min(start + timeout, end)) {
+        failures++
+        const triedAll = failures >= this.#endpoints.length
+        const waitOver = retryFor > 0 && triedAll && next >= end - timeout + retryGrace
+        if (waitOver || next >= Math.min(start + timeout, end)) {
           // A rejection by the last node must not hide that an earlier attempt may have succeeded.
           if (!request.onOutage || next >= outageEnd) throw uncertainError ?? retryableError ?? err
           request.onOutage(retryableError ?? err)

@@ -131,6 +131,20 @@ each("check joins the caller's transaction", async db => {
   assert.deepEqual(await db.log(), [5])
 })
 
+each('an old snapshot is rejected', async db => {
+  const other = await db.session()
+  await db.query(db.fences.createStatement())
+  const postgres = db.dialect === 'postgres'
+  for (const previous of [1, 1, 1, 2]) {
+    await db.query(postgres ? 'BEGIN ISOLATION LEVEL REPEATABLE READ' : 'BEGIN')
+    await db.query('SELECT * FROM log')
+    await other.write(hold(previous))
+    const code = postgres ? '40001' : 'OLD_SNAPSHOT'
+    await assert.rejects(db.fences.check(db.query, hold(9)), { code })
+    await db.query('ROLLBACK')
+  }
+}, ['postgres', 'mysql'])
+
 each('a named table is separate', async db => {
   const schema = { sqlite: 'main', postgres: 'public', mysql: db.name }[db.dialect]
   await db.write(hold(9))

@@ -14,7 +14,7 @@ const never = new Promise(() => {})
 function healthy({ method, path }) {
   if (path === '/ids') return [200, { ids: ['7'] }]
   if (path.endsWith('/done')) return [200, { name: 'x', key: 'k', state: 'DONE' }]
-  if (method === 'DELETE') return released('x')
+  if (method === 'DELETE' || path.endsWith('/fail')) return released('x')
   return grant('x', { expires_in: '3000s', ...path === '/jobs/x' && { key: 'k', state: 'RUN' } })
 }
 

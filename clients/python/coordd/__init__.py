@@ -23,13 +23,13 @@ from ._aio import AsyncLock
 from ._async_client import AsyncClient, AsyncSequence, AsyncSnowflake
 from ._client import Addresses, Client, Sequence, Snowflake, connect
 from ._election import AsyncElection, AsyncLeadership, Election, Leadership
-from ._errors import CoorddError, Denied, Locked, LockLost, NoLeader, WaitTimeout
+from ._errors import Canceled, CoorddError, Denied, Locked, LockLost, NoLeader, WaitTimeout
 from ._info import Holder, LockInfo
 from ._jobs import AsyncJob, Job, JobResult, Mark
 from ._lock import Lock
 from ._mutex import AsyncMutex, Mutex
-from ._node import Authority
 from ._observe import Leader
+from ._tls import Authority
 
 __version__ = "0.4.0"
 
@@ -39,5 +39,5 @@ __all__ = [
     "Election", "AsyncElection", "Leadership", "AsyncLeadership", "Leader",
     "Job", "AsyncJob", "JobResult", "Mark",
     "Sequence", "AsyncSequence", "Snowflake", "AsyncSnowflake",
-    "CoorddError", "Locked", "WaitTimeout", "LockLost", "Denied", "NoLeader",
+    "CoorddError", "Locked", "WaitTimeout", "Canceled", "LockLost", "Denied", "NoLeader",
 ]

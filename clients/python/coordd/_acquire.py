@@ -5,14 +5,16 @@ from __future__ import annotations
 import contextlib
 import math
 import secrets
+import threading
 from typing import Callable, Mapping, NamedTuple, Optional, TypeVar, Union
 
 from . import _args
 from ._args import Duration, format_duration
 from ._attempt import Call
+from ._cancel import cancel_on, checked_event
 from ._core import Core, State
 from ._errors import CoorddError, Locked, LockLost, WaitTimeout
-from ._hold import Grant, Hold
+from ._hold import Grant, Hold, JobNotes
 from ._node import BadResponse, Json, expect
 from ._runtime import process, reraise_interrupt, sleep
 from ._time import monotonic
@@ -34,6 +36,7 @@ class Spec(NamedTuple):
     wait: Optional[float]  # None: without limit; 0: try once
     ttl: Optional[float]  # None: the client's
     params: Json
+    cancel: Optional[threading.Event] = None
 
     @property
     def mode(self) -> str:
@@ -45,14 +48,16 @@ class Spec(NamedTuple):
 class JobDone(Exception):
     """The job has a completion record, so nothing was acquired."""
 
-    def __init__(self, mark: Optional[Json]) -> None:
+    def __init__(self, mark: Optional[Json], notes: JobNotes) -> None:
         super().__init__()
         self.mark = mark
+        self.notes = notes
 
 
 def make_spec(kind: str, name: str, wait: Optional[Duration], ttl: Optional[Duration],
               metadata: Optional[Mapping[str, str]], max_hold: Optional[Duration],
-              delay: Optional[Duration], **params: Union[str, int]) -> Spec:
+              delay: Optional[Duration], cancel: Optional[threading.Event] = None,
+              **params: Union[str, int]) -> Spec:
     fields: Json = dict(params)
     if metadata is not None:
         if not isinstance(metadata, Mapping):
@@ -64,7 +69,8 @@ def make_spec(kind: str, name: str, wait: Optional[Duration], ttl: Optional[Dura
             fields[field] = format_duration(_args.seconds(field, value))
     return Spec(name, _args.path(kind, name),
                 None if wait is None else _args.seconds("wait", wait),
-                None if ttl is None else _args.seconds("ttl", ttl, 1), fields)
+                None if ttl is None else _args.seconds("ttl", ttl, 1), fields,
+                checked_event(cancel))
 
 
 def acquire(core: Core, spec: Spec, call: Call, wrap: Callable[[Hold], T]) -> T:
@@ -73,7 +79,8 @@ def acquire(core: Core, spec: Spec, call: Call, wrap: Callable[[Hold], T]) -> T:
     try:
         with core.state().busy(), core.cancellable(call) as state:
             acquirer = _Acquirer(core, state, spec, call)
-            hold = acquirer.run()
+            with cancel_on(spec.cancel, call, spec.name):
+                hold = acquirer.run()
         return wrap(hold)
     except BaseException:
         if acquirer is not None and acquirer.hold is not None:
@@ -101,7 +108,7 @@ class _Acquirer:
             except CoorddError as err:
                 reraise_interrupt(err)
                 retry = (err.code == "WAIT_TIMEOUT" or err.code in _HOLD_OVER
-                         or self.core.transport.outlasts(err))
+                         or self.core.transport.outlasts(err, self.spec.path))
                 if not retry or monotonic() + 0.001 >= end:
                     raise
             self.call.cancelled.wait(min(_RETRY_PAUSE, end - monotonic()))
@@ -155,20 +162,23 @@ class _Acquirer:
     def _parse(self, response: Json) -> Union[Grant, JobDone]:
         spec = self.spec
         expect("lock", response["name"], spec.name)
+        notes = JobNotes.of(response)
         if "key" in spec.params:
             expect("job key", response["key"], spec.params["key"])
             if response["state"] == "DONE":
-                return JobDone(response.get("mark"))
+                return JobDone(response.get("mark"), notes)
         else:
             expect("mode", response["mode"], spec.mode)
         token = response["token"]
         if not token.isascii() or not token.isprintable():  # the token becomes a header
             raise BadResponse("the token of the response is invalid")
         return Grant(spec.name, spec.mode, int(response["fence"]), token,
-                     _args.parse_duration(response["expires_in"]))
+                     _args.parse_duration(response["expires_in"]), notes)
 
     def _withdraw(self, call: Call, params: Json, headers: dict[str, str], timeout: float) -> None:
         """Releases what the request with this key holds, or ends its wait."""
+        params = dict(params)
+        params.pop("by_time", None)  # nodes before 0.4.0 would reject the withdrawal
         try:
             self.core.transport.send(call, "DELETE", self.spec.path, params,
                                      lambda r: expect("lock", r["name"], self.spec.name),

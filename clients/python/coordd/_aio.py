@@ -120,17 +120,19 @@ class _AsyncLostEvent(asyncio.Event):
         return True
 
 
+def cancellations(task: object) -> int:
+    """Returns the number of a task's pending cancellation requests, or 0 before Python 3.11."""
+    return int(getattr(task, "cancelling", int)())
+
+
 class _Canceller:
     """Cancels the task of a block when the lock is lost, as asyncio.timeout does at a deadline."""
 
     def __init__(self, hold: Hold) -> None:
         self._hold, self._task, self._fired = hold, asyncio.current_task(), False
-        self._cancelling = self._task_cancelling()
+        self._cancelling = cancellations(self._task)
         self._listener = Listener(self._fire, asyncio.get_running_loop())
         hold.listen(self._listener)
-
-    def _task_cancelling(self) -> int:
-        return int(getattr(self._task, "cancelling", int)())  # Python 3.11 and later
 
     def _fire(self, why: LockLost) -> None:
         task = self._task
@@ -147,7 +149,7 @@ class _Canceller:
         self._hold.listeners.pop(self._listener, None)
         if self._fired and hasattr(self._task, "uncancel"):
             getattr(self._task, "uncancel")()
-        only_loss = self._fired and self._task_cancelling() <= self._cancelling
+        only_loss = self._fired and cancellations(self._task) <= self._cancelling
         self._task = None
         return only_loss
 

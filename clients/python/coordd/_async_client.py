@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import uuid
-from typing import Any, Awaitable, Callable, Generator, Mapping, Optional, TypeVar, Union
+from typing import Any, AsyncIterator, Awaitable, Callable, Generator, Mapping, Optional
+from typing import TypeVar, Union
 
 from . import _args
 from ._acquire import Spec, make_spec
@@ -12,11 +13,11 @@ from ._args import Duration
 from ._client import Addresses, Client, Sequence, Snowflake
 from ._election import AsyncElection
 from ._ids import Drawn, Source, uuid8
-from ._info import LockInfo
+from ._info import LockInfo, LockPages
 from ._jobs import AsyncJob, JobResult, Once, selector
 from ._mutex import AsyncMutex
-from ._node import Authority
 from ._runtime import caller
+from ._tls import Authority, FilePath
 
 T = TypeVar("T")
 
@@ -31,13 +32,14 @@ class AsyncClient:
     def __init__(self, addresses: Union[Addresses, Client, None] = None, user: Optional[str] = None,
                  password: Optional[str] = None, ca: Optional[Authority] = None,
                  namespace: Optional[str] = None, owner: Optional[str] = None, ttl: Duration = 15,
-                 timeout: Duration = 5, *, client: Optional[Client] = None) -> None:
+                 timeout: Duration = 5, *, cert: Optional[FilePath] = None,
+                 key: Optional[FilePath] = None, client: Optional[Client] = None) -> None:
         options = (user, password, ca, namespace, owner, ttl, timeout)
         if isinstance(addresses, Client):
             client, addresses = addresses, None
         if client is None:
-            client = Client(addresses, *options)
-        elif addresses is not None or options != (None, None, None, None, None, 15, 5):
+            client = Client(addresses, *options, cert=cert, key=key)
+        elif (addresses, cert, key, *options) != (None,) * 8 + (15, 5):
             raise TypeError("AsyncClient takes either a Client or connection options, not both")
         self._client, self._core = client, client._core
 
@@ -113,16 +115,24 @@ class AsyncClient:
                    wait: Optional[Duration] = None, keep: Optional[Duration] = None,
                    ttl: Optional[Duration] = None, metadata: Optional[Mapping[str, str]] = None,
                    max_hold: Optional[Duration] = None, delay: Optional[Duration] = None,
-                   cancel_on_loss: bool = True) -> JobResult[T]:
+                   cancel_on_loss: bool = True, by_time: Optional[bool] = None) -> JobResult[T]:
         """Awaits fn(job) unless the job is done, and then marks it as done. See Client.once."""
         _args.function("once", fn)
         spec = make_spec("jobs", name, wait, ttl, metadata, max_hold, delay)
-        once = Once(self._core, spec, selector(key, per, cron, timezone), keep)
+        once = Once(self._core, spec, selector(key, per, cron, timezone, by_time), keep)
         return await once.run_async(fn, cancel_on_loss)
 
     async def lock_info(self, name: str) -> LockInfo:
         """Returns the holders of a lock."""
         return await in_thread(lambda _: self._client.lock_info(name))
+
+    async def list_locks(self, prefix: str = "", *, contains: str = "",
+                         page_size: Optional[int] = None) -> AsyncIterator[LockInfo]:
+        """Yields the locks in use: use `async for`. See Client.list_locks."""
+        pages = LockPages(self._core, prefix, contains, page_size)
+        while pages.more:
+            for lock in await in_thread(pages.read):
+                yield lock
 
     async def new_uuid(self) -> uuid.UUID:
         """Returns a unique UUID of version 8, usually without a request."""

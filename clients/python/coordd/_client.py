@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import os
+import threading
 import uuid
-from typing import TYPE_CHECKING, Any, Callable, Generator, Iterable, Mapping, NoReturn, Optional
-from typing import TypeVar, Union
+from typing import TYPE_CHECKING, Any, Callable, Generator, Iterable, Iterator, Mapping, NoReturn
+from typing import Optional, TypeVar, Union
 
 from . import _args
 from ._acquire import Spec, acquire, make_spec
@@ -14,11 +15,13 @@ from ._attempt import Call
 from ._core import Core
 from ._election import Election
 from ._ids import Range, Source, snowflakes, uuid8
-from ._info import LockInfo, lock_info
+from ._info import LockInfo, LockPages, lock_info
 from ._jobs import Job, JobResult, Once, selector
 from ._lock import ASYNC_REMEDY, Lock
 from ._mutex import Mutex
-from ._node import Authority, Node
+from ._namespace import check_namespace
+from ._node import Node
+from ._tls import TLS, Authority, FilePath
 from ._transport import Transport
 
 if TYPE_CHECKING:
@@ -33,19 +36,22 @@ _DEFAULT_ADDRESS = "http://127.0.0.1:8411"
 def connect(addresses: Optional[Addresses] = None, user: Optional[str] = None,
             password: Optional[str] = None, ca: Optional[Authority] = None,
             namespace: Optional[str] = None, owner: Optional[str] = None, ttl: Duration = 15,
-            timeout: Duration = 5) -> Client:
+            timeout: Duration = 5, *, cert: Optional[FilePath] = None,
+            key: Optional[FilePath] = None) -> Client:
     """Creates a client without sending anything. `await` or `async with` gives an AsyncClient.
 
     addresses: the nodes' URLs, as a list or separated by commas. Default: $COORDD_HTTP_URL, or
         http://127.0.0.1:8411.
     user, password: a NATS user of the cluster, as with `curl -u`.
     ca: the CA of the nodes' certificates: a path, PEM text or an ssl.SSLContext.
-    namespace: default: the user's own, or `default`.
+    cert, key: the paths of a client certificate and its key, read for each new connection. Without
+        user and password, the certificate identifies the user. Default key: in the file `cert`.
+    namespace: default: the user's own, or `default`; never $COORDD_NAMESPACE.
     owner: shown to other clients as the holder. Default: program, process ID and host.
     ttl: how long a lock outlives a crashed program, 1 to 86,400 seconds.
     timeout: how long a request is retried while no node responds.
     """
-    return Client(addresses, user, password, ca, namespace, owner, ttl, timeout)
+    return Client(addresses, user, password, ca, namespace, owner, ttl, timeout, cert=cert, key=key)
 
 
 class Client:
@@ -57,11 +63,15 @@ class Client:
     def __init__(self, addresses: Optional[Addresses] = None, user: Optional[str] = None,
                  password: Optional[str] = None, ca: Optional[Authority] = None,
                  namespace: Optional[str] = None, owner: Optional[str] = None, ttl: Duration = 15,
-                 timeout: Duration = 5) -> None:
+                 timeout: Duration = 5, *, cert: Optional[FilePath] = None,
+                 key: Optional[FilePath] = None) -> None:
         if addresses is None:
             addresses = os.environ.get("COORDD_HTTP_URL", "").strip() or _DEFAULT_ADDRESS
         urls = addresses.split(",") if isinstance(addresses, str) else addresses
-        nodes = [Node(url, ca) for url in urls]
+        if cert is not None and user is not None and not password:
+            raise TypeError("invalid credentials: omit user, because cert identifies the user")
+        tls = TLS(ca, cert, key)
+        nodes = [Node(url, tls) for url in urls]
         if not nodes:
             raise ValueError("the list of addresses is empty")
         headers = {"Content-Type": "application/json", "Accept-Encoding": "identity"}
@@ -75,6 +85,7 @@ class Client:
                           _args.seconds("ttl", ttl, 1))
         self._uuids = Source(self._core, "uuid", "UUID")
         self._uuid7s = Source(self._core, "uuid7", "UUID7")
+        check_namespace(self._core, namespace, has_login=bool(user or cert))
 
     def __enter__(self) -> Client:
         return self
@@ -107,15 +118,16 @@ class Client:
 
     def lock(self, name: str, wait: Optional[Duration] = None, ttl: Optional[Duration] = None,
              metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
-             delay: Optional[Duration] = None) -> Lock:
+             delay: Optional[Duration] = None, *, cancel: Optional[threading.Event] = None) -> Lock:
         """Acquires an exclusive lock. Raises WaitTimeout after `wait`, or Locked if `wait` is 0.
 
         wait: default: no limit.
         metadata: shown to other clients.
         max_hold: ends the hold after this time, despite renewals.
         delay: keeps the lock unavailable for this time if it expires without a release.
+        cancel: setting this event ends the wait with Canceled. A held lock is not affected.
         """
-        return self._acquire(make_spec("locks", name, wait, ttl, metadata, max_hold, delay))
+        return self._acquire(make_spec("locks", name, wait, ttl, metadata, max_hold, delay, cancel))
 
     def try_lock(self, name: str, ttl: Optional[Duration] = None,
                  metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
@@ -125,17 +137,19 @@ class Client:
 
     def shared(self, name: str, wait: Optional[Duration] = None, ttl: Optional[Duration] = None,
                metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
-               delay: Optional[Duration] = None) -> Lock:
+               delay: Optional[Duration] = None, *,
+               cancel: Optional[threading.Event] = None) -> Lock:
         """Acquires a read lock, which other shared holders can have at the same time."""
         return self._acquire(
-            make_spec("locks", name, wait, ttl, metadata, max_hold, delay, shared=True))
+            make_spec("locks", name, wait, ttl, metadata, max_hold, delay, cancel, shared=True))
 
     def semaphore(self, name: str, limit: int, count: int = 1, wait: Optional[Duration] = None,
                   ttl: Optional[Duration] = None, metadata: Optional[Mapping[str, str]] = None,
-                  max_hold: Optional[Duration] = None, delay: Optional[Duration] = None) -> Lock:
+                  max_hold: Optional[Duration] = None, delay: Optional[Duration] = None, *,
+                  cancel: Optional[threading.Event] = None) -> Lock:
         """Acquires `count` of `limit` permits."""
         return self._acquire(make_spec(
-            "locks", name, wait, ttl, metadata, max_hold, delay,
+            "locks", name, wait, ttl, metadata, max_hold, delay, cancel,
             limit=_args.integer("limit", limit, 1), count=_args.integer("count", count, 1)))
 
     def _acquire(self, spec: Spec) -> Lock:
@@ -143,12 +157,13 @@ class Client:
 
     def mutex(self, name: str, wait: Optional[Duration] = None, ttl: Optional[Duration] = None,
               metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
-              delay: Optional[Duration] = None, *, cancel_on_loss: bool = True) -> Mutex:
+              delay: Optional[Duration] = None, *, cancel_on_loss: bool = True,
+              cancel: Optional[threading.Event] = None) -> Mutex:
         """Returns a reusable lock object without acquiring it. The options are those of `lock`.
 
         cancel_on_loss applies to decorated `async def` functions.
         """
-        spec = make_spec("locks", name, wait, ttl, metadata, max_hold, delay)
+        spec = make_spec("locks", name, wait, ttl, metadata, max_hold, delay, cancel)
         return Mutex(self._core, spec, cancel_on_loss)
 
     def election(self, name: str) -> Election:
@@ -160,24 +175,37 @@ class Client:
              timezone: Optional[str] = None, wait: Optional[Duration] = None,
              keep: Optional[Duration] = None, ttl: Optional[Duration] = None,
              metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
-             delay: Optional[Duration] = None) -> JobResult[T]:
+             delay: Optional[Duration] = None, by_time: Optional[bool] = None,
+             cancel: Optional[threading.Event] = None) -> JobResult[T]:
         """Runs fn(job) under the lock `name` unless the job is done, and then marks it as done.
 
-        If fn raises, the job is not marked and the next caller runs it. If fn returned but the
-        marking failed, the error's `details["ran"]` is true.
+        If fn raises, the cluster records the exception's type, and the next caller runs the job.
+        If fn returned but the marking failed, the error's `details["ran"]` is true.
 
         key, per, cron: exactly one selects the job: by key, by period, or by the latest scheduled
-            time of a cron expression in `timezone` (default UTC).
+            time of a cron expression in `timezone` (default UTC). Weekday 0 is Sunday.
+        by_time: if true, the scheduled time alone identifies a run, so an edited schedule repeats
+            no run. If false, each schedule has its own runs. The default is false with a warning.
+        wait: an explicit wait also covers an outage before the client has reached any node.
         keep: how long the record is kept. Default: 35 days for a key, ten intervals otherwise.
         The other options are those of `lock`.
         """
         _args.plain_function("once", fn, ASYNC_REMEDY)
-        spec = make_spec("jobs", name, wait, ttl, metadata, max_hold, delay)
-        return Once(self._core, spec, selector(key, per, cron, timezone), keep).run(fn)
+        spec = make_spec("jobs", name, wait, ttl, metadata, max_hold, delay, cancel)
+        return Once(self._core, spec, selector(key, per, cron, timezone, by_time), keep).run(fn)
 
     def lock_info(self, name: str) -> LockInfo:
         """Returns the holders of a lock."""
         return lock_info(self._core, name)
+
+    def list_locks(self, prefix: str = "", *, contains: str = "",
+                   page_size: Optional[int] = None) -> Iterator[LockInfo]:
+        """Yields the locks in use, sorted by name. Pages are read on demand, and form no snapshot.
+
+        contains: selects the names that contain this text, ignoring case.
+        page_size: the most locks that one request reads.
+        """
+        return iter(LockPages(self._core, prefix, contains, page_size))
 
     def new_uuid(self) -> uuid.UUID:
         """Returns a unique UUID of version 8, usually without a request."""

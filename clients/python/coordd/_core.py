@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import atexit
 import contextlib
+import math
 import os
 import socket
 import sys
@@ -122,10 +123,12 @@ class Core:
             state.calls.discard(call)
 
     def request(self, method: str, path: str, params: Params, parse: Callable[[Json], T],
-                headers: Optional[dict[str, str]] = None, call: Optional[Call] = None) -> T:
+                headers: Optional[dict[str, str]] = None, call: Optional[Call] = None,
+                wait_end: float = math.inf) -> T:
         self.check_open()
         self.state()
-        return self.transport.send(call or Call(), method, path, params, parse, headers=headers)[1]
+        return self.transport.send(call or Call(), method, path, params, parse, headers=headers,
+                                   wait_end=wait_end)[1]
 
     def close(self) -> None:
         self.revoke()
@@ -139,7 +142,7 @@ class Core:
             call.cancel()
         state.revoked.update(state.holds.copy())
         for hold in state.revoked.copy():
-            hold.lose("the client was closed")
+            hold.end_by_close()
         state.wake_watcher.set()
 
     def finish_close(self, closer: object, blocked_loop: object) -> None:
@@ -160,7 +163,7 @@ class Core:
         for hold in holds:
             left = state.close_deadline - monotonic()
             # A holder that released first frees the lock itself. After the deadline the TTL does.
-            if hold.lost() and left > 0:
+            if (hold.lost() or hold.released_by_close) and left > 0:
                 hold.free(left)
             state.revoked.discard(hold)
 

@@ -5,25 +5,29 @@ from __future__ import annotations
 import asyncio
 import builtins
 import contextlib
+import math
 import threading
-from typing import AsyncGenerator, Awaitable, Callable, Generator, Mapping, Optional, TypeVar
+from typing import Any, AsyncGenerator, Awaitable, Callable, Generator, Mapping, Optional, TypeVar
 
 from . import _args
 from ._acquire import Spec, acquire, make_spec
 from ._aio import Acquisition, AsyncLock, discard_hold, in_thread, unwrapped
 from ._args import Duration, Value
 from ._attempt import Call
+from ._cancel import checked_event
 from ._core import Core
 from ._errors import OUTAGE, CoorddError, LockLost
 from ._hold import Hold
-from ._lock import ASYNC_REMEDY, BaseLock, Lock
+from ._lock import ASYNC_REMEDY, BaseLock, Lock, _LostEvent
 from ._observe import Leader, as_text, observe, read_leader
-from ._runtime import Flag, log, reraise_interrupt, spawn
+from ._runtime import Flag, caller, log, reraise_interrupt, spawn
+from ._time import monotonic
 
 T = TypeVar("T")
 
 _CAMPAIGN_PAUSE = 0.1
 _STOP_POLL = 0.05
+_STOP_GRACE = 8.0  # leaves time to resign before Docker kills a container, after 10 s
 
 
 class _BaseLeadership(BaseLock):
@@ -59,6 +63,64 @@ class Leadership(_BaseLeadership, Lock):
     def resign(self) -> None:
         """Ends the leadership, as `release` does."""
         self.release()
+
+
+class _StopEvent(_LostEvent):
+    """Also set by a planned stop. Tracks the threads that have not noticed the stop."""
+
+    def __init__(self, hold: Hold) -> None:
+        super().__init__(hold)
+        self._deadlines: dict[object, float] = {}  # from each thread's first check
+        self._last_reads: dict[object, float] = {}
+
+    def is_set(self) -> bool:
+        lost = super().is_set()
+        if not self._hold.stopping():
+            return lost
+        self._last_reads[caller()] = monotonic()
+        return True
+
+    def ignored(self) -> bool:
+        """Reports whether the calling thread is still in its loop after the grace.
+
+        A thread has left its loop if it has read the event, and has stopped polling it.
+        """
+        if not self._hold.stopping():
+            return False
+        deadline = self._deadlines.setdefault(caller(), monotonic() + _STOP_GRACE)
+        return monotonic() > deadline and self._last_reads.get(caller(), math.inf) > deadline
+
+
+class _StoppableLeadership(Leadership):
+    """The leadership of a run, which stays held during a planned stop.
+
+    A loop that ends only when a check fails would then never end, so its checks fail after a grace.
+    """
+
+    def __init__(self, hold: Hold, value: bytes, stop: Optional[threading.Event]) -> None:
+        super().__init__(hold, value)
+        hold.stop = stop
+        self.lost: _StopEvent = _StopEvent(hold)
+        self._stopped = LockLost("NOT_HELD", f"the run of election {self.name!r} was stopped")
+        self._overdue = False
+
+    def remaining(self) -> float:
+        left = super().remaining()
+        if left == 0 or not self.lost.ignored():
+            return left
+        if not self._overdue:
+            self._overdue = True
+            log.warning("the leader function of %r ignores a stop, so its checks now fail: "
+                        "read leadership.lost to finish without a time limit", self.name)
+        return 0.0
+
+    def valid(self) -> bool:
+        return self.remaining() > 0
+
+    def check(self) -> None:
+        if not self.valid():
+            super().check()
+            raise self._stopped
 
 
 class AsyncLeadership(_BaseLeadership, AsyncLock):
@@ -108,16 +170,30 @@ class _BaseElection:
             warned, pause = True, _CAMPAIGN_PAUSE
 
 
-def _only_lock_lost(err: BaseException) -> bool:
-    """Also looks into the exception groups that a task group raises."""
+def _leaves(err: BaseException) -> list[BaseException]:
+    """Unpacks the exception groups that a task group raises."""
     if isinstance(err, getattr(builtins, "BaseExceptionGroup", ())):  # Python 3.11 and later
-        return all(map(_only_lock_lost, getattr(err, "exceptions")))
-    return isinstance(err, LockLost)
+        return [leaf for inner in getattr(err, "exceptions") for leaf in _leaves(inner)]
+    return [err]
 
 
-def _reports_loss(err: Exception, hold: Hold) -> bool:
+def _only_lock_lost(err: BaseException) -> bool:
+    return all(isinstance(leaf, LockLost) for leaf in _leaves(err))
+
+
+def _reports_loss(err: BaseException, hold: Hold) -> bool:
     """A LockLost can also be about another lock."""
     return _only_lock_lost(err) and hold.lost()
+
+
+def _rejected_write(err: BaseException) -> bool:
+    """Recognizes StaleFence, without importing the optional module that defines the class."""
+    return any(isinstance(leaf, LockLost) and type(leaf) is not LockLost for leaf in _leaves(err))
+
+
+def _log_loss(hold: Hold, err: BaseException) -> None:
+    if not hold.core.closed:
+        log.warning("lost the leadership of %r: %s", hold.name, err)
 
 
 class Election(_BaseElection):
@@ -126,10 +202,12 @@ class Election(_BaseElection):
     def campaign(self, value: Value = b"", wait: Optional[Duration] = None,
                  ttl: Optional[Duration] = None, metadata: Optional[Mapping[str, str]] = None,
                  max_hold: Optional[Duration] = None,
-                 delay: Optional[Duration] = None) -> Leadership:
+                 delay: Optional[Duration] = None, *,
+                 cancel: Optional[threading.Event] = None) -> Leadership:
         """Waits to become the leader. The options and errors are those of Client.lock."""
         data = _args.value_bytes(value)
         spec = self._spec(data, wait, ttl, metadata, max_hold, delay)
+        spec = spec._replace(cancel=checked_event(cancel))
         return acquire(self._core, spec, Call(), lambda hold: Leadership(hold, data))
 
     def leader(self) -> Optional[Leader]:
@@ -151,8 +229,11 @@ class Election(_BaseElection):
 
         fn must return or raise LockLost when `leadership.lost` is set. If fn returns while it is
         the leader, run resigns and returns the result. Any other exception of fn is raised after
-        the resignation. Setting `stop` ends the campaign or the leadership; run then returns
-        fn's result, or None.
+        the resignation.
+
+        Setting `stop` ends the campaign, or sets `leadership.lost` and keeps the leadership until
+        fn returns. run then returns fn's result, or None. If the leadership is lost during the
+        stop, run raises LockLost.
         """
         _args.plain_function("run", fn, ASYNC_REMEDY)
         data = _args.value_bytes(value)
@@ -161,7 +242,8 @@ class Election(_BaseElection):
         with contextlib.closing(_Stopper(stop)) as stopper:
             while not stopper.requested():
                 try:
-                    leadership = self._win(spec, stopper.call, pause, lambda h: Leadership(h, data))
+                    leadership = self._win(spec, stopper.call, pause,
+                                           lambda hold: _StoppableLeadership(hold, data, stop))
                 except CoorddError as err:
                     reraise_interrupt(err)
                     if err.code == "CLOSED" and stopper.requested():
@@ -170,33 +252,52 @@ class Election(_BaseElection):
                 result = None
                 try:
                     with leadership:
-                        stopper.hold = leadership._hold
+                        stopper.leadership = leadership
                         if not stopper.requested():
                             result = fn(leadership)
                             _args.finished("run", result)
                     return result
                 except Exception as err:
-                    if not _reports_loss(err, leadership._hold):
+                    if not stopper.handles(err, leadership):
                         raise
+                finally:
+                    if stopper.requested() and leadership._hold.lost():
+                        leadership._hold.free(self._core.timeout)  # the block did not wait
                 if stopper.requested():
-                    leadership._hold.free(self._core.timeout)  # the block did not wait for it
                     return result
                 pause = _CAMPAIGN_PAUSE
         return None
 
 
 class _Stopper:
-    """Ends a campaign or a leadership when the program sets an event."""
+    """Ends a campaign, or signals the leader's function, when the program sets an event."""
 
     def __init__(self, stop: Optional[threading.Event]) -> None:
         self.call = Call()
-        self.hold: Optional[Hold] = None
+        self.leadership: Optional[_StoppableLeadership] = None
         self._stop, self._closed = stop, Flag()
         if not self.requested() and stop is not None and not spawn(self._watch):
             raise RuntimeError("cannot start a thread to watch the stop event")
 
     def requested(self) -> bool:
         return self._stop is not None and self._stop.is_set()
+
+    def handles(self, err: Exception, leadership: _StoppableLeadership) -> bool:
+        """Reports whether an error is a normal end of a term, which run does not raise."""
+        hold = leadership._hold
+        if not _only_lock_lost(err):
+            return False
+        if self.requested():
+            if _rejected_write(err):
+                return False
+            if not hold.lost():
+                # The function may respond to `lost` with a LockLost. A real loss has details.
+                return not any(getattr(e, "details", None) for e in _leaves(err))
+            if not hold.ended_before_stop and not hold.core.closed:
+                return False
+        if hold.lost():
+            _log_loss(hold, err)
+        return hold.lost()
 
     def close(self) -> None:
         self._closed.set()
@@ -205,8 +306,9 @@ class _Stopper:
         while not self._closed.wait(_STOP_POLL):
             if self.requested():
                 self.call.cancel()
-                if self.hold is not None:
-                    self.hold.lose("the election's run was stopped")
+                leadership = self.leadership
+                if leadership is not None and leadership._hold.ended is None:
+                    leadership._hold.notify(leadership._stopped)
 
 
 class AsyncElection(_BaseElection):
@@ -248,8 +350,8 @@ class AsyncElection(_BaseElection):
                   cancel_on_loss: bool = True) -> T:
         """Awaits fn(leadership) as the leader, and campaigns again after each loss.
 
-        A loss cancels fn, unless cancel_on_loss is false. To stop, cancel the calling task.
-        Otherwise as Election.run.
+        A loss cancels fn, unless cancel_on_loss is false. To stop, cancel the calling task: run
+        cancels fn, and keeps the leadership until fn ends. Otherwise as Election.run.
         """
         _args.function("run", fn)
         data = _args.value_bytes(value)
@@ -264,28 +366,54 @@ class AsyncElection(_BaseElection):
             hold = await in_thread(lambda call: self._win(spec, call, pause, unwrapped),
                                    discard_hold)
             try:
-                return await _in_child_task(lead(hold))
-            except Exception as err:
-                if not _reports_loss(err, hold):
-                    raise
+                term = await _run_term(lead(hold), hold)
             finally:
                 if not hold.blocks:  # the task may have been cancelled before it started
                     discard_hold(hold)
+            try:
+                return term.result()
+            except Exception as err:
+                if not _reports_loss(err, hold):
+                    raise
+                _log_loss(hold, err)
             pause = _CAMPAIGN_PAUSE
 
 
-async def _in_child_task(work: Awaitable[T]) -> T:
-    """Keeps a cancellation of the caller apart from one that a loss causes at the same time."""
+async def _run_term(work: Awaitable[T], hold: Hold) -> asyncio.Future[T]:
+    """Returns the finished task of a term. Raises only if the caller was cancelled.
+
+    The task keeps a cancellation of the caller apart from one that a loss causes at the same time.
+    """
     child: asyncio.Future[T] = asyncio.ensure_future(work)
+    witness = asyncio.ensure_future(asyncio.wait([child]))
     try:
-        await asyncio.wait([child])
+        await asyncio.wait([witness])
     except asyncio.CancelledError:
-        while not child.done():
-            child.cancel()
-            with contextlib.suppress(asyncio.CancelledError):
-                await asyncio.wait([child])
+        lost_before_stop = hold.lost()
+        await _cancel_term(child, witness)
         failure = None if child.cancelled() else child.exception()
-        if failure is not None and not _only_lock_lost(failure):
+        if failure is not None and (_rejected_write(failure) or not _reports_loss(failure, hold)):
             raise failure
+        if hold.lost() and not lost_before_stop and not hold.core.closed:
+            hold.check()
         raise
-    return child.result()
+    if not child.done():  # a shutdown has cancelled all tasks except the caller
+        await asyncio.wait([child])
+    return child
+
+
+async def _cancel_term(child: asyncio.Future[T], witness: asyncio.Future[Any]) -> None:
+    """Forwards each cancellation of the caller to the child, until the child ends.
+
+    A shutdown that cancels all tasks, as asyncio.run does, also cancels the witness. The child is
+    then already cleaning up, and a second cancellation would interrupt its last write.
+    """
+    with contextlib.suppress(asyncio.CancelledError):
+        await asyncio.sleep(0)  # lets the witness end
+        if witness.cancelled():
+            await asyncio.wait([child])
+    witness.cancel()
+    while not child.done():
+        child.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.wait([child])

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from typing import Any, Mapping, Optional
 
+# Pickles and tracebacks use the public name, which differs in a vendored copy.
+_PACKAGE = __name__.rpartition(".")[0]
+
 
 class CoorddError(Exception):
     """An error from the cluster. Test `code`, never the message.
@@ -11,7 +14,7 @@ class CoorddError(Exception):
     Invalid arguments raise TypeError or ValueError instead.
     """
 
-    __module__ = "coordd"  # pickles and tracebacks use the public name
+    __module__ = _PACKAGE
 
     def __init__(self, code: str, message: str, retryable: bool = False,
                  details: Optional[Mapping[str, Any]] = None) -> None:
@@ -28,7 +31,7 @@ class CoorddError(Exception):
 class Locked(CoorddError):
     """Another holder has the lock."""
 
-    __module__ = "coordd"
+    __module__ = _PACKAGE
 
     @property
     def holder(self) -> str:
@@ -38,25 +41,31 @@ class Locked(CoorddError):
 class WaitTimeout(CoorddError):
     """The wait timed out, and the lock is not held."""
 
-    __module__ = "coordd"
+    __module__ = _PACKAGE
+
+
+class Canceled(CoorddError):
+    """The program set the `cancel` event of a wait, and the lock is not held."""
+
+    __module__ = _PACKAGE
 
 
 class LockLost(CoorddError):
     """The lock is not held: it was lost (code NOT_HELD) or released (code RELEASED)."""
 
-    __module__ = "coordd"
+    __module__ = _PACKAGE
 
 
 class Denied(CoorddError):
     """The credentials are wrong, or the user lacks the permission."""
 
-    __module__ = "coordd"
+    __module__ = _PACKAGE
 
 
 class NoLeader(CoorddError):
     """No node responds, or the cluster has no leader."""
 
-    __module__ = "coordd"
+    __module__ = _PACKAGE
 
 
 _CLASSES: dict[str, type[CoorddError]] = {

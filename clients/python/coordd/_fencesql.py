@@ -7,6 +7,7 @@ encoded as numbers, and each result is one text column, which no driver converts
 from __future__ import annotations
 
 import abc
+import hashlib
 from collections.abc import Iterator
 
 from ._errors import CoorddError
@@ -76,10 +77,12 @@ class Dialect(abc.ABC):
 
     @abc.abstractmethod
     async def record(self, db: Connection, table: str, name: str, exclusive: int,
-                     newest: int) -> str | None:
+                     newest: int, fresh: bool) -> str | None:
         """Locks the name's row and raises its numbers to at least those given.
 
-        Returns "EXCLUSIVE NEWEST MATCH", where MATCH is 1 if the row has exactly this name.
+        Returns "EXCLUSIVE NEWEST MATCH", where MATCH is 1 if the row has exactly this name. The
+        numbers may be those before the change.
+        Fails if the snapshot lacks a previous holder's commit. A `fresh` transaction has none yet.
         """
 
     async def end(self, db: Connection, statement: str) -> None:
@@ -111,7 +114,7 @@ class Postgres(Dialect):
     name_type = 'VARCHAR(512) COLLATE "C"'
 
     def implicit(self, db: Connection) -> bool:
-        return not db.asyncpg and not getattr(db.driver, "autocommit", False)
+        return db.managed or not (db.asyncpg or getattr(db.driver, "autocommit", False))
 
     async def begin(self, db: Connection, isolation: str | None) -> None:
         if db.reports_transaction():
@@ -147,12 +150,12 @@ class Postgres(Dialect):
 
     async def committed(self, db: Connection, mark: str) -> bool:
         status = await db.query(f"SELECT txid_status({int(mark)}) AS result")
-        if self.implicit(db):
+        if self.implicit(db) and not db.managed:
             await db.call("rollback")
         return status == "committed"
 
     async def record(self, db: Connection, table: str, name: str, exclusive: int,
-                     newest: int) -> str | None:
+                     newest: int, fresh: bool) -> str | None:
         key = f"convert_from(decode('{name.encode().hex()}', 'hex'), 'UTF8')"
         return await db.query(f"""INSERT INTO {table} AS f (resource, exclusive_seen, newest_seen)
             VALUES ({key}, {exclusive}, {newest}) ON CONFLICT (resource) DO UPDATE
@@ -225,16 +228,42 @@ class MySQL(Dialect):
         return await self.is_open(db, "coordd_check")
 
     async def record(self, db: Connection, table: str, name: str, exclusive: int,
-                     newest: int) -> str | None:
+                     newest: int, fresh: bool) -> str | None:
+        # InnoDB writes to a row that is newer than the snapshot without an error. Each transaction
+        # therefore changes the name's row or its counter row: see docs/fences.md.
         key = f"X'{name.encode().hex()}'"
-        await db.query(f"""INSERT INTO {table} (resource, exclusive_seen, newest_seen)
-            VALUES ({key}, {exclusive}, {newest}) ON DUPLICATE KEY UPDATE
-            exclusive_seen = GREATEST(exclusive_seen, {exclusive}),
-            newest_seen = GREATEST(newest_seen, {newest})""")
-        # FOR UPDATE reads the latest row, even in a transaction that has an older snapshot.
-        return await db.query(f"""SELECT CONCAT_WS(' ', exclusive_seen, newest_seen,
+        digest = hashlib.sha256(name.encode()).hexdigest()[:16]
+        counter = f"X'7e00{digest.encode().hex()}'"
+        insert = f"INSERT INTO {table} (resource, exclusive_seen, newest_seen) VALUES"
+        # Lock without a change, which would make the latest row visible. Create missing rows,
+        # because a locking read would lock their gaps and block other names.
+        rows = f"({key}, 0, 0)" if fresh else f"({key}, 0, 0), ({counter}, 0, 0)"
+        await db.query(f"{insert} {rows} ON DUPLICATE KEY UPDATE newest_seen = newest_seen")
+        row = await db.query(f"""SELECT CONCAT_WS(' ', exclusive_seen, newest_seen,
             CAST(resource AS BINARY) = {key}) AS result
             FROM {table} WHERE resource = {key} FOR UPDATE""")
+        if row is None or not row.endswith(" 1"):
+            return row
+        exclusive_seen, newest_seen, _ = map(int, row.split())
+        if newest < (newest_seen if exclusive else exclusive_seen):
+            return row
+        if not fresh:
+            column = "newest_seen" if exclusive else "exclusive_seen"
+            reads = [f"SELECT {column} FROM {table} WHERE resource = {k}" for k in (key, counter)]
+            current = " AND ".join(f"COALESCE(({read}), 0) = ({read} FOR UPDATE)" for read in reads)
+            if await db.query(f"SELECT CONCAT({current}) AS result") != "1":
+                raise CoorddError(
+                    "OLD_SNAPSHOT", "the transaction's snapshot is older than the last commit "
+                    f"under {name!r}: roll back, and check the fence before the first read")
+        if newest > newest_seen or exclusive > exclusive_seen:
+            await db.query(f"""UPDATE {table}
+                SET exclusive_seen = GREATEST(exclusive_seen, {exclusive}),
+                newest_seen = GREATEST(newest_seen, {newest}) WHERE resource = {key}""")
+        else:
+            step = min(exclusive, 1)
+            await db.query(f"""{insert} ({counter}, {step}, 1) ON DUPLICATE KEY UPDATE
+                exclusive_seen = exclusive_seen + {step}, newest_seen = newest_seen + 1""")
+        return row
 
     def missing(self, error: BaseException) -> bool:
         return has_code(error, 1146)
@@ -250,7 +279,7 @@ class MySQL(Dialect):
 class SQLite(Dialect):
     def implicit(self, db: Connection) -> bool:
         # Python 3.12 and later keep a transaction open at all times in this mode.
-        return getattr(db.driver, "autocommit", None) is False
+        return db.managed or getattr(db.driver, "autocommit", None) is False
 
     async def _try_begin(self, db: Connection) -> bool:
         try:
@@ -289,7 +318,7 @@ class SQLite(Dialect):
         return False
 
     async def record(self, db: Connection, table: str, name: str, exclusive: int,
-                     newest: int) -> str | None:
+                     newest: int, fresh: bool) -> str | None:
         # A blob cast to text would depend on the file's encoding. char takes 127 arguments.
         points = [str(ord(c)) for c in name]
         key = " || ".join(f"char({','.join(points[i:i + 100])})" for i in range(0, len(name), 100))

@@ -11,15 +11,28 @@ from typing import Callable, NamedTuple, Optional
 
 from ._args import parse_duration
 from ._attempt import Call
+from ._compat import CLOSE_RELEASE
 from ._core import Core, State
 from ._errors import OUTAGE, CoorddError, LockLost
 from ._node import Json, expect
 from ._runtime import (POLL, Flag, caller, can_run, in_uwsgi_master, join_before_fork, log, process,
                        reraise_interrupt, scheduler, spawn)
-from ._time import SECOND, Instant, Lease, now
+from ._time import SECOND, Instant, Lease, monotonic, now
 
 _MIN_RENEWAL_INTERVAL = 0.02
+_NOT_HELD = ("NOT_HELD", "WRONG_CLUSTER")
 _Loop = Optional[asyncio.AbstractEventLoop]
+
+
+class JobNotes(NamedTuple):
+    """The optional fields of a response about a job."""
+
+    first_key: str = ""
+    warning: str = ""
+
+    @staticmethod
+    def of(response: Json) -> JobNotes:
+        return JobNotes(response.get("first_key") or "", response.get("warning") or "")
 
 
 class Grant(NamedTuple):
@@ -30,6 +43,7 @@ class Grant(NamedTuple):
     fence: int
     token: str
     expires_in: int
+    notes: JobNotes = JobNotes()
 
 
 class Listener:
@@ -81,13 +95,19 @@ class Hold:
         self.release_headers = dict(self.headers)
         if spent_key is not None:  # the cluster need not retain the result for a retry
             self.release_headers["Idempotency-Release"] = spent_key
+        self.notes = grant.notes
+        self.failure: Optional[str] = None  # why the job failed, for the release to report
         self.lease = Lease()
         self.loss = Flag()
         self.listeners: dict[Listener, None] = {}  # an ordered set
         self.blocks: list[tuple[object, _Loop]] = []  # the callers of the open `with` blocks
         self.entered: dict[str, object] = {}  # the first caller to open a block wins
+        self.released_by_close = False
         self.freed = False  # the cluster needs no release
-        self._end: dict[str, LockLost] = {}  # the first end wins
+        self.stop: Optional[threading.Event] = None  # of an election's run
+        self.ended_before_stop = False
+        self._renewal_error = ""
+        self._end: dict[str, LockLost] = {}  # the first end wins, unless a release reveals a loss
         self._call = Call()  # of renewals
         self._renewing = self._retrying_release = False
         self._handle: Optional[weakref.ref[object]] = None
@@ -119,7 +139,7 @@ class Hold:
             return 0.0
         left = self.lease.left(now())
         if left == 0:
-            self.lose("its lease expired before a renewal succeeded")
+            self.lose("its lease expired before a renewal succeeded" + self._renewal_error)
         return 0.0 if self._end else left / SECOND
 
     def lost(self) -> bool:
@@ -129,7 +149,7 @@ class Hold:
     def check(self) -> None:
         if self.remaining() == 0:
             why = self._end["why"]
-            raise LockLost(why.code, why.message)
+            raise LockLost(why.code, why.message, details={"name": self.name})
 
     def listen(self, listener: Listener) -> None:
         self.listeners[listener] = None
@@ -145,11 +165,11 @@ class Hold:
         Every step is idempotent, so a later call completes an interrupted one.
         """
         mine = LockLost(code, f"lock {self.name!r} is not held: {reason}")
+        if not self._end:
+            self.ended_before_stop = not self.stopping()
         why = self._end.setdefault("why", mine)
         if why.code != "RELEASED":
-            self.loss.set()
-            for listener in self.listeners.copy():
-                listener.notify(why, self.core.closed)
+            self.notify(why)
         self._handle = None
         if not self.inherited:
             self._call.cancel()
@@ -158,6 +178,15 @@ class Hold:
             if not self.state.holds and in_uwsgi_master():
                 self.state.wake_watcher.set()
         return why is mine
+
+    def stopping(self) -> bool:
+        return self.stop is not None and self.stop.is_set()
+
+    def notify(self, why: LockLost) -> None:
+        """Signals the holder to end its work."""
+        self.loss.set()
+        for listener in self.listeners.copy():
+            listener.notify(why, self.core.closed)
 
     def notifying(self, closer: object, blocked_loop: object) -> bool:
         """Reports whether a callback has yet to finish, and can do so while `closer` waits."""
@@ -170,9 +199,16 @@ class Hold:
         return any(by is not closer and can_run(loop, blocked_loop)
                    for by, loop in self.blocks.copy())
 
+    def end_by_close(self) -> None:
+        compat = self.core.transport.compat
+        if not compat.applies(CLOSE_RELEASE, self.path):
+            self.lose("the client was closed" + compat.hint(CLOSE_RELEASE, self.path))
+        elif self.remaining():
+            self.released_by_close = True
+            self.end("RELEASED", "the client was closed")
+
     def end_by_release(self) -> bool:
-        if self.inherited:
-            self.remaining()
+        self.remaining()  # an expired lease is a loss, not a release
         return self.end("RELEASED", "it was released")
 
     def release(self, block: bool = True) -> None:
@@ -203,6 +239,13 @@ class Hold:
         call = Call()  # before the check, so that the call notices any later fork
         if self.freed or self.inherited:
             return
+        reason = self.failure
+        if reason is not None:
+            deadline = monotonic() + timeout
+            self._report_failure(call, reason, timeout)
+            timeout = deadline - monotonic()
+            if self.freed or timeout <= 0:
+                return
         try:
             self.core.transport.send(call, "DELETE", self.path, {}, self._parse_release,
                                      headers=self.release_headers, timeout=timeout)
@@ -210,7 +253,31 @@ class Hold:
             reraise_interrupt(err)
             if err.code in OUTAGE or err.code in ("CLOSED", "NOT_COORDD"):
                 return
+            self._release_rejected(err)
         self.freed = True
+
+    def _release_rejected(self, err: CoorddError) -> None:
+        if self.lost():
+            return
+        if err.code not in _NOT_HELD:
+            log.warning("cannot release lock %r, which expires within %g s: %s",
+                        self.name, self.ttl, err)
+        elif self.lease.left(now()):  # otherwise the lock may have expired after the work ended
+            why = LockLost("NOT_HELD", f"lock {self.name!r} is not held: {err.message}")
+            self._end["why"] = why
+            self.notify(why)
+
+    def _report_failure(self, call: Call, reason: str, timeout: float) -> None:
+        try:
+            self.core.transport.send(call, "POST", self.path + "/fail", {"reason": reason},
+                                     self._parse_release, headers=self.release_headers,
+                                     timeout=timeout)
+            self.freed = True
+        except CoorddError as err:
+            # Nodes before 0.4.0 lack the route. A plain release also counts as a failure.
+            reraise_interrupt(err)
+            log.debug("cannot report the failure of job %r; releasing its lock: %s", self.name, err)
+            self.failure = None
 
     def _parse_release(self, response: Json) -> None:
         expect("lock", (response["name"], response["state"]), (self.name, "RELEASED"))
@@ -232,10 +299,11 @@ class Hold:
                 timeout=timeout, lease=lease, repeatable="value" not in params)
         except CoorddError as err:
             reraise_interrupt(err)
-            if err.code not in ("NOT_HELD", "WRONG_CLUSTER"):
+            if err.code not in _NOT_HELD:
                 raise
-            self.freed = True
             self.lose(err.message)
+            if self.lost():  # a concurrent release needs its own response to detect the loss
+                self.freed = True
             raise LockLost("NOT_HELD", self._end["why"].message) from None
         self.lease.extend(sent, now(), expires_in)
 
@@ -276,7 +344,9 @@ class Hold:
             left = self.remaining()
             if left:
                 self.renew(self._call, left, {}, lease=True)
-        except CoorddError:  # the hold is valid until its lease expires
+                self._renewal_error = ""
+        except CoorddError as err:  # the hold is valid until its lease expires
+            self._renewal_error = f": {err}"
             self._call.cancelled.wait(min(0.5, self.remaining() / 10))
         finally:
             if self.lease.due(now()) <= 0:

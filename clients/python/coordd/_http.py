@@ -28,7 +28,8 @@ _CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,8})[ \t]*(;|$)")
 class Connection:
     """Sends one request at a time. Raises OSError or HTTPException, and is then unusable."""
 
-    def __init__(self, sock: socket.socket) -> None:
+    def __init__(self, sock: socket.socket, certificate_problem: str = "") -> None:
+        self.certificate_problem = certificate_problem  # why an earlier certificate was presented
         self.sock = sock
         self._timeout: Optional[float] = None
         self._input = self._output = b""

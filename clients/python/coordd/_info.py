@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import dataclasses
-from typing import Mapping
+from typing import Iterator, Mapping, Optional
 
 from . import _args
+from ._attempt import Call
 from ._core import Core
 from ._node import Json, expect
 from ._time import SECOND
@@ -33,12 +34,41 @@ class LockInfo:
     waiting: int
 
 
+def _parse_lock(lock: Json) -> LockInfo:
+    holders = [Holder(h["owner"], int(h["fence"]), h["mode"], int(h["count"]), h["metadata"],
+                      _args.parse_duration(h["expires_in"]) / SECOND) for h in lock["holders"]]
+    return LockInfo(lock["name"], lock["state"], holders, int(lock["waiting"]))
+
+
 def lock_info(core: Core, name: str) -> LockInfo:
     def parse(response: Json) -> LockInfo:
-        lock = response["lock"]
-        expect("lock", lock["name"], name)
-        holders = [Holder(h["owner"], int(h["fence"]), h["mode"], int(h["count"]), h["metadata"],
-                          _args.parse_duration(h["expires_in"]) / SECOND) for h in lock["holders"]]
-        return LockInfo(name, lock["state"], holders, int(lock["waiting"]))
+        expect("lock", response["lock"]["name"], name)
+        return _parse_lock(response["lock"])
 
     return core.request("GET", _args.path("locks", name), {}, parse)
+
+
+class LockPages:
+    """Reads a list of locks page by page. A page before the last one can be empty."""
+
+    def __init__(self, core: Core, prefix: str, contains: str, page_size: Optional[int]) -> None:
+        self.more = True
+        self._core = core
+        self._query: Json = {"prefix": _args.text("prefix", prefix)}
+        if _args.text("contains", contains):
+            self._query["contains"] = contains
+        if page_size is not None:
+            self._query["limit"] = _args.integer("page_size", page_size, 1)
+
+    def __iter__(self) -> Iterator[LockInfo]:
+        while self.more:
+            yield from self.read(Call())
+
+    def read(self, call: Call) -> list[LockInfo]:
+        def parse(response: Json) -> tuple[list[LockInfo], str]:
+            return [_parse_lock(lock) for lock in response["locks"]], response["next_page_token"]
+
+        locks, token = self._core.request("GET", "/locks", self._query, parse, call=call)
+        self._query["page"] = token
+        self.more = bool(token)
+        return locks

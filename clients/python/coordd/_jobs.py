@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 import datetime
 import math
+import re
 from typing import Awaitable, Callable, Generic, Optional, TypeVar, Union
 
 from . import _args
 from ._acquire import JobDone, Spec, acquire
-from ._aio import AsyncLock, discard_hold, finish_in_thread, in_thread, unwrapped
+from ._aio import AsyncLock, cancellations, discard_hold, finish_in_thread, in_thread, unwrapped
 from ._args import Duration, format_duration
 from ._attempt import Call
+from ._cancel import cancel_on
 from ._core import Core
 from ._errors import OUTAGE, CoorddError, error
-from ._hold import Hold
+from ._hold import Hold, JobNotes
 from ._lock import Lock
 from ._node import Json, expect
 from ._runtime import log, reraise_interrupt
@@ -24,6 +27,13 @@ T = TypeVar("T")
 
 _EPOCH = datetime.datetime.fromisoformat("1970-01-01T00:00:00+00:00")
 _RETRY_PAUSE = 0.1
+_MAX_METADATA_BYTES = 4096
+_TIMED_KEY = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)Z/(cron/)?(\d+[hms])+")
+
+_BY_TIME_IGNORED = ("a node does not support by_time, so an edited schedule may repeat this run: "
+                    "upgrade all nodes")
+_MARKED_AFTER_CANCEL = ("the function returned after its task was cancelled, so the job is marked "
+                        "as done but may be incomplete: let CancelledError propagate")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -46,15 +56,20 @@ class JobResult(Generic[T]):
     key: str
     value: Optional[T]  # the function's result, if it ran
     mark: Optional[Mark]  # None only if the record could not be read back after the marking
-    warning: Optional[str] = None  # set near the boundary of a period
+    warning: Optional[str] = None  # the warnings that the call logged
 
 
 class Job(Lock):
-    """The lock of a running job, with the job's `key`."""
+    """The lock of a running job.
+
+    key: identifies the run. With `by_time`, every attempt gets the key of the first attempt.
+    scheduled_at: the time of the scheduled run or period, in UTC. None for other keys.
+    """
 
     def __init__(self, hold: Hold, key: str) -> None:
         super().__init__(hold)
         self.key = key
+        self.scheduled_at = _scheduled_at(key)
 
 
 class AsyncJob(AsyncLock):
@@ -63,6 +78,26 @@ class AsyncJob(AsyncLock):
     def __init__(self, hold: Hold, key: str, cancel_on_loss: bool) -> None:
         super().__init__(hold, cancel_on_loss)
         self.key = key
+        self.scheduled_at = _scheduled_at(key)
+
+
+def _scheduled_at(key: str) -> Optional[datetime.datetime]:
+    match = _TIMED_KEY.fullmatch(key)
+    if match is None:
+        return None
+    try:
+        return datetime.datetime.fromisoformat(match[1] + "+00:00")
+    except ValueError as err:  # an explicit key may only resemble a time
+        reraise_interrupt(err)
+        return None
+
+
+def _failure_reason(err: BaseException) -> str:
+    """Returns the exception's type, because its message can contain secrets."""
+    kind = type(err)
+    if kind.__module__ in ("builtins", "__main__"):
+        return kind.__name__
+    return f"{kind.__module__}.{kind.__name__}"
 
 
 def _mark(fields: Optional[Json]) -> Optional[Mark]:
@@ -76,16 +111,24 @@ def _mark(fields: Optional[Json]) -> Optional[Mark]:
 
 
 def selector(key: Optional[str], per: Optional[Duration], cron: Optional[str],
-             timezone: Optional[str]) -> Json:
+             timezone: Optional[str], by_time: Optional[bool]) -> Json:
     """Returns the parameters that select a job's key."""
     if [key, per, cron].count(None) != 2:
         raise TypeError("once takes exactly one of key, per and cron")
     if timezone is not None and cron is None:
         raise TypeError("timezone applies only to cron")
+    if by_time is not None and not isinstance(by_time, bool):
+        raise TypeError(f"invalid by_time {by_time!r}: must be True, False or None")
+    if by_time is not None and per is not None:
+        raise TypeError("by_time does not apply to per")
     if per is not None:
         return {"per": format_duration(_args.seconds("per", per, 1))}
     given = {"key": key, "cron": cron, "timezone": timezone}
-    return {name: _args.text(name, value) for name, value in given.items() if value is not None}
+    select: Json = {name: _args.text(name, text) for name, text in given.items()
+                    if text is not None}
+    if by_time is not None:
+        select["by_time"] = by_time
+    return select
 
 
 class Once:
@@ -97,55 +140,113 @@ class Once:
             "keep": format_duration(_args.seconds("keep", keep, 1))}
         self._start = monotonic()
         self._send_time = "key" not in select
-        self._key, self._warning = "", ""
+        self._deadline = math.inf if spec.wait is None else self._start + spec.wait
+        self._by_time: Optional[bool] = select.get("by_time")  # None once a node has rejected it
+        self._key = ""  # that the call acquires and marks
+        self._stable_key = ""  # that the caller sees
+        self._warnings: list[str] = []
 
     def run(self, fn: Callable[[Job], T]) -> JobResult[T]:
-        job = self._begin(Call(), lambda hold: Job(hold, self._key))
+        job = self._begin(Call(), lambda hold: Job(hold, self._stable_key))
         if not isinstance(job, Job):
             return self._result(False, None, job)
         with job:
-            value = fn(job)
-            _args.finished("once", value)
+            try:
+                value = fn(job)
+                _args.finished("once", value)
+            except BaseException as err:
+                job._hold.failure = _failure_reason(err)
+                raise
             return self._finish(job._hold, value)
 
     async def run_async(self, fn: Callable[[AsyncJob], Awaitable[T]],
                         cancel_on_loss: bool) -> JobResult[T]:
+        task = asyncio.current_task()
+        earlier_cancellations = cancellations(task)
         hold = await in_thread(lambda call: self._begin(call, unwrapped), discard_hold)
         if not isinstance(hold, Hold):
             return self._result(False, None, hold)
-        job = await AsyncJob(hold, self._key, cancel_on_loss).__aenter__()
+        job = await AsyncJob(hold, self._stable_key, cancel_on_loss).__aenter__()
         try:
             value = await _args.awaited("once", fn(job))
         except BaseException as err:
+            hold.failure = _failure_reason(err)
             await job.__aexit__(type(err))
             raise
         # The work is done: from here on the thread owns the hold, and no cancellation stops it.
         job._stop_canceller()
         job._close_block()
+        cancelled = cancellations(task) > earlier_cancellations
         with hold.state.busy():
-            return await finish_in_thread(lambda: self._finish(job._hold, value))
+            return await finish_in_thread(lambda: self._finish(job._hold, value, cancelled))
 
     def _result(self, ran: bool, value: Optional[T], mark: Optional[Mark]) -> JobResult[T]:
-        return JobResult(ran, self._key, value, mark, self._warning or None)
+        return JobResult(ran, self._stable_key, value, mark, "; ".join(self._warnings) or None)
+
+    def _warn(self, warning: str) -> None:
+        # The lookup and the acquire can return the same warning.
+        if warning and not any(warning in earlier for earlier in self._warnings):
+            self._warnings.append(warning)
+            log.warning("job %r of %r: %s", self._stable_key, self._spec.name, warning)
+
+    def _apply(self, notes: JobNotes) -> None:
+        self._stable_key = notes.first_key or self._key
+        self._warn(notes.warning)
+        if self._select.get("by_time") and self._by_time is None:
+            self._warn(_BY_TIME_IGNORED)
 
     def _begin(self, call: Call, wrap: Callable[[Hold], T]) -> Union[T, Mark, None]:
         """Returns the job's lock, or its record if the job is done."""
-        spec = self._spec
-        end = math.inf if spec.wait is None else self._start + spec.wait
-        with self._core.cancellable(call):
-            mark = self._resolve(call, end)
-        if self._warning:
-            log.warning("job %r of %r: %s", self._key, spec.name, self._warning)
+        with self._core.cancellable(call), cancel_on(self._spec.cancel, call, self._spec.name):
+            mark = self._with_fallback(lambda: self._resolve(call))
         if mark is not None:
             return mark
-        wait = max(0.001, end - monotonic()) if spec.wait else spec.wait
+
+        def granted(hold: Hold) -> T:
+            self._apply(hold.notes)
+            return wrap(hold)
+
         try:
-            return acquire(self._core, spec._replace(
-                wait=wait, params={**spec.params, "key": self._key}), call, wrap)
+            return self._with_fallback(
+                lambda: acquire(self._core, self._lock_spec(), call, granted))
         except JobDone as done:
+            self._apply(done.notes)
             return _mark(done.mark)
 
-    def _resolve(self, call: Call, end: float) -> Optional[Mark]:
+    def _with_fallback(self, step: Callable[[], T]) -> T:
+        """Retries a rejected step without `by_time`, which nodes before 0.4.0 do not support."""
+        try:
+            return step()
+        except CoorddError as err:
+            reraise_interrupt(err)
+            if err.code != "BAD_REQUEST" or self._by_time is None:
+                raise
+        self._by_time = None
+        return step()
+
+    def _lock_spec(self) -> Spec:
+        spec = self._spec
+        params: Json = {**spec.params, "key": self._key}
+        if self._by_time is not None:
+            params["by_time"] = self._by_time
+        if "cron" in self._select:
+            params["metadata"] = self._with_schedule(params.get("metadata", {}))
+        wait = max(0.001, self._deadline - monotonic()) if spec.wait else spec.wait
+        return spec._replace(wait=wait, params=params)
+
+    def _with_schedule(self, metadata: Json) -> Json:
+        """Adds the schedule for the job's record, unless the metadata would exceed its limit."""
+        extended = {"once.cron": self._select["cron"], **metadata}
+        if self._select.get("timezone"):
+            extended.setdefault("once.zone", self._select["timezone"])
+        stored = {**extended, "once": self._key}  # with the entries that the node adds
+        if self._by_time:
+            stored["once.by_time"] = "true"
+        text = "".join(name + value for name, value in stored.items())
+        size = len(text.encode(errors="surrogatepass"))
+        return extended if size <= _MAX_METADATA_BYTES else metadata
+
+    def _resolve(self, call: Call) -> Optional[Mark]:
         """Fixes the key, so that a long wait cannot move the call to a later period or run.
 
         The cluster also validates `keep` here, before the work.
@@ -153,23 +254,34 @@ class Once:
         warned = False
         while True:
             try:
-                self._key, self._warning, mark = self._core.request(
-                    "GET", self._spec.path, self._query, self._parse_state, call=call)
+                self._key, notes, mark = self._core.request(
+                    "GET", self._spec.path, self._query, self._parse_state, call=call,
+                    wait_end=self._deadline if self._spec.wait else math.inf)
+                self._apply(notes)
                 return mark
             except CoorddError as err:
                 reraise_interrupt(err)
                 if err.code == "BAD_REQUEST" and self._send_time and "per" in self._select:
                     self._send_time = False  # release 0.2.0 rejects `time`
                     continue
-                if monotonic() >= end or not self._core.transport.outlasts(err):
+                if not self._outlasts(err):
                     raise
                 if not warned:
                     log.warning("wait for job %r interrupted; retrying: %s", self._spec.name, err)
             warned = True
             call.cancelled.wait(_RETRY_PAUSE)
 
+    def _outlasts(self, err: CoorddError) -> bool:
+        if self._spec.wait is None:  # a wrong address must not block forever
+            return self._core.transport.outlasts(err)
+        # A process that cron has just started has never reached a node.
+        return err.code in OUTAGE and monotonic() < self._deadline
+
     def _query(self) -> Json:
         query = {**self._select, **self._keep}
+        query.pop("by_time", None)
+        if self._by_time is not None:
+            query["by_time"] = "true" if self._by_time else "false"
         if self._send_time:
             now = _EPOCH + datetime.timedelta(microseconds=wall_ns() // 1000)
             query["time"] = now.isoformat()
@@ -177,14 +289,14 @@ class Once:
             query["elapsed"] = f"{int((monotonic() - self._start) * 1000)}ms"
         return query
 
-    def _parse_state(self, response: Json) -> tuple[str, str, Optional[Mark]]:
+    def _parse_state(self, response: Json) -> tuple[str, JobNotes, Optional[Mark]]:
         key, mark = response["key"], _mark(response.get("mark"))
         expect("job key", key, self._select.get("key", key))
         if mark is not None:
             expect("job", (mark.name, mark.key), (self._spec.name, key))
-        return key, response.get("warning", ""), mark
+        return key, JobNotes.of(response), mark
 
-    def _finish(self, hold: Hold, value: T) -> JobResult[T]:
+    def _finish(self, hold: Hold, value: T, cancelled: bool = False) -> JobResult[T]:
         """Marks the key and releases the lock, in one log entry."""
         core = self._core
         with hold.state.busy():
@@ -197,6 +309,8 @@ class Once:
                     self._parse_done, headers=hold.release_headers,
                     timeout=max(hold.ttl, core.timeout))
                 hold.freed = True
+                if cancelled:
+                    self._warn(_MARKED_AFTER_CANCEL)
             except CoorddError as err:
                 reraise_interrupt(err)
                 raise self._unmarked(err) from None
@@ -212,8 +326,8 @@ class Once:
     def _unmarked(self, err: CoorddError) -> CoorddError:
         unknown = err.code in OUTAGE or err.code in ("NOT_COORDD", "CLOSED")
         state = "may not be marked" if unknown else "is not marked"
-        message = (f"job {self._key!r} of {self._spec.name!r} ran, but {state} as done "
+        message = (f"job {self._stable_key!r} of {self._spec.name!r} ran, but {state} as done "
                    f"and may run again: {err.message}")
         code = "NOT_HELD" if err.code == "WRONG_CLUSTER" else err.code
         return error("OUTCOME_UNKNOWN" if unknown else code, message, False,
-                     {**err.details, "ran": True, "key": self._key})
+                     {**err.details, "ran": True, "key": self._stable_key})

@@ -127,7 +127,7 @@ class Lock(BaseLock):
     fence: grows with each grant. The protected resource should reject a smaller one than it has
         seen.
     lost: a threading.Event that is set before another holder can get the lock, unless `release`
-        or the end of the block came first.
+        or the end of the block came first. A release that reveals an earlier loss also sets it.
     """
 
     def __init__(self, hold: Hold) -> None:

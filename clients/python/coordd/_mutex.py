@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
+import threading
 from typing import TYPE_CHECKING, Any, Callable, Coroutine, Generic, Optional, TypeVar, cast
 
 from . import _args
@@ -13,6 +14,7 @@ from ._aio import AsyncLock, acquire_async, enter_block, in_thread
 from ._args import Duration
 from ._attempt import Call
 from ._blocks import Blocks, Site
+from ._cancel import checked_event
 from ._core import Core
 from ._errors import Locked, WaitTimeout
 from ._info import lock_info
@@ -131,13 +133,18 @@ class _BaseMutex(Generic[L]):
 class Mutex(_BaseMutex[Lock]):
     """A reusable exclusive lock that threads may share. It is not reentrant."""
 
-    def acquire(self, blocking: bool = True, timeout: Optional[Duration] = None) -> bool:
+    def acquire(self, blocking: bool = True, timeout: Optional[Duration] = None, *,
+                cancel: Optional[threading.Event] = None) -> bool:
         """Acquires the lock, and reports whether that succeeded in time.
 
         timeout defaults to the mutex's `wait`; -1 means no limit.
+        cancel defaults to the mutex's `cancel`; setting the event raises Canceled.
         """
+        spec = self._terms(blocking, timeout)
+        if cancel is not None:
+            spec = spec._replace(cancel=checked_event(cancel))
         try:
-            lock = self._acquire(self._terms(blocking, timeout))
+            lock = self._acquire(spec)
         except (Locked, WaitTimeout) as err:
             reraise_interrupt(err)
             return False

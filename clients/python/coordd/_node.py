@@ -6,20 +6,19 @@ import encodings.idna  # noqa: F401  (getaddrinfo would import it lazily, which 
 import functools
 import http.client
 import json
-import os
 import socket
 import ssl
 import urllib.parse
-from typing import Any, Callable, NamedTuple, Optional, TypeVar, Union
+from typing import Any, Callable, NamedTuple, Optional, TypeVar
 
 from . import _args
 from ._attempt import Attempt, reraise_foreign
 from ._errors import CoorddError, error
 from ._http import Connection
 from ._runtime import in_native_pool, process, reraise_interrupt, resolve, scheduler
+from ._tls import TLS
 
 T = TypeVar("T")
-Authority = Union[str, "os.PathLike[str]", ssl.SSLContext]
 Json = dict[str, Any]
 
 CONNECT_TIMEOUT = 2.0
@@ -98,23 +97,25 @@ def error_of(response: Json) -> CoorddError:
 class Node:
     """The address of a node, and its idle connections."""
 
-    def __init__(self, address: str, authority: Optional[Authority]) -> None:
+    def __init__(self, address: str, tls: TLS) -> None:
         url = urllib.parse.urlsplit(_args.text("address", address).strip())
         if url.username is not None:
             raise ValueError("the address contains credentials: pass them as user= and password=")
         if url.scheme not in ("http", "https") or not url.hostname or url.query or url.fragment:
             raise ValueError(f"invalid address {address!r}: must be the URL of a node's HTTP API, "
                              "such as http://127.0.0.1:8411")
-        if authority is not None and url.scheme != "https":
-            raise ValueError(f"invalid address {address!r}: must begin with https:// if ca is set")
+        if url.scheme == "https":
+            tls.load()
+        elif tls.required_by:
+            raise ValueError(f"invalid address {address!r}: must begin with https:// if "
+                             f"{tls.required_by} is set")
         self.url = f"{url.scheme}://{url.netloc}"
         self.latency = Latency()  # of probes
         self._host, self._base = url.hostname, urllib.parse.quote(url.path.rstrip("/"), _PATH_SAFE)
         default_port = 443 if url.scheme == "https" else 80
         self._port = default_port if url.port is None else url.port
         self._host_header = _host_header(self._host, self._port, default_port)
-        self._authority = authority
-        self._tls = (ssl.SSLContext, _context(authority)) if url.scheme == "https" else None
+        self._tls = tls if url.scheme == "https" else None
         self._pools: dict[tuple[object, ...], list[Connection]] = {}
         self._closed = False
 
@@ -148,6 +149,8 @@ class Node:
             data = conn.read_body(attempt)
             if call.process is not process():
                 call.check()
+            if status in (401, 503) and not conn.reusable:
+                _drain(pool)  # the idle connections may have the same expired certificate
             result = read(status, data)
             reusable = True
             return result
@@ -222,7 +225,11 @@ class Node:
             call.unresolved += 1
             call.sends += 1
             call.sent = True
-        return conn.request(attempt, (text + body).encode("ascii"))
+        status = conn.request(attempt, (text + body).encode("ascii"))
+        if status == 401 and conn.certificate_problem:  # a retry may find the rotation complete
+            raise OSError("the node rejected the previous client certificate: "
+                          + conn.certificate_problem)
+        return status
 
     def _connect(self, attempt: Attempt) -> Connection:
         timeout = min(attempt.connect_timeout, attempt.response_timeout, CONNECT_TIMEOUT)
@@ -240,16 +247,16 @@ class Node:
             raise failure
         try:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            certificate_problem = ""
             if self._tls is not None:
-                if self._tls[0] is not ssl.SSLContext:  # gevent or eventlet has patched `ssl`
-                    self._tls = (ssl.SSLContext, _context(self._authority))
+                context, certificate_problem = self._tls.reload()
                 # The wrapper detaches the plain socket, so cancel needs it before the handshake.
-                sock = self._tls[1].wrap_socket(sock, server_hostname=self._host,
-                                                do_handshake_on_connect=False)
+                sock = context.wrap_socket(sock, server_hostname=self._host,
+                                           do_handshake_on_connect=False)
                 attempt.use(sock)
                 attempt.allow(timeout)
                 attempt.block(functools.partial(_shake_hands, sock))
-            return Connection(sock)
+            return Connection(sock, certificate_problem)
         except BaseException:
             sock.close()
             raise
@@ -292,19 +299,3 @@ def _pop(pool: list[Connection]) -> Optional[Connection]:
 def _drain(pool: list[Connection]) -> None:
     while (conn := _pop(pool)) is not None:
         conn.close()
-
-
-def _context(authority: Optional[Authority]) -> ssl.SSLContext:
-    if authority is not None and not isinstance(authority, (str, bytes, os.PathLike)):
-        if not hasattr(authority, "wrap_socket"):  # a monkey patch replaces the class
-            raise TypeError(f"invalid ca {authority!r}: must be a path, PEM or an ssl.SSLContext")
-        return authority
-    if isinstance(authority, str) and "-----BEGIN" in authority:
-        return ssl.create_default_context(cadata=authority)
-    try:
-        return ssl.create_default_context(cafile=authority)
-    except ssl.SSLError as err:
-        raise ValueError(f"invalid ca {authority!r}: no certificate found: {err}") from None
-    except OSError as err:
-        err.filename = authority  # the ssl module omits the path
-        raise

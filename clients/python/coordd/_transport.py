@@ -12,6 +12,7 @@ import urllib.parse
 from typing import Callable, Mapping, Optional, TypeVar, Union
 
 from ._attempt import Attempt, Call, reraise_foreign
+from ._compat import WAIT_TIMEOUT, Compat
 from ._errors import OUTAGE, CoorddError, error
 from ._monitor import Monitor
 from ._node import (CONNECT_TIMEOUT, FAILURES, BadResponse, Json, Latency, Message, Mismatch, Node,
@@ -23,6 +24,7 @@ T = TypeVar("T")
 Params = Union[Json, Callable[[], Json]]  # a function is called for each attempt
 
 _OVERTIME = 1.0  # how long after the end of a wait its response may arrive
+_RETRY_OVERTIME = 1.5  # how long after the end of a wait a failed attempt is retried
 _MIN_ATTEMPT = 0.25  # a shorter attempt would only leave its outcome unknown
 _MIN_SHARE = 0.5  # a healthy node needs less time for a renewal
 _MAX_SILENCE = 20.0  # of one attempt of a wait
@@ -45,6 +47,8 @@ class Transport:
         self.current = 0  # modulo the number of nodes
         # Waits outlast an outage only once a node was reached: a wrong address must fail.
         self.reached = False
+        self.compat = Compat()
+        self.on_success: Optional[Callable[[], None]] = None
 
     def message(self, method: str, path: str, params: Params,
                 headers: Optional[Mapping[str, str]] = None) -> Message:
@@ -72,12 +76,13 @@ class Transport:
     def send(self, call: Call, method: str, path: str, params: Params, parse: Callable[[Json], T],
              *, headers: Optional[Mapping[str, str]] = None, timeout: Optional[float] = None,
              wait: float = 0, ttl: float = 0, lease: bool = False,
-             repeatable: bool = True) -> tuple[Instant, T]:
+             repeatable: bool = True, wait_end: float = math.inf) -> tuple[Instant, T]:
         """Retries until a node responds. Returns when that attempt was sent, and its result.
 
         A request with `wait` queues for a lock of `ttl`. Silence is normal during the wait, and
         raises Overdue after it. With `lease`, a lock is lost when `timeout` ends. A request
         that is not `repeatable` follows a probe, and is not interrupted once it has been sent.
+        `wait_end` is the end of a wait that this request precedes.
         """
         timeout = self.timeout if timeout is None else timeout
         # A place in the queue survives its node if the retry arrives within the TTL.
@@ -111,6 +116,9 @@ class Transport:
                 self.reached = True
                 if not wait:
                     self._latency.record(monotonic() - began)
+                on_success = self.on_success
+                if on_success is not None:
+                    on_success()
                 return sent, result
             except CoorddError as err:
                 reraise_foreign(err)
@@ -137,12 +145,15 @@ class Transport:
                 raise Overdue
             if wait and call.sent and (silent or time - began > CONNECT_TIMEOUT):
                 retry_until = time + timeout  # a node had the request until now
-            if time >= min(end, retry_until) or failures.permanent():
+            tried_all = attempts + 1 >= len(self.nodes)
+            wait_over = tried_all and time >= min(due, wait_end) + _RETRY_OVERTIME
+            if wait_over or time >= min(end, retry_until) or failures.permanent():
                 final = failures.error(method != "GET" and call.unresolved > unresolved)
-                if not wait or time >= due or not self.outlasts(final):
+                if not wait or time >= due or not self.outlasts(final, path):
                     raise final
                 if not warned:
-                    log.warning("wait for %s interrupted; retrying: %s", path, final)
+                    log.warning("wait for %s interrupted; retrying: %s%s", path, final,
+                                self.compat.hint(WAIT_TIMEOUT, path))
                     warned = True
             attempts += 1
             if attempts % len(self.nodes) == 0:
@@ -161,8 +172,10 @@ class Transport:
         """
         return max(_MIN_SHARE, left / max(3, len(self.nodes) // 2 + 2))
 
-    def outlasts(self, err: CoorddError) -> bool:
+    def outlasts(self, err: CoorddError, path: str = "") -> bool:
         """Reports whether a wait continues after this error."""
+        if self.compat.applies(WAIT_TIMEOUT, path):
+            return False
         return self.reached and err.code in OUTAGE
 
 

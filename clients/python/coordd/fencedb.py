@@ -21,6 +21,7 @@ from typing import Any, Protocol
 
 from ._errors import CoorddError, LockLost
 from ._fenceconn import Connection, run
+from ._fenceorm import OrmConnection, SessionDriver, adapt
 from ._fencesql import DIALECTS, Postgres, SQLite
 from ._time import monotonic
 
@@ -90,17 +91,21 @@ class FenceTable:
         return self._dialect.create_statement(self._table)
 
     def check(self, connection: Any, lock: _Lock, *, name: str | None = None) -> None:
-        """Checks and records the fence in the current transaction of a DB-API connection.
+        """Checks and records the fence in the current transaction.
+
+        `connection` is a connection of DB-API, Django or SQLAlchemy, or a Session. A hold's first
+        check expires the objects that the Session has loaded.
 
         Call it before the transaction reads or writes, and roll back on any error. No newer holder
         passes until the transaction ends. `name` selects another row than the lock's name.
-        Raises StaleFence, FenceTableMissing, or TransactionEnded outside a transaction.
+        Raises StaleFence, FenceTableMissing, or TransactionEnded outside a transaction. If the
+        snapshot lacks a previous holder's commit, raises OLD_SNAPSHOT or the database's own error.
         """
-        run(_Check(self, Connection(connection, False), lock, name).run())
+        run(_Check(self, adapt(connection, False), lock, name).run())
 
     async def check_async(self, connection: Any, lock: _Lock, *, name: str | None = None) -> None:
-        """`check` for a connection of psycopg, asyncpg, aiosqlite or aiomysql."""
-        await _Check(self, Connection(connection, True), lock, name).run()
+        """`check` for psycopg, asyncpg, aiosqlite, aiomysql, AsyncSession and AsyncConnection."""
+        await _Check(self, adapt(connection, True), lock, name).run()
 
     @contextlib.contextmanager
     def transaction(self, connection: Any, lock: _Lock, *, name: str | None = None,
@@ -110,17 +115,18 @@ class FenceTable:
 
         Commits if the block succeeds and the lock is still held, and rolls back otherwise. The
         block must not commit or roll back: that raises TransactionEnded. A connection that cannot
-        be rolled back is closed.
+        be rolled back is closed. With Django or SQLAlchemy, the transaction is the ORM's own.
 
         isolation: such as "SERIALIZABLE". The default is the connection's.
         idle_timeout: the server ends the transaction after this many seconds without a statement.
             The default is the rest of the lease, at least 5; 15 for a Hold. SQLite has no timeout.
         """
-        check = _Check(self, Connection(connection, False), lock, name)
-        transaction = _Transaction(check, isolation, idle_timeout, asynchronous=False)
+        check = _Check(self, adapt(connection, False), lock, name)
+        transaction = _new_transaction(check, isolation, idle_timeout, asynchronous=False)
         run(transaction.enter())
         try:
-            yield
+            with check.db.block():
+                yield
         except BaseException as error:
             run(transaction.abort(error))
             raise
@@ -132,8 +138,8 @@ class FenceTable:
             isolation: str | None = None,
             idle_timeout: float | datetime.timedelta | None = None) -> AsyncIterator[None]:
         """`transaction` for the connections of `check_async`. Cancellation rolls back."""
-        check = _Check(self, Connection(connection, True), lock, name)
-        transaction = _Transaction(check, isolation, idle_timeout, asynchronous=True)
+        check = _Check(self, adapt(connection, True), lock, name)
+        transaction = _new_transaction(check, isolation, idle_timeout, asynchronous=True)
         await transaction.enter()
         try:
             yield
@@ -189,12 +195,12 @@ class _Check:
         return FenceTableMissing("NO_FENCE_TABLE", f"the fence table is missing{reason}; create it "
                                  f"with: {self.dialect.create_statement(self.table)}")
 
-    async def run(self) -> None:
+    async def run(self, fresh: bool = False) -> None:
         self.require_held()
         shared = self.lock.mode == "SHARED"
         try:
             row = await self.dialect.record(self.db, self.table, self.name,
-                                            0 if shared else self.fence, self.fence)
+                                            0 if shared else self.fence, self.fence, fresh)
         except Exception as error:
             if self.dialect.missing(error):
                 raise self.missing() from error
@@ -203,13 +209,15 @@ class _Check:
             raise CoorddError("BAD_FENCE_TABLE", f"the fence table truncates {self.name!r} or "
                               "confuses it with another name; its columns must be as in: "
                               + self.dialect.create_statement(self.table))
-        if not await self.dialect.in_transaction(self.db):
+        if self.db.autocommits() or not await self.dialect.in_transaction(self.db):
             raise TransactionEnded("TRANSACTION_ENDED", "the connection is not in a transaction, "
-                                   "so its writes are unfenced: begin one before the check")
+                                   "so its writes are unfenced: disable autocommit, or begin a "
+                                   "transaction before the check")
         seen = row.split()[0 if shared else 1]
         if self.fence < int(seen):
             raise self.stale(f"the database has seen fence {seen}", seen=seen)
         self.require_held()  # the wait for the row may have been long
+        self.db.checked((self.name, self.fence))
 
 
 class _Transaction:
@@ -240,7 +248,7 @@ class _Transaction:
             try:
                 try:
                     async with self.attempt(self.isolation):
-                        await self.check.run()
+                        await self.check.run(fresh=True)
                     return
                 except FenceTableMissing:
                     if missing is not None:
@@ -265,12 +273,12 @@ class _Transaction:
     async def attempt(self, isolation: str | None) -> AsyncIterator[None]:
         """Begins a transaction, which stays open unless the block fails."""
         try:
-            self.restore = await self.dialect.prepare(self.db, self.idle)
+            await self.prepare()
             await self.dialect.begin(self.db, isolation)
             self.mark = await self.dialect.mark(self.db, self.idle)
             yield
         except BaseException as error:
-            if getattr(error, "code", None) != "FOREIGN_TRANSACTION":
+            if self.db.managed or getattr(error, "code", None) != "FOREIGN_TRANSACTION":
                 await self.clean_up(rollback=True)
             raise
 
@@ -285,7 +293,7 @@ class _Transaction:
                     others = await self.dialect.fence_tables(self.db)
                 if not others:
                     await self.db.query(self.dialect.create_statement(self.check.table))
-                await self.dialect.end(self.db, "COMMIT")
+                await self.send_commit()
         except Exception as error:
             if self.dialect.contended(error):
                 raise
@@ -299,7 +307,7 @@ class _Transaction:
 
     async def commit(self) -> None:
         try:
-            still_open = await self.dialect.is_open(self.db, self.mark)
+            still_open = await self.is_open()
         except BaseException as error:  # also if the block ignored an error in PostgreSQL
             await self.discard(error)
             raise
@@ -310,12 +318,12 @@ class _Transaction:
             while True:
                 self.check.require_held()
                 try:
-                    await self.dialect.end(self.db, "COMMIT")
+                    await self.send_commit()
                     break
                 except Exception as error:
                     # Only SQLite keeps the transaction open after a COMMIT that readers block.
-                    if not (isinstance(self.dialect, SQLite)
-                            and await self.backoff(error, deadline)):
+                    retriable = isinstance(self.dialect, SQLite) and not self.db.managed
+                    if not (retriable and await self.backoff(error, deadline)):
                         raise
         except BaseException:
             await self.clean_up(rollback=True)
@@ -329,7 +337,7 @@ class _Transaction:
             return
         try:
             # The probe must precede the rollback, which would destroy the evidence.
-            still_open = await self.dialect.is_open(self.db, self.mark)
+            still_open = await self.is_open()
         except BaseException as probe_error:
             await self.discard(error if isinstance(probe_error, Exception) else probe_error)
             if isinstance(probe_error, Exception):
@@ -346,8 +354,20 @@ class _Transaction:
             return
         if not connected:
             self.check.require_held()  # a holder that resumes after a pause sees only a disconnect
-        elif await self.dialect.committed(self.db, self.mark):
+        elif await self.committed():
             raise _ended() from error
+
+    async def prepare(self) -> None:
+        self.restore = await self.dialect.prepare(self.db, self.idle)
+
+    async def is_open(self) -> bool:
+        return await self.dialect.is_open(self.db, self.mark)
+
+    async def send_commit(self) -> None:
+        await self.dialect.end(self.db, "COMMIT")
+
+    async def committed(self) -> bool:
+        return await self.dialect.committed(self.db, self.mark)
 
     async def clean_up(self, rollback: bool) -> bool:
         """Restores the connection and returns True, or closes it so that nothing commits later."""
@@ -364,3 +384,49 @@ class _Transaction:
                 raise
             return False
         return True
+
+
+class _OrmTransaction(_Transaction):
+    db: OrmConnection
+
+    async def commit(self) -> None:
+        try:
+            if not self.db.ended():
+                await self.db.flush()
+        except BaseException as error:
+            await self.abort(error)
+            raise
+        await super().commit()
+
+    async def prepare(self) -> None:
+        await self.db.begin(self.dialect, self.idle)
+
+    async def is_open(self) -> bool:
+        return not self.db.ended() and await super().is_open()
+
+    async def send_commit(self) -> None:
+        await self.db.commit()
+
+    async def committed(self) -> bool:
+        if not isinstance(self.dialect, Postgres):
+            return False
+        try:
+            await self.prepare()
+            return await super().committed()
+        finally:
+            await self.clean_up(rollback=True)
+
+    async def clean_up(self, rollback: bool) -> bool:
+        try:
+            return not rollback or await self.db.rollback()
+        except Exception:  # the ORM discards a connection that cannot roll back
+            return False
+
+
+def _new_transaction(check: _Check, isolation: str | None,
+                     idle: float | datetime.timedelta | None, asynchronous: bool) -> _Transaction:
+    if isinstance(check.db, SessionDriver):
+        raise TypeError("the connection belongs to a Session of SQLAlchemy, which could write "
+                        "after the fenced transaction: pass the session instead")
+    kind = _OrmTransaction if check.db.managed else _Transaction
+    return kind(check, isolation, idle, asynchronous)

@@ -25,8 +25,8 @@ BINARY = os.environ.get("COORDD", str(ROOT / "bin" / "coordd"))
 TESTCLUSTER = "./internal/test/testenv/testcluster"
 TIMEOUT = 60  # for anything that must happen, on a busy machine
 
-# The interpreter that has gunicorn, gevent, eventlet, Celery and freezegun. Tests that need it
-# fail without it, unless the variable is set to "none".
+# The interpreter that has gunicorn, gevent, eventlet, Celery, APScheduler and freezegun. Tests that
+# need it fail without it, unless the variable is set to "none".
 HOST_PYTHON = os.environ.get("COORDD_HOST_PYTHON", "/usr/bin/python3")
 needs_hosts = unittest.skipIf(HOST_PYTHON == "none", "COORDD_HOST_PYTHON is none")
 

@@ -273,6 +273,19 @@ class Rules:
 
 
 class ServerRules(Rules):
+    async def test_old_snapshot_is_rejected(self):
+        other = await self.connect()
+        self.db.query(self.fences.create_statement())
+        for previous in (1, 1, 1, 2):
+            await self.begin()
+            if self.dialect == "postgres":
+                await self.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+            await self.execute("SELECT * FROM log")
+            await self.write(Hold("a", previous), other)
+            with self.assertRaisesRegex(Exception, "OLD_SNAPSHOT|could not serialize"):
+                await self.check(Hold("a", 9))
+            await self.end("ROLLBACK")
+
     async def test_idle_holder_does_not_block_the_next(self):
         other = await self.connect()
         lock = types.SimpleNamespace(name="a", fence=1, mode="EXCLUSIVE", check=mock.Mock())

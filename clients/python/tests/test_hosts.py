@@ -96,7 +96,7 @@ class HostTest(ClusterTest):
         self.gunicorn("--preload", "--worker-class", "eventlet")
 
     def test_celery_prefork(self):
-        for folder in ("queue", "results"):
+        for folder in ("outbox", "queue", "results"):
             os.mkdir(self.dir / folder)
         self.serve(HOST_PYTHON, "-m", "celery", "--app", "tasks", "worker", "--concurrency", "3",
                    "--without-mingle", "--without-gossip", "--without-heartbeat")

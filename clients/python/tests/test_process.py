@@ -3,6 +3,7 @@
 import gc
 import itertools
 import os
+import re
 import signal
 import sqlite3
 import sys
@@ -141,6 +142,19 @@ except coordd.CoorddError as err:
             process.terminate()
             self.assertEqual(self.output(process), ["CLOSED True"])
             self.await_waiters(0)
+            self.assertEqual(self.fences(self.name + "/other"), [])
+
+    def test_readme_handler_releases_locks_on_sigterm(self) -> None:
+        readme = (HERE.parent / "README.md").read_text(encoding="utf-8")
+        recipe = re.findall(r"`(signal\.signal\(signal\.SIGTERM.*?)`", readme)[0]
+        with self.c.lock(self.name):
+            process = self.program(recipe + """
+other = c.lock(name + "/other", ttl=600)
+c.lock(name, ttl=600)
+""")
+            self.await_waiters(1)
+            process.terminate()
+            self.assertEqual(self.output(process), [])
             self.assertEqual(self.fences(self.name + "/other"), [])
 
     def test_interrupt_at_any_line_releases_the_lock(self):
