@@ -69,7 +69,7 @@ func findOnOldLeader(s *site) {
 	s.lock("worker", "ba")
 	b := s.open("locks")
 	b.shows("#view .pager", "2 total")
-	interceptSearch(b, `() => Response.json({error: {code: 'BAD_REQUEST', message: 'the leader does not support substring search: finish upgrading the cluster'}}, {status: 400})`)
+	interceptSearch(b, `() => Response.json({error: {code: 'BAD_REQUEST', message: 'too old', details: {reason: 'leader_too_old'}}}, {status: 400})`)
 	b.press("/b")
 	b.shows("#view .note", "matches only prefixes")
 	b.shows("#view .pager", "1 total")

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"syscall"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/chromedp/chromedp/kb"
 
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -77,6 +79,21 @@ func (c *cluster) awaitCommits(n node, want ...string) (steps []string) {
 		return err
 	}))
 	return steps
+}
+
+func TestConsoleExcludesUnreachableLearnerFromQuorum(t *testing.T) {
+	c := startCluster(t)
+	// The learner's address accepts connections, but never responds.
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	testenv.Must(t, err)
+	defer listener.Close()
+	learner := &coorddv1.MemberAddRequest{Name: "archive", Address: listener.Addr().String(), Learner: true}
+	_, err = c.operator().Operator().AddMember(t.Context(), learner)
+	testenv.Must(t, err)
+
+	b := openAs(t, c.Profile.Operator, c.Members[0].HTTPURL)
+	b.shows("#members h1", "Degraded: 3/3 voters up, tolerates 1 failure")
+	b.shows("#members tr.lost", "archive\tlearner, down")
 }
 
 // TestConsoleThroughOutage fails the leader, then a second node. It checks each state in a tab that

@@ -39,6 +39,9 @@ func fillNamespace(t *testing.T, c *cluster, namespace, text string) {
 	testenv.Must(t, err)
 	_, err = cl.Once(t.Context(), text+"-job", text, func(context.Context, *client.Lock) error { return nil })
 	testenv.Must(t, err)
+	failed, err := cl.BeginJob(t.Context(), text+"-failed", text)
+	testenv.Must(t, err)
+	testenv.Must(t, failed.Unlock(t.Context()))
 	_, err = cl.Sequence(t.Context(), text)
 	testenv.Must(t, err)
 	ended := make(chan struct{})
@@ -79,6 +82,7 @@ func TestConsoleShowsNothingOfAnotherNamespace(t *testing.T) {
 		visit(view, "zebra")
 	}
 	b.shows("#recent", "zebra")
+	b.shows("#job-alerts", "zebra")
 	b.shows("#members", "1/1 nodes up")
 
 	for _, user := range []string{"writer", "reader", "named"} {

@@ -34,7 +34,8 @@ var (
 
 // documented maps screenshots to their names in docs/pictures.
 var documented = map[string]string{"busy-locks-light": "console", "busy-lock-dark": "console-lock", "busy-lock-narrow": "console-narrow",
-	"down-locks-light": "console-outage"}
+	"down-locks-light": "console-outage", "failing-jobs-light": "console-jobs", "failing-job-dark": "console-job",
+	"failing-group-light": "console-shards"}
 
 // styles are the color schemes and window widths in which each view is captured.
 var styles = []struct {
@@ -239,6 +240,94 @@ func TestPictures(t *testing.T) {
 	s.c.fail(syscall.SIGKILL, s.c.Members[0])
 	b.shows("#members", "This node is unreachable")
 	b.pictures("unreachable-locks")
+}
+
+// exitError is the failure of a job's command.
+type exitError int
+
+func (e exitError) Error() string         { return fmt.Sprint("exit code ", int(e)) }
+func (e exitError) ExitCode() int         { return int(e) }
+func (e exitError) FailureReason() string { return "" }
+
+// dailyJob creates one attempt for each day of a history that ends today: + completed, x failed,
+// ! lost, > still running, and a space for a day without a start.
+func dailyJob(s *site, name, history string) {
+	hosts := []*client.Client{s.client("cron@eu-1"), s.client("cron@eu-2"), s.client("cron@eu-3")}
+	for day, outcome := range strings.TrimRight(history, " ") {
+		opts := []client.LockOption{client.Cron("0 0 * * *", "UTC"), client.Wait(testenv.Timeout)}
+		if outcome == '!' {
+			opts = append(opts, client.MaxHold(time.Second))
+		}
+		job, err := hosts[day%len(hosts)].BeginJob(s.Context(), name, dailyKey(len(history)-1-day), opts...)
+		testenv.Must(s.T, err)
+		switch outcome {
+		case '+':
+			testenv.Must(s.T, job.Done(s.Context()))
+		case 'x':
+			testenv.Must(s.T, job.Fail(s.Context(), exitError(2)))
+		}
+	}
+}
+
+// TestPicturesOfFailingJobs captures jobs in every state.
+func TestPicturesOfFailingJobs(t *testing.T) {
+	s := &site{t, startPictured(t), "default"}
+	go busy(s)
+	dailyJob(s, "backup", "++!+xxx")
+	dailyJob(s, "billing/invoices", "++++x+++++")
+	dailyJob(s, "certificates/renew", "+++++   ")
+	dailyJob(s, "search/reindex", "++++++++++>")
+	s.exits(s.runJob("deploy@eu-1", "migrate", "v42", "true"), 0)
+	testenv.Must(t, testenv.Poll("a curve", func() error { return hasCurve(s.c.Members[0].HTTPURL, *flagCurve) }))
+	b := s.open("jobs")
+	b.shows("#members", "Healthy")
+	b.shows("#job-alerts", "2 jobs need attention")
+	b.shows("#view", "Overdue")
+	b.pictures("failing-jobs")
+	b.visit("jobs/backup")
+	b.shows("dl.job", "Failed")
+	b.pictures("failing-job")
+	b.visit("jobs/certificates%2Frenew")
+	b.shows("dl.job", "Overdue")
+	b.pictures("overdue-job")
+	b.click("#view button", "Forget")
+	b.pictures("dialog-forget")
+}
+
+// TestPicturesOfFailingShards captures shard groups in every state.
+func TestPicturesOfFailingShards(t *testing.T) {
+	s := &site{t, startPictured(t), "default"}
+	s.shardWorker("indexer-1", "search", 16, untilRevoked)
+	s.reporter("biller-1", "invoices", 8).crash()
+	s.reporter("importer-1", "legacy-import", 4).exit()
+	s.reporter("mailer-3", "mailboxes", 32).crash()
+	var mailers []*reporter
+	for i := range 4 {
+		mailers = append(mailers, s.reporter(fmt.Sprint("mailer-", i+1), "mailboxes", 32))
+	}
+	for slot, w := range mailers[:3] {
+		var shards []int
+		for shard := slot; shard < 32; shard += 3 {
+			shards = append(shards, shard)
+		}
+		w.join(shards...)
+	}
+	mailers[1].report(fields{"phase": "ACTIVE", "failing": 2, "failures": failures("panic: malformed MIME header", 7, 19)})
+	mailers[3].join()
+	mailers[3].report(fields{"phase": "WAITING", "broken": true, "failing": 6,
+		"failures": failures("open /var/spool/mail: read-only file system", 3, 11, 15, 23, 27, 31)})
+
+	b := s.open("shards")
+	b.shows("#shard-alerts", "1 down, 1 degraded")
+	b.showsRow(".groups", "search", "OK")
+	b.pictures("failing-shards")
+	b.size(1200, 800) // the map adapts to the width when the view is drawn
+	b.visit("shards/mailboxes")
+	b.shows(".workers", "Broken")
+	b.pictures("failing-group")
+	b.visit("shards/invoices")
+	b.shows(".shards .state", "Down")
+	b.pictures("crashed-group")
 }
 
 // TestPicturesOfLogin captures a node that requires authentication.

@@ -4,11 +4,15 @@ import { authorization } from './credentials.js'
 
 /** APIError is an error response. Its code is "CUT_OFF" if the node is unreachable. */
 export class APIError extends Error {
-  /** @param {string} code @param {string} message @param {number} status of HTTP; 0: none */
-  constructor(code, message, status) {
+  /**
+   * @param {string} code @param {string} message @param {number} status of HTTP; 0: none
+   * @param {string} reason distinguishes errors with the same code
+   */
+  constructor(code, message, status, reason = '') {
     super(message)
     this.code = code
     this.status = status
+    this.reason = reason
   }
 }
 
@@ -36,20 +40,20 @@ export function reached(ok) {
 export const address = (path, params = {}) => `api/v1${path}?${new URLSearchParams(Object.entries(params).flatMap(([k, v]) => v === '' ? [] : [[k, String(v)]]))}`.replace(/\?$/, '')
 
 /**
- * request sends a GET, or a POST if there is a body.
+ * request sends a GET by default, or a POST if there is a body.
  * @param {string} path below /api/v1
  * @param {Record<string, string | number>} [params] those that are "" are left out
- * @param {{body?: object, signal?: AbortSignal, timeout?: number, credentials?: Record<string, string>}} options
+ * @param {{method?: string, body?: object, signal?: AbortSignal, timeout?: number, credentials?: Record<string, string>}} options
  * @returns {Promise<any>}
  */
-export async function request(path, params, { body, signal, timeout = 15_000, credentials = authorization() } = {}) {
+export async function request(path, params, { method, body, signal, timeout = 15_000, credentials = authorization() } = {}) {
   const limit = new AbortController()
   const stop = () => limit.abort()
   signal?.addEventListener('abort', stop)
   const timer = setTimeout(stop, timeout)
   try {
     const response = await fetch(address(path, params), {
-      method: body ? 'POST' : 'GET', body: body && JSON.stringify(body), signal: limit.signal,
+      method: method ?? (body ? 'POST' : 'GET'), body: body && JSON.stringify(body), signal: limit.signal,
       headers: { ...credentials, ...body && { 'Content-Type': 'application/json' } },
     })
     const text = await response.text()
@@ -79,8 +83,8 @@ const fromProxy = response => response.status >= 502 && response.status <= 504 &
  */
 export function parseError(status, text) {
   try {
-    const { code, message } = JSON.parse(text).error
-    return new APIError(code, message, status)
+    const { code, message, details } = JSON.parse(text).error
+    return new APIError(code, message, status, details?.reason ?? legacyReason(message))
   } catch {
     return new APIError('INTERNAL', text.trim() || `HTTP status ${status}`, status)
   }
@@ -96,4 +100,14 @@ export async function notReady() {
   } catch {
     return []
   }
+}
+
+/**
+ * legacyReason derives the reason from a message of release 0.3.0, which sends none. During an
+ * upgrade, a load balancer can route the page's requests to such a node.
+ * @param {string} message
+ */
+function legacyReason(message = '') {
+  if (message.includes('does not support substring search')) return 'leader_too_old'
+  return message.includes('--http-origins') ? 'origin_not_allowed' : ''
 }

@@ -2,7 +2,15 @@
 
 import type { Session } from './types'
 
-export interface Totals { locks: string; holders: string; waiters: string; sessions: string }
+export interface JobTotals { failing: number; overdue: number; unhealthy: number }
+export interface ShardTotals { degraded: number; down: number; stopped: number }
+export interface Totals {
+  locks: string; holders: string; waiters: string; sessions: string
+  jobs?: JobTotals | null; shards?: ShardTotals | null
+}
+
+export type QuotaAmounts = Record<string, string | undefined>
+export interface Quota { usage: QuotaAmounts; limits: QuotaAmounts; own: QuotaAmounts | null }
 
 export interface NamespaceList {
   namespaces: { name: string; totals: Totals | null }[]; current: string; complete: boolean; next_page_token: string

@@ -2,11 +2,10 @@
 
 import { announce } from './announce.js'
 import { APIError, request } from './api.js'
-import { login } from './credentials.js'
 import { el, show } from './dom.js'
 import { between, plural, seconds } from './format.js'
 import { left, since } from './live_times.js'
-import { logIn } from './login_dialog.js'
+import { loginRemedy } from './login_dialog.js'
 
 /**
  * forceRelease prompts for a reason and releases this hold only: the cluster rejects the request if
@@ -47,9 +46,8 @@ export function forceRelease(place, { lock, now }, h) {
       dialog.close()
     } catch (err) {
       if (!(err instanceof APIError)) throw err
-      const needsLogin = err.status === 401 || err.status === 403 && !err.message.includes('--http-origins')
-      const advice = needsLogin ? el('button', { type: 'button', onclick: () => logIn(() => show(errorBox, `Logged in as ${login()?.name}. Try again.`)) }, 'Log in as an operator')
-        : err.code === 'NOT_HELD' && 'This hold has already ended. Close the dialog and check the current holder.'
+      const advice = loginRemedy(err, 'Log in as an operator', errorBox) ||
+        err.code === 'NOT_HELD' && 'This hold has already ended. Close the dialog and check the current holder.'
       show(errorBox, err.message, '. ', advice)
     }
   }

@@ -21,6 +21,12 @@ const list = names => names.length < 2 ? names.join('') : `${names.slice(0, -1).
  * @property {Trouble[]} troubles
  */
 
+/**
+ * isLearner also checks the configuration, because an unreachable member reports no role.
+ * @param {Member} n @param {Status} st
+ */
+export const isLearner = (n, st) => n.role === 'learner' || (st.learners ?? []).includes(n.name)
+
 const outage = 'Locks cannot be acquired or renewed. Holders stop when their TTL ends.'
 
 /**
@@ -31,10 +37,11 @@ const outage = 'Locks cannot be acquired or renewed. Holders stop when their TTL
  */
 export function assess(state, st) {
   const nodes = st?.nodes ?? []
-  const voters = nodes.filter(n => st?.active.includes(n.name) && n.role !== 'learner')
+  const voters = nodes.filter(n => st?.active.includes(n.name) && !isLearner(n, st))
   const able = voters.filter(n => n.reachable && !n.blank && !n.removed).length
   const needed = Math.floor(voters.length / 2) + 1
   const leader = nodes.find(n => n.role === 'leader')
+  const up = `${able}/${voters.length} ${nodes.some(n => !n.reachable && !voters.includes(n)) ? 'voters' : 'nodes'} up`
   const down = nodes.filter(n => !n.reachable).map(n => n.name)
   const troubles = st ? nodes.flatMap(n => about(n, st)) : []
   if (down.length > 0) troubles.push({ text: `${list(down)} ${down.length > 1 ? 'are' : 'is'} unreachable. Start any stopped node. If a node is running, run this on its host:`, run: 'coordd check' })
@@ -57,13 +64,13 @@ export function assess(state, st) {
   if (state === 'NO_QUORUM' || st && !leader && able < needed) {
     if (st && able >= needed) troubles.unshift({ text: 'Enough voters are running, but they have not elected a leader. Check the connections between them:', run: 'coordd check cluster' })
     else troubles.push({ text: 'This is the view from one node. If the network is partitioned, the other nodes may still have a quorum and serve their clients.' })
-    return result('down', 'No quorum', st ? `${able}/${voters.length} nodes up, ${able < needed ? `${needed} needed` : 'no leader'}` : '', outage)
+    return result('down', 'No quorum', st ? `${up}, ${able < needed ? `${needed} needed` : 'no leader'}` : '', outage)
   }
   if (state === 'ELECTING' || st && !leader) return result('degraded', 'Electing a leader', '', 'Requests wait until the election ends, usually within a second.')
   if (leader ? leader.commit_stall : state === 'STALLED') return result('down', 'Writes stalled', 'no entry commits', outage)
   if (!st) return state ? result('healthy', 'Quorum available', '') : result('unknown', 'Status unknown', '')
   const spare = able - needed
-  const detail = `${able}/${voters.length} nodes up, tolerates ${spare > 0 ? plural(spare, 'failure') : 'no failures'}`
+  const detail = `${up}, tolerates ${spare > 0 ? plural(spare, 'failure') : 'no failures'}`
   if (able < voters.length || down.length > 0) return result('degraded', 'Degraded', detail, 'Locks can still be acquired and renewed.')
   return troubles.length > 0 ? result('degraded', 'Warning', detail) : result('healthy', 'Healthy', detail)
 }

@@ -1,15 +1,18 @@
-// Responses of job.list, shard.list and shard.get. See types.d.ts for the conventions.
+// Responses of job.list and job.get. See types.d.ts for the conventions.
 
 import type { Holder } from './types'
 
 export interface Mark { name: string; key: string; owner: string; session: string; fence: string; done_at: string }
+export interface Attempt {
+  key: string; owner: string; fence: string; ended_at: string; duration?: string | null
+  outcome: string; exit_code?: number | null; reason: string
+}
+export interface JobRecord {
+  cron: string; timezone: string; attempts: Attempt[]; last_success?: Attempt | null; consecutive_failures: number
+  next_due?: string | null; overdue_at?: string | null
+}
 export interface Job {
   name: string; runs: Mark[]; completed: string; running?: Holder | null; running_key: string; waiting: string
+  state?: string; record?: JobRecord | null
 }
-export interface JobList { now: string; time?: string | null; jobs: Job[]; next_page_token: string }
-
-export interface ShardGroup { name: string; count: number; workers: number; unowned: number; moving: number; stuck: number }
-export interface ShardWorker {
-  name: string; session: string; shards: number; leaving: boolean; absent: boolean; metadata: Record<string, string>
-}
-export interface Shards { group: ShardGroup; workers: ShardWorker[]; owners: number[]; moving: number[]; stuck: number[] }
+export interface JobList { now: string; recording?: boolean; jobs: Job[]; next_page_token: string }

@@ -134,7 +134,7 @@ export function listView(place) {
       try {
         return await searchPages(request, list.path, { ...params, contains: place.find }, list.field)
       } catch (err) {
-        if (!(err instanceof APIError) || !err.message.includes('does not support substring search')) throw err
+        if (!(err instanceof APIError) || err.reason !== 'leader_too_old' || !place.find) throw err
         return { ...await request(list.path, { ...params, [list.by]: place.find }), byPrefix: true }
       }
     },
@@ -144,8 +144,7 @@ export function listView(place) {
       const shown = page[list.field].length, next = page.next_page_token
       const notes = [
         page.byPrefix && note('Until the cluster is fully upgraded, the search matches only prefixes and is case-sensitive.'),
-        page.partial && note(`Partial search: ${shown > 0 ? 'more matches may follow' : 'no matches so far'}. `,
-          el('a', { href: link({ ...place, page: next, skipped: place.skipped + shown }) }, 'Continue the search')),
+        page.partial && partialNote(place, shown, next),
         place.view === 'sessions' && /^[1-9]\d*$/.test(place.find) && note(sessionLink(place, { session: place.find, owner: '' }, `Open session ${place.find}`)),
       ]
       if (shown === 0) return [...notes, !page.partial && nothing(place, list)]
@@ -155,7 +154,12 @@ export function listView(place) {
 }
 
 /** @param {...import('./dom.js').Children} text */
-const note = (...text) => el('p.note', null, ...text)
+export const note = (...text) => el('p.note', null, ...text)
+
+/** @param {Place} place @param {number} shown @param {string} next */
+export const partialNote = (place, shown, next) => note(
+  `Partial search: ${shown > 0 ? 'more matches may follow' : 'no matches so far'}. `,
+  el('a', { href: link({ ...place, page: next, skipped: place.skipped + shown }) }, 'Continue the search'))
 
 const pageSize = 100
 const maxSearchRequests = 5
@@ -169,8 +173,9 @@ const maxSearchRequests = 5
  */
 export async function searchPages(request, path, params, field) {
   const limit = Number(params.limit) || pageSize
+  const filtered = params.contains || params.state || params.unhealthy
   let page = await request(path, params)
-  for (let sent = 1; params.contains && page.next_page_token && page[field].length < limit; sent++) {
+  for (let sent = 1; filtered && page.next_page_token && page[field].length < limit; sent++) {
     if (sent === maxSearchRequests) return { ...page, partial: true }
     const next = await request(path, { ...params, limit: limit - page[field].length, page: page.next_page_token })
     page = { ...next, [field]: [...page[field], ...next[field]] }

@@ -1,7 +1,7 @@
 // The login dialog.
 
 import { APIError, request } from './api.js'
-import { saveLogin } from './credentials.js'
+import { login, saveLogin } from './credentials.js'
 import { el, show } from './dom.js'
 
 /** @param {string} text */
@@ -71,4 +71,14 @@ export function logIn(done) {
 
   document.body.append(dialog)
   dialog.showModal()
+}
+
+/**
+ * loginRemedy returns a login button if another user could succeed with a rejected request.
+ * @param {APIError} err @param {string} label @param {Element} errorBox shows the result of the login
+ */
+export function loginRemedy(err, label, errorBox) {
+  const needsLogin = err.status === 401 || err.status === 403 && err.reason !== 'origin_not_allowed'
+  const onclick = () => logIn(() => show(errorBox, `Logged in as ${login()?.name}. Try again.`))
+  return needsLogin && el('button', { type: 'button', onclick }, label)
 }

@@ -8,6 +8,8 @@ import { el, show } from './dom.js'
 import { feedView, recentView } from './feed_view.js'
 import { timeOfDay } from './format.js'
 import { siteOf } from './health.js'
+import { jobAlertsView } from './job_alerts_view.js'
+import { jobListView } from './job_list_view.js'
 import { jobView } from './job_view.js'
 import { listView } from './list_view.js'
 import { tick } from './live_times.js'
@@ -16,8 +18,11 @@ import { logIn } from './login_dialog.js'
 import { denied, drawHealth, health, membersView } from './members_view.js'
 import { mountNamespaces } from './namespaces.js'
 import { quorum, watchQuorum } from './quorum.js'
+import { quotaView } from './quota_view.js'
 import { link, parse, views } from './route.js'
 import { sessionView } from './session_view.js'
+import { shardAlertsView } from './shard_alerts_view.js'
+import { shardListView } from './shard_list_view.js'
 import { shardView } from './shard_view.js'
 import { totalsView } from './totals_view.js'
 import { showView } from './view_loader.js'
@@ -37,8 +42,8 @@ const pages = {
 
   elections: p => p.name ? lockView(p) : listView(p),
 
-  jobs: jobView,
-  shards: shardView,
+  jobs: p => p.name ? jobView(p) : jobListView(p),
+  shards: p => p.name ? shardView(p) : shardListView(p),
 
   sessions: p => p.name ? sessionView(p) : listView(p),
 
@@ -52,6 +57,9 @@ const pages = {
  * @type {Record<string, ViewOf>}
  */
 const panels = {
+  'job-alerts': jobAlertsView,
+  'shard-alerts': shardAlertsView,
+  quota: quotaView,
   recent: recentView,
   totals: totalsView,
 }

@@ -3,7 +3,7 @@
 import { reach } from './api.js'
 import { el } from './dom.js'
 import { bytes, count, dateAndTime, plural, quick, seconds, span } from './format.js'
-import { assess, roleOf, roundTrip, siteOf } from './health.js'
+import { assess, isLearner, roleOf, roundTrip, siteOf } from './health.js'
 import { since } from './live_times.js'
 import { leaderless, quorum } from './quorum.js'
 
@@ -121,7 +121,10 @@ function row(n, st, at) {
   if (n.reachable) sites.set(n.name, siteOf(n))
   const site = sites.get(n.name)
   const name = el('th', { scope: 'row' }, site ? el('a', { href: `${site}/${location.hash}`, title: 'Open this page on this node' }, n.name) : n.name)
-  if (!n.reachable) return el('tr.lost', { key }, name, el('td', { colspan: 2 }, downSince(n, st, at)), el('td.number', { colspan: 4 }))
+  if (!n.reachable) {
+    const role = el('td', { colspan: 2 }, isLearner(n, st) && 'learner, ', downSince(n, st, at))
+    return el('tr.lost', { key }, name, role, el('td.number', { colspan: 4 }))
+  }
   const trip = roundTrip(n, st)
   return el(`tr.${n.role}`, { key }, name,
     el('td', null, roleOf(n, st)),

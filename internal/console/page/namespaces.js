@@ -129,13 +129,14 @@ async function replacementOf({ namespaces, current }, signal) {
 }
 
 /**
- * mayHaveRecords returns false if a namespace has no sequences or jobs, which the totals omit.
+ * mayHaveRecords returns false if a namespace has no sequences, jobs or shard groups, which the totals omit.
  * @param {string} namespace @param {AbortSignal} signal
  */
 async function mayHaveRecords(namespace, signal) {
-  const counts = await Promise.allSettled(['sequences', 'jobs'].map(async kind => {
+  const fields = { sequences: 'sequences', jobs: 'jobs', shards: 'groups' }
+  const counts = await Promise.allSettled(Object.entries(fields).map(async ([kind, field]) => {
     const page = await request(`/stale/${kind}`, { namespace, limit: 1 }, { signal })
-    return page[kind].length
+    return page[field].length
   }))
   return counts.some(c => c.status === 'rejected' || c.value > 0)
 }

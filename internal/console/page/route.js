@@ -7,6 +7,7 @@
  * @property {string} namespace "": the default one
  * @property {string} find the search text
  * @property {string} order
+ * @property {string} state the filter of the list of jobs or shard groups
  * @property {string} page the page token, or "" for the first page
  * @property {number} skipped the number of rows before this page
  */
@@ -20,7 +21,7 @@ export function parse(hash) {
   const q = new URLSearchParams(query)
   return {
     view: views.includes(view) ? view : 'locks', name: decoded(name), namespace: q.get('namespace') ?? '', find: q.get('find') ?? '',
-    order: q.get('order') ?? '', page: q.get('page') ?? '', skipped: Number(q.get('skipped')) || 0,
+    order: q.get('order') ?? '', state: q.get('state') ?? '', page: q.get('page') ?? '', skipped: Number(q.get('skipped')) || 0,
   }
 }
 

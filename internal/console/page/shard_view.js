@@ -1,56 +1,31 @@
-// Shard groups: the list, and one group's map of owners.
+// One shard group: its state, its map of owners and its workers.
 
 import { el, show } from './dom.js'
+import { confirmForget } from './forget_dialog.js'
 import { count, plural, quote } from './format.js'
-import { nothing, pager, searchPages, table } from './list_view.js'
+import { note } from './list_view.js'
 import { isDots } from './lock_view.js'
 import { link } from './route.js'
-import { gridFor, shardMap, stateIcon, tagOf, tintOf } from './shard_map.js'
+import { gridFor, shardMap, shardStates, stateIcon } from './shard_map.js'
+import { hasState, notRecording, shardCount, shardSummary, stateBadge, workerSummary } from './shard_parts.js'
+import { crashTable, failingShards, lockOf, workerLink, workerRows, workerTable } from './shard_workers.js'
 
 /**
  * @typedef {import('./route.js').Place} Place
  * @typedef {import('./view_loader.js').View} View
- * @typedef {import('./jobs_types').ShardGroup} ShardGroup
- * @typedef {import('./jobs_types').ShardWorker} ShardWorker
- * @typedef {import('./jobs_types').Shards} Shards
+ * @typedef {import('./dom.js').Child} Child
+ * @typedef {import('./shards_types').Shards} Shards
+ * @typedef {Record<import('./shard_map.js').ShardState, number[]>} States
  */
 
-const listedShards = 12 // links to unowned shards, and to stuck ones
+const listedShards = 12 // links for each kind of problem
 
 /**
- * shardView shows the list of groups, or the group that a place names.
+ * shardView shows the group that a place names.
  * @param {Place} place
  * @returns {View}
  */
-export const shardView = place => !place.name ? allGroups(place) : isDots(place.name) ? unaddressable(place) : oneGroup(place)
-
-/** @param {ShardGroup} g */
-function summary(g) {
-  const states = /** @type {const} */ (['unowned', 'stuck', 'moving']).filter(state => g[state] > 0)
-  if (states.length === 0) return [el('span', null, el('span.symbol', { 'aria-hidden': 'true' }, '✓'), 'All shards owned')]
-  return states.flatMap(state => [el(`${state === 'moving' ? 'span' : 'strong'}.shard-state.${state}`, null, stateIcon(state), `${count(g[state])} ${state}`), ' '])
-}
-
-/** @param {Place} place @returns {View} */
-function allGroups(place) {
-  const list = /** @type {Omit<import('./list_view.js').List, 'by'>} */ ({
-    field: 'groups', path: '/shards', key: g => g.name,
-    empty: ['No shard group in this namespace has workers. To start a worker:', 'coordd shard run demo --count 8 -- sleep 600'],
-    columns: [
-      { label: 'Group', cell: g => el('a', { href: link({ ...place, name: g.name }) }, g.name) },
-      { label: 'State', cell: summary },
-      { label: 'Shards', number: true, cell: g => count(g.count) },
-      { label: 'Workers', number: true, cell: g => count(g.workers) },
-    ],
-  })
-  return {
-    title: 'Shards',
-    load: request => searchPages(request, list.path, { namespace: place.namespace, contains: place.find, limit: 100, page: place.page }, 'groups'),
-    every: page => page.groups.reduce((/** @type {number} */ s, /** @type {ShardGroup} */ g) => s + g.count / 10_000, 5),
-    draw: page => page.groups.length === 0 && !page.next_page_token ? [nothing(place, list)]
-      : [pager(place, page.groups.length, page.next_page_token), table(place, list, '', page)],
-  }
-}
+export const shardView = place => isDots(place.name) ? unaddressable(place) : oneGroup(place)
 
 /** @param {Place} place */
 const back = place => el('p.back', null, el('a', { href: link({ ...place, name: '' }) }, 'All shard groups'))
@@ -81,11 +56,25 @@ function oneGroup(place) {
     every: (/** @type {Shards} */ data) => data.owners.length > 1024 ? 5 : 2,
     draw: (/** @type {Shards} */ data) => [
       back(place),
-      el('h2.name', null, place.name),
-      data.group.count === 0 ? el('p.state', null, el('strong.bad', null, 'This group has no workers.'), ' A group exists only while a worker runs.')
-        : el('div.shards', null, ...groupParts(place, data, selection)),
+      el('div.title-row', { key: 'title' }, el('h2.name', null, place.name), forgetButton(place, data)),
+      shardCount(data.group) === 0 ? unknownGroup() : el('div.shards', null, ...groupParts(place, data, selection)),
     ],
   }
+}
+
+const unknownGroup = () => el('p.state', null, el('strong.bad', null, 'This group has no workers.'),
+  ' The cluster has no record of earlier workers.')
+
+/** @param {Place} place @param {Shards} data */
+function forgetButton(place, data) {
+  if (!data.recording || workerRows(data).length > 0) return null
+  const onclick = () => confirmForget(place, {
+    path: `/shards/${encodeURIComponent(place.name)}`,
+    action: 'Forget group',
+    effect: 'This deletes the group’s shard count and crash history, and clears its alerts.',
+    hint: 'The next worker creates the group again, with any shard count.',
+  })
+  return el('button.danger', { onclick }, 'Forget group…')
 }
 
 /**
@@ -93,31 +82,57 @@ function oneGroup(place) {
  * @typedef {{shard: number, worker: string}} Selection
  */
 
-/** @param {Place} place @param {number} shard */
-const lockOf = (place, shard) => link({ view: 'locks', name: `shards/${place.name}/s/${shard}`, namespace: place.namespace })
-
-/** @param {Place} place @param {ShardWorker} w */
-const workerLink = (place, w) => el('a', { href: link({ view: 'sessions', name: w.session, namespace: place.namespace }) }, w.name)
-
-/**
- * groupParts draws a group that has workers.
- * @param {Place} place @param {Shards} data @param {Selection} selection
- * @returns {import('./dom.js').Child[]}
- */
+/** @param {Place} place @param {Shards} data @param {Selection} selection @returns {Child[]} */
 function groupParts(place, data, selection) {
-  const { group, owners, workers } = data
+  const { group } = data
   const select = (/** @type {Partial<Selection>} */ change) => {
     Object.assign(selection, change)
     const part = document.querySelector('.shards')
     if (part) show(part, ...groupParts(place, data, selection))
   }
+  const size = `${plural(shardCount(group), 'shard')}, ${plural(group.workers, 'worker')}`
+  return [
+    el('p.state', { key: 'state' }, stateBadge(group), ' ', el('span.summary', null, shardSummary(group)), ' ',
+      el('span', null, [size, workerSummary(group)].filter(Boolean).join(' · '))),
+    !hasState(group) && note(notRecording),
+    workerRows(data).length === 0 && note('No shard is running. Start a worker, or forget the group if it is retired.'),
+    ...group.count > 0 ? mapParts(place, data, selection, select) : [],
+    workerTable(place, data, selection.worker, worker => select({ worker })),
+    crashTable(place, data),
+  ]
+}
+
+/** @param {Shards} data @returns {States} */
+function statesOf(data) {
+  const { group, owners, workers, stuck, moving } = data
+  const all = [...owners.keys()]
+  const failing = failingShards(data)
+  const stalled = workers.map(w => w.unresponsive || w.crash_looping)
+  return {
+    unowned: all.filter(s => owners[s] < 0 && !failing.has(s)), // a failing shard is unowned between attempts
+    failing: all.filter(s => failing.has(s)),
+    stalled: group.stalled ? all.filter(s => stalled[owners[s]]) : [],
+    stuck,
+    moving,
+  }
+}
+
+/**
+ * mapParts draws the shards of a group that has workers.
+ * @param {Place} place @param {Shards} data @param {Selection} selection
+ * @param {(change: Partial<Selection>) => void} select
+ * @returns {Child[]}
+ */
+function mapParts(place, data, selection, select) {
+  const { owners, workers } = data
   if (selection.shard >= owners.length) selection.shard = -1
-  const unowned = owners.flatMap((worker, shard) => worker < 0 ? [shard] : [])
+  const states = statesOf(data)
   const grid = gridFor(owners.length, document.getElementById('view')?.clientWidth || 1000)
 
   const onkeydown = (/** @type {KeyboardEvent} */ event) => {
     if (event.ctrlKey || event.altKey || event.metaKey) return
-    const at = selection.shard, problems = [...unowned, ...data.stuck].sort((a, b) => a - b)
+    const at = selection.shard
+    const problems = shardStates.flatMap(state => state === 'moving' ? [] : states[state]).sort((a, b) => a - b)
     if (event.key === 'Enter' && at >= 0) location.hash = lockOf(place, at)
     /** @type {Record<string, number>} */
     const targets = {
@@ -140,41 +155,62 @@ function groupParts(place, data, selection) {
   }
 
   return [
-    el('p.state', { key: 'state' }, `${plural(group.count, 'shard')}, ${plural(group.workers, 'worker')}. `, el('span.summary', null, summary(group))),
-    problem(place, 'Unowned', unowned, ['If a shard stays unowned, check the log of its assigned worker: ', el('code', null, listCommand(place))]),
-    problem(place, 'Stuck', data.stuck, ['The next owner has waited for 5 s or more. Stop the current owner, or force-release the shard’s lock.']),
+    ...problemsOf(place, states, data.group.failing),
     el('div.shard-picker', { key: 'picker' },
       el('label', null, 'Shard ', el('input', { type: 'number', min: 0, max: owners.length - 1, value: selection.shard >= 0 && selection.shard, oninput })),
-      el('p', { role: 'status' }, selection.shard >= 0 ? describe(place, data, selection.shard) : el('span.dim', null, 'Select a shard to see its owner and lock.'))),
-    shardMap(data, grid, { shard: selection.shard, worker: workers.findIndex(w => w.name === selection.worker) },
+      el('p', { role: 'status' }, selection.shard >= 0 ? describe(place, data, states, selection.shard)
+        : el('span.dim', null, 'Select a shard to see its owner and lock.'))),
+    shardMap(owners, states, grid, { shard: selection.shard, worker: workers.findIndex(w => w.name === selection.worker) },
       { key: 'map', tabindex: 0, role: 'application', 'aria-label': 'Map of shards', 'aria-describedby': 'shard-keys', onkeydown, onclick }),
     el('p.hint.shard-key', { key: 'key' },
-      /** @type {const} */ (['unowned', 'stuck', 'moving']).map(state => el('span', null, stateIcon(state), state)),
-      el('span', { id: 'shard-keys' }, 'Arrow keys select a shard, N selects the next unowned or stuck shard, and Enter opens its lock.')),
-    el('h3', { key: 'heading' }, 'Workers'),
-    el('ul.workers', { key: 'workers' }, workers.map((w, i) => el('li', { key: w.name },
-      el(`button.${tintOf(i)}`, { 'aria-pressed': String(w.name === selection.worker), 'aria-label': `${tagOf(i)}: highlight the shards of ${w.name}`, title: 'Highlight on the map',
-        onclick: () => select({ worker: w.name === selection.worker ? '' : w.name }) }, tagOf(i)),
-      el('span', null, workerLink(place, w), ' ', el('small', null, plural(w.shards, 'shard'), w.leaving && el('strong', null, ', leaving'), w.absent && el('strong', null, ', not a member'),
-        Object.entries(w.metadata).map(([key, value]) => ` · ${key}=${value}`)))))),
+      shardStates.map(state => el('span', null, stateIcon(state), state)),
+      el('span', { id: 'shard-keys' }, 'Arrow keys select a shard, N selects the next problem, and Enter opens its lock.')),
   ]
 }
 
+/** @param {Place} place @param {States} states @param {number} failing the total, which can exceed the examples */
+const problemsOf = (place, states, failing = 0) => [
+  problem(place, 'Unowned', states.unowned, [
+    'If a shard stays unowned, check the workers’ caps and the log of its assigned worker: ',
+    el('code', null, listCommand(place)),
+  ]),
+  problem(place, 'Failing', states.failing, [
+    'A failing shard is retried, and is unowned between attempts. The table of workers shows the errors.',
+    failing > states.failing.length && ' Workers report only examples, so the map does not mark every failing shard.',
+  ], failing),
+  problem(place, 'Stuck', states.stuck, [
+    'The next owner has waited for 5 s beyond the drain time. Stop the current owner, or force-release the shard’s lock.',
+  ]),
+  problem(place, 'Stalled', states.stalled, [
+    'The owner is unresponsive or in a crash loop. Check its host. The shards move when its session expires.',
+  ]),
+]
+
 /**
  * problem lists the first shards that are in a bad state, with the remedy.
- * @param {Place} place @param {string} label @param {number[]} shards @param {import('./dom.js').Child[]} remedy
+ * @param {Place} place @param {string} label @param {number[]} shards @param {Child[]} remedy
  */
-function problem(place, label, shards, remedy) {
-  return shards.length > 0 && el(`div.shard-problem.${label.toLowerCase()}`, { key: label },
-    el('p', null, el('strong', null, `${label} ${shards.length === 1 ? 'shard' : 'shards'}: `), shards.slice(0, listedShards).flatMap((s, i) => [i > 0 && ', ', el('a', { href: lockOf(place, s) }, s)]),
-      shards.length > listedShards && ` and ${count(shards.length - listedShards)} more`),
+function problem(place, label, shards, remedy, total = shards.length) {
+  const listed = shards.slice(0, listedShards)
+  const hidden = total - listed.length
+  return total > 0 && el(`div.shard-problem.${label.toLowerCase()}`, { key: label },
+    el('p', null, el('strong', null, `${label} ${total === 1 ? 'shard' : 'shards'}: `),
+      listed.flatMap((s, i) => [i > 0 && ', ', el('a', { href: lockOf(place, s) }, s)]),
+      hidden > 0 && (listed.length > 0 ? ` and ${count(hidden)} more` : `${count(hidden)} in total`)),
     el('p.hint', null, remedy))
 }
 
-/** @param {Place} place @param {Shards} data @param {number} shard */
-function describe(place, data, shard) {
+/** @param {Place} place @param {Shards} data @param {States} states @param {number} shard */
+function describe(place, data, states, shard) {
   const owner = data.workers[data.owners[shard]]
-  const handover = data.stuck.includes(shard) ? ', and its handover is stuck' : data.moving.includes(shard) ? ', and is moving to another worker' : ''
-  return [`Shard ${shard} is `, ...owner ? ['owned by ', workerLink(place, owner), handover] : [el('strong.bad', null, 'unowned')], '. ',
-    el('a', { href: lockOf(place, shard) }, 'Open its lock')]
+  const error = failingShards(data).get(shard)
+  return [
+    `Shard ${shard} is `, ...owner ? ['owned by ', workerLink(place, owner)] : [el('strong.bad', null, 'unowned')],
+    states.stuck.includes(shard) && ', and its handover is stuck',
+    states.moving.includes(shard) && ', and is moving to another worker',
+    '. ',
+    states.stalled.includes(shard) && `The owner is ${owner.unresponsive ? 'unresponsive' : 'in a crash loop'}. `,
+    ...error === undefined ? [] : ['The shard is failing: ', el('samp', null, error), '. '],
+    el('a', { href: lockOf(place, shard) }, 'Open its lock'),
+  ]
 }

@@ -29,7 +29,7 @@ const box = (_, { title, more }) => [el('div.empty', null, el('h2', null, title)
 const last = new WeakMap()
 
 /** staleRoutes matches the paths that also exist under /stale. */
-const staleRoutes = /^\/(locks(\/[^/]+(\/why)?)?|jobs|shards(\/[^/]+)?|sequences|sessions(\/[^/]+)?|totals|feed)$/
+const staleRoutes = /^\/(locks(\/[^/]+(\/why)?)?|jobs(\/[^/]+\/record)?|shards(\/[^/]+)?|sequences|sessions(\/[^/]+)?|totals|feed)$/
 
 const minInterval = 700 // milliseconds between loads, regardless of the event rate
 const pollSeconds = 5

@@ -1,0 +1,62 @@
+// The overview's warning about failing and overdue jobs. An absent warning implies healthy jobs, so
+// the view also reports when their health is unknown.
+
+import { errorNote, otherNamespaces, readNamespaces, shownExamples, staleNote, warning } from './alert_parts.js'
+import { count } from './format.js'
+import { notRecording, problemsOf, stateBadge } from './job_parts.js'
+import { note, searchPages } from './list_view.js'
+import { isUnsupported } from './state_parts.js'
+
+/**
+ * @typedef {import('./view_loader.js').View} View
+ * @typedef {import('./jobs_types').Job} Job
+ * @typedef {import('./find_types').JobTotals} JobTotals
+ * @typedef {import('./alert_parts.js').Namespaces} Namespaces
+ * @typedef {{unrecorded?: boolean, totals?: JobTotals, jobs?: Job[], others?: Namespaces}} Alerts
+ */
+
+const subject = { view: 'jobs', noun: 'job', title: 'Job' }
+
+/**
+ * jobAlertsView polls the totals, and lists jobs only if some need attention.
+ * @param {import('./route.js').Place} place @returns {View}
+ */
+export function jobAlertsView({ namespace }) {
+  const unhealthy = { namespace, unhealthy: 'true', limit: shownExamples }
+  let recording = false // a cluster never stops recording
+  return {
+    title: '',
+    /** @returns {Promise<Alerts>} */
+    async load(request) {
+      if (!recording) recording = (await request('/jobs', unhealthy)).recording
+      if (!recording) {
+        // A cluster that has never run a job is not recording either, and needs no warning.
+        const { jobs } = await request('/jobs', { namespace, limit: 1 })
+        return { unrecorded: jobs.length > 0 }
+      }
+      const { jobs: totals } = await request('/totals', { namespace, health: 'true' })
+      const page = totals && await searchPages(request, '/jobs', unhealthy, 'jobs')
+      const others = await readNamespaces(request, namespace)
+      return { totals, jobs: page?.jobs, others }
+    },
+    every: (_, took) => Math.min(30, Math.max(5, 20 * took)),
+    draw: (/** @type {Alerts} */ { unrecorded, totals, jobs = [], others }) => [
+      unrecorded && note(notRecording),
+      totals && warning(subject, namespace, totals.unhealthy, summary(totals), jobs.map(example)),
+      others && otherNamespaces(subject, others, t => t.jobs ? summary(t.jobs) : ''),
+      staleNote(subject),
+    ],
+    drawError: err => [isUnsupported(err) ? note(notRecording) : errorNote(subject, err)],
+  }
+}
+
+/** @param {JobTotals} totals */
+const summary = ({ failing, overdue }) =>
+  [failing && `${count(failing)} failing`, overdue && `${count(overdue)} overdue`].filter(Boolean).join(', ')
+
+/** @param {Job} job */
+const example = job => ({
+  name: job.name,
+  badge: stateBadge(job),
+  problem: problemsOf(job).flatMap((line, i) => [i > 0 && '; ', ...line]),
+})

@@ -1,0 +1,89 @@
+// The parts that the list of shard groups, a group's page and the overview share.
+
+import { el } from './dom.js'
+import { count, plural } from './format.js'
+import { searchPages } from './list_view.js'
+import { shardStates, stateIcon } from './shard_map.js'
+import { badge, isUnsupported, unknown } from './state_parts.js'
+
+/**
+ * @typedef {import('./shards_types').ShardGroup} ShardGroup
+ * @typedef {import('./shards_types').ShardList & {partial?: boolean, oldLeader?: boolean}} Page
+ */
+
+/** @type {Record<string, import('./state_parts.js').Label>} */
+const states = {
+  OK: { symbol: '✓', text: 'OK', style: 'ok' },
+  DEGRADED: { symbol: '▲', text: 'Degraded', style: 'degraded' },
+  DOWN: { symbol: '✕', text: 'Down', style: 'failed' },
+  STOPPED: { symbol: '■', text: 'Stopped', style: 'stopped' },
+}
+
+/** @type {Record<string, string>} */
+const withoutWorkers = {
+  DEGRADED: 'a worker has started, but has not joined yet',
+  DOWN: 'the last worker crashed',
+  STOPPED: 'the last worker exited cleanly',
+}
+
+export const notRecording = 'Failing shards and groups without workers are unknown until all nodes are upgraded.'
+
+/**
+ * hasState is false for an unknown group, and for every group of an old leader.
+ * @param {ShardGroup} g
+ */
+export const hasState = g => g.state !== undefined && g.state !== 'STATE_UNSPECIFIED'
+
+/**
+ * stateOf never derives OK from an old leader's counts, which omit failing shards.
+ * @param {ShardGroup} g
+ */
+const stateOf = g => !hasState(g) && g.unowned + g.stuck > 0 ? 'DEGRADED' : g.state ?? ''
+
+/** @param {ShardGroup} g */
+export const stateBadge = g => badge(states[stateOf(g)] ?? unknown)
+
+/** @param {ShardGroup} g */
+export const shardCount = g => g.count || g.recorded_count || 0
+
+/**
+ * shardSummary explains a group's state.
+ * @param {ShardGroup} g @returns {import('./dom.js').Child[]}
+ */
+export function shardSummary(g) {
+  if (g.workers === 0) return [withoutWorkers[stateOf(g)]]
+  const present = shardStates.filter(state => g[state])
+  if (present.length === 0) return ['all shards owned']
+  return present.flatMap(state => [
+    el(`span.shard-state.${state}`, null, stateIcon(state), `${count(g[state] ?? 0)} ${state}`), ' ',
+  ])
+}
+
+/**
+ * workerSummary describes problems that can exist in any state, or returns "".
+ * @param {ShardGroup} g
+ */
+export const workerSummary = g => [
+  g.broken && plural(g.broken, 'broken worker'),
+  g.crashes && `${count(g.crashes)} ${g.crashes === 1 ? 'crash' : 'crashes'} in the last 30 min`,
+  !g.recorded_count && 'no health reports',
+].filter(Boolean).join(', ')
+
+/**
+ * listUnhealthy returns a page of degraded and down groups. An old leader has no such filter, so the
+ * function then filters a page of all groups.
+ * @param {Parameters<import('./view_loader.js').View['load']>[0]} request
+ * @param {Record<string, string | number>} params
+ * @returns {Promise<Page>}
+ */
+export async function listUnhealthy(request, params) {
+  try {
+    return await searchPages(request, '/shards', { ...params, unhealthy: 'true' }, 'groups')
+  } catch (err) {
+    if (!isUnsupported(err)) throw err
+  }
+  /** @type {Page} */
+  const page = await searchPages(request, '/shards', { ...params, limit: 100 }, 'groups')
+  const groups = page.groups.filter(g => ['DEGRADED', 'DOWN'].includes(stateOf(g)))
+  return { ...page, groups, partial: page.next_page_token !== '', oldLeader: true }
+}
