@@ -136,6 +136,26 @@ inside env COORDD_USER=app COORDD_PASSWORD=test-password coordd lock run demo --
   --tls-ca /run/pki/ca.crt -- true || fail "with tls.conf: no lock over TLS"
 echo "tls.conf passes the certificates and the users"
 
+# The timer of docs/jobs.md, as printed. An old stamp file makes Persistent= start the missed run.
+for name in report.timer report.service; do
+  sed -n "/^# $name$/,/^\`*$/{/^\`/!p}" "$here/../../docs/jobs.md" | inside tee /etc/systemd/system/$name >/dev/null
+done
+printf '%s\n' 'nats-url: tls://127.0.0.1:4222' 'user: app' 'password: test-password' 'tls-ca: /run/pki/ca.crt' |
+  inside tee /etc/coordd/client.yaml >/dev/null
+printf '#!/bin/sh\nprintenv COORDD_ONCE_KEY >>/run/reports\n' | inside tee /opt/report >/dev/null
+inside chmod 700 /opt/report /etc/coordd/client.yaml
+inside mkdir -p /var/lib/systemd/timers
+inside touch -d '2 days ago' /var/lib/systemd/timers/stamp-report.timer
+inside systemctl enable --quiet --now report.timer
+wait_for "the timer's run" inside test -s /run/reports
+for attempt in 1 2; do # systemd merges the first start with a run that is still active
+  inside timeout 120 systemctl start report.service || fail "start $attempt of report.service failed, want a skipped run"
+done
+repeated=$(inside uniq -d /run/reports)
+[ -z "$repeated" ] || fail "report.service repeated the run $repeated, want one run per key"
+inside systemctl disable --quiet --now report.timer
+echo "the manual's timer runs its job once"
+
 reset_host
 inside sh /sources/setup.sh
 inside mount --mkdir --bind /disk /var/lib/coordd
@@ -176,7 +196,7 @@ for location in "a dedicated disk" "the root disk"; do
   restart "$what"
   expect_record "$what"
 
-  # The steps of README.md for leaving /var/lib/private.
+  # The steps of docs/upgrade.md for leaving /var/lib/private.
   inside systemctl stop coordd
   inside rm $unit.d/00-private-data.conf
   inside systemctl daemon-reload

@@ -258,6 +258,13 @@ groups:
           summary: "The clock of {{ $labels.instance }} jumped"
           description: "The wall clock of {{ $labels.instance }} jumped by more than a second: the clock was stepped or the host was suspended."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddclockjumped
+      - alert: CoorddAuditRecordsDropped
+        expr: increase(coordd_audit_dropped_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} dropped audit records"
+          description: "The audit log of {{ $labels.instance }} is incomplete: its stderr is blocked, or failed logins exceed the rate limit."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddauditrecordsdropped
       - alert: CoorddCertificateEnds
         expr: (coordd_tls_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
         for: 10m
@@ -294,6 +301,30 @@ groups:
           description: "The users file or a token file of {{ $labels.instance }} is invalid. The previous credentials remain in force, and the node would fail to restart."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddaccessreloadfailed
 
+      # Quotas and memory.
+      - alert: CoorddNamespaceNearQuota
+        # Prometheus renames the label to exported_namespace if the target has a namespace label.
+        expr: |
+          label_replace(label_replace(
+            max without (instance, pod) (coordd_namespace_usage / coordd_namespace_quota) > 0.8,
+            "quota_namespace", "$1", "namespace", "(.+)"),
+            "quota_namespace", "$1", "exported_namespace", "(.+)")
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Namespace {{ $labels.quota_namespace }} on {{ $labels.job }} is near its quota of {{ $labels.resource }}"
+          description: "Namespace {{ $labels.quota_namespace }} uses {{ $value | humanizePercentage }} of its quota of {{ $labels.resource }}."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddnamespacenearquota
+      - alert: CoorddMemoryNearLimit
+        # Garbage adds 75% to the live heap, and a node that installs a snapshot has two states.
+        expr: coordd_memory_live_bytes / (coordd_memory_limit_bytes > 0) > 1 / 3
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The state of {{ $labels.instance }} is outgrowing its memory limit"
+          description: "The live heap of {{ $labels.instance }} is {{ $value | humanizePercentage }} of its memory limit. Near 50%, all nodes can run out of memory together."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddmemorynearlimit
+
       # Client activity.
       - alert: CoorddLocksExpire
         expr: max without (instance, pod) (increase(coordd_lock_expirations_total[5m])) > 20
@@ -328,3 +359,95 @@ groups:
           summary: "A sequence on {{ $labels.job }} is nearly exhausted"
           description: "{{ $value | humanizePercentage }} of a sequence remains. Requests fail once the sequence is exhausted."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddsequencenearend
+
+      # Run-once jobs. Each rule uses the series of single jobs (--metrics-names), or else the count.
+      # Only the leader exports these series, so the last values apply while no leader is scraped.
+      - alert: CoorddJobFailing
+        # A retry ends the state "failed", so the rule uses consecutive failures.
+        expr: |
+          max without (instance, pod) (
+            (coordd_job_consecutive_failures or on (cluster, namespace, job) coordd_jobs_failing > 0)
+            or (
+              last_over_time(coordd_job_consecutive_failures[5m])
+              or on (cluster, namespace, job) last_over_time(coordd_jobs_failing[5m]) > 0
+            ) unless on (cluster, namespace, job) coordd_jobs_failing)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ with $labels.job_name }}Job {{ . }}{{ else }}A job{{ end }} on {{ $labels.job }} is failing"
+          description: "{{ with $labels.job_name }}Consecutive failures of job {{ . }} in namespace {{ $labels.job_namespace }}{{ else }}Jobs whose last attempt failed{{ end }}: {{ $value }}."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddjobfailing
+      - alert: CoorddJobOverdue
+        expr: |
+          max without (instance, pod, state) (
+            (coordd_job_overdue or on (cluster, namespace, job) coordd_jobs{state="overdue"} > 0)
+            or (
+              last_over_time(coordd_job_overdue[5m])
+              or on (cluster, namespace, job) last_over_time(coordd_jobs{state="overdue"}[5m]) > 0
+            ) unless on (cluster, namespace, job) coordd_jobs{state="overdue"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ with $labels.job_name }}Job {{ . }}{{ else }}A job{{ end }} on {{ $labels.job }} is overdue"
+          description: "{{ with $labels.job_name }}Job {{ . }} in namespace {{ $labels.job_namespace }} missed a scheduled run{{ else }}Jobs that missed a scheduled run: {{ $value }}{{ end }}. Either no host started the run, or an earlier run hangs."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddjoboverdue
+
+      # Shard groups. The rules select their series like those for jobs.
+      - alert: CoorddShardGroupDown
+        expr: |
+          max without (instance, pod, state) (
+            (
+              coordd_shard_group_state{state="down"}
+              or on (cluster, namespace, job) coordd_shard_groups{state="down"} > 0
+            ) or (
+              last_over_time(coordd_shard_group_state{state="down"}[5m])
+              or on (cluster, namespace, job) last_over_time(coordd_shard_groups{state="down"}[5m]) > 0
+            ) unless on (cluster, namespace, job) coordd_shard_groups)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ with $labels.group_name }}Shard group {{ . }}{{ else }}A shard group{{ end }} on {{ $labels.job }} is down"
+          description: "{{ with $labels.group_name }}Group {{ . }} in namespace {{ $labels.group_namespace }}{{ else }}At least one group{{ end }} has no workers, and its last worker crashed or lost its connection."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddshardgroupdown
+      - alert: CoorddShardGroupDegraded
+        # Includes "down", because workers in a crash loop alternate between the two states.
+        expr: |
+          max without (instance, pod, state) (
+            (
+              coordd_shard_group_state{state=~"degraded|down"}
+              or on (cluster, namespace, job) coordd_shard_groups{state=~"degraded|down"} > 0
+            ) or (
+              last_over_time(coordd_shard_group_state{state=~"degraded|down"}[5m])
+              or on (cluster, namespace, job) last_over_time(coordd_shard_groups{state=~"degraded|down"}[5m]) > 0
+            ) unless on (cluster, namespace, job) coordd_shard_groups)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ with $labels.group_name }}Shard group {{ . }}{{ else }}A shard group{{ end }} on {{ $labels.job }} is degraded"
+          description: "{{ with $labels.group_name }}Group {{ . }} in namespace {{ $labels.group_namespace }}{{ else }}At least one group{{ end }} has unowned, stuck, failing or stalled shards."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddshardgroupdegraded
+      - alert: CoorddShardGroupStopped
+        expr: |
+          max without (instance, pod, state) (
+            (
+              coordd_shard_group_state{state="stopped"}
+              or on (cluster, namespace, job) coordd_shard_groups{state="stopped"} > 0
+            ) or (
+              last_over_time(coordd_shard_group_state{state="stopped"}[5m])
+              or on (cluster, namespace, job) last_over_time(coordd_shard_groups{state="stopped"}[5m]) > 0
+            ) unless on (cluster, namespace, job) coordd_shard_groups)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ with $labels.group_name }}Shard group {{ . }}{{ else }}A shard group{{ end }} on {{ $labels.job }} is stopped"
+          description: "{{ with $labels.group_name }}Group {{ . }} in namespace {{ $labels.group_namespace }}{{ else }}At least one group{{ end }} has no workers, and its last worker exited cleanly."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddshardgroupstopped
+      - alert: CoorddShardWorkerBroken
+        # The range covers leader changes, and the worker's attempts to run shards again.
+        expr: max without (instance, pod) (max_over_time(coordd_shard_workers_broken[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A shard worker on {{ $labels.job }} is broken"
+          description: "Workers on which most shards fail: {{ $value }}."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddshardworkerbroken

@@ -310,6 +310,16 @@ tests:
       - {expr: 'count by (job) (ALERTS{alertname="CoorddClockJumped", alertstate="firing"})', eval_time: 5m}
       - {expr: 'count by (job) (ALERTS{alertname="CoorddClockJumped", alertstate="firing"})', eval_time: 6m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
 
+  # Near miss: the records were dropped long ago.
+  - name: CoorddAuditRecordsDropped
+    interval: 15s
+    input_series:
+      - {series: 'coordd_audit_dropped_total{job="coordd-bad", instance="n1"}', values: '0x20 1x40'}
+      - {series: 'coordd_audit_dropped_total{job="coordd-near", instance="n1"}', values: '1x60'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddAuditRecordsDropped", alertstate="firing"})', eval_time: 5m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddAuditRecordsDropped", alertstate="firing"})', eval_time: 6m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+
   # Near miss: a node without TLS shows 0.
   - name: CoorddCertificateEnds
     interval: 15s
@@ -351,6 +361,30 @@ tests:
     promql_expr_test:
       - {expr: 'count by (job) (ALERTS{alertname="CoorddWaitersGrow", alertstate="firing"})', eval_time: 5m}
       - {expr: 'count by (job) (ALERTS{alertname="CoorddWaitersGrow", alertstate="firing"})', eval_time: 20m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+
+  - name: CoorddNamespaceNearQuota
+    interval: 15s
+    input_series:
+      - {series: 'coordd_namespace_usage{job="coordd-bad", instance="n1", exported_namespace="billing", resource="holds"}', values: '50x20 81x40'}
+      - {series: 'coordd_namespace_quota{job="coordd-bad", instance="n1", exported_namespace="billing", resource="holds"}', values: '100x61'}
+      - {series: 'coordd_namespace_usage{job="coordd-near", instance="n1", exported_namespace="billing", resource="holds"}', values: '50x20 79x40'}
+      - {series: 'coordd_namespace_quota{job="coordd-near", instance="n1", exported_namespace="billing", resource="holds"}', values: '100x61'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddNamespaceNearQuota", alertstate="firing", quota_namespace="billing"})', eval_time: 5m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddNamespaceNearQuota", alertstate="firing", quota_namespace="billing"})', eval_time: 7m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+
+  - name: CoorddMemoryNearLimit
+    interval: 15s
+    input_series:
+      - {series: 'coordd_memory_live_bytes{job="coordd-bad", instance="n1"}', values: '10x20 34x40'}
+      - {series: 'coordd_memory_limit_bytes{job="coordd-bad", instance="n1"}', values: '100x61'}
+      - {series: 'coordd_memory_live_bytes{job="coordd-near", instance="n1"}', values: '10x20 33x40'}
+      - {series: 'coordd_memory_limit_bytes{job="coordd-near", instance="n1"}', values: '100x61'}
+      - {series: 'coordd_memory_live_bytes{job="coordd-unknown", instance="n1"}', values: '90x61'}
+      - {series: 'coordd_memory_limit_bytes{job="coordd-unknown", instance="n1"}', values: '0x61'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddMemoryNearLimit", alertstate="firing"})', eval_time: 5m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddMemoryNearLimit", alertstate="firing"})', eval_time: 7m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
 
   - name: CoorddMarksNearQuota
     interval: 15s
@@ -448,3 +482,125 @@ tests:
     promql_expr_test:
       - {expr: 'count by (job) (ALERTS{alertname="CoorddHandshakesFail", alertstate="firing"})', eval_time: 6m}
       - {expr: 'count by (job) (ALERTS{alertname="CoorddHandshakesFail", alertstate="firing"})', eval_time: 15m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}, {labels: '{job="coordd-clients"}', value: 1}]}
+
+  # No leader is scraped in minutes 7 and 8. Near misses: a job recovers after four minutes, also
+  # just before an outage.
+  - name: CoorddJobFailing
+    interval: 1m
+    input_series:
+      - {series: 'coordd_jobs_failing{job="coordd-bad", instance="n1"}', values: '1x6 stale _x1 1x2 0x3'}
+      - {series: 'coordd_jobs_failing{job="coordd-named", instance="n1"}', values: '2x3 1x2 stale _x1 1x2 0x3'}
+      - {series: 'coordd_job_consecutive_failures{job="coordd-named", instance="n1", job_namespace="default", job_name="report"}', values: '1x6 stale _x1 1x2 stale'}
+      - {series: 'coordd_job_consecutive_failures{job="coordd-named", instance="n1", job_namespace="default", job_name="recovers"}', values: '1x3 stale'}
+      - {series: 'coordd_jobs_failing{job="coordd-near", instance="n1"}', values: '1x3 0 stale'}
+      - {series: 'coordd_job_consecutive_failures{job="coordd-near", instance="n1", job_namespace="default", job_name="recovers"}', values: '1x3 stale'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobFailing", alertstate="firing"})', eval_time: 4m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobFailing", alertstate="firing"})', eval_time: 8m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}, {labels: '{job="coordd-named"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobFailing", alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}, {labels: '{job="coordd-named"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobFailing", alertstate="firing", job_name="report"})', eval_time: 10m, exp_samples: [{labels: '{job="coordd-named"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobFailing", alertstate="firing", job_name=""})', eval_time: 10m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobFailing", alertstate="firing"})', eval_time: 12m}
+
+  # No leader is scraped in minutes 7 and 8. Near misses: a job recovers after four minutes, also
+  # just before an outage.
+  - name: CoorddJobOverdue
+    interval: 1m
+    input_series:
+      - {series: 'coordd_jobs{state="overdue", job="coordd-bad", instance="n1"}', values: '1x6 stale _x1 1x2 0x3'}
+      - {series: 'coordd_jobs{state="overdue", job="coordd-named", instance="n1"}', values: '2x3 1x2 stale _x1 1x2 0x3'}
+      - {series: 'coordd_job_overdue{job="coordd-named", instance="n1", job_namespace="default", job_name="report"}', values: '1x6 stale _x1 1x2 stale'}
+      - {series: 'coordd_job_overdue{job="coordd-named", instance="n1", job_namespace="default", job_name="recovers"}', values: '1x3 stale'}
+      - {series: 'coordd_jobs{state="overdue", job="coordd-near", instance="n1"}', values: '1x3 0 stale'}
+      - {series: 'coordd_job_overdue{job="coordd-near", instance="n1", job_namespace="default", job_name="recovers"}', values: '1x3 stale'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobOverdue", alertstate="firing"})', eval_time: 4m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobOverdue", alertstate="firing"})', eval_time: 8m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}, {labels: '{job="coordd-named"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobOverdue", alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}, {labels: '{job="coordd-named"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobOverdue", alertstate="firing", job_name="report"})', eval_time: 10m, exp_samples: [{labels: '{job="coordd-named"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobOverdue", alertstate="firing", job_name=""})', eval_time: 10m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobOverdue", alertstate="firing"})', eval_time: 12m}
+
+  # No leader is scraped in minutes 7 and 8. Near misses: a group recovers after four minutes, also
+  # just before an outage, and a group has another state.
+  - name: CoorddShardGroupDown
+    interval: 1m
+    input_series:
+      - {series: 'coordd_shard_groups{state="down", job="coordd-bad", instance="n1"}', values: '1x6 stale _x1 1x2 0x3'}
+      - {series: 'coordd_shard_groups{state="down", job="coordd-named", instance="n1"}', values: '2x3 1x2 stale _x1 1x2 0x3'}
+      - {series: 'coordd_shard_group_state{state="down", job="coordd-named", instance="n1", group_namespace="default", group_name="orders"}', values: '1x6 stale _x1 1x2 stale'}
+      - {series: 'coordd_shard_group_state{state="down", job="coordd-named", instance="n1", group_namespace="default", group_name="recovers"}', values: '1x3 stale'}
+      - {series: 'coordd_shard_groups{state="down", job="coordd-near", instance="n1"}', values: '1x3 0 stale'}
+      - {series: 'coordd_shard_group_state{state="down", job="coordd-near", instance="n1", group_namespace="default", group_name="recovers"}', values: '1x3 stale'}
+      - {series: 'coordd_shard_groups{state="degraded", job="coordd-other", instance="n1"}', values: '1x12'}
+      - {series: 'coordd_shard_group_state{state="degraded", job="coordd-other", instance="n1", group_namespace="default", group_name="orders"}', values: '1x12'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupDown", alertstate="firing"})', eval_time: 4m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupDown", alertstate="firing"})', eval_time: 8m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}, {labels: '{job="coordd-named"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupDown", alertstate="firing", group_name="orders"})', eval_time: 10m, exp_samples: [{labels: '{job="coordd-named"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupDown", alertstate="firing", group_name=""})', eval_time: 10m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupDown", alertstate="firing"})', eval_time: 12m}
+
+  # No leader is scraped in minutes 7 and 8. Near misses: a group recovers after four minutes, also
+  # just before an outage, and a group has another state.
+  - name: CoorddShardGroupDegraded
+    interval: 1m
+    input_series:
+      - {series: 'coordd_shard_groups{state="degraded", job="coordd-bad", instance="n1"}', values: '1x6 stale _x1 1x2 0x3'}
+      - {series: 'coordd_shard_groups{state="degraded", job="coordd-named", instance="n1"}', values: '2x3 1x2 stale _x1 1x2 0x3'}
+      - {series: 'coordd_shard_group_state{state="degraded", job="coordd-named", instance="n1", group_namespace="default", group_name="orders"}', values: '1x6 stale _x1 1x2 stale'}
+      - {series: 'coordd_shard_group_state{state="degraded", job="coordd-named", instance="n1", group_namespace="default", group_name="recovers"}', values: '1x3 stale'}
+      - {series: 'coordd_shard_groups{state="degraded", job="coordd-near", instance="n1"}', values: '1x3 0 stale'}
+      - {series: 'coordd_shard_group_state{state="degraded", job="coordd-near", instance="n1", group_namespace="default", group_name="recovers"}', values: '1x3 stale'}
+      - {series: 'coordd_shard_groups{state="stopped", job="coordd-other", instance="n1"}', values: '1x12'}
+      - {series: 'coordd_shard_group_state{state="stopped", job="coordd-other", instance="n1", group_namespace="default", group_name="orders"}', values: '1x12'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupDegraded", alertstate="firing"})', eval_time: 4m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupDegraded", alertstate="firing"})', eval_time: 8m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}, {labels: '{job="coordd-named"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupDegraded", alertstate="firing", group_name="orders"})', eval_time: 10m, exp_samples: [{labels: '{job="coordd-named"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupDegraded", alertstate="firing", group_name=""})', eval_time: 10m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupDegraded", alertstate="firing"})', eval_time: 12m}
+
+  # No leader is scraped in minutes 7 and 8. Near misses: a group recovers after four minutes, also
+  # just before an outage, and a group has another state.
+  - name: CoorddShardGroupStopped
+    interval: 1m
+    input_series:
+      - {series: 'coordd_shard_groups{state="stopped", job="coordd-bad", instance="n1"}', values: '1x6 stale _x1 1x2 0x3'}
+      - {series: 'coordd_shard_groups{state="stopped", job="coordd-named", instance="n1"}', values: '2x3 1x2 stale _x1 1x2 0x3'}
+      - {series: 'coordd_shard_group_state{state="stopped", job="coordd-named", instance="n1", group_namespace="default", group_name="orders"}', values: '1x6 stale _x1 1x2 stale'}
+      - {series: 'coordd_shard_group_state{state="stopped", job="coordd-named", instance="n1", group_namespace="default", group_name="recovers"}', values: '1x3 stale'}
+      - {series: 'coordd_shard_groups{state="stopped", job="coordd-near", instance="n1"}', values: '1x3 0 stale'}
+      - {series: 'coordd_shard_group_state{state="stopped", job="coordd-near", instance="n1", group_namespace="default", group_name="recovers"}', values: '1x3 stale'}
+      - {series: 'coordd_shard_groups{state="degraded", job="coordd-other", instance="n1"}', values: '1x12'}
+      - {series: 'coordd_shard_group_state{state="degraded", job="coordd-other", instance="n1", group_namespace="default", group_name="orders"}', values: '1x12'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupStopped", alertstate="firing"})', eval_time: 4m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupStopped", alertstate="firing"})', eval_time: 8m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}, {labels: '{job="coordd-named"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupStopped", alertstate="firing", group_name="orders"})', eval_time: 10m, exp_samples: [{labels: '{job="coordd-named"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupStopped", alertstate="firing", group_name=""})', eval_time: 10m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupStopped", alertstate="firing"})', eval_time: 12m}
+
+  - name: CoorddShardGroupDegraded in a crash loop
+    interval: 1m
+    input_series:
+      - {series: 'coordd_shard_groups{state="down", job="coordd-bad", instance="n1"}', values: '1 0 1 0 1 0'}
+      - {series: 'coordd_shard_groups{state="degraded", job="coordd-bad", instance="n1"}', values: '0 1 0 1 0 1'}
+      - {series: 'coordd_shard_groups{state="down", job="coordd-named", instance="n1"}', values: '1 0 1 0 1 0'}
+      - {series: 'coordd_shard_groups{state="degraded", job="coordd-named", instance="n1"}', values: '0 1 0 1 0 1'}
+      - {series: 'coordd_shard_group_state{state="down", job="coordd-named", instance="n1", group_namespace="default", group_name="orders"}', values: '1 stale 1 stale 1 stale'}
+      - {series: 'coordd_shard_group_state{state="degraded", job="coordd-named", instance="n1", group_namespace="default", group_name="orders"}', values: '_ 1 stale 1 stale 1'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupDegraded", alertstate="firing"})', eval_time: 5m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}, {labels: '{job="coordd-named"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardGroupDown", alertstate="firing"})', eval_time: 5m}
+
+  # The worker retries in minutes 2 and 7. Near miss: a worker recovers after four minutes.
+  - name: CoorddShardWorkerBroken
+    interval: 1m
+    input_series:
+      - {series: 'coordd_shard_workers_broken{job="coordd-bad", instance="n1"}', values: '1 1 0 1x3 0 1x2 0x7'}
+      - {series: 'coordd_shard_workers_broken{job="coordd-near", instance="n1"}', values: '1x3 0x14'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardWorkerBroken", alertstate="firing"})', eval_time: 9m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardWorkerBroken", alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddShardWorkerBroken", alertstate="firing"})', eval_time: 16m}

@@ -33,6 +33,13 @@ tls:
     duration: 2160h
     # Additional names that clients connect to.
     dnsNames: []
+  # The CAs of workload certificates, for users with `certificate` in users.yaml. Set either
+  # existingSecret or existingConfigMap. These CAs cannot issue a member's certificate.
+  clientCA:
+    existingSecret: ""
+    existingConfigMap: ""
+    # The key with the PEM bundle. The pods mount no other key.
+    key: ca.crt
 
 auth:
   # A Secret with users.yaml and admin-password, and optionally read-token.

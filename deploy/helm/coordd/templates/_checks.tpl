@@ -31,6 +31,9 @@
   {{- if has $key (list "leave-on-stop" "failure-detector") -}}
     {{- fail (printf "config.%s is not supported: a pod that restarts would be removed from the cluster permanently" $key) -}}
   {{- end -}}
+  {{- if eq $key "client-tls-ca" -}}
+    {{- fail "config.client-tls-ca is not supported: set tls.clientCA, which also mounts the file" -}}
+  {{- end -}}
   {{- if regexMatch "^(config|name|cluster|data-dir|peers|join|insecure|standby|console-token-file|node-tls-.*|nats-.*|.*-listen|.*-advertise)$" $key -}}
     {{- fail (printf "config.%s is not supported: the chart controls this setting" $key) -}}
   {{- end -}}
@@ -40,6 +43,7 @@
     {{- fail (printf "extraEnv must not set %s: put settings of coordd in config" .name) -}}
   {{- end -}}
 {{- end -}}
+{{- include "coordd.checkClientCAValues" . -}}
 {{- include "coordd.checkRestoreValues" . -}}
 {{- end -}}
 

@@ -40,6 +40,7 @@ spec:
 {{- $name := include "coordd.name" . }}
 {{- $domain := include "coordd.podDomain" . }}
 {{- $tls := include "coordd.tls" . }}
+{{- $clientCA := include "coordd.clientCA" . | fromYaml }}
 {{- $scheme := ternary "HTTPS" "HTTP" (eq $tls "true") }}
 {{- $wait := include "coordd.quorumWaitSeconds" . | int }}
 metadata:
@@ -115,6 +116,9 @@ spec:
         {{- end }}
         {{- if .Values.auth.existingSecret }}
         - --nats-users=/etc/coordd/auth/users.yaml
+        {{- end }}
+        {{- if $clientCA }}
+        - --client-tls-ca=/etc/coordd/client-ca/ca.crt
         {{- end }}
         {{- if include "coordd.readToken" . }}
         - --console-token-file=/etc/coordd/auth/read-token
@@ -196,6 +200,9 @@ spec:
         {{- if .Values.auth.existingSecret }}
         - {name: auth, mountPath: /etc/coordd/auth, readOnly: true}
         {{- end }}
+        {{- if $clientCA }}
+        - {name: client-ca, mountPath: /etc/coordd/client-ca, readOnly: true}
+        {{- end }}
   {{- if or $tls .Values.auth.existingSecret }}
   volumes:
     {{- if .Values.tls.existingSecret }}
@@ -229,6 +236,9 @@ spec:
       secret:
         secretName: {{ quote . }}
         defaultMode: 288 # 0440
+    {{- end }}
+    {{- with $clientCA }}
+    {{- include "coordd.clientCAVolume" . | nindent 4 }}
     {{- end }}
   {{- end }}
 {{- end }}
