@@ -34,26 +34,26 @@ const (
 
 // target is a row's goal: at most a multiple of another row's time, without allocations.
 type target struct {
-	than string
-	most float64
+	baseline string
+	maxRatio float64
 }
 
 func (t target) String() string {
 	switch {
-	case t.than == "":
+	case t.baseline == "":
 		return "0 allocations"
-	case t.most < 1 && t.than == googleV7:
-		return fmt.Sprintf("%.0f × faster than %s", 1/t.most, t.than)
-	case t.most == 1 && t.than != atomicAdd:
-		return "faster than " + t.than
+	case t.maxRatio < 1 && t.baseline == googleV7:
+		return fmt.Sprintf("%.0f × faster than %s", 1/t.maxRatio, t.baseline)
+	case t.maxRatio == 1 && t.baseline != atomicAdd:
+		return "faster than " + t.baseline
 	}
-	return fmt.Sprintf("at most %g × %s", t.most, t.than)
+	return fmt.Sprintf("at most %g × %s", t.maxRatio, t.baseline)
 }
 
 // row is a benchmark in the order of the report. Rows with targets are coordd's.
 type row struct {
-	name, what string
-	targets    []target
+	name, description string
+	targets           []target
 }
 
 var rows = []row{
@@ -127,7 +127,8 @@ func report(w io.Writer, n int, benchtime string, markdown bool) (missed int, er
 	var all []run
 	for i := range n {
 		fmt.Fprintf(os.Stderr, "run %d of %d\n", i+1, n)
-		out, err := exec.Command(binary, "-test.run=^$", "-test.bench=^BenchmarkIDs$", "-test.benchtime="+benchtime, "-test.timeout=30m").CombinedOutput()
+		out, err := exec.Command(binary, "-test.run=^$", "-test.bench=^BenchmarkIDs$", "-test.benchtime="+benchtime,
+			"-test.timeout=30m").CombinedOutput()
 		if err != nil {
 			return 0, fmt.Errorf("run %d: %w\n%s", i+1, err, out)
 		}
@@ -136,7 +137,8 @@ func report(w io.Writer, n int, benchtime string, markdown bool) (missed int, er
 	return table(w, all, markdown)
 }
 
-var line = regexp.MustCompile(`^BenchmarkIDs/(\S+?)(?:#\d+)?(?:-\d+)?\s+\d+\s+([\d.]+) ns/op(?:\s+\d+ B/op\s+(\d+) allocs/op)?`)
+var line = regexp.MustCompile(
+	`^BenchmarkIDs/(\S+?)(?:#\d+)?(?:-\d+)?\s+\d+\s+([\d.]+) ns/op(?:\s+\d+ B/op\s+(\d+) allocs/op)?`)
 
 // parse returns the minimum over each row's slices in a test binary's output. It strips the slice
 // number and CPU count from the names.
@@ -172,7 +174,7 @@ func table(w io.Writer, all []run, markdown bool) (missed int, err error) {
 		cells, n := r.cells(all)
 		missed += n
 		if markdown && cells != nil {
-			cells[0] = fmt.Sprintf("`%s`: %s", r.name, r.what)
+			cells[0] = fmt.Sprintf("`%s`: %s", r.name, r.description)
 		}
 		if cells != nil {
 			write(cells...)
@@ -183,7 +185,7 @@ func table(w io.Writer, all []run, markdown bool) (missed int, err error) {
 	}
 	fmt.Fprintf(w, "\nMedians of %d runs, each the minimum of its slices. %d targets missed.\n", len(all), missed)
 	for _, r := range rows {
-		fmt.Fprintf(w, "  %-27s %s\n", r.name, r.what)
+		fmt.Fprintf(w, "  %-27s %s\n", r.name, r.description)
 	}
 	return missed, nil
 }
@@ -198,21 +200,22 @@ func (r *row) cells(all []run) (cells []string, missed int) {
 		return []string{r.name, "", "", "", "", "", "NOT MEASURED"}, 1
 	}
 	allocs := slices.Max(column(all, func(x run) (float64, bool) { s, ok := x[r.name]; return s.allocs, ok }))
-	var verdicts []string
+	var results []string
 	for _, g := range r.targets {
 		ok := allocs == 0
-		if g.than != "" {
-			ok = ok && median(ratios(all, r.name, g.than)) <= g.most
+		if g.baseline != "" {
+			ok = ok && median(ratios(all, r.name, g.baseline)) <= g.maxRatio
 		}
-		verdict := "ok: "
+		result := "ok: "
 		if !ok {
-			verdict = "MISSED: "
+			result = "MISSED: "
 			missed++
 		}
-		verdicts = append(verdicts, verdict+g.String())
+		results = append(results, result+g.String())
 	}
-	return []string{r.name, number(median(nanos)), number(slices.Min(nanos)) + "–" + number(slices.Max(nanos)), number(median(ratios(all, r.name, atomicAdd))),
-		number(median(ratios(all, googleV7, r.name))), number(allocs), strings.Join(verdicts, "; ")}, missed
+	return []string{r.name, number(median(nanos)), number(slices.Min(nanos)) + "–" + number(slices.Max(nanos)),
+		number(median(ratios(all, r.name, atomicAdd))), number(median(ratios(all, googleV7, r.name))), number(allocs),
+		strings.Join(results, "; ")}, missed
 }
 
 // number formats a value with about three significant digits.

@@ -96,18 +96,18 @@ func parseCell(text string) (cell, error) {
 		return cell{}, fmt.Errorf("the workload must be one of %s", strings.Join(workloadNames(), ", "))
 	}
 	c := cell{Workload: workload}
-	least := 1
+	minCount := 1
 	switch workload {
 	case "run":
-		least = 0
+		minCount = 0
 	case "handover":
-		least = 2
+		minCount = 2
 	case "frozen-follower", "frozen-leader":
-		least = 3 // one for each node
+		minCount = 3 // one for each node
 	}
 	var err error
-	if c.Count, err = strconv.Atoi(count); err != nil || c.Count < least {
-		return cell{}, fmt.Errorf("the count must be an integer of at least %d", least)
+	if c.Count, err = strconv.Atoi(count); err != nil || c.Count < minCount {
+		return cell{}, fmt.Errorf("the count must be an integer of at least %d", minCount)
 	}
 	for _, part := range parts[1:] {
 		if part == "secure" {
@@ -148,7 +148,7 @@ func (c cell) appliesTo(name string) bool {
 // groupCells splits cells into groups that share a cluster. Cells that report memory need a new
 // cluster each. Leader losses come last in a group, because they leave a node down.
 func groupCells(cells []cell) (groups [][]cell) {
-	alone := func(c cell) bool { return c.kind() == kindMemory || c.kind() == kindIdle }
+	needsOwnCluster := func(c cell) bool { return c.kind() == kindMemory || c.kind() == kindIdle }
 	var ordered, losses []cell
 	for _, c := range cells {
 		if c.kind() == kindLoss {
@@ -158,7 +158,9 @@ func groupCells(cells []cell) (groups [][]cell) {
 		}
 	}
 	for _, c := range append(ordered, losses...) {
-		i := slices.IndexFunc(groups, func(g []cell) bool { return !alone(c) && !alone(g[0]) && g[0].conditions == c.conditions })
+		i := slices.IndexFunc(groups, func(g []cell) bool {
+			return !needsOwnCluster(c) && !needsOwnCluster(g[0]) && g[0].conditions == c.conditions
+		})
 		if i < 0 {
 			groups = append(groups, []cell{c})
 		} else {

@@ -56,6 +56,7 @@ func TestBuiltPrograms(t *testing.T) {
 func testEachCellHasAResult(t *testing.T) {
 	for systems, cells := range map[string]string{
 		"etcd,coordd":                 "lock/2,python/2,asyncio/2,js/2,drain/3,frozen-follower/3,frozen-leader/3,sigkill/2,held/60",
+		"coordd-tenants":              "lock/2",
 		"etcd-http,coordd-http,floor": "lock/2,get/1,id/1,maxhold/3",
 	} {
 		out := filepath.Join(t.TempDir(), "report.json")
@@ -106,7 +107,7 @@ func testSecureClustersRequireAUser(t *testing.T) {
 				t.Fatalf("starting the cluster: %v", err)
 			}
 			defer s.Stop()
-			var anonymous wire
+			var anonymous requester
 			switch s := s.(type) {
 			case *coorddBare:
 				anonymous = bareHTTP{base: s.httpURL(0) + "/api/v1", http: s.newHTTPClient()}
@@ -114,7 +115,7 @@ func testSecureClustersRequireAUser(t *testing.T) {
 				anonymous = &gateway{base: s.httpURL(0) + "/v3/", http: s.newHTTPClient()}
 			}
 			defer anonymous.close()
-			if _, err := anonymous.draw(ctx, "x"); err == nil || !strings.Contains(err.Error(), want) {
+			if _, err := anonymous.nextID(ctx, "x"); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("a write without a user returned the error %v, want %q", err, want)
 			}
 		})

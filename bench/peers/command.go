@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// leastCommands is the minimum number of samples in a round.
-const leastCommands = 5
+// minCommands is the minimum number of samples in a round.
+const minCommands = 5
 
 // measureCommand times `coordd lock run x -- true` beside c.Count unrelated, sleeping processes.
 func (w *worker) measureCommand(ctx context.Context, c cell) (r Result, err error) {
@@ -33,7 +33,7 @@ func (w *worker) measureCommand(ctx context.Context, c cell) (r Result, err erro
 		others = append(others, p)
 	}
 	if c.Count > 0 {
-		quiet(w.Settle)
+		waitForIdleCPU(w.Settle)
 	}
 	run := func() error {
 		ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
@@ -55,7 +55,7 @@ func (w *worker) measureCommand(ctx context.Context, c cell) (r Result, err erro
 	if err := run(); err != nil { // warm-up
 		return r, err
 	}
-	for end := time.Now().Add(w.Duration); r.Ops < leastCommands || time.Now().Before(end); r.Ops++ {
+	for end := time.Now().Add(w.Duration); r.Ops < minCommands || time.Now().Before(end); r.Ops++ {
 		began := time.Now()
 		if err := run(); err != nil {
 			return r, err

@@ -19,12 +19,16 @@ const (
 	recoveryLimit = 30 * time.Second
 )
 
-var lossSignals = map[string]syscall.Signal{"sigterm": syscall.SIGTERM, "sigkill": syscall.SIGKILL, "sigstop": syscall.SIGSTOP}
+var lossSignals = map[string]syscall.Signal{
+	"sigterm": syscall.SIGTERM,
+	"sigkill": syscall.SIGKILL,
+	"sigstop": syscall.SIGSTOP,
+}
 
 // retrier is a Client that retries unanswered requests by itself.
 type retrier interface {
-	// unanswered returns the number of requests sent minus the number of responses received.
-	unanswered() int64
+	// pendingRequests returns the number of requests sent minus the number of responses received.
+	pendingRequests() int64
 }
 
 // measureLosses signals the leader under load, w.Losses times.
@@ -83,7 +87,7 @@ func (w *worker) loseLeader(ctx context.Context, c cell, r *Result) error {
 			name, last := fmt.Sprintf("p%d", i), time.Now()
 			for !done.Load() && ctx.Err() == nil {
 				if retries && !signaled.Load() {
-					before = retrying.unanswered()
+					before = retrying.pendingRequests()
 				}
 				afterLeader := gone.Load()
 				attempt, end := context.WithTimeout(ctx, timeout)
@@ -109,7 +113,7 @@ func (w *worker) loseLeader(ctx context.Context, c cell, r *Result) error {
 				time.Sleep(requestGap)
 			}
 			if retries {
-				unanswered.Add(max(0, retrying.unanswered()-before))
+				unanswered.Add(max(0, retrying.pendingRequests()-before))
 			}
 		})
 	}

@@ -46,24 +46,34 @@ func parseFlags(args []string, usage io.Writer) (*plan, error) {
 	p := &plan{}
 	fs := flag.NewFlagSet("peerbench", flag.ContinueOnError)
 	fs.SetOutput(usage)
-	names := fs.String("systems", "etcd,zookeeper,nats-fsync,redis", "systems to run, in order, each optionally with @COMMIT: "+strings.Join(systemNames(), ","))
-	cells := fs.String("cells", "lock/1,lock/16,lock/64,lock/256,joined/256,handoff/16,get/1,get/64,get/256,put/1,put/64,put/256,id/1,id/64,id/256",
-		"cells to measure, each WORKLOAD/COUNT[+disk=DELAY][+rtt=DELAY][+secure]; workloads: "+strings.Join(workloadNames(), ","))
+	names := fs.String("systems", "etcd,zookeeper,nats-fsync,redis",
+		"systems to run, in order, each optionally with @COMMIT: "+strings.Join(systemNames(), ","))
+	cells := fs.String("cells",
+		"lock/1,lock/16,lock/64,lock/256,joined/256,handoff/16,get/1,get/64,get/256,put/1,put/64,put/256,id/1,id/64,id/256",
+		"cells to measure, each WORKLOAD/COUNT[+disk=DELAY][+rtt=DELAY][+secure]; workloads: "+
+			strings.Join(workloadNames(), ","))
 	fs.IntVar(&p.runs, "runs", 3, "rounds over all systems (interleaved)")
 	fs.DurationVar(&p.Duration, "dur", 4*time.Second, "length of one measurement")
 	fs.DurationVar(&p.Warm, "warm", 3*time.Second, "warm-up time before each measurement and each leader loss")
-	fs.BoolVar(&p.StartAtLeader, "start-at-leader", false, "connect coordd's busy Go clients to the leader at once, so that a short warm-up suffices")
+	fs.BoolVar(&p.StartAtLeader, "start-at-leader", false,
+		"connect coordd's busy Go clients to the leader at once, so that a short warm-up suffices")
 	fs.IntVar(&p.Losses, "losses", 1, "leader losses per round in a sigterm, sigkill or sigstop cell")
-	fs.DurationVar(&p.AttemptTimeout, "attempt-timeout", 250*time.Millisecond, "timeout per request during a leader loss or at a frozen node, for clients that do not retry by themselves")
+	fs.DurationVar(&p.AttemptTimeout, "attempt-timeout", 250*time.Millisecond,
+		"timeout per request during a leader loss or at a frozen node, for clients that do not retry by themselves")
 	fs.DurationVar(&p.Load, "load", 10*time.Second, "length of the load in a memory cell")
-	fs.DurationVar(&p.Rest, "rest", 30*time.Second, "time from the end of that load to the second reading; in a held cell, from the last acquire to the start of -hold")
-	fs.DurationVar(&p.Hold, "hold", 20*time.Second, "how long an idle or held cell measures idle clients, and how long the waiters of a drain cell are queued; the TTL is 15s")
-	fs.DurationVar(&p.soak, "soak", 0, "after the rounds, run lock/64 on each system for this long and report each minute")
-	fs.IntVar(&p.pauses, "pauses", 0, "after the rounds, run sigterm/16, sigkill/16 and sigstop/16 with this many losses each")
+	fs.DurationVar(&p.Rest, "rest", 30*time.Second, "time from the end of that load to the second reading; "+
+		"in a held cell, from the last acquire to the start of -hold")
+	fs.DurationVar(&p.Hold, "hold", 20*time.Second, "how long an idle or held cell measures idle clients, "+
+		"and how long the waiters of a drain cell are queued; the TTL is 15s")
+	fs.DurationVar(&p.soak, "soak", 0,
+		"after the rounds, run lock/64 on each system for this long and report each minute")
+	fs.IntVar(&p.pauses, "pauses", 0,
+		"after the rounds, run sigterm/16, sigkill/16 and sigstop/16 with this many losses each")
 	fs.DurationVar(&p.Settle, "settle", 30*time.Second, "maximum wait for an idle machine before each system")
 	fs.Float64Var(&p.Other, "other", 12, "repeat a measurement if other processes used this percentage of the CPU")
 	fs.IntVar(&p.Retries, "retries", 3, "maximum number of repeats")
-	fs.DurationVar(&p.cellTimeout, "cell-timeout", 0, "fail a cell that takes longer, and continue with the next one (0 for no limit)")
+	fs.DurationVar(&p.cellTimeout, "cell-timeout", 0,
+		"fail a cell that takes longer, and continue with the next one (0 for no limit)")
 	fs.StringVar(&p.dir, "dir", filepath.Join(os.TempDir(), "peerbench"), "directory for the clusters' temporary data")
 	fs.IntVar(&p.portOffset, "port-offset", 0, "number to add to the ports of coordd, etcd and floor")
 	fs.StringVar(&p.out, "out", "", "JSON report, updated after each cluster")
@@ -98,9 +108,11 @@ func parseFlags(args []string, usage io.Writer) (*plan, error) {
 	for name := range strings.SplitSeq(*names, ",") {
 		system, commit, versioned := strings.Cut(name, "@")
 		if _, ok := systems[system]; !ok {
-			errs = append(errs, fmt.Errorf("unknown system %q: must be one of %s", name, strings.Join(systemNames(), ", ")))
+			errs = append(errs,
+				fmt.Errorf("unknown system %q: must be one of %s", name, strings.Join(systemNames(), ", ")))
 		} else if versioned && (commit == "" || strings.Contains(commit, "/")) {
-			errs = append(errs, fmt.Errorf("invalid system %q: @ must be followed by a commit that was passed to build.sh", name))
+			errs = append(errs,
+				fmt.Errorf("invalid system %q: @ must be followed by a commit that was passed to build.sh", name))
 		} else if slices.Contains(p.systems, name) {
 			errs = append(errs, fmt.Errorf("system %q is listed twice", name))
 		}
@@ -152,7 +164,8 @@ func (p *plan) jobs() []job {
 	if p.pauses > 0 {
 		o := p.options
 		o.Losses = p.pauses
-		add(p.runs+1, []cell{{Workload: "sigterm", Count: 16}, {Workload: "sigkill", Count: 16}, {Workload: "sigstop", Count: 16}}, o, 0)
+		add(p.runs+1, []cell{{Workload: "sigterm", Count: 16}, {Workload: "sigkill", Count: 16},
+			{Workload: "sigstop", Count: 16}}, o, 0)
 	}
 	return append(jobs, resting...)
 }

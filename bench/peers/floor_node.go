@@ -177,7 +177,9 @@ func runFloorLeader(log *floorLog, listener net.Listener, followers []string, co
 	own := make(floorBacklog, 1024)
 	replicas = append(replicas, own)
 	go func() {
-		acks <- ack{err: log.persist(own, func(total uint64) error { acks <- ack{replica: 2, total: total}; return nil })}
+		acks <- ack{
+			err: log.persist(own, func(total uint64) error { acks <- ack{replica: 2, total: total}; return nil }),
+		}
 	}()
 
 	state := &floorState{locks: map[string]*floorLock{}, ids: map[string]uint64{}}

@@ -44,7 +44,8 @@ func (w *worker) readMemory(leader int, r *Result) error {
 		case kib == 0:
 			return fmt.Errorf("node %d has exited", node)
 		case node == leader:
-			r.LeaderKiB, r.LeaderPeakKiB = kib, statusKiB(pid, "VmHWM")
+			r.LeaderKiB = kib
+			r.LeaderPeakKiB = statusKiB(pid, "VmHWM")
 		default:
 			r.FollowerKiB = max(r.FollowerKiB, kib)
 		}

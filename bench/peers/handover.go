@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// waitsBefore is the minimum time that the next holder has waited when the lock is released, so
+// minHandOverWait is the minimum time that the next holder has waited when the lock is released, so
 // that its acquire request has completed.
-const waitsBefore = 10 * time.Millisecond
+const minHandOverWait = 10 * time.Millisecond
 
 // handOver measures the time from the start of the holder's release until the waiter's acquire
 // returns. The holder keeps the lock until a waiter has been queued for a while, so two clients
 // measure only the handover. With more clients, previous holders rejoin the queue concurrently.
-func handOver(name string, dur time.Duration, bad *atomic.Int64) timed {
+func handOver(name string, dur time.Duration, violations *atomic.Int64) timed {
 	var (
 		mu       sync.Mutex
 		waiting  = map[int]time.Time{} // start of the wait, per client
@@ -23,7 +23,7 @@ func handOver(name string, dur time.Duration, bad *atomic.Int64) timed {
 		last     uint64
 		holders  int
 	)
-	ripe := func() bool {
+	hasSettledWaiter := func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		now := time.Now()
@@ -31,7 +31,7 @@ func handOver(name string, dur time.Duration, bad *atomic.Int64) timed {
 			return true // no further waiter may arrive
 		}
 		for _, since := range waiting {
-			if now.Sub(since) >= waitsBefore {
+			if now.Sub(since) >= minHandOverWait {
 				return true
 			}
 		}
@@ -45,24 +45,25 @@ func handOver(name string, dur time.Duration, bad *atomic.Int64) timed {
 		}
 		mu.Unlock()
 		tok, err := c.Acquire(ctx, name)
-		woke := time.Now()
+		acquiredAt := time.Now()
 		mu.Lock()
-		waited := woke.Sub(waiting[id])
+		waited := acquiredAt.Sub(waiting[id])
 		delete(waiting, id)
 		if err != nil {
 			mu.Unlock()
 			return 0, err
 		}
-		took := time.Duration(-1)
-		if i >= 0 && !released.IsZero() && waited >= waitsBefore {
-			took = woke.Sub(released)
+		latency := time.Duration(-1)
+		if i >= 0 && !released.IsZero() && waited >= minHandOverWait {
+			latency = acquiredAt.Sub(released)
 		}
-		if holders++; holders != 1 || tok <= last {
-			bad.Add(1)
+		holders++
+		if holders != 1 || tok <= last {
+			violations.Add(1)
 		}
 		last = tok
 		mu.Unlock()
-		for i >= 0 && !ripe() {
+		for i >= 0 && !hasSettledWaiter() {
 			select {
 			case <-time.After(time.Millisecond):
 			case <-ctx.Done():
@@ -73,6 +74,6 @@ func handOver(name string, dur time.Duration, bad *atomic.Int64) timed {
 		holders--
 		released = time.Now()
 		mu.Unlock()
-		return took, c.Release(ctx, name, tok)
+		return latency, c.Release(ctx, name, tok)
 	}
 }

@@ -45,7 +45,9 @@ func (w *worker) measureHeld(ctx context.Context, c cell) (Result, error) {
 	}
 	r.ConnectSecs = filled.Seconds()
 	r.setIdleCPU(idle)
-	r.LeaderKiB, r.LeaderPeakKiB, r.FollowerKiB = memory.LeaderKiB, memory.LeaderPeakKiB, memory.FollowerKiB
+	r.LeaderKiB = memory.LeaderKiB
+	r.LeaderPeakKiB = memory.LeaderPeakKiB
+	r.FollowerKiB = memory.FollowerKiB
 	for _, l := range locks {
 		if !l.holder.holds(l.name) {
 			r.Lost++
@@ -88,7 +90,8 @@ func (w *worker) fill(ctx context.Context, count int) ([]heldLock, error) {
 			for filler := range fillersPerSession {
 				handle := c.(Joined).Join()
 				fillers.Go(func() {
-					for i := first + 1 + filler; i < min(count, first+locksPerSession) && ctx.Err() == nil; i += fillersPerSession {
+					for i := first + 1 + filler; i < min(count, first+locksPerSession) &&
+						ctx.Err() == nil; i += fillersPerSession {
 						acquire(handle, i)
 					}
 				})

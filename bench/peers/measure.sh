@@ -9,7 +9,7 @@ set -eu
 bin=${PEERBENCH_BIN:-$(dirname "$0")/../../bin/peers}
 out=${OUT:-$bin/results}
 default_parts='headline failover http clients frozen held conditions reads memory'
-other_parts='plain soak'
+other_parts='plain soak tenants'
 
 usage() {
 	echo "usage: measure.sh COMMIT [PART...]; default parts: $default_parts; other parts: $other_parts" >&2
@@ -57,6 +57,7 @@ measure() {
 		;;
 	memory) run memory "coordd@$old,coordd" memory/64 -runs 1 -load 45s ;;
 	plain) run plain "$three" "$rates,$losses" ;;
+	tenants) run tenants coordd,coordd-tenants lock/64+secure -dur 2s ;;
 	soak) run soak coordd-http '' -runs 0 -soak 5m ;;
 	esac
 }

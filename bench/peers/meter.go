@@ -57,7 +57,10 @@ func (m *meter) stop(ctx context.Context, latencies []time.Duration) Result {
 	r := Result{Ops: int64(len(latencies)), Secs: end.at.Sub(start.at).Seconds()}
 	n := float64(max(1, r.Ops))
 	r.PerSec = float64(r.Ops) / r.Secs
-	r.P50us, r.P99us, r.P999us, r.MaxUs = q(.5), q(.99), q(.999), q(1)
+	r.P50us = q(.5)
+	r.P99us = q(.99)
+	r.P999us = q(.999)
+	r.MaxUs = q(1)
 	for _, pid := range m.sys.PIDs() {
 		r.RSSMaxKiB = max(r.RSSMaxKiB, rss(pid))
 	}
@@ -76,6 +79,7 @@ func (m *meter) stop(ctx context.Context, latencies []time.Duration) Result {
 	r.OtherPct = max(0, r.BusyPct-100*float64((servers+client)/(10*time.Millisecond))/jiffies)
 	flushes := float64(end.disk.flushes - start.disk.flushes)
 	r.WritesOp = float64(end.disk.writes-start.disk.writes) / n
-	r.FlushOp, r.FlushSec = flushes/n, flushes/r.Secs
+	r.FlushOp = flushes / n
+	r.FlushSec = flushes / r.Secs
 	return r
 }

@@ -63,8 +63,10 @@ func (r Result) line() string {
 		}
 		return strings.Join(fields, "; ") + " " + r.Note
 	}
-	return fmt.Sprintf("%9.0f/s p50 %8.0fus p99 %8.0fus p99.9 %8.0fus srvcpu %6.0fus/op drv %5.0fus/op busy %3.0f%% other %2.0f%% wr/op %5.2f fl/op %5.2f fl/s %5.0f rss %dM err %d %s",
-		r.PerSec, r.P50us, r.P99us, r.P999us, r.SrvCPUus, r.DrvCPUus, r.BusyPct, r.OtherPct, r.WritesOp, r.FlushOp, r.FlushSec, r.RSSMaxKiB>>10, r.Errs, r.Note)
+	return fmt.Sprintf("%9.0f/s p50 %8.0fus p99 %8.0fus p99.9 %8.0fus srvcpu %6.0fus/op drv %5.0fus/op busy %3.0f%% "+
+		"other %2.0f%% wr/op %5.2f fl/op %5.2f fl/s %5.0f rss %dM err %d %s",
+		r.PerSec, r.P50us, r.P99us, r.P999us, r.SrvCPUus, r.DrvCPUus, r.BusyPct, r.OtherPct, r.WritesOp, r.FlushOp,
+		r.FlushSec, r.RSSMaxKiB>>10, r.Errs, r.Note)
 }
 
 // report holds the results. Its maps are keyed by system name.
@@ -81,7 +83,12 @@ type report struct {
 }
 
 func newReport() *report {
-	return &report{Config: map[string]string{}, Start: map[string][]float64{}, Idle: map[string]int64{}, Soak: map[string][]Result{}}
+	return &report{
+		Config: map[string]string{},
+		Start:  map[string][]float64{},
+		Idle:   map[string]int64{},
+		Soak:   map[string][]Result{},
+	}
 }
 
 // record stores and prints a worker's event.
@@ -90,7 +97,8 @@ func (rep *report) record(j job, e event) {
 		rep.fail(e.Failure)
 	}
 	if r := e.Result; r != nil && r.Violations > 0 {
-		rep.fail(fmt.Sprintf("%s on %s, round %d: %d VIOLATIONS (token not increasing, two holders, duplicate ID or short read)", r.cell(), r.System, r.Run, r.Violations))
+		rep.fail(fmt.Sprintf("%s on %s, round %d: %d VIOLATIONS (token not increasing, two holders, "+
+			"duplicate ID or short read)", r.cell(), r.System, r.Run, r.Violations))
 	}
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
@@ -104,7 +112,9 @@ func (rep *report) record(j job, e event) {
 		rep.Skipped = append(rep.Skipped, e.Skipped)
 	}
 	if e.StaysAtFollower {
-		rep.Notes = append(rep.Notes, fmt.Sprintf("%s, round %d: the Go client of an ordinary user does not follow the leader, so clients were spread over the nodes", j.System, j.Round))
+		rep.Notes = append(rep.Notes,
+			fmt.Sprintf("%s, round %d: the Go client of an ordinary user does not follow the leader, "+
+				"so clients were spread over the nodes", j.System, j.Round))
 	}
 	if r := e.Result; r != nil {
 		if j.Soak > 0 {
@@ -291,7 +301,9 @@ func frozenColumns() (columns []column) {
 }
 
 func (rep *report) rounds(c cell, system string) []Result {
-	return slices.DeleteFunc(slices.Clone(rep.Results), func(r Result) bool { return r.cell() != c || r.System != system })
+	return slices.DeleteFunc(slices.Clone(rep.Results), func(r Result) bool {
+		return r.cell() != c || r.System != system
+	})
 }
 
 // ratio compares a rate with that of the first system that ran the cell. Other systems await their
@@ -302,7 +314,8 @@ func (rep *report) ratio(c cell, system string, systems []string) string {
 	}
 	base := c
 	if c.Workload == "unawaited" {
-		base.Workload, systems = "lock", []string{system}
+		base.Workload = "lock"
+		systems = []string{system}
 	}
 	for _, first := range systems {
 		if baseRate := rate(base, first); baseRate > 0 {
@@ -358,7 +371,8 @@ func (rep *report) summary(out io.Writer, systems []string) {
 	fmt.Fprintln(out)
 	for _, s := range systems {
 		if v := slices.Sorted(slices.Values(rep.Start[s])); len(v) > 0 {
-			fmt.Fprintf(out, "start %s: %.2f s (%.2f-%.2f) to the first write, %d MiB idle\n", s, quantile(v, .5), v[0], v[len(v)-1], rep.Idle[s]>>10)
+			fmt.Fprintf(out, "start %s: %.2f s (%.2f-%.2f) to the first write, %d MiB idle\n",
+				s, quantile(v, .5), v[0], v[len(v)-1], rep.Idle[s]>>10)
 		}
 		for i, r := range rep.Soak[s] {
 			fmt.Fprintf(out, "soak %s minute %d: %s\n", s, i+1, r.line())

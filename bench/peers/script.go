@@ -101,7 +101,9 @@ func (w *worker) startScript(language string, callers []caller, attempt time.Dur
 	target := w.sys.(scriptTarget)
 	setup := scriptSetup{System: target.protocol(), AttemptSeconds: attempt.Seconds(), Callers: callers}
 	if target.secure() {
-		setup.User, setup.Password, setup.CA = new(appUser), new(password), new(target.caFile())
+		setup.User = new(appUser)
+		setup.Password = new(password)
+		setup.CA = new(target.caFile())
 	}
 	command := scriptCommands[language]
 	path := filepath.Join(binDir(), "scripts", command[1])
@@ -219,7 +221,8 @@ func (w *worker) measureScript(ctx context.Context, c cell, dur time.Duration) (
 		latencies = append(latencies, time.Duration(seconds*float64(time.Second)))
 	}
 	r := m.stop(ctx, latencies)
-	r.Errs, r.Violations = int64(len(result.Errors)), result.Violations
+	r.Errs = int64(len(result.Errors))
+	r.Violations = result.Violations
 	if err := result.err(); err != nil {
 		r.Note = err.Error()
 	}

@@ -23,18 +23,26 @@ const (
 func (p *procs) issueCertificates() error {
 	commands := [][]string{{"pki", "init", "--cluster", "peerbench"}}
 	for n := range 3 {
-		commands = append(commands, []string{"pki", "issue", "--name", fmt.Sprintf("n%d", n), "--host", "127.0.0.1," + proxyHost})
+		commands = append(commands,
+			[]string{"pki", "issue", "--name", fmt.Sprintf("n%d", n), "--host", "127.0.0.1," + proxyHost})
 	}
 	for _, args := range commands {
-		c := exec.Command(binPath("coordd"), args...)
-		c.Dir = p.dir
-		if output, err := c.CombinedOutput(); err != nil {
-			return fmt.Errorf("failed to create certificates: %w: %s", err, bytes.TrimSpace(output))
+		if err := p.runCoordd(args...); err != nil {
+			return err
 		}
 	}
 	var err error
 	p.tls, err = trusting(p.caFile())
 	return err
+}
+
+func (p *procs) runCoordd(args ...string) error {
+	c := exec.Command(binPath("coordd"), args...)
+	c.Dir = p.dir
+	if output, err := c.CombinedOutput(); err != nil {
+		return fmt.Errorf("coordd %s %s failed: %w: %s", args[0], args[1], err, bytes.TrimSpace(output))
+	}
+	return nil
 }
 
 func (p *procs) secure() bool { return p.tls != nil }

@@ -17,7 +17,9 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-const coorddConfig = "3 nodes, defaults (election 150 to 300 ms, every write synced), embedded NATS, put: a committed sequence allocation of one, get: linearizable lock.get, id: one committed allocation per request, order strict"
+const coorddConfig = "3 nodes, defaults (election 150 to 300 ms, every write synced), embedded NATS, put: " +
+	"a committed sequence allocation of one, get: linearizable lock.get, id: " +
+	"one committed allocation per request, order strict"
 
 // coorddNATSPort is the client port of node 0.
 const coorddNATSPort = 26222
@@ -29,6 +31,8 @@ type coorddSys struct {
 	procs
 	options []client.Option
 	flags   []string // additional flags of coordd serve
+
+	appLogin []nats.Option // replaces the password of appUser
 }
 
 func (s *coorddSys) nats(n int) string    { return "nats://" + s.addr(coorddNATSPort+n) }
@@ -36,12 +40,16 @@ func (s *coorddSys) httpURL(n int) string { return s.url(s.addr(26250 + n)) }
 func (s *coorddSys) protocol() string     { return "coordd" }
 func (s *coorddSys) usersFile() string    { return filepath.Join(s.dir, "users.yaml") }
 
+func passwordHash() ([]byte, error) {
+	return bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
+}
+
 // prepare writes the users of a secure cluster.
 func (s *coorddSys) prepare() error {
 	if !s.secure() {
 		return nil
 	}
-	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
+	hash, err := passwordHash()
 	if err != nil {
 		return err
 	}
@@ -56,6 +64,9 @@ func (s *coorddSys) prepare() error {
 func (s *coorddSys) login(user string) []nats.Option {
 	if !s.secure() {
 		return nil
+	}
+	if user == appUser && s.appLogin != nil {
+		return s.appLogin
 	}
 	return []nats.Option{nats.Secure(s.tls.Clone()), nats.UserInfo(user, password), client.PrivateInbox}
 }
@@ -89,7 +100,8 @@ func (s *coorddSys) Restart(_ context.Context, n int) error {
 		"--nats-routes", strings.Join(routes, ","), "--http-listen", s.addr(26250 + n), "--log-level", "warn"}
 	if s.secure() {
 		cert, key := s.keyPair(n)
-		args = append(args, "--node-tls-cert", cert, "--node-tls-key", key, "--node-tls-ca", s.caFile(), "--nats-users", s.usersFile())
+		args = append(args, "--node-tls-cert", cert, "--node-tls-key", key, "--node-tls-ca", s.caFile(),
+			"--nats-users", s.usersFile())
 	}
 	return s.start(n, binPath("coordd"), append(args, s.flags...)...)
 }
@@ -148,12 +160,12 @@ func (s *coorddSys) dial(ctx context.Context, first int, ttl time.Duration) (Cli
 }
 
 type coorddClient struct {
-	c     *client.Client
-	nc    *nats.Conn
-	joins bool // c is shared and not owned
-	held  map[string]*client.Lock
-	seqs  map[string]*client.Sequence
-	probe *client.Lock
+	c      *client.Client
+	nc     *nats.Conn
+	shared bool // c is shared and not owned
+	held   map[string]*client.Lock
+	seqs   map[string]*client.Sequence
+	probe  *client.Lock
 }
 
 func (c *coorddClient) Acquire(ctx context.Context, lock string) (uint64, error) {
@@ -190,7 +202,7 @@ func (c *coorddClient) waiters(ctx context.Context, lock string) (int, error) {
 	return info.Waiting, err
 }
 
-func (c *coorddClient) unanswered() int64 {
+func (c *coorddClient) pendingRequests() int64 {
 	stats := c.nc.Stats()
 	return int64(stats.OutMsgs) - int64(stats.InMsgs)
 }
@@ -231,11 +243,11 @@ func (c *coorddClient) Get(ctx context.Context, key string) ([]byte, error) {
 }
 
 func (c *coorddClient) Join() Client {
-	return &coorddClient{c: c.c, nc: c.nc, joins: true, held: map[string]*client.Lock{}}
+	return &coorddClient{c: c.c, nc: c.nc, shared: true, held: map[string]*client.Lock{}}
 }
 
 func (c *coorddClient) Close() {
-	if !c.joins {
+	if !c.shared {
 		c.c.Close()
 	}
 }

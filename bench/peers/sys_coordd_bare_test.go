@@ -22,7 +22,7 @@ func TestHTTPReleasesTheKeyOnlyAfterASingleAttempt(t *testing.T) {
 	w := bareHTTP{base: server.URL, http: server.Client()}
 	pair := func() {
 		t.Helper()
-		_, release, err := w.hold(t.Context(), "x")
+		_, release, err := w.acquire(t.Context(), "x")
 		if err != nil {
 			t.Fatalf("acquire: %v", err)
 		}

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-const etcdHTTPConfig = etcdConfig + "revision of a put; JSON gateway on a persistent connection to the leader; lock: the lock service with a lease that needs no renewal"
+const etcdHTTPConfig = etcdConfig + "revision of a put; JSON gateway on a persistent connection to the leader; " +
+	"lock: the lock service with a lease that needs no renewal"
 
 // etcdHTTP uses etcd's JSON gateway.
 type etcdHTTP struct{ etcdSys }
@@ -19,7 +20,8 @@ func (s *etcdHTTP) newClientAt(ctx context.Context, node int) (Client, error) {
 	g := &gateway{base: s.httpURL(node) + "/v3/", http: s.newHTTPClient()}
 	if s.secure() {
 		var login struct{ Token string }
-		if err := g.post(ctx, "auth/authenticate", map[string]any{"name": appUser, "password": password}, &login); err != nil {
+		err := g.post(ctx, "auth/authenticate", map[string]any{"name": appUser, "password": password}, &login)
+		if err != nil {
 			return nil, err
 		}
 		g.token = login.Token
@@ -29,7 +31,7 @@ func (s *etcdHTTP) newClientAt(ctx context.Context, node int) (Client, error) {
 		return nil, err
 	}
 	g.lease = lease.ID
-	return &bareClient{wire: g}, nil
+	return &bareClient{requester: g}, nil
 }
 
 // newMaxHoldClient returns an ordinary client, because etcd has no maximum hold time.
@@ -58,7 +60,7 @@ func (g *gateway) post(ctx context.Context, path string, body map[string]any, in
 	return exchangeJSON(g.http, req, into)
 }
 
-func (g *gateway) hold(ctx context.Context, lock string) (uint64, func(context.Context) error, error) {
+func (g *gateway) acquire(ctx context.Context, lock string) (uint64, func(context.Context) error, error) {
 	var r struct {
 		Header struct {
 			Revision uint64 `json:",string"`
@@ -71,11 +73,11 @@ func (g *gateway) hold(ctx context.Context, lock string) (uint64, func(context.C
 	}, err
 }
 
-func (g *gateway) look(ctx context.Context, key string) error {
+func (g *gateway) getLock(ctx context.Context, key string) error {
 	return g.post(ctx, "kv/range", map[string]any{"key": []byte(key)}, new(struct{}))
 }
 
-func (g *gateway) draw(ctx context.Context, seq string) (string, error) {
+func (g *gateway) nextID(ctx context.Context, seq string) (string, error) {
 	var r struct{ Header struct{ Revision string } }
 	err := g.post(ctx, "kv/put", map[string]any{"key": []byte("/id/" + seq)}, &r)
 	return r.Header.Revision, err

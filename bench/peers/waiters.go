@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// leastQueued is the minimum time for which a waiter has been queued when its node freezes.
-const leastQueued = time.Second
+// minQueuedTime is the minimum time for which a waiter has been queued when its node freezes.
+const minQueuedTime = time.Second
 
 // blocker is a Client that holds locks for which scripts wait.
 type blocker interface {
@@ -27,11 +27,11 @@ func (w *worker) newBlocker(ctx context.Context, node int) (blocker, error) {
 	return c.(blocker), nil
 }
 
-func waitQueued(ctx context.Context, b blocker, lock string, want int) error {
+func waitQueued(ctx context.Context, b blocker, lock string, expected int) error {
 	return poll(ctx, "the waiters to queue", func() error {
 		got, err := b.waiters(ctx, lock)
-		if err == nil && got != want {
-			err = fmt.Errorf("lock %s has %d waiters, want %d", lock, got, want)
+		if err == nil && got != expected {
+			err = fmt.Errorf("lock %s has %d waiters, want %d", lock, got, expected)
 		}
 		return err
 	})
@@ -86,7 +86,8 @@ func (w *worker) measureDrain(ctx context.Context, c cell) (r Result, err error)
 	}
 	// The latencies include the hold, so only their number matters.
 	r = m.stop(ctx, make([]time.Duration, len(result.Latencies)))
-	r.Secs, r.Violations = result.received.Sub(released).Seconds(), result.Violations
+	r.Secs = result.received.Sub(released).Seconds()
+	r.Violations = result.Violations
 	return r, result.err()
 }
 
@@ -167,7 +168,7 @@ func (w *worker) measureFrozen(ctx context.Context, c cell) (r Result, err error
 	}
 	// The golden ratio spreads the rounds evenly over the phases of a client's timers.
 	_, phase := math.Modf(float64(w.Round) * math.Phi)
-	time.Sleep(leastQueued + time.Duration(phase*float64(time.Second)))
+	time.Sleep(minQueuedTime + time.Duration(phase*float64(time.Second)))
 	if now, err := waitLeader(ctx, w.sys); err != nil || now != leader {
 		return r, errors.Join(err, errors.New("the leader changed before the freeze"))
 	}

@@ -70,7 +70,8 @@ func (j job) spawn(timeout time.Duration, handle func(event)) error {
 	if strings.Contains(j.System, "@") {
 		c.Env = append(os.Environ(), "PEERBENCH_BIN="+filepath.Dir(j.driver()))
 	}
-	c.Stdin, c.Stderr = bytes.NewReader(input), os.Stderr
+	c.Stdin = bytes.NewReader(input)
+	c.Stderr = os.Stderr
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	output, err := c.StdoutPipe()
 	if err != nil {
@@ -147,7 +148,7 @@ func runWorker(in io.Reader, out io.Writer) error {
 		w.staysAtFollower = !follows
 		w.send(event{StaysAtFollower: !follows})
 	}
-	if !w.rests() && !quiet(w.Settle) {
+	if !w.rests() && !waitForIdleCPU(w.Settle) {
 		fmt.Fprintf(os.Stderr, "the machine did not become idle before %s\n", w.System)
 	}
 	if w.Soak > 0 {
@@ -178,8 +179,11 @@ func (w *worker) report(c cell, r Result, err error) {
 	case err != nil:
 		w.send(event{Failure: fmt.Sprintf("%s on %s, round %d: %v", c, w.System, w.Round, err)})
 	default:
-		r.System, r.Run = w.System, w.Round
-		r.Workload, r.Clients, r.conditions = c.Workload, c.Count, c.conditions
+		r.System = w.System
+		r.Run = w.Round
+		r.Workload = c.Workload
+		r.Clients = c.Count
+		r.conditions = c.conditions
 		w.send(event{Result: &r})
 	}
 }
@@ -202,19 +206,20 @@ func (w *worker) measure(ctx context.Context, c cell) (Result, error) {
 	case kindCommand:
 		return w.measureCommand(ctx, c)
 	}
-	for repeats := 0; ; repeats++ {
+	for retries := 0; ; retries++ {
 		r, err := w.measureRate(ctx, c, w.Duration)
-		if err != nil || r.Violations > 0 || r.OtherPct <= w.Other || repeats == w.Retries {
+		if err != nil || r.Violations > 0 || r.OtherPct <= w.Other || retries == w.Retries {
 			return r, err
 		}
-		fmt.Fprintf(os.Stderr, "  repeating %s on %s: other processes used %.0f%% of the CPU\n", c, w.System, r.OtherPct)
-		quiet(w.Settle)
+		fmt.Fprintf(os.Stderr, "  repeating %s on %s: other processes used %.0f%% of the CPU\n",
+			c, w.System, r.OtherPct)
+		waitForIdleCPU(w.Settle)
 	}
 }
 
-// quiet waits up to limit for an interval in which the machine is idle. A limit of zero disables
-// the check.
-func quiet(limit time.Duration) bool {
+// waitForIdleCPU waits up to limit for an interval in which the machine is idle. A limit of zero
+// disables the check.
+func waitForIdleCPU(limit time.Duration) bool {
 	for end := time.Now().Add(limit); time.Now().Before(end); {
 		idle0, total0 := cpuIdle()
 		time.Sleep(200 * time.Millisecond)

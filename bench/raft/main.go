@@ -78,7 +78,8 @@ func parseFlags(args []string, stderr io.Writer) (settings, error) {
 	var s settings
 	flags := flag.NewFlagSet("raftbench", flag.ContinueOnError)
 	flags.SetOutput(stderr)
-	names := flags.String("systems", "coordd,dragonboat,hashicorp-wal,hashicorp-bolt", "systems to compare; coordd@COMMIT needs ./build.sh COMMIT")
+	names := flags.String("systems", "coordd,dragonboat,hashicorp-wal,hashicorp-bolt",
+		"systems to compare; coordd@COMMIT needs ./build.sh COMMIT")
 	cells := flags.String("cells", "1x128,256x128,64x4096", "loads, each as PROPOSERSxBYTES")
 	flags.IntVar(&s.rounds, "rounds", 5, "number of interleaved rounds")
 	flags.DurationVar(&s.warm, "warm", 300*time.Millisecond, "warm-up before each measurement")

@@ -20,7 +20,12 @@ func startCoordd(self int, addresses []string, dir string, s *state) (replica, e
 		members = append(members, raft.Member{ID: raft.MemberID(i + 1), Name: fmt.Sprint("n", i+1), Address: address})
 	}
 	m := members[self]
-	log, err := badgerlog.Open(badgerlog.Options{Dir: filepath.Join(dir, "log"), ClusterName: "bench", Member: m.ID, MemberName: m.Name})
+	log, err := badgerlog.Open(badgerlog.Options{
+		Dir:         filepath.Join(dir, "log"),
+		ClusterName: "bench",
+		Member:      m.ID,
+		MemberName:  m.Name,
+	})
 	if err != nil {
 		return replica{}, err
 	}

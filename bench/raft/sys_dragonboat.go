@@ -17,7 +17,9 @@ func startDragonboat(self int, addresses []string, dir string, s *state) (replic
 		logger.GetLogger(name).SetLevel(logger.CRITICAL)
 	}
 	host, err := dragonboat.NewNodeHost(config.NodeHostConfig{
-		NodeHostDir: dir, RaftAddress: addresses[self], RTTMillisecond: uint64(electionTimeout.Milliseconds() / electionTicks),
+		NodeHostDir:    dir,
+		RaftAddress:    addresses[self],
+		RTTMillisecond: uint64(electionTimeout.Milliseconds() / electionTicks),
 	})
 	if err != nil {
 		return replica{}, err

@@ -56,7 +56,8 @@ func startHashicorp(self int, addresses []string, dir string, s *state, store ha
 	}
 	var members raft.Configuration
 	for _, address := range addresses {
-		members.Servers = append(members.Servers, raft.Server{ID: raft.ServerID(address), Address: raft.ServerAddress(address)})
+		members.Servers = append(members.Servers,
+			raft.Server{ID: raft.ServerID(address), Address: raft.ServerAddress(address)})
 	}
 	if err := raft.BootstrapCluster(config, cache, store, snapshots, transport, members); err != nil {
 		return replica{}, err

@@ -50,7 +50,8 @@ func main() {
 func coorddSystem(binary string) system {
 	return system{"coordd", binary, func(dir string, node, nodes int) []string {
 		args := []string{"serve", "--name", fmt.Sprintf("n%d", node), "--data-dir", dir, "--log-level", "error",
-			"--nats-listen", fmt.Sprintf("127.0.0.1:%d", 27222+node), "--http-listen", fmt.Sprintf("127.0.0.1:%d", 27250+node)}
+			"--nats-listen", fmt.Sprintf("127.0.0.1:%d", 27222+node),
+			"--http-listen", fmt.Sprintf("127.0.0.1:%d", 27250+node)}
 		if nodes == 1 {
 			return append(args, "--peer-listen", "127.0.0.1:27230")
 		}
@@ -72,7 +73,8 @@ func etcdSystem(binary string) system {
 		}
 		return []string{"--name", fmt.Sprintf("n%d", node), "--data-dir", dir, "--log-level", "error",
 			"--listen-client-urls", client(node), "--advertise-client-urls", client(node),
-			"--listen-peer-urls", peer(node), "--initial-advertise-peer-urls", peer(node), "--initial-cluster", strings.Join(cluster, ",")}
+			"--listen-peer-urls", peer(node), "--initial-advertise-peer-urls", peer(node),
+			"--initial-cluster", strings.Join(cluster, ",")}
 	}, func(node int) string { return client(node) + "/health" }}
 }
 
@@ -84,7 +86,8 @@ func run(systems []system, starts, rounds int, idle time.Duration) error {
 		if err != nil {
 			return err
 		}
-		binary, packed = append(binary, mib(size)), append(packed, mib(zipped))
+		binary = append(binary, mib(size))
+		packed = append(packed, mib(zipped))
 	}
 	row("binary or minimal image, MiB", binary)
 	row("compressed image, MiB", packed)
@@ -92,17 +95,18 @@ func run(systems []system, starts, rounds int, idle time.Duration) error {
 		times := make([][]time.Duration, len(systems))
 		for range starts {
 			for i, s := range systems {
-				c, took, err := start(s, nodes)
+				c, elapsed, err := start(s, nodes)
 				c.end()
 				if err != nil {
 					return err
 				}
-				times[i] = append(times[i], took)
+				times[i] = append(times[i], elapsed)
 			}
 		}
-		row(fmt.Sprintf("start to ready, %d node(s), ms: median (min to max) of %d", nodes, starts), spreads(times, func(d time.Duration) string {
-			return strconv.FormatInt(d.Milliseconds(), 10)
-		}))
+		row(fmt.Sprintf("start to ready, %d node(s), ms: median (min to max) of %d", nodes, starts),
+			spreads(times, func(d time.Duration) string {
+				return strconv.FormatInt(d.Milliseconds(), 10)
+			}))
 	}
 	rss, pss := make([][]int64, len(systems)), make([][]int64, len(systems))
 	for range rounds {
@@ -110,7 +114,8 @@ func run(systems []system, starts, rounds int, idle time.Duration) error {
 			return err
 		}
 	}
-	row(fmt.Sprintf("resident memory (RSS) of a node after %v idle, MiB: median of %d", idle, 3*rounds), spreads(rss, mib))
+	row(fmt.Sprintf("resident memory (RSS) of a node after %v idle, MiB: median of %d", idle, 3*rounds),
+		spreads(rss, mib))
 	row("the same with shared pages divided among the three (PSS), MiB", spreads(pss, mib))
 	fmt.Printf("\nload average %s\n", load())
 	return nil
@@ -134,14 +139,15 @@ func measureIdle(systems []system, idle time.Duration, rss, pss [][]int64) error
 			if err != nil {
 				return err
 			}
-			rss[i], pss[i] = append(rss[i], r), append(pss[i], p)
+			rss[i] = append(rss[i], r)
+			pss[i] = append(pss[i], p)
 		}
 	}
 	return nil
 }
 
-func row(what string, values []string) {
-	fmt.Printf("| %s | %s |\n", what, strings.Join(values, " | "))
+func row(label string, values []string) {
+	fmt.Printf("| %s | %s |\n", label, strings.Join(values, " | "))
 }
 
 func mib(bytes int64) string { return fmt.Sprintf("%.1f", float64(bytes)/(1<<20)) }
