@@ -118,9 +118,15 @@ RELEASED ?= d2a6e95e
 
 # The nested modules with Go code, and the build tags of their tests. The large ones take minutes to
 # compile, so only their test targets lint them.
-MODULES := bench/ids bench/raft examples/embedded examples/goose examples/http3 internal/console/browser pkg/client/fencedb pkg/client/gocronlock
-LARGE_MODULES := bench/peers deploy/helm/test pkg/client/kubelock
+MODULES := bench/ids bench/raft examples/embedded examples/goose examples/http3 examples/largevalue internal/console/browser pkg/client/fencedb pkg/client/gocronlock
+LARGE_MODULES := bench/peers deploy/helm/test examples/operator pkg/client/kubelock
 MODULE_TAGS := apiserver,libsqlite3,load,pictures,pods
+
+# The versions of the host libraries in test-adapters, test-kubelock and test-fences: oldest or newest.
+HOST_VERSIONS ?= oldest
+HOST_TEST_oldest = $(GO) test
+HOST_TEST_newest = env GO='$(GO)' '$(CURDIR)/internal/tools/test-newest.sh'
+HOST_TEST = $(or $(HOST_TEST_$(HOST_VERSIONS)),$(error invalid HOST_VERSIONS "$(HOST_VERSIONS)": must be oldest or newest))
 
 # Sizes of the measured runs in `make test-load`.
 LOAD_SESSIONS ?= 10000
@@ -321,13 +327,13 @@ test-upgrade: ## each release, built from git history, is upgraded node by node 
 test-clients: ## lint-clients, test-python, test-js and test-languages (needs Debian packages: see .ci/run)
 	$(MAKE) -j2 --output-sync lint-clients test-python test-js test-languages
 
-test-python: build ## the tests of clients/python, also under uWSGI, gunicorn, gevent, eventlet and Celery
+test-python: build ## the tests of clients/python, also under uWSGI, gunicorn, gevent, eventlet, Celery and APScheduler
 	python3 clients/python/tests/parallel.py
 
 test-js: build ## the tests of clients/js, also bundled by esbuild
 	cd clients/js && node --test --test-concurrency=8 test/*.test.mjs
 
-test-languages: ## Go, Python and JavaScript share a lock, an election and jobs under faults; installation; the documented examples
+test-languages: ## Go, Python and JavaScript share a lock, an election and jobs under faults; the scenario table; installation; the documented examples
 	$(GO) test -tags e2e -count=1 -timeout 60m -parallel 3 -v -run '^TestClients' -skip '^TestClientsReleased' ./internal/test/e2e -args -e2e.hammer=$(E2E_HAMMER)
 
 test-clients-released: ## the clients against the tests and the servers of releases 0.2.0 and 0.3.0, and their clients against this server
@@ -336,27 +342,29 @@ test-clients-released: ## the clients against the tests and the servers of relea
 ##@ Nested modules
 
 test-fences: build lint/pkg/client/fencedb ## pkg/client/fencedb on servers that the tests start (needs Debian's postgresql, mariadb-server, redis-server, libsqlite3-dev, node, sqlite3 and Python drivers: see .ci/run)
-	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -parallel 10 -skip '^TestShards' .
+	cd pkg/client/fencedb && ./node-drivers.sh $(HOST_TEST) -tags libsqlite3 -vet=off -count=1 -timeout 30m -parallel 10 -skip '^TestShards' .
 
 test-fences-sqlite: build ## the part of test-fences that needs no database server
 	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -parallel 10 -skip '^TestShards' . -args -sqlite-only
 
-test-shards: build ## eight workers write 256 shards to PostgreSQL while workers and nodes fail: one owner per shard, no stale write, bounded takeover (needs the same as test-fences)
-	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -v -run '^TestShards' . -args -shards.seed=$(SHARDS_SEED)
+test-shards: build ## eight workers write 256 shards to PostgreSQL while workers and nodes fail: one owner per shard, no stale write, bounded takeover, contained failures (needs the same as test-fences, and Prometheus)
+	cd pkg/client/fencedb && ../../../internal/test/e2e/prometheus.sh $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -v -run '^TestShards' . -args -shards.seed=$(SHARDS_SEED)
 
 test-adapters: lint/pkg/client/gocronlock lint/examples/goose ## pkg/client/gocronlock and examples/goose under the real libraries (needs gcc, libsqlite3-dev)
-	cd pkg/client/gocronlock && $(GO) test -tags libsqlite3 -count=1 -parallel 8 .
-	cd examples/goose && $(GO) test -tags libsqlite3 -count=1 -parallel 8 .
+	cd pkg/client/gocronlock && $(HOST_TEST) -tags libsqlite3 -count=1 -parallel 8 .
+	cd examples/goose && $(HOST_TEST) -tags libsqlite3 -count=1 -parallel 8 .
 
-test-kubelock: lint/pkg/client/kubelock ## pkg/client/kubelock: client-go's leader election with killed and paused processes (compiles client-go)
-	cd pkg/client/kubelock && $(GO) test -vet=off -count=1 -timeout 15m -parallel 8 .
+test-kubelock: lint/pkg/client/kubelock lint/examples/operator ## pkg/client/kubelock under client-go and controller-runtime's manager, with killed, paused and partitioned processes (compiles client-go)
+	cd pkg/client/kubelock && $(HOST_TEST) -vet=off -count=1 -timeout 15m -parallel 8 .
+	cd examples/operator && $(HOST_TEST) -vet=off -count=1 -timeout 15m -parallel 8 .
 
 test-console: ## test the web console in Chromium against real nodes, and type-check its scripts (needs chromium and tsc: Debian's node-typescript)
 	tsc -p internal/console/page
 	cd internal/console/browser && $(GO) vet -tags pictures,load . && $(GO) test -count=1 -timeout 20m .
 
-test-embedded: lint/examples/embedded ## examples/embedded, a module of its own: three processes whose leader is killed
+test-embedded: lint/examples/embedded lint/examples/largevalue ## the modules examples/embedded and examples/largevalue: failover of an embedded node, and recovery of the Raft library
 	cd examples/embedded && $(GO) test -count=1 .
+	cd examples/largevalue && $(GO) test -count=1 .
 
 test-http3: ## examples/http3: the transport conformance suite and a cluster over HTTP/3
 	cd examples/http3 && $(GO) test -count=1 -timeout 15m -parallel 8 .
@@ -385,6 +393,9 @@ test-net: ## partitions and gray failures in network namespaces, and a proxy tha
 test-peers: ## TCP and UDP peer transports with lost, duplicated, reordered and corrupt datagrams, and hostile traffic
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestPeers' ./internal/test/e2e -args -lossy.time=$(PEERS_TIME) -lossy.kills=$(PEERS_KILLS) \
 	  -hostile.datagrams=$(HOSTILE_DATAGRAMS) -hostile.rate=$(HOSTILE_RATE) -hostile.connections=$(HOSTILE_CONNECTIONS) -hostile.calm=$(HOSTILE_CALM)
+
+test-migration: ## docs/migrate.md under load, from etcd and between clusters: no overlap, no stale write (needs etcd, sqlite3)
+	$(GO) test -tags e2e -count=1 -timeout 15m -v -run '^TestMigration' ./internal/test/e2e
 
 test-once: ## run-once jobs while workers and nodes are killed: every key completes once and never starts again
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestOnce$$' ./internal/test/e2e -args -once.processes=$(ONCE_PROCESSES) -once.keys=$(ONCE_KEYS)
@@ -442,6 +453,9 @@ test-proxies: ## the configurations in deploy/ under nginx and HAProxy: check ea
 test-alerts: ## a real Prometheus scrapes real nodes: each alert fires on its fault, and rules and dashboards use existing metrics (some need root and strace)
 	internal/test/e2e/prometheus.sh $(GO) test -tags e2e -count=1 -timeout 20m -v -run '^TestAlerts' ./internal/test/e2e -args -alerts.faster=$(ALERTS_FASTER)
 
+test-recipes: ## run the manual's crontab, CronJob command, job upsert and scrape configuration (needs sqlite3, Prometheus, and root for cron)
+	internal/test/e2e/prometheus.sh $(GO) test -tags e2e -count=1 -v -run '^TestRecipe' ./internal/test/e2e
+
 test-manual: ## run the manual's deploy, join, backup, restore and upgrade procedures as printed, also with faults, in network namespaces (needs root, ip, strace)
 	$(GO) test -tags net -count=1 -timeout 30m -v -run '^TestManual' ./internal/test/e2e
 
@@ -466,7 +480,7 @@ bench-footprint: build ## compare size, startup time and idle memory with etcd
 	cd bench/peers && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../../bin/etcd ./cmd/etcdnode
 	cd bench/peers && $(GO) run ./cmd/footprint -coordd ../../bin/coordd -etcd ../../bin/etcd
 
-bench-shards: ## measure balance, moves, settling time and idle traffic of shard groups
+bench-shards: ## measure balance, moves, settling time, idle traffic and rolling restarts of shard groups
 	$(GO) test -tags load -run '^$$' -bench Shards -benchtime 5x -timeout 20m ./internal/shard
 
 bench-console: ## measure search latency and the cost of an open console with 100,000 locks (needs chromium)
@@ -490,7 +504,7 @@ set-version: ## write the version TO, such as 1.2.3, to the file VERSION, the cl
 set-client-version: ## make the modules in pkg/client/*/ require the client of HEAD, which must be on main
 	GO='$(GO)' internal/tools/client-version.sh set
 
-dist: build ## static binaries of PLATFORMS in dist/, with archives, .deb and .rpm packages, SBOMs and checksums, reproducibly
+dist: build ## static binaries of PLATFORMS in dist/, with archives, .deb and .rpm packages, single-file clients, SBOMs and checksums, reproducibly
 	@rm -rf $(DIST) && mkdir -p $(DIST)/extra/completions
 	@for p in $(PLATFORMS); do GOOS=$${p%/*} GOARCH=$${p#*/} $(BUILD) -o $(DIST)/coordd-$${p%/*}-$${p#*/} ./cmd/coordd || exit 1; done
 	@for s in bash zsh fish; do bin/coordd completion $$s > $(DIST)/extra/completions/coordd.$$s || exit 1; done
