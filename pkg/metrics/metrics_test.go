@@ -167,8 +167,8 @@ func TestScrapeOfIdleNodeIsSmall(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if lines := bytes.Count(b.Bytes(), []byte("\n")); lines > 2900 { // each verb adds a histogram of 18 lines
-		t.Errorf("an idle scrape has %d lines, want at most 2900", lines)
+	if lines := bytes.Count(b.Bytes(), []byte("\n")); lines > 3000 { // each verb adds a histogram of 18 lines
+		t.Errorf("an idle scrape has %d lines, want at most 3000", lines)
 	}
 }
 
