@@ -237,8 +237,13 @@ func TestQuotaSetRejectsInvalidRecords(t *testing.T) {
 	r.setQuota("ns0", ResourceHolds, 2)
 }
 
+var raceEnabled bool
+
 // The test is not parallel, because it measures the heap of the process.
 func TestQuotaOfBytesBoundsTheHeap(t *testing.T) {
+	if raceEnabled {
+		t.Skip("the race detector pads small allocations")
+	}
 	const quota = 2 << 20
 	manyKeys := map[string]string{}
 	for i := range 900 {
