@@ -57,6 +57,14 @@ func runSites(t *testing.T, tests map[string]func(*site), more map[string][]stri
 	}
 }
 
+// runSitesSeparately is runSites with a cluster for each test. Without users, the warnings of one
+// test's namespace would appear in the other tests.
+func runSitesSeparately(t *testing.T, tests map[string]func(*site), more map[string][]string) {
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) { runSites(t, map[string]func(*site){name: test}, more) })
+	}
+}
+
 // startWithUsers starts a single node that has the given users in every profile.
 func startWithUsers(t *testing.T, p *testenv.Profile, users string, flags ...string) *cluster {
 	t.Helper()

@@ -17,7 +17,7 @@ import (
 )
 
 func TestJobHealth(t *testing.T) {
-	runSites(t, map[string]func(*site){
+	runSitesSeparately(t, map[string]func(*site){
 		"warning": jobWarning, "filter": jobFilter, "forget": forgetJob, "home": jobInOtherNamespace,
 	}, map[string][]string{"home": {"away"}})
 }

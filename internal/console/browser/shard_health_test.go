@@ -22,7 +22,7 @@ import (
 )
 
 func TestShardHealth(t *testing.T) {
-	runSites(t, map[string]func(*site){
+	runSitesSeparately(t, map[string]func(*site){
 		"panic": panickingShard, "broken": brokenWorker, "loop": crashLoop, "states": groupStates,
 		"forget": forgetGroup, "home": groupInOtherNamespace,
 	}, map[string][]string{"home": {"away"}})
