@@ -156,11 +156,14 @@ func TestAlerts(t *testing.T) {
 		got, err := p.query(fmt.Sprintf("count(sum_over_time(up[1m]) >= 8) == %d", 3+len(lone)))
 		return err == nil && len(got) == 1
 	})
-	testenv.Eventually(t, "all alerts to resolve without a fault", func() bool {
+	testenv.Must(t, testenv.Poll("all alerts to resolve without a fault", func() error {
 		now := p.alerts()
 		delete(now, "CoorddNoBackup "+scheduledJob) // this fault exists from the start
-		return now != nil && !slices.Contains(slices.Collect(maps.Values(now)), "firing")
-	})
+		if now == nil || slices.Contains(slices.Collect(maps.Values(now)), "firing") {
+			return fmt.Errorf("got alerts %v, want none that fires", now)
+		}
+		return nil
+	}))
 	p.checkQueries(func(expr string) bool {
 		return !usesJobMetrics(expr) && !usesShardMetrics(expr) && !usesQuotaMetrics(expr)
 	})
