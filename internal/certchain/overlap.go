@@ -21,3 +21,15 @@ func FindAuthority(authorities []*x509.Certificate, chains ...[]*x509.Certificat
 	}
 	return nil
 }
+
+// FindIssued returns the first of the authorities that a CA in any chain has signed, or nil.
+func FindIssued(authorities []*x509.Certificate, chains ...[]*x509.Certificate) *x509.Certificate {
+	for _, issuer := range slices.Concat(chains...) {
+		for _, ca := range authorities {
+			if ca.CheckSignatureFrom(issuer) == nil {
+				return ca
+			}
+		}
+	}
+	return nil
+}

@@ -74,6 +74,10 @@ func (c *Config) LoadClientCAs(member *credentials.Credentials) ([]*x509.Certifi
 		return nil, Errorf("client-tls-ca", "%s: %q is also a member CA, so a workload could obtain a member's access: "+
 			"use separate CAs for members and workloads", path, ca.Subject)
 	}
+	if ca := certchain.FindIssued(authorities, state.Authorities, slices.Concat(state.Chains...)); ca != nil {
+		return nil, Errorf("client-tls-ca", "%s: %q was issued by a member CA, so removing this client CA later would "+
+			"give workloads a member's access: list only the members' own intermediate in --node-tls-ca", path, ca.Subject)
+	}
 	return authorities, nil
 }
 

@@ -18,11 +18,15 @@ func TestClientCABelowMemberCA(t *testing.T) {
 	below := func(ca *testenv.Certificate) *testenv.Certificate {
 		return testenv.SignCertificate(t, ca, testenv.CATemplate(time.Hour))
 	}
+	withoutChain := func(ca *testenv.Certificate) string {
+		return strings.SplitAfter(string(ca.PEM), "-----END CERTIFICATE-----\n")[0]
+	}
 	root := testenv.NewWorkloadCA(t)
 	members := below(root)
-	workloads := below(below(root))
+	company := below(root)
+	workloads := below(company)
 	// No file of the node has the intermediate between the root and the client CA.
-	clientCA := strings.SplitAfter(string(workloads.PEM), "-----END CERTIFICATE-----\n")[0]
+	clientCA := withoutChain(workloads)
 	n := startWorkloadNode(t, func(cfg *config.Config) {
 		cfg.NodeTLSCA, _ = root.Write(t, t.TempDir())
 		cfg.NodeTLSCert, cfg.NodeTLSKey = members.Issue(t, time.Hour, "coordd://prod/n1").Write(t, t.TempDir())
@@ -46,10 +50,14 @@ func TestClientCABelowMemberCA(t *testing.T) {
 	}
 	expectSeparation(t)
 
-	for name, test := range map[string]struct{ path, added string }{
-		"member CA as client CA":     {cfg.ClientTLSCA, string(root.PEM)},
-		"node's issuer as client CA": {cfg.ClientTLSCA, string(members.PEM)},
-		"client CA as member CA":     {cfg.NodeTLSCA, clientCA},
+	const shared, issued = "is also a member CA", "was issued by a member CA"
+	for name, test := range map[string]struct{ path, added, want string }{
+		"member CA as client CA":        {cfg.ClientTLSCA, string(root.PEM), shared},
+		"node's issuer as client CA":    {cfg.ClientTLSCA, string(members.PEM), shared},
+		"client CA as member CA":        {cfg.NodeTLSCA, clientCA, shared},
+		"client CA below member CA":     {cfg.ClientTLSCA, withoutChain(company), issued},
+		"client CA below node's issuer": {cfg.ClientTLSCA, withoutChain(below(members)), issued},
+		"member CA above client CA":     {cfg.NodeTLSCA, withoutChain(company), issued},
 	} {
 		t.Run("reload rejects "+name, func(t *testing.T) {
 			original, err := os.ReadFile(test.path)
@@ -61,10 +69,34 @@ func TestClientCABelowMemberCA(t *testing.T) {
 				t.Errorf("Reload of the member's files returned %v, want success=%v", err, want)
 			}
 			err = n.Tune(config.Tunables{LogLevel: "debug", PhiThreshold: cfg.PhiThreshold})
-			if want := "is also a member CA"; err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("Tune returned %v, want %q", err, want)
+			if err == nil || !strings.Contains(err.Error(), test.want) {
+				t.Errorf("Tune returned %v, want %q", err, test.want)
 			}
 			expectSeparation(t)
 		})
+	}
+}
+
+// The manual recommends this layout for one company root.
+func TestClientCABesideMemberCA(t *testing.T) {
+	t.Parallel()
+	root := testenv.NewWorkloadCA(t)
+	members := testenv.SignCertificate(t, root, testenv.CATemplate(time.Hour))
+	workloads := testenv.SignCertificate(t, root, testenv.CATemplate(time.Hour))
+	n := startWorkloadNode(t, func(cfg *config.Config) {
+		cfg.NodeTLSCA, _ = members.Write(t, t.TempDir())
+		cfg.NodeTLSCert, cfg.NodeTLSKey = members.Issue(t, time.Hour, "coordd://prod/n1").Write(t, t.TempDir())
+		testenv.Must(t, os.WriteFile(cfg.ClientTLSCA, workloads.PEM, 0o600))
+	})
+	n.dial(t, workloads.Issue(t, time.Hour, billingName)).expect(200, listLocks)
+
+	cfg := n.Config()
+	n.replace(t, cfg.ClientTLSCA, string(testenv.NewWorkloadCA(t).PEM))
+	testenv.Must(t, n.Tune(config.Tunables{LogLevel: "debug", PhiThreshold: cfg.PhiThreshold}))
+	cert := workloads.Issue(t, time.Hour, "coordd://prod/n2")
+	chain, err := x509.ParseCertificates(slices.Concat(cert.Certificate.Certificate...))
+	testenv.Must(t, err)
+	if n.Credentials().Peers().VerifyConnection(tls.ConnectionState{PeerCertificates: chain}) == nil {
+		t.Error("peer verification accepted a certificate of a removed client CA, want an error")
 	}
 }

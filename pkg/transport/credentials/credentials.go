@@ -35,7 +35,8 @@ type Config struct {
 	AuthorityDir string
 	// ClientAuthorities, if not nil, returns the CAs that the program reserves for its own clients. A
 	// chain through such a CA proves no name in the cluster, even if the chain ends at a trusted CA.
-	// The function must be safe for concurrent use.
+	// Load and Reload reject files with such a CA or its issuer. The function must be safe for
+	// concurrent use.
 	ClientAuthorities func() []*x509.Certificate
 
 	Cluster, Member string
@@ -194,6 +195,18 @@ func (cfg *Config) rejectClientAuthorities(chains ...[]*x509.Certificate) error 
 	}
 	if ca := certchain.FindAuthority(cfg.ClientAuthorities(), chains...); ca != nil {
 		return fmt.Errorf("%q is a client CA: use a separate CA for members", ca.Subject)
+	}
+	return nil
+}
+
+// rejectClientIssuers returns an error if any chain contains the issuer of a client CA. That client CA
+// could issue member certificates as soon as cfg.ClientAuthorities no longer returned the CA.
+func (cfg *Config) rejectClientIssuers(chains ...[]*x509.Certificate) error {
+	if cfg.ClientAuthorities == nil {
+		return nil
+	}
+	if ca := certchain.FindIssued(cfg.ClientAuthorities(), chains...); ca != nil {
+		return fmt.Errorf("client CA %q was issued by a member CA: use a separate CA for members", ca.Subject)
 	}
 	return nil
 }

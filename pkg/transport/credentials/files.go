@@ -146,6 +146,9 @@ func check(cfg *Config, r fileContents, now time.Time) (*loaded, error) {
 		if err := cfg.rejectClientAuthorities(h.authorities); err != nil {
 			return nil, &FileError{Authorities, file.path, err}
 		}
+		if err := cfg.rejectClientIssuers(h.authorities); err != nil {
+			return nil, &FileError{Authorities, file.path, err}
+		}
 	}
 	chain, err := files.Certificates(r.cert)
 	if err != nil {
@@ -168,6 +171,9 @@ func check(cfg *Config, r fileContents, now time.Time) (*loaded, error) {
 		return nil, &FileError{Certificate, cfg.Cert, explainChainError(cfg, err, now)}
 	}
 	if err := cfg.rejectClientAuthorities(h.chains...); err != nil {
+		return nil, &FileError{Certificate, cfg.Cert, err}
+	}
+	if err := cfg.rejectClientIssuers(h.chains...); err != nil {
 		return nil, &FileError{Certificate, cfg.Cert, err}
 	}
 	h.expiring = certchain.FirstToExpire(h.chains)
