@@ -100,6 +100,13 @@ func startSingleNode(t *testing.T, bin string, missing map[string]string) (all [
 	add("coordd-tokens", func(nd *node) { nd.args = append(nd.args, "--console-token-file", tokens) },
 		singleNodeFault{"the token file gets a token that is too short", func(context.Context) { setToken("short") }, []string{"CoorddAccessReloadFailed"}})
 
+	var unlogged *node
+	unlogged = add("coordd-audit", func(nd *node) { nd.wrap = []string{"sh", "-c", `exec "$@" 2>/dev/full`, "sh"} },
+		singleNodeFault{"an operator saves a backup while the disk of the node's stderr is full", func(context.Context) {
+			by.must(by.coordd("snapshot", "save", filepath.Join(dir, "unlogged.snap"),
+				"--nats-url", unlogged.natsURL, "--timeout", "1m"))
+		}, []string{"CoorddAuditRecordsDropped"}})
+
 	outside, err := server.NewServer(&server.Options{ServerName: "outside", Host: "127.0.0.1", Port: freePorts(t, 1)[0], NoLog: true, NoSigs: true})
 	if err != nil {
 		t.Fatal(err)
