@@ -252,7 +252,10 @@ func (w *world) replace(n *node, conf *raft.Configuration, m raft.Member) {
 	}
 	act := w.act
 	fresh := func() {
-		if w.faulty && w.byID[m.ID] == old && (lost || w.mayLose(old)) {
+		// A stale leader's configuration can list a lost member that has been replaced since.
+		current := memberOf(&w.oracle.active().conf, m.ID)
+		stillLost := lost && (current.ID == 0 || w.lost(&current))
+		if w.faulty && w.byID[m.ID] == old && (stillLost || w.mayLose(old)) {
 			w.after(act.between(0, 800*time.Millisecond), w.newNode(m.ID, nil).start)
 		}
 	}

@@ -91,6 +91,7 @@ func TestSeedsThatOnceFailed(t *testing.T) {
 		134649, 4134839, // a handover while a reentrant acquire was in flight
 		134808, 1134756, 1134824, // a suspended node that another fault thawed or restarted
 		11000036, // a gateway that was suspended during a request with max_hold
+		842657,   // an operator that wiped a healthy member that a stale leader listed as lost
 	} {
 		opt := optionsOf(t, seed, *flagPace)
 		if rep, err := Run(opt); err != nil {
