@@ -268,6 +268,9 @@ func (t *httpObserver) visible(r *httpRequest) {
 // withinMaxHold checks that the lease in a response ends before the lock's max_hold. A gateway
 // cannot subtract the time that its clock missed; the caller counts from before the request.
 func (t *httpObserver) withinMaxHold(r *httpRequest) {
+	if !t.w.timely { // no lease is promised beyond the drift bound
+		return
+	}
 	missed := r.n.suspendedFor - r.suspendedBefore
 	lock, _ := t.view.Lock(httpNamespace, r.spec.Name)
 	for _, h := range lock.Holders {

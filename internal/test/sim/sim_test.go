@@ -92,6 +92,7 @@ func TestSeedsThatOnceFailed(t *testing.T) {
 		134808, 1134756, 1134824, // a suspended node that another fault thawed or restarted
 		11000036, // a gateway that was suspended during a request with max_hold
 		842657,   // an operator that wiped a healthy member that a stale leader listed as lost
+		1842537,  // a clock beyond the drift bound during a request with max_hold
 	} {
 		opt := optionsOf(t, seed, *flagPace)
 		if rep, err := Run(opt); err != nil {
