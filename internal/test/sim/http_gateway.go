@@ -43,6 +43,7 @@ type httpRequest struct {
 	gone    bool // the caller has disconnected
 	over    bool
 
+	arrivedAt       time.Duration // in true time
 	suspendedBefore time.Duration // n.suspendedFor when the request arrived
 
 	requestRecord
@@ -62,6 +63,7 @@ func (h *httpWorld) accept(n *node, spec httphold.Spec, rnd stream, reply func(*
 	h.requests++
 	spec.Timeout = commandTimeout
 	r := &httpRequest{h: h, id: h.requests, n: n, life: n.life, g: g, rnd: rnd, spec: spec, reply: reply}
+	r.arrivedAt = n.w.now
 	r.suspendedBefore = n.suspendedFor
 	r.core = httphold.New(r, spec)
 	g.requests = append(g.requests, r)
