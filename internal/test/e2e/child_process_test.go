@@ -99,6 +99,8 @@ func startProcess(t *testing.T, cmd *exec.Cmd) *child {
 	testenv.Must(t, err)
 	defer w.Close()
 	p := &child{in: in, out: bufio.NewScanner(r), stdout: r, err: new(strings.Builder)}
+	// A killed process can leave half a line: unbuffered Python writes each field separately.
+	p.out.Split(func(data []byte, _ bool) (int, []byte, error) { return bufio.ScanLines(data, false) })
 	cmd.Stdout, cmd.Stderr = w, p.err
 	// No process group: a kill fault must hit only this process, not its children.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
