@@ -11,9 +11,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"net/netip"
+	"runtime"
 	"slices"
 	"strconv"
 	"sync"
+	"syscall"
 )
 
 const (
@@ -24,17 +27,21 @@ const (
 	// blockSize is the number of ports in a block. A process claims a block by keeping a UDP socket
 	// open on its first port until exit.
 	blockSize = 50
+	// quarantine is the number of released ports that Free holds back. A port's previous users may
+	// still dial it while they shut down.
+	quarantine = 500
 )
 
 var (
-	mu     sync.Mutex
-	claims []net.PacketConn
-	unused []int // unused ports of the current block, shuffled
-	inRows []int // unused ports of Row's current block, in order
+	mu       sync.Mutex
+	claims   []net.PacketConn
+	unused   []int // the ports that Free returns next
+	released []int // oldest first
+	inRows   []int // unused ports of Row's current block, in order
 )
 
-// Free returns n free ports. For each of them, port + 2000 is also free. A process never gets the
-// same port twice.
+// Free returns n ports that are free for TCP and UDP. For each of them, port + 2000 is also free.
+// No other caller gets these ports until the process exits or calls [Release].
 func Free(n int) (ports []int, err error) {
 	mu.Lock()
 	defer mu.Unlock()
@@ -43,8 +50,7 @@ func Free(n int) (ports []int, err error) {
 			return nil, errors.New("no free loopback ports between 10000 and 29999")
 		}
 		if len(unused) == 0 {
-			unused = claim()
-			rand.Shuffle(len(unused), func(i, j int) { unused[i], unused[j] = unused[j], unused[i] })
+			unused = nextPorts()
 			continue
 		}
 		if p := unused[0]; isFree(p) && isFree(p+routes) {
@@ -53,6 +59,28 @@ func Free(n int) (ports []int, err error) {
 		unused = unused[1:]
 	}
 	return ports, nil
+}
+
+// nextPorts returns the released ports that have left the quarantine, or else a new block.
+func nextPorts() (ports []int) {
+	if surplus := len(released) - quarantine; surplus > 0 {
+		ports = released[:surplus]
+		released = released[surplus:]
+		return ports
+	}
+	ports = claim()
+	rand.Shuffle(len(ports), func(i, j int) { ports[i], ports[j] = ports[j], ports[i] })
+	return ports
+}
+
+// Release lets this process reuse addresses from [Addresses]. Otherwise a long test run would claim
+// all blocks.
+func Release(addrs []string) {
+	mu.Lock()
+	defer mu.Unlock()
+	for _, addr := range addrs {
+		released = append(released, int(netip.MustParseAddrPort(addr).Port()))
+	}
 }
 
 // Row returns the first of n consecutive free ports. A process never gets the same port twice.
@@ -103,9 +131,39 @@ func Addresses(n int) (addrs []string, err error) {
 func address(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
 func isFree(port int) bool {
-	l, err := net.Listen("tcp", address(port))
+	return Probe(address(port)) == nil && probeUDP(address(port)) == nil
+}
+
+// Probe listens on a TCP address and releases it again. If Probe returns nil, the caller can listen
+// on the address at once.
+func Probe(addr string) error {
+	resolved, err := net.ResolveTCPAddr("tcp", addr) // a slow lookup must not delay forks
 	if err != nil {
-		return false
+		return &net.OpError{Op: "listen", Net: "tcp", Err: err}
 	}
-	return l.Close() == nil
+	defer blockForks()()
+	l, err := net.ListenTCP("tcp", resolved)
+	if err != nil {
+		return err
+	}
+	return l.Close()
+}
+
+func probeUDP(addr string) error {
+	defer blockForks()()
+	c, err := net.ListenPacket("udp", addr)
+	if err != nil {
+		return err
+	}
+	return c.Close()
+}
+
+// blockForks keeps other goroutines from starting a process. A child holds a copy of every socket
+// until it calls exec, so the probe's socket would keep the port occupied after Close.
+func blockForks() (unblock func()) {
+	if runtime.GOOS != "linux" { // package net acquires the lock itself, and it is not reentrant
+		return func() {}
+	}
+	syscall.ForkLock.RLock()
+	return syscall.ForkLock.RUnlock
 }

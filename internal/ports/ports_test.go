@@ -52,3 +52,39 @@ func TestPortInUseIsNotFree(t *testing.T) {
 		t.Errorf("port %d is reported as free", port)
 	}
 }
+
+// The UDP transport binds the peer port for both protocols.
+func TestPortInUseForUDPIsNotFree(t *testing.T) {
+	t.Parallel()
+	addrs, err := Addresses(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := net.ListenPacket("udp", addrs[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if port := c.LocalAddr().(*net.UDPAddr).Port; isFree(port) {
+		t.Errorf("isFree(%d) returned true for a port with a UDP socket, want false", port)
+	}
+}
+
+// The test is not parallel, because other tests would take ports out of the cycle.
+func TestReleasedPortsAreReusedAfterTheQuarantine(t *testing.T) {
+	lastUse := map[string]int{}
+	for i := range 2 * quarantine {
+		addrs, err := Addresses(1)
+		if err != nil {
+			t.Fatalf("Addresses failed after %d released ports: %v", i, err)
+		}
+		if last, used := lastUse[addrs[0]]; used && i-last <= quarantine {
+			t.Fatalf("Addresses returned %s again after %d calls, want more than %d", addrs[0], i-last, quarantine)
+		}
+		lastUse[addrs[0]] = i
+		Release(addrs)
+	}
+	if limit := quarantine + 2*blockSize; len(lastUse) > limit {
+		t.Errorf("Addresses returned %d distinct ports, want at most %d", len(lastUse), limit)
+	}
+}

@@ -29,11 +29,12 @@ func NewNode(t testing.TB, name string) Node {
 	return Node{Name: name, DataDir: filepath.Join(t.TempDir(), name), Peer: addrs[0], NATS: addrs[1], HTTP: addrs[2]}
 }
 
-// Addresses returns n free loopback addresses, none of which another test receives.
+// Addresses returns n free loopback addresses, which no other test receives until t ends.
 func Addresses(t testing.TB, n int) []string {
 	t.Helper()
 	addrs, err := ports.Addresses(n)
 	Must(t, err)
+	t.Cleanup(func() { ports.Release(addrs) })
 	return addrs
 }
 
