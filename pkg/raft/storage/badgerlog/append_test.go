@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
@@ -145,7 +146,7 @@ func TestWriteFailureIsFinal(t *testing.T) {
 				t.Fatalf("entries: %v, want the failure", err)
 			}
 			must(t, l.Close())
-			opt.Dir = copyDir(t, opt.Dir) // Badger stays open in this process after a failure
+			opt.Dir = crash.Image(t, opt.Dir) // Badger stays open in this process after a failure
 			l = mustOpen(t, opt)
 			if s := l.State(); s.Recovering != nil || s.Last < 2 {
 				t.Fatalf("state %+v", s)
@@ -210,7 +211,7 @@ func TestWitnessDetectsStaleCopy(t *testing.T) {
 	es := storagetest.Entries(1, 30, 2, 10)
 	storagetest.Append(t, l, hs(2, 1, 0), es[:10]...)
 	settled(t, l)
-	old := copyDir(t, opt.Dir)
+	old := crash.Image(t, opt.Dir)
 	for i := 10; i < 30; i++ {
 		storagetest.Append(t, l, hs(2, 1, 0), es[i])
 	}
@@ -222,7 +223,7 @@ func TestWitnessDetectsStaleCopy(t *testing.T) {
 	l.Close()
 	// For either parity, the next slot must not overwrite the latest.
 	for _, seen := range []uint64{slot, slot + 1} {
-		opt.Dir = copyDir(t, old)
+		opt.Dir = crash.Image(t, old)
 		l = mustOpen(t, opt)
 		if s := l.State(); s.Recovering != nil {
 			t.Fatalf("state %+v", s)

@@ -9,6 +9,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
@@ -59,7 +60,7 @@ func unswept(t testing.TB, change func(l *Log)) Options {
 	close(l.sweeper.done) // this sweeper never runs
 	drained(t, l)
 	change(l)
-	opt.Dir = copyDir(t, opt.Dir)
+	opt.Dir = crash.Image(t, opt.Dir)
 	return opt
 }
 

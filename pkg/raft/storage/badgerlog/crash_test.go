@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
@@ -62,7 +63,7 @@ func TestCrashBetweenTransactionAndSlot(t *testing.T) {
 						settled(t, l)
 					}
 					var dir string
-					l.runWrites = inTurn(slotGoesFirst, func() { dir = copyDir(t, l.opt.Dir) })
+					l.runWrites = inTurn(slotGoesFirst, func() { dir = crash.Image(t, l.opt.Dir) })
 					storagetest.Write(t, l, b)
 					m := &storagetest.Model{Log: before}
 					m.Append(b)
@@ -119,7 +120,7 @@ func TestCrashBetweenParts(t *testing.T) {
 				storagetest.Append(t, l, hs(4, 1, 0), before[20:]...)
 				settled(t, l)
 				var dirs []string
-				l.runWrites = inTurn(slotGoesFirst, func() { dirs = append(dirs, copyDir(t, opt.Dir)) })
+				l.runWrites = inTurn(slotGoesFirst, func() { dirs = append(dirs, crash.Image(t, opt.Dir)) })
 				storagetest.Write(t, l, b)
 				if len(dirs) < 3 {
 					t.Fatalf("%d parts, want at least 3", len(dirs))
@@ -211,7 +212,7 @@ func againstModel(t *testing.T, run func(property func(*rapid.T))) {
 			m.CheckContent(t, l)
 			if rapid.Bool().Draw(rt, "crash in the sweep") {
 				crashes++
-				restart(copyDir(t, opt.Dir))
+				restart(crash.Image(t, opt.Dir))
 				check(m)
 			}
 		}
@@ -228,7 +229,7 @@ func againstModel(t *testing.T, run func(property func(*rapid.T))) {
 			}
 			kind := rapid.SampledFrom([]string{"", "", "", "", "restart", "crash before", "slot only", "transaction only", "crash after", "crash later"}).Draw(rt, "then")
 			dir := ""
-			capture := func() { dir = copyDir(t, opt.Dir) }
+			capture := func() { dir = crash.Image(t, opt.Dir) }
 			l.runWrites = runConcurrently
 			switch kind {
 			case "crash before":

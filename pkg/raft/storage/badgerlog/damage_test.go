@@ -10,6 +10,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
@@ -37,7 +38,7 @@ func acknowledged(t testing.TB) (Options, []raft.Entry) {
 	path := filepath.Join(opt.Dir, badgerDir)
 	testenv.Eventually(t, "full memtables are tables", func() bool { return len(globFiles(t, path, "*"+badgerWALSuffix)) == 1 })
 	globFiles(t, path, "*.sst")
-	opt.Dir = copyDir(t, opt.Dir)
+	opt.Dir = crash.Image(t, opt.Dir)
 	l.Close()
 	return opt, es
 }
@@ -75,7 +76,7 @@ func wantNoSilentLoss(t *testing.T, opt Options, es []raft.Entry, what string) s
 // corrupted runs wantNoSilentLoss on a copy of the directory in which one Badger file is damaged.
 func corrupted(t *testing.T, opt Options, es []raft.Entry, name string, harm func(path string)) string {
 	t.Helper()
-	opt.Dir = copyDir(t, opt.Dir)
+	opt.Dir = crash.Image(t, opt.Dir)
 	defer os.RemoveAll(opt.Dir)
 	harm(filepath.Join(opt.Dir, badgerDir, name))
 	return wantNoSilentLoss(t, opt, es, name)
@@ -192,7 +193,7 @@ func TestWALTruncatedKeepsEntriesOnAcceptedLoss(t *testing.T) {
 	for i := range es {
 		storagetest.Append(t, l, hs(1, 1, 0), es[i])
 	}
-	dir := copyDir(t, opt.Dir) // simulate a crash
+	dir := crash.Image(t, opt.Dir) // simulate a crash
 	l.Close()
 	path := filepath.Join(dir, walName)
 	info, err := os.Stat(path)
@@ -234,7 +235,7 @@ func TestSidecarCorruption(t *testing.T) {
 	t.Parallel()
 	opt, es := acknowledged(t)
 	harm := func(change func(path string)) Options {
-		o := opt.in(copyDir(t, opt.Dir))
+		o := opt.in(crash.Image(t, opt.Dir))
 		change(filepath.Join(o.Dir, sidecarName))
 		return o
 	}

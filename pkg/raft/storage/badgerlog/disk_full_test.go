@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
@@ -106,7 +107,7 @@ func TestCloseOnFullDiskDoesNotWriteToBadger(t *testing.T) {
 	}
 	free.Store(ample)
 	otherProcess := opt
-	otherProcess.Dir = copyDir(t, opt.Dir)
+	otherProcess.Dir = crash.Image(t, opt.Dir)
 	wantIntact(t, otherProcess, es, 20)
 	wantIntact(t, opt, es, 20)
 }
@@ -121,7 +122,7 @@ func TestBallastAllowsReplayOnFullDisk(t *testing.T) {
 	hold(t, l)
 	es := storagetest.Entries(1, 20, 1, 100)
 	storagetest.Write(t, l, storage.Batch{HardState: hs(1, 1, 0), Entries: es})
-	opt.Dir = copyDir(t, opt.Dir) // simulate a crash
+	opt.Dir = crash.Image(t, opt.Dir) // simulate a crash
 	opt.BallastBytes = 0
 	opt.freeBytes = func(dir string) (int64, error) {
 		if have, err := exists(filepath.Join(dir, ballastName)); have || err != nil {

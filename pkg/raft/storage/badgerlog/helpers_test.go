@@ -2,16 +2,13 @@ package badgerlog
 
 import (
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/dgraph-io/badger/v4"
-	"golang.org/x/sys/unix"
 
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
@@ -28,85 +25,13 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// copyDir takes a point-in-time copy of a directory, simulating a crash that loses no written data.
-// It retries if Badger created or deleted files during the copy.
-func copyDir(t testing.TB, from string) string {
-	t.Helper()
-	for {
-		to := filepath.Join(t.TempDir(), "copy")
-		before := listing(t, from)
-		for _, f := range before {
-			must(t, os.MkdirAll(filepath.Dir(filepath.Join(to, f.path)), 0o700))
-			if err := copyFile(filepath.Join(to, f.path), filepath.Join(from, f.path)); err != nil && !errors.Is(err, os.ErrNotExist) {
-				t.Fatal(err)
-			}
-		}
-		if slices.Equal(before, listing(t, from)) {
-			return to
-		}
-	}
-}
-
-type listed struct {
-	path string
-	size int64
-}
-
-func listing(t testing.TB, dir string) []listed {
-	t.Helper()
-	var out []listed
-	err := filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
-		if errors.Is(err, os.ErrNotExist) || err == nil && d.IsDir() {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		info, err := d.Info()
-		if errors.Is(err, os.ErrNotExist) {
-			return nil
-		}
-		rel, relErr := filepath.Rel(dir, path)
-		if err = errors.Join(err, relErr); err == nil {
-			out = append(out, listed{rel, info.Size()})
-		}
-		return err
-	})
-	must(t, err)
-	return out
-}
-
-// copyFile copies a file and preserves its holes.
+// copyFile replaces the file to with a copy of from, which must have no writer.
 func copyFile(to, from string) error {
-	in, err := os.Open(from)
+	data, err := os.ReadFile(from)
 	if err != nil {
 		return err
 	}
-	defer in.Close()
-	out, err := os.Create(to)
-	if err != nil {
-		return err
-	}
-	defer out.Close()
-	info, err := in.Stat()
-	if err != nil {
-		return err
-	}
-	for end := int64(0); ; {
-		start, err := in.Seek(end, unix.SEEK_DATA)
-		if errors.Is(err, unix.ENXIO) { // the rest of the file is a hole
-			return out.Truncate(info.Size())
-		}
-		if err != nil {
-			return err
-		}
-		if end, err = in.Seek(start, unix.SEEK_HOLE); err != nil {
-			return err
-		}
-		if _, err := io.Copy(io.NewOffsetWriter(out, start), io.NewSectionReader(in, start, end-start)); err != nil {
-			return err
-		}
-	}
+	return os.WriteFile(to, data, 0o600)
 }
 
 // globFiles returns the files in dir that match pattern, and fails the test if there are none.

@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
@@ -17,7 +18,7 @@ func TestLogSuffixLoss(t *testing.T) {
 	es := storagetest.Entries(1, 20, 3, 40)
 	storagetest.Append(t, l, hs(3, 1, 5), es[:12]...)
 	settled(t, l)
-	old := copyDir(t, opt.Dir)
+	old := crash.Image(t, opt.Dir)
 	storagetest.Append(t, l, hs(4, 2, 11), es[12:]...)
 	settled(t, l)
 	_, mark := l.Mark()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
@@ -110,7 +111,7 @@ func TestTruncationDuringMarkWrite(t *testing.T) {
 	b := blockMark(t)
 	b.complete(t, storage.Batch{HardState: hs(2, 1, 0), TruncateAfter: 7})
 	for _, torn := range []bool{false, true} {
-		opt := b.opt.in(copyDir(t, b.opt.Dir))
+		opt := b.opt.in(crash.Image(t, b.opt.Dir))
 		s := slotsOf(t, opt.Dir).Latest
 		if s.Mark.Last != 10 {
 			t.Fatalf("slot %+v, want the mark in flight", s)
@@ -132,7 +133,7 @@ func TestDamagedTailIsDetectedDuringMarkWrite(t *testing.T) {
 	b.complete(t, b.batch(11))
 	b.advance(5 * time.Millisecond)
 	b.idle()
-	opt := b.opt.in(copyDir(t, b.opt.Dir))
+	opt := b.opt.in(crash.Image(t, b.opt.Dir))
 	for _, w := range readWAL(opt.Dir, &b.ledger.Slot.Owner).Found {
 		if w.Entries == 1 {
 			flip(t, filepath.Join(opt.Dir, walName), w.Offset+int64(w.Bytes)/2)

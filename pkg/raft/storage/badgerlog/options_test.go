@@ -5,6 +5,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4/options"
 
+	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
@@ -51,7 +52,7 @@ func TestMemTableOfAnotherSize(t *testing.T) {
 			if inBadger {
 				drained(t, l)
 			}
-			opt.Dir, opt.MemTableBytes = copyDir(t, opt.Dir), sizes[1]
+			opt.Dir, opt.MemTableBytes = crash.Image(t, opt.Dir), sizes[1]
 			l = mustOpen(t, opt)
 			storagetest.Want(t, l, es)
 			l.Close()

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
@@ -98,7 +99,7 @@ func TestReclaimResumesAfterCrash(t *testing.T) {
 	l.sweeper = &sweeper{log: l, signal: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
 	close(l.sweeper.done) // this sweeper never runs
 	storagetest.Compact(t, l, 100)
-	opt.Dir = copyDir(t, opt.Dir)
+	opt.Dir = crash.Image(t, opt.Dir)
 	must(t, os.Remove(valueLogs(t, opt.Dir)[1]))
 	l = mustOpen(t, opt)
 	awaitReclaim(t, l)

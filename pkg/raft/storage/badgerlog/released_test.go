@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
@@ -98,7 +99,7 @@ func TestDirectoriesOfReleasedVersionOpen(t *testing.T) {
 			step := func() {
 				mu.Lock()
 				defer mu.Unlock()
-				steps = append(steps, copyDir(t, opt.Dir))
+				steps = append(steps, crash.Image(t, opt.Dir))
 			}
 			o := opt
 			o.freeBytes = func(string) (int64, error) { step(); return 1 << 40, nil }
@@ -113,7 +114,7 @@ func TestDirectoriesOfReleasedVersionOpen(t *testing.T) {
 				o := opt.in(dir)
 				if rejectedByReleased(t, dir) {
 					rejected++
-				} else if v := recordVersionIn(t, copyDir(t, dir)); v > 2 {
+				} else if v := recordVersionIn(t, crash.Image(t, dir)); v > 2 {
 					t.Errorf("step %d: released version would open a directory with record version %d", i, v)
 				}
 				l := mustOpen(t, o)

@@ -10,6 +10,9 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"golang.org/x/sys/unix"
 
+	"github.com/coordd/coordd/internal/test/testenv/crash"
+	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
@@ -38,16 +41,79 @@ func TestValueLogSyncFailureKeepsWAL(t *testing.T) {
 	}
 	failing.Store(nil)
 	must(t, l.Close())
-	opt.Dir = copyDir(t, opt.Dir)
+	opt.Dir = crash.Image(t, opt.Dir)
 	must(t, os.Truncate(firstValueLog(opt.Dir), valueLogHeaderBytes))
 	wantIntact(t, opt, es, 5)
+}
+
+// Badger syncs values before their pointers, but not the name of a new value log file. A power cut
+// can therefore leave pointers without values, even in place of acknowledged entries. The record is
+// not written yet at that point, so Open replays the entries from the WAL.
+func TestPowerCutLeavesPointersWithoutValues(t *testing.T) {
+	t.Parallel()
+	before := storagetest.Entries(1, 20, 2, 1000)
+	for name, b := range map[string]storage.Batch{
+		"append":    {HardState: hs(3, 1, 0), TruncateAfter: 20, Entries: storagetest.Entries(21, 30, 3, 1000)},
+		"overwrite": {HardState: hs(3, 1, 0), TruncateAfter: 10, Entries: storagetest.Entries(11, 15, 3, 1000)},
+		"install": {HardState: hs(3, 1, 0), TruncateAfter: 12, Entries: storagetest.Entries(13, 30, 3, 1000),
+			Base: &raft.Mark{Last: 12, LastTerm: 3, Hash: storage.Hash{1}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			opt := made(t, before)
+			images := imagesBeforeDirectorySyncs(t, opt, b)
+			want := &storagetest.Model{Log: before}
+			want.Append(b)
+			// Only the first sync can be the one that persists the name of the new file.
+			files := globFiles(t, filepath.Join(images[0], badgerDir), "*"+valueLogSuffix)
+			must(t, os.Remove(files[len(files)-1]))
+			for i, dir := range images {
+				l := mustOpen(t, opt.in(dir))
+				if target := l.State().Recovering; target != nil {
+					t.Errorf("Open of image %d started a recovery to %+v, want an intact log", i, *target)
+				}
+				want.CheckContent(t, l)
+			}
+		})
+	}
+}
+
+// imagesBeforeDirectorySyncs opens a log and moves b to Badger. It returns an image from the end of
+// each transaction.
+func imagesBeforeDirectorySyncs(t *testing.T, opt Options, b storage.Batch) (images []string) {
+	t.Helper()
+	var armed atomic.Bool
+	paused, resume := make(chan struct{}), make(chan struct{})
+	opt.syncDir = func(*os.File) error {
+		if armed.Load() {
+			paused <- struct{}{}
+			<-resume
+		}
+		return nil
+	}
+	l := mustOpen(t, opt)
+	drained(t, l)
+	armed.Store(true)
+	defer armed.Store(false)
+	done := make(chan error, 1)
+	go func() { done <- errors.Join(l.Append(b), l.queue.flush(true)) }()
+	for {
+		select {
+		case <-paused:
+			images = append(images, crash.Image(t, opt.Dir))
+			resume <- struct{}{}
+		case err := <-done:
+			must(t, err)
+			return images
+		}
+	}
 }
 
 // Open rejects a corrupt value log as it rejects a corrupt table.
 func TestValueLogCorruptionIsRejected(t *testing.T) {
 	t.Parallel()
 	sealed := made(t, storagetest.Entries(1, 20, 1, 1000))
-	newest := sealed.in(copyDir(t, sealed.Dir))
+	newest := sealed.in(crash.Image(t, sealed.Dir))
 	must(t, mustOpen(t, sealed).Close()) // starts another file
 	for file, opt := range map[string]Options{"sealed": sealed, "newest": newest} {
 		for name, harm := range map[string]func(t *testing.T, path string){
@@ -57,7 +123,7 @@ func TestValueLogCorruptionIsRejected(t *testing.T) {
 			"deleted":        func(t *testing.T, path string) { must(t, os.Remove(path)) },
 		} {
 			t.Run(file+"/"+name, func(t *testing.T) {
-				opt := opt.in(copyDir(t, opt.Dir))
+				opt := opt.in(crash.Image(t, opt.Dir))
 				harm(t, firstValueLog(opt.Dir))
 				wantRejected(t, opt, ErrDamaged)
 				wantRejected(t, opt, ErrDamaged) // the first attempt must not hide the damage

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
@@ -31,7 +32,7 @@ func withWAL(t testing.TB) (Options, []raft.Entry, []ledger.Write) {
 	for i := 10; i < 20; i++ {
 		storagetest.Append(t, l, hs(2, 1, 5), es[i])
 	}
-	opt.Dir = copyDir(t, opt.Dir)
+	opt.Dir = crash.Image(t, opt.Dir)
 	at := readWAL(opt.Dir, &l.ledger.Slot.Owner)
 	if at.Err != nil || len(at.Found) < 12 {
 		t.Fatalf("found %d writes in the WAL (%v)", len(at.Found), at.Err)
@@ -60,7 +61,7 @@ func TestWALReplayAfterCrash(t *testing.T) {
 	o.freeBytes = func(dir string) (int64, error) { // called before each transaction
 		mu.Lock()
 		defer mu.Unlock()
-		dirs = append(dirs, copyDir(t, dir))
+		dirs = append(dirs, crash.Image(t, dir))
 		return 1 << 40, nil
 	}
 	l := wantIntact(t, o, es, 20)
@@ -82,14 +83,14 @@ func TestWALTornWrite(t *testing.T) {
 	storagetest.Append(t, l, hs(2, 1, 0), es[:10]...)
 	hold(t, l)
 	storagetest.Append(t, l, hs(2, 1, 0), es[10:]...)
-	dir := copyDir(t, opt.Dir)
+	dir := crash.Image(t, opt.Dir)
 	at := readWAL(dir, &l.ledger.Slot.Owner)
 	w := at.Found[len(at.Found)-1]
 	if w.Entries != 3 || w.Blocks() != 3*ledger.BlockBytes {
 		t.Fatalf("write %+v", w)
 	}
 	for missing := 1; missing < 8; missing++ {
-		o := opt.in(copyDir(t, dir))
+		o := opt.in(crash.Image(t, dir))
 		for block := range 3 {
 			if missing&(1<<block) != 0 {
 				over(t, o.Dir, w.Offset+int64(block)*ledger.BlockBytes, make([]byte, ledger.BlockBytes))
@@ -116,7 +117,7 @@ func TestWALHoleIsCorruption(t *testing.T) {
 	t.Parallel()
 	opt, es, writes := withWAL(t)
 	for i, w := range writes {
-		o := opt.in(copyDir(t, opt.Dir))
+		o := opt.in(crash.Image(t, opt.Dir))
 		flip(t, filepath.Join(o.Dir, walName), w.Offset+int64(w.Bytes)/2)
 		last, lost := uint64(10+i), i < len(writes)-1
 		for range 2 { // reopening gives the same result
@@ -145,7 +146,7 @@ func TestWALCorruptionKeepsVote(t *testing.T) {
 	drained(t, l)
 	hold(t, l)
 	storagetest.Write(t, l, storage.Batch{HardState: hs(3, 2, 0), TruncateAfter: 3})
-	opt.Dir = copyDir(t, opt.Dir)
+	opt.Dir = crash.Image(t, opt.Dir)
 	at := readWAL(opt.Dir, &l.ledger.Slot.Owner)
 	flip(t, filepath.Join(opt.Dir, walName), at.Found[len(at.Found)-1].Offset+100)
 	if s := mustOpen(t, opt).State(); s.HardState.Term != 3 || s.HardState.Vote != 2 || s.Last != 3 || s.Recovering != nil {
@@ -197,7 +198,7 @@ func TestWALWrapsAround(t *testing.T) {
 			laps++
 		}
 		if last = s.From; i%170 == 169 {
-			o := opt.in(copyDir(t, opt.Dir))
+			o := opt.in(crash.Image(t, opt.Dir))
 			wantIntact(t, o, es, uint64(i)+1).Close()
 			os.RemoveAll(o.Dir)
 		}
@@ -212,9 +213,9 @@ func TestWALErrors(t *testing.T) {
 	t.Parallel()
 	opt, es, writes := withWAL(t)
 	other := made(t, es)
-	old := copyDir(t, opt.Dir)
+	old := crash.Image(t, opt.Dir)
 	l := mustOpen(t, opt) // replay the WAL into Badger
-	crashed := copyDir(t, opt.Dir)
+	crashed := crash.Image(t, opt.Dir)
 	l.Close()
 	path := func(dir string) string { return filepath.Join(dir, walName) }
 	replace := func(from string) func(dir string) error {
@@ -244,7 +245,7 @@ func TestWALErrors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			o := opt.in(copyDir(t, crashed))
+			o := opt.in(crash.Image(t, crashed))
 			must(t, c.harm(o.Dir))
 			for range 2 {
 				if err := wantRejected(t, o, ledger.ErrJournalLost); !strings.Contains(err.Error(), c.want) {
@@ -257,7 +258,7 @@ func TestWALErrors(t *testing.T) {
 			o.AcceptLoss = true // Badger has all entries, and the rejected Open changed nothing
 			wantIntact(t, o, es, 20).Close()
 			o.AcceptLoss = false
-			o.Dir, o.Logger = copyDir(t, opt.Dir), nil // this copy was closed cleanly
+			o.Dir, o.Logger = crash.Image(t, opt.Dir), nil // this copy was closed cleanly
 			must(t, c.harm(o.Dir))
 			for range 2 {
 				wantIntact(t, o, es, 20).Close()
@@ -277,7 +278,7 @@ func TestWALErrors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			o := opt.in(copyDir(t, crashed))
+			o := opt.in(crash.Image(t, crashed))
 			w := ledger.Write{Link: ledger.Link{Number: 1}, Offset: 1 << 20, Record: ledger.Record{Incarnation: c.incarnation, Member: 1}}
 			b := w.Append(nil)
 			if b[4] = 9; c.whole {
@@ -306,7 +307,7 @@ func TestWALIsRecordedInBothSidecarSlots(t *testing.T) {
 			vote := l.State().HardState.Vote
 			storagetest.Write(t, l, storage.Batch{HardState: hs(term, vote, 0), TruncateAfter: last, Entries: storagetest.Entries(last+1, last+5, term, 10)})
 			for slot := range int64(2) {
-				o := opt.in(copyDir(t, opt.Dir))
+				o := opt.in(crash.Image(t, opt.Dir))
 				flip(t, filepath.Join(o.Dir, sidecarName), slot*ledger.SlotBytes+20)
 				if s := mustOpen(t, o).State(); s.Last != last+5 || s.Recovering != nil {
 					t.Errorf("without slot %d: state %+v, want %d entries", slot, s, last+5)
@@ -339,7 +340,7 @@ func TestWALReplayWithoutDiskSpace(t *testing.T) {
 	hold(t, l)
 	es := storagetest.Entries(1, 20, 1, 10_000)
 	storagetest.Write(t, l, storage.Batch{HardState: hs(1, 1, 0), Entries: es})
-	opt.Dir = copyDir(t, opt.Dir) // simulate a crash
+	opt.Dir = crash.Image(t, opt.Dir) // simulate a crash
 	wals, err := badgerWALBytes(filepath.Join(opt.Dir, badgerDir))
 	must(t, err)
 	free := opt.room()

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
@@ -75,8 +76,7 @@ func TestSnapshotLeftoversAfterCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	must(t, os.WriteFile(filepath.Join(dir, "README"), nil, 0o600))
-	crashed := t.TempDir()
-	must(t, os.CopyFS(crashed, os.DirFS(dir)))
+	crashed := crash.Image(t, dir)
 	if got := names(t, crashed); len(got) != 4 {
 		t.Fatalf("got %v, want a snapshot, a temporary file, a partial transfer and an unrelated file", got)
 	}
