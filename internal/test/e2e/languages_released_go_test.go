@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/internal/test/released"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
@@ -20,26 +21,32 @@ func TestClientsReleasedGoProgram(t *testing.T) {
 	const source = "./internal/test/e2e/testdata/compat"
 	type behavior struct{ fastBurst, idleKeepsWorker, waitEndsInOutage bool }
 	original := behavior{fastBurst: true, idleKeepsWorker: true, waitEndsInOutage: true}
-	for name, tc := range map[string]struct {
+	current := behavior{fastBurst: true, idleKeepsWorker: true}
+	type testCase struct {
 		released bool
 		compat   string
 		want     behavior
-	}{
+	}
+	cases := map[string]testCase{
 		"0.1.0":        {released: true, want: original},
 		"0.2.0":        {released: true, want: original},
 		"0.3.0":        {released: true},
-		"default":      {want: behavior{fastBurst: true, idleKeepsWorker: true}},
+		"default":      {want: current},
 		"wait-timeout": {compat: "wait-timeout", want: original},
-	} {
+	}
+	for _, r := range releasesSince("0.4.0") {
+		cases[r.Version] = testCase{released: true, want: current}
+	}
+	for name, tc := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			root := testenv.Root(t)
 			if tc.released {
 				files := os.DirFS(filepath.Join(root, source))
-				root = releaseOf(name).export(t)
+				root = releaseOf(name).Export(t)
 				testenv.Must(t, os.CopyFS(filepath.Join(root, source), files))
 			}
-			program := testenv.Program{Package: source, Dir: root, Flags: []string{"-trimpath"}}.Build(t)
+			program := testenv.Program{Package: source, Dir: root, Env: released.BuildEnv()}.Build(t)
 			url, pid := startPlainNode(t)
 			cmd := exec.CommandContext(t.Context(), program, url, fmt.Sprint(pid))
 			cmd.Env = append(os.Environ(), "COORDD_COMPAT="+tc.compat)

@@ -6,18 +6,18 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/internal/test/released"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // forEachClientRelease runs a subtest for each release with Python and JavaScript clients. The first
 // release has none.
 func forEachClientRelease(t *testing.T, test func(*testing.T, release)) {
-	for _, r := range releases[1:] {
-		t.Run(r.version, func(t *testing.T) { test(t, r) })
-	}
+	forEachRelease(t, "0.2.0", test)
 }
 
 // TestClientsReleasedTests runs each release's client tests, changed only by releasedExceptions,
@@ -36,17 +36,22 @@ func TestClientsReleasedSingleFiles(t *testing.T) {
 	s := shell{t: t, dir: t.TempDir()}
 	s.copyTree("clients/js/package.json")
 	vendorSingleFiles(s)
-	runReleasedTests(s, releases[1])
+	runReleasedTests(s, releaseOf("0.2.0"))
 }
 
 // runReleasedTests runs a release's tests against the clients in the shell's directory.
 func runReleasedTests(s shell, r release) {
 	t := s.t
-	released := r.export(t, "clients")
-	for _, dir := range []string{"clients/python/tests", "clients/js/test", "clients/testdata"} {
-		testenv.Must(t, os.Rename(filepath.Join(released, dir), filepath.Join(s.dir, dir)))
+	paths := []string{"clients/python/tests", "clients/js/test", "clients/testdata"}
+	if r.AtLeast("0.4.0") {
+		// These tests run the examples of their manual, and start nodes with a Go program.
+		paths = append(paths, "docs", "go.mod", "go.sum", "api", "internal", "pkg")
 	}
-	for _, e := range releasedExceptions[r.version] {
+	source := r.Export(t, paths...)
+	for _, path := range paths {
+		testenv.Must(t, os.Rename(filepath.Join(source, path), filepath.Join(s.dir, path)))
+	}
+	for _, e := range releasedExceptions[r.Version] {
 		text := s.read("clients/" + e.file)
 		if n := strings.Count(text, e.old); n != 1 {
 			t.Fatalf("%s contains %q %d times, want once", e.file, e.old, n)
@@ -54,17 +59,17 @@ func runReleasedTests(s shell, r release) {
 		s.write("clients/"+e.file, strings.Replace(text, e.old, e.new, 1))
 		t.Logf("exception in %s, %s: %s", e.file, e.test, e.reason)
 	}
-	if r.version == "0.2.0" { // later releases check their types in a test
+	if r.Version == "0.2.0" { // later releases check their types in a test
 		s.output("tsc", "--noEmit", "--strict", "--target", "es2022", "--module", "node16", "--lib", "es2022",
 			"clients/js/test/node.d.ts", "clients/js/test/types.mts")
 	}
-	runClientSuites(t, s.dir)
+	runClientSuites(t, r, s.dir)
 }
 
 // TestClientsReleasedClients runs each release's clients and their unchanged tests against the
 // server of the working tree.
 func TestClientsReleasedClients(t *testing.T) {
-	forEachClientRelease(t, func(t *testing.T, r release) { runClientSuites(t, r.export(t)) })
+	forEachClientRelease(t, func(t *testing.T, r release) { runClientSuites(t, r, r.Export(t)) })
 }
 
 // TestClientsReleasedServer runs the clients of the working tree against each release's server.
@@ -80,27 +85,35 @@ func testReleasedServer(t *testing.T, r release) {
 	})
 	j := runSharedJobs(c)
 	j.checkDerivedKey(jobOptions{Per: 24 * 60 * 60})
-	if r.version != "0.2.0" { // which has no cron schedules
+	if r.Version != "0.2.0" { // which has no cron schedules
 		j.checkDerivedKey(jobOptions{Cron: "30 2 * * *", Timezone: "Asia/Kolkata"})
 	}
-	j.checkEditedSchedule(false)
+	j.checkEditedSchedule(r.AtLeast("0.4.0"))
 	runElection(c)
 }
 
-// runClientSuites runs the Python and JavaScript tests below root against the working tree's
+// runClientSuites runs a release's Python and JavaScript tests below root against the working tree's
 // server.
-func runClientSuites(t *testing.T, root string) {
-	runClientScripts(t, root, "python3 -m unittest discover -b clients/python/tests",
-		"node --test --test-reporter=tap clients/js/test/*.test.mjs")
+func runClientSuites(t *testing.T, r release, root string) {
+	if !r.AtLeast("0.4.0") {
+		runClientScripts(t, root, "python3 -m unittest discover -b clients/python/tests",
+			"node --test --test-reporter=tap clients/js/test/*.test.mjs")
+		return
+	}
+	// The tests would otherwise compile this program within their timeouts, in several processes.
+	testenv.Program{Package: "./internal/test/testenv/testcluster", Dir: root, Env: released.BuildEnv()}.Build(t)
+	runClientScripts(t, root, "python3 clients/python/tests/parallel.py",
+		"node --test --test-concurrency=8 --test-reporter=tap clients/js/test/*.test.mjs", released.BuildEnv()...)
 }
 
-func runClientScripts(t *testing.T, root, python, javaScript string) {
+func runClientScripts(t *testing.T, root, python, javaScript string, env ...string) {
 	binary := buildBinary(t)
 	for name, script := range map[string]string{"Python": python, "JavaScript": javaScript} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cmd := exec.CommandContext(t.Context(), "sh", "-c", script)
-			cmd.Dir, cmd.Env = root, append(os.Environ(), "COORDD="+binary)
+			cmd.Dir = root
+			cmd.Env = slices.Concat(os.Environ(), env, []string{"COORDD=" + binary})
 			out, err := cmd.CombinedOutput()
 			if err != nil {
 				t.Fatalf("%s: %v\n%s", script, err, out)

@@ -105,11 +105,15 @@ coordd lock get renewed -o json | grep "\"fence\":\"$(cat renewed.fence)\""`)
 }
 
 func TestManualUpgradeWithFaults(t *testing.T) {
-	old := releaseOf("0.3.0").binary(t)
+	forEachRelease(t, "0.3.0", testManualUpgradeWithFaults)
+}
+
+func testManualUpgradeWithFaults(t *testing.T, from release) {
+	old := from.binary(t)
 	current := buildBinary(t)
 	m := newFaultManual(t, old, "n1", "n2", "n3")
 	upgrade := m.procedure("upgrade: Rolling upgrade")
-	rollback := m.procedure("upgrade: Roll back to 0.3.0")
+	rollback := m.procedure("upgrade: Roll back")
 	expectHeld := m.startHolder()
 	m.setBinary(current)
 

@@ -269,12 +269,12 @@ func TestManualOperations(t *testing.T) {
 	m.expectAllRun()
 }
 
-func TestManualUpgradeFrom020(t *testing.T) { testManualUpgrade(t, "0.2.0") }
-func TestManualUpgradeFrom030(t *testing.T) { testManualUpgrade(t, "0.3.0") }
+// TestManualUpgrade deploys each release that supports a rollback in place, upgrades it, rolls back,
+// and upgrades again.
+func TestManualUpgrade(t *testing.T) { forEachRelease(t, "0.2.0", testManualUpgrade) }
 
-// testManualUpgrade deploys a release, upgrades it, rolls back, and upgrades again.
-func testManualUpgrade(t *testing.T, version string) {
-	old := releaseOf(version).binary(t)
+func testManualUpgrade(t *testing.T, from release) {
+	old := from.binary(t)
 	current := buildBinary(t)
 	m := newManual(newSite(t, old, "n1", "n2", "n3"), "deploy", "upgrade")
 	m.deploy()
@@ -282,9 +282,18 @@ func testManualUpgrade(t *testing.T, version string) {
 	fence := m.acquire(client, 0)
 	expectHeld := m.holdLock()
 	m.expectBinary(old)
+	quota := m.blocks("deploy: Set a default quota")
+	setQuota := func() {
+		for _, b := range quota {
+			m.eventually(b.text) // the leader must first learn that all members support quotas
+		}
+	}
+	if from.AtLeast("0.4.0") { // a quota rules out the rollback to an earlier release
+		setQuota()
+	}
 
 	m.setBinary(current)
-	upgrade, rollback := m.blocks("upgrade: Rolling upgrade"), m.blocks("upgrade: Roll back to 0.3.0")
+	upgrade, rollback := m.blocks("upgrade: Rolling upgrade"), m.blocks("upgrade: Roll back")
 	for _, step := range []struct {
 		blocks []codeBlock
 		binary string
@@ -294,9 +303,7 @@ func testManualUpgrade(t *testing.T, version string) {
 		m.expectVoters("n1", "n2", "n3")
 		expectHeld()
 	}
-	for _, b := range m.blocks("deploy: Set a default quota") {
-		m.eventually(b.text) // the leader must first learn that all members support quotas
-	}
+	setQuota()
 	m.acquire(client, fence)
 	m.expectAllRun()
 }

@@ -28,15 +28,43 @@ type feature interface {
 }
 
 // newFeature sets up a feature on a cluster that still runs the release.
-type newFeature func(ctx context.Context, w *workload) feature
+type newFeature func(ctx context.Context, u *upgrade) feature
 
-// releaseFeatures lists what each release supports in addition to locks and IDs over NATS. The load
-// uses nothing else, so the upgraded nodes write no command or snapshot in a format newer than the
+// releaseFeatures lists what each release added to locks and IDs over NATS. The load uses nothing from
+// a later release, so the upgraded nodes write no command or snapshot in a format newer than the
 // release.
-var releaseFeatures = map[string][]newFeature{
-	"0.2.0": {newHTTPRenewals, newMarks},
-	"0.3.0": {newHTTPRenewals, newMarks, newHTTPAcquires, newWorkerLease},
-	"0.4.0": {newHTTPRenewals, newMarks, newHTTPAcquires, newWorkerLease, newKeyReleases},
+var releaseFeatures = []struct {
+	since    string
+	features []newFeature
+}{
+	{"0.2.0", []newFeature{newHTTPRenewals, newMarks}},
+	{"0.3.0", []newFeature{newHTTPAcquires, newWorkerLease}},
+	// newQuotas comes first, because it waits until the leader knows that all members run 0.4.0.
+	{"0.4.0", []newFeature{
+		newQuotas, newFenceAdvances, newKeyReleases, newJobRecords, newShardRecords, newCertificateLogins,
+	}},
+}
+
+// addFeatures adds all features of the release to the load.
+func (u *upgrade) addFeatures(ctx context.Context) {
+	for _, row := range releaseFeatures {
+		if !u.from.AtLeast(row.since) {
+			continue
+		}
+		for _, newFeature := range row.features {
+			f := newFeature(ctx, u)
+			u.features = append(u.features, f)
+			u.loads = append(u.loads, &featureLoad{operate: f.operate})
+		}
+	}
+}
+
+// connectFeature returns a client that lasts until the test ends.
+func (u *upgrade) connectFeature(ctx context.Context, owner string) *client.Client {
+	c, err := u.connect(ctx, owner)
+	testenv.Must(u.t, err)
+	u.t.Cleanup(func() { _ = c.Close() }) // after a failure the cluster may be down
+	return c
 }
 
 // httpRenewals keeps one hold that the release granted over HTTP. The feature only renews: on an
@@ -50,13 +78,13 @@ type httpRenewals struct {
 // renewedLock is not under "held/", where NATS clients keep their locks.
 const renewedLock = "kept/http"
 
-func newHTTPRenewals(ctx context.Context, w *workload) feature {
-	transport := newHTTPTransport(w.profile)
-	w.t.Cleanup(transport.CloseIdleConnections)
-	web := &httpClient{http: &http.Client{Transport: transport}, nodes: w.nodes, retries: new(atomic.Int64)}
+func newHTTPRenewals(ctx context.Context, u *upgrade) feature {
+	transport := newHTTPTransport(u.profile)
+	u.t.Cleanup(transport.CloseIdleConnections)
+	web := &httpClient{http: &http.Client{Transport: transport}, nodes: u.nodes, retries: new(atomic.Int64)}
 	hold, err := web.lock(ctx, renewedLock, "http-holder", time.Hour, 0)
-	testenv.Must(w.t, err)
-	return &httpRenewals{hold, w.cluster}
+	testenv.Must(u.t, err)
+	return &httpRenewals{hold, u.cluster}
 }
 
 func (f *httpRenewals) operate(ctx context.Context) error {
@@ -92,10 +120,10 @@ type httpAcquires struct {
 	fence uint64 // of the latest hold
 }
 
-func newHTTPAcquires(_ context.Context, w *workload) feature {
-	transport := newHTTPTransport(w.profile)
-	w.t.Cleanup(transport.CloseIdleConnections)
-	return &httpAcquires{web: &httpClient{http: &http.Client{Transport: transport}, nodes: w.nodes, retries: new(atomic.Int64)}}
+func newHTTPAcquires(_ context.Context, u *upgrade) feature {
+	transport := newHTTPTransport(u.profile)
+	u.t.Cleanup(transport.CloseIdleConnections)
+	return &httpAcquires{web: &httpClient{http: &http.Client{Transport: transport}, nodes: u.nodes, retries: new(atomic.Int64)}}
 }
 
 func (f *httpAcquires) operate(ctx context.Context) (err error) {
@@ -136,12 +164,10 @@ type workerLease struct {
 
 const leasedPool = "upgrade-pool"
 
-func newWorkerLease(ctx context.Context, w *workload) feature {
-	c, err := w.connect(ctx, "flake-generator")
-	testenv.Must(w.t, err)
-	w.t.Cleanup(func() { _ = c.Close() }) // after a failure the cluster may be down
+func newWorkerLease(ctx context.Context, u *upgrade) feature {
+	c := u.connectFeature(ctx, "flake-generator")
 	flakes, err := c.Snowflake(ctx, leasedPool)
-	testenv.Must(w.t, err)
+	testenv.Must(u.t, err)
 	return &workerLease{flakes: flakes}
 }
 
@@ -179,8 +205,12 @@ type marks struct {
 }
 
 // suspendJobs stops or resumes new jobs. A job that starts while all members are upgraded enables
-// job records, which rules out a rollback. [TestUpgradeWithScheduledJobs] covers that case.
+// job records, which rules out a rollback to a release before 0.4.0. [TestUpgradeWithScheduledJobs]
+// covers that case.
 func (u *upgrade) suspendJobs(suspended bool) {
+	if u.from.AtLeast("0.4.0") {
+		return
+	}
 	for _, f := range u.features {
 		if m, ok := f.(*marks); ok {
 			m.mu.Lock()
@@ -192,12 +222,10 @@ func (u *upgrade) suspendJobs(suspended bool) {
 
 const markedLock = "upgrade-job"
 
-func newMarks(ctx context.Context, w *workload) feature {
-	c, err := w.connect(ctx, "job-runner")
-	testenv.Must(w.t, err)
-	w.t.Cleanup(func() { _ = c.Close() }) // after a failure the cluster may be down
+func newMarks(ctx context.Context, u *upgrade) feature {
+	c := u.connectFeature(ctx, "job-runner")
 	f := &marks{client: c, fences: map[string]uint64{}}
-	testenv.Must(w.t, f.runNextJob(ctx))
+	testenv.Must(u.t, f.runNextJob(ctx))
 	return f
 }
 

@@ -48,7 +48,7 @@ func TestUpgradeRejectsOldNodes(t *testing.T) {
 	lost.joinAt(rest[0].peerAddress())
 	withJoin := lost.args
 	const reason = "is too old for this cluster"
-	for _, r := range releases {
+	for _, r := range releasesSince(firstRelease) {
 		if !r.tooOld {
 			continue
 		}
@@ -56,9 +56,9 @@ func TestUpgradeRejectsOldNodes(t *testing.T) {
 		for _, lost.args = range [][]string{withPeers, withJoin} {
 			r.adapt(lost)
 			testenv.Must(t, errors.Join(os.RemoveAll(lost.dataDir), lost.start(bin)))
-			testenv.Eventually(t, r.version+" to log the reason", func() bool { return strings.Contains(lost.logOutput(), reason) })
+			testenv.Eventually(t, r.Version+" to log the reason", func() bool { return strings.Contains(lost.logOutput(), reason) })
 			if form := acquire(); form != newTokenForm {
-				t.Errorf("with a rejected %s node, a token has form %d", r.version, form)
+				t.Errorf("with a rejected %s node, a token has form %d", r.Version, form)
 			}
 			testenv.Eventually(t, "status to show the reason", func() bool {
 				// The exit code reflects the missing member.
@@ -78,7 +78,7 @@ func TestUpgradeRejectsOldNodes(t *testing.T) {
 	c.expectVoters("n1", "n2", "n3")
 
 	web.nodes, web.at = []*node{lost}, 0
-	for _, r := range releases {
+	for _, r := range releasesSince(firstRelease) {
 		if r.tooOld {
 			continue
 		}
@@ -86,6 +86,6 @@ func TestUpgradeRejectsOldNodes(t *testing.T) {
 		c.bin = r.binary(t)
 		c.join(lost, true)
 		c.expectVoters("n1", "n2", "n3")
-		testenv.Eventually(t, r.version+" to issue a token of the new form", func() bool { return acquire() == newTokenForm })
+		testenv.Eventually(t, r.Version+" to issue a token of the new form", func() bool { return acquire() == newTokenForm })
 	}
 }

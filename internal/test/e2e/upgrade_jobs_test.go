@@ -40,13 +40,7 @@ const twoSchedulesLock = "reports"
 func TestUpgradeWithScheduledJobs(t *testing.T) {
 	t.Parallel()
 	u := newUpgrade(t, releaseOf("0.3.0"))
-	j := &scheduledJobs{
-		u:      u,
-		python: filepath.Join(u.from.export(t, "clients/python"), "clients/python"),
-		first:  time.Now().UTC().Add(-30 * time.Minute),
-	}
-	must(t, "python3", "-m", "compileall", "-q", j.python+"/coordd") // shortens the start of each caller
-	u.features = append(u.features, j)
+	j := newScheduledJobs(u)
 	u.loads = append(u.loads, &featureLoad{operate: j.operate})
 	daily, twiceDaily := j.runsOf(0)
 	j.expectExecutions(1, oldCLI, "edited", daily)
@@ -73,10 +67,8 @@ func TestUpgradeWithScheduledJobs(t *testing.T) {
 	j.expectExecutions(0, newCLI, "edited", twiceDaily, "--once-by-time")
 	for _, caller := range scheduledCallers {
 		j.expectExecutions(0, caller, "edited", daily)
-		_, err := j.call(t.Context(), caller, "history-"+caller, daily, failureCode)
-		testenv.Must(t, err)
-		j.expectExecutions(1, caller, "history-"+caller, daily)
 	}
+	j.failAndRetry(daily)
 	j.checkHistories(daily)
 
 	u.stopAll()
@@ -98,6 +90,18 @@ type scheduledJobs struct {
 	python string    // directory of the release's client
 	first  time.Time // scheduled time of round 0
 	rounds int
+}
+
+// newScheduledJobs adds the jobs to the features that the upgrade verifies.
+func newScheduledJobs(u *upgrade) *scheduledJobs {
+	j := &scheduledJobs{
+		u:      u,
+		python: filepath.Join(u.from.Export(u.t, "clients/python"), "clients/python"),
+		first:  time.Now().UTC().Add(-30 * time.Minute),
+	}
+	must(u.t, "python3", "-m", "compileall", "-q", j.python+"/coordd") // shortens the start of each caller
+	u.features = append(u.features, j)
+	return j
 }
 
 // scheduledRun is a cron expression and the key of its current run.
@@ -215,6 +219,17 @@ func (j *scheduledJobs) verify(ctx context.Context, c *cluster) error {
 	return nil
 }
 
+// failAndRetry makes each caller fail a run of its own job, and then complete that run.
+func (j *scheduledJobs) failAndRetry(run scheduledRun) {
+	t := j.u.t
+	t.Helper()
+	for _, caller := range scheduledCallers {
+		_, err := j.call(t.Context(), caller, "history-"+caller, run, failureCode)
+		testenv.Must(t, err)
+		j.expectExecutions(1, caller, "history-"+caller, run)
+	}
+}
+
 // checkHistories checks that each caller's job has a failed attempt and then a successful one.
 func (j *scheduledJobs) checkHistories(run scheduledRun) {
 	t := j.u.t
@@ -231,7 +246,7 @@ func (j *scheduledJobs) checkHistories(run scheduledRun) {
 			{Key: run.key, Owner: caller, Outcome: client.AttemptOK},
 			{Key: run.key, Owner: caller, Outcome: client.AttemptFailed},
 		}
-		if caller == newCLI {
+		if caller == newCLI || caller == oldCLI && j.u.from.AtLeast("0.4.0") {
 			code := failureCode
 			want[1].ExitCode = &code
 		}

@@ -22,7 +22,7 @@ import (
 func TestUpgradeWithIdempotencyRelease(t *testing.T) {
 	t.Parallel()
 	u := newUpgrade(t, releaseOf("0.3.0"))
-	f := newKeyReleases(t.Context(), u.workload).(*keyReleases)
+	f := newKeyReleases(t.Context(), u).(*keyReleases)
 	u.features = append(u.features, f)
 	u.loads = append(u.loads, &featureLoad{operate: f.operate})
 	last := u.waitLeader(nil)
@@ -61,10 +61,10 @@ type keyReleases struct {
 	rejected atomic.Int64 // duplicates that returned NOT_HELD instead of the same grant
 }
 
-func newKeyReleases(_ context.Context, w *workload) feature {
-	transport := newHTTPTransport(w.profile)
-	w.t.Cleanup(transport.CloseIdleConnections)
-	return &keyReleases{web: &httpClient{http: &http.Client{Transport: transport}, nodes: w.nodes, retries: new(atomic.Int64)}}
+func newKeyReleases(_ context.Context, u *upgrade) feature {
+	transport := newHTTPTransport(u.profile)
+	u.t.Cleanup(transport.CloseIdleConnections)
+	return &keyReleases{web: &httpClient{http: &http.Client{Transport: transport}, nodes: u.nodes, retries: new(atomic.Int64)}}
 }
 
 func (f *keyReleases) operate(ctx context.Context) error {

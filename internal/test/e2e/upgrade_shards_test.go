@@ -37,7 +37,10 @@ wait`
 func TestUpgradeShardWorkers(t *testing.T) {
 	t.Parallel()
 	u := newUpgrade(t, releaseOf("0.3.0"))
-	d := newShardDeployment(u)
+	// The versions assign the small group differently, and the large group identically.
+	d := newShardDeployment(u,
+		&deployedGroup{name: "small", count: 7, dir: t.TempDir()},
+		&deployedGroup{name: "large", count: 96, dir: t.TempDir()})
 	defer d.checkSingleOwner() // also explains a group that fails to settle
 
 	last := u.waitLeader(nil)
@@ -68,11 +71,7 @@ func TestUpgradeShardWorkers(t *testing.T) {
 		d.expectReports(0)
 	})
 	d.expectState(client.ShardsOK)
-	for _, g := range d.groups {
-		for _, w := range g.workers {
-			testenv.Must(t, w.Stop())
-		}
-	}
+	d.stop()
 	d.expectState(client.ShardsStopped)
 
 	u.stopAll()
@@ -113,19 +112,15 @@ type shardStart struct {
 	overlap bool // another command of the shard was running
 }
 
-// newShardDeployment starts old workers. The versions assign the small group differently, and the
-// large group identically.
-func newShardDeployment(u *upgrade) *shardDeployment {
+// newShardDeployment starts old workers.
+func newShardDeployment(u *upgrade, groups ...*deployedGroup) *shardDeployment {
 	t := u.t
 	_, err := exec.LookPath("flock")
 	testenv.Must(t, err)
 	observer, err := u.connectApp(t.Context())
 	testenv.Must(t, err)
 	t.Cleanup(func() { _ = observer.Close() }) // after a failure the cluster may be down
-	d := &shardDeployment{t: t, u: u, observer: observer, groups: []*deployedGroup{
-		{name: "small", count: 7, dir: t.TempDir()},
-		{name: "large", count: 96, dir: t.TempDir()},
-	}}
+	d := &shardDeployment{t: t, u: u, observer: observer, groups: groups}
 	for _, g := range d.groups {
 		for range deployedWorkers {
 			g.workers = append(g.workers, d.start(g, d.newName(), u.old))
@@ -145,6 +140,15 @@ func (d *shardDeployment) start(g *deployedGroup, name, bin string) deployedWork
 		"--nats-url", d.u.urls, "--timeout", "1m", "--ttl", upgradeTTL.String(),
 		"--", "sh", "-c", shardCommand, "sh", g.dir, name)
 	return deployedWorker{testenv.Start(d.t, withLogin(cmd, d.u.profile, d.u.profile.App)), name}
+}
+
+// stop stops all workers.
+func (d *shardDeployment) stop() {
+	for _, g := range d.groups {
+		for _, w := range g.workers {
+			testenv.Must(d.t, w.Stop())
+		}
+	}
 }
 
 // deploy replaces the workers of each group, one at a time.

@@ -37,9 +37,11 @@ var flagUpgradePairs = flag.Int64("upgrade.pairs", 50, "number of lock/unlock pa
 type upgrade struct {
 	*workload
 	from     release
-	old, new string // binaries
+	old, new string         // binaries
+	tenants  tenantSettings // zero before 0.4.0
 	features []feature
 	loads    []*featureLoad
+	stoppers []func() // end what the features run in the background
 
 	strict sync.Mutex
 	latest int64 // highest strict ID that any client has received
@@ -57,12 +59,10 @@ type featureLoad struct {
 // must be held at the end with the same fencing token, and no completion record may be lost.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
-	for _, r := range releases {
-		t.Run(r.version, func(t *testing.T) {
-			t.Parallel()
-			testUpgrade(t, r)
-		})
-	}
+	forEachRelease(t, firstRelease, func(t *testing.T, r release) {
+		t.Parallel()
+		testUpgrade(t, r)
+	})
 }
 
 // newUpgrade starts three nodes of a release.
@@ -70,6 +70,10 @@ func newUpgrade(t *testing.T, from release) *upgrade {
 	u := &upgrade{from: from, old: from.binary(t), new: buildBinary(t)}
 	c := newCluster(t, u.old, 3)
 	c.configure(testenv.ChartTimeouts...)
+	if from.AtLeast("0.4.0") {
+		u.tenants = newTenantSettings(c)
+	}
+	c.configure(u.tenants.flags...)
 	from.adapt(c.nodes...)
 	c.start(c.nodes...)
 	u.workload = newWorkload(c, locks)
@@ -91,10 +95,7 @@ func testUpgrade(t *testing.T, from release) {
 	unlock := u.holdThrough(upgradeHolders, upgradeHeld)
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
-	for _, newFeature := range releaseFeatures[from.version] {
-		f := newFeature(ctx, u.workload)
-		u.features, u.loads = append(u.features, f), append(u.loads, &featureLoad{operate: f.operate})
-	}
+	u.addFeatures(ctx)
 
 	u.underLoad(u.forward)
 	u.verify(c, "after the upgrade")
@@ -109,6 +110,9 @@ func testUpgrade(t *testing.T, from release) {
 
 // finish checks the history, and that no operation failed and no node lost a log entry.
 func (u *upgrade) finish() {
+	for _, stop := range u.stoppers {
+		stop()
+	}
 	u.check()
 	if len(u.errs) > 0 {
 		u.t.Errorf("operations failed: %v", u.errs)
@@ -218,6 +222,7 @@ func (u *upgrade) backUp(dir string) (file string) {
 func (u *upgrade) restore(dir string) {
 	file, data := u.backUp(dir), filepath.Join(dir, "restored")
 	next := clusterIn(u.t, u.profile, u.old, data)
+	next.configure(u.tenants.flags...)
 	u.from.adapt(next.nodes...)
 	next.must(next.coordd("snapshot", "restore", file, "--name", "n1", "--cluster", next.nodes[0].flag("--cluster"), "--data-dir", data, "--domain", "40001"))
 	next.start(next.nodes...)
