@@ -22,8 +22,8 @@ const (
 	OperatorUser = "coordd=operator"
 )
 
-// authTimeout is how long a client has to authenticate. It is long because bcrypt comparisons are
-// queued.
+// authTimeout is how long a client has to send its login. The wait for a bcrypt comparison does not
+// count.
 const authTimeout = 10 * time.Second
 
 // InboxPrefix returns the prefix of a user's private inboxes, to which no other user may subscribe.
@@ -91,6 +91,9 @@ func (a *Access) apply(opts *server.Options, secret string) error {
 	opts.Nkeys = nil
 	opts.AlwaysEnableNonce = true // a reload may add NKey users
 	opts.AuthTimeout = authTimeout.Seconds()
+	// By default, the server pings a client 2 s after it has sent its login, even if the login still
+	// waits for its comparison. nats.go then fails the attempt, whatever its timeout.
+	opts.DisableShortFirstPing = true
 	for _, u := range a.Users {
 		if len(u.Subscribe) == 0 {
 			return fmt.Errorf(

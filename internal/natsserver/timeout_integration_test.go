@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 func TestConnectSurvivesProcessStall(t *testing.T) {
@@ -19,6 +21,35 @@ func TestConnectSurvivesProcessStall(t *testing.T) {
 	nc, err := s.connect(still, ConnOptions{})
 	check(t, err)
 	nc.Close()
+}
+
+func TestQueuedLoginWaitsForItsTimeout(t *testing.T) {
+	t.Parallel()
+	const queued = 3 * time.Second // nats-server's default first ping is due after at most 2.4 s
+	user := User{Name: "u", Password: hashed(t, "p"), Subscribe: []string{InboxPrefix("u") + ".>"}}
+	timeout := nats.Timeout(testenv.Timeout)
+	for name, connect := range map[string]func(*Server) (*nats.Conn, error){
+		"network": func(s *Server) (*nats.Conn, error) {
+			return nats.Connect(s.ClientURL(), nats.UserInfo("u", "p"), timeout)
+		},
+		"in process": func(s *Server) (*nats.Conn, error) { return s.ConnectAs("u", "p", "", timeout) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := start(t, Config{Name: "n1", Access: &Access{Users: []User{user}}})
+			for _, slot := range []chan struct{}{s.logins.slot, s.logins.inProcess} {
+				for range cap(slot) { // simulates the comparisons of other logins
+					slot <- struct{}{}
+				}
+				time.AfterFunc(queued, func() { <-slot })
+			}
+			nc, err := connect(s)
+			if err != nil {
+				t.Fatalf("a login that was queued for %v returned %v, want nil", queued, err)
+			}
+			nc.Close()
+		})
+	}
 }
 
 // A bcrypt comparison takes 100 ms or more, so each password is compared once, with limited
