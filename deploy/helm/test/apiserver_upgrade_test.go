@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"testing"
 
+	"github.com/coordd/coordd/internal/test/released"
 	batchv1 "k8s.io/api/batch/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -27,13 +28,17 @@ func (s *apiServer) upgrade(want, set string) (output string) {
 }
 
 func TestAPIServerUpgradesReleasedChart(t *testing.T) {
+	forEachChartRelease(t, testAPIServerUpgradesReleasedChart)
+}
+
+func testAPIServerUpgradesReleasedChart(t *testing.T, from released.Release) {
 	s := startAPIServerWithCRDs(t)
 	tls, auth := placeholderSecrets(5)
 	auth.Data["read-token"] = []byte("x")
 	noError(t, s.create(tls))
 	noError(t, s.create(auth))
 	const values = setSecure + "," + setOptional + "," + setTuning + ",replicas=5,persistence.size=1.5Gi,resources.requests.cpu=0.5"
-	s.helm("", "install", "coordd", releasedChart(t), "--set", values)
+	s.helm("", "install", "coordd", releasedChart(t, from), "--set", values)
 
 	s.patchSet(types.MergePatchType, `{"status": {"replicas": 5, "readyReplicas": 3}}`, "status")
 	s.upgrade("below the quorum of 3", "")

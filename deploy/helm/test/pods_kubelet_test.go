@@ -373,8 +373,8 @@ func (p *pod) containerConfig(c corev1.Container) (containerConfig, error) {
 		return containerConfig{}, errors.New("the container cannot start")
 	}
 	binary := os.Getenv(envBinary)
-	if c.Image == "coordd:"+releasedVersion {
-		binary = cmp.Or(os.Getenv(envReleasedBinary), binary)
+	if c.Image == os.Getenv(envReleasedImage) {
+		binary = os.Getenv(envReleasedBinary)
 	}
 	podSC, sc := value(p.Spec.SecurityContext), value(c.SecurityContext)
 	config := containerConfig{

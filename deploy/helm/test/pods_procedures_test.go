@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/released"
 	"github.com/coordd/coordd/internal/test/testenv"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -422,20 +423,24 @@ func TestPodsEnableTLSInTwoUpgrades(t *testing.T) {
 }
 
 // isolateWithReleasedImage is isolate for a test whose pods also run the released binary.
-func isolateWithReleasedImage(t *testing.T) bool {
-	if os.Getenv(envReleasedBinary) == "" {
-		program := testenv.Program{Package: testenv.Coordd, Dir: exportReleased(t, "."), Env: []string{"CGO_ENABLED=0"}}
-		testenv.Must(t, os.Setenv(envReleasedBinary, program.Build(t))) // t.Setenv forbids parallel tests
+func isolateWithReleasedImage(t *testing.T, r released.Release) bool {
+	if os.Getenv(envReleasedBinary) != "" { // the isolated process builds nothing
+		return isolate(t)
 	}
-	return isolate(t)
+	return isolate(t, envReleasedImage+"=coordd:"+r.Version, envReleasedBinary+"="+r.Binary(t))
 }
 
 func TestPodsUpgradeReleasedChart(t *testing.T) {
-	if !isolateWithReleasedImage(t) {
+	t.Parallel()
+	forEachChartRelease(t, testPodsUpgradeReleasedChart)
+}
+
+func testPodsUpgradeReleasedChart(t *testing.T, from released.Release) {
+	if !isolateWithReleasedImage(t, from) {
 		return
 	}
 	s := newSite(t)
-	s.chart = releasedChart(t)
+	s.chart = releasedChart(t, from)
 	s.deploy(nil)
 	h := s.holdLock("held")
 	s.chart = ""
@@ -446,14 +451,19 @@ func TestPodsUpgradeReleasedChart(t *testing.T) {
 }
 
 func TestPodsUpgradeReleasedChartWithPinnedImage(t *testing.T) {
-	if !isolateWithReleasedImage(t) {
+	t.Parallel()
+	forEachChartRelease(t, testPodsUpgradeReleasedChartWithPinnedImage)
+}
+
+func testPodsUpgradeReleasedChartWithPinnedImage(t *testing.T, from released.Release) {
+	if !isolateWithReleasedImage(t, from) {
 		return
 	}
 	s := newSite(t)
-	s.chart = releasedChart(t)
+	s.chart = releasedChart(t, from)
 	s.values["tls"] = map[string]any{"certManager": map[string]any{"issuerRef": map[string]any{"name": "ca"}}}
 	s.values["backup"] = map[string]any{"enabled": true}
-	testenv.Must(t, s.helm(imageTag(releasedVersion)))
+	testenv.Must(t, s.helm(imageTag(from.Version)))
 	s.issueAsCertManager()
 	s.awaitRollout()
 	h := s.holdLock("held")

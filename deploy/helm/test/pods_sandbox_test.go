@@ -21,15 +21,17 @@ import (
 const (
 	// envBinary is set in a test process that has its own namespaces, and names the image's binary.
 	envBinary = "PODS_TEST_BINARY"
-	// envReleasedBinary names the binary of the image with the tag releasedVersion.
+	// envReleasedImage names the image of a release, and envReleasedBinary that image's binary.
+	envReleasedImage  = "PODS_TEST_RELEASED_IMAGE"
 	envReleasedBinary = "PODS_TEST_RELEASED_BINARY"
 	// envContainer holds a containerConfig, and makes the test binary act as a container runtime.
 	envContainer = "PODS_TEST_CONTAINER"
 )
 
 // isolate reruns the test in new network, mount and PID namespaces, and returns false. In that
-// process it returns true. All pods, links and mounts disappear when that process exits.
-func isolate(t *testing.T) bool {
+// process it returns true. All pods, links and mounts disappear when that process exits. env is
+// added to its environment.
+func isolate(t *testing.T, env ...string) bool {
 	if os.Getenv(envBinary) != "" {
 		testenv.Must(t, errors.Join(
 			unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""),
@@ -42,8 +44,10 @@ func isolate(t *testing.T) bool {
 	}
 	binary := testenv.Program{Package: testenv.Coordd, Dir: testenv.Root(t), Env: []string{"CGO_ENABLED=0"}}.Build(t)
 	t.Parallel()
-	cmd := exec.Command("/proc/self/exe", "-test.v", "-test.timeout=12m", "-test.run=^"+t.Name()+"$")
+	pattern := "^" + strings.ReplaceAll(t.Name(), "/", "$/^") + "$" // one expression for each level
+	cmd := exec.Command("/proc/self/exe", "-test.v", "-test.timeout=12m", "-test.run="+pattern)
 	cmd.Env = append(os.Environ(), envBinary+"="+binary)
+	cmd.Env = append(cmd.Env, env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID,
 		Pdeathsig:  unix.SIGKILL,

@@ -1,40 +1,37 @@
 package helmtest
 
 import (
-	"os/exec"
 	"path/filepath"
 	"testing"
 
+	"github.com/coordd/coordd/internal/test/released"
 	"github.com/google/go-cmp/cmp"
 	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// The first release with a chart.
-const (
-	releasedVersion = "0.3.0"
-	releasedCommit  = "d2a6e95e"
-)
-
-// exportReleased returns a copy of a directory of the release.
-func exportReleased(t *testing.T, path string) string {
-	t.Helper()
-	dir := t.TempDir()
-	archive := filepath.Join(t.TempDir(), "source.tar")
-	if out, err := exec.Command("git", "-C", "../../..", "archive", "-o", archive, releasedCommit, path).CombinedOutput(); err != nil {
-		t.Fatalf("export release %s: %v\n%sIn a shallow clone, run `git fetch --unshallow`.", releasedVersion, err, out)
+// forEachChartRelease runs a subtest for each release with a chart.
+func forEachChartRelease(t *testing.T, test func(*testing.T, released.Release)) {
+	for _, r := range released.Since("0.3.0") {
+		t.Run(r.Version, func(t *testing.T) { test(t, r) })
 	}
-	if out, err := exec.Command("tar", "-xf", archive, "-C", dir).CombinedOutput(); err != nil {
-		t.Fatalf("unpack release %s: %v\n%s", releasedVersion, err, out)
-	}
-	return filepath.Join(dir, path)
 }
 
-func releasedChart(t *testing.T) string { return exportReleased(t, "deploy/helm/coordd") }
+// releasedChart returns a copy of the release's chart.
+func releasedChart(t *testing.T, r released.Release) string {
+	t.Helper()
+	const path = "deploy/helm/coordd"
+	return filepath.Join(r.Export(t, path), path)
+}
 
 func TestReleasedValuesKeepWorking(t *testing.T) {
 	t.Parallel()
-	chart := releasedChart(t)
+	forEachChartRelease(t, testReleasedValuesKeepWorking)
+}
+
+func testReleasedValuesKeepWorking(t *testing.T, from released.Release) {
+	t.Parallel()
+	chart := releasedChart(t, from)
 	tls, auth := placeholderSecrets(3)
 	auth.Data["read-token"] = []byte("x")
 	for _, set := range []string{"insecure=true", setSecure + "," + setTuning, setCertManager + "," + setUsers} {
