@@ -21,6 +21,7 @@ import (
 
 	"github.com/coordd/coordd/internal/certlogin"
 	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/ports"
 	"github.com/coordd/coordd/internal/verb"
 )
 
@@ -216,9 +217,9 @@ func (s *Server) waitListening() error {
 }
 
 func checkFree(label, addr string) error {
-	l, err := net.Listen("tcp", addr)
+	err := ports.Probe(addr)
 	if err == nil {
-		return l.Close()
+		return nil
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return fmt.Errorf("nats server: failed to listen for %s on %s: %w", label, addr, ErrPortInUse)

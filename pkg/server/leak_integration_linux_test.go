@@ -3,7 +3,6 @@
 package server
 
 import (
-	"net"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -15,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/ports"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
@@ -70,9 +70,7 @@ func TestFiftyRestartsLeakNothing(t *testing.T) {
 			t.Fatalf("stop %d left files open: %q", i+1, leaked)
 		}
 		for _, addr := range append(addrs, route) {
-			l, err := net.Listen("tcp", addr)
-			testenv.Must(t, err)
-			testenv.Must(t, l.Close())
+			testenv.Must(t, ports.Probe(addr))
 		}
 	}
 	goleak.VerifyNone(t, goroutines)

@@ -139,10 +139,4 @@ func firstInUse(first, n int) int {
 	return 0
 }
 
-func isFree(addr string) bool {
-	l, err := net.Listen("tcp", addr)
-	if err != nil {
-		return false
-	}
-	return l.Close() == nil
-}
+func isFree(addr string) bool { return ports.Probe(addr) == nil }
