@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/coordd/coordd/internal/ports"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
@@ -93,6 +94,13 @@ func listen(t *testing.T, address string) net.Listener {
 	return l
 }
 
+// awaitFree waits until a stopped member's address is free. A process that a parallel test starts
+// holds a copy of the closed listener until it calls exec.
+func awaitFree(t *testing.T, address string) {
+	t.Helper()
+	must(t, testenv.Poll(address+" to be free", func() error { return ports.Probe(address) }))
+}
+
 func (c *cluster) startAll() {
 	c.t.Helper()
 	for _, m := range c.static {
@@ -146,8 +154,9 @@ func (c *cluster) transport(s *settings) transport.Transport {
 	switch {
 	case l != nil:
 	case s.address == "":
-		l = listen(c.t, "127.0.0.1:0")
+		l = listen(c.t, testenv.Addresses(c.t, 1)[0]) // a restart binds it again
 	default:
+		awaitFree(c.t, s.address)
 		l = listen(c.t, s.address)
 	}
 	s.address = l.Addr().String()

@@ -35,6 +35,9 @@ func TestRunInOneProcess(t *testing.T) {
 		p.http[port] = port + httpOffset
 	}
 	for life := range 2 {
+		for _, port := range p.http {
+			awaitFree(t, loopback(port))
+		}
 		ctx, cancel := context.WithCancel(context.Background())
 		ended := make(chan error, 1)
 		var out bytes.Buffer

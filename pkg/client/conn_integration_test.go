@@ -33,7 +33,7 @@ type proxy struct {
 
 func newProxy(t *testing.T, target string) *proxy {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	ln, err := net.Listen("tcp", testenv.Addresses(t, 1)[0]) // clients dial it after stop
 	check(t, err)
 	p := &proxy{ln: ln, target: strings.TrimPrefix(target, "nats://")}
 	p.wg.Go(p.accept)

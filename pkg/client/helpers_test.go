@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"net/netip"
 	"runtime"
 	"testing"
 	"testing/synctest"
@@ -55,8 +56,17 @@ func startNATS(t testing.TB, opts *server.Options) *server.Server {
 // listenNATS starts a NATS server on the loopback, on a free port unless opts names one.
 func listenNATS(t testing.TB, opts *server.Options) *server.Server {
 	t.Helper()
-	opts.Host, opts.Port = "127.0.0.1", cmp.Or(opts.Port, server.RANDOM_PORT)
+	opts.Host = "127.0.0.1"
+	if opts.Port == 0 {
+		opts.Port = freePort(t)
+	}
 	return runNATS(t, opts)
+}
+
+// freePort returns a port that stays reserved while its server is down.
+func freePort(t testing.TB) int {
+	t.Helper()
+	return int(netip.MustParseAddrPort(testenv.Addresses(t, 1)[0]).Port())
 }
 
 func runNATS(t testing.TB, opts *server.Options) *server.Server {

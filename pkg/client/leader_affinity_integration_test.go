@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/netip"
 	"net/url"
 	"strings"
 	"sync/atomic"
@@ -35,8 +34,8 @@ func startTrio(t *testing.T, leader string) *trio {
 	x.leader.Store(leader)
 	var routes []*url.URL
 	for _, name := range []string{"a", "b", "c"} {
-		s := listenNATS(t, &server.Options{ServerName: name, Port: freePort(t), Routes: routes,
-			Cluster: server.ClusterOpts{Name: "trio", Host: "127.0.0.1", Port: -1}})
+		s := listenNATS(t, &server.Options{ServerName: name, Routes: routes,
+			Cluster: server.ClusterOpts{Name: "trio", Host: "127.0.0.1", Port: freePort(t)}})
 		routes = append(routes, &url.URL{Scheme: "nats", Host: s.ClusterAddr().String()})
 		x.servers = append(x.servers, s)
 	}
@@ -64,12 +63,6 @@ func startTrio(t *testing.T, leader string) *trio {
 		})
 	}
 	return x
-}
-
-// freePort returns a port that stays reserved while its server is down.
-func freePort(t *testing.T) int {
-	t.Helper()
-	return int(netip.MustParseAddrPort(testenv.Addresses(t, 1)[0]).Port())
 }
 
 // url returns the URLs of the first servers, starting with a. who is an optional "user:password@"

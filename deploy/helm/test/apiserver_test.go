@@ -11,7 +11,7 @@ import (
 	"encoding/pem"
 	"flag"
 	"fmt"
-	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -31,6 +31,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd"
 	"sigs.k8s.io/yaml"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 var (
@@ -85,16 +87,10 @@ func startAPIServer(t *testing.T) *apiServer {
 		noError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 		return filepath.Join(dir, name)
 	}
-	var listeners [3]net.Listener
-	for i := range listeners {
-		var err error
-		listeners[i], err = net.Listen("tcp", "127.0.0.1:0")
-		noError(t, err)
-	}
-	for _, l := range listeners {
-		noError(t, l.Close())
-	}
-	clientURL, peerURL, secure := "http://"+listeners[0].Addr().String(), "http://"+listeners[1].Addr().String(), listeners[2].Addr().(*net.TCPAddr)
+	addrs := testenv.Addresses(t, 3)
+	clientURL := "http://" + addrs[0]
+	peerURL := "http://" + addrs[1]
+	secure := netip.MustParseAddrPort(addrs[2])
 	startControlPlaneProcess(t, *etcdPath, "--data-dir="+dir+"/etcd", "--listen-client-urls="+clientURL, "--advertise-client-urls="+clientURL,
 		"--listen-peer-urls="+peerURL, "--initial-advertise-peer-urls="+peerURL, "--initial-cluster=default="+peerURL)
 
@@ -102,7 +98,7 @@ func startAPIServer(t *testing.T) *apiServer {
 	noError(t, err)
 	keyFile := write("sa.key", string(pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})))
 	startControlPlaneProcess(t, *apiserverPath, "--etcd-servers="+clientURL, "--cert-dir="+dir,
-		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprint("--secure-port=", secure.Port),
+		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprint("--secure-port=", secure.Port()),
 		"--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.0.0.0/24", "--disable-admission-plugins=ServiceAccount,Priority",
 		"--authorization-mode=RBAC", "--token-auth-file="+write("tokens.csv", token+",test,test,system:masters\n"),
 		"--service-account-issuer=https://"+secure.String(), "--service-account-key-file="+keyFile, "--service-account-signing-key-file="+keyFile)

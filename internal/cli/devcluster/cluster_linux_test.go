@@ -87,10 +87,21 @@ func devPorts(t *testing.T, n int) []string {
 	return []string{"--nats-port", strconv.Itoa(port), "--http-port", strconv.Itoa(port + n)}
 }
 
+// reservePeerPorts lays out one node in dir on ports of the test's process. The ports that dev picks
+// are reserved only until dev exits, so another test could take them before dev runs again.
+func reservePeerPorts(t *testing.T, dir string) {
+	t.Helper()
+	addrs := testenv.Addresses(t, 2)
+	layout, err := json.Marshal(Plan{Cluster: clusterName, Dir: dir, Nodes: []*Node{{Name: "n1", Peer: addrs[0], Route: addrs[1]}}})
+	check(t, err)
+	check(t, os.WriteFile(filepath.Join(dir, "layout.json"), layout, 0o600))
+}
+
 func TestDevKeepsItsData(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	ports := devPorts(t, 1)
+	reservePeerPorts(t, dir)
 	var fences []string
 	for range 2 {
 		d := startDev(t, t.TempDir(), dir, append([]string{"--nodes", "1"}, ports...)...)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/internal/ports"
 	"github.com/coordd/coordd/internal/service"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/verb"
@@ -45,7 +46,8 @@ type Cluster struct {
 	Network *inmem.Network
 	Members []*Member
 
-	stopping bool
+	addresses []string // of the NATS servers
+	stopping  bool
 }
 
 // Member is one node with its NATS server and its service.
@@ -98,9 +100,15 @@ func (c *Cluster) start(cfg Config) (err error) {
 			}
 			continue
 		}
-		nc := natsserver.Config{Name: m.Name, ClusterName: "test", Listen: "127.0.0.1:0", Logger: Logger(m.Name + ".nats")}
+		// Clients and routes keep dialing a stopped member, so another test must not get its ports.
+		addrs, err := ports.Addresses(2)
+		if err != nil {
+			return err
+		}
+		c.addresses = append(c.addresses, addrs...)
+		nc := natsserver.Config{Name: m.Name, ClusterName: "test", Listen: addrs[0], Logger: Logger(m.Name + ".nats")}
 		if cfg.Members > 1 {
-			nc.RouteListen = "127.0.0.1:0"
+			nc.RouteListen = addrs[1]
 		}
 		if m.Server, err = natsserver.Start(nc); err != nil {
 			return err
@@ -152,7 +160,7 @@ func (c *Cluster) startMember(m *Member, members []raft.Member, cfg Config) erro
 	}
 	m.stops = append(m.stops, func(context.Context) error { conn.Close(); return nil })
 
-	sm := service.NewStateMachine(machine.New())
+	sm := service.NewStateMachine(machine.NewReplica())
 	nc := node.Config{ID: m.ID, Name: m.Name, Members: members, Log: storage.NewMemory(), StateMachine: sm,
 		CheckQuorum: true, Version: machine.CommandVersion, ElectionTimeoutMin: time.Second, ElectionTimeoutMax: 2 * time.Second,
 		Transport: c.Network.New(inmem.Config{Address: m.Name}), Logger: Logger(m.Name + ".node")}
@@ -238,6 +246,8 @@ func (c *Cluster) Stop() (err error) {
 	for _, m := range c.Members {
 		err = errors.Join(err, m.Stop())
 	}
+	ports.Release(c.addresses)
+	c.addresses = nil
 	return err
 }
 
