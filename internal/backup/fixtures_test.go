@@ -18,7 +18,7 @@ import (
 // snapshot returns a snapshot file of an empty state.
 func snapshot(t *testing.T, cluster byte, index uint64) []byte {
 	t.Helper()
-	m := machine.New()
+	m := machine.NewReplica()
 	for i := range index {
 		testenv.Must(t, m.Apply(machine.Entry{Index: i + 1, Term: 1}).Err)
 	}

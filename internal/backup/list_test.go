@@ -74,7 +74,7 @@ func (p *heapProbe) Write(b []byte) (int, error) {
 
 func TestVerifyRetainsNoState(t *testing.T) {
 	const sessions = 10000
-	m := machine.New()
+	m := machine.NewReplica()
 	commands := []machine.Command{{Kind: machine.KindInit, Body: &machine.Init{Domain: 7}}, {Kind: machine.KindServing, Body: &machine.Serving{}}}
 	for i := range uint64(sessions) {
 		commands = append(commands, machine.Command{Kind: machine.KindSessionOpen, Namespace: "default", Secret: machine.SecretHash{1}, Body: &machine.Open{TTL: int64(time.Hour)}})

@@ -21,7 +21,7 @@ func (d *Daemon) startNode() error {
 	if err := d.openPeers(); err != nil {
 		return err
 	}
-	d.sm = service.NewStateMachine(machine.New())
+	d.sm = service.NewStateMachine(machine.NewReplica())
 	d.state.startupIndex = d.store.State().Last
 	d.sm.SetObserver(d.metrics.Apply(), d.state.startupIndex)
 	d.sm.SetNamespaceObserver(d.usage)

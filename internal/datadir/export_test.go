@@ -18,7 +18,7 @@ var (
 	WriteDurably  = writeDurably
 )
 
-func ReadSnapshot(path string) (*machine.Machine, error) {
+func ReadSnapshot(path string) (machine.Replica, error) {
 	s, err := readSnapshot(path, nil)
 	if err != nil {
 		return nil, err

@@ -56,9 +56,9 @@ func oldEntries(t *testing.T) (es []raft.Entry, secret []byte) {
 }
 
 // oldMachine returns the state after the first n entries.
-func oldMachine(t *testing.T, es []raft.Entry, n int) *machine.Machine {
+func oldMachine(t *testing.T, es []raft.Entry, n int) machine.Replica {
 	t.Helper()
-	m := machine.New()
+	m := machine.NewReplica()
 	for _, e := range es[:n] {
 		if r := m.Apply(machine.Entry{Index: e.Index, Term: e.Term, Time: e.Time, Wall: e.Wall, Command: e.Kind == raft.EntryCommand, Data: e.Data}); r.Err != nil {
 			t.Fatal(r.Err)

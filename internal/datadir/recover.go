@@ -255,7 +255,7 @@ func loadSurvivor(ctx context.Context, log storage.Log, dir string) (*loadedStat
 		}
 		defer snaps.Close()
 	}
-	s := &loadedState{machine: machine.New()}
+	s := &loadedState{machine: machine.NewReplica()}
 	var err error
 	s.recovery, err = node.LoadSurvivor(ctx, log, snaps, s)
 	if errors.Is(err, storage.ErrCompacted) {

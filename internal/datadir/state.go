@@ -14,7 +14,7 @@ import (
 // loadedState adapts coordd's state machine to [node.Recovery]. No entry is applied during a save,
 // so the state serves as its own snapshot view.
 type loadedState struct {
-	machine  *machine.Machine
+	machine  machine.Replica
 	recovery *node.Recovery
 	size     int64    // size of the source file in bytes, or 0
 	progress Progress // for Save; may be nil
@@ -57,7 +57,7 @@ func (s *loadedState) Apply(e raft.Entry) (any, error) {
 }
 
 func (s *loadedState) Restore(r io.Reader) error {
-	m, err := machine.Restore(r)
+	m, err := machine.RestoreReplica(r)
 	if err != nil {
 		return err
 	}

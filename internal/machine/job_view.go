@@ -179,11 +179,11 @@ func (v *View) JobCounts(wall int64, names int) JobCounts {
 	c := JobCounts{Records: uint64(t.records.Len()), Bytes: uint64(t.budget.total), Totals: t.totals}
 	c.ByState[JobOK] = c.Records
 	t.held.Scan(func(lock string, _ bool) bool {
-		c.add(v.s, lock, wall, names)
+		v.s.countJob(&c, lock, wall, names)
 		return true
 	})
 	t.budget.used.Scan(func(ns string, _ int) bool {
-		t.idleUnhealthy(ns, wall, func(lock string) { c.add(v.s, lock, wall, names) })
+		t.idleUnhealthy(ns, wall, func(lock string) { v.s.countJob(&c, lock, wall, names) })
 		return true
 	})
 	return c
@@ -228,8 +228,8 @@ func (t *jobTable) idleUnhealthy(ns string, wall int64, f func(lock string)) {
 	})
 }
 
-// add counts a job in its actual state. Every record is initially counted as JobOK.
-func (c *JobCounts) add(s *state, lock string, wall int64, names int) {
+// countJob counts a job in its actual state. Every record is initially counted as JobOK.
+func (s *state) countJob(c *JobCounts, lock string, wall int64, names int) {
 	h, state := s.jobState(lock, wall)
 	if state == JobUnknown {
 		return

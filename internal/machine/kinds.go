@@ -212,7 +212,10 @@ func init() {
 	}
 }
 
-// QuotaLabel returns the metric label for QUOTA rejections of this kind.
+// QuotaLabel returns the metric label for QUOTA rejections of this kind. Inlining would expose the
+// type Machine to the caller's package; see [Replica].
+//
+//go:noinline
 func (k Kind) QuotaLabel() string { return cmp.Or(kinds[k].quota, "locks") }
 
 // Kinds returns every kind of command, in ascending order.

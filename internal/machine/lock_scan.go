@@ -10,8 +10,15 @@ import (
 // the fields that it reads.
 type LockRef struct {
 	Name string
-	s    *state
+	s    lockState
 	l    *locks.Lock
+}
+
+// lockState hides the type of the state, for the reason given at [Replica].
+type lockState interface {
+	holderInfo(h *locks.Hold) HolderInfo
+	holderHealth(session uint64, now int64) (owner string, unresponsive bool)
+	waitingSince(key string) (since int64, ok bool)
 }
 
 // AscendLocks calls f for the locks whose names have the prefix and are at least from, ordered by
@@ -52,11 +59,16 @@ func (r LockRef) Waiting() int { return r.l.Waiters }
 
 // WaitingSince returns the cluster time at which the first waiter joined the queue.
 func (r LockRef) WaitingSince() (since int64, ok bool) {
-	if r.l.Waiters > 0 {
-		r.s.locks.Queue(r.l.Key, func(w *locks.Waiter) bool {
-			since, ok = w.Since, true
-			return false
-		})
+	if r.l.Waiters == 0 {
+		return 0, false
 	}
+	return r.s.waitingSince(r.l.Key)
+}
+
+func (s *state) waitingSince(key string) (since int64, ok bool) {
+	s.locks.Queue(key, func(w *locks.Waiter) bool {
+		since, ok = w.Since, true
+		return false
+	})
 	return since, ok
 }

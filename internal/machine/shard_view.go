@@ -64,7 +64,7 @@ func (v *View) ShardNamespaces() []string {
 
 // ShardReader reads the shard groups of one namespace.
 type ShardReader struct {
-	View      *View
+	View      Reader
 	Namespace string
 	Now       int64 // cluster time
 	Examined  int   // locks and entries
@@ -115,12 +115,18 @@ type groupScan struct {
 func (s *groupScan) seekRecord() {
 	s.nextRecord = ""
 	from := keyOf(s.Namespace, max(s.begin, s.after)+"\x00")
-	s.View.s.shards.records.Ascend(from, func(key string, _ *groupRecord) bool {
-		if strings.HasPrefix(key, keyOf(s.Namespace, s.begin)) {
-			s.nextRecord = keyName(key)
-		}
+	if key := s.View.firstGroupKey(from); strings.HasPrefix(key, keyOf(s.Namespace, s.begin)) {
+		s.nextRecord = keyName(key)
+	}
+}
+
+// firstGroupKey returns the lowest key of a record that is at least from, or "".
+func (v *View) firstGroupKey(from string) (first string) {
+	v.s.shards.records.Ascend(from, func(key string, _ *groupRecord) bool {
+		first = key
 		return false
 	})
+	return first
 }
 
 // advance visits the records up to a position, and then the position.
@@ -164,13 +170,10 @@ func (r *ShardReader) addHold(name shard.Lock, l LockRef) {
 	hold := shard.Hold{Lock: name}
 	if l.held() {
 		h := l.l.Holds[0]
-		s, _ := l.s.sessions.Get(h.Session)
-		hold.Owner = s.owner
-		hold.Session = s.id
+		hold.Owner, hold.Unresponsive = l.s.holderHealth(h.Session, r.Now)
+		hold.Session = h.Session
 		hold.Fence = h.Fence
 		hold.Metadata = h.Metadata
-		// Clients renew after a third of the TTL, which requires a serving leader.
-		hold.Unresponsive = l.s.serving && s.deadline-r.Now < s.ttl/2
 	}
 	if since, ok := l.WaitingSince(); ok {
 		hold.Queued = true
@@ -199,4 +202,11 @@ func (r *ShardReader) each(g shard.Group, kind shard.Kind, f func(shard.Lock, Lo
 			return r.Examined < limit
 		})
 	}
+}
+
+// holderHealth returns the owner of a session, and whether the session has missed a renewal.
+func (s *state) holderHealth(id uint64, now int64) (owner string, unresponsive bool) {
+	holder, _ := s.sessions.Get(id)
+	// Clients renew after a third of the TTL, which requires a serving leader.
+	return holder.owner, s.serving && holder.deadline-now < holder.ttl/2
 }

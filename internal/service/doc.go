@@ -30,7 +30,7 @@
 //   - Admin verbs (members, leadership, snapshots) run concurrently, up to a limit. A change that
 //     waits for a learner gets its response once committed, and continues in the background.
 //
-// The caller provides a *machine.Machine to which only this package's StateMachine applies entries,
+// The caller provides a machine.Replica to which only this package's StateMachine applies entries,
 // a node that runs on that StateMachine, and a connection without a reconnect buffer (see
 // natsserver). Call Stop before stopping the node.
 //

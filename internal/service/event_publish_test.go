@@ -21,7 +21,7 @@ func TestSessionGuestDoesNotChangeEventFormat(t *testing.T) {
 // back.
 func TestSessionFormatIsForgottenAfterEnd(t *testing.T) {
 	t.Parallel()
-	m := machine.New()
+	m := machine.NewReplica()
 	var f eventFormats
 	f.reset()
 	request := func(index uint64, c machine.Command) {

@@ -215,7 +215,7 @@ func startBench(t testing.TB, l Limits, tm Timing, tunes ...func(*fakeNode, *Con
 	t.Helper()
 	srv, err := natsserver.Start(natsserver.Config{Name: "n1", ClusterName: "test", Listen: "127.0.0.1:0"})
 	check(t, err)
-	sm := NewStateMachine(machine.New())
+	sm := NewStateMachine(machine.NewReplica())
 	b := &bench{node: newFakeNode(sm), seen: &counts{}}
 	// A stall must not time out a write: the connection would drop the response.
 	conn, err := srv.Connect(natsserver.ConnOptions{Name: "n1", Options: []nats.Option{nats.FlusherTimeout(testenv.Timeout)}})

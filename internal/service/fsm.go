@@ -28,7 +28,7 @@ var (
 // StateMachine adapts the replicated machine to node.StateMachine. All methods except the watch
 // methods run on the applier goroutine.
 type StateMachine struct {
-	machine *machine.Machine
+	machine machine.Replica
 
 	events []machine.Event // leader only: events of entries whose responses are still pending
 
@@ -73,7 +73,7 @@ type applied struct {
 }
 
 // NewStateMachine wraps m. No other code may apply entries to m.
-func NewStateMachine(m *machine.Machine) *StateMachine {
+func NewStateMachine(m machine.Replica) *StateMachine {
 	sm := &StateMachine{feed: handler.NewFeed(), activity: newActivity(time.Now()), namespaces: noObserver{}}
 	sm.setMachine(m)
 	sm.due.Store(noDue)
@@ -82,7 +82,7 @@ func NewStateMachine(m *machine.Machine) *StateMachine {
 }
 
 // setMachine replaces the machine and discards the old machine's events and history.
-func (sm *StateMachine) setMachine(m *machine.Machine) {
+func (sm *StateMachine) setMachine(m machine.Replica) {
 	m.EstimateEvictions()
 	sm.machine = m
 	sm.events = nil
@@ -116,10 +116,10 @@ func (sm *StateMachine) SetObserver(o ApplyObserver, behind uint64) {
 
 // Machine returns the machine. Use it only on the applier goroutine (node.Inspect), and do not
 // retain it: installing a snapshot from the leader replaces it.
-func (sm *StateMachine) Machine() *machine.Machine { return sm.machine }
+func (sm *StateMachine) Machine() machine.Replica { return sm.machine }
 
 // readView returns copies of the current state and history that may be read from any goroutine.
-func (sm *StateMachine) readView() (*machine.View, *handler.History) {
+func (sm *StateMachine) readView() (machine.Reader, *handler.History) {
 	past := sm.history
 	return sm.machine.View(), &past
 }
@@ -205,7 +205,7 @@ func (sm *StateMachine) noteDue() {
 
 // view is a snapshot that is being saved. The machine's tables are copy-on-write, so a view is
 // cheap to create and needs no cleanup.
-type view struct{ *machine.View }
+type view struct{ machine.Reader }
 
 // Release implements node.SnapshotView.
 func (view) Release() {}
@@ -217,7 +217,7 @@ func (sm *StateMachine) Snapshot() (node.SnapshotView, error) { return view{sm.m
 // the machine run on this goroutine and do not retain it, and existing views are immutable. Pending
 // events are dropped: only a leader publishes events, and a leader never receives a snapshot.
 func (sm *StateMachine) Restore(r io.Reader) error {
-	m, err := machine.Restore(r)
+	m, err := machine.RestoreReplica(r)
 	if err != nil {
 		return fmt.Errorf("failed to restore state: %w", err)
 	}

@@ -28,7 +28,7 @@ func feed(t *testing.T, sm *StateMachine, index uint64, cs ...machine.Command) *
 // filled returns a serving state machine in which one session holds a lock and another waits for
 // it.
 func filled(t *testing.T) *StateMachine {
-	sm := NewStateMachine(machine.New())
+	sm := NewStateMachine(machine.NewReplica())
 	open := func(owner string) machine.Command {
 		return machine.Command{Kind: machine.KindSessionOpen, Namespace: "ns", Secret: handler.HashSecret([]byte(owner)), Body: &machine.Open{TTL: int64(15 * time.Second)}}
 	}
@@ -58,7 +58,7 @@ func TestSnapshotReplacesMachine(t *testing.T) {
 	check(t, v.Save(&b))
 	v.Release()
 
-	second := NewStateMachine(machine.New())
+	second := NewStateMachine(machine.NewReplica())
 	feed(t, second, 1)
 	before := second.Machine().View()
 	w := &dueWatch{signal: make(chan struct{}, 1)}

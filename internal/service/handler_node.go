@@ -36,6 +36,6 @@ func (n handlerNode) Supports(kind machine.Kind) bool {
 	return n.s.versionFor([]machine.Command{c}) >= c.Version()
 }
 
-func (n handlerNode) ShardGroups(v *machine.View, ns string, now int64) []machine.ShardGroupInfo {
+func (n handlerNode) ShardGroups(v machine.Reader, ns string, now int64) []machine.ShardGroupInfo {
 	return n.s.shardCache.get(ns, func() []machine.ShardGroupInfo { return v.ShardGroups(ns, now) })
 }

@@ -133,7 +133,7 @@ func TestProbeResponseReportsThatTheNodeIsNotServing(t *testing.T) {
 
 // offlineProber returns a prober of n1 with no NATS connection, for use in virtual time.
 func offlineProber(others ...raft.Member) *prober {
-	n := newFakeNode(NewStateMachine(machine.New()))
+	n := newFakeNode(NewStateMachine(machine.NewReplica()))
 	n.config.Store(&raft.Configuration{Members: append(others, raft.Member{ID: 1, Name: "n1"})})
 	nc := new(nats.Conn)
 	return newProber(&Service{sm: &StateMachine{activity: newActivity(time.Now())}, node: n, nc: nc, internalConn: nc, ctx: context.Background(),

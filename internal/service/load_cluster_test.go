@@ -101,7 +101,7 @@ func (m *loadMember) start(way tcp.Config) {
 	testenv.Must(t, err)
 	transport, err := tcp.New(way)
 	testenv.Must(t, err)
-	m.machine = &timedMachine{StateMachine: service.NewStateMachine(machine.New()), meter: m.c.meter, member: m.place}
+	m.machine = &timedMachine{StateMachine: service.NewStateMachine(machine.NewReplica()), meter: m.c.meter, member: m.place}
 	cfg := node.Config{ID: m.id, Name: m.name, Members: m.c.list, Log: log, Snapshots: snaps, Transport: transport,
 		StateMachine: m.machine, CheckQuorum: true, ClusterHash: [16]byte{1}, Observer: &m.seen, Logger: inproc.Logger(m.name)}
 	if m.c.tune != nil {
@@ -224,7 +224,7 @@ type state struct {
 
 // state reads a member's machine. Only entries already in flight may be applied meanwhile.
 func (m *loadMember) state() (s state, err error) {
-	views := make(chan *machine.View, 1)
+	views := make(chan machine.Reader, 1)
 	if !m.node().Inspect(func(uint64) { views <- m.machine.Machine().View() }) {
 		return s, errors.New("failed to inspect the state machine")
 	}

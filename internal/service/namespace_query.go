@@ -12,14 +12,14 @@ import (
 // Namespaces returns, in order, up to limit namespaces in use that sort after the given one. It
 // reads this node's replica, which may be stale. The caller must check permissions.
 func (s *Service) Namespaces(ctx context.Context, after string, limit int) ([]string, error) {
-	return inspect(ctx, s, func(v *machine.View) []string { return v.Namespaces(after, limit) })
+	return inspect(ctx, s, func(v machine.Reader) []string { return v.Namespaces(after, limit) })
 }
 
 // Totals returns the totals of each namespace from this node's replica, which may be stale. The
 // caller must check permissions. With health, Totals also scans the jobs and shard groups.
 func (s *Service) Totals(ctx context.Context, namespaces []string, health bool) ([]*coorddv1.TotalsReply, error) {
 	all := make([]*coorddv1.TotalsReply, len(namespaces))
-	v, err := inspect(ctx, s, func(live *machine.View) *machine.View {
+	v, err := inspect(ctx, s, func(live machine.Reader) machine.Reader {
 		for i, ns := range namespaces {
 			all[i] = handler.Totals(live.Index(), live.Totals(ns))
 		}
@@ -43,7 +43,7 @@ func (s *Service) Totals(ctx context.Context, namespaces []string, health bool) 
 // JobCounts returns the job statistics of this node's replica, with up to names unhealthy jobs.
 func (s *Service) JobCounts(ctx context.Context, names int) (machine.JobCounts, error) {
 	// Counting visits every unhealthy job, which must not delay the applier.
-	v, err := inspect(ctx, s, func(*machine.View) *machine.View { return s.sm.machine.View() })
+	v, err := inspect(ctx, s, func(machine.Reader) machine.Reader { return s.sm.machine.View() })
 	if err != nil {
 		return machine.JobCounts{}, err
 	}
@@ -52,7 +52,7 @@ func (s *Service) JobCounts(ctx context.Context, names int) (machine.JobCounts, 
 
 // ShardGroups returns the shard groups of all namespaces from this node's replica.
 func (s *Service) ShardGroups(ctx context.Context) ([]machine.ShardGroupInfo, error) {
-	v, err := inspect(ctx, s, func(*machine.View) *machine.View { return s.sm.machine.View() })
+	v, err := inspect(ctx, s, func(machine.Reader) machine.Reader { return s.sm.machine.View() })
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func (s *Service) ShardGroups(ctx context.Context) ([]machine.ShardGroupInfo, er
 }
 
 // inspect runs a short read on the applier goroutine.
-func inspect[T any](ctx context.Context, s *Service, read func(*machine.View) T) (none T, _ error) {
+func inspect[T any](ctx context.Context, s *Service, read func(machine.Reader) T) (none T, _ error) {
 	done := make(chan T, 1)
 	if !s.node.Inspect(func(uint64) { done <- read(s.sm.machine.Live()) }) {
 		return none, raft.ErrBusy

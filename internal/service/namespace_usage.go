@@ -29,7 +29,7 @@ const quotaPage = 2048
 func (s *Service) EachQuota(ctx context.Context, visit func(*machine.QuotaInfo)) error {
 	after := ""
 	for {
-		page, err := inspect(ctx, s, func(v *machine.View) []machine.QuotaInfo { return v.Quotas(after, quotaPage) })
+		page, err := inspect(ctx, s, func(v machine.Reader) []machine.QuotaInfo { return v.Quotas(after, quotaPage) })
 		if err != nil {
 			return err
 		}

@@ -35,7 +35,7 @@ func replyProclaim(_ operation, r *machine.Reply) *coorddv1.ElectionProclaimRepl
 // readObserve returns an election's leader. It ignores a holder in lock-delay, which has already
 // lost leadership.
 func readObserve(
-	op operation, v *machine.View, _ *coorddv1.ElectionObserveRequest,
+	op operation, v machine.Reader, _ *coorddv1.ElectionObserveRequest,
 ) (*coorddv1.ElectionObserveReply, *coorddv1.Error) {
 	x, _ := v.Lock(op.ns, op.name)
 	m := &coorddv1.ElectionObserveReply{Index: v.Index(), Campaigning: x.Waiting}

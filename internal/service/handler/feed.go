@@ -195,7 +195,7 @@ func (l *eventLog) since(after uint64, found []*feedEvent) []*feedEvent {
 
 // readFeed returns the newest events after a cursor. A cursor is the log index of the latest event
 // that the namespace can see, so activity in other namespaces does not move it.
-func readFeed(op operation, v *machine.View, r *coorddv1.FeedRequest) (*coorddv1.FeedReply, *coorddv1.Error) {
+func readFeed(op operation, v machine.Reader, r *coorddv1.FeedRequest) (*coorddv1.FeedReply, *coorddv1.Error) {
 	after, err := strconv.ParseUint(cmp.Or(r.After, "0"), 10, 64)
 	if err != nil {
 		return nil, BadRequest("invalid after: must be the cursor of an earlier response")

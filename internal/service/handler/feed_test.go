@@ -14,10 +14,10 @@ import (
 type feedRig struct {
 	*Feed
 	t *testing.T
-	m *machine.Machine
+	m machine.Replica
 }
 
-func newFeedRig(t *testing.T) feedRig { return feedRig{NewFeed(), t, machine.New()} }
+func newFeedRig(t *testing.T) feedRig { return feedRig{NewFeed(), t, machine.NewReplica()} }
 
 func (f feedRig) apply(term uint64, r machine.Result) {
 	e := machine.Entry{Index: f.m.Live().Index() + 1, Term: term}

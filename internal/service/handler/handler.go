@@ -27,7 +27,7 @@ type Node interface {
 	// MaxResponseBytes returns the size of the largest response that can be delivered.
 	MaxResponseBytes() int
 	// ShardGroups is like v.ShardGroups, but may return a shared result that is a few seconds old.
-	ShardGroups(v *machine.View, ns string, now int64) []machine.ShardGroupInfo
+	ShardGroups(v machine.Reader, ns string, now int64) []machine.ShardGroupInfo
 }
 
 // Settings is the part of a node's configuration that affects commands and responses.
@@ -45,7 +45,7 @@ type operation struct {
 	verb     *verb.Spec
 	ns, name string
 	secret   []byte         // generated for a new session
-	view     *machine.View  // state after a command; see withView
+	view     machine.Reader // state after a command; see withView
 	history  *History       // for scans
 	feed     *Feed          // for namespace.feed
 	totals   machine.Totals // for namespace.totals
@@ -63,7 +63,7 @@ type handler struct {
 	compose   func(proto.Message, *machine.Reply) (proto.Message, *coorddv1.Error)
 	needsView bool
 
-	read  func(operation, *machine.View, proto.Message) (proto.Message, *coorddv1.Error)
+	read  func(operation, machine.Reader, proto.Message) (proto.Message, *coorddv1.Error)
 	scans bool
 
 	check func(proto.Message) *coorddv1.Error
@@ -117,16 +117,16 @@ func (h *handler) withView() { h.needsView = true }
 
 // bindRead registers a read that is fast enough to run on the applier goroutine.
 func bindRead[Rep proto.Message, T any, Req message[T]](v *verb.Spec,
-	read func(operation, *machine.View, Req) (Rep, *coorddv1.Error)) *handler {
+	read func(operation, machine.Reader, Req) (Rep, *coorddv1.Error)) *handler {
 	return bind[Rep, T, Req](v, &handler{
-		read: func(op operation, view *machine.View, m proto.Message) (proto.Message, *coorddv1.Error) {
+		read: func(op operation, view machine.Reader, m proto.Message) (proto.Message, *coorddv1.Error) {
 			return read(op, view, m.(Req))
 		}})
 }
 
 // bindScan registers a slow read, which runs on a copy of the state, off the applier goroutine.
 func bindScan[Rep proto.Message, T any, Req message[T]](v *verb.Spec,
-	read func(operation, *machine.View, Req) (Rep, *coorddv1.Error)) {
+	read func(operation, machine.Reader, Req) (Rep, *coorddv1.Error)) {
 	bindRead(v, read).scans = true
 }
 

@@ -17,7 +17,7 @@ func init() {
 
 // readInspect decodes an ID and looks up its origin if the ID contains enough information.
 func readInspect(
-	op operation, v *machine.View, r *coorddv1.IdInspectRequest,
+	op operation, v machine.Reader, r *coorddv1.IdInspectRequest,
 ) (*coorddv1.IdInspectReply, *coorddv1.Error) {
 	if r.Id == "" {
 		return nil, BadRequest("id is required")
@@ -56,7 +56,7 @@ func readInspect(
 }
 
 // readWhose looks up the recipient of a sequence number.
-func readWhose(op operation, v *machine.View, r *coorddv1.IdWhoseRequest) (*coorddv1.IdWhoseReply, *coorddv1.Error) {
+func readWhose(op operation, v machine.Reader, r *coorddv1.IdWhoseRequest) (*coorddv1.IdWhoseReply, *coorddv1.Error) {
 	id := r.SequenceId
 	if id == 0 {
 		x, ok := v.Sequence(op.ns, op.name)

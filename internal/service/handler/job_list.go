@@ -44,7 +44,7 @@ func (j *job) add(k *machine.Mark, runs int) {
 	}
 }
 
-func readJobs(op operation, v *machine.View, r *coorddv1.JobListRequest) (*coorddv1.JobListReply, *coorddv1.Error) {
+func readJobs(op operation, v machine.Reader, r *coorddv1.JobListRequest) (*coorddv1.JobListReply, *coorddv1.Error) {
 	p, search, bad := op.searchPage(r.Prefix, r.Contains, r.PageSize, r.PageToken)
 	if bad != nil {
 		return nil, bad
@@ -69,7 +69,7 @@ func readJobs(op operation, v *machine.View, r *coorddv1.JobListRequest) (*coord
 func runLimit(requested uint32) int { return int(min(max(requested, 1), maxJobRuns)) }
 
 // leaderTime returns the leader's wall clock at the cluster time of a read, or nil if unknown.
-func leaderTime(op operation, v *machine.View) *timestamppb.Timestamp {
+func leaderTime(op operation, v machine.Reader) *timestamppb.Timestamp {
 	if v.Wall() == 0 {
 		return nil
 	}
@@ -88,7 +88,7 @@ type jobQuery struct {
 //
 // A job in its first run has no record yet. Every client stores the job's key in the metadata of
 // its hold, so the replicated state identifies such a job on any node.
-func (q *jobQuery) find(v *machine.View) (jobs []job, stoppedAt string) {
+func (q *jobQuery) find(v machine.Reader) (jobs []job, stoppedAt string) {
 	jobs = q.addRecorded(v, q.completed(v))
 	stored := len(jobs)
 	examined := 0
@@ -124,7 +124,7 @@ func containsJob(sorted []job, name string) bool {
 
 // addRecorded merges the jobs that have a job record into the completed jobs. The namespace's byte
 // limit for job records bounds the scan.
-func (q *jobQuery) addRecorded(v *machine.View, completed []job) []job {
+func (q *jobQuery) addRecorded(v machine.Reader, completed []job) []job {
 	jobs := completed
 	matched := 0
 	v.AscendJobs(q.ns, q.prefix, q.after, func(name string) bool {
@@ -142,7 +142,7 @@ func (q *jobQuery) addRecorded(v *machine.View, completed []job) []job {
 
 // completed returns the jobs that have completion records. The namespace's quota for records bounds
 // the scan.
-func (q *jobQuery) completed(v *machine.View) (jobs []job) {
+func (q *jobQuery) completed(v machine.Reader) (jobs []job) {
 	name, selected := "", false
 	v.AscendMarks(q.ns, q.prefix, q.after, func(k *machine.Mark) bool {
 		if k.Name != name {
@@ -162,7 +162,7 @@ func (q *jobQuery) completed(v *machine.View) (jobs []job) {
 	return jobs
 }
 
-func jobMessage(op operation, v *machine.View, j *job, wall int64) *coorddv1.Job {
+func jobMessage(op operation, v machine.Reader, j *job, wall int64) *coorddv1.Job {
 	m := &coorddv1.Job{Name: j.name, Completed: j.completed, State: jobState(v, op.ns, j.name, wall)}
 	if record, state := v.Job(op.ns, j.name, wall); state != machine.JobUnknown {
 		m.Record = recordMessage(&record)

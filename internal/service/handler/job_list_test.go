@@ -17,14 +17,14 @@ import (
 type lockFixture struct {
 	Node
 	t        testing.TB
-	m        *machine.Machine
+	m        machine.Replica
 	ns       string
 	now      int64
 	sessions map[string]*machine.Command
 }
 
 func newLockFixture(t testing.TB) *lockFixture {
-	return &lockFixture{t: t, m: machine.New(), ns: "ns", sessions: map[string]*machine.Command{}}
+	return &lockFixture{t: t, m: machine.NewReplica(), ns: "ns", sessions: map[string]*machine.Command{}}
 }
 
 func (*lockFixture) MaxResponseBytes() int { return 1 << 20 }

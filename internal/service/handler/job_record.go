@@ -35,7 +35,7 @@ func (op *operation) wall() int64 {
 	return now.UnixNano()
 }
 
-func readJob(op operation, v *machine.View, r *coorddv1.JobGetRequest) (*coorddv1.JobGetReply, *coorddv1.Error) {
+func readJob(op operation, v machine.Reader, r *coorddv1.JobGetRequest) (*coorddv1.JobGetReply, *coorddv1.Error) {
 	j := job{name: op.name}
 	v.AscendMarks(op.ns, op.name, "", func(k *machine.Mark) bool {
 		if k.Name != op.name {
@@ -57,7 +57,7 @@ func replyForget(_ operation, r *machine.Reply) *coorddv1.JobForgetReply {
 }
 
 // jobState returns the state of a job. An unrecorded job is known only from its holder or its marks.
-func jobState(v *machine.View, ns, name string, wall int64) coorddv1.Job_State {
+func jobState(v machine.Reader, ns, name string, wall int64) coorddv1.Job_State {
 	if state := v.JobState(ns, name, wall); state != machine.JobUnknown {
 		return jobStates[state]
 	}
@@ -68,7 +68,7 @@ func jobState(v *machine.View, ns, name string, wall int64) coorddv1.Job_State {
 }
 
 // matchesState reports whether a job passes the filters state and unhealthy.
-func matchesState(r *coorddv1.JobListRequest, v *machine.View, ns, name string, wall int64) bool {
+func matchesState(r *coorddv1.JobListRequest, v machine.Reader, ns, name string, wall int64) bool {
 	state := jobState(v, ns, name, wall)
 	switch {
 	case r.State != coorddv1.Job_STATE_UNSPECIFIED && state != r.State:

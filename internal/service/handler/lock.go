@@ -272,7 +272,7 @@ func composeResize(req *coorddv1.LockResizeRequest, r *machine.Reply) (*coorddv1
 	return &coorddv1.LockResizeReply{Index: r.Index, Limit: req.Limit}, nil
 }
 
-func readLock(op operation, v *machine.View, r *coorddv1.LockGetRequest) (*coorddv1.LockGetReply, *coorddv1.Error) {
+func readLock(op operation, v machine.Reader, r *coorddv1.LockGetRequest) (*coorddv1.LockGetReply, *coorddv1.Error) {
 	if bad := checkMinIndex(v, r.MinIndex); bad != nil {
 		return nil, bad
 	}

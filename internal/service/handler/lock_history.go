@@ -101,7 +101,7 @@ func (h *History) after(p position, ns, prefix string, limit int) (found []*mach
 }
 
 func readChanges(
-	op operation, v *machine.View, r *coorddv1.LockChangesRequest,
+	op operation, v machine.Reader, r *coorddv1.LockChangesRequest,
 ) (*coorddv1.LockChangesReply, *coorddv1.Error) {
 	after := position{r.AfterIndex, r.AfterOrdinal}
 	switch {

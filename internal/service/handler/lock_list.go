@@ -13,7 +13,7 @@ import (
 	"github.com/coordd/coordd/internal/shard"
 )
 
-func readLocks(op operation, v *machine.View, r *coorddv1.LockListRequest) (*coorddv1.LockListReply, *coorddv1.Error) {
+func readLocks(op operation, v machine.Reader, r *coorddv1.LockListRequest) (*coorddv1.LockListReply, *coorddv1.Error) {
 	if bad := checkMinIndex(v, r.MinIndex); bad != nil {
 		return nil, bad
 	}

@@ -13,9 +13,9 @@ import (
 )
 
 // manyLocks returns a state in which namespace "ns" holds n locks. Higher numbers are older.
-func manyLocks(t testing.TB, n int, name func(int) string) *machine.View {
+func manyLocks(t testing.TB, n int, name func(int) string) machine.Reader {
 	t.Helper()
-	m, index := machine.New(), uint64(0)
+	m, index := machine.NewReplica(), uint64(0)
 	apply := func(c machine.Command) machine.Reply {
 		data, err := machine.EncodeCommandsAs(machine.CommandVersion, []machine.Command{c})
 		if err != nil {

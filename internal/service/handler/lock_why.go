@@ -20,7 +20,7 @@ const maxExplained = 10
 
 // readWhy returns a lock, its recent transitions, and a prose explanation of what blocks each
 // waiter.
-func readWhy(op operation, v *machine.View, _ *coorddv1.LockWhyRequest) (*coorddv1.LockWhyReply, *coorddv1.Error) {
+func readWhy(op operation, v machine.Reader, _ *coorddv1.LockWhyRequest) (*coorddv1.LockWhyReply, *coorddv1.Error) {
 	x, ok := v.Lock(op.ns, op.name)
 	if !ok {
 		x = machine.LockInfo{Namespace: op.ns, Name: op.name}

@@ -10,7 +10,7 @@ func init() {
 	bindRead(verb.NamespaceTotals, readTotals) // a scan if the request sets health; see Request.Scans
 }
 
-func readTotals(op operation, v *machine.View, r *coorddv1.TotalsRequest) (*coorddv1.TotalsReply, *coorddv1.Error) {
+func readTotals(op operation, v machine.Reader, r *coorddv1.TotalsRequest) (*coorddv1.TotalsReply, *coorddv1.Error) {
 	m := Totals(v.Index(), op.totals)
 	if r.Health {
 		AddHealth(m, op.node, v, op.ns, op.now)
@@ -25,7 +25,7 @@ func Totals(index uint64, t machine.Totals) *coorddv1.TotalsReply {
 
 // AddHealth counts a namespace's unhealthy jobs and shard groups. The scan reads every shard lock,
 // and must not run on the applier goroutine.
-func AddHealth(m *coorddv1.TotalsReply, node Node, v *machine.View, ns string, now int64) {
+func AddHealth(m *coorddv1.TotalsReply, node Node, v machine.Reader, ns string, now int64) {
 	m.Shards = shardTotals(node.ShardGroups(v, ns, now))
 	wall, _ := node.WallClock()
 	if failing, overdue, unhealthy := v.UnhealthyJobs(ns, wall.UnixNano()); unhealthy > 0 {

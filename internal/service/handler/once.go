@@ -21,7 +21,7 @@ func init() {
 
 // readOnce returns the job status for a key. If the caller is about to start the job, readOnce also
 // verifies that its completion can be recorded.
-func readOnce(op operation, v *machine.View, r *coorddv1.LockOnceRequest) (*coorddv1.LockOnceReply, *coorddv1.Error) {
+func readOnce(op operation, v machine.Reader, r *coorddv1.LockOnceRequest) (*coorddv1.LockOnceReply, *coorddv1.Error) {
 	clock := readClock(op.node, op.now, v.Clock())
 	key, warning, bad := jobKey(r, clock)
 	if bad == nil {
@@ -81,7 +81,7 @@ func markMessage(k *machine.Mark, now int64) *coorddv1.Mark {
 		DoneAt: wallTime(k.Wall), ExpiresIn: durationOf(max(0, k.Until-now))}
 }
 
-func readMarks(op operation, v *machine.View, r *coorddv1.LockMarksRequest) (*coorddv1.LockMarksReply, *coorddv1.Error) {
+func readMarks(op operation, v machine.Reader, r *coorddv1.LockMarksRequest) (*coorddv1.LockMarksReply, *coorddv1.Error) {
 	p, bad := op.page(r.Prefix, r.PageSize, r.PageToken)
 	if bad != nil {
 		return nil, bad

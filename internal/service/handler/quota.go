@@ -42,13 +42,13 @@ func replyQuotaSet(_ operation, r *machine.Reply) *coorddv1.QuotaSetReply {
 	return &coorddv1.QuotaSetReply{Index: r.Index}
 }
 
-func readQuota(op operation, v *machine.View, _ *coorddv1.QuotaGetRequest) (*coorddv1.QuotaGetReply, *coorddv1.Error) {
+func readQuota(op operation, v machine.Reader, _ *coorddv1.QuotaGetRequest) (*coorddv1.QuotaGetReply, *coorddv1.Error) {
 	q := v.Quota(op.ns)
 	return &coorddv1.QuotaGetReply{Index: v.Index(), Quota: Quota(&q)}, nil
 }
 
 // ListQuotas serves quota.list. The view must come from Live.
-func ListQuotas(node Node, v *machine.View, r *coorddv1.QuotaListRequest) (proto.Message, *coorddv1.Error) {
+func ListQuotas(node Node, v machine.Reader, r *coorddv1.QuotaListRequest) (proto.Message, *coorddv1.Error) {
 	op := operation{node: node, verb: verb.QuotaList}
 	p, bad := op.page("", r.PageSize, r.PageToken)
 	if bad != nil {

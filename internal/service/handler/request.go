@@ -32,7 +32,7 @@ type Request struct {
 	Replies  []machine.Reply // one per command
 	Response proto.Message   // set by Read, or by the service for verbs that it executes itself
 	Index    uint64          // index of the log entry, or of the state that was read
-	View     *machine.View   // see Scans and NeedsView
+	View     machine.Reader  // see Scans and NeedsView
 	History  *History        // as of View
 	Feed     *Feed           // for namespace.feed; valid only on the applier goroutine
 	Now      int64           // cluster time of the read
@@ -158,7 +158,7 @@ func (r *Request) MayUseLease() bool {
 }
 
 // Read executes a read on v. The response is valid only if the error is nil.
-func (r *Request) Read(node Node, v *machine.View) (proto.Message, *coorddv1.Error) {
+func (r *Request) Read(node Node, v machine.Reader) (proto.Message, *coorddv1.Error) {
 	return r.handler.read(r.operation(node, r.Verb, r.Name), v, r.Message)
 }
 
@@ -207,7 +207,7 @@ func setAge(m proto.Message, age time.Duration) {
 }
 
 // checkMinIndex rejects a read if the state has not reached the requested index.
-func checkMinIndex(v *machine.View, atLeast uint64) *coorddv1.Error {
+func checkMinIndex(v machine.Reader, atLeast uint64) *coorddv1.Error {
 	if policy.AfterBarrier(v.Index(), atLeast) == policy.ReadServe {
 		return nil
 	}

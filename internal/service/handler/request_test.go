@@ -30,7 +30,7 @@ func (fakeNode) WallClock() (time.Time, idgen.Clock) { return time.Now(), idgen.
 func (fakeNode) Supports(machine.Kind) bool          { return true }
 func (fakeNode) MaxResponseBytes() int               { return 1 << 20 }
 
-func (fakeNode) ShardGroups(v *machine.View, ns string, now int64) []machine.ShardGroupInfo {
+func (fakeNode) ShardGroups(v machine.Reader, ns string, now int64) []machine.ShardGroupInfo {
 	return v.ShardGroups(ns, now)
 }
 
@@ -331,7 +331,7 @@ func FuzzRequest(f *testing.F) {
 			f.Add(uint8(i), []byte(body))
 		}
 	}
-	empty, history := machine.New().View(), NewHistory(0)
+	empty, history := machine.NewReplica().View(), NewHistory(0)
 	f.Add(uint8(0), []byte("{"))
 	f.Add(uint8(0), []byte(`{"metadata":{"a":null}}`))
 	f.Fuzz(func(t *testing.T, which uint8, body []byte) {
@@ -343,7 +343,7 @@ func FuzzRequest(f *testing.F) {
 		case v.Access == verb.Read:
 			r.View, r.History = empty, &history
 			if !r.Scans() && !v.Batchable { // the service executes these on the live state
-				r.View = machine.New().Live()
+				r.View = machine.NewReplica().Live()
 				r.Feed = NewFeed()
 			}
 			if _, bad, err := r.Encode(fakeNode{}, nil); bad != nil {

@@ -157,7 +157,7 @@ func sequence(x *machine.SeqInfo) *coorddv1.Sequence {
 	}
 }
 
-func readSequence(op operation, v *machine.View, r *coorddv1.SequenceRequest) (*coorddv1.SequenceReply, *coorddv1.Error) {
+func readSequence(op operation, v machine.Reader, r *coorddv1.SequenceRequest) (*coorddv1.SequenceReply, *coorddv1.Error) {
 	if bad := checkMinIndex(v, r.MinIndex); bad != nil {
 		return nil, bad
 	}
@@ -173,7 +173,7 @@ func noSequence(ns, name string) *coorddv1.Error {
 }
 
 func readSequences(
-	op operation, v *machine.View, r *coorddv1.SequenceListRequest,
+	op operation, v machine.Reader, r *coorddv1.SequenceListRequest,
 ) (*coorddv1.SequenceListReply, *coorddv1.Error) {
 	p, search, bad := op.searchPage(r.Prefix, r.Contains, r.PageSize, r.PageToken)
 	if bad != nil {

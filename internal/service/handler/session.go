@@ -156,7 +156,7 @@ func replyClose(_ operation, r *machine.Reply) *coorddv1.SessionCloseReply {
 // readSessions lists sessions by ID. The response contains no credentials: secrets are never
 // stored, and their hashes are never returned.
 func readSessions(
-	op operation, v *machine.View, r *coorddv1.SessionListRequest,
+	op operation, v machine.Reader, r *coorddv1.SessionListRequest,
 ) (*coorddv1.SessionListReply, *coorddv1.Error) {
 	p, search, bad := op.searchPage(r.Owner, r.Contains, r.PageSize, r.PageToken)
 	if bad != nil {
@@ -194,7 +194,7 @@ func (op *operation) sessionInfo(x *machine.SessionInfo) *coorddv1.SessionInfo {
 // readSession returns a session and one page of its locks. The error is the same for a session that
 // has ended, never existed or belongs to another namespace: session IDs are cluster-wide.
 func readSession(
-	op operation, v *machine.View, r *coorddv1.SessionGetRequest,
+	op operation, v machine.Reader, r *coorddv1.SessionGetRequest,
 ) (*coorddv1.SessionGetReply, *coorddv1.Error) {
 	if r.Session == 0 {
 		return nil, BadRequest("session is required")

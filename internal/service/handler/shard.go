@@ -20,7 +20,7 @@ func checkShardGroup(name string) *coorddv1.Error {
 }
 
 func readShardGroup(
-	op operation, v *machine.View, r *coorddv1.ShardGetRequest,
+	op operation, v machine.Reader, r *coorddv1.ShardGetRequest,
 ) (*coorddv1.ShardGetReply, *coorddv1.Error) {
 	if bad := checkShardGroup(r.Group); bad != nil {
 		return nil, bad
@@ -88,7 +88,7 @@ func fitWorkers(workers []*coorddv1.ShardWorker, bytesLeft int) int {
 }
 
 func readShardGroups(
-	op operation, v *machine.View, r *coorddv1.ShardListRequest,
+	op operation, v machine.Reader, r *coorddv1.ShardListRequest,
 ) (*coorddv1.ShardListReply, *coorddv1.Error) {
 	p, search, bad := op.searchPage(r.Prefix, r.Contains, r.PageSize, r.PageToken)
 	if bad != nil {

@@ -98,7 +98,7 @@ func replyWorkerRelease(_ operation, r *machine.Reply) *coorddv1.WorkerReleaseRe
 const maxListedOwners = 3
 
 // topOwners returns the suffix of a POOL_FULL message that names the owners with the most workers.
-func topOwners(v *machine.View, ns, name string) string {
+func topOwners(v machine.Reader, ns, name string) string {
 	x, _ := v.Pool(ns, name)
 	held := make(map[string]int)
 	for i := range x.Slots {
@@ -133,7 +133,7 @@ func pool(x *machine.PoolInfo) *coorddv1.WorkerPool {
 	return &coorddv1.WorkerPool{Name: x.Name, Workers: x.Workers, Leased: x.Leased, Restored: x.Restored}
 }
 
-func readPool(op operation, v *machine.View, _ *coorddv1.WorkerPoolRequest) (*coorddv1.WorkerPoolReply, *coorddv1.Error) {
+func readPool(op operation, v machine.Reader, _ *coorddv1.WorkerPoolRequest) (*coorddv1.WorkerPoolReply, *coorddv1.Error) {
 	x, ok := v.Pool(op.ns, op.name)
 	if !ok {
 		return nil, Errorf(coorddv1.CodeNotFound,
@@ -170,7 +170,7 @@ func poolWithSlots(x *machine.PoolInfo, maxBytes int) *coorddv1.WorkerPool {
 }
 
 func readPools(
-	op operation, v *machine.View, r *coorddv1.WorkerPoolListRequest,
+	op operation, v machine.Reader, r *coorddv1.WorkerPoolListRequest,
 ) (*coorddv1.WorkerPoolListReply, *coorddv1.Error) {
 	p, bad := op.page(r.Prefix, r.PageSize, r.PageToken)
 	if bad != nil {
@@ -237,7 +237,7 @@ func replyPool(op operation, r *machine.Reply) *coorddv1.WorkerPoolReply {
 
 // readWorkerWhose looks up the holder of a worker ID at a given time.
 func readWorkerWhose(
-	op operation, v *machine.View, r *coorddv1.WorkerWhoseRequest,
+	op operation, v machine.Reader, r *coorddv1.WorkerWhoseRequest,
 ) (*coorddv1.IdWhoseReply, *coorddv1.Error) {
 	return &coorddv1.IdWhoseReply{
 		Index:  v.Index(),

@@ -24,7 +24,7 @@ type RunStatus struct {
 }
 
 // LookUpRun determines a run's key and whether that run is done.
-func LookUpRun(v *machine.View, q RunQuery) RunStatus {
+func LookUpRun(v machine.Reader, q RunQuery) RunStatus {
 	byTime := q.ByTime != nil && *q.ByTime
 	s := RunStatus{Key: q.Key}
 	if byTime && machine.ParseRun(q.Key).Cron {

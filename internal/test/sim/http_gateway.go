@@ -172,7 +172,7 @@ func (r *httpRequest) Send(attempt uint64, verb, name string, urgent bool, reque
 	var readErr *coorddv1.Error
 	responded := false // two nodes may both act as leader; the driver uses the first response
 	if m.cmd.Kind == 0 {
-		m.read = &query{floor: w.oracle.highestAck, view: func(v *replicated.View) {
+		m.read = &query{floor: w.oracle.highestAck, view: func(v replicated.Reader) {
 			if !responded {
 				proto.Reset(reply)
 				readErr = w.httpRead(v, name, request, reply)

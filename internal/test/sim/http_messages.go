@@ -73,7 +73,7 @@ func httpReply(a *response, reply proto.Message) *coorddv1.Error {
 }
 
 // httpRead fills in the reply to a read, or returns its error.
-func (w *world) httpRead(v *replicated.View, name string, request, reply proto.Message) *coorddv1.Error {
+func (w *world) httpRead(v replicated.Reader, name string, request, reply proto.Message) *coorddv1.Error {
 	if m, ok := reply.(*coorddv1.LockWhyReply); ok {
 		for _, t := range v.Timeline(httpNamespace, name) {
 			m.Timeline = append(m.Timeline, &coorddv1.Transition{Kind: coorddv1.Transition_Kind(t.Kind), Session: t.Session})

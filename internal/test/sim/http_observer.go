@@ -15,7 +15,7 @@ import (
 type httpObserver struct {
 	w        *world
 	proposed map[position][]*message
-	view     *replicated.View
+	view     replicated.Reader
 	sessions map[uint64]*httpSession
 	live     []*httpSession
 	byKey    map[httpKey][]*httpSession
@@ -62,7 +62,7 @@ type requestRecord struct {
 }
 
 func newHTTPObserver(w *world) httpObserver {
-	return httpObserver{w: w, proposed: map[position][]*message{}, view: replicated.New().View(), sessions: map[uint64]*httpSession{}, byKey: map[httpKey][]*httpSession{},
+	return httpObserver{w: w, proposed: map[position][]*message{}, view: replicated.NewReplica().View(), sessions: map[uint64]*httpSession{}, byKey: map[httpKey][]*httpSession{},
 		blocked: map[httpKey]int64{}}
 }
 

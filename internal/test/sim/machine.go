@@ -24,11 +24,11 @@ type machine struct {
 	// configuration.
 	configIndex uint64
 	config      raft.Configuration
-	service     *replicated.Machine
+	service     replicated.Replica
 }
 
 func newMachine(static []raft.Member) machine {
-	return machine{config: raft.Configuration{Members: static}, service: replicated.New()}
+	return machine{config: raft.Configuration{Members: static}, service: replicated.NewReplica()}
 }
 
 // plain is the first data byte of a filler entry, which is not a service command.
@@ -159,9 +159,9 @@ func (n *node) checkHash() {
 // snapshot is the state and metadata that a durable snapshot file contains.
 type snapshot struct {
 	meta  raft.SnapshotMeta
-	state machine          // excludes the service's state
-	view  *replicated.View // the service's state
-	file  []byte           // encoding of view; nil until first loaded
+	state machine           // excludes the service's state
+	view  replicated.Reader // the service's state
+	file  []byte            // encoding of view; nil until first loaded
 }
 
 func (m *machine) snapshot() *snapshot {
@@ -182,7 +182,7 @@ func (s *snapshot) load(w *world) machine {
 	}
 	m := s.state
 	var err error
-	if m.service, err = replicated.Restore(bytes.NewReader(s.file)); err != nil {
+	if m.service, err = replicated.RestoreReplica(bytes.NewReader(s.file)); err != nil {
 		w.fail("failed to read the snapshot at %d: %v", s.meta.Index, err)
 	}
 	w.seen.jobs.checkSnapshot(s.file, m.applied)

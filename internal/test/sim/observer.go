@@ -127,7 +127,7 @@ func (o *observer) observe(n *node, e *raft.Entry, res *replicated.Result) {
 }
 
 // entry checks the replies and events of an entry.
-func (o *observer) entry(v *replicated.View, e *raft.Entry, cmds []replicated.Command, res *replicated.Result) {
+func (o *observer) entry(v replicated.Reader, e *raft.Entry, cmds []replicated.Command, res *replicated.Result) {
 	// Even an entry without commands may carry the latest clock reading.
 	o.ids.entry(e.Index, e.Term, v.Now(), e.Wall)
 	if len(cmds)+len(res.Events) == 0 && !o.ending {
@@ -169,7 +169,7 @@ func (o *observer) entry(v *replicated.View, e *raft.Entry, cmds []replicated.Co
 const fullCheckEvery = 8
 
 // state compares the current lock state with the effects that the entry reported.
-func (o *observer) state(v *replicated.View, res *replicated.Result) {
+func (o *observer) state(v replicated.Reader, res *replicated.Result) {
 	if len(o.granted) > 1 {
 		o.w.operated("two grants in one entry")
 	}
@@ -284,7 +284,7 @@ func (o *observer) event(ev *replicated.Event) {
 }
 
 // command checks the reply to a command.
-func (o *observer) command(v *replicated.View, c *replicated.Command, r *replicated.Reply) {
+func (o *observer) command(v replicated.Reader, c *replicated.Command, r *replicated.Reply) {
 	if r.Code == replicated.CodeQuota {
 		o.checkQuotaRejection(c, r)
 	}
@@ -323,7 +323,7 @@ func (o *observer) command(v *replicated.View, c *replicated.Command, r *replica
 }
 
 // request checks the reply to a command within a session.
-func (o *observer) request(v *replicated.View, c *replicated.Command, r *replicated.Reply) {
+func (o *observer) request(v replicated.Reader, c *replicated.Command, r *replicated.Reply) {
 	s := o.sessions[c.Session]
 	right := s != nil && !s.ended && (c.Kind == replicated.KindSessionResume || c.Generation == s.generation)
 	switch r.Code {
@@ -435,7 +435,7 @@ func (o *observer) opened(c *replicated.Command, r *replicated.Reply) {
 	o.live = append(o.live, s)
 }
 
-func (o *observer) renewed(v *replicated.View, s *seenSession, r *replicated.Reply) {
+func (o *observer) renewed(v replicated.Reader, s *seenSession, r *replicated.Reply) {
 	if r.Code != replicated.OK {
 		return
 	}
@@ -467,7 +467,7 @@ func (o *observer) served() {
 
 // resumed checks that the new process received all holds and that the previous process is fenced
 // out.
-func (o *observer) resumed(v *replicated.View, s *seenSession, r *replicated.Reply) {
+func (o *observer) resumed(v replicated.Reader, s *seenSession, r *replicated.Reply) {
 	if r.Code != replicated.OK {
 		return
 	}

@@ -140,7 +140,7 @@ func (b *idObserver) alone(q *seenSequence, session uint64, n int64) {
 }
 
 // compare checks the gapless sequences that an entry touched against the current state.
-func (b *idObserver) compare(v *replicated.View) {
+func (b *idObserver) compare(v replicated.Reader) {
 	for i := range denseNames {
 		q := b.current[denseNames[i]]
 		if q == nil || q.dense == nil || !q.touched {

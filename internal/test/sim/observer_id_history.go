@@ -12,7 +12,7 @@ type origin struct {
 }
 
 // lookup runs the query against a state's allocation history.
-func (q *origin) lookup(v *replicated.View) (replicated.Origin, bool) {
+func (q *origin) lookup(v replicated.Reader) (replicated.Origin, bool) {
 	o := &q.want
 	switch {
 	case o.TsHi != 0:

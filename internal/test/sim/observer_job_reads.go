@@ -53,7 +53,7 @@ func summarize(history []*seenAttempt) jobSummary {
 }
 
 // verify compares the records, states and counters after an entry with the observed attempts.
-func (j *jobObserver) verify(v *replicated.View) {
+func (j *jobObserver) verify(v replicated.Reader) {
 	for _, lock := range scheduledLocks {
 		j.checkRecord(v, lock)
 		// The state is a function of the reader's clock, so both sides of the deadline can be read now.
@@ -74,7 +74,7 @@ func (j *jobObserver) verify(v *replicated.View) {
 	}
 }
 
-func (j *jobObserver) checkRecord(v *replicated.View, lock string) {
+func (j *jobObserver) checkRecord(v replicated.Reader, lock string) {
 	history := j.history[lock]
 	var attempts []replicated.JobAttempt
 	for _, a := range slices.Backward(history[max(0, len(history)-keptAttempts):]) {
@@ -132,7 +132,7 @@ func (j *jobObserver) state(lock string, wall int64) replicated.JobState {
 }
 
 // checkStates checks each job's state and the gauges at a wall time.
-func (j *jobObserver) checkStates(v *replicated.View, wall int64) {
+func (j *jobObserver) checkStates(v replicated.Reader, wall int64) {
 	var want replicated.JobCounts
 	complete := true
 	for _, lock := range scheduledLocks {

@@ -73,7 +73,7 @@ func (o *observer) mayMark(lock string, fence uint64) (replicated.Code, string) 
 }
 
 // done checks the reply to the first execution of a lock.done. v is the state after its entry.
-func (o *observer) done(v *replicated.View, s *seenSession, c *replicated.Command, r *replicated.Reply) {
+func (o *observer) done(v replicated.Reader, s *seenSession, c *replicated.Command, r *replicated.Reply) {
 	w, j, f := o.w, job{c.Name, c.Body.(*replicated.Done).Key}, c.Body.(*replicated.Done).Fence
 	due, how := o.mayMark(j.lock, f)
 	if o.fences[f].key.session != s.id {
@@ -116,7 +116,7 @@ func (o *observer) unmarked(c *replicated.Command, r *replicated.Reply) {
 }
 
 // sameMarks checks that a state has exactly the completion records that existed at an index.
-func (o *observer) sameMarks(what string, v *replicated.View, index uint64) {
+func (o *observer) sameMarks(what string, v replicated.Reader, index uint64) {
 	known, n := o.marks, uint64(0)
 	if index < o.applied {
 		known = o.allMarks

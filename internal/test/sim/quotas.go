@@ -41,7 +41,7 @@ func (w *world) startQuotaChanges() {
 
 // changeQuota sets a limit near the usage, or resets a quota. After the faults, the operator resets
 // all quotas, so that the clients can make progress.
-func (w *world) changeQuota(rnd *stream, v *replicated.View) {
+func (w *world) changeQuota(rnd *stream, v replicated.Reader) {
 	send := func(set *replicated.QuotaSet) {
 		c := w.clients[rnd.intn(len(w.clients))]
 		w.sendFrom(c, "set a quota", replicated.Command{Kind: replicated.KindQuotaSet, Body: set})
@@ -67,7 +67,7 @@ func (w *world) changeQuota(rnd *stream, v *replicated.View) {
 type quotaModel map[string]map[replicated.Resource]int64
 
 // quotaChanged applies a QuotaSet to the model.
-func (o *observer) quotaChanged(v *replicated.View, set *replicated.QuotaSet, r *replicated.Reply) {
+func (o *observer) quotaChanged(v replicated.Reader, set *replicated.QuotaSet, r *replicated.Reply) {
 	if r.Code != replicated.OK {
 		o.w.fail("entry %d: quota.set returned %s, want OK", o.index, r.Code)
 	}

@@ -19,7 +19,7 @@ type restored struct {
 	w       *world
 	number  int // starts at 1
 	rnd     stream
-	service *replicated.Machine
+	service replicated.Replica
 	ids     *idObserver
 	client  *client
 	began   time.Duration
@@ -153,7 +153,7 @@ func (x *restored) copied() {
 	if err := x.service.View().Save(&b); err != nil {
 		x.w.fail("failed to write the state of restored cluster %d: %v", x.number, err)
 	}
-	m, err := replicated.Restore(&b)
+	m, err := replicated.RestoreReplica(&b)
 	if err != nil || m.Live().Hash() != x.service.Live().Hash() {
 		x.w.fail("the state of restored cluster %d changed in a codec round trip: %v", x.number, err)
 	}

@@ -12,8 +12,8 @@ type query struct {
 	origin         *origin
 	job            *job
 	run            *policy.RunQuery
-	view           func(*replicated.View) // set by a gateway, which reads the view directly
-	fence          uint64                 // fencing token under which the job is about to start
+	view           func(replicated.Reader) // set by a gateway, which reads the view directly
+	fence          uint64                  // fencing token under which the job is about to start
 	stale          bool
 	at             *node  // node that must serve the read locally; nil means the leader, or any node if stale
 	atLeast        uint64 // minimum applied index

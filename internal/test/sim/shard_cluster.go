@@ -14,7 +14,7 @@ const shardNamespace = "default"
 // the cost of a run that lasts many minutes, and the other seeds show that the log is linearizable.
 type shardCluster struct {
 	w        *shardWorld
-	machine  *replicated.Machine
+	machine  replicated.Replica
 	term     uint64
 	down     bool
 	lag      time.Duration // cluster time does not advance during some outages

@@ -66,7 +66,7 @@ func runShardGroup(base *world) {
 		w.hosts = append(w.hosts, h)
 	}
 	w.setCount(2*len(w.hosts) + w.act.intn(6))
-	w.cluster = shardCluster{w: w, machine: replicated.New(), reports: true, sessions: map[uint64]*shardSession{}}
+	w.cluster = shardCluster{w: w, machine: replicated.NewReplica(), reports: true, sessions: map[uint64]*shardSession{}}
 
 	scenario := shardScenarios[(w.opt.Seed-FirstShardSeed)%uint64(len(shardScenarios))]
 	w.enter(scenario.name)

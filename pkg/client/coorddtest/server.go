@@ -91,7 +91,7 @@ func Start(opts ...Option) (*Server, error) {
 	for _, o := range opts {
 		o(&s.cfg)
 	}
-	sm := service.NewStateMachine(machine.New())
+	sm := service.NewStateMachine(machine.NewReplica())
 	s.node = newLocalNode(sm, s.time)
 	if err := s.start(sm); err != nil {
 		return nil, errors.Join(err, s.Close())
