@@ -3,6 +3,7 @@ package inmem_test
 import (
 	"context"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 
@@ -13,13 +14,18 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+// contractConfig returns the configuration of a transport in the conformance suite.
+func contractConfig(o transporttest.Options) inmem.Config {
+	return inmem.Config{Address: o.Address, JournalExpiry: time.Hour, Observer: o.Observer, Logger: o.Logger}
+}
+
 // contract runs the conformance suite.
 func contract(t *testing.T) {
 	transporttest.Run(t, func(testing.TB) transporttest.Harness {
 		network := inmem.NewNetwork()
 		return transporttest.Harness{
 			New: func(_ testing.TB, o transporttest.Options) transporttest.Tested {
-				return network.New(inmem.Config{Address: o.Address, Observer: o.Observer, Logger: o.Logger})
+				return network.New(contractConfig(o))
 			},
 			Holes: func(t testing.TB) []string {
 				third := network.New(inmem.Config{})

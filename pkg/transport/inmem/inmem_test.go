@@ -62,3 +62,34 @@ func TestControlsInVirtualTime(t *testing.T) {
 		}
 	})
 }
+
+// A retry runs the handler again once the cached response has expired. The conformance suite counts
+// the runs, so its configuration must outlast a stall.
+func TestRetryRunsHandlerAgainOnlyAfterExpiry(t *testing.T) {
+	t.Parallel()
+	const stall = transport.DefaultJournalExpiry * 3 / 2
+	for name, c := range map[string]struct {
+		cfg  inmem.Config
+		runs int
+	}{
+		"default":           {inmem.Config{}, 2},
+		"conformance suite": {contractConfig(transporttest.Options{}), 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			network := inmem.NewNetwork()
+			sender := network.New(c.cfg)
+			receiver := network.New(c.cfg)
+			transporttest.Start(t, sender, transport.Identity{Member: 1})
+			handler := transporttest.Start(t, receiver, transport.Identity{Member: 2})
+			peers := []transport.Peer{{ID: 1, Address: sender.Addr()}, {ID: 2, Address: receiver.Addr()}}
+			sender.SetPeers(peers)
+			receiver.SetPeers(peers)
+			network.SetDelay(2, 1, stall)
+			_, err := sender.Request(t.Context(), 2, nil)
+			transporttest.Must(t, err)
+			if runs := len(handler.Requests()); runs != c.runs {
+				t.Errorf("%s: the handler ran %d times for a response that took %s, want %d", name, runs, stall, c.runs)
+			}
+		})
+	}
+}
