@@ -1,7 +1,6 @@
 package transporttest
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -13,7 +12,6 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
-	"github.com/coordd/coordd/pkg/transport/internal/tier"
 )
 
 // Tested is the interface that a transport under test must implement.
@@ -35,7 +33,9 @@ type Options struct {
 
 // Harness creates mutually reachable transports of one kind and injects faults between them.
 type Harness struct {
-	// New returns a transport that has not been started.
+	// New returns a transport that has not been started. Its deduplication cache must keep a response
+	// for longer than a test can run, such as an hour. The suite counts the handler's runs, and a
+	// retry that a stall has delayed beyond the expiry runs the handler again.
 	New func(t testing.TB, o Options) Tested
 	// Holes returns black-hole addresses for member 3. Each address silently drops all traffic in a
 	// different way.
@@ -132,24 +132,20 @@ func Run(t *testing.T, harness func(t testing.TB) Harness) {
 		{"life cycle", 0, testLifeCycle, 0, untimed},
 		{"address in use", 0, testAddressInUse, 0, untimed},
 	}
-	suite, traits := t, harness(t)
+	traits := harness(t)
+	s := &schedule{suite: t, harness: harness}
 	for _, test := range tests {
 		if traits.BindsEarly && test.name == "address in use" {
 			continue
 		}
-		t.Run(test.name, func(t *testing.T) {
-			if test.timed {
-				tier.RealTime(suite, t)
-			}
-			t.Parallel()
-			h := harness(t)
-			h.silence = cmp.Or(test.silence, endless)
+		s.add(test.name, test.silence, test.timed, func(t *testing.T, h Harness) {
 			test.run(t, h, cluster(t, h, test.members))
 		})
 	}
 	if traits.Raw != nil {
-		runProtocolViolations(t, harness)
+		addProtocolViolations(s, traits)
 	}
+	s.runBrief()
 }
 
 // node is a transport together with its handler and observer.

@@ -2,7 +2,6 @@ package transporttest
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -16,16 +15,15 @@ import (
 
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
-	"github.com/coordd/coordd/pkg/transport/internal/tier"
 	"github.com/coordd/coordd/pkg/transport/wire"
 )
 
 // formerMember is the name of a test that applies only to the tcp transport.
 const formerMember = "valid member with protocol version 2"
 
-// runProtocolViolations tests callers that violate the protocol. In each test, two members must
-// keep communicating before, during and after the violation.
-func runProtocolViolations(t *testing.T, harness func(t testing.TB) Harness) {
+// addProtocolViolations adds the tests of callers that violate the protocol. In each test, two
+// members must keep communicating before, during and after the violation.
+func addProtocolViolations(s *schedule, traits Harness) {
 	tests := []struct {
 		name string
 		kind transport.Rejection // expected rejection kind; empty if no rejection is required
@@ -140,11 +138,11 @@ func runProtocolViolations(t *testing.T, harness func(t testing.TB) Harness) {
 			// member must still succeed.
 			conn := handshakeAs(t, dial, transport.Messages)
 			conn.SetWriteDeadline(time.Now().Add(waitLimit))
+			body := make([]byte, transport.MaxBodyBytes)
+			var request []byte
 			for i := range byte(100) {
-				conn.Write(wire.AppendRequest(nil, &wire.Request{
-					ID:   transport.RequestID{i},
-					Body: make([]byte, transport.MaxBodyBytes),
-				}))
+				request = wire.AppendRequest(request[:0], &wire.Request{ID: transport.RequestID{i}, Body: body})
+				conn.Write(request)
 			}
 		}, 0},
 		{"control message as large as an append", transport.RejectFrame, claims(transport.Control, 64<<10), 0},
@@ -209,18 +207,11 @@ func runProtocolViolations(t *testing.T, harness func(t testing.TB) Harness) {
 			}
 		}, 0},
 	}
-	suite, traits := t, harness(t)
 	for _, test := range tests {
 		if test.name == formerMember && traits.Transport != "" {
 			continue
 		}
-		t.Run("hostile/"+test.name, func(t *testing.T) {
-			if test.silence == brief {
-				tier.RealTime(suite, t)
-			}
-			t.Parallel()
-			h := harness(t)
-			h.silence = cmp.Or(test.silence, endless)
+		s.add("hostile/"+test.name, test.silence, test.silence == brief, func(t *testing.T, h Harness) {
 			nodes := cluster(t, h, 2)
 			seven := transport.Peer{ID: 7, Name: "n7", Address: "127.0.0.1:1"}
 			nodes[0].SetPeers([]transport.Peer{nodes[0].peer(), nodes[1].peer(), seven})

@@ -369,13 +369,20 @@ func testMessagesDoNotBlockRaft(t *testing.T, h Harness, nodes []*node) {
 	var group sync.WaitGroup
 	t.Cleanup(group.Wait)
 	t.Cleanup(cancel)
-	for range 200 {
-		group.Go(func() { nodes[0].Request(ctx, 2, make([]byte, transport.MaxBodyBytes)) })
+	// Each request copies its body. Hundreds of such goroutines at once would delay all other
+	// goroutines of the process, for seconds with the race detector. These few exceed the byte limits
+	// and the socket buffers, and the small requests exceed the handler limit.
+	large := make([]byte, transport.MaxBodyBytes)
+	for range 24 {
+		group.Go(func() { nodes[0].Request(ctx, 2, large) })
 	}
 	Await(t, "request handlers are running", func() bool { return len(nodes[1].Requests()) > 0 })
+	for range 176 {
+		group.Go(func() { nodes[0].Request(ctx, 2, nil) })
+	}
 	for range 200 {
 		// This notification is usually dropped, because the requests occupy all handler slots.
-		nodes[0].Notify(2, make([]byte, 16<<10))
+		nodes[0].Notify(2, large[:16<<10])
 	}
 	for i := range uint64(20) {
 		within(t, "a heartbeat and an append while requests are stalled", func() {
@@ -391,8 +398,8 @@ func testMessagesDoNotBlockRaft(t *testing.T, h Harness, nodes []*node) {
 
 // testChunksAndEntries sends snapshot chunks and entries to one peer concurrently.
 func testChunksAndEntries(t *testing.T, h Harness, nodes []*node) {
-	// All responses must fit into the deduplication cache (transport.DefaultJournalBytes).
-	// Otherwise a late retry may run twice.
+	// All responses must fit into the deduplication cache (transport.DefaultJournalBytes), and must
+	// not expire (see Harness.New). Otherwise a late retry may run twice.
 	const chunks, size = 32, 256 << 10
 	var group sync.WaitGroup
 	var next atomic.Int64
