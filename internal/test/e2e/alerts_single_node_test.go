@@ -127,8 +127,8 @@ func startSingleNode(t *testing.T, bin string, missing map[string]string) (all [
 		patient := func(nd *node) { // otherwise the node treats the slow disk as stalled
 			nd.args = append(nd.args, "--election-timeout-min", "1s", "--election-timeout-max", "2s")
 		}
-		slow.nd = add("coordd-slow", patient, singleNodeFault{"each write and sync of the disk takes 0.15 s longer", func(ctx context.Context) {
-			heal := slow.nd.slowDisk(t, 150*time.Millisecond)
+		slow.nd = add("coordd-slow", patient, singleNodeFault{"each durable write takes 0.3 s longer", func(ctx context.Context) {
+			heal := slow.nd.slowDisk(t, 300*time.Millisecond)
 			var working sync.WaitGroup
 			working.Go(func() { slow.work(ctx) })
 			<-ctx.Done()
