@@ -118,6 +118,7 @@ type httpHold struct {
 	path  string
 	token string
 	fence uint64
+	since time.Time // send time of the request that last extended the lease
 	until time.Time // the lock is guaranteed to be held until then
 }
 
@@ -146,6 +147,7 @@ func (c *httpClient) lock(ctx context.Context, name, owner string, ttl, wait tim
 
 func (h *httpHold) trust(sent time.Time, expiresIn string) error {
 	left, err := time.ParseDuration(expiresIn)
+	h.since = sent
 	h.until = sent.Add(left)
 	return err
 }

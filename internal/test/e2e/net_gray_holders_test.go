@@ -123,7 +123,7 @@ func (h *holders) holdOverHTTP(ctx context.Context, name string, held func()) er
 	}
 	held()
 	for err == nil {
-		pause(ctx, defaultTTL/3)
+		pause(ctx, defaultTTL/3-time.Since(hold.since)) // a slow response has used up part of the lease
 		lease, cancel := context.WithDeadline(ctx, hold.until)
 		err = hold.renew(lease)
 		cancel()
