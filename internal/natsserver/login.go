@@ -24,11 +24,11 @@ import (
 // Each password is compared with its hash only once. The result is cached under an HMAC whose key
 // exists only in this process.
 type logins struct {
-	key  []byte        // HMAC key of the cache
-	slot chan struct{} // limits concurrent comparisons, to leave CPU for the rest of the node
+	key  []byte // HMAC key of the cache
+	slot *slots // limits concurrent comparisons, to leave CPU for the rest of the node
 	// inProcess is a separate limit for HTTP callers, so that failed NATS client logins cannot
 	// delay their renewals. The gateway already limits failed HTTP logins.
-	inProcess chan struct{}
+	inProcess *slots
 
 	trust     func() *certlogin.Trust // nil without TLS
 	deadlines *sync.Map               // certificate expiry by connection ID
@@ -63,8 +63,8 @@ func newLogins() *logins {
 		deadlines: new(sync.Map),
 		accepted:  make(map[string]passwordDigest),
 		rejected:  make(map[passwordDigest]struct{}),
-		slot:      make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
-		inProcess: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/4)),
+		slot:      newSlots(runtime.GOMAXPROCS(0) / 2),
+		inProcess: newSlots(runtime.GOMAXPROCS(0) / 4),
 	}
 }
 
@@ -136,7 +136,7 @@ func signed(nkey string, nonce []byte, text string) bool {
 	return err == nil && len(nonce) > 0 && pub.Verify(nonce, sig) == nil
 }
 
-func (l *logins) matches(u *server.User, password string, slot chan struct{}) bool {
+func (l *logins) matches(u *server.User, password string, slot *slots) bool {
 	if _, err := bcrypt.Cost([]byte(u.Password)); err != nil {
 		return subtle.ConstantTimeCompare([]byte(u.Password), []byte(password)) == 1
 	}
@@ -146,8 +146,8 @@ func (l *logins) matches(u *server.User, password string, slot chan struct{}) bo
 	if valid, known := l.cachedResult(u.Username, p); known {
 		return valid
 	}
-	slot <- struct{}{}
-	defer func() { <-slot }()
+	slot.acquire()
+	defer slot.release()
 	// Another call cached the result while this one waited.
 	if valid, known := l.cachedResult(u.Username, p); known {
 		return valid

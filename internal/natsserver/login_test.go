@@ -23,6 +23,41 @@ func hashed(t *testing.T, password string) string {
 	return string(hash)
 }
 
+// occupy acquires all slots, as the comparisons of other logins would. release frees one of them.
+func occupy(s *slots) (release func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.free = 0
+	return s.release
+}
+
+// The older logins of a backlog belong to clients that have timed out.
+func TestSlotsAdmitNewestWaiterFirst(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSlots(1)
+		s.acquire()
+		admitted := make(chan string, 3)
+		for _, name := range []string{"first", "second", "third"} {
+			go func() {
+				s.acquire()
+				admitted <- name
+			}()
+			synctest.Wait()
+		}
+		for _, want := range []string{"third", "second", "first"} {
+			s.release()
+			synctest.Wait()
+			if len(admitted) != 1 {
+				t.Fatalf("release admitted %d waiters, want 1", len(admitted))
+			}
+			if got := <-admitted; got != want {
+				t.Errorf("release admitted the %s waiter, want the %s", got, want)
+			}
+		}
+	})
+}
+
 // A cached result, positive or negative, needs no slot. Any other comparison waits for one.
 func TestLoginsCacheHashComparisons(t *testing.T) {
 	t.Parallel()
@@ -34,16 +69,14 @@ func TestLoginsCacheHashComparisons(t *testing.T) {
 			}
 		}
 		compare()
-		for range cap(l.slot) {
-			l.slot <- struct{}{}
-		}
+		release := occupy(l.slot)
 		compare()
 		result := make(chan bool, 1)
 		go func() { result <- l.matches(u, "r", l.slot) }()
 		if synctest.Wait(); len(result) > 0 {
 			t.Error("a new password was compared without a slot")
 		}
-		<-l.slot
+		release()
 		if <-result {
 			t.Error("a wrong password was accepted")
 		}
@@ -53,10 +86,8 @@ func TestLoginsCacheHashComparisons(t *testing.T) {
 func TestLoginsInProcessDoNotQueueBehindNATSClients(t *testing.T) {
 	t.Parallel()
 	s := start(t, Config{Name: "n1", Access: &Access{Users: []User{{Name: "u", Password: hashed(t, "p"), Subscribe: []string{InboxPrefix("u") + ".>"}}}}})
-	for range cap(s.logins.slot) {
-		s.logins.slot <- struct{}{}
-		defer func() { <-s.logins.slot }()
-	}
+	release := occupy(s.logins.slot)
+	defer release()
 	nc, err := s.ConnectAs("u", "p", "", nats.Timeout(testenv.Timeout))
 	check(t, err)
 	nc.Close()

@@ -37,12 +37,8 @@ func TestQueuedLoginWaitsForItsTimeout(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := start(t, Config{Name: "n1", Access: &Access{Users: []User{user}}})
-			for _, slot := range []chan struct{}{s.logins.slot, s.logins.inProcess} {
-				for range cap(slot) { // simulates the comparisons of other logins
-					slot <- struct{}{}
-				}
-				time.AfterFunc(queued, func() { <-slot })
-			}
+			time.AfterFunc(queued, occupy(s.logins.slot))
+			time.AfterFunc(queued, occupy(s.logins.inProcess))
 			nc, err := connect(s)
 			if err != nil {
 				t.Fatalf("a login that was queued for %v returned %v, want nil", queued, err)
@@ -72,9 +68,7 @@ func TestPasswordHashIsComparedOnce(t *testing.T) {
 	if err := connect("u", "q"); !errors.Is(err, nats.ErrAuthorization) {
 		t.Errorf("u, with another's password: %v", err)
 	}
-	for range cap(s.logins.slot) { // simulate other comparisons that never finish
-		s.logins.slot <- struct{}{}
-	}
+	release := occupy(s.logins.slot)
 	if err := connect("u", "p"); err != nil {
 		t.Errorf("a password that was compared: %v", err)
 	}
@@ -88,9 +82,7 @@ func TestPasswordHashIsComparedOnce(t *testing.T) {
 	if err := connect("u", "q"); !errors.Is(err, nats.ErrAuthorization) {
 		t.Errorf("u, with a password that was wrong before: %v", err)
 	}
-	for range cap(s.logins.slot) {
-		<-s.logins.slot
-	}
+	release()
 	if err := connect("v", "q"); err != nil {
 		t.Error(err)
 	}
