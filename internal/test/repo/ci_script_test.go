@@ -8,15 +8,19 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// fakeMake fails the target $FAIL, and reports the target $SKIP as skipped.
+// fakeMake fails the target $FAIL, reports the target $SKIP as skipped, and kills its process group
+// at the target $KILL.
 const fakeMake = `#!/bin/sh
 shift 2
 echo "ran $*"
+echo "niceness $(nice)"
+[ "$1" != "$KILL" ] || kill -KILL 0
 [ "$1" != "$SKIP" ] || echo "SKIPPED: no database"
 [ "$1" != "$FAIL" ]
 `
@@ -32,12 +36,15 @@ func TestCIScriptReportsEveryStep(t *testing.T) {
 		code            int
 		want, unwanted  string // regular expressions
 	}{
-		{name: "default", want: `(?s)ran test\n.*ran check-api.*ran test-upgrade.*ran test-js.* 0 failed, 0 skipped\n$`, unwanted: "ran test-race"},
+		{name: "default", want: `(?s)ran test\n.*ran test-upgrade.*ran test-js.*ran check-api.* 0 failed, 0 skipped\n$`, unwanted: "ran test-race"},
 		{name: "two groups", args: "race explore", want: `(?s)ran test-race.*ran fuzz`, unwanted: `ran test\n`},
 		{name: "failure", args: "unit lint", env: "FAIL=test", code: 1,
-			want: `(?s)FAILED +\d+:\d\d +unit +make test\npassed .*make check-static\n.* 1 failed, 0 skipped\n$`},
+			want: `(?s)FAILED( +\d+:\d\d){2} +unit +make test\npassed .*make check-static\n.* 1 failed, 0 skipped\n$`},
+		{name: "idle step fails", args: "unit lint", env: "FAIL=sim", code: 1, want: `FAILED .* make sim SEEDS=300\n`},
+		{name: "priority", args: "lint", want: `ran lint-go\nniceness 19\n`},
+		{name: "idle steps are killed", args: "lint", env: "KILL=lint-go", code: 1, want: "ended early"},
 		{name: "step skips itself", args: "lint", env: "SKIP=lint-go",
-			want: `(?s)skipped +\d+:\d\d +lint +make lint-go \(no database\)\n.* 0 failed, 1 skipped\n$`},
+			want: `(?s)skipped( +\d+:\d\d){2} +lint +make lint-go \(no database\)\n.* 0 failed, 1 skipped\n$`},
 		{name: "skip is forbidden", args: "--no-skips lint", env: "SKIP=lint-go", code: 1, want: "1 skipped"},
 		{name: "failure after a skip", args: "lint", env: "SKIP=lint-go FAIL=lint-go", code: 1, want: "1 failed, 0 skipped"},
 		{name: "unmet requirement", args: "faults", want: `skipped .*test-net .*\(requires root`, unwanted: "ran test-net"},
@@ -46,6 +53,7 @@ func TestCIScriptReportsEveryStep(t *testing.T) {
 		{name: "unknown group", args: "unit fault", code: 2, want: `unknown group or option "fault"`, unwanted: "ran "},
 	} {
 		cmd := exec.Command("bash", append([]string{filepath.Join(top, ".ci/run"), "--no-install"}, strings.Fields(c.args)...)...)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		cmd.Env = append(strings.Fields(c.env), "PATH="+dir+":"+os.Getenv("PATH"))
 		out, err := cmd.CombinedOutput()
 		if code := cmd.ProcessState.ExitCode(); code != c.code {
@@ -80,8 +88,12 @@ func TestAPICheck(t *testing.T) {
 		`rm pkg/a/a.go`:                    "removed",
 		`rm -r pkg/a/nested`:               "was removed",
 		`echo 'var _ = typo' >>pkg/a/a.go`: "failed to compare",
+
+		// Only the earlier of two releases has the name.
+		`earlier=$(git rev-parse HEAD); echo 'package a' >pkg/a/a.go
+		git -c user.name=test -c user.email=test@example.com commit -qam release`: "Outer: removed",
 	} {
-		cmd := exec.Command("bash", "-ec", release+change+`; "$script" HEAD`)
+		cmd := exec.Command("bash", "-ec", release+change+`; "$script" $earlier HEAD`)
 		cmd.Dir = t.TempDir()
 		cmd.Env = append(os.Environ(), "script="+filepath.Join(root, "internal/tools/check-api.sh"), "APIDIFF="+apidiff, "GIT_CONFIG_GLOBAL="+os.DevNull)
 		out, err := cmd.CombinedOutput()
