@@ -27,6 +27,7 @@ import (
 type grayCluster struct {
 	*cluster
 	f     *fabric
+	disks *diskDelays
 	token string
 	undo  []func()
 	// dnsFails makes the name server respond to nodes and clients with SERVFAIL.
@@ -46,8 +47,10 @@ func newGrayCluster(t *testing.T, n int, flags ...string) *grayCluster {
 		peers = append(peers, fmt.Sprintf("%s=%s.test:%d", host, host, portPeer))
 		routes = append(routes, fmt.Sprintf("nats://%s.test:%d", host, portRoutes))
 	}
+	disks, err := interceptDurableWrites()
+	testenv.Must(t, err)
 	f := newFabric(t, hosts...)
-	g := &grayCluster{cluster: &cluster{t: t, bin: bin, profile: testenv.Production(t)}, f: f}
+	g := &grayCluster{cluster: &cluster{t: t, bin: bin, profile: testenv.Production(t)}, f: f, disks: disks}
 	g.startNameServer()
 	g.token = rand.Text()
 	tokenFile := filepath.Join(t.TempDir(), "token")

@@ -209,5 +209,5 @@ func (g *grayCluster) freeze(nd *node) {
 }
 
 func (g *grayCluster) slowDisk(nd *node, delay time.Duration) {
-	g.undo = append(g.undo, nd.slowDisk(g.t, delay))
+	g.undo = append(g.undo, g.disks.begin(nd.pid(), delay))
 }
