@@ -179,7 +179,7 @@ func dial(ctx context.Context, url string, cfg config, last nats.Option, handler
 }
 
 // isSlowAuthentication reports whether err may be caused by slow authentication. After two seconds
-// the server sends a PING ahead of its PONG, which nats.go treats as an error.
+// an external or older server sends a PING ahead of its PONG, which nats.go treats as an error.
 func isSlowAuthentication(err error) bool {
 	text := strings.ToLower(err.Error())
 	return timedOut(err) || strings.Contains(text, "authentication timeout") ||
