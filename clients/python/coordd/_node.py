@@ -15,7 +15,7 @@ from . import _args
 from ._attempt import Attempt, reraise_foreign
 from ._errors import CoorddError, error
 from ._http import Connection
-from ._runtime import in_native_pool, process, reraise_interrupt, resolve, scheduler
+from ._runtime import in_native_pool, process, reraise_interrupt, resolve, scheduler, tls_turn
 from ._tls import TLS
 
 T = TypeVar("T")
@@ -249,10 +249,11 @@ class Node:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             certificate_problem = ""
             if self._tls is not None:
-                context, certificate_problem = self._tls.reload()
-                # The wrapper detaches the plain socket, so cancel needs it before the handshake.
-                sock = context.wrap_socket(sock, server_hostname=self._host,
-                                           do_handshake_on_connect=False)
+                with tls_turn():
+                    context, certificate_problem = self._tls.reload()
+                    # The wrapper detaches the plain socket, so cancel needs it before a handshake.
+                    sock = context.wrap_socket(sock, server_hostname=self._host,
+                                               do_handshake_on_connect=False)
                 attempt.use(sock)
                 attempt.allow(timeout)
                 attempt.block(functools.partial(_shake_hands, sock))

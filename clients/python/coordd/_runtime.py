@@ -9,6 +9,7 @@ primitive of `threading` and `socket` is looked up when it is used.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import math
 import os
@@ -20,7 +21,7 @@ import threading
 import time
 import traceback
 from types import FrameType
-from typing import TYPE_CHECKING, Any, Callable, Optional, Sequence
+from typing import TYPE_CHECKING, Any, Callable, Iterator, Optional, Sequence
 
 from ._time import monotonic
 
@@ -29,6 +30,7 @@ log = logging.getLogger("coordd")
 # The longest sleep between two checks of a lease. A timer does not count a suspend.
 POLL = 0.2
 _DELEGATE_POLL = 0.05
+_TLS_TURN_LIMIT = 5.0
 
 if TYPE_CHECKING:
     _Inbox = queue.SimpleQueue[Callable[[], object]]
@@ -36,6 +38,7 @@ if TYPE_CHECKING:
 processes: dict[int, object] = {}  # the identity of each process ID
 _running: dict[object, int] = {}  # the client's threads, with their native IDs
 _first_lookups: dict[object, dict[str, int]] = {}  # each process's first lookup after a patch
+_tls_turns: dict[object, tuple[int, object]] = {}  # each process's native thread in tls_turn
 _delegated: dict[object, list[Callable[[], object]]] = {}  # each process's queue for _delegate
 _idle: dict[object, dict[_Inbox, bool]] = {}  # each process's threads that wait for work
 _prefork: list[threading.Thread] = []  # the client's threads in uWSGI's master
@@ -117,6 +120,31 @@ def _patching() -> bool:
               for frame, _ in traceback.walk_stack(top)]
     return any(str(frame.f_globals.get("__name__")).startswith("gevent.monkey")
                and frame.f_code.co_name.startswith("patch_") for frame in frames)
+
+
+@contextlib.contextmanager
+def tls_turn() -> Iterator[None]:
+    """Under eventlet, lets one native thread at a time create a TLS context or socket.
+
+    While eventlet wraps a socket, it puts the unpatched classes back into `ssl`. A context that
+    another thread creates at that moment fails with RecursionError.
+    """
+    if not socket.socket.__module__.startswith("eventlet"):
+        yield
+        return
+    key = process()
+    native = threading.get_native_id()
+    turn = (native, object())
+    end = monotonic() + _TLS_TURN_LIMIT
+    try:
+        while _tls_turns.setdefault(key, turn)[0] != native:
+            sleep(0.005)
+            if monotonic() >= end:  # an interrupt has kept the owner from ending its turn
+                _tls_turns[key] = turn
+        yield
+    finally:
+        if _tls_turns.get(key) is turn:
+            _tls_turns.pop(key, None)
 
 
 def reraise_interrupt(err: BaseException) -> None:

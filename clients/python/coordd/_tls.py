@@ -7,7 +7,7 @@ import ssl
 from typing import NamedTuple, Optional, Union
 
 from ._attempt import reraise_foreign
-from ._runtime import log
+from ._runtime import log, tls_turn
 
 FilePath = Union[str, "os.PathLike[str]"]
 Authority = Union[FilePath, ssl.SSLContext]
@@ -40,6 +40,10 @@ class TLS:
 
     def load(self) -> ssl.SSLContext:
         """Reads the certificate and the key, and raises an error if they are unusable."""
+        with tls_turn():
+            return self._load()
+
+    def _load(self) -> ssl.SSLContext:
         contents = [_read(path) for path in self._paths]
         loaded = self._loaded
         if loaded and loaded.context_class is ssl.SSLContext and loaded.contents == contents:
