@@ -60,18 +60,6 @@ export async function until(what, condition, timeout = 60_000) {
   }
 }
 
-/** Returns the first of n consecutive free ports. */
-export async function freePorts(n) {
-  for (;;) {
-    const first = 20_000 + Math.floor(Math.random() * 10_000)
-    const servers = Array.from({ length: n },
-      (_, i) => net.createServer().listen(first + i, '127.0.0.1'))
-    const results = await Promise.allSettled(servers.map(server => once(server, 'listening')))
-    await Promise.all(servers.map(server => new Promise(resolve => server.close(resolve))))
-    if (results.every(({ status }) => status === 'fulfilled')) return first
-  }
-}
-
 /** Starts a process, and ends it after the test. `ended` resolves to its signal or exit code. */
 export function run(t, command, args, options = {}) {
   const child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe'], ...options })
@@ -182,9 +170,9 @@ export function emptyProfile() {
   }
 }
 
-/** Runs nodes until the test ends. The result is also their profile. */
-export async function cluster(t, size = 3) {
-  const child = run(t, 'go', [...testcluster, '-nodes', size, '-dir', directory(t)],
+/** Runs testcluster until the test ends, and returns the description that it prints. */
+async function startTestcluster(t, ...flags) {
+  const child = run(t, 'go', [...testcluster, ...flags, '-dir', directory(t)],
     { cwd: root, stdio: 'pipe' })
   const [line] = await until('the nodes are ready', () => {
     if (child.exitCode !== null) throw new Error(child.output)
@@ -194,7 +182,15 @@ export async function cluster(t, size = 3) {
     child.stdin.end() // ends testcluster, to which `go run` passes no signal
     return outputOf(child)
   })
-  const description = JSON.parse(line)
+  return JSON.parse(line)
+}
+
+/** Returns n ports that no other test gets, in any process, until the test ends. */
+export const freePorts = async (t, n) => (await startTestcluster(t, '-nodes', 0, '-ports', n)).ports
+
+/** Runs nodes until the test ends. The result is also their profile. */
+export async function cluster(t, size = 3) {
+  const description = await startTestcluster(t, '-nodes', size)
   const { app, operator, ca } = description.profile
   const profile = openProfile(description)
   const addresses = description.nodes.map(node => node.http_url)

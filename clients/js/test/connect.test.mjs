@@ -46,11 +46,11 @@ test('a user, a password and a CA', { timeout: 180_000 }, async t => {
   }
   writeFileSync(`${cwd}/users.yaml`,
     'users: [{user: payments, password: "secret:ä", namespaces: [billing]}]', { mode: 0o600 })
-  const port = await freePorts(3)
+  const [port, natsPort, peerPort] = await freePorts(t, 3)
   const flags = `--name n1 --cluster prod --data-dir data --nats-users users.yaml
     --node-tls-cert pki/n1.crt --node-tls-key pki/n1.key --node-tls-ca pki/ca.crt
-    --http-listen 127.0.0.1:${port} --nats-listen 127.0.0.1:${port + 1}
-    --peer-listen 127.0.0.1:${port + 2}`
+    --http-listen 127.0.0.1:${port} --nats-listen 127.0.0.1:${natsPort}
+    --peer-listen 127.0.0.1:${peerPort}`
   run(t, binary, ['serve', ...flags.split(/\s+/)], { cwd })
 
   const address = `https://127.0.0.1:${port}`

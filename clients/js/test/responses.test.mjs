@@ -141,7 +141,8 @@ test('a wait that ends during an outage reports the outage', limit, async t => {
 
 test('without a reachable node, a lock fails; elections and jobs keep waiting', limit, async t => {
   const messages = warnings(t, 'COORDD_OUTAGE')
-  const c = client(t, profile.url(await freePorts(1)), { timeout: 0.3 })
+  const [port] = await freePorts(t, 1)
+  const c = client(t, profile.url(port), { timeout: 0.3 })
   await assert.rejects(c.lock('x'), { name: 'NoLeader', message: /ECONNREFUSED/ })
   const stop = new AbortController()
   const { signal } = stop
@@ -156,9 +157,10 @@ test('without a reachable node, a lock fails; elections and jobs keep waiting', 
   await Promise.all(calls)
 })
 
-test('a wait continues for the timeout after the last node is gone', limit, async () => {
-  await Promise.all([2900, 4000].map(async lifetime => { // the second node gets a retry
-    const node = profile.httpServer(() => {}).listen(0, '127.0.0.1')
+test('a wait continues for the timeout after the last node is gone', limit, async t => {
+  const ports = await freePorts(t, 2)
+  await Promise.all([2900, 4000].map(async (lifetime, i) => { // the second node gets a retry
+    const node = profile.httpServer(() => {}).listen(ports[i], '127.0.0.1')
     await once(node, 'listening')
     const c = connect(profile.url(node.address().port), { timeout: 3 })
     const failed = assert.rejects(c.lock('x', { wait: 600 }), NoLeader)

@@ -7,10 +7,8 @@ import http.client
 import json
 import os
 import pathlib
-import random
 import shutil
 import signal
-import socket
 import ssl
 import subprocess
 import sys
@@ -24,6 +22,7 @@ ROOT = HERE.parents[2]
 BINARY = os.environ.get("COORDD", str(ROOT / "bin" / "coordd"))
 TESTCLUSTER = "./internal/test/testenv/testcluster"
 TIMEOUT = 60  # for anything that must happen, on a busy machine
+SPARE_PORTS = 30  # more than all tests together need
 
 # The interpreter that has gunicorn, gevent, eventlet, Celery, APScheduler and freezegun. Tests that
 # need it fail without it, unless the variable is set to "none".
@@ -44,21 +43,6 @@ def until(what, probe, limit=TIMEOUT):
         if time.monotonic() > end:
             raise AssertionError(f"timed out after {limit} s waiting until {what}")
         time.sleep(0.02)
-
-
-def free_ports(n):
-    """Returns the first of n consecutive free ports."""
-    while True:
-        first, found = random.randrange(20_000, 30_000), []
-        try:
-            for port in range(first, first + n):
-                found.append(socket.create_server(("127.0.0.1", port)))
-            return first
-        except OSError:
-            pass
-        finally:
-            for s in found:
-                s.close()
 
 
 def end(process):
@@ -83,8 +67,9 @@ class Cluster:
         self.dir = tempfile.mkdtemp(prefix="coordd-py-")
         binary = os.path.abspath(shutil.which(BINARY) or BINARY)
         self.process = subprocess.Popen(
-            ["go", "run", TESTCLUSTER, "-coordd", binary, "-dir", self.dir], cwd=ROOT,
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+            ["go", "run", TESTCLUSTER, "-coordd", binary, "-dir", self.dir,
+             "-ports", str(SPARE_PORTS)],
+            cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         atexit.register(self.close)
         line = self.process.stdout.readline()
         if not line:
@@ -93,6 +78,7 @@ class Cluster:
         description = json.loads(line)
         profile, nodes = description["profile"], description["nodes"]
         self.addresses, self.nats = [n["http_url"] for n in nodes], nodes[0]["nats_url"]
+        self._spare_ports: list[int] = description["ports"]
         self.secure, self._host = "ca" in profile, profile["host"]
         self.login, self._operator, self._tls, self.proxy_tls = {}, {}, None, None
         if self.secure:
@@ -110,6 +96,10 @@ class Cluster:
         shutil.rmtree(self.dir)
         if self.process.returncode:
             raise RuntimeError(f"testcluster exited with {self.process.returncode}, want 0")
+
+    def free_port(self) -> int:
+        """Returns a port that no other test gets, in any process, until the cluster is closed."""
+        return self._spare_ports.pop()
 
     def url(self, port):
         """Returns the address that a node with this port would have."""

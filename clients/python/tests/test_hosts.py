@@ -1,6 +1,7 @@
 """The client under real application servers, task queues and test tools."""
 
 import contextlib
+import functools
 import json
 import os
 import pathlib
@@ -11,7 +12,7 @@ import tempfile
 import time
 import urllib.request
 
-from cluster import HERE, HOST_PYTHON, TIMEOUT, ClusterTest, end, free_ports, needs_hosts, until
+from cluster import HERE, HOST_PYTHON, TIMEOUT, ClusterTest, end, needs_hosts, until
 from faults import Proxy, background
 
 # TLS on green sockets needs a patched `ssl`. gevent warns because the client has imported it.
@@ -33,7 +34,10 @@ class HostTest(ClusterTest):
         super().setUp()
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix="coordd-py-"))
         self.addCleanup(shutil.rmtree, self.dir)
-        self.port = free_ports(1)
+
+    @functools.cached_property
+    def port(self) -> int:
+        return self.cluster.free_port()
 
     def serve(self, *command):
         with open(self.dir / "log", "w") as log:
@@ -155,6 +159,39 @@ sys.addaudithook(audit)
 """ + PATCH_GEVENT + """
 while not done:
     native_sleep(0.01)
+os._exit(0)
+""", python=HOST_PYTHON))
+
+    def test_two_native_threads_set_up_tls_under_eventlet(self) -> None:
+        """The main thread connects while eventlet wraps a socket in an older thread."""
+        if not self.cluster.secure:
+            self.skipTest("the plain profile has no TLS")
+        self.output(self.program("""
+steps, native_sleep = set(), time.sleep
+def await_step(step):
+    while step not in steps:
+        native_sleep(0.01)
+def pause_in_wrap(frame, event, _):
+    if (event, frame.f_code.co_name) == ("call", "_create"):
+        steps.add("wrapping")
+        await_step("connecting")
+    elif (event, frame.f_code.co_name) == ("return", "wrap_socket"):
+        steps.add("wrapped")
+def resume_wrap(frame, event, _):  # when the main thread configures a context, or waits
+    if event == "call" and frame.f_code.co_name in ("verify_mode", "sleep"):
+        steps.add("connecting")
+        await_step("wrapped")
+def older():
+    await_step("patched")
+    sys.setprofile(pause_in_wrap)
+    c.lock_info(name)
+threading.Thread(target=older, daemon=True).start()
+import eventlet; eventlet.monkey_patch()
+steps.add("patched")
+await_step("wrapping")
+sys.setprofile(resume_wrap)
+c.lock_info(name)
+assert "wrapped" in steps, "the main thread connected without resuming the older one"
 os._exit(0)
 """, python=HOST_PYTHON))
 

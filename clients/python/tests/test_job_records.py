@@ -7,7 +7,7 @@ import time
 import unittest
 import urllib.parse
 
-from cluster import TIMEOUT, ClusterTest, coordd, free_ports, until
+from cluster import TIMEOUT, ClusterTest, coordd, until
 from faults import Proxy, Request, background, rejection
 
 # One scheduled time under two schedules.
@@ -146,7 +146,7 @@ class JobRecordTest(RecordTest):
                         "the outage moved the call to a later run")
 
     def test_unreachable_cluster_fails_after_the_wait(self) -> None:
-        c = self.connect(self.cluster.url(free_ports(1)), timeout=0.2)
+        c = self.connect(self.cluster.url(self.cluster.free_port()), timeout=0.2)
         for wait in (None, 0, 1.5):
             start = time.monotonic()
             self.assertRaises(coordd.NoLeader, c.once, self.name, self.fail, "k", wait=wait)

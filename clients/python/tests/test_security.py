@@ -10,8 +10,8 @@ import threading
 import unittest
 from unittest import mock
 
-from cluster import (BINARY, HERE, HOST_PYTHON, TIMEOUT, ClusterTest, coordd, end, free_ports,
-                     needs_hosts, until)
+from cluster import (BINARY, HERE, HOST_PYTHON, TIMEOUT, ClusterTest, coordd, end, needs_hosts,
+                     shared_cluster, until)
 from faults import Proxy, background
 
 USERS = """users:
@@ -95,16 +95,17 @@ class SecurityTest(unittest.TestCase):
                            check=True)
         (cls.dir / "users.yaml").write_text(USERS, encoding="utf-8")
         os.chmod(cls.dir / "users.yaml", 0o600)
-        port = free_ports(4)
-        listen = [f"--{what}-listen=127.0.0.1:{port + i}"
-                  for i, what in enumerate(["http", "nats", "peer", "nats-cluster"])]
+        ports = {listener: shared_cluster().free_port()
+                 for listener in ("http", "nats", "peer", "nats-cluster")}
+        listen = [f"--{listener}-listen=127.0.0.1:{port}" for listener, port in ports.items()]
         flags = ("--name n1 --cluster test --nats-users users.yaml --node-tls-cert pki/n1.crt "
                  "--node-tls-key pki/n1.key --node-tls-ca pki/ca.crt").split()
         with open(cls.dir / "log", "w") as log:
             node = subprocess.Popen([BINARY, "serve", *flags, *listen], cwd=cls.dir, stdout=log,
                                     stderr=subprocess.STDOUT)
         cls.addClassCleanup(end, node)
-        cls.address, cls.ca = f"https://127.0.0.1:{port}", cls.dir / "pki/ca.crt"
+        cls.address = f"https://127.0.0.1:{ports['http']}"
+        cls.ca = cls.dir / "pki/ca.crt"
 
         def ready():
             if node.poll() is not None:

@@ -3,11 +3,12 @@
 // Testcluster runs a cluster for the tests of the Python and JavaScript clients, in the profile that
 // $COORDD_TEST_PROFILE names.
 //
-//	testcluster -coordd BINARY -dir DIR [-nodes N] [-profile NAME] [-- SERVE-FLAG...]
+//	testcluster -coordd BINARY -dir DIR [-nodes N] [-ports N] [-profile NAME] [-- SERVE-FLAG...]
 //
 // Once all nodes are ready, testcluster prints their addresses and the profile as one line of JSON.
 // It restarts nodes that exit, and kills them on SIGTERM, on SIGINT, or when its input is closed.
 // With -nodes 0, testcluster creates only the profile, for tests with scripted nodes.
+// -ports reserves ports for the test's own servers until testcluster exits.
 package main
 
 import (
@@ -21,6 +22,7 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/coordd/coordd/internal/ports"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
@@ -40,23 +42,25 @@ type description struct {
 	Profile *testenv.Profile `json:"profile"`
 	Proxy   keyPair          `json:"proxy"` // for the test's own servers; empty without TLS
 	Nodes   []node           `json:"nodes"`
+	Ports   []int            `json:"ports"`
 }
 
 func main() {
 	binary := flag.String("coordd", "bin/coordd", "the coordd binary")
 	dir := flag.String("dir", "", "an existing directory for data, logs and certificates")
 	size := flag.Int("nodes", 3, "the number of nodes")
+	spare := flag.Int("ports", 0, "the number of ports to reserve for the test")
 	profile := flag.String("profile", os.Getenv(testenv.ProfileVariable), "production or plain")
 	flag.Parse()
 	if *dir == "" {
 		log.Fatal("-dir is required")
 	}
-	if err := run(*binary, *profile, *dir, *size, flag.Args()); err != nil {
+	if err := run(*binary, *profile, *dir, *size, *spare, flag.Args()); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(binary, profile, dir string, size int, flags []string) (err error) {
+func run(binary, profile, dir string, size, spare int, flags []string) (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	go func() {
@@ -81,6 +85,10 @@ func run(binary, profile, dir string, size int, flags []string) (err error) {
 	}
 	c.Supervise()
 	d := description{Profile: p, Proxy: proxy, Nodes: []node{}}
+	d.Ports, err = ports.Free(spare)
+	if err != nil {
+		return err
+	}
 	for _, m := range c.Members {
 		d.Nodes = append(d.Nodes, node{m.Name, m.NATSURL, m.HTTPURL})
 	}
