@@ -113,8 +113,10 @@ RACE_SKIP ?=
 INTEGRATION ?= .
 INTEGRATION_SKIP ?=
 
-# The commit of the latest release, for `make check-api` and `make bench-peers`.
-RELEASED ?= d2a6e95e
+# The commits of the releases since 0.3.0, which has every name that remains of earlier releases.
+RELEASES = $(shell sed -n '/^0\.3\.0 /,$$s/.* //p' internal/test/released/releases.txt)
+# The commit of the latest release, for `make check-api`, `make kind` and `make bench-peers`.
+RELEASED ?= $(lastword $(RELEASES))
 
 # The nested modules with Go code, and the build tags of their tests. The large ones take minutes to
 # compile, so only their test targets lint them.
@@ -299,8 +301,8 @@ lint-shell: ## shellcheck on the scripts for CI, benchmarks, releases and packag
 lint-workflows: ## actionlint on .github/workflows, with shellcheck if it is installed
 	$(GO) tool -modfile=tools/actionlint/go.mod actionlint
 
-check-api: ## apidiff: every public Go module is compatible with the commit RELEASED (needs full git history; compiles client-go)
-	APIDIFF=$$($(TOOL) -n apidiff) GO='$(GO)' internal/tools/check-api.sh $(RELEASED)
+check-api: ## apidiff: every public Go module is compatible with each release since 0.3.0 and the commit RELEASED (needs full git history; compiles client-go)
+	APIDIFF=$$($(TOOL) -n apidiff) GO='$(GO)' internal/tools/check-api.sh $(filter-out $(RELEASED),$(RELEASES)) $(RELEASED)
 
 check-generated: ## check that generate-code changes no file (needs protoc)
 	@before=$$(git diff | cksum); $(MAKE) generate-code || exit 1; \
@@ -336,7 +338,7 @@ test-js: build ## the tests of clients/js, also bundled by esbuild
 test-languages: ## Go, Python and JavaScript share a lock, an election and jobs under faults; the scenario table; installation; the documented examples
 	$(GO) test -tags e2e -count=1 -timeout 60m -parallel 3 -v -run '^TestClients' -skip '^TestClientsReleased' ./internal/test/e2e -args -e2e.hammer=$(E2E_HAMMER)
 
-test-clients-released: ## the clients against the tests and the servers of releases 0.2.0 and 0.3.0, and their clients against this server
+test-clients-released: ## the clients against the tests and the servers of each release since 0.2.0, and their clients against this server
 	$(GO) test -tags e2e -count=1 -timeout 30m -v -run '^TestClientsReleased' ./internal/test/e2e
 
 ##@ Nested modules
