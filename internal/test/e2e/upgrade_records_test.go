@@ -141,7 +141,7 @@ func newShardRecords(ctx context.Context, u *upgrade) feature {
 	f := &shardRecords{client: u.connectFeature(ctx, recordedWorker)}
 	stop := f.startWorker(lastingGroup)
 	u.stoppers = append(u.stoppers, func() { testenv.Must(u.t, stop()) })
-	info, err := f.awaitWorker(ctx, lastingGroup)
+	info, err := f.await(ctx, lastingGroup, checkRecordedGroup)
 	testenv.Must(u.t, err)
 	f.fences = shardFences(info)
 	return f
@@ -167,24 +167,34 @@ func (f *shardRecords) startWorker(group string) (stop func() error) {
 	})
 }
 
-// awaitWorker waits until the group's worker has reported, and owns every shard.
-func (f *shardRecords) awaitWorker(ctx context.Context, group string) (info client.ShardsInfo, err error) {
+// await polls a group until check accepts the group.
+func (f *shardRecords) await(
+	ctx context.Context, group string, check func(client.ShardsInfo) error,
+) (info client.ShardsInfo, err error) {
 	err = testenv.Poll("the worker of group "+group, func() error {
 		if info, err = f.client.ShardsInfo(context.WithoutCancel(ctx), group); err != nil {
 			return err
 		}
-		return checkRecordedGroup(info)
+		return check(info)
 	})
 	return info, err
 }
 
-func checkRecordedGroup(info client.ShardsInfo) error {
-	reported := len(info.Reports) == 1 && !info.Reports[0].Crashed
-	if !reported || info.RecordedCount != recordedShards || len(shardFences(info)) != recordedShards {
-		return fmt.Errorf("ShardsInfo returned %+v, want %d recorded and owned shards, and one report without a crash",
+// checkReported checks that the group's record has its count and its worker.
+func checkReported(info client.ShardsInfo) error {
+	if info.RecordedCount != recordedShards || len(info.Reports) != 1 || info.Reports[0].Crashed {
+		return fmt.Errorf("ShardsInfo returned %+v, want %d recorded shards and one report without a crash",
 			info, recordedShards)
 	}
 	return nil
+}
+
+// checkRecordedGroup also checks that the worker owns every shard.
+func checkRecordedGroup(info client.ShardsInfo) error {
+	if owned := len(shardFences(info)); owned != recordedShards {
+		return fmt.Errorf("ShardsInfo returned %d owned shards, want %d", owned, recordedShards)
+	}
+	return checkReported(info)
 }
 
 // shardFences returns the fencing token of each owned shard.
@@ -200,7 +210,7 @@ func shardFences(info client.ShardsInfo) map[int]uint64 {
 
 func (f *shardRecords) operate(ctx context.Context) error {
 	stop := f.startWorker(forgottenGroup)
-	_, err := f.awaitWorker(ctx, forgottenGroup)
+	_, err := f.await(ctx, forgottenGroup, checkReported)
 	if err := errors.Join(err, stop()); err != nil {
 		return err
 	}

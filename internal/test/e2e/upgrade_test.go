@@ -299,16 +299,30 @@ func (u *upgrade) runFeature(ctx context.Context, f *featureLoad) {
 // operations.
 func (u *upgrade) serveUnder(nd *node) {
 	u.t.Helper()
-	for from := u.ops.Load(); u.ops.Load() < from+*flagUpgradePairs; u.waitFor(1) {
-		if u.leader() != nd {
+	// A status request needs a new connection, so the term shows whether the node led in between.
+	for served := false; !served; {
+		term := nd.leaderTerm()
+		if term == 0 {
 			u.lead(nd)
-			from = u.ops.Load()
+			continue
 		}
+		for goal := u.ops.Load() + *flagUpgradePairs; u.ops.Load() < goal; {
+			u.waitFor(1)
+		}
+		served = nd.leaderTerm() == term
 	}
 	for _, f := range u.loads {
 		goal := f.ops.Load() + 2 // one may have started under the previous leader
 		testenv.Eventually(u.t, "an operation of each feature", func() bool { return f.ops.Load() >= goal })
 	}
+}
+
+// leaderTerm returns the term in which the node leads, or 0 if the node does not report that role.
+func (nd *node) leaderTerm() uint64 {
+	if st, err := nd.status(); err == nil && st.Role == "leader" {
+		return st.Term
+	}
+	return 0
 }
 
 // checkNoLogLoss checks that a node never logged a loss of entries, whether detected locally or by
