@@ -44,6 +44,7 @@ func TestClientsReleasedGoProgram(t *testing.T) {
 			if tc.released {
 				files := os.DirFS(filepath.Join(root, source))
 				root = releaseOf(name).Export(t)
+				testenv.Must(t, os.RemoveAll(filepath.Join(root, source))) // the release's own copy, since 0.4.0
 				testenv.Must(t, os.CopyFS(filepath.Join(root, source), files))
 			}
 			program := testenv.Program{Package: source, Dir: root, Env: released.BuildEnv()}.Build(t)
