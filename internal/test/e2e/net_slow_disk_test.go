@@ -22,10 +22,10 @@ import (
 // process, it stops every system call, which on a busy machine costs more than the delay itself.
 type diskDelays struct {
 	listener uintptr
-	slow     sync.Map // process ID to diskDelay
+	slow     sync.Map // process ID to delayedDisk
 }
 
-type diskDelay struct {
+type delayedDisk struct {
 	delay  time.Duration
 	healed context.Context
 }
@@ -58,7 +58,7 @@ var interceptDurableWrites = sync.OnceValues(func() (*diskDelays, error) {
 // begin delays each durable write of a process, until the returned function is called.
 func (d *diskDelays) begin(pid int, delay time.Duration) (heal func()) {
 	healed, cancel := context.WithCancel(context.Background())
-	d.slow.Store(pid, diskDelay{delay, healed})
+	d.slow.Store(pid, delayedDisk{delay, healed})
 	return func() {
 		d.slow.Delete(pid)
 		cancel()
@@ -88,13 +88,13 @@ func (d *diskDelays) serve() {
 	}
 }
 
-func (d *diskDelays) delayOf(thread int) (_ diskDelay, found bool) {
+func (d *diskDelays) delayOf(thread int) (_ delayedDisk, found bool) {
 	for pid, slow := range d.slow.Range {
 		if unix.Tgkill(pid.(int), thread, 0) == nil { // signal 0 only checks that the thread is in the process
-			return slow.(diskDelay), true
+			return slow.(delayedDisk), true
 		}
 	}
-	return diskDelay{}, false
+	return delayedDisk{}, false
 }
 
 func (d *diskDelays) resume(id uint64) {
