@@ -118,18 +118,35 @@ func TestEndToEndManyLogins(t *testing.T) {
 	}
 	c.configure("--nats-users", path)
 	c.start(c.nodes...)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Timeout) // four rounds of logins
-	defer cancel()
-	locks := make([]*client.Lock, clients)
+	// A round costs hundreds of bcrypt comparisons, so its duration depends on the available CPU.
+	// Only a lack of progress is a failure, and no call or lease may end earlier.
+	const unlimited = 12 * time.Hour
+	ctx, cancel := context.WithCancel(t.Context())
+	all := make([]*client.Client, clients)
+	defer func() {
+		cancel()
+		for _, g := range all {
+			if g != nil {
+				_ = g.Close() // fails, because cancel closes the connection
+			}
+		}
+	}()
 	each := func(what string, do func(i int) error) {
 		t.Helper()
 		var wg sync.WaitGroup
 		begin := time.Now()
+		stalled := time.AfterFunc(testenv.Timeout, func() {
+			t.Errorf("%s: no client was served for %v", what, testenv.Timeout)
+			cancel()
+		})
+		defer stalled.Stop()
 		for i := range clients {
 			wg.Go(func() {
 				if err := do(i); err != nil {
 					t.Errorf("%s: client %d: %v", what, i, err)
+					return
 				}
+				stalled.Reset(testenv.Timeout)
 			})
 		}
 		wg.Wait()
@@ -138,17 +155,12 @@ func TestEndToEndManyLogins(t *testing.T) {
 		}
 		t.Logf("%s: all %d were served after %v", what, clients, time.Since(begin).Round(time.Millisecond))
 	}
-	all := make([]*client.Client, clients)
-	defer func() {
-		for _, g := range all {
-			if g != nil {
-				_ = g.Close() // the nodes are stopped next
-			}
-		}
-	}()
+	closeOnCancel := nats.ConnectHandler(func(nc *nats.Conn) { context.AfterFunc(ctx, nc.Close) })
+	locks := make([]*client.Lock, clients)
 	each("at the start", func(i int) (err error) {
-		// The last option replaces the login of the profile.
-		all[i], err = c.connectApp(ctx, client.WithTTL(testenv.Timeout), client.WithTimeout(testenv.Timeout), client.WithNATSOptions(nats.UserInfo(fmt.Sprint("u", i%users), fmt.Sprint("p", i%users))))
+		login := nats.UserInfo(fmt.Sprint("u", i%users), fmt.Sprint("p", i%users)) // replaces that of the profile
+		all[i], err = c.connectApp(ctx, client.WithTTL(unlimited), client.WithTimeout(unlimited),
+			client.WithNATSOptions(login, closeOnCancel))
 		if err == nil {
 			locks[i], err = all[i].Lock(ctx, fmt.Sprint("l", i))
 		}
@@ -159,15 +171,7 @@ func TestEndToEndManyLogins(t *testing.T) {
 		if err := nd.start(c.bin); err != nil {
 			t.Fatal(err)
 		}
-		each(nd.name+" was killed and restarted", func(i int) error {
-			for {
-				err := locks[i].Verify(ctx)
-				// Retry a call that timed out.
-				if err == nil || locks[i].Valid() != nil || ctx.Err() != nil {
-					return err
-				}
-			}
-		})
+		each(nd.name+" was killed and restarted", func(i int) error { return locks[i].Verify(ctx) })
 		c.waitReady(nd)
 	}
 }
