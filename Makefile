@@ -151,6 +151,13 @@ LOAD_KEYED ?= 5m
 # No target names a file.
 .PHONY: $(shell sed -nE 's/^([a-z0-9-]+):.*/\1/p' Makefile) $(addprefix lint/,$(MODULES) $(LARGE_MODULES))
 
+# With fewer garbage collections, the compiler, the linker and the linters need less CPU time. Suites
+# that start real nodes keep the default.
+test: export GOGC = 400
+lint-%: export GOGC = 400
+lint/%: export GOGC = 400
+check-%: export GOGC = 400
+
 ##@ Build
 
 help: ## list the targets
@@ -188,7 +195,7 @@ clean: ## remove build outputs
 
 test: ## go vet, and the default tier: unit tests, virtual-time clusters, single nodes, a few dozen simulator seeds (needs only Go)
 	$(GO) vet ./...
-	GOGC=400 $(GO) test -vet=off -p $(TEST_JOBS) ./...
+	$(GO) test -vet=off -p $(TEST_JOBS) ./...
 
 # Without this setting each process that has the race detector sleeps for a second before it exits.
 test-race test-integration: export GORACE += atexit_sleep_ms=0
@@ -272,11 +279,13 @@ lint-vulnerabilities: ## govulncheck, if its database is reachable
 	@out=$$($(TOOL) govulncheck ./... 2>&1); code=$$?; echo "$$out"; \
 	case "$$out" in *'fetching vulnerabilities'*) echo 'SKIPPED: the database of govulncheck is unreachable'; code=0;; esac; exit $$code
 
+# This code never runs, so the compiler need not optimize it.
+lint-platforms: unoptimized = -gcflags='all=-N -l -dwarf=false'
 lint-platforms: ## vet everything for macOS, and compile the Go client for Windows
-	GOOS=darwin $(GO) vet ./...
-	GOOS=windows $(GO) build ./api/... ./pkg/client/...
-	GOOS=windows $(GO) build -C pkg/client/fencedb ./...
-	GOOS=windows $(GO) build -C pkg/client/gocronlock ./...
+	GOOS=darwin $(GO) vet $(unoptimized) ./...
+	GOOS=windows $(GO) build $(unoptimized) ./api/... ./pkg/client/...
+	GOOS=windows $(GO) build -C pkg/client/fencedb $(unoptimized) ./...
+	GOOS=windows $(GO) build -C pkg/client/gocronlock $(unoptimized) ./...
 
 lint-modules: $(addprefix lint/,$(MODULES)) ## vet and staticcheck in the nested modules, and tsc and eslint on the console (needs gcc, libsqlite3-dev, tsc, eslint)
 	tsc -p internal/console/page
