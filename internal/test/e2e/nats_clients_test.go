@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -99,13 +100,19 @@ func TestEndToEndStaleReads(t *testing.T) {
 // password, and reconnects them after each node is killed and restarted.
 func TestEndToEndManyLogins(t *testing.T) {
 	const clients, users = 200, 200
+	hashes := make([][]byte, users)
+	errs := make([]error, users)
+	var hashing sync.WaitGroup
+	for i := range users {
+		hashing.Go(func() {
+			hashes[i], errs[i] = bcrypt.GenerateFromPassword(fmt.Appendf(nil, "p%d", i), bcrypt.DefaultCost)
+		})
+	}
+	hashing.Wait()
+	testenv.Must(t, errors.Join(errs...))
 	var file strings.Builder
 	file.WriteString("users:\n")
-	for i := range users {
-		hash, err := bcrypt.GenerateFromPassword(fmt.Appendf(nil, "p%d", i), bcrypt.DefaultCost)
-		if err != nil {
-			t.Fatal(err)
-		}
+	for i, hash := range hashes {
 		fmt.Fprintf(&file, "  - {user: u%d, password: '%s', namespaces: [default]}\n", i, hash)
 	}
 	path := filepath.Join(t.TempDir(), "users.yaml")
