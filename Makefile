@@ -1,6 +1,10 @@
 # `make help` lists the targets.
 
 GO      ?= go
+# All targets compile with the same flags, so that they share the build cache, also between clones.
+# No binary keeps DWARF, which costs the compiler and the linker time.
+CACHE_FLAGS := -trimpath -gcflags=all=-dwarf=false
+export GOFLAGS := $(filter-out $(CACHE_FLAGS),$(shell $(GO) env GOFLAGS)) $(CACHE_FLAGS)
 # Linters and generators are in a separate module, so that importers of coordd do not depend on
 # them.
 TOOL    := $(GO) tool -modfile=tools/go.mod
@@ -396,7 +400,7 @@ test-disk: ## power failures, corruption, and full, failing and stalled disks un
 	  -args -disk.seed=$(DISK_SEED) -disk.cuts=$(DISK_CUTS) -disk.cuts-majority=$(DISK_CUTS_MAJORITY) -disk.cuts-all=$(DISK_CUTS_ALL) \
 	  -disk.corruptions=$(DISK_CORRUPTIONS) -disk.sync-errors=$(DISK_SYNC_ERRORS) -disk.full=$(DISK_FULL) -disk.stall=$(DISK_STALL)
 
-test-net: ## partitions and gray failures in network namespaces, and a proxy that corrupts traffic (needs root, ip, nft, strace)
+test-net: ## partitions and gray failures in network namespaces, and a proxy that corrupts traffic (needs root, ip, nft, Linux 5.7)
 	$(GO) test -tags net -c -o bin/net.test ./internal/test/e2e
 	cd internal/test/e2e && ../../../bin/net.test -test.v -test.timeout 170m -test.run '^TestNet' \
 	  -net.rounds=$(NET_ROUNDS) -net.seed=$(NET_SEED) -net.budget=$(NET_BUDGET) -net.gray=$(NET_GRAY)

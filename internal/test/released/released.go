@@ -7,6 +7,7 @@ package released
 
 import (
 	_ "embed"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -70,7 +71,7 @@ func (r Release) Export(t testing.TB, paths ...string) string {
 // those of `make build` and `make check-api`, so all share their compiled packages. -trimpath also
 // keeps the temporary directory out of the build cache's keys.
 func BuildEnv() []string {
-	return []string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false"}
+	return []string{"CGO_ENABLED=0", "GOFLAGS=" + os.Getenv("GOFLAGS") + " -trimpath -buildvcs=false"}
 }
 
 var (

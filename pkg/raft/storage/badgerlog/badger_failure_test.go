@@ -1,14 +1,15 @@
 package badgerlog
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"go/ast"
-	"go/build"
 	"go/parser"
 	"go/token"
 	"io/fs"
 	"maps"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -66,8 +67,13 @@ func TestCompactionFailureIsFatal(t *testing.T) {
 // A Badger upgrade may add log messages, and each must be reviewed and classified.
 func TestBadgerMessagesAreAllClassified(t *testing.T) {
 	t.Parallel()
-	pkg, err := build.Import("github.com/dgraph-io/badger/v4", ".", 0)
+	listed, err := exec.Command("go", "list", "-json=Dir,GoFiles", "github.com/dgraph-io/badger/v4").Output()
 	must(t, err)
+	var pkg struct {
+		Dir     string
+		GoFiles []string
+	}
+	must(t, json.Unmarshal(listed, &pkg))
 	unused := []string{"backup.go", "batch.go", "merge.go", "stream.go", "stream_writer.go"}
 	left := maps.Clone(knownMessages)
 	for _, name := range pkg.GoFiles {
