@@ -39,8 +39,10 @@ ONCE_PROCESSES ?= 50
 ONCE_KEYS ?= 1000
 # `make test-shards`: the seed for the order and the targets of the faults (0 for random).
 SHARDS_SEED ?= 0
-# `make test-upgrade`: lock acquisitions and releases after each node is replaced.
+# `make test-upgrade`: lock acquisitions and releases after each node is replaced, and the delay
+# between the operations of each client.
 UPGRADE_PAIRS ?= 50
+UPGRADE_PACE ?= 10ms
 # `make test-peers`: load duration and leader kills per transport; then the hostile traffic:
 # datagrams, their rate per second, and incomplete handshakes.
 PEERS_TIME ?= 60s
@@ -116,15 +118,21 @@ RACE_SKIP ?=
 # directory to leave out.
 INTEGRATION ?= .
 INTEGRATION_SKIP ?=
+# Whether `make test-integration` uses the race detector, which triples its CPU time.
+INTEGRATION_RACE ?= true
 
 # The commits of the releases since 0.3.0, which has every name that remains of earlier releases.
 RELEASES = $(shell sed -n '/^0\.3\.0 /,$$s/.* //p' internal/test/released/releases.txt)
 # The commit of the latest release, for `make check-api`, `make kind` and `make bench-peers`.
 RELEASED ?= $(lastword $(RELEASES))
 
+# The build tags of the main module's tests.
+TAGS := integration,e2e,disk,net,load,compose
+comma := ,
+
 # The nested modules with Go code, and the build tags of their tests. The large ones take minutes to
 # compile, so only their test targets lint them.
-MODULES := bench/ids bench/raft examples/embedded examples/goose examples/http3 examples/largevalue internal/console/browser pkg/client/fencedb pkg/client/gocronlock
+MODULES := bench/ids bench/raft examples/embedded examples/goose examples/http3 examples/largevalue internal/console/browser pkg/client/fencedb pkg/client/gocronlock tools/apicheck tools/sourcevet
 LARGE_MODULES := bench/peers deploy/helm/test examples/operator pkg/client/kubelock
 MODULE_TAGS := apiserver,libsqlite3,load,pictures,pods
 
@@ -155,9 +163,9 @@ LOAD_KEYED ?= 5m
 # No target names a file.
 .PHONY: $(shell sed -nE 's/^([a-z0-9-]+):.*/\1/p' Makefile) $(addprefix lint/,$(MODULES) $(LARGE_MODULES))
 
-# With fewer garbage collections, the compiler, the linker and the linters need less CPU time. Suites
-# that start real nodes keep the default.
-test: export GOGC = 400
+# With fewer garbage collections, the compiler, the linker and the linters need less CPU time. The
+# end-to-end suites and the benchmarks keep the default, as deployed nodes do.
+test test-integration test-mutation: export GOGC = 400
 lint-%: export GOGC = 400
 lint/%: export GOGC = 400
 check-%: export GOGC = 400
@@ -215,8 +223,8 @@ test-integration: packages = $(sort $(addprefix ./,$(dir $(files))))
 test-integration: tests = $(shell sed -nE 's/^func ((Test|Example|Fuzz)[[:alnum:]_]*).*/\1/p' $(files) </dev/null | paste -sd '|' -)
 test-integration: ## real-time clusters, CLI scripts and transport variants, with the race detector (needs gcc and curl)
 	$(if $(files),,$(error no integration tests in $(INTEGRATION)))
-	$(GO) build -race ./...
-	@$(GO) test -tags integration -vet=off -count=1 -timeout 20m -race -p 2 -parallel 8 -run '^($(tests))$$' $(packages)
+	$(GO) build -race=$(INTEGRATION_RACE) ./...
+	@$(GO) test -tags integration -vet=off -count=1 -timeout 20m -race=$(INTEGRATION_RACE) -p 2 -parallel 8 -run '^($(tests))$$' $(packages)
 
 test-mutation: ## disable one safety check at a time: the simulator or a named test must kill each mutant
 	$(GO) run ./internal/test/mutation/run
@@ -272,24 +280,25 @@ fuzz: ## each fuzz target for FUZZTIME, FUZZJOBS at a time
 
 lint: lint-go lint-vulnerabilities ## the next two targets
 
+# Only the packages with a file that a tag excludes need a second run.
+lint-go: untagged = $(sort $(dir $(shell grep -rlE --include='*.go' '^//go:build.*!($(subst $(comma),|,$(TAGS)))' .)))
 lint-go: ## gofmt, and vet and staticcheck with all build tags
 	@test -z "$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go'))" || { gofmt -l $$(git ls-files -co --exclude-standard '*.go'); echo 'run gofmt'; exit 1; }
-	$(GO) vet -tags 'integration e2e disk net load compose' ./...
-	$(TOOL) staticcheck ./...
-	$(TOOL) staticcheck -tags 'integration,e2e,disk,net,load,compose' ./...
+	$(GO) vet -tags $(TAGS) ./...
+	$(TOOL) staticcheck $(untagged)
+	$(TOOL) staticcheck -tags $(TAGS) ./...
 
 # .ci/run reports a step as skipped if a line of its output starts with "SKIPPED: ".
 lint-vulnerabilities: ## govulncheck, if its database is reachable
 	@out=$$($(TOOL) govulncheck ./... 2>&1); code=$$?; echo "$$out"; \
 	case "$$out" in *'fetching vulnerabilities'*) echo 'SKIPPED: the database of govulncheck is unreachable'; code=0;; esac; exit $$code
 
-# This code never runs, so the compiler need not optimize it.
-lint-platforms: unoptimized = -gcflags='all=-N -l -dwarf=false'
-lint-platforms: ## vet everything for macOS, and compile the Go client for Windows
-	GOOS=darwin $(GO) vet $(unoptimized) ./...
-	GOOS=windows $(GO) build $(unoptimized) ./api/... ./pkg/client/...
-	GOOS=windows $(GO) build -C pkg/client/fencedb $(unoptimized) ./...
-	GOOS=windows $(GO) build -C pkg/client/gocronlock $(unoptimized) ./...
+lint-platforms: ## vet everything for macOS, and the Go client for Windows
+	$(GO) build -C tools -o ../.tools/ ./sourcevet
+	GOOS=darwin .tools/sourcevet ./...
+	GOOS=windows .tools/sourcevet -test=false ./api/... ./pkg/client/...
+	cd pkg/client/fencedb && GOOS=windows ../../../.tools/sourcevet -test=false ./...
+	cd pkg/client/gocronlock && GOOS=windows ../../../.tools/sourcevet -test=false ./...
 
 lint-modules: $(addprefix lint/,$(MODULES)) ## vet and staticcheck in the nested modules, and tsc and eslint on the console (needs gcc, libsqlite3-dev, tsc, eslint)
 	tsc -p internal/console/page
@@ -314,8 +323,9 @@ lint-shell: ## shellcheck on the scripts for CI, benchmarks, releases and packag
 lint-workflows: ## actionlint on .github/workflows, with shellcheck if it is installed
 	$(GO) tool -modfile=tools/actionlint/go.mod actionlint
 
-check-api: ## apidiff: every public Go module is compatible with each release since 0.3.0 and the commit RELEASED (needs full git history; compiles client-go)
-	APIDIFF=$$($(TOOL) -n apidiff) GO='$(GO)' internal/tools/check-api.sh $(filter-out $(RELEASED),$(RELEASES)) $(RELEASED)
+check-api: ## apidiff: every public Go module is compatible with each release since 0.3.0 and the commit RELEASED (needs full git history)
+	$(GO) build -C tools -o ../.tools/ ./apicheck
+	APICHECK=.tools/apicheck internal/tools/check-api.sh $(filter-out $(RELEASED),$(RELEASES)) $(RELEASED)
 
 check-generated: ## check that generate-code changes no file (needs protoc)
 	@before=$$(git diff | cksum); $(MAKE) generate-code || exit 1; \
@@ -325,7 +335,8 @@ check-static: build ## check that bin/coordd is statically linked (Linux)
 	@ldd bin/coordd 2>&1 | grep -qE 'not a dynamic executable|statically linked' || { echo 'bin/coordd is not static' >&2; exit 1; }
 
 check-client-version: ## check that those modules require a recent enough client, and build against it (needs full git history)
-	GO='$(GO)' internal/tools/client-version.sh check $(CLIENT_VERSION_NO_BUILD)
+	$(GO) build -C tools -o ../.tools/ ./sourcevet
+	GO='$(GO)' COMPILE='$(CURDIR)/.tools/sourcevet -test=false' internal/tools/client-version.sh check $(CLIENT_VERSION_NO_BUILD)
 
 ##@ End to end and clients
 
@@ -336,7 +347,7 @@ test-e2e: ## check the history of NATS and HTTP clients while a node is killed e
 	$(GO) test -tags e2e -count=1 -run '^TestClocks' ./internal/cli
 
 test-upgrade: ## each release, built from git history, is upgraded node by node under load and rolled back: no operation fails, no lock is lost
-	$(GO) test -tags e2e -count=1 -timeout 60m -parallel 5 -v -run '^TestUpgrade' ./internal/test/e2e -args -upgrade.pairs=$(UPGRADE_PAIRS)
+	$(GO) test -tags e2e -count=1 -timeout 60m -parallel 5 -v -run '^TestUpgrade' ./internal/test/e2e -args -upgrade.pairs=$(UPGRADE_PAIRS) -upgrade.pace=$(UPGRADE_PACE)
 
 # The suites mostly wait for leases to expire, so two run at a time.
 test-clients: ## lint-clients, test-python, test-js and test-languages (needs Debian packages: see .ci/run)

@@ -4,9 +4,12 @@
 #
 #   client-version.sh set               require HEAD in every module
 #   client-version.sh check [NAME...]   check every module, but do not compile the named ones
+#
+# $COMPILE replaces `go build` with another command that reports type errors.
 set -euo pipefail
 cd "$(git rev-parse --show-toplevel)"
 go=${GO:-go}
+compile=${COMPILE:-$go build}
 root=$("$go" list -m)
 
 time_of() { TZ=UTC git log -1 --format=%cd --date=format-local:%Y%m%d%H%M%S "$1"; }
@@ -61,8 +64,7 @@ check_build() {
   cp "$dir/go.mod" "$tmp/go.mod"
   cat "$dir/go.sum" "$tmp/$commit/go.sum" >"$tmp/go.sum"
   "$go" mod edit -replace "$root=$tmp/$commit" "$tmp/go.mod"
-  # -trimpath keeps the temporary directory out of the build cache's keys.
-  CGO_ENABLED=0 GOWORK=off "$go" build -C "$dir" -trimpath -mod=mod -modfile="$tmp/go.mod" ./... ||
+  (cd "$dir" && CGO_ENABLED=0 GOWORK=off GOFLAGS="${GOFLAGS-} -mod=mod -modfile=$tmp/go.mod" $compile ./...) ||
     reject "and does not build against it"
 }
 

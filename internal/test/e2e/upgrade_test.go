@@ -31,7 +31,10 @@ const (
 	upgradeTTL = 2 * time.Minute
 )
 
-var flagUpgradePairs = flag.Int64("upgrade.pairs", 50, "number of lock/unlock pairs after each node change")
+var (
+	flagUpgradePairs = flag.Int64("upgrade.pairs", 50, "number of lock/unlock pairs after each node change")
+	flagUpgradePace  = flag.Duration("upgrade.pace", 10*time.Millisecond, "delay between the operations of a client")
+)
 
 // upgrade is a cluster that changes versions under load.
 type upgrade struct {
@@ -77,7 +80,7 @@ func newUpgrade(t *testing.T, from release) *upgrade {
 	from.adapt(c.nodes...)
 	c.start(c.nodes...)
 	u.workload = newWorkload(c, locks)
-	u.pace = 10 * time.Millisecond
+	u.pace = *flagUpgradePace
 	u.options = []client.Option{client.WithTTL(upgradeTTL)}
 	return u
 }

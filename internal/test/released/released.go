@@ -68,7 +68,7 @@ func (r Release) Export(t testing.TB, paths ...string) string {
 }
 
 // BuildEnv returns the environment for every go command in an exported release. The settings are
-// those of `make build` and `make check-api`, so all share their compiled packages. -trimpath also
+// those of `make build`, so all builds share their compiled packages. -trimpath also
 // keeps the temporary directory out of the build cache's keys.
 func BuildEnv() []string {
 	return []string{"CGO_ENABLED=0", "GOFLAGS=" + os.Getenv("GOFLAGS") + " -trimpath -buildvcs=false"}

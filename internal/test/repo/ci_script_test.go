@@ -72,7 +72,7 @@ func TestCIScriptReportsEveryStep(t *testing.T) {
 func TestAPICheck(t *testing.T) {
 	t.Parallel()
 	root := testenv.Root(t)
-	apidiff := testenv.Program{Package: "golang.org/x/exp/cmd/apidiff", Dir: root, Flags: []string{"-modfile=tools/go.mod"}}.Build(t)
+	apicheck := testenv.Program{Package: "./apicheck", Dir: filepath.Join(root, "tools")}.Build(t)
 	const release = `git init -q; mkdir -p internal/x pkg/a/nested
 		printf 'module example.com/m\ngo 1.26\n' >go.mod
 		printf 'module example.com/m/pkg/a/nested\ngo 1.26\n' >pkg/a/nested/go.mod
@@ -95,7 +95,7 @@ func TestAPICheck(t *testing.T) {
 	} {
 		cmd := exec.Command("bash", "-ec", release+change+`; "$script" $earlier HEAD`)
 		cmd.Dir = t.TempDir()
-		cmd.Env = append(os.Environ(), "script="+filepath.Join(root, "internal/tools/check-api.sh"), "APIDIFF="+apidiff, "GIT_CONFIG_GLOBAL="+os.DevNull)
+		cmd.Env = append(os.Environ(), "script="+filepath.Join(root, "internal/tools/check-api.sh"), "APICHECK="+apicheck, "GIT_CONFIG_GLOBAL="+os.DevNull)
 		out, err := cmd.CombinedOutput()
 		if (err == nil) != (want == "") || !strings.Contains(string(out), want) {
 			t.Errorf("check-api.sh after %q: got %v, want %q:\n%s", change, err, want, out)

@@ -83,7 +83,7 @@ func (p Program) goCommand(args ...string) (string, error) {
 	var stderr strings.Builder
 	cmd := exec.Command("go", args...)
 	cmd.Dir, cmd.Stderr = p.Dir, &stderr
-	cmd.Env = append(cmd.Environ(), p.Env...)
+	cmd.Env = slices.Concat(cmd.Environ(), []string{"GOGC=400"}, p.Env) // saves compile time
 	out, err := cmd.Output()
 	if err != nil {
 		return "", fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, &stderr)
