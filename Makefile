@@ -111,6 +111,8 @@ PYTHON ?= /usr/bin/python3
 
 # The packages that `make test` runs at a time. Some of them wait, so one per CPU leaves CPUs idle.
 TEST_JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
+# These start first, so that they do not run alone at the end.
+SLOW_PACKAGES := ./pkg/client ./pkg/raft/storage/badgerlog ./pkg/raft/node
 # The packages of `make test-race`, and a pattern of tests to skip.
 RACE ?= ./...
 RACE_SKIP ?=
@@ -207,7 +209,7 @@ clean: ## remove build outputs
 
 test: ## go vet, and the default tier: unit tests, virtual-time clusters, single nodes, a few dozen simulator seeds (needs only Go)
 	$(GO) vet ./...
-	$(GO) test -vet=off -p $(TEST_JOBS) ./...
+	$(GO) test -vet=off -p $(TEST_JOBS) $(SLOW_PACKAGES) ./...
 
 # Without this setting each process that has the race detector sleeps for a second before it exits.
 test-race test-integration: export GORACE += atexit_sleep_ms=0

@@ -13,16 +13,15 @@ func TestMarkQuotaRejectionsAreCounted(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
 	_, session := b.Session()
-	const perBatch = 250
-	for done := 0; done < machine.MaxMarksPerNamespace; done += perBatch {
-		var commands []string
-		for fence := done + 1; fence <= done+perBatch; fence++ {
-			commands = append(commands,
-				fmt.Sprintf(`{"seq":%d,"verb":"lock.acquire","name":"x"}`, 2*fence-1),
-				fmt.Sprintf(`{"seq":%d,"verb":"lock.done","name":"x","body":{"fence":%d,"key":"%[2]d"}}`, 2*fence, fence))
-		}
-		b.OK(base+"batch", fmt.Sprintf(`{%s,"ack":%d,"commands":[%s]}`, session, 2*done, strings.Join(commands, ",")))
+	const marks = 10
+	b.OK("coord.admin.v1.quota.set", fmt.Sprintf(`{"namespace":"default","marks":%d}`, marks))
+	var commands []string
+	for fence := 1; fence <= marks; fence++ {
+		commands = append(commands,
+			fmt.Sprintf(`{"seq":%d,"verb":"lock.acquire","name":"x"}`, 2*fence-1),
+			fmt.Sprintf(`{"seq":%d,"verb":"lock.done","name":"x","body":{"fence":%d,"key":"%[2]d"}}`, 2*fence, fence))
 	}
+	b.OK(base+"batch", fmt.Sprintf(`{%s,"commands":[%s]}`, session, strings.Join(commands, ",")))
 	job := `{"key":"k","fence":` + b.request("lock.take.x", `{"ttl":"600s"}`).Str("fence") + `}`
 	if b.request("lock.once.x", job).Coded(t, "QUOTA"); b.seen.quota.Load() != 1 {
 		t.Errorf("the rejection was counted %d times", b.seen.quota.Load())

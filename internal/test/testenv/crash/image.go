@@ -52,7 +52,7 @@ func image(t testing.TB, dir string, afterRead func()) string {
 // file is the content of a sparse file.
 type file struct {
 	size int64
-	data map[int64][]byte // by offset; the rest is holes
+	data map[int64][]byte // by offset; the rest is zeros
 }
 
 func (f file) equal(other file) bool {
@@ -76,6 +76,10 @@ func readFiles(dir string, afterRead func()) (map[string]file, error) {
 	return files, nil
 }
 
+const blockBytes = 64 << 10
+
+var zeros [blockBytes]byte
+
 func readFile(path string) (file, error) {
 	in, err := os.Open(path)
 	if err != nil {
@@ -83,24 +87,23 @@ func readFile(path string) (file, error) {
 	}
 	defer in.Close()
 	f := file{data: map[int64][]byte{}}
-	for end := int64(0); ; {
-		start, err := in.Seek(end, unix.SEEK_DATA)
-		if err == nil {
-			end, err = in.Seek(start, unix.SEEK_HOLE)
-		}
-		if errors.Is(err, unix.ENXIO) { // no more data
+	block := make([]byte, blockBytes)
+	for offset := int64(0); ; offset += blockBytes {
+		offset, err = in.Seek(offset, unix.SEEK_DATA) // Badger's files are mostly holes
+		if errors.Is(err, unix.ENXIO) {
 			f.size, err = in.Seek(0, io.SeekEnd)
 			return f, err
 		}
 		if err != nil {
 			return f, err
 		}
-		data := make([]byte, end-start)
-		n, err := in.ReadAt(data, start)
-		if err != nil && !errors.Is(err, io.EOF) { // a writer may truncate the file
+		n, err := in.ReadAt(block, offset)
+		if err != nil && !errors.Is(err, io.EOF) {
 			return f, err
 		}
-		f.data[start] = data[:n]
+		if !bytes.Equal(block[:n], zeros[:n]) {
+			f.data[offset] = bytes.Clone(block[:n])
+		}
 	}
 }
 
