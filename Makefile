@@ -110,7 +110,7 @@ REGISTRY ?=
 PYTHON ?= /usr/bin/python3
 
 # The packages that `make test` runs at a time. Some of them wait, so one per CPU leaves CPUs idle.
-TEST_JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
+TEST_JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
 # These start first, so that they do not run alone at the end.
 SLOW_PACKAGES := ./pkg/client ./pkg/raft/storage/badgerlog ./pkg/raft/node
 # The packages of `make test-race`, and a pattern of tests to skip.
@@ -171,6 +171,8 @@ test test-integration test-mutation: export GOGC = 400
 lint-%: export GOGC = 400
 lint/%: export GOGC = 400
 check-%: export GOGC = 400
+# The tests reuse large buffers, which Linux would otherwise have to map again.
+test: export GODEBUG = madvdontneed=0
 
 ##@ Build
 
