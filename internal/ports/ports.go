@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"os"
 	"runtime"
 	"slices"
 	"strconv"
@@ -164,6 +165,15 @@ func blockForks() (unblock func()) {
 	if runtime.GOOS != "linux" { // package net acquires the lock itself, and it is not reentrant
 		return func() {}
 	}
+	finishPidfdCheck()
 	syscall.ForkLock.RLock()
 	return syscall.ForkLock.RUnlock
 }
+
+// finishPidfdCheck makes package os test for pidfd support now. That test forks once, without the
+// lock, and would otherwise run when the first process starts.
+var finishPidfdCheck = sync.OnceFunc(func() {
+	if self, err := os.FindProcess(os.Getpid()); err == nil { // always succeeds on Linux
+		_ = self.Release() // fails only on Windows
+	}
+})
