@@ -7,13 +7,14 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/coordd/coordd/internal/ports"
 )
 
 // workerVariable is set in the environment of a worker process.
@@ -51,7 +52,7 @@ type worker struct {
 // measureCell measures each system once. The clusters elect their leaders concurrently to save
 // time, and then run the load one at a time.
 func measureCell(s *settings, c cell, order []string, stderr io.Writer) (results []result, err error) {
-	addresses, err := freeAddresses(replicas * len(order))
+	addresses, err := ports.Addresses(replicas * len(order))
 	if err != nil {
 		return nil, err
 	}
@@ -142,18 +143,4 @@ func (w *worker) stop() error {
 	err := os.RemoveAll(w.dir)
 	syscall.Sync()
 	return err
-}
-
-// freeAddresses returns n distinct loopback addresses that are not in use.
-func freeAddresses(n int) ([]string, error) {
-	var addresses []string
-	for range n {
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer listener.Close()
-		addresses = append(addresses, listener.Addr().String())
-	}
-	return addresses, nil
 }
