@@ -2,8 +2,9 @@
 
 GO      ?= go
 # All targets compile with the same flags, so that they share the build cache, also between clones.
-# No binary keeps DWARF, which costs the compiler and the linker time.
-CACHE_FLAGS := -trimpath -gcflags=all=-dwarf=false
+# No binary keeps DWARF, which costs the compiler and the linker time. The linters run vet; the
+# subset that go test runs would analyze all dependencies again.
+CACHE_FLAGS := -trimpath -gcflags=all=-dwarf=false -vet=off
 export GOFLAGS := $(filter-out $(CACHE_FLAGS),$(shell $(GO) env GOFLAGS)) $(CACHE_FLAGS)
 # Linters and generators are in a separate module, so that importers of coordd do not depend on
 # them.
@@ -132,9 +133,11 @@ RELEASED ?= $(lastword $(RELEASES))
 TAGS := integration,e2e,disk,net,load,compose
 comma := ,
 
-# The nested modules with Go code, and the build tags of their tests. The large ones take minutes to
-# compile, so only their test targets lint them.
-MODULES := bench/ids bench/raft examples/embedded examples/goose examples/http3 examples/largevalue internal/console/browser pkg/client/fencedb pkg/client/gocronlock tools/apicheck tools/sourcevet
+# The nested modules with Go code, and the build tags of their tests. staticcheck compiles and
+# analyzes all dependencies, so it runs in the medium and large modules only with their test targets.
+# lint-modules vets the source of the medium ones.
+MODULES := bench/ids examples/embedded examples/goose examples/largevalue pkg/client/fencedb pkg/client/gocronlock tools/apicheck tools/sourcevet
+MEDIUM_MODULES := bench/raft examples/http3 internal/console/browser
 LARGE_MODULES := bench/peers deploy/helm/test examples/operator pkg/client/kubelock
 MODULE_TAGS := apiserver,libsqlite3,load,pictures,pods
 
@@ -163,7 +166,7 @@ LOAD_NEWCOMERS ?= 10000
 LOAD_KEYED ?= 5m
 
 # No target names a file.
-.PHONY: $(shell sed -nE 's/^([a-z0-9-]+):.*/\1/p' Makefile) $(addprefix lint/,$(MODULES) $(LARGE_MODULES))
+.PHONY: $(shell sed -nE 's/^([a-z0-9-]+):.*/\1/p' Makefile) $(addprefix lint/,$(MODULES) $(MEDIUM_MODULES) $(LARGE_MODULES))
 
 # With fewer garbage collections, the compiler, the linker and the linters need less CPU time. The
 # end-to-end suites and the benchmarks keep the default, as deployed nodes do.
@@ -211,13 +214,13 @@ clean: ## remove build outputs
 
 test: ## go vet, and the default tier: unit tests, virtual-time clusters, single nodes, a few dozen simulator seeds (needs only Go)
 	$(GO) vet ./...
-	$(GO) test -vet=off -p $(TEST_JOBS) $(SLOW_PACKAGES) ./...
+	$(GO) test -p $(TEST_JOBS) $(SLOW_PACKAGES) ./...
 
 # Without this setting each process that has the race detector sleeps for a second before it exits.
 test-race test-integration: export GORACE += atexit_sleep_ms=0
 
 test-race: ## the default tier with the race detector (needs gcc)
-	$(GO) test -vet=off -timeout 30m -race -skip '$(RACE_SKIP)' $(RACE)
+	$(GO) test -timeout 30m -race -skip '$(RACE_SKIP)' $(RACE)
 
 # A build tag only adds tests, so -run selects those of the tagged files. Only two packages run at a
 # time, because real-time elections need the CPU; the build comes first to use all cores.
@@ -228,7 +231,7 @@ test-integration: tests = $(shell sed -nE 's/^func ((Test|Example|Fuzz)[[:alnum:
 test-integration: ## real-time clusters, CLI scripts and transport variants, with the race detector (needs gcc and curl)
 	$(if $(files),,$(error no integration tests in $(INTEGRATION)))
 	$(GO) build -race=$(INTEGRATION_RACE) ./...
-	@$(GO) test -tags integration -vet=off -count=1 -timeout 20m -race=$(INTEGRATION_RACE) -p 2 -parallel 8 -run '^($(tests))$$' $(packages)
+	@$(GO) test -tags integration -count=1 -timeout 20m -race=$(INTEGRATION_RACE) -p 2 -parallel 8 -run '^($(tests))$$' $(packages)
 
 test-mutation: ## disable one safety check at a time: the simulator or a named test must kill each mutant
 	$(GO) run ./internal/test/mutation/run
@@ -305,11 +308,13 @@ lint-platforms: ## vet everything for macOS, and the Go client for Windows
 	cd pkg/client/gocronlock && GOOS=windows ../../../.tools/sourcevet -test=false ./...
 
 lint-modules: $(addprefix lint/,$(MODULES)) ## vet and staticcheck in the nested modules, and tsc and eslint on the console (needs gcc, libsqlite3-dev, tsc, eslint)
+	$(GO) build -C tools -o ../.tools/ ./sourcevet
+	for m in $(MEDIUM_MODULES); do (cd $$m && GOFLAGS='$(GOFLAGS) -tags=$(MODULE_TAGS)' '$(CURDIR)/.tools/sourcevet' .) || exit; done
 	tsc -p internal/console/page
 	NODE_PATH=/usr/share/nodejs eslint --format unix internal/console/page
 
 # lint/DIR runs vet and staticcheck in the nested module DIR.
-$(addprefix lint/,$(MODULES) $(LARGE_MODULES)): lint/%:
+$(addprefix lint/,$(MODULES) $(MEDIUM_MODULES) $(LARGE_MODULES)): lint/%:
 	check=$$($(TOOL) -n staticcheck) && cd $* && $(GO) vet -tags $(MODULE_TAGS) . && "$$check" -tags $(MODULE_TAGS) .
 
 # Debian's eslint needs NODE_PATH if Node is not Debian's, and its default formatter needs node-chalk.
@@ -372,31 +377,31 @@ test-clients-released: ## the clients against the tests and the servers of each 
 ##@ Nested modules
 
 test-fences: build lint/pkg/client/fencedb ## pkg/client/fencedb on servers that the tests start (needs Debian's postgresql, mariadb-server, redis-server, libsqlite3-dev, node, sqlite3 and Python drivers: see .ci/run)
-	cd pkg/client/fencedb && ./node-drivers.sh $(HOST_TEST) -tags libsqlite3 -vet=off -count=1 -timeout 30m -parallel 10 -skip '^TestShards' .
+	cd pkg/client/fencedb && ./node-drivers.sh $(HOST_TEST) -tags libsqlite3 -count=1 -timeout 30m -parallel 10 -skip '^TestShards' .
 
 test-fences-sqlite: build ## the part of test-fences that needs no database server
-	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -parallel 10 -skip '^TestShards' . -args -sqlite-only
+	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -count=1 -timeout 15m -parallel 10 -skip '^TestShards' . -args -sqlite-only
 
 test-shards: build ## eight workers write 256 shards to PostgreSQL while workers and nodes fail: one owner per shard, no stale write, bounded takeover, contained failures (needs the same as test-fences, and Prometheus)
-	cd pkg/client/fencedb && ../../../internal/test/e2e/prometheus.sh $(GO) test -tags libsqlite3 -vet=off -count=1 -timeout 15m -v -run '^TestShards' . -args -shards.seed=$(SHARDS_SEED)
+	cd pkg/client/fencedb && ../../../internal/test/e2e/prometheus.sh $(GO) test -tags libsqlite3 -count=1 -timeout 15m -v -run '^TestShards' . -args -shards.seed=$(SHARDS_SEED)
 
 test-adapters: lint/pkg/client/gocronlock lint/examples/goose ## pkg/client/gocronlock and examples/goose under the real libraries (needs gcc, libsqlite3-dev)
 	cd pkg/client/gocronlock && $(HOST_TEST) -tags libsqlite3 -count=1 -parallel 8 .
 	cd examples/goose && $(HOST_TEST) -tags libsqlite3 -count=1 -parallel 8 .
 
 test-kubelock: lint/pkg/client/kubelock lint/examples/operator ## pkg/client/kubelock under client-go and controller-runtime's manager, with killed, paused and partitioned processes (compiles client-go)
-	cd pkg/client/kubelock && $(HOST_TEST) -vet=off -count=1 -timeout 15m -parallel 8 .
-	cd examples/operator && $(HOST_TEST) -vet=off -count=1 -timeout 15m -parallel 8 .
+	cd pkg/client/kubelock && $(HOST_TEST) -count=1 -timeout 15m -parallel 8 .
+	cd examples/operator && $(HOST_TEST) -count=1 -timeout 15m -parallel 8 .
 
-test-console: ## test the web console in Chromium against real nodes, and type-check its scripts (needs chromium and tsc: Debian's node-typescript)
+test-console: lint/internal/console/browser ## test the web console in Chromium against real nodes, and type-check its scripts (needs chromium and tsc: Debian's node-typescript)
 	tsc -p internal/console/page
-	cd internal/console/browser && $(GO) vet -tags pictures,load . && $(GO) test -count=1 -timeout 20m .
+	cd internal/console/browser && $(GO) test -count=1 -timeout 20m .
 
 test-embedded: lint/examples/embedded lint/examples/largevalue ## the modules examples/embedded and examples/largevalue: failover of an embedded node, and recovery of the Raft library
 	cd examples/embedded && $(GO) test -count=1 .
 	cd examples/largevalue && $(GO) test -count=1 .
 
-test-http3: ## examples/http3: the transport conformance suite and a cluster over HTTP/3
+test-http3: lint/examples/http3 ## examples/http3: the transport conformance suite and a cluster over HTTP/3
 	cd examples/http3 && $(GO) test -count=1 -timeout 15m -parallel 8 .
 
 test-bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of its benchmarks runs
@@ -405,7 +410,7 @@ test-bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of i
 test-bench-peers: lint/bench/peers ## bench/peers: tests of the driver, and a short run of the cells (Linux; compiles etcd; needs python3 and node)
 	cd bench/peers && $(GO) test -count=1 -timeout 30m .
 
-test-bench-raft: ## bench/raft: each Raft library replicates a short load (Linux)
+test-bench-raft: lint/bench/raft ## bench/raft: each Raft library replicates a short load (Linux)
 	cd bench/raft && $(GO) test -count=1 .
 
 ##@ Fault injection
@@ -460,15 +465,15 @@ test-packages: ## lint the .deb and the .rpm, then install, upgrade and remove t
 	deploy/packages/test.sh bin/packages/old bin/packages/new
 
 test-helm: lint/deploy/helm/test ## the Helm chart: lint, strict decoding of many value combinations, and its checks (compiles Helm)
-	cd deploy/helm/test && $(GO) test -vet=off -count=1 -timeout 30m .
+	cd deploy/helm/test && $(GO) test -count=1 -timeout 30m .
 
 test-helm-pods: lint/deploy/helm/test ## the chart's pods under a simulated kubelet: a client keeps its lock through restarts, scaling and Secret changes (needs root, ip)
-	cd deploy/helm/test && $(GO) test -tags pods -vet=off -count=1 -timeout 30m -parallel 6 -run '^TestPods' .
+	cd deploy/helm/test && $(GO) test -tags pods -count=1 -timeout 30m -parallel 6 -run '^TestPods' .
 
 test-helm-apiserver: ## install, scale and roll back the chart on a real kube-apiserver on loopback (needs ETCD; compiles Kubernetes)
 	cd deploy/helm/test/apiserver && $(GO) build -o ../../../../bin/kube-apiserver \
 	  -ldflags "-s -w -X k8s.io/component-base/version.gitVersion=$$($(GO) list -m -f '{{.Version}}' k8s.io/kubernetes)" k8s.io/kubernetes/cmd/kube-apiserver
-	cd deploy/helm/test && $(GO) test -tags apiserver -vet=off -count=1 -timeout 30m -run '^TestAPIServer' . -args -apiserver=../../../bin/kube-apiserver -etcd='$(ETCD)'
+	cd deploy/helm/test && $(GO) test -tags apiserver -count=1 -timeout 30m -run '^TestAPIServer' . -args -apiserver=../../../bin/kube-apiserver -etcd='$(ETCD)'
 
 kind: ## the chart on a temporary kind cluster: install, upgrade from RELEASED, scale, back up and restore (needs Docker, kind, jq)
 	deploy/helm/kind.sh $(RELEASED)
