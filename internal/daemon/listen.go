@@ -6,13 +6,15 @@ import (
 	"net"
 	"os"
 	"syscall"
+
+	"github.com/coordd/coordd/internal/ports"
 )
 
 // listenOn listens on addr. The error names the setting.
 func listenOn(setting, addr string) (net.Listener, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
-		return nil, fmt.Errorf("--%s %s: %w", setting, addr, listenCause(err))
+		return nil, listenError(setting, addr, err)
 	}
 	return l, nil
 }
@@ -23,11 +25,14 @@ func checkListen(setting, addr string) error {
 	if addr == "" {
 		return nil
 	}
-	l, err := listenOn(setting, addr)
-	if err != nil {
-		return err
+	if err := ports.Probe(addr); err != nil {
+		return listenError(setting, addr, err)
 	}
-	return l.Close()
+	return nil
+}
+
+func listenError(setting, addr string, err error) error {
+	return fmt.Errorf("--%s %s: %w", setting, addr, listenCause(err))
 }
 
 // listenCause strips the operation and address that package net adds to an error, because the
