@@ -103,6 +103,7 @@ func TestEndToEndManyLogins(t *testing.T) {
 	hashes := make([][]byte, users)
 	errs := make([]error, users)
 	var hashing sync.WaitGroup
+	started := time.Now()
 	for i := range users {
 		hashing.Go(func() {
 			hashes[i], errs[i] = bcrypt.GenerateFromPassword(fmt.Appendf(nil, "p%d", i), bcrypt.DefaultCost)
@@ -110,6 +111,8 @@ func TestEndToEndManyLogins(t *testing.T) {
 	}
 	hashing.Wait()
 	testenv.Must(t, errors.Join(errs...))
+	// A round of logins costs about as much CPU time as these hashes. The locks must outlast it.
+	ttl := max(testenv.Timeout, 20*time.Since(started).Round(time.Second))
 	var file strings.Builder
 	file.WriteString("users:\n")
 	for i, hash := range hashes {
@@ -125,9 +128,6 @@ func TestEndToEndManyLogins(t *testing.T) {
 	}
 	c.configure("--nats-users", path)
 	c.start(c.nodes...)
-	// A round costs hundreds of bcrypt comparisons, so its duration depends on the available CPU.
-	// Only a lack of progress is a failure, and no call or lease may end earlier.
-	const unlimited = 12 * time.Hour
 	ctx, cancel := context.WithCancel(t.Context())
 	all := make([]*client.Client, clients)
 	defer func() {
@@ -166,8 +166,7 @@ func TestEndToEndManyLogins(t *testing.T) {
 	locks := make([]*client.Lock, clients)
 	each("at the start", func(i int) (err error) {
 		login := nats.UserInfo(fmt.Sprint("u", i%users), fmt.Sprint("p", i%users)) // replaces that of the profile
-		all[i], err = c.connectApp(ctx, client.WithTTL(unlimited), client.WithTimeout(unlimited),
-			client.WithNATSOptions(login, closeOnCancel))
+		all[i], err = c.connectApp(ctx, client.WithTTL(ttl), client.WithTimeout(ttl), client.WithNATSOptions(login, closeOnCancel))
 		if err == nil {
 			locks[i], err = all[i].Lock(ctx, fmt.Sprint("l", i))
 		}
