@@ -50,7 +50,7 @@ func TestClientLeavesRemovedServerOfItsOnlyURL(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var wg sync.WaitGroup
 			defer wg.Wait()
-			listener, err := net.Listen("tcp", "127.0.0.1:0")
+			listener, err := net.Listen("tcp", testenv.Addresses(t, 1)[0])
 			check(t, err)
 			defer listener.Close()
 			wg.Go(func() { serveAsRemoved(listener, other.Addr(), exits) })
