@@ -41,7 +41,7 @@ func testAPIServerUpgradesReleasedChart(t *testing.T, from released.Release) {
 	s.helm("", "install", "coordd", releasedChart(t, from), "--set", values)
 
 	s.patchSet(types.MergePatchType, `{"status": {"replicas": 5, "readyReplicas": 3}}`, "status")
-	s.upgrade("below the quorum of 3", "")
+	s.upgrade("below the quorum of 3", "image.tag=v2") // the chart alone may restart no pod
 	s.patchSet(types.MergePatchType, `{"status": {"readyReplicas": 5}}`, "status")
 	s.upgrade("", "") // revision 2
 	s.finishHook(batchv1.JobComplete, func() { s.helm("", "rollback", "coordd", "1") })

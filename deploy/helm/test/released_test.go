@@ -51,6 +51,7 @@ func testReleasedValuesKeepWorking(t *testing.T, from released.Release) {
 		if diff := cmp.Diff(upgraded, r.mustRender(t)); diff != "" {
 			t.Errorf("--set %s: manifest (-without +with --reuse-values):\n%s", set, diff)
 		}
+		r.Values["image"] = map[string]any{"tag": "v2"} // the chart alone may restart no pod
 		r.Live = append([]runtime.Object{tls, auth}, withPods(old, "-++")...)
 		expectFailure(t, r, "not ready: coordd-0")
 	}
