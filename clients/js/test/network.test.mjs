@@ -64,9 +64,12 @@ test('network faults', { timeout: 300_000 }, async t => {
   await t.test('the response at the end of a wait is lost', async t => {
     const held = await c.lock('overdue')
     const proxy = await lossyProxy(t, nodes, 'reset')
-    const waiter = client(t, [proxy.address, nodes.addresses[1]], { ttl: 600 })
+    proxy.only = 'POST '
+    proxy.limit = 1
+    // With a second address, a late probe would move the wait away from the proxy.
+    const waiter = client(t, proxy.address, { ttl: 600 })
     await assert.rejects(waiter.lock('overdue', { wait: 3 }), WaitTimeout)
-    assert(proxy.lost > 0)
+    assert.equal(proxy.lost, 1)
     assert.equal((await c.lockInfo('overdue')).waiting, 0)
     await held.release()
   })

@@ -68,24 +68,34 @@ export async function scriptedNode(t, profile, script) {
 
 /**
  * Forwards requests to the first node. The proxy loses the response to each request that contains
- * `proxy.only`: by breaking the connection ('reset'), or by staying silent ('silent').
+ * `proxy.only`: by breaking the connection ('reset'), or by staying silent ('silent'). It
+ * loses at most `proxy.limit` responses.
  */
 export async function lossyProxy(t, nodes, how) {
-  const proxy = { lost: 0, only: '' }
+  const proxy = { lost: 0, only: '', limit: Infinity }
   const port = await listen(t, nodes.streamServer(downstream => {
     const upstream = nodes.dial(new URL(nodes.addresses[0]).port)
     let request = ''
+    let counted = false
+    const loses = () => request.includes(proxy.only) && proxy.lost < proxy.limit
+    const count = () => {
+      if (!request.startsWith('HEAD ')) proxy.lost++ // probes do not count
+      counted = true
+    }
     downstream.on('data', data => { request += data }).pipe(upstream)
     upstream.on('data', data => {
-      if (!request.includes(proxy.only)) {
+      if (!loses()) {
         request = ''
         downstream.write(data)
         return
       }
-      if (!request.startsWith('HEAD ')) proxy.lost++ // probes do not count
+      count()
       if (how === 'reset') downstream.destroy()
     })
-    downstream.on('error', () => {}).on('close', () => upstream.destroy())
+    downstream.on('error', () => {}).on('close', () => {
+      if (request && !counted && loses()) count() // the client left a slow node before its response
+      upstream.destroy()
+    })
     upstream.on('error', () => {}).on('close', () => downstream.destroy())
   }))
   proxy.address = nodes.url(port)
