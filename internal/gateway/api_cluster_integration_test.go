@@ -90,11 +90,8 @@ func changeOfLeader(t *testing.T, nodes []*nodetest.Node, leader *nodetest.Node)
 // stale reads.
 func withoutLeader(t *testing.T, r *nodetest.Node) {
 	t.Helper()
-	// Until a leader steps down it accepts commands, whose outcome is then unknown.
-	testenv.Eventually(t, "no leader", func() bool {
-		code, _ := r.Get("/readyz")
-		return code == 503 && r.Raft().Status().Leader == 0 && !r.Service().Serving()
-	})
+	nodetest.WaitNoLeader(r)
+	r.ExpectPage("/readyz", 503)
 	// Restore the default timeout, which the harness has raised.
 	r.SetAPITimeout(0)
 	testenv.Must(t, r.RestartAPI())

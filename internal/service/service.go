@@ -151,7 +151,8 @@ func (s *Service) Stop(ctx context.Context) error {
 	return err
 }
 
-// Serving reports whether this node is the leader, accepts commands and runs expiry.
+// Serving reports whether this node is the leader, accepts commands and runs expiry. A leader whose
+// expiry is paused still accepts commands.
 func (s *Service) Serving() bool {
 	r := s.leadership.Load()
 	return r != nil && r.serving.Load()

@@ -1,13 +1,18 @@
 package nodetest
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // ClusterConfigs returns the settings that bootstrap a cluster of n members.
@@ -42,6 +47,25 @@ func WaitLeader(nodes []*Node) (leader *Node) {
 		return i >= 0
 	})
 	return leader
+}
+
+// WaitNoLeader waits until r knows no leader and nothing receives client requests. A leader that
+// has stepped down drops requests until it has unsubscribed, which leaves their outcome unknown.
+func WaitNoLeader(r *Node) {
+	r.T.Helper()
+	testenv.Eventually(r.T, "no leader", func() bool { return r.Raft().Status().Leader == 0 })
+	nc := connect(r.T, r)
+	defer nc.Close()
+	for _, v := range verb.In(verb.Client) {
+		subject := subjects.Client("default", v.Name, "")
+		if v.Named {
+			subject += ".name"
+		}
+		testenv.Eventually(r.T, "no responders on "+subject, func() bool {
+			_, err := nc.Request(subject, []byte("{"), 100*time.Millisecond) // malformed, so it has no effect
+			return errors.Is(err, nats.ErrNoResponders)
+		})
+	}
 }
 
 // WithElections sets timeouts for a node that has peers. On a busy machine, votes take longer than

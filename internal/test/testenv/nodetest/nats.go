@@ -80,12 +80,17 @@ func Request(t *testing.T, nc *nats.Conn, subject, body string) (msg *nats.Msg) 
 // Call sends a JSON request through the node's NATS server and returns the response.
 func Call(t *testing.T, d *Node, subject, body string) string {
 	t.Helper()
-	nc, err := nats.Connect("nats://"+d.Config().NATSListen, nats.Timeout(RequestTimeout))
-	if err != nil {
-		t.Fatal(err)
-	}
+	nc := connect(t, d)
 	defer nc.Close()
 	return string(Request(t, nc, subject, body).Data)
+}
+
+// connect connects to the node's NATS server.
+func connect(t *testing.T, d *Node) *nats.Conn {
+	t.Helper()
+	nc, err := nats.Connect("nats://"+d.Config().NATSListen, nats.Timeout(RequestTimeout))
+	testenv.Must(t, err)
+	return nc
 }
 
 // Status returns the status of the named node.
