@@ -57,7 +57,7 @@ var allowedImports = map[string][]string{
 	"internal/tools/dist":            {},
 	"internal/tools/version":         {},
 	"internal/test/mutation":         {},
-	"internal/test/testenv/nodetest": {"api/coordd/v1", "internal/config", "internal/daemon", "internal/datadir", "internal/gateway", "internal/test/testenv", "pkg/client"},
+	"internal/test/testenv/nodetest": {"api/coordd/v1", "api/coordd/v1/subjects", "internal/config", "internal/daemon", "internal/datadir", "internal/gateway", "internal/test/testenv", "internal/verb", "pkg/client"},
 	"internal/test/testenv/crash":    {"internal/test/testenv"},
 	"internal/test/testenv/dnstest":  {"internal/test/testenv"},
 	"internal/test/testenv/natstest": {"internal/test/testenv"},
