@@ -128,7 +128,7 @@ var apiRoutes = map[string]struct {
 	"GET /status": {inspecting, ""}, "GET /activity": {inspecting, ""}, "GET /nodes/{name}/status": {inspecting, ""}, "GET /members": {inspecting, ""},
 	"GET /members/state": {inspecting, ""}, "GET /members/events": {inspecting, ""},
 	"POST /members": {operating, "name=n2"}, "DELETE /members/{name}": {operating, ""}, "POST /members/{name}/replace": {operating, ""}, "POST /members/{name}/promote": {operating, ""},
-	"POST /members/{name}/standby": {operating, ""}, "POST /leader/transfer": {operating, "to=nobody"}, "POST /clock/accept": {operating, ""}, "GET /snapshot": {operating, ""},
+	"POST /members/{name}/standby": {operating, ""}, "POST /leader/transfer": {operating, "to=nobody"}, "POST /upgrade/finish": {operating, ""}, "POST /clock/accept": {operating, ""}, "GET /snapshot": {operating, ""},
 
 	"POST /fence/advance": {operating, "above=1"},
 

@@ -53,7 +53,7 @@ var routeSections = []struct {
 	{"Worker pools", []string{"workers", "clock"}},
 	{"Namespaces", []string{"namespaces", "totals", "feed", "quota", "quotas"}},
 	{"Follower reads and stale reads", []string{"any", "stale"}},
-	{"Cluster administration", []string{"members", "leader", "snapshot", "fence"}},
+	{"Cluster administration", []string{"members", "leader", "snapshot", "upgrade", "fence"}},
 	{"Status and discovery", []string{"health", "status", "nodes", "activity", "openapi.json"}},
 }
 

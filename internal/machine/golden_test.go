@@ -12,14 +12,14 @@ import (
 	"testing"
 )
 
-// For each command version, 1 to 11, testdata holds output from the last binary with that version:
+// For each command version, 1 to 12, testdata holds output from the last binary with that version:
 // log entries, a hash of the resulting replies and events (and, from version 2 on, transitions),
 // and an intermediate snapshot. The version 4 snapshot has a semaphore over its limit. Version 5
 // has takes of both live and ended sessions, version 6 has marks, and version 7 has recent takes
 // and their terms. v7b adds abandoned nonces, guest seqs and short worker leases. Version 8 has
 // spent nonces. Version 9 has job records and a canceled grant. Version 10 has shard groups.
 // Version 11 has quotas, and rejections that depend on the byte charges.
-// v11b has fence advances, which need no snapshot format.
+// v11b has fence advances, which need no snapshot format. Version 12 has a finished upgrade.
 //
 // The results-*.sha256 hashes omit Detail.Text, which may differ between releases.
 
@@ -73,7 +73,7 @@ func goldenEntries(t *testing.T, version string, f func(Entry)) {
 // Upgraded and not yet upgraded members apply the same log, so they must produce the same replies.
 func TestGoldenEntriesApplyUnchanged(t *testing.T) {
 	t.Parallel()
-	for _, version := range []string{"v1", "v2", "v3", "v4", "v5", "v6", "v7", "v7b", "v8", "v9", "v10", "v11", "v11b"} {
+	for _, version := range []string{"v1", "v2", "v3", "v4", "v5", "v6", "v7", "v7b", "v8", "v9", "v10", "v11", "v11b", "v12"} {
 		m, sum := New(), sha256.New()
 		enc := json.NewEncoder(sum)
 		goldenEntries(t, version, func(e Entry) {
@@ -108,6 +108,7 @@ func TestSnapshotOfOldVersionIsRestored(t *testing.T) {
 	t.Parallel()
 	for name, version := range map[string]byte{
 		"v1": 1, "v2": 2, "v3": 3, "v4": 3, "v5": 4, "v6": 5, "v7": 6, "v7b": 6, "v8": 7, "v9": 8, "v10": 9, "v11": 10,
+		"v12": 11,
 	} {
 		testOldSnapshot(t, version, name)
 	}

@@ -16,7 +16,8 @@ import "cmp"
 //  9. job records, and deleting marks by scheduled time
 //  10. records of shard groups
 //  11. namespace quotas, and advancing the fencing counter
-const CommandVersion = 11
+//  12. finishing the upgrade to 0.5.0
+const CommandVersion = 12
 
 // Kind identifies the operation of a command.
 type Kind uint8
@@ -31,6 +32,8 @@ const (
 	KindServing Kind = 3
 	// KindNotServing suspends expiry after the leader has lost NATS.
 	KindNotServing Kind = 4
+	// KindFinishUpgrade records that the cluster has left the releases up to 0.4.0.
+	KindFinishUpgrade Kind = 5
 
 	// KindSessionOpen opens a session.
 	KindSessionOpen Kind = 10
@@ -152,6 +155,8 @@ func init() {
 		KindTick:       {version: 1, body: noBody, direct: (*Machine).tick},
 		KindServing:    {version: 1, body: bodyOf[Serving](), direct: (*Machine).serve},
 		KindNotServing: {version: 1, body: noBody, direct: (*Machine).stopServing},
+
+		KindFinishUpgrade: {version: FinishedVersion, body: noBody, direct: (*Machine).finishUpgrade},
 
 		KindSessionOpen:      {version: 1, body: bodyOf[Open](), direct: (*Machine).open, quota: "sessions"},
 		KindSessionKeepalive: {version: 1, body: noBody, direct: (*Machine).keepalive},

@@ -55,6 +55,7 @@ type Reader interface {
 type stateReader interface {
 	Index() uint64
 	Term() uint64
+	Version() uint32
 	Now() int64
 	Wall() int64
 	Serving() bool

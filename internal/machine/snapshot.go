@@ -82,6 +82,8 @@ func (v *View) Save(w io.Writer) error {
 // snapshotVersion returns the lowest snapshot version that can represent the state.
 func (s *state) snapshotVersion() uint16 {
 	switch {
+	case s.version >= FinishedVersion:
+		return 11
 	case s.quotas.records.Len() > 0:
 		return 10
 	case s.shards.enabled:

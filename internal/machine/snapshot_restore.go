@@ -34,6 +34,9 @@ func Restore(r io.Reader) (*Machine, error) {
 	if version == 10 && l.m.quotas.records.Len() == 0 {
 		return nil, fmt.Errorf("%w: version 10 without quotas", ErrSnapshot)
 	}
+	if finished := l.m.version >= FinishedVersion; finished != (version >= 11) {
+		return nil, fmt.Errorf("%w: version %d with a state of command version %d", ErrSnapshot, version, l.m.version)
+	}
 	l.m.resolveQuotas()
 	l.m.recountBytes()
 	if err := l.free(); err != nil {
@@ -64,7 +67,7 @@ type loader struct {
 // lastKind maps each earlier snapshot version to its highest record kind.
 var lastKind = [SnapshotVersion]byte{
 	1: recEnd, 2: recTimeline, 3: recRectangle, 4: recTake, 5: recMark, 6: recSlotSince, 7: recSpent, 8: recCanceledJob,
-	9: recShardGroup,
+	9: recShardGroup, 10: recQuotaChange,
 }
 
 // readRecords calls decode for each record of a snapshot except the end record, and returns the

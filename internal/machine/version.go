@@ -22,6 +22,30 @@ const ShardsVersion = 10
 // QuotasVersion is the first command version with namespace quotas and fence advances.
 const QuotasVersion = 11
 
+// FinishedVersion is the command version of a cluster that has finished its upgrade to this
+// release. A result that differs from 0.4.0 must depend on the state having this version.
+const FinishedVersion = 12
+
+// releases lists the highest command version of each earlier release.
+var releases = []struct {
+	name    string
+	version uint32
+}{{"0.1.0", 3}, {"0.2.0", 6}, {"0.3.0", OnceVersion}, {"0.4.0", QuotasVersion}}
+
+// EarliestRelease returns the first release that supports a command version, or "" if no release
+// before this one does.
+func EarliestRelease(version uint32) string {
+	for _, r := range releases {
+		if r.version >= version {
+			return r.name
+		}
+	}
+	return ""
+}
+
+// Version returns the highest version of an applied entry.
+func (v *View) Version() uint32 { return uint32(v.s.version) }
+
 // defaultCommandVersion is the default version of log entries, used unless a command requires a
 // later one. It keeps the log readable after a rollback to an older binary.
 const defaultCommandVersion = 3
@@ -39,7 +63,8 @@ const defaultCommandVersion = 3
 //  8. job records
 //  9. records of shard groups
 //  10. namespace quotas
-const SnapshotVersion = 10
+//  11. a finished upgrade to 0.5.0
+const SnapshotVersion = 11
 
 // defaultSnapshotVersion is the default snapshot version, used unless the state requires a later
 // one. Like defaultCommandVersion, it allows rollbacks.
@@ -76,7 +101,7 @@ func EntryVersion(data []byte) uint32 {
 // it.
 var snapshotNeeds = [SnapshotVersion + 1]uint32{
 	1: 1, 2: 2, 3: 3, 4: 5, 5: 6, 6: OnceVersion, 7: ForgetVersion, 8: JobsVersion, 9: ShardsVersion,
-	10: QuotasVersion,
+	10: QuotasVersion, 11: FinishedVersion,
 }
 
 // SnapshotNeeds returns the command version that a binary must support to restore a snapshot.

@@ -575,4 +575,10 @@ var (
 		Route: "POST /leader/transfer",
 		Doc:   "Transfer leadership to another member.",
 	})
+	UpgradeFinish = add(Spec{
+		Name: "upgrade.finish", Scope: Admin, Access: Write, Audit: true,
+		Request: new(pb.UpgradeFinishRequest), Reply: new(pb.UpgradeFinishReply),
+		Route: "POST /upgrade/finish",
+		Doc:   "Finish an upgrade, which enables the new formats and ends the rollback.",
+	})
 )
