@@ -10,6 +10,7 @@ import (
 
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
@@ -97,8 +98,9 @@ func (s *seed) create(ctx context.Context, dir string) (*NewCluster, error) {
 		return nil, err
 	}
 	defer snaps.Close()
+	// The new cluster inherits the version limit, so that a restore does not finish an upgrade.
 	old := &s.recovery.Meta.Config
-	old.Version = max(old.Version, machine.CommandVersion)
+	old.Version = versiongate.Held(old, 0, machine.CommandVersion)
 	meta, err := s.recovery.CreateCluster(ctx, s.member, log, snaps)
 	if err != nil {
 		return nil, err

@@ -111,8 +111,8 @@ func TestRecoverKeepsAllEntries(t *testing.T) {
 			}
 			// The only member supports all commands. With a lower version it would briefly treat
 			// UUID requests as requests for plain numbers, which wait for an operator.
-			if v := configVersion(t, dir); v != machine.CommandVersion {
-				t.Errorf("the new cluster starts with command version %d", v)
+			if v := configVersion(t, dir); v != machine.CommandVersion-1 {
+				t.Errorf("the new cluster has the version limit %d, want the old limit %d", v, machine.CommandVersion-1)
 			}
 			d := nodetest.StartRestored(t, r)
 			if held := nodetest.Call(t, d, "coord.v1.default.lock.get.l", "{}"); !strings.Contains(held, `"fence":"1"`) {

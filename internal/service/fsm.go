@@ -50,8 +50,11 @@ type StateMachine struct {
 	index     atomic.Uint64 // index of the last applied entry
 	appliedAt time.Time     // when that entry was applied
 
-	reserved    atomic.Int64 // upper bound of the reserved timestamps
-	jobsEnabled atomic.Bool  // the machine records job attempts
+	reserved    atomic.Int64  // upper bound of the reserved timestamps
+	jobsEnabled atomic.Bool   // the machine records job attempts
+	version     atomic.Uint32 // highest version of an applied entry
+
+	raiseLimit limitRaiser // nil without a Raft node
 
 	now     atomic.Int64             // cluster time of the last applied entry
 	due     atomic.Int64             // cluster time at which a Tick is due, or noDue
@@ -96,6 +99,7 @@ func (sm *StateMachine) noteApplied(index uint64) {
 	sm.index.Store(index)
 	sm.appliedAt = time.Now()
 	sm.jobsEnabled.Store(sm.machine.Live().JobsEnabled())
+	sm.version.Store(sm.machine.Live().Version())
 }
 
 // ApplyObserver receives metrics for each applied entry, on every member. Its methods run on the

@@ -130,12 +130,17 @@ func (r *leadership) initDomain() error {
 }
 
 // control proposes an internal command and waits for it to be applied.
-func (r *leadership) control(c machine.Command) error {
+func (r *leadership) control(c machine.Command) error { return r.controlWithin(r.ctx, c) }
+
+// controlWithin is like control, but also stops waiting when ctx ends.
+func (r *leadership) controlWithin(ctx context.Context, c machine.Command) error {
 	done := make(chan error, 1)
 	r.s.submit(c, func(_ node.Result, err error) { done <- err })
 	select {
 	case err := <-done:
 		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	case <-r.ctx.Done():
 		return context.Cause(r.ctx)
 	}

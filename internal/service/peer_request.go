@@ -2,11 +2,13 @@ package service
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/raft"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -29,6 +31,9 @@ var (
 // backupRequest notifies a member that a client has stored a backup.
 var backupRequest = []byte{1, 'b'}
 
+// versionRequest requests the highest command version of a member's program, as a varint.
+var versionRequest = []byte{1, 'v'}
+
 // HandlePeerRequest serves a request from another member. Use it as the node's OnRequest.
 func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body []byte) ([]byte, error) {
 	switch string(body) {
@@ -45,11 +50,14 @@ func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body [
 		st.BroadcastP99 = nil
 		st.CommitStall = nil
 		st.Tls = nil
+		st.Upgrade = nil
 		// The leader compares this clock with the one that stamps its entries.
 		st.WallClock = timestamppb.New(s.cfg.WallClock())
 		return document.Encode(st, false)
 	case string(activityRequest):
 		return document.Encode(s.sm.activity.message(time.Now()), false)
+	case string(versionRequest):
+		return binary.AppendUvarint(nil, machine.CommandVersion), nil
 	case string(backupRequest):
 		s.recordBackup()
 		return nil, nil

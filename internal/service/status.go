@@ -70,6 +70,7 @@ func (s *Service) Status() *coorddv1.NodeStatus {
 	m.Active = memberNames(&st.Active)
 	m.Members = s.members(&st)
 	m.ClusterVersion = st.ClusterVersion
+	m.Upgrade = s.UpgradeStatus()
 	if st.Proposed != nil {
 		m.Proposed = memberNames(st.Proposed)
 	}

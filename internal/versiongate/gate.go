@@ -41,8 +41,8 @@ var ErrTooOld = errors.New("upgrade the node and start it again")
 // and the leader's log after index base. snapshot is the command version required to read the
 // snapshot.
 //
-// Admit does not compare against the cluster version, because an upgraded cluster can be rolled
-// back until it has used a newer command.
+// Admit does not compare against the version limit, because a cluster can also return to an
+// earlier release whose formats its data still has.
 func Admit(name string, reported, snapshot uint32, log *Log, base uint64) error {
 	needed := max(snapshot, log.Highest(base))
 	if reported < needed {

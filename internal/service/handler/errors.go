@@ -26,9 +26,9 @@ func BadRequest(format string, args ...any) *coorddv1.Error {
 	return Errorf(coorddv1.CodeBadRequest, format, args...)
 }
 
-// NeedsUpgrade returns the error for a verb that is not yet supported by all members.
+// NeedsUpgrade returns the error for a request that exceeds the cluster's version limit.
 func NeedsUpgrade(v *verb.Spec) *coorddv1.Error {
-	return Errorf(coorddv1.CodeBusy, "%s is unavailable until all cluster members are upgraded", v.Name)
+	return Errorf(coorddv1.CodeBusy, "%s is unavailable %s", v.Name, verb.UntilFinished)
 }
 
 func unsupported(subject string) *coorddv1.Error {

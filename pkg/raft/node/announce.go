@@ -35,6 +35,9 @@ type announcement struct {
 	UpdateOnly bool `json:"update_only,omitempty"`
 	// Uptime is how long the sender has been running. Releases before 0.4.0 ignore the field.
 	Uptime time.Duration `json:"uptime,omitempty"`
+	// Supports replaces Version if the cluster holds its version limit; see versiongate.Held.
+	// Releases before 0.5.0 ignore the field.
+	Supports uint32 `json:"supports,omitempty"`
 }
 
 // errOtherDirectory rejects a node whose data directory does not match its member record.
@@ -53,6 +56,10 @@ func (n *Node) announcement() announcement {
 		Version:     n.cfg.Version,
 		Standby:     n.announceStandby.Load(),
 		Uptime:      n.clock.now(),
+	}
+	if n.gate.holds {
+		a.Supports = n.cfg.Version
+		a.Version = 0
 	}
 	if n.cfg.Metadata != nil {
 		a.Metadata = &n.cfg.Metadata
@@ -89,14 +96,22 @@ func (n *Node) SetMetadata(metadata map[string]string) {
 	notify(n.announcer.ready)
 }
 
-// apply updates m from the announcement and reports whether anything changed.
-func (a *announcement) apply(m *raft.Member) (changed bool) {
+// versionIn returns the version that c must record for the sender, or 0 for no change.
+func (a *announcement) versionIn(c *raft.Configuration) uint32 {
+	if a.Supports == 0 {
+		return a.Version
+	}
+	return versiongate.Held(c, a.ID, a.Supports)
+}
+
+// apply updates m, which is the sender's record for c, and reports whether anything changed.
+func (a *announcement) apply(c *raft.Configuration, m *raft.Member) (changed bool) {
 	if a.Address != "" && a.Address != m.Address {
 		m.Address = a.Address
 		changed = true
 	}
-	if a.Version != 0 && a.Version != m.Version {
-		m.Version = a.Version
+	if version := a.versionIn(c); version != 0 && version != m.Version {
+		m.Version = version
 		changed = true
 	}
 	if a.Standby && !m.Standby {
@@ -142,7 +157,7 @@ func (a *announcement) record(c raft.Configuration) (raft.Configuration, error) 
 	if !listed {
 		m = raft.Member{ID: a.ID, Name: a.Name, Incarnation: a.Incarnation}
 	}
-	changed := a.apply(&m)
+	changed := a.apply(&c, &m)
 	switch {
 	case !listed && a.UpdateOnly:
 		text := fmt.Sprintf("member %s was removed from the cluster; "+
@@ -162,7 +177,7 @@ func (a *announcement) record(c raft.Configuration) (raft.Configuration, error) 
 		return c, errNoChange
 	}
 	next, err := c.Updated(m)
-	if err == nil && m.Learner && a.Version != 0 {
+	if err == nil && m.Learner && a.versionIn(&c) != 0 {
 		versiongate.Bind(&next, a.ID, a.Incarnation)
 	}
 	if err == nil && a.Standby {
@@ -209,13 +224,14 @@ func (n *Node) announceTo(ctx context.Context, address string, a *announcement) 
 // sendJoin sends a join request to address. Once a leader has confirmed that the member exists or
 // existed, its absence means that it was removed, so later requests must not add it again.
 func (n *Node) sendJoin(ctx context.Context, address string) (raft.Configuration, error) {
-	own := n.announcement()
-	own.UpdateOnly = n.wasMember.Load()
-	conf, err := n.announceTo(ctx, address, &own)
-	if err == nil || errors.Is(err, errOtherDirectory) || errors.Is(err, errRemoved) {
-		n.wasMember.Store(true)
-	}
-	return conf, err
+	return announceHeld(n.announcement(), func(a *announcement) (raft.Configuration, error) {
+		a.UpdateOnly = n.wasMember.Load()
+		conf, err := n.announceTo(ctx, address, a)
+		if err == nil || errors.Is(err, errOtherDirectory) || errors.Is(err, errRemoved) {
+			n.wasMember.Store(true)
+		}
+		return conf, err
+	})
 }
 
 func (a *announcement) encode() []byte {
@@ -394,7 +410,7 @@ func (a *announcer) upToDate(v *view) bool {
 	}
 	self, _ := v.config.Member(a.n.cfg.ID)
 	own := a.n.announcement()
-	return !own.apply(&self)
+	return !own.apply(&v.config, &self)
 }
 
 // recorded reports whether c contains this node.
@@ -467,7 +483,9 @@ func (a *announcer) requestJoin() error {
 func (a *announcer) updateRecord(v *view) error {
 	own := a.n.memberAnnouncement()
 	if v.soft.Leader != 0 {
-		_, err := a.n.forwardAnnouncement(a.n.ctx, &own)
+		_, err := announceHeld(own, func(own *announcement) (raft.Configuration, error) {
+			return a.n.forwardAnnouncement(a.n.ctx, own)
+		})
 		a.reportUpdate(err)
 		return err
 	}
@@ -480,7 +498,9 @@ func (a *announcer) updateRecord(v *view) error {
 	if len(others) == 0 {
 		return &NotLeaderError{}
 	}
-	_, err := a.n.sendAnnouncement(a.n.ctx, others[a.next%len(others)], &own)
+	_, err := announceHeld(own, func(own *announcement) (raft.Configuration, error) {
+		return a.n.sendAnnouncement(a.n.ctx, others[a.next%len(others)], own)
+	})
 	if err != nil {
 		a.next++
 	}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -20,6 +21,7 @@ var errNewerCommand = fmt.Errorf("%w: command version is not supported by all me
 // not support.
 type versionGate struct {
 	format versiongate.Format // nil if the gate is disabled
+	holds  bool               // the state machine is a versionHolder
 
 	// The loop owns these fields.
 	log   versiongate.Log
@@ -28,6 +30,12 @@ type versionGate struct {
 	mu       sync.Mutex
 	snapshot snapshotVersion // cached result for the last snapshot read
 	logged   logDedup
+}
+
+// versionHolder is a versiongate.Machine whose cluster keeps its version limit until the machine's
+// owner calls finish. The node calls HoldVersion once, before it starts.
+type versionHolder interface {
+	HoldVersion(finish func(ctx context.Context, confirmed *raft.Configuration) error)
 }
 
 // snapshotVersion is the command version required by the snapshot at an index.
@@ -45,6 +53,10 @@ func (n *Node) openGate() error {
 	g := &n.gate
 	g.format = m.VersionFormat()
 	g.logged = make(logDedup)
+	if holder, ok := m.(versionHolder); ok {
+		g.holds = true
+		holder.HoldVersion(n.finishUpgrade)
+	}
 	for next := n.startupState.Base.Last + 1; next <= n.startupState.Last; {
 		entries, err := n.cfg.Log.Entries(next, n.startupState.Last+1, 1<<20)
 		if err != nil {
@@ -103,7 +115,8 @@ func (l *loop) ignores(m *raft.Message) bool {
 func (n *Node) gated(a *announcement, record edit) (edit, error) {
 	// Skip the check if the node is at least as new as the leader, because the log and snapshots
 	// never require a newer version than the leader's.
-	if n.gate.format == nil || a.Version == 0 || a.Version >= n.cfg.Version {
+	supported := cmp.Or(a.Supports, a.Version)
+	if n.gate.format == nil || supported == 0 || supported >= n.cfg.Version {
 		return record, nil
 	}
 	snapshot, err := n.readSnapshotVersion()
@@ -120,8 +133,33 @@ func (n *Node) gated(a *announcement, record edit) (edit, error) {
 		if n.newestSnapshot().Index != snapshot.index {
 			return c, fmt.Errorf("%w: the leader took a snapshot during the version check", raft.ErrBusy)
 		}
-		return next, versiongate.Admit(cmp.Or(a.Name, a.ID.String()), a.Version, snapshot.version, &n.gate.log, base)
+		return next, versiongate.Admit(cmp.Or(a.Name, a.ID.String()), supported, snapshot.version, &n.gate.log, base)
 	}, nil
+}
+
+// finishUpgrade commits the result of versiongate.Finish. This member must be the leader.
+func (n *Node) finishUpgrade(ctx context.Context, confirmed *raft.Configuration) error {
+	_, err := n.change(ctx, false, func(c raft.Configuration) (raft.Configuration, error) {
+		return versiongate.Finish(c, confirmed, n.cfg.Version)
+	})
+	return err
+}
+
+// sender delivers an announcement to the leader, and returns the resulting configuration.
+type sender func(*announcement) (raft.Configuration, error)
+
+// announceHeld sends an announcement. A leader of release 0.4.0 or earlier ignores Supports and
+// records no version. announceHeld then derives the version from the response, and sends it.
+func announceHeld(a announcement, send sender) (raft.Configuration, error) {
+	conf, err := send(&a)
+	if err != nil || a.Supports == 0 {
+		return conf, err
+	}
+	a.Version = a.versionIn(&conf)
+	if m, listed := conf.Member(a.ID); !listed || m.Version == a.Version {
+		return conf, nil
+	}
+	return send(&a)
 }
 
 // newestSnapshot describes the snapshot that a new member would receive. Index is 0 if no snapshot

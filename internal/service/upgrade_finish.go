@@ -1,0 +1,181 @@
+package service
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/service/policy"
+	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/versiongate"
+	"github.com/coordd/coordd/pkg/raft"
+)
+
+func init() {
+	bindAdmin(verb.UpgradeFinish, changeTimeout, func(*Config) bool { return true }, runUpgradeFinish)
+}
+
+const (
+	// confirmTimeout is how long a member may take to confirm its version.
+	confirmTimeout = 2 * time.Second
+	// upgradePollMax is the longest interval at which a leader checks an unfinished upgrade.
+	upgradePollMax = time.Second
+
+	backupHostsWarning = "upgrade every host that runs `coordd snapshot save` of release 0.3.0 or earlier, " +
+		"because that command cannot read the backups of a finished cluster"
+)
+
+// limitRaiser commits the result of versiongate.Finish.
+type limitRaiser = func(ctx context.Context, confirmed *raft.Configuration) error
+
+// HoldVersion is called by the Raft node, which then raises the version limit only through raise.
+func (sm *StateMachine) HoldVersion(raise limitRaiser) { sm.raiseLimit = raise }
+
+func (s *Service) upgradeState() (state policy.UpgradeState, limit uint32) {
+	limit = s.node.LowestVersion()
+	return policy.Upgrade(limit, s.sm.version.Load()), limit
+}
+
+// UpgradeStatus returns this node's view of the upgrade, or nil while the version limit is unknown.
+func (s *Service) UpgradeStatus() *coorddv1.UpgradeStatus {
+	switch state, limit := s.upgradeState(); state {
+	case policy.UpgradeUnknown:
+		return nil
+	case policy.UpgradeHeld:
+		return &coorddv1.UpgradeStatus{RollbackRelease: machine.EarliestRelease(limit)}
+	}
+	return &coorddv1.UpgradeStatus{Finished: true}
+}
+
+func runUpgradeFinish(
+	ctx context.Context, r *leadership, _ *coorddv1.UpgradeFinishRequest,
+) (proto.Message, *coorddv1.Error) {
+	s := r.s
+	state, limit := s.upgradeState()
+	var unconfirmed unconfirmedError
+	switch err := r.finishUpgrade(ctx); {
+	case errors.As(err, &unconfirmed):
+		return nil, handler.Errorf(coorddv1.CodeChangeInProgress, "cannot finish the upgrade: %v", err)
+	case err != nil:
+		return nil, s.adminError("finish the upgrade", err)
+	}
+	reply := &coorddv1.UpgradeFinishReply{Index: s.Applied()}
+	if state == policy.UpgradeHeld {
+		reply.PreviousRelease = machine.EarliestRelease(limit)
+		s.cfg.Logger.Info("finished the upgrade", "previous_release", reply.PreviousRelease)
+	}
+	// A retry cannot know the previous release, and the first response may have been lost.
+	if state != policy.UpgradeHeld || limit <= machine.OnceVersion {
+		reply.Warning = backupHostsWarning
+	}
+	return reply, nil
+}
+
+// finishUpgrade performs the missing steps of policy.UpgradeState.
+func (r *leadership) finishUpgrade(ctx context.Context) error {
+	s := r.s
+	state, _ := s.upgradeState()
+	if state == policy.UpgradeFinished {
+		return nil
+	}
+	if state != policy.UpgradeRaised {
+		if err := s.raiseLimit(ctx); err != nil {
+			return err
+		}
+	}
+	if state == policy.UpgradeLowered {
+		return nil
+	}
+	return r.controlWithin(ctx, machine.Command{Kind: machine.KindFinishUpgrade})
+}
+
+// raiseLimit raises the version limit if every member confirms that it runs this release.
+func (s *Service) raiseLimit(ctx context.Context) error {
+	if s.sm.raiseLimit == nil {
+		return errors.New("the node does not hold a version limit")
+	}
+	st := s.node.Status()
+	conf := configOf(&st)
+	problems := make([]string, len(conf.Members))
+	var wg sync.WaitGroup
+	for i := range conf.Members {
+		if m := &conf.Members[i]; m.ID != st.ID && versiongate.MustConfirm(m) {
+			wg.Go(func() { problems[i] = s.confirmVersion(ctx, m) })
+		}
+	}
+	wg.Wait()
+	problems = slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
+	if len(problems) > 0 {
+		slices.Sort(problems)
+		return unconfirmedError(problems)
+	}
+	return s.sm.raiseLimit(ctx, conf)
+}
+
+// unconfirmedError lists the members that prevent an upgrade from finishing.
+type unconfirmedError []string
+
+func (e unconfirmedError) Error() string { return strings.Join(e, "; ") }
+
+// confirmVersion returns "" if a member runs this release, and otherwise the problem and its remedy.
+// The member's record cannot show that, because it keeps the previous version.
+func (s *Service) confirmVersion(ctx context.Context, m *raft.Member) (problem string) {
+	silent := fmt.Sprintf("member %s did not report its release, so start or remove that member", m.Name)
+	if s.cfg.RequestPeer == nil {
+		return silent
+	}
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	body, err := s.cfg.RequestPeer(ctx, m.ID, versionRequest)
+	if supported, _ := binary.Uvarint(body); err == nil && supported >= machine.FinishedVersion {
+		return ""
+	}
+	// Earlier releases reject that request, and name their release in the status.
+	status := new(coorddv1.NodeStatus)
+	if !s.requestPeer(ctx, m.ID, statusRequest, status) {
+		return silent
+	}
+	return fmt.Sprintf("member %s runs an earlier release (%s), so upgrade that member", m.Name, status.Version)
+}
+
+// watchUpgrade completes an upgrade whose rollback has already ended. It returns when the upgrade is
+// finished or the leadership ends.
+func (r *leadership) watchUpgrade() {
+	s := r.s
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	defer context.AfterFunc(s.ctx, cancel)()
+	remind := sync.OnceFunc(func() {
+		s.cfg.Logger.Info("the upgrade is not finished; run `coordd upgrade finish` to enable the new formats",
+			"rollback_release", s.UpgradeStatus().GetRollbackRelease())
+	})
+	logged := ""
+	for delay := changePollInterval; ; delay = min(2*delay, upgradePollMax) {
+		switch state, _ := s.upgradeState(); {
+		case state == policy.UpgradeFinished:
+			return
+		case state == policy.UpgradeHeld:
+			remind()
+		case state.LeaderCompletes():
+			if err := r.finishUpgrade(ctx); err != nil && ctx.Err() == nil && err.Error() != logged {
+				logged = err.Error()
+				s.cfg.Logger.Warn("failed to finish the upgrade; retrying", "error", err)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(delay):
+		}
+	}
+}
