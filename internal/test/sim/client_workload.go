@@ -76,7 +76,10 @@ func (w *world) serve() {
 	takes := newStream(w.opt.Seed, "takes", 0)
 	w.useLockTake = takes.chance(3)
 	w.shortLeases = w.opt.Seed >= firstShortLeaseSeed && w.opt.Seed%shortLeaseCycle == firstShortLeaseSeed%shortLeaseCycle
-	w.gated = isVersionSeed(w.opt.Seed) || w.schedules && w.opt.Seed%2 == 1
+	if isUpgradeSeed(w.opt.Seed) {
+		w.upgrade = newUpgradeRun(w)
+	}
+	w.gated = isVersionSeed(w.opt.Seed) || w.upgrade != nil || w.schedules && w.opt.Seed%2 == 1
 	if w.gated {
 		w.rolling, w.useLockTake, w.versions = true, true, map[position]uint32{}
 	}

@@ -218,6 +218,7 @@ func (w *world) checkServing() {
 			w.fail("member %d is still recovering, uninitialized or removed; %s", m.ID, w.describe())
 		}
 	}
+	w.upgrade.checkSettled(l)
 	w.checkDatagrams()
 	w.oracle.checkAcked(w)
 	w.checkClients()

@@ -309,7 +309,8 @@ func (o *observer) command(v replicated.Reader, c *replicated.Command, r *replic
 	case replicated.KindFenceAdvance:
 		o.fenceAdvanced(c.Body.(*replicated.FenceAdvance), r)
 		return
-	case replicated.KindTick, replicated.KindInit, replicated.KindNotServing, replicated.KindEnableJobs:
+	case replicated.KindTick, replicated.KindInit, replicated.KindNotServing, replicated.KindEnableJobs,
+		replicated.KindFinishUpgrade:
 		return
 	case replicated.KindTimestampWindow, replicated.KindWorkerAcceptClock, replicated.KindWorkerConfirm:
 		o.ids.command(c, r)

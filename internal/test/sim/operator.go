@@ -43,7 +43,7 @@ func (w *world) operate() {
 		w.acceptClock()
 		return
 	}
-	if isQuotaSeed(w.opt.Seed) && w.chance(2) {
+	if (isQuotaSeed(w.opt.Seed) || w.upgrade != nil) && w.chance(2) {
 		w.advanceFence()
 	}
 	if isJoinSeed(w.opt.Seed) && w.chance(4) && w.wipeStaticMember() {

@@ -102,6 +102,9 @@ func (r *leadership) next() {
 		domain := uint16(1 + n.rnd.intn(32767))
 		r.control(replicated.Command{Kind: replicated.KindInit, Body: &replicated.Init{Domain: domain}}, on)
 	case act == policy.Listen:
+		if n.w.upgrade != nil {
+			r.later(0, r.watchUpgrade)
+		}
 		r.closeClockGap(r.moment())
 		r.watching = true
 		r.later(n.rnd.between(100*time.Microsecond, 2*time.Millisecond), func() {
@@ -264,6 +267,9 @@ func (r *leadership) entry(calls []*message) {
 // In a rolling upgrade it follows their announcements; otherwise it is the current version from the
 // start.
 func (n *node) commandVersion() uint32 {
+	if n.w.upgrade != nil {
+		return versiongate.Lowest(min(n.conf().Version, n.program.version), n.conf().Members)
+	}
 	if n.w.gated {
 		return versiongate.Lowest(n.conf().Version, n.conf().Members)
 	}

@@ -153,6 +153,7 @@ type world struct {
 	rolling     bool                // members start at an older command version and are upgraded one by one
 	gated       bool                // nodes run different releases, and leaders apply the version gate
 	versions    map[position]uint32 // command version of each entry, if gated
+	upgrade     *upgradeRun         // nil unless an operator upgrades the cluster
 	report      Report
 	minute      minute
 	hash        fnv

@@ -56,6 +56,15 @@ func TestSeedsWithOldNodes(t *testing.T) {
 	runSeeds(t, FirstVersionSeed, 6)
 }
 
+// TestSeedsWithUpgrades runs a few seeds of the range that TestSeeds reaches with
+// -sim.seed=13000000.
+func TestSeedsWithUpgrades(t *testing.T) {
+	t.Parallel()
+	if total := runSeeds(t, FirstUpgradeSeed, 4); total.Ops["run ended finished"] == 0 {
+		t.Error("no run finished its upgrade, want at least one")
+	}
+}
+
 // TestSeedsWithLeaseReads runs a few seeds of the range that TestSeeds reaches with
 // -sim.seed=4000000.
 func TestSeedsWithLeaseReads(t *testing.T) {
@@ -159,7 +168,8 @@ func demandAll(t *testing.T, total *Report, first, count uint64) {
 	}
 	for _, k := range FaultKinds() {
 		// Some faults need commands that old nodes block. Many majority seeds end early.
-		if total.Faults[k] == 0 && !isVersionSeed(first) && !isScheduleSeed(first) && !isMajoritySeed(first) {
+		hasOldNodes := isVersionSeed(first) || isUpgradeSeed(first)
+		if total.Faults[k] == 0 && !hasOldNodes && !isScheduleSeed(first) && !isMajoritySeed(first) {
 			t.Errorf("the fault %q never happened", k)
 		}
 	}
@@ -168,6 +178,9 @@ func demandAll(t *testing.T, total *Report, first, count uint64) {
 		ops, least = httpOps, 0
 	} else if isVersionSeed(first) {
 		ops, least = versionOps, 0
+	} else if isUpgradeSeed(first) {
+		ops = upgradeOps
+		least = 0
 	} else if isLeaseSeed(first) {
 		ops, least = leaseOps, 0
 	} else if isJoinSeed(first) {

@@ -39,6 +39,10 @@ type program struct {
 func (n *node) install(which uint64) {
 	w, p := n.w, &n.program
 	p.rnd, p.version = newStream(w.opt.Seed, "program", which), replicated.CommandVersion
+	if w.upgrade != nil {
+		p.version = w.upgrade.versionOfNewNode(&p.rnd)
+		return
+	}
 	if w.schedules {
 		if w.gated && w.faulty && (w.now == 0 || p.rnd.chance(3)) {
 			p.version = replicated.OnceVersion
@@ -82,11 +86,17 @@ func (n *node) report() {
 	}
 	conf, _ := l.core.Config()
 	m, listed := conf.Member(n.id)
-	if !listed || w.lost(&m) && m.Incarnation != n.incarnation || m.Version == p.version {
+	version := p.version
+	if n.holdsLimit() {
+		version = versiongate.Held(&conf, n.id, p.version)
+	}
+	if !listed || w.lost(&m) && m.Incarnation != n.incarnation || m.Version == version {
 		return
 	}
+	// A leader checks only nodes that are older than its own release.
+	checked := w.upgrade == nil || p.version < l.program.version
 	snapshot := l.snapshotNeeds()
-	if err := versiongate.Admit(m.Name, p.version, snapshot, &l.program.log, l.log.base); err != nil {
+	if err := versiongate.Admit(m.Name, p.version, snapshot, &l.program.log, l.log.base); checked && err != nil {
 		w.note("node %d rejects node %d: %v", l.id, n.id, err)
 		l.countRejection(p.version, snapshot)
 		if !w.faulty || p.rnd.chance(4) {
@@ -94,7 +104,7 @@ func (n *node) report() {
 		}
 		return
 	}
-	m.Version = p.version
+	m.Version = version
 	next, err := conf.Updated(m)
 	if err != nil {
 		w.fail("node %d cannot record the version of node %d: %v", l.id, n.id, err)
@@ -102,7 +112,14 @@ func (n *node) report() {
 	if m.Learner {
 		versiongate.Bind(&next, n.id, n.incarnation)
 	}
-	if _, err := l.core.ProposeConfChange(next, l.clock()); err == nil && p.version < replicated.CommandVersion {
+	_, err = l.core.ProposeConfChange(next, l.clock())
+	switch {
+	case err != nil:
+	case version < p.version && l.holdsLimit():
+		w.operated("new member inherited the limit")
+	case version < p.version:
+		w.operated("old leader recorded an inherited limit")
+	case checked && p.version < replicated.CommandVersion:
 		if needs := max(snapshot, l.logNeeds(l.log.last())); p.version < needs {
 			w.fail("node %d admits node %d, which reads version %d; its log or snapshot needs version %d", l.id, n.id, p.version, needs)
 		}
@@ -160,6 +177,7 @@ func (n *node) noteVersions(entries []raft.Entry) {
 	before := n.program.log.Highest(n.log.base)
 	n.program.log.Append(entries, replicated.EntryVersion)
 	for i := range entries {
+		n.w.upgrade.checkEntry(n, &entries[i])
 		if e := &entries[i]; e.Kind == raft.EntryCommand {
 			n.w.versions[position{e.Index, e.Term}] = uint32(e.Data[0])
 		}
@@ -194,7 +212,7 @@ func (n *node) checkEncoding(cmds []replicated.Command, err error) {
 	for i := range cmds {
 		needs = max(needs, cmds[i].Version())
 	}
-	if needs <= 3 || needs > n.conf().Version {
+	if needs <= 3 || needs > n.conf().Version || n.w.upgrade != nil && needs > n.program.version {
 		return
 	}
 	var unreported, old bool
@@ -215,6 +233,10 @@ func (n *node) checkEncoding(cmds []replicated.Command, err error) {
 // checkReadable checks that an admitted member never has to apply a command that it cannot read.
 func (n *node) checkReadable(e *raft.Entry) {
 	if !n.w.gated || e.Kind != raft.EntryCommand || uint32(e.Data[0]) <= n.program.version {
+		return
+	}
+	if u := n.w.upgrade; u != nil && u.raisedIn != 0 {
+		u.rejectData(n)
 		return
 	}
 	if m := memberOf(&n.w.oracle.active().conf, n.id); m.Incarnation == n.incarnation && (m.Version != 0 || !m.Learner) {
