@@ -14,6 +14,7 @@ import (
 // types.
 type Replica interface {
 	Apply(e Entry) Result
+	Preview(cs []Command, at idgen.Moment) (replies []Reply, propose []Command)
 	Renew(r Renewal) error
 	NextDue() (int64, bool)
 	EstimateEvictions()

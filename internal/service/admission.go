@@ -225,10 +225,10 @@ func (r *leadership) admit(c *call) {
 			}
 			return nil
 		})
+	case s.raisesFormat(c.Commands):
+		r.preview(c)
 	case len(c.Commands) > 0:
-		if !r.batcher.put(c) {
-			s.responder.drop(c)
-		}
+		r.enqueue(c)
 	case c.IsBatch() && !c.NeedsView():
 		s.responder.finish(c) // all commands in the batch were rejected
 	default:
@@ -242,6 +242,13 @@ func (r *leadership) admit(c *call) {
 		if !s.mayUseLease(c) || !s.cfg.LeaseRead(done) {
 			s.node.SubmitRead(done)
 		}
+	}
+}
+
+// enqueue passes a call to the batcher.
+func (r *leadership) enqueue(c *call) {
+	if !r.batcher.put(c) {
+		r.s.responder.drop(c)
 	}
 }
 

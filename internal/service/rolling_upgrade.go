@@ -7,6 +7,7 @@ import (
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/internal/versiongate"
+	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
@@ -23,9 +24,8 @@ func (versionFormat) SnapshotVersion(r io.Reader) (uint32, error) {
 	return machine.SnapshotNeeds(r)
 }
 
-// versionFor returns the command version that all members support. The cluster version never
-// decreases, but a member may be downgraded with an empty data directory, so for newer commands
-// each member's version is checked.
+// versionFor returns the highest version in which cmds may be proposed. The cluster version never
+// decreases, but a member may be downgraded, so newer commands need the version limit.
 func (s *Service) versionFor(cmds []machine.Command) uint32 {
 	if !slices.ContainsFunc(cmds, func(c machine.Command) bool { return c.IsNew() }) {
 		return s.node.ClusterVersion()
@@ -33,12 +33,49 @@ func (s *Service) versionFor(cmds []machine.Command) uint32 {
 	return s.node.LowestVersion()
 }
 
-// ForgetsResults reports whether all members support the forget_nonce field of session.close.
+// raisesFormat reports whether cmds would be the first use of a format that the version limit allows.
+// Until then, a release even older than the limit can read the data.
+func (s *Service) raisesFormat(cmds []machine.Command) bool {
+	used := s.sm.version.Load()
+	if used >= machine.FinishedVersion {
+		return false
+	}
+	for i := range cmds {
+		if c := &cmds[i]; c.IsNew() && c.Version() > used {
+			return c.Version() <= s.node.LowestVersion()
+		}
+	}
+	return false
+}
+
+// preview responds to a call that would have no effect, and proposes any other call.
+func (r *leadership) preview(c *call) {
+	s := r.s
+	s.node.SubmitRead(func(_ uint64, err error) {
+		if err != nil {
+			s.responder.drop(c)
+			return
+		}
+		at := idgen.Moment{Now: s.now(0), Wall: s.cfg.WallClock().UnixNano()}
+		replies, propose := s.sm.machine.Preview(c.Commands, at)
+		if replies == nil {
+			copy(c.Commands, propose)
+			r.enqueue(c)
+			return
+		}
+		c.Replies = replies
+		c.View, c.History = s.sm.readView()
+		c.Index = c.View.Index()
+		c.Now = at.Now
+		s.responder.entry([]*call{c}, nil)
+	})
+}
+
+// ForgetsResults reports whether the version limit allows the forget_nonce field of session.close.
 func (s *Service) ForgetsResults() bool { return s.node.LowestVersion() >= machine.ForgetVersion }
 
-// enableJobsFor proposes EnableJobs ahead of the first commands that start a job after all members
-// support job records. A cluster without jobs therefore keeps the formats of the previous release.
-// EnableJobs is idempotent, and the next job repeats a proposal that failed.
+// enableJobsFor proposes EnableJobs ahead of the first commands that start a job, once the version
+// limit allows job records. EnableJobs is idempotent, and the next job repeats a failed proposal.
 func (s *Service) enableJobsFor(cmds []machine.Command) {
 	if !policy.EnablesJobs(s.sm.jobsEnabled.Load(), cmds, s.node.LowestVersion) {
 		return
