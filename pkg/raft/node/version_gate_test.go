@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -207,5 +208,64 @@ func TestLowestVersionChecksLatestConfiguration(t *testing.T) {
 		if got := n.LowestVersion(); got != c.want {
 			t.Errorf("active %+v, proposed %+v: got version %d, want %d", c.status.Active, c.status.Proposed, got, c.want)
 		}
+	}
+}
+
+// holdingFakeMachine is a gatedFakeMachine whose cluster holds the version limit.
+type holdingFakeMachine struct{ gatedFakeMachine }
+
+func (holdingFakeMachine) HoldVersion(func(context.Context, *raft.Configuration) error) {}
+
+// holds is like runs, for nodes of newVersion that hold the version limit.
+func (c *cluster) holds(join ...string) {
+	c.runs(newVersion, join...)
+	configure := c.change
+	c.change = func(cfg *Config) {
+		configure(cfg)
+		cfg.StateMachine = holdingFakeMachine{cfg.StateMachine.(gatedFakeMachine)}
+	}
+}
+
+func TestVersionLimitSurvivesUpgradeAndNewMembers(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.runs(oldVersion)
+		l := c.start().leader()
+		must(t, l.await(c.ctx(), func() bool { return l.ClusterVersion() == oldVersion }))
+		l.kill()
+		c.holds()
+		l = c.leader(c.restart(l))
+		c.holds("host1")
+		c.startOne(2)
+		c.voters(l, 2)
+		time.Sleep(3 * admittedBackoff) // virtual time: several announcements
+		conf := l.Status().Active
+		for _, m := range conf.Members {
+			if m.Version != oldVersion {
+				t.Errorf("member %v has recorded version %d, want %d", m.ID, m.Version, oldVersion)
+			}
+		}
+		if _, err := l.Propose(c.ctx(), []byte(newCommand)); !errors.Is(err, raft.ErrBusy) {
+			t.Errorf("Propose of a newer command before the finish returned %v, want %v", err, raft.ErrBusy)
+		}
+		must(t, l.finishUpgrade(c.ctx(), &conf))
+		c.propose(l, newCommand)
+	})
+}
+
+// A leader of release 0.4.0 records Version, and ignores Supports.
+func TestAnnounceHeldSendsTheLimitToAnOldLeader(t *testing.T) {
+	conf := raft.Configuration{Members: []raft.Member{{ID: 1, Address: "host1", Version: oldVersion}}}
+	var recorded []uint32
+	_, err := announceHeld(announcement{ID: 2, Address: "host2", Supports: newVersion},
+		func(a *announcement) (_ raft.Configuration, err error) {
+			decoded := *a
+			decoded.Supports = 0
+			conf, err = decoded.record(conf)
+			recorded = append(recorded, conf.Members[1].Version)
+			return conf, err
+		})
+	if want := []uint32{0, oldVersion}; err != nil || !slices.Equal(recorded, want) {
+		t.Errorf("announceHeld returned %v after recording the versions %v, want %v", err, recorded, want)
 	}
 }
