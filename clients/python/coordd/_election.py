@@ -7,6 +7,7 @@ import builtins
 import contextlib
 import math
 import threading
+import weakref
 from typing import Any, AsyncGenerator, Awaitable, Callable, Generator, Mapping, Optional, TypeVar
 
 from . import _args
@@ -20,7 +21,7 @@ from ._errors import OUTAGE, CoorddError, LockLost
 from ._hold import Hold
 from ._lock import ASYNC_REMEDY, BaseLock, Lock, _LostEvent
 from ._observe import Leader, as_text, observe, read_leader
-from ._runtime import Flag, caller, log, reraise_interrupt, spawn
+from ._runtime import Flag, caller, calling_thread, log, reraise_interrupt, spawn
 from ._time import monotonic
 
 T = TypeVar("T")
@@ -39,12 +40,12 @@ class _BaseLeadership(BaseLock):
         return as_text(self.value)
 
     def _proclaim(self, value: bytes, call: Call) -> None:
-        self.check()
+        self._check_for_write()
         try:
             self._hold.renew(call, self._hold.core.timeout, {"value": _args.encode(value)})
         except CoorddError as err:
             reraise_interrupt(err)
-            self.check()  # a loss matters more than the outage that caused it
+            self._check_for_write()  # a loss matters more than the outage that caused it
             raise
         self.value = value
 
@@ -72,13 +73,23 @@ class _StopEvent(_LostEvent):
         super().__init__(hold)
         self._deadlines: dict[object, float] = {}  # from each thread's first check
         self._last_reads: dict[object, float] = {}
+        self._readers: weakref.WeakSet[object] = weakref.WeakSet()  # a term outlasts many threads
+
+    def add_reader(self) -> None:
+        self._readers.add(calling_thread())
 
     def is_set(self) -> bool:
+        # A read before the stop also counts: the stop can arrive between a read and a check.
+        self.add_reader()
         lost = super().is_set()
         if not self._hold.stopping():
             return lost
         self._last_reads[caller()] = monotonic()
         return True
+
+    def unread(self) -> bool:
+        """Reports whether a stop is pending, and the calling thread has never read the event."""
+        return self._hold.stopping() and calling_thread() not in self._readers
 
     def ignored(self) -> bool:
         """Reports whether the calling thread is still in its loop after the grace.
@@ -94,7 +105,8 @@ class _StopEvent(_LostEvent):
 class _StoppableLeadership(Leadership):
     """The leadership of a run, which stays held during a planned stop.
 
-    A loop that ends only when a check fails would then never end, so its checks fail after a grace.
+    A loop that ends only when a check fails would then never end. Checks therefore fail immediately
+    in a thread that has never read `lost`. Writes, and the checks of other threads, have a grace.
     """
 
     def __init__(self, hold: Hold, value: bytes, stop: Optional[threading.Event]) -> None:
@@ -102,25 +114,51 @@ class _StoppableLeadership(Leadership):
         hold.stop = stop
         self.lost: _StopEvent = _StopEvent(hold)
         self._stopped = LockLost("NOT_HELD", f"the run of election {self.name!r} was stopped")
-        self._overdue = False
+        self._warnings: set[str] = set()
 
     def remaining(self) -> float:
-        left = super().remaining()
-        if left == 0 or not self.lost.ignored():
+        left = self._remaining_for_write()
+        if left == 0 or not self.lost.unread():
             return left
-        if not self._overdue:
-            self._overdue = True
-            log.warning("the leader function of %r ignores a stop, so its checks now fail: "
-                        "read leadership.lost to finish without a time limit", self.name)
+        self._warn_once("the leader function of %r was stopped, so checks fail in threads that "
+                        "have never read leadership.lost: read that event to finish the work")
         return 0.0
 
     def valid(self) -> bool:
         return self.remaining() > 0
 
     def check(self) -> None:
-        if not self.valid():
-            super().check()
+        self._require(self.valid())
+
+    def on_lost(self, callback: Callable[[LockLost], object]) -> None:
+        _args.plain_function("on_lost", callback, ASYNC_REMEDY)
+
+        def notify(why: LockLost) -> object:
+            self.lost.add_reader()  # the callback receives the stop, and need not read the event
+            return callback(why)
+
+        super().on_lost(notify)
+
+    def _remaining_for_write(self) -> float:
+        left = self._hold.remaining()
+        if left == 0 or not self.lost.ignored():
+            return left
+        self._warn_once("the leader function of %r ignores a stop, so its checks now fail: "
+                        "read leadership.lost to finish without a time limit")
+        return 0.0
+
+    def _check_for_write(self) -> None:
+        self._require(self._remaining_for_write() > 0)
+
+    def _require(self, valid: bool) -> None:
+        if not valid:
+            self._hold.check()  # a loss matters more than the stop
             raise self._stopped
+
+    def _warn_once(self, message: str) -> None:
+        if message not in self._warnings:
+            self._warnings.add(message)
+            log.warning(message, self.name)
 
 
 class AsyncLeadership(_BaseLeadership, AsyncLock):
@@ -233,7 +271,8 @@ class Election(_BaseElection):
 
         Setting `stop` ends the campaign, or sets `leadership.lost` and keeps the leadership until
         fn returns. run then returns fn's result, or None. If the leadership is lost during the
-        stop, run raises LockLost.
+        stop, run raises LockLost. In a thread that has never read `leadership.lost`, the stop also
+        makes `check` and `valid` fail immediately; fenced writes and `proclaim` have 8 s.
         """
         _args.plain_function("run", fn, ASYNC_REMEDY)
         data = _args.value_bytes(value)

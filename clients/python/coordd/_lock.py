@@ -47,8 +47,16 @@ class BaseLock:
         """Raises LockLost unless the lock is held."""
         self._hold.check()
 
+    def _remaining_for_write(self) -> float:
+        """`remaining` for a write, which a leader may still make during a planned stop."""
+        return self.remaining()
+
+    def _check_for_write(self) -> None:
+        """`check` for a write, which a leader may still make during a planned stop."""
+        self.check()
+
     def __repr__(self) -> str:
-        left = self.remaining()
+        left = self._hold.remaining()
         state = f"{left:.1f} s left" if left else "not held"
         return f"<lock {self.name!r}, fence {self.fence}, {state}>"
 
@@ -61,12 +69,12 @@ class BaseLock:
         try:
             by = caller()
             if hold.entered.setdefault("by", by) is not by:  # only that caller changes `blocks`
-                self.check()
+                self._check_for_write()
                 raise RuntimeError(f"lock {self.name!r} is in use by another thread or task: "
                                    "acquire it for each block, or share client.mutex(name)")
             block = (by, running_loop())
             hold.blocks.append(block)
-            self.check()
+            self._check_for_write()
         except BaseException:
             if hold.blocks and hold.blocks[-1] is block:
                 hold.blocks.pop()

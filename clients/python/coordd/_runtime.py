@@ -80,7 +80,20 @@ def caller() -> object:
         current = getattr(greenlet, "getcurrent")()
         if current.parent is not None:
             return current
-    return vars(_local).setdefault("identity", object())
+    return _thread_identity()
+
+
+def calling_thread() -> object:
+    """Like `caller`, but the tasks of an event loop have the identity of the loop's thread."""
+    return caller() if running_loop() is None else _thread_identity()
+
+
+class _ThreadIdentity:
+    """Unlike a plain object, an instance supports weak references."""
+
+
+def _thread_identity() -> object:
+    return vars(_local).setdefault("identity", _ThreadIdentity())
 
 
 def green_sockets() -> bool:

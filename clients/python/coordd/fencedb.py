@@ -23,6 +23,7 @@ from ._errors import CoorddError, LockLost
 from ._fenceconn import Connection, run
 from ._fenceorm import OrmConnection, SessionDriver, adapt
 from ._fencesql import DIALECTS, Postgres, SQLite
+from ._lock import BaseLock
 from ._time import monotonic
 
 __all__ = ["FenceTable", "Hold", "StaleFence", "FenceTableMissing", "TransactionEnded"]
@@ -182,10 +183,21 @@ class _Check:
 
     def require_held(self) -> None:
         try:
-            if hasattr(self.lock, "check"):
+            if isinstance(self.lock, BaseLock):
+                self.lock._check_for_write()
+            elif hasattr(self.lock, "check"):
                 self.lock.check()
         except LockLost as error:
             raise self.stale(error.message) from error
+
+    def default_idle_timeout(self) -> float:
+        if isinstance(self.lock, BaseLock):
+            left = self.lock._remaining_for_write()
+        elif hasattr(self.lock, "remaining"):
+            left = self.lock.remaining()
+        else:
+            return 15
+        return max(5, left)  # little of the lease may be left just before a renewal
 
     def stale(self, reason: str, **details: str) -> StaleFence:
         return StaleFence("STALE_FENCE", f"fence {self.fence} of {self.name!r} is stale: {reason}",
@@ -230,8 +242,8 @@ class _Transaction:
                              f"must be one of {', '.join(_ISOLATION_LEVELS)}")
         if isinstance(idle, datetime.timedelta):
             idle = idle.total_seconds()
-        elif idle is None:  # little of the lease may be left just before a renewal
-            idle = max(5, check.lock.remaining()) if hasattr(check.lock, "remaining") else 15
+        elif idle is None:
+            idle = check.default_idle_timeout()
         if isinstance(idle, bool) or not isinstance(idle, (int, float)) or not idle > 0:
             raise ValueError(f"invalid idle_timeout {idle!r}: must be a positive number of seconds")
         self.idle = math.ceil(min(idle, 86400))

@@ -5,11 +5,12 @@ import contextlib
 import sqlite3
 import threading
 import time
+from typing import Callable
 from unittest import mock
 
 from cluster import TIMEOUT, ClusterTest, coordd, until
 from coordd import fencedb
-from faults import Proxy, rejection
+from faults import Proxy, background, rejection
 
 TTL = 3600  # no renewal reveals the loss
 
@@ -104,6 +105,78 @@ class StopTest(ClusterTest):
             self.stop.clear()
             with self.subTest(form), self.assertLogs("coordd"):
                 self.assertIsNone(self.election.run(lead, stop=self.stop))
+
+    def run_with_long_grace(self, lead: Callable[[coordd.Leadership], object]) -> object:
+        self.stop.clear()
+        with mock.patch("coordd._election._STOP_GRACE", TTL):
+            return self.election.run(lead, stop=self.stop)
+
+    def test_checks_fail_immediately_in_a_thread_that_never_read_lost(self) -> None:
+        def lead(leadership: coordd.Leadership) -> None:
+            leadership.check()
+            self.stop.set()
+            self.assertTrue(background(leadership.lost.is_set).result(TIMEOUT))
+            self.assertEqual((leadership.valid(), leadership.remaining()), (False, 0))
+            self.assertEqual(self.election.leader().fence, leadership.fence)
+            leadership.check()
+            self.fail("check returned after the stop, want LockLost")
+
+        with self.assertLogs("coordd") as logs:
+            self.assertIsNone(self.run_with_long_grace(lead))
+        self.assertEqual(len(logs.output), 1, logs.output)
+        self.assertIsNone(self.election.leader())
+
+    def test_writes_succeed_in_a_thread_that_never_read_lost(self) -> None:
+        def lead(leadership: coordd.Leadership) -> str:
+            self.stop.set()
+            self.assertRaises(coordd.LockLost, leadership.check)
+            self.assertNotIn("not held", repr(leadership))
+            leadership.proclaim("last")
+            dialect = fencedb.DIALECTS["sqlite"]
+            with mock.patch.object(dialect, "mark", wraps=dialect.mark) as mark, leadership:
+                result = self.write(leadership)
+            _, idle_timeout = mark.call_args.args
+            self.assertGreater(idle_timeout, TTL / 2)
+            return result
+
+        with self.assertLogs("coordd"):
+            self.assertEqual(self.run_with_long_grace(lead), "written")
+
+    def test_loop_of_writes_ends_after_the_grace(self) -> None:
+        def lead(leadership: coordd.Leadership) -> None:
+            self.stop.set()
+            until("a write fails", lambda: not self.write(leadership))
+
+        with self.assertLogs("coordd"):
+            self.assertRaises(fencedb.StaleFence, self.election.run, lead, stop=self.stop)
+
+    def test_checks_succeed_in_a_thread_that_read_lost_before_the_stop(self) -> None:
+        async def in_task(function: Callable[[], bool]) -> bool:
+            return function()
+
+        def direct(function: Callable[[], bool]) -> bool:
+            return function()
+
+        def task(function: Callable[[], bool]) -> bool:
+            return asyncio.run(in_task(function))
+
+        for read, check in ((direct, direct), (direct, task), (task, direct), (task, task)):
+            def lead(leadership: coordd.Leadership) -> bool:
+                self.assertFalse(read(leadership.lost.is_set))
+                self.stop.set()
+                return check(leadership.valid)
+
+            with self.subTest(read=read.__name__, check=check.__name__):
+                self.assertIs(self.run_with_long_grace(lead), True)
+
+    def test_checks_succeed_in_a_callback_for_the_stop(self) -> None:
+        def lead(leadership: coordd.Leadership) -> list[bool]:
+            results = []
+            leadership.on_lost(lambda _: results.append(leadership.valid()))
+            self.stop.set()
+            return until("on_lost is called", lambda: results)
+
+        self.assertEqual(self.run_with_long_grace(lead), [True])
 
     def test_rejected_write_is_raised(self) -> None:
         def lead(leadership: coordd.Leadership) -> None:

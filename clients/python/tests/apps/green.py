@@ -59,6 +59,16 @@ def main():
     drawn = [n for greenlet in [green.spawn(work) for _ in range(8)] for n in finish(greenlet)]
     assert len(set(drawn)) == 160
 
+    stop = threading.Event()
+
+    def lead(leadership: coordd.Leadership) -> list[bool]:
+        stop.set()
+        reader = green.spawn(lambda: leadership.lost.is_set() and leadership.valid())
+        return [finish(reader), finish(green.spawn(leadership.valid))]
+
+    valid = c.election(NAME + "/election").run(lead, stop=stop)
+    assert valid == [True, False], f"valid returned {valid}, want True only after a read of lost"
+
     held = c.lock(NAME)
     waiter, watcher = green.spawn(mutex.acquire), green.spawn(held.lost.wait)
     assert not early.lost.wait(10.5), early.check()  # both are renewed
