@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
@@ -17,7 +18,8 @@ import (
 //   - If f returns while the caller is leader, Run resigns and returns the result of f, which may be
 //     nil. If f panics, Run resigns and the panic continues.
 //   - If the leadership ends first, by a loss or by [Leadership.HandOver] or [Leadership.Resign], Run
-//     waits for f, logs its result, and campaigns again.
+//     waits for f, logs its result, and campaigns again. If only the resignation reveals the loss,
+//     Run logs an error of f even without [WithLogger].
 //   - If ctx is done, Run waits for f, resigns, and returns the error of ctx. An error from f takes
 //     precedence unless it matches context.Canceled. If the leadership was lost before f returned,
 //     the error also matches the cause.
@@ -83,7 +85,12 @@ func (l *Leadership) serve(
 	case cause == nil:
 		return false, err
 	case ctx.Err() == nil:
-		l.s.cfg.log.Warn("leadership ended", "election", l.Name(), "fence", l.Fence(), "cause", cause, "result", err)
+		args := []any{"election", l.Name(), "fence", l.Fence(), "cause", cause, "result", err}
+		l.s.cfg.log.Warn("leadership ended", args...)
+		// If only the resignation revealed the loss, the loss did not cancel f and cause its error.
+		if err != nil && ended == nil {
+			l.s.cfg.logFallback(ctx, slog.LevelWarn, "leadership ended", args...)
+		}
 		return true, nil
 	case lost != nil:
 		return false, errors.Join(stopResult(ctx, l.Name(), err), fmt.Errorf("election %q: %w", l.Name(), lost))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,7 +21,8 @@ const longestLockerBackoff = time.Second
 // Its Lock method blocks through outages, session expiries and rejected reconnects. Lock
 // panics on a permanent failure: an invalid name, denied permission, a closed client, or the end of
 // the [Session] that created the Locker. Unlock panics if the Locker is not locked, but not if the
-// lock was lost in the meantime.
+// lock was lost in the meantime. Without [WithLogger], a blocked Locker logs rejected credentials
+// once to the default logger of log/slog.
 //
 // A Locker exposes no fencing token and does not report a lost lock. Use [Client.Lock] if you need
 // either.
@@ -35,6 +37,8 @@ type locker struct {
 
 	local sync.Mutex // lets only one local goroutine queue at a time
 	held  atomic.Pointer[Lock]
+
+	loginWarning sync.Once
 }
 
 func (k *locker) Lock() {
@@ -57,7 +61,7 @@ func (k *locker) acquire() *Lock {
 		if err == nil {
 			return l
 		}
-		k.panicIfPermanent(err)
+		k.handleFailure(err)
 		clock.Sleep(c.clock, jitter(backoff), nil)
 	}
 }
@@ -85,11 +89,24 @@ func (k *locker) tryAcquire() *Lock {
 	if err != nil {
 		var locked *LockedError
 		if !errors.As(err, &locked) {
-			k.panicIfPermanent(err)
+			k.handleFailure(err)
 		}
 		return nil
 	}
 	return l
+}
+
+// handleFailure reports an error that the methods of a Locker cannot return.
+func (k *locker) handleFailure(err error) {
+	k.panicIfPermanent(err)
+	if !errors.Is(err, errLoginRejected) {
+		return
+	}
+	// A revoked password blocks Lock indefinitely. The connection reports that only to a logger.
+	k.loginWarning.Do(func() {
+		_, cfg := k.provider.clientConfig()
+		cfg.logFallback(context.Background(), slog.LevelWarn, "failed to acquire lock", "lock", k.name, "error", err)
+	})
 }
 
 // panicIfPermanent panics if retrying cannot fix err.

@@ -133,8 +133,8 @@ func (q *jobReader) warn(ctx context.Context, key, warning string) {
 func (c *config) warnAboutJob(ctx context.Context, name, key, warning string) {
 	c.log.Warn(warning, "lock", name, "key", key)
 	handled := verb.ReportWarning(ctx, warning)
-	if !handled && !c.hasLogger {
-		slog.WarnContext(ctx, "coordd: "+warning, "lock", name, "key", key)
+	if !handled {
+		c.logFallback(ctx, slog.LevelWarn, warning, "lock", name, "key", key)
 	}
 }
 

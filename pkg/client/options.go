@@ -84,8 +84,12 @@ func WithTimeout(d time.Duration) Option {
 func WithClockDrift(ratio float64) Option { return func(c *config) { c.drift = ratio } }
 
 // WithLogger sets the logger for the client's background activity. By default, that activity is not
-// logged. Warnings about jobs, and about the first wait that outlasts [WithTimeout], then go to the
-// default logger of log/slog.
+// logged, and only these messages go to the default logger of log/slog:
+//
+//   - warnings about jobs, and about the first wait that outlasts [WithTimeout]
+//   - a panic in a function of [Shards.Run], and a quota, count or name that keeps a worker waiting
+//   - an error that [Election.Run] discards because the resignation revealed a loss
+//   - rejected credentials that block a [Client.Locker] or [Client.RWLocker]
 func WithLogger(l hclog.Logger) Option {
 	return func(c *config) {
 		c.log = l

@@ -46,7 +46,7 @@ func (w *waiter) logInterruption(ctx context.Context, cause error) {
 		cfg.log.Warn(message, "error", cause, "hint", waitTimeoutHint)
 	case cfg.timeoutWarning != nil && !retry.HasNotice(ctx):
 		cfg.timeoutWarning.Do(func() {
-			slog.WarnContext(ctx, "coordd: "+message, "error", cause, "hint", waitTimeoutHint)
+			cfg.logFallback(ctx, slog.LevelWarn, message, "error", cause, "hint", waitTimeoutHint)
 		})
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime/debug"
 	"slices"
 	"time"
@@ -160,9 +161,21 @@ func (d *shardDriver) perform(action worker.Action) {
 			cancel(a.Cause)
 		}
 	case worker.Warn:
-		d.c.cfg.log.Warn(a.Message, append([]any{"group", d.group}, a.Args...)...)
+		d.warn(a)
 	case worker.Exit:
 		d.exitErr = workerError(a.Err)
+	}
+}
+
+func (d *shardDriver) warn(a worker.Warn) {
+	args := append([]any{"group", d.group}, a.Args...)
+	cfg := &d.c.cfg
+	cfg.log.Warn(a.Message, args...)
+	switch a.Severity {
+	case worker.Blocked:
+		cfg.logFallback(d.ctx, slog.LevelWarn, a.Message, args...)
+	case worker.Panic:
+		cfg.logFallback(d.ctx, slog.LevelError, a.Message, args...)
 	}
 }
 
@@ -196,6 +209,7 @@ func (d *shardDriver) start(a worker.Start) {
 				err = panicError(a.Shard, recover())
 			}
 			result := callResult(ctx, a.Lock, err)
+			result.Panicked = result.Panicked || !returned
 			cancel(nil)
 			d.post(func() {
 				delete(d.calls, a.Lock)
@@ -222,7 +236,8 @@ func callResult(ctx context.Context, lock worker.ID, err error) (result worker.R
 	defer func() { // the methods of err are user code too, and usually panic for a nil pointer
 		value := recover()
 		if value != nil {
-			result.Err = fmt.Errorf("function returned a %T whose method panicked: %v", err, value)
+			result.Err = fmt.Errorf("function returned a %T whose method panicked: %v\n\n%s", err, value, debug.Stack())
+			result.Panicked = true
 		}
 	}()
 	if err == nil || result.Canceled && isOnlyCancellation(ctx, err) {

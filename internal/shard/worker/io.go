@@ -66,11 +66,23 @@ type (
 	}
 	// Warn logs a message with key-value pairs.
 	Warn struct {
-		Message string
-		Args    []any
+		Message  string
+		Args     []any
+		Severity Severity
 	}
 	// Exit ends the worker. Only abandoned calls may still be running, and only Warn may follow.
 	Exit struct{ Err error }
+)
+
+// Severity classifies a [Warn]. The worker retries instead of exiting, so a program must see every
+// warning that is not routine.
+type Severity uint8
+
+// The severities of warnings.
+const (
+	Routine Severity = iota
+	Blocked          // a quota, a count or a name keeps the worker waiting
+	Panic            // a call panicked
 )
 
 func (Open) action()    {}
@@ -120,6 +132,7 @@ type (
 		Canceled bool   // the call's context was done
 		Err      error  // nil if the call returned only its context's error
 		Reason   string // replaces the text of Err in reports, unless empty
+		Panicked bool   // Err describes a recovered panic
 	}
 )
 

@@ -37,7 +37,7 @@ func (m *membership) proposeCount(previous Code) {
 			m.exit(r.Err)
 		case r.Code == Mismatch || r.Code == Reserved:
 			if r.Code != previous {
-				m.warn("shard group has another count; waiting", "error", r.Err)
+				m.log(Blocked, "shard group has another count; waiting", "error", r.Err)
 			}
 			m.after(countPoll, func() { m.proposeCount(r.Code) })
 		case r.Code == Transient && previous != Transient:
@@ -99,7 +99,7 @@ func (m *membership) readPredecessorTTL(h Holder) {
 		if r.Code == Transient {
 			m.pollPredecessor(predecessor{})
 		} else if m.proceed(r) && m.memberLock == 0 {
-			m.warn("worker name is in use; waiting for its session to expire", "worker", m.cfg.Name)
+			m.log(Blocked, "worker name is in use; waiting for its session to expire", "worker", m.cfg.Name)
 			m.pollPredecessor(predecessor{h.Fence, h.Expires + r.TTL})
 		}
 	})
@@ -160,9 +160,7 @@ func (m *membership) handleMismatch(oldest Holder) {
 		return
 	}
 	// Wait without the Member lock, which would block the workers with the other count.
-	m.clean = true
-	m.rejoinDelay = countPoll
-	m.leave(err)
+	m.rejoinAfterRejection(err, countPoll)
 }
 
 // CountMismatch returns the error for a count that differs from the count of a live worker.

@@ -28,12 +28,13 @@ type membership struct {
 	record record
 	health health
 
-	leaving     bool
-	clean       bool // the end of the membership is not a crash
-	lingering   bool
-	closing     bool
-	rejoinDelay time.Duration
-	outageUntil time.Duration // shortly after the last report or release that timed out
+	leaving        bool
+	clean          bool // the end of the membership is not a crash
+	lingering      bool
+	closing        bool
+	rejoinDelay    time.Duration
+	rejoinSeverity Severity
+	outageUntil    time.Duration // shortly after the last report or release that timed out
 }
 
 // request is a request in flight.
@@ -93,9 +94,7 @@ func (m *membership) proceed(r Result) bool {
 	case r.Code == Transient || r.Code == Expired:
 		m.leave(r.Err)
 	case m.waitsForQuota(r):
-		m.clean = true
-		m.rejoinDelay = quotaRetry
-		m.leave(r.Err)
+		m.rejoinAfterRejection(r.Err, quotaRetry)
 	default:
 		m.exit(r.Err)
 	}
@@ -115,7 +114,7 @@ func (m *membership) open(ttl time.Duration, next func(session ID)) {
 		case r.Code == Transient:
 			m.after(retrySpacing, func() { m.open(ttl, next) })
 		case m.waitsForQuota(r): // the shards of the other sessions keep running
-			m.warn("failed to open a session for a shard worker; retrying", "error", r.Err)
+			m.log(Blocked, "failed to open a session for a shard worker; retrying", "error", r.Err)
 			m.after(quotaRetry, func() { m.open(ttl, next) })
 		case m.proceed(r):
 			next(r.ID)
@@ -182,6 +181,14 @@ func (m *membership) shutDown(cause error) {
 	m.clean = !faulty
 }
 
+// rejoinAfterRejection handles a rejection that would end a starting worker.
+func (m *membership) rejoinAfterRejection(cause error, delay time.Duration) {
+	m.clean = true
+	m.rejoinSeverity = Blocked
+	m.rejoinDelay = delay
+	m.leave(cause)
+}
+
 // exit leaves the group permanently.
 func (m *membership) exit(cause error) {
 	if m.exitCause == nil {
@@ -200,7 +207,7 @@ func (m *membership) leave(cause error) {
 	m.leaving = true
 	m.watch = nil
 	if m.exitCause == nil {
-		m.warn("shard worker interrupted; rejoining", "error", cause)
+		m.log(m.rejoinSeverity, "shard worker interrupted; rejoining", "error", cause)
 	}
 	if m.lingering {
 		delete(m.requests, m.slotRequest) // stays queued, so that the slot passes on without a gap

@@ -216,9 +216,9 @@ func (m *membership) handleAcquireFailure(t *task, r Result) {
 	case r.Code == Expired:
 		m.leave(r.Err)
 	case r.Code == Transient:
-		m.backOff(t, r.Err)
+		m.backOff(t, r.Err, Routine)
 	default:
-		m.backOff(t, r.Err)
+		m.backOff(t, r.Err, Routine)
 		m.countFailure(t, r.Err.Error())
 	}
 	m.finishAttempt(t)
@@ -273,23 +273,27 @@ func (m *membership) handleShardLoss(l Lost) {
 }
 
 func (m *membership) handleReturn(r Returned) {
+	severity := Routine
+	if r.Panicked {
+		severity = Panic
+	}
 	t := m.tasks.byLock[r.Lock]
 	if t == nil {
 		if r.Err != nil {
-			m.warn("abandoned shard function failed", "shard", m.abandoned[r.Lock], "error", r.Err)
+			m.log(severity, "abandoned shard function failed", "shard", m.abandoned[r.Lock], "error", r.Err)
 		}
 		delete(m.abandoned, r.Lock)
 		return
 	}
 	if t.state == running && !r.Canceled {
 		err := cmp.Or(r.Err, errEarlyReturn)
-		m.backOff(t, err)
+		m.backOff(t, err, severity)
 		m.countFailure(t, cmp.Or(r.Reason, err.Error()))
 	} else if r.Err != nil {
-		m.warn("shard function failed while stopping", "shard", t.shard, "error", r.Err)
+		m.log(severity, "shard function failed while stopping", "shard", t.shard, "error", r.Err)
 	}
 	if t.lost != nil && t.assigned {
-		m.backOff(t, t.lost)
+		m.backOff(t, t.lost, Routine)
 	}
 	m.releaseShard(t)
 }
@@ -313,14 +317,14 @@ func (m *membership) finishAttempt(t *task) {
 	m.acquireReady()
 }
 
-func (m *membership) backOff(t *task, err error) {
+func (m *membership) backOff(t *task, err error, severity Severity) {
 	if m.now-t.began > longestBackoff {
 		t.retries = 0
 	}
 	backoff := doubled(firstBackoff, t.retries, longestBackoff)
 	t.retries++
 	t.retryAt = m.now + backoff
-	m.warn("shard stopped; retrying", "shard", t.shard, "backoff", backoff, "error", err)
+	m.log(severity, "shard stopped; retrying", "shard", t.shard, "backoff", backoff, "error", err)
 	m.after(backoff, func() {
 		m.enqueue(t)
 		m.acquireReady()

@@ -106,7 +106,11 @@ func (w *Worker) handle(in Input) {
 
 func (w *Worker) emit(a Action) { w.actions = append(w.actions, a) }
 
-func (w *Worker) warn(message string, args ...any) { w.emit(Warn{Message: message, Args: args}) }
+func (w *Worker) warn(message string, args ...any) { w.log(Routine, message, args...) }
+
+func (w *Worker) log(severity Severity, message string, args ...any) {
+	w.emit(Warn{Message: message, Args: args, Severity: severity})
+}
 
 // setTimer calls fire after d. The end of a membership removes all timers.
 func (w *Worker) setTimer(d time.Duration, fire func()) {

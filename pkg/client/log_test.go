@@ -1,0 +1,213 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"log"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/shard"
+)
+
+// The tests of this file run in virtual time. They are not parallel, because they redirect the
+// process's default logger.
+
+// defaultLog collects the output of the default logger of log/slog.
+type defaultLog struct {
+	shardLog
+	written chan struct{}
+}
+
+func captureDefaultLog(t *testing.T) *defaultLog {
+	l := &defaultLog{written: make(chan struct{}, 1)}
+	previous := log.Writer()
+	t.Cleanup(func() { log.SetOutput(previous) })
+	log.SetOutput(l)
+	return l
+}
+
+func (l *defaultLog) Write(p []byte) (int, error) {
+	l.Warn(string(p))
+	select {
+	case l.written <- struct{}{}:
+	default:
+	}
+	return len(p), nil
+}
+
+func (l *defaultLog) await(t *testing.T, text string) {
+	t.Helper()
+	timeout := time.After(time.Minute)
+	for !strings.Contains(l.String(), text) {
+		select {
+		case <-l.written:
+		case <-timeout:
+			t.Fatalf("the default logger received %q, want a message with %q", l, text)
+		}
+	}
+}
+
+func (l *shardLog) expectCount(t *testing.T, text string, want int) {
+	t.Helper()
+	if got := strings.Count(l.String(), text); got != want {
+		t.Errorf("the logger received %q %d times, want %d; the log is %q", text, got, want, l)
+	}
+}
+
+func TestShardsLogPanicOnce(t *testing.T) {
+	const stack = "runtime/debug.Stack()"
+	for name, tc := range map[string]struct {
+		fail   func(context.Context) error
+		stacks int
+	}{
+		"panic":    {func(context.Context) error { panic("boom") }, 1},
+		"Goexit":   {func(context.Context) error { runtime.Goexit(); return nil }, 1},
+		"stopping": {func(ctx context.Context) error { <-ctx.Done(); panic("boom") }, 1},
+		"method":   {func(context.Context) error { return (*fs.PathError)(nil) }, 1},
+		"error":    {func(context.Context) error { return errors.New("disk is full") }, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				g := newShardGroup(t, newWatchRig(t), 1)
+				failOnce := func(opts ...Option) {
+					var once sync.Once
+					called := make(chan struct{})
+					f := func(ctx context.Context, _ int, _ *Lock) (err error) {
+						once.Do(func() {
+							close(called)
+							err = tc.fail(ctx)
+						})
+						return err
+					}
+					w := g.startOn(g.rig.connect(t, opts...), "a", 1, f)
+					<-called
+					synctest.Wait()
+					_ = w.stop()
+				}
+				fallback := captureDefaultLog(t)
+				logger := &shardLog{Logger: hclog.NewNullLogger()}
+				failOnce(WithLogger(logger))
+				logger.expectCount(t, stack, tc.stacks)
+				fallback.expectCount(t, "coordd: ", 0)
+				failOnce()
+				fallback.expectCount(t, stack, tc.stacks)
+				fallback.expectCount(t, "ERROR coordd: ", tc.stacks)
+				fallback.expectCount(t, "WARN coordd: ", 0)
+			})
+		})
+	}
+}
+
+func TestShardsLogPanicOfAbandonedCallWithoutLogger(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		fallback := captureDefaultLog(t)
+		g := newShardGroup(t, newWatchRig(t), 1)
+		calls := make(chan *Lock)
+		resume := make(chan struct{})
+		g.start("a", func(ctx context.Context, _ int, l *Lock) error {
+			select {
+			case calls <- l:
+			case <-resume:
+				return keepShard(ctx, 0, l)
+			}
+			<-resume
+			panic("boom")
+		})
+		abandoned := <-calls
+		g.rig.force(t, abandoned.Name(), abandoned.Fence(), "test", false)
+		<-calls
+		close(resume)
+		fallback.await(t, "abandoned shard function failed")
+	})
+}
+
+func TestShardsLogRejectionWithoutLogger(t *testing.T) {
+	expel := func(t *testing.T, g *shardGroup, c *Client) {
+		const member = "shards/g/m/a"
+		g.rig.force(t, member, inspectLock(t, c, member).GetHolders()[0].GetFence(), "test", false)
+	}
+	for want, reject := range map[string]func(*testing.T, *shardGroup, *testWorker){
+		"uses 3 shards, not 2": func(t *testing.T, g *shardGroup, a *testWorker) {
+			_, err := a.c.Lock(t.Context(), "shards/g/m/other", Meta(map[string]string{shard.CountKey: "3"}))
+			check(t, err)
+			expel(t, g, a.c)
+		},
+		"has another count": func(t *testing.T, g *shardGroup, a *testWorker) {
+			g.crash(a)
+			g.expectLoads(2*shardTTL, nil)
+			g.startOn(g.rig.connect(t), "b", 3, nil)
+		},
+		"quota": func(t *testing.T, g *shardGroup, a *testWorker) {
+			g.rig.setQuota(t, &coorddv1.QuotaSetRequest{Holds: new(uint64)})
+			expel(t, g, a.c)
+		},
+		"failed to open a session": func(t *testing.T, g *shardGroup, a *testWorker) {
+			g.rig.setQuota(t, &coorddv1.QuotaSetRequest{Sessions: new(uint64)})
+			expel(t, g, a.c)
+		},
+		"name is in use": func(t *testing.T, g *shardGroup, a *testWorker) {
+			a.cancel()
+			g.start("a", nil)
+		},
+	} {
+		t.Run(want, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				fallback := captureDefaultLog(t)
+				g := newShardGroup(t, newWatchRig(t), 2)
+				a := g.start("a", drainFor(time.Second))
+				g.settle(1, time.Second)
+				reject(t, g, a)
+				fallback.await(t, want)
+			})
+		})
+	}
+}
+
+func TestElectionRunLogsDiscardedErrorWithoutLogger(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		fallback := captureDefaultLog(t)
+		r := newRig(t)
+		terms := 0
+		check(t, r.connect(t).Election("a").Run(t.Context(), nil, func(ctx context.Context, l *Leadership) error {
+			terms++
+			switch terms {
+			case 1:
+				r.revokeSilently(t, l.Lock, false)
+				return errors.New("disk is full")
+			case 2:
+				check(t, l.Resign(t.Context()))
+				return ctx.Err()
+			}
+			return nil
+		}))
+		fallback.expectCount(t, "disk is full", 1)
+		fallback.expectCount(t, "coordd: ", 1)
+	})
+}
+
+func TestLockerLogsRejectedLoginOnceWithoutLogger(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		fallback := captureDefaultLog(t)
+		c, restore := newRig(t).connectFailing(t, rejectLogin)
+		const message = "coordd: failed to acquire lock"
+		locker := c.Locker("a")
+		locked := inBackground(func() error {
+			locker.Lock()
+			return nil
+		})
+		fallback.await(t, message)
+		time.Sleep(time.Minute) // virtual time, for further attempts
+		restore()
+		check(t, <-locked)
+		fallback.expectCount(t, message, 1)
+	})
+}
