@@ -10,17 +10,43 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-// shardHealthText describes a group's state, unhealthy workers, errors and crashes. The text follows
-// the other output of `shard ls`, whose line numbers scripts may depend on.
+// shardStatePrefix begins the first line of `shard ls`. Scripts search for a line that starts with
+// "state: " and read its second field, or skip two lines and read the rest as workers.
+func shardStatePrefix(info client.ShardsInfo) string {
+	if info.State == "" {
+		return ""
+	}
+	return fmt.Sprintf("state: %s - ", info.State)
+}
+
+// isShardGroupHealthy reports whether all shards run and no worker is unhealthy. Such a group can
+// still have a record of past crashes.
+func isShardGroupHealthy(info client.ShardsInfo) bool {
+	return info.State == client.ShardsOK && len(unhealthyWorkerRows(info)) == 0
+}
+
+// shardHealthText describes a group's unhealthy workers, errors and crashes. The text follows the
+// other output of `shard ls`, whose line numbers scripts may depend on.
 func shardHealthText(info client.ShardsInfo) string {
 	if info.State == "" {
 		return ""
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "\nstate: %s\n", info.State)
 	if len(info.Workers) == 0 {
 		fmt.Fprintf(&b, "recorded count: %d\n", info.RecordedCount)
 	}
+	if text := affectedShardsText(info); text != "" {
+		b.WriteString("\n" + text)
+	}
+	writeShortTable(&b, []string{"HEALTH", "WORKER", "FAILING"}, unhealthyWorkerRows(info))
+	writeShortTable(&b, []string{"SHARD", "WORKER", "ERROR"}, shardErrorRows(info))
+	writeShortTable(&b, []string{"CRASHED", "WORKER"}, shardCrashRows(info))
+	return b.String()
+}
+
+// affectedShardsText describes the failing and the stalled shards.
+func affectedShardsText(info client.ShardsInfo) string {
+	var b strings.Builder
 	if info.Failing > 0 {
 		fmt.Fprintf(&b, "failing: %s\n", countText(uint64(info.Failing), "shard", "shards"))
 	}
@@ -33,9 +59,6 @@ func shardHealthText(info client.ShardsInfo) string {
 	if len(stalled) > 0 {
 		fmt.Fprintf(&b, "stalled shards: %s\n", shardRanges(stalled))
 	}
-	writeShortTable(&b, []string{"HEALTH", "WORKER", "FAILING"}, unhealthyWorkerRows(info))
-	writeShortTable(&b, []string{"SHARD", "WORKER", "ERROR"}, shardErrorRows(info))
-	writeShortTable(&b, []string{"CRASHED", "WORKER"}, shardCrashRows(info))
 	return b.String()
 }
 

@@ -25,10 +25,11 @@ func shardListCommand(c *clientFlags) *cobra.Command {
 		Args:              atMost(1),
 		ValidArgsFunction: c.completeNames(shardGroupNames),
 		Long: "Without NAME, list all groups and their states.\n\n" +
-			"With NAME, show the group's workers with their shards, the unowned shards and\n" +
-			"stuck handovers, then its state, unhealthy workers and errors. Long lists are\n" +
-			"shortened; --all prints one row for each shard instead. JSON and YAML output is\n" +
-			"not shortened. The exit code is 0 in every state, and for an unknown name.\n\n" +
+			"With NAME, show the group's state and its workers with their shards, then the\n" +
+			"unowned shards, stuck handovers, unhealthy workers, errors and crashes. The past\n" +
+			"crashes of a healthy group go to stderr. Long lists are shortened; --all prints\n" +
+			"one row for each shard instead. JSON and YAML output is not shortened. The exit\n" +
+			"code is 0 in every state, and for an unknown name.\n\n" +
 			"States of a group:\n" +
 			"  OK        every shard has a healthy owner\n" +
 			"  DEGRADED  shards are unowned, stuck, failing, or stalled on an unresponsive or\n" +
@@ -67,7 +68,7 @@ func shardListCommand(c *clientFlags) *cobra.Command {
 			case *all:
 				return shardTable(out, info.Shards)
 			default:
-				return printShardSummary(out, info)
+				return printShardSummary(out, cmd.ErrOrStderr(), info)
 			}
 		})
 	}
@@ -149,10 +150,10 @@ func shardTable(out io.Writer, shards []client.ShardInfo) error {
 }
 
 // printShardSummary prints a group in a form whose length does not depend on the number of shards.
-func printShardSummary(out io.Writer, info client.ShardsInfo) error {
+func printShardSummary(out, errOut io.Writer, info client.ShardsInfo) error {
 	const stuckRows = 10
 	if len(info.Workers) == 0 {
-		_, err := fmt.Fprintf(out, "group %q has no workers\n%s", info.Name, shardHealthText(info))
+		_, err := fmt.Fprintf(out, "%sgroup %q has no workers\n%s", shardStatePrefix(info), info.Name, shardHealthText(info))
 		return err
 	}
 	byOwner, byState := make(map[string][]int), make(map[string][]client.ShardInfo)
@@ -183,6 +184,7 @@ func printShardSummary(out io.Writer, info client.ShardsInfo) error {
 	}
 
 	var b bytes.Buffer // writes to a Buffer cannot fail
+	b.WriteString(shardStatePrefix(info))
 	fmt.Fprintf(&b, "group %q has %s and %s: %d unowned, %d moving, %d stuck\n",
 		info.Name, countText(uint64(info.Count), "shard", "shards"),
 		countText(uint64(len(info.Workers)), "worker", "workers"), len(unowned), len(byState["moving"]), len(stuck))
@@ -202,8 +204,16 @@ func printShardSummary(out io.Writer, info client.ShardsInfo) error {
 			fmt.Fprintf(&b, "and %d more; use --all to list them\n", omitted)
 		}
 	}
-	b.WriteString(shardHealthText(info))
-	_, err := out.Write(b.Bytes())
+	if _, err := out.Write(b.Bytes()); err != nil {
+		return err
+	}
+	details := shardHealthText(info)
+	if isShardGroupHealthy(info) {
+		// The record keeps a crash for days, and scripts would read its row as a worker.
+		fmt.Fprint(errOut, details)
+		return nil
+	}
+	_, err := io.WriteString(out, details)
 	return err
 }
 

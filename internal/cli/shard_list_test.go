@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -36,7 +37,7 @@ SHARD  STATE  OWNER  FENCE  ASSIGNED  WAITING
 0      stuck  a      10     "b c"     7.0s
 `
 	var b strings.Builder
-	check(t, printShardSummary(&b, info))
+	check(t, printShardSummary(&b, io.Discard, info))
 	if b.String() != want {
 		t.Errorf("got:\n%s\nwant:\n%s", &b, want)
 	}
@@ -56,7 +57,7 @@ func TestShardSummaryFitsOneScreen(t *testing.T) {
 		info.Shards = append(info.Shards, s)
 	}
 	var b strings.Builder
-	check(t, printShardSummary(&b, info))
+	check(t, printShardSummary(&b, io.Discard, info))
 	lines := strings.Split(b.String(), "\n")
 	if len(lines) > 30 || !strings.Contains(b.String(), "and 921 more; use --all") {
 		t.Errorf("got %d lines:\n%s", len(lines), &b)
@@ -85,14 +86,13 @@ func TestShardSummaryShowsHealth(t *testing.T) {
 			{Worker: "b", Phase: client.ShardActive, Failing: 1, Failures: []client.ShardFailure{{Error: "two\nlines"}}},
 			{Worker: "b", Phase: client.ShardWaiting}, // a replacement
 		}}
-	want := `group "orders" has 3 shards and 4 workers: 0 unowned, 0 moving, 0 stuck
+	want := `state: DEGRADED - group "orders" has 3 shards and 4 workers: 0 unowned, 0 moving, 0 stuck
 WORKER  STATE    OWNS  SHARDS  METADATA
 a       waiting  0     -       -
 b       active   1     0       -
 c       active   1     1       -
 d       active   1     2       -
 
-state: DEGRADED
 failing: 1 shard
 stalled shards: 1-2
 
@@ -110,8 +110,45 @@ SHARD  WORKER  ERROR
 	at := crash.Format(time.RFC3339)
 	want += fmt.Sprintf("%-*s  WORKER\n%s  d\n", len(at), "CRASHED", at)
 	var b strings.Builder
-	check(t, printShardSummary(&b, info))
+	check(t, printShardSummary(&b, io.Discard, info))
 	if diff := cmp.Diff(want, b.String()); diff != "" {
 		t.Errorf("printShardSummary wrote other text (-want +got):\n%s", diff)
+	}
+}
+
+func TestShardSummaryEndsWithWorkersOfHealthyGroup(t *testing.T) {
+	t.Parallel()
+	const summary = `state: OK - group "orders" has 1 shard and 1 worker: 0 unowned, 0 moving, 0 stuck
+WORKER  STATE   OWNS  SHARDS  METADATA
+a       active  1     0       -
+`
+	type output struct{ Stdout, Stderr string }
+	for name, tc := range map[string]struct {
+		report client.ShardReport
+		want   output
+	}{
+		"healthy": {client.ShardReport{Worker: "a"}, output{Stdout: summary}},
+		"past crash": {
+			client.ShardReport{Worker: "b", Crashed: true},
+			output{Stdout: summary, Stderr: "\nCRASHED  WORKER\n-        b\n"},
+		},
+		"broken worker": {
+			client.ShardReport{Worker: "a", Broken: true},
+			output{Stdout: summary + "\nHEALTH  WORKER  FAILING\nbroken  a       0\n"},
+		},
+	} {
+		info := client.ShardsInfo{
+			Name:    "orders",
+			Count:   1,
+			State:   client.ShardsOK,
+			Workers: []client.ShardWorkerInfo{{Name: "a"}},
+			Shards:  []client.ShardInfo{{Owner: "a"}},
+			Reports: []client.ShardReport{tc.report},
+		}
+		var out, errOut strings.Builder
+		check(t, printShardSummary(&out, &errOut, info))
+		if diff := cmp.Diff(tc.want, output{out.String(), errOut.String()}); diff != "" {
+			t.Errorf("%s: printShardSummary wrote other text (-want +got):\n%s", name, diff)
+		}
 	}
 }

@@ -165,7 +165,7 @@ func TestShardRunReportsFailingCommand(t *testing.T) {
 	g.awaitListing(`"failures":\[\{"shard":1,"error":"the command exited with code 7"\}\]`, "-o", "json")
 	g.awaitRunning(w, 2)
 	check(t, w.Signal(syscall.SIGKILL))
-	g.awaitListing(`state: DOWN\nrecorded count: 3\n\nCRASHED +WORKER\n2\S+ +a\n`)
+	g.awaitListing(`state: DOWN - .*\nrecorded count: 3\n\nCRASHED +WORKER\n2\S+ +a\n`)
 }
 
 func TestShardRunReportsCommandThatCannotStartYet(t *testing.T) {
