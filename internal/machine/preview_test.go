@@ -56,7 +56,9 @@ func TestPreviewRespondsOnlyToCommandsWithoutEffect(t *testing.T) {
 			c := tc.command(p)
 			before := r.m.Live().Hash()
 			replies, propose := r.m.Preview([]Command{c}, idgen.Moment{Now: int64(r.now), Wall: r.wall()})
-			r.verify()
+			if err := r.m.check(); err != nil {
+				t.Errorf("Preview left an invalid state: %v", err)
+			}
 			if r.m.Live().Hash() != before {
 				t.Error("Preview changed the state, want no change")
 			}

@@ -273,6 +273,13 @@ type nodeStatus struct {
 	Cluster      struct {
 		ID string `json:"id"`
 	} `json:"cluster"`
+	Upgrade upgradeStatus `json:"upgrade"`
+}
+
+// upgradeStatus is zero if the node reports none.
+type upgradeStatus struct {
+	Finished        bool   `json:"finished"`
+	RollbackRelease string `json:"rollback_release"`
 }
 
 // status queries a node through its own NATS server.

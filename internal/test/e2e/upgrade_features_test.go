@@ -9,7 +9,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/http"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,15 +29,12 @@ type feature interface {
 // newFeature sets up a feature on a cluster that still runs the release.
 type newFeature func(ctx context.Context, u *upgrade) feature
 
-// releaseFeatures lists what each release added to locks and IDs over NATS. The load uses nothing from
-// a later release, so the upgraded nodes write no command or snapshot in a format newer than the
-// release.
+// releaseFeatures lists what each release added to locks and IDs over NATS.
 var releaseFeatures = []struct {
 	since    string
 	features []newFeature
 }{
-	{"0.2.0", []newFeature{newHTTPRenewals, newMarks}},
-	{"0.3.0", []newFeature{newHTTPAcquires, newWorkerLease}},
+	{"0.2.0", []newFeature{newHTTPRenewals, newHTTPAcquires, newWorkerLease, newMarks}},
 	// newQuotas comes first, because it waits until the leader knows that all members run 0.4.0.
 	{"0.4.0", []newFeature{
 		newQuotas, newFenceAdvances, newKeyReleases, newJobRecords, newShardRecords, newCertificateLogins,
@@ -67,9 +63,7 @@ func (u *upgrade) connectFeature(ctx context.Context, owner string) *client.Clie
 	return c
 }
 
-// httpRenewals keeps one hold that the release granted over HTTP. The feature only renews: on an
-// upgraded cluster, an HTTP acquire writes a command that rules out a rollback to 0.2.0.
-// [TestUpgradeUnderHTTPLoad] covers acquires for that release.
+// httpRenewals keeps one hold that the release granted over HTTP.
 type httpRenewals struct {
 	hold   *httpHold
 	issuer *cluster
@@ -114,7 +108,7 @@ func (f *httpRenewals) verify(ctx context.Context, c *cluster) error {
 	return nil
 }
 
-// httpAcquires acquires and releases locks over HTTP, which writes commands of version 7.
+// httpAcquires acquires and releases locks over HTTP.
 type httpAcquires struct {
 	web   *httpClient
 	fence uint64 // of the latest hold
@@ -156,7 +150,7 @@ func (f *httpAcquires) verify(ctx context.Context, c *cluster) error {
 	return nil
 }
 
-// workerLease generates snowflakes with a leased worker, which needs snapshots of version 6.
+// workerLease generates snowflakes with a leased worker.
 type workerLease struct {
 	flakes *client.Snowflake
 	latest int64
@@ -199,25 +193,6 @@ func (f *workerLease) verify(_ context.Context, c *cluster) error {
 type marks struct {
 	client *client.Client
 	fences map[string]uint64 // fencing token under which each key's job ran
-
-	mu        sync.Mutex // held during an operation
-	suspended bool       // no new job starts
-}
-
-// suspendJobs stops or resumes new jobs. A job that starts while all members are upgraded enables
-// job records, which rules out a rollback to a release before 0.4.0. [TestUpgradeWithScheduledJobs]
-// covers that case.
-func (u *upgrade) suspendJobs(suspended bool) {
-	if u.from.AtLeast("0.4.0") {
-		return
-	}
-	for _, f := range u.features {
-		if m, ok := f.(*marks); ok {
-			m.mu.Lock()
-			m.suspended = suspended
-			m.mu.Unlock()
-		}
-	}
 }
 
 const markedLock = "upgrade-job"
@@ -233,12 +208,10 @@ func jobKey(n int) string { return fmt.Sprint("key-", n) }
 
 // operate checks that the first job does not run again, and runs the job of a new key.
 func (f *marks) operate(ctx context.Context) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
 	_, err := f.client.Once(ctx, markedLock, jobKey(0), func(context.Context, *client.Lock) error {
 		return fmt.Errorf("job %s ran twice", jobKey(0))
 	})
-	if err != nil || f.suspended {
+	if err != nil {
 		return err
 	}
 	return f.runNextJob(ctx)

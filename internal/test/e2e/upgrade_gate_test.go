@@ -14,9 +14,8 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// TestUpgradeRejectsOldNodes replaces a member of a cluster that has used commands of version 7. The
-// cluster must serve HTTP locks meanwhile, and reject each release that lacks those commands, with
-// --peers and with --join. The cluster must accept every other release.
+// TestUpgradeRejectsOldNodes replaces a member of a new cluster, which starts finished. The cluster
+// must serve HTTP locks meanwhile, and reject each earlier release, with --peers and with --join.
 func TestUpgradeRejectsOldNodes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
@@ -49,9 +48,6 @@ func TestUpgradeRejectsOldNodes(t *testing.T) {
 	withJoin := lost.args
 	const reason = "is too old for this cluster"
 	for _, r := range releasesSince(firstRelease) {
-		if !r.tooOld {
-			continue
-		}
 		bin := r.binary(t)
 		for _, lost.args = range [][]string{withPeers, withJoin} {
 			r.adapt(lost)
@@ -76,16 +72,4 @@ func TestUpgradeRejectsOldNodes(t *testing.T) {
 	testenv.Must(t, os.RemoveAll(lost.dataDir))
 	c.start(lost)
 	c.expectVoters("n1", "n2", "n3")
-
-	web.nodes, web.at = []*node{lost}, 0
-	for _, r := range releasesSince(firstRelease) {
-		if r.tooOld {
-			continue
-		}
-		lost.terminate(t)
-		c.bin = r.binary(t)
-		c.join(lost, true)
-		c.expectVoters("n1", "n2", "n3")
-		testenv.Eventually(t, r.Version+" to issue a token of the new form", func() bool { return acquire() == newTokenForm })
-	}
 }

@@ -45,8 +45,8 @@ type keptHold struct {
 
 // TestUpgradeUnderHTTPLoad upgrades 0.2.0 while HTTP callers use old and new nodes. No acquire may
 // be rejected, and every token must renew at every node. One member is rolled back in place while
-// another is still old. Once all members are upgraded, acquires write commands that 0.2.0 cannot
-// read, and 0.2.0 must exit without changing the log.
+// another is still old. Tokens keep the old form until the upgrade is finished. 0.2.0 must then exit
+// without changing the log.
 func TestUpgradeUnderHTTPLoad(t *testing.T) {
 	t.Parallel()
 	u := &httpUpgrade{upgrade: newUpgrade(t, releaseOf("0.2.0"))}
@@ -60,11 +60,7 @@ func TestUpgradeUnderHTTPLoad(t *testing.T) {
 	u.underLoad(u.forward)
 	t.Logf("%d tokens of the old form, %d of the new form", u.tokens[oldTokenForm].Load(), u.tokens[newTokenForm].Load())
 
-	u.stopAll()
-	for _, nd := range u.nodes {
-		u.expectRejection(nd, "this program reads up to", storedLog)
-	}
-	u.start(u.nodes...)
+	u.expectRollbackEnded("this program reads up to")
 	u.checkKept()
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
@@ -116,12 +112,10 @@ func (u *httpUpgrade) forward() {
 	restart("upgrade", first[0], u.new)
 	u.stage(first[1])
 
-	u.do("upgrade", func() {
-		last.terminate(u.t)
-		u.serveUnder(first[1]) // a member that is down still counts as old
-		u.form.Store(anyTokenForm)
-		u.start(last)
-	})
+	restart("upgrade", last, u.new)
+	u.serveUnder(first[1])
+	u.form.Store(anyTokenForm)
+	u.finishUpgrade()
 	for _, nd := range u.nodes {
 		testenv.Eventually(u.t, nd.name+" to issue tokens of the new form", func() bool {
 			ctx, cancel := bounded()

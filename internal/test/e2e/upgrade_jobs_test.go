@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -33,53 +32,6 @@ var scheduledCallers = []string{oldCLI, oldPython, newCLI}
 
 // twoSchedulesLock is the lock name that two schedules share.
 const twoSchedulesLock = "reports"
-
-// TestUpgradeWithScheduledJobs upgrades 0.3.0 while old and new callers share two schedules under
-// one lock name. Every run must execute exactly once. A rollback must work while a member is old.
-// Afterwards the cluster records the attempts of all callers, and 0.3.0 must reject the log.
-func TestUpgradeWithScheduledJobs(t *testing.T) {
-	t.Parallel()
-	u := newUpgrade(t, releaseOf("0.3.0"))
-	j := newScheduledJobs(u)
-	u.loads = append(u.loads, &featureLoad{operate: j.operate})
-	daily, twiceDaily := j.runsOf(0)
-	j.expectExecutions(1, oldCLI, "edited", daily)
-	j.expectExecutions(1, newCLI, "old-leader", daily, "--once-by-time")
-
-	last := u.waitLeader(nil)
-	first := u.others(last)
-	u.underLoad(func() {
-		u.restartWith("upgrade", first[0], u.new)
-		u.serveUnder(last)
-		u.restartWith("upgrade", first[1], u.new)
-		u.serveUnder(first[0])
-		u.restartWith("downgrade in place", first[0], u.old)
-		u.serveUnder(first[0])
-		u.restartWith("upgrade", first[0], u.new)
-		u.serveUnder(first[1])
-		u.restartWith("upgrade", last, u.new)
-		u.serveUnder(first[1])
-		u.serveUnder(last)
-	})
-	u.verify(u.cluster, "after the upgrade")
-
-	// The mark of 0.3.0 counts for every caller, and with the option also for an edited schedule.
-	j.expectExecutions(0, newCLI, "edited", twiceDaily, "--once-by-time")
-	for _, caller := range scheduledCallers {
-		j.expectExecutions(0, caller, "edited", daily)
-	}
-	j.failAndRetry(daily)
-	j.checkHistories(daily)
-
-	u.stopAll()
-	for _, nd := range u.nodes {
-		u.expectRejection(nd, "unsupported command version 9", storedLog)
-	}
-	u.start(u.nodes...)
-	u.verify(u.cluster, "after a restart of all nodes")
-	j.checkHistories(daily)
-	u.finish()
-}
 
 // failureCode is the exit code of a job that fails.
 const failureCode = 42

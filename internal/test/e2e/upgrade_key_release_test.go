@@ -10,49 +10,9 @@ import (
 	"net/http"
 	"net/url"
 	"sync/atomic"
-	"testing"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/test/testenv"
 )
-
-// TestUpgradeWithIdempotencyRelease upgrades 0.3.0 while a caller sends Idempotency-Release. The
-// nodes must ignore the header while a member is old, so that a rollback stays possible. Afterwards
-// they write commands that 0.3.0 cannot read, and 0.3.0 must exit without changing the log.
-func TestUpgradeWithIdempotencyRelease(t *testing.T) {
-	t.Parallel()
-	u := newUpgrade(t, releaseOf("0.3.0"))
-	f := newKeyReleases(t.Context(), u).(*keyReleases)
-	u.features = append(u.features, f)
-	u.loads = append(u.loads, &featureLoad{operate: f.operate})
-	last := u.waitLeader(nil)
-	first := u.others(last)
-	u.underLoad(func() {
-		u.restartWith("upgrade", first[0], u.new)
-		u.serveUnder(last)
-		u.restartWith("upgrade", first[1], u.new)
-		u.serveUnder(first[0])
-		u.restartWith("downgrade in place", first[0], u.old)
-		u.serveUnder(first[0])
-		u.restartWith("upgrade", first[0], u.new)
-		u.serveUnder(first[1])
-		if n := f.rejected.Load(); n > 0 {
-			t.Errorf("%d duplicates were rejected while a member ran 0.3.0, want the same grant for all", n)
-		}
-		u.restartWith("upgrade", last, u.new)
-		testenv.Eventually(t, "a duplicate to be rejected", func() bool { return f.rejected.Load() > 0 })
-		u.serveUnder(last)
-	})
-	u.verify(u.cluster, "after the upgrade")
-
-	u.stopAll()
-	for _, nd := range u.nodes {
-		u.expectRejection(nd, "unsupported command version 8", storedLog)
-	}
-	u.start(u.nodes...)
-	u.verify(u.cluster, "after a restart of all nodes")
-	u.finish()
-}
 
 // keyReleases releases keyed HTTP locks with Idempotency-Release, which writes commands of version
 // 8, and then duplicates each acquire.

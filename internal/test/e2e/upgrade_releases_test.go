@@ -24,17 +24,13 @@ type releaseLimits struct {
 	// has opened. If rejection is empty, the release must open such a directory.
 	rejection string
 
-	// tooOld is set if a cluster that has used commands of version 7 must reject the release's nodes.
-	tooOld bool
-
 	// unknownFlags are the flags of the production profile that the release does not have.
 	unknownFlags []string
 }
 
 // limitsOfRelease has a row for each version with limits.
 var limitsOfRelease = map[string]releaseLimits{
-	"0.1.0": {tooOld: true, rejection: "no slot of the sidecar can be read", unknownFlags: []string{"--nats-advertise"}},
-	"0.2.0": {tooOld: true},
+	"0.1.0": {rejection: "no slot of the sidecar can be read", unknownFlags: []string{"--nats-advertise"}},
 }
 
 // firstRelease is the oldest version.

@@ -32,8 +32,8 @@ echo "$2 $COORDD_FENCE $$ $overlap" >&9
 wait`
 
 // TestUpgradeShardWorkers deploys new workers over those of 0.3.0 and back, under load, against old,
-// mixed and new nodes. No shard may have two owners, and all shards must run after each step. A
-// rollback of the nodes must work until the cluster stores the first report of a worker.
+// mixed and new nodes. No shard may have two owners, and all shards must run after each step. The
+// cluster must store no report of a worker until the upgrade is finished.
 func TestUpgradeShardWorkers(t *testing.T) {
 	t.Parallel()
 	u := newUpgrade(t, releaseOf("0.3.0"))
@@ -49,7 +49,6 @@ func TestUpgradeShardWorkers(t *testing.T) {
 		d.deploy("new workers, old nodes", u.new)
 		d.deploy("old workers, old nodes", u.old)
 
-		// A new leader must not store a report while a member is old.
 		u.restartWith("upgrade", first[0], u.new)
 		u.restartWith("upgrade", first[1], u.new)
 		u.serveUnder(first[0])
@@ -57,14 +56,16 @@ func TestUpgradeShardWorkers(t *testing.T) {
 		d.expectReports(0)
 		d.replace("old worker, mixed nodes", 0, u.old)
 
-		// Old workers alone do not end the rollback.
+		// A new worker does not end the rollback.
 		u.restartWith("upgrade", last, u.new)
-		d.replace("old workers, new nodes", 0, u.old)
+		d.replace("new worker, new nodes", 0, u.new)
+		d.expectReports(0)
 		u.restartWith("downgrade in place", first[0], u.old)
 		u.serveUnder(first[0])
 		u.restartWith("upgrade", first[0], u.new)
 		u.serveUnder(last)
 
+		u.finishUpgrade()
 		d.deploy("new workers, new nodes", u.new)
 		d.expectReports(deployedWorkers)
 		d.deploy("old workers, new nodes", u.old)
@@ -74,12 +75,6 @@ func TestUpgradeShardWorkers(t *testing.T) {
 	d.stop()
 	d.expectState(client.ShardsStopped)
 
-	u.stopAll()
-	for _, nd := range u.nodes {
-		u.expectRejection(nd, "unsupported command version 10", storedLog)
-	}
-	u.start(u.nodes...)
-	d.expectState(client.ShardsStopped)
 	u.finish()
 }
 

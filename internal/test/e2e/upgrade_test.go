@@ -60,6 +60,7 @@ type featureLoad struct {
 // It then checks each rollback path: opening the upgraded directories with the release, restoring a
 // backup, and a rolling downgrade under load. No operation may fail, every lock held at the start
 // must be held at the end with the same fencing token, and no completion record may be lost.
+// [TestUpgradeWithReleasedPrograms] covers the finish.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	forEachRelease(t, firstRelease, func(t *testing.T, r release) {
@@ -102,6 +103,7 @@ func testUpgrade(t *testing.T, from release) {
 
 	u.underLoad(u.forward)
 	u.verify(c, "after the upgrade")
+	u.expectRollbackRelease(from.Version)
 	u.reopen()
 	u.restore(t.TempDir())
 	u.underLoad(u.downgrade)
@@ -141,7 +143,6 @@ func (u *upgrade) forward() {
 	u.serveUnder(last)
 	upgrade(first[1])
 	u.serveUnder(last)
-	u.suspendJobs(true)
 	upgrade(last)
 	u.serveUnder(u.waitLeader(nil))
 }
@@ -184,6 +185,7 @@ func (u *upgrade) reopen() {
 	u.bin = u.new
 	u.start(u.nodes...)
 	u.verify(u.cluster, "after a restart of all nodes")
+	u.expectRollbackRelease(u.from.Version)
 }
 
 // stopAll shuts down one node and kills the others, to leave both kinds of directory.
@@ -221,14 +223,20 @@ func (u *upgrade) backUp(dir string) (file string) {
 	return file
 }
 
-// restore starts a cluster of the release from a backup that the new version made.
-func (u *upgrade) restore(dir string) {
-	file, data := u.backUp(dir), filepath.Join(dir, "restored")
-	next := clusterIn(u.t, u.profile, u.old, data)
+// restoreWith starts a cluster of one node from a backup.
+func (u *upgrade) restoreWith(bin, file string) *cluster {
+	data := filepath.Join(u.t.TempDir(), "restored")
+	next := clusterIn(u.t, u.profile, bin, data)
 	next.configure(u.tenants.flags...)
 	u.from.adapt(next.nodes...)
 	next.must(next.coordd("snapshot", "restore", file, "--name", "n1", "--cluster", next.nodes[0].flag("--cluster"), "--data-dir", data, "--domain", "40001"))
 	next.start(next.nodes...)
+	return next
+}
+
+// restore starts a cluster of the release from a backup that the new version made.
+func (u *upgrade) restore(dir string) {
+	next := u.restoreWith(u.old, u.backUp(dir))
 	c, err := next.connectApp(u.t.Context())
 	if err != nil {
 		u.t.Fatal(err)
@@ -259,7 +267,6 @@ func (u *upgrade) downgrade() {
 		} else {
 			u.do("downgrade in place", func() { nd.terminate(u.t); u.start(nd) })
 		}
-		u.suspendJobs(false)
 		u.serveUnder(u.waitLeader(nil))
 	}
 	u.expectVoters("n1", "n2", "n3")

@@ -1,0 +1,125 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"fmt"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+// TestUpgradeGatesNewFormats sends operator requests that need a newer format than that of 0.3.0.
+// They must fail until the upgrade is finished, and name the remedy.
+func TestUpgradeGatesNewFormats(t *testing.T) {
+	t.Parallel()
+	u := newUpgrade(t, releaseOf("0.3.0"))
+	requests := [][]string{{"fence", "advance", "--above", "5000"}, {"quota", "set", "default", "--holds", "1"}}
+	expectRejections := func(want string) {
+		t.Helper()
+		for _, args := range requests {
+			// On a busy host, the short timeout can expire first.
+			testenv.Must(t, testenv.Poll("a rejection", func() error {
+				_, err := u.coordd(append(args, "--nats-url", u.urls, "--timeout", "2s")...)
+				if err == nil {
+					t.Fatalf("%q succeeded before the finish, want an error", args)
+				}
+				if !strings.Contains(err.Error(), want) {
+					return fmt.Errorf("%q returned %w, want %q", args, err, want)
+				}
+				return nil
+			}))
+		}
+	}
+	u.bin = u.new
+	expectRejections("does not support")
+	for _, nd := range u.nodes {
+		u.restartWith("upgrade", nd, u.new)
+	}
+	expectRejections("coordd upgrade finish")
+	if got := u.nextToken(); got != 1 {
+		t.Errorf("the grant after the rejections has token %d, want 1", got)
+	}
+	u.finishUpgrade()
+	for _, args := range requests {
+		u.must(u.operate(args...))
+	}
+	if got := u.nextToken(); got != 5001 {
+		t.Errorf("the grant after the advance has token %d, want 5001", got)
+	}
+}
+
+// expectRollbackRelease waits until every node reports the release, or a finished upgrade for "".
+func (u *upgrade) expectRollbackRelease(version string) {
+	u.t.Helper()
+	want := upgradeStatus{Finished: version == "", RollbackRelease: version}
+	for _, nd := range u.nodes {
+		testenv.Must(u.t, testenv.Poll("the upgrade status of "+nd.name, func() error {
+			st, err := nd.status()
+			if err == nil && st.Upgrade != want {
+				return fmt.Errorf("status returned the upgrade %+v, want %+v", st.Upgrade, want)
+			}
+			return err
+		}))
+	}
+}
+
+// requestFinish runs `coordd upgrade finish`.
+func (u *upgrade) requestFinish() (output string, err error) {
+	cmd := exec.CommandContext(u.t.Context(), u.new, "upgrade", "finish", "--nats-url", u.urls, "--timeout", "1m")
+	out, err := withLogin(cmd, u.profile, u.profile.Operator).CombinedOutput()
+	return string(out), err
+}
+
+// finishUpgrade finishes the upgrade, and waits until every node knows that.
+func (u *upgrade) finishUpgrade() {
+	u.t.Helper()
+	u.expectRollbackRelease(u.from.Version)
+	var out string
+	u.do("finish", func() {
+		testenv.Must(u.t, testenv.Poll("the finish", func() (err error) {
+			if out, err = u.requestFinish(); err != nil { // a member may still be connecting
+				return fmt.Errorf("upgrade finish returned %w: %s", err, out)
+			}
+			return nil
+		}))
+	})
+	if !u.from.AtLeast("0.4.0") && !strings.Contains(out, "snapshot save") {
+		u.t.Errorf("upgrade finish printed %q, want a warning about the backup hosts", out)
+	}
+	u.expectRollbackRelease("")
+}
+
+// expectFinishRejected checks that an old member prevents the finish. The leader must be new.
+func (u *upgrade) expectFinishRejected(old *node) {
+	u.t.Helper()
+	want := "member " + old.name + " runs an earlier release"
+	testenv.Must(u.t, testenv.Poll("a rejected finish", func() error {
+		out, err := u.requestFinish()
+		if err == nil {
+			u.t.Fatalf("upgrade finish succeeded while %s is old, want a rejection: %s", old.name, out)
+		}
+		if !strings.Contains(out, want) {
+			return fmt.Errorf("upgrade finish printed %q, want %q", out, want)
+		}
+		return nil
+	}))
+}
+
+// expectRollbackEnded checks that the release rejects every directory without changing its log, and
+// starts the new version again.
+func (u *upgrade) expectRollbackEnded(message string) {
+	u.t.Helper()
+	u.stopAll()
+	for _, nd := range u.nodes {
+		u.expectRejection(nd, message, storedLog)
+	}
+	u.bin = u.new
+	u.start(u.nodes...)
+	u.expectRollbackRelease("")
+}
+
+// finishedRejection is the error of 0.3.0 and 0.4.0 for the log of a finished upgrade.
+const finishedRejection = "unsupported command version 12"
