@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"regexp"
+	"strconv"
 	"testing"
 )
 
@@ -18,6 +20,25 @@ func TestSnapshotNeedsTheVersionOfItsSample(t *testing.T) {
 		}
 		if got, err := SnapshotNeeds(bytes.NewReader(data)); got != want || err != nil {
 			t.Errorf("the sample of version %d needs version %d: %v", want, got, err)
+		}
+	}
+}
+
+// The list of releases decides to which one `coordd status` says that a cluster can return.
+func TestEarliestReleaseKnowsEveryRelease(t *testing.T) {
+	t.Parallel()
+	guide, err := os.ReadFile("../../docs/upgrade.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows := regexp.MustCompile("(?m)^\\| ([0-9.]+) \\| `[0-9a-f]+` \\| ([0-9]+) \\|").FindAllSubmatch(guide, -1)
+	if len(rows) != len(releases) {
+		t.Fatalf("the upgrade guide lists %d releases, want %d", len(rows), len(releases))
+	}
+	for _, row := range rows {
+		version, err := strconv.ParseUint(string(row[2]), 10, 32)
+		if got := EarliestRelease(uint32(version)); err != nil || got != string(row[1]) {
+			t.Errorf("EarliestRelease(%s) returned %q, want %s: %v", row[2], got, row[1], err)
 		}
 	}
 }
