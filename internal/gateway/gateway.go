@@ -49,7 +49,7 @@ type Config struct {
 	// Cluster returns the cluster ID, which is empty while unknown, and whether all members run a
 	// release later than 0.2.0. If Cluster is nil, the ID is unknown and upgraded is false.
 	Cluster func() (id string, upgraded bool)
-	// ForgetsResults reports whether all members run a release later than 0.3.0. If it is nil, the
+	// ForgetsResults reports whether the version limit is above that of 0.3.0. If it is nil, the
 	// gateway ignores the Idempotency-Release header.
 	ForgetsResults func() bool
 	// CheckSession reports whether a live session in a namespace has the given ID and secret. It

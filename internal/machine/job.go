@@ -32,7 +32,7 @@ func hasJobKey(mode Mode, metadata map[string]string) bool {
 func runsByTime(h *locks.Hold) bool { return h.Metadata[JobByTimeMetadata] == "true" }
 
 // StartsJob reports whether the command acquires a lock for a job. The leader proposes
-// KindEnableJobs before the first such command after all members support JobsVersion.
+// KindEnableJobs before the first such command once the version limit allows JobsVersion.
 func (c *Command) StartsJob() bool {
 	switch b := c.Body.(type) {
 	case *Acquire:

@@ -198,8 +198,8 @@ func (s *Service) now(stateTime int64) int64 {
 	return stateTime
 }
 
-// Cluster returns the cluster's ID, which is empty while unknown, and reports whether all members
-// run a release later than 0.2.0.
+// Cluster returns the cluster's ID, which is empty while unknown, and reports whether the version
+// limit is above that of 0.2.0.
 func (s *Service) Cluster() (id string, upgraded bool) {
 	return s.clusterID(), s.node.LowestVersion() >= machine.OnceVersion
 }

@@ -270,7 +270,7 @@ func TestManualOperations(t *testing.T) {
 }
 
 // TestManualUpgrade deploys each release that supports a rollback in place, upgrades it, rolls back,
-// and upgrades again.
+// upgrades again, and finishes.
 func TestManualUpgrade(t *testing.T) { forEachRelease(t, "0.2.0", testManualUpgrade) }
 
 func testManualUpgrade(t *testing.T, from release) {
@@ -288,7 +288,7 @@ func testManualUpgrade(t *testing.T, from release) {
 			m.eventually(b.text) // the leader must first learn that all members support quotas
 		}
 	}
-	if from.AtLeast("0.4.0") { // a quota rules out the rollback to an earlier release
+	if from.AtLeast("0.4.0") {
 		setQuota()
 	}
 
@@ -303,6 +303,8 @@ func testManualUpgrade(t *testing.T, from release) {
 		m.expectVoters("n1", "n2", "n3")
 		expectHeld()
 	}
+	m.run(m.blocks("upgrade: Finish the upgrade")...)
+	expectHeld()
 	setQuota()
 	m.acquire(client, fence)
 	m.expectAllRun()
