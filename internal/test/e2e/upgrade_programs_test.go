@@ -61,6 +61,13 @@ func testReleasedPrograms(t *testing.T, from release) {
 			}
 		}
 	}
+	replace := func(nd *node) {
+		u.bin = u.new
+		u.do("replacement", func() {
+			nd.terminate(t)
+			u.join(nd, true)
+		})
+	}
 	var backup string
 	var backedUp scheduledJobs
 	backUp := func() {
@@ -74,11 +81,14 @@ func testReleasedPrograms(t *testing.T, from release) {
 			j.failAndRetry(daily)
 		}
 		changeAll("rollback", u.old)
-		u.restartWith("upgrade", u.nodes[0], u.new)
+
+		// New members inherit the version limit, first from an old leader and then from a new one.
+		replace(u.nodes[0])
 		u.restartWith("upgrade", u.nodes[1], u.new)
 		u.serveUnder(u.nodes[0])
 		u.expectFinishRejected(u.nodes[2])
-		u.restartWith("upgrade", u.nodes[2], u.new)
+		replace(u.nodes[2])
+		replace(u.nodes[1])
 		if n := releases.rejected.Load(); n > 0 && !hasRecords {
 			t.Errorf("%d duplicates were rejected before the finish, want the same grant for all", n)
 		}
