@@ -164,6 +164,7 @@ var compositeRoutes = map[*verb.Spec][]*route{
 	verb.SnapshotSave: {
 		{method: get, path: "/snapshot", serve: saveSnapshot,
 			summary: "Download a current snapshot for coordd snapshot restore.",
-			verb:    verb.SnapshotSave, long: true, mediaType: "application/octet-stream"},
+			verb:    verb.SnapshotSave, in: new(coorddv1.SnapshotSaveRequest), paramFields: []string{"format"},
+			long: true, mediaType: "application/octet-stream"},
 	},
 }

@@ -6,14 +6,21 @@ import (
 	"strconv"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // saveSnapshot streams a snapshot from the leader. If the transfer fails midway, the server closes
 // the connection before sending Content-Length bytes. HTTP/1.0, which nginx uses for upstreams by
 // default, has no other way to signal a truncated body.
 func saveSnapshot(c *call) error {
+	request := new(coorddv1.SnapshotSaveRequest)
+	if err := c.params.into(request); err != nil {
+		return err
+	}
+	// A caller that states no format may be a backup job of an earlier release.
+	ctx := verb.WithSnapshotFormat(c.ctx, request.GetFormat())
 	d := &download{c: c}
-	_, err := c.operator().SaveSnapshot(c.ctx, d, d.send)
+	_, err := c.operator().SaveSnapshot(ctx, d, d.send)
 	return cmp.Or(err, d.err)
 }
 

@@ -272,6 +272,8 @@ const longestSave = 2 * time.Minute
 // it to w and returns its size. If the leader changes, the transfer restarts at offset 0. progress,
 // if not nil, receives the bytes written so far and the total size. Use `coordd snapshot inspect`
 // to verify the snapshot's checksums.
+//
+// The snapshot has the leader's format, so restoring it may require the leader's release.
 func (o *Operator) SaveSnapshot(
 	ctx context.Context, w io.WriterAt, progress func(got, size int64),
 ) (size int64, err error) {
@@ -287,12 +289,22 @@ func (o *Operator) saveOnce(ctx context.Context, w io.WriterAt, progress func(go
 	if _, err := o.Members(ctx); err != nil { // a response proves that the leader has a quorum
 		return 0, err
 	}
-	req := &coorddv1.SnapshotSaveRequest{Snapshot: fmt.Sprintf("%016x", rand.Uint64())}
+	req := &coorddv1.SnapshotSaveRequest{
+		Snapshot: fmt.Sprintf("%016x", rand.Uint64()),
+		Format:   verb.SnapshotFormatOf(ctx),
+	}
 	q := requestOptions{limit: max(o.cfg.timeout, longestSave)}
 	route := o.route(verb.SnapshotSave, "")
 	for {
 		r := &coorddv1.SnapshotSaveReply{}
-		if err := o.sendAdmin(ctx, route, q, req, r); err != nil {
+		err := o.sendAdmin(ctx, route, q, req, r)
+		if req.Format != 0 && leaderLacksField(err) {
+			// Releases up to 0.4.0 reject the field. If such a member became the leader during the
+			// download, the retry fails with NOT_FOUND, and the next download states the format again.
+			req.Format = 0
+			continue
+		}
+		if err != nil {
 			return 0, err
 		}
 		if r.GetOffset() != req.Offset || len(r.GetData()) == 0 && r.GetOffset() != r.GetSize() {
