@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 
+	"github.com/coordd/coordd/internal/datadir"
 	"github.com/coordd/coordd/pkg/raft/storage"
 )
 
@@ -29,15 +30,40 @@ func (d *Daemon) scratch() (*os.File, error) {
 
 // saveSnapshot writes a current snapshot for an operator, and fails if that would use disk space
 // that the log needs. The read barrier ensures that no newer leader has acknowledged later writes.
-func (d *Daemon) saveSnapshot(ctx context.Context, w io.Writer) (index uint64, err error) {
+func (d *Daemon) saveSnapshot(ctx context.Context, w io.Writer, downgrade bool) (index uint64, err error) {
 	if _, err := d.node.ReadBarrier(ctx); err != nil {
 		return 0, err
 	}
-	info, err := d.node.SaveSnapshot(ctx, &reserveWriter{
+	w = &reserveWriter{
 		w:    w,
 		free: func() (uint64, error) { return freeBytes(d.cfg.DataDir) },
-	})
-	return info.Meta.Index, err
+	}
+	if !downgrade {
+		info, err := d.node.SaveSnapshot(ctx, w)
+		return info.Meta.Index, err
+	}
+	snapshot, err := d.openCurrentSnapshot(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer snapshot.Close()
+	return snapshot.Info().Meta.Index, datadir.Downgrade(ctx, w, snapshot)
+}
+
+// openCurrentSnapshot takes a snapshot and opens the stored file. A downgrade reads its source
+// twice, and a copy of the source would need more disk space.
+func (d *Daemon) openCurrentSnapshot(ctx context.Context) (storage.SnapshotReader, error) {
+	for {
+		info, err := d.node.SaveSnapshot(ctx, io.Discard)
+		if err != nil {
+			return nil, err
+		}
+		snapshot, err := d.snaps.Open(info.Meta.Index, info.Meta.Term)
+		// The node deletes a snapshot once it has two newer ones.
+		if !errors.Is(err, storage.ErrNoSnapshot) || ctx.Err() != nil {
+			return snapshot, err
+		}
+	}
 }
 
 // reserveWriter fails before the disk fills up. It checks the free space every few MiB.

@@ -37,7 +37,7 @@ const (
 // disappears when the process exits. NATS messages are small, so the client requests chunks by
 // offset, which lets it set the pace and retry lost chunks.
 type snapshotSaver struct {
-	write func(ctx context.Context, w io.Writer) (index uint64, err error)
+	write func(ctx context.Context, w io.Writer, downgrade bool) (index uint64, err error)
 	open  func() (*os.File, error)
 
 	downloads sync.Map // see lockDownload
@@ -51,7 +51,9 @@ type snapshotSaver struct {
 type savedSnapshot struct {
 	readers map[sender]bool // senders with an audit record; guarded by snapshotSaver.mu
 
-	id    string
+	id        string
+	downgrade bool // the caller stated no format
+
 	done  chan struct{}
 	file  *os.File
 	index uint64
@@ -66,12 +68,13 @@ type savedSnapshot struct {
 // errSaving reports that another client is downloading a snapshot.
 var errSaving = errors.New("another snapshot download is in progress")
 
-// begin returns the snapshot with the given id. If it does not exist and first is set, begin
-// creates it.
-func (v *snapshotSaver) begin(ctx context.Context, id string, first bool) (*savedSnapshot, error) {
+// begin returns the snapshot with the given id and format. If it does not exist and first is set,
+// begin creates it. The same id in the other format is another snapshot, because the bytes differ.
+func (v *snapshotSaver) begin(ctx context.Context, id string, downgrade, first bool) (*savedSnapshot, error) {
 	v.mu.Lock()
 	old := v.saved
-	if old != nil && old.id == id && !old.closed.Load() {
+	isRequested := old != nil && old.id == id && old.downgrade == downgrade
+	if isRequested && !old.closed.Load() {
 		v.mu.Unlock()
 		select {
 		case <-old.done:
@@ -88,7 +91,7 @@ func (v *snapshotSaver) begin(ctx context.Context, id string, first bool) (*save
 		v.mu.Unlock()
 		return nil, errSaving
 	}
-	next := &savedSnapshot{id: id, readers: make(map[sender]bool), done: make(chan struct{})}
+	next := &savedSnapshot{id: id, downgrade: downgrade, readers: make(map[sender]bool), done: make(chan struct{})}
 	v.saved = next
 	v.mu.Unlock()
 	if old != nil {
@@ -107,7 +110,7 @@ func (s *savedSnapshot) fill(ctx context.Context, v *snapshotSaver) (err error) 
 	if s.file, err = v.open(); err != nil {
 		return fmt.Errorf("failed to create temporary snapshot file: %w", err)
 	}
-	if s.index, err = v.write(ctx, s.file); err != nil {
+	if s.index, err = v.write(ctx, s.file, s.downgrade); err != nil {
 		return fmt.Errorf("failed to write snapshot: %w", err)
 	}
 	if s.size, err = s.file.Seek(0, io.SeekEnd); err != nil {
@@ -187,7 +190,7 @@ func runSnapshotSave(
 		return nil, handler.BadRequest("invalid snapshot ID %s: must be 1 to 64 characters from A-Za-z0-9_-",
 			document.Quote(m.Snapshot))
 	}
-	snap, err := s.saver.begin(ctx, m.Snapshot, m.Offset == 0)
+	snap, err := s.saver.begin(ctx, m.Snapshot, m.Format == 0, m.Offset == 0)
 	switch {
 	case errors.Is(err, errSaving):
 		return nil, handler.Errorf(coorddv1.CodeBusy, "%s; retry in %v", errSaving, saveRetention)
@@ -195,7 +198,8 @@ func runSnapshotSave(
 		return nil, s.adminError("save snapshot", err)
 	case snap == nil:
 		return nil, handler.Errorf(coorddv1.CodeNotFound,
-			"snapshot %s not found on %s: the leader changed or the download was idle for %v; restart at offset 0",
+			"snapshot %s not found on %s: the leader or the request's format changed, "+
+				"or the download was idle for %v; restart at offset 0",
 			document.Quote(m.Snapshot), s.cfg.Name, saveRetention)
 	case m.Offset > uint64(snap.size):
 		return nil, handler.BadRequest("offset %d exceeds the snapshot size of %d bytes", m.Offset, snap.size)

@@ -23,7 +23,7 @@ func saveBench(t *testing.T, content []byte, taking func() error) (b *bench, tak
 	takes = make(chan struct{}, 64)
 	dir := t.TempDir()
 	b = newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
-		c.SaveSnapshot = func(_ context.Context, w io.Writer) (uint64, error) {
+		c.SaveSnapshot = func(_ context.Context, w io.Writer, _ bool) (uint64, error) {
 			takes <- struct{}{}
 			if taking != nil {
 				if err := taking(); err != nil {
@@ -104,6 +104,43 @@ func TestSnapshotIsFetchedInParts(t *testing.T) {
 	}
 	if o := b.admin("snapshot.save", `{}`); o["snapshot"] == "" || o["error"] != nil {
 		t.Errorf("without a name: %v", o["error"])
+	}
+}
+
+func TestSnapshotChunksNeverMixFormats(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	b := newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
+		c.Scratch = func() (*os.File, error) { return os.CreateTemp(dir, "") }
+		c.SaveSnapshot = func(_ context.Context, w io.Writer, downgrade bool) (uint64, error) {
+			fill := []byte("n")
+			if downgrade {
+				fill = []byte("d")
+			}
+			_, err := w.Write(bytes.Repeat(fill, savePartBytes+1))
+			return 77, err
+		}
+	})
+	request := func(format, offset int) string {
+		return fmt.Sprintf(`{"snapshot":"a","format":%d,"offset":%d}`, format, offset)
+	}
+	wantChunk := func(request string, want byte) {
+		t.Helper()
+		reply := b.admin("snapshot.save", request)
+		encoded, _ := reply["data"].(string)
+		data, err := base64.StdEncoding.DecodeString(encoded)
+		if err != nil || len(data) == 0 || data[0] != want {
+			t.Fatalf("snapshot.save %s returned %.8q and error %v, want a chunk of %q", request, data, reply["error"], want)
+		}
+	}
+	for _, c := range []struct {
+		format, other int
+		want          byte
+	}{{0, 11, 'd'}, {11, 0, 'n'}, {0, 99, 'd'}, {99, 0, 'n'}} {
+		wantChunk(request(c.format, 0), c.want)
+		b.wantCode("snapshot.save", request(c.other, 0), coorddv1.CodeBusy)
+		b.wantCode("snapshot.save", request(c.other, savePartBytes), coorddv1.CodeNotFound)
+		wantChunk(request(c.format, savePartBytes), c.want)
 	}
 }
 
