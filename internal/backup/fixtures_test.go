@@ -2,7 +2,9 @@ package backup
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"os"
 	"path/filepath"
@@ -37,7 +39,34 @@ func snapshotOf(t *testing.T, cluster byte, index uint64, state func(io.Writer) 
 	return read(t, path)
 }
 
-// laterState returns an intact file whose state has an unknown version.
+// newerState returns a state in a future format, with one block of unknown records.
+func newerState() []byte {
+	state := binary.BigEndian.AppendUint16([]byte("coordSM\n"), machine.SnapshotVersion+1)
+	for number, payload := range []string{"\xf0unknown records", ""} {
+		header := binary.BigEndian.AppendUint32(nil, uint32(len(payload)))
+		header = binary.BigEndian.AppendUint32(header, uint32(number))
+		sum := crc32.Checksum(slices.Concat(header, []byte(payload)), crc32.MakeTable(crc32.Castagnoli))
+		state = slices.Concat(state, binary.BigEndian.AppendUint32(header, sum), []byte(payload))
+	}
+	return state
+}
+
+// fileOf returns an intact file with the given state.
+func fileOf(t *testing.T, cluster byte, index uint64, state []byte) []byte {
+	t.Helper()
+	return snapshotOf(t, cluster, index, func(w io.Writer) error {
+		_, err := w.Write(state)
+		return err
+	})
+}
+
+// newer returns a snapshot file of a later release.
+func newer(t *testing.T, cluster byte, index uint64) []byte {
+	t.Helper()
+	return fileOf(t, cluster, index, newerState())
+}
+
+// laterState returns an intact file whose state has an unknown version and no blocks to verify.
 func laterState(t *testing.T) []byte {
 	t.Helper()
 	return snapshotOf(t, 1, 1, func(w io.Writer) error {

@@ -24,11 +24,15 @@ type Status string
 // Only Damaged proves that a file cannot be restored.
 const (
 	Valid       Status = "valid"
+	Newer       Status = "newer"       // intact, but only a later release can restore the state
 	Damaged     Status = "damaged"     // truncated, or a checksum does not match
-	Unsupported Status = "unsupported" // in a format that this release cannot decode
+	Unsupported Status = "unsupported" // in a format that this release cannot verify
 	Unreadable  Status = "unreadable"  // a read failed
 	Foreign     Status = "foreign"     // not a snapshot, or a compressed or encrypted one
 )
+
+// isIntact reports whether all checksums of a file are verified.
+func (s Status) isIntact() bool { return s == Valid || s == Newer }
 
 // File describes a file in a backup directory. Unknown values are zero.
 type File struct {
@@ -115,6 +119,9 @@ func (file *File) verify(ctx context.Context) error {
 		file.Domain = s.Domain
 	}
 	switch {
+	case err == nil && s.NewerFormat != 0:
+		file.Status = Newer
+		return fmt.Errorf("snapshot %s: %w", file.Path, &machine.NewerFormatError{Version: s.NewerFormat})
 	case err == nil:
 		file.Status = Valid
 	case errors.Is(err, storage.ErrSnapshotDamaged):

@@ -30,6 +30,9 @@ func TestListReportsStatus(t *testing.T) {
 		"valid": data, "foreign-text": []byte("notes"),
 		"damaged-empty": nil, "damaged-zeros": make([]byte, 99), "damaged-header": flipped(data, metadata),
 		"unsupported-file": flipped(data, 9), "unsupported-header": laterHeader, "unsupported-state": laterState(t),
+		"newer": newer(t, 1, 1), "damaged-newer": flipped(newer(t, 1, 1), -1),
+		"unsupported-block":    fileOf(t, 1, 1, flipped(newerState(), 25)),
+		"unsupported-trailing": fileOf(t, 1, 1, append(newerState(), 0)),
 	}
 	for name, data := range listed {
 		write(t, dir, name, data)
@@ -51,11 +54,28 @@ func TestListReportsStatus(t *testing.T) {
 
 func TestVerifyDetectsDamageAtEveryOffset(t *testing.T) {
 	t.Parallel()
-	data := snapshot(t, 1, 1)
-	for i := range data {
-		for name, damaged := range map[string][]byte{"flipped": flipped(data, i), "truncated": data[:i], "extended": append(bytes.Clone(data), data[i:]...)} {
-			if _, err := datadir.Verify(t.Context(), bytes.NewReader(damaged), name); err == nil {
-				t.Errorf("Verify of a file %s at offset %d returned nil, want an error", name, i)
+	for _, data := range [][]byte{snapshot(t, 1, 1), newer(t, 1, 1)} {
+		for i := range data {
+			for name, damaged := range map[string][]byte{"flipped": flipped(data, i), "truncated": data[:i], "extended": append(bytes.Clone(data), data[i:]...)} {
+				if _, err := datadir.Verify(t.Context(), bytes.NewReader(damaged), name); err == nil {
+					t.Errorf("Verify of a file %s at offset %d returned nil, want an error", name, i)
+				}
+			}
+		}
+	}
+}
+
+func TestFlippedStateVersionIsDamageAndNoNewerFormat(t *testing.T) {
+	t.Parallel()
+	const magic = "coordSM\n"
+	dir := t.TempDir()
+	for _, data := range [][]byte{snapshot(t, 1, 1), newer(t, 1, 1)} {
+		version := bytes.Index(data, []byte(magic)) + len(magic)
+		for bit := range 16 {
+			damaged := bytes.Clone(data)
+			damaged[version+bit/8] ^= 1 << (bit % 8)
+			if file, _ := Check(t.Context(), write(t, dir, "b", damaged)); file.Status != Damaged {
+				t.Errorf("Check with version bit %d flipped returned status %s, want %s", bit, file.Status, Damaged)
 			}
 		}
 	}

@@ -90,7 +90,7 @@ func (s *Saver) awaitLock(ctx context.Context, dir *os.File) error {
 	}
 }
 
-// candidate is a valid or damaged backup that takes part in the rotation.
+// candidate is an intact or damaged backup that takes part in the rotation.
 type candidate struct {
 	File
 	created time.Time
@@ -124,7 +124,7 @@ func (s *Saver) listRotated(ctx context.Context, dir string) (found []candidate,
 	for _, file := range all {
 		if file.Status == Damaged {
 			s.Warn(file.Problem)
-		} else if file.Status != Valid {
+		} else if !file.Status.isIntact() {
 			s.Warn(fmt.Sprintf("keeping the %s file: %s", file.Status, file.Problem))
 			continue
 		}
@@ -170,7 +170,7 @@ func expired(all []candidate, clusterID string, index uint64, keep int) []candid
 	isOtherHistory := func(c candidate) bool { return c.ClusterID != clusterID || c.Index > index }
 	rank := func(c candidate) int {
 		switch {
-		case c.Status != Valid:
+		case !c.Status.isIntact():
 			return 2
 		case isOtherHistory(c):
 			return 1
@@ -187,14 +187,14 @@ func expired(all []candidate, clusterID string, index uint64, keep int) []candid
 	})
 }
 
-// newestPerCluster returns the newest valid backup of each cluster, or the newest damaged one if
+// newestPerCluster returns the newest intact backup of each cluster, or the newest damaged one if
 // the cluster has no other.
 func newestPerCluster(all []candidate) (newest []candidate) {
 	sorted := slices.SortedFunc(slices.Values(all), newestFirst)
 	seen := make(map[string]bool)
-	for _, status := range []Status{Valid, Damaged} {
+	for _, intact := range []bool{true, false} {
 		for _, c := range sorted {
-			if c.Status == status && c.ClusterID != "" && !seen[c.ClusterID] {
+			if c.Status.isIntact() == intact && c.ClusterID != "" && !seen[c.ClusterID] {
 				seen[c.ClusterID] = true
 				newest = append(newest, c)
 			}

@@ -121,7 +121,7 @@ func inspectSnapshot(cmd *cobra.Command, file string, format outputFormat) (*dat
 // printSnapshot prints a snapshot summary.
 func printSnapshot(out io.Writer, format outputFormat, s *datadir.SnapshotSummary) error {
 	if format != outputText {
-		b, err := json.Marshal(s)
+		b, err := marshalSnapshot(s)
 		if err != nil {
 			return err
 		}
@@ -131,15 +131,49 @@ func printSnapshot(out io.Writer, format outputFormat, s *datadir.SnapshotSummar
 		{"file", s.File}, {"size", bytesText(uint64(s.Size))}, {"cluster ID", s.ClusterID},
 		{"index", fmt.Sprint(s.Index)}, {"term", fmt.Sprint(s.Term)},
 		{"cluster time", time.Duration(s.Time).Round(time.Millisecond).String()},
+	}
+	stateRows := [][]string{
 		{"wall clock", s.Wall}, {"domain", fmt.Sprint(s.Domain)}, {"fence", fmt.Sprint(s.Fence)},
 		{"sessions", fmt.Sprint(s.Sessions)}, {"locks", fmt.Sprint(s.Locks)}, {"waiters", fmt.Sprint(s.Waiters)},
 		{"sequences", fmt.Sprint(s.Sequences)}, {"numbers reserved", fmt.Sprint(s.Reserved)}, {"worker pools",
 			fmt.Sprint(s.Pools)}, {"highest clock", s.ClockSeen}, {"timestamps below", timestampBoundText(s.Stamps)},
 	}
+	if s.NewerFormat != 0 {
+		rows = append(rows, []string{"newer format", fmt.Sprint(s.NewerFormat)})
+		for _, row := range stateRows {
+			row[1] = "unknown"
+		}
+	}
+	rows = append(rows, stateRows...)
 	for _, m := range s.Members {
 		rows = append(rows, []string{"member", m.Name + " " + m.Role + " " + m.Address})
 	}
 	return table(out, []string{"WHAT", "VALUE"}, rows)
+}
+
+// marshalSnapshot encodes a summary as JSON, and omits the fields that a newer format hides.
+func marshalSnapshot(s *datadir.SnapshotSummary) ([]byte, error) {
+	if s.NewerFormat == 0 {
+		return json.Marshal(s)
+	}
+	return json.Marshal(struct {
+		File        string                   `json:"file"`
+		Size        int64                    `json:"size,string"`
+		ClusterID   string                   `json:"cluster_id"`
+		Index       uint64                   `json:"index,string"`
+		Term        uint64                   `json:"term,string"`
+		Time        int64                    `json:"time,string"`
+		Members     []datadir.SnapshotMember `json:"members"`
+		NewerFormat uint16                   `json:"newer_format"`
+	}{s.File, s.Size, s.ClusterID, s.Index, s.Term, s.Time, s.Members, s.NewerFormat})
+}
+
+// warnOfNewerFormat prints a warning if this release has stored a snapshot that it cannot restore.
+func warnOfNewerFormat(cmd *cobra.Command, s *datadir.SnapshotSummary) {
+	if s.NewerFormat != 0 {
+		warningPrinter(cmd)(fmt.Sprintf("the snapshot's checksums match, but its format %d is newer than this "+
+			"release; upgrade coordd to inspect or restore the snapshot", s.NewerFormat))
+	}
 }
 
 // timestampBoundText formats the upper bound of the issued timestamps, or returns "" if none were

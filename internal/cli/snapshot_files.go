@@ -24,8 +24,9 @@ func snapshotListCommand() *cobra.Command {
 		Long: "Verify every checksum and record of the files in DIR, without loading their\n" +
 			"state into memory. TIME is the time of a snapshot's last entry. STATUS is:\n" +
 			"  valid        the file is intact\n" +
+			"  newer        the checksums match, but only a later release can restore it\n" +
 			"  damaged      the file is truncated, or a checksum does not match\n" +
-			"  unsupported  this release cannot decode the format\n" +
+			"  unsupported  this release cannot verify the format\n" +
 			"  unreadable   reading the file failed\n" +
 			"  foreign      the file is not a snapshot, or is compressed or encrypted\n\n" +
 			"If DIR is a file, the command exits with code 1 unless that file is valid.",
@@ -50,7 +51,8 @@ func snapshotListCommand() *cobra.Command {
 			return localFailure(err)
 		}
 		for _, file := range list {
-			if *format == outputText && file.Status != backup.Valid && file.Status != backup.Foreign {
+			needsNoDetail := file.Status == backup.Valid || file.Status == backup.Newer || file.Status == backup.Foreign
+			if *format == outputText && !needsNoDetail {
 				warningPrinter(cmd)(file.Problem)
 			}
 		}
@@ -89,7 +91,8 @@ func snapshotCopyCommand() *cobra.Command {
 		Use: "cp FILE TARGET", Short: "Verify and copy a snapshot file", Args: exactly(2),
 		Long: "Copy a snapshot, for example into or out of a container without a shell. The\n" +
 			"file TARGET appears only after all checksums are verified. If TARGET exists, the\n" +
-			"command changes nothing, and succeeds only if the contents are identical.\n\n" +
+			"command changes nothing, and succeeds only if the contents are identical. A\n" +
+			"snapshot in the format of a later release is copied with a warning.\n\n" +
 			"If FILE is -, read from stdin. If TARGET is -, the snapshot is written to\n" +
 			"stdout and its summary to stderr.",
 		Example: "  coordd snapshot cp - /backup/offsite.snap < backup.snap\n" +
@@ -104,6 +107,7 @@ func snapshotCopyCommand() *cobra.Command {
 		if err != nil {
 			return localFailure(err)
 		}
+		warnOfNewerFormat(cmd, copied)
 		copied.File = args[1]
 		return printSnapshot(summaryOutput(cmd, args[1]), *format, copied)
 	}

@@ -23,10 +23,12 @@ func snapshotSaveCommand() *cobra.Command {
 			"only after the download is complete and all checksums are verified. If FILE\n" +
 			"holds a snapshot of another cluster, that snapshot is kept as FILE.CLUSTER_ID.\n\n" +
 			"If FILE is -, the snapshot is written to stdout and its summary to stderr.\n\n" +
+			"A snapshot in the format of a later release is saved with a warning. Its\n" +
+			"checksums are verified, but inspecting or restoring it requires that release.\n\n" +
 			"With --keep N, FILE is an existing directory. The snapshot is saved there as\n" +
 			"coordd-TIME.snap. Then damaged and old files of that form are deleted until N\n" +
 			"remain; on a full volume, they are deleted first. The newest backup of every\n" +
-			"cluster ID always remains, and so do files that this release cannot read. Use\n" +
+			"cluster ID always remains, and so do files that this release cannot verify. Use\n" +
 			"one directory per cluster.",
 		Example: "  coordd snapshot save backup.snap\n  coordd snapshot save - | gzip > backup.snap.gz\n" +
 			"  coordd snapshot save /var/backups/coordd --keep 24",
@@ -54,6 +56,7 @@ func snapshotSaveCommand() *cobra.Command {
 			if saved == nil {
 				return err
 			}
+			warnOfNewerFormat(cmd, saved)
 			if target != dash { // the reader of a pipe may still fail to store the snapshot
 				if err := confirmBackup(cmd.Context(), cl.Operator(), saved); err != nil {
 					warningPrinter(cmd)(

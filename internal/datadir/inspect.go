@@ -46,6 +46,9 @@ type SnapshotSummary struct {
 	// Lowest unused timestamp, Unix nanoseconds; 0 if none.
 	Stamps  int64            `json:"timestamps,string"`
 	Members []SnapshotMember `json:"members"`
+	// NewerFormat is the state's format if only a later release can decode it, and otherwise 0. The
+	// fields from Wall to Stamps are then unknown.
+	NewerFormat uint16 `json:"newer_format,omitempty"`
 }
 
 // Inspect verifies the checksums and state of a snapshot file and returns a summary. It returns

@@ -13,14 +13,22 @@ import (
 )
 
 // Verify checks every checksum and record of a snapshot with bounded memory. Verify returns
-// machine.ErrSnapshot only for an intact file, such as one from a later release. If the header is
-// intact, a summary with the header's fields accompanies an error.
+// machine.ErrSnapshot only for an intact file whose state it cannot verify. If the header is intact,
+// a summary with the header's fields accompanies an error.
+//
+// A state in the format of a later release passes if all checksums match. The summary then has
+// NewerFormat and the header's fields.
 func Verify(ctx context.Context, from io.Reader, name string) (*SnapshotSummary, error) {
 	info, state, err := scanStream(cancelableReader{ctx, from}, name)
 	if info == nil {
 		return nil, err
 	}
-	return summarize(name, info, &state), err
+	summary := summarize(name, info, &state)
+	if newer, ok := errors.AsType[*machine.NewerFormatError](err); ok {
+		summary.NewerFormat = newer.Version
+		return summary, nil
+	}
+	return summary, err
 }
 
 // InspectStream is like [Inspect] for a snapshot that is not in a file.
@@ -74,7 +82,10 @@ func scanStream(from io.Reader, name string) (info *storage.SnapshotInfo, state 
 		return info, state, err
 	}
 	info.Size = counted.done
+	_, isNewer := errors.AsType[*machine.NewerFormatError](stateErr)
 	switch {
+	case isNewer && trailing > 0: // a later release may define that data, so it proves no damage
+		err = fmt.Errorf("%w: unknown data follows a state in a newer format", machine.ErrSnapshot)
 	case stateErr != nil:
 		err = stateErr
 	case trailing > 0:

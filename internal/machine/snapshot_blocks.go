@@ -13,9 +13,25 @@ import (
 // bytes of complete records. The CRC covers the length, number and payload, so a modified, missing,
 // duplicated or reordered block is detected. Blocks are numbered from 0. The last block is empty,
 // and nothing after it is read.
+//
+// Every later version must keep this framing, because released backup jobs verify it; see
+// [NewerFormatError]. No CRC covers the version, but the checksums of a snapshot file do.
 
 // ErrSnapshot is wrapped by every error from Restore other than a read error.
 var ErrSnapshot = errors.New("machine: cannot restore snapshot")
+
+// NewerFormatError reports a snapshot version that only a later release can decode. It matches
+// [ErrSnapshot].
+type NewerFormatError struct{ Version uint16 }
+
+// Error implements error.
+func (e *NewerFormatError) Error() string {
+	return fmt.Sprintf("%v: unsupported version %d (this binary supports up to %d); "+
+		"use the release of coordd that wrote the snapshot, or a later one", ErrSnapshot, e.Version, SnapshotVersion)
+}
+
+// Unwrap returns ErrSnapshot.
+func (e *NewerFormatError) Unwrap() error { return ErrSnapshot }
 
 const (
 	snapshotMagic = "coordSM\n"
@@ -88,9 +104,11 @@ func newBlockReader(r io.Reader) (*blockReader, error) {
 		return nil, fmt.Errorf("%w: not a snapshot (bad magic)", ErrSnapshot)
 	}
 	v := binary.BigEndian.Uint16(head[len(snapshotMagic):])
-	if v < 1 || v > SnapshotVersion {
-		return nil, fmt.Errorf("%w: unsupported version %d (this binary supports up to %d)",
-			ErrSnapshot, v, SnapshotVersion)
+	if v < 1 {
+		return nil, fmt.Errorf("%w: invalid version %d", ErrSnapshot, v)
+	}
+	if v > SnapshotVersion {
+		return nil, &NewerFormatError{Version: v}
 	}
 	return &blockReader{r: r, version: byte(v)}, nil
 }
@@ -118,6 +136,16 @@ func (b *blockReader) next() ([]byte, error) {
 	}
 	b.number++
 	return payload, nil
+}
+
+// verifyBlocks reads all blocks from r, which must be positioned after the version.
+func verifyBlocks(r io.Reader) error {
+	blocks := &blockReader{r: r}
+	for {
+		if payload, err := blocks.next(); err != nil || len(payload) == 0 {
+			return err
+		}
+	}
 }
 
 // truncatedError converts an unexpected EOF to ErrSnapshot and wraps other errors as read errors.

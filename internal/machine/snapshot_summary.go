@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"errors"
 	"fmt"
 	"io"
 
@@ -32,9 +33,17 @@ func (v *View) Summary() Summary {
 
 // Summarize reads a snapshot with one block in memory at a time. Summarize verifies the checksums
 // and decodes every record; only [Restore] checks that the records are consistent with each other.
+//
+// Summarize returns a [NewerFormatError] only after it has verified all checksums.
 func Summarize(r io.Reader) (Summary, error) {
 	var s Summary
-	if _, err := readRecords(r, s.add); err != nil {
+	_, err := readRecords(r, s.add)
+	if newer, ok := errors.AsType[*NewerFormatError](err); ok {
+		if err := verifyBlocks(r); err != nil {
+			return Summary{}, fmt.Errorf("failed to verify version %d: %w", newer.Version, err)
+		}
+	}
+	if err != nil {
 		return Summary{}, err
 	}
 	return s, nil
