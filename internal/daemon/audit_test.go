@@ -205,13 +205,16 @@ func checkAuditedDownload(t *testing.T, minBytes int) {
 	id := auditRecords(t, n.Log, "completed", "user=alice")[0]["snapshot"]
 	operator := n.dial(n.profile.Operator).nc
 	for _, offset := range []int64{size + 1, 7, 8} {
-		nodetest.Request(t, operator, "coord.admin.v1.snapshot.save", fmt.Sprintf(`{"snapshot":%q,"offset":%d}`, id, offset))
+		request := fmt.Sprintf(`{"snapshot":%q,"offset":%d,"format":%d}`, id, offset, verb.SnapshotFormat)
+		nodetest.Request(t, operator, "coord.admin.v1.snapshot.save", request)
 	}
 	awaitRecord(t, n.Log, "completed", "user=operator offset=7 result=OK")
+	// A request without a format is no part of that download.
+	nodetest.Request(t, operator, "coord.admin.v1.snapshot.save", fmt.Sprintf(`{"snapshot":%q,"offset":9}`, id))
 	n.Stop()
 	n.expectCount(1, "requested", "user=alice")
 	n.expectCount(1, "completed", "user=alice")
-	n.expectCount(2, "completed", "user=operator")
+	n.expectCount(3, "completed", "user=operator")
 }
 
 // blockedLog blocks writes until open is closed.

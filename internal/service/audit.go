@@ -189,7 +189,7 @@ func (v *snapshotSaver) continuesDownload(m *coorddv1.SnapshotSaveRequest, from 
 		delete(v.saved.readers, from)
 		return true
 	}
-	return v.saved.id == m.Snapshot && !v.saved.closed.Load()
+	return v.saved.serves(m)
 }
 
 // addReader notes that a sender received a chunk, and reports whether the chunk was the first.

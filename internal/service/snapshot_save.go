@@ -65,16 +65,21 @@ type savedSnapshot struct {
 	closed  atomic.Bool // the file can no longer be read
 }
 
+// serves reports whether a request reads this snapshot. The same ID with and without a format
+// identifies two snapshots, because their bytes differ.
+func (s *savedSnapshot) serves(m *coorddv1.SnapshotSaveRequest) bool {
+	return s.id == m.Snapshot && s.downgrade == (m.Format == 0) && !s.closed.Load()
+}
+
 // errSaving reports that another client is downloading a snapshot.
 var errSaving = errors.New("another snapshot download is in progress")
 
-// begin returns the snapshot with the given id and format. If it does not exist and first is set,
-// begin creates it. The same id in the other format is another snapshot, because the bytes differ.
-func (v *snapshotSaver) begin(ctx context.Context, id string, downgrade, first bool) (*savedSnapshot, error) {
+// begin returns the requested snapshot. If it does not exist and the request is for offset 0, begin
+// creates it.
+func (v *snapshotSaver) begin(ctx context.Context, m *coorddv1.SnapshotSaveRequest) (*savedSnapshot, error) {
 	v.mu.Lock()
 	old := v.saved
-	isRequested := old != nil && old.id == id && old.downgrade == downgrade
-	if isRequested && !old.closed.Load() {
+	if old != nil && old.serves(m) {
 		v.mu.Unlock()
 		select {
 		case <-old.done:
@@ -83,7 +88,7 @@ func (v *snapshotSaver) begin(ctx context.Context, id string, downgrade, first b
 			return nil, ctx.Err()
 		}
 	}
-	if !first {
+	if m.Offset != 0 {
 		v.mu.Unlock()
 		return nil, nil
 	}
@@ -91,7 +96,12 @@ func (v *snapshotSaver) begin(ctx context.Context, id string, downgrade, first b
 		v.mu.Unlock()
 		return nil, errSaving
 	}
-	next := &savedSnapshot{id: id, downgrade: downgrade, readers: make(map[sender]bool), done: make(chan struct{})}
+	next := &savedSnapshot{
+		id:        m.Snapshot,
+		downgrade: m.Format == 0,
+		readers:   make(map[sender]bool),
+		done:      make(chan struct{}),
+	}
 	v.saved = next
 	v.mu.Unlock()
 	if old != nil {
@@ -190,7 +200,7 @@ func runSnapshotSave(
 		return nil, handler.BadRequest("invalid snapshot ID %s: must be 1 to 64 characters from A-Za-z0-9_-",
 			document.Quote(m.Snapshot))
 	}
-	snap, err := s.saver.begin(ctx, m.Snapshot, m.Format == 0, m.Offset == 0)
+	snap, err := s.saver.begin(ctx, m)
 	switch {
 	case errors.Is(err, errSaving):
 		return nil, handler.Errorf(coorddv1.CodeBusy, "%s; retry in %v", errSaving, saveRetention)
