@@ -96,6 +96,9 @@ func (o *Operator) Repeat(ctx context.Context, verb, name string, req, reply pro
 // name is a lock or worker pool in the Operator's namespace, or "" for a cluster-wide verb. Use Do
 // when the verb is chosen at run time; otherwise prefer a typed method such as [Operator.Members].
 // It is unrelated to [Client.Do], which runs a function under a lock.
+//
+// For upgrade.finish, Do fails with code CHANGE_IN_PROGRESS, without a retry, if a member runs an
+// earlier release or does not respond.
 func (o *Operator) Do(ctx context.Context, verb, name string, req, reply proto.Message) error {
 	if name == "" {
 		return o.admin(ctx, lookupVerb(verb), req, reply)
@@ -128,6 +131,9 @@ func (o *Operator) roundTrip(ctx context.Context, q requestOptions, req, reply p
 
 // admin sends a cluster-wide administrative request.
 func (o *Operator) admin(ctx context.Context, v *verb.Spec, req, reply proto.Message) error {
+	if v == verb.UpgradeFinish {
+		return o.finishUpgrade(ctx, req, reply)
+	}
 	return o.adminForName(ctx, v, "", req, reply)
 }
 

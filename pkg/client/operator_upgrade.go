@@ -1,0 +1,82 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
+)
+
+// longestVersionCheck exceeds the time for which the leader waits for a silent member. An earlier
+// retry would turn the leader's rejection into an unknown outcome.
+const longestVersionCheck = 3 * time.Second
+
+// finishUpgrade sends upgrade.finish. NATS reports "no responders" both for an old leader and for
+// no leader, but an old leader serves member.list.
+func (o *Operator) finishUpgrade(ctx context.Context, req, reply proto.Message) error {
+	route := o.route(verb.UpgradeFinish, "")
+	q := requestOptions{
+		effect:       unsequenced,
+		finalCode:    coorddv1.CodeChangeInProgress, // only an operator can upgrade or start the member
+		firstTimeout: longestVersionCheck,
+	}
+	var members *coorddv1.MemberListReply
+	for range 2 { // the second round rules out a leader that had only just been elected
+		err := o.sendIfServed(ctx, route, q, req, reply)
+		if !errors.Is(err, errNoResponders) {
+			return err
+		}
+		members, err = o.Members(ctx)
+		if errors.Is(err, ErrDenied) {
+			return o.sendAdmin(ctx, route, q, req, reply)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := o.sendIfServed(ctx, route, q, req, reply); !errors.Is(err, errNoResponders) {
+		return err
+	}
+	return oldLeaderError(members)
+}
+
+// sendIfServed is like sendAdmin, but returns errNoResponders instead of waiting for a leader.
+func (o *Operator) sendIfServed(
+	ctx context.Context, route *adminRoute, q requestOptions, req, reply proto.Message,
+) error {
+	q.hasFallback = true
+	var verifiedErr error
+	if route.verified != "" {
+		q.subject = route.verified
+		verifiedErr = o.roundTrip(ctx, q, req, reply)
+		if !subjectUnusable(verifiedErr) {
+			return verifiedErr
+		}
+	}
+	q.subject = route.anonymous
+	err := o.roundTrip(ctx, q, req, reply)
+	if subjectUnusable(err) && errors.Is(verifiedErr, errNoResponders) {
+		return verifiedErr // an audited user may send only on the verified subject
+	}
+	return err
+}
+
+// oldLeaderError has the code with which a new leader reports an old member, so that callers need
+// not care which member leads.
+func oldLeaderError(members *coorddv1.MemberListReply) error {
+	leader := "the leader"
+	for _, m := range members.GetMembers() {
+		if m.GetLeader() {
+			leader += " " + m.GetName()
+		}
+	}
+	message := fmt.Sprintf("cannot finish the upgrade: %s runs release 0.4.0 or earlier, "+
+		"so upgrade all members first", leader)
+	e := coorddv1.NewError(coorddv1.CodeChangeInProgress, message)
+	return errorOf(verb.WithReason(e, verb.ReasonLeaderTooOld), "")
+}
