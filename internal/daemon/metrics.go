@@ -91,6 +91,7 @@ func (s *stateSource) read() metrics.State {
 		JobAttemptsFailed:        stats.jobs.Failed,
 		JobAttemptsLost:          stats.jobs.Lost,
 		JobRecordsDropped:        stats.jobs.Evicted + stats.jobs.Unrecorded,
+		Upgrade:                  d.svc.UpgradeStatus(),
 		LastBackupSeconds:        s.lastBackup.Load(),
 	}
 }

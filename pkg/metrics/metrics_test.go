@@ -35,7 +35,8 @@ var families = strings.Fields(`
 	coordd_shard_groups coordd_shards_unhealthy coordd_shard_workers_broken
 	coordd_ids_allocated_total coordd_id_ranges_total coordd_numbers_reserved coordd_worker_pools coordd_sequence_remaining_ratio_min
 	coordd_build_info coordd_peer_messages_total coordd_peer_rejected_total coordd_duplicate_requests_total coordd_quota_refusals_total
-	coordd_tls_certificate_expiry_timestamp_seconds coordd_clock_jumps_total coordd_audit_dropped_total coordd_snapshot_size_bytes coordd_log_entries`)
+	coordd_tls_certificate_expiry_timestamp_seconds coordd_clock_jumps_total coordd_audit_dropped_total coordd_snapshot_size_bytes coordd_log_entries
+	coordd_upgrade_state`)
 
 func gather(t *testing.T, m *Metrics) map[string]*dto.MetricFamily {
 	t.Helper()
@@ -98,7 +99,7 @@ func TestFamiliesExistFromFirstScrape(t *testing.T) {
 
 func TestLabelsAreBounded(t *testing.T) {
 	t.Parallel()
-	allowed := []string{"op", "code", "result", "peer", "transport", "kind", "state", "outcome", "reason"}
+	allowed := []string{"op", "code", "result", "peer", "transport", "kind", "state", "outcome", "reason", "rollback_release"}
 	for name, f := range gather(t, New(Build{})) {
 		if !strings.HasPrefix(name, namespace) || name == "coordd_build_info" {
 			continue

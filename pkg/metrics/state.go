@@ -4,6 +4,8 @@ import (
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 )
 
 // State holds the values that are read at scrape time rather than counted as events occur.
@@ -50,6 +52,8 @@ type State struct {
 
 	Jobs   *Jobs   // nil unless this node is the leader
 	Shards *Shards // nil unless this node is the leader
+
+	Upgrade *coorddv1.UpgradeStatus // nil while the node does not know the version limit
 
 	// The remaining fields describe replicated state, and are equal on all nodes at the same
 	// applied index.
@@ -193,6 +197,7 @@ func (c *stateCollector) Describe(ch chan<- *prometheus.Desc) {
 	}
 	describeJobs(ch)
 	describeShards(ch)
+	ch <- upgradeStateDesc
 }
 
 // Collect implements prometheus.Collector.
@@ -209,6 +214,7 @@ func (c *stateCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	collectJobs(ch, &s)
 	collectShards(ch, s.Shards)
+	collectUpgrade(ch, s.Upgrade)
 }
 
 func boolToFloat(b bool) float64 {
