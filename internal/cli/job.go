@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -84,7 +85,7 @@ func jobListCommand(c *clientFlags) *cobra.Command {
 }
 
 const notRecording = "the cluster does not record failures yet; " +
-	"recording starts with the first job after all nodes are upgraded"
+	"recording starts with the first job, in an upgraded cluster only after `coordd upgrade finish`"
 
 // jobNames lists jobs for shell completion.
 func jobNames(ctx context.Context, o *client.Operator, typed string) ([]string, error) {
@@ -150,7 +151,11 @@ func jobGetCommand(c *clientFlags) *cobra.Command {
 			return r, err
 		}, func(r *coorddv1.JobGetReply) error {
 			reportAge(cmd, r.GetIndex(), r.GetAge())
-			return printJob(cmd.OutOrStdout(), r)
+			err := printJob(cmd.OutOrStdout(), r)
+			if !r.GetRecording() && !*checkHealth { // --check reports the same problem
+				fmt.Fprintln(cmd.ErrOrStderr(), "coordd:", notRecording)
+			}
+			return err
 		})
 		if err != nil || !*checkHealth || problem == "" {
 			return err
@@ -166,11 +171,18 @@ func jobGetCommand(c *clientFlags) *cobra.Command {
 // getJob reads a job, and fails if the job is unknown.
 func getJob(ctx context.Context, o *client.Operator, v *verb.Spec, name string) (*coorddv1.JobGetReply, error) {
 	r, err := read(ctx, o, v, name, &coorddv1.JobGetRequest{}, &coorddv1.JobGetReply{})
-	if err == nil && r.GetJob() == nil {
-		return nil, &failure{exit: exitError, code: coorddv1.CodeNotFound,
-			err: fmt.Errorf("job %q not found; a job appears with its first attempt", name)}
+	if err != nil || r.GetJob() != nil {
+		return r, err
 	}
-	return r, err
+	reason := "a job appears with its first attempt"
+	// The probe needs a leader, which a stale read must not wait for.
+	if v == verb.JobGet && !r.GetRecording() {
+		if errors.Is(rolling.RequireRecordFormats(ctx, o, v.Name), client.ErrBusy) {
+			reason = notRecording
+		}
+	}
+	return nil, &failure{exit: exitError, code: coorddv1.CodeNotFound,
+		err: fmt.Errorf("job %q not found; %s", name, reason)}
 }
 
 // jobProblem returns why a job fails --check, or "" if the job is healthy.

@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/compat"
+	"github.com/coordd/coordd/internal/rolling"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -304,13 +305,14 @@ func lockUnmarkCommand(c *clientFlags) *cobra.Command {
 			return usagef("job key %w", err)
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockUnmarkReply, error) {
+			if *byTime {
+				if err := rolling.RequireUnmarkByTime(ctx, o, name); err != nil {
+					return nil, err
+				}
+			}
 			req := &coorddv1.LockUnmarkRequest{Key: key, All: *all, ByTime: *byTime}
 			r := &coorddv1.LockUnmarkReply{}
-			err := o.Execute(ctx, verb.LockUnmark.Name, name, req, r)
-			if e, ok := errors.AsType[*client.Error](err); ok && verb.IsUnknownField(e.Code, e.Message, e.Details) {
-				e.Message = "the leader does not support --by-time: finish upgrading the cluster"
-			}
-			return r, err
+			return r, o.Execute(ctx, verb.LockUnmark.Name, name, req, r)
 		}, func(r *coorddv1.LockUnmarkReply) error {
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "completion records deleted: %d\n", r.GetDeleted())
 			return err

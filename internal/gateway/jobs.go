@@ -107,7 +107,21 @@ func failJob(c *call) error {
 	})
 }
 
-// withJobRecords rejects a request that an old leader would never respond to.
+// unmark is like command, but rejects by_time if the cluster does not support that field yet.
+func unmark(c *call) error {
+	in, name, err := c.message()
+	if err != nil {
+		return err
+	}
+	if in.(*coorddv1.LockUnmarkRequest).GetByTime() {
+		if err := rolling.RequireUnmarkByTime(c.ctx, c.operator(), name); err != nil {
+			return err
+		}
+	}
+	return command(c)
+}
+
+// withJobRecords rejects a request that would time out, because the cluster lacks the verb.
 func withJobRecords(serve func(*call) error) func(*call) error {
 	return func(c *call) error {
 		if err := rolling.RequireJobRecords(c.ctx, c.operator(), c.route.verb, c.name()); err != nil {

@@ -14,8 +14,9 @@ var overrides = map[*verb.Spec]*route{
 	verb.TSWindow: {serve: read}, // ignores an Idempotency-Key: a retry only skips timestamps
 	verb.Batch:    {serve: batch},
 
-	verb.JobForget: {serve: withJobRecords(command), headers: []string{keyHeader}},
-	verb.LockFail:  {serve: withJobRecords(inSession)},
+	verb.JobForget:  {serve: withJobRecords(command), headers: []string{keyHeader}},
+	verb.LockUnmark: {serve: unmark, headers: []string{keyHeader}},
+	verb.LockFail:   {serve: withJobRecords(inSession)},
 
 	verb.ShardForget: {serve: withShardRecords(command), headers: []string{keyHeader}},
 	verb.ShardReport: {serve: withShardRecords(inSession)},
@@ -50,7 +51,7 @@ func withShardRecords(serve func(*call) error) func(*call) error {
 	}
 }
 
-// quotaRequest is like operatorRequest, but rejects a request for a leader that lacks the verb.
+// quotaRequest is like operatorRequest, but rejects a request that the cluster does not support yet.
 func quotaRequest(c *call) error {
 	if err := rolling.RequireQuotas(c.g.failFast(c.ctx), c.operator(), c.route.verb); err != nil {
 		return err

@@ -1,5 +1,5 @@
-// Package rolling explains the reads that fail during a rolling upgrade because the leader still
-// runs an older release.
+// Package rolling explains the requests that fail during an upgrade, because the leader still runs an
+// older release or the cluster still uses that release's formats.
 package rolling
 
 import (
@@ -13,7 +13,6 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/retry"
-	"github.com/coordd/coordd/internal/shard"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -57,45 +56,6 @@ func Read(ctx context.Context, op *client.Operator, v *verb.Spec, name string, i
 	return err
 }
 
-// RequireJobRecords fails if the leader is too old for v, which is a verb for job records. The probe
-// requires only read permission for the job's name.
-func RequireJobRecords(ctx context.Context, op *client.Operator, v *verb.Spec, name string) error {
-	probe := &coorddv1.LockOnceRequest{Key: verb.ProbeKey, ByTime: proto.Bool(false)}
-	err := op.Ask(ctx, verb.LockOnce.Name, name, probe, new(coorddv1.LockOnceReply))
-	switch {
-	case isUnknownField(err):
-		return tooOld(v.Name)
-	case errors.Is(err, client.ErrDenied): // the user may still be permitted to send v
-		return nil
-	}
-	return err
-}
-
-// RequireShardRecords fails unless all members support v, which is a command for shard records.
-func RequireShardRecords(ctx context.Context, op *client.Operator, v *verb.Spec) error {
-	var reply coorddv1.LockListReply
-	err := op.Ask(ctx, verb.LockList.Name, "", &coorddv1.LockListRequest{Prefix: shard.Root, PageSize: 1}, &reply)
-	switch {
-	case errors.Is(err, client.ErrDenied): // the user may still be permitted to send v
-		return nil
-	case err == nil && !reply.GetShardRecords():
-		return tooOld(v.Name)
-	}
-	return err
-}
-
-// RequireQuotas fails if the leader is too old for v, which is an operator verb for quotas.
-func RequireQuotas(ctx context.Context, op *client.Operator, v *verb.Spec) error {
-	err := Read(ctx, op, verb.QuotaGet, "", new(coorddv1.QuotaGetRequest), new(coorddv1.QuotaGetReply))
-	if errors.Is(err, client.ErrDenied) { // the user may still be permitted to send v
-		return nil
-	}
-	if e, ok := errors.AsType[*client.Error](err); ok && e.Details.GetReason() == string(verb.ReasonLeaderTooOld) {
-		return tooOld(v.Name)
-	}
-	return err
-}
-
 func isUnknownField(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
 	return ok && verb.IsUnknownField(e.Code, e.Message, e.Details)
@@ -129,8 +89,17 @@ func readNewVerb(ctx context.Context, op *client.Operator, v *verb.Spec, name st
 	return tooOld(v.Name)
 }
 
+// tooOld returns the error for a feature that needs only a newer leader.
 func tooOld(feature string) error {
-	message := fmt.Sprintf("the leader does not support %s: finish upgrading the cluster", feature)
-	e := verb.WithReason(coorddv1.NewError(coorddv1.CodeBadRequest, message), verb.ReasonLeaderTooOld)
-	return &client.Error{Code: e.Code, Number: int(e.Number), Message: e.Message, Details: e.Details}
+	return leaderTooOld(fmt.Sprintf("the leader does not support %s: upgrade all nodes first", feature))
+}
+
+func leaderTooOld(message string) error {
+	return clientError(verb.WithReason(coorddv1.NewError(coorddv1.CodeBadRequest, message), verb.ReasonLeaderTooOld))
+}
+
+func clientError(e *coorddv1.Error) error {
+	return &client.Error{
+		Code: e.Code, Number: int(e.Number), Message: e.Message, Retryable: e.Retryable, Details: e.Details,
+	}
 }

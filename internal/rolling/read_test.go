@@ -2,6 +2,7 @@ package rolling
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -72,6 +73,24 @@ func TestReadDistinguishesAnOldLeaderFromNone(t *testing.T) {
 	err = RequireShardRecords(t.Context(), c.Operator(), verb.ShardForget)
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Details.GetReason() != "leader_too_old" {
 		t.Errorf("RequireShardRecords with an old leader returned %v, want reason leader_too_old", err)
+	}
+
+	op, err := c.Operator().In("default")
+	testenv.Must(t, err)
+	for feature, test := range map[string]struct {
+		err         error
+		needsFormat bool
+	}{
+		"quota.set":   {RequireQuotas(t.Context(), op, verb.QuotaSet), true},
+		"quota.list":  {RequireQuotas(t.Context(), op, verb.QuotaList), false},
+		"job.forget":  {RequireJobRecords(t.Context(), op, verb.JobForget, "x"), true},
+		"job.get":     {RequireJobRecords(t.Context(), op, verb.JobGet, "x"), false},
+		"lock.unmark": {RequireUnmarkByTime(t.Context(), op, "x"), true},
+	} {
+		if test.err == nil || strings.Contains(test.err.Error(), "finish") != test.needsFormat {
+			t.Errorf("the check of %s with an old leader returned %v, want an error that names `upgrade finish`: %t",
+				feature, test.err, test.needsFormat)
+		}
 	}
 
 	serve(verb.NamespaceTotals, new(nats.Msg))

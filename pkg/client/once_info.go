@@ -106,7 +106,7 @@ func (c *Client) ListJobs(ctx context.Context, prefix string, state JobState) it
 // ForgetJob deletes a job's schedule and history, which clears its alerts, and reports whether the
 // job had a record. The job's marks remain, so no run is repeated.
 func (c *Client) ForgetJob(ctx context.Context, name string) (bool, error) {
-	if err := c.requireJobRecords(ctx, name); err != nil {
+	if err := c.requireJobForget(ctx, name); err != nil {
 		return false, err
 	}
 	var rep coorddv1.JobForgetReply
@@ -128,6 +128,26 @@ func (c *Client) requireJobRecords(ctx context.Context, name string) error {
 		return nil
 	}
 	return err
+}
+
+// requireJobForget is like requireJobRecords, and also fails if the cluster lacks the format of
+// job.forget. The leader would return BUSY, which the client retries until its timeout.
+func (c *Client) requireJobForget(ctx context.Context, name string) error {
+	r, err := c.requestOnce(ctx, name, &coorddv1.LockOnceRequest{Key: verb.ProbeKey, ByTime: new(false)})
+	switch {
+	case leaderLacksField(err):
+		return localError(coorddv1.CodeBadRequest,
+			"the leader's release does not support job records, which are unavailable %s", verb.UntilFinished)
+	case errors.Is(err, ErrDenied), errors.Is(err, ErrQuota): // applies only to the probe
+		return nil
+	case err != nil, r.GetRecording():
+		return err
+	}
+	// The same release added shard records. After a failed probe, job.forget reports its own error.
+	if supported, err := c.supportsShardRecords(ctx, verb.ProbeKey); err == nil && !supported {
+		return localError(coorddv1.CodeBusy, "%s is unavailable %s", verb.JobForget.Name, verb.UntilFinished)
+	}
+	return nil
 }
 
 func jobInfoOf(j *coorddv1.Job) JobInfo {

@@ -143,7 +143,7 @@ func (c *Client) ForgetShards(ctx context.Context, name string) (bool, error) {
 	}
 	if !supported {
 		return false, localError(coorddv1.CodeBadRequest,
-			"the cluster does not support records of shard groups; upgrade all nodes first")
+			"the cluster does not support records of shard groups %s", verb.UntilFinished)
 	}
 	var rep coorddv1.ShardForgetReply
 	err = c.Operator().Execute(ctx, verb.ShardForget.Name, "", &coorddv1.ShardForgetRequest{Group: name}, &rep)

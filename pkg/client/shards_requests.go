@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	errNoShardRecords = errors.New("the cluster does not support shard reports; upgrade all nodes")
+	errNoShardRecords = errors.New("the cluster does not support shard reports " + verb.UntilFinished)
 	errCountReserved  = errors.New("the count is reserved for workers that crashed")
 )
 

@@ -49,8 +49,9 @@ func (o *Operator) ReserveIn(
 // supplies the session fields, so leave them unset in req.
 //
 // The cluster allocates a sequence number outside the owner's range, so any number of processes may
-// call ExecuteIn concurrently. While any member runs release 0.2.0 or earlier, the command uses one
-// of the owner's sequence numbers instead, and a session accepts only a few hundred such commands.
+// call ExecuteIn concurrently. Until an upgrade from release 0.2.0 or earlier is finished, the
+// command uses one of the owner's sequence numbers instead, and a session accepts only a few hundred
+// such commands.
 func (o *Operator) ExecuteIn(ctx context.Context, in SessionRef, verb, name string, req, reply proto.Message) error {
 	g := &guest{o: o, in: in, verb: lookupVerb(verb), name: name, req: req, reply: reply}
 	for range guestAttempts {
@@ -68,7 +69,8 @@ func (o *Operator) ExecuteIn(ctx context.Context, in SessionRef, verb, name stri
 		}
 	}
 	return localError(coorddv1.CodeBusy,
-		"%s %q: no free sequence number in session %d; upgrade all members, or use another session", verb, name, in.Session)
+		"%s %q: no free sequence number in session %d; use another session, "+
+			"or upgrade all members and run `coordd upgrade finish`", verb, name, in.Session)
 }
 
 // guest is a command that runs in another process's session.

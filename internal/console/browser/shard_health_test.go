@@ -332,7 +332,7 @@ func TestShardViewsWithOldLeader(t *testing.T) {
 	}))
 	t.Cleanup(proxy.Close)
 
-	const unknown = "unknown until all nodes are upgraded"
+	const unknown = "unknown until all nodes are upgraded and an operator runs “coordd upgrade finish”"
 	b := open(t, proxy.URL+"/#/shards?state=unhealthy")
 	b.shows("#shard-alerts", "1 shard group needs attention: 1 degraded")
 	b.shows("#shard-alerts", unknown)

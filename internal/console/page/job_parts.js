@@ -30,7 +30,7 @@ const outcomes = {
 }
 
 export const notRecording = 'The cluster does not record attempts yet, so failed and overdue jobs are unknown. ' +
-  'Recording starts with the first run after all nodes are upgraded.'
+  'Recording starts with the first run, in an upgraded cluster only after “coordd upgrade finish”.'
 
 /** @param {Attempt} a */
 const outcomeOf = a => outcomes[a.outcome] ?? unknown

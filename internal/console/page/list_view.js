@@ -143,7 +143,7 @@ export function listView(place) {
     draw(page) {
       const shown = page[list.field].length, next = page.next_page_token
       const notes = [
-        page.byPrefix && note('Until the cluster is fully upgraded, the search matches only prefixes and is case-sensitive.'),
+        page.byPrefix && note('Until the leader is upgraded, the search matches only prefixes and is case-sensitive.'),
         page.partial && partialNote(place, shown, next),
         place.view === 'sessions' && /^[1-9]\d*$/.test(place.find) && note(sessionLink(place, { session: place.find, owner: '' }, `Open session ${place.find}`)),
       ]

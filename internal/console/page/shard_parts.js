@@ -26,7 +26,8 @@ const withoutWorkers = {
   STOPPED: 'the last worker exited cleanly',
 }
 
-export const notRecording = 'Failing shards and groups without workers are unknown until all nodes are upgraded.'
+export const notRecording = 'Failing shards and groups without workers are unknown until all nodes are upgraded ' +
+  'and an operator runs “coordd upgrade finish”.'
 
 /**
  * hasState is false for an unknown group, and for every group of an old leader.
