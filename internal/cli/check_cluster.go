@@ -48,7 +48,8 @@ func checkClusterCommand() *cobra.Command {
 			"  certificates  the files load, and all chains are trusted and last 30 more days\n" +
 			"  round-trips   round-trip times are well below the election timeout\n" +
 			"  broadcast     a quorum responds to heartbeats well within the election timeout\n" +
-			"  id-domain     the cluster's UUIDs are compatible with MariaDB's UUID type\n\n" +
+			"  id-domain     the cluster's UUIDs are compatible with MariaDB's UUID type\n" +
+			"  upgrade       shows the release to which the cluster can return; never fails\n\n" +
 			"Exit codes:\n" +
 			"  0  all checks passed, possibly with warnings\n" +
 			"  1  a check failed\n" +
@@ -167,7 +168,7 @@ func checkCluster(st *clusterStatus, clocks map[string]time.Duration, now time.T
 	j.leadership()
 	j.tolerance()
 	firstPerNode := len(j.Checks)
-	j.checkUniform("versions", "finish the upgrade: restart the remaining nodes with the new binary, one at a time",
+	j.checkUniform("versions", "restart the remaining nodes with the new binary, one at a time",
 		func(n *coorddv1.NodeStatus) map[string]string {
 			return map[string]string{"version": n.GetVersion()}
 		})
@@ -183,6 +184,7 @@ func checkCluster(st *clusterStatus, clocks map[string]time.Duration, now time.T
 	j.roundTrips()
 	j.broadcast()
 	j.domain()
+	j.upgrade()
 	return &j.checkReport
 }
 

@@ -18,7 +18,7 @@ var commandGroups = map[string][]helpGroup{
 		{"Server", []string{"serve", "dev"}},
 		{"Coordination", []string{"lock", "job", "election", "shard", "session"}},
 		{"ID", []string{"id", "seq", "worker"}},
-		{"Cluster Management", []string{"status", "member", "leader", "quota", "fence", "snapshot", "pki"}},
+		{"Cluster Management", []string{"status", "member", "leader", "quota", "fence", "snapshot", "upgrade", "pki"}},
 		{"Diagnostic", []string{"check", "drill", "bench", "errors"}},
 		{"Utility", []string{"version", "completion", "man"}},
 	},

@@ -156,7 +156,7 @@ func newRoot() *cobra.Command {
 	root.AddCommand(serveCommand(), devCommand(), lockCommand(), jobCommand(), electionCommand(), shardCommand(),
 		sessionCommand(),
 		idCommand(), seqCommand(), workerCommand(), statusCommand(), memberCommand(), leaderCommand(),
-		quotaCommand(), fenceCommand(),
+		quotaCommand(), fenceCommand(), upgradeCommand(),
 		snapshotCommand(), benchCommand(), checkCommand(), drillCommand(), drillHolderCommand(),
 		preStopCommand(), pkiCommand(), errorsCommand(), versionCommand(), completionCommand(), manCommand())
 	useStrictFlagValues(root)

@@ -29,6 +29,8 @@ func statusCommand() *cobra.Command {
 			"ROUNDTRIP is the round-trip time from the leader. If that time, or the time in\n" +
 			"which a quorum responds to heartbeats, is too high for the election timeout, the\n" +
 			"output recommends a longer timeout.\n\n" +
+			"Until an upgrade is finished, a note on stderr names the release to which the\n" +
+			"cluster can return.\n\n" +
 			"Exits with code 5 if no node is reachable.",
 		Args: exactly(0),
 		Example: "  coordd status\n\n" +
@@ -116,7 +118,14 @@ func (st *clusterStatus) print(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	return st.printProblems(out)
+	if err := st.printProblems(out); err != nil {
+		return err
+	}
+	// Scripts read the output of a healthy cluster to its end, and would take this line for a node.
+	if release := st.Upgrade().GetRollbackRelease(); release != "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), "coordd:", upgradeReminder(release))
+	}
+	return nil
 }
 
 // list formats member names, adding the role of each member that is not a regular voter.

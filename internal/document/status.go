@@ -73,6 +73,24 @@ func (st *Status) measureLag() {
 	}
 }
 
+// Upgrade returns the state of the cluster's upgrade, or nil if no member reports that state. A
+// member may lag, so a finished upgrade, which is permanent, overrides the other reports.
+func (st *Status) Upgrade() *coorddv1.UpgradeStatus {
+	var latest *coorddv1.NodeStatus
+	for _, n := range st.Nodes {
+		isMember := n.GetCluster().GetId() == st.Cluster.GetId() && slices.Contains(st.Active, n.GetName())
+		switch {
+		case !isMember:
+		case n.GetUpgrade().GetFinished():
+			return n.GetUpgrade()
+		case n.GetUpgrade().GetRollbackRelease() == "":
+		case latest == nil || n.GetAppliedIndex() > latest.GetAppliedIndex():
+			latest = n
+		}
+	}
+	return latest.GetUpgrade()
+}
+
 // MarshalJSON implements json.Marshaler. Cluster-wide fields appear once, not in each node.
 func (st *Status) MarshalJSON() ([]byte, error) {
 	doc := struct {
@@ -81,7 +99,8 @@ func (st *Status) MarshalJSON() ([]byte, error) {
 		Active   []string          `json:"active"`
 		Proposed []string          `json:"proposed"`
 		// An unreachable node reports no role, so a reader needs this list to count the voters.
-		Learners []string `json:"learners,omitempty"`
+		Learners []string        `json:"learners,omitempty"`
+		Upgrade  json.RawMessage `json:"upgrade,omitempty"`
 	}{Active: st.Active, Proposed: st.Proposed}
 	for _, m := range st.Members {
 		if m.GetRole() == "learner" {
@@ -91,6 +110,11 @@ func (st *Status) MarshalJSON() ([]byte, error) {
 	var err error
 	if doc.Cluster, err = From(st.Cluster); err != nil {
 		return nil, err
+	}
+	if upgrade := st.Upgrade(); upgrade != nil {
+		if doc.Upgrade, err = From(upgrade); err != nil {
+			return nil, err
+		}
 	}
 	for _, n := range st.Nodes {
 		node, err := From(n, "cluster", "active", "proposed", "members", "leader")

@@ -57,6 +57,7 @@ func Run(ctx context.Context, o Options, out io.Writer, ready func(plan *Plan, p
 	if err := sup.start(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
+	sup.finishUpgrade(ctx)
 	if err := sup.writeState(); err != nil {
 		return err
 	}
