@@ -92,7 +92,18 @@ export function drawHealth() {
         impact && el('p', null, impact, level === 'down' && leaderless() && !!contact && [' Last contact with a leader: ', since(seconds(contact)), ' ago.']))),
     troubles.length > 0 && el('ul.troubles', { key: 'troubles' }, ...troubles.map(t => el('li', null, t.text, t.run && ' ', t.run && el('code', null, t.run)))),
     denied() && el('p.hint', { key: 'denied' }, 'To see the nodes, log in as a user with ', el('code', null, 'status: true'), '.'),
-    now && members(now.st, now.at))]
+    now && members(now.st, now.at),
+    now && upgradeReminder(now.st))]
+}
+
+/**
+ * upgradeReminder is not a trouble, because an unfinished upgrade leaves the cluster healthy.
+ * @param {Status} st
+ */
+function upgradeReminder({ upgrade }) {
+  return !!upgrade?.rollback_release && el('p.hint.upgrade', { key: 'upgrade' },
+    `The cluster can return to release ${upgrade.rollback_release}. Once all members are upgraded, run `,
+    el('code', null, 'coordd upgrade finish'), ' to enable the new formats.')
 }
 
 /** @param {Status} st @param {number} at */

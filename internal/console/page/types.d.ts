@@ -47,6 +47,7 @@ export interface Node {
 export interface Status {
   cluster: { id: string; name: string; leader: string; term: string; fence: string }
   nodes: Node[]; active: string[]; proposed: string[] | null; learners?: string[]
+  upgrade?: { finished: boolean; rollback_release: string }
 }
 export interface Health { state: 'SERVING' | 'ELECTING' | 'NO_QUORUM' | 'PARTITIONED' | 'STALLED'; leader_contact?: string; login: boolean }
 export interface Member { name: string; role: string; leader: boolean; reachable: boolean }
