@@ -183,6 +183,9 @@ upgrade() {
   helm upgrade coordd "$chart" --reuse-values --set image.tag=current --timeout 10m
   await_members 3
   require_held
+  helm upgrade coordd "$chart" --reuse-values --set upgrade.finish=current
+  in_member status -o json | jq -e .upgrade.finished
+  require_held
 }
 
 scale() {

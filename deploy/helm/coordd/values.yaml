@@ -44,7 +44,7 @@ tls:
 auth:
   # A Secret with users.yaml and admin-password, and optionally read-token.
   existingSecret: ""
-  # A user in users.yaml with `admin: true`, for backups, scaling down and `kubectl exec`.
+  # A user in users.yaml with `admin: true`, for backups, the hooks and `kubectl exec`.
   adminUser: operator
   # Accept the Secret's read-token for /metrics and read-only HTTP access. The ServiceMonitor
   # implies this setting.
@@ -107,6 +107,11 @@ rollout:
   force: false
   # How long a deleted pod keeps running while the quorum needs its vote. 0 turns the wait off.
   quorumWaitSeconds: 600
+
+upgrade:
+  # The image tag whose upgrade to finish, such as "0.5.0". Finishing enables the new formats and ends
+  # the rollback. Set this value once all pods run that tag. Any other tag ignores the value.
+  finish: ""
 
 scaleDown:
   # Run the hooks that check the quorum and remove members before an upgrade or rollback deletes pods.

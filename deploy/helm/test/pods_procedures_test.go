@@ -444,10 +444,19 @@ func testPodsUpgradeReleasedChart(t *testing.T, from released.Release) {
 	s.deploy(nil)
 	h := s.holdLock("held")
 	s.chart = ""
+	version := installedSet(t, "").Labels["app.kubernetes.io/version"]
+	finish := map[string]any{"upgrade": map[string]any{"finish": version}}
+	s.rejects(finish, "cannot finish the upgrade to "+version)
 	s.deploy(nil)
 	s.awaitVoters(3)
 	h.requireHeld()
-	s.requireUndisturbed(s.members())
+	requireContains(t, s.kubectlExec(0, "check", "cluster"), "can return to release "+from.Version)
+
+	pods := s.members()
+	s.deploy(finish)
+	requireContains(t, s.kubectlExec(0, "status", "-o", "json"), `"upgrade":{"finished":true`)
+	h.requireHeld()
+	s.requireUndisturbed(pods)
 }
 
 func TestPodsUpgradeReleasedChartWithPinnedImage(t *testing.T) {

@@ -116,7 +116,10 @@ func (s *site) helm(changes map[string]any) error {
 	if err != nil {
 		return err
 	}
-	return s.commit(r)
+	if err := s.commit(r); err != nil || len(s.revisions) == 1 {
+		return err
+	}
+	return s.runHooks(r.manifest, "post-upgrade")
 }
 
 // revision is an entry of the release's history.
@@ -148,7 +151,7 @@ func (s *site) commit(r revision) error {
 	s.revisions = append(s.revisions, r)
 	return s.create(slices.DeleteFunc(objectsOf[metav1.Object](r.manifest), func(o metav1.Object) bool {
 		events := o.GetAnnotations()["helm.sh/hook"]
-		if strings.Contains(events, "install") || strings.Contains(events, "post-") {
+		if strings.Contains(events, "install") || strings.Contains(events, "post-rollback") {
 			s.t.Fatalf("hook events %q are not implemented", events)
 		}
 		return events != ""

@@ -45,6 +45,7 @@
 {{- end -}}
 {{- include "coordd.checkClientCAValues" . -}}
 {{- include "coordd.checkRestoreValues" . -}}
+{{- include "coordd.checkFinishValues" . -}}
 {{- end -}}
 
 {{/* Fails unless the Secret .name, set by the value .value, has all .keys. */}}

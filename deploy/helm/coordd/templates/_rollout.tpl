@@ -46,6 +46,7 @@ the ordinals that are .ready. Pods exist without .live after `kubectl delete --c
   {{- include "coordd.checkFieldManagers" . -}}
 {{- end -}}
 {{- if not (include "coordd.forced" .) -}}
+  {{- include "coordd.checkFinish" $state -}}
   {{- include "coordd.checkPeers" $state -}}
   {{- include "coordd.checkSurplusPods" $state -}}
   {{- if include "coordd.restarts" $state }}{{ include "coordd.checkQuorum" $state }}{{ end -}}
