@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"sync/atomic"
+	"strings"
 	"testing"
 	"time"
 
@@ -156,8 +157,12 @@ func TestShardsTellDuplicateFromReplacementWhenReportsAreDenied(t *testing.T) {
 		if got := len(g.rig.Seen("shard.report")); got != 2 {
 			t.Errorf("the worker sent %d reports in 90 s, want 2", got)
 		}
-		if err := g.start("a", nil).failure(t, 2*shardTTL); codeOf(err) != coorddv1.CodeLocked {
+		duplicate, duplicateLog := g.startLogged("a", nil)
+		if err := duplicate.failure(t, 2*shardTTL); codeOf(err) != coorddv1.CodeLocked {
 			t.Errorf("Run with a duplicate name returned %v, want LOCKED", err)
+		}
+		if text := duplicateLog.String(); strings.Contains(text, "continuing without reports") {
+			t.Errorf("the rejected worker logged %q, want no warning about its reports", text)
 		}
 		old.cancel()
 		g.start("a", nil)

@@ -144,6 +144,7 @@ func (m *membership) agreeOnCount(fence uint64) {
 		switch i := slices.IndexFunc(older, func(h Holder) bool { return shard.Count(h.Metadata) != m.cfg.Count }); {
 		case i < 0:
 			m.countAgreed = true
+			m.warnOfFailedReport()
 			m.listSlots(m.admit)
 		case i == 0:
 			m.handleMismatch(older[0])

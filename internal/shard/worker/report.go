@@ -17,9 +17,10 @@ type record struct {
 	phase   Phase
 	entries []Entry // from the last accepted report
 
-	enabled  bool // the proposal of the count is complete
-	mayExist bool // the cluster may have an entry for the session
-	rejected bool // the cluster rejected the last report
+	enabled  bool  // the proposal of the count is complete
+	mayExist bool  // the cluster may have an entry for the session
+	rejected bool  // the cluster rejected the last report
+	failure  error // why the cluster last failed to store a report, if not for the count
 	inFlight bool
 	changed  bool   // the failures may differ from stored
 	stored   Status // zero if unknown
@@ -96,6 +97,7 @@ func (m *membership) handleReportResult(sent Status, result Result) {
 		r.entries = result.Entries
 		r.mayExist = true
 		r.rejected = false
+		r.failure = nil
 		r.retryAt = 0
 		return
 	case Transient:
@@ -109,13 +111,20 @@ func (m *membership) handleReportResult(sent Status, result Result) {
 	default:
 		r.rejected = true
 		r.entries = nil
-		if !m.warnedRecord && !m.leaving {
-			m.warnedRecord = true
-			m.warn("failed to report the health of a shard worker; continuing without reports", "error", result.Err)
-		}
+		r.failure = result.Err
+		m.warnOfFailedReport()
 	}
 	r.retryAt = m.now + backoff
 	m.setTimer(backoff, m.reportIfDue)
+}
+
+// warnOfFailedReport warns once, and only if the worker continues. A worker whose count or name is
+// rejected prints that error alone, as scripts expect of `shard run -o json`.
+func (m *membership) warnOfFailedReport() {
+	if err := m.record.failure; err != nil && m.countAgreed && !m.warnedRecord && !m.leaving {
+		m.warnedRecord = true
+		m.warn("failed to report the health of a shard worker; continuing without reports", "error", err)
+	}
 }
 
 func (m *membership) status() Status {
