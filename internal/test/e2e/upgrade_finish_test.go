@@ -17,8 +17,9 @@ func TestUpgradeGatesNewFormats(t *testing.T) {
 	t.Parallel()
 	u := newUpgrade(t, releaseOf("0.3.0"))
 	requests := [][]string{{"fence", "advance", "--above", "5000"}, {"quota", "set", "default", "--holds", "1"}}
-	expectRejections := func(want string) {
+	expectRejections := func() {
 		t.Helper()
+		const want = "coordd upgrade finish"
 		for _, args := range requests {
 			// On a busy host, the short timeout can expire first.
 			testenv.Must(t, testenv.Poll("a rejection", func() error {
@@ -34,11 +35,11 @@ func TestUpgradeGatesNewFormats(t *testing.T) {
 		}
 	}
 	u.bin = u.new
-	expectRejections("does not support")
+	expectRejections()
 	for _, nd := range u.nodes {
 		u.restartWith("upgrade", nd, u.new)
 	}
-	expectRejections("coordd upgrade finish")
+	expectRejections()
 	if got := u.nextToken(); got != 1 {
 		t.Errorf("the grant after the rejections has token %d, want 1", got)
 	}
@@ -121,5 +122,6 @@ func (u *upgrade) expectRollbackEnded(message string) {
 	u.expectRollbackRelease("")
 }
 
-// finishedRejection is the error of 0.3.0 and 0.4.0 for the log of a finished upgrade.
-const finishedRejection = "unsupported command version 12"
+// finishedRejection is in the errors of 0.3.0 and 0.4.0 for the log or the snapshot of a finished
+// upgrade.
+const finishedRejection = "this binary supports up to"
