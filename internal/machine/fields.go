@@ -9,7 +9,7 @@ type fields struct {
 }
 
 // has reports whether the data includes the fields added in version. It is always true when
-// encoding.
+// encoding, so a field that is newer than 0.4.0 must also depend on the state's version.
 func (f *fields) has(version byte) bool { return !f.reads || f.r.version >= version }
 
 // field decodes or encodes v with the given functions. It is small enough to be inlined.

@@ -148,7 +148,7 @@ var codes = []CodeInfo{
 	{CodeBusy, 429, 1, true, "ErrBusy",
 		"The cluster cannot serve the request yet, because it is overloaded, a member is lagging, or an upgrade is " +
 			"incomplete; the request was not executed.",
-		"Back off and retry the same request."},
+		"Back off and retry the same request. After an upgrade, run `coordd upgrade finish`."},
 	{CodeWindowFull, 429, 1, true, "ErrBusy",
 		"The session has too many unacknowledged responses.",
 		"Acknowledge the received responses in the ack field, then retry."},
