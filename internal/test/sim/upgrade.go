@@ -60,6 +60,7 @@ func (u *upgradeRun) versionOfNewNode(rnd *stream) uint32 {
 func (u *upgradeRun) operate() {
 	w := u.w
 	if !w.faulty {
+		u.insist()
 		return
 	}
 	w.after(u.rnd.between(w.opt.Pace.Operate/2, 3*w.opt.Pace.Operate), u.operate)
@@ -82,6 +83,21 @@ func (u *upgradeRun) operate() {
 			l.leadership.raiseLimit()
 			u.disturbFinish(l)
 		}
+	}
+}
+
+// insists reports whether the operator must be able to finish once all faults have ended.
+func (u *upgradeRun) insists() bool { return u.established && u.w.opt.Seed%2 == 0 }
+
+// insist retries the finish until the quiet phase.
+func (u *upgradeRun) insist() {
+	w := u.w
+	if !u.insists() || w.calm {
+		return
+	}
+	w.after(200*time.Millisecond, u.insist)
+	if l := w.leader(); l != nil && l.leadership != nil && l.upgradeState() == policy.UpgradeHeld {
+		l.leadership.raiseLimit()
 	}
 }
 
@@ -241,7 +257,7 @@ func (u *upgradeRun) checkSettled(leader *node) {
 		return
 	}
 	switch state := leader.upgradeState(); {
-	case state == policy.UpgradeHeld:
+	case state == policy.UpgradeHeld && !u.insists():
 		u.w.operated("run ended unfinished")
 	case state == policy.UpgradeFinished && !u.holds():
 		u.w.operated("run ended finished")
