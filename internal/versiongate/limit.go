@@ -2,6 +2,7 @@ package versiongate
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -30,6 +31,36 @@ func Held(conf *raft.Configuration, id raft.MemberID, supported uint32) uint32 {
 		return min(conf.Version, supported)
 	}
 	return supported
+}
+
+// Keep amends next, a change of conf, so that no membership change raises the limit. supported is the
+// version of the leader's program. After an upgrade from mixed releases, a single record may hold the
+// limit, so the other records must take over before that record is removed or reset.
+func Keep(conf *raft.Configuration, next raft.Configuration, supported uint32) raft.Configuration {
+	limit := Lowest(supported, next.Members)
+	// All members once supported conf.Version, so the limit may return to that version.
+	allowed := max(Lowest(supported, conf.Members), conf.Version)
+	rises := limit > allowed && dropsVersion(conf, &next)
+	if rises {
+		limit = allowed
+	}
+	next = next.Clone()
+	for i := range next.Members {
+		// A record has the supported version below the limit only after a bootstrap with mixed
+		// releases. An old leader would not amend the removal of the last old member.
+		if m := &next.Members[i]; rises || m.Version == supported {
+			m.Version = min(m.Version, limit)
+		}
+	}
+	return next
+}
+
+// dropsVersion reports whether next removes or resets a recorded version.
+func dropsVersion(conf, next *raft.Configuration) bool {
+	return slices.ContainsFunc(conf.Members, func(before raft.Member) bool {
+		after, _ := next.Member(before.ID)
+		return before.Version != 0 && after.Version == 0
+	})
 }
 
 // MustConfirm reports whether a member must confirm its program before an upgrade can finish. Only a

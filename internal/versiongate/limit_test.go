@@ -38,6 +38,24 @@ func TestHeldNeverRaisesTheLimit(t *testing.T) {
 	}
 }
 
+func TestKeepLetsNoMembershipChangeRaiseTheLimit(t *testing.T) {
+	for name, tc := range map[string]struct{ before, next, want raft.Configuration }{
+		"oldest member removed":  {recorded(7, 11, 11, 7), recorded(7, 11, 11), recorded(7, 7, 7)},
+		"oldest member replaced": {recorded(7, 11, 11, 7), recorded(7, 11, 11, 0), recorded(7, 7, 7, 0)},
+		"other member removed":   {recorded(7, 11, 7, 11), recorded(7, 11, 7), recorded(7, 11, 7)},
+		"oldest member upgraded": {recorded(7, 11, 11, 7), recorded(7, 11, 11, 11), recorded(7, 11, 11, 11)},
+		"old visitor removed":    {recorded(11, 11, 11, 7), recorded(11, 11, 11), recorded(11, 11, 11)},
+		"mixed bootstrap":        {recorded(0, 12, 12, 0), recorded(0, 12, 12, 11), recorded(0, 11, 11, 11)},
+		"new cluster":            {recorded(0, 12, 0), recorded(0, 12, 12), recorded(0, 12, 12)},
+		"finish":                 {recorded(7, 7, 7), recorded(12, 12, 12), recorded(12, 12, 12)},
+		"finished, removal":      {recorded(12, 12, 12), recorded(12, 12), recorded(12, 12)},
+	} {
+		if diff := cmp.Diff(tc.want, Keep(&tc.before, tc.next, 12)); diff != "" {
+			t.Errorf("%s: Keep returned another configuration (-want +got):\n%s", name, diff)
+		}
+	}
+}
+
 func TestFinishRaisesOnlyConfirmedMembers(t *testing.T) {
 	unstarted := raft.Member{ID: 9, Learner: true}
 	confirmed := recorded(7, 7, 11)

@@ -139,7 +139,7 @@ func (w *world) proposeConf(n *node, next raft.Configuration, what string) bool 
 	}
 	before := *n.inEffect()
 	ready := n.soft.Ready
-	_, err := n.core.ProposeConfChange(next, n.clock())
+	_, err := n.core.ProposeConfChange(n.keepingLimit(next), n.clock())
 	w.note("node %d handles the request %q: %v", n.id, what, err)
 	switch {
 	case err == nil:

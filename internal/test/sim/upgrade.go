@@ -162,6 +162,14 @@ func (n *node) holdsLimit() bool {
 	return n.w.upgrade != nil && n.program.version == replicated.CommandVersion
 }
 
+// keepingLimit amends a configuration change as the node's release does.
+func (n *node) keepingLimit(next raft.Configuration) raft.Configuration {
+	if !n.holdsLimit() {
+		return next
+	}
+	return versiongate.Keep(n.conf(), next, replicated.CommandVersion)
+}
+
 func (n *node) upgradeState() policy.UpgradeState {
 	limit := versiongate.Lowest(n.machine.config.Version, n.conf().Members)
 	return policy.Upgrade(limit, n.machine.service.Live().Version())

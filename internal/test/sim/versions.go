@@ -112,7 +112,7 @@ func (n *node) report() {
 	if m.Learner {
 		versiongate.Bind(&next, n.id, n.incarnation)
 	}
-	_, err = l.core.ProposeConfChange(next, l.clock())
+	_, err = l.core.ProposeConfChange(l.keepingLimit(next), l.clock())
 	switch {
 	case err != nil:
 	case version < p.version && l.holdsLimit():

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -74,6 +75,9 @@ func (l *loop) tryChange(c *change, now time.Duration) (over bool) {
 	}
 	conf, index := l.core.Config()
 	next, err := c.edit(conf)
+	if err == nil && l.n.gate.holds {
+		next = versiongate.Keep(&conf, next, l.n.cfg.Version)
+	}
 	if err == nil {
 		index, err = l.core.ProposeConfChange(next, now)
 	}

@@ -253,6 +253,29 @@ func TestVersionLimitSurvivesUpgradeAndNewMembers(t *testing.T) {
 	})
 }
 
+func TestVersionLimitSurvivesRemovalOfTheOldMember(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.holds()
+		first := c.startOne(1)
+		second := c.startOne(2)
+		c.runs(oldVersion)
+		configure := c.change
+		c.change = func(cfg *Config) {
+			configure(cfg)
+			cfg.Standby = true // a new member must lead
+		}
+		c.startOne(3)
+		l := c.leader(first, second)
+		must(t, l.await(c.ctx(), func() bool { return l.ClusterVersion() == oldVersion }))
+		must(t, l.RemoveMember(c.ctx(), 3))
+		time.Sleep(3 * admittedBackoff) // virtual time: several announcements
+		if got := l.LowestVersion(); got != oldVersion {
+			t.Errorf("LowestVersion returned %d after the removal, want %d", got, oldVersion)
+		}
+	})
+}
+
 // A leader of release 0.4.0 records Version, and ignores Supports.
 func TestAnnounceHeldSendsTheLimitToAnOldLeader(t *testing.T) {
 	conf := raft.Configuration{Members: []raft.Member{{ID: 1, Address: "host1", Version: oldVersion}}}
