@@ -219,6 +219,11 @@ func (b *batcher) done(calls []*call, res node.Result, err error) {
 			}
 		}
 	}
+	if s.startedFirstJob(calls) { // the caller must find the records enabled
+		s.responder.entry(nil, s.sm.drainEvents())
+		s.enableJobs(func() { s.responder.entry(calls, nil) })
+		return
+	}
 	s.responder.entry(calls, s.sm.drainEvents())
 }
 

@@ -77,15 +77,40 @@ func (s *Service) ForgetsResults() bool { return s.node.LowestVersion() >= machi
 // enableJobsFor proposes EnableJobs ahead of the first commands that start a job, once the version
 // limit allows job records. EnableJobs is idempotent, and the next job repeats a failed proposal.
 func (s *Service) enableJobsFor(cmds []machine.Command) {
-	if !policy.EnablesJobs(s.sm.jobsEnabled.Load(), cmds, s.node.LowestVersion) {
-		return
+	if s.sm.finished() && policy.EnablesJobs(s.sm.jobsEnabled.Load(), cmds, s.node.LowestVersion) {
+		s.enableJobs(func() {})
 	}
+}
+
+// startedFirstJob reports whether applied calls have started a job that must enable job records.
+// Until the upgrade is finished, a rejected acquire must not enable them, because 0.3.0 could no
+// longer read the data.
+func (s *Service) startedFirstJob(calls []*call) bool {
+	if s.sm.finished() || s.sm.jobsEnabled.Load() {
+		return false
+	}
+	for _, c := range calls {
+		for i := range c.Commands {
+			if c.Replies[i].Code == machine.OK && policy.EnablesJobs(false, c.Commands[i:i+1], s.node.LowestVersion) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// enableJobs proposes EnableJobs, and calls then whatever the result.
+func (s *Service) enableJobs(then func()) {
 	s.submit(machine.Command{Kind: machine.KindEnableJobs}, func(_ node.Result, err error) {
 		if err != nil {
 			s.cfg.Logger.Debug("failed to enable job records", "error", err)
 		}
+		then()
 	})
 }
+
+// finished reports whether the applied state is that of a finished upgrade.
+func (sm *StateMachine) finished() bool { return sm.version.Load() >= machine.FinishedVersion }
 
 // withGuests replaces each guest seq request with the command that allocates a guest seq. Until all
 // members support that command, the request is left unchanged and is rejected because its seq is

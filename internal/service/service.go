@@ -53,6 +53,8 @@ type Service struct {
 	subs       []*nats.Subscription
 	stopReader func() // nil before Start
 	stopOnce   sync.Once
+
+	oldBackupHosts atomic.Bool // upgrade.finish returns backupHostsWarning
 }
 
 // New validates the configuration and returns a Service. Call Start to run it.

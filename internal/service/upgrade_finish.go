@@ -62,6 +62,10 @@ func runUpgradeFinish(
 ) (proto.Message, *coorddv1.Error) {
 	s := r.s
 	state, limit := s.upgradeState()
+	// Without job records, 0.3.0 may have read the backups so far. A retry must repeat the warning.
+	if state == policy.UpgradeHeld {
+		s.oldBackupHosts.Store(!s.sm.jobsEnabled.Load())
+	}
 	var unconfirmed unconfirmedError
 	switch err := r.finishUpgrade(ctx); {
 	case errors.As(err, &unconfirmed):
@@ -74,8 +78,7 @@ func runUpgradeFinish(
 		reply.PreviousRelease = machine.EarliestRelease(limit)
 		s.cfg.Logger.Info("finished the upgrade", "previous_release", reply.PreviousRelease)
 	}
-	// A retry cannot know the previous release, and the first response may have been lost.
-	if state != policy.UpgradeHeld || limit <= machine.OnceVersion {
+	if s.oldBackupHosts.Load() {
 		reply.Warning = backupHostsWarning
 	}
 	return reply, nil

@@ -73,6 +73,7 @@ func TestUpgradeFinishRequiresEveryMember(t *testing.T) {
 			b.wantUpgrade(&coorddv1.UpgradeStatus{RollbackRelease: previous})
 		}
 
+		b.request("lock.take.job", `{"metadata":{"once":"k"}}`).Coded(t, "") // ends the backups of 0.3.0 on 0.4.0
 		release.Store("dev")
 		got := b.Once(finishSubject, `{}`)
 		if warns := got.Str("warning") != ""; got.Str("previous_release") != previous || warns != (previous == "0.3.0") {
@@ -121,12 +122,18 @@ func TestRequestWithoutEffectKeepsTheFormat(t *testing.T) {
 		{base + "job.forget.x", `{` + session + `,"seq":1}`},
 		{base + "shard.forget", `{` + session + `,"seq":2,"group":"g"}`},
 		{base + "lock.unmark.x", `{` + session + `,"seq":3,"key":"2026-01-01T00:00:00Z/cron/24h","by_time":true}`},
+		{base + "lock.take.busy", `{}`},
+		{base + "lock.take.busy", `{"wait":"0s","metadata":{"once":"k"}}`, coorddv1.CodeLocked},
 		{base + "batch", `{` + session + `,"commands":[{"seq":4,"verb":"job.forget","name":"x"}]}`},
 	} {
 		b.Once(request[0], request[1]).Coded(t, request[2])
 		if version := b.s.sm.version.Load(); version > machine.OnceVersion {
 			t.Fatalf("%s wrote an entry of version %d, want at most %d", request[0], version, machine.OnceVersion)
 		}
+	}
+	b.request("lock.take.job", `{"metadata":{"once":"k"}}`).Coded(t, "")
+	if !b.s.sm.jobsEnabled.Load() {
+		t.Error("the first job was granted with job records disabled, want them enabled")
 	}
 	if got := b.Once("coord.admin.v1.fence.advance", `{"above":"1000",`+clock+`}`); got.Str("fence") != "1000" {
 		t.Errorf("fence.advance returned %v, want fence 1000", got)
