@@ -16,9 +16,22 @@ import (
 // retry would turn the leader's rejection into an unknown outcome.
 const longestVersionCheck = 3 * time.Second
 
-// finishUpgrade sends upgrade.finish. NATS reports "no responders" both for an old leader and for
-// no leader, but an old leader serves member.list.
+// finishUpgrade sends upgrade.finish. The NATS server of an old node denies that verb even to an admin.
 func (o *Operator) finishUpgrade(ctx context.Context, req, reply proto.Message) error {
+	err := o.sendFinish(ctx, req, reply)
+	if !errors.Is(err, ErrDenied) {
+		return err
+	}
+	if _, listErr := o.Members(ctx); listErr != nil { // the user is no admin, or that is unknown
+		return err
+	}
+	return localError(coorddv1.CodeDenied, "cannot finish the upgrade: the NATS server denies upgrade.finish, as a "+
+		"node of release 0.4.0 or earlier does; upgrade all members first, or grant that permission in external NATS")
+}
+
+// sendFinish detects an old leader. NATS reports "no responders" both for an old leader and for no
+// leader, but an old leader serves member.list.
+func (o *Operator) sendFinish(ctx context.Context, req, reply proto.Message) error {
 	route := o.route(verb.UpgradeFinish, "")
 	q := requestOptions{
 		effect:       unsequenced,

@@ -35,7 +35,8 @@ func TestOperatorFinishesUpgrade(t *testing.T) {
 	}{
 		"current leader":           {served: both, wantRequests: 1},
 		"old permissions":          {served: both, denied: both[:1], wantRequests: 1},
-		"not an admin":             {served: both, denied: both, wantCode: coorddv1.CodeDenied},
+		"old connected node":       {served: both, denied: both, wantCode: coorddv1.CodeDenied, wantText: "upgrade all members first"},
+		"not an admin":             {served: both, denied: append([]string{"coord.admin.v1.member.list", "coord.as.v1.ops.member.list"}, both...), wantCode: coorddv1.CodeDenied, wantText: "not permitted"},
 		"old member":               {served: both, rejects: true, wantCode: coorddv1.CodeChangeInProgress, wantText: oldMember, wantRequests: 1},
 		"old leader":               {wantCode: coorddv1.CodeChangeInProgress, wantText: oldLeader},
 		"old leader, audited user": {denied: both[1:], wantCode: coorddv1.CodeChangeInProgress, wantText: oldLeader},
