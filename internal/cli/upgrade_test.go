@@ -50,7 +50,7 @@ func TestUpgradeFinishEndsTheReminder(t *testing.T) {
 
 	reminder := upgradeReminder(testenv.OldRelease)
 	before := expect("status", "n1", reminder)
-	expect("status -o json", `"upgrade":{"finished":false,"rollback_release":"0.2.0"}}`+"\n", "")
+	expect("status -o json", `"upgrade":{"finished":false,"rollback_release":"0.2.0"},"nodes":`, "")
 	expectMetric(`coordd_upgrade_state{rollback_release="0.2.0",state="unfinished"}`)
 
 	expect("upgrade finish", "can no longer return to release 0.2.0", "warning: upgrade every host")
@@ -59,7 +59,7 @@ func TestUpgradeFinishEndsTheReminder(t *testing.T) {
 	if got, want := strings.Count(before, "\n"), strings.Count(after, "\n"); got != want {
 		t.Errorf("status printed %d lines during the upgrade, want %d as afterwards", got, want)
 	}
-	expect("status -o json", `"upgrade":{"finished":true,"rollback_release":""}}`+"\n", "")
+	expect("status -o json", `"upgrade":{"finished":true,"rollback_release":""},"nodes":`, "")
 	expectMetric(`coordd_upgrade_state{rollback_release="",state="finished"}`)
 	expect("quota set a --holds 5", "set", "")
 }

@@ -95,12 +95,12 @@ func (st *Status) Upgrade() *coorddv1.UpgradeStatus {
 func (st *Status) MarshalJSON() ([]byte, error) {
 	doc := struct {
 		Cluster  json.RawMessage   `json:"cluster"`
+		Upgrade  json.RawMessage   `json:"upgrade,omitempty"`
 		Nodes    []json.RawMessage `json:"nodes"`
 		Active   []string          `json:"active"`
 		Proposed []string          `json:"proposed"`
 		// An unreachable node reports no role, so a reader needs this list to count the voters.
-		Learners []string        `json:"learners,omitempty"`
-		Upgrade  json.RawMessage `json:"upgrade,omitempty"`
+		Learners []string `json:"learners,omitempty"`
 	}{Active: st.Active, Proposed: st.Proposed}
 	for _, m := range st.Members {
 		if m.GetRole() == "learner" {
