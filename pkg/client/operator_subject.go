@@ -55,7 +55,7 @@ func (o *Operator) sendAdmin(ctx context.Context, route *adminRoute, q requestOp
 		return send(route.anonymous, false)
 	}
 	err := send(route.verified, true)
-	if errors.Is(err, errNoResponders) {
+	for round := 0; round < leaderRounds && errors.Is(err, errNoResponders); round++ {
 		err = send(route.anonymous, true)
 		if !subjectUnusable(err) {
 			return err
@@ -71,6 +71,10 @@ func (o *Operator) sendAdmin(ctx context.Context, route *adminRoute, q requestOp
 	}
 	return err
 }
+
+// leaderRounds is how often sendAdmin waits for a leader. A leader that has just responded may step
+// down before the request arrives, which must not look like a denial to an audited user.
+const leaderRounds = 3
 
 func subjectUnusable(err error) bool {
 	return errors.Is(err, errNoResponders) || codeOf(err) == coorddv1.CodeDenied

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 func TestOperatorSelectsSubject(t *testing.T) {
@@ -94,5 +95,28 @@ func TestOperatorSelectsSubject(t *testing.T) {
 		}
 		t.Run(name+"/Connect", func(t *testing.T) { bubble(t, func(t *testing.T) { run(t, true) }) })
 		t.Run(name+"/New", func(t *testing.T) { bubble(t, func(t *testing.T) { run(t, false) }) })
+	}
+}
+
+func TestOperatorOutlastsLeaderThatStepsDownAfterResponding(t *testing.T) {
+	srv := startNATS(t, &server.Options{Users: []*server.User{
+		{Username: "node", Password: "p"},
+		{Username: "ops", Password: "p", Permissions: &server.Permissions{
+			Publish: &server.SubjectPermission{Deny: []string{"coord.admin.v1.quota.set"}}}},
+	}})
+	leader := dialNATS(t, srv, nats.UserInfo("node", "p"))
+	lists := 0
+	_, err := leader.Subscribe("coord.admin.v1.member.list", func(m *nats.Msg) {
+		if lists++; lists == 2 { // only the second leader stays
+			_, _ = leader.Subscribe("coord.as.v1.ops.quota.set", func(m *nats.Msg) { _ = m.Respond(nil) })
+		}
+		_ = m.Respond(nil)
+	})
+	check(t, err)
+	check(t, leader.Flush())
+	c := connectTo(t, srv, WithTimeout(testenv.Timeout), WithNATSOptions(nats.UserInfo("ops", "p")))
+	err = c.Operator().Do(t.Context(), "quota.set", "", new(coorddv1.QuotaSetRequest), new(coorddv1.QuotaSetReply))
+	if err != nil {
+		t.Errorf("Do returned %v, want success under the second leader", err)
 	}
 }

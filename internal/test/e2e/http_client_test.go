@@ -33,6 +33,8 @@ type httpClient struct {
 	at      int
 	retries *atomic.Int64
 	retried func(error) // receives each error that request retries; may be nil
+	// excuses, if set, reports whether to retry an error that is not retryable.
+	excuses func(*node, *httpError) bool
 }
 
 // newHTTPTransport returns a transport that many clients can share.
@@ -68,7 +70,11 @@ func (c *httpClient) request(ctx context.Context, wait time.Duration, method, pa
 			return sent, nil
 		}
 		var reported *httpError
-		if ctx.Err() != nil || errors.As(err, &reported) && !reported.Retryable && reported.Code != "OUTCOME_UNKNOWN" {
+		final := errors.As(err, &reported) && !reported.Retryable && reported.Code != "OUTCOME_UNKNOWN"
+		if final && c.excuses != nil && c.excuses(c.nodes[c.at], reported) {
+			final = false
+		}
+		if ctx.Err() != nil || final {
 			return sent, err
 		}
 		if c.retried != nil {

@@ -69,7 +69,11 @@ func (u *upgrade) auditorClient() *httpClient {
 	transport := newHTTPTransport(u.profile)
 	u.t.Cleanup(transport.CloseIdleConnections)
 	login := otherLogin{transport, u.tenants.auditor}
-	return &httpClient{http: &http.Client{Transport: login}, nodes: u.nodes, retries: new(atomic.Int64)}
+	// A node of 0.4.0 can deny an audited user's request during a leader change.
+	excuses := func(nd *node, e *httpError) bool {
+		return e.Code == coorddv1.CodeDenied && u.from.Version == "0.4.0" && nd.proc.Load().Cmd.Path == u.old
+	}
+	return &httpClient{http: &http.Client{Transport: login}, nodes: u.nodes, retries: new(atomic.Int64), excuses: excuses}
 }
 
 // of returns a copy of the client for the nodes of a cluster.
