@@ -61,14 +61,14 @@ func (g *Ledger) MarkDue() (at time.Duration, ok bool) {
 	return min(m.last+markDelay, m.first+markInterval), m.pending
 }
 
-// BeginMark starts a mark write and returns its slot, or false if the hard-state file already has
-// the mark. No other write may be in flight. Until EndMark, the caller may write batches to the
-// WAL, but no other slot to the hard-state file.
+// BeginMark starts a mark write and returns its slot, or false if both the hard-state file and the
+// latest slot have the mark. No other write may be in flight. Until EndMark, the caller may write
+// batches to the WAL, but no other slot to the hard-state file.
 func (g *Ledger) BeginMark() (Slot, bool) {
 	m := &g.marks
 	m.pending = false
-	s, _ := g.CatchUp()
-	if s.Mark == m.stored {
+	s, behind := g.CatchUp()
+	if s.Mark == m.stored && !behind {
 		return s, false
 	}
 	m.inFlight = s

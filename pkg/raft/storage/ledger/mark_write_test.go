@@ -103,3 +103,19 @@ func TestMarkIsDueUnderLoad(t *testing.T) {
 		}
 	}
 }
+
+// The hard-state file has the right mark, but the later slots of the WAL supersede its slot.
+func TestMarkFollowsTruncationAndEqualAppend(t *testing.T) {
+	t.Parallel()
+	g, _ := withMarkInFlight(t)
+	g.EndMark()
+	writeBatch(g, 1, 7)
+	writeBatch(g, 1, 10)
+	g.Appended(ms)
+	if _, ok := g.BeginMark(); ok {
+		g.EndMark()
+	}
+	if g.Slot.Mark != g.Record.End {
+		t.Errorf("the latest slot has the mark %v after BeginMark, want %v", g.Slot.Mark, g.Record.End)
+	}
+}
