@@ -33,8 +33,8 @@ func devCommand() *cobra.Command {
 			"seconds, so you can kill nodes to try out failover.\n\n" +
 			"Data is temporary unless --data-dir is set. Once all nodes are ready, their\n" +
 			"addresses and PIDs are written to dev.json in the data directory. If an\n" +
-			"earlier release created the directory, dev finishes the upgrade, and that\n" +
-			"release can no longer open the directory.\n\n" +
+			"earlier release created the directory, dev finishes the upgrade, after which\n" +
+			"that release rejects the directory.\n\n" +
 			"All nodes stop when this process exits for any reason, including Ctrl-C or a\n" +
 			"closed terminal.",
 		Example: "  # Start three nodes with temporary data\n" +

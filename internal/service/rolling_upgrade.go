@@ -36,10 +36,10 @@ func (s *Service) versionFor(cmds []machine.Command) uint32 {
 // raisesFormat reports whether cmds would be the first use of a format that the version limit allows.
 // Until then, a release even older than the limit can read the data.
 func (s *Service) raisesFormat(cmds []machine.Command) bool {
-	used := s.sm.version.Load()
-	if used >= machine.FinishedVersion {
+	if s.sm.finished() {
 		return false
 	}
+	used := s.sm.version.Load()
 	for i := range cmds {
 		if c := &cmds[i]; c.IsNew() && c.Version() > used {
 			return c.Version() <= s.node.LowestVersion()
@@ -74,8 +74,8 @@ func (r *leadership) preview(c *call) {
 // ForgetsResults reports whether the version limit allows the forget_nonce field of session.close.
 func (s *Service) ForgetsResults() bool { return s.node.LowestVersion() >= machine.ForgetVersion }
 
-// enableJobsFor proposes EnableJobs ahead of the first commands that start a job, once the version
-// limit allows job records. EnableJobs is idempotent, and the next job repeats a failed proposal.
+// enableJobsFor proposes EnableJobs ahead of the first commands that start a job in a finished
+// cluster. EnableJobs is idempotent, and the next job repeats a failed proposal.
 func (s *Service) enableJobsFor(cmds []machine.Command) {
 	if s.sm.finished() && policy.EnablesJobs(s.sm.jobsEnabled.Load(), cmds, s.node.LowestVersion) {
 		s.enableJobs(func() {})

@@ -7190,7 +7190,7 @@ type LockListReply struct {
 	NextPageToken string                 `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	Age           *durationpb.Duration   `protobuf:"bytes,4,opt,name=age,proto3" json:"age,omitempty"`
 	Now           int64                  `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
-	// shard_records is set if the prefix starts with "shards/" and all members support shard.report.
+	// shard_records is set if the prefix starts with "shards/" and the cluster accepts shard.report.
 	ShardRecords *bool `protobuf:"varint,6,opt,name=shard_records,json=shardRecords,proto3,oneof" json:"shard_records,omitempty"`
 	// digest identifies the listed holds, but not their deadlines or waiters. The field is set along
 	// with shard_records, if one page contains the whole list.
@@ -12364,8 +12364,8 @@ type WorkerAcquireRequest struct {
 	Workers    uint32                 `protobuf:"varint,9,opt,name=workers,proto3" json:"workers,omitempty"`
 	Window     *durationpb.Duration   `protobuf:"bytes,10,opt,name=window,proto3" json:"window,omitempty"`
 	// first_window is the length of the first window: from 1 ms up to window, which is the default.
-	// Each extension doubles the length until it reaches window. Ignored until all members are
-	// upgraded.
+	// Each extension doubles the length until it reaches window. Ignored until an upgrade from
+	// 0.2.0 or earlier is finished.
 	FirstWindow   *durationpb.Duration `protobuf:"bytes,11,opt,name=first_window,json=firstWindow,proto3" json:"first_window,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -12705,7 +12705,7 @@ type WorkerReleaseRequest struct {
 	Lease      uint64                 `protobuf:"varint,10,opt,name=lease,proto3" json:"lease,omitempty"`
 	// unused_from is in Unix milliseconds. The caller guarantees that it has not used this or any
 	// later millisecond of the lease, and never will, so the worker's next lease may start here. If
-	// it is 0, the whole window counts as used. Ignored until all members are upgraded.
+	// it is 0, the whole window counts as used. Ignored like first_window.
 	UnusedFrom    int64 `protobuf:"varint,11,opt,name=unused_from,json=unusedFrom,proto3" json:"unused_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
