@@ -49,7 +49,8 @@ func checkClusterCommand() *cobra.Command {
 			"  round-trips   round-trip times are well below the election timeout\n" +
 			"  broadcast     a quorum responds to heartbeats well within the election timeout\n" +
 			"  id-domain     the cluster's UUIDs are compatible with MariaDB's UUID type\n" +
-			"  upgrade       shows the release to which the cluster can return; never fails\n\n" +
+			"  upgrade       shows the release to which the cluster can return; never fails\n" +
+			"  replicas      no member's state differs from the majority's\n\n" +
 			"Exit codes:\n" +
 			"  0  all checks passed, possibly with warnings\n" +
 			"  1  a check failed\n" +
@@ -185,6 +186,7 @@ func checkCluster(st *clusterStatus, clocks map[string]time.Duration, now time.T
 	j.broadcast()
 	j.domain()
 	j.upgrade()
+	j.replicas()
 	return &j.checkReport
 }
 

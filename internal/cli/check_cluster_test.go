@@ -58,6 +58,20 @@ func TestCheckClusterFindings(t *testing.T) {
 			n[2].Role, n[2].Leader, n[2].Term = "leader", "n3", 2
 			return n
 		}, 0, "leader warn n3 follows n3"},
+		"not compared": {want: "replicas ok not compared yet"},
+		"one is not compared": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[0].Replica = &coorddv1.ReplicaStatus{Result: "agrees", Index: 70}
+			n[1].Replica = n[0].Replica
+			return n
+		}, 0, "replicas ok same state at index 70 (n3 not compared)"},
+		"diverged": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[1].Replica = &coorddv1.ReplicaStatus{Result: "differs", Index: 70}
+			return n
+		}, 0, "replicas fail the state of n2 differs from the majority's at index 70"},
+		"disputed": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[1].Replica = &coorddv1.ReplicaStatus{Result: "disputed", Index: 70, Hash: "0a1b"}
+			return n
+		}, 0, "replicas fail n2 has state hash 0a1b at index 70"},
 		"recovering": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			n[1].Recovering = true
 			return n

@@ -92,6 +92,7 @@ func (s *stateSource) read() metrics.State {
 		JobAttemptsLost:          stats.jobs.Lost,
 		JobRecordsDropped:        stats.jobs.Evicted + stats.jobs.Unrecorded,
 		Upgrade:                  d.svc.UpgradeStatus(),
+		Replica:                  d.svc.ReplicaStatus(),
 		LastBackupSeconds:        s.lastBackup.Load(),
 	}
 }

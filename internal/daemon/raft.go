@@ -10,7 +10,6 @@ import (
 
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/service"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 	"github.com/coordd/coordd/pkg/raft/node/failure"
@@ -21,7 +20,7 @@ func (d *Daemon) startNode() error {
 	if err := d.openPeers(); err != nil {
 		return err
 	}
-	d.sm = service.NewStateMachine(machine.NewReplica())
+	d.sm = newStateMachine()
 	d.state.startupIndex = d.store.State().Last
 	d.sm.SetObserver(d.metrics.Apply(), d.state.startupIndex)
 	d.sm.SetNamespaceObserver(d.usage)

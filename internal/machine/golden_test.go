@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -42,15 +41,9 @@ func applyWithoutText(m *Machine, e Entry) Result {
 	return result
 }
 
-// hashWithoutText erases the error texts in m's reply caches and returns the state hash.
-func hashWithoutText(m *Machine) [32]byte {
-	m.sessions.Scan(func(_ uint64, s *session) bool {
-		for _, stored := range slices.Concat(s.replies, s.guestReplies) {
-			stored.reply = withoutText(stored.reply)
-		}
-		return true
-	})
-	return m.Live().Hash()
+func replicaHash(m *Machine) [32]byte {
+	sum, _ := m.Live().ReplicaHash(func() bool { return true })
+	return sum
 }
 
 // goldenEntries calls f for each entry of a version.
@@ -140,12 +133,12 @@ func testOldSnapshot(t *testing.T, version byte, name string) {
 				t.Fatalf("entry %d: %s, restored %s", e.Index, x, y)
 			}
 		}
-		if hashWithoutText(m) != hashWithoutText(old) {
+		if replicaHash(m) != replicaHash(old) {
 			t.Fatalf("entry %d: the states differ", e.Index)
 		}
 	})
 	again := restore(t, save(t, old.Live()))
-	if again.Live().Hash() != m.Live().Hash() {
+	if again.Live().Hash() != old.Live().Hash() {
 		t.Errorf("%s: state hash changed after save and restore, want the same hash", name)
 	}
 }

@@ -68,6 +68,7 @@ type stateReader interface {
 	Quotas(after string, limit int) []QuotaInfo
 	Save(w io.Writer) error
 	Hash() [32]byte
+	ReplicaHash(proceed func() bool) (sum [32]byte, ok bool)
 	Summary() Summary
 }
 

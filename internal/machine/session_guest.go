@@ -111,7 +111,7 @@ func (s *state) guestRecords(r *recorder) {
 		for _, st := range ss.guestReplies {
 			rec := r.begin(recGuestReply)
 			rec.uint(&ss.id)
-			st.fields(&rec)
+			r.reply(&rec, st)
 			r.end(rec)
 		}
 	}

@@ -1,7 +1,6 @@
 package machine
 
 import (
-	"crypto/sha256"
 	"io"
 
 	"github.com/coordd/coordd/pkg/idgen"
@@ -102,20 +101,10 @@ func (s *state) snapshotVersion() uint16 {
 	return defaultSnapshotVersion
 }
 
-// Hash returns a digest of the state; equal states have equal digests. It scans the whole state.
-func (v *View) Hash() (sum [32]byte) {
-	h := sha256.New()
-	v.s.records(func(rec []byte) bool {
-		h.Write(rec)
-		return true
-	})
-	h.Sum(sum[:0])
-	return sum
-}
-
 // recorder passes records to f in order, until f returns false.
 type recorder struct {
 	f       func(rec []byte) bool
+	noText  bool // omit the error texts of cached replies
 	buf     []byte // reused: a record is valid only until f returns
 	n       uint64
 	stopped bool
@@ -136,8 +125,9 @@ func (r *recorder) end(rec fields) bool {
 
 // records passes the state to f one record at a time. The encoding is canonical: equal states
 // produce equal records.
-func (s *state) records(f func(rec []byte) bool) {
-	r := &recorder{f: f}
+func (s *state) records(f func(rec []byte) bool) { s.record(&recorder{f: f}) }
+
+func (s *state) record(r *recorder) {
 	header := r.begin(recHeader)
 	s.headerFields(&header)
 	r.end(header)
@@ -189,7 +179,7 @@ func (s *state) sessionRecords(r *recorder, ss *session) bool {
 	r.end(rec)
 	for _, st := range ss.replies {
 		rec := r.begin(recReply)
-		st.fields(&rec)
+		r.reply(&rec, st)
 		r.end(rec)
 	}
 	ended := ss.ended

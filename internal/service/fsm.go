@@ -39,6 +39,7 @@ type StateMachine struct {
 	feed         *handler.Feed
 	activity     *activity
 	renewals     renewals
+	hasher       *stateHasher
 
 	leader atomic.Pointer[func() (term uint64, name string)] // nil until the service exists
 
@@ -78,16 +79,18 @@ type applied struct {
 // NewStateMachine wraps m. No other code may apply entries to m.
 func NewStateMachine(m machine.Replica) *StateMachine {
 	sm := &StateMachine{feed: handler.NewFeed(), activity: newActivity(time.Now()), namespaces: noObserver{}}
+	sm.hasher = newStateHasher()
 	sm.setMachine(m)
 	sm.due.Store(noDue)
 	sm.noteReserved()
 	return sm
 }
 
-// setMachine replaces the machine and discards the old machine's events and history.
+// setMachine replaces the machine and discards the old machine's events, history and hashes.
 func (sm *StateMachine) setMachine(m machine.Replica) {
 	m.EstimateEvictions()
 	sm.machine = m
+	sm.hasher.reset()
 	sm.events = nil
 	sm.recentEvents = ring.New[machine.Event](recentEventCount)
 	sm.history = handler.NewHistory(m.Live().Index())
@@ -141,11 +144,13 @@ func (sm *StateMachine) Apply(e raft.Entry) (any, error) {
 		Data:    e.Data,
 	}
 	entry.Audience = &sm.renewals
+	before := sm.machine.Live().Now()
 	r := sm.machine.Apply(entry)
 	if r.Err != nil {
 		return nil, fmt.Errorf("entry %d: %w", e.Index, r.Err)
 	}
 	sm.noteApplied(e.Index)
+	sm.hasher.applied(sm.machine, before)
 	if sm.feed.Add(&entry, &r) {
 		sm.nameLeader()
 	}

@@ -48,6 +48,7 @@ func (r *leadership) run() error {
 				return err
 			}
 			s.wg.Go(r.watchClock)
+			notify(s.replicas.elected)
 		case policy.Serve:
 			r.serve()
 		case policy.Stop:

@@ -34,6 +34,9 @@ var backupRequest = []byte{1, 'b'}
 // versionRequest requests the highest command version of a member's program, as a varint.
 var versionRequest = []byte{1, 'v'}
 
+// hashesRequest requests a member's statehash.History.
+var hashesRequest = []byte{1, 'H'}
+
 // HandlePeerRequest serves a request from another member. Use it as the node's OnRequest.
 func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body []byte) ([]byte, error) {
 	switch string(body) {
@@ -51,6 +54,7 @@ func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body [
 		st.CommitStall = nil
 		st.Tls = nil
 		st.Upgrade = nil
+		st.Replica = nil
 		// The leader compares this clock with the one that stamps its entries.
 		st.WallClock = timestamppb.New(s.cfg.WallClock())
 		return document.Encode(st, false)
@@ -58,6 +62,8 @@ func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body [
 		return document.Encode(s.sm.activity.message(time.Now()), false)
 	case string(versionRequest):
 		return binary.AppendUvarint(nil, machine.CommandVersion), nil
+	case string(hashesRequest):
+		return s.sm.hasher.hashes().Encode(), nil
 	case string(backupRequest):
 		s.recordBackup()
 		return nil, nil

@@ -34,6 +34,7 @@ type Service struct {
 	prober        *prober
 	foreign       *foreignDetector
 	statusProxy   *statusProxy
+	replicas      *replicaChecker
 	clients       *clientLimiter
 	rate          *rateLimiter // per-namespace request limit
 	admission     sessionAdmission
@@ -84,6 +85,7 @@ func New(cfg Config) (*Service, error) {
 	s.prober = newProber(s)
 	s.foreign = &foreignDetector{s: s}
 	s.statusProxy = newStatusProxy(s)
+	s.replicas = newReplicaChecker(s)
 	s.rate = newRateLimiter(cfg.Limits.RequestsPerSecond)
 	s.saver = &snapshotSaver{write: cfg.SaveSnapshot, open: cfg.Scratch}
 	s.sm.leader.Store(new(func() (uint64, string) {
@@ -107,6 +109,8 @@ func (s *Service) Start() error {
 	s.wg.Go(s.prober.run)
 	s.wg.Go(s.statusProxy.run)
 	s.wg.Go(s.restoreActivity)
+	s.wg.Go(func() { s.sm.hasher.run(s.ctx, s.cfg.Logger) })
+	s.wg.Go(s.replicas.run)
 	if s.cfg.ExternalNATS {
 		s.wg.Go(s.foreign.run)
 	}

@@ -71,6 +71,7 @@ func (s *Service) Status() *coorddv1.NodeStatus {
 	m.Members = s.members(&st)
 	m.ClusterVersion = st.ClusterVersion
 	m.Upgrade = s.UpgradeStatus()
+	m.Replica = s.ReplicaStatus()
 	if st.Proposed != nil {
 		m.Proposed = memberNames(st.Proposed)
 	}

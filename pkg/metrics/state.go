@@ -54,6 +54,7 @@ type State struct {
 	Shards *Shards // nil unless this node is the leader
 
 	Upgrade *coorddv1.UpgradeStatus // nil while the node does not know the version limit
+	Replica *coorddv1.ReplicaStatus // nil until the node has compared its state
 
 	// The remaining fields describe replicated state, and are equal on all nodes at the same
 	// applied index.
@@ -198,6 +199,7 @@ func (c *stateCollector) Describe(ch chan<- *prometheus.Desc) {
 	describeJobs(ch)
 	describeShards(ch)
 	ch <- upgradeStateDesc
+	ch <- replicaComparisonDesc
 }
 
 // Collect implements prometheus.Collector.
@@ -215,6 +217,7 @@ func (c *stateCollector) Collect(ch chan<- prometheus.Metric) {
 	collectJobs(ch, &s)
 	collectShards(ch, s.Shards)
 	collectUpgrade(ch, s.Upgrade)
+	collectReplica(ch, s.Replica)
 }
 
 func boolToFloat(b bool) float64 {

@@ -15735,7 +15735,10 @@ type NodeStatus struct {
 	Stopping    bool                 `protobuf:"varint,51,opt,name=stopping,proto3" json:"stopping,omitempty"` // the node is shutting down, but may still serve
 	// upgrade is unset while the node does not know the version limit, and in releases up to 0.4.0.
 	// It is never sent to another member.
-	Upgrade       *UpgradeStatus `protobuf:"bytes,52,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
+	Upgrade *UpgradeStatus `protobuf:"bytes,52,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
+	// replica is unset until the node has compared its state, which can take an hour after its start.
+	// It is never sent to another member.
+	Replica       *ReplicaStatus `protobuf:"bytes,53,opt,name=replica,proto3" json:"replica,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -16134,6 +16137,76 @@ func (x *NodeStatus) GetUpgrade() *UpgradeStatus {
 	return nil
 }
 
+func (x *NodeStatus) GetReplica() *ReplicaStatus {
+	if x != nil {
+		return x.Replica
+	}
+	return nil
+}
+
+// ReplicaStatus is the result of comparing a node's state with that of the other members.
+type ReplicaStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// result is "agrees" or "differs" if a majority of all voters have the same hash, and "disputed"
+	// if the hashes differ and none has a majority.
+	Result        string `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
+	Index         uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"` // log position of the comparison
+	Hash          string `protobuf:"bytes,3,opt,name=hash,proto3" json:"hash,omitempty"`    // prefix of the hash of this node's state at index, in hexadecimal
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaStatus) Reset() {
+	*x = ReplicaStatus{}
+	mi := &file_coordd_proto_msgTypes[169]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaStatus) ProtoMessage() {}
+
+func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[169]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
+func (*ReplicaStatus) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{169}
+}
+
+func (x *ReplicaStatus) GetResult() string {
+	if x != nil {
+		return x.Result
+	}
+	return ""
+}
+
+func (x *ReplicaStatus) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ReplicaStatus) GetHash() string {
+	if x != nil {
+		return x.Hash
+	}
+	return ""
+}
+
 // TLSStatus describes the certificates that a node has loaded.
 type TLSStatus struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -16151,7 +16224,7 @@ type TLSStatus struct {
 
 func (x *TLSStatus) Reset() {
 	*x = TLSStatus{}
-	mi := &file_coordd_proto_msgTypes[169]
+	mi := &file_coordd_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16163,7 +16236,7 @@ func (x *TLSStatus) String() string {
 func (*TLSStatus) ProtoMessage() {}
 
 func (x *TLSStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[169]
+	mi := &file_coordd_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16176,7 +16249,7 @@ func (x *TLSStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TLSStatus.ProtoReflect.Descriptor instead.
 func (*TLSStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{169}
+	return file_coordd_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *TLSStatus) GetFingerprint() string {
@@ -16233,7 +16306,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_coordd_proto_msgTypes[170]
+	mi := &file_coordd_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16245,7 +16318,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[170]
+	mi := &file_coordd_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16258,7 +16331,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{170}
+	return file_coordd_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *Activity) GetStep() *durationpb.Duration {
@@ -16290,7 +16363,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_coordd_proto_msgTypes[171]
+	mi := &file_coordd_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16302,7 +16375,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[171]
+	mi := &file_coordd_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16315,7 +16388,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{171}
+	return file_coordd_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *ActivitySample) GetAt() *timestamppb.Timestamp {
@@ -16363,7 +16436,7 @@ type PeerLink struct {
 
 func (x *PeerLink) Reset() {
 	*x = PeerLink{}
-	mi := &file_coordd_proto_msgTypes[172]
+	mi := &file_coordd_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16375,7 +16448,7 @@ func (x *PeerLink) String() string {
 func (*PeerLink) ProtoMessage() {}
 
 func (x *PeerLink) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[172]
+	mi := &file_coordd_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16388,7 +16461,7 @@ func (x *PeerLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLink.ProtoReflect.Descriptor instead.
 func (*PeerLink) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{172}
+	return file_coordd_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *PeerLink) GetName() string {
@@ -16449,7 +16522,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_coordd_proto_msgTypes[173]
+	mi := &file_coordd_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16461,7 +16534,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[173]
+	mi := &file_coordd_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16474,7 +16547,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{173}
+	return file_coordd_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *PeerStatus) GetName() string {
@@ -16541,7 +16614,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_coordd_proto_msgTypes[174]
+	mi := &file_coordd_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16553,7 +16626,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[174]
+	mi := &file_coordd_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16566,7 +16639,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{174}
+	return file_coordd_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *ClusterInfo) GetId() string {
@@ -18168,7 +18241,7 @@ const file_coordd_proto_rawDesc = "" +
 	"catchingUp\x88\x01\x01B\x0e\n" +
 	"\f_catching_up\"+\n" +
 	"\rStatusRequest\x12\x1a\n" +
-	"\bactivity\x18\x01 \x01(\bR\bactivity\"\xa5\x0f\n" +
+	"\bactivity\x18\x01 \x01(\bR\bactivity\"\xd9\x0f\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -18231,10 +18304,15 @@ const file_coordd_proto_rawDesc = "" +
 	"\fcommit_stall\x181 \x01(\v2\x19.google.protobuf.DurationR\vcommitStall\x12&\n" +
 	"\x03tls\x182 \x01(\v2\x14.coordd.v1.TLSStatusR\x03tls\x12\x1a\n" +
 	"\bstopping\x183 \x01(\bR\bstopping\x122\n" +
-	"\aupgrade\x184 \x01(\v2\x18.coordd.v1.UpgradeStatusR\aupgrade\x1a;\n" +
+	"\aupgrade\x184 \x01(\v2\x18.coordd.v1.UpgradeStatusR\aupgrade\x122\n" +
+	"\areplica\x185 \x01(\v2\x18.coordd.v1.ReplicaStatusR\areplica\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf2\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"Q\n" +
+	"\rReplicaStatus\x12\x16\n" +
+	"\x06result\x18\x01 \x01(\tR\x06result\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04hash\x18\x03 \x01(\tR\x04hash\"\xf2\x01\n" +
 	"\tTLSStatus\x12 \n" +
 	"\vfingerprint\x18\x01 \x01(\tR\vfingerprint\x12\x1f\n" +
 	"\vissuing_cas\x18\x02 \x03(\tR\n" +
@@ -18313,7 +18391,7 @@ func file_coordd_proto_rawDescGZIP() []byte {
 }
 
 var file_coordd_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
-var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 187)
+var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 188)
 var file_coordd_proto_goTypes = []any{
 	(Mode)(0),                        // 0: coordd.v1.Mode
 	(Order)(0),                       // 1: coordd.v1.Order
@@ -18505,154 +18583,155 @@ var file_coordd_proto_goTypes = []any{
 	(*ProbeReply)(nil),               // 187: coordd.v1.ProbeReply
 	(*StatusRequest)(nil),            // 188: coordd.v1.StatusRequest
 	(*NodeStatus)(nil),               // 189: coordd.v1.NodeStatus
-	(*TLSStatus)(nil),                // 190: coordd.v1.TLSStatus
-	(*Activity)(nil),                 // 191: coordd.v1.Activity
-	(*ActivitySample)(nil),           // 192: coordd.v1.ActivitySample
-	(*PeerLink)(nil),                 // 193: coordd.v1.PeerLink
-	(*PeerStatus)(nil),               // 194: coordd.v1.PeerStatus
-	(*ClusterInfo)(nil),              // 195: coordd.v1.ClusterInfo
-	nil,                              // 196: coordd.v1.SessionOpenRequest.MetadataEntry
-	nil,                              // 197: coordd.v1.LockAcquireRequest.MetadataEntry
-	nil,                              // 198: coordd.v1.LockAcquireAllRequest.MetadataEntry
-	nil,                              // 199: coordd.v1.LockTakeRequest.MetadataEntry
-	nil,                              // 200: coordd.v1.ShardWorker.MetadataEntry
-	nil,                              // 201: coordd.v1.Holder.MetadataEntry
-	nil,                              // 202: coordd.v1.ElectionCampaignRequest.MetadataEntry
-	nil,                              // 203: coordd.v1.ElectionLeader.MetadataEntry
-	nil,                              // 204: coordd.v1.SessionInfo.MetadataEntry
-	nil,                              // 205: coordd.v1.Member.MetadataEntry
-	nil,                              // 206: coordd.v1.MemberAddRequest.MetadataEntry
-	nil,                              // 207: coordd.v1.NodeStatus.SettingsEntry
-	(*durationpb.Duration)(nil),      // 208: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 209: google.protobuf.Timestamp
+	(*ReplicaStatus)(nil),            // 190: coordd.v1.ReplicaStatus
+	(*TLSStatus)(nil),                // 191: coordd.v1.TLSStatus
+	(*Activity)(nil),                 // 192: coordd.v1.Activity
+	(*ActivitySample)(nil),           // 193: coordd.v1.ActivitySample
+	(*PeerLink)(nil),                 // 194: coordd.v1.PeerLink
+	(*PeerStatus)(nil),               // 195: coordd.v1.PeerStatus
+	(*ClusterInfo)(nil),              // 196: coordd.v1.ClusterInfo
+	nil,                              // 197: coordd.v1.SessionOpenRequest.MetadataEntry
+	nil,                              // 198: coordd.v1.LockAcquireRequest.MetadataEntry
+	nil,                              // 199: coordd.v1.LockAcquireAllRequest.MetadataEntry
+	nil,                              // 200: coordd.v1.LockTakeRequest.MetadataEntry
+	nil,                              // 201: coordd.v1.ShardWorker.MetadataEntry
+	nil,                              // 202: coordd.v1.Holder.MetadataEntry
+	nil,                              // 203: coordd.v1.ElectionCampaignRequest.MetadataEntry
+	nil,                              // 204: coordd.v1.ElectionLeader.MetadataEntry
+	nil,                              // 205: coordd.v1.SessionInfo.MetadataEntry
+	nil,                              // 206: coordd.v1.Member.MetadataEntry
+	nil,                              // 207: coordd.v1.MemberAddRequest.MetadataEntry
+	nil,                              // 208: coordd.v1.NodeStatus.SettingsEntry
+	(*durationpb.Duration)(nil),      // 209: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 210: google.protobuf.Timestamp
 }
 var file_coordd_proto_depIdxs = []int32{
 	22,  // 0: coordd.v1.Error.details:type_name -> coordd.v1.ErrorDetails
-	208, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
+	209, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
 	21,  // 2: coordd.v1.ErrorReply.error:type_name -> coordd.v1.Error
-	208, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
-	196, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
-	208, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
-	208, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
+	209, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
+	197, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
+	209, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
+	209, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
 	0,   // 7: coordd.v1.Hold.mode:type_name -> coordd.v1.Mode
 	3,   // 8: coordd.v1.Wait.state:type_name -> coordd.v1.Wait.State
-	208, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
-	208, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
+	209, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
+	209, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
 	28,  // 11: coordd.v1.SessionReply.holds:type_name -> coordd.v1.Hold
 	29,  // 12: coordd.v1.SessionReply.waits:type_name -> coordd.v1.Wait
 	0,   // 13: coordd.v1.LockAcquireRequest.mode:type_name -> coordd.v1.Mode
-	208, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
-	208, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
-	208, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
-	197, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
-	208, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
-	208, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
-	208, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
-	198, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
+	209, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
+	209, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
+	209, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
+	198, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
+	209, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
+	209, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
+	209, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
+	199, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
 	4,   // 22: coordd.v1.LockAcquireReply.state:type_name -> coordd.v1.LockAcquireReply.State
 	77,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
 	35,  // 24: coordd.v1.LockAcquireReply.fences:type_name -> coordd.v1.NamedFence
-	208, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
-	208, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
+	209, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
+	209, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
 	0,   // 27: coordd.v1.LockTakeRequest.mode:type_name -> coordd.v1.Mode
-	208, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
-	208, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
-	208, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
-	199, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
-	208, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
-	208, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
-	208, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
+	209, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
+	209, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
+	209, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
+	200, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
+	209, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
+	209, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
+	209, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
 	4,   // 35: coordd.v1.LockTakeReply.state:type_name -> coordd.v1.LockAcquireReply.State
 	77,  // 36: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
 	5,   // 37: coordd.v1.LockCancelReply.state:type_name -> coordd.v1.LockCancelReply.State
 	6,   // 38: coordd.v1.LockReleaseReply.state:type_name -> coordd.v1.LockReleaseReply.State
-	209, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
-	208, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
-	208, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
-	208, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
-	209, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
-	208, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
+	210, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
+	209, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
+	209, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
+	209, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
+	210, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
+	209, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
 	43,  // 45: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
 	77,  // 46: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
-	209, // 47: coordd.v1.LockOnceReply.scheduled_at:type_name -> google.protobuf.Timestamp
-	208, // 48: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
+	210, // 47: coordd.v1.LockOnceReply.scheduled_at:type_name -> google.protobuf.Timestamp
+	209, // 48: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
 	43,  // 49: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
 	7,   // 50: coordd.v1.JobListRequest.state:type_name -> coordd.v1.Job.State
 	59,  // 51: coordd.v1.JobListReply.jobs:type_name -> coordd.v1.Job
-	208, // 52: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
-	209, // 53: coordd.v1.JobListReply.time:type_name -> google.protobuf.Timestamp
+	209, // 52: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
+	210, // 53: coordd.v1.JobListReply.time:type_name -> google.protobuf.Timestamp
 	59,  // 54: coordd.v1.JobGetReply.job:type_name -> coordd.v1.Job
-	208, // 55: coordd.v1.JobGetReply.age:type_name -> google.protobuf.Duration
-	209, // 56: coordd.v1.JobGetReply.time:type_name -> google.protobuf.Timestamp
+	209, // 55: coordd.v1.JobGetReply.age:type_name -> google.protobuf.Duration
+	210, // 56: coordd.v1.JobGetReply.time:type_name -> google.protobuf.Timestamp
 	43,  // 57: coordd.v1.Job.runs:type_name -> coordd.v1.Mark
 	77,  // 58: coordd.v1.Job.running:type_name -> coordd.v1.Holder
 	7,   // 59: coordd.v1.Job.state:type_name -> coordd.v1.Job.State
 	60,  // 60: coordd.v1.Job.record:type_name -> coordd.v1.JobRecord
 	61,  // 61: coordd.v1.JobRecord.attempts:type_name -> coordd.v1.JobAttempt
 	61,  // 62: coordd.v1.JobRecord.last_success:type_name -> coordd.v1.JobAttempt
-	209, // 63: coordd.v1.JobRecord.scheduled_at:type_name -> google.protobuf.Timestamp
-	209, // 64: coordd.v1.JobRecord.next_due:type_name -> google.protobuf.Timestamp
-	209, // 65: coordd.v1.JobRecord.overdue_at:type_name -> google.protobuf.Timestamp
-	209, // 66: coordd.v1.JobAttempt.ended_at:type_name -> google.protobuf.Timestamp
-	208, // 67: coordd.v1.JobAttempt.duration:type_name -> google.protobuf.Duration
+	210, // 63: coordd.v1.JobRecord.scheduled_at:type_name -> google.protobuf.Timestamp
+	210, // 64: coordd.v1.JobRecord.next_due:type_name -> google.protobuf.Timestamp
+	210, // 65: coordd.v1.JobRecord.overdue_at:type_name -> google.protobuf.Timestamp
+	210, // 66: coordd.v1.JobAttempt.ended_at:type_name -> google.protobuf.Timestamp
+	209, // 67: coordd.v1.JobAttempt.duration:type_name -> google.protobuf.Duration
 	8,   // 68: coordd.v1.JobAttempt.outcome:type_name -> coordd.v1.JobAttempt.Outcome
 	66,  // 69: coordd.v1.ShardListReply.groups:type_name -> coordd.v1.ShardGroup
-	208, // 70: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
+	209, // 70: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
 	66,  // 71: coordd.v1.ShardGetReply.group:type_name -> coordd.v1.ShardGroup
 	67,  // 72: coordd.v1.ShardGetReply.workers:type_name -> coordd.v1.ShardWorker
-	208, // 73: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
+	209, // 73: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
 	68,  // 74: coordd.v1.ShardGetReply.entries:type_name -> coordd.v1.ShardEntry
 	9,   // 75: coordd.v1.ShardGroup.state:type_name -> coordd.v1.ShardGroup.State
-	200, // 76: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
+	201, // 76: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
 	10,  // 77: coordd.v1.ShardEntry.phase:type_name -> coordd.v1.ShardEntry.Phase
-	208, // 78: coordd.v1.ShardEntry.drain:type_name -> google.protobuf.Duration
+	209, // 78: coordd.v1.ShardEntry.drain:type_name -> google.protobuf.Duration
 	69,  // 79: coordd.v1.ShardEntry.failures:type_name -> coordd.v1.ShardFailure
-	209, // 80: coordd.v1.ShardEntry.crash_time:type_name -> google.protobuf.Timestamp
+	210, // 80: coordd.v1.ShardEntry.crash_time:type_name -> google.protobuf.Timestamp
 	10,  // 81: coordd.v1.ShardReportRequest.phase:type_name -> coordd.v1.ShardEntry.Phase
-	208, // 82: coordd.v1.ShardReportRequest.drain:type_name -> google.protobuf.Duration
+	209, // 82: coordd.v1.ShardReportRequest.drain:type_name -> google.protobuf.Duration
 	69,  // 83: coordd.v1.ShardReportRequest.failures:type_name -> coordd.v1.ShardFailure
 	11,  // 84: coordd.v1.ShardReportReply.result:type_name -> coordd.v1.ShardReportReply.Result
-	208, // 85: coordd.v1.ShardReportReply.retry_after:type_name -> google.protobuf.Duration
+	209, // 85: coordd.v1.ShardReportReply.retry_after:type_name -> google.protobuf.Duration
 	68,  // 86: coordd.v1.ShardReportReply.entries:type_name -> coordd.v1.ShardEntry
 	12,  // 87: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
 	0,   // 88: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
-	208, // 89: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
-	201, // 90: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
+	209, // 89: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
+	202, // 90: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
 	0,   // 91: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
 	13,  // 92: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
 	77,  // 93: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
 	78,  // 94: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
-	208, // 95: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
+	209, // 95: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
 	79,  // 96: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
-	208, // 97: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
+	209, // 97: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
 	14,  // 98: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
 	79,  // 99: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
-	208, // 100: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
+	209, // 100: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
 	15,  // 101: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
 	0,   // 102: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
 	84,  // 103: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
 	79,  // 104: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
 	84,  // 105: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
-	208, // 106: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
-	208, // 107: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
-	208, // 108: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
-	208, // 109: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
-	202, // 110: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
-	203, // 111: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
+	209, // 106: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
+	209, // 107: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
+	209, // 108: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
+	209, // 109: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
+	203, // 110: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
+	204, // 111: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
 	91,  // 112: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
-	208, // 113: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
-	208, // 114: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
-	208, // 115: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
-	208, // 116: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
-	204, // 117: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
+	209, // 113: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
+	209, // 114: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
+	209, // 115: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
+	209, // 116: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
+	205, // 117: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
 	102, // 118: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
-	208, // 119: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
+	209, // 119: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
 	102, // 120: coordd.v1.SessionGetReply.session:type_name -> coordd.v1.SessionInfo
 	107, // 121: coordd.v1.SessionGetReply.locks:type_name -> coordd.v1.SessionLock
-	208, // 122: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
+	209, // 122: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
 	16,  // 123: coordd.v1.SessionLock.state:type_name -> coordd.v1.SessionLock.State
 	0,   // 124: coordd.v1.SessionLock.mode:type_name -> coordd.v1.Mode
-	208, // 125: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
+	209, // 125: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
 	110, // 126: coordd.v1.TotalsReply.jobs:type_name -> coordd.v1.JobTotals
 	111, // 127: coordd.v1.TotalsReply.shards:type_name -> coordd.v1.ShardTotals
 	112, // 128: coordd.v1.NamespaceQuota.usage:type_name -> coordd.v1.QuotaAmounts
@@ -18661,9 +18740,9 @@ var file_coordd_proto_depIdxs = []int32{
 	113, // 131: coordd.v1.QuotaGetReply.quota:type_name -> coordd.v1.NamespaceQuota
 	113, // 132: coordd.v1.QuotaListReply.quotas:type_name -> coordd.v1.NamespaceQuota
 	122, // 133: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
-	208, // 134: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
+	209, // 134: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
 	17,  // 135: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
-	209, // 136: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
+	210, // 136: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
 	1,   // 137: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
 	1,   // 138: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
 	2,   // 139: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
@@ -18672,54 +18751,55 @@ var file_coordd_proto_depIdxs = []int32{
 	138, // 142: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
 	139, // 143: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
 	139, // 144: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
-	208, // 145: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	208, // 146: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
+	209, // 145: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
+	209, // 146: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
 	149, // 147: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
 	148, // 148: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
 	148, // 149: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
 	123, // 150: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
-	208, // 151: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
+	209, // 151: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
 	164, // 152: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
 	166, // 153: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
 	21,  // 154: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
 	19,  // 155: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	205, // 156: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	206, // 156: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
 	170, // 157: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	206, // 158: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	208, // 159: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	208, // 160: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	208, // 161: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	207, // 158: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	209, // 159: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	209, // 160: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	209, // 161: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
 	170, // 162: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
 	20,  // 163: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
 	170, // 164: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
 	183, // 165: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
-	208, // 166: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	195, // 167: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	194, // 168: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	208, // 169: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	209, // 166: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	196, // 167: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	195, // 168: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	209, // 169: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
 	170, // 170: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	208, // 171: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	209, // 172: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	209, // 173: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	207, // 174: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	193, // 175: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	191, // 176: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	208, // 177: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
-	208, // 178: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
-	190, // 179: coordd.v1.NodeStatus.tls:type_name -> coordd.v1.TLSStatus
+	209, // 171: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	210, // 172: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	210, // 173: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	208, // 174: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	194, // 175: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	192, // 176: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	209, // 177: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
+	209, // 178: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
+	191, // 179: coordd.v1.NodeStatus.tls:type_name -> coordd.v1.TLSStatus
 	186, // 180: coordd.v1.NodeStatus.upgrade:type_name -> coordd.v1.UpgradeStatus
-	209, // 181: coordd.v1.TLSStatus.external_end:type_name -> google.protobuf.Timestamp
-	208, // 182: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	192, // 183: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	209, // 184: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	208, // 185: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	208, // 186: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	208, // 187: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	188, // [188:188] is the sub-list for method output_type
-	188, // [188:188] is the sub-list for method input_type
-	188, // [188:188] is the sub-list for extension type_name
-	188, // [188:188] is the sub-list for extension extendee
-	0,   // [0:188] is the sub-list for field type_name
+	190, // 181: coordd.v1.NodeStatus.replica:type_name -> coordd.v1.ReplicaStatus
+	210, // 182: coordd.v1.TLSStatus.external_end:type_name -> google.protobuf.Timestamp
+	209, // 183: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	193, // 184: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	210, // 185: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	209, // 186: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	209, // 187: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	209, // 188: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	189, // [189:189] is the sub-list for method output_type
+	189, // [189:189] is the sub-list for method input_type
+	189, // [189:189] is the sub-list for extension type_name
+	189, // [189:189] is the sub-list for extension extendee
+	0,   // [0:189] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }
@@ -18737,14 +18817,14 @@ func file_coordd_proto_init() {
 	file_coordd_proto_msgTypes[93].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[103].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[166].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[172].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[173].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordd_proto_rawDesc), len(file_coordd_proto_rawDesc)),
 			NumEnums:      21,
-			NumMessages:   187,
+			NumMessages:   188,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -135,6 +135,15 @@ groups:
           summary: "{{ $labels.instance }} has not recovered its lost log entries"
           description: "The log of {{ $labels.instance }} is still missing entries that it once acknowledged. Until it recovers them, the node votes only for members that have them."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddrecovering
+      - alert: CoorddReplicaDiverged
+        # A restarted node has no result for up to an hour. The range keeps the alert active meanwhile.
+        expr: 'last_over_time(coordd_replica_comparison{result!="agrees"}[2h]) == 1'
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The state of {{ $labels.instance }} has diverged"
+          description: '{{ $labels.instance }} of {{ $labels.job }} has applied the same log as the other members, but its state differs from {{ if eq $labels.result "differs" }}that of the majority{{ else }}that of another member, and no state has a majority{{ end }}.'
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddreplicadiverged
 
       # Performance.
       - alert: CoorddProposalsFail

@@ -58,6 +58,20 @@ tests:
       - {expr: 'count by (job) (ALERTS{alertname="CoorddStandbyHasNewestLog", alertstate="firing"})', eval_time: 5m}
       - {expr: 'count by (job) (ALERTS{alertname="CoorddStandbyHasNewestLog", alertstate="firing"})', eval_time: 8m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
 
+  # The alert outlasts a restart, and resolves when the node agrees. Near miss: a dispute that ends
+  # when the last member has finished its hash.
+  - name: CoorddReplicaDiverged
+    interval: 15s
+    input_series:
+      - {series: 'coordd_replica_comparison{job="coordd-bad", instance="n1", result="differs"}', values: '0x20 1x20 stale _x240 0x20'}
+      - {series: 'coordd_replica_comparison{job="coordd-near", instance="n1", result="agrees"}', values: '1x20 0 1x300'}
+      - {series: 'coordd_replica_comparison{job="coordd-near", instance="n1", result="disputed"}', values: '0x20 1 0x300'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddReplicaDiverged", alertstate="firing"})', eval_time: 5m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddReplicaDiverged", alertstate="firing"})', eval_time: 8m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddReplicaDiverged", alertstate="firing"})', eval_time: 70m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddReplicaDiverged", alertstate="firing"})', eval_time: 73m}
+
   # Near miss: one failed scrape.
   - name: CoorddNodeDown
     interval: 15s

@@ -97,6 +97,8 @@ function about(n, st) {
   /** @type {Trouble[]} */
   const all = []
   const report = (/** @type {unknown} */ is, /** @type {string} */ text, /** @type {string} */ run = '') => is && all.push({ text: `${n.name} ${text}`, run })
+  report(n.replica?.result === 'differs', `has a state that differs from the majority’s at index ${n.replica?.index}. Replace this member; for the steps, run:`, 'coordd check cluster')
+  report(n.replica?.result === 'disputed', `has a state that differs from another member’s at index ${n.replica?.index}, and no state has a majority. For details, run:`, 'coordd check cluster')
   report(n.disk_stalled, 'has a full or stalled disk, and cannot become leader until the disk recovers. On its host, run:', 'df -h; coordd check disk')
   report(n.commit_stall, `has seen no commit for ${span(seconds(n.commit_stall))}, although entries are waiting. Check the disks and the network:`, 'coordd check cluster')
   report(n.recovering, 'is recovering entries lost from the end of its log. It returns to normal once it has caught up.')
@@ -134,6 +136,7 @@ function certificateTroubles({ name, certificate_end: end, tls }) {
 export function roleOf(n, st) {
   const seen = peerOf(n, st)
   const parts = [n.role]
+  if (n.replica?.result === 'differs') parts.push('diverged')
   if (n.recovering) parts.push('recovering')
   if (n.removed) parts.push('removed')
   if (n.disk_stalled) parts.push('disk stalled')

@@ -39,6 +39,7 @@ export interface Node {
   name: string; id: string; role: string; reachable: boolean; lag: string; term: string; version: string; uptime?: string; http_url: string
   disk_free_bytes: string; nats_connected: boolean; recovering: boolean; removed: boolean; disk_stalled: boolean; blank: boolean
   commit_stall?: string
+  replica?: { result: 'agrees' | 'differs' | 'disputed'; index: string; hash: string }
   tls?: { reload_error: string; expiring_ca: string; external_end?: string }
   joining: string; first_start: string; missing: string[]; refused_by: string[]; told_by: string; certificate_end?: string
   wall_clock?: string; down_since?: string; down_since_exact?: boolean

@@ -1,0 +1,143 @@
+package service
+
+import (
+	"context"
+	"encoding/hex"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/statehash"
+	"github.com/coordd/coordd/pkg/raft"
+)
+
+// After each hash, a member compares repeatedly, because the others finish hashing later.
+const (
+	compareBackoffMin = 100 * time.Millisecond
+	compareBackoffMax = time.Minute
+)
+
+// replicaChecker compares this member's state hashes with those of the other members. The status,
+// the metric and the handover all use its result.
+type replicaChecker struct {
+	s       *Service
+	elected chan struct{} // signals that this member has become the leader
+	latest  atomic.Pointer[statehash.Comparison]
+	// histories keeps the last hashes of each member, which remain evidence while that member is
+	// down or has restarted.
+	histories map[raft.MemberID]statehash.History
+}
+
+func newReplicaChecker(s *Service) *replicaChecker {
+	c := &replicaChecker{s: s, elected: make(chan struct{}, 1)}
+	c.latest.Store(new(statehash.Comparison))
+	return c
+}
+
+// ReplicaStatus returns the result of the latest comparison, or nil if there is none.
+func (s *Service) ReplicaStatus() *coorddv1.ReplicaStatus {
+	c := s.replicas.latest.Load()
+	if c.Result == statehash.Unknown {
+		return nil
+	}
+	return &coorddv1.ReplicaStatus{Result: string(c.Result), Index: c.Own.Index, Hash: hex.EncodeToString(c.Own.Sum[:8])}
+}
+
+func (c *replicaChecker) run() {
+	for backoff := compareBackoffMax; ; {
+		select {
+		case <-c.s.ctx.Done():
+			return
+		case <-c.s.sm.hasher.changed:
+			backoff = compareBackoffMin
+		case <-c.elected:
+			backoff = compareBackoffMin
+		case <-time.After(backoff):
+			backoff = min(2*backoff, compareBackoffMax)
+		}
+		result := c.compare()
+		c.log(c.latest.Swap(&result), &result)
+		if r := c.s.leadership.Load(); r != nil && len(result.Successors()) > 0 {
+			r.handOverDiverged(result.Successors())
+		}
+	}
+}
+
+func (c *replicaChecker) compare() statehash.Comparison {
+	own := c.s.sm.hasher.hashes()
+	if len(own) == 0 {
+		return statehash.Comparison{}
+	}
+	st := c.s.node.Status()
+	members := configOf(&st).Members
+	responses := make([]statehash.History, len(members))
+	var requests sync.WaitGroup
+	for i, m := range members {
+		if m.ID != st.ID {
+			requests.Go(func() { responses[i] = c.requestHashes(&m) })
+		}
+	}
+	requests.Wait()
+	histories := make(map[raft.MemberID]statehash.History)
+	for i, m := range members {
+		histories[m.ID] = responses[i]
+		if len(responses[i]) == 0 {
+			histories[m.ID] = c.histories[m.ID]
+		}
+	}
+	histories[st.ID] = own
+	c.histories = histories
+	return statehash.Compare(st.ID, members, histories)
+}
+
+// requestHashes returns nil if the member is down, or runs a release that rejects the request.
+func (c *replicaChecker) requestHashes(m *raft.Member) statehash.History {
+	cfg := &c.s.cfg
+	if cfg.RequestPeer == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(c.s.ctx, confirmTimeout)
+	defer cancel()
+	body, err := cfg.RequestPeer(ctx, m.ID, hashesRequest)
+	if err != nil {
+		cfg.Logger.Debug("failed to request state hashes", "member", m.Name, "error", err)
+		return nil
+	}
+	history, err := statehash.Decode(body)
+	if err != nil {
+		cfg.Logger.Warn("received invalid state hashes", "member", m.Name, "error", err)
+	}
+	return history
+}
+
+// log reports a change of the result.
+func (c *replicaChecker) log(before, after *statehash.Comparison) {
+	log := c.s.cfg.Logger
+	switch {
+	case after.Result == before.Result:
+	case after.Result == statehash.Differs:
+		log.Error("this node's state differs from the majority's; run `coordd check cluster`",
+			"index", after.Own.Index)
+	case after.Result == statehash.Disputed:
+		log.Warn("this node's state differs from another member's, and no state has a majority yet",
+			"index", after.Own.Index)
+	case after.Result == statehash.Agrees && before.Result != statehash.Unknown:
+		log.Info("this node's state agrees with the majority's", "index", after.Own.Index)
+	}
+}
+
+// handOverDiverged transfers leadership to a healthy successor. Without one, this node remains the
+// leader until the next comparison.
+func (r *leadership) handOverDiverged(successors []raft.MemberID) {
+	s := r.s
+	ctx, cancel := context.WithTimeout(r.ctx, transferTimeout)
+	defer cancel()
+	to := s.prober.healthyMember(ctx, func(id raft.MemberID) bool { return slices.Contains(successors, id) })
+	if to == 0 {
+		return
+	}
+	s.cfg.Logger.Warn("transferring leadership to a member with the majority's state", "to", to.String())
+	r.handOverTo(ctx, to)
+}
