@@ -104,7 +104,7 @@ func (s *state) snapshotVersion() uint16 {
 // recorder passes records to f in order, until f returns false.
 type recorder struct {
 	f       func(rec []byte) bool
-	noText  bool // omit the error texts of cached replies
+	noText  bool   // omit the error texts of cached replies
 	buf     []byte // reused: a record is valid only until f returns
 	n       uint64
 	stopped bool

@@ -32,6 +32,8 @@ func TestConsoleShowsFailureStates(t *testing.T) {
 		"full disk":    {[]string{member("n1", "leader", ""), member("n2", "follower", `,"disk_stalled":true`), member("n3", "follower", "")}, []string{"n2 has a full or stalled disk", "follower, disk stalled"}, "SERVING"},
 		"stalled":      {[]string{member("n1", "leader", `,"commit_stall":"9s"`), member("n2", "follower", ""), member("n3", "follower", "")}, []string{"Writes stalled: no entry commits", "n1 has seen no commit for"}, "STALLED"},
 		"recovering":   {[]string{member("n1", "leader", ""), member("n2", "follower", `,"recovering":true`), member("n3", "follower", "")}, []string{"n2 is recovering"}, "SERVING"},
+		"diverged":     {[]string{member("n1", "leader", ""), member("n2", "follower", `,"replica":{"result":"differs","index":"70"}`), member("n3", "follower", "")}, []string{"Warning", "n2 has a state that differs from the majority’s at index 70", "follower, diverged"}, "SERVING"},
+		"disputed":     {[]string{member("n1", "leader", `,"replica":{"result":"disputed","index":"70"}`), member("n2", "follower", ""), silent("n3")}, []string{"n1 has a state that differs from another member’s at index 70"}, "SERVING"},
 		"five":         {[]string{member("n1", "leader", ""), member("n2", "follower", ""), member("n3", "follower", ""), member("n4", "follower", ""), member("n5", "learner", "")}, []string{"Healthy: 4/4 nodes up, tolerates 1 failure"}, "SERVING"},
 		"election":     {[]string{member("n1", "candidate", ""), member("n2", "follower", ""), silent("n3")}, []string{"Electing a leader"}, "ELECTING"},
 		"partitioned":  {[]string{member("n1", "candidate", ""), member("n2", "leader", ""), member("n3", "follower", "")}, []string{"Node partitioned: n2 is the leader"}, "NO_QUORUM"},

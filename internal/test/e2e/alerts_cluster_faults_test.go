@@ -87,6 +87,7 @@ const job = "coordd"
 // all injects every fault, except those of the missing alerts.
 func (x *clusterFaults) all(missing map[string]string) {
 	victim := x.calledNode()
+	x.diverge()
 	x.delay(victim)
 	x.cut(victim)
 	x.forget(victim)
@@ -101,6 +102,17 @@ func (x *clusterFaults) all(missing map[string]string) {
 			nd.kill()
 		}
 	}, "CoorddNoMajority")()
+}
+
+// diverge sends the command that the first node applies differently. A restart repairs that node,
+// because the node has no snapshot yet and replays its log.
+func (x *clusterFaults) diverge() {
+	x.w.fault("a member applies a command differently", job, x.c.sendDivergingCommand, "CoorddReplicaDiverged")()
+	mutant := x.c.nodes[0]
+	mutant.terminate(x.c.t)
+	mutant.env = nil
+	x.c.start(mutant)
+	x.w.waitInactive(job, "CoorddReplicaDiverged")
 }
 
 // dropTargets removes scrape targets, as Kubernetes does for pods that are deleted or Pending.

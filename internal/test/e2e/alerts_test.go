@@ -133,6 +133,7 @@ func TestAlerts(t *testing.T) {
 	c := newClusterWith(t, testenv.Plain(), bin, 3)
 	between := c.interpose(1, nil, c.nodes...)
 	c.configure("--election-timeout-min", "500ms", "--election-timeout-max", "1s") // the host may be busy
+	c.nodes[0].makeDiverge()
 	c.start(c.nodes...)
 	missing := maps.Clone(notCaused)
 	lone := startSingleNode(t, bin, missing)

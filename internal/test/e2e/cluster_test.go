@@ -69,6 +69,8 @@ type node struct {
 	natsURL  string
 	httpAddr string // listen address
 
+	mayDiverge bool // the test makes this node's state differ
+
 	proc atomic.Pointer[testenv.Process] // latest process; nil before the first start
 }
 
@@ -137,13 +139,22 @@ func layOut(t *testing.T, p *testenv.Profile, bin string, dataDirs []string, log
 	return c
 }
 
-// endWithTest kills the nodes when the test ends and prints the tail of their logs if it failed.
+// divergence begins the warnings of a member whose state differs from another member's.
+const divergence = "this node's state differs from"
+
+// endWithTest kills the nodes when the test ends and prints the tail of their logs if it failed. An
+// unexpected divergence fails the test.
 func (c *cluster) endWithTest() {
 	all := c.nodes
 	c.t.Cleanup(func() {
+		expected := slices.ContainsFunc(all, func(nd *node) bool { return nd.mayDiverge })
 		for _, nd := range all {
 			nd.kill()
-			if b, err := os.ReadFile(nd.logPath); err == nil && c.t.Failed() {
+			b, err := os.ReadFile(nd.logPath)
+			if !expected && strings.Contains(string(b), divergence) {
+				c.t.Errorf("%s logged %q, want equal states", nd.name, divergence)
+			}
+			if err == nil && c.t.Failed() {
 				lines := strings.Split(strings.TrimRight(string(b), "\n"), "\n")
 				c.t.Logf("log of %s, last lines:\n%s", nd.name, strings.Join(lines[max(0, len(lines)-40):], "\n"))
 			}
@@ -274,6 +285,10 @@ type nodeStatus struct {
 		ID string `json:"id"`
 	} `json:"cluster"`
 	Upgrade upgradeStatus `json:"upgrade"`
+	Replica struct {
+		Result string `json:"result"`
+		Index  uint64 `json:"index,string"`
+	} `json:"replica"`
 }
 
 // upgradeStatus is zero if the node reports none.

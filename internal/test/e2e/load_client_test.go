@@ -39,7 +39,7 @@ type loadConn struct {
 
 func dialLoad(t *testing.T, c *cluster) *loadConn {
 	t.Helper()
-	nc, err := nats.Connect(c.urls())
+	nc, err := connectOperator(c.profile, c.urls())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 // the leader, all under load. No operation may fail, no outage may exceed two seconds, and the
 // whole history must be linearizable.
 func TestEndToEndMembership(t *testing.T) {
-	c := newCluster(t, buildBinary(t), 5)
+	c := newCluster(t, buildHashing(t), 5)
 	all := c.nodes
 	for i, port := range freePorts(t, len(all)) {
 		// Use the default routes of the embedded NATS servers, which follow the membership.

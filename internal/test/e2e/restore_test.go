@@ -37,7 +37,7 @@ func TestEndToEndRestoreWhileOldClusterRuns(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
-	dir, bin := t.TempDir(), buildBinary(t)
+	dir, bin := t.TempDir(), buildHashing(t)
 	old := newCluster(t, bin, 3)
 	old.start(old.nodes...)
 	a := newDomainless(ctx, t, old, "the old cluster")
@@ -81,6 +81,14 @@ func TestEndToEndRestoreWhileOldClusterRuns(t *testing.T) {
 	b.drawAll(ctx)
 	b.close()
 	b.isAbove(a)
+
+	// A member that joins the restored cluster has the same state.
+	joiner := clusterIn(t, old.profile, bin, below(t.TempDir(), 2)...).nodes[1]
+	joiner.without("--nats-routes")
+	joiner.args = append(joiner.args, "--nats-routes", next.nodes[0].flag("--nats-routes"))
+	next.nodes = append(next.nodes, joiner)
+	next.join(joiner, false)
+	next.expectReplicas("agrees", next.nodes...)
 }
 
 // drawConcurrently generates IDs and fencing tokens on both clusters concurrently.

@@ -91,6 +91,7 @@ func (u *upgrade) finishUpgrade() {
 		u.t.Errorf("upgrade finish printed %q, want a warning about the backup hosts", out)
 	}
 	u.expectRollbackRelease("")
+	u.expectReplicas("agrees", u.nodes...)
 }
 
 // expectFinishRejected checks that an old member prevents the finish. The leader must be new.

@@ -26,7 +26,7 @@ import (
 func TestUpgradeResumesSnapshotTransfer(t *testing.T) {
 	t.Parallel()
 	released := releaseOf("0.3.0").binary(t)
-	current := buildBinary(t)
+	current := buildHashing(t)
 	for _, tc := range []struct {
 		name       string
 		receiver   string // binary
@@ -97,6 +97,11 @@ func TestUpgradeResumesSnapshotTransfer(t *testing.T) {
 			}
 			if tc.equalSize && restarts != 1 {
 				t.Errorf("receiver logged %q %d times, want once", tc.restartLog, restarts)
+			}
+			if tc.receiver == current && tc.equalSize {
+				// The error texts in the snapshot of 0.3.0 are no divergence.
+				c.start(oldSender)
+				c.expectReplicas("agrees", c.nodes...)
 			}
 			newSender.terminate(t)
 			receiver.terminate(t)

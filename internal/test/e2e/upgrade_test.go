@@ -71,7 +71,7 @@ func TestUpgrade(t *testing.T) {
 
 // newUpgrade starts three nodes of a release.
 func newUpgrade(t *testing.T, from release) *upgrade {
-	u := &upgrade{from: from, old: from.binary(t), new: buildBinary(t)}
+	u := &upgrade{from: from, old: from.binary(t), new: buildHashing(t)}
 	c := newCluster(t, u.old, 3)
 	c.configure(testenv.ChartTimeouts...)
 	if from.AtLeast("0.4.0") {
@@ -103,6 +103,7 @@ func testUpgrade(t *testing.T, from release) {
 
 	u.underLoad(u.forward)
 	u.verify(c, "after the upgrade")
+	u.expectReplicas("agrees", u.nodes...)
 	u.expectRollbackRelease(from.Version)
 	u.reopen()
 	u.restore(t.TempDir())

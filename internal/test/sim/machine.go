@@ -51,6 +51,7 @@ func (n *node) applyOne(e *raft.Entry) {
 		conf = n.w.oracle.configs[position{e.Index, e.Term}]
 	}
 	n.reserved, _ = n.machine.service.Live().Stamps()
+	before := n.machine.service.Live().Now()
 	res := n.machine.apply(e, conf, &n.renewals)
 	if res.Err != nil {
 		n.w.fail("node %d failed to apply %d/%d: %v", n.id, e.Index, e.Term, res.Err)
@@ -60,6 +61,7 @@ func (n *node) applyOne(e *raft.Entry) {
 	}
 	n.checkReadable(e)
 	n.checkMachine()
+	n.compareReplicas(before)
 	n.checkService(e, &res)
 	n.w.seen.observe(n, e, &res)
 	n.remember(res.Events)

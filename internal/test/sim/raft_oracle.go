@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/internal/statehash"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -20,6 +21,8 @@ type oracle struct {
 	open    []*configEntry            // configurations that may still be committed
 
 	hashes map[uint64][32]byte // hash of the service's full state, by index
+	// replicaHashes has the hashes that each node would report to the others.
+	replicaHashes map[raft.MemberID]statehash.History
 
 	acked       []acked
 	highestAck  uint64
@@ -29,6 +32,7 @@ type oracle struct {
 // commit is a committed entry, the term of the leader that committed it, and the state after
 // applying it.
 type commit struct {
+	hashDue bool // whether the first node that applied the entry hashed its state
 	ref
 	in      uint64
 	state   fnv
@@ -48,7 +52,8 @@ type birth struct {
 func newOracle(static []raft.Member) *oracle {
 	c := &configEntry{conf: raft.Configuration{Members: static}}
 	return &oracle{leaders: map[uint64]raft.MemberID{}, entries: map[position]birth{}, committedIn: map[uint64]bool{},
-		static: c, configs: map[position]*configEntry{}, history: []*configEntry{c}, hashes: map[uint64][32]byte{}, nextCommand: 1}
+		static: c, configs: map[position]*configEntry{}, history: []*configEntry{c}, hashes: map[uint64][32]byte{}, nextCommand: 1,
+		replicaHashes: map[raft.MemberID]statehash.History{}}
 }
 
 // appended checks entry timestamps and log matching: an index and term determine the entry and its

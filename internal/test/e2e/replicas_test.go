@@ -1,0 +1,99 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+// divergingName is an owner that a node applies in upper case after makeDiverge.
+const divergingName = "applied-differently"
+
+// buildHashing returns a binary that hashes its state every second.
+func buildHashing(t *testing.T) string {
+	t.Helper()
+	return buildBinary(t, "-tags=e2e")
+}
+
+// makeDiverge takes effect at the node's next start.
+func (nd *node) makeDiverge() {
+	nd.env = append(nd.env, "COORDD_E2E_DIVERGE="+divergingName)
+	nd.mayDiverge = true
+}
+
+func (c *cluster) sendDivergingCommand() {
+	c.t.Helper()
+	c.must(c.coordd("lock", "run", "x", "--owner", divergingName, "--nats-url", c.urls(), "--timeout", "60s", "--", "true"))
+}
+
+// expectReplicas waits until each node has compared a state that is newer than the current one.
+// The nodes must run a binary from buildHashing.
+func (c *cluster) expectReplicas(want string, nodes ...*node) {
+	c.t.Helper()
+	var since uint64
+	for _, nd := range nodes {
+		testenv.Must(c.t, testenv.Poll("the comparison on "+nd.name, func() error {
+			// An idle cluster appends an entry only once a minute.
+			if _, err := c.operate("id", "next", "--format", "uuid"); err != nil {
+				return err
+			}
+			st, err := nd.status()
+			if since == 0 {
+				since = st.AppliedIndex
+			}
+			if err == nil && (st.Replica.Result != want || st.Replica.Index < since) {
+				return fmt.Errorf("status returned %+v, want %q at index %d or later", st.Replica, want, since)
+			}
+			return err
+		}))
+	}
+}
+
+func TestEndToEndDivergedReplicaIsReported(t *testing.T) {
+	t.Parallel()
+	for _, role := range []string{"leader", "follower"} {
+		t.Run(role, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t, buildHashing(t), 3)
+			c.configure(testenv.ChartTimeouts...)
+			mutant := c.nodes[0]
+			intact := c.others(mutant)
+			mutant.makeDiverge()
+			c.start(c.nodes...)
+			c.expectReplicas("agrees", c.nodes...)
+			c.lead(map[string]*node{"leader": mutant, "follower": intact[0]}[role])
+
+			c.sendDivergingCommand()
+			c.expectReplicas("differs", mutant)
+			c.expectReplicas("agrees", intact...)
+			c.waitLeader(mutant)
+			out, err := c.operate("check", "cluster")
+			want := regexp.MustCompile(`(?m)^replicas +fail +the state of n1 differs from the majority's at index \d+$`)
+			if err == nil || !want.Match(out) {
+				t.Errorf("check cluster returned %v and printed\n%s\nwant a failure that matches %s", err, out, want)
+			}
+			if got := mutant.metric(`coordd_replica_comparison{result="differs"}`); got != 1 {
+				t.Errorf("the metric of the diverged member is %v, want 1", got)
+			}
+
+			// The member keeps voting, and hands over whenever it becomes the leader.
+			const handover = "transferring leadership to a member with the majority's state"
+			before := strings.Count(mutant.logOutput(), handover)
+			c.lead(mutant)
+			testenv.Eventually(t, "another handover", func() bool { return strings.Count(mutant.logOutput(), handover) > before })
+			c.waitLeader(mutant)
+
+			// The remedy of `check cluster` works.
+			mutant.terminate(t)
+			mutant.env = nil
+			c.join(mutant, true)
+			c.expectReplicas("agrees", c.nodes...)
+			c.must(c.operate("check", "cluster"))
+		})
+	}
+}
