@@ -1,6 +1,10 @@
 package metrics
 
-import "testing"
+import (
+	"testing"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+)
 
 // withAllSeries returns metrics in which every family has a series.
 func withAllSeries() *Metrics {
@@ -8,7 +12,8 @@ func withAllSeries() *Metrics {
 	job := NamedJob{Namespace: "default", Name: "backup", ConsecutiveFailures: 3, Overdue: true}
 	group := NamedShardGroup{Namespace: "default", Name: "g", State: "degraded", Unhealthy: UnhealthyShards{Stuck: 1}}
 	m.SetSource(func() State {
-		return State{CaughtUp: true, Jobs: &Jobs{Named: []NamedJob{job}}, Shards: &Shards{Named: []NamedShardGroup{group}}}
+		return State{CaughtUp: true, Jobs: &Jobs{Named: []NamedJob{job}}, Shards: &Shards{Named: []NamedShardGroup{group}},
+			Replica: &coorddv1.ReplicaStatus{Result: "agrees"}}
 	})
 	return m
 }
