@@ -33,10 +33,12 @@ type renewalSample struct {
 // leader's resource usage during a hash with an equally long window before that hash.
 func TestLoadStateHash(t *testing.T) {
 	const rounds = 5
+	// The leader delays a renewal that follows another within 100 ms, which would hide other delays.
+	const renewalInterval = 105 * time.Millisecond
 	c := newCluster(t, buildBinary(t, "-tags=e2e"), 3)
 	c.configure(testenv.ChartTimeouts...)
 	c.configure("--log-level", "debug")
-	interval := max(4*time.Second, time.Duration(*flagLocks)*40*time.Microsecond)
+	interval := max(5*time.Second, time.Duration(*flagLocks)*40*time.Microsecond)
 	for _, nd := range c.nodes {
 		nd.env = append(nd.env, "COORDD_E2E_HASH_INTERVAL="+interval.String())
 	}
@@ -52,16 +54,20 @@ func TestLoadStateHash(t *testing.T) {
 	w.during(2, func(ctx context.Context) {
 		var samples []renewalSample
 		first := len(hashDurations(t, leader)) + 1 // the next hash may have begun during the fill
-		for reported := first; reported < first+rounds && !t.Failed(); pause(ctx, 10*time.Millisecond) {
+		for reported := first; reported < first+rounds && !t.Failed(); pause(ctx, renewalInterval) {
 			samples = append(samples, sampleRenewal(l, leader))
 			hashes := hashDurations(t, leader)
 			if len(hashes) <= reported {
 				continue
 			}
 			took := hashes[reported]
-			began := time.Now().Add(-took)
+			window := took + time.Second // includes the time until this loop noticed the hash
+			began := time.Now().Add(-window)
+			describe := func(from time.Time) string {
+				return summarizeRenewals(samples, from, window) + "; " + w.latencies(from, from.Add(window))
+			}
 			t.Logf("%d locks, hashed in %v\n  during: %s\n  before: %s", *flagLocks, took.Round(time.Millisecond),
-				summarizeRenewals(samples, began, took), summarizeRenewals(samples, began.Add(-took), took))
+				describe(began), describe(began.Add(-window)))
 			reported++
 		}
 	})
