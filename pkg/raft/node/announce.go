@@ -259,9 +259,12 @@ func (n *Node) handleAnnouncement(ctx context.Context, body []byte) ([]byte, err
 	return encodeResult(n.forwardAnnouncement(ctx, &a)), nil
 }
 
-// Announced implements transport.MessageHandler. It handles a join request.
+// Announced implements transport.MessageHandler. It handles a join request or a probe.
 func (h handler) Announced(ctx context.Context, from transport.Identity, body []byte) (_ []byte, err error) {
 	defer h.failOnPanic(&err)
+	if sender, isProbe := decodeProbe(body); isProbe {
+		return h.n.describeCluster(sender)
+	}
 	a, err := decodeAnnouncement(body)
 	if err != nil {
 		return nil, err

@@ -166,12 +166,16 @@ func classifyProbe(conf *raft.Configuration, err error) bootstrap.Result {
 		return bootstrap.Absent
 	case errors.As(err, &rejection) && rejection.Kind == transport.RejectCluster:
 		return bootstrap.Absent // the node has another cluster name, or no cluster yet
-	case dns.Failed(err):
-		return bootstrap.Unknown // even if the name server refused the connection
-	case dns.NotFound(err), errors.Is(err, syscall.ECONNREFUSED):
+	case isAbsent(err):
 		return bootstrap.Absent
 	}
 	return bootstrap.Unknown
+}
+
+// isAbsent reports whether the error of an announcement shows that no node runs at the address. A
+// name server that refuses the connection does not show that.
+func isAbsent(err error) bool {
+	return !dns.Failed(err) && (dns.NotFound(err) || errors.Is(err, syscall.ECONNREFUSED))
 }
 
 // failedToConnect reports whether a request failed before a connection was established.
@@ -215,7 +219,7 @@ func provesClusterExists(conf *raft.Configuration, err error) bool {
 
 // addresses returns the join addresses, followed by those of the other static members.
 func (a *announcer) addresses() ([]string, error) {
-	found, err := a.n.discovery.joinAddresses()
+	found, err := a.n.discovery.joinAddresses(a.n.ctx)
 	all := slices.Clone(found)
 	for _, address := range a.n.discovery.static {
 		if !slices.Contains(all, address) {

@@ -34,14 +34,15 @@ type Config struct {
 	// result, such as a timeout, the node waits and reports the reason in Status.Joining.
 	//
 	// If the log is not empty, membership is read from the log. While no leader is known, the node
-	// also tries the addresses in Members and Join.
+	// also tries the addresses in Members and Join. The only member of a cluster keeps probing those
+	// addresses for another cluster; see [ErrOtherCluster].
 	Join []string
 	// Discover returns more join addresses, for example from DNS or a service registry. The node
-	// calls it before every join attempt, and periodically while no leader is known. The node tries
-	// the addresses in order, after those in Join, even if Discover also returns an error. An error
-	// or an empty result is logged and retried. An error also postpones the bootstrap, unless it
-	// wraps a *net.DNSError with IsNotFound set. Discover may be called concurrently, and must return
-	// when its context ends.
+	// calls it before every join attempt, once after a restart, and periodically while the node has
+	// no leader or no peer. The node tries the addresses in order, after those in Join, even if
+	// Discover also returns an error. An error or an empty result is logged and retried. An error
+	// also postpones the bootstrap, unless it wraps a *net.DNSError with IsNotFound set. Discover may
+	// be called concurrently, and must return when its context ends.
 	Discover func(ctx context.Context) ([]string, error)
 	// ConfigurationStore, if set, receives a copy of the committed configuration, and is another
 	// source of join addresses.

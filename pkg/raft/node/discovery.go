@@ -137,7 +137,7 @@ type discoverer struct {
 	static   []string // addresses of the other members in Config.Members
 	failures logDedup // failed probes already logged
 
-	mu           sync.Mutex // the announcer also calls joinAddresses
+	mu           sync.Mutex // other goroutines also call joinAddresses
 	hookFailures logDedup   // failures of Config.Discover already logged
 	loadFailures logDedup   // failures of ConfigurationStore.Load already logged
 	hookTimeouts int        // recent timeouts of Config.Discover, each of which doubles the next
@@ -151,13 +151,13 @@ var errNoJoinAddress = errors.New("discovery returned no addresses")
 
 // joinAddresses returns the result of hookAddresses, followed by the addresses in
 // Config.ConfigurationStore. The error explains why the result is empty or may be incomplete.
-func (s *discoverer) joinAddresses() ([]string, error) {
-	addresses, hookErr := s.hookAddresses()
-	mirrored, err := s.n.mirroredAddresses()
+func (s *discoverer) joinAddresses(ctx context.Context) ([]string, error) {
+	addresses, hookErr := s.hookAddresses(ctx)
+	mirrored, err := s.n.mirroredAddresses(ctx)
 	if err != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.n.ctx.Err() == nil && s.loadFailures.shouldLog("", "", time.Now()) {
+		if !errors.Is(ctx.Err(), context.Canceled) && s.loadFailures.shouldLog("", "", time.Now()) {
 			s.n.cfg.Logger.Warn("failed to discover join addresses; retrying", "reason", err)
 		}
 		return addresses, err
@@ -172,7 +172,7 @@ func (s *discoverer) joinAddresses() ([]string, error) {
 
 // hookAddresses returns Config.Join, followed by the current result of Config.Discover. If the
 // hook fails or finds nothing, hookAddresses logs and returns the reason, along with any addresses.
-func (s *discoverer) hookAddresses() ([]string, error) {
+func (s *discoverer) hookAddresses(parent context.Context) ([]string, error) {
 	cfg := &s.n.cfg
 	if cfg.Discover == nil {
 		return cfg.Join, nil
@@ -181,7 +181,7 @@ func (s *discoverer) hookAddresses() ([]string, error) {
 	s.mu.Lock()
 	timeout := forwardTimeout << s.hookTimeouts
 	s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(s.n.ctx, timeout)
+	ctx, cancel := context.WithTimeout(parent, timeout)
 	defer cancel()
 	began := time.Now()
 	found, err := cfg.Discover(ctx)
@@ -199,7 +199,7 @@ func (s *discoverer) hookAddresses() ([]string, error) {
 	// Deduplicate by time alone: the text of a lookup error may contain an ephemeral port.
 	if err == nil {
 		clear(s.hookFailures)
-	} else if s.n.ctx.Err() == nil && s.hookFailures.shouldLog("", "", time.Now()) {
+	} else if !errors.Is(parent.Err(), context.Canceled) && s.hookFailures.shouldLog("", "", time.Now()) {
 		cfg.Logger.Warn("failed to discover join addresses; retrying", "reason", err)
 	}
 	return slices.Concat(cfg.Join, found), err
@@ -241,7 +241,7 @@ func (s *discoverer) run() {
 		if !s.needed() {
 			continue
 		}
-		addresses, _ := s.joinAddresses() // already logged
+		addresses, _ := s.joinAddresses(s.n.ctx) // already logged
 		for _, address := range slices.Concat(addresses, s.static) {
 			if s.needed() {
 				s.probe(address)

@@ -24,8 +24,11 @@ var (
 	// ErrNotCaughtUp is returned when a new member did not catch up with the log within the allowed
 	// rounds. The member remains a learner and can be promoted later.
 	ErrNotCaughtUp = errors.New("node: member did not catch up and remains a learner")
-	// ErrOtherCluster is the shutdown cause when a node has bootstrapped a new cluster using the
-	// name and address of an existing cluster's member.
+	// ErrOtherCluster is the shutdown cause, or the error of Start, when the only member of a
+	// cluster was meant to be part of another cluster. That cluster either runs at an address in
+	// Config.Join or Config.Members, or has a member with this node's name and address. Of two
+	// single-member clusters, only the younger stops. A log that starts at a snapshot may come from
+	// a recovery, so its node only logs a warning.
 	ErrOtherCluster = errors.New("node: another cluster has a member with this name and address")
 	// ErrRemoved is returned when this member has been removed from the cluster. The node can
 	// rejoin only as a new member, with an empty data directory.

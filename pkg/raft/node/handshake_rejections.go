@@ -1,7 +1,6 @@
 package node
 
 import (
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -57,31 +56,14 @@ func (h *rejectionLog) recordInbound(caller transport.Identity, r *transport.Ref
 	}
 }
 
-// TurnedAway implements transport.MessageHandler. It detects a lost data directory: this node
-// bootstrapped a single-member cluster, but another cluster with the same name lists it as a member
-// at this address. The node then stops before clients mistake it for the real cluster. Otherwise a
-// cluster's first node, wiped and restarted with its original flags, would serve a separate cluster
-// to any client that still uses its address.
+// TurnedAway implements transport.MessageHandler.
 func (h handler) TurnedAway(caller transport.Identity, r *transport.Refusal) {
 	n := h.n
 	defer n.haltOnPanic()
 	n.rejections.recordInbound(caller, r, n.clock.now())
 	n.recordCaller(&caller)
-	if r.Kind != transport.RejectCluster || caller.Cluster.IsZero() || caller.NameHash != n.cfg.NameHash {
-		return
-	}
-	if len(n.cfg.Members) == 0 && n.cfg.joins() {
-		return
-	}
-	v := n.view.Load()
-	alone := len(v.config.Members) == 1 && v.config.Members[0].ID == n.cfg.ID
-	if alone && n.base.Load() == 0 { // a restored or recovered cluster starts from a snapshot
-		n.halt(fmt.Errorf("%w: member %s of cluster %s expects this member here, "+
-			"but this node is the only member of cluster %s. "+
-			"If the data directory was lost, call `Node.ReplaceMember` on the other cluster, "+
-			"move the current directory aside, and start with an empty data directory and node.Config.Join. "+
-			"To run a separate cluster, use a different address",
-			ErrOtherCluster, label(caller), caller.Cluster, n.clusterID()))
+	if r.Kind == transport.RejectCluster && !caller.Cluster.IsZero() && caller.NameHash == n.cfg.NameHash {
+		n.clusterCheck.reportCaller(&caller)
 	}
 }
 

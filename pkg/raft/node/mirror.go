@@ -91,11 +91,11 @@ func (n *Node) saveMirror(ctx context.Context, timeout time.Duration) error {
 }
 
 // mirroredAddresses returns the addresses of the other members in Config.ConfigurationStore.
-func (n *Node) mirroredAddresses() ([]string, error) {
+func (n *Node) mirroredAddresses(ctx context.Context) ([]string, error) {
 	if n.cfg.ConfigurationStore == nil {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, forwardTimeout)
+	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
 	c, err := n.cfg.ConfigurationStore.Load(ctx)
 	if err != nil {

@@ -37,6 +37,7 @@ type Node struct {
 	snapshotReceiver *snapshotReceiver
 	announcer        *announcer
 	discovery        *discoverer
+	clusterCheck     *clusterCheck
 
 	metadata   atomic.Pointer[map[string]string] // set by SetMetadata; if nil, cfg.Metadata applies
 	gate       versionGate
@@ -96,6 +97,9 @@ func (v *view) leaderName() string {
 // Start starts a node on the configured log and transport. If Start fails, no goroutines are left
 // running, subscriptions created in OnStart are closed, and the transport is closed if it was
 // started. The caller still owns the log in that case.
+//
+// The only member of a cluster first probes the addresses in Config.Join and Config.Members, for at
+// most five seconds. See [ErrOtherCluster].
 func Start(cfg Config) (*Node, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -144,6 +148,9 @@ func (n *Node) open() error {
 	if err != nil {
 		return err
 	}
+	if n.clusterCheck, err = newClusterCheck(n, &from); err != nil {
+		return err
+	}
 	n.initWorkers(&from)
 	n.loop = l
 	n.in.processUrgent = l.tryTurnInline
@@ -152,14 +159,25 @@ func (n *Node) open() error {
 		n.start()
 	}
 	l.setPeers() // before listening: a transport rejects unknown peers
-	if t := n.cfg.Transport; t != nil {
-		if err := catchPanic(func() error { return t.Start(handler{n}) }); err != nil {
-			ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
-			defer cancel()
-			return errors.Join(fmt.Errorf("failed to start the transport: %w", err), t.Close(ctx))
-		}
+	t := n.cfg.Transport
+	if t == nil {
+		return nil
+	}
+	if err := catchPanic(n.connect); err != nil {
+		n.cancel()
+		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+		defer cancel()
+		return errors.Join(err, t.Close(ctx))
 	}
 	return nil
+}
+
+// connect starts the transport, and checks for another cluster before the node can commit anything.
+func (n *Node) connect() error {
+	if err := catchPanic(func() error { return n.cfg.Transport.Start(handler{n}) }); err != nil {
+		return fmt.Errorf("failed to start the transport: %w", err)
+	}
+	return n.clusterCheck.beforeStart()
 }
 
 // start calls the OnStart hook, which may modify this node's metadata.

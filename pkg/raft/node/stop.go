@@ -28,6 +28,7 @@ func (n *Node) run(l *loop) {
 	start(n.logNotReady)
 	start(n.announcer.run)
 	start(n.discovery.run)
+	start(n.clusterCheck.run)
 	start(n.runMirror)
 	l.run()
 	n.snapshotSender.close()

@@ -182,33 +182,6 @@ func TestBootstrapNodeWipedStops(t *testing.T) {
 	})
 }
 
-// TestClusterConflictStopsOnlySoleFounder verifies that a connection from another cluster stops a
-// node only if the node is the sole member of its cluster and has an uncompacted log.
-func TestClusterConflictStopsOnlySoleFounder(t *testing.T) {
-	virtual(t, func(t *testing.T) {
-		_, one := grown(t, 1, 1)
-		caller := transport.Identity{Member: 2, Cluster: raft.ClusterID{9}}
-		rejection := &transport.Refusal{Kind: transport.RejectCluster}
-		other := caller
-		other.NameHash = [16]byte{1}
-		uninitialized := caller
-		uninitialized.Cluster = raft.ClusterID{}
-		handler{one.Node}.TurnedAway(other, rejection)
-		handler{one.Node}.TurnedAway(uninitialized, rejection)
-		handler{one.Node}.TurnedAway(caller, &transport.Refusal{Kind: transport.RejectMember})
-		one.base.Store(1) // as after a restore
-		handler{one.Node}.TurnedAway(caller, rejection)
-		if err := one.Err(); err != nil {
-			t.Fatalf("it ended: %v", err)
-		}
-		one.base.Store(0)
-		handler{one.Node}.TurnedAway(caller, rejection)
-		if err := one.Err(); !errors.Is(err, ErrOtherCluster) {
-			t.Fatalf("it stays: %v", err)
-		}
-	})
-}
-
 // early is a transport that records whether its peers were set before it started listening.
 type early struct {
 	transport.Transport

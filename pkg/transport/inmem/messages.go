@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coordd/coordd/internal/clusterprobe"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/internal/exchange"
@@ -157,7 +158,7 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 	if theirHandler == nil {
 		return 0, nil, syscall.ECONNREFUSED
 	}
-	ours := t.handler.Identity()
+	ours := clusterprobe.Sender(ctx, t.handler.Identity())
 	theirs := theirHandler.Identity()
 	result := make(chan announceResult, 1)
 	if rejection := transport.AdmitStranger(theirs, ours); rejection != nil {
@@ -195,7 +196,11 @@ func (t *Transport) announce(ctx context.Context, address string, body []byte) (
 			return 0, nil, errors.New("closed by peer")
 		}
 		theirs.Address = address
-		t.handler.Seen(theirs, transport.Witnessed{})
+		if probe := clusterprobe.From(ctx); probe != nil {
+			probe.Record(theirs)
+		} else {
+			t.handler.Seen(theirs, transport.Witnessed{})
+		}
 		return r.status, r.body, nil
 	case <-t.alive.Done():
 		return 0, nil, ErrClosed

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coordd/coordd/internal/clusterprobe"
 	"github.com/coordd/coordd/internal/dialerr"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
@@ -119,7 +120,7 @@ func (t *Transport) announceOnce(ctx context.Context, address string, body []byt
 	frame := wire.AppendAnnounce(nil, &wire.Announce{
 		MinVersion: wire.MinVersionOf(transport.Messages),
 		MaxVersion: wire.MaxVersion,
-		Self:       t.identity(),
+		Self:       clusterprobe.Sender(ctx, t.identity()),
 		Address:    address,
 		Body:       body,
 	})
@@ -140,11 +141,13 @@ func (t *Transport) announceOnce(ctx context.Context, address string, body []byt
 		}
 		return announceResult{err: t.orClosed(fmt.Errorf("failed to read response: %w", closedBy(err)))}
 	}
-	return t.checkAnnounceReply(conn, response, address)
+	return t.checkAnnounceReply(conn, response, address, clusterprobe.From(ctx))
 }
 
-// checkAnnounceReply validates the response to an announcement.
-func (t *Transport) checkAnnounceReply(conn net.Conn, frame wire.Frame, address string) announceResult {
+// checkAnnounceReply validates the response to an announcement. probe may be nil.
+func (t *Transport) checkAnnounceReply(
+	conn net.Conn, frame wire.Frame, address string, probe *clusterprobe.Probe,
+) announceResult {
 	switch frame.Kind {
 	case wire.KindAnnounced:
 		a, err := wire.DecodeAnnounced(owned(frame))
@@ -152,13 +155,17 @@ func (t *Transport) checkAnnounceReply(conn net.Conn, frame wire.Frame, address 
 			return announceResult{err: rejectionOf(err, address)}
 		}
 		r := t.verifyIdentity(conn, a.Self)
-		if r == nil {
+		if r == nil && probe == nil {
 			r = transport.AdmitStranger(t.identity(), a.Self)
 		}
 		if r != nil {
 			return announceResult{err: r}
 		}
 		a.Self.Address = address
+		if probe != nil { // the search continues past this node's own cluster
+			probe.Record(a.Self)
+			return announceResult{status: a.Status, body: a.Body, cluster: probe.Other.Cluster}
+		}
 		t.handler.Seen(a.Self, transport.Witnessed{})
 		return announceResult{status: a.Status, body: a.Body, cluster: a.Self.Cluster}
 	case wire.KindRefuse:
