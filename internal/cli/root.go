@@ -141,10 +141,14 @@ func newRoot() *cobra.Command {
 		SilenceUsage:  true,
 		Version:       daemon.Version,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
+			path := configPath(cmd.Flags(), os.Getenv)
 			if cmd.Annotations[annotationNodeFile] != "" {
-				return fillSettings(cmd.Flags(), "", os.Getenv)
+				path = ""
 			}
-			return resolveSettings(cmd.Flags(), os.Getenv)
+			if err := fillSettings(cmd.Flags(), path, os.Getenv); err != nil {
+				return err
+			}
+			return checkPathFlags(cmd)
 		},
 	}
 	root.PersistentFlags().String("config", "", "YAML configuration file, with flag names as keys")

@@ -38,7 +38,8 @@ func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) 
 			"bootstraps unless it finds that the cluster exists, and any other node joins.\n\n" +
 			"With an existing data directory, the node resumes as the member stored there.\n" +
 			"--peers and --join then only supply fallback addresses for members whose\n" +
-			"stored addresses are unreachable.\n\n" +
+			"stored addresses are unreachable. The only member of a cluster exits if it\n" +
+			"finds an older or larger cluster at those addresses.\n\n" +
 			"Each node embeds a NATS server. The servers connect to each other on the peer\n" +
 			"port + 2000, unless --nats-cluster-listen and --nats-routes are set.\n\n" +
 			"The node reloads changed certificates, users and tokens within 10 seconds.\n\n" +

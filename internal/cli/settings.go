@@ -82,7 +82,10 @@ func configPath(flags *pflag.FlagSet, getenv func(string) string) string {
 func fillSettings(flags *pflag.FlagSet, path string, getenv func(string) string) error {
 	var file map[string]setting
 	if path != "" {
-		var err error
+		err := files.CheckShellSyntax(path)
+		if err != nil {
+			return usagef("invalid --config: %w", err)
+		}
 		if file, err = readSettings(path); err != nil {
 			if e := files.ExplainIn("", err); e != nil && e.Transient {
 				return localFailure(err)

@@ -28,6 +28,7 @@ type Config struct {
 	Peers         []Peer   // bootstrap members; Complete clears it if the node is unlisted and has Join
 	Join          []string // member addresses or DNS SRV names of the running cluster to join
 	Standby       bool
+	StandbyOff    bool              // --standby=false was given explicitly
 	Metadata      map[string]string // member metadata; nil keeps the current value
 	LeaveOnStop   bool              // remove this member from the cluster on graceful shutdown
 	ShutdownDelay time.Duration     // how long a stopping node keeps serving

@@ -189,6 +189,10 @@ func (flags *Flags) Resolve() (err error) {
 				"invalid --%s: must be a file, not - (standard input), because the node rereads it while running", name)
 		}
 	}
+	if err := cfg.checkShellSyntax(); err != nil {
+		return err
+	}
+	cfg.StandbyOff = f.Changed("standby") && !cfg.Standby
 	if !f.Changed("cluster") {
 		cfg.Cluster = "" // use the name stored in the data directory, if any
 	}

@@ -25,7 +25,9 @@ func (d *Daemon) startNode() error {
 	d.sm.SetObserver(d.metrics.Apply(), d.state.startupIndex)
 	d.sm.SetNamespaceObserver(d.usage)
 	static := config.StaticMembers(&d.cfg, d.cfg.PeerAdvertise)
-	d.warnOfOtherMembers(static)
+	if logged, ok := d.storedConfig(); ok {
+		d.warnOfStoredState(&logged, static)
+	}
 	compaction, err := config.CompactionMode(d.cfg.Compaction)
 	if err != nil {
 		return err

@@ -4,34 +4,52 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-// warnOfOtherMembers logs once if the members or addresses in the log differ from the settings. The
-// log takes precedence, because the cluster agreed on it and the settings apply only at bootstrap.
-// The node tries both sets of addresses while no leader is known. A single node may change its
-// address on every start.
-func (d *Daemon) warnOfOtherMembers(static []raft.Member) {
-	logged, ok := d.storedConfig()
-	if !ok {
-		return
-	}
-	if len(d.cfg.Join) > 0 {
-		d.log.Info("data directory is already initialized; --join is used only to discover peers",
-			"members", memberList(logged.Members, true))
-		return
-	}
-	if len(d.cfg.Peers) == 0 && len(logged.Members) > 1 {
-		return // bootstrapped as a single node, and other members joined
-	}
-	withAddress := len(d.cfg.Peers) > 0
-	inLog, inSettings := memberList(logged.Members, withAddress), memberList(static, withAddress)
+// warnOfStoredState logs the settings that contradict the configuration in the log. The log takes
+// precedence, because the cluster agreed on it and the settings apply only at bootstrap.
+func (d *Daemon) warnOfStoredState(logged *raft.Configuration, static []raft.Member) {
+	d.warnOfOtherMembers(logged.Members, static)
+	d.warnOfOtherAddresses(logged.Members, static)
+	self, _ := logged.Member(config.MemberID(d.cfg.Cluster, d.cfg.Name))
 	switch {
-	case memberList(logged.Members, false) != memberList(static, false):
-		d.log.Warn("--peers differs from the members in the log; using the log", "log", inLog, "peers", inSettings)
-	case inLog != inSettings:
-		d.log.Info("member addresses in --peers differ from the log; trying both until the log is updated",
-			"log", inLog, "peers", inSettings)
+	case d.cfg.StandbyOff && self.Standby:
+		d.log.Warn("--standby is false, but the log records this member as a standby; using the log: " +
+			"run `coordd member standby " + d.cfg.Name + " --off` to change the role")
+	case d.cfg.Standby && self.ID != 0 && len(logged.Members) == 1:
+		d.log.Warn("--standby is set, but the log has no other member that could become the leader")
+	}
+}
+
+func (d *Daemon) warnOfOtherMembers(logged, static []raft.Member) {
+	withAddress := len(d.cfg.Peers) > 0
+	inLog := memberList(logged, withAddress)
+	switch {
+	case len(logged) == 1 && len(static) == 0:
+		d.log.Warn("--join is set, but the data directory holds a cluster with a single member; using the log: "+
+			"to join another cluster, start with an empty data directory", "log", inLog, "data_dir", d.cfg.DataDir)
+	case len(d.cfg.Join) > 0 && (len(logged) > 1 || len(static) == 1):
+		// With --join, --peers keeps the bootstrap members for the life of the cluster.
+		d.log.Info("data directory is already initialized; --join is used only to discover peers",
+			"members", memberList(logged, true))
+	case len(d.cfg.Peers) == 0 && len(logged) > 1: // bootstrapped as a single node, and other members joined
+	case memberList(logged, false) != memberList(static, false):
+		d.log.Warn("--peers differs from the members in the log; using the log",
+			"log", inLog, "peers", memberList(static, withAddress))
+	}
+}
+
+// warnOfOtherAddresses ignores this node's own address, which the node announces to the leader.
+func (d *Daemon) warnOfOtherAddresses(logged, static []raft.Member) {
+	moved := func(m raft.Member) bool {
+		i := slices.IndexFunc(logged, func(l raft.Member) bool { return l.ID == m.ID })
+		return i >= 0 && m.Name != d.cfg.Name && logged[i].Address != m.Address
+	}
+	if slices.ContainsFunc(static, moved) {
+		d.log.Warn("member addresses in --peers differ from the log; trying both until the log is updated",
+			"log", memberList(logged, true), "peers", memberList(static, true))
 	}
 }
 
