@@ -32,6 +32,7 @@ func (d *Daemon) startAPI() error {
 		Cluster:          d.svc.Cluster,
 		ForgetsResults:   d.svc.ForgetsResults,
 		Applied:          d.svc.Applied,
+		Secrets:          d.svc,
 		Health:           d.nodeHealth,
 		LastSeen:         d.svc.LastSeen,
 		Replica:          d.svc,

@@ -52,6 +52,9 @@ type Config struct {
 	// ForgetsResults reports whether the version limit is above that of 0.3.0. If it is nil, the
 	// gateway ignores the Idempotency-Release header.
 	ForgetsResults func() bool
+	// Secrets protects the idempotency keys of logins without a password. If it is nil, the gateway
+	// behaves as before the upgrade is finished.
+	Secrets SecretSource
 	// CheckSession reports whether a live session in a namespace has the given ID and secret. It
 	// exempts holders from the login limits. If it is nil, no request is exempt.
 	CheckSession func(ctx context.Context, ns string, id uint64, secret []byte) (bool, error)

@@ -42,6 +42,7 @@ type driverState struct {
 	attempt uint64 // the latest attempt
 	events  *nats.Subscription
 	watched bool // the request has subscribed to events
+	plain   plainTakes
 
 	result    hold.Result
 	responded bool
@@ -74,6 +75,11 @@ func (c *call) newDriver() (_ *driver, err error) {
 func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 	d, err := c.newDriver()
 	if err != nil {
+		return err
+	}
+	key, _ := spec.Key.(*idempotencyKey)
+	if err := d.plain.begin(c, key); err != nil {
+		d.close()
 		return err
 	}
 	spec.Name = c.name()
@@ -152,6 +158,9 @@ func (d *driver) receive(in input) {
 	if in.err == nil {
 		in.err = decodeResponse(in.msg, reply)
 	}
+	if in.err == nil {
+		in.err = d.plain.received(d.c, in.attempt, reply)
+	}
 	d.request.Receive(in.attempt, in.err)
 }
 
@@ -198,6 +207,7 @@ var urgentHeader = nats.Header{verb.UrgentHeader: {"true"}}
 
 // Send implements hold.Env, as do the methods below.
 func (d *driver) Send(attempt uint64, verb, name string, urgent bool, request, reply proto.Message) *coorddv1.Error {
+	d.plain.sending(attempt, request)
 	body, err := proto.MarshalOptions{}.MarshalAppend(d.body[:0], request)
 	if err != nil {
 		return badRequest("failed to encode request: %v", err).reason

@@ -27,11 +27,11 @@ func TestKeyValuesMatchThoseOfReleases(t *testing.T) {
 		}
 		key, err := c.key()
 		testenv.Must(t, err)
-		if want := released("nonce"); key.nonce != want || string(c.releasedNonce()) != string(want[:]) {
-			t.Errorf("key %q has the nonce %x, and %x in a release; want %x", text, key.nonce, c.releasedNonce(), want)
+		if want := released("nonce"); key.plain.nonce != want || string(c.releasedNonce()) != string(want[:]) {
+			t.Errorf("key %q has the nonce %x, and %x in a release; want %x", text, key.plain.nonce, c.releasedNonce(), want)
 		}
-		if want := released("secret"); key.secret != want {
-			t.Errorf("key %q has the secret %x, want %x", text, key.secret, want)
+		if want := released("secret"); key.plain.secret != want {
+			t.Errorf("key %q has the secret %x, want %x", text, key.plain.secret, want)
 		}
 		sealKey := released("seal")
 		block, err := aes.NewCipher(sealKey[:])

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/hold"
 	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
@@ -39,28 +40,38 @@ func openSession(c *call) error {
 	}
 	return c.forward(func(ctx context.Context, op *client.Operator, v *verb.Spec, _ string, in, out proto.Message) error {
 		m, s := in.(*coorddv1.SessionOpenRequest), out.(*coorddv1.SessionOpenReply)
-		if key == nil && len(m.Nonce) > 0 {
-			return op.Repeat(ctx, v.Name, "", m, s)
-		}
-		nonce, secret := newSecret(), newSecret()
-		if key != nil { // hash key.secret, which must never be exposed to a caller
-			sum := sha256.Sum256(append([]byte("session "), key.secret[:]...))
-			nonce, secret = key.Nonce(), sum[:len(secret)]
-		}
-		if len(m.Nonce) == 0 {
-			m.Nonce = nonce
+		send := func() error { return op.Repeat(ctx, v.Name, "", m, s) }
+		switch {
+		case key == nil && len(m.Nonce) > 0:
+			return send()
+		case key == nil:
+			m.Nonce = newSecret()
+		case len(m.Nonce) == 0:
+			m.Nonce = key.plain.nonce[:]
 		}
 		if len(m.Secret) == 0 {
-			m.Secret = secret
 			// The cluster returns the secret only if it generated the secret itself.
-			defer func() { s.Secret = secret }()
+			defer func() { s.Secret = m.Secret }()
+			if key != nil {
+				return c.openWithKey(key, m, s, callerSecret, send)
+			}
+			m.Secret = newSecret()
 		}
 		if key == nil {
 			return c.openUnkeyed(m, s)
 		}
-		return op.Repeat(ctx, v.Name, "", m, s)
+		return send()
 	})
 }
+
+// callerSecret returns the secret of a session that the caller uses itself. It is a hash, because
+// keyValues.secret must never be exposed to a caller.
+func callerSecret(v *keyValues) []byte {
+	sum := sha256.Sum256(append([]byte("session "), v.secret[:]...))
+	return sum[:hold.SecretBytes]
+}
+
+func gatewaySecret(v *keyValues) []byte { return v.secret[:] }
 
 // resumeSession takes over a session. The request always carries a nonce: otherwise a resend would
 // resume the session again, and invalidate the generation and fencing tokens in the first response.
@@ -74,7 +85,7 @@ func resumeSession(c *call) error {
 		switch {
 		case len(m.Nonce) > 0:
 		case key != nil:
-			m.Nonce = key.Nonce()
+			m.Nonce = key.plain.nonce[:] // useless without the session's secret
 		default:
 			m.Nonce = newSecret()
 		}
@@ -93,9 +104,8 @@ func (c *call) executeOnce(key *idempotencyKey, v *verb.Spec, name string, in, o
 	var err error
 	if key != nil {
 		open.Ttl = durationpb.New(onceTTL)
-		open.Nonce = key.Nonce()
-		open.Secret = key.secret[:]
-		err = c.openKeyed(open, s)
+		open.Nonce = key.plain.nonce[:]
+		err = c.openWithKey(key, open, s, gatewaySecret, func() error { return c.openKeyed(open, s) })
 	} else {
 		open.Nonce = newSecret()
 		open.Secret = newSecret()

@@ -1,28 +1,19 @@
 package gateway
 
 import (
-	"crypto/aes"
-	"crypto/cipher"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/hex"
-	"strconv"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/hold"
 )
 
 const (
-	tokenHeader   = "Coordd-Token"
-	keyHeader     = "Idempotency-Key"
-	releaseHeader = "Idempotency-Release"
-
+	tokenHeader = "Coordd-Token"
 	markBytes   = 8
-	maxKeyBytes = 255
-	// usualScopeBytes is enough to derive the values of most keys without allocating.
-	usualScopeBytes = 256
 
 	// A token contains a format byte, the holder's session ID and secret, and a hash of the lock
 	// name, so any node can renew and release the lock without local state. Format 2 appends the
@@ -83,75 +74,6 @@ func (g *Gateway) clusterText(id []byte) string {
 		return own
 	}
 	return string(text)
-}
-
-// idempotencyKey holds the values derived from an Idempotency-Key, which are the same on every
-// node.
-type idempotencyKey struct {
-	nonce  [sha256.Size]byte // identifies the request
-	secret [sha256.Size]byte // session secret, known only to gateways
-	seal   cipher.AEAD
-}
-
-// key reads the Idempotency-Key, or returns nil if there is none. All derived values depend on the
-// login, including its password, so knowing another user's key grants no access.
-func (c *call) key() (*idempotencyKey, error) {
-	values := c.r.Header.Values(keyHeader)
-	if len(values) == 0 {
-		return nil, nil
-	}
-	text := values[0]
-	if text == "" { // reject an empty key, because the caller expects idempotency
-		return nil, badRequest("%s must not be empty", keyHeader)
-	}
-	if len(text) > maxKeyBytes {
-		return nil, badRequest("%s is %d bytes long; the limit is %d", keyHeader, len(text), maxKeyBytes)
-	}
-	scope := c.appendKeyScope(make([]byte, 0, usualScopeBytes), text)
-	sealKey := derive("seal", scope)
-	block, err := aes.NewCipher(sealKey[:])
-	if err != nil {
-		return nil, err
-	}
-	seal, err := cipher.NewGCMWithRandomNonce(block)
-	return &idempotencyKey{nonce: derive("nonce", scope), secret: derive("secret", scope), seal: seal}, err
-}
-
-// appendKeyScope appends the text that binds a key to the caller's login and namespace. Nodes of all
-// releases must produce the same text.
-func (c *call) appendKeyScope(b []byte, key string) []byte {
-	b = strconv.AppendInt(append(b, ' '), int64(c.login.Role), 10)
-	for _, part := range [...]string{c.login.User, c.login.Password, c.ns, key} {
-		b = strconv.AppendQuote(append(b, ' '), part)
-	}
-	return b
-}
-
-// derive returns a key's value for one purpose.
-func derive(purpose string, scope []byte) [sha256.Size]byte {
-	text := append(make([]byte, 0, usualScopeBytes), purpose...)
-	return sha256.Sum256(append(text, scope...))
-}
-
-// releasedNonce returns the nonce of the key in the Idempotency-Release header, or nil. The header
-// is a hint, so an invalid key does not fail the request.
-func (c *call) releasedNonce() []byte {
-	key := c.r.Header.Get(releaseHeader)
-	if key == "" || len(key) > maxKeyBytes || c.g.cfg.ForgetsResults == nil || !c.g.cfg.ForgetsResults() {
-		return nil
-	}
-	nonce := derive("nonce", c.appendKeyScope(make([]byte, 0, usualScopeBytes), key))
-	return nonce[:]
-}
-
-// Nonce implements hold.Key, as do Seal and Open.
-func (k *idempotencyKey) Nonce() []byte { return k.nonce[:] }
-
-func (k *idempotencyKey) Seal(plain []byte) []byte { return k.seal.Seal(nil, nil, plain, nil) }
-
-func (k *idempotencyKey) Open(sealed []byte) ([]byte, bool) {
-	plain, err := k.seal.Open(nil, nil, sealed, nil)
-	return plain, err == nil
 }
 
 // newSecret generates a random 128-bit secret.

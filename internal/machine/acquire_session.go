@@ -206,7 +206,7 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 			m.totals.duplicates++
 			return m.blockedTake()
 		}
-		if superseded {
+		if superseded || m.predatesSecret(t) {
 			return Reply{
 				Index:   m.index,
 				Lock:    &LockReply{State: StateCancelled},

@@ -19,6 +19,7 @@ import (
 // spent nonces. Version 9 has job records and a canceled grant. Version 10 has shard groups.
 // Version 11 has quotas, and rejections that depend on the byte charges.
 // v11b has fence advances, which need no snapshot format. Version 12 has a finished upgrade.
+// v12b adds the cluster secret, and a take that predates it.
 //
 // The results-*.sha256 hashes omit Detail.Text, which may differ between releases.
 
@@ -66,7 +67,7 @@ func goldenEntries(t *testing.T, version string, f func(Entry)) {
 // Upgraded and not yet upgraded members apply the same log, so they must produce the same replies.
 func TestGoldenEntriesApplyUnchanged(t *testing.T) {
 	t.Parallel()
-	for _, version := range []string{"v1", "v2", "v3", "v4", "v5", "v6", "v7", "v7b", "v8", "v9", "v10", "v11", "v11b", "v12"} {
+	for _, version := range []string{"v1", "v2", "v3", "v4", "v5", "v6", "v7", "v7b", "v8", "v9", "v10", "v11", "v11b", "v12", "v12b"} {
 		m, sum := New(), sha256.New()
 		enc := json.NewEncoder(sum)
 		goldenEntries(t, version, func(e Entry) {
@@ -101,7 +102,7 @@ func TestSnapshotOfOldVersionIsRestored(t *testing.T) {
 	t.Parallel()
 	for name, version := range map[string]byte{
 		"v1": 1, "v2": 2, "v3": 3, "v4": 3, "v5": 4, "v6": 5, "v7": 6, "v7b": 6, "v8": 7, "v9": 8, "v10": 9, "v11": 10,
-		"v12": 11,
+		"v12": 11, "v12b": 11,
 	} {
 		testOldSnapshot(t, version, name)
 	}

@@ -16,7 +16,7 @@ import "cmp"
 //  9. job records, and deleting marks by scheduled time
 //  10. records of shard groups
 //  11. namespace quotas, and advancing the fencing counter
-//  12. finishing the upgrade to 0.5.0
+//  12. finishing the upgrade to 0.5.0, and the cluster secret
 const CommandVersion = 12
 
 // Kind identifies the operation of a command.
@@ -34,6 +34,8 @@ const (
 	KindNotServing Kind = 4
 	// KindFinishUpgrade records that the cluster has left the releases up to 0.4.0.
 	KindFinishUpgrade Kind = 5
+	// KindSetSecret sets the cluster secret. Only the first one has an effect.
+	KindSetSecret Kind = 6
 
 	// KindSessionOpen opens a session.
 	KindSessionOpen Kind = 10
@@ -157,6 +159,7 @@ func init() {
 		KindNotServing: {version: 1, body: noBody, direct: (*Machine).stopServing},
 
 		KindFinishUpgrade: {version: FinishedVersion, body: noBody, direct: (*Machine).finishUpgrade},
+		KindSetSecret:     {version: FinishedVersion, body: bodyOf[SetSecret](), direct: (*Machine).setSecret},
 
 		KindSessionOpen:      {version: 1, body: bodyOf[Open](), direct: (*Machine).open, quota: "sessions"},
 		KindSessionKeepalive: {version: 1, body: noBody, direct: (*Machine).keepalive},

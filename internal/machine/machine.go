@@ -79,6 +79,8 @@ type state struct {
 	shards shardTable
 	quotas quotaTable
 
+	secret *ClusterSecret // nil until the upgrade is finished
+
 	totals totals
 }
 

@@ -34,6 +34,9 @@ type Renewal struct {
 	Second int64
 }
 
+// Restored reports whether the state comes from a restore or a recovery, at any earlier time.
+func (v *View) Restored() bool { return v.s.seqs.Renewed() }
+
 // Renew gives the state a new cluster identity, for restoring a snapshot or recovering from a
 // single member. Sessions, locks, queues, sequences, marks, jobs, shard groups and quotas are kept.
 //

@@ -60,6 +60,7 @@ type stateReader interface {
 	Now() int64
 	Wall() int64
 	Serving() bool
+	Restored() bool
 	EndedUpTo() int64
 	Counts() Counts
 	Namespaces(after string, limit int) []string
@@ -74,6 +75,10 @@ type stateReader interface {
 
 type sessionReader interface {
 	HasSession(id uint64) bool
+	Secret() *ClusterSecret
+	HasEarlierRequests() bool
+	IsEarlierTake(ns string, nonce, later []byte) bool
+	IsEarlierOpen(ns string, nonce []byte, secret SecretHash) bool
 	ProvesSession(ns string, id uint64, secret SecretHash) (live, future bool)
 	Session(ns string, id uint64) (SessionInfo, bool)
 	Sessions(ns, ownerPrefix string, afterID uint64, limit int) []SessionInfo

@@ -22,6 +22,7 @@ import (
 //   - if jobs are enabled: their totals, then job records and canceled grants by key
 //   - if shard records are enabled: a marker, then the groups by key
 //   - quotas by namespace, then the time of their last change
+//   - the cluster secret
 //   - one end record
 const (
 	recHeader   byte = 1
@@ -65,6 +66,8 @@ const (
 
 	recQuota       byte = 34
 	recQuotaChange byte = 35
+
+	recSecret byte = 36
 )
 
 // Save streams a snapshot of the view to w, buffering one block at a time. If the view came from
@@ -168,6 +171,7 @@ func (s *state) record(r *recorder) {
 	s.jobRecords(r)
 	s.shardRecords(r)
 	s.quotaRecords(r)
+	s.secretRecord(r)
 	end, n := r.begin(recEnd), r.n
 	end.uint(&n)
 	r.end(end)

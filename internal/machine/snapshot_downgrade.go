@@ -19,6 +19,7 @@ const downgradeVersion = 10
 // begins with its kind, or nil to drop the record.
 var downgrades = map[byte]func(from *fields) []byte{
 	recHeader: downgradeHeader,
+	recSecret: downgradeSecret,
 }
 
 func downgradeHeader(from *fields) []byte {

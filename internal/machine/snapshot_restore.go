@@ -268,6 +268,8 @@ func (l *loader) record(kind byte, f *fields) error {
 		l.putQuota(f)
 	case recQuotaChange:
 		l.putQuotaChange(r)
+	case recSecret:
+		l.putSecret(f)
 	default:
 		r.fail(fmt.Sprintf("unknown record kind %d", kind))
 	}

@@ -161,6 +161,8 @@ func skipRecord(kind byte, f *fields) {
 		quotaFields(f, new(string), new(Amounts))
 	case recQuotaChange:
 		r.int()
+	case recSecret:
+		new(ClusterSecret).fields(f)
 	default:
 		r.fail(fmt.Sprintf("unknown record kind %d", kind))
 	}

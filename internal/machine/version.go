@@ -63,7 +63,7 @@ const defaultCommandVersion = 3
 //  8. job records
 //  9. records of shard groups
 //  10. namespace quotas
-//  11. a finished upgrade to 0.5.0
+//  11. a finished upgrade to 0.5.0, and the cluster secret
 const SnapshotVersion = 11
 
 // defaultSnapshotVersion is the default snapshot version, used unless the state requires a later

@@ -54,6 +54,9 @@ type StateMachine struct {
 	reserved    atomic.Int64  // upper bound of the reserved timestamps
 	jobsEnabled atomic.Bool   // the machine records job attempts
 	version     atomic.Uint32 // highest version of an applied entry
+	restored    atomic.Bool   // the state comes from a restore or a recovery
+
+	secret atomic.Pointer[machine.ClusterSecret] // nil until the upgrade is finished
 
 	raiseLimit limitRaiser // nil without a Raft node
 
@@ -91,6 +94,7 @@ func (sm *StateMachine) setMachine(m machine.Replica) {
 	m.EstimateEvictions()
 	sm.machine = m
 	sm.hasher.reset()
+	sm.restored.Store(m.Live().Restored())
 	sm.events = nil
 	sm.recentEvents = ring.New[machine.Event](recentEventCount)
 	sm.history = handler.NewHistory(m.Live().Index())
@@ -99,6 +103,9 @@ func (sm *StateMachine) setMachine(m machine.Replica) {
 }
 
 func (sm *StateMachine) noteApplied(index uint64) {
+	if secret := sm.machine.Live().Secret(); secret != sm.secret.Load() {
+		sm.secret.Store(secret) // first, so that no reader sees the secret's index without the secret
+	}
 	sm.index.Store(index)
 	sm.appliedAt = time.Now()
 	sm.jobsEnabled.Store(sm.machine.Live().JobsEnabled())
@@ -124,6 +131,9 @@ func (sm *StateMachine) SetObserver(o ApplyObserver, behind uint64) {
 // Machine returns the machine. Use it only on the applier goroutine (node.Inspect), and do not
 // retain it: installing a snapshot from the leader replaces it.
 func (sm *StateMachine) Machine() machine.Replica { return sm.machine }
+
+// Restored is called by the Raft node, which never stops a restored cluster in favor of another.
+func (sm *StateMachine) Restored() bool { return sm.restored.Load() }
 
 // readView returns copies of the current state and history that may be read from any goroutine.
 func (sm *StateMachine) readView() (machine.Reader, *handler.History) {

@@ -132,10 +132,10 @@ func (r *leadership) initDomain() error {
 // control proposes an internal command and waits for it to be applied.
 func (r *leadership) control(c machine.Command) error { return r.controlWithin(r.ctx, c) }
 
-// controlWithin is like control, but also stops waiting when ctx ends.
-func (r *leadership) controlWithin(ctx context.Context, c machine.Command) error {
+// controlWithin is like control for the commands of one entry, but also stops waiting when ctx ends.
+func (r *leadership) controlWithin(ctx context.Context, cs ...machine.Command) error {
 	done := make(chan error, 1)
-	r.s.submit(c, func(_ node.Result, err error) { done <- err })
+	r.s.submitAll(cs, func(_ node.Result, err error) { done <- err })
 	select {
 	case err := <-done:
 		return err
@@ -148,7 +148,11 @@ func (r *leadership) controlWithin(ctx context.Context, c machine.Command) error
 
 // submit proposes an internal command. done receives the result on the applier goroutine.
 func (s *Service) submit(c machine.Command, done func(node.Result, error)) {
-	data, err := machine.EncodeCommandsAs(s.node.ClusterVersion(), []machine.Command{c})
+	s.submitAll([]machine.Command{c}, done)
+}
+
+func (s *Service) submitAll(cs []machine.Command, done func(node.Result, error)) {
+	data, err := machine.EncodeCommandsAs(s.node.ClusterVersion(), cs)
 	if err != nil {
 		done(node.Result{}, err)
 		return

@@ -56,6 +56,9 @@ type Service struct {
 	stopOnce   sync.Once
 
 	oldBackupHosts atomic.Bool // upgrade.finish returns backupHostsWarning
+
+	earlierEnded   atomic.Bool // no request from before the cluster secret remains
+	earlierChecked time.Time   // when earlierEnded was computed; owned by the applier goroutine
 }
 
 // New validates the configuration and returns a Service. Call Start to run it.

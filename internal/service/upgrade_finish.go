@@ -99,7 +99,7 @@ func (r *leadership) finishUpgrade(ctx context.Context) error {
 	if state == policy.UpgradeLowered {
 		return nil
 	}
-	return r.controlWithin(ctx, machine.Command{Kind: machine.KindFinishUpgrade})
+	return r.controlWithin(ctx, machine.Command{Kind: machine.KindFinishUpgrade}, newSecretCommand())
 }
 
 // raiseLimit raises the version limit if every member confirms that it runs this release.

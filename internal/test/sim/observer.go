@@ -310,7 +310,7 @@ func (o *observer) command(v replicated.Reader, c *replicated.Command, r *replic
 		o.fenceAdvanced(c.Body.(*replicated.FenceAdvance), r)
 		return
 	case replicated.KindTick, replicated.KindInit, replicated.KindNotServing, replicated.KindEnableJobs,
-		replicated.KindFinishUpgrade:
+		replicated.KindFinishUpgrade, replicated.KindSetSecret:
 		return
 	case replicated.KindTimestampWindow, replicated.KindWorkerAcceptClock, replicated.KindWorkerConfirm:
 		o.ids.command(c, r)

@@ -188,7 +188,9 @@ func (r *leadership) watchUpgrade() {
 		r.raiseLimit()
 		return
 	}
-	err := r.propose([]replicated.Command{{Kind: replicated.KindFinishUpgrade}}, nil, nil)
+	secret := &replicated.SetSecret{Secret: make([]byte, replicated.ClusterSecretBytes)}
+	finish := []replicated.Command{{Kind: replicated.KindFinishUpgrade}, {Kind: replicated.KindSetSecret, Body: secret}}
+	err := r.propose(finish, nil, nil)
 	if err == nil && n.w.upgrade.raisedIn != r.term {
 		n.w.operated("finish completed by another leader")
 	}
