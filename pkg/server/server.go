@@ -45,6 +45,10 @@ type Server struct {
 //
 // If another node uses the data directory, the error matches
 // [github.com/coordd/coordd/pkg/raft/storage/badgerlog.ErrInUse].
+//
+// The only member of a cluster first probes the addresses in Peers and Join, for at most five
+// seconds. If the node must yield to a cluster there, the error of Start, or later of [Server.Err],
+// matches [github.com/coordd/coordd/pkg/raft/node.ErrOtherCluster].
 func Start(ctx context.Context, cfg Config) (*Server, error) {
 	s, err := newServer(ctx, &cfg)
 	if err != nil {
