@@ -158,7 +158,7 @@ func TestWaitIsCancelledOnDisconnectBeforeResponse(t *testing.T) {
 		r := queuedFor(time.Hour)
 		r.Repeated, r.Sealed = true, first.GetSealed()
 		if repeatFirst {
-			key, err := (&call{r: &http.Request{Header: http.Header{keyHeader: {"k"}}}, ns: "default"}).key()
+			key, err := (&call{g: new(Gateway), r: &http.Request{Header: http.Header{keyHeader: {"k"}}}, ns: "default"}).key()
 			s.check(err)
 			r.Sealed = key.Seal(newSecret()) // from another request with this key
 			s.reply(request, r)
