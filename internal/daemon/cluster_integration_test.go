@@ -258,7 +258,7 @@ func TestMemberLeavesOnStop(t *testing.T) {
 	}
 }
 
-// A node of another cluster cannot join, and a node with an initialized directory does not try to.
+// A node of another cluster cannot join, and a node that has run alone stops instead of joining.
 func TestJoinOfWrongClusterIsRejected(t *testing.T) {
 	t.Parallel()
 	mine := nodetest.WithElections(nodetest.SingleConfig(t, "n1"))
@@ -280,16 +280,14 @@ func TestJoinOfWrongClusterIsRejected(t *testing.T) {
 	alone.PeerListen = nodetest.FreeAddr(t)
 	third := nodetest.Start(t, alone)
 	third.WaitReady()
-	id := third.Raft().Status().ClusterID
 	third.Stop()
 	alone.Join = []string{mine.PeerListen}
 	third = nodetest.Start(t, alone)
-	third.WaitReady()
-	if third.Raft().Status().ClusterID != id || len(third.Config().NATSRoutes) > 0 || len(rows(host)) != 1 {
-		t.Errorf("a member of another cluster was admitted: %v, routes %v", rows(host), third.Config().NATSRoutes)
+	if err := third.Wait(); err == nil || !strings.Contains(err.Error(), "an empty data directory and --join") {
+		t.Errorf("Run returned %v, want an error that recommends an empty data directory", err)
 	}
-	if !strings.Contains(third.Log.String(), "--join is used only to discover peers") {
-		t.Error("log does not report that --join is used only for discovery")
+	if len(third.Config().NATSRoutes) > 0 || len(rows(host)) != 1 {
+		t.Errorf("a member of another cluster was admitted: %v, routes %v", rows(host), third.Config().NATSRoutes)
 	}
 }
 
