@@ -28,7 +28,8 @@ var (
 	// cluster was meant to be part of another cluster. That cluster either runs at an address in
 	// Config.Join or Config.Members, or has a member with this node's name and address. Of two
 	// single-member clusters, only the younger stops. A log that starts at a snapshot may come from
-	// a recovery, so its node only logs a warning.
+	// a recovery, so its node only logs a warning. So does a node that finds the cluster at those
+	// addresses through a transport that neither is nor wraps one of this module's.
 	ErrOtherCluster = errors.New("node: another cluster has a member with this name and address")
 	// ErrRemoved is returned when this member has been removed from the cluster. The node can
 	// rejoin only as a new member, with an empty data directory.
