@@ -38,9 +38,8 @@ func decodeCheckpoint(data []byte) (raft.SnapshotMeta, error) {
 	return raft.DecodeSnapshotMeta(data[1:end])
 }
 
-// syncedCheckpoint returns the state machine's durable checkpoint, or nil if none exists. applied
-// is the index of the last entry that the state includes.
-func syncedCheckpoint(machine Checkpointer, applied uint64) (*raft.SnapshotMeta, error) {
+// syncedCheckpoint returns the state machine's durable checkpoint, or nil if none exists.
+func syncedCheckpoint(machine Checkpointer) (*raft.SnapshotMeta, error) {
 	data, err := machine.SyncedCheckpoint()
 	if err != nil {
 		return nil, fmt.Errorf("failed to read the state machine's checkpoint: %w", err)
@@ -52,21 +51,17 @@ func syncedCheckpoint(machine Checkpointer, applied uint64) (*raft.SnapshotMeta,
 	if err != nil {
 		return nil, fmt.Errorf("failed to decode the state machine's checkpoint: %w", err)
 	}
-	if meta.Index > applied {
-		return nil, fmt.Errorf("state machine has a checkpoint at index %d, but its state ends at index %d",
-			meta.Index, applied)
-	}
 	return &meta, nil
 }
 
 // usableCheckpoint returns the state machine's checkpoint if the log continues from that
 // checkpoint, or nil. The compaction mode is irrelevant, because the mode may change at a restart.
-func usableCheckpoint(cfg *Config, found *storage.State, applied uint64) (*raft.SnapshotMeta, error) {
+func usableCheckpoint(cfg *Config, found *storage.State) (*raft.SnapshotMeta, error) {
 	machine, ok := cfg.StateMachine.(Checkpointer)
 	if !ok {
 		return nil, nil
 	}
-	meta, err := syncedCheckpoint(machine, applied)
+	meta, err := syncedCheckpoint(machine)
 	if err != nil || meta == nil || meta.Index < found.Base.Last {
 		return nil, err
 	}
@@ -78,4 +73,30 @@ func usableCheckpoint(cfg *Config, found *storage.State, applied uint64) (*raft.
 		return nil, nil // the checkpoint predates a recovery, and lists the old cluster's members
 	}
 	return meta, nil
+}
+
+// advanceToCheckpoint accepts a checkpoint beyond applied, the state machine's last applied index. A
+// state machine need not record the index of an entry that changes nothing, such as a no-op. The
+// commands in between are replayed, as they would be after a snapshot.
+func advanceToCheckpoint(cfg *Config, found *storage.State, applied, checkpoint uint64) error {
+	for next := max(applied, found.Base.Last) + 1; next <= checkpoint; {
+		entries, err := cfg.Log.Entries(next, checkpoint+1, 1<<20)
+		if err != nil {
+			return fmt.Errorf("failed to read entries %d to %d: %w", next, checkpoint, err)
+		}
+		for _, e := range entries {
+			next++
+			if e.Kind != raft.EntryCommand {
+				continue
+			}
+			if applied < found.Base.Last { // the state may also lack compacted commands
+				return fmt.Errorf("state machine has a checkpoint at index %d, but its state ends at index %d, "+
+					"before the command at index %d", checkpoint, applied, e.Index)
+			}
+			if _, err := cfg.StateMachine.Apply(e); err != nil {
+				return fmt.Errorf("failed to apply entry %d (term %d): %w", e.Index, e.Term, err)
+			}
+		}
+	}
+	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -112,4 +113,77 @@ func TestStartRejectsStateThatLogDoesNotContinue(t *testing.T) {
 			}
 		}
 	})
+}
+
+// selectiveMachine records neither no-ops, configurations nor the command "ignored".
+type selectiveMachine struct{ *checkpointMachine }
+
+func (m selectiveMachine) Apply(e raft.Entry) (any, error) {
+	if e.Kind == raft.EntryCommand && string(e.Data) != "ignored" {
+		m.at = e.Index
+		m.kept = append(m.kept, e.Data)
+	}
+	return nil, nil
+}
+
+func TestCheckpointBeyondLastAppliedAllowsRestart(t *testing.T) {
+	for name, tc := range map[string]struct {
+		trailing int
+		advance  func(*incrementalCluster, *member)
+	}{
+		"no-ops": {-1, func(c *incrementalCluster, m *member) {
+			for range 3 {
+				m.kill()
+				m = c.restart(m)
+				c.leader()
+			}
+		}},
+		"configuration": {-1, func(c *incrementalCluster, m *member) {
+			learner := raft.Member{ID: 2, Name: "n2", Address: "n2"}
+			must(c.t, m.AddMember(c.ctx(), learner, AddOptions{Learner: true}))
+		}},
+		"ignored command": {2, func(c *incrementalCluster, m *member) {
+			_, err := m.Propose(c.ctx(), []byte("ignored"))
+			must(c.t, err)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtual(t, func(t *testing.T) {
+				c := newIncrementalCluster(t, 1)
+				c.adjust = func(cfg *Config) {
+					cfg.StateMachine = selectiveMachine{cfg.StateMachine.(*checkpointMachine)}
+					cfg.Limits.TrailingEntries = tc.trailing
+				}
+				leader := c.start().leader()
+				c.write(leader, 5)
+				must(t, leader.Compact(c.ctx()))
+				tc.advance(c, leader)
+				synctest.Wait()
+				leader = c.leader()
+				must(t, leader.Compact(c.ctx()))
+				last := leader.Status().Last
+				leader.kill()
+				synced := c.synced[1]
+				if synced.At >= last {
+					t.Fatalf("the state ends at index %d, want an index below the checkpoint at %d", synced.At, last)
+				}
+
+				log := leader.reopenedLog()
+				machine := selectiveMachine{c.openMachine(&fakeMachine{}, &synced)}
+				if index, err := Replay(t.Context(), log, nil, machine); index != last {
+					t.Errorf("Replay returned %d, %v, want %d", index, err, last)
+				}
+				if r, err := LoadSurvivor(t.Context(), log, nil, machine); err != nil || r.Meta.Index != last {
+					t.Errorf("LoadSurvivor returned %+v, %v, want index %d", r, err, last)
+				}
+				c.startOn(1, log)
+				leader = c.leader()
+				c.write(leader, 1)
+				must(t, leader.Compact(c.ctx()))
+				if got := c.synced[1].Kept; len(got) != 6 {
+					t.Errorf("the state after the restart has the commands %v, want 6 commands", got)
+				}
+			})
+		})
+	}
 }

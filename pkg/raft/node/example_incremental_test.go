@@ -41,7 +41,7 @@ func openFileCounter(path string) *fileCounter {
 }
 
 func (c *fileCounter) Apply(e raft.Entry) (any, error) {
-	c.State.Index = e.Index // for entries of all kinds
+	c.State.Index = e.Index
 	if e.Kind == raft.EntryCommand {
 		c.State.Count++
 	}

@@ -80,7 +80,11 @@ func (a *applier) saveCheckpoint() (*raft.SnapshotMeta, error) {
 	}
 	a.capturer.checkpointIndex = meta.Index
 	a.capturer.bytesSinceCheckpoint = 0
-	return syncedCheckpoint(machine, meta.Index)
+	synced, err := syncedCheckpoint(machine)
+	if synced != nil && synced.Index > meta.Index { // from before a restart or a Restore
+		return nil, nil
+	}
+	return synced, err
 }
 
 // compactToCheckpoint removes the entries that a durable checkpoint covers, except for the tail.

@@ -52,11 +52,14 @@ func restoreState(cfg *Config, found *storage.State) (restored, error) {
 		at, err := positionInLog(cfg, found, has, pipeline.PositionOf(&info.Meta))
 		return restored{snapshot: &info, at: at}, err
 	}
-	checkpoint, err := usableCheckpoint(cfg, found, has)
+	checkpoint, err := usableCheckpoint(cfg, found)
 	if err != nil {
 		return restored{}, errors.Join(err, damage)
 	}
 	if checkpoint != nil {
+		if err := advanceToCheckpoint(cfg, found, has, checkpoint.Index); err != nil {
+			return restored{}, errors.Join(err, damage)
+		}
 		at, err := positionInLog(cfg, found, has, pipeline.PositionOf(checkpoint))
 		return restored{checkpoint: checkpoint, at: at}, err
 	}

@@ -45,7 +45,8 @@ type SnapshotView interface {
 // never ahead of the log.
 type Durable interface {
 	// LastApplied returns the index of the last entry or snapshot that the state includes, or 0 if
-	// the state is empty. It is called once, at startup. Later entries are replayed.
+	// the state is empty. It is called once, at startup. Later entries are replayed. No-ops and
+	// configurations need not advance the index.
 	LastApplied() (index uint64)
 }
 
