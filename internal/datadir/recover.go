@@ -112,8 +112,8 @@ func pendingRecovery(work string) (*NewCluster, error) {
 	return r, nil
 }
 
-// beginRecovery stages the new directory. It does not modify the old directory, except for the
-// crash recovery that any normal start performs.
+// beginRecovery stages the new directory. It does not modify the old files, because the member must
+// still be able to start, or to report its loss, if the recovery is rejected.
 func beginRecovery(ctx context.Context, o RecoverOptions, dir, work string) (*NewCluster, error) {
 	s, err := readMember(ctx, dir)
 	if err != nil {
@@ -216,7 +216,7 @@ func readMember(ctx context.Context, dir string) (*seed, error) {
 	if err != nil {
 		return nil, err
 	}
-	log, err := badgerlog.Open(badgerlog.Options{
+	log, err := badgerlog.OpenReadOnly(badgerlog.Options{
 		Dir:         dir,
 		ClusterName: id.ClusterName,
 		Member:      id.Member,

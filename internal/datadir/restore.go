@@ -182,7 +182,7 @@ func (o *RestoreOptions) finishedRestore() (*NewCluster, error) {
 	if from := &source.recovery.Meta; from.Mark() != meta.Mark() || from.Config.ClusterID == meta.Config.ClusterID {
 		return nil, nil
 	}
-	log, err := badgerlog.Open(badgerlog.Options{
+	log, err := badgerlog.OpenReadOnly(badgerlog.Options{
 		Dir:         o.DataDir,
 		ClusterName: id.ClusterName,
 		Member:      id.Member,

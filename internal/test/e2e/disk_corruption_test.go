@@ -168,6 +168,9 @@ func (d *drill) runTrial(tr *trial) (v startResult, what string, err error) {
 		what += "; needed"
 	}
 	v, err = d.classifyStart(tr.nd, began)
+	if err == nil && v.outcome == rejectedStart && tr.kind != emptied {
+		err = d.checkUnchanged(tr.nd)
+	}
 	return v, what, err
 }
 

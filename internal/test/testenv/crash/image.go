@@ -97,6 +97,7 @@ func readFile(path string) (file, error) {
 		if err != nil {
 			return f, err
 		}
+		offset -= offset % blockBytes // equal files can have different holes
 		n, err := in.ReadAt(block, offset)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return f, err

@@ -43,12 +43,13 @@ func acknowledged(t testing.TB) (Options, []raft.Entry) {
 	return opt, es
 }
 
-// wantNoSilentLoss verifies that, after any damage to a file, the directory is rejected, the member
-// enters recovery, or all acknowledged entries are present. All remaining entries must be correct.
+// wantNoSilentLoss verifies that, after any damage to a file, the directory is rejected unchanged,
+// the member enters recovery, or all acknowledged entries are present. All remaining entries must be
+// correct.
 func wantNoSilentLoss(t *testing.T, opt Options, es []raft.Entry, what string) string {
 	t.Helper()
 	opt.Logger = nil
-	l, err := Open(opt)
+	l, err := openOrLeaveUnchanged(t, opt)
 	if err != nil {
 		var rejected *RefusedError
 		if !errors.As(err, &rejected) || rejected.Advice == "" {
@@ -207,7 +208,7 @@ func TestWALTruncatedKeepsEntriesOnAcceptedLoss(t *testing.T) {
 	manifest, err := os.ReadFile(table)
 	must(t, err)
 	must(t, os.WriteFile(table, []byte("no manifest"), 0o600))
-	if l, err := Open(opt); err == nil {
+	if l, err := openOrLeaveUnchanged(t, opt); err == nil {
 		l.Close()
 		t.Fatal("opened without a manifest")
 	}

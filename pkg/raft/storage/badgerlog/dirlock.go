@@ -21,8 +21,8 @@ type dirLock struct {
 	pidWritten bool // the file contains this process's PID
 }
 
-// lockDirectory acquires the directory lock. Writing the PID may fail on a full disk, because the
-// ballast can be deleted only after the lock is acquired. Call recordPID again after freeing space.
+// lockDirectory acquires the directory lock without modifying the file. Call recordPID once the
+// directory is accepted and the ballast has made room.
 func lockDirectory(dir string, writePID func(*os.File) error) (*dirLock, error) {
 	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -37,19 +37,11 @@ func lockDirectory(dir string, writePID func(*os.File) error) (*dirLock, error) 
 		defer f.Close()
 		return nil, inUse(dir, readPID(f.Name()))
 	}
-	o := &dirLock{f: f, writePID: writePID}
-	if err := o.recordPID(); err != nil {
-		f.Close()
-		return nil, err
-	}
-	return o, nil
+	return &dirLock{f: f, writePID: writePID}, nil
 }
 
-// recordPID writes the PID to the lock file if necessary. A full disk is not an error.
+// recordPID writes the PID to the lock file. A full disk is not an error.
 func (o *dirLock) recordPID() error {
-	if o.pidWritten {
-		return nil
-	}
 	err := o.writePID(o.f)
 	switch {
 	case err == nil:
@@ -98,14 +90,19 @@ func readPID(path string) int {
 	return pid
 }
 
-// release truncates and unlocks the file. It does not delete the file, because two processes could
+// release removes the PID and unlocks the file. It does not delete the file, because two processes could
 // then lock different files at the same path. It unlocks explicitly, because closing does not
 // release the lock while duplicate descriptors exist, for example in a child process between fork
 // and exec.
 func (o *dirLock) release() error {
-	err := errors.Join(o.f.Truncate(0), unlock(o.f))
-	if closeErr := o.f.Close(); err == nil {
-		err = closeErr
+	if o.f == nil {
+		return nil
 	}
+	var err error
+	if o.pidWritten {
+		err = o.f.Truncate(0)
+	}
+	err = errors.Join(err, unlock(o.f), o.f.Close())
+	o.f = nil
 	return err
 }

@@ -108,11 +108,15 @@ type transaction struct {
 	entries      []badger.Entry
 }
 
-// fill populates the transaction with the combined result of parts. Entries that a later part
-// truncates are never written.
+// fill populates the transaction with the combined result of parts.
 func (t *transaction) fill(parts []part) {
-	var first uint64
-	var values [][]byte
+	first, values := combine(parts)
+	t.set(first, values, &parts[len(parts)-1].record)
+}
+
+// combine returns the entries that parts write, from index first. It omits the entries that a later
+// part truncates.
+func combine(parts []part) (first uint64, values [][]byte) {
 	for i := range parts {
 		p := &parts[i]
 		at := p.after + 1
@@ -121,7 +125,7 @@ func (t *transaction) fill(parts []part) {
 		}
 		values = append(values[:at-first], p.values...)
 	}
-	t.set(first, values, &parts[len(parts)-1].record)
+	return first, values
 }
 
 // set populates the transaction with the record and the entry values, starting at index first.

@@ -11,6 +11,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
@@ -145,10 +146,10 @@ func (o Options) in(dir string) Options {
 	return o
 }
 
-// wantRejected verifies that Open rejects a directory with the given cause.
+// wantRejected verifies that Open rejects a directory with the given cause, and changes no file.
 func wantRejected(t testing.TB, opt Options, cause error) *RefusedError {
 	t.Helper()
-	l, err := Open(opt)
+	l, err := openOrLeaveUnchanged(t, opt)
 	if err == nil {
 		l.Close()
 		t.Fatalf("opened, want %v; state %+v", cause, l.State())
@@ -164,6 +165,20 @@ func wantRejected(t testing.TB, opt Options, cause error) *RefusedError {
 		t.Errorf("error %q spans multiple lines", err)
 	}
 	return rejected
+}
+
+// openOrLeaveUnchanged is like Open, and fails the test if a failed Open has changed a file.
+func openOrLeaveUnchanged(t testing.TB, opt Options) (*Log, error) {
+	t.Helper()
+	before := crash.Read(t, opt.Dir)
+	l, err := Open(opt)
+	if err == nil {
+		return l, nil
+	}
+	if changed := before.Changes(crash.Read(t, opt.Dir)); len(changed) > 0 {
+		t.Errorf("Open changed the files %v, want no change before the error %q", changed, err)
+	}
+	return nil, err
 }
 
 func hs(term uint64, vote raft.MemberID, commit uint64) raft.HardState {

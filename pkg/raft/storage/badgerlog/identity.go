@@ -20,20 +20,24 @@ var ErrNoDirectory = errors.New("badgerlog: not a member's data directory")
 // Identify returns the owner of dir without locking or modifying the directory. It is safe to call
 // while the directory is in use.
 func Identify(dir string) (Identity, error) {
+	slots, err := readSlots(dir)
+	return slots.Latest.Owner, err // the owner is the same in both slots
+}
+
+func readSlots(dir string) (ledger.Slots, error) {
 	page, err := os.ReadFile(filepath.Join(dir, sidecarName))
 	if late := files.NotMounted(dir); late != nil && errors.Is(err, fs.ErrNotExist) {
-		return Identity{}, fmt.Errorf("failed to read hard-state file: %w", late)
+		return ledger.Slots{}, fmt.Errorf("failed to read hard-state file: %w", late)
 	}
 	if errors.Is(err, fs.ErrNotExist) && files.ExplainIn(dir, err) == nil {
-		return Identity{}, fmt.Errorf("%w: %s has no file %q", ErrNoDirectory, dir, sidecarName)
+		return ledger.Slots{}, fmt.Errorf("%w: %s has no file %q", ErrNoDirectory, dir, sidecarName)
 	}
 	if err != nil {
-		return Identity{}, explain(dir, fmt.Errorf("failed to read hard-state file: %w", err))
+		return ledger.Slots{}, explain(dir, fmt.Errorf("failed to read hard-state file: %w", err))
 	}
 	var pages [2][]byte
 	for i := range pages {
 		pages[i] = page[min(i*ledger.SlotBytes, len(page)):min((i+1)*ledger.SlotBytes, len(page))]
 	}
-	slots, err := ledger.ReadSlots(dir, pages)
-	return slots.Latest.Owner, err // the owner is the same in both slots
+	return ledger.ReadSlots(dir, pages)
 }

@@ -6,8 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/dgraph-io/badger/v4"
-
+	"github.com/coordd/coordd/pkg/raft/storage/internal/badgerview"
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
 )
 
@@ -112,12 +111,19 @@ func (l *Log) replaceDB(without []string) error {
 			return err
 		}
 	}
+	newest, err := badgerview.NewestValueLog(opt.Dir)
+	if err == nil && newest.Kept < newest.Bytes { // a closed file has no torn tail
+		err = l.sealValueLog(newest.ID)
+	}
+	if err != nil {
+		return err
+	}
 	// The flush has added a table, so the reopened database may start a compaction at once.
 	opt = l.opt.badgerOptions(opt.Dir, l.badger)
 	if l.space.isLow() && l.space.checkForCopy(tableBytes) != nil {
 		opt = withoutMerges(opt)
 	}
-	db, err := l.openUnlocked(opt.Dir, func() (*badger.DB, error) { return badger.Open(opt) })
+	db, err := openUnlocked(opt)
 	if err != nil {
 		return fmt.Errorf("failed to reopen Badger: %w", err)
 	}

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 
 	"github.com/dgraph-io/badger/v4"
-	"github.com/dgraph-io/badger/v4/table"
 
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
 )
@@ -71,71 +70,46 @@ func rewrite(path string) error {
 		return err
 	}
 	defer f.Close()
-	buf, zeros := make([]byte, 64<<10), make([]byte, 64<<10)
-	for off := int64(0); ; {
-		n, err := f.ReadAt(buf, off)
-		if n > 0 && !bytes.Equal(buf[:n], zeros[:n]) {
-			if _, err := f.WriteAt(buf[:n], off); err != nil {
-				return err
-			}
-		}
-		off += int64(n)
-		if errors.Is(err, io.EOF) {
-			return f.Sync()
-		}
-		if err != nil {
-			return err
-		}
+	if _, err := copyData(f, f); err != nil {
+		return err
 	}
+	return f.Sync()
 }
 
-// checkTables verifies the checksums of all tables in Badger's manifest. Badger does the same on
-// open, but in its own goroutines, where some kinds of corruption cause a panic that cannot be
-// recovered.
-func checkTables(dir string, opt badger.Options) error {
-	f, err := os.Open(filepath.Join(dir, badger.ManifestFilename))
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
+// copySparse creates a synced copy of a file, with holes in place of zeros.
+func copySparse(to, from string) error {
+	in, err := os.Open(from)
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	manifest, _, err := badger.ReplayManifestFile(f, opt.ExternalMagicVersion, opt)
+	defer in.Close()
+	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
-		return fmt.Errorf("failed to read %s: %w", badger.ManifestFilename, err)
+		return err
 	}
-	for id := range manifest.Tables {
-		if err := checkTable(table.NewFilename(id, dir)); err != nil {
-			return err
-		}
+	size, err := copyData(out, in)
+	if err == nil {
+		err = errors.Join(out.Truncate(size), out.Sync())
 	}
-	return nil
+	return errors.Join(err, out.Close())
 }
 
-// checkTable verifies one table. It reads the file instead of mapping it, because Badger's
-// OpenTable silently unmaps an invalid file. Unmapping the file again could remove an unrelated
-// mapping that has reused the address.
-func checkTable(path string) (err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			err = fmt.Errorf("table %s: %.200s", filepath.Base(path), fmt.Sprint(r))
+// copyData copies the blocks that are not all zeros, and returns the size of from.
+func copyData(to, from *os.File) (size int64, err error) {
+	buf, zeros := make([]byte, 64<<10), make([]byte, 64<<10)
+	for {
+		n, err := from.ReadAt(buf, size)
+		if n > 0 && !bytes.Equal(buf[:n], zeros[:n]) {
+			if _, err := to.WriteAt(buf[:n], size); err != nil {
+				return size, err
+			}
 		}
-	}()
-	id, ok := table.ParseFileID(filepath.Base(path))
-	if !ok {
-		return fmt.Errorf("table %s: invalid file name", filepath.Base(path))
+		size += int64(n)
+		if errors.Is(err, io.EOF) {
+			return size, nil
+		}
+		if err != nil {
+			return size, err
+		}
 	}
-	data, err := os.ReadFile(path)
-	if err != nil {
-		return fmt.Errorf("failed to read table: %w", err)
-	}
-	t, err := table.OpenInMemoryTable(data, id, &table.Options{BlockSize: 4 << 10})
-	if err != nil {
-		return fmt.Errorf("table %s: %w", filepath.Base(path), err)
-	}
-	if err := t.VerifyChecksum(); err != nil {
-		return fmt.Errorf("table %s: %w", filepath.Base(path), err)
-	}
-	return nil
 }

@@ -38,15 +38,22 @@ func clock() time.Duration { return time.Since(processStart) }
 // because the directory grows if the sweeper is slower than the appender
 // (docs/internals/decisions.md, decision 0003).
 type sweeper struct {
-	log    *Log
-	base   atomic.Uint64 // highest index to delete
-	signal chan struct{} // capacity 1
-	stop   chan struct{}
-	done   chan struct{}
+	log       *Log
+	base      atomic.Uint64 // highest index to delete
+	signal    chan struct{} // capacity 1
+	recovered chan struct{} // capacity 1; signals the end of a recovery
+	stop      chan struct{}
+	done      chan struct{}
 }
 
 func startSweeper(l *Log) *sweeper {
-	s := &sweeper{log: l, signal: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
+	s := &sweeper{
+		log:       l,
+		signal:    make(chan struct{}, 1),
+		recovered: make(chan struct{}, 1),
+		stop:      make(chan struct{}),
+		done:      make(chan struct{}),
+	}
 	if base := l.ledger.Record.Base.Last; base > 0 {
 		s.notify(base)
 	}
@@ -81,6 +88,9 @@ func (s *sweeper) run() {
 			return
 		case <-ballastDue:
 			ballastDue = s.restoreBallast()
+			continue
+		case <-s.recovered:
+			s.log.deleteRepairCopy()
 			continue
 		case <-s.signal:
 		case <-s.idle(removed):

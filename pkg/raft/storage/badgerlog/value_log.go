@@ -9,10 +9,12 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/coordd/coordd/pkg/raft/storage/internal/badgerview"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
 
@@ -60,6 +62,19 @@ func sealedValueLogs(dir string) ([]os.FileInfo, error) {
 		return cmp.Or(cmp.Compare(len(a.Name()), len(b.Name())), cmp.Compare(a.Name(), b.Name()))
 	})
 	return files[:len(files)-1], nil
+}
+
+// sealValueLog creates an empty successor for the newest value log file. While opening, Badger
+// truncates the newest file at its first corrupt value, even if intact values follow.
+func (l *Log) sealValueLog(id uint32) error {
+	dir := filepath.Join(l.opt.Dir, badgerDir)
+	l.logger.Warn("value log file has a corrupt value; keeping the values after it",
+		"file", badgerview.ValueLogPath(dir, id))
+	f, err := replace(badgerview.ValueLogPath(dir, id+1), func(f *os.File) error { return zeros(f, valueLogHeaderBytes) })
+	if err != nil {
+		return fmt.Errorf("failed to create a value log file: %w", err)
+	}
+	return f.Close()
 }
 
 // isObsolete reports whether all entries in a sealed value log file are at or below base. A file

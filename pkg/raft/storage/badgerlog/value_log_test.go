@@ -1,9 +1,11 @@
 package badgerlog
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -130,6 +132,54 @@ func TestValueLogCorruptionIsRejected(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Badger would truncate its newest value log file at the corrupt value.
+func TestCorruptCompactedValueKeepsLaterEntries(t *testing.T) {
+	t.Parallel()
+	opt := testOptions(t, t.TempDir())
+	l := mustOpen(t, opt)
+	es := storagetest.Entries(1, 20, 1, 1000)
+	for batch := range slices.Chunk(es, 10) { // the values of one transaction have no order
+		storagetest.Append(t, l, hs(1, 1, 10), batch...)
+		drained(t, l)
+	}
+	storagetest.Compact(t, l, 10)
+	must(t, l.Close())
+	for name, harm := range map[string]func(data []byte){
+		"flipped bit":    func(data []byte) { data[2000] ^= 1 },
+		"invalid header": func(data []byte) { copy(data[valueLogHeaderBytes:], bytes.Repeat([]byte{0xff}, 20)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			opt := opt.in(crash.Image(t, opt.Dir))
+			data, err := os.ReadFile(firstValueLog(opt.Dir))
+			must(t, err)
+			harm(data)
+			must(t, os.WriteFile(firstValueLog(opt.Dir), data, 0o600))
+			for range 2 {
+				l := mustOpen(t, opt)
+				storagetest.WantBehind(t, l, 10, es[10:])
+				must(t, l.Close())
+			}
+		})
+	}
+}
+
+// The sweeper reopens Badger too.
+func TestReclaimKeepsEntriesAfterCorruptValue(t *testing.T) {
+	t.Parallel()
+	opt := testOptions(t, t.TempDir())
+	l, es := withValueLogs(t, &opt)
+	es = append(es, storagetest.Entries(151, 152, 1, 1000)...)
+	for _, e := range es[150:] {
+		storagetest.Append(t, l, hs(1, 1, 151), e)
+		drained(t, l)
+	}
+	files := valueLogs(t, opt.Dir)
+	flip(t, files[len(files)-1], valueLogHeaderBytes+100)
+	storagetest.Compact(t, l, 151)
+	awaitReclaim(t, l)
+	storagetest.WantBehind(t, l, 151, es[151:])
 }
 
 func TestIsObsolete(t *testing.T) {

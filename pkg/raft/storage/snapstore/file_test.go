@@ -59,6 +59,22 @@ func TestSnapshotStandaloneFiles(t *testing.T) {
 	}
 }
 
+func TestCompleteTemporaryFileIsKeptUntilNextSnapshot(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	_, raw := file(t, storagetest.State(100))
+	const temporary = "3-70.snap.new-1"
+	must(t, os.WriteFile(filepath.Join(dir, temporary), raw, 0o600))
+	s := mustOpen(t, Options{Dir: dir})
+	if got := names(t, dir); !slices.Equal(got, []string{temporary}) {
+		t.Errorf("Open left the files %v, want %s", got, temporary)
+	}
+	storagetest.Save(t, s, storagetest.Meta(80, 3), storagetest.State(100))
+	if got := names(t, dir); !slices.Equal(got, []string{"3-80.snap"}) {
+		t.Errorf("Commit left the files %v, want only the new snapshot", got)
+	}
+}
+
 // After a crash, a partially written snapshot is deleted and a partial transfer is kept.
 func TestSnapshotLeftoversAfterCrash(t *testing.T) {
 	t.Parallel()

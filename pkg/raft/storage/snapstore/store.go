@@ -36,6 +36,9 @@ type Store struct {
 	storeIndex
 	opt   Options
 	space spaceCheck
+	// unnamed lists the complete snapshots that Open found under a temporary name. They may be the
+	// only intact ones, so they are kept until the store has a new snapshot. mu protects the list.
+	unnamed []string
 }
 
 // Open opens or creates a store. It deletes incomplete local snapshots left by a crash, and keeps a
@@ -96,7 +99,11 @@ func (s *Store) load() error {
 func (s *Store) loadFile(name string) error {
 	path := filepath.Join(s.opt.Dir, name)
 	if strings.Contains(name, newInfix) {
-		return os.Remove(path)
+		if _, err := Inspect(path); err != nil {
+			return os.Remove(path)
+		}
+		s.unnamed = append(s.unnamed, path)
+		return nil
 	}
 	i, ok := parseName(name)
 	if !ok {
@@ -138,8 +145,21 @@ func (s *Store) Create(meta raft.SnapshotMeta) (storage.SnapshotWriter, error) {
 		if err != nil {
 			return nil, fmt.Errorf("failed to create snapshot: %w", err)
 		}
-		return &fileSink{f: f, temp: f.Name(), path: path, space: &s.space, onCommit: s.add}, nil
+		return &fileSink{f: f, temp: f.Name(), path: path, space: &s.space, onCommit: s.committed}, nil
 	})
+}
+
+// committed lists a new snapshot, and deletes the files that it supersedes.
+func (s *Store) committed(info storage.SnapshotInfo) {
+	s.add(info)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, path := range s.unnamed {
+		if err := os.Remove(path); err != nil {
+			s.logger.Warn("failed to delete temporary snapshot file", "err", err)
+		}
+	}
+	s.unnamed = nil
 }
 
 func (s *Store) path(name string) string { return filepath.Join(s.opt.Dir, name) }
@@ -181,7 +201,7 @@ func (s *Store) Receive(meta raft.SnapshotMeta, size int64) (storage.SnapshotRec
 			space:           &s.space,
 			at:              have,
 			writebackOffset: have,
-			onCommit:        s.add,
+			onCommit:        s.committed,
 		}
 		return r, nil
 	})

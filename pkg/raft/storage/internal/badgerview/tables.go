@@ -1,0 +1,97 @@
+package badgerview
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/table"
+	"github.com/dgraph-io/badger/v4/y"
+	"github.com/dgraph-io/ristretto/v2/z"
+)
+
+// loadTables verifies and maps the tables that the manifest lists.
+func (v *View) loadTables(opt badger.Options) error {
+	f, err := os.Open(filepath.Join(v.dir, badger.ManifestFilename))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	manifest, _, err := badger.ReplayManifestFile(f, opt.ExternalMagicVersion, opt)
+	if err != nil {
+		return fmt.Errorf("failed to read %s: %w", badger.ManifestFilename, err)
+	}
+	levels := map[uint8][]*table.Table{}
+	for _, id := range slices.Sorted(maps.Keys(manifest.Tables)) {
+		t, err := v.openTable(id)
+		if err != nil {
+			return fmt.Errorf("table %s: %w", table.IDToFilename(id), err)
+		}
+		level := manifest.Tables[id].Level
+		levels[level] = append(levels[level], t)
+		v.sources = append(v.sources, func() y.Iterator { return t.NewIterator(0) })
+	}
+	delete(levels, 0) // its tables may overlap
+	for _, tables := range levels {
+		if err := checkDisjoint(tables); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// openTable maps the file itself, because Badger's OpenTable silently unmaps an invalid file, and
+// deletes a valid one with its last reference.
+func (v *View) openTable(id uint64) (_ *table.Table, err error) {
+	defer recoverAsError(&err)
+	f, err := os.Open(table.NewFilename(id, v.dir))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	size, err := io.Copy(io.Discard, f) // a bad block would be a signal in the mapping
+	if err != nil {
+		return nil, err
+	}
+	if size == 0 {
+		return nil, errors.New("file is empty")
+	}
+	data, err := z.Mmap(f, false, size)
+	if err != nil {
+		return nil, os.NewSyscallError("mmap", err)
+	}
+	v.mappings = append(v.mappings, data)
+	t, err := table.OpenInMemoryTable(data, id, &table.Options{BlockSize: 4 << 10})
+	if err != nil {
+		return nil, err
+	}
+	return t, t.VerifyChecksum()
+}
+
+// checkDisjoint verifies that no two tables of a level cover the same key.
+func checkDisjoint(tables []*table.Table) error {
+	slices.SortFunc(tables, func(a, b *table.Table) int { return y.CompareKeys(a.Smallest(), b.Smallest()) })
+	for i, t := range tables[1:] {
+		if y.CompareKeys(tables[i].Biggest(), t.Smallest()) >= 0 {
+			return fmt.Errorf("tables %s and %s overlap", table.IDToFilename(tables[i].ID()), table.IDToFilename(t.ID()))
+		}
+	}
+	return nil
+}
+
+func (v *View) unmapTables() error {
+	var errs []error
+	for _, data := range v.mappings {
+		errs = append(errs, z.Munmap(data))
+	}
+	v.mappings = nil
+	return errors.Join(errs...)
+}

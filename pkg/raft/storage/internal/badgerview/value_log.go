@@ -1,0 +1,94 @@
+package badgerview
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+const pointerBytes = 12
+
+type valueLog struct {
+	file *os.File
+	size int64
+	read int64 // end of the last value that the View returned
+}
+
+func (v *View) openValueLog(id uint32, path string) error {
+	f, size, err := openLogFile(path)
+	if err == nil {
+		v.valueLogs[id] = &valueLog{file: f, size: size}
+	}
+	return err
+}
+
+// readValueLog returns the value that an encoded pointer refers to.
+func (v *View) readValueLog(pointer []byte) ([]byte, error) {
+	if len(pointer) != pointerBytes {
+		return nil, fmt.Errorf("pointer has %d bytes", len(pointer))
+	}
+	id := binary.NativeEndian.Uint32(pointer)
+	length := int64(binary.NativeEndian.Uint32(pointer[4:]))
+	offset := int64(binary.NativeEndian.Uint32(pointer[8:]))
+	log := v.valueLogs[id]
+	if log == nil || offset+length > log.size {
+		return nil, fmt.Errorf(valueLogName+" is missing or truncated", id)
+	}
+	v.buf = resize(v.buf, length)
+	if _, err := log.file.ReadAt(v.buf, offset); err != nil {
+		return nil, err
+	}
+	r, err := parseRecord(v.buf)
+	if err != nil {
+		return nil, fmt.Errorf("offset %d of "+valueLogName+": %w", offset, id, err)
+	}
+	log.read = max(log.read, offset+length)
+	return r.value, nil
+}
+
+// BytesRead returns the offset after the last value that Ascend has read from a value log file.
+func (v *View) BytesRead(id uint32) int64 {
+	if log := v.valueLogs[id]; log != nil {
+		return log.read
+	}
+	return 0
+}
+
+// ValueLog describes the newest value log file, which badger.Open truncates.
+type ValueLog struct {
+	ID    uint32
+	Bytes int64
+	// Kept is the size after the truncation, or -1 if badger.Open would fail to read the file.
+	Kept int64
+}
+
+// NewestValueLog reads the newest value log file in dir. The result is zero if dir has none.
+func NewestValueLog(dir string) (ValueLog, error) {
+	var newest ValueLog
+	err := eachLogFile(dir, valueLogName, func(id uint32, _ string) error {
+		newest.ID = max(newest.ID, id)
+		return nil
+	})
+	if err != nil || newest.ID == 0 {
+		return newest, err
+	}
+	f, size, err := openLogFile(ValueLogPath(dir, newest.ID))
+	if err != nil {
+		return newest, err
+	}
+	defer f.Close()
+	newest.Bytes = size
+	newest.Kept, err = readRecords(f, size, func(record) bool { return true })
+	if errors.Is(err, errBadVarint) {
+		newest.Kept = -1
+		return newest, nil
+	}
+	return newest, err
+}
+
+// ValueLogPath returns the path of a value log file.
+func ValueLogPath(dir string, id uint32) string {
+	return filepath.Join(dir, fmt.Sprintf(valueLogName, id))
+}
