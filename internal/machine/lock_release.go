@@ -30,11 +30,12 @@ func (m *Machine) release(s *session, c *Command) Reply {
 		return m.notHeld(s, fence)
 	}
 	released := Reply{Index: m.index, Lock: &LockReply{State: StateReleased}}
+	// The other levels of a revoked hold may not have noticed the loss yet.
+	if h.Entries > 1 && (h.Live() || m.version >= FinishedVersion) {
+		released.Lock.Entries, _ = m.locks.Exit(key, h.Fence)
+		return released
+	}
 	if h.Live() {
-		if h.Entries > 1 {
-			released.Lock.Entries, _ = m.locks.Exit(key, h.Fence)
-			return released
-		}
 		m.endHold(s, key, &h, "released", c.Seq, 0)
 		m.endAttempt(s, key, &h, holdEnd{outcome: OutcomeFailed, reason: "released", command: c.Body})
 	} else {
@@ -170,6 +171,9 @@ func (m *Machine) handOverTo(s *session, c *Command) Reply {
 	}
 	if h.Session != s.id {
 		return m.requestHandOver(s, key, &h, to)
+	}
+	if h.Entries > 1 && m.version >= FinishedVersion {
+		return m.fail(CodeBadRequest, "cannot hand over a lock that was acquired reentrantly; release the other levels first")
 	}
 	released, grants, ok := m.locks.HandOver(key, h.Fence, to, m.now, m.grants[:0])
 	if !ok {

@@ -120,6 +120,12 @@ func (s *Core) Leave(h *Hold) {
 	}
 }
 
+// HasOtherLevel reports whether the session has another acquisition with the fencing token of h.
+func (s *Core) HasOtherLevel(h *Hold) bool {
+	first := s.holds[h.Fence]
+	return first != nil && (first != h || first.next != nil)
+}
+
 // Drop ends a lost hold and returns all of its acquisitions.
 func (s *Core) Drop(fence uint64, cause error) (lost []*Hold) {
 	for h := s.holds[fence]; h != nil; h = h.next {

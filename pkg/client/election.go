@@ -131,7 +131,8 @@ func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 func (l *Leadership) Resign(ctx context.Context) error { return l.Unlock(ctx) }
 
 // HandOver transfers leadership to a campaigning session, ahead of the other candidates. If
-// HandOver finds that the session is not campaigning, it fails and the caller remains leader.
+// HandOver finds that the session is not campaigning, or that the leader also holds the lock through
+// [Reentrant], it fails and the caller remains leader.
 //
 // Otherwise the Leadership's context is canceled first, as with Unlock, and the caller is no longer
 // the leader. If the target withdraws concurrently, HandOver returns an error and the next
@@ -152,6 +153,9 @@ func (l *Leadership) HandOver(ctx context.Context, session string) error {
 	}
 	c, err := newCall(verb.ElectionHandOver, l.Name(), &coorddv1.LockHandOverRequest{Fence: l.Fence(), To: to})
 	if err != nil {
+		return fail(err)
+	}
+	if err := l.beginHandOver(); err != nil {
 		return fail(err)
 	}
 	if !l.end(ErrReleased) {
@@ -177,6 +181,22 @@ func (l *Leadership) HandOver(ctx context.Context, session string) error {
 	}
 	if rejection != nil {
 		return fail(rejection)
+	}
+	return nil
+}
+
+// beginHandOver verifies that l is the only level of its hold, because a handover ends the whole
+// hold. A reentrant acquire that is still in flight fails from here on.
+func (l *Lock) beginHandOver() error {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	if l.s.core.HasOtherLevel(&l.hold) {
+		return localError(coorddv1.CodeBadRequest, "the lock was acquired reentrantly; release the other levels first")
+	}
+	for _, h := range l.chain() {
+		if h.Fence == l.Fence() {
+			h.Owner.(*Lock).handedOver = true
+		}
 	}
 	return nil
 }

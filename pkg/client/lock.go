@@ -38,6 +38,7 @@ type Lock struct {
 	timer      clock.Timer // fires at limit, if any
 	release    *call
 	releaseErr error
+	handedOver bool // HandOver was called on this level or on a nested one
 }
 
 func newLock(s *Session, g session.Grant, ctx context.Context, outer []*session.Hold) *Lock {

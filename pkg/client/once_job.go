@@ -163,10 +163,15 @@ func (l *Lock) releaseWith(c *call) bool {
 		if cleanup != nil {
 			cleanup()
 		}
-		if c.err == nil {
-			l.finishRelease(nil)
+		// If lock.fail has released this level, a release would end the level of another holder.
+		mayHaveReleased := c.verb == verb.LockFail && errors.Is(c.err, ErrOutcomeUnknown)
+		s.mu.Lock()
+		reentrant := l.hold.Reentrant
+		s.mu.Unlock()
+		if c.err == nil || reentrant && mayHaveReleased {
+			l.finishRelease(c.err)
 		} else { // a rejected command leaves the lock held
-			s.releaseAfter(c, l.Fence(), l.hold.Reentrant, l.finishRelease)
+			s.releaseAfter(c, l.Fence(), reentrant, l.finishRelease)
 		}
 	}
 	s.mu.Lock()

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -73,6 +74,14 @@ func (t *ticket) enqueued() <-chan struct{} {
 	return t.queued
 }
 
+// reentersAfterHandOver reports whether the ticket's grant is a level of a hold that is being handed
+// over.
+func (t *ticket) reentersAfterHandOver() bool {
+	return t.Reentrant && slices.ContainsFunc(t.Outer, func(h *session.Hold) bool {
+		return h.Fence == t.Grants[0].Fence && h.Owner.(*Lock).handedOver
+	})
+}
+
 // syncStateLocked reacts to a change of the ticket's state: it creates any granted locks and wakes
 // the caller.
 func (t *ticket) syncStateLocked() {
@@ -88,6 +97,12 @@ func (t *ticket) syncStateLocked() {
 	}
 	switch {
 	case t.State == session.Ended || t.Withdrawn || t.NoHold:
+	case t.reentersAfterHandOver():
+		t.State = session.Ended
+		t.notified = t.State
+		t.Err = ErrReleased
+		// The hold still has this level if the cluster rejects the handover.
+		go t.s.release(t.Name, t.Grants[0].Fence, true, func(error) {})
 	case t.Names == nil:
 		t.lock = newLock(t.s, t.Grants[0], t.ctx, t.Outer)
 		t.lock.hold.Reentrant = t.Reentrant

@@ -290,7 +290,7 @@ func (g *modelRig) exit(t *rapid.T) {
 	key := rapid.SampledFrom(modelKeys).Draw(t, "key")
 	fence := g.pickFence(t, key)
 	i := g.m.find(key, fence)
-	want := i >= 0 && g.m.holds[key][i].Live() && g.m.holds[key][i].Entries > 1
+	want := i >= 0 && g.m.holds[key][i].Entries > 1
 	left, ok := g.tab.Exit(key, fence)
 	if ok != want {
 		t.Fatalf("left %d of %q: %t", fence, key, ok)

@@ -357,14 +357,15 @@ func (t *Table) drop(l *Lock, i int) Hold {
 	return released
 }
 
-// Exit decrements the reentry count of a live hold and returns the remaining count. It changes
-// nothing and reports false if the hold does not exist or its count is 1; use Release in that case.
+// Exit decrements the reentry count of a live or delayed hold and returns the remaining count. It
+// changes nothing and reports false if the hold does not exist or its count is 1; use Release in
+// that case.
 func (t *Table) Exit(key string, fence uint64) (entries uint64, ok bool) {
-	if h, ok := t.Hold(key, fence); !ok || h.Entries < 2 {
+	l, i := t.find(key, fence)
+	if l == nil || l.Holds[i].Entries < 2 {
 		return 0, false
 	}
-	h, ok := t.replace(key, fence, func(h *Hold) { h.Entries-- })
-	return h.Entries, ok
+	return t.replaceAt(l, i, func(h *Hold) { h.Entries-- }).Entries, true
 }
 
 // HandOver transfers a live exclusive hold to the given session's first exclusive, single-lock
@@ -411,28 +412,33 @@ func (t *Table) Refence(key string, fence uint64) (Hold, bool) {
 	})
 }
 
-// replace replaces a live hold with a modified copy. A hold with a new fencing token moves to the
-// end, which keeps the holds sorted.
+// replace replaces a live hold with a modified copy.
 func (t *Table) replace(key string, fence uint64, change func(*Hold)) (Hold, bool) {
 	l, i := t.find(key, fence)
 	if l == nil || !l.Holds[i].Live() {
 		return Hold{}, false
 	}
+	return t.replaceAt(l, i, change), true
+}
+
+// replaceAt replaces the i-th hold of a lock with a modified copy. A hold with a new fencing token
+// moves to the end, which keeps the holds sorted.
+func (t *Table) replaceAt(l *Lock, i int, change func(*Hold)) Hold {
 	h := *l.Holds[i]
 	change(&h)
 	if len(l.Holds) == 1 {
 		t.locks.Set(l.Key, lockWith(l.Key, l.Limit, l.InUse, &h, l.Waiters))
-		return h, true
+		return h
 	}
 	next := *l
-	if h.Fence == fence {
+	if h.Fence == l.Holds[i].Fence {
 		next.Holds = append([]*Hold(nil), l.Holds...)
 		next.Holds[i] = &h
 	} else {
 		next.Holds = append(without(l.Holds, i), &h)
 	}
 	t.locks.Set(l.Key, &next)
-	return h, true
+	return h
 }
 
 // find returns the lock and index of the hold with the given fencing token, or a nil lock.

@@ -11,6 +11,8 @@ import (
 // observer tracks the service's effects and the clients' assumptions, and checks the service's
 // invariants against them. It examines each entry once, on the first node that applies it.
 type observer struct {
+	finished bool // the log has finished the upgrade
+
 	w        *world
 	ids      *idObserver
 	jobs     *jobObserver // nil without scheduled jobs
@@ -309,8 +311,11 @@ func (o *observer) command(v replicated.Reader, c *replicated.Command, r *replic
 	case replicated.KindFenceAdvance:
 		o.fenceAdvanced(c.Body.(*replicated.FenceAdvance), r)
 		return
+	case replicated.KindFinishUpgrade:
+		o.finished = true
+		return
 	case replicated.KindTick, replicated.KindInit, replicated.KindNotServing, replicated.KindEnableJobs,
-		replicated.KindFinishUpgrade, replicated.KindSetSecret:
+		replicated.KindSetSecret:
 		return
 	case replicated.KindTimestampWindow, replicated.KindWorkerAcceptClock, replicated.KindWorkerConfirm:
 		o.ids.command(c, r)

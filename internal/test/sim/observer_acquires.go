@@ -321,11 +321,11 @@ func (o *observer) released(s *seenSession, c *replicated.Command, f uint64, r *
 		return
 	}
 	if n := *g.inside(); n > 1 {
-		if !o.lock(c.Name).isDelayed(f) {
+		if !o.lock(c.Name).isDelayed(f) || o.finished {
 			o.w.fail("entry %d frees %s of session %d, which has entered it %d times", o.index, c.Name, s.id, n)
 		}
-		// A single release frees all entries of a revoked hold (docs/guarantees.md). The holder may
-		// not have been notified yet.
+		// Until the upgrade is finished, a single release frees all entries of a revoked hold
+		// (docs/guarantees.md). The holder may not have been notified yet.
 		g.exempt = true
 	}
 	o.gone(g, f)
