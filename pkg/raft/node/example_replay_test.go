@@ -34,11 +34,11 @@ func ExampleReplay() {
 	}
 	stop(n)
 
-	log, err = badgerlog.Open(options)
+	stopped, err := badgerlog.OpenReadOnly(options)
 	must(err)
-	defer log.Close()
+	defer stopped.Close()
 	var state list
-	index, err := node.Replay(ctx, log, nil, &state) // this member has no snapshot store
+	index, err := node.Replay(ctx, stopped, nil, &state) // this member has no snapshot store
 	must(err)
 	fmt.Println(&state, index == last.Index)
 	// Output: red green blue true

@@ -11,6 +11,8 @@
 //	ballast   preallocated space that is freed when the disk is full
 //	badger/   Badger's files, and no others
 //
+// While the member is in recovery, before-repair/ holds a copy of the damaged log.
+//
 // A directory receives a unique incarnation when it is created, and belongs permanently to one
 // member of one cluster.
 //
@@ -68,9 +70,9 @@
 // # Recovery
 //
 // Badger cannot distinguish a torn tail from corruption: one flipped byte in its own WAL silently
-// drops all later data. Open therefore replays the WAL writes that Badger lacks, reads the whole
-// log, verifies its bounds, checksums and hash chain, and compares the result with the hard-state
-// file and the WAL:
+// drops all later data from the file. Before it opens Badger or writes anything, Open therefore
+// reads Badger's files itself, adds the WAL writes that they lack, verifies the log's bounds,
+// checksums and hash chain, and compares the result with the hard-state file and the WAL:
 //
 //   - The WAL ends at the last write without a successor. If a later write is readable but the next
 //     one is not, the WAL is corrupt, and the member enters recovery until it reaches the latest
@@ -88,6 +90,8 @@
 //     log to its base and the member enters recovery. The snapshot covers the earlier entries.
 //   - A base at the mark's position with a different hash cannot be repaired by truncation, so Open
 //     returns ErrDiverged. Otherwise, a base at or beyond the mark satisfies the mark.
+//   - A corrupt value that the log does not need is ignored. If needed values follow it in the newest
+//     value log file, Open adds an empty file, which Badger truncates instead.
 //   - Open adds a WAL to a directory that predates the WAL. Versions without WAL support then
 //     reject the directory.
 //   - Open returns a RefusedError with a remedy for a directory of another member or cluster, a log
