@@ -107,8 +107,9 @@ func (o *onceFlags) begin(
 			return nil, err
 		}
 	}
+	ctx = verb.WithWaited(ctx, time.Since(o.started))
 	if o.cron != "" {
-		opts = append(opts, client.Cron(o.cron, o.timezone), client.StartedAgo(time.Since(o.started)))
+		opts = append(opts, client.Cron(o.cron, o.timezone))
 	}
 	if o.byTimeGiven {
 		opts = append(opts, client.ByTime(o.byTime))

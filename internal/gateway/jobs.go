@@ -20,6 +20,8 @@ var (
 		"timezone":   {},
 		"time":       {timestamp: true},
 		"by_time":    {flag: true},
+		"elapsed":    {duration: true},
+		"keep":       {duration: true},
 		"keep_place": {flag: true},
 	}
 )
@@ -45,14 +47,20 @@ var (
 // job extracts the parameters that identify a job.
 func (c *call) job() (*coorddv1.LockOnceRequest, error) {
 	own := params{}
-	for _, name := range []string{"key", "per", "cron", "timezone", "time", "by_time", "keep"} {
+	for _, name := range []string{"key", "per", "cron", "timezone", "time", "by_time", "keep", "elapsed"} {
 		if value, ok := c.params[name]; ok {
 			own[name] = value
 			delete(c.params, name)
 		}
 	}
 	job := new(coorddv1.LockOnceRequest)
-	return job, own.into(job)
+	if err := own.into(job); err != nil {
+		return nil, err
+	}
+	if elapsed := job.GetElapsed().AsDuration(); elapsed < 0 {
+		return nil, badRequest("invalid elapsed %v: must not be negative", elapsed)
+	}
+	return job, nil
 }
 
 func (c *call) jobSpec() (hold.Spec, error) {

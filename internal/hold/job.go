@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -16,7 +17,11 @@ import (
 // readJob reads the job's state. If fence is nonzero, the leader also verifies that the holder may
 // start the job. The first read pins the job key.
 func (r *Request) readJob(fence uint64, then func(*coorddv1.LockOnceReply, *coorddv1.Error)) {
-	request := func(r *Request) proto.Message { return r.onceRequest(fence) }
+	var sent *coorddv1.LockOnceRequest
+	request := func(r *Request) proto.Message {
+		sent = r.onceRequest(fence)
+		return sent
+	}
 	r.call(&exchange{verb: verb.LockOnce, name: r.Name, request: request, then: func(res response) {
 		reply, _ := res.reply.(*coorddv1.LockOnceReply)
 		unknownField := verb.IsUnknownField(res.err.GetCode(), res.err.GetMessage(), res.err.GetDetails())
@@ -25,6 +30,10 @@ func (r *Request) readJob(fence uint64, then func(*coorddv1.LockOnceReply, *coor
 			r.jobKey = reply.GetKey()
 			r.jobStatus = reply
 			r.addWarning(reply.GetWarning())
+		case res.err.GetCode() == coorddv1.CodeBadRequest && sent.GetKey() != "" && sent.GetElapsed() != nil:
+			r.omitElapsed = true
+			r.readJob(fence, then)
+			return
 		case unknownField && r.Job.ByTime != nil && !r.omitByTime:
 			r.omitByTime = true
 			r.readJob(fence, then)
@@ -37,7 +46,9 @@ func (r *Request) readJob(fence uint64, then func(*coorddv1.LockOnceReply, *coor
 		if r.omitByTime && r.Job.GetByTime() {
 			r.addWarning("the leader runs a release that ignores by_time, so an edited schedule may repeat a run")
 		}
-		r.omitByTime = false // the next read may reach an upgraded leader
+		// The next read may reach an upgraded leader.
+		r.omitByTime = false
+		r.omitElapsed = false
 		then(reply, res.err)
 	}})
 }
@@ -58,10 +69,19 @@ func (r *Request) onceRequest(fence uint64) *coorddv1.LockOnceRequest {
 	if m.Time.IsValid() {
 		m.Time = timestamppb.New(m.Time.AsTime().Add(elapsed))
 	}
-	if m.Cron != "" {
-		m.Elapsed = durationpb.New(m.Elapsed.AsDuration() + elapsed)
+	m.Elapsed = nil
+	if waited := r.Job.GetElapsed().AsDuration() + elapsed; m.Cron != "" || m.Key != "" && r.reportsElapsed(waited) {
+		m.Elapsed = durationpb.New(waited)
 	}
 	return m
+}
+
+// reportsElapsed reports whether a read of a resolved key states how long the start has waited.
+func (r *Request) reportsElapsed(waited time.Duration) bool {
+	// A caller that retries with a scheduled key may have waited far longer than this request.
+	unknown := r.Job.GetElapsed() == nil && verb.HasScheduledTime(r.Job.GetKey())
+	return r.Op == Acquire && !r.omitElapsed && !unknown &&
+		verb.ReportsElapsed(waited, r.Job.GetKeep() != nil, r.Job.GetKey())
 }
 
 // addWarning adds a warning about a job's start to the result, unless an earlier read returned the

@@ -188,3 +188,40 @@ func TestJobScheduleIsOmittedFromFullMetadata(t *testing.T) {
 		}
 	}
 }
+
+func TestJobReportsHowLongItsStartWaited(t *testing.T) {
+	t.Parallel()
+	const scheduledKey = "2026-12-22T01:00:00Z/cron/24h"
+	hour := durationpb.New(time.Hour)
+	for name, tc := range map[string]struct {
+		job  *coorddv1.LockOnceRequest
+		want bool
+	}{
+		"plain key":                     {&coorddv1.LockOnceRequest{Key: "k"}, true},
+		"scheduled key with elapsed":    {&coorddv1.LockOnceRequest{Key: scheduledKey, Elapsed: hour}, true},
+		"scheduled key without elapsed": {&coorddv1.LockOnceRequest{Key: scheduledKey}, false},
+	} {
+		spec := acquire(time.Hour)
+		spec.Job = tc.job
+		s := start(t, "upgraded", spec)
+		s.outage("lock.once", time.Minute)
+		var want time.Duration
+		if tc.want {
+			want = tc.job.Elapsed.AsDuration() + s.now
+		}
+		if got := s.lastRequest().(*coorddv1.LockOnceRequest).Elapsed.AsDuration(); got != want {
+			t.Errorf("%s: lock.once has elapsed %v, want %v", name, got, want)
+		}
+	}
+}
+
+func TestJobOmitsElapsedForOldLeader(t *testing.T) {
+	t.Parallel()
+	spec := acquire(0)
+	spec.Job = &coorddv1.LockOnceRequest{Key: "k", Elapsed: durationpb.New(time.Hour)}
+	s := start(t, "upgraded", spec)
+	s.replyToLast("lock.once", coorddv1.NewError(coorddv1.CodeBadRequest, "timezone and elapsed require cron"))
+	if m := s.lastRequest().(*coorddv1.LockOnceRequest); m.Elapsed != nil || s.result != nil {
+		t.Errorf("the retry is %v and the result %+v, want a request without elapsed", m, s.result)
+	}
+}

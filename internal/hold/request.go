@@ -151,6 +151,7 @@ type Request struct {
 	jobWarning    string
 	jobStatus     *coorddv1.LockOnceReply // from the latest read
 	omitByTime    bool                    // an old leader rejected by_time
+	omitElapsed   bool                    // an old leader rejected elapsed
 	ttl           time.Duration
 	safe          time.Duration // earliest time at which the session can expire
 	anchor        anchor        // from the latest reply about the session

@@ -15,6 +15,7 @@ const (
 	ReasonTLSRequired      = "tls_required"
 
 	ReasonConfirmationRequired = "confirmation_required"
+	ReasonMarkMayHaveExpired   = "mark_may_have_expired"
 )
 
 // HeaderReason carries the reason in an HTTP error response whose body is plain text.

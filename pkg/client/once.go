@@ -30,7 +30,9 @@ func (e *DoneError) Error() string {
 }
 
 // KeepMark sets how long a job's completion record is retained, from 1 second to 10 years. After
-// the record expires, the job can run again with the same key.
+// the record expires, the job can run again with the same key. A call that has waited for longer
+// than that never repeats the job: it fails with code REQUEST_STALE unless the job's history shows
+// whether the job was completed.
 //
 // The default is 35 days. For a key from [Client.PeriodKey] or [Client.CronKey], it is ten times
 // the period or interval, and at least one hour. The record of a scheduled run is always retained
@@ -123,7 +125,8 @@ func (p *primitives) BeginJob(ctx context.Context, name, key string, opts ...Loc
 	if err != nil {
 		return nil, err
 	}
-	start := &jobStart{jobReader: p.newJobReader(name, *o.jobOptions()), key: key, options: o}
+	start := &jobStart{jobReader: p.newJobReader(name, *o.jobOptions()), key: key, chosenKey: key, options: o}
+	start.began -= verb.Waited(ctx)
 	if err := start.validate(); err != nil {
 		return nil, err
 	}
@@ -136,10 +139,11 @@ func (p *primitives) BeginJob(ctx context.Context, name, key string, opts ...Loc
 // jobStart is the state of a BeginJob call across its attempts.
 type jobStart struct {
 	*jobReader
-	key     string // empty until the schedule is resolved
-	options lockOptions
-	waiter  *waiter  // nil if the call does not wait
-	expired *Session // a session that expired between the grant and its confirmation
+	key       string // empty until the schedule is resolved
+	chosenKey string // the caller's key, if any
+	options   lockOptions
+	waiter    *waiter  // nil if the call does not wait
+	expired   *Session // a session that expired between the grant and its confirmation
 }
 
 func (b *jobStart) validate() error {
@@ -197,11 +201,39 @@ func (b *jobStart) lock(ctx context.Context, opts []LockOption) (*Lock, error) {
 
 // checkMark reads the run's state, and returns a *DoneError if the run is complete.
 func (b *jobStart) checkMark(ctx context.Context, fence uint64) (*coorddv1.LockOnceReply, error) {
-	r, err := b.read(ctx, &coorddv1.LockOnceRequest{Key: b.key, Fence: fence, Keep: b.options.keep})
-	if r.GetMark() != nil {
-		err = &DoneError{markOf(r.GetMark())}
+	keep := b.options.keep
+	for {
+		waited := b.waited()
+		req := &coorddv1.LockOnceRequest{Key: b.key, Fence: fence, Keep: keep, Elapsed: b.elapsed(waited)}
+		r, err := b.read(ctx, req)
+		if req.Elapsed != nil && codeOf(err) == coorddv1.CodeBadRequest { // the leader may be too old
+			req.Elapsed = nil
+			r, err = b.read(ctx, req)
+		}
+		if r.GetMark() != nil {
+			return r, &DoneError{markOf(r.GetMark())}
+		}
+		// The leader does not know how long the request was delayed, and a mark may have expired since.
+		delayed := keep != nil && b.waited()-waited >= keep.AsDuration()
+		if err != nil || fence == 0 || !delayed {
+			return r, err
+		}
 	}
-	return r, err
+}
+
+// elapsed returns the wait to report to the leader, or nil.
+func (b *jobStart) elapsed(waited time.Duration) *durationpb.Duration {
+	keep := verb.MinScheduledKeep
+	if b.options.keep != nil {
+		keep = b.options.keep.AsDuration()
+	}
+	// A call with StartedAgo may retry an earlier call. Without a report, the leader assumes a wait
+	// since the scheduled time, but rejects the start only if the job's history has moved on.
+	mayBeRetry := b.startedAgo > 0 && b.chosenKey == "" && waited < keep
+	if mayBeRetry || !verb.ReportsElapsed(waited, b.options.keep != nil, b.chosenKey) {
+		return nil
+	}
+	return durationpb.New(waited + max(b.startedAgo, 0))
 }
 
 // metadata returns the hold's metadata. The schedule is omitted if it would exceed the size limit.

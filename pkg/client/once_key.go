@@ -58,6 +58,11 @@ func (p *primitives) newJobReader(name string, o jobOptions) *jobReader {
 	return &jobReader{jobOptions: o, p: p, name: name, clock: c.clock, began: c.clock.Now().Mono}
 }
 
+// waited returns how long ago the call began.
+func (q *jobReader) waited() time.Duration {
+	return (q.clock.Now().Mono - q.began).Truncate(time.Millisecond)
+}
+
 // resolveKey returns the key of the period or scheduled run.
 func (q *jobReader) resolveKey(ctx context.Context) (string, error) {
 	if q.period != nil {
@@ -88,8 +93,7 @@ func (q *jobReader) readWithTime(ctx context.Context, req *coorddv1.LockOnceRequ
 	sent := now()
 	req.Time = timestamppb.New(sent)
 	if req.Cron != "" {
-		waited := (q.clock.Now().Mono - q.began).Truncate(time.Millisecond)
-		req.Elapsed = durationpb.New(q.startedAgo + waited)
+		req.Elapsed = durationpb.New(q.startedAgo + q.waited())
 	}
 	r, err := q.read(ctx, req)
 	took := now().Sub(sent)

@@ -96,8 +96,10 @@ var codes = []CodeInfo{
 		"The session holds no lock or gapless-sequence reservation with this name and fencing token.",
 		"If you already released the lock, treat this as success. Otherwise the lock was lost."},
 	{CodeRequestStale, 409, 1, false, "",
-		"The session has already acknowledged this seq, so its response was discarded.",
-		"Use increasing seq values, and acknowledge only responses that you have received."},
+		"The session has already acknowledged this seq, so its response was discarded. " +
+			"For a job, the start has waited for so long that the run's mark may have expired.",
+		"Use increasing seq values, and acknowledge only responses that you have received. " +
+			"Keep a job's marks for longer than its starts wait."},
 	{CodeRequestReused, 409, 1, false, "",
 		"The seq was already used for another command.",
 		"Use a new seq for each new command. Reuse a seq only to retry."},

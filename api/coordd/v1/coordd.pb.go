@@ -3519,7 +3519,8 @@ type LockOnceRequest struct {
 	// fence is the fencing token of the hold under which the job is about to start. If it is set, a
 	// response without a mark permits the job to start.
 	Fence uint64 `protobuf:"varint,3,opt,name=fence,proto3" json:"fence,omitempty"`
-	// keep is only validated, so that lock.done does not reject it after the job has run.
+	// keep is validated, so that lock.done does not reject it after the job has run. It also shows
+	// whether the run's mark can have expired.
 	Keep    *durationpb.Duration `protobuf:"bytes,4,opt,name=keep,proto3" json:"keep,omitempty"`
 	Cluster string               `protobuf:"bytes,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	// cron replaces key: the key is that of the latest scheduled time that has passed. Five fields,
@@ -3531,8 +3532,9 @@ type LockOnceRequest struct {
 	// the leader's clock; if it is absent, the leader's clock selects the key. With per it only
 	// checks the leader's clock.
 	Time *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=time,proto3" json:"time,omitempty"`
-	// elapsed, with cron, is how long ago the scheduler started the caller. The key is that of the
-	// start.
+	// elapsed is how long ago the scheduler started the caller. With cron, the key is that of the
+	// start. With key, a mark that has expired since the start still counts; releases up to 0.4.0
+	// reject that combination.
 	Elapsed *durationpb.Duration `protobuf:"bytes,9,opt,name=elapsed,proto3" json:"elapsed,omitempty"`
 	// If by_time is true, all cron keys with the same scheduled time identify one run, so an edited
 	// schedule repeats no run. Otherwise the whole key identifies the run. If by_time is absent, the

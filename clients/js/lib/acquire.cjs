@@ -21,6 +21,7 @@ const { idempotencyKey, waitOverdue } = require('./transport.cjs')
  * @property {string} path
  * @property {import('../coordd.cjs').Mode} mode
  * @property {object} [params]
+ * @property {() => Record<string, string>} [query] evaluated for each attempt to acquire
  * @property {string} [key] of a job
  * @property {(err: Error) => void} [onOutage] makes the wait continue while no node is reachable
  */
@@ -148,6 +149,7 @@ class Acquisition {
     try {
       const response = await context.transport.request('POST', target.path, {
         params, headers, wait, signals, attempts,
+        query: target.query,
         attemptTimeout: wait ? Math.min(retryInterval, context.transport.timeout) : undefined,
         onOutage: target.onOutage,
         onDegraded: err => this.#onDegraded(err),

@@ -150,7 +150,7 @@ class Once {
       this.#apply(state)
       if (state.mark) return this.#result(false, undefined, state.mark)
     }
-    const { hold, document } = await this.#withFallback(() => this.#acquire())
+    const { hold, document } = await this.#withFallback(() => this.#start())
     this.#apply(document)
     if (!hold) return this.#result(false, undefined, document.mark)
     try {
@@ -235,11 +235,27 @@ class Once {
     if (this.#byTime !== undefined) query.by_time = String(this.#byTime)
     if (withTime) query.time = new Date(wallClock()).toISOString()
     // A retry must still select the run for which the scheduler started this call.
-    if (query.cron) query.elapsed = formatDuration(Math.floor(monotonic() - this.#began))
+    if (query.cron) query.elapsed = this.#elapsed()
     return query
   }
 
-  #acquire() {
+  #elapsed() {
+    return formatDuration(Math.floor(monotonic() - this.#began))
+  }
+
+  /** Acquires the lock, and lets the leader detect that a mark may have expired during the wait. */
+  async #start() {
+    const { keep } = this.#selector
+    try {
+      return await this.#acquire(() => ({ elapsed: this.#elapsed(), ...(keep && { keep }) }))
+    } catch (err) {
+      if (!hasCode(err, 'BAD_REQUEST')) throw err
+    }
+    return this.#acquire() // nodes before 0.5.0 reject both parameters
+  }
+
+  /** @param {() => Record<string, string>} [query] */
+  #acquire(query) {
     const key = this.#key
     const { params } = this.#terms
     const metadata = withSchedule(params.metadata, this.#selector, key, this.#byTime)
@@ -249,6 +265,7 @@ class Once {
       mode: 'EXCLUSIVE',
       key,
       params: { key, by_time: this.#byTime },
+      query,
       onOutage: this.#onOutage,
     }, { ...this.#terms, params: { ...params, metadata } })
   }

@@ -129,6 +129,21 @@ test('job records', { timeout: 300_000 }, async t => {
     }
   })
 
+  await t.test('each attempt to start reports the wait, unless the node is old', async t => {
+    const queries = []
+    const responses = [rejection(503, 'NOT_LEADER', true), rejection(400, 'BAD_REQUEST')]
+    const node = await scriptedNode(t, nodes, request => {
+      if (request.method !== 'POST' || request.path.endsWith('/done')) return runnable(request)
+      queries.push(request.params)
+      return responses.shift() ?? runnable(request)
+    })
+    await client(t, node.address).once('x', { key: daily, keep: '1h' }, succeed)
+    expect('[has elapsed, has keep] of the attempts',
+      queries.map(params => ['elapsed' in params, 'keep' in params]),
+      [[true, true], [true, true], [false, false]])
+    assert.notEqual(queries[1].elapsed, queries[0].elapsed, 'the retry reported the same wait')
+  })
+
   await t.test('an invalid byTime is rejected', async () => {
     for (const options of [{ cron: '@daily', byTime: 'false' }, { per: '1h', byTime: true }]) {
       await assert.rejects(c.once('invalid', options, fail), TypeError)

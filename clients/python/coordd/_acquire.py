@@ -37,6 +37,7 @@ class Spec(NamedTuple):
     ttl: Optional[float]  # None: the client's
     params: Json
     cancel: Optional[threading.Event] = None
+    attempt_params: Callable[[], Json] = dict  # evaluated for each attempt
 
     @property
     def mode(self) -> str:
@@ -122,8 +123,9 @@ class _Acquirer:
         hold = None
         try:
             try:
-                sent, grant = transport.send(call, "POST", path, params, self._parse,
-                                             headers=headers, wait=wait, ttl=self.ttl)
+                sent, grant = transport.send(
+                    call, "POST", path, lambda: {**params, **self.spec.attempt_params()},
+                    self._parse, headers=headers, wait=wait, ttl=self.ttl)
             except Overdue:
                 sleep(_IN_FLIGHT)
                 self._withdraw(call, params, headers, self.core.timeout)

@@ -206,9 +206,18 @@ class Once:
             self._apply(hold.notes)
             return wrap(hold)
 
+        def start() -> T:
+            try:
+                return acquire(self._core, self._lock_spec(self._age), call, granted)
+            except CoorddError as err:
+                reraise_interrupt(err)
+                if err.code != "BAD_REQUEST":
+                    raise
+            # Nodes before 0.5.0 reject the age.
+            return acquire(self._core, self._lock_spec(dict), call, granted)
+
         try:
-            return self._with_fallback(
-                lambda: acquire(self._core, self._lock_spec(), call, granted))
+            return self._with_fallback(start)
         except JobDone as done:
             self._apply(done.notes)
             return _mark(done.mark)
@@ -224,7 +233,14 @@ class Once:
         self._by_time = None
         return step()
 
-    def _lock_spec(self) -> Spec:
+    def _elapsed(self) -> str:
+        return f"{int((monotonic() - self._start) * 1000)}ms"
+
+    def _age(self) -> Json:
+        """Lets the leader detect that the job's record may have expired during the wait."""
+        return {"elapsed": self._elapsed(), **self._keep}
+
+    def _lock_spec(self, attempt_params: Callable[[], Json]) -> Spec:
         spec = self._spec
         params: Json = {**spec.params, "key": self._key}
         if self._by_time is not None:
@@ -232,7 +248,7 @@ class Once:
         if "cron" in self._select:
             params["metadata"] = self._with_schedule(params.get("metadata", {}))
         wait = max(0.001, self._deadline - monotonic()) if spec.wait else spec.wait
-        return spec._replace(wait=wait, params=params)
+        return spec._replace(wait=wait, params=params, attempt_params=attempt_params)
 
     def _with_schedule(self, metadata: Json) -> Json:
         """Adds the schedule for the job's record, unless the metadata would exceed its limit."""
@@ -286,7 +302,7 @@ class Once:
             now = _EPOCH + datetime.timedelta(microseconds=wall_ns() // 1000)
             query["time"] = now.isoformat()
         if "cron" in query:  # the run is the one that was due when the call began
-            query["elapsed"] = f"{int((monotonic() - self._start) * 1000)}ms"
+            query["elapsed"] = self._elapsed()
         return query
 
     def _parse_state(self, response: Json) -> tuple[str, JobNotes, Optional[Mark]]:

@@ -1,6 +1,7 @@
 """Jobs that run once."""
 
 import asyncio
+import threading
 import time
 import unittest
 from datetime import timedelta
@@ -59,6 +60,23 @@ class JobTest(ClusterTest):
             self.assertRegex(result.key, pattern)
             self.assertEqual((result.value, result.mark.key), (result.key, result.key))
             self.assertIn("time=", proxy.requests[0].path)
+
+    def test_start_that_outwaits_the_mark_repeats_nothing(self):
+        reachable = threading.Event()
+        proxy = Proxy(self, lambda r: r.forward() if reachable.is_set() or r.method != "POST"
+                      else rejection(503, "NOT_LEADER"))
+        late = background(self.connect(proxy.address).once, self.name, id, "k", keep=1)
+        until("the start waits", lambda: any(r.method == "POST" for r in proxy.requests))
+        self.assertTrue(self.c.once(self.name, id, "k", keep=1).ran)
+        until("the mark expires",
+              lambda: not self.cluster.api(f"/jobs/{self.name}?key=k").get("mark"))
+        reachable.set()
+        self.assertFalse(late.result(TIMEOUT).ran, "the late start repeated the job")
+
+    def test_job_works_with_a_node_that_rejects_elapsed(self):
+        proxy = Proxy(self, lambda r: rejection(400, "BAD_REQUEST") if b"elapsed" in r.body
+                      else r.forward())
+        self.assertTrue(self.connect(proxy.address).once(self.name, id, "k").ran)
 
     def test_period_works_with_a_node_that_rejects_time(self):
         proxy = Proxy(self, lambda r: rejection(400, "BAD_REQUEST") if "time=" in r.path

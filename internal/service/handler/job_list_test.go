@@ -20,6 +20,7 @@ type lockFixture struct {
 	m        machine.Replica
 	ns       string
 	now      int64
+	wall     int64 // of the next entry
 	sessions map[string]*machine.Command
 }
 
@@ -42,7 +43,7 @@ func (f *lockFixture) apply(c machine.Command) machine.Reply {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	r := f.m.Apply(machine.Entry{Index: f.m.Live().Index() + 1, Term: 1, Time: f.now, Command: true, Data: data})
+	r := f.m.Apply(machine.Entry{Index: f.m.Live().Index() + 1, Term: 1, Time: f.now, Wall: f.wall, Command: true, Data: data})
 	if r.Err != nil || r.Replies[0].Code != machine.OK {
 		f.t.Fatalf("%v %s: %+v", c.Kind, c.Name, r)
 	}

@@ -24,9 +24,10 @@ func init() {
 func readOnce(op operation, v machine.Reader, r *coorddv1.LockOnceRequest) (*coorddv1.LockOnceReply, *coorddv1.Error) {
 	clock := readClock(op.node, op.now, v.Clock())
 	key, warning, bad := jobKey(r, clock)
-	if bad == nil {
-		_, bad = keepOf(key, r.Keep)
+	if bad != nil {
+		return nil, bad
 	}
+	keep, bad := keepOf(key, r.Keep)
 	if bad != nil {
 		return nil, bad
 	}
@@ -69,6 +70,11 @@ func readOnce(op operation, v machine.Reader, r *coorddv1.LockOnceRequest) (*coo
 		m.Running = holder(&l.Holders[0], op.now)
 		if m.Running.Fence != r.Fence {
 			m.Warning = joinWarnings(m.Warning, offScheduleWarning(r, run, clock, "is already running"))
+		}
+	}
+	if startsJob(r, m) {
+		if bad := checkLateStart(op, v, r, m, clock.wall.UnixNano(), keep); bad != nil {
+			return nil, bad
 		}
 	}
 	return m, nil

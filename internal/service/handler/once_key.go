@@ -20,7 +20,7 @@ const (
 	// A period's completion record is kept for keptPeriods periods or minRetention, whichever is
 	// longer. Scaling with the period keeps a job that runs every minute from exhausting the quota.
 	keptPeriods  = 10
-	minRetention = time.Hour
+	minRetention = verb.MinScheduledKeep
 
 	// periodLead is how long before its nominal time a period starts. Jobs are typically scheduled
 	// at round times, and hosts with slightly fast or slow clocks must still agree on the period.
@@ -41,8 +41,12 @@ func jobKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string
 		bad = BadRequest("key and per are mutually exclusive")
 	case r.Cron != "" && (r.Key != "" || r.Per != nil):
 		bad = BadRequest("cron cannot be combined with key or per")
-	case r.Cron == "" && (r.Timezone != "" || r.Elapsed != nil):
-		bad = BadRequest("timezone and elapsed require cron")
+	case r.Cron == "" && r.Timezone != "":
+		bad = BadRequest("timezone requires cron")
+	case r.Per != nil && r.Elapsed != nil:
+		bad = BadRequest("elapsed requires cron or key")
+	case r.Key != "" && r.Elapsed.AsDuration() < 0:
+		bad = BadRequest("invalid elapsed %v: must not be negative", r.Elapsed.AsDuration())
 	case r.Time != nil && r.Cron == "" && r.Per == nil:
 		bad = BadRequest("time requires cron or per")
 	case r.Time != nil && !r.Time.IsValid():

@@ -1,0 +1,38 @@
+package verb
+
+import (
+	"context"
+	"strings"
+	"time"
+)
+
+// MinScheduledKeep is the shortest default retention of the mark of a period or scheduled run.
+const MinScheduledKeep = time.Hour
+
+// ReportsElapsed reports whether a lock.once request for a resolved key should state how long its
+// start has waited. Leaders up to 0.4.0 reject that field, which costs a second request, so a start
+// omits it if no mark can have expired yet. A scheduled key that the caller chose needs the field,
+// because the leader otherwise assumes that the start has waited since the scheduled time.
+func ReportsElapsed(waited time.Duration, hasKeep bool, chosenKey string) bool {
+	return waited >= time.Second || hasKeep || HasScheduledTime(chosenKey)
+}
+
+// HasScheduledTime reports whether a job key begins like the key of a period or a scheduled run.
+func HasScheduledTime(key string) bool {
+	text, _, found := strings.Cut(key, "/")
+	_, err := time.Parse(time.RFC3339, text)
+	return found && err == nil
+}
+
+type waitedKey struct{}
+
+// WithWaited records that a job's start has already waited for d, for example for a connection.
+func WithWaited(ctx context.Context, d time.Duration) context.Context {
+	return context.WithValue(ctx, waitedKey{}, d)
+}
+
+// Waited returns the duration from WithWaited, or 0.
+func Waited(ctx context.Context) time.Duration {
+	d, _ := ctx.Value(waitedKey{}).(time.Duration)
+	return d
+}
