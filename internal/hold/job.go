@@ -30,7 +30,7 @@ func (r *Request) readJob(fence uint64, then func(*coorddv1.LockOnceReply, *coor
 			r.jobKey = reply.GetKey()
 			r.jobStatus = reply
 			r.addWarning(reply.GetWarning())
-		case res.err.GetCode() == coorddv1.CodeBadRequest && sent.GetKey() != "" && sent.GetElapsed() != nil:
+		case res.err.GetCode() == coorddv1.CodeBadRequest && sent.GetCron() == "" && sent.GetElapsed() != nil:
 			r.omitElapsed = true
 			r.readJob(fence, then)
 			return
