@@ -12,7 +12,6 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
-	"github.com/dgraph-io/ristretto/v2/z"
 )
 
 // loadTables verifies and maps the tables that the manifest lists.
@@ -64,11 +63,10 @@ func (v *View) openTable(id uint64) (_ *table.Table, err error) {
 	if size == 0 {
 		return nil, errors.New("file is empty")
 	}
-	data, err := z.Mmap(f, false, size)
+	data, err := v.mapFile(f, size)
 	if err != nil {
-		return nil, os.NewSyscallError("mmap", err)
+		return nil, err
 	}
-	v.mappings = append(v.mappings, data)
 	t, err := table.OpenInMemoryTable(data, id, &table.Options{BlockSize: 4 << 10})
 	if err != nil {
 		return nil, err
@@ -85,13 +83,4 @@ func checkDisjoint(tables []*table.Table) error {
 		}
 	}
 	return nil
-}
-
-func (v *View) unmapTables() error {
-	var errs []error
-	for _, data := range v.mappings {
-		errs = append(errs, z.Munmap(data))
-	}
-	v.mappings = nil
-	return errors.Join(errs...)
 }

@@ -4,24 +4,34 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
+	"runtime/debug"
 )
 
 const pointerBytes = 12
 
 type valueLog struct {
-	file *os.File
-	size int64
-	read int64 // end of the last value that the View returned
+	data []byte // mapped
+	read int64  // end of the last value that the View returned
 }
 
 func (v *View) openValueLog(id uint32, path string) error {
 	f, size, err := openLogFile(path)
-	if err == nil {
-		v.valueLogs[id] = &valueLog{file: f, size: size}
+	if err != nil {
+		return err
 	}
+	defer f.Close()
+	data, err := v.mapFile(f, size)
+	v.valueLogs[id] = &valueLog{data: data}
 	return err
+}
+
+// copyMapped is like copy, but returns an error if the disk cannot read a page of from.
+func copyMapped(to, from []byte) (err error) {
+	defer recoverAsError(&err)
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	copy(to, from)
+	return nil
 }
 
 // readValueLog returns the value that an encoded pointer refers to.
@@ -33,12 +43,12 @@ func (v *View) readValueLog(pointer []byte) ([]byte, error) {
 	length := int64(binary.NativeEndian.Uint32(pointer[4:]))
 	offset := int64(binary.NativeEndian.Uint32(pointer[8:]))
 	log := v.valueLogs[id]
-	if log == nil || offset+length > log.size {
+	if log == nil || offset+length > int64(len(log.data)) {
 		return nil, fmt.Errorf(valueLogName+" is missing or truncated", id)
 	}
 	v.buf = resize(v.buf, length)
-	if _, err := log.file.ReadAt(v.buf, offset); err != nil {
-		return nil, err
+	if err := copyMapped(v.buf, log.data[offset:]); err != nil {
+		return nil, fmt.Errorf("failed to read offset %d of "+valueLogName+": %w", offset, id, err)
 	}
 	r, err := parseRecord(v.buf)
 	if err != nil {

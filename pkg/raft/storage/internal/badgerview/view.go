@@ -18,6 +18,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
+	"github.com/dgraph-io/ristretto/v2/z"
 )
 
 // Flags of a stored value, which Badger does not export.
@@ -71,6 +72,16 @@ func recoverAsError(err *error) {
 	if r := recover(); r != nil {
 		*err = fmt.Errorf("%.200s", fmt.Sprint(r))
 	}
+}
+
+// mapFile maps f until the View is closed.
+func (v *View) mapFile(f *os.File, size int64) ([]byte, error) {
+	data, err := z.Mmap(f, false, size)
+	if err != nil {
+		return nil, os.NewSyscallError("mmap", err)
+	}
+	v.mappings = append(v.mappings, data)
+	return data, nil
 }
 
 // eachLogFile calls f for the files whose names have the format. It skips empty files, which a
@@ -138,10 +149,11 @@ func (v *View) Ascend(from []byte, f func(key []byte, value func() ([]byte, erro
 
 // Close releases the files.
 func (v *View) Close() error {
-	errs := []error{v.unmapTables()}
-	for _, log := range v.valueLogs {
-		errs = append(errs, log.file.Close())
+	var errs []error
+	for _, data := range v.mappings {
+		errs = append(errs, z.Munmap(data))
 	}
+	v.mappings = nil
 	v.sources = nil
 	v.valueLogs = nil
 	return errors.Join(errs...)
