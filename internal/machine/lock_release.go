@@ -173,7 +173,8 @@ func (m *Machine) handOverTo(s *session, c *Command) Reply {
 		return m.requestHandOver(s, key, &h, to)
 	}
 	if h.Entries > 1 && m.version >= FinishedVersion {
-		return m.fail(CodeBadRequest, "cannot hand over a lock that was acquired reentrantly; release the other levels first")
+		return m.fail(CodeBadRequest,
+			"cannot hand over a lock that was acquired reentrantly; release the other levels first")
 	}
 	released, grants, ok := m.locks.HandOver(key, h.Fence, to, m.now, m.grants[:0])
 	if !ok {
