@@ -32,7 +32,7 @@ func (m *Machine) release(s *session, c *Command) Reply {
 	released := Reply{Index: m.index, Lock: &LockReply{State: StateReleased}}
 	// The other levels of a revoked hold may not have noticed the loss yet.
 	if h.Entries > 1 && (h.Live() || m.version >= FinishedVersion) {
-		released.Lock.Entries, _ = m.locks.Exit(key, h.Fence)
+		released.Lock.Entries, _ = m.locks.ExitAny(key, h.Fence)
 		return released
 	}
 	if h.Live() {

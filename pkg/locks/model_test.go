@@ -291,7 +291,12 @@ func (g *modelRig) exit(t *rapid.T) {
 	fence := g.pickFence(t, key)
 	i := g.m.find(key, fence)
 	want := i >= 0 && g.m.holds[key][i].Entries > 1
-	left, ok := g.tab.Exit(key, fence)
+	exit := g.tab.ExitAny
+	if rapid.Bool().Draw(t, "live only") {
+		exit = g.tab.Exit
+		want = want && g.m.holds[key][i].Live()
+	}
+	left, ok := exit(key, fence)
 	if ok != want {
 		t.Fatalf("left %d of %q: %t", fence, key, ok)
 	}

@@ -357,10 +357,17 @@ func (t *Table) drop(l *Lock, i int) Hold {
 	return released
 }
 
-// Exit decrements the reentry count of a live or delayed hold and returns the remaining count. It
-// changes nothing and reports false if the hold does not exist or its count is 1; use Release in
-// that case.
+// Exit decrements the reentry count of a live hold and returns the remaining count. It changes
+// nothing and reports false if the hold does not exist or its count is 1; use Release in that case.
 func (t *Table) Exit(key string, fence uint64) (entries uint64, ok bool) {
+	if h, ok := t.Hold(key, fence); !ok || !h.Live() {
+		return 0, false
+	}
+	return t.ExitAny(key, fence)
+}
+
+// ExitAny is like Exit, but also accepts a delayed hold.
+func (t *Table) ExitAny(key string, fence uint64) (entries uint64, ok bool) {
 	l, i := t.find(key, fence)
 	if l == nil || l.Holds[i].Entries < 2 {
 		return 0, false
