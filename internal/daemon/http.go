@@ -72,7 +72,7 @@ func (d *Daemon) alive(ctx context.Context) error {
 
 func (d *Daemon) servePages(cfg *console.Config) {
 	cfg.Pprof = d.cfg.Pprof
-	plain := d.withAPI(console.Handler(*cfg))
+	plain := d.withAPI(d.protectForwardedMetrics(console.Handler(*cfg)))
 	d.plainPages.Store(&plain)
 	handler := plain
 	// Only on loopback: a public listener may be reached by any host name.
@@ -81,7 +81,7 @@ func (d *Daemon) servePages(cfg *console.Config) {
 	}
 	if d.cfg.OnlyTLS() {
 		handler = &httpAccess{next: handler, log: d.log.Named("http"), trustLocal: !d.cfg.HTTPDistrustLocal,
-			requiresLogin: d.cfg.RequiresLogin(), metricsByToken: d.requireToken(handler),
+			requiresLogin: d.cfg.RequiresLogin(), metricsByToken: d.requireToken(handler, remoteAdvice),
 			origins: d.cfg.HTTPOrigins, stillValid: d.isClusterCertificate}
 	}
 	d.pages.Store(&handler)

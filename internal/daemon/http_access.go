@@ -73,11 +73,12 @@ func (a *httpAccess) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // warnAboutProxy logs the first forwarded request that counts as local. The node cannot reject the
 // request, because the proxy may terminate TLS and authenticate its callers.
 func (a *httpAccess) warnAboutProxy(r *http.Request) {
-	if r.Header.Get("X-Forwarded-For") == "" && r.Header.Get("Forwarded") == "" && r.Header.Get("X-Real-Ip") == "" {
+	if !hasForwardingHeader(r) {
 		return
 	}
 	a.proxyWarning.Do(func() {
-		a.log.Warn("a proxy on this host gives its callers local access, including metrics and profiles; " +
+		a.log.Warn("a proxy on this host gives its callers local access, which includes metrics and profiles " +
+			"unless the node has a token file and lists the proxy in --http-trusted-proxies; " +
 			"set --http-trust-local=false unless the proxy authenticates them")
 	})
 }

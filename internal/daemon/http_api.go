@@ -120,34 +120,19 @@ func (d *Daemon) readableNamespaces(user string) (gateway.ReadAccess, bool) {
 
 // withAPI routes API requests to the gateway and all other requests to next.
 func (d *Daemon) withAPI(next http.Handler) http.Handler {
-	// Config.Complete has already validated the list.
-	proxies, _ := config.ParseTrustedProxies(d.cfg.HTTPTrustedProxies)
+	proxies := d.trustedProxies()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		api := d.api.Load()
 		switch {
 		case !gateway.Serves(r):
+			if api != nil { // a client whose first request waits learns its cluster from /livez
+				api.ReportCluster(w.Header())
+			}
 			next.ServeHTTP(w, r)
 		case api == nil:
 			gateway.Loading(w, r, d.cfg.HTTPOrigins)
 		default:
 			api.ServeHTTP(w, resolveCaller(proxies, r))
-		}
-	})
-}
-
-// requireToken passes only requests with a console token to next. It returns nil if the node has
-// no token file.
-func (d *Daemon) requireToken(next http.Handler) http.Handler {
-	if !d.cfg.HasTokens() {
-		return nil
-	}
-	proxies, _ := config.ParseTrustedProxies(d.cfg.HTTPTrustedProxies) // already validated
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch api := d.api.Load(); {
-		case api == nil:
-			http.Error(w, "loading", http.StatusServiceUnavailable)
-		case api.AuthorizeMetrics(w, trustedProxies(proxies).resolve(r)):
-			next.ServeHTTP(w, r)
 		}
 	})
 }

@@ -16,11 +16,19 @@ func (t trustedProxies) contains(addr netip.Addr) bool {
 
 // forwarded reports whether a trusted proxy sent the request on behalf of a client.
 func (t trustedProxies) forwarded(r *http.Request) bool {
-	if len(t) == 0 || len(r.Header["X-Forwarded-For"]) == 0 {
-		return false
-	}
+	return len(t) > 0 && len(r.Header["X-Forwarded-For"]) > 0 && t.sent(r)
+}
+
+// sent reports whether the request's connection comes from a trusted proxy's address.
+func (t trustedProxies) sent(r *http.Request) bool {
 	peer, err := netip.ParseAddrPort(r.RemoteAddr)
 	return err == nil && t.contains(peer.Addr())
+}
+
+// hasForwardingHeader reports whether a request has one of the headers in which proxies name their
+// callers.
+func hasForwardingHeader(r *http.Request) bool {
+	return r.Header["X-Forwarded-For"] != nil || r.Header["Forwarded"] != nil || r.Header["X-Real-Ip"] != nil
 }
 
 // resolve returns the request with the client's address in RemoteAddr. Each proxy appends its

@@ -48,6 +48,7 @@ var safeHeaders = http.Header{
 
 // ServeHTTP handles requests for paths under Base.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	g.ReportCluster(w.Header())
 	if !g.enter() {
 		g.unavailable(w, r, errStopping)
 		return
@@ -82,6 +83,10 @@ func (c *call) serve() (err error) {
 		return err
 	}
 	if err := c.findRoute(); err != nil {
+		return err
+	}
+	// Before the login, because another cluster may not know the caller's credentials.
+	if err := c.checkClusterHeader(); err != nil {
 		return err
 	}
 	if c.login, err = c.readLogin(); err != nil {

@@ -102,6 +102,7 @@ type Gateway struct {
 	waits   sync.Pool    // of *waitContext
 
 	certificates certificateCalls
+	clusterValue atomic.Pointer[[1]string] // of clusterHeader, shared by all responses
 
 	ctx     context.Context // canceled by Close
 	cancel  context.CancelCauseFunc

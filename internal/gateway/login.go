@@ -147,12 +147,10 @@ func (g *Gateway) ExpireRejections() {
 	g.callers.failures.expireRejections()
 }
 
-// AuthorizeMetrics reports whether a request for /metrics has a console token, and sends the error
-// response if not. The metrics aggregate all namespaces. Both token roles may read every
-// namespace, but a NATS user may not, so a password is never sufficient.
-func (g *Gateway) AuthorizeMetrics(w http.ResponseWriter, r *http.Request) bool {
-	const advice = "send a bearer token from --console-token-file, " +
-		"or a client certificate from `coordd pki issue --client NAME`"
+// AuthorizeMetrics reports whether a request for metrics or profiles has a console token, and sends
+// an error with the advice if not. The metrics aggregate all namespaces. Both token roles may read
+// every namespace, but a NATS user may not, so a password is never sufficient.
+func (g *Gateway) AuthorizeMetrics(w http.ResponseWriter, r *http.Request, advice string) bool {
 	c := &call{g: g, w: w, r: r, ctx: r.Context()}
 	login, err := c.readLogin()
 	switch {

@@ -33,6 +33,7 @@ func description(version string) ([]byte, error) {
 	failure := object{
 		"description": "An error. The HTTP status equals the error number, " +
 			"except that 408 becomes 409 and NOT_LEADER becomes 503.",
+		"headers": responseHeaders,
 		"content": object{"application/json": object{"schema": s.of(new(coorddv1.ErrorReply))}},
 	}
 	paths := object{}
@@ -88,6 +89,12 @@ func (s schemas) operation(r *route, failure object) object {
 			"schema":   object{"type": "string"},
 		})
 	}
+	params = append(params, object{
+		"name":        clusterHeader,
+		"in":          "header",
+		"description": parameterDescriptions[clusterParam],
+		"schema":      object{"type": "string"},
+	})
 	known, body := r.known(), object{}
 	for _, name := range slices.Sorted(maps.Keys(known)) {
 		if r.method == post || r.method == put { // some are secrets, which do not belong in URLs
@@ -97,7 +104,7 @@ func (s schemas) operation(r *route, failure object) object {
 			params = append(params, withDescription(param, parameterDescriptions[name]))
 		}
 	}
-	success := object{"description": "Success."}
+	success := object{"description": "Success.", "headers": responseHeaders}
 	if kind := r.mediaType; kind != "" {
 		success["content"] = object{kind: object{"schema": object{"type": "string"}}}
 	} else if r.out != nil {
@@ -118,6 +125,12 @@ func (s schemas) operation(r *route, failure object) object {
 	}
 	return op
 }
+
+// responseHeaders describes the headers of every response.
+var responseHeaders = object{clusterHeader: object{
+	"description": "The ID of the node's cluster. Omitted until the node has learned the ID.",
+	"schema":      object{"type": "string"},
+}}
 
 // parameterDescriptions documents the interdependent parameters.
 var parameterDescriptions = map[string]string{

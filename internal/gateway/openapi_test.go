@@ -83,7 +83,7 @@ func checkParameters(t *testing.T, name string, d *described) {
 	if i < 0 {
 		return // the check of the route list reports this
 	}
-	want := make(map[string]bool) // true if required
+	want := map[string]bool{"header " + clusterHeader: false} // true if required
 	for _, m := range regexp.MustCompile(`\{(\w+)\}`).FindAllStringSubmatch(name, -1) {
 		want["path "+m[1]] = true
 	}

@@ -57,13 +57,13 @@ func (c *call) checkOrigin() (done bool, err error) {
 	h := c.w.Header()
 	h.Set("Access-Control-Allow-Origin", origin)
 	h.Add("Vary", "Origin")
-	h.Set("Access-Control-Expose-Headers", "Retry-After")
+	h.Set("Access-Control-Expose-Headers", "Retry-After, "+clusterHeader)
 	if c.r.Method != http.MethodOptions || c.r.Header.Get("Access-Control-Request-Method") == "" {
 		return false, nil
 	}
 	h.Set("Access-Control-Allow-Methods", "GET, POST, PUT, DELETE")
 	h.Set("Access-Control-Allow-Headers",
-		"Authorization, Content-Type, "+tokenHeader+", "+keyHeader+", "+releaseHeader+", Last-Event-ID")
+		"Authorization, Content-Type, "+tokenHeader+", "+keyHeader+", "+releaseHeader+", Last-Event-ID, "+clusterHeader)
 	h.Set("Access-Control-Max-Age", "600")
 	c.w.WriteHeader(http.StatusNoContent)
 	return true, nil

@@ -63,7 +63,8 @@ func TestReferenceRoutes(t *testing.T) {
 	p.Text("Every node serves these REST endpoints under `"+Base+"`. The [HTTP guide](../http.md) explains",
 		"how to use them. `GET "+Base+"/openapi.json` returns the OpenAPI specification, with all",
 		"parameter types and responses, and requires no authentication.")
-	p.Text("The tables omit the `"+namespaceParam+"` parameter. *session* stands for the",
+	p.Text("The tables omit the `"+namespaceParam+"` parameter and the",
+		"[`"+clusterHeader+"` header](../http.md#stay-with-one-cluster). *session* stands for the",
 		"[fields of a session request](../protocol.md#session-requests-and-retries):",
 		"`"+strings.Join(envelope, "`, `")+"`.")
 	rest := slices.Clone(routes)

@@ -24,8 +24,6 @@ const (
 	listenTimeout = 3 * time.Second
 )
 
-var errClusterUnknown = reject(coorddv1.CodeNotLeader, "this node has not joined a cluster yet")
-
 // feed is the source of a resumable stream. Notifications trigger reads, and each read continues
 // from a position, so no event is duplicated or silently skipped, even across leader changes.
 type feed struct {
@@ -62,17 +60,6 @@ func (g *Gateway) headerDelay() time.Duration {
 		return readBackoff
 	}
 	return max(time.Second, g.cfg.Timeout/5)
-}
-
-// checkCluster compares the cluster that a request specifies, if any, with this node's.
-func checkCluster(named, own string) error {
-	switch {
-	case named == "" || named == own:
-		return nil
-	case own == "":
-		return errClusterUnknown
-	}
-	return reject(coorddv1.CodeWrongCluster, "the request is for cluster %.100q, but this is cluster %s", named, own)
 }
 
 // streamSender sends a feed to one client.
