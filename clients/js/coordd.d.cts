@@ -234,7 +234,10 @@ export type JobResult<T> = ({ ran: true, value: T } | { ran: false, value: undef
 }
 
 export interface Sequence {
-  /** Returns a unique number; a client's numbers grow. Cached numbers that stay unused are gaps. */
+  /**
+   * Returns a unique number; a client's numbers grow. Cached numbers that stay unused are gaps.
+   * Fails with `WRONG_CLUSTER` if the cluster was replaced, and its successor would repeat a number.
+   */
   next(): Promise<bigint>
 }
 
@@ -302,6 +305,10 @@ export class NoLeader extends CoorddError {}
 /**
  * Creates a client without sending a request. The default for `addresses` is `$COORDD_HTTP_URL`,
  * or else `http://127.0.0.1:8411`.
+ *
+ * The client stays with the first cluster that responds. It moves, with the warning
+ * `COORDD_CLUSTER`, only if every address refuses connections or reports the same new cluster.
+ * Its locks are then lost, and its waits fail with `WRONG_CLUSTER`.
  */
 export function connect(addresses?: Addresses, options?: ConnectOptions): ConnectedClient
 

@@ -69,6 +69,8 @@ class Acquisition {
   #reacquiredAtExit
   /** @type {((err: Error) => void) | undefined} */
   #report
+  /** @type {import('./cluster.cjs').Cluster | undefined} that may have queued the call */
+  #waitedIn
 
   /** @param {Context} context @param {Target} target @param {Terms} terms */
   constructor(context, target, terms) {
@@ -151,6 +153,8 @@ class Acquisition {
         params, headers, wait, signals, attempts,
         query: target.query,
         attemptTimeout: wait ? Math.min(retryInterval, context.transport.timeout) : undefined,
+        onlyIn: this.#waitedIn,
+        onQueued: cluster => { this.#waitedIn = cluster },
         onOutage: target.onOutage,
         onDegraded: err => this.#onDegraded(err),
         matches: document => this.#matches(document),
@@ -160,7 +164,8 @@ class Acquisition {
       const aborted = signals.some(signal => signal.aborted)
       if (!attempts.uncertain && !(attempts.sent && (aborted || isRetryable(err)))) throw err
       // Nodes before 0.4.0 would reject a cancellation with by_time.
-      const cancellation = { params: { ...params, by_time: undefined }, headers }
+      const cancellation =
+        { params: { ...params, by_time: undefined }, headers, onlyIn: this.#waitedIn }
       const cancelled = context.track(
         sleep(inFlightDelay).then(() => context.release(target, cancellation)))
       if (err !== waitOverdue) throw err

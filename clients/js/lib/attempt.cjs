@@ -12,6 +12,10 @@ class Attempt {
   began = monotonic()
   /** The node may have received the request. */
   sent = false
+  /** @type {import('./cluster.cjs').Cluster | undefined} default: the client's at the start */
+  cluster
+  /** The response came from that cluster. */
+  confirmed = false
   slow = false
   interrupted = false
   ended = false

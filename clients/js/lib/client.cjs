@@ -137,12 +137,17 @@ class Client {
       if (text) query[name] = text
     }
     if (pageSize !== undefined) query.limit = String(checkCount('pageSize', pageSize))
+    /** @type {import('./cluster.cjs').Cluster | undefined} of the first page */
+    let onlyIn
     do {
-      const { value } = await this.#context.request('GET', '/locks', {
+      /** @type {import('./transport.cjs').Response} */
+      const { value, cluster } = await this.#context.request('GET', '/locks', {
+        onlyIn,
         query: () => query,
         signals: this.#context.signals(signal),
         matches: page => Array.isArray(page.locks) && typeof page.next_page_token === 'string',
       }).catch(this.#context.fail)
+      onlyIn = cluster
       for (const lock of value.locks) {
         signal?.throwIfAborted()
         yield lockInfoOf(lock)

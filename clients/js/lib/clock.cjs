@@ -6,7 +6,7 @@
 const { Clocks } = require('./lease.cjs')
 const { perfHooks: { performance }, timers, vm } = require('./loader.cjs').builtins
 
-const { setTimeout, clearTimeout } = timers
+const { setImmediate, setTimeout, clearTimeout } = timers
 
 /** @type {() => number} A stub replaces the method on the object, not on its prototype. */
 const monotonic = (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance)
@@ -31,4 +31,8 @@ function sleep(ms, background) {
   })
 }
 
-module.exports = { clearTimeout, monotonic, now, setTimeout, sleep, wallClock }
+/** Resolves after the event loop has delivered the I/O that is pending. */
+const pendingIO = () =>
+  new Promise(resolve => setImmediate(() => setImmediate(() => resolve(true))))
+
+module.exports = { clearTimeout, monotonic, now, pendingIO, setTimeout, sleep, wallClock }

@@ -2,11 +2,13 @@
 
 'use strict'
 
+const { monotonic } = require('./clock.cjs')
 const { net, tls } = require('./loader.cjs').builtins
 const { ResponseParser } = require('./response.cjs')
 
 const maxIdle = 256
 const keepAliveDelay = 1000
+const staleAfter = 10
 
 /** Carries one request at a time. */
 class Connection {
@@ -19,6 +21,8 @@ class Connection {
   error
   /** Why the connection presents an earlier client certificate. */
   certificateProblem = ''
+  /** @type {object | undefined} the Cluster with which a lookup has compared the node */
+  lookedUp
   /** Called when `ready`, `response` or `error` has changed. */
   onChange = () => {}
 
@@ -36,6 +40,8 @@ class Connection {
     socket.on('end', () => this.#receive(undefined))
     socket.on('close', () => this.close())
   }
+
+  get reusable() { return !this.error && this.response.reusable }
 
   /** @param {string} request */
   write(request) {
@@ -78,6 +84,7 @@ class Pool {
   #open = new Set()
   /** @type {Connection[]} the latest is last */
   #idle = []
+  #released = 0
 
   /**
    * @param {URL} url @param {string | Buffer | undefined} ca
@@ -90,6 +97,9 @@ class Pool {
     this.#ca = ca || undefined
     this.#certificate = certificate
   }
+
+  /** Whether the node may have closed an idle connection while the event loop was blocked. */
+  get mayBeStale() { return this.#idle.length > 0 && monotonic() - this.#released > staleAfter }
 
   /** Returns an idle connection, or a new one that is not ready yet. */
   acquire() {
@@ -130,7 +140,7 @@ class Pool {
    */
   release(connection) {
     connection.onChange = () => {}
-    if (connection.error || !connection.response.reusable || this.#idle.length >= maxIdle) {
+    if (!connection.reusable || this.#idle.length >= maxIdle) {
       connection.close()
       return
     }
@@ -140,6 +150,7 @@ class Pool {
       connection.close()
     }
     this.#idle.push(connection)
+    this.#released = monotonic()
   }
 
   closeIdle() {

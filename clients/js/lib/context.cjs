@@ -40,6 +40,7 @@ class Context {
     this.transport = transport
     this.owner = owner
     this.ttl = ttl
+    transport.binding.onMove = () => { for (const hold of this.holds) hold.remaining() }
     events.setMaxListeners(0, this.#closing.signal)
     this.#stopListening = closeOnSignals(signals, (signal, termination) => {
       const reason = new CoorddError(`the client is closed: received ${signal}`, { code: 'CLOSED' })

@@ -120,7 +120,11 @@ class Election {
     checkFunction('run', fn)
     for (;;) {
       const terms = parseTerms(this.#context, options)
-      const hold = await this.#acquire(bytes, terms)
+      const cluster = this.#context.transport.binding.current
+      const hold = await this.#acquire(bytes, terms).catch(err => {
+        if (!cluster.successor || !hasCode(err, 'WRONG_CLUSTER')) throw err
+      })
+      if (!hold) continue // a new campaign begins in the new cluster
       const leadership = new Leadership(this.#context, hold, bytes)
       const stop = terms.signal
       let endedDuringStop = false

@@ -2,7 +2,8 @@
 
 'use strict'
 
-const { clearTimeout, monotonic, setTimeout } = require('./clock.cjs')
+const { clearTimeout, monotonic, pendingIO, setTimeout } = require('./clock.cjs')
+const { OtherCluster, clusterInBody } = require('./cluster.cjs')
 const { Pool } = require('./connection.cjs')
 const { CoorddError, NoLeader, responseError } = require('./errors.cjs')
 const { util: { inspect } } = require('./loader.cjs').builtins
@@ -25,7 +26,17 @@ const { decodeUTF8 } = require('./response.cjs')
  *   the moment when the request has been sent, the others from the start of the exchange
  */
 /** @typedef {import('./attempt.cjs').Attempt} Attempt */
+/** @typedef {import('./cluster.cjs').Cluster} Cluster */
 /** @typedef {import('./connection.cjs').Connection} Connection */
+
+/**
+ * @typedef {object} Sender what an endpoint needs to keep requests within the client's cluster
+ * @property {import('./cluster.cjs').Binding} binding
+ * @property {(cluster: Cluster) => Pick<Message, 'method' | 'path' | 'headers'>} lookup
+ */
+
+/** Every release serves this path without a login, and without its disk or its peers. */
+const probePath = '/livez'
 
 /** The cause of the error of an attempt that timed out. */
 const attemptTimedOut = new Error('request timed out')
@@ -65,14 +76,18 @@ class Latency {
 class Endpoint {
   #host
   #pool
+  #sender
+  /** @type {boolean | undefined} the node ignores Coordd-Cluster; undefined until it responds */
+  #needsLookup
   /** Of probes. */
   latency = new Latency()
 
   /**
-   * @param {URL} url @param {string | Buffer | undefined} ca
+   * @param {Sender} sender @param {URL} url @param {string | Buffer | undefined} ca
    * @param {import('./certificate.cjs').ClientCertificate} [certificate]
    */
-  constructor(url, ca, certificate) {
+  constructor(sender, url, ca, certificate) {
+    this.#sender = sender
     this.origin = url.origin
     if (ca && url.protocol !== 'https:') {
       throw new TypeError(`an authority is for addresses with https://, not for ${url.origin}`)
@@ -85,14 +100,13 @@ class Endpoint {
   }
 
   /**
-   * Sends a request without an effect. Every release serves its path without a login, and without
-   * its disk or its peers.
+   * Sends a request without an effect.
    * @param {Pick<Message, 'signals' | 'background'>} options
    * @param {Timeouts} timeouts @param {Attempt} attempt
    * @returns {Promise<number>} the status of the response
    */
   probe({ signals, background }, timeouts, attempt) {
-    const message = { method: 'HEAD', path: '/livez', headers: '', signals, background }
+    const message = { method: 'HEAD', path: probePath, headers: '', signals, background }
     return this.send(message, timeouts, attempt)
   }
 
@@ -102,12 +116,26 @@ class Endpoint {
    */
   async send(message, timeouts, attempt) {
     const { method, matches, signals } = message
+    const cluster = attempt.cluster ??= this.#sender.binding.current
+    // A request on a closed connection would seem to have reached the node.
+    if (this.#pool.mayBeStale) await pendingIO()
     throwIfAborted(signals)
-    const connection = this.#pool.acquire()
-    await this.#exchange(connection, message, timeouts, attempt)
+    let connection = this.#pool.acquire()
+    const unchecked = this.#needsLookup ?? Boolean(cluster.id)
+    if (unchecked && connection.lookedUp !== cluster && message.path !== probePath) {
+      await this.#lookUp(connection, cluster, message, timeouts, attempt)
+      if (connection.response.done && !connection.reusable) {
+        connection.close()
+        connection = this.#pool.acquire()
+      }
+    }
+    if (!connection.error) {
+      const header = cluster.id && `Coordd-Cluster: ${cluster.id}\r\n`
+      await this.#exchange(connection, message, timeouts, attempt, header, method !== 'HEAD')
+    }
     if (isStream(message, connection)) return connection
-    const { error, certificateProblem, response: { status, body, done, reusable } } = connection
-    this.#pool.release(connection)
+    const { error, certificateProblem, response } = connection
+    const { status, body, done, reusable } = response
     if (error && !done) {
       throwIfAborted(signals)
       // After a suspend or a failover, the other idle connections are probably dead too.
@@ -116,9 +144,24 @@ class Endpoint {
       throw new NoLeader(`no response from ${this.origin}: ${reason}`,
         { code: 'TIMEOUT', retryable: true, cause: error })
     }
-    if (method === 'HEAD') return status
     const text = decodeUTF8(body)
-    const document = parseJSON(text)
+    const document = body ? parseJSON(text) : undefined
+    if (response.clusterID || response.fromNode) {
+      this.#needsLookup = !response.clusterID
+      const reported = response.clusterID || clusterInBody(document)
+      const other = reported && !cluster.confirm(reported)
+      const mayLearn = !cluster.id && status < 500 && status !== 401
+      if (other) {
+        await this.#undo(connection, document?.token, message, timeouts, attempt)
+        throw this.#reject(connection, cluster, reported, attempt)
+      }
+      if (mayLearn && connection.lookedUp !== cluster && connection.reusable) {
+        await this.#lookUp(connection, cluster, message, timeouts, attempt)
+      }
+      attempt.confirmed = Boolean(reported) || connection.lookedUp === cluster
+    }
+    this.#pool.release(connection)
+    if (method === 'HEAD') return status
     if (status === 200 && document && matches?.(document)) return document
     // The idle connections may have the same expired certificate.
     if ((status === 401 || status === 503) && !reusable) this.closeIdleConnections()
@@ -132,13 +175,60 @@ class Endpoint {
   }
 
   /**
+   * Checks the cluster of a node that may execute a request for any cluster.
+   * @param {Connection} connection @param {Cluster} cluster
+   * @param {Message} message @param {Timeouts} timeouts @param {Attempt} attempt
+   */
+  async #lookUp(connection, cluster, { signals, background }, { connect }, attempt) {
+    const expected = cluster.id
+    const lookup = { ...this.#sender.lookup(cluster), matches: Boolean, signals, background }
+    await this.#exchange(connection, lookup, { connect, response: connect }, attempt)
+    const { done, status, body, clusterID, fromNode } = connection.response
+    if (!done) return
+    if (status < 500) { // after a denial, only the responses can reveal the cluster
+      connection.lookedUp = cluster
+      this.#needsLookup = fromNode && !clusterID
+    }
+    let reported = clusterID
+    if (fromNode && !reported) reported = status === 200 ? expected : clusterInBody(parseJSON(body))
+    if (reported && !cluster.confirm(reported)) {
+      throw this.#reject(connection, cluster, reported, attempt)
+    }
+  }
+
+  /**
+   * Releases a grant of another cluster. If the release fails, the TTL frees the lock.
+   * @param {Connection} connection @param {unknown} token
+   * @param {Message} acquire @param {Timeouts} timeouts @param {Attempt} attempt
+   */
+  async #undo(connection, token, acquire, timeouts, attempt) {
+    if (typeof token !== 'string' || !/^[\w-]+$/.test(token) || !connection.reusable) return
+    const release = { ...acquire, method: 'DELETE', body: undefined }
+    await this.#exchange(connection, release, timeouts, attempt, `Coordd-Token: ${token}\r\n`)
+  }
+
+  /**
+   * Returns the error of an attempt at a node of another cluster.
+   * @param {Connection} connection @param {Cluster} cluster @param {string} reported
+   * @param {Attempt} attempt
+   */
+  #reject(connection, cluster, reported, attempt) {
+    connection.close() // behind a load balancer, a new connection may reach another node
+    attempt.sent = false
+    const cause = new OtherCluster(this.origin, reported, cluster.id)
+    return new NoLeader(cause.message, { code: 'TIMEOUT', retryable: true, cause })
+  }
+
+  /**
    * Resolves when the response is complete, a stream has begun, or the connection has failed.
    * @param {Connection} connection
    * @param {Message} message @param {Timeouts} timeouts @param {Attempt} attempt
+   * @param {string} header an extra line @param {boolean} counts as the attempt's own request
    * @returns {Promise<void>}
    */
-  #exchange(connection, message, timeouts, attempt) {
-    const { method, path, headers, body = '', signals, background } = message
+  #exchange(connection, message, timeouts, attempt, header = '', counts = false) {
+    const { method, path, body = '', signals, background } = message
+    const headers = message.headers + header
     const length = body && `Content-Length: ${Buffer.byteLength(body)}\r\n`
     const head = `${method} ${path} HTTP/1.1\r\nHost: ${this.#host}\r\n${headers}${length}\r\n`
     const deadline = monotonic() + timeouts.response
@@ -167,7 +257,7 @@ class Endpoint {
       const onReady = () => {
         connection.onChange = onResponse
         if (connection.error) return onResponse()
-        attempt.sent ||= method !== 'HEAD'
+        attempt.sent ||= counts
         connection.write(head + body)
         allow(timeouts.silence ?? Infinity)
       }

@@ -43,6 +43,7 @@ function pollingController(poll, onReason) {
 class Hold {
   #context
   #target
+  #cluster
   #headers
   /** @type {Record<string, string>} */
   #releaseHeaders
@@ -85,6 +86,7 @@ class Hold {
     this.fence = BigInt(grant.value.fence)
     this.#context = context
     this.#target = target
+    this.#cluster = grant.cluster
     this.#headers = { 'Coordd-Token': grant.value.token }
     this.#releaseHeaders = spentKey // the cluster need not retain the result for a retry
       ? { 'Coordd-Token': grant.value.token, 'Idempotency-Release': spentKey }
@@ -141,6 +143,7 @@ class Hold {
       this.#extend(await this.#context.transport.request('PUT', this.#target.path, {
         ...request,
         headers: this.#headers,
+        onlyIn: this.#cluster,
         matches: document => document.fence === fence && milliseconds(document.expires_in) >= 0,
       }))
     } catch (err) {
@@ -182,9 +185,12 @@ class Hold {
     this.#timer?.ref()
   }
 
-  /** Returns the rest of the lease in milliseconds, and ends the hold if the lease has expired. */
+  /** Returns the rest of the lease in milliseconds, and ends a hold that is not valid. */
   remaining() {
     if (this.#invalidation && !this.#ending) this.endByClose(this.#invalidation)
+    if (this.#cluster.successor && !this.#ending) {
+      this.lose(this.#cluster.leftError(), this.#cluster.replacement)
+    }
     if (this.#ending) return 0
     const left = this.#lease.left(now())
     if (!left) {
@@ -244,24 +250,26 @@ class Hold {
     return this.#released
   }
 
+  /** @returns {Request} what identifies the hold in a request that releases it */
+  get #identity() { return { headers: this.#releaseHeaders, onlyIn: this.#cluster } }
+
   async #sendFailure() {
-    const headers = this.#releaseHeaders
     try {
       await this.#context.transport.request('POST', `${this.#target.path}/fail`, {
+        ...this.#identity,
         params: { reason: this.failure },
-        headers,
         matches: ({ name, state }) => name === this.name && state === 'RELEASED',
       })
     } catch (err) {
       // Nodes before 0.4.0 lack the route. A plain release also counts as a failure.
       const background = isRetryable(err) // an outage has used up the caller's timeout
-      const released = this.#context.release(this.#target, { headers, background })
+      const released = this.#context.release(this.#target, { ...this.#identity, background })
       if (!background) await released
     }
   }
 
   async #sendRelease() {
-    const err = await this.#context.release(this.#target, { headers: this.#releaseHeaders })
+    const err = await this.#context.release(this.#target, this.#identity)
     if (!(err instanceof Error) || isRetryable(err) || hasCode(err, 'CLOSED') || this.lost) return
     if (!hasCode(err, 'NOT_HELD', 'WRONG_CLUSTER')) {
       warn('COORDD_RELEASE', `cannot release the lock ${inspect(this.name)}, which expires ` +
@@ -287,7 +295,7 @@ class Hold {
     const timeout = Math.max(transport.timeout, this.remaining())
     // Deferred, so that the holder is notified first and a listener's release() finds #released.
     const response = Promise.resolve().then(() =>
-      transport.request('POST', path, { ...request, headers: this.#releaseHeaders, timeout }))
+      transport.request('POST', path, { ...request, ...this.#identity, timeout }))
     this.#released = this.#context.track(response.then(() => {}, () => this.#sendRelease()))
     this.#endAsReleased()
     return response

@@ -5,16 +5,18 @@
 const { checkCount } = require('./arguments.cjs')
 const { monotonic } = require('./clock.cjs')
 const { formatDuration } = require('./duration.cjs')
-const { hasCode } = require('./errors.cjs')
-const { crypto } = require('./loader.cjs').builtins
+const { CoorddError, hasCode } = require('./errors.cjs')
+const { crypto, util: { inspect } } = require('./loader.cjs').builtins
 const { isInteger } = require('./results.cjs')
 const { idempotencyKey, maxTimeout } = require('./transport.cjs')
 
+/** @typedef {import('./cluster.cjs').Cluster} Cluster */
 /** @typedef {import('./context.cjs').Context} Context */
+/** @typedef {import('./transport.cjs').Request} Request */
 
 const maxBatch = 1000
 const sessionUse = 60_000 // how long one session serves the requests of a sequence
-// DENIED: a cluster that was bootstrapped again has given the session's ID to another client.
+// DENIED: another client has the session's ID, in a new cluster that its node did not report.
 const sessionGone = ['SESSION_EXPIRED', 'SESSION_UNKNOWN', 'DENIED']
 
 /**
@@ -22,6 +24,8 @@ const sessionGone = ['SESSION_EXPIRED', 'SESSION_UNKNOWN', 'DENIED']
  * @template T
  */
 class Source {
+  #binding
+  #cluster // of the items that are ready
   #draw
   #drawing = false
   /** @type {T[]} */
@@ -31,6 +35,8 @@ class Source {
 
   /** @param {Context} context @param {(needed: number) => Promise<T[]>} draw */
   constructor(context, draw) {
+    this.#binding = context.transport.binding
+    this.#cluster = this.#binding.current
     this.#draw = (/** @type {number} */ needed) => draw(needed).catch(context.fail)
   }
 
@@ -47,7 +53,9 @@ class Source {
     await undefined // lets the other calls of this tick join the batch
     while (this.#waiting.length) {
       try {
-        if (!this.#ready.length) {
+        if (!this.#ready.length || this.#cluster.successor) {
+          this.#ready = []
+          this.#cluster = this.#binding.current
           this.#ready = await this.#draw(Math.min(this.#waiting.length, maxBatch))
         }
         const items = this.#ready.splice(0, this.#waiting.length)
@@ -106,76 +114,151 @@ class Snowflake {
   }
 }
 
-/**
- * Returns a function that allocates ranges, one request at a time, each executed once. The requests
- * are numbered in one session, because an idempotency key would cost the cluster a session for
- * each request, and so for each number of a strict sequence.
- * @param {Context} context @param {string} path
- * @returns {(count: number) => Promise<bigint[]>} at least one number, and at most `count`
- */
-function allocator(context, path) {
-  // The session outlives the retries of its last request.
-  const ttl = formatDuration(Math.min(sessionUse + 2 * context.transport.timeout, maxTimeout))
-  const random = () => crypto.randomBytes(16).toString('base64')
-  let identity = { session: '', secret: '', seq: 0 }
-  let opened = -Infinity
-  return async count => {
+/** @typedef {{ first: bigint, step: bigint, count: number }} Range */
+
+/** Allocates the ranges of one sequence in one cluster, one request at a time. */
+class Allocator {
+  #context
+  #name
+  #path
+  #identity = { session: '', secret: '', seq: 0 }
+  #opened = -Infinity
+  /** @type {any} the latest description of the sequence */
+  description
+
+  /** @param {Context} context @param {string} name @param {string} path */
+  constructor(context, name, path) {
+    this.#context = context
+    this.#name = name
+    this.#path = path
+    this.cluster = context.transport.binding.current
+  }
+
+  /** @param {string} method @param {string} path @param {Request} request */
+  async #request(method, path, request) {
+    return (await this.#context.request(method, path, { ...request, onlyIn: this.cluster })).value
+  }
+
+  /** @param {any} document */
+  #matches = document => document.sequence?.name === this.#name
+
+  /** @returns {Promise<any>} undefined if the sequence does not exist */
+  async describe() {
+    const document = await this.#request('GET', this.#path, { matches: this.#matches })
+      .catch(err => { if (!hasCode(err, 'SEQ_NOT_FOUND')) throw err })
+    this.description = document?.sequence
+    return this.description
+  }
+
+  create() {
+    return this.#request('POST', this.#path, { headers: idempotencyKey(), matches: this.#matches })
+  }
+
+  /**
+   * Executes each allocation once. The requests are numbered in one session, because an idempotency
+   * key would cost the cluster a session for each number of a strict sequence.
+   * @param {number} count @returns {Promise<Range>} at least one number, and at most `count`
+   */
+  async allocate(count) {
     for (;;) {
-      const began = monotonic()
-      const reused = began - opened < sessionUse
-      if (!reused) {
-        const params = { ttl, owner: context.owner, secret: random(), nonce: random() }
-        const { value } = await context.request('POST', '/sessions', {
-          params, matches: document => isInteger(document.session),
-        })
-        identity = { session: value.session, secret: params.secret, seq: 0 }
-        opened = began
-      }
-      identity.seq++
+      const reused = monotonic() - this.#opened < sessionUse
+      if (!reused) await this.#openSession()
+      this.#identity.seq++
       try {
-        const { value } = await context.request('POST', `${path}/alloc`, {
-          params: { count, min_count: 1, ...identity },
+        const value = await this.#request('POST', `${this.#path}/alloc`, {
+          params: { count, min_count: 1, ...this.#identity },
           matches: range => isInteger(range.lo) && isInteger(range.step) &&
             Number(range.count) >= 1 && Number(range.count) <= count,
         })
-        const [first, step] = [BigInt(value.lo), BigInt(value.step)]
-        return Array.from({ length: Number(value.count) }, (_, i) => first + BigInt(i) * step)
+        return { first: BigInt(value.lo), step: BigInt(value.step), count: Number(value.count) }
       } catch (err) {
         if (!reused || !hasCode(err, ...sessionGone)) throw err
-        opened = -Infinity
+        this.#opened = -Infinity
       }
     }
   }
+
+  async #openSession() {
+    const { owner, transport } = this.#context
+    const began = monotonic()
+    // The session outlives the retries of its last request.
+    const ttl = formatDuration(Math.min(sessionUse + 2 * transport.timeout, maxTimeout))
+    const random = () => crypto.randomBytes(16).toString('base64')
+    const params = { ttl, owner, secret: random(), nonce: random() }
+    const { session } = await this.#request('POST', '/sessions', {
+      params, matches: document => isInteger(document.session),
+    })
+    this.#identity = { session, secret: params.secret, seq: 0 }
+    this.#opened = began
+  }
+}
+
+/**
+ * Throws unless the sequence of a later cluster continues after the last range of an earlier one.
+ * @param {string} name @param {Range & { cluster: Cluster }} last
+ * @param {{ first: bigint, step: bigint } | undefined} next undefined if the sequence is missing
+ */
+function checkContinued(name, last, next) {
+  const end = last.first + BigInt(last.count) * last.step
+  if (next && next.step * last.step > 0 && (next.first - end) * last.step >= 0) return
+  throw new CoorddError(`the sequence ${inspect(name)} would repeat numbers of cluster ` +
+    `${last.cluster.id}, which was replaced: create or advance the sequence so that it continues ` +
+    `past all numbers of that cluster, at ${end} or beyond`, { code: 'WRONG_CLUSTER' })
 }
 
 /** @param {Context} context @param {string} name @param {string} path @returns {Source<bigint>} */
 function sequenceSource(context, name, path) {
-  const allocate = allocator(context, path)
-  /** @param {any} document */
-  const matches = document => document.sequence?.name === name
-  /** @returns {Promise<boolean | undefined>} undefined if the sequence does not exist */
-  const readStrict = () => context.request('GET', path, { matches }).then(
-    ({ value }) => value.sequence.order === 'STRICT',
-    err => {
-      if (!hasCode(err, 'SEQ_NOT_FOUND')) throw err
-      return undefined
-    })
+  let allocator = new Allocator(context, name, path)
   let size = 1
   let lastDraw = -Infinity
-  /** @type {boolean | undefined} a strict sequence orders all clients' calls, so it has no cache */
-  let strict
+  /** @type {Range & { cluster: Cluster } | undefined} */
+  let last
+
+  /**
+   * Allocates the first range after a move. It creates no sequence, which would start again.
+   * @param {Range & { cluster: Cluster }} earlier @param {number} count
+   */
+  async function resume(earlier, count) {
+    const info = await allocator.describe()
+    if (info?.cycle) return allocator.allocate(count)
+    // Before the allocation, so that failing calls do not advance the sequence.
+    if (!info?.restored) { // otherwise RESTORED follows
+      checkContinued(name, earlier, info && { first: BigInt(info.next), step: BigInt(info.step) })
+    }
+    const range = await allocator.allocate(count)
+    checkContinued(name, earlier, range)
+    return range
+  }
+
+  /** @param {number} needed */
+  async function draw(needed) {
+    if (last && last.cluster !== allocator.cluster) return resume(last, needed)
+    if (size > needed && !allocator.description) await allocator.describe()
+    // A strict sequence orders all clients' calls, so it has no cache.
+    const cached = allocator.description && allocator.description.order !== 'STRICT'
+    const count = cached ? Math.max(needed, size) : needed
+    try {
+      return await allocator.allocate(count)
+    } catch (err) {
+      if (!hasCode(err, 'SEQ_NOT_FOUND')) throw err
+      await allocator.create()
+      return allocator.allocate(count)
+    }
+  }
+
   return new Source(context, async needed => {
     // Ranges grow only under load, so that few numbers are wasted when the program ends.
     size = monotonic() - lastDraw < 1000 ? Math.min(2 * size, maxBatch) : 1
     lastDraw = monotonic()
-    if (size > needed) strict ??= await readStrict()
-    const count = strict === false ? Math.max(needed, size) : needed
-    try {
-      return await allocate(count)
-    } catch (err) {
-      if (!hasCode(err, 'SEQ_NOT_FOUND')) throw err
-      await context.request('POST', path, { headers: idempotencyKey(), matches })
-      return allocate(count)
+    for (;;) {
+      if (allocator.cluster.successor) allocator = new Allocator(context, name, path)
+      try {
+        const { first, step, count } = await draw(needed)
+        last = { first, step, count, cluster: allocator.cluster }
+        return Array.from({ length: count }, (_, i) => first + BigInt(i) * step)
+      } catch (err) {
+        if (!allocator.cluster.successor || !hasCode(err, 'WRONG_CLUSTER')) throw err
+      }
     }
   })
 }

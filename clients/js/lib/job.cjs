@@ -106,11 +106,12 @@ function parseOptions(options) {
 function unmarkedError(name, result, cause, uncertain) {
   const ran = `the job ${inspect(result.key)} of ${inspect(name)} ran, but`
   const consequence = `so it may run again: ${cause.message}`
-  const ErrorClass = cause instanceof LockLost ? LockLost : CoorddError
+  const code = hasCode(cause, 'WRONG_CLUSTER') ? 'NOT_HELD' : cause.code
+  const ErrorClass = cause instanceof LockLost || code === 'NOT_HELD' ? LockLost : CoorddError
   const error = uncertain && !(cause instanceof LockLost)
     ? new CoorddError(`${ran} its mark is unconfirmed, ${consequence}`,
       { code: 'OUTCOME_UNKNOWN', cause })
-    : new ErrorClass(`${ran} was not marked, ${consequence}`, { code: cause.code, cause })
+    : new ErrorClass(`${ran} was not marked, ${consequence}`, { code, cause })
   return Object.assign(error, { result })
 }
 

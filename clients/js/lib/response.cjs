@@ -36,6 +36,12 @@ class ResponseParser {
 
   get done() { return this.#state === 'done' }
 
+  /** The cluster ID in the header; empty if there is none. */
+  get clusterID() { return /\ncoordd-cluster:(.*)/.exec(this.head)?.[1].trim() ?? '' }
+
+  /** Whether the response is a node's, and not a proxy's own. Every release sends this header. */
+  get fromNode() { return this.head.includes('\nx-content-type-options:') }
+
   /** Whether the connection can carry another request. */
   get reusable() { return this.done && this.#persistent && !this.#input }
 

@@ -6,12 +6,14 @@ const { parseAddresses } = require('./arguments.cjs')
 const { Attempt } = require('./attempt.cjs')
 const { ClientCertificate } = require('./certificate.cjs')
 const { monotonic, now, sleep } = require('./clock.cjs')
+const { Binding, OtherCluster, Survey } = require('./cluster.cjs')
 const { parseDuration } = require('./duration.cjs')
 const { Endpoint, Latency, attemptTimedOut } = require('./endpoint.cjs')
 const { CoorddError, hasCode } = require('./errors.cjs')
 const { crypto, fs, util: { inspect } } = require('./loader.cjs').builtins
 const { Monitor } = require('./monitor.cjs')
 
+/** @typedef {import('./cluster.cjs').Cluster} Cluster */
 /** @typedef {import('./lease.cjs').Reading} Reading */
 /** @typedef {Record<string, string>} Strings */
 
@@ -22,6 +24,7 @@ const { Monitor } = require('./monitor.cjs')
  * @property {Reading} received
  * @property {boolean} retried an earlier attempt may still be in flight
  * @property {Monitor} monitor of the node that responded
+ * @property {Cluster} cluster that responded
  */
 
 /**
@@ -52,12 +55,17 @@ const { Monitor } = require('./monitor.cjs')
  * @property {boolean} [repeatable] false if a late duplicate does harm. Such a request follows a
  *   probe, and is not interrupted once it has been sent.
  * @property {Attempts} [attempts] updated for the caller
+ * @property {Cluster} [onlyIn] the request fails with WRONG_CLUSTER once the client has left it
+ * @property {(cluster: Cluster) => void} [onQueued] called if a cluster may have queued the wait,
+ *   which then continues only there
  */
 
 const maxTimeout = 86_400_000 // far below the delay at which Node's timers overflow
 const waitGrace = 1000 // how late the response to a wait may arrive
 const retryGrace = 2000 // how long after the end of a wait a failed attempt is retried
 const minShare = 500 // a healthy node needs less time for a renewal
+const maxHealthCheck = 500
+const namedPath = /^\/(?:locks|elections|jobs|sequences)\/([^/]+)/
 // A wrong CA, or another protocol than TLS or HTTP.
 const permanentFailure = /CERT|SIGNATURE|EPROTO|WRONG_VERSION|PACKET_LENGTH|_ALERT_|NOT_HTTP/
 
@@ -81,6 +89,8 @@ class Transport {
   #lastRejection = -Infinity
   #headers = ''
   #namespace
+  #name = 'default' // of the latest request: a user may have access to only some names
+  binding = new Binding()
   /** @type {(() => void) | undefined} */
   onSuccess
 
@@ -109,7 +119,7 @@ class Transport {
     }
     const authority = ca && !ca.includes('-----BEGIN') ? fs.readFileSync(ca) : ca
     const certificate = hasCert ? new ClientCertificate(authority, cert, key) : undefined
-    this.#endpoints = urls.map(url => new Endpoint(url, authority, certificate))
+    this.#endpoints = urls.map(url => new Endpoint(this, url, authority, certificate))
     this.#monitors = this.#endpoints.map(endpoint =>
       new Monitor(endpoint, this.#endpoints, this.#latency, (frozen, other) => {
         if (this.#endpoints[this.#current] !== frozen) return
@@ -146,8 +156,19 @@ class Transport {
     let interruptions = 0
     let rejectedSince = Infinity
     let uncertainError, retryableError
-    for (let backoff = 20; ; backoff = Math.min(2 * backoff, 500)) {
-      const index = this.#current
+    let { onlyIn } = request
+    /** @type {Survey | undefined} */
+    let survey
+    const foreign = new Map() // the other cluster that each address has reported
+    let backoff = 20
+    let index = 0
+    const name = namedPath.exec(path)?.[1]
+    this.#name = name ?? this.#name
+    for (;;) {
+      const cluster = this.binding.current
+      if (onlyIn && onlyIn !== cluster) throw onlyIn.leftError()
+      if (survey?.cluster !== cluster) survey = undefined
+      index = survey ? (index + 1) % this.#endpoints.length : this.#current
       const began = monotonic()
       const limit = Math.min(
         attemptTimeout + (wait ? connectTimeout : 0), start + timeout - began, end - began,
@@ -158,6 +179,7 @@ class Transport {
       const endpoint = this.#endpoints[index]
       const monitor = this.#monitors[index]
       const attempt = new Attempt(monitor.watch)
+      attempt.cluster = cluster
       attempt.interruptions = interruptions
       attempt.repeatable = repeatable
       // A retry of a short wait could arrive after its end, and begin another wait.
@@ -169,28 +191,55 @@ class Transport {
         const sent = now()
         const value = await endpoint.send(message, timeouts, attempt)
         if (!wait) this.#latency.record(monotonic() - began)
+        if (wait) request.onQueued?.(cluster)
+        survey?.abandon()
         this.onSuccess?.()
-        return { value, sent, received: now(), retried, monitor }
+        return { value, sent, received: now(), retried, monitor, cluster }
       } catch (err) {
         const delivered = attempt.sent
+        const uncertain = delivered && hasCode(err, 'TIMEOUT', 'OUTCOME_UNKNOWN', 'NOT_COORDD')
         attempts.sent ||= delivered
+        if (wait && (uncertain || delivered && (attempt.confirmed || attempt.slow))) {
+          onlyIn = cluster
+          request.onQueued?.(cluster)
+        }
         if (!(err instanceof CoorddError && (err.retryable || err.code === 'NOT_COORDD'))) {
           if (!wait) this.#latency.record(monotonic() - began)
+          survey?.abandon()
           throw err
         }
         retried = true
         interruptions = attempt.interrupted ? interruptions + 1 : 0
         if (request.signals?.some(signal => signal.aborted && signal.reason === err)) throw err
-        if (this.#current === index) this.#current = (index + 1) % this.#endpoints.length
         const cause = /** @type {any} */ (err.cause)
         const rejected = !cause && err.code !== 'NOT_COORDD'
+        const timedOut = cause === attemptTimedOut
         const failed = monotonic()
+        const mayStay = wait && delivered && timedOut && failed < waitEnd && !attempt.interrupted
+        const stays = mayStay && await this.#serves(endpoint, `/locks/${name}`, request, limit)
+        if (this.#current === index && !stays) this.#current = (index + 1) % this.#endpoints.length
+        if (cause instanceof OtherCluster) {
+          foreign.set(index, cause.reported)
+          survey ??= new Survey(this.binding, cluster, cause)
+        } else {
+          foreign.delete(index)
+        }
+        if (survey?.add(cause, this.#endpoints.length)) {
+          start += failed - began // a survey must be able to finish
+          end += failed - began
+          continue
+        }
+        survey?.abandon()
+        survey = undefined
+        if (foreign.size === this.#endpoints.length && new Set(foreign.values()).size > 1) {
+          throw new CoorddError(`the addresses belong to several clusters: ${err.message}`,
+            { code: 'WRONG_CLUSTER', cause })
+        }
         if (rejected) this.#lastRejection = failed
-        if (delivered && hasCode(err, 'TIMEOUT', 'OUTCOME_UNKNOWN', 'NOT_COORDD')) {
+        if (uncertain) {
           attempts.uncertain = true
           if (err.retryable) uncertainError = err
         }
-        const timedOut = cause === attemptTimedOut
         if (timedOut && delivered && failed >= waitEnd) throw waitOverdue
         // An attempt overruns its timeout only if this process was paused, which is no outage.
         const paused = Math.max(0, failed - began - (delivered ? limit : timeouts.connect))
@@ -231,7 +280,34 @@ class Transport {
       const paused = Math.max(0, monotonic() - wake)
       start += paused
       end += paused
+      backoff = Math.min(2 * backoff, 500)
     }
+  }
+
+  /**
+   * Reports whether a node at which a wait was silent reaches the leader. A probe would not
+   * suffice, because a partitioned node keeps its waits silent too.
+   * @param {Endpoint} endpoint @param {string} path @param {Request} request @param {number} limit
+   */
+  async #serves(endpoint, path, { signals, background }, limit) {
+    if (this.#endpoints.length === 1 || !this.binding.current.id) return false
+    const timeout = Math.min(limit / 4, maxHealthCheck)
+    const check = new Attempt()
+    const message = this.#message('HEAD', path, { signals, background })
+    // The next attempt reports an abort.
+    const status = await endpoint.send(message, { connect: timeout, response: timeout }, check)
+      .catch(() => 0)
+    return status === 200 && check.confirmed
+  }
+
+  /**
+   * Returns a read that needs no leader. Every release rejects it in another cluster.
+   * @param {Cluster} cluster
+   */
+  lookup({ id }) {
+    const query = () => ({ cluster: id || 'unknown' })
+    const { method, path, headers } = this.#message('GET', `/stale/locks/${this.#name}`, { query })
+    return { method, path, headers }
   }
 
   /**

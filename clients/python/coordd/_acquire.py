@@ -95,6 +95,7 @@ class _Acquirer:
     def __init__(self, core: Core, state: State, spec: Spec, call: Call) -> None:
         self.core, self.state, self.spec, self.call = core, state, spec, call
         self.hold: Optional[Hold] = None  # the latest, for cleanup after an interrupt
+        call.waited_in = None  # an election's run uses one Call for all campaigns
         self.ttl = core.ttl if spec.ttl is None else spec.ttl
         self.params: Json = {"ttl": format_duration(self.ttl), "keep_place": True,
                              "owner": core.owner(), **spec.params}
@@ -134,7 +135,8 @@ class _Acquirer:
                 if not isinstance(grant, Grant):
                     call.unresolved -= 1
                     raise grant
-                hold = self.hold = Hold(self.core, self.state, path, self.ttl, grant,
+                assert call.cluster is not None
+                hold = self.hold = Hold(self.core, self.state, call.cluster, path, self.ttl, grant,
                                         key if call.sends == 1 else None)
                 if grant.expires_in == 0 and "key" in params:  # the job may have run since
                     hold.lose("its grant had expired on arrival")
@@ -191,6 +193,7 @@ class _Acquirer:
     def _withdraw_later(self, params: Json, headers: dict[str, str]) -> None:
         call = Call()
         call.process = self.state.process
+        call.waited_in = self.call.cluster
         sleep(_IN_FLIGHT)
         with contextlib.suppress(CoorddError):  # the TTL frees the lock
             self._withdraw(call, params, headers, self.ttl)

@@ -7,6 +7,7 @@ import socket
 import ssl
 from typing import Callable, Optional, TypeVar
 
+from ._cluster import Cluster
 from ._errors import closed_error, error
 from ._runtime import Flag, process, reraise_interrupt
 from ._time import monotonic
@@ -35,6 +36,8 @@ class Call:
         self.sent = False  # the latest attempt may have reached a node
         self.sends = 0  # how often a request was written to a connection
         self.unresolved = 0  # attempts that were sent and not definitely rejected
+        self.cluster: Optional[Cluster] = None  # of the latest attempt
+        self.waited_in: Optional[Cluster] = None  # the cluster that may have queued the call
 
     def check(self) -> None:
         if self.process is not process():  # greenlets and generators survive a fork
@@ -53,6 +56,8 @@ class Attempt:
     """One attempt of a call at one node. Another thread can interrupt a slow attempt."""
 
     sock: Optional[socket.socket] = None
+    cluster: Optional[Cluster] = None  # default: the client's at the start of the exchange
+    confirmed = False  # the response came from that cluster
     slow = interrupted = ended = False
     slow_after = SLOW
     interruptions = 0  # of the earlier attempts of the same request

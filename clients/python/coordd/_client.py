@@ -57,6 +57,10 @@ def connect(addresses: Optional[Addresses] = None, user: Optional[str] = None,
 class Client:
     """Acquires locks and generates IDs. Threads may share a client.
 
+    The client stays with the first cluster that responds. It moves, with a warning, only if every
+    address refuses connections or reports the same new cluster. Its locks are then lost, and its
+    waits fail with the code WRONG_CLUSTER.
+
     After a fork, the child can use the client, but has none of the parent's locks or numbers.
     """
 
@@ -238,7 +242,7 @@ class Sequence:
         self.name, self._source = name, Source(client._core, name, "NUMBER")
 
     def next(self) -> int:
-        """Returns the next number."""
+        """Returns the next number. Fails with WRONG_CLUSTER if a new cluster would repeat one."""
         return self._source.number()
 
 

@@ -14,6 +14,7 @@ import weakref
 from typing import TYPE_CHECKING, Callable, Iterator, NoReturn, Optional, TypeVar
 
 from ._attempt import Call
+from ._cluster import Cluster
 from ._errors import closed_error
 from ._node import Json
 from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, join_green_threads, process,
@@ -23,7 +24,7 @@ from ._transport import Params, Transport
 
 if TYPE_CHECKING:
     from ._hold import Hold
-    from ._ids import Range
+    from ._ids import Block, Range
 
 T = TypeVar("T")
 
@@ -82,6 +83,7 @@ class Core:
     def __init__(self, transport: Transport, owner: Optional[str], ttl: float) -> None:
         self.transport, self.ttl, self.timeout = transport, ttl, transport.timeout
         self.closed = False
+        self.last_ranges: dict[str, Block] = {}  # by sequence; a child process inherits them
         self._owner = owner
         self._states: dict[object, State] = {}
         _cores.add(weakref.ref(self, _cores.discard))
@@ -124,11 +126,11 @@ class Core:
 
     def request(self, method: str, path: str, params: Params, parse: Callable[[Json], T],
                 headers: Optional[dict[str, str]] = None, call: Optional[Call] = None,
-                wait_end: float = math.inf) -> T:
+                wait_end: float = math.inf, only_in: Optional[Cluster] = None) -> T:
         self.check_open()
         self.state()
         return self.transport.send(call or Call(), method, path, params, parse, headers=headers,
-                                   wait_end=wait_end)[1]
+                                   wait_end=wait_end, only_in=only_in)[1]
 
     def close(self) -> None:
         self.revoke()

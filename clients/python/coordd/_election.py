@@ -193,7 +193,7 @@ class _BaseElection:
                          value=_args.encode(value))
 
     def _win(self, spec: Spec, call: Call, pause: float, wrap: Callable[[Hold], T]) -> T:
-        """Campaigns through any outage, even before the client has reached a node."""
+        """Campaigns through any outage, even the first, and again if the cluster is replaced."""
         warned = False
         while True:
             call.cancelled.wait(pause)
@@ -201,7 +201,8 @@ class _BaseElection:
                 return acquire(self._core, spec, call, wrap)
             except CoorddError as err:
                 reraise_interrupt(err)
-                if err.code not in OUTAGE:
+                moved = call.waited_in is not None and call.waited_in.successor
+                if err.code not in OUTAGE and not (moved and err.code == "WRONG_CLUSTER"):
                     raise
                 if not warned:
                     log.warning("campaign in election %r interrupted; retrying: %s", self.name, err)

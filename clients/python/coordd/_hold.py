@@ -11,6 +11,7 @@ from typing import Callable, NamedTuple, Optional
 
 from ._args import parse_duration
 from ._attempt import Call
+from ._cluster import Cluster
 from ._compat import CLOSE_RELEASE
 from ._core import Core, State
 from ._errors import OUTAGE, CoorddError, LockLost
@@ -86,10 +87,11 @@ class Listener:
 class Hold:
     """The state behind a Lock. The client references it, so a dropped Lock stays held."""
 
-    def __init__(self, core: Core, state: State, path: str, ttl: float, grant: Grant,
-                 spent_key: Optional[str]) -> None:
+    def __init__(self, core: Core, state: State, cluster: Cluster, path: str, ttl: float,
+                 grant: Grant, spent_key: Optional[str]) -> None:
         """`spent_key` is the idempotency key of the acquire, if no duplicate can be in flight."""
         self.core, self.state, self.path, self.ttl = core, state, path, ttl
+        self.cluster = cluster
         self.name, self.mode, self.fence = grant.name, grant.mode, grant.fence
         self.headers = {"Coordd-Token": grant.token}
         self.release_headers = dict(self.headers)
@@ -131,11 +133,14 @@ class Hold:
         return self.state.process is not process()
 
     def remaining(self) -> float:
-        """Checks the process and the clocks, and ends the hold if either rules it out."""
+        """Checks the process, the cluster and the clocks, and ends the hold if one rules it out."""
         if self._end:
             return 0.0
         if self.inherited:
             self.lose("it belongs to the process that forked this one")
+            return 0.0
+        if self.cluster.successor:
+            self.lose(self.cluster.replacement())
             return 0.0
         left = self.lease.left(now())
         if left == 0:
@@ -248,7 +253,8 @@ class Hold:
                 return
         try:
             self.core.transport.send(call, "DELETE", self.path, {}, self._parse_release,
-                                     headers=self.release_headers, timeout=timeout)
+                                     headers=self.release_headers, timeout=timeout,
+                                     only_in=self.cluster)
         except CoorddError as err:
             reraise_interrupt(err)
             if err.code in OUTAGE or err.code in ("CLOSED", "NOT_COORDD"):
@@ -271,7 +277,7 @@ class Hold:
         try:
             self.core.transport.send(call, "POST", self.path + "/fail", {"reason": reason},
                                      self._parse_release, headers=self.release_headers,
-                                     timeout=timeout)
+                                     timeout=timeout, only_in=self.cluster)
             self.freed = True
         except CoorddError as err:
             # Nodes before 0.4.0 lack the route. A plain release also counts as a failure.
@@ -296,7 +302,8 @@ class Hold:
             # A late duplicate of a proclamation would overwrite a newer value.
             sent, expires_in = self.core.transport.send(
                 call, "PUT", self.path, params, self._parse_renewal, headers=self.headers,
-                timeout=timeout, lease=lease, repeatable="value" not in params)
+                timeout=timeout, lease=lease, repeatable="value" not in params,
+                only_in=self.cluster)
         except CoorddError as err:
             reraise_interrupt(err)
             if err.code not in _NOT_HELD:

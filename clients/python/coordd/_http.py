@@ -7,6 +7,7 @@ Its header parser also costs more CPU time than the rest of a request.
 from __future__ import annotations
 
 import re
+import select
 import socket
 from http.client import BadStatusLine, HTTPException, RemoteDisconnected
 from typing import Optional
@@ -21,7 +22,8 @@ _READ_SIZE = 16 << 10  # the size of a TLS record
 _LINE_END = re.compile(rb"\r?\n")
 _HEAD_END = re.compile(rb"\n\r?\n")
 _STATUS = re.compile(rb"HTTP/1\.([01]) (\d{3})\b")
-_FRAMING = re.compile(rb"\n(content-length|transfer-encoding|connection):([^\r\n]*)")
+_FIELDS = re.compile(rb"\n(content-length|transfer-encoding|connection|coordd-cluster"
+                     rb"|x-content-type-options):([^\r\n]*)")
 _CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,8})[ \t]*(;|$)")
 
 
@@ -31,6 +33,9 @@ class Connection:
     def __init__(self, sock: socket.socket, certificate_problem: str = "") -> None:
         self.certificate_problem = certificate_problem  # why an earlier certificate was presented
         self.sock = sock
+        self.looked_up: object = None  # the Cluster with which a lookup has compared the node
+        self.cluster_id = ""  # in the latest response
+        self.from_node = False  # the latest response is a node's, and not a proxy's own
         self._timeout: Optional[float] = None
         self._input = self._output = b""
         self._persistent = False
@@ -42,7 +47,16 @@ class Connection:
     def reusable(self) -> bool:
         return self._persistent and self._left == 0 and not self._input
 
+    def dropped(self) -> bool:
+        """Reports whether the node has closed this idle connection."""
+        if not hasattr(select, "poll"):  # Windows, eventlet
+            return bool(select.select([self.sock], [], [], 0)[0])
+        poller = select.poll()
+        poller.register(self.sock, select.POLLIN)
+        return bool(poller.poll(0))
+
     def close(self) -> None:
+        self._persistent = False
         self.sock.close()
 
     def request(self, attempt: Attempt, data: bytes) -> int:
@@ -88,8 +102,10 @@ class Connection:
         start = _STATUS.match(head)
         if start is None:
             raise BadStatusLine(repr(head[:100]))
-        fields = dict(_FRAMING.findall(head.lower()))
+        fields = dict(_FIELDS.findall(head.lower()))
         length = fields.get(b"content-length", b"").strip()
+        self.cluster_id = fields.get(b"coordd-cluster", b"").strip().decode("ascii", "ignore")
+        self.from_node = b"x-content-type-options" in fields  # every release sends it
         self._persistent = start[1] == b"1" and b"close" not in fields.get(b"connection", b"")
         self._chunked = b"chunked" in fields.get(b"transfer-encoding", b"")
         if self._chunked or not length:

@@ -10,23 +10,27 @@ import os
 import secrets
 import threading
 import uuid
-from typing import Iterator, Optional
+from typing import Callable, Iterator, Optional, TypeVar
 
 from . import _args
+from ._cluster import Cluster
 from ._core import Core
-from ._errors import CoorddError
+from ._errors import CoorddError, error
 from ._node import Json, Mismatch, expect
 from ._runtime import process, processes, reraise_interrupt
 from ._time import monotonic, wall_ns
 
+T = TypeVar("T")
+
 _SESSION_USE = 60.0  # how long one session serves allocations
-_SESSION_OVER = ("SESSION_EXPIRED", "SESSION_UNKNOWN", "DENIED")  # DENIED: after a restore
+# DENIED: another client has the session's ID, in a new cluster that its node did not report.
+_SESSION_OVER = ("SESSION_EXPIRED", "SESSION_UNKNOWN", "DENIED")
 _MAX_UUID7_RANGE = 1_000_000
 _MAX_SNOWFLAKES = 1000  # in one request
 
 
 @dataclasses.dataclass(frozen=True)
-class _Block:
+class Block:
     """An allocated range. Advancing `drawn` is atomic, so drawing needs no mutex."""
 
     lo: int
@@ -35,9 +39,19 @@ class _Block:
     domain: int
     sequence: int
     drawn: Iterator[int]
+    cluster: Cluster
+
+    def check_continued(self, name: str, first: Optional[int], step: int) -> None:
+        """Raises unless the sequence of a later cluster continues after this range."""
+        end = self.lo + self.size * self.step
+        if first is None or step * self.step < 0 or (first - end) * self.step < 0:
+            raise error("WRONG_CLUSTER",
+                        f"sequence {name!r} would repeat numbers of cluster {self.cluster.id}, "
+                        f"which was replaced: create or advance the sequence so that it continues "
+                        f"past all numbers of that cluster, at {end} or beyond")
 
 
-Drawn = tuple[int, _Block]
+Drawn = tuple[int, Block]
 
 
 class Range:
@@ -46,10 +60,12 @@ class Range:
     def __init__(self, core: Core, name: str, purpose: str) -> None:
         self.core, self.name, self.purpose = core, name, purpose
         self.path, self.process = _args.path("sequences", name), process()
-        self.block = _Block(0, 0, 1, 0, 0, itertools.count())
+        self.cluster = core.transport.binding.current()  # of the session and the description
+        self.block = Block(0, 0, 1, 0, 0, itertools.count(), self.cluster)
         self.size = 1 if purpose == "NUMBER" else 100
         self.max_size = 0  # 0: the sequence is not known yet
         self.sequence_id = 0  # stays 0 for the cluster's own sequence of UUID7s
+        self.cycles = False
         self.filled = self.opened = -math.inf
         self.session: Json = {}  # with the last `seq`
         self._gates: dict[object, threading.RLock] = {}
@@ -58,7 +74,9 @@ class Range:
     def cached(self) -> Optional[Drawn]:
         block = self.block
         index = next(block.drawn)
-        return (block.lo + index * block.step, block) if index < block.size else None
+        if index < block.size and not block.cluster.successor:
+            return block.lo + index * block.step, block
+        return None
 
     def take(self) -> Drawn:
         drawn = self.cached()
@@ -79,9 +97,11 @@ class Range:
                 self._filling = False
         if self.block is before or (block.lo - self.block.lo) * block.step > 0:  # keeps the order
             self.block = block
+            if self.purpose == "NUMBER":
+                self.core.last_ranges[self.name] = block
         return block.lo, block
 
-    def _allocate(self, nested: bool) -> _Block:
+    def _allocate(self, nested: bool) -> Block:
         now = monotonic()
         if now - self.filled < 1:
             self.size *= 2
@@ -89,14 +109,22 @@ class Range:
             self.size = max(1, self.size // 2)
         retried = False
         while True:
-            limit = self.max_size
-            if not limit:
-                limit = _MAX_UUID7_RANGE if self.purpose == "UUID7" else self._describe()
-            size = min(self.size, limit)
-            self.size, self.max_size = size, limit
+            cluster = self.core.transport.binding.current()
+            if cluster is not self.cluster:
+                self.max_size = 0
+                self.opened = -math.inf
+                self.cluster = cluster
             try:
+                limit = self.max_size
+                if not limit or self._earlier_range():
+                    limit = _MAX_UUID7_RANGE if self.purpose == "UUID7" else self._describe()
+                size = min(self.size, limit)
+                self.size, self.max_size = size, limit
                 block = self._request(size, nested)
+                self._check_continues(block.lo, block.step)
             except CoorddError as err:
+                if err.code == "WRONG_CLUSTER" and cluster.successor:
+                    continue
                 if err.code != "SEQ_NOT_FOUND" or retried:
                     raise
                 self.max_size, retried = 0, True  # the sequence was deleted
@@ -104,14 +132,29 @@ class Range:
                 self.filled = now
                 return block
 
-    def _request(self, size: int, nested: bool) -> _Block:
+    def _earlier_range(self) -> Optional[Block]:
+        """Returns the last range of the sequence, if that range came from a replaced cluster."""
+        last = self.core.last_ranges.get(self.name) if self.purpose == "NUMBER" else None
+        return last if last is not None and last.cluster is not self.cluster else None
+
+    def _check_continues(self, first: Optional[int], step: int) -> None:
+        last = self._earlier_range()
+        if last is not None and not self.cycles:
+            last.check_continued(self.name, first, step)
+
+    def _send(self, method: str, path: str, params: Json, parse: Callable[[Json], T],
+              headers: Optional[dict[str, str]] = None) -> T:
+        return self.core.request(method, path, params, parse, headers, only_in=self.cluster)
+
+    def _request(self, size: int, nested: bool) -> Block:
         """Allocates exactly once, however often the request is sent.
 
         An idempotency key would cost the cluster a session for each number of a strict sequence,
         so requests are numbered in one session instead.
         """
+        cluster = self.cluster
 
-        def parse(response: Json) -> _Block:
+        def parse(response: Json) -> Block:
             count = int(response["count"])
             if not 1 <= count <= size:
                 raise Mismatch(f"received {count} numbers, but requested {size}")
@@ -119,23 +162,23 @@ class Range:
             if sequence_id != self.sequence_id and self.purpose != "UUID7":
                 self._describe()  # a sequence that was deleted and created again has a new ID
             expect("sequence ID", sequence_id, self.sequence_id)
-            return _Block(int(response["lo"]), count, int(response["step"]),
-                          int(response["domain"]), sequence_id, itertools.count(1))
+            return Block(int(response["lo"]), count, int(response["step"]),
+                         int(response["domain"]), sequence_id, itertools.count(1), cluster)
 
         path = self.path + "/alloc"
         params = {"count": size, "min_count": 1, "purpose": self.purpose}
         if self.purpose != "NUMBER":  # a gap between UUIDs is harmless
-            return self.core.request("POST", path, params, parse)
+            return self._send("POST", path, params, parse)
         if nested or self.process is not process():  # another request may be using the session
             key = {"Idempotency-Key": secrets.token_hex(16)}
-            return self.core.request("POST", path, params, parse, key)
+            return self._send("POST", path, params, parse, key)
         while True:
             reused = monotonic() - self.opened < _SESSION_USE
             if not reused:
                 self._open_session()
             self.session["seq"] += 1
             try:
-                return self.core.request("POST", path, {**params, **self.session}, parse)
+                return self._send("POST", path, {**params, **self.session}, parse)
             except CoorddError as err:
                 if err.code not in _SESSION_OVER or not reused:
                     raise
@@ -146,27 +189,35 @@ class Range:
         ttl = min(_SESSION_USE + 2 * self.core.timeout, 86_400)  # outlasts the last retry
         params = {"ttl": _args.format_duration(ttl), "owner": self.core.owner(), "secret": secret,
                   "nonce": secrets.token_hex(16)}
-        session = self.core.request("POST", "/sessions", params, lambda r: int(r["session"]))
+        session = self._send("POST", "/sessions", params, lambda r: int(r["session"]))
         self.session = {"session": str(session), "secret": secret, "seq": 0}
         self.opened = now
 
     def _describe(self) -> int:
         """Returns the largest range of the sequence, and creates the sequence if necessary."""
 
-        def parse(response: Json) -> int:
-            info = response["sequence"]
+        def parse(response: Json) -> Json:
+            info: Json = response["sequence"]
             expect("sequence", info["name"], self.name)
             self.sequence_id = int(info["sequence_id"])
-            return 1 if info["order"] == "STRICT" else int(info["max_range"])
+            self.cycles = bool(info.get("cycle"))
+            return {**info, "limit": 1 if info["order"] == "STRICT" else int(info["max_range"])}
 
         while True:
             for method in ("GET", "POST"):
                 try:
-                    return self.core.request(method, self.path, {}, parse)
+                    info = self._send(method, self.path, {}, parse)
                 except CoorddError as err:
                     reraise_interrupt(err)
                     if err.code not in ("SEQ_NOT_FOUND", "SEQ_CONFLICT"):  # created concurrently
                         raise
+                    self.cycles = False
+                    self._check_continues(None, 0)  # a new sequence would start again
+                else:
+                    # Before the allocation, so that failing calls do not advance the sequence.
+                    if self._earlier_range() and not info["restored"]:  # else RESTORED follows
+                        self._check_continues(int(info["next"]), int(info["step"]))
+                    return int(info["limit"])
 
 
 class Source:
@@ -189,7 +240,9 @@ class Source:
             numbers = self.range()
         block = numbers.block  # Range.cached, inlined: this is the path of almost every ID
         index = next(block.drawn)
-        return (block.lo + index * block.step, block) if index < block.size else None
+        if index < block.size and not block.cluster.successor:
+            return block.lo + index * block.step, block
+        return None
 
     def take(self) -> Drawn:
         return self.range().take()
@@ -200,7 +253,7 @@ class Source:
         if numbers is not None and numbers.process is processes.get(os.getpid()):
             block = numbers.block
             index = next(block.drawn)
-            if index < block.size:
+            if index < block.size and not block.cluster.successor:
                 return block.lo + index * block.step
         return self.take()[0]
 

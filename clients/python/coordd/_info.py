@@ -7,6 +7,7 @@ from typing import Iterator, Mapping, Optional
 
 from . import _args
 from ._attempt import Call
+from ._cluster import Cluster
 from ._core import Core
 from ._node import Json, expect
 from ._time import SECOND
@@ -54,6 +55,7 @@ class LockPages:
     def __init__(self, core: Core, prefix: str, contains: str, page_size: Optional[int]) -> None:
         self.more = True
         self._core = core
+        self._cluster: Optional[Cluster] = None  # of the first page
         self._query: Json = {"prefix": _args.text("prefix", prefix)}
         if _args.text("contains", contains):
             self._query["contains"] = contains
@@ -68,7 +70,9 @@ class LockPages:
         def parse(response: Json) -> tuple[list[LockInfo], str]:
             return [_parse_lock(lock) for lock in response["locks"]], response["next_page_token"]
 
-        locks, token = self._core.request("GET", "/locks", self._query, parse, call=call)
+        locks, token = self._core.request("GET", "/locks", self._query, parse, call=call,
+                                          only_in=self._cluster)
+        self._cluster = call.cluster
         self._query["page"] = token
         self.more = bool(token)
         return locks

@@ -314,22 +314,22 @@ class Once:
 
     def _finish(self, hold: Hold, value: T, cancelled: bool = False) -> JobResult[T]:
         """Marks the key and releases the lock, in one log entry."""
-        core = self._core
+        core, call = self._core, Call()
         with hold.state.busy():
             try:
                 hold.remaining()
                 if not hold.end_by_release():
                     hold.check()
                 _, mark = core.transport.send(
-                    Call(), "POST", hold.path + "/done", {"key": self._key, **self._keep},
+                    call, "POST", hold.path + "/done", {"key": self._key, **self._keep},
                     self._parse_done, headers=hold.release_headers,
-                    timeout=max(hold.ttl, core.timeout))
+                    timeout=max(hold.ttl, core.timeout), only_in=hold.cluster)
                 hold.freed = True
                 if cancelled:
                     self._warn(_MARKED_AFTER_CANCEL)
             except CoorddError as err:
                 reraise_interrupt(err)
-                raise self._unmarked(err) from None
+                raise self._unmarked(err, call) from None
             finally:
                 hold.free(0)
         return self._result(True, value, mark)
@@ -339,8 +339,9 @@ class Once:
                (self._spec.name, self._key, "DONE"))
         return _mark(response.get("mark"))
 
-    def _unmarked(self, err: CoorddError) -> CoorddError:
-        unknown = err.code in OUTAGE or err.code in ("NOT_COORDD", "CLOSED")
+    def _unmarked(self, err: CoorddError, call: Call) -> CoorddError:
+        unknown = (err.code in OUTAGE or err.code in ("NOT_COORDD", "CLOSED")
+                   or err.code == "WRONG_CLUSTER" and call.unresolved > 0)
         state = "may not be marked" if unknown else "is not marked"
         message = (f"job {self._stable_key!r} of {self._spec.name!r} ran, but {state} as done "
                    f"and may run again: {err.message}")

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import encodings.idna  # noqa: F401  (getaddrinfo would import it lazily, which a signal can break)
+import errno
 import functools
 import http.client
 import json
 import socket
 import ssl
 import urllib.parse
-from typing import Any, Callable, NamedTuple, Optional, TypeVar
+from typing import Any, Callable, NamedTuple, Optional, Protocol, TypeVar
 
 from . import _args
 from ._attempt import Attempt, reraise_foreign
+from ._cluster import Binding, Cluster, OtherCluster, read_body
 from ._errors import CoorddError, error
 from ._http import Connection
 from ._runtime import in_native_pool, process, reraise_interrupt, resolve, scheduler, tls_turn
@@ -39,7 +41,7 @@ class Mismatch(BadResponse):
 
 
 # What a failed attempt raises, apart from CoorddError.
-FAILURES = (OSError, http.client.HTTPException, NoResponse, BadResponse)
+FAILURES = (OSError, http.client.HTTPException, NoResponse, BadResponse, OtherCluster)
 
 
 def expect(what: str, got: object, wanted: object) -> None:
@@ -58,6 +60,16 @@ class Message(NamedTuple):
 
 # Every release serves this path without a login, and without its disk or its peers.
 _PROBE = Message("HEAD", "/livez", "", "")
+
+
+class Sender(Protocol):
+    """What a node needs from its Transport to keep requests within the client's cluster."""
+
+    binding: Binding
+
+    def lookup(self, cluster: Cluster) -> Message: ...
+
+    def release(self, acquire: Message, token: str) -> Message: ...
 
 
 class Latency:
@@ -97,6 +109,8 @@ def error_of(response: Json) -> CoorddError:
 class Node:
     """The address of a node, and its idle connections."""
 
+    sender: Sender
+
     def __init__(self, address: str, tls: TLS) -> None:
         url = urllib.parse.urlsplit(_args.text("address", address).strip())
         if url.username is not None:
@@ -118,14 +132,15 @@ class Node:
         self._tls = tls if url.scheme == "https" else None
         self._pools: dict[tuple[object, ...], list[Connection]] = {}
         self._closed = False
+        self._needs_lookup: Optional[bool] = None  # the node ignores Coordd-Cluster; None: unknown
 
     def exchange(self, attempt: Attempt, message: Message, parse: Callable[[Json], T]) -> T:
         """Sends one request and parses its response."""
         return self._pooled(attempt, message, lambda status, data: decode(status, data, parse))
 
-    def probe(self, attempt: Attempt) -> int:
+    def probe(self, attempt: Attempt, message: Message = _PROBE) -> int:
         """Sends a request without an effect, and returns the status of its response."""
-        return self._pooled(attempt, _PROBE, lambda status, _: status)
+        return self._pooled(attempt, message, lambda status, _: status)
 
     def _pooled(self, attempt: Attempt, message: Message, read: Callable[[int, bytes], T]) -> T:
         pool = self._pool()
@@ -143,12 +158,23 @@ class Node:
         call, reusable = attempt.call, False
         try:
             call.sent = False
-            if conn is None:
+            cluster = attempt.cluster = attempt.cluster or self.sender.binding.current()
+            # A request on a dropped connection would seem to have reached the node.
+            if conn is not None and conn.dropped():
+                conn.close()
+            if conn is None or not conn.reusable:
                 conn = self._connect(attempt)
+            unchecked = bool(cluster.id) if self._needs_lookup is None else self._needs_lookup
+            if unchecked and conn.looked_up is not cluster and message is not _PROBE:
+                self._look_up(conn, attempt, cluster)
+                if not conn.reusable:
+                    conn.close()
+                    conn = self._connect(attempt)
             status = self._send(conn, attempt, message)
             data = conn.read_body(attempt)
             if call.process is not process():
                 call.check()
+            self._check_response(conn, attempt, cluster, message, status, data)
             if status in (401, 503) and not conn.reusable:
                 _drain(pool)  # the idle connections may have the same expired certificate
             result = read(status, data)
@@ -174,6 +200,57 @@ class Node:
                 self._finish(conn, pool,
                              reusable and not call.cancelled.is_set and not attempt.interrupted)
 
+    def _look_up(self, conn: Connection, attempt: Attempt, cluster: Cluster) -> None:
+        """Checks the cluster of a node that may execute a request for any cluster."""
+        expected = cluster.id
+        status = self._write(conn, attempt, self.sender.lookup(cluster))
+        data = conn.read_body(attempt)
+        if status < 500:  # after a denial, only the responses can reveal the cluster
+            conn.looked_up = cluster
+            self._needs_lookup = conn.from_node and not conn.cluster_id
+        reported = conn.cluster_id
+        if conn.from_node and not reported:
+            reported = expected if status == 200 else read_body(data)[0]
+        if reported:
+            cluster.confirm(reported)
+
+    def _check_response(self, conn: Connection, attempt: Attempt, cluster: Cluster,
+                        message: Message, status: int, data: bytes) -> None:
+        """Raises OtherCluster if the response is from another cluster."""
+        if not conn.from_node and not conn.cluster_id:
+            return
+        self._needs_lookup = not conn.cluster_id
+        reported = conn.cluster_id or read_body(data)[0]
+        if reported:
+            try:
+                cluster.confirm(reported)
+            except OtherCluster:
+                self._undo(conn, attempt, message, data)
+                raise
+        elif not cluster.id and conn.looked_up is not cluster and status < 500 and status != 401:
+            self._try(conn, lambda: self._look_up(conn, attempt, cluster))
+        attempt.confirmed = bool(reported) or conn.looked_up is cluster
+
+    def _undo(self, conn: Connection, attempt: Attempt, message: Message, data: bytes) -> None:
+        """Leaves nothing in another cluster that has received a request."""
+        call, token = attempt.call, read_body(data)[1]
+        if call.sent:
+            call.unresolved -= 1
+            call.sent = False
+        if token is not None:  # if the release fails, the TTL frees the lock
+            release = self.sender.release(message, token)
+            self._try(conn, lambda: self._write(conn, attempt, release))
+
+    @staticmethod
+    def _try(conn: Connection, step: Callable[[], object]) -> None:
+        """Runs an extra request, whose failure must not replace the response before it."""
+        try:
+            if conn.reusable:
+                step()
+        except (OSError, http.client.HTTPException) as err:
+            reraise_foreign(err)
+            conn.close()
+
     def _finish(self, conn: Connection, pool: list[Connection], reusable: bool) -> None:
         if reusable and conn.reusable and len(pool) < _MAX_IDLE and not in_native_pool():
             pool.append(conn)
@@ -185,9 +262,12 @@ class Node:
     def stream(self, attempt: Attempt, message: Message) -> Connection:
         """Sends a request on a connection of its own, and leaves a successful response unread."""
         attempt.call.sent = False
+        cluster = attempt.cluster = self.sender.binding.current()
         conn = self._connect(attempt)
         try:
             status = self._send(conn, attempt, message)
+            if conn.cluster_id:
+                cluster.confirm(conn.cluster_id)
             if status != 200:
                 decode(status, conn.read_body(attempt), bool)
             return conn
@@ -215,12 +295,22 @@ class Node:
         return self._pools.setdefault((process(), scheduler()), [])
 
     def _send(self, conn: Connection, attempt: Attempt, message: Message) -> int:
+        """Sends the request of an attempt."""
+        if message is _PROBE:
+            return self._write(conn, attempt, message)
+        expected = attempt.cluster and attempt.cluster.id
+        header = f"Coordd-Cluster: {expected}\r\n" if expected else ""
+        return self._write(conn, attempt, message, header, counts=True)
+
+    def _write(self, conn: Connection, attempt: Attempt, message: Message, header: str = "",
+               counts: bool = False) -> int:
         method, path, body, headers = message
+        headers += header
         length = f"Content-Length: {len(body)}\r\n" if body else ""
         text = f"{method} {self._base}{path} HTTP/1.1\r\n{self._host_header}{headers}{length}\r\n"
         attempt.use(conn.sock)
         attempt.allow(attempt.response_timeout)
-        if message is not _PROBE:
+        if counts:
             call = attempt.call
             call.unresolved += 1
             call.sends += 1
@@ -242,7 +332,9 @@ class Node:
                 break
             except OSError as err:
                 reraise_foreign(err)
-                failure = err
+                # A name refuses connections only if none of its hosts may still be running.
+                if not isinstance(failure, socket.timeout) and failure.errno != errno.EHOSTUNREACH:
+                    failure = err
         else:
             raise failure
         try:

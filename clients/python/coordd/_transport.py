@@ -12,6 +12,7 @@ import urllib.parse
 from typing import Callable, Mapping, Optional, TypeVar, Union
 
 from ._attempt import Attempt, Call, reraise_foreign
+from ._cluster import Binding, Cluster, OtherCluster, Survey
 from ._compat import WAIT_TIMEOUT, Compat
 from ._errors import OUTAGE, CoorddError, error
 from ._monitor import Monitor
@@ -29,6 +30,8 @@ _MIN_ATTEMPT = 0.25  # a shorter attempt would only leave its outcome unknown
 _MIN_SHARE = 0.5  # a healthy node needs less time for a renewal
 _MAX_SILENCE = 20.0  # of one attempt of a wait
 _MAX_MISMATCHES = 3
+_MAX_HEALTH_CHECK = 0.5
+_NAMED = ("/locks/", "/elections/", "/jobs/", "/sequences/")
 
 
 class Overdue(Exception):
@@ -49,14 +52,26 @@ class Transport:
         self.reached = False
         self.compat = Compat()
         self.on_success: Optional[Callable[[], None]] = None
+        self.binding = Binding()
+        self._named_path = "/locks/default"  # a user may have access to only some names
+        for node in nodes:
+            node.sender = self
 
     def message(self, method: str, path: str, params: Params,
                 headers: Optional[Mapping[str, str]] = None) -> Message:
         fields = {**self._common, **(params() if callable(params) else params)}
         lines = self._headers + _header_lines(headers) if headers else self._headers
-        if method == "GET":
+        if method in ("GET", "HEAD"):
             return Message(method, f"/api/v1{path}?{urllib.parse.urlencode(fields)}", "", lines)
         return Message(method, "/api/v1" + path, json.dumps(fields) if fields else "{}", lines)
+
+    def lookup(self, cluster: Cluster) -> Message:
+        """Returns a read that needs no leader. Every release rejects it in another cluster."""
+        name = self._named_path.split("/")[2]
+        return self.message("GET", f"/stale/locks/{name}", {"cluster": cluster.id or "unknown"})
+
+    def release(self, acquire: Message, token: str) -> Message:
+        return self.message("DELETE", "", {}, {"Coordd-Token": token})._replace(path=acquire.path)
 
     def attempt(self, call: Call, node: Node, connect_timeout: float,
                 response_timeout: float) -> Attempt:
@@ -76,14 +91,18 @@ class Transport:
     def send(self, call: Call, method: str, path: str, params: Params, parse: Callable[[Json], T],
              *, headers: Optional[Mapping[str, str]] = None, timeout: Optional[float] = None,
              wait: float = 0, ttl: float = 0, lease: bool = False,
-             repeatable: bool = True, wait_end: float = math.inf) -> tuple[Instant, T]:
+             repeatable: bool = True, wait_end: float = math.inf,
+             only_in: Optional[Cluster] = None) -> tuple[Instant, T]:
         """Retries until a node responds. Returns when that attempt was sent, and its result.
 
         A request with `wait` queues for a lock of `ttl`. Silence is normal during the wait, and
         raises Overdue after it. With `lease`, a lock is lost when `timeout` ends. A request
         that is not `repeatable` follows a probe, and is not interrupted once it has been sent.
-        `wait_end` is the end of a wait that this request precedes.
+        `wait_end` is the end of a wait that this request precedes. The request fails with
+        WRONG_CLUSTER once the client has left `only_in`, or the cluster that queued the call.
         """
+        if path.startswith(_NAMED):
+            self._named_path = path
         timeout = self.timeout if timeout is None else timeout
         # A place in the queue survives its node if the retry arrives within the TTL.
         per_attempt = min(ttl / 2, _MAX_SILENCE) if wait else min(timeout / 3, self.timeout)
@@ -95,8 +114,17 @@ class Transport:
         failures: Optional[_Failures] = None
         unresolved, backoff, warned = call.unresolved, 0.01, False
         attempts = interruptions = 0
+        survey: Optional[Survey] = None
+        at = self.current
         while True:
-            at = self.current
+            cluster = self.binding.current()
+            required = only_in or call.waited_in
+            if required is not None and required is not cluster:
+                raise required.left_error()
+            if call.cluster is not cluster:
+                call.cluster = cluster
+                failures = survey = None
+            at = self.current if survey is None else at + 1
             node = self.nodes[at % len(self.nodes)]
             message = self.message(method, path, params, headers)
             sent, began = now(), monotonic()
@@ -106,6 +134,8 @@ class Transport:
                         min(per_attempt, end - began, max(0, due - began) + _OVERTIME))
             attempt = self.attempt(call, node, connect_timeout, limit)
             attempt.interruptions, attempt.repeatable = interruptions, repeatable
+            attempt.cluster = cluster
+            unresolved_before = call.unresolved
             # A retry of a short wait could arrive after its end, and begin another wait.
             attempt.queued = wait > 0 and (attempts > 0 or wait <= _OVERTIME)
             failure: Exception
@@ -114,6 +144,8 @@ class Transport:
                     node.probe(attempt)
                 result = node.exchange(attempt, message, parse)
                 self.reached = True
+                if survey is not None:
+                    survey.abandon()
                 if not wait:
                     self._latency.record(monotonic() - began)
                 on_success = self.on_success
@@ -126,6 +158,8 @@ class Transport:
                 if not err.retryable and err.code != "OUTCOME_UNKNOWN":
                     if not wait:
                         self._latency.record(monotonic() - began)
+                    if survey is not None:
+                        survey.abandon()
                     raise
                 failure = err
             except FAILURES as err:
@@ -133,14 +167,25 @@ class Transport:
                 failure = err
             finally:
                 attempt.ended = True
+                queued = call.sent and (attempt.confirmed or attempt.slow)
+                if wait and (queued or call.unresolved > unresolved_before):
+                    call.waited_in = cluster
             call.check()
             interruptions = interruptions + 1 if attempt.interrupted else 0
             failures = failures or _Failures(len({node.url for node in self.nodes}))
             if failures.add(node.url, failure, call.sent):
                 self.reached = True
-            if self.current == at:
-                self.current = at + 1
             time, silent = monotonic(), isinstance(failure, NoResponse)
+            may_stay = wait > 0 and silent and time < due and not attempt.interrupted
+            if self.current == at and not (may_stay and self._serves(call, node, path, limit)):
+                self.current = at + 1
+            if survey is None and isinstance(failure, OtherCluster):
+                survey = Survey(self.binding, cluster, node.url, failure)
+            if survey is not None:
+                if survey.add(failure, len(self.nodes)):
+                    continue
+                survey.abandon()
+                survey = None
             if silent and time >= due:
                 raise Overdue
             if wait and call.sent and (silent or time - began > CONNECT_TIMEOUT):
@@ -163,6 +208,23 @@ class Transport:
                 connect_timeout = min(2 * connect_timeout, timeout)  # the network may be slow
             if call.sent:
                 connect_timeout = min_connect_timeout
+
+    def _serves(self, call: Call, node: Node, path: str, limit: float) -> bool:
+        """Reports whether a node at which a wait was silent reaches the leader.
+
+        A probe would not suffice, because a partitioned node keeps its waits silent too.
+        """
+        if len(self.nodes) == 1 or not self.binding.current().id:
+            return False
+        timeout = min(limit / 4, _MAX_HEALTH_CHECK)
+        check = Attempt(Call(), timeout, timeout)
+        check.call.process = call.process
+        try:
+            status = node.probe(check, self.message("HEAD", "/locks/" + path.split("/")[2], {}))
+        except FAILURES as err:
+            reraise_foreign(err)
+            return False
+        return status == 200 and check.confirmed
 
     def _share(self, left: float) -> float:
         """Returns how much of the remaining lease one attempt may use.
@@ -203,8 +265,15 @@ class _Failures:
 
     def permanent(self) -> bool:
         """Reports whether retries are pointless."""
+        if self._scattered():
+            return True
         return (len(self._latest) == self._nodes and all(map(_not_coordd, self._latest.values()))
                 and not 0 < self._mismatches < _MAX_MISMATCHES)
+
+    def _scattered(self) -> bool:
+        """Reports whether all addresses belong to other clusters, and not to the same one."""
+        others = [err.reported for err in self._latest.values() if isinstance(err, OtherCluster)]
+        return len(others) == self._nodes and len(set(others)) > 1
 
     def error(self, maybe_executed: bool) -> CoorddError:
         reasons = "; ".join(f"{url}: {err}" for url, err in self._latest.items())
@@ -214,6 +283,8 @@ class _Failures:
             if maybe_executed and err.code not in ("TIMEOUT", "OUTCOME_UNKNOWN"):
                 return error("TIMEOUT", f"the request may have been executed: {reasons}", True)
             return err
+        if self._scattered():
+            return error("WRONG_CLUSTER", f"the addresses belong to several clusters: {reasons}")
         if all(map(_not_coordd, self._latest.values())):
             return error("NOT_COORDD", f"no trusted coordd node responded: {reasons}")
         return error("TIMEOUT", f"no node responded: {reasons}", True)
