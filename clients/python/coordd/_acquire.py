@@ -95,7 +95,7 @@ class _Acquirer:
     def __init__(self, core: Core, state: State, spec: Spec, call: Call) -> None:
         self.core, self.state, self.spec, self.call = core, state, spec, call
         self.hold: Optional[Hold] = None  # the latest, for cleanup after an interrupt
-        call.waited_in = None  # an election's run uses one Call for all campaigns
+        call.only_in = None  # an election's run uses one Call for all campaigns
         self.ttl = core.ttl if spec.ttl is None else spec.ttl
         self.params: Json = {"ttl": format_duration(self.ttl), "keep_place": True,
                              "owner": core.owner(), **spec.params}
@@ -191,9 +191,8 @@ class _Acquirer:
             reraise_interrupt(err)
 
     def _withdraw_later(self, params: Json, headers: dict[str, str]) -> None:
-        call = Call()
+        call = Call(self.call.cluster)
         call.process = self.state.process
-        call.waited_in = self.call.cluster
         sleep(_IN_FLIGHT)
         with contextlib.suppress(CoorddError):  # the TTL frees the lock
             self._withdraw(call, params, headers, self.ttl)

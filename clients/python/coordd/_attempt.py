@@ -29,7 +29,7 @@ def reraise_foreign(err: BaseException) -> None:
 class Call:
     """An operation in flight, which another thread or a signal handler can cancel."""
 
-    def __init__(self) -> None:
+    def __init__(self, only_in: Optional[Cluster] = None) -> None:
         self.process = process()
         self.cancelled = Flag()
         self.sock: Optional[socket.socket] = None
@@ -37,7 +37,7 @@ class Call:
         self.sends = 0  # how often a request was written to a connection
         self.unresolved = 0  # attempts that were sent and not definitely rejected
         self.cluster: Optional[Cluster] = None  # of the latest attempt
-        self.waited_in: Optional[Cluster] = None  # the cluster that may have queued the call
+        self.only_in = only_in  # requests fail with WRONG_CLUSTER once the client has left it
 
     def check(self) -> None:
         if self.process is not process():  # greenlets and generators survive a fork

@@ -45,7 +45,7 @@ class Cluster:
         return self._identity.get("id", "")
 
     def confirm(self, reported: str) -> None:
-        """Raises OtherCluster unless a node has reported this cluster, or is the first to report."""
+        """Raises OtherCluster unless a node has reported this cluster, or is the first one."""
         if self._identity.setdefault("id", reported) != reported:
             raise OtherCluster(reported, self.id)
         self.responses += 1

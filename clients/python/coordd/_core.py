@@ -14,7 +14,6 @@ import weakref
 from typing import TYPE_CHECKING, Callable, Iterator, NoReturn, Optional, TypeVar
 
 from ._attempt import Call
-from ._cluster import Cluster
 from ._errors import closed_error
 from ._node import Json
 from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, join_green_threads, process,
@@ -126,11 +125,11 @@ class Core:
 
     def request(self, method: str, path: str, params: Params, parse: Callable[[Json], T],
                 headers: Optional[dict[str, str]] = None, call: Optional[Call] = None,
-                wait_end: float = math.inf, only_in: Optional[Cluster] = None) -> T:
+                wait_end: float = math.inf) -> T:
         self.check_open()
         self.state()
         return self.transport.send(call or Call(), method, path, params, parse, headers=headers,
-                                   wait_end=wait_end, only_in=only_in)[1]
+                                   wait_end=wait_end)[1]
 
     def close(self) -> None:
         self.revoke()

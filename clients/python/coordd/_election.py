@@ -201,7 +201,7 @@ class _BaseElection:
                 return acquire(self._core, spec, call, wrap)
             except CoorddError as err:
                 reraise_interrupt(err)
-                moved = call.waited_in is not None and call.waited_in.successor
+                moved = call.only_in is not None and call.only_in.successor
                 if err.code not in OUTAGE and not (moved and err.code == "WRONG_CLUSTER"):
                     raise
                 if not warned:

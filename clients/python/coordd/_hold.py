@@ -241,7 +241,7 @@ class Hold:
                 self._retrying_release = True
 
     def _delete(self, timeout: float) -> None:
-        call = Call()  # before the check, so that the call notices any later fork
+        call = Call(self.cluster)  # before the check, so that the call notices any later fork
         if self.freed or self.inherited:
             return
         reason = self.failure
@@ -253,8 +253,7 @@ class Hold:
                 return
         try:
             self.core.transport.send(call, "DELETE", self.path, {}, self._parse_release,
-                                     headers=self.release_headers, timeout=timeout,
-                                     only_in=self.cluster)
+                                     headers=self.release_headers, timeout=timeout)
         except CoorddError as err:
             reraise_interrupt(err)
             if err.code in OUTAGE or err.code in ("CLOSED", "NOT_COORDD"):
@@ -277,7 +276,7 @@ class Hold:
         try:
             self.core.transport.send(call, "POST", self.path + "/fail", {"reason": reason},
                                      self._parse_release, headers=self.release_headers,
-                                     timeout=timeout, only_in=self.cluster)
+                                     timeout=timeout)
             self.freed = True
         except CoorddError as err:
             # Nodes before 0.4.0 lack the route. A plain release also counts as a failure.
@@ -298,12 +297,12 @@ class Hold:
 
     def renew(self, call: Call, timeout: float, params: Json, lease: bool = False) -> None:
         """Raises LockLost, after ending the hold, if the cluster does not know the hold."""
+        call.only_in = self.cluster
         try:
             # A late duplicate of a proclamation would overwrite a newer value.
             sent, expires_in = self.core.transport.send(
                 call, "PUT", self.path, params, self._parse_renewal, headers=self.headers,
-                timeout=timeout, lease=lease, repeatable="value" not in params,
-                only_in=self.cluster)
+                timeout=timeout, lease=lease, repeatable="value" not in params)
         except CoorddError as err:
             reraise_interrupt(err)
             if err.code not in _NOT_HELD:

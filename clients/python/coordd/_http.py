@@ -6,6 +6,7 @@ Its header parser also costs more CPU time than the rest of a request.
 
 from __future__ import annotations
 
+import os
 import re
 import select
 import socket
@@ -13,6 +14,7 @@ from http.client import BadStatusLine, HTTPException, RemoteDisconnected
 from typing import Optional
 
 from ._attempt import Attempt
+from ._runtime import reraise_interrupt
 
 MAX_RESPONSE = 4 << 20
 _MAX_HEAD = 64 << 10
@@ -49,11 +51,15 @@ class Connection:
 
     def dropped(self) -> bool:
         """Reports whether the node has closed this idle connection."""
-        if not hasattr(select, "poll"):  # Windows, eventlet
+        if not hasattr(os, "readv"):  # Windows
             return bool(select.select([self.sock], [], [], 0)[0])
-        poller = select.poll()
-        poller.register(self.sock, select.POLLIN)
-        return bool(poller.poll(0))
+        try:
+            # A socket with a timeout does not block, and gevent and eventlet do not patch readv.
+            os.readv(self.sock.fileno(), [bytearray(1)])
+        except BlockingIOError as err:
+            reraise_interrupt(err)
+            return False
+        return True
 
     def close(self) -> None:
         self._persistent = False

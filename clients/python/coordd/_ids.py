@@ -13,6 +13,7 @@ import uuid
 from typing import Callable, Iterator, Optional, TypeVar
 
 from . import _args
+from ._attempt import Call
 from ._cluster import Cluster
 from ._core import Core
 from ._errors import CoorddError, error
@@ -144,7 +145,7 @@ class Range:
 
     def _send(self, method: str, path: str, params: Json, parse: Callable[[Json], T],
               headers: Optional[dict[str, str]] = None) -> T:
-        return self.core.request(method, path, params, parse, headers, only_in=self.cluster)
+        return self.core.request(method, path, params, parse, headers, Call(self.cluster))
 
     def _request(self, size: int, nested: bool) -> Block:
         """Allocates exactly once, however often the request is sent.

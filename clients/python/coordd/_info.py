@@ -70,8 +70,8 @@ class LockPages:
         def parse(response: Json) -> tuple[list[LockInfo], str]:
             return [_parse_lock(lock) for lock in response["locks"]], response["next_page_token"]
 
-        locks, token = self._core.request("GET", "/locks", self._query, parse, call=call,
-                                          only_in=self._cluster)
+        call.only_in = self._cluster
+        locks, token = self._core.request("GET", "/locks", self._query, parse, call=call)
         self._cluster = call.cluster
         self._query["page"] = token
         self.more = bool(token)

@@ -314,7 +314,7 @@ class Once:
 
     def _finish(self, hold: Hold, value: T, cancelled: bool = False) -> JobResult[T]:
         """Marks the key and releases the lock, in one log entry."""
-        core, call = self._core, Call()
+        core, call = self._core, Call(hold.cluster)
         with hold.state.busy():
             try:
                 hold.remaining()
@@ -323,7 +323,7 @@ class Once:
                 _, mark = core.transport.send(
                     call, "POST", hold.path + "/done", {"key": self._key, **self._keep},
                     self._parse_done, headers=hold.release_headers,
-                    timeout=max(hold.ttl, core.timeout), only_in=hold.cluster)
+                    timeout=max(hold.ttl, core.timeout))
                 hold.freed = True
                 if cancelled:
                     self._warn(_MARKED_AFTER_CANCEL)

@@ -91,15 +91,14 @@ class Transport:
     def send(self, call: Call, method: str, path: str, params: Params, parse: Callable[[Json], T],
              *, headers: Optional[Mapping[str, str]] = None, timeout: Optional[float] = None,
              wait: float = 0, ttl: float = 0, lease: bool = False,
-             repeatable: bool = True, wait_end: float = math.inf,
-             only_in: Optional[Cluster] = None) -> tuple[Instant, T]:
+             repeatable: bool = True, wait_end: float = math.inf) -> tuple[Instant, T]:
         """Retries until a node responds. Returns when that attempt was sent, and its result.
 
         A request with `wait` queues for a lock of `ttl`. Silence is normal during the wait, and
         raises Overdue after it. With `lease`, a lock is lost when `timeout` ends. A request
         that is not `repeatable` follows a probe, and is not interrupted once it has been sent.
-        `wait_end` is the end of a wait that this request precedes. The request fails with
-        WRONG_CLUSTER once the client has left `only_in`, or the cluster that queued the call.
+        `wait_end` is the end of a wait that this request precedes. Once a cluster may have queued
+        a wait, the call continues only in that cluster.
         """
         if path.startswith(_NAMED):
             self._named_path = path
@@ -118,9 +117,8 @@ class Transport:
         at = self.current
         while True:
             cluster = self.binding.current()
-            required = only_in or call.waited_in
-            if required is not None and required is not cluster:
-                raise required.left_error()
+            if call.only_in is not None and call.only_in is not cluster:
+                raise call.only_in.left_error()
             if call.cluster is not cluster:
                 call.cluster = cluster
                 failures = survey = None
@@ -169,7 +167,7 @@ class Transport:
                 attempt.ended = True
                 queued = call.sent and (attempt.confirmed or attempt.slow)
                 if wait and (queued or call.unresolved > unresolved_before):
-                    call.waited_in = cluster
+                    call.only_in = cluster
             call.check()
             interruptions = interruptions + 1 if attempt.interrupted else 0
             failures = failures or _Failures(len({node.url for node in self.nodes}))
