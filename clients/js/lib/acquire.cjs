@@ -69,7 +69,7 @@ class Acquisition {
   #reacquiredAtExit
   /** @type {((err: Error) => void) | undefined} */
   #report
-  /** @type {import('./cluster.cjs').Cluster | undefined} that may have queued the call */
+  /** @type {import('./cluster.cjs').Cluster | undefined} that has run during the wait */
   #waitedIn
 
   /** @param {Context} context @param {Target} target @param {Terms} terms */

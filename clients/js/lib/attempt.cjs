@@ -14,7 +14,7 @@ class Attempt {
   sent = false
   /** @type {import('./cluster.cjs').Cluster | undefined} default: the client's at the start */
   cluster
-  /** The response came from that cluster. */
+  /** A node of that cluster has responded, or had the connection. */
   confirmed = false
   slow = false
   interrupted = false

@@ -23,6 +23,8 @@ class Connection {
   certificateProblem = ''
   /** @type {object | undefined} the Cluster with which a lookup has compared the node */
   lookedUp
+  /** @type {object | undefined} the Cluster of the latest response, if known */
+  servedBy
   /** Called when `ready`, `response` or `error` has changed. */
   onChange = () => {}
 

@@ -137,6 +137,7 @@ class Endpoint {
     const { error, certificateProblem, response } = connection
     const { status, body, done, reusable } = response
     if (error && !done) {
+      attempt.confirmed ||= attempt.sent && connection.servedBy === cluster
       throwIfAborted(signals)
       // After a suspend or a failover, the other idle connections are probably dead too.
       this.closeIdleConnections()
@@ -146,20 +147,7 @@ class Endpoint {
     }
     const text = decodeUTF8(body)
     const document = body ? parseJSON(text) : undefined
-    if (response.clusterID || response.fromNode) {
-      this.#needsLookup = !response.clusterID
-      const reported = response.clusterID || clusterInBody(document)
-      const other = reported && !cluster.confirm(reported)
-      const mayLearn = !cluster.id && status < 500 && status !== 401
-      if (other) {
-        await this.#undo(connection, document?.token, message, timeouts, attempt)
-        throw this.#reject(connection, cluster, reported, attempt)
-      }
-      if (mayLearn && connection.lookedUp !== cluster && connection.reusable) {
-        await this.#lookUp(connection, cluster, message, timeouts, attempt)
-      }
-      attempt.confirmed = Boolean(reported) || connection.lookedUp === cluster
-    }
+    await this.#checkResponse(connection, cluster, document, message, timeouts, attempt)
     this.#pool.release(connection)
     if (method === 'HEAD') return status
     if (status === 200 && document && matches?.(document)) return document
@@ -185,15 +173,46 @@ class Endpoint {
     await this.#exchange(connection, lookup, { connect, response: connect }, attempt)
     const { done, status, body, clusterID, fromNode } = connection.response
     if (!done) return
+    let reported = clusterID
+    if (fromNode && !reported) {
+      reported = status === 200 ? expected : clusterInBody(parseJSON(body))
+      if (status === 409 && expected && !reported) {
+        this.#pool.release(connection)
+        throw new NoLeader(`${this.origin} has not joined a cluster yet`,
+          { code: 'NOT_LEADER', retryable: true })
+      }
+    }
     if (status < 500) { // after a denial, only the responses can reveal the cluster
       connection.lookedUp = cluster
       this.#needsLookup = fromNode && !clusterID
     }
-    let reported = clusterID
-    if (fromNode && !reported) reported = status === 200 ? expected : clusterInBody(parseJSON(body))
-    if (reported && !cluster.confirm(reported)) {
-      throw this.#reject(connection, cluster, reported, attempt)
+    if (!reported) return
+    if (!cluster.confirm(reported)) throw this.#reject(connection, cluster, reported, attempt)
+    connection.servedBy = cluster
+  }
+
+  /**
+   * Rejects if the response is from another cluster.
+   * @param {Connection} connection @param {Cluster} cluster @param {any} document
+   * @param {Message} message @param {Timeouts} timeouts @param {Attempt} attempt
+   */
+  async #checkResponse(connection, cluster, document, message, timeouts, attempt) {
+    const { status, clusterID, fromNode } = connection.response
+    const lookedUp = connection.lookedUp === cluster
+    if (!fromNode || !lookedUp) connection.servedBy = undefined
+    if (!fromNode && !clusterID) return
+    this.#needsLookup = !clusterID
+    const reported = clusterID || clusterInBody(document)
+    if (reported) {
+      if (!cluster.confirm(reported)) {
+        await this.#undo(connection, document?.token, message, timeouts, attempt)
+        throw this.#reject(connection, cluster, reported, attempt)
+      }
+      connection.servedBy = cluster
+    } else if (!cluster.id && !lookedUp && status < 500 && status !== 401 && connection.reusable) {
+      await this.#lookUp(connection, cluster, message, timeouts, attempt)
     }
+    attempt.confirmed = connection.servedBy === cluster
   }
 
   /**

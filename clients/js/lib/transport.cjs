@@ -56,7 +56,7 @@ const { Monitor } = require('./monitor.cjs')
  *   probe, and is not interrupted once it has been sent.
  * @property {Attempts} [attempts] updated for the caller
  * @property {Cluster} [onlyIn] the request fails with WRONG_CLUSTER once the client has left it
- * @property {(cluster: Cluster) => void} [onQueued] called if a cluster may have queued the wait,
+ * @property {(cluster: Cluster) => void} [onQueued] called if a cluster has run during the wait,
  *   which then continues only there
  */
 
@@ -166,6 +166,7 @@ class Transport {
     this.#name = name ?? this.#name
     for (;;) {
       const cluster = this.binding.current
+      const { responses } = cluster
       if (onlyIn && onlyIn !== cluster) throw onlyIn.leftError()
       if (survey?.cluster !== cluster) survey = undefined
       index = survey ? (index + 1) % this.#endpoints.length : this.#current
@@ -197,9 +198,9 @@ class Transport {
         return { value, sent, received: now(), retried, monitor, cluster }
       } catch (err) {
         const delivered = attempt.sent
-        const uncertain = delivered && hasCode(err, 'TIMEOUT', 'OUTCOME_UNKNOWN', 'NOT_COORDD')
         attempts.sent ||= delivered
-        if (wait && (uncertain || delivered && (attempt.confirmed || attempt.slow))) {
+        // Silence alone proves nothing: it may come from a new cluster that is starting.
+        if (wait && (attempt.confirmed || cluster.responses > responses)) {
           onlyIn = cluster
           request.onQueued?.(cluster)
         }
@@ -236,7 +237,7 @@ class Transport {
             { code: 'WRONG_CLUSTER', cause })
         }
         if (rejected) this.#lastRejection = failed
-        if (uncertain) {
+        if (delivered && hasCode(err, 'TIMEOUT', 'OUTCOME_UNKNOWN', 'NOT_COORDD')) {
           attempts.uncertain = true
           if (err.retryable) uncertainError = err
         }

@@ -12,11 +12,18 @@ import { startNode } from '../testing.mjs'
 import { binary, defer, freePorts, queued, until, warnings } from './cluster.mjs'
 
 const table = new URL('../../testdata/clusters.json', import.meta.url)
-const { scenarios } = JSON.parse(readFileSync(table, 'utf8'))
+const { scenarios, uninitialized } = JSON.parse(readFileSync(table, 'utf8'))
 assert(scenarios.length > 0)
 
 let names = 0
 const newName = () => `name${names++}`
+
+function beforeBootstrap(request) {
+  const [status, document] = uninitialized[/^GET /.test(request) ? 'read' : 'other']
+  const body = /^HEAD /.test(request) ? '' : JSON.stringify(document)
+  return `HTTP/1.1 ${status} -\r\nX-Content-Type-Options: nosniff\r\n` +
+    `Content-Length: ${body.length}\r\n\r\n${body}`
+}
 
 /** Forwards the connections of a port, and records the start of each request. */
 function address(port, nodes, requests) {
@@ -50,7 +57,8 @@ function address(port, nodes, requests) {
       const next = targets[accepted++ % targets.length]
       sockets.add(client.on('error', () => {}).on('data', record))
       if (next === 'reset') client.on('data', () => client.destroy())
-      if (next === 'reset' || next === 'silent') return
+      if (next === 'uninitialized') client.on('data', data => client.write(beforeBootstrap(data)))
+      if (!nodes[next.at(-1)]) return
       const node = net.connect(new URL(nodes[next.at(-1)].url).port, '127.0.0.1')
       copy(client, node, next)
       copy(node, client, next)
@@ -136,6 +144,7 @@ function actions(t, nodes, ports, timeout) {
     run() { call = settled(c.election(name).run('', () => holders(name))) },
     queued: cluster => queued(direct[cluster], name),
     probed: () => until('a probe has ended', () => sent('HEAD').length > 1),
+    sent: count => until(`the client has sent ${count} requests`, () => requests.length >= count),
     'came back': () => until('the request returns from the second address to the first',
       () => requests.filter(({ kind }) => kind !== 'HEAD')
         .some(({ port }, i, all) => port === ports[1] && all[i + 1]?.port === ports[0])),

@@ -57,7 +57,7 @@ class Attempt:
 
     sock: Optional[socket.socket] = None
     cluster: Optional[Cluster] = None  # default: the client's at the start of the exchange
-    confirmed = False  # the response came from that cluster
+    confirmed = False  # a node of that cluster has responded, or had the connection
     slow = interrupted = ended = False
     slow_after = SLOW
     interruptions = 0  # of the earlier attempts of the same request

@@ -36,6 +36,7 @@ class Connection:
         self.certificate_problem = certificate_problem  # why an earlier certificate was presented
         self.sock = sock
         self.looked_up: object = None  # the Cluster with which a lookup has compared the node
+        self.served_by: object = None  # the Cluster of the latest response, if known
         self.cluster_id = ""  # in the latest response
         self.from_node = False  # the latest response is a node's, and not a proxy's own
         self._timeout: Optional[float] = None

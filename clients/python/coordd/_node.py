@@ -188,6 +188,8 @@ class Node:
             raise
         except FAILURES as err:
             reraise_foreign(err)
+            if call.sent and conn is not None and conn.served_by is attempt.cluster:
+                attempt.confirmed = True
             if not attempt.interrupted and not isinstance(err, socket.timeout):
                 raise
             if call.sent:
@@ -205,18 +207,23 @@ class Node:
         expected = cluster.id
         status = self._write(conn, attempt, self.sender.lookup(cluster))
         data = conn.read_body(attempt)
-        if status < 500:  # after a denial, only the responses can reveal the cluster
-            conn.looked_up = cluster
-            self._needs_lookup = conn.from_node and not conn.cluster_id
         reported = conn.cluster_id
         if conn.from_node and not reported:
             reported = expected if status == 200 else read_body(data)[0]
+            if status == 409 and expected and not reported:
+                raise error("NOT_LEADER", "the node has not joined a cluster yet", True)
+        if status < 500:  # after a denial, only the responses can reveal the cluster
+            conn.looked_up = cluster
+            self._needs_lookup = conn.from_node and not conn.cluster_id
         if reported:
             cluster.confirm(reported)
+            conn.served_by = cluster
 
     def _check_response(self, conn: Connection, attempt: Attempt, cluster: Cluster,
                         message: Message, status: int, data: bytes) -> None:
         """Raises OtherCluster if the response is from another cluster."""
+        if not conn.from_node or conn.looked_up is not cluster:
+            conn.served_by = None
         if not conn.from_node and not conn.cluster_id:
             return
         self._needs_lookup = not conn.cluster_id
@@ -227,9 +234,11 @@ class Node:
             except OtherCluster:
                 self._undo(conn, attempt, message, data)
                 raise
+            conn.served_by = cluster
         elif not cluster.id and conn.looked_up is not cluster and status < 500 and status != 401:
             self._try(conn, lambda: self._look_up(conn, attempt, cluster))
-        attempt.confirmed = bool(reported) or conn.looked_up is cluster
+        if conn.served_by is cluster:
+            attempt.confirmed = True
 
     def _undo(self, conn: Connection, attempt: Attempt, message: Message, data: bytes) -> None:
         """Leaves nothing in another cluster that has received a request."""

@@ -97,7 +97,7 @@ class Transport:
         A request with `wait` queues for a lock of `ttl`. Silence is normal during the wait, and
         raises Overdue after it. With `lease`, a lock is lost when `timeout` ends. A request
         that is not `repeatable` follows a probe, and is not interrupted once it has been sent.
-        `wait_end` is the end of a wait that this request precedes. Once a cluster may have queued
+        `wait_end` is the end of a wait that this request precedes. Once a cluster has run during
         a wait, the call continues only in that cluster.
         """
         if path.startswith(_NAMED):
@@ -133,7 +133,7 @@ class Transport:
             attempt = self.attempt(call, node, connect_timeout, limit)
             attempt.interruptions, attempt.repeatable = interruptions, repeatable
             attempt.cluster = cluster
-            unresolved_before = call.unresolved
+            responses = cluster.responses
             # A retry of a short wait could arrive after its end, and begin another wait.
             attempt.queued = wait > 0 and (attempts > 0 or wait <= _OVERTIME)
             failure: Exception
@@ -165,8 +165,8 @@ class Transport:
                 failure = err
             finally:
                 attempt.ended = True
-                queued = call.sent and (attempt.confirmed or attempt.slow)
-                if wait and (queued or call.unresolved > unresolved_before):
+                # Silence alone proves nothing: it may come from a new cluster that is starting.
+                if wait and (attempt.confirmed or cluster.responses > responses):
                     call.only_in = cluster
             call.check()
             interruptions = interruptions + 1 if attempt.interrupted else 0

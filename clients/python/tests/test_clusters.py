@@ -25,6 +25,13 @@ def shut_down(sock):
         sock.shutdown(socket.SHUT_RDWR)
 
 
+def uninitialized(request):
+    status, document = TABLE["uninitialized"]["read" if request.startswith(b"GET ") else "other"]
+    body = "" if request.startswith(b"HEAD ") else json.dumps(document)
+    return (f"HTTP/1.1 {status} -\r\nX-Content-Type-Options: nosniff\r\n"
+            f"Content-Length: {len(body)}\r\n\r\n{body}").encode()
+
+
 class Address:
     """Forwards the connections of a port, and records the start of each request."""
 
@@ -58,11 +65,13 @@ class Address:
 
     def serve(self, client, target):
         with client:
-            if target in ("silent", "reset"):
+            if target in ("silent", "reset", "uninitialized"):
                 while data := client.recv(65536):
                     self.record(data)
                     if target == "reset":
                         break
+                    if target == "uninitialized":
+                        client.sendall(uninitialized(data))
                 return
             port = int(self.nodes[target[-1]].url.rpartition(":")[2])
             with socket.create_connection(("127.0.0.1", port)) as node:
@@ -177,6 +186,9 @@ class Scenario:
 
     def probed(self):
         until("a probe has ended", lambda: sum(kind == "HEAD" for kind, _ in self.requests) > 1)
+
+    def sent(self, count):
+        until(f"the client has sent {count} requests", lambda: len(self.requests) >= count)
 
     def came_back(self):
         def returned():
