@@ -157,7 +157,15 @@ func TestDirLockRejectsSecondProcess(t *testing.T) {
 	if !lines.Scan() {
 		t.Fatal("child process did not start")
 	}
-	err := wantRejected(t, childOptions(dir), ErrInUse)
+	// The owner keeps writing, so this test cannot compare the files as wantRejected does.
+	l, err := Open(childOptions(dir))
+	if err == nil {
+		l.Close()
+	}
+	rejection, ok := errors.AsType[*RefusedError](err)
+	if !ok || !errors.Is(err, ErrInUse) || rejection.Dir != dir || rejection.Advice == "" {
+		t.Fatalf("Open returned %v, want ErrInUse with the directory and advice", err)
+	}
 	for _, part := range []string{dir, fmt.Sprintf("process ID %d", p.PID())} {
 		if !strings.Contains(err.Error(), part) {
 			t.Errorf("got %v, want an error that names %s", err, part)
