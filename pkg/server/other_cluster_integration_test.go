@@ -26,12 +26,14 @@ func sole(t *testing.T, name string) Config {
 
 func wantOtherCluster(t *testing.T, cfg Config) {
 	t.Helper()
+	var log nodetest.LogBuffer
+	cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
 	s, err := Start(bounded(t), cfg)
 	if err == nil {
 		testenv.Must(t, s.Stop(bounded(t)))
 	}
 	if !errors.Is(err, node.ErrOtherCluster) {
-		t.Errorf("Start returned %v, want ErrOtherCluster", err)
+		t.Errorf("Start returned %v, want ErrOtherCluster; log:\n%s", err, log.String())
 	}
 }
 
@@ -44,6 +46,8 @@ func TestTriedNodeFindsClusterOverEveryTransport(t *testing.T) {
 				production, tried := inProfile(t, p, sole(t, "n1")), inProfile(t, p, sole(t, "n2"))
 				production.Settings["peer-transport"] = transport
 				tried.Settings["peer-transport"] = transport
+				// With join addresses, the first election would wait for the long timeout.
+				testenv.Must(t, startReady(t, production).Stop(bounded(t)))
 				// Production expects the second node, and must survive its trial.
 				production.Peers = []string{"n1=" + production.PeerListen}
 				production.Join = []string{tried.PeerListen}

@@ -21,6 +21,12 @@ import (
 // their identity.
 const probePrefix = "describe cluster "
 
+// The first and the longest delay before the retry of a probe.
+const (
+	probeBackoff    = 25 * time.Millisecond
+	maxProbeBackoff = time.Second
+)
+
 // clusterReport is the response to a probe.
 type clusterReport struct {
 	Age         time.Duration `json:"age"`
@@ -43,10 +49,37 @@ func sightingOf(address string, id *transport.Identity) sighting {
 	return sighting{address: address, responder: *id, cluster: cluster}
 }
 
-// probeAddress returns the cluster at address, if that is not this node's cluster.
+// rejected reports whether the node at the address rejected the probe as one of another cluster.
+func (s *sighting) rejected() bool {
+	rejection, ok := errors.AsType[*transport.Refusal](s.err)
+	return ok && rejection.Kind == transport.RejectCluster
+}
+
+// unknown reports whether the probe may have missed a cluster.
+func (s *sighting) unknown() bool { return s.err != nil && !isAbsent(s.err) && !s.rejected() }
+
+// probeAddress returns the cluster at address, if that is not this node's cluster. It retries an
+// unknown result until clusterCheckTimeout, because a healthy node closes connections when too many
+// handshakes are pending.
 func (n *Node) probeAddress(ctx context.Context, address string) sighting {
 	ctx, cancel := context.WithTimeout(ctx, clusterCheckTimeout)
 	defer cancel()
+	s := n.probeOnce(ctx, address)
+	for backoff := probeBackoff; s.unknown(); backoff = min(2*backoff, maxProbeBackoff) {
+		select {
+		case <-ctx.Done():
+			return s
+		case <-time.After(backoff):
+		}
+		// The timeout explains less than the failure before it.
+		if next := n.probeOnce(ctx, address); !next.unknown() || ctx.Err() == nil {
+			s = next
+		}
+	}
+	return s
+}
+
+func (n *Node) probeOnce(ctx context.Context, address string) sighting {
 	ctx, probe := clusterprobe.New(ctx, n.clusterID())
 	request := binary.BigEndian.AppendUint64([]byte(probePrefix), uint64(n.cfg.ID))
 	body, err := n.cfg.Transport.Announce(ctx, address, request)

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -19,7 +18,7 @@ import (
 const (
 	// clusterCheckInterval is the interval at which a sole member probes its configured addresses.
 	clusterCheckInterval = 2 * time.Second
-	// clusterCheckTimeout limits a probe, and the delay of a sole member's start.
+	// clusterCheckTimeout limits a probe with its retries, and the delay of a sole member's start.
 	clusterCheckTimeout = 5 * time.Second
 )
 
@@ -209,7 +208,7 @@ func (c *clusterCheck) checkCaller(caller *transport.Identity) error {
 	if s.cluster.ID != caller.Cluster {
 		// A transport without probes always gets a rejection. Any other failure leaves the caller
 		// unconfirmed, as with a trial node that advertises a loopback address.
-		if rejection, ok := errors.AsType[*transport.Refusal](s.err); !ok || rejection.Kind != transport.RejectCluster {
+		if !s.rejected() {
 			occasion = bootstrap.WhileServing
 		}
 		s = sightingOf(caller.Address, caller)

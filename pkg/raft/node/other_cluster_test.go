@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -88,6 +90,60 @@ func TestSoleMemberDoesNotStartBesideAnotherCluster(t *testing.T) {
 			t.Errorf("the probed cluster has the members %v, want only its own", members)
 		}
 	})
+}
+
+// failingProbes is a transport whose first announcements fail.
+type failingProbes struct {
+	transport.Transport
+	err  error
+	left atomic.Int32
+}
+
+func (f *failingProbes) Announce(ctx context.Context, address string, body []byte) ([]byte, error) {
+	if f.left.Add(-1) >= 0 {
+		return nil, f.err
+	}
+	return f.Transport.Announce(ctx, address, body)
+}
+
+func TestSoleMemberRetriesProbeBeforeItServes(t *testing.T) {
+	handshake := &transport.Refusal{Kind: transport.RejectTLS, Text: "closed by peer"}
+	for name, test := range map[string]struct {
+		err      error
+		failures int32
+		want     error
+		within   time.Duration
+	}{
+		"reset":                   {syscall.ECONNRESET, 3, ErrOtherCluster, time.Second},
+		"closed in TLS handshake": {handshake, 3, ErrOtherCluster, time.Second},
+		"network not up yet":      {syscall.ENETUNREACH, 8, ErrOtherCluster, clusterCheckTimeout},
+		"no response":             {syscall.ECONNRESET, 1000, nil, clusterCheckTimeout},
+		"no node":                 {syscall.ECONNREFUSED, 1000, nil, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtual(t, func(t *testing.T) {
+				c := newCluster(t, 2)
+				c.startSole(1)
+				time.Sleep(time.Minute)
+				tried := c.startSole(2)
+				tried.kill()
+				probes := &failingProbes{Transport: c.net.New(inmem.Config{Address: "host2"}), err: test.err}
+				probes.left.Store(test.failures)
+
+				began := time.Now()
+				n, err := Start(Config{ID: 2, Address: "host2", Join: []string{"host1"}, StateMachine: &fakeMachine{},
+					Log: tried.log.(*storage.Memory).Reopen(), Transport: probes})
+				if took := time.Since(began); !errors.Is(err, test.want) || took > test.within {
+					t.Errorf("Start returned %v after %v, want %v within %v", err, took, test.want, test.within)
+				}
+				if err == nil {
+					if err := n.Stop(c.ctx()); err != nil {
+						t.Errorf("Stop returned %v, want nil", err)
+					}
+				}
+			})
+		})
+	}
 }
 
 func TestSoleMemberYieldsToYoungerClusterWithQuorum(t *testing.T) {
