@@ -169,9 +169,8 @@ func (r *leadership) compareClocks(watch *policy.ClockWatch) time.Duration {
 	if to == 0 {
 		return policy.ClockBackoff
 	}
-	s.cfg.Logger.Warn("a quorum disagrees with this node's clock; transferring leadership", "to", to.String(),
+	r.handOverTo(ctx, to, "a quorum disagrees with this node's clock; transferring leadership",
 		"ahead", time.Duration(now.Wall-clocks[to]).Round(time.Second))
-	r.handOverTo(ctx, to)
 	return policy.ClockHandoverBackoff
 }
 

@@ -89,11 +89,10 @@ func NewStateMachine(m machine.Replica) *StateMachine {
 	return sm
 }
 
-// setMachine replaces the machine and discards the old machine's events, history and hashes.
+// setMachine replaces the machine and discards the old machine's events and history.
 func (sm *StateMachine) setMachine(m machine.Replica) {
 	m.EstimateEvictions()
 	sm.machine = m
-	sm.hasher.reset()
 	sm.restored.Store(m.Live().Restored())
 	sm.events = nil
 	sm.recentEvents = ring.New[machine.Event](recentEventCount)

@@ -58,13 +58,17 @@ func (r *leadership) handOver(unreachable time.Duration) {
 	if to == 0 || s.prober.hasLateResponses() && unreachable < slowRoutesLimit*s.cfg.Timing.NATSLost {
 		return
 	}
-	s.cfg.Logger.Warn("transferring leadership to a member that is reachable over NATS", "to", to.String())
-	r.handOverTo(ctx, to)
+	r.handOverTo(ctx, to, "transferring leadership to a member that is reachable over NATS")
 }
 
-func (r *leadership) handOverTo(ctx context.Context, to raft.MemberID) {
+// handOverTo logs the reason with its fields, and transfers leadership.
+func (r *leadership) handOverTo(ctx context.Context, to raft.MemberID, reason string, fields ...any) {
+	st := r.s.node.Status()
+	successor, _ := configOf(&st).Member(to)
+	r.s.cfg.Logger.Warn(reason, append([]any{"to", to.String(), "name", successor.Name}, fields...)...)
 	r.s.prober.noteHandover(to)
-	if err := r.transfer(ctx, to); err != nil {
+	// The end of the leadership is the goal, and also cancels the wait for the successor.
+	if err := r.transfer(ctx, to); err != nil && r.ctx.Err() == nil {
 		r.s.cfg.Logger.Warn("leadership transfer failed", "error", err)
 	}
 }

@@ -34,7 +34,7 @@ var backupRequest = []byte{1, 'b'}
 // versionRequest requests the highest command version of a member's program, as a varint.
 var versionRequest = []byte{1, 'v'}
 
-// hashesRequest requests a member's statehash.History.
+// hashesRequest requests a member's statehash.Records.
 var hashesRequest = []byte{1, 'H'}
 
 // HandlePeerRequest serves a request from another member. Use it as the node's OnRequest.
@@ -63,7 +63,7 @@ func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body [
 	case string(versionRequest):
 		return binary.AppendUvarint(nil, machine.CommandVersion), nil
 	case string(hashesRequest):
-		return s.sm.hasher.hashes().Encode(), nil
+		return s.replicas.report().Encode()
 	case string(backupRequest):
 		s.recordBackup()
 		return nil, nil

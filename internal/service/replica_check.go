@@ -13,7 +13,8 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-// After each hash, a member compares repeatedly, because the others finish hashing later.
+// After its start and after each hash, a member compares repeatedly, because the others connect and
+// finish hashing later.
 const (
 	compareBackoffMin = 100 * time.Millisecond
 	compareBackoffMax = time.Minute
@@ -25,14 +26,13 @@ type replicaChecker struct {
 	s       *Service
 	elected chan struct{} // signals that this member has become the leader
 	latest  atomic.Pointer[statehash.Comparison]
-	// histories keeps the last hashes of each member, which remain evidence while that member is
-	// down or has restarted.
-	histories map[raft.MemberID]statehash.History
+	records atomic.Pointer[statehash.Records]
 }
 
 func newReplicaChecker(s *Service) *replicaChecker {
 	c := &replicaChecker{s: s, elected: make(chan struct{}, 1)}
 	c.latest.Store(new(statehash.Comparison))
+	c.records.Store(new(statehash.Records))
 	return c
 }
 
@@ -46,7 +46,7 @@ func (s *Service) ReplicaStatus() *coorddv1.ReplicaStatus {
 }
 
 func (c *replicaChecker) run() {
-	for backoff := compareBackoffMax; ; {
+	for backoff := compareBackoffMin; ; {
 		select {
 		case <-c.s.ctx.Done():
 			return
@@ -65,35 +65,32 @@ func (c *replicaChecker) run() {
 	}
 }
 
+// report returns the hashes that this member has computed or received.
+func (c *replicaChecker) report() statehash.Records {
+	st := c.s.node.Status()
+	return c.records.Load().With(statehash.Record{ID: st.ID, Incarnation: st.Incarnation, History: c.s.sm.hasher.hashes()})
+}
+
 func (c *replicaChecker) compare() statehash.Comparison {
-	own := c.s.sm.hasher.hashes()
-	if len(own) == 0 {
-		return statehash.Comparison{}
-	}
 	st := c.s.node.Status()
 	members := configOf(&st).Members
-	responses := make([]statehash.History, len(members))
+	reports := make([]statehash.Records, len(members))
 	var requests sync.WaitGroup
 	for i, m := range members {
-		if m.ID != st.ID {
-			requests.Go(func() { responses[i] = c.requestHashes(&m) })
+		if m.ID == st.ID {
+			reports[i] = c.report()
+		} else {
+			requests.Go(func() { reports[i] = c.requestHashes(&m) })
 		}
 	}
 	requests.Wait()
-	histories := make(map[raft.MemberID]statehash.History)
-	for i, m := range members {
-		histories[m.ID] = responses[i]
-		if len(responses[i]) == 0 {
-			histories[m.ID] = c.histories[m.ID]
-		}
-	}
-	histories[st.ID] = own
-	c.histories = histories
-	return statehash.Compare(st.ID, members, histories)
+	records := c.records.Load().Next(members, reports)
+	c.records.Store(&records)
+	return records.Compare(st.ID, members)
 }
 
 // requestHashes returns nil if the member is down, or runs a release that rejects the request.
-func (c *replicaChecker) requestHashes(m *raft.Member) statehash.History {
+func (c *replicaChecker) requestHashes(m *raft.Member) statehash.Records {
 	cfg := &c.s.cfg
 	if cfg.RequestPeer == nil {
 		return nil
@@ -105,11 +102,11 @@ func (c *replicaChecker) requestHashes(m *raft.Member) statehash.History {
 		cfg.Logger.Debug("failed to request state hashes", "member", m.Name, "error", err)
 		return nil
 	}
-	history, err := statehash.Decode(body)
+	records, err := statehash.Decode(body)
 	if err != nil {
 		cfg.Logger.Warn("received invalid state hashes", "member", m.Name, "error", err)
 	}
-	return history
+	return records
 }
 
 // log reports a change of the result.
@@ -138,6 +135,5 @@ func (r *leadership) handOverDiverged(successors []raft.MemberID) {
 	if to == 0 {
 		return
 	}
-	s.cfg.Logger.Warn("transferring leadership to a member with the majority's state", "to", to.String())
-	r.handOverTo(ctx, to)
+	r.handOverTo(ctx, to, "transferring leadership to a member with the majority's state")
 }

@@ -29,7 +29,6 @@ type stateHasher struct {
 	mu      sync.Mutex
 	pending machine.Reader // a newer view replaces one that is still waiting
 	history statehash.History
-	resets  uint64
 }
 
 func newStateHasher() *stateHasher {
@@ -48,16 +47,6 @@ func (h *stateHasher) applied(m machine.Replica, before int64) {
 	defer h.mu.Unlock()
 	h.pending = m.View()
 	notify(h.queued)
-}
-
-// reset discards the hashes of a state that a snapshot has replaced.
-func (h *stateHasher) reset() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.pending = nil
-	h.history = nil
-	h.resets++
-	notify(h.changed)
 }
 
 func (h *stateHasher) hashes() statehash.History {
@@ -79,7 +68,7 @@ func (h *stateHasher) run(ctx context.Context, log hclog.Logger) {
 }
 
 func (h *stateHasher) hashPending(ctx context.Context, log hclog.Logger) {
-	view, resets := h.takePending()
+	view := h.takePending()
 	if view == nil {
 		return
 	}
@@ -92,18 +81,16 @@ func (h *stateHasher) hashPending(ctx context.Context, log hclog.Logger) {
 	position := statehash.Position{Index: view.Index(), Version: machine.HashVersion}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.resets == resets {
-		h.history = h.history.With(statehash.Hash{Position: position, Sum: sum})
-		notify(h.changed)
-	}
+	h.history = h.history.With(statehash.Hash{Position: position, Sum: sum})
+	notify(h.changed)
 }
 
-func (h *stateHasher) takePending() (view machine.Reader, resets uint64) {
+func (h *stateHasher) takePending() machine.Reader {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	view = h.pending
+	view := h.pending
 	h.pending = nil
-	return view, h.resets
+	return view
 }
 
 // paced returns a function that rests after each burst, and reports whether ctx is still active.

@@ -1,7 +1,6 @@
 package service
 
 import (
-	"bytes"
 	"testing"
 	"time"
 
@@ -40,34 +39,5 @@ func TestHasherKeepsOnlyTheNewestPendingView(t *testing.T) {
 	applyAt(t, sm, 120, 180, 240, 241) // as during the replay of a log
 	if diff := cmp.Diff([]uint64{7, 3}, hashedIndexes(t, sm)); diff != "" {
 		t.Errorf("the hashed indexes differ after a replay (-want +got):\n%s", diff)
-	}
-}
-
-// hookedView calls hashing while the hasher works.
-type hookedView struct {
-	machine.Reader
-	hashing func()
-}
-
-func (v hookedView) ReplicaHash(proceed func() bool) ([32]byte, bool) {
-	v.hashing()
-	return v.Reader.ReplicaHash(proceed)
-}
-
-func TestHasherForgetsAReplacedState(t *testing.T) {
-	t.Parallel()
-	sm := NewStateMachine(machine.NewReplica())
-	applyAt(t, sm, 60)
-	hashedIndexes(t, sm)
-	applyAt(t, sm, 120)
-	var snapshot bytes.Buffer
-	testenv.Must(t, sm.machine.Live().Save(&snapshot))
-	sm.hasher.pending = hookedView{sm.hasher.pending, func() { testenv.Must(t, sm.Restore(&snapshot)) }}
-	if got := hashedIndexes(t, sm); got != nil {
-		t.Errorf("the hashes at %v remain after a snapshot install, want none", got)
-	}
-	applyAt(t, sm, 121, 180)
-	if diff := cmp.Diff([]uint64{4}, hashedIndexes(t, sm)); diff != "" {
-		t.Errorf("the hashed indexes differ after the install (-want +got):\n%s", diff)
 	}
 }

@@ -3,8 +3,7 @@
 package statehash
 
 import (
-	"encoding/binary"
-	"fmt"
+	"cmp"
 	"slices"
 	"time"
 )
@@ -41,6 +40,14 @@ func (h History) With(next Hash) History {
 	return slices.Concat(History{next}, h[:min(len(h), kept-1)])
 }
 
+// merge returns the newest hashes of both histories. At the same index, h takes precedence.
+func (h History) merge(other History) History {
+	all := slices.Concat(h, other)
+	slices.SortStableFunc(all, func(a, b Hash) int { return cmp.Compare(b.Index, a.Index) })
+	all = slices.CompactFunc(all, func(a, b Hash) bool { return a.Index == b.Index })
+	return all[:min(len(all), kept)]
+}
+
 func (h History) at(p Position) (sum [32]byte, found bool) {
 	for _, hash := range h {
 		if hash.Position == p {
@@ -48,29 +55,4 @@ func (h History) at(p Position) (sum [32]byte, found bool) {
 		}
 	}
 	return sum, false
-}
-
-// Encode returns the form in which members exchange a history.
-func (h History) Encode() []byte {
-	var data []byte
-	for _, hash := range h {
-		data = binary.BigEndian.AppendUint64(data, hash.Index)
-		data = binary.BigEndian.AppendUint32(data, hash.Version)
-		data = append(data, hash.Sum[:]...)
-	}
-	return data
-}
-
-// Decode is the inverse of Encode.
-func Decode(data []byte) (History, error) {
-	const size = 8 + 4 + 32
-	if len(data)%size != 0 {
-		return nil, fmt.Errorf("state hashes have %d bytes, which is not a multiple of %d", len(data), size)
-	}
-	var h History
-	for record := range slices.Chunk(data, size) {
-		p := Position{Index: binary.BigEndian.Uint64(record), Version: binary.BigEndian.Uint32(record[8:])}
-		h = append(h, Hash{Position: p, Sum: [32]byte(record[12:])})
-	}
-	return h, nil
 }

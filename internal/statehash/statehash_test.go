@@ -96,14 +96,3 @@ func TestHistoryKeepsTheNewestHashes(t *testing.T) {
 		t.Errorf("With returned an unexpected history (-want +got):\n%s", diff)
 	}
 }
-
-func FuzzDecode(f *testing.F) {
-	f.Add(history("aBc").Encode())
-	f.Add([]byte("short"))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		h, err := Decode(data)
-		if got := h.Encode(); err == nil && string(got) != string(data) {
-			t.Errorf("Encode returned %x after Decode, want %x", got, data)
-		}
-	})
-}

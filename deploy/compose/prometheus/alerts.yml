@@ -136,7 +136,7 @@ groups:
           description: "The log of {{ $labels.instance }} is still missing entries that it once acknowledged. Until it recovers them, the node votes only for members that have them."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddrecovering
       - alert: CoorddReplicaDiverged
-        # A restarted node has no result for up to an hour. The range keeps the alert active meanwhile.
+        # The range keeps the alert active while the node is down, and after all nodes have restarted.
         expr: 'last_over_time(coordd_replica_comparison{result!="agrees"}[2h]) == 1'
         for: 2m
         labels: {severity: critical}

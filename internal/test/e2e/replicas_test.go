@@ -54,6 +54,36 @@ func (c *cluster) expectReplicas(want string, nodes ...*node) {
 	}
 }
 
+func TestEndToEndRestartDoesNotHideDivergedReplica(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, buildHashing(t), 3)
+	c.configure(testenv.ChartTimeouts...)
+	for _, nd := range c.nodes {
+		nd.env = append(nd.env, "COORDD_E2E_HASH_INTERVAL=15s") // members keep three hashes
+	}
+	mutant := c.nodes[0]
+	mutant.makeDiverge()
+	c.start(c.nodes...)
+	c.lead(c.nodes[1])
+	c.sendDivergingCommand()
+	c.expectReplicas("differs", mutant)
+	c.expectReplicas("agrees", c.others(mutant)...)
+
+	// The restarted member computes no hash, as if its snapshot were newer than the last one.
+	mutant.terminate(t)
+	mutant.env = append(mutant.env, "COORDD_E2E_HASH_INTERVAL=1000h")
+	c.start(mutant)
+	testenv.Must(t, testenv.Poll("the comparison after the restart", func() error {
+		st, err := mutant.status()
+		if err == nil && st.Replica.Result != "differs" {
+			return fmt.Errorf("status returned %+v, want \"differs\"", st.Replica)
+		}
+		return err
+	}))
+	c.lead(mutant)
+	c.waitLeader(mutant)
+}
+
 func TestEndToEndDivergedReplicaIsReported(t *testing.T) {
 	t.Parallel()
 	for _, role := range []string{"leader", "follower"} {
@@ -87,6 +117,9 @@ func TestEndToEndDivergedReplicaIsReported(t *testing.T) {
 			c.lead(mutant)
 			testenv.Eventually(t, "another handover", func() bool { return strings.Count(mutant.logOutput(), handover) > before })
 			c.waitLeader(mutant)
+			if log := mutant.logOutput(); strings.Contains(log, "leadership transfer failed") && strings.Contains(log, "context canceled") {
+				t.Errorf("the handover logged a failure, want none:\n%s", log)
+			}
 
 			// The remedy of `check cluster` works.
 			mutant.terminate(t)
