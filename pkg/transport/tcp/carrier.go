@@ -66,7 +66,7 @@ func (t *Transport) open(ctx context.Context, address string, resolve resolver, 
 	}
 	opening, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timeout := min(t.cfg.IdleTimeout, t.cfg.HandshakeTimeout)
+	timeout := t.responseTimeout(ctx)
 	limit := time.AfterFunc(timeout, func() { cancel(os.ErrDeadlineExceeded) })
 	defer limit.Stop()
 	stream, err := t.cfg.Carrier.Open(opening, address, func() (net.Conn, error) {

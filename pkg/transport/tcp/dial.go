@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coordd/coordd/internal/clusterprobe"
 	"github.com/coordd/coordd/internal/dialerr"
 	"github.com/coordd/coordd/internal/remedy"
 	"github.com/coordd/coordd/pkg/transport"
@@ -53,6 +54,15 @@ func (l *link) connect(ctx context.Context, peer transport.Peer) (*session, erro
 	return s, nil
 }
 
+// responseTimeout limits each step of a handshake that this node began. A peer that is silent for
+// IdleTimeout is considered dead, but a probe must also find a cluster that is too slow to be a peer.
+func (t *Transport) responseTimeout(ctx context.Context) time.Duration {
+	if clusterprobe.From(ctx) != nil {
+		return t.cfg.HandshakeTimeout
+	}
+	return min(t.cfg.IdleTimeout, t.cfg.HandshakeTimeout)
+}
+
 // handshake sends the hello and validates the response.
 func (l *link) handshake(conn net.Conn, peer transport.Peer) (*session, error) {
 	t := l.route.t
@@ -61,9 +71,7 @@ func (l *link) handshake(conn net.Conn, peer transport.Peer) (*session, error) {
 		MinVersion: wire.MinVersionOf(l.class), MaxVersion: wire.MaxVersion, Class: l.class, Expected: peer.ID,
 		Self: ours, Address: t.advertised(), Witnessed: t.handler.Witness(peer.ID),
 	})
-	// IdleTimeout applies during the handshake too: a peer that is silent for that long is
-	// considered dead.
-	conn.SetDeadline(time.Now().Add(min(t.cfg.IdleTimeout, t.cfg.HandshakeTimeout)))
+	conn.SetDeadline(time.Now().Add(t.responseTimeout(t.closingCtx)))
 	if _, err := conn.Write(hello); err != nil {
 		return nil, fmt.Errorf("failed to send handshake to %s: %w", peer.Address, err)
 	}

@@ -48,7 +48,7 @@ var errPlaintext = errors.New("peer may not have TLS enabled")
 
 // clientHandshake performs the client side of the TLS handshake.
 func (t *Transport) clientHandshake(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
-	conn.SetDeadline(time.Now().Add(min(t.cfg.IdleTimeout, t.cfg.HandshakeTimeout)))
+	conn.SetDeadline(time.Now().Add(t.responseTimeout(ctx)))
 	secured := tls.Client(conn, t.tlsConfig(true))
 	err := secured.HandshakeContext(ctx)
 	var noTLS tls.RecordHeaderError

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/clusterprobe"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
@@ -92,6 +93,36 @@ func TestTLSNonMemberAnnouncesOnlyItself(t *testing.T) {
 	testenv.Eventually(t, "the name mismatch is rejected", func() bool {
 		return two.Lines(`(\"n4\") but presented the certificate of \"n2\"`) > 0
 	})
+}
+
+// slowReads delays everything that it receives.
+type slowReads struct {
+	net.Conn
+	delay time.Duration
+}
+
+func (c slowReads) Read(p []byte) (int, error) {
+	time.Sleep(c.delay)
+	return c.Conn.Read(p)
+}
+
+func TestProbeWaitsForSlowTLSHandshake(t *testing.T) {
+	t.Parallel()
+	const idle = 50 * time.Millisecond
+	ours := credentialstest.New(t, "prod")
+	slow := prove(t, 1, ours.Member(t, "n1"), false)
+	caller := tcp.StartMember(t, 2, tcp.Config{Credentials: ours.Member(t, "n2"), IdleTimeout: idle,
+		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, network, address)
+			return slowReads{conn, 2 * idle}, err
+		}})
+	if _, err := caller.Announce(t.Context(), slow.Addr(), nil); err == nil {
+		t.Errorf("Announce succeeded, want a timeout after IdleTimeout")
+	}
+	ctx, probe := clusterprobe.New(t.Context(), raft.ClusterID{2})
+	if _, err := caller.Announce(ctx, slow.Addr(), nil); err != nil || probe.Other.Member != 1 {
+		t.Errorf("the probe returned %v and found member %v, want member 1", err, probe.Other.Member)
+	}
 }
 
 // TestTLSIsNotDowngradedByReset resets every second connection of a member that allows plaintext.
