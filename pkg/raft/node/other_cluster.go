@@ -114,6 +114,7 @@ func (c *clusterCheck) run() {
 		}
 		if err != nil {
 			c.n.halt(err)
+			return
 		}
 	}
 }
@@ -204,6 +205,9 @@ func (c *clusterCheck) reportCaller(caller *transport.Identity) {
 // another cluster with the same name lists it as a member at this address.
 func (c *clusterCheck) checkCaller(caller *transport.Identity) error {
 	s := c.n.probeAddress(c.n.ctx, caller.Address)
+	if c.n.ctx.Err() != nil { // the node is stopping, so the failure says nothing about the caller
+		return nil
+	}
 	occasion := bootstrap.Called
 	if s.cluster.ID != caller.Cluster {
 		// A transport without probes always gets a rejection. Any other failure leaves the caller
