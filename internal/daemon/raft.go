@@ -25,9 +25,7 @@ func (d *Daemon) startNode() error {
 	d.sm.SetObserver(d.metrics.Apply(), d.state.startupIndex)
 	d.sm.SetNamespaceObserver(d.usage)
 	static := config.StaticMembers(&d.cfg, d.cfg.PeerAdvertise)
-	if logged, ok := d.storedConfig(); ok {
-		d.warnOfStoredState(&logged, static)
-	}
+	logged, initialized := d.storedConfig()
 	compaction, err := config.CompactionMode(d.cfg.Compaction)
 	if err != nil {
 		return err
@@ -64,6 +62,9 @@ func (d *Daemon) startNode() error {
 	})
 	if err != nil {
 		return fmt.Errorf("failed to start Raft node from data directory %s: %w", d.cfg.DataDir, err)
+	}
+	if initialized {
+		d.warnOfStoredState(&logged, static, d.sm.Restored())
 	}
 	d.node = started
 	d.membershipNode.Store(started)

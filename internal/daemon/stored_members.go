@@ -10,8 +10,8 @@ import (
 
 // warnOfStoredState logs the settings that contradict the configuration in the log. The log takes
 // precedence, because the cluster agreed on it and the settings apply only at bootstrap.
-func (d *Daemon) warnOfStoredState(logged *raft.Configuration, static []raft.Member) {
-	d.warnOfOtherMembers(logged.Members, static)
+func (d *Daemon) warnOfStoredState(logged *raft.Configuration, static []raft.Member, restored bool) {
+	d.warnOfOtherMembers(logged.Members, static, restored)
 	d.warnOfOtherAddresses(logged.Members, static)
 	self, _ := logged.Member(config.MemberID(d.cfg.Cluster, d.cfg.Name))
 	switch {
@@ -23,14 +23,15 @@ func (d *Daemon) warnOfStoredState(logged *raft.Configuration, static []raft.Mem
 	}
 }
 
-func (d *Daemon) warnOfOtherMembers(logged, static []raft.Member) {
+func (d *Daemon) warnOfOtherMembers(logged, static []raft.Member, restored bool) {
 	withAddress := len(d.cfg.Peers) > 0
 	inLog := memberList(logged, withAddress)
 	switch {
-	case len(logged) == 1 && len(static) == 0:
+	case len(logged) == 1 && len(static) == 0 && !restored: // a restored node waits for the others to join it
 		d.log.Warn("--join is set, but the data directory holds a cluster with a single member; using the log: "+
-			"to join another cluster, start with an empty data directory", "log", inLog, "data_dir", d.cfg.DataDir)
-	case len(d.cfg.Join) > 0 && (len(logged) > 1 || len(static) == 1):
+			"if this node is meant to join another cluster, stop it, and move its data directory aside",
+			"log", inLog, "data_dir", d.cfg.DataDir)
+	case len(d.cfg.Join) > 0 && (len(logged) > 1 || len(static) <= 1):
 		// With --join, --peers keeps the bootstrap members for the life of the cluster.
 		d.log.Info("data directory is already initialized; --join is used only to discover peers",
 			"members", memberList(logged, true))

@@ -18,10 +18,11 @@ func TestSettingsThatContradictLogCauseWarning(t *testing.T) {
 	moved := []config.Peer{one[0], {Name: "n2", Address: "c:1"}}
 	join := []string{"b:1"}
 	for name, tc := range map[string]struct {
-		logged  []config.Peer
-		standby bool
-		cfg     config.Config
-		want    string
+		logged   []config.Peer
+		standby  bool
+		restored bool
+		cfg      config.Config
+		want     string
 	}{
 		"same single node":       {logged: one},
 		"same peers":             {logged: two, cfg: config.Config{Peers: two}},
@@ -29,6 +30,7 @@ func TestSettingsThatContradictLogCauseWarning(t *testing.T) {
 		"grown":                  {logged: two, cfg: config.Config{Peers: one, Join: join}},
 		"may grow":               {logged: one, cfg: config.Config{Peers: one, Join: join}},
 		"standby by command":     {logged: two, standby: true},
+		"restored":               {logged: one, restored: true, cfg: config.Config{Join: join}},
 		"tried, then join":       {logged: one, cfg: config.Config{Join: join}, want: "--join is set"},
 		"tried, then peers":      {logged: one, cfg: config.Config{Peers: two}, want: "--peers differs"},
 		"tried, then both":       {logged: one, cfg: config.Config{Peers: two, Join: join}, want: "--peers differs"},
@@ -44,7 +46,7 @@ func TestSettingsThatContradictLogCauseWarning(t *testing.T) {
 		var out bytes.Buffer
 		d := &Daemon{cfg: tc.cfg, log: hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Warn})}
 		d.cfg.Name = "n1"
-		d.warnOfStoredState(&logged, config.StaticMembers(&d.cfg, "a:1"))
+		d.warnOfStoredState(&logged, config.StaticMembers(&d.cfg, "a:1"), tc.restored)
 		if got := out.String(); !strings.Contains(got, tc.want) || (got == "") != (tc.want == "") {
 			t.Errorf("%s: warnOfStoredState logged %q, want %q", name, got, tc.want)
 		}
