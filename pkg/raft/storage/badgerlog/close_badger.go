@@ -43,14 +43,15 @@ func (l *Log) flushAndClose() error {
 	return errors.Join(err, l.err())
 }
 
-// closeWithoutFlush leaves Badger's WAL for the next Open, as a crash would. No data is lost,
-// because each transaction was synced.
+// closeWithoutFlush leaves Badger's WAL and value log for the next Open, as a crash would. No data
+// is lost, because each transaction was synced.
 func (l *Log) closeWithoutFlush() error {
 	m := l.badger.memtables.Load()
 	if m == nil {
 		return errors.New("this version of Badger cannot close without a flush; restart the process to release its files")
 	}
 	m.sealActive()
+	releaseErr := m.releaseValueLog()
 	err := l.db.Close()
-	return errors.Join(err, m.closeFiles())
+	return errors.Join(releaseErr, err, m.closeFiles())
 }

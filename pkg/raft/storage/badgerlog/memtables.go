@@ -6,19 +6,18 @@ import (
 	"sync"
 
 	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/ristretto/v2/z"
 )
 
 // memtables gives access to private fields of a badger.DB, because Badger has no API to close
-// without a flush or to stop retrying a failed flush (docs/internals/decisions.md).
+// without a flush or a sync, or to stop retrying a failed flush (docs/internals/decisions.md).
 type memtables struct {
 	active  reflect.Value // *memTable; nil if Badger failed to create the file
 	sealed  reflect.Value // []*memTable that are not flushed yet
 	flushes reflect.Value // chan *memTable
 	flushed *sync.Cond    // signals space in flushes; its lock protects active and sealed
+	values  reflect.Value // map[uint32]*logFile: the value log
 }
-
-// mappedFile is a memtable's WAL. A negative size closes the file without truncating it.
-type mappedFile interface{ Close(size int64) error }
 
 // memtablesOf returns nil if the program links a version of Badger with different fields.
 func memtablesOf(db *badger.DB) *memtables {
@@ -30,8 +29,12 @@ func memtablesOf(db *badger.DB) *memtables {
 	memtable := m.active.Type()
 	wal, ok := memtable.Elem().FieldByName("wal")
 	cond := field(v, "flushCond")
+	if log := field(v, "vlog"); log.Kind() == reflect.Struct {
+		m.values = field(log.Addr(), "filesMap")
+	}
 	switch {
-	case !ok || !wal.Type.Implements(reflect.TypeFor[mappedFile]()),
+	case !ok || !isLogFile(wal.Type),
+		!hasType(m.values, reflect.MapOf(reflect.TypeFor[uint32](), wal.Type)),
 		!hasType(m.sealed, reflect.SliceOf(memtable)),
 		!hasType(m.flushes, reflect.ChanOf(reflect.BothDir, memtable)),
 		!hasType(cond, reflect.TypeFor[*sync.Cond]()):
@@ -51,6 +54,36 @@ func field(pointer reflect.Value, name string) reflect.Value {
 }
 
 func hasType(v reflect.Value, t reflect.Type) bool { return v.IsValid() && v.Type() == t }
+
+// isLogFile reports whether t is the type of a memtable's WAL and of a value log file.
+func isLogFile(t reflect.Type) bool {
+	if t.Kind() != reflect.Pointer || t.Elem().Kind() != reflect.Struct {
+		return false
+	}
+	mapped, ok := t.Elem().FieldByName("MmapFile")
+	return ok && mapped.Type == reflect.TypeFor[*z.MmapFile]()
+}
+
+// release closes a log file. Badger's own Close would retry a failed sync, and ignores a released
+// file.
+func release(logFile reflect.Value) error {
+	f := field(logFile, "MmapFile").Interface().(*z.MmapFile)
+	if f.Fd == nil {
+		return nil
+	}
+	err := errors.Join(z.Munmap(f.Data), f.Fd.Close())
+	*f = z.MmapFile{}
+	return err
+}
+
+// releaseValueLog closes the value log before DB.Close does. No transaction may run afterwards.
+func (m *memtables) releaseValueLog() error {
+	var errs []error
+	for _, file := range m.values.Seq2() {
+		errs = append(errs, release(file))
+	}
+	return errors.Join(errs...)
+}
 
 // sealActive keeps DB.Close from flushing the active memtable. No transaction may run afterwards.
 func (m *memtables) sealActive() {
@@ -77,8 +110,7 @@ func (m *memtables) skipFlushes() {
 func (m *memtables) closeFiles() error {
 	var errs []error
 	for i := range m.sealed.Len() {
-		wal := field(m.sealed.Index(i), "wal").Interface().(mappedFile)
-		errs = append(errs, wal.Close(-1))
+		errs = append(errs, release(field(m.sealed.Index(i), "wal")))
 	}
 	m.sealed.SetZero()
 	return errors.Join(errs...)
