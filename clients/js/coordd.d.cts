@@ -236,7 +236,7 @@ export type JobResult<T> = ({ ran: true, value: T } | { ran: false, value: undef
 export interface Sequence {
   /**
    * Returns a unique number; a client's numbers grow. Cached numbers that stay unused are gaps.
-   * Fails with `WRONG_CLUSTER` if the cluster was replaced, and its successor would repeat a number.
+   * Fails with `WRONG_CLUSTER` if the cluster was replaced, and its successor could repeat a number.
    */
   next(): Promise<bigint>
 }

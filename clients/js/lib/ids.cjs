@@ -18,6 +18,12 @@ const maxBatch = 1000
 const sessionUse = 60_000 // how long one session serves the requests of a sequence
 // DENIED: another client has the session's ID, in a new cluster that its node did not report.
 const sessionGone = ['SESSION_EXPIRED', 'SESSION_UNKNOWN', 'DENIED']
+const maxNewDomain = 32767 // only a restore or a recovery gives a cluster a higher ID domain
+
+// The remedies for a sequence that would repeat numbers.
+const create = "run `coordd seq create NAME --start N` with the sequence's other settings"
+const recreate = `stop the sequence's other clients, run \`coordd seq delete NAME\`, then ${create}`
+const advance = 'run `coordd seq advance NAME --to N`'
 
 /**
  * Hands out items that are drawn in batches. Calls during a draw share the next one.
@@ -123,6 +129,8 @@ class Allocator {
   #path
   #identity = { session: '', secret: '', seq: 0 }
   #opened = -Infinity
+  /** @type {boolean | undefined} the cluster comes from a restore; undefined until known */
+  #restored
   /** @type {any} the latest description of the sequence */
   description
 
@@ -147,7 +155,14 @@ class Allocator {
     const document = await this.#request('GET', this.#path, { matches: this.#matches })
       .catch(err => { if (!hasCode(err, 'SEQ_NOT_FOUND')) throw err })
     this.description = document?.sequence
+    if (this.description?.restored) this.#restored = true
     return this.description
+  }
+
+  /** @returns {Promise<boolean>} */
+  async wasRestored() {
+    if (this.#restored === undefined) await this.#openSession()
+    return Boolean(this.#restored)
   }
 
   create() {
@@ -185,25 +200,30 @@ class Allocator {
     const ttl = formatDuration(Math.min(sessionUse + 2 * transport.timeout, maxTimeout))
     const random = () => crypto.randomBytes(16).toString('base64')
     const params = { ttl, owner, secret: random(), nonce: random() }
-    const { session } = await this.#request('POST', '/sessions', {
+    const { session, domain } = await this.#request('POST', '/sessions', {
       params, matches: document => isInteger(document.session),
     })
     this.#identity = { session, secret: params.secret, seq: 0 }
     this.#opened = began
+    this.#restored ||= domain > maxNewDomain
   }
 }
 
+/** @param {Range} range @param {bigint} number @returns {boolean} */
+function precedes({ first, step, count }, number) {
+  return (number - first - BigInt(count) * step) * step >= 0
+}
+
 /**
- * Throws unless the sequence of a later cluster continues after the last range of an earlier one.
- * @param {string} name @param {Range & { cluster: Cluster }} last
- * @param {{ first: bigint, step: bigint } | undefined} next undefined if the sequence is missing
+ * @param {string} name @param {Range & { cluster: Cluster }} last @param {string} remedy
+ * @returns {CoorddError}
  */
-function checkContinued(name, last, next) {
-  const end = last.first + BigInt(last.count) * last.step
-  if (next && next.step * last.step > 0 && (next.first - end) * last.step >= 0) return
-  throw new CoorddError(`the sequence ${inspect(name)} would repeat numbers of cluster ` +
-    `${last.cluster.id}, which was replaced: create or advance the sequence so that it continues ` +
-    `past all numbers of that cluster, at ${end} or beyond`, { code: 'WRONG_CLUSTER' })
+function repeatError(name, last, remedy) {
+  const side = last.step > 0 ? 'above' : 'below'
+  const reached = last.first + BigInt(last.count - 1) * last.step
+  return new CoorddError(`the sequence ${inspect(name)} could repeat numbers of cluster ` +
+    `${last.cluster.id}, which was replaced: ${remedy}; N must be ${side} every number that any ` +
+    `client has received (this client alone has reached ${reached})`, { code: 'WRONG_CLUSTER' })
 }
 
 /** @param {Context} context @param {string} name @param {string} path @returns {Source<bigint>} */
@@ -215,18 +235,35 @@ function sequenceSource(context, name, path) {
   let last
 
   /**
+   * Throws unless an operator has set the sequence past the range of a replaced cluster.
+   * `first` proves nothing by itself, because other clients also move a sequence that began again.
+   * A restored cluster is the exception: it issues no number before an advance.
+   * @param {Range & { cluster: Cluster }} earlier
+   * @param {{ start: bigint, first: bigint, step: bigint }} next
+   */
+  async function checkContinues(earlier, { start, first, step }) {
+    const sameDirection = step * earlier.step > 0
+    if (!sameDirection || !(precedes(earlier, start) || await allocator.wasRestored())) {
+      throw repeatError(name, earlier, recreate)
+    }
+    if (!precedes(earlier, first)) throw repeatError(name, earlier, advance)
+  }
+
+  /**
    * Allocates the first range after a move. It creates no sequence, which would start again.
    * @param {Range & { cluster: Cluster }} earlier @param {number} count
    */
   async function resume(earlier, count) {
     const info = await allocator.describe()
-    if (info?.cycle) return allocator.allocate(count)
+    if (!info) throw repeatError(name, earlier, create)
+    if (info.cycle) return allocator.allocate(count)
+    const start = BigInt(info.start)
     // Before the allocation, so that failing calls do not advance the sequence.
-    if (!info?.restored) { // otherwise RESTORED follows
-      checkContinued(name, earlier, info && { first: BigInt(info.next), step: BigInt(info.step) })
+    if (!info.restored) { // otherwise RESTORED follows
+      await checkContinues(earlier, { start, first: BigInt(info.next), step: BigInt(info.step) })
     }
     const range = await allocator.allocate(count)
-    checkContinued(name, earlier, range)
+    await checkContinues(earlier, { start, ...range })
     return range
   }
 

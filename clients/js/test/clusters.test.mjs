@@ -1,10 +1,13 @@
 // The table of scenarios in which an address leads to another cluster.
 
 import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import http from 'node:http'
 import net from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { test } from 'node:test'
 import { connect } from '../coordd.mjs'
@@ -12,7 +15,8 @@ import { startNode } from '../testing.mjs'
 import { binary, defer, freePorts, queued, until, warnings } from './cluster.mjs'
 
 const table = new URL('../../testdata/clusters.json', import.meta.url)
-const { scenarios, uninitialized } = JSON.parse(readFileSync(table, 'utf8'))
+const { scenarios, uninitialized, restored, restore_script: restoreScript } =
+  JSON.parse(readFileSync(table, 'utf8'))
 assert(scenarios.length > 0)
 
 let names = 0
@@ -170,7 +174,14 @@ function actions(t, nodes, ports, timeout) {
         assert.equal(await c.sequence(name).next(), BigInt(n))
       }
     },
-    'number fails': want => expect(want, c.sequence(name).next()),
+    /** @param {string} want @param {string[]} [commands] */
+    async 'number fails'(want, commands) {
+      const result = await c.sequence(name).next().catch(err => err)
+      assert.equal(result.code, want, `next returned ${result}, want ${want}`)
+      if (!commands) return
+      const named = [...result.message.matchAll(/`coordd seq (\w+)/g)].map(match => match[1])
+      assert.deepEqual(named, commands, `next failed with ${result}, want the commands ${commands}`)
+    },
     async unused(cluster) {
       assert.equal((await api(cluster, 'GET', '/sequences/NAME')).sequence.next, '1')
     },
@@ -187,13 +198,33 @@ function actions(t, nodes, ports, timeout) {
 
 /** Returns the step with every node old. */
 const aged = ([action, ...args]) =>
-  [action, ...args.map(arg => action === 'route' ? arg.replace(/[ABC]/g, 'old $&') : arg)]
+  [action, ...args.map(arg => action === 'route' ? arg.replace(/[A-Z]/g, 'old $&') : arg)]
+
+/**
+ * startNode starts with an empty directory, so a script restores the snapshot into it first.
+ * @param {string} snapshot @param {number} domain
+ */
+function restoredNode(snapshot, domain) {
+  const script = `${snapshot}-${domain}.sh`
+  const values = { binary: `'${binary}'`, snapshot: `'${snapshot}'`, domain }
+  writeFileSync(script, restoreScript.replace(/{(\w+)}/g, (_, key) => values[key]), { mode: 0o700 })
+  return startNode({ binary: script })
+}
 
 test('a client stays with one cluster', async parent => {
   const ports = await freePorts(parent, 3)
   const nodes = {}
   for (const cluster of 'ABC') {
     nodes[cluster] = await startNode({ binary })
+    defer(parent, () => nodes[cluster].close())
+  }
+  const directory = mkdtempSync(join(tmpdir(), 'coordd-js-'))
+  defer(parent, () => rmSync(directory, { recursive: true }))
+  const snapshot = join(directory, 'snapshot')
+  execFileSync(binary, ['snapshot', 'save', snapshot],
+    { env: { ...process.env, COORDD_NATS_URL: nodes.C.natsUrl } })
+  for (const [cluster, domain] of Object.entries(restored)) {
+    nodes[cluster] = await restoredNode(snapshot, domain)
     defer(parent, () => nodes[cluster].close())
   }
   for (const { what, steps, timeout = 30, also_old: alsoOld } of scenarios) {

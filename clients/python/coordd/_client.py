@@ -242,7 +242,7 @@ class Sequence:
         self.name, self._source = name, Source(client._core, name, "NUMBER")
 
     def next(self) -> int:
-        """Returns the next number. Fails with WRONG_CLUSTER if a new cluster would repeat one."""
+        """Returns the next number. Fails with WRONG_CLUSTER if a new cluster could repeat one."""
         return self._source.number()
 
 

@@ -28,6 +28,12 @@ _SESSION_USE = 60.0  # how long one session serves allocations
 _SESSION_OVER = ("SESSION_EXPIRED", "SESSION_UNKNOWN", "DENIED")
 _MAX_UUID7_RANGE = 1_000_000
 _MAX_SNOWFLAKES = 1000  # in one request
+_MAX_NEW_DOMAIN = 32767  # only a restore or a recovery gives a cluster a higher ID domain
+
+# The remedies for a sequence that would repeat numbers.
+_CREATE = "run `coordd seq create NAME --start N` with the sequence's other settings"
+_RECREATE = f"stop the sequence's other clients, run `coordd seq delete NAME`, then {_CREATE}"
+_ADVANCE = "run `coordd seq advance NAME --to N`"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -42,14 +48,16 @@ class Block:
     drawn: Iterator[int]
     cluster: Cluster
 
-    def check_continued(self, name: str, first: Optional[int], step: int) -> None:
-        """Raises unless the sequence of a later cluster continues after this range."""
-        end = self.lo + self.size * self.step
-        if first is None or step * self.step < 0 or (first - end) * self.step < 0:
-            raise error("WRONG_CLUSTER",
-                        f"sequence {name!r} would repeat numbers of cluster {self.cluster.id}, "
-                        f"which was replaced: create or advance the sequence so that it continues "
-                        f"past all numbers of that cluster, at {end} or beyond")
+    def precedes(self, number: int) -> bool:
+        return (number - self.lo - self.size * self.step) * self.step >= 0
+
+    def repeat_error(self, name: str, remedy: str) -> CoorddError:
+        side = "above" if self.step > 0 else "below"
+        reached = self.lo + (self.size - 1) * self.step
+        return error("WRONG_CLUSTER",
+                     f"sequence {name!r} could repeat numbers of cluster {self.cluster.id}, which "
+                     f"was replaced: {remedy}; N must be {side} every number that any client has "
+                     f"received (this client alone has reached {reached})")
 
 
 Drawn = tuple[int, Block]
@@ -67,6 +75,8 @@ class Range:
         self.max_size = 0  # 0: the sequence is not known yet
         self.sequence_id = 0  # stays 0 for the cluster's own sequence of UUID7s
         self.cycles = False
+        self.start = 0
+        self.restored: Optional[bool] = None  # the cluster comes from a restore; None: unknown
         self.filled = self.opened = -math.inf
         self.session: Json = {}  # with the last `seq`
         self._gates: dict[object, threading.RLock] = {}
@@ -114,6 +124,7 @@ class Range:
             if cluster is not self.cluster:
                 self.max_size = 0
                 self.opened = -math.inf
+                self.restored = None
                 self.cluster = cluster
             try:
                 limit = self.max_size
@@ -139,9 +150,28 @@ class Range:
         return last if last is not None and last.cluster is not self.cluster else None
 
     def _check_continues(self, first: Optional[int], step: int) -> None:
+        """Raises unless an operator has set the sequence past the range of a replaced cluster.
+
+        `first` proves nothing by itself, because other clients also move a sequence that began
+        again. A restored cluster is the exception: it issues no number before an advance.
+        """
         last = self._earlier_range()
-        if last is not None and not self.cycles:
-            last.check_continued(self.name, first, step)
+        if last is None or self.cycles:
+            return
+        if first is None:
+            raise last.repeat_error(self.name, _CREATE)
+        same_direction = step * last.step > 0
+        if not same_direction or not (last.precedes(self.start) or self._was_restored()):
+            raise last.repeat_error(self.name, _RECREATE)
+        if not last.precedes(first):
+            raise last.repeat_error(self.name, _ADVANCE)
+
+    def _was_restored(self) -> bool:
+        if self.restored is None:
+            # Not the range's session, which an interrupted request may be using.
+            _, domain = self._new_session()
+            self.restored = domain > _MAX_NEW_DOMAIN
+        return self.restored
 
     def _send(self, method: str, path: str, params: Json, parse: Callable[[Json], T],
               headers: Optional[dict[str, str]] = None) -> T:
@@ -186,13 +216,22 @@ class Range:
                 self.opened = -math.inf
 
     def _open_session(self) -> None:
-        now, secret = monotonic(), secrets.token_hex(16)  # hex is valid base64
+        now = monotonic()
+        self.session, _ = self._new_session()
+        self.opened = now
+
+    def _new_session(self) -> tuple[Json, int]:
+        """Returns a session, and the ID domain of its cluster."""
+        secret = secrets.token_hex(16)  # hex is valid base64
         ttl = min(_SESSION_USE + 2 * self.core.timeout, 86_400)  # outlasts the last retry
         params = {"ttl": _args.format_duration(ttl), "owner": self.core.owner(), "secret": secret,
                   "nonce": secrets.token_hex(16)}
-        session = self._send("POST", "/sessions", params, lambda r: int(r["session"]))
-        self.session = {"session": str(session), "secret": secret, "seq": 0}
-        self.opened = now
+
+        def parse(response: Json) -> tuple[Json, int]:
+            session = {"session": str(int(response["session"])), "secret": secret, "seq": 0}
+            return session, int(response.get("domain", 0))
+
+        return self._send("POST", "/sessions", params, parse)
 
     def _describe(self) -> int:
         """Returns the largest range of the sequence, and creates the sequence if necessary."""
@@ -202,6 +241,7 @@ class Range:
             expect("sequence", info["name"], self.name)
             self.sequence_id = int(info["sequence_id"])
             self.cycles = bool(info.get("cycle"))
+            self.start = int(info.get("start", 0))
             return {**info, "limit": 1 if info["order"] == "STRICT" else int(info["max_range"])}
 
         while True:
@@ -215,8 +255,10 @@ class Range:
                     self.cycles = False
                     self._check_continues(None, 0)  # a new sequence would start again
                 else:
-                    # Before the allocation, so that failing calls do not advance the sequence.
-                    if self._earlier_range() and not info["restored"]:  # else RESTORED follows
+                    if info.get("restored"):  # the allocation fails with RESTORED
+                        self.restored = True
+                    elif self._earlier_range():
+                        # Before the allocation, so that failing calls do not advance the sequence.
                         self._check_continues(int(info["next"]), int(info["step"]))
                     return int(info["limit"])
 

@@ -6,11 +6,17 @@ import itertools
 import json
 import logging
 import os
+import pathlib
 import queue
+import re
+import shlex
 import socket
+import subprocess
+import tempfile
 import threading
 import unittest
 import urllib.request
+from typing import Optional
 
 from cluster import BINARY, HERE, TIMEOUT, coordd, shared_cluster, until
 from coordd.testing import Node
@@ -232,8 +238,16 @@ class Scenario:
         got = [self.done(self.sequence.next()) for _ in range(count)]
         self.test.assertEqual(got, list(range(first, first + count)))
 
-    def number_fails(self, want):
-        self.expect(want, lambda: self.done(self.sequence.next()))
+    def number_fails(self, want: str, commands: Optional[list[str]] = None) -> None:
+        try:
+            number = self.done(self.sequence.next())
+        except coordd.CoorddError as err:
+            self.test.assertEqual(err.code, want, f"next failed with {err}")
+            if commands is not None:
+                named = re.findall(r"`coordd seq (\w+)", str(err))
+                self.test.assertEqual(named, commands, f"next failed with {err}")
+        else:
+            self.test.fail(f"next returned {number}, want {want}")
 
     def unused(self, cluster):
         self.test.assertEqual(self.api(cluster, "GET", "/sequences/NAME")["sequence"]["next"], "1")
@@ -273,6 +287,15 @@ def aged(step):
                                 for part in target.split("|")) for target in step[1:]]]
 
 
+def restored_node(snapshot: str, domain: int) -> Node:
+    """Node starts with an empty directory, so a script restores the snapshot into it first."""
+    script = pathlib.Path(f"{snapshot}-{domain}.sh")
+    script.write_text(TABLE["restore_script"].format(binary=shlex.quote(BINARY), domain=domain,
+                                                     snapshot=shlex.quote(snapshot)))
+    script.chmod(0o700)
+    return Node(script)
+
+
 class ClustersTest(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
@@ -280,6 +303,14 @@ class ClustersTest(unittest.TestCase):
         cls.nodes = {}
         for name in "ABC":
             cls.nodes[name] = Node(BINARY)
+            cls.addClassCleanup(cls.nodes[name].close)
+        directory = tempfile.TemporaryDirectory(prefix="coordd-py-")
+        cls.addClassCleanup(directory.cleanup)
+        snapshot = os.path.join(directory.name, "snapshot")
+        subprocess.run([BINARY, "snapshot", "save", snapshot], check=True, capture_output=True,
+                       env={**os.environ, "COORDD_NATS_URL": cls.nodes["C"].nats_url})
+        for name, domain in TABLE["restored"].items():
+            cls.nodes[name] = restored_node(snapshot, domain)
             cls.addClassCleanup(cls.nodes[name].close)
 
     def run_table(self, loop):
