@@ -81,7 +81,7 @@ func (d *Daemon) servePages(cfg *console.Config) {
 	}
 	if d.cfg.OnlyTLS() {
 		handler = &httpAccess{next: handler, log: d.log.Named("http"), trustLocal: !d.cfg.HTTPDistrustLocal,
-			requiresLogin: d.cfg.RequiresLogin(), metricsByToken: d.requireToken(handler, remoteAdvice),
+			requiresLogin: d.cfg.RequiresLogin(), metricsByToken: d.requireToken(handler),
 			origins: d.cfg.HTTPOrigins, stillValid: d.isClusterCertificate}
 	}
 	d.pages.Store(&handler)

@@ -89,7 +89,7 @@ func (c *call) serve() (err error) {
 	if err := c.checkClusterHeader(); err != nil {
 		return err
 	}
-	if c.login, err = c.readLogin(); err != nil {
+	if c.login, err = c.readLogin(loginAdvice); err != nil {
 		return err
 	}
 	if !c.route.public { // authenticate before reporting any other error

@@ -45,6 +45,18 @@ func NewTokens(readers, operators []string) *Tokens {
 
 func (t *Tokens) empty() bool { return t == nil || len(t.readers)+len(t.operators) == 0 }
 
+// files returns the flags of the token files that this node has. Each such file holds a token.
+func (t *Tokens) files() string {
+	var flags []string
+	if t != nil && len(t.readers) > 0 {
+		flags = append(flags, "--console-token-file")
+	}
+	if t != nil && len(t.operators) > 0 {
+		flags = append(flags, "--console-operator-token-file")
+	}
+	return strings.Join(flags, " or ")
+}
+
 // role returns the role of a token, given its hash.
 func (t *Tokens) role(sum [sha256.Size]byte) (r Role, ok bool) {
 	if t == nil {
@@ -91,7 +103,7 @@ func fromPageScript(h http.Header) bool {
 // loginAdvice is the advice for a request without valid credentials.
 const loginAdvice = "send the name and password of a NATS user (curl -u NAME:PASSWORD); " +
 	"NKey and JWT users have no password: " +
-	"add a password user in --nats-users, or connect over NATS; " +
+	"add a password user (in --nats-users, or on the external NATS server), or connect over NATS; " +
 	"a certificate user must send its certificate, with any intermediates, from a CA that this node trusts"
 
 // bearerToken returns the bearer token in the Authorization header, if any.
@@ -101,7 +113,8 @@ func bearerToken(r *http.Request) (token string, ok bool) {
 }
 
 // readLogin reads the request's login. It checks a console token; NATS checks a password later.
-func (c *call) readLogin() (Login, error) {
+// The advice names the credentials that the route accepts.
+func (c *call) readLogin(advice string) (Login, error) {
 	header := c.r.Header.Get("Authorization")
 	scheme, _, _ := strings.Cut(header, " ")
 	token, isBearer := bearerToken(c.r)
@@ -111,21 +124,24 @@ func (c *call) readLogin() (Login, error) {
 	case strings.EqualFold(scheme, "Basic"):
 		user, password, ok := c.r.BasicAuth()
 		if !ok || user == "" {
-			return Login{}, c.unauthorized("malformed Basic credentials in the Authorization header: %s", loginAdvice)
+			return Login{}, c.unauthorized("malformed Basic credentials in the Authorization header: %s", advice)
 		}
 		return Login{User: user, Password: password}, nil
 	case isBearer:
-		role, ok := c.g.tokens.Load().role(sha256.Sum256([]byte(token)))
+		tokens := c.g.tokens.Load()
+		role, ok := tokens.role(sha256.Sum256([]byte(token)))
 		if !ok {
 			if !c.g.callers.wrongToken(c.r.RemoteAddr, token) {
 				return Login{}, errTooManyFailures
 			}
-			return Login{}, c.unauthorized(
-				"invalid token: not listed in this node's --console-token-file or --console-operator-token-file")
+			if tokens.empty() {
+				return Login{}, c.unauthorized("invalid token: this node has no token file: %s", advice)
+			}
+			return Login{}, c.unauthorized("invalid token: not listed in this node's %s", tokens.files())
 		}
 		return Login{Role: role}, nil
 	}
-	return Login{}, c.unauthorized("unsupported authorization scheme (must be Basic or Bearer): %s", loginAdvice)
+	return Login{}, c.unauthorized("unsupported authorization scheme (must be Basic or Bearer): %s", advice)
 }
 
 // SetTokens replaces the console tokens after a reload, and cancels the waiting and streaming
@@ -148,11 +164,17 @@ func (g *Gateway) ExpireRejections() {
 }
 
 // AuthorizeMetrics reports whether a request for metrics or profiles has a console token, and sends
-// an error with the advice if not. The metrics aggregate all namespaces. Both token roles may read
-// every namespace, but a NATS user may not, so a password is never sufficient.
-func (g *Gateway) AuthorizeMetrics(w http.ResponseWriter, r *http.Request, advice string) bool {
+// an error if not. The error also names the alternative to a token, unless that is empty. The
+// metrics aggregate all namespaces. Both token roles may read every namespace, but a NATS user may
+// not, so a password is never sufficient.
+func (g *Gateway) AuthorizeMetrics(w http.ResponseWriter, r *http.Request, alternative string) bool {
+	g.ReportCluster(w.Header())
+	advice := "send a bearer token from " + g.tokens.Load().files()
+	if alternative != "" {
+		advice += ", or " + alternative
+	}
 	c := &call{g: g, w: w, r: r, ctx: r.Context()}
-	login, err := c.readLogin()
+	login, err := c.readLogin(advice)
 	switch {
 	case err != nil:
 	case login.Role != User:
