@@ -3,6 +3,8 @@ package daemon
 import (
 	"context"
 	"net/http"
+	"path"
+	"slices"
 
 	"github.com/nats-io/nats.go"
 
@@ -118,6 +120,16 @@ func (d *Daemon) readableNamespaces(user string) (gateway.ReadAccess, bool) {
 	return gateway.ReadAccess(reads), known
 }
 
+const clusterHeader = "Coordd-Cluster"
+
+// isReadinessOfOtherCluster reports whether a readiness check names another cluster than the one
+// that the response reports, so that a load balancer can drop the node. The other pages ignore the
+// header: a failed liveness probe would restart the node, and a failed scrape would hide it.
+func isReadinessOfOtherCluster(r *http.Request, response http.Header) bool {
+	differs := func(named string) bool { return named != response.Get(clusterHeader) }
+	return path.Clean("/"+r.URL.Path) == "/readyz" && slices.ContainsFunc(r.Header[clusterHeader], differs)
+}
+
 // withAPI routes API requests to the gateway and all other requests to next.
 func (d *Daemon) withAPI(next http.Handler) http.Handler {
 	proxies := d.trustedProxies()
@@ -127,6 +139,11 @@ func (d *Daemon) withAPI(next http.Handler) http.Handler {
 		case !gateway.Serves(r):
 			if api != nil { // a client whose first request waits learns its cluster from /livez
 				api.ReportCluster(w.Header())
+			}
+			if isReadinessOfOtherCluster(r, w.Header()) {
+				http.Error(w, "not ready: this node does not belong to the cluster in "+clusterHeader,
+					http.StatusServiceUnavailable)
+				return
 			}
 			next.ServeHTTP(w, r)
 		case api == nil:
