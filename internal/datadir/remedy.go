@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
@@ -53,10 +54,10 @@ func adviceRestore(dir string, owner badgerlog.Identity) string {
 // Unlike snapstore.Open, it changes nothing.
 func snapshotFiles(dir string) []string {
 	dir = filepath.Join(dir, SnapshotsDir)
-	files, _ := os.ReadDir(dir) // without a listing, the advice names a backup
+	entries, _ := os.ReadDir(dir) // without a listing, the advice names a backup
 	var paths []string
 	index := map[string]uint64{}
-	for _, f := range files {
+	for _, f := range entries {
 		if !strings.HasSuffix(f.Name(), ".snap") {
 			continue
 		}
@@ -83,14 +84,13 @@ func explainUnrecoverable(dir string, err error) error {
 		explained := *rejected
 		explained.Advice = before + adviceUnrecoverable(dir, owner)
 		return &explained
-	case errors.Is(err, errNoSnapshot), errors.Is(err, badgerlog.ErrNoDirectory) && hasLog(dir):
+	case errors.Is(err, badgerlog.ErrNoDirectory):
+		if names, listErr := files.MemberFiles(dir); len(names) == 0 {
+			return errors.Join(err, listErr)
+		}
+		fallthrough
+	case errors.Is(err, errNoSnapshot):
 		return fmt.Errorf("%w (%s)", err, adviceUnrecoverable(dir, owner))
 	}
 	return err
-}
-
-// hasLog reports whether dir contains the files of a log.
-func hasLog(dir string) bool {
-	_, err := os.Lstat(filepath.Join(dir, "badger"))
-	return err == nil
 }

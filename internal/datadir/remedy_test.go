@@ -27,10 +27,12 @@ func matching(t *testing.T, dir, pattern string) []string {
 	return paths
 }
 
-func remove(pattern string) func(*testing.T, string) {
+func remove(patterns ...string) func(*testing.T, string) {
 	return func(t *testing.T, dir string) {
-		for _, path := range matching(t, dir, pattern) {
-			testenv.Must(t, os.RemoveAll(path))
+		for _, pattern := range patterns {
+			for _, path := range matching(t, dir, pattern) {
+				testenv.Must(t, os.RemoveAll(path))
+			}
 		}
 	}
 }
@@ -86,6 +88,7 @@ func TestRemedyForUnreadableLogWorks(t *testing.T) {
 		"missing log":             remove("badger"),
 		"missing hard-state file": remove("sidecar"),
 		"corrupt hard-state file": overwrite("sidecar"),
+		"only snapshots":          remove("[^s]*", "sidecar"),
 		"log of another directory": func(t *testing.T, dir string) {
 			remove("badger")(t, dir)
 			testenv.Must(t, os.Rename(filepath.Join(member(t, 0), "badger"), filepath.Join(dir, "badger")))
@@ -158,5 +161,16 @@ func TestRecoverSkipsCorruptSnapshot(t *testing.T) {
 	r, err := datadir.Recover(t.Context(), datadir.RecoverOptions{DataDir: dir, AcceptLoss: true})
 	if err != nil || r.Index != 4 {
 		t.Errorf("Recover returned %+v, %v, want index 4 from the older snapshot and the log", r, err)
+	}
+}
+
+func TestStartRejectsDirectoryWithOnlyTheBackupOfARecovery(t *testing.T) {
+	t.Parallel()
+	dir := member(t, 3)
+	r, err := datadir.Recover(t.Context(), datadir.RecoverOptions{DataDir: dir, AcceptLoss: true})
+	testenv.Must(t, err)
+	remove("[^b]*", "ba*")(t, dir)
+	if err := startError(t, dir); !strings.Contains(err.Error(), filepath.Base(r.Backup)) {
+		t.Errorf("Open returned %v, want an error that names %s", err, filepath.Base(r.Backup))
 	}
 }

@@ -57,11 +57,14 @@ func TestWALOfAnotherDirectoryIsKept(t *testing.T) {
 	foreign := filepath.Join(made(t, es).Dir, walName)
 	want, err := os.ReadFile(foreign)
 	must(t, err)
-	for name, opt := range map[string]Options{"closed": made(t, es), "new": testOptions(t, t.TempDir())} {
-		must(t, copyFile(filepath.Join(opt.Dir, walName), foreign))
-		must(t, mustOpen(t, opt).Close())
-		if got, err := os.ReadFile(filepath.Join(opt.Dir, walName+".lost")); !slices.Equal(got, want) {
-			t.Errorf("Open of a %s directory kept %d bytes (%v), want the foreign WAL", name, len(got), err)
-		}
+	opt := made(t, es)
+	must(t, copyFile(filepath.Join(opt.Dir, walName), foreign))
+	must(t, mustOpen(t, opt).Close())
+	if got, err := os.ReadFile(filepath.Join(opt.Dir, walName+".lost")); !slices.Equal(got, want) {
+		t.Errorf("Open of a closed directory kept %d bytes (%v), want the foreign WAL", len(got), err)
 	}
+
+	opt = testOptions(t, t.TempDir())
+	must(t, copyFile(filepath.Join(opt.Dir, walName), foreign))
+	wantRejected(t, opt, ErrLogLost)
 }
