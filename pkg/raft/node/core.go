@@ -30,7 +30,8 @@ func newCore(n *Node, from *restored) (*raft.Core, error) {
 		found.Snapshot = &from.snapshot.Meta
 	}
 	core, err := raft.New(raft.Config{
-		ID: cfg.ID, Members: cfg.Members, Standby: cfg.Standby, HoldBootstrap: n.mayBootstrapOrJoin(),
+		ID: cfg.ID, Members: cfg.Members, Standby: cfg.Standby,
+		HoldBootstrap:      n.mayBootstrapOrJoin() || n.hasOnlySnapshots,
 		ElectionTimeoutMin: cfg.ElectionTimeoutMin, ElectionTimeoutMax: cfg.ElectionTimeoutMax,
 		HeartbeatThreshold: cfg.HeartbeatThreshold, CheckQuorum: cfg.CheckQuorum, DriftBound: cfg.DriftBound,
 		WarmupRounds:     cfg.WarmupRounds,

@@ -123,11 +123,14 @@ func (s *snapshotter) commitDurably(index uint64) error {
 // prune removes all snapshots except the latest two that are contiguous with the log. It skips a
 // snapshot that is ahead of the applied index, even if the snapshot conflicts with the log, because
 // the snapshot may be about to replace the log. If the snapshot is never installed, a later call
-// removes it.
+// removes it. A snapshot of another cluster stays, because it may be that cluster's only copy.
 func (s *snapshotter) prune() {
 	kept := 0
 	for _, info := range s.n.cfg.Snapshots.List() {
 		if info.Meta.Index > s.n.apply.applied.Load() {
+			continue
+		}
+		if id := info.Meta.Config.ClusterID; !id.IsZero() && id != s.n.clusterID() {
 			continue
 		}
 		switch err := checkSnapshotInLog(s.n.cfg.Log, &info.Meta); {

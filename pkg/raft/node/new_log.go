@@ -71,3 +71,28 @@ func checkNewLog(cfg *Config, found *storage.State) error {
 	}
 	return nil
 }
+
+// checkSnapshotsWithoutLog keeps a node with an empty log from bootstrapping if the node has a
+// snapshot, which proves that a cluster exists. A node with peers may still start: it may have
+// crashed before installing its first snapshot, or may replace a member that lost its log.
+func (n *Node) checkSnapshotsWithoutLog() error {
+	cfg := &n.cfg
+	if n.startupState.Last > 0 || cfg.Snapshots == nil {
+		return nil
+	}
+	count := len(cfg.Snapshots.List()) + len(damagedSnapshots(cfg.Snapshots))
+	if count == 0 || len(cfg.Members) == 0 {
+		return nil
+	}
+	const remedy = "if the log was lost, put it back, or create a new cluster in a new directory " +
+		"from the newest snapshot file with `node.LoadBackup`"
+	alone := len(cfg.Members) == 1 && cfg.Members[0].ID == cfg.ID
+	if alone && !n.mayBootstrapOrJoin() {
+		return fmt.Errorf("%w: the log is empty, but snapshots exist, so a new cluster would discard their state: "+
+			"%s; if the node was joining a cluster, start it with node.Config.Join", ErrNotEmpty, remedy)
+	}
+	cfg.Logger.Warn("the log is empty, but snapshots exist; waiting for a leader instead of bootstrapping; " + remedy)
+	n.hasOnlySnapshots = true
+	n.clusterExists.Store(n.mayBootstrapOrJoin())
+	return nil
+}

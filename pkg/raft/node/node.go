@@ -25,6 +25,7 @@ type Result struct {
 type Node struct {
 	cfg              Config
 	startupState     storage.State // log state at startup
+	hasOnlySnapshots bool          // the log was empty at startup, but the snapshot store was not
 	clock            clock
 	in               *inbox
 	loop             *loop // its fields may be accessed only on the loop
@@ -57,7 +58,7 @@ type Node struct {
 	progressAt      atomic.Int64  // when the log last committed an entry or had none waiting
 	version         atomic.Uint32 // highest command version that may be proposed
 	joining         atomic.Pointer[joinProgress]
-	clusterExists   atomic.Bool // set by cancelBootstrap
+	clusterExists   atomic.Bool // the node joins instead of bootstrapping
 	lacksSnapshots  atomic.Bool // a leader sent a snapshot, but snapshots are not enabled
 	wasMember       atomic.Bool // set by sendJoin
 	leadership      *conditionContext
@@ -100,6 +101,9 @@ func (v *view) leaderName() string {
 //
 // The only member of a cluster first probes the addresses in Config.Join and Config.Members, for at
 // most five seconds. See [ErrOtherCluster].
+//
+// A node with an empty log does not bootstrap if Config.Snapshots holds a snapshot. The node waits
+// for a leader, or Start returns [ErrNotEmpty] if the node has no other member or join address.
 func Start(cfg Config) (*Node, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -130,6 +134,9 @@ func Start(cfg Config) (*Node, error) {
 // open restores the node's state and starts the transport.
 func (n *Node) open() error {
 	if err := checkNewLog(&n.cfg, &n.startupState); err != nil {
+		return err
+	}
+	if err := n.checkSnapshotsWithoutLog(); err != nil {
 		return err
 	}
 	n.base.Store(n.startupState.Base.Last)

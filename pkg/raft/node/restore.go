@@ -68,8 +68,8 @@ func restoreState(cfg *Config, found *storage.State) (restored, error) {
 			return restored{}, fmt.Errorf("%w, but the log is compacted up to index %d: set Config.Snapshots, "+
 				"and implement Snapshotter in Config.StateMachine", ErrNoSnapshots, found.Base.Last)
 		}
-		if s, ok := cfg.Snapshots.(interface{ Damaged() []error }); ok && damage == nil {
-			damage = errors.Join(s.Damaged()...) // snapshots too corrupt to be listed
+		if damage == nil {
+			damage = errors.Join(damagedSnapshots(cfg.Snapshots)...)
 		}
 		if _, ok := cfg.StateMachine.(Checkpointer); ok {
 			damage = errors.Join(damage, fmt.Errorf("nor does a checkpoint of the state machine, "+
@@ -123,6 +123,14 @@ func usableSnapshots(cfg *Config, found *storage.State) (out []storage.SnapshotI
 		out = append(out, info)
 	}
 	return out
+}
+
+// damagedSnapshots returns an error for each snapshot that is too corrupt to be listed.
+func damagedSnapshots(store storage.Snapshots) []error {
+	if s, ok := store.(interface{ Damaged() []error }); ok {
+		return s.Damaged()
+	}
+	return nil
 }
 
 func isDamage(err error) bool {
