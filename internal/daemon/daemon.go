@@ -310,7 +310,7 @@ func (d *Daemon) openSnapshots() (err error) {
 	list := d.snaps.List()
 	lost := d.store.State().Base.Last > 0 && (len(list) == 0 || list[0].Meta.Index < d.store.State().Base.Last)
 	for _, damage := range d.snaps.Damaged() {
-		// The snapshot is intact but was written by another version.
+		// The snapshot may be intact, but written by another version.
 		if lost && errors.Is(damage, storage.ErrSnapshotVersion) {
 			return damage
 		}

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
+	"regexp"
 	"syscall"
 
 	"github.com/dgraph-io/badger/v4"
@@ -51,7 +51,7 @@ func (l *Log) inspect(slots *ledger.Slots, visit func(value []byte) error) (_ *i
 	}
 	view, err := badgerview.Open(l.opt.badgerOptions(path, l.badger))
 	if err != nil {
-		return nil, l.rejectBadger(err)
+		return nil, l.rejectView(err, slots)
 	}
 	defer func() {
 		if closeErr := view.Close(); closeErr != nil {
@@ -165,10 +165,28 @@ func (l *Log) rejectBadger(err error) error {
 	if e := files.ExplainIn(l.opt.Dir, err); e != nil {
 		return e
 	}
-	if strings.Contains(err.Error(), "manifest has unsupported version") {
-		return ledger.Refuse(l.opt.Dir, ledger.ErrNewer, ledger.AdviceNewer, "%v", err)
-	}
 	return ledger.Refuse(l.opt.Dir, ErrDamaged, ledger.AdviceReplace, "%v", err)
+}
+
+// manifestVersion matches Badger's untyped error, without the link to Badger's own remedy.
+var manifestVersion = regexp.MustCompile(`manifest has unsupported version: (\d+) \(we support (\d+)\)`)
+
+// rejectView is like rejectBadger for the first read of Badger's files. No checksum covers the
+// version in the manifest, so only the hard-state file can distinguish a newer format from damage.
+func (l *Log) rejectView(err error, slots *ledger.Slots) error {
+	versions := manifestVersion.FindStringSubmatch(err.Error())
+	if versions == nil {
+		return l.rejectBadger(err)
+	}
+	found := fmt.Sprintf("%s has format version %s, expected %s",
+		filepath.Join(badgerDir, badger.ManifestFilename), versions[1], versions[2])
+	if slots.Damage == nil {
+		return ledger.Refuse(l.opt.Dir, ErrDamaged, ledger.AdviceReplace,
+			"%s, although the hard-state file has a format of this release", found)
+	}
+	advice := ledger.AdviceNewer + "; if no newer version has used the directory, the file is corrupt: " +
+		ledger.AdviceReplace
+	return ledger.Refuse(l.opt.Dir, ledger.ErrNewer, advice, "%s, which corruption can also cause", found)
 }
 
 // rejectUnreadable converts corruption to a RefusedError. Operating system errors, such as denied

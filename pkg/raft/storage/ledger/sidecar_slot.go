@@ -19,7 +19,8 @@ const MaxNameBytes = 255
 const slotMagic = "crdS"
 
 // Slot versions. Version 1 belongs to a directory without a WAL. If both slots have version 2, a
-// release without WAL support rejects the directory before it opens any other file.
+// release without WAL support rejects the directory before it opens any other file. A release
+// that changes Badger's format must raise the version, or earlier releases report corruption.
 const (
 	slotVersion1 = 1
 	slotVersion  = 2

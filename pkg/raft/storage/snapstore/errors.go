@@ -33,7 +33,9 @@ func (e *FileError) Unwrap() []error { return []error{e.Cause, e.Detail} }
 
 const (
 	adviceDamaged = "use an older snapshot or a snapshot from another member"
-	adviceVersion = "use a coordd version that supports this format, such as the version that wrote the snapshot"
+	// The version determines where the header's checksum is, so damage looks like another version.
+	adviceVersion = "use a coordd version that supports this format, such as the version that wrote the snapshot; " +
+		"if no newer version wrote it, the file is corrupt: " + adviceDamaged
 )
 
 // damaged wraps a verification error in a FileError.
