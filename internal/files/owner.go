@@ -13,13 +13,30 @@ import (
 func firstInaccessible(dir string) string {
 	found := dir
 	_ = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.Type().IsRegular() && !canOpen(path, os.O_RDWR) || d.IsDir() && !canModify(path) {
+		if err != nil || (d.Type().IsRegular() || d.IsDir()) && CheckWritable(path) != nil {
 			found = path
 			return fs.SkipAll
 		}
 		return nil
 	})
 	return found
+}
+
+// CheckWritable returns an error unless this process can read and write a file, or create files in a
+// directory. CheckWritable changes nothing.
+func CheckWritable(path string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	if info.IsDir() {
+		return checkModify(path)
+	}
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	return f.Close()
 }
 
 func canOpen(path string, flag int) bool {

@@ -8,4 +8,4 @@ func ownerOf(fs.FileInfo) (int, bool) { return 0, false }
 
 func groupOf(fs.FileInfo) (int, bool) { return 0, false }
 
-func canModify(string) bool { return true }
+func checkModify(string) error { return nil }

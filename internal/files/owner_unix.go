@@ -9,9 +9,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// canModify reports whether this process can create files in dir.
-func canModify(dir string) bool {
-	return unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK|unix.X_OK, unix.AT_EACCESS) == nil
+// checkModify returns an error unless this process can create files in dir.
+func checkModify(dir string) error {
+	if err := unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK|unix.X_OK, unix.AT_EACCESS); err != nil {
+		return &fs.PathError{Op: "access", Path: dir, Err: err}
+	}
+	return nil
 }
 
 // ownerOf returns the UID of a file's owner.

@@ -97,7 +97,10 @@
 //   - Open returns a RefusedError with a remedy for a directory of another member or cluster, a log
 //     without a hard-state file, an empty log whose hard-state file has a mark, a hard-state file
 //     without a readable slot, a log and hard-state file that do not match, an entry that is
-//     unreadable in the value log, and corruption reported by Badger.
+//     unreadable in the value log, corruption reported by Badger, and a file that Open must write
+//     but cannot.
+//   - Open does not create a log in a directory with files of an earlier start, such as a WAL, a
+//     ballast file or snapshots in snapshots/.
 //
 // # Requirements
 //

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/coordd/coordd/internal/test/testenv/crash"
 )
 
 // asUser runs f on a thread with another user's ID, if this process is permitted to switch. The
@@ -85,6 +87,45 @@ func TestPermissionErrorIsNotCorruption(t *testing.T) {
 			try()
 		}
 		must(t, errors.Join(os.Chown(path, user, -1), os.Chmod(path, info.Mode().Perm())))
+	}
+}
+
+// After a crash, Open replays and flushes, so a late permission error would follow other writes.
+func TestOpenChangesNothingIfAFileIsReadOnly(t *testing.T) {
+	t.Parallel()
+	opt, _ := acknowledged(t)
+	user := os.Geteuid()
+	run := func(f func()) { f() }
+	if user == 0 {
+		user = 65534
+		run = func(f func()) { asUser(t, user, f) }
+	}
+	for p := opt.Dir; p != os.TempDir() && p != "/"; p = filepath.Dir(p) {
+		must(t, os.Chmod(p, 0o755))
+	}
+	must(t, os.Mkdir(filepath.Join(opt.Dir, repairCopyDir), 0o700))
+	must(t, os.WriteFile(filepath.Join(opt.Dir, repairCopyDir, walName), []byte("data"), 0o600))
+	must(t, filepath.WalkDir(opt.Dir, func(path string, _ os.DirEntry, err error) error {
+		return errors.Join(err, os.Lchown(path, user, -1))
+	}))
+	for _, name := range []string{walName, sidecarName, lockName, badgerDir, "badger/MANIFEST"} {
+		path := filepath.Join(opt.Dir, name)
+		info, err := os.Stat(path)
+		must(t, err)
+		must(t, os.Chmod(path, info.Mode()&^0o222))
+		before := crash.Read(t, opt.Dir)
+		var l *Log
+		run(func() { l, err = Open(opt) })
+		if err == nil {
+			t.Fatalf("Open with a read-only %s succeeded (Close: %v), want ErrNotWritable", name, l.Close())
+		}
+		if !errors.Is(err, ErrNotWritable) || !strings.Contains(err.Error(), path+",") {
+			t.Errorf("Open with a read-only %s returned %v, want ErrNotWritable for that path", name, err)
+		}
+		if changed := before.Changes(crash.Read(t, opt.Dir)); len(changed) > 0 {
+			t.Errorf("Open with a read-only %s changed the files %v, want no change", name, changed)
+		}
+		must(t, os.Chmod(path, info.Mode()))
 	}
 }
 
