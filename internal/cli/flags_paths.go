@@ -3,6 +3,9 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/internal/cli/devcluster"
+	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/datadir"
 	"github.com/coordd/coordd/internal/files"
 )
 
@@ -22,9 +25,23 @@ func checkPathFlags(cmd *cobra.Command) error {
 		if f == nil {
 			continue
 		}
-		if err := files.CheckShellSyntax(f.Value.String()); err != nil {
+		check := files.CheckShellSyntax
+		if name == "data-dir" {
+			check = checkDataDirSyntax
+		}
+		if err := check(f.Value.String()); err != nil {
 			return usagef("invalid --%s: %w", name, err)
 		}
 	}
 	return nil
+}
+
+// checkDataDirSyntax applies the rule of `coordd serve`. A development cluster and an interrupted
+// restore or recovery also count as data.
+func checkDataDirSyntax(dir string) error {
+	found, hasMember := config.FindDataDirSyntax(dir)
+	if found == nil || hasMember || devcluster.Exists(dir) || datadir.CheckFinished(dir) != nil {
+		return nil
+	}
+	return found
 }

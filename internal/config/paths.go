@@ -58,12 +58,11 @@ func (c *Config) checkShellSyntax() error {
 			return Errorf(path.name, "%w", err)
 		}
 	}
-	found, literal := files.FindShellSyntax(c.DataDir)
-	if found == nil || literal && filepath.IsAbs(c.DataDir) {
+	found, hasMember := FindDataDirSyntax(c.DataDir)
+	if found == nil {
 		return nil
 	}
-	// An earlier start may have left a directory named ~ behind, so only a member makes it literal.
-	if _, err := badgerlog.Identify(c.DataDir); errors.Is(err, badgerlog.ErrNoDirectory) {
+	if !hasMember {
 		return Errorf("data-dir", "%w; if a node has run with this setting, "+
 			"its data is under that literal name, relative to the working directory of that node", found)
 	}
@@ -72,8 +71,20 @@ func (c *Config) checkShellSyntax() error {
 		return Errorf("data-dir", "%w", err)
 	}
 	c.Warnings = append(c.Warnings, fmt.Sprintf(
-		"--data-dir contains %s, which only a shell expands; using the member in %s: "+
+		"--data-dir contains %s; using the member in %s: "+
 			"set --data-dir to that path, because the node cannot start in another working directory",
-		found.Syntax, dir))
+		found.Describe(), dir))
 	return nil
+}
+
+// FindDataDirSyntax returns the shell syntax in a data directory's path, or nil if the path has none
+// or is absolute and literal. An earlier mistake may have left an empty directory with that name
+// behind, so a caller accepts the path only if the directory holds data, such as a member.
+func FindDataDirSyntax(dir string) (found *files.ShellSyntaxError, hasMember bool) {
+	found, literal := files.FindShellSyntax(dir)
+	if found == nil || literal && filepath.IsAbs(dir) {
+		return nil, false
+	}
+	_, err := badgerlog.Identify(dir) // opening the directory reports any other error
+	return found, !errors.Is(err, badgerlog.ErrNoDirectory)
 }

@@ -28,13 +28,18 @@ func TestResolveRejectsShellSyntaxInEveryPath(t *testing.T) {
 		"data-dir", "nats-users", "console-token-file", "console-operator-token-file", "node-tls-cert", "node-tls-key",
 		"node-tls-ca", "node-tls-ca-dir", "client-tls-ca", "nats-password-file", "nats-nkey", "nats-creds", "nats-ca",
 	} {
-		for _, path := range []string{"~", "~/coordd", "~ann/coordd", "$HOME/coordd", "/srv/${NAME}/data", "/srv/n-$ID"} {
+		for _, path := range []string{
+			"~", "~/coordd", "~ann/coordd", "$HOME/coordd", "/srv/${NAME}/data", "/srv/n-$ID", "./~", "./~/c", "$(pwd)/c",
+			"/srv/$(cat /etc/name)/c", "`pwd`/c", "%h/c", "%APPDATA%/c", "/srv/%NAME%/c",
+		} {
 			_, err := resolveSetting(t, name, path)
 			if err == nil || !strings.HasPrefix(err.Error(), "--"+name+": ") || !strings.Contains(err.Error(), path) {
 				t.Errorf("Resolve with %s: %s returned %v, want an error that names both", name, path, err)
 			}
 		}
-		for _, path := range []string{"data~", "./~", "/srv/~old/data", "/srv/c$/data", "/srv/$1"} {
+		for _, path := range []string{
+			"data~", "/srv/~old/data", "/srv/c$/data", "/srv/$1", "/srv/%h/c", "50%/c", "a%20b", "it`s", "data (old)",
+		} {
 			if _, err := resolveSetting(t, name, path); err != nil {
 				t.Errorf("Resolve with %s: %s returned %v, want nil", name, path, err)
 			}
@@ -45,7 +50,7 @@ func TestResolveRejectsShellSyntaxInEveryPath(t *testing.T) {
 func TestResolveAcceptsLiteralPathsThatExist(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
-	for _, name := range []string{"~", "$disk"} {
+	for _, name := range []string{"~", "~/users", "$disk"} {
 		if err := os.Mkdir(name, 0o700); err != nil {
 			t.Fatal(err)
 		}

@@ -17,8 +17,8 @@ import (
 )
 
 // Config configures a node. Only DataDir is required. Start resolves relative paths once, so the
-// program may change its working directory afterwards. Start rejects a path with ~ or $NAME, which
-// only a shell expands, unless that path exists as written.
+// program may change its working directory afterwards. Start rejects a path with syntax that only a
+// shell or systemd expands, such as ~, $NAME, $(command) or %h, unless that path exists as written.
 //
 // With an empty data directory, the node bootstraps the cluster in Peers, joins the cluster in
 // Join, or else bootstraps a single-node cluster. With an existing data directory, the node resumes

@@ -36,7 +36,16 @@ type Plan struct {
 	Dir     string  `json:"-"`
 }
 
-const clusterName = "dev"
+const (
+	clusterName = "dev"
+	layoutName  = "layout.json"
+)
+
+// Exists reports whether dir holds a development cluster.
+func Exists(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, layoutName))
+	return err == nil
+}
 
 func (p *Plan) dataDir(n *Node) string { return filepath.Join(p.Dir, n.Name) }
 func (p *Plan) logPath(n *Node) string { return filepath.Join(p.Dir, n.Name+".log") }
@@ -52,7 +61,7 @@ func (p *Plan) NATSURLs() string {
 
 // newPlan assigns ports to the nodes. An existing cluster keeps its peer addresses.
 func newPlan(o Options, dir string, out io.Writer) (*Plan, error) {
-	path := filepath.Join(dir, "layout.json")
+	path := filepath.Join(dir, layoutName)
 	p := &Plan{Cluster: clusterName, Dir: dir}
 	b, err := os.ReadFile(path)
 	switch {
