@@ -125,6 +125,7 @@ func (s *spyMessenger) set(f func(body []byte) []byte) {
 func (c *cluster) behind(l *member, commands int) *member {
 	c.t.Helper()
 	away := c.others(l)[0]
+	<-away.Ready() // a follower that has not stored the term must write before it can receive anything
 	away.kill()
 	c.load(l, commands)
 	// virtual time: the follower becomes unreachable, so no entries are retained.
