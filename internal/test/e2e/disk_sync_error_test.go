@@ -25,7 +25,7 @@ var syncCalls = []string{"pwrite64", "fdatasync", "fsync", "msync"}
 // testSyncErrors makes one of a thread's first syncs fail with EIO, n times. The process must exit
 // with that error and must not retry a sync of the same file. On the next start the node must be
 // intact or recovering. It may fail to start only if Badger removed tables listed in a MANIFEST
-// whose sync failed.
+// whose sync failed, or lost the table of a compaction (docs/internals/decisions.md, decision 0010).
 func testSyncErrors(t *testing.T, seed uint64, n int) {
 	rnd := rand.New(rand.NewPCG(seed, 3))
 	d := newDrill(t, 1200, 1200, 1200)
@@ -44,7 +44,7 @@ func testSyncErrors(t *testing.T, seed uint64, n int) {
 		}
 		testenv.Eventually(d.t, nd.name+" to exit after a failed "+call, func() bool { return nd.pid() == 0 })
 		output := nd.logOutput()
-		if err := errors.Join(checkTrace(output), checkSyncError(nd, output), checkNoRetry(record)); err != nil {
+		if err := errors.Join(checkTrace(output), checkSyncError(nd, call, output), checkNoRetry(record)); err != nil {
 			t.Errorf("%s, %d. %s failed: %v", nd.name, when, call, err)
 			d.keep(fmt.Sprintf("sync-%d", i+1), record)
 		}
@@ -67,10 +67,12 @@ func testSyncErrors(t *testing.T, seed uint64, n int) {
 }
 
 // checkSyncError checks that a process whose disk failed exited with code 1 and reported the cause.
-func checkSyncError(nd *node, output string) error {
+func checkSyncError(nd *node, call, output string) error {
 	code := nd.exitCode()
 	last := finalOutput(&startResult{outcome: rejectedStart, message: output})
-	if code != 1 || !strings.Contains(last, "coordd: ") || !strings.Contains(last, syscall.EIO.Error()) {
+	// Badger hides the error of a compaction's table, so the node can report only the lost entries.
+	lostTable := call == "msync" && strings.Contains(last, "is missing: log is corrupt")
+	if code != 1 || !strings.Contains(last, "coordd: ") || !strings.Contains(last, syscall.EIO.Error()) && !lostTable {
 		return fmt.Errorf("the process exited with code %d%s", code, last)
 	}
 	return nil

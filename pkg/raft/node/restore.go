@@ -32,8 +32,8 @@ func restoreState(cfg *Config, found *storage.State) (restored, error) {
 		return restored{}, fmt.Errorf("state machine has applied entry %d, but the log ends at index %d: "+
 			"they belong to different data directories", has, found.Last)
 	}
-	var damage error
-	for _, info := range usableSnapshots(cfg, found) {
+	usable, damage := usableSnapshots(cfg, found)
+	for _, info := range usable {
 		if has < info.Meta.Index || has == info.Meta.Index && mayBeginCluster(&info.Meta) {
 			err := restoreOne(cfg, &info)
 			if isDamage(err) {
@@ -107,10 +107,11 @@ func staticPosition(cfg *Config) pipeline.Position {
 	return pipeline.Position{Config: raft.Configuration{Members: members}}
 }
 
-// usableSnapshots returns the snapshots that are contiguous with the log, newest first.
-func usableSnapshots(cfg *Config, found *storage.State) (out []storage.SnapshotInfo) {
+// usableSnapshots returns the snapshots that are contiguous with the log, newest first, and why the
+// log contradicts the others.
+func usableSnapshots(cfg *Config, found *storage.State) (out []storage.SnapshotInfo, mismatches error) {
 	if _, ok := cfg.StateMachine.(Snapshotter); !ok || cfg.Snapshots == nil {
-		return nil
+		return nil, nil
 	}
 	for _, info := range cfg.Snapshots.List() {
 		if info.Meta.Index < found.Base.Last || info.Meta.Index > found.Last {
@@ -118,11 +119,12 @@ func usableSnapshots(cfg *Config, found *storage.State) (out []storage.SnapshotI
 		}
 		if err := checkSnapshotInLog(cfg.Log, &info.Meta); err != nil {
 			cfg.Logger.Warn("snapshot does not match the log", "index", info.Meta.Index, "term", info.Meta.Term, "error", err)
+			mismatches = errors.Join(mismatches, fmt.Errorf("snapshot at index %d: %w", info.Meta.Index, err))
 			continue
 		}
 		out = append(out, info)
 	}
-	return out
+	return out, mismatches
 }
 
 // damagedSnapshots returns an error for each snapshot that is too corrupt to be listed.

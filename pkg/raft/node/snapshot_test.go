@@ -224,8 +224,8 @@ func TestSnapshotOfAnotherLogIsNotUsed(t *testing.T) {
 		must(t, k.Compact(t.Context()))
 		k.snapshots.forge(t, func(m *raft.SnapshotMeta) { m.Hash[0]++ })
 		k.kill()
-		if err := k.tryStart(t, short); err == nil || !strings.Contains(err.Error(), "no intact snapshot covers") {
-			t.Errorf("start with a mismatched snapshot hash: %v", err)
+		if err := k.tryStart(t, short); !errors.Is(err, errOtherLog) || !strings.Contains(err.Error(), "no intact snapshot covers") {
+			t.Errorf("Start returned %v, want an error that names the mismatch of the snapshot", err)
 		}
 	})
 }
