@@ -36,8 +36,13 @@ func TestBatchPartsWaitForDiskSpace(t *testing.T) {
 	t.Parallel()
 	l, free := filling(t, func(o *Options) { o.MemTableBytes, o.ReserveBytes = 4<<20, 16<<20 })
 	es := storagetest.Entries(1, 200, 2, 100_000)
+	hasRoom := func() bool {
+		l.queue.mu.Lock()
+		defer l.queue.mu.Unlock()
+		return l.queue.bytes < queueBytes-200_000
+	}
 	n := 0
-	for ; l.queue.bytes < queueBytes-200_000; n++ {
+	for ; hasRoom(); n++ {
 		storagetest.Append(t, l, hs(2, 1, 0), es[n])
 	}
 	free.Store(ample)
