@@ -121,6 +121,6 @@ func (d *Daemon) isListed(name string) bool {
 		return true
 	}
 	st := n.Status()
-	members := configOf(&st).Members
+	members := effectiveConfig(&st).Members
 	return len(members) == 0 || slices.ContainsFunc(members, func(m raft.Member) bool { return m.Name == name })
 }

@@ -155,7 +155,7 @@ func (s *Service) restoreActivity() {
 		}
 	}
 	st := s.node.Status()
-	for _, m := range configOf(&st).Members {
+	for _, m := range effectiveConfig(&st).Members {
 		if history := new(coorddv1.Activity); m.ID != st.ID && s.requestPeer(s.ctx, m.ID, activityRequest, history) {
 			s.sm.activity.restore(time.Now(), history)
 		}

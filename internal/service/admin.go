@@ -49,8 +49,9 @@ func bindAdmin[Req proto.Message](v *verb.Spec, timeout time.Duration, enabled f
 		}}
 }
 
-// configOf returns the configuration in effect on a node.
-func configOf(st *node.Status) *raft.Configuration {
+// effectiveConfig returns the configuration that Raft counts quorums in. It may be uncommitted, so
+// it never confirms a change.
+func effectiveConfig(st *node.Status) *raft.Configuration {
 	if st.Proposed != nil {
 		return st.Proposed
 	}

@@ -55,7 +55,7 @@ func (r *leadership) confirmClock(elected idgen.Moment) error {
 		return err
 	}
 	st := s.node.Status()
-	voters := configOf(&st).Voters()
+	voters := effectiveConfig(&st).Voters()
 	gap.Elected = elected
 	gap.Now = s.moment()
 	gap.Voters = len(voters)
@@ -156,7 +156,7 @@ func (r *leadership) compareClocks(watch *policy.ClockWatch) time.Duration {
 		return policy.ClockBackoff
 	}
 	st := s.node.Status()
-	voters := configOf(&st).Voters()
+	voters := effectiveConfig(&st).Voters()
 	gap := policy.ClockGap{Now: now, Voters: len(voters)}
 	clocks := r.pollClocks(gap, st.ID, voters)
 	if gap.Confirmed(clocks.values()) {

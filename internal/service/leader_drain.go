@@ -103,7 +103,7 @@ func (r *leadership) startTap() *routeTap {
 func (s *Service) routedPeers() (names []string) {
 	st := s.node.Status()
 	for i := range st.Peers {
-		m, ok := configOf(&st).Member(st.Peers[i].ID)
+		m, ok := effectiveConfig(&st).Member(st.Peers[i].ID)
 		if ok && m.ID != st.ID && s.inContact(&st.Peers[i]) &&
 			s.hasSubscribers(s.addPrefix(subjects.Node(m.Name, "probe"))) {
 			names = append(names, m.Name)

@@ -64,7 +64,7 @@ func (r *leadership) handOver(unreachable time.Duration) {
 // handOverTo logs the reason with its fields, and transfers leadership.
 func (r *leadership) handOverTo(ctx context.Context, to raft.MemberID, reason string, fields ...any) {
 	st := r.s.node.Status()
-	successor, _ := configOf(&st).Member(to)
+	successor, _ := effectiveConfig(&st).Member(to)
 	r.s.cfg.Logger.Warn(reason, append([]any{"to", to.String(), "name", successor.Name}, fields...)...)
 	r.s.prober.noteHandover(to)
 	// The end of the leadership is the goal, and also cancels the wait for the successor.

@@ -54,7 +54,7 @@ func (s *Service) checkQuorumWithout(
 	defer cancel()
 
 	st := s.node.Status()
-	voters := configOf(&st).Voters()
+	voters := effectiveConfig(&st).Voters()
 	responses := make(chan raft.MemberID, len(voters))
 	for _, voter := range voters {
 		if voter == id || voter == st.ID {
@@ -74,7 +74,7 @@ func (s *Service) checkQuorumWithout(
 	responded := []raft.MemberID{st.ID}
 	for {
 		st = s.node.Status() // another change may have been proposed during the probes
-		err := checkRemainingVoters(configOf(&st), id, responded)
+		err := checkRemainingVoters(effectiveConfig(&st), id, responded)
 		if err == nil {
 			return nil
 		}

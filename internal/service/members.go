@@ -67,7 +67,7 @@ func memberRole(m *raft.Member) string {
 // memberNamed looks up a member in the current configuration.
 func (s *Service) memberNamed(name string) (raft.Member, *coorddv1.Error) {
 	st := s.node.Status()
-	members := configOf(&st).Members
+	members := effectiveConfig(&st).Members
 	if i := slices.IndexFunc(members, func(m raft.Member) bool { return m.Name == name }); i >= 0 {
 		return members[i], nil
 	}
@@ -105,7 +105,7 @@ func (s *Service) inContact(p *node.PeerStatus) bool {
 
 // members lists the current configuration, sorted by name.
 func (s *Service) members(st *node.Status) (out []*coorddv1.Member) {
-	members := configOf(st).Members
+	members := effectiveConfig(st).Members
 	for i := range members {
 		out = append(out, s.member(st, &members[i]))
 	}
@@ -136,7 +136,7 @@ func (s *Service) memberReply(operation, name string, err error) (proto.Message,
 		return nil, s.adminError(operation+" "+document.Quote(name), err)
 	}
 	st := s.node.Status()
-	for _, m := range configOf(&st).Members {
+	for _, m := range effectiveConfig(&st).Members {
 		if m.Name == name {
 			return &coorddv1.MemberReply{Index: st.Commit, Member: s.member(&st, &m)}, nil
 		}
@@ -226,7 +226,7 @@ func checkMemberAddress(address string) *coorddv1.Error {
 // checkAddressUnused rejects an address that another member uses.
 func (s *Service) checkAddressUnused(name, address string) *coorddv1.Error {
 	st := s.node.Status()
-	for _, m := range configOf(&st).Members {
+	for _, m := range effectiveConfig(&st).Members {
 		if m.Address == address && m.Name != name {
 			return handler.Errorf(coorddv1.CodeMemberExists, "member %s already uses address %s",
 				document.Quote(m.Name), document.Quote(address))
@@ -403,7 +403,7 @@ func runMemberStandby(
 	}
 	st := s.node.Status()
 	otherCanLead := func(o raft.Member) bool { return o.ID != old.ID && !o.Learner && !o.Standby }
-	if !m.Off && !slices.ContainsFunc(configOf(&st).Members, otherCanLead) {
+	if !m.Off && !slices.ContainsFunc(effectiveConfig(&st).Members, otherCanLead) {
 		return nil, handler.BadRequest("cannot make %s a standby: no other member could become leader",
 			document.Quote(m.Name))
 	}

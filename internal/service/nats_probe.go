@@ -73,7 +73,7 @@ func newProber(s *Service) *prober {
 // targets returns the nodes to probe and how many of them must respond.
 func (p *prober) targets() (names []string, need int) {
 	st := p.s.node.Status()
-	others, need := policy.Probed(configOf(&st).Members, st.ID)
+	others, need := policy.Probed(effectiveConfig(&st).Members, st.ID)
 	if p.s.cfg.ExternalNATS || len(others) == 0 {
 		return []string{p.s.cfg.Name}, 1
 	}
@@ -111,7 +111,7 @@ func (p *prober) run() {
 // Their responses update the sightings and the activity, but not this node's health.
 func (p *prober) survey(now time.Time) {
 	st := p.s.node.Status()
-	others := slices.DeleteFunc(memberNames(configOf(&st)), func(name string) bool { return name == p.s.cfg.Name })
+	others := slices.DeleteFunc(memberNames(effectiveConfig(&st)), func(name string) bool { return name == p.s.cfg.Name })
 	p.sightings.track(others, now)
 	probed, _ := p.targets()
 	for _, name := range others {
@@ -378,7 +378,7 @@ func (p *prober) healthyMember(ctx context.Context, suitable func(raft.MemberID)
 		})
 	}
 	p.mu.Lock()
-	members := p.handovers.Order(configOf(&st).Members, caughtUp)
+	members := p.handovers.Order(effectiveConfig(&st).Members, caughtUp)
 	p.mu.Unlock()
 	return policy.Successor(members, st.ID, func(m *raft.Member) bool {
 		if !suitable(m.ID) {

@@ -26,7 +26,7 @@ func (s *Service) CheckLinks(ctx context.Context, st *node.Status) error {
 	if err != nil {
 		return fmt.Errorf("failed to request the status of leader %s: %w", st.LeaderName, err)
 	}
-	members := configOf(st).Members
+	members := effectiveConfig(st).Members
 	errs := make([]error, len(members))
 	var requests sync.WaitGroup
 	for i, m := range members {

@@ -73,7 +73,7 @@ func (c *replicaChecker) report() statehash.Records {
 
 func (c *replicaChecker) compare() statehash.Comparison {
 	st := c.s.node.Status()
-	members := configOf(&st).Members
+	members := effectiveConfig(&st).Members
 	reports := make([]statehash.Records, len(members))
 	var requests sync.WaitGroup
 	for i, m := range members {

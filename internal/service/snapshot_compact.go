@@ -28,7 +28,7 @@ func runSnapshotCompact(
 	ctx context.Context, r *leadership, m *coorddv1.SnapshotCompactRequest,
 ) (proto.Message, *coorddv1.Error) {
 	s, st := r.s, r.s.node.Status()
-	members := slices.SortedFunc(slices.Values(configOf(&st).Members), func(a, b raft.Member) int {
+	members := slices.SortedFunc(slices.Values(effectiveConfig(&st).Members), func(a, b raft.Member) int {
 		return strings.Compare(a.Name, b.Name)
 	})
 	if m.Member != "" {

@@ -163,7 +163,7 @@ func (v *snapshotSaver) stop() {
 func (s *Service) announceBackup(ctx context.Context) {
 	st := s.node.Status()
 	var wg sync.WaitGroup
-	for _, m := range configOf(&st).Members {
+	for _, m := range effectiveConfig(&st).Members {
 		if m.ID == st.ID {
 			continue
 		}

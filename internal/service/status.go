@@ -75,7 +75,7 @@ func (s *Service) Status() *coorddv1.NodeStatus {
 	if st.Proposed != nil {
 		m.Proposed = memberNames(st.Proposed)
 	}
-	if me, ok := configOf(&st).Member(st.ID); ok {
+	if me, ok := effectiveConfig(&st).Member(st.ID); ok {
 		m.Peer = me.Address
 		m.Role = roleOf(st.Role, &me)
 	}

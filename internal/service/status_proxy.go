@@ -68,7 +68,7 @@ func (r *statusProxy) forward(msg *nats.Msg) {
 	st := r.s.node.Status()
 	var all sync.WaitGroup
 	var missed atomic.Bool
-	for _, m := range configOf(&st).Members {
+	for _, m := range effectiveConfig(&st).Members {
 		if m.ID == st.ID {
 			continue
 		}

@@ -108,7 +108,7 @@ func (s *Service) raiseLimit(ctx context.Context) error {
 		return errors.New("the node does not hold a version limit")
 	}
 	st := s.node.Status()
-	conf := configOf(&st)
+	conf := effectiveConfig(&st)
 	problems := make([]string, len(conf.Members))
 	var wg sync.WaitGroup
 	for i := range conf.Members {
