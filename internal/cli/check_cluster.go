@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/health"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -20,7 +21,6 @@ import (
 const (
 	clockWarn       = time.Second
 	clockFail       = time.Minute
-	lagWarn         = 10_000 // in entries; a node that lags further also fails its readiness check
 	certificateWarn = 30 * 24 * time.Hour
 	rttWarnDivisor  = 10 // warn above 1/rttWarnDivisor of the minimum election timeout
 	rttFailDivisor  = 2
@@ -35,9 +35,9 @@ func checkClusterCommand() *cobra.Command {
 		Short: "Check the health and configuration of the whole cluster",
 		Long: "Query every node, run the following checks, and suggest a fix for each problem.\n\n" +
 			"Checks:\n" +
-			"  members       all members are reachable, and none is recovering or rejected\n" +
+			"  members       all members are reachable, and none is behind or rejected\n" +
 			"  leader        the cluster has a leader, and all nodes follow it\n" +
-			"  tolerance     the cluster can tolerate another failure\n" +
+			"  tolerance     the healthy voters can tolerate another failure\n" +
 			"  versions      all nodes run the same version\n" +
 			"  settings      timeouts and related settings match on all nodes\n" +
 			"  clocks        clock skew is at most one second\n" +
@@ -67,6 +67,7 @@ func checkClusterCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			st = c.afterTestWrite(cmd, cl, st)
 			report := checkCluster(st, c.clockOffsets(cmd.Context(), cl, st), time.Now())
 			return report.print(cmd, *c.format, report)
 		})
@@ -96,6 +97,25 @@ func (c *clientFlags) settledStatus(ctx context.Context, cl *client.Client) (st 
 	return st, err
 }
 
+// afterTestWrite returns a new status if a test write changes which members are behind.
+func (c *clientFlags) afterTestWrite(cmd *cobra.Command, cl *client.Client, st *clusterStatus) *clusterStatus {
+	leader := st.Health.LeaderStatus()
+	if leader == nil || leader.GetToldBy() != "" {
+		return st
+	}
+	tested, err := requestTestWrite(cmd.Context(), cl.Operator(), leader.GetName())
+	if tested != nil && !slices.Equal(tested.GetBehind(), leader.GetBehind()) {
+		var next *clusterStatus
+		if next, err = c.settledStatus(cmd.Context(), cl); err == nil {
+			return next
+		}
+	}
+	if err != nil {
+		fmt.Fprintln(cmd.ErrOrStderr(), "coordd: warning:", err)
+	}
+	return st
+}
+
 var errUnsettled = errors.New("cluster state is still changing")
 
 // routesPending reports whether a recently started node is still missing a NATS route.
@@ -104,15 +124,9 @@ func (st *clusterStatus) routesPending() bool {
 	return slices.ContainsFunc(st.Nodes, func(n *coorddv1.NodeStatus) bool {
 		return n.GetReachable() && n.GetUptime().AsDuration() < startupWindow &&
 			slices.ContainsFunc(st.Nodes, func(other *coorddv1.NodeStatus) bool {
-				return !st.isRemoved(n) && !st.isRemoved(other) && (lacksRoute(n, other) || lacksRoute(other, n))
+				return !st.isRemoved(n) && !st.isRemoved(other) && (health.LacksRoute(n, other) || health.LacksRoute(other, n))
 			})
 	})
-}
-
-// lacksRoute reports whether the NATS route from node n to node other is missing.
-func lacksRoute(n, other *coorddv1.NodeStatus) bool {
-	return n.GetNatsEmbedded() && other.GetNatsEmbedded() && n.GetName() != other.GetName() &&
-		!slices.Contains(n.GetNatsRoutes(), other.GetName())
 }
 
 // clockOffsets returns each node's clock offset from the local clock. The offset is zero if the
@@ -155,14 +169,11 @@ type clusterChecker struct {
 }
 
 func checkCluster(st *clusterStatus, clocks map[string]time.Duration, now time.Time) *checkReport {
-	j := &clusterChecker{st: st}
+	j := &clusterChecker{st: st, leader: st.Health.LeaderStatus()}
 	for _, n := range st.Nodes {
 		// Exclude duplicate members and removed nodes from all checks except the members check.
 		if n.GetReachable() && st.node(n.GetName()) == n && !st.isRemoved(n) {
 			j.up = append(j.up, n)
-		}
-		if n.GetRole() == "leader" && n.GetTerm() >= j.leader.GetTerm() {
-			j.leader = n
 		}
 	}
 	j.members()
@@ -215,30 +226,32 @@ func (j *clusterChecker) members() {
 	var problems, unresponsive []string
 	result := checkWarn
 	for _, n := range j.st.Nodes {
-		switch {
-		case !n.GetReachable():
+		switch m := j.st.Health.Node(n); {
+		case m.Has(health.Unreachable, health.NoStatus):
 			detail, running := j.st.linkProblem(n.GetName())
 			if !running {
 				unresponsive = append(unresponsive, n.GetName())
 			}
 			problems = append(problems, withReason(n.GetName()+" is unreachable", detail))
 			result = checkFail
-		case j.st.isRemoved(n): // reported together below
+		case m.Has(health.Removed): // reported together below
 		case n.GetFirstStart() != "": // the leader check reports a pending bootstrap
-		case len(n.GetRefusedBy()) > 0:
-			problems = append(problems, n.GetName()+" is rejected by "+n.GetRefusedBy()[0])
+		case m.Has(health.Rejected, health.PartlyRejected):
+			problems = append(problems, m.Find(health.Rejected, health.PartlyRejected).Text)
 			result = checkFail
-		case n.GetRecovering():
-			problems = append(problems, n.GetName()+" is recovering lost log entries")
+		case m.Has(health.Recovering):
+			problems = append(problems, m.Find(health.Recovering).Text)
 		case n.GetJoining() != "" && j.st.hasLeader(): // joining requires a leader
 			problems = append(problems, n.GetName()+": "+n.GetJoining())
-			if !j.leaderReaches(n) {
+			if !j.leaderReaches(m) {
 				result = checkFail
 			}
-		case !j.leaderReaches(n):
+		case !j.leaderReaches(m):
 			detail, _ := j.st.linkProblem(n.GetName())
 			problems = append(problems, withReason(n.GetName()+" is running, but the leader cannot reach it", detail))
 			result = checkFail
+		case m.Has(health.Behind, health.Stopping, health.NoLink):
+			problems = append(problems, m.Find(health.Behind, health.Stopping, health.NoLink).Text)
 		}
 	}
 	if len(problems) == 0 && len(j.st.Active) == 0 {
@@ -261,18 +274,11 @@ func (j *clusterChecker) members() {
 // withReason appends reason to summary, unless reason is empty.
 func withReason(summary, reason string) string { return strings.TrimSuffix(summary+"; "+reason, "; ") }
 
-// leaderReaches returns false if there is a leader and it is not connected to member n. A
-// partitioned member must not count toward failure tolerance.
-func (j *clusterChecker) leaderReaches(n *coorddv1.NodeStatus) bool {
-	if j.leader == nil || n == j.leader || n.GetLeader() == j.leader.GetName() {
-		return true
-	}
-	for _, p := range j.leader.GetPeers() {
-		if p.GetName() == n.GetName() {
-			return p.GetConnected()
-		}
-	}
-	return true
+// leaderReaches returns false if the leader has lost contact with a member. The leader check reports
+// a member that only follows another leader, as it may during an election.
+func (j *clusterChecker) leaderReaches(m *health.Member) bool {
+	peer := health.PeerOf(j.leader, m.Name)
+	return !m.Has(health.NoLeaderContact) || peer == nil || peer.GetConnected()
 }
 
 func (j *clusterChecker) leadership() {
@@ -299,36 +305,32 @@ func (j *clusterChecker) leadership() {
 }
 
 func (j *clusterChecker) tolerance() {
-	voters, up := 0, 0
-	for _, m := range j.st.Members {
-		if m.GetRole() == "learner" {
-			continue
-		}
-		voters++
-		if n := j.st.node(m.GetName()); n.GetReachable() && j.leaderReaches(n) {
-			up++
-		}
-	}
-	tolerated := up - (voters/2 + 1)
-	text := fmt.Sprintf("%d/%d voters up, tolerates %s",
-		up, voters, countText(uint64(max(tolerated, 0)), "failure", "failures"))
-	switch {
-	case tolerated < 0:
-		j.add("tolerance", checkFail, fmt.Sprintf("%d/%d voters up, no quorum", up, voters), "")
-	case j.st.bootstrapOutage().summary != "" && up == voters:
+	c := j.st.Health
+	tolerated, known := c.Tolerance()
+	up := len(slices.DeleteFunc(slices.Clone(c.Members), func(m *health.Member) bool {
+		return !m.Votes() || m.Status == nil
+	}))
+	bootstrapping := j.st.bootstrapOutage().summary != "" && up >= c.Quorum
+	switch causes := strings.Join(c.Causes(), "; "); {
+	case bootstrapping && up == c.Voters:
 		j.add("tolerance", checkFail,
-			fmt.Sprintf("%d/%d voters up, but the cluster has not bootstrapped", up, voters), "")
-	case j.st.bootstrapOutage().summary != "":
-		j.add("tolerance", checkFail,
-			fmt.Sprintf("%d/%d voters up, but bootstrap requires all of them", up, voters), "")
-	case !j.st.hasLeader():
-		j.add("tolerance", checkWarn, fmt.Sprintf("%d/%d voters up, but no leader", up, voters), "")
+			fmt.Sprintf("%d/%d voters up, but the cluster has not bootstrapped", up, c.Voters), "")
+	case bootstrapping:
+		j.add("tolerance", checkFail, fmt.Sprintf("%d/%d voters up, but bootstrap requires all of them", up, c.Voters), "")
+	case c.State == health.NoQuorum, c.State == health.Stalled:
+		j.add("tolerance", checkFail, c.Summary(), "")
+	case c.State == health.Failing:
+		j.add("tolerance", checkFail, withReason(c.Summary(), causes), "")
+	case !known:
+		j.add("tolerance", checkWarn, c.Summary(), "")
 	case tolerated > 0:
-		j.add("tolerance", checkOK, text, "")
-	case up == voters:
-		j.add("tolerance", checkWarn, text, "run three or five voters to tolerate the failure of a member")
+		j.add("tolerance", checkOK, withReason(c.Summary(), causes), "")
+	case causes == "":
+		j.add("tolerance", checkWarn, c.Summary(),
+			"run three or five voters, at least two of which may lead, to tolerate the failure of a member")
 	default:
-		j.add("tolerance", checkWarn, text, "restore the missing members before you restart any other node")
+		j.add("tolerance", checkWarn, withReason(c.Summary(), causes),
+			"restore the health of these members before you restart any other node")
 	}
 }
 
@@ -390,7 +392,7 @@ func (j *clusterChecker) lag() {
 	maxLag := uint64(0)
 	for _, n := range j.up {
 		maxLag = max(maxLag, n.GetLag())
-		if n.GetLag() > lagWarn {
+		if n.GetLag() > health.MaxLag {
 			problems = append(problems, fmt.Sprintf("%s is %d entries behind", n.GetName(), n.GetLag()))
 		}
 	}
@@ -426,7 +428,7 @@ func (j *clusterChecker) nats() {
 		// Blocked NATS ports alone do not prevent an election, so if there is no leader, defer to
 		// the leader check's advice.
 		advice = ""
-		if e := j.st.electorate(); len(e.eligible) < e.need {
+		if j.st.Health.UsableVoters() < j.st.Health.Quorum {
 			advice = "restore a quorum of members first"
 		}
 	}
@@ -436,12 +438,15 @@ func (j *clusterChecker) nats() {
 				n.GetName(), n.GetToldBy()))
 			result = checkFail
 		}
+		if n.GetStopping() { // the node closes its NATS server
+			continue
+		}
 		if !n.GetNatsConnected() {
 			problems = append(problems, n.GetName()+" is not connected to NATS, or not to a quorum of members")
 			result = checkFail
 		}
 		for _, other := range j.up {
-			if lacksRoute(n, other) {
+			if health.LacksRoute(n, other) && !other.GetStopping() {
 				problems = append(problems, fmt.Sprintf("%s has no route to %s", n.GetName(), other.GetName()))
 			}
 		}
@@ -453,13 +458,14 @@ func (j *clusterChecker) disk() {
 	var problems []string
 	result, minFree := checkWarn, uint64(1<<63)
 	for _, n := range j.up {
-		minFree = min(minFree, n.GetDiskFreeBytes())
-		switch free := n.GetDiskFreeBytes(); {
-		case diskFull(n):
-			problems = append(problems, fmt.Sprintf("%s has a full disk (%s free)", n.GetName(), bytesText(free)))
+		free := n.GetDiskFreeBytes()
+		minFree = min(minFree, free)
+		switch m := j.st.Health.Node(n); {
+		case m.Has(health.DiskFull):
+			problems = append(problems, fmt.Sprintf("%s (%s free)", m.Find(health.DiskFull).Text, bytesText(free)))
 			result = checkFail
-		case n.GetDiskStalled():
-			problems = append(problems, n.GetName()+" has a stalled disk write")
+		case m.Has(health.DiskStalled, health.DiskUnreadable):
+			problems = append(problems, m.Find(health.DiskStalled, health.DiskUnreadable).Text)
 			result = checkFail
 		case free < spaceFail:
 			problems = append(problems, fmt.Sprintf("%s has only %s free", n.GetName(), bytesText(free)))
@@ -468,7 +474,7 @@ func (j *clusterChecker) disk() {
 			problems = append(problems, fmt.Sprintf("%s has only %s free", n.GetName(), bytesText(free)))
 		}
 	}
-	j.addFinding("disk", result, problems, bytesText(minFree)+" or more free on each node", diskAdvice(j.up))
+	j.addFinding("disk", result, problems, bytesText(minFree)+" or more free on each node", j.st.diskAdvice(j.up))
 }
 
 func (j *clusterChecker) roundTrips() {

@@ -23,7 +23,7 @@ func healthy(now time.Time) []*coorddv1.NodeStatus {
 			n.Members = append(n.Members, &coorddv1.Member{Name: other, Role: "voter"})
 			if other != name {
 				n.NatsRoutes = append(n.NatsRoutes, other)
-				n.Peers = append(n.Peers, &coorddv1.PeerStatus{Name: other, Connected: true, RoundTrip: durationpb.New(time.Millisecond)})
+				n.Peers = append(n.Peers, &coorddv1.PeerStatus{Name: other, Match: 100, Connected: true, RoundTrip: durationpb.New(time.Millisecond)})
 			}
 		}
 		nodes = append(nodes, n)
@@ -43,7 +43,10 @@ func TestCheckClusterFindings(t *testing.T) {
 	}{
 		"healthy": {want: "members ok n1, n2, n3;leader ok n1, term 3;tolerance ok 3/3 voters up, tolerates 1 failure;versions ok v1;settings ok identical on all nodes;" +
 			"clocks ok maximum skew;lag ok at most 0 entries;nats ok all connected;disk ok 10.0GiB or more free;certificates ok valid until 2026-07-30;round-trips ok 1ms or less"},
-		"one is down": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus { return n[:2] }, 0,
+		"one is down": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[0].Peers[1].Connected = false
+			return n[:2]
+		}, 0,
 			"members fail n3 is unreachable;tolerance warn 2/3 voters up, tolerates 0 failures;nats ok all"},
 		"a majority is down": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			n[2].Role, n[2].Leader = "candidate", ""

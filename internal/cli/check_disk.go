@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/daemon"
 )
 
@@ -28,35 +27,7 @@ const (
 const (
 	spaceWarn = 1 << 30
 	spaceFail = 128 << 20
-	spaceFull = 32 << 20 // the reserve, plus a batch that waits for space
 )
-
-// diskFull reports whether a lack of space stalls the node's writes. The status has one flag for
-// both a full and a slow disk.
-func diskFull(n *coorddv1.NodeStatus) bool {
-	return n.GetDiskStalled() && n.GetDiskFreeBytes() < spaceFull
-}
-
-// diskAdvice returns the remedies for the nodes that have a stalled disk or little free space.
-func diskAdvice(nodes []*coorddv1.NodeStatus) string {
-	var low, slow, advice []string
-	for _, n := range nodes {
-		switch {
-		case n.GetDiskStalled() && !diskFull(n):
-			slow = append(slow, n.GetName())
-		case n.GetDiskFreeBytes() < spaceWarn:
-			low = append(low, n.GetName())
-		}
-	}
-	if len(low) > 0 {
-		advice = append(advice,
-			"free up space outside the data directory on "+joinNames(low, "and")+", or enlarge the volume")
-	}
-	if len(slow) > 0 {
-		advice = append(advice, "measure disk latency with `coordd check disk` on "+joinNames(slow, "and"))
-	}
-	return strings.Join(advice, "; ")
-}
 
 // diskReport is the JSON output of `check disk`.
 type diskReport struct {

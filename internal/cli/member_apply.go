@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/health"
 	"github.com/coordd/coordd/internal/memberplan"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -109,11 +110,11 @@ type waitError struct{ error }
 func waitErrorf(format string, args ...any) error { return waitError{fmt.Errorf(format, args...)} }
 
 func (a *memberApplier) run(ctx context.Context) error {
-	current, _, err := a.observe(ctx)
+	current, seen, err := a.observe(ctx)
 	if err != nil {
 		return err
 	}
-	if a.plan, err = memberplan.Plan(current, a.target(current)); err != nil {
+	if a.plan, err = a.makePlan(current, seen.health); err != nil {
 		return localFailure(err)
 	}
 	if err := a.printPlan(); err != nil || a.dryRun {
@@ -218,11 +219,11 @@ func isTransient(err error) bool {
 
 // advance observes the cluster, then either records the pending step as done or sends one request.
 func (a *memberApplier) advance(ctx context.Context) (finished bool, err error) {
-	current, committed, err := a.observe(ctx)
+	current, seen, err := a.observe(ctx)
 	if err != nil {
 		return false, err
 	}
-	if !committed {
+	if len(seen.nodes[0].GetProposed()) > 0 {
 		return false, waitErrorf("a membership change is not committed yet")
 	}
 	if step := a.pending; step != nil && step.Done(current) {
@@ -232,7 +233,7 @@ func (a *memberApplier) advance(ctx context.Context) (finished bool, err error) 
 		_, err := fmt.Fprintf(a.out, "done: %s\n", step)
 		return false, err
 	}
-	steps, err := memberplan.Plan(current, a.target(current))
+	steps, err := a.makePlan(current, seen.health)
 	switch {
 	case errors.Is(err, memberplan.ErrUnsafe):
 		return false, waitError{err}
@@ -307,37 +308,41 @@ func (a *memberApplier) avoidLeavingServer() error {
 	return waitErrorf("reconnecting, because the NATS server of %s is leaving the cluster", name)
 }
 
-// observe returns the current members, and whether their configuration is committed.
-func (a *memberApplier) observe(ctx context.Context) (current []memberplan.Member, committed bool, err error) {
-	list, err := a.operator.Members(ctx)
-	if err != nil {
-		return nil, false, err
-	}
-	nodes, err := a.operator.Nodes(ctx)
-	if err != nil {
-		return nil, false, err
+// observe returns the current members, and the observation that they come from.
+func (a *memberApplier) observe(ctx context.Context) (current []memberplan.Member, seen *membership, err error) {
+	if seen, err = observeMembership(ctx, a.operator); err != nil {
+		return nil, nil, err
 	}
 	// A reconnect can reach another cluster if the URLs are mixed up.
-	if id := nodes[0].GetCluster().GetId(); a.clusterID == "" {
+	if id := seen.nodes[0].GetCluster().GetId(); a.clusterID == "" {
 		a.clusterID = id
 	} else if id != a.clusterID {
-		return nil, false, waitErrorf("connected to cluster %s instead of %s; check --nats-url",
+		return nil, nil, waitErrorf("connected to cluster %s instead of %s; check --nats-url",
 			orDash(id), a.clusterID)
 	}
-	for _, m := range list.GetMembers() {
-		// The leader's view is not enough: a new leader reports every member as reachable at first.
-		healthy := m.GetReachable() && slices.ContainsFunc(nodes, func(n *coorddv1.NodeStatus) bool {
-			rejected := len(n.GetRefusedBy()) > 0 && n.GetLeader() == ""
-			return n.GetName() == m.GetName() && n.GetToldBy() == "" && !rejected && !n.GetRecovering() &&
-				!n.GetBlank() && !n.GetDiskStalled() && !n.GetStopping()
-		})
+	for _, m := range seen.list.GetMembers() {
+		assessed := seen.health.Member(m.GetName()) // nil if the members have just changed
 		current = append(current, memberplan.Member{
 			Name:    m.GetName(),
 			Address: m.GetAddress(),
 			Role:    memberplan.Role(m.GetRole()),
 			Leader:  m.GetLeader(),
-			Healthy: healthy,
+			Healthy: assessed != nil && assessed.Healthy(),
 		})
 	}
-	return current, len(nodes[0].GetProposed()) == 0, nil
+	return current, seen, nil
+}
+
+// makePlan plans the remaining steps. The planner knows only which members are healthy, so makePlan
+// also applies the leader's check to a removal that no other change of the members precedes.
+func (a *memberApplier) makePlan(current []memberplan.Member, c *health.Cluster) ([]memberplan.Step, error) {
+	steps, err := memberplan.Plan(current, a.target(current))
+	first := slices.IndexFunc(steps, func(s memberplan.Step) bool { return s.Action != memberplan.Transfer })
+	if first < 0 || steps[first].Action != memberplan.Remove {
+		return steps, err
+	}
+	if err := c.CheckRemove(steps[first].Name); err != nil {
+		return nil, fmt.Errorf("%w: %q: %w", memberplan.ErrUnsafe, steps[first], err)
+	}
+	return steps, nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/health"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -53,16 +54,11 @@ func preStopCommand() *cobra.Command {
 			// Each poll reconnects, and therefore fails once an uninstall has deleted the DNS names.
 			var result error
 			err := c.withClient(cmd, func(cl *client.Client) error {
-				list, err := cl.Operator().Members(cmd.Context())
-				if err != nil {
-					return err
+				m, err := observeMembership(cmd.Context(), cl.Operator())
+				if err == nil {
+					result = checkPodStop(m.health, name)
 				}
-				nodes, err := cl.Operator().Nodes(cmd.Context())
-				if err != nil {
-					return err
-				}
-				result = checkPodStop(list, nodes, name)
-				return nil
+				return err
 			})
 			return errors.Join(err, result)
 		})
@@ -96,14 +92,14 @@ func awaitSafeStop(ctx context.Context, wait time.Duration, check func() error) 
 	}
 }
 
-// checkPodStop is checkStop for a pod that stops in any case. The result is errQuorumNeedsMember if
-// waiting can save the quorum, and otherwise nil.
-func checkPodStop(list *coorddv1.MemberListReply, nodes []*coorddv1.NodeStatus, name string) error {
-	if memberNamed(list, name) == nil || len(list.GetMembers()) < 3 {
+// checkPodStop checks a pod that stops in any case. The result is errQuorumNeedsMember if waiting can
+// save the quorum, and otherwise nil.
+func checkPodStop(c *health.Cluster, name string) error {
+	if c.Member(name) == nil || len(c.Members) < 3 {
 		return nil
 	}
-	if err := checkStop(list, nodes, name); err != nil {
-		return fmt.Errorf("%w: %w", errQuorumNeedsMember, err)
+	if err := c.CheckStop(name); err != nil {
+		return fmt.Errorf("%w: cannot stop %s: %w", errQuorumNeedsMember, name, err)
 	}
 	return nil
 }

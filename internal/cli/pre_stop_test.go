@@ -9,6 +9,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/health"
 )
 
 func TestPreStopWaitsOnlyIfQuorumNeedsMember(t *testing.T) {
@@ -25,21 +26,28 @@ func TestPreStopWaitsOnlyIfQuorumNeedsMember(t *testing.T) {
 		"up up learner":      errQuorumNeedsMember,
 		"up up up down down": errQuorumNeedsMember,
 	} {
-		list := &coorddv1.MemberListReply{}
+		var members []*coorddv1.Member
 		var nodes []*coorddv1.NodeStatus
 		for i, state := range strings.Fields(states) {
-			member := &coorddv1.Member{Name: fmt.Sprint("n", i), Role: "voter", Leader: i == 1, Reachable: state != "down"}
+			member := &coorddv1.Member{Name: fmt.Sprint("n", i), Role: "voter"}
 			if state == "learner" {
 				member.Role = state
 			}
 			if state != "removed" {
-				list.Members = append(list.Members, member)
+				members = append(members, member)
 			}
-			if member.Reachable {
-				nodes = append(nodes, &coorddv1.NodeStatus{Name: member.Name, Leader: "n1", NatsConnected: true})
+			if state != "down" {
+				nodes = append(nodes, &coorddv1.NodeStatus{Name: member.Name, Reachable: true, Leader: "n1",
+					NatsConnected: true, DiskFreeBytes: 1 << 30})
 			}
 		}
-		if err := checkPodStop(list, nodes, "n0"); !errors.Is(err, want) {
+		nodes[0].Members = members
+		for _, n := range nodes {
+			if n.Name == n.Leader {
+				n.Role = "leader"
+			}
+		}
+		if err := checkPodStop(health.Assess(nodes), "n0"); !errors.Is(err, want) {
 			t.Errorf("checkPodStop for the members %q returned %v, want %v", states, err, want)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/health"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -29,8 +30,9 @@ func statusCommand() *cobra.Command {
 			"ROUNDTRIP is the round-trip time from the leader. If that time, or the time in\n" +
 			"which a quorum responds to heartbeats, is too high for the election timeout, the\n" +
 			"output recommends a longer timeout.\n\n" +
-			"Until an upgrade is finished, a note on stderr names the release to which the\n" +
-			"cluster can return.\n\n" +
+			"If a member is unhealthy, a note on stderr gives the failure tolerance and the\n" +
+			"causes. Until an upgrade is finished, another note names the release to which\n" +
+			"the cluster can return.\n\n" +
 			"Exits with code 5 if no node is reachable.",
 		Args: exactly(0),
 		Example: "  coordd status\n\n" +
@@ -89,9 +91,14 @@ func (c *clientFlags) assemble(nodes []*coorddv1.NodeStatus) *clusterStatus {
 
 func (st *clusterStatus) print(cmd *cobra.Command) error {
 	out := cmd.OutOrStdout()
-	fmt.Fprintf(out, "cluster %s (%s), leader %s, term %d, fence %d, domain %d\n",
+	fence, domain := "-", "-"
+	if st.Cluster.GetDomain() != 0 { // otherwise no node could read its state, or no leader has set it up
+		fence = fmt.Sprint(st.Cluster.GetFence())
+		domain = fmt.Sprint(st.Cluster.GetDomain())
+	}
+	fmt.Fprintf(out, "cluster %s (%s), leader %s, term %d, fence %s, domain %s\n",
 		orDash(st.Cluster.GetName()), orDash(st.Cluster.GetId()), orDash(st.Cluster.GetLeader()), st.Cluster.GetTerm(),
-		st.Cluster.GetFence(), st.Cluster.GetDomain())
+		fence, domain)
 	fmt.Fprintf(out, "active %s\n", st.list(st.Active))
 	if st.Proposed != nil {
 		fmt.Fprintf(out, "proposed %s (not yet committed)\n", st.list(st.Proposed))
@@ -110,7 +117,7 @@ func (st *clusterStatus) print(cmd *cobra.Command) error {
 		rows = append(rows, []string{n.GetName(), st.role(n), strconv.FormatInt(n.GetPid(), 10),
 			fmt.Sprint(n.GetTerm()), fmt.Sprint(n.GetCommitIndex()), fmt.Sprint(n.GetAppliedIndex()),
 			fmt.Sprint(n.GetLag()), st.roundTrip(n.GetName()), fmt.Sprint(n.GetLogEntries()), snapshotText(n),
-			n.GetVersion(), bytesText(n.GetDbBytes()) + "/" + bytesText(n.GetDiskFreeBytes()), nats,
+			n.GetVersion(), bytesText(n.GetDbBytes()) + "/" + freeText(n), nats,
 			n.GetUptime().AsDuration().Round(time.Second).String()})
 	}
 	err := table(out, []string{"NAME", "ROLE", "PID", "TERM", "COMMIT", "APPLIED", "LAG", "ROUNDTRIP", "LOG",
@@ -121,7 +128,10 @@ func (st *clusterStatus) print(cmd *cobra.Command) error {
 	if err := st.printProblems(out); err != nil {
 		return err
 	}
-	// Scripts read the output of a healthy cluster to its end, and would take this line for a node.
+	// Scripts read the output of a healthy cluster to its end, and would take these lines for nodes.
+	if c := st.Health; c.State != health.Healthy && c.Leader != "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), "coordd:", escapeControls(withReason(c.Summary(), strings.Join(c.Causes(), "; "))))
+	}
 	if release := st.Upgrade().GetRollbackRelease(); release != "" {
 		fmt.Fprintln(cmd.ErrOrStderr(), "coordd:", upgradeReminder(release))
 	}
@@ -179,13 +189,9 @@ func snapshotText(n *coorddv1.NodeStatus) string {
 	return fmt.Sprintf("%d/%s", n.GetSnapshotIndex(), n.GetSnapshotAge().AsDuration().Round(time.Second))
 }
 
-// isRemoved reports whether a running node was removed from the cluster. A node that was down
-// during its removal still lists itself, but the members no longer list it and reject it.
+// isRemoved reports whether a running node was removed from the cluster.
 func (st *clusterStatus) isRemoved(n *coorddv1.NodeStatus) bool {
-	name := n.GetName()
-	return n.GetRemoved() || st.hasLeader() && len(n.GetRefusedBy()) > 0 && slices.Contains(n.GetActive(), name) &&
-		n.GetCluster().GetId() == st.Cluster.GetId() && !slices.Contains(st.Active, name) &&
-		!slices.Contains(st.Proposed, name)
+	return st.Health.Node(n).Has(health.Removed)
 }
 
 // removedNodes describes the removed nodes that are still running. problem is empty if there are
@@ -296,17 +302,15 @@ func (st *clusterStatus) roundTrip(name string) string {
 
 // peer returns the leader's view of a node, or nil.
 func (st *clusterStatus) peer(name string) *coorddv1.PeerStatus {
-	for _, n := range st.Nodes {
-		if n.GetRole() != "leader" {
-			continue
-		}
-		for _, p := range n.GetPeers() {
-			if p.GetName() == name {
-				return p
-			}
-		}
+	return health.PeerOf(st.Health.LeaderStatus(), name)
+}
+
+// freeText formats a node's free disk space.
+func freeText(n *coorddv1.NodeStatus) string {
+	if n.GetDiskFreeUnknown() {
+		return "-"
 	}
-	return nil
+	return bytesText(n.GetDiskFreeBytes())
 }
 
 // bytesText formats a size with a binary unit.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/health"
 )
 
 // outage is a diagnosis of why the cluster has no leader, with a remedy.
@@ -24,21 +25,8 @@ func (o outage) String() string {
 	return o.summary + "; " + o.advice
 }
 
-// leader returns the leader reported for the highest term, or "" if no reachable node reports a
-// leader.
-func (st *clusterStatus) leader() (name string) {
-	term := uint64(0)
-	for _, n := range st.Nodes {
-		reported := n.GetLeader()
-		if n.GetRole() == "leader" {
-			reported = n.GetName()
-		}
-		if n.GetReachable() && reported != "" && n.GetTerm() >= term {
-			name, term = reported, n.GetTerm()
-		}
-	}
-	return name
-}
+// leader returns the name of the latest leader, or "" if no reachable node reports one.
+func (st *clusterStatus) leader() string { return st.Health.Leader }
 
 func (st *clusterStatus) hasLeader() bool { return st.leader() != "" }
 
@@ -68,26 +56,21 @@ type electorate struct {
 }
 
 func (st *clusterStatus) electorate() *electorate {
-	e := &electorate{st: st}
-	for _, m := range st.Members {
-		name, n := m.GetName(), st.node(m.GetName())
-		if m.GetRole() == "learner" {
-			continue
+	e := &electorate{st: st, voters: st.Health.Voters, need: st.Health.Quorum}
+	for _, m := range st.Health.Members {
+		if m.Role == "standby" {
+			e.standbys = append(e.standbys, m.Name)
 		}
-		if m.GetRole() == "standby" {
-			e.standbys = append(e.standbys, name)
-		}
-		e.voters++
 		switch {
-		case !n.GetReachable():
-			e.unreachable = append(e.unreachable, name)
-		case n.GetBlank():
-			e.uninitialized = append(e.uninitialized, name)
+		case !m.Votes():
+		case m.CanVote():
+			e.eligible = append(e.eligible, m.Status)
+		case m.Has(health.Uninitialized):
+			e.uninitialized = append(e.uninitialized, m.Name)
 		default:
-			e.eligible = append(e.eligible, n)
+			e.unreachable = append(e.unreachable, m.Name)
 		}
 	}
-	e.need = e.voters/2 + 1
 	return e
 }
 
@@ -118,7 +101,7 @@ func (st *clusterStatus) outage() outage {
 		return e.noQuorumOutage()
 	}
 	candidates := slices.DeleteFunc(slices.Clone(e.eligible), func(n *coorddv1.NodeStatus) bool {
-		return slices.Contains(e.standbys, n.GetName()) || n.GetDiskStalled() || n.GetRecovering()
+		return !st.Health.Node(n).CanCampaign()
 	})
 	if len(candidates) == 0 {
 		return e.noCandidateOutage()
@@ -218,7 +201,7 @@ func (st *clusterStatus) bootstrapOutage() (o outage) {
 	}
 	var down []*coorddv1.PeerLink
 	for _, name := range by.GetMissing() {
-		l := linkTo(by, name)
+		l := health.LinkTo(by, name)
 		if !st.node(name).GetReachable() || reported(name) {
 			continue
 		}
@@ -307,13 +290,11 @@ func (e *electorate) noQuorumOutage() outage {
 func (e *electorate) noCandidateOutage() outage {
 	var reasons []string
 	for _, n := range e.eligible {
-		switch {
+		switch m := e.st.Health.Node(n); {
 		case slices.Contains(e.standbys, n.GetName()):
 			reasons = append(reasons, n.GetName()+" is a standby")
-		case diskFull(n):
-			reasons = append(reasons, n.GetName()+" has a full disk")
-		case n.GetDiskStalled():
-			reasons = append(reasons, n.GetName()+" has a stalled disk")
+		case m.Has(health.DiskFull, health.DiskStalled):
+			reasons = append(reasons, m.Find(health.DiskFull, health.DiskStalled).Text)
 		default:
 			reasons = append(reasons, n.GetName()+" is missing log entries")
 		}
@@ -327,9 +308,30 @@ func (e *electorate) noCandidateOutage() outage {
 		stalled := slices.DeleteFunc(slices.Clone(e.eligible), func(n *coorddv1.NodeStatus) bool {
 			return !n.GetDiskStalled()
 		})
-		o.advice = cmp.Or(diskAdvice(stalled), "check the logs of these nodes")
+		o.advice = cmp.Or(e.st.diskAdvice(stalled), "check the logs of these nodes")
 	}
 	return o
+}
+
+// diskAdvice returns the remedies for the nodes that have a stalled disk or little free space.
+func (st *clusterStatus) diskAdvice(nodes []*coorddv1.NodeStatus) string {
+	var low, slow, advice []string
+	for _, n := range nodes {
+		switch {
+		case st.Health.Node(n).Has(health.DiskStalled, health.DiskUnreadable):
+			slow = append(slow, n.GetName())
+		case n.GetDiskFreeBytes() < spaceWarn:
+			low = append(low, n.GetName())
+		}
+	}
+	if len(low) > 0 {
+		advice = append(advice,
+			"free up space outside the data directory on "+joinNames(low, "and")+", or enlarge the volume")
+	}
+	if len(slow) > 0 {
+		advice = append(advice, "measure disk latency with `coordd check disk` on "+joinNames(slow, "and"))
+	}
+	return strings.Join(advice, "; ")
 }
 
 // mayLead returns the unreachable voters that are not standbys.
@@ -356,7 +358,7 @@ func (e *electorate) partitionOutage() outage {
 				if linked(a, b) {
 					a, b = b, a // report only one direction
 				}
-				if l := linkTo(a, b.GetName()); !linked(a, b) {
+				if l := health.LinkTo(a, b.GetName()); !linked(a, b) {
 					reasons = append(reasons, unreachableLinkText(a, l))
 					down = append(down, l)
 				}
@@ -383,27 +385,14 @@ func (e *electorate) standbyIsAhead(candidates []*coorddv1.NodeStatus) outage {
 	return o
 }
 
-// linked reports whether node from has a Raft connection to node to. Nodes running older versions
-// do not report links and are assumed to be connected.
-func linked(from, to *coorddv1.NodeStatus) bool {
-	return len(from.GetLinks()) == 0 || linkTo(from, to.GetName()).GetConnected()
-}
-
-// linkTo returns the state of a node's link to the named member, or nil.
-func linkTo(from *coorddv1.NodeStatus, name string) *coorddv1.PeerLink {
-	for _, l := range from.GetLinks() {
-		if l.GetName() == name {
-			return l
-		}
-	}
-	return nil
-}
+// linked reports whether node from has a Raft connection to node to.
+func linked(from, to *coorddv1.NodeStatus) bool { return !health.LacksLink(from, to.GetName()) }
 
 // linkProblem describes the first reported connection failure to a member, or returns "" if none is
 // reported. running is true for a handshake failure, which proves that the member is running.
 func (st *clusterStatus) linkProblem(name string) (detail string, running bool) {
 	for _, n := range st.Nodes {
-		if l := linkTo(n, name); l.GetError() != "" && !l.GetConnected() {
+		if l := health.LinkTo(n, name); l.GetError() != "" && !l.GetConnected() {
 			return unreachableLinkText(n, l), handshakeFailed(l)
 		}
 	}
@@ -435,9 +424,4 @@ func namesIn[T interface{ GetName() string }](all []T) (names []string) {
 }
 
 // joinNames joins names as in "a, b and c", with last as the conjunction.
-func joinNames(names []string, last string) string {
-	if len(names) < 2 {
-		return strings.Join(names, "")
-	}
-	return strings.Join(names[:len(names)-1], ", ") + " " + last + " " + names[len(names)-1]
-}
+func joinNames(names []string, last string) string { return health.Join(names, last) }

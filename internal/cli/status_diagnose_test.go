@@ -6,6 +6,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/health"
 )
 
 // leaderless returns the status of three connected nodes without a leader.
@@ -24,7 +25,7 @@ func leaderless() []*coorddv1.NodeStatus {
 
 func cut(n *coorddv1.NodeStatus, why string, from ...string) {
 	for _, name := range from {
-		l := linkTo(n, name)
+		l := health.LinkTo(n, name)
 		l.Connected, l.Error = false, why
 	}
 }
@@ -230,7 +231,7 @@ func TestDiagnoseMemberUnreachableFromLeader(t *testing.T) {
 				t.Errorf("%+v", c)
 			}
 		case "tolerance":
-			if c.Result != checkWarn || !strings.HasPrefix(c.Message, "2/3 voters up, tolerates 0 failures") {
+			if c.Result != checkWarn || !strings.HasPrefix(c.Message, "2/3 voters healthy, tolerates 0 failures") {
 				t.Errorf("%+v", c)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/health"
 	"github.com/coordd/coordd/internal/versiongate"
 )
 
@@ -19,7 +20,7 @@ func handshakeFailed(l *coorddv1.PeerLink) bool {
 // bootstrapRejected reports whether n's bootstrap waits because of a rejected handshake with the
 // named member. Releases up to 0.3.0 report only the text.
 func bootstrapRejected(n *coorddv1.NodeStatus, member string) bool {
-	l := linkTo(n, member)
+	l := health.LinkTo(n, member)
 	return l.GetBootstrapRejected() || strings.Contains(n.GetFirstStart(), "; at "+l.GetAddress()+": ")
 }
 

@@ -14,14 +14,12 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/console"
+	"github.com/coordd/coordd/internal/health"
 	"github.com/coordd/coordd/internal/remedy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 	"github.com/coordd/coordd/pkg/transport"
 )
-
-// maxLag is the maximum number of committed but unapplied entries on a ready node.
-const maxLag = 10_000
 
 // reserveBytes is the free space below which the log rejects writes: four memtables of 4 MiB.
 const reserveBytes = 16 << 20
@@ -153,7 +151,7 @@ func hasApplied(st *node.Status) error {
 		return errors.New("local log is missing entries that it once acknowledged; waiting for the leader to resend them")
 	case !st.Ready:
 		return errors.New("entries committed before startup are not applied yet")
-	case lag > maxLag:
+	case lag > health.MaxLag:
 		return fmt.Errorf("%d committed entries are not applied yet", lag)
 	}
 	return nil
@@ -274,6 +272,8 @@ func (d *Daemon) describe(st *coorddv1.NodeStatus) {
 	st.SnapshotBytes = d.metrics.SnapshotBytes()
 	if free, err := freeBytes(d.cfg.DataDir); err == nil {
 		st.DiskFreeBytes = free
+	} else { // /readyz reports the error
+		st.DiskFreeUnknown = new(true)
 	}
 	if creds := d.creds.Load(); creds != nil {
 		st.CertificateEnd = timestamppb.New(creds.NotAfter())

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/health"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -19,7 +20,7 @@ func TestReadinessConditions(t *testing.T) {
 		m.ID, m.Name = 1, "n1"
 		return raft.Configuration{Members: []raft.Member{m}}
 	}
-	well := node.Status{ID: 1, Name: "n1", Incarnation: own, Leader: 2, Ready: true, Commit: 2 * maxLag, Applied: maxLag, Active: member(raft.Member{Incarnation: own})}
+	well := node.Status{ID: 1, Name: "n1", Incarnation: own, Leader: 2, Ready: true, Commit: 2 * health.MaxLag, Applied: health.MaxLag, Active: member(raft.Member{Incarnation: own})}
 	for name, test := range map[string]struct {
 		change func(*node.Status)
 		free   uint64

@@ -5,9 +5,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coordd/coordd/internal/health"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/metrics"
-	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
@@ -38,16 +38,13 @@ type machineStats struct {
 // read returns the current state for a scrape.
 func (s *stateSource) read() metrics.State {
 	d := s.daemon
+	cluster := d.svc.Health() // first, because it may wait for a member
 	st := d.node.Status()
-	stats := s.machine()
+	stats, statsKnown := s.machine()
 	counts := &stats.counts
-	free, err := freeBytes(d.cfg.DataDir)
-	if err != nil {
-		free = 0 // report an unreadable disk as full
-	}
+	free, freeErr := freeBytes(d.cfg.DataDir) // /readyz reports the error
 	d.registerPeerMetrics(st.Active.Members)
-	voters, unreachable := countVoters(&st, d.cfg.ElectionTimeoutMax)
-	return metrics.State{
+	state := metrics.State{
 		HasLeader:                st.Leader != 0,
 		IsLeader:                 st.Leading && st.Lease,
 		Term:                     st.Term,
@@ -56,16 +53,15 @@ func (s *stateSource) read() metrics.State {
 		ProposalsPending:         d.pending(&st),
 		LeaderLastContactSeconds: st.LeaderContact.Seconds(),
 		ElectionTimeoutSeconds:   d.cfg.ElectionTimeoutMin.Seconds(),
-		FailureTolerance:         tolerance(&st, d.cfg.ElectionTimeoutMax),
 		Recovering:               st.Recovering,
 		DBBytes:                  d.metrics.DBBytes(),
 		SnapshotBytes:            d.metrics.SnapshotBytes(),
 		LogEntries:               st.Last - min(st.First-1, st.Last),
 		LeaderChanges:            st.Core.LeaderChanges,
-		Voters:                   voters,
-		MembersUnreachable:       unreachable,
+		Voters:                   len(st.Active.Voters()),
 		StandbyRefusals:          st.Core.StandbyRefusals,
 		DiskFreeBytes:            free,
+		DiskFreeUnknown:          freeErr != nil,
 		DiskStalled:              st.Stalled,
 		CommitsStalled:           st.CommitStall > 0,
 		AccessReloadFailed:       d.access.failed.Load(),
@@ -73,6 +69,7 @@ func (s *stateSource) read() metrics.State {
 		NATSConnected:            d.conn.IsConnected() && d.svc.NATSHealthy(),
 		NATSShared:               d.svc.NATSShared() != nil,
 		CaughtUp:                 s.startupIndex == 0 || st.Ready,
+		ReplicatedUnknown:        !statsKnown,
 		LocksHeld:                counts.LocksHeld,
 		LockWaiters:              counts.LockWaiters,
 		Sessions:                 counts.Sessions,
@@ -95,6 +92,8 @@ func (s *stateSource) read() metrics.State {
 		Replica:                  d.svc.ReplicaStatus(),
 		LastBackupSeconds:        s.lastBackup.Load(),
 	}
+	setHealth(&state, cluster, d.cfg.Name)
+	return state
 }
 
 // pending returns the number of unapplied entries on the leader, and 0 on other nodes.
@@ -105,8 +104,9 @@ func (d *Daemon) pending(st *node.Status) int {
 	return int(st.Last - min(st.Applied, st.Last))
 }
 
-// machine reads the state machine's statistics on the applier goroutine.
-func (s *stateSource) machine() *machineStats {
+// machine reads the state machine's statistics on the applier goroutine. known is false if the
+// applier has been too busy for every scrape so far.
+func (s *stateSource) machine() (_ *machineStats, known bool) {
 	got := make(chan *machineStats, 1)
 	accepted := s.daemon.node.Inspect(func(uint64) {
 		v := s.daemon.sm.Machine().Live()
@@ -122,45 +122,22 @@ func (s *stateSource) machine() *machineStats {
 		case <-s.daemon.node.Done():
 		}
 	}
-	return cmp.Or(s.lastStats.Load(), &machineStats{sequenceRemaining: 1})
+	last := s.lastStats.Load()
+	return cmp.Or(last, new(machineStats)), last != nil
 }
 
-// tolerance returns how many more voter failures the cluster tolerates. The leader counts the
-// voters that responded recently. Other nodes assume that all voters are healthy while a leader is
-// known.
-func tolerance(st *node.Status, recent time.Duration) int {
-	voters, healthy := 0, 0
-	for _, m := range st.Active.Members {
-		if m.Learner {
-			continue
-		}
-		voters++
-		if m.ID == st.ID || (st.Role != raft.Leader && st.Leader != 0) || respondedRecently(st, m.ID, recent) {
-			healthy++
+// setHealth fills in the results of a survey. c is nil without a leader.
+func setHealth(state *metrics.State, c *health.Cluster, self string) {
+	state.FailureToleranceUnknown = true
+	if c == nil {
+		return
+	}
+	tolerance, known := c.Tolerance()
+	state.FailureTolerance = tolerance
+	state.FailureToleranceUnknown = !known
+	for _, m := range c.Members {
+		if c.Leader == self && m.Has(health.Unreachable, health.NoStatus, health.NoLeaderContact) {
+			state.MembersUnreachable++
 		}
 	}
-	return max(healthy-(voters/2+1), 0)
-}
-
-// countVoters returns the number of voters and, on the leader, the number of unreachable members,
-// including learners.
-func countVoters(st *node.Status, recent time.Duration) (voters, unreachable int) {
-	for _, m := range st.Active.Members {
-		if !m.Learner {
-			voters++
-		}
-		if st.Role == raft.Leader && m.ID != st.ID && !respondedRecently(st, m.ID, recent) {
-			unreachable++
-		}
-	}
-	return voters, unreachable
-}
-
-func respondedRecently(st *node.Status, id raft.MemberID, recent time.Duration) bool {
-	for _, p := range st.Peers {
-		if p.ID == id {
-			return p.LastContact >= 0 && p.LastContact <= 2*recent
-		}
-	}
-	return false
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/health"
 )
 
 // Status is the combined status of all nodes in a cluster. Its JSON form is part of the public API.
@@ -17,6 +18,7 @@ type Status struct {
 	Nodes            []*coorddv1.NodeStatus // sorted by name; an unreachable member has only a name
 	Active, Proposed []string
 	Members          []*coorddv1.Member
+	Health           *health.Cluster
 	// LastSeen, if set, supplies down_since and down_since_exact for unreachable members. These are
 	// not fields of NodeStatus, because released nodes reject unknown fields.
 	LastSeen func(member string) (at time.Time, exact bool)
@@ -31,6 +33,7 @@ func NewStatus(nodes []*coorddv1.NodeStatus) *Status {
 		Active:   best.GetActive(),
 		Proposed: best.GetProposed(),
 		Members:  best.GetMembers(),
+		Health:   health.Assess(nodes),
 	}
 	if st.Active == nil {
 		st.Active = []string{}
@@ -50,6 +53,7 @@ func NewStatus(nodes []*coorddv1.NodeStatus) *Status {
 	})
 	st.Nodes = nodes
 	st.measureLag()
+	st.completeCluster()
 	return st
 }
 
@@ -69,6 +73,20 @@ func (st *Status) measureLag() {
 	for _, n := range st.Nodes {
 		if inCluster(n) {
 			n.Lag = committed - min(n.GetAppliedIndex(), committed)
+		}
+	}
+}
+
+// completeCluster takes the fence and the domain from other nodes if the first node's applier was too
+// busy to report them.
+func (st *Status) completeCluster() {
+	if st.Cluster.GetDomain() != 0 {
+		return
+	}
+	for _, n := range st.Nodes {
+		if other := n.GetCluster(); other.GetId() == st.Cluster.GetId() && other.GetDomain() != 0 {
+			st.Cluster.Domain = other.GetDomain()
+			st.Cluster.Fence = max(st.Cluster.GetFence(), other.GetFence())
 		}
 	}
 }
@@ -100,8 +118,9 @@ func (st *Status) MarshalJSON() ([]byte, error) {
 		Active   []string          `json:"active"`
 		Proposed []string          `json:"proposed"`
 		// An unreachable node reports no role, so a reader needs this list to count the voters.
-		Learners []string `json:"learners,omitempty"`
-	}{Active: st.Active, Proposed: st.Proposed}
+		Learners []string        `json:"learners,omitempty"`
+		Health   health.Document `json:"health"`
+	}{Health: st.Health.Document(), Active: st.Active, Proposed: st.Proposed}
 	for _, m := range st.Members {
 		if m.GetRole() == "learner" {
 			doc.Learners = append(doc.Learners, m.GetName())

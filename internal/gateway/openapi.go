@@ -182,6 +182,9 @@ func (k kind) schema() object {
 	return object{"type": "string"}
 }
 
+// nullable is an example of a value that may be null.
+type nullable struct{ example any }
+
 // ofExample derives a schema from an example, for a response that is not a protobuf message.
 func (s schemas) ofExample(example any) object {
 	switch v := example.(type) {
@@ -189,6 +192,14 @@ func (s schemas) ofExample(example any) object {
 		return object{"type": "array", "items": object{"type": "string"}, "nullable": true}
 	case string:
 		return object{"type": "string"}
+	case bool:
+		return object{"type": "boolean"}
+	case int:
+		return object{"type": "integer"}
+	case nullable:
+		schema := s.ofExample(v.example)
+		schema["nullable"] = true
+		return schema
 	case proto.Message:
 		return s.of(v)
 	case []any:

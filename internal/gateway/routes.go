@@ -146,6 +146,7 @@ var compositeRoutes = map[*verb.Spec][]*route{
 				"proposed": []string(nil),
 				"learners": []string(nil),
 				"upgrade":  new(coorddv1.UpgradeStatus),
+				"health":   healthExample,
 			}},
 		{method: get, path: "/health", serve: health, public: true,
 			summary: "Show whether this node has a leader, and whether it has users or tokens.",

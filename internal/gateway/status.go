@@ -33,6 +33,14 @@ func clusterStatus(c *call) error {
 	return nil
 }
 
+// healthExample describes health.Document for OpenAPI.
+var healthExample = object{
+	"state": "", "summary": "", "voters": 0, "usable_voters": 0, "quorum": 0,
+	"failure_tolerance": nullable{0},
+	"unhealthy":         []any{""},
+	"problems":          []any{object{"member": "", "code": "", "text": "", "advice": "", "command": ""}},
+}
+
 // nodeTimeout is the timeout for a status request to one node.
 const nodeTimeout = 2 * time.Second
 

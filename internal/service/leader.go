@@ -25,6 +25,7 @@ type leadership struct {
 	ticks      *ticker
 	timestamps *timestampOracle
 	members    *memberMonitor
+	progress   *progressTracker
 
 	serving atomic.Bool // whether Serving was applied more recently than NotServing
 	stopped bool        // stopped serving because NATS was lost
@@ -71,6 +72,7 @@ func (s *Service) lead(leading context.Context) {
 	r.ticks = newTicker(r)
 	r.timestamps = &timestampOracle{r: r}
 	r.members = newMemberMonitor(r)
+	r.progress = newProgressTracker(r)
 	s.leadership.Store(r)
 	defer s.leadership.Store(nil)
 
@@ -78,6 +80,7 @@ func (s *Service) lead(leading context.Context) {
 	wg.Go(r.batcher.run)
 	wg.Go(r.ticks.run)
 	wg.Go(r.members.run)
+	wg.Go(r.progress.run)
 	if err := r.run(); err != nil && r.stopCause() == nil {
 		s.cfg.Logger.Warn("leader failed to start serving", "error", err)
 	}

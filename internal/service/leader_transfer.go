@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/health"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/raft"
@@ -37,6 +39,9 @@ func runTransfer(
 	}
 	if st := s.node.Status(); to == st.ID {
 		return &coorddv1.LeaderTransferReply{Index: st.Commit, Leader: s.cfg.Name, Term: st.Term}, nil
+	}
+	if to == 0 {
+		to = s.healthySuccessor(ctx)
 	}
 	before := s.node.Status()
 	if err := r.transfer(ctx, to); err != nil {
@@ -74,12 +79,35 @@ func (r *leadership) handOverTo(ctx context.Context, to raft.MemberID, reason st
 }
 
 // TransferLeadership responds to all requests that were sent to this leader, and then transfers
-// leadership to the most up-to-date member. On failure, the leader resumes serving.
+// leadership to the most up-to-date healthy member. On failure, the leader resumes serving.
 func (s *Service) TransferLeadership(ctx context.Context) error {
 	if r := s.leadership.Load(); r != nil {
-		return r.transfer(ctx, 0)
+		return r.transfer(ctx, s.healthySuccessor(ctx))
 	}
 	return s.node.TransferLeadership(ctx, 0)
+}
+
+// healthySuccessor returns the target for a transfer that names none. The result is 0, which leaves
+// the choice to Raft, unless Raft could choose an unhealthy member over a healthy one.
+func (s *Service) healthySuccessor(ctx context.Context) (to raft.MemberID) {
+	ctx, cancel := context.WithTimeout(ctx, peerRequestTimeout)
+	defer cancel()
+	c := s.survey(ctx, isComplete)
+	successors := c.Successors()
+	unfit := func(m *health.Member) bool {
+		return m.Name != c.Leader && m.CanCampaign() && !slices.Contains(successors, m.Name)
+	}
+	if !slices.ContainsFunc(c.Members, unfit) {
+		return 0
+	}
+	match := uint64(0)
+	for _, p := range s.node.Status().Peers {
+		if slices.Contains(successors, p.Name) && p.Match >= match {
+			to = p.ID
+			match = p.Match
+		}
+	}
+	return to
 }
 
 func (r *leadership) transfer(ctx context.Context, to raft.MemberID) error {

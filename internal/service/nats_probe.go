@@ -95,6 +95,9 @@ func (p *prober) run() {
 			p.survey(now)
 		}
 		p.noteLeader()
+		if r := p.s.leadership.Load(); r != nil {
+			r.progress.sample(time.Now(), p.s.node.Status().Commit)
+		}
 		wait := p.s.cfg.Timing.ProbeInterval
 		if !p.healthy() {
 			wait /= 20

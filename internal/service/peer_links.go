@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/health"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 	"github.com/coordd/coordd/pkg/transport"
@@ -30,7 +31,7 @@ func (s *Service) CheckLinks(ctx context.Context, st *node.Status) error {
 	errs := make([]error, len(members))
 	var requests sync.WaitGroup
 	for i, m := range members {
-		if m.ID == st.ID || m.Learner || !leaderHasContact(leader, m.Name) {
+		if m.ID == st.ID || m.Learner || !health.LeaderHears(leader, m.Name) {
 			continue
 		}
 		requests.Go(func() { errs[i] = s.checkLink(ctx, &m) })
@@ -44,7 +45,8 @@ func (s *Service) checkLink(ctx context.Context, m *raft.Member) error {
 	if err != nil {
 		return fmt.Errorf("%s is running, but this node cannot reach it at %s: %w", m.Name, m.Address, err)
 	}
-	if link := brokenLink(peer, s.cfg.Name); link != nil {
+	if health.LacksLink(peer, s.cfg.Name) {
+		link := health.LinkTo(peer, s.cfg.Name)
 		return fmt.Errorf("%s is running, but cannot reach this node at %s: %s",
 			m.Name, link.GetAddress(), link.GetError())
 	}
@@ -68,25 +70,4 @@ func (s *Service) peerStatus(ctx context.Context, id raft.MemberID) (*coorddv1.N
 		return nil, err
 	}
 	return status, proto.Unmarshal(body, status)
-}
-
-// leaderHasContact reports whether the leader is in contact with another member. A closed connection
-// reveals a stopped member before the contact times out.
-func leaderHasContact(leader *coorddv1.NodeStatus, name string) bool {
-	for _, p := range leader.GetPeers() {
-		if p.GetName() == name {
-			return p.GetConnected() && brokenLink(leader, name) == nil
-		}
-	}
-	return false
-}
-
-// brokenLink returns a node's link to the named member if that link is down.
-func brokenLink(from *coorddv1.NodeStatus, name string) *coorddv1.PeerLink {
-	for _, link := range from.GetLinks() {
-		if link.GetName() == name && !link.GetConnected() {
-			return link
-		}
-	}
-	return nil
 }

@@ -17,7 +17,7 @@ import (
 // peerRequestTimeout is the timeout of a request to one peer.
 const peerRequestTimeout = 300 * time.Millisecond
 
-// Members send each other four requests over the Raft transport rather than NATS: for health (NATS
+// Members send each other requests over the Raft transport rather than NATS: for health (NATS
 // connectivity and whether the member has caught up), for status, for recent activity and for a
 // compaction. A request consists of a version and a kind. Older nodes reject requests that they do
 // not recognize.
@@ -27,6 +27,12 @@ var (
 	activityRequest = []byte{1, 'a'}
 	compactRequest  = []byte{1, 'c'}
 )
+
+// fullStatusRequest requests the status with the fields that statusRequest omits.
+var fullStatusRequest = []byte{1, 'S'}
+
+// testWriteRequest makes a leader run a test write before it responds.
+var testWriteRequest = []byte{1, 'w'}
 
 // backupRequest notifies a member that a client has stored a backup.
 var backupRequest = []byte{1, 'b'}
@@ -38,7 +44,7 @@ var versionRequest = []byte{1, 'v'}
 var hashesRequest = []byte{1, 'H'}
 
 // HandlePeerRequest serves a request from another member. Use it as the node's OnRequest.
-func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body []byte) ([]byte, error) {
+func (s *Service) HandlePeerRequest(ctx context.Context, from raft.MemberID, body []byte) ([]byte, error) {
 	switch string(body) {
 	case string(healthRequest):
 		health := &coorddv1.ProbeReply{Name: s.cfg.Name, Healthy: s.prober.healthy()}
@@ -48,16 +54,25 @@ func (s *Service) HandlePeerRequest(ctx context.Context, _ raft.MemberID, body [
 		return document.Encode(health, false)
 	case string(statusRequest):
 		st := s.Status()
-		// Messages between members carry only the top-level fields that all released nodes know. The
+		// This response carries only the top-level fields that all released nodes know. The
 		// exception is Stopping, with which an old member regards this node as down a little early.
 		st.BroadcastP99 = nil
 		st.CommitStall = nil
 		st.Tls = nil
 		st.Upgrade = nil
 		st.Replica = nil
+		st.Behind = nil
+		st.DiskFreeUnknown = nil
 		// The leader compares this clock with the one that stamps its entries.
 		st.WallClock = timestamppb.New(s.cfg.WallClock())
 		return document.Encode(st, false)
+	case string(fullStatusRequest):
+		return document.Encode(s.Status(), false)
+	case string(testWriteRequest):
+		if r := s.leadership.Load(); r != nil {
+			r.progress.testWrite(ctx, from)
+		}
+		return nil, nil
 	case string(activityRequest):
 		return document.Encode(s.sm.activity.message(time.Now()), false)
 	case string(versionRequest):

@@ -35,6 +35,7 @@ type Service struct {
 	foreign       *foreignDetector
 	statusProxy   *statusProxy
 	replicas      *replicaChecker
+	healthCache   healthCache
 	clients       *clientLimiter
 	rate          *rateLimiter // per-namespace request limit
 	admission     sessionAdmission

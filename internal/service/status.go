@@ -32,28 +32,35 @@ func (s *Service) respondStatus(msg *nats.Msg) *coorddv1.Error {
 		return nil
 	}
 	msg.Data = document.Normalize(msg.Data)
-	asJSON, response := document.IsJSON(msg.Data), nats.NewMsg(msg.Reply)
-	var m proto.Message
+	asJSON := document.IsJSON(msg.Data)
 	var request coorddv1.StatusRequest
-	bad := document.Decode(msg.Data, &request)
-	if bad != nil {
-		m = &coorddv1.ErrorReply{Error: bad}
-		response.Header = errorHeader(bad)
-	} else {
+	if bad := document.Decode(msg.Data, &request); bad != nil {
+		s.publishStatus(&nats.Msg{Subject: msg.Reply, Header: errorHeader(bad)}, &coorddv1.ErrorReply{Error: bad}, asJSON)
+		return bad
+	}
+	respond := func() {
 		st := s.Status()
 		if request.Activity {
 			st.Activity = s.sm.activity.message(time.Now())
 		}
-		m = st
+		s.publishStatus(nats.NewMsg(msg.Reply), st, asJSON)
 	}
+	if r := s.leadership.Load(); r != nil && request.TestWrite {
+		r.progress.afterTestWrite(respond)
+	} else {
+		respond()
+	}
+	return nil
+}
+
+func (s *Service) publishStatus(response *nats.Msg, m proto.Message, asJSON bool) {
 	body, err := document.Encode(m, asJSON)
 	if err != nil {
 		s.cfg.Logger.Error("failed to encode status", "error", err)
-		return bad
+		return
 	}
 	response.Data = body
 	_ = s.internalConn.PublishMsg(response) // fails only on a closed connection
-	return bad
 }
 
 // Status returns this node's view of itself and the cluster.
@@ -89,6 +96,9 @@ func (s *Service) Status() *coorddv1.NodeStatus {
 			SnapshotSent: uint64(p.SnapshotSent),
 			SnapshotSize: uint64(p.SnapshotSize),
 		})
+	}
+	if r := s.leadership.Load(); r != nil && st.Role == raft.Leader {
+		m.Behind = r.progress.behind(&st)
 	}
 	m.DiskStalled = st.Stalled
 	m.WallClock = timestamppb.Now()

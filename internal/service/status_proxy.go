@@ -8,7 +8,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 )
 
@@ -77,8 +76,10 @@ func (r *statusProxy) forward(msg *nats.Msg) {
 				return // the member responds directly
 			}
 			missed.Store(true)
-			status := new(coorddv1.NodeStatus)
-			if !r.s.requestPeer(r.s.ctx, m.ID, statusRequest, status) || status.GetName() == "" {
+			ctx, cancel := context.WithTimeout(r.s.ctx, peerRequestTimeout)
+			defer cancel()
+			status, err := r.s.memberStatus(ctx, &m)
+			if err != nil || status.GetName() == "" { // the client reports the member as unreachable
 				return
 			}
 			status.ToldBy = r.s.cfg.Name

@@ -49,7 +49,7 @@ func collectJobs(ch chan<- prometheus.Metric, s *State) {
 	attempts := func(outcome string, value uint64) {
 		ch <- prometheus.MustNewConstMetric(jobAttemptsDesc, prometheus.CounterValue, float64(value), outcome)
 	}
-	if s.CaughtUp {
+	if !s.totalsUnknown() {
 		attempts("ok", s.JobAttemptsOK)
 		attempts("failed", s.JobAttemptsFailed)
 		attempts("lost", s.JobAttemptsLost)

@@ -21,6 +21,7 @@ type State struct {
 	LeaderLastContactSeconds float64 // 0 on the leader
 	ElectionTimeoutSeconds   float64 // minimum election timeout
 	FailureTolerance         int     // further member failures that the cluster tolerates
+	FailureToleranceUnknown  bool    // scrapes omit FailureTolerance
 	Voters                   int
 	MembersUnreachable       int // members that the leader cannot reach; set on the leader
 	LeaderChanges            uint64
@@ -36,8 +37,9 @@ type State struct {
 	LogEntries    uint64
 	SnapshotBytes uint64
 
-	DiskFreeBytes uint64
-	DiskStalled   bool // a write is taking too long or is waiting for disk space
+	DiskFreeBytes   uint64
+	DiskFreeUnknown bool // scrapes omit DiskFreeBytes
+	DiskStalled     bool // a write is taking too long or is waiting for disk space
 
 	// NATSConnected is set if the NATS connection is up and reaches a quorum of members.
 	NATSConnected bool
@@ -55,6 +57,9 @@ type State struct {
 
 	Upgrade *coorddv1.UpgradeStatus // nil while the node does not know the version limit
 	Replica *coorddv1.ReplicaStatus // nil until the node has compared its state
+
+	// ReplicatedUnknown is set if the node could not read the fields below. Scrapes omit them.
+	ReplicatedUnknown bool
 
 	// The remaining fields describe replicated state, and are equal on all nodes at the same
 	// applied index.
@@ -76,15 +81,17 @@ type State struct {
 	JobRecordsDropped uint64
 }
 
+func (s *State) totalsUnknown() bool { return !s.CaughtUp || s.ReplicatedUnknown }
+
 // replicatedHelp ends the description of each counter of replicated state.
 const replicatedHelp = " All nodes report the same value; aggregate with max(). " +
 	"Absent while a restarted node catches up."
 
 type stateMetric struct {
-	desc  *prometheus.Desc
-	kind  prometheus.ValueType
-	value func(*State) float64
-	total bool // set for counters of replicated state
+	desc    *prometheus.Desc
+	kind    prometheus.ValueType
+	value   func(*State) float64
+	unknown func(*State) bool // nil if the value is always known
 }
 
 type stateCollector struct {
@@ -95,13 +102,18 @@ type stateCollector struct {
 func newStateCollector() *stateCollector {
 	c := &stateCollector{}
 	add := func(kind prometheus.ValueType, name, help string, value func(*State) float64) {
-		c.metrics = append(c.metrics, stateMetric{newDesc(name, help), kind, value, false})
+		c.metrics = append(c.metrics, stateMetric{newDesc(name, help), kind, value, nil})
 	}
 	gauge := func(name, help string, value func(*State) float64) { add(prometheus.GaugeValue, name, help, value) }
 	count := func(name, help string, value func(*State) float64) { add(prometheus.CounterValue, name, help, value) }
+	omitIf := func(unknown func(*State) bool) { c.metrics[len(c.metrics)-1].unknown = unknown }
+	replicated := func(name, help string, value func(*State) float64) {
+		gauge(name, help, value)
+		omitIf(func(s *State) bool { return s.ReplicatedUnknown })
+	}
 	total := func(name, help string, value func(*State) float64) {
 		count(name, help+replicatedHelp, value)
-		c.metrics[len(c.metrics)-1].total = true
+		omitIf((*State).totalsUnknown)
 	}
 
 	gauge("has_leader", "1 if this node knows the current leader.",
@@ -125,8 +137,11 @@ func newStateCollector() *stateCollector {
 		func(s *State) float64 { return s.LeaderLastContactSeconds })
 	gauge("election_timeout_seconds", "Minimum time without leader contact before this node starts an election.",
 		func(s *State) float64 { return s.ElectionTimeoutSeconds })
-	gauge("failure_tolerance", "Number of members that can fail before the cluster loses quorum.",
+	gauge("failure_tolerance",
+		"Number of healthy voters that can fail before the cluster loses quorum. "+
+			"Absent while this node cannot determine it, as without a leader.",
 		func(s *State) float64 { return float64(s.FailureTolerance) })
+	omitIf(func(s *State) bool { return s.FailureToleranceUnknown })
 	gauge("voters", "Number of voting members.", func(s *State) float64 { return float64(s.Voters) })
 	gauge("members_unreachable", "Number of members that the leader cannot reach; 0 on other nodes.",
 		func(s *State) float64 { return float64(s.MembersUnreachable) })
@@ -146,8 +161,9 @@ func newStateCollector() *stateCollector {
 	gauge("backup_last_success_timestamp_seconds",
 		"Unix time at which a client last confirmed a stored backup, or 0 if this node knows of none. "+
 			"Use the maximum across the members.", func(s *State) float64 { return float64(s.LastBackupSeconds) })
-	gauge("disk_free_bytes", "Free space on the data directory's file system.",
+	gauge("disk_free_bytes", "Free space on the data directory's file system. Absent if the node cannot read it.",
 		func(s *State) float64 { return float64(s.DiskFreeBytes) })
+	omitIf(func(s *State) bool { return s.DiskFreeUnknown })
 	gauge("disk_stalled", "1 while a log write is taking too long or is waiting for disk space.",
 		func(s *State) float64 { return boolToFloat(s.DiskStalled) })
 	gauge("log_entries", "Number of entries in the log.", func(s *State) float64 { return float64(s.LogEntries) })
@@ -158,18 +174,18 @@ func newStateCollector() *stateCollector {
 	gauge("nats_shared",
 		"1 while another cluster's leader or a JetStream stream responds to this cluster's clients on an external "+
 			"NATS server.", func(s *State) float64 { return boolToFloat(s.NATSShared) })
-	gauge("locks_held", "Locks that have holders or waiters. All nodes report the same value; aggregate with max().",
+	replicated("locks_held", "Locks that have holders or waiters. All nodes report the same value; aggregate with max().",
 		func(s *State) float64 { return float64(s.LocksHeld) })
-	gauge("marks", "Job completion records. All nodes report the same value; aggregate with max().",
+	replicated("marks", "Job completion records. All nodes report the same value; aggregate with max().",
 		func(s *State) float64 { return float64(s.Marks) })
-	gauge("mark_quota_used_ratio",
+	replicated("mark_quota_used_ratio",
 		"Highest utilization of any cluster or namespace completion record quota. At 1, jobs are rejected. "+
 			"All nodes report the same value; aggregate with max().", func(s *State) float64 { return s.MarkQuotaUsed })
 	total("job_records_dropped_total", "Job records that were evicted or not created for lack of space.",
 		func(s *State) float64 { return float64(s.JobRecordsDropped) })
-	gauge("lock_waiters", "Entries in lock queues. All nodes report the same value; aggregate with max().",
+	replicated("lock_waiters", "Entries in lock queues. All nodes report the same value; aggregate with max().",
 		func(s *State) float64 { return float64(s.LockWaiters) })
-	gauge("sessions", "Open sessions. All nodes report the same value; aggregate with max().",
+	replicated("sessions", "Open sessions. All nodes report the same value; aggregate with max().",
 		func(s *State) float64 { return float64(s.Sessions) })
 	total("lock_grants_total", "Locks granted.", func(s *State) float64 { return float64(s.LockGrants) })
 	total("lock_expirations_total", "Locks lost because their session or maximum hold time expired.",
@@ -177,12 +193,12 @@ func newStateCollector() *stateCollector {
 	total("ids_allocated_total", "Numbers allocated from sequences.",
 		func(s *State) float64 { return float64(s.IDsAllocated) })
 	total("id_ranges_total", "Ranges allocated from sequences.", func(s *State) float64 { return float64(s.IDRanges) })
-	gauge("numbers_reserved",
+	replicated("numbers_reserved",
 		"Reserved, unconfirmed numbers in gapless sequences. All nodes report the same value; aggregate with max().",
 		func(s *State) float64 { return float64(s.NumbersReserved) })
-	gauge("worker_pools", "Worker pools. All nodes report the same value; aggregate with max().",
+	replicated("worker_pools", "Worker pools. All nodes report the same value; aggregate with max().",
 		func(s *State) float64 { return float64(s.WorkerPools) })
-	gauge("sequence_remaining_ratio_min",
+	replicated("sequence_remaining_ratio_min",
 		"Remaining fraction of the sequence that is closest to exhaustion; 1 without sequences. "+
 			"All nodes report the same value; aggregate with min().", func(s *State) float64 { return s.SequenceRemaining })
 	return c
@@ -209,7 +225,7 @@ func (c *stateCollector) Collect(ch chan<- prometheus.Metric) {
 		s = (*source)()
 	}
 	for _, m := range c.metrics {
-		if m.total && !s.CaughtUp {
+		if m.unknown != nil && m.unknown(&s) {
 			continue
 		}
 		ch <- prometheus.MustNewConstMetric(m.desc, m.kind, m.value(&s))

@@ -15625,8 +15625,11 @@ func (x *ProbeReply) GetCatchingUp() bool {
 
 // StatusRequest requests a node's status.
 type StatusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Activity      bool                   `protobuf:"varint,1,opt,name=activity,proto3" json:"activity,omitempty"` // include NodeStatus.activity
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Activity bool                   `protobuf:"varint,1,opt,name=activity,proto3" json:"activity,omitempty"` // include NodeStatus.activity
+	// test_write makes a leader append an entry, and wait up to 2 s for the members to store it, so
+	// that NodeStatus.behind reveals a stalled disk in an idle cluster. Releases up to 0.4.0 reject it.
+	TestWrite     bool `protobuf:"varint,2,opt,name=test_write,json=testWrite,proto3" json:"test_write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -15664,6 +15667,13 @@ func (*StatusRequest) Descriptor() ([]byte, []int) {
 func (x *StatusRequest) GetActivity() bool {
 	if x != nil {
 		return x.Activity
+	}
+	return false
+}
+
+func (x *StatusRequest) GetTestWrite() bool {
+	if x != nil {
+		return x.TestWrite
 	}
 	return false
 }
@@ -15727,22 +15737,27 @@ type NodeStatus struct {
 	Activity *Activity `protobuf:"bytes,47,opt,name=activity,proto3" json:"activity,omitempty"` // set only if requested
 	// broadcast_p99 is the 99th percentile of the time from sending a heartbeat round until a quorum
 	// responded, over the last 30 to 60 s. Only a leader that has measured 100 rounds sets it. It is
-	// never sent to another member.
+	// never sent to a released member.
 	BroadcastP99 *durationpb.Duration `protobuf:"bytes,48,opt,name=broadcast_p99,json=broadcastP99,proto3" json:"broadcast_p99,omitempty"`
 	// commit_stall is how long this node's log has had uncommitted entries without any commit. It is
 	// set only if the node has a leader, and the wait exceeds both 2 s and four election timeouts. It
-	// is never sent to another member.
+	// is never sent to a released member.
 	CommitStall *durationpb.Duration `protobuf:"bytes,49,opt,name=commit_stall,json=commitStall,proto3" json:"commit_stall,omitempty"`
-	Tls         *TLSStatus           `protobuf:"bytes,50,opt,name=tls,proto3" json:"tls,omitempty"`            // unset without TLS; never sent to another member
+	Tls         *TLSStatus           `protobuf:"bytes,50,opt,name=tls,proto3" json:"tls,omitempty"`            // unset without TLS; never sent to a released member
 	Stopping    bool                 `protobuf:"varint,51,opt,name=stopping,proto3" json:"stopping,omitempty"` // the node is shutting down, but may still serve
 	// upgrade is unset while the node does not know the version limit, and in releases up to 0.4.0.
-	// It is never sent to another member.
+	// It is never sent to a released member.
 	Upgrade *UpgradeStatus `protobuf:"bytes,52,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
 	// replica is unset until the node has compared its state, which can take an hour after its start.
-	// It is never sent to another member.
-	Replica       *ReplicaStatus `protobuf:"bytes,53,opt,name=replica,proto3" json:"replica,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// It is never sent to a released member.
+	Replica *ReplicaStatus `protobuf:"bytes,53,opt,name=replica,proto3" json:"replica,omitempty"`
+	// behind is set on the leader. It names the members, including the leader, that have not stored
+	// an entry that was committed 2 s ago, or the entry of a test write.
+	Behind []string `protobuf:"bytes,54,rep,name=behind,proto3" json:"behind,omitempty"`
+	// disk_free_unknown is present only if the node failed to determine disk_free_bytes.
+	DiskFreeUnknown *bool `protobuf:"varint,55,opt,name=disk_free_unknown,json=diskFreeUnknown,proto3,oneof" json:"disk_free_unknown,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
@@ -16144,6 +16159,20 @@ func (x *NodeStatus) GetReplica() *ReplicaStatus {
 		return x.Replica
 	}
 	return nil
+}
+
+func (x *NodeStatus) GetBehind() []string {
+	if x != nil {
+		return x.Behind
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetDiskFreeUnknown() bool {
+	if x != nil && x.DiskFreeUnknown != nil {
+		return *x.DiskFreeUnknown
+	}
+	return false
 }
 
 // ReplicaStatus is the result of comparing a node's state with that of the other members.
@@ -18241,9 +18270,11 @@ const file_coordd_proto_rawDesc = "" +
 	"\ahealthy\x18\x02 \x01(\bR\ahealthy\x12$\n" +
 	"\vcatching_up\x18\x03 \x01(\bH\x00R\n" +
 	"catchingUp\x88\x01\x01B\x0e\n" +
-	"\f_catching_up\"+\n" +
+	"\f_catching_up\"J\n" +
 	"\rStatusRequest\x12\x1a\n" +
-	"\bactivity\x18\x01 \x01(\bR\bactivity\"\xd9\x0f\n" +
+	"\bactivity\x18\x01 \x01(\bR\bactivity\x12\x1d\n" +
+	"\n" +
+	"test_write\x18\x02 \x01(\bR\ttestWrite\"\xb8\x10\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -18307,10 +18338,13 @@ const file_coordd_proto_rawDesc = "" +
 	"\x03tls\x182 \x01(\v2\x14.coordd.v1.TLSStatusR\x03tls\x12\x1a\n" +
 	"\bstopping\x183 \x01(\bR\bstopping\x122\n" +
 	"\aupgrade\x184 \x01(\v2\x18.coordd.v1.UpgradeStatusR\aupgrade\x122\n" +
-	"\areplica\x185 \x01(\v2\x18.coordd.v1.ReplicaStatusR\areplica\x1a;\n" +
+	"\areplica\x185 \x01(\v2\x18.coordd.v1.ReplicaStatusR\areplica\x12\x16\n" +
+	"\x06behind\x186 \x03(\tR\x06behind\x12/\n" +
+	"\x11disk_free_unknown\x187 \x01(\bH\x00R\x0fdiskFreeUnknown\x88\x01\x01\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"Q\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x14\n" +
+	"\x12_disk_free_unknown\"Q\n" +
 	"\rReplicaStatus\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\tR\x06result\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
@@ -18819,6 +18853,7 @@ func file_coordd_proto_init() {
 	file_coordd_proto_msgTypes[93].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[103].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[166].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[168].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[173].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

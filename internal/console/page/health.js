@@ -1,4 +1,4 @@
-// Derives the cluster's health from the members' status: failure tolerance and problems.
+// Presents the cluster's health. The node that serves the page assesses it; this file has no rules.
 
 import { plural, quote, seconds, span } from './format.js'
 
@@ -36,20 +36,13 @@ const outage = 'Locks cannot be acquired or renewed. Holders stop when their TTL
  * @returns {Assessment}
  */
 export function assess(state, st) {
-  const nodes = st?.nodes ?? []
-  const voters = nodes.filter(n => st?.active.includes(n.name) && !isLearner(n, st))
-  const able = voters.filter(n => n.reachable && !n.blank && !n.removed).length
-  const needed = Math.floor(voters.length / 2) + 1
-  const leader = nodes.find(n => n.role === 'leader')
-  const up = `${able}/${voters.length} ${nodes.some(n => !n.reachable && !voters.includes(n)) ? 'voters' : 'nodes'} up`
-  const down = nodes.filter(n => !n.reachable).map(n => n.name)
-  const troubles = st ? nodes.flatMap(n => about(n, st)) : []
-  if (down.length > 0) troubles.push({ text: `${list(down)} ${down.length > 1 ? 'are' : 'is'} unreachable. Start any stopped node. If a node is running, run this on its host:`, run: 'coordd check' })
-  troubles.push(...nodes.filter(n => !n.reachable || !leader).flatMap(n => linkFailure(n, nodes)))
+  const troubles = st ? troublesOf(st) : []
   /** @type {(level: Assessment['level'], label: string, detail: string, impact?: string) => Assessment} */
   const result = (level, label, detail, impact) => ({ level, label, headline: detail ? `${label}: ${detail}` : label, impact, troubles })
+  const assessed = st?.health.state
+  const leader = st?.nodes.find(n => n.role === 'leader')
 
-  const bootstrap = !leader && nodes.find(n => n.first_start)
+  const bootstrap = !leader && st?.nodes.find(n => n.first_start)
   if (bootstrap) {
     troubles.unshift({ text: `${bootstrap.first_start}.` })
     return result('down', 'No quorum', 'waiting for bootstrap', 'Locks cannot be acquired until the cluster has formed.')
@@ -61,18 +54,53 @@ export function assess(state, st) {
     return result('down', 'Node partitioned', leader ? `${leader.name} is the leader` : 'the cluster has a leader',
       'This node cannot reach the other nodes reliably, so requests to this node may fail. Use another node.')
   }
-  if (state === 'NO_QUORUM' || st && !leader && able < needed) {
-    if (st && able >= needed) troubles.unshift({ text: 'Enough voters are running, but they have not elected a leader. Check the connections between them:', run: 'coordd check cluster' })
-    else troubles.push({ text: 'This is the view from one node. If the network is partitioned, the other nodes may still have a quorum and serve their clients.' })
-    return result('down', 'No quorum', st ? `${up}, ${able < needed ? `${needed} needed` : 'no leader'}` : '', outage)
+  if (st && state === 'NO_QUORUM' && assessed !== 'no_quorum') {
+    troubles.unshift({ text: 'Enough voters are running, but they have not elected a leader. Check the connections between them:', run: 'coordd check cluster' })
+    return result('down', 'No quorum', `${votersOf(st)}, no leader`, outage)
   }
-  if (state === 'ELECTING' || st && !leader) return result('degraded', 'Electing a leader', '', 'Requests wait until the election ends, usually within a second.')
-  if (leader ? leader.commit_stall : state === 'STALLED') return result('down', 'Writes stalled', 'no entry commits', outage)
+  if (state === 'NO_QUORUM' || assessed === 'no_quorum') {
+    troubles.push({ text: 'This is the view from one node. If the network is partitioned, the other nodes may still have a quorum and serve their clients.' })
+    return result('down', 'No quorum', st ? `${votersOf(st)}, ${st.health.quorum} needed` : '', outage)
+  }
+  if (state === 'ELECTING' || assessed === 'no_leader') return result('degraded', 'Electing a leader', '', 'Requests wait until the election ends, usually within a second.')
+  if (st ? assessed === 'stalled' : state === 'STALLED') return result('down', 'Writes stalled', 'no entry commits', outage)
   if (!st) return state ? result('healthy', 'Quorum available', '') : result('unknown', 'Status unknown', '')
-  const spare = able - needed
-  const detail = `${up}, tolerates ${spare > 0 ? plural(spare, 'failure') : 'no failures'}`
-  if (able < voters.length || down.length > 0) return result('degraded', 'Degraded', detail, 'Locks can still be acquired and renewed.')
+  if (assessed === 'failing') {
+    return result('down', 'No healthy quorum', `${votersOf(st)}, ${st.health.quorum} needed`, 'Writes depend on an unhealthy member, and have stopped or may stop at any moment.')
+  }
+  const detail = `${votersOf(st)}, ${toleranceOf(st)}`
+  if (assessed === 'unknown') return result('unknown', 'Health unknown', detail, 'The result depends on a member that has not responded.')
+  if (assessed === 'degraded') return result('degraded', 'Degraded', detail, 'Locks can still be acquired and renewed.')
   return troubles.length > 0 ? result('degraded', 'Warning', detail) : result('healthy', 'Healthy', detail)
+}
+
+/** @param {Status} st */
+function votersOf(st) {
+  const { usable_voters: usable, voters } = st.health
+  const running = st.nodes.filter(n => n.reachable && st.active.includes(n.name) && !isLearner(n, st))
+  const learnerIsDown = st.nodes.some(n => !n.reachable && isLearner(n, st))
+  if (usable < running.length) return `${usable}/${voters} voters healthy`
+  return `${usable}/${voters} ${learnerIsDown ? 'voters' : 'nodes'} up`
+}
+
+/** @param {Status} st */
+function toleranceOf({ health: { failure_tolerance: failures } }) {
+  if (failures === null) return 'failure tolerance unknown'
+  return `tolerates ${failures > 0 ? plural(failures, 'failure') : 'no failures'}`
+}
+
+/**
+ * troublesOf lists the members' problems, with one entry for all unreachable members.
+ * @param {Status} st @returns {Trouble[]}
+ */
+function troublesOf({ nodes, health: { problems } }) {
+  /** @type {(p: import('./types').Problem, text?: string) => Trouble} */
+  const trouble = (p, text = p.text) => ({ text: `${text}. ${p.advice ?? ''}`.trim(), run: p.command })
+  const down = problems.filter(p => p.code === 'unreachable')
+  const all = problems.filter(p => !down.includes(p)).map(p => trouble(p))
+  if (down.length > 0) all.push(trouble(down[0], down.length > 1 ? `${list(down.map(p => p.member))} are unreachable` : undefined))
+  const hasLeader = nodes.some(n => n.role === 'leader')
+  return [...all, ...nodes.filter(n => !n.reachable || !hasLeader).flatMap(n => linkFailure(n, nodes)), ...nodes.flatMap(certificateTroubles)]
 }
 
 /**
@@ -88,31 +116,6 @@ function linkFailure(to, nodes) {
   return []
 }
 
-/**
- * about lists the problems of one member.
- * @param {Member} n @param {Status} st @returns {Trouble[]}
- */
-function about(n, st) {
-  if (!n.reachable) return []
-  /** @type {Trouble[]} */
-  const all = []
-  const report = (/** @type {unknown} */ is, /** @type {string} */ text, /** @type {string} */ run = '') => is && all.push({ text: `${n.name} ${text}`, run })
-  report(n.replica?.result === 'differs', `has a state that differs from the majority’s at index ${n.replica?.index}. Replace this member; for the steps, run:`, 'coordd check cluster')
-  report(n.replica?.result === 'disputed', `has a state that differs from another member’s at index ${n.replica?.index}, and no state has a majority. For details, run:`, 'coordd check cluster')
-  report(n.disk_stalled, 'has a full or stalled disk, and cannot become leader until the disk recovers. On its host, run:', 'df -h; coordd check disk')
-  report(n.commit_stall, `has seen no commit for ${span(seconds(n.commit_stall))}, although entries are waiting. Check the disks and the network:`, 'coordd check cluster')
-  report(n.recovering, 'is recovering entries lost from the end of its log. It returns to normal once it has caught up.')
-  report(n.blank && !n.first_start, 'has an empty data directory, and cannot vote until a leader admits it.')
-  report(n.blank && n.joining && !n.first_start, `has not joined: ${n.joining}.`)
-  report(n.removed, 'was removed from the cluster. It can rejoin with an empty data directory and --join.')
-  report(n.told_by, `is running according to ${n.told_by}, but is unreachable over NATS from this node.`)
-  report(!n.nats_connected && st.nodes.some(m => m.role === 'leader'), 'has lost its connection to NATS.')
-  for (const why of n.refused_by) report(!n.first_start, `is rejected by ${why}.`)
-  const peers = n.peers.filter(p => !p.connected && st.nodes.some(m => m.name === p.name && m.reachable)).map(p => p.name)
-  report(n.role === 'leader' && peers.length > 0, `cannot reach ${list(peers)}.`)
-  return [...all, ...certificateTroubles(n)]
-}
-
 /** @param {Member} n @returns {Trouble[]} */
 function certificateTroubles({ name, certificate_end: end, tls }) {
   /** @type {Trouble[]} */
@@ -125,8 +128,16 @@ function certificateTroubles({ name, certificate_end: end, tls }) {
   if (tls?.expiring_ca) reportExpiry(end, `depends on a CA certificate (${tls.expiring_ca})`, 'Renew or rotate the CA.')
   else reportExpiry(end, 'has a certificate', 'Issue a new one:', `coordd pki issue --name ${quote(name)} --host ADDRESS`)
   reportExpiry(tls?.external_end, 'uses external NATS with a certificate', 'Renew that certificate.')
-  if (tls?.reload_error) all.push({ text: `${name} cannot reload its certificates, and would fail to restart: ${tls.reload_error}.` })
   return all
+}
+
+/**
+ * The problems that appear beside a member's role.
+ * @type {Record<string, string>}
+ */
+const labels = {
+  diverged: 'diverged', recovering: 'recovering', removed: 'removed', disk_full: 'disk full', disk_stalled: 'disk stalled',
+  no_leader_contact: 'no leader', behind: 'behind', no_nats: 'no NATS', stopping: 'stopping',
 }
 
 /**
@@ -136,10 +147,9 @@ function certificateTroubles({ name, certificate_end: end, tls }) {
 export function roleOf(n, st) {
   const seen = peerOf(n, st)
   const parts = [n.role]
-  if (n.replica?.result === 'differs') parts.push('diverged')
-  if (n.recovering) parts.push('recovering')
-  if (n.removed) parts.push('removed')
-  if (n.disk_stalled) parts.push('disk stalled')
+  for (const { member, code } of st.health.problems) {
+    if (member === n.name && code in labels) parts.push(labels[code])
+  }
   if (Number(seen?.warmup_round) > 0) parts.push(`catching up, round ${seen?.warmup_round}`)
   if (Number(seen?.snapshot_size) > 0) parts.push(`snapshot ${Math.floor(100 * Number(seen?.snapshot_sent) / Number(seen?.snapshot_size))} %`)
   return parts.join(', ')

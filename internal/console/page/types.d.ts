@@ -37,7 +37,7 @@ export interface Peer {
 /** An unreachable member has only its name, reachable: false and the start of its downtime. */
 export interface Node {
   name: string; id: string; role: string; reachable: boolean; lag: string; term: string; version: string; uptime?: string; http_url: string
-  disk_free_bytes: string; nats_connected: boolean; recovering: boolean; removed: boolean; disk_stalled: boolean; blank: boolean
+  disk_free_bytes: string; disk_free_unknown?: boolean; nats_connected: boolean; recovering: boolean; removed: boolean; disk_stalled: boolean; blank: boolean
   commit_stall?: string
   replica?: { result: 'agrees' | 'differs' | 'disputed'; index: string; hash: string }
   tls?: { reload_error: string; expiring_ca: string; external_end?: string }
@@ -45,7 +45,12 @@ export interface Node {
   wall_clock?: string; down_since?: string; down_since_exact?: boolean
   peers: Peer[]; links: { name: string; address: string; connected: boolean; error: string }[]
 }
+export interface Problem { member: string; code: string; text: string; advice?: string; command?: string }
 export interface Status {
+  health: {
+    state: 'healthy' | 'degraded' | 'failing' | 'stalled' | 'no_leader' | 'no_quorum' | 'unknown'
+    voters: number; usable_voters: number; quorum: number; failure_tolerance: number | null; problems: Problem[]
+  }
   cluster: { id: string; name: string; leader: string; term: string; fence: string }
   nodes: Node[]; active: string[]; proposed: string[] | null; learners?: string[]
   upgrade?: { finished: boolean; rollback_release: string }

@@ -1,0 +1,59 @@
+package cli
+
+import (
+	"context"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/health"
+	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+// testWriteTimeout leaves the leader time to respond after its longest wait.
+const testWriteTimeout = health.MaxDelay + health.MaxDelay/2
+
+// membership is what a command knows before it stops or changes a member.
+type membership struct {
+	list   *coorddv1.MemberListReply
+	nodes  []*coorddv1.NodeStatus // the most current one comes first
+	health *health.Cluster
+}
+
+// observeMembership lists the members, which proves that the leader has a quorum, and assesses them.
+func observeMembership(ctx context.Context, o *client.Operator) (*membership, error) {
+	list, err := o.Members(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range list.GetMembers() {
+		if !m.GetLeader() {
+			continue
+		}
+		if _, err := requestTestWrite(ctx, o, m.GetName()); err != nil {
+			return nil, err
+		}
+	}
+	nodes, err := o.Nodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &membership{list: list, nodes: nodes, health: health.Assess(nodes)}, nil
+}
+
+// requestTestWrite makes the leader's status show the members that cannot store an entry. The status
+// is nil if the leader's release or the user's permissions do not allow the test.
+func requestTestWrite(ctx context.Context, o *client.Operator, leader string) (*coorddv1.NodeStatus, error) {
+	limited, cancel := context.WithTimeout(ctx, testWriteTimeout)
+	defer cancel()
+	status, err := o.Node(verb.WithTestWrite(limited), leader)
+	switch code := codeOf(err); {
+	case err == nil:
+		return status, nil
+	case code == coorddv1.CodeBadRequest, code == coorddv1.CodeDenied:
+		return nil, nil
+	case ctx.Err() != nil:
+		return nil, err
+	}
+	return nil, &failure{exit: exitError, code: coorddv1.CodeBusy,
+		err: waitErrorf("leader %s did not test the members' disks: %v", leader, err)}
+}

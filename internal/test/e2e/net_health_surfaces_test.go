@@ -1,0 +1,162 @@
+//go:build net
+
+package e2e
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/coordd/coordd/internal/health"
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+// awaitAgreement waits until all surfaces report the expected health in one round.
+func (e *healthExperiment) awaitAgreement() {
+	e.t.Helper()
+	// The cluster is idle, so only this command's test write reveals a stalled disk.
+	testenv.Must(e.t, testenv.Poll("check cluster to report the fault", e.checkClusterSurface))
+	testenv.Must(e.t, testenv.Poll("all surfaces to agree", func() error {
+		surfaces := e.surfaces()
+		errs := make([]error, len(surfaces))
+		var queries sync.WaitGroup
+		for i, query := range surfaces {
+			queries.Go(func() { errs[i] = query() })
+		}
+		queries.Wait()
+		if err := errors.Join(errs...); err != nil {
+			e.t.Logf("the surfaces do not agree yet: %v", err)
+			return err
+		}
+		return nil
+	}))
+}
+
+// surfaces returns a query for each surface. A query fails if the surface contradicts the experiment.
+func (e *healthExperiment) surfaces() []func() error {
+	leader, follower := e.healthyLeader(), e.healthyFollower()
+	queries := []func() error{
+		e.checkClusterSurface,
+		func() error {
+			out, err := e.command("status", "-o", "json")
+			return errors.Join(err, e.compareDocument("status", out))
+		},
+	}
+	for _, nd := range e.healthy {
+		queries = append(queries, func() error { // the console displays this response
+			_, body := e.get(nd, "/api/v1/status")
+			return e.compareDocument("GET /status on "+nd.name, []byte(body))
+		}, func() error { return e.metricSurface(nd, nd == leader) })
+	}
+	spare := e.tolerance() > 0
+	for name, allowed := range map[string]bool{leader.name: spare, follower.name: spare, e.faulty: true} {
+		list := e.listWithout(name)
+		queries = append(queries, func() error {
+			_, err := e.command("member", "can-stop", name)
+			return compareDecision("member can-stop "+name, err, allowed)
+		}, func() error {
+			_, err := e.commandWith([]string{"POD_NAME=" + name}, "pre-stop", "--wait", "0s")
+			return compareDecision("the chart's preStop hook for "+name, err, allowed)
+		}, func() error {
+			_, err := e.command("member", "apply", list, "--remove-only", "--dry-run")
+			return compareDecision("the chart's quorum check for "+name, err, allowed)
+		})
+	}
+	return queries
+}
+
+func compareDecision(surface string, err error, allowed bool) error {
+	if allowed && err == nil || !allowed && strings.Contains(fmt.Sprint(err), "would lose") {
+		return nil
+	}
+	return fmt.Errorf("%s returned %v, want allowed=%v", surface, err, allowed)
+}
+
+func (e *healthExperiment) checkClusterSurface() error {
+	out, err := e.command("check", "cluster", "-o", "json")
+	var report struct {
+		Checks []struct{ Name, Result, Message string }
+	}
+	if jsonErr := json.Unmarshal(out, &report); jsonErr != nil {
+		return fmt.Errorf("check cluster: %w", errors.Join(err, jsonErr))
+	}
+	for _, c := range report.Checks {
+		hasTolerance := strings.Contains(c.Message, fmt.Sprintf("tolerates %d failure", e.tolerance()))
+		if c.Name == "tolerance" && hasTolerance && (c.Result == "ok") == (e.tolerance() > 0) {
+			return nil
+		}
+	}
+	return fmt.Errorf("check cluster returned %s, want the tolerance %d", out, e.tolerance())
+}
+
+func (e *healthExperiment) compareDocument(surface string, body []byte) error {
+	var status struct{ Health health.Document }
+	if err := json.Unmarshal(body, &status); err != nil {
+		return fmt.Errorf("%s returned %q: %w", surface, body, err)
+	}
+	unhealthy := []string{e.faulty}
+	for _, nd := range e.stopped {
+		unhealthy = append(unhealthy, nd.name)
+	}
+	slices.Sort(unhealthy)
+	got := status.Health
+	named := slices.ContainsFunc(got.Problems, func(p health.Problem) bool {
+		return p.Member == e.faulty && slices.Contains(e.fault.problems, string(p.Code))
+	})
+	hasTolerance := got.FailureTolerance != nil && *got.FailureTolerance == e.tolerance()
+	if got.State != health.Degraded || !hasTolerance || !named || !slices.Equal(got.Unhealthy, unhealthy) {
+		return fmt.Errorf("%s returned %+v, want the tolerance %d, the unhealthy members %v, and one of %v for %s",
+			surface, got, e.tolerance(), unhealthy, e.fault.problems, e.faulty)
+	}
+	return nil
+}
+
+// metricSurface checks the series that CoorddNoFailureTolerance reads.
+func (e *healthExperiment) metricSurface(nd *node, leads bool) error {
+	want := []string{fmt.Sprint("coordd_failure_tolerance ", e.tolerance()), fmt.Sprint("coordd_voters ", len(e.nodes))}
+	if leads {
+		want = append(want, "coordd_is_leader 1")
+	}
+	_, body := e.get(nd, "/metrics")
+	for _, line := range want {
+		if !strings.Contains(body, "\n"+line+"\n") {
+			return fmt.Errorf("GET /metrics on %s lacks %q", nd.name, line)
+		}
+	}
+	return nil
+}
+
+// listWithout writes a member list that omits one member, and returns its path.
+func (e *healthExperiment) listWithout(name string) string {
+	list := "members:\n"
+	for _, nd := range e.nodes {
+		if nd.name != name {
+			list += fmt.Sprintf("- {name: %s, address: '%s.test:%d'}\n", nd.name, nd.name, portPeer)
+		}
+	}
+	path := filepath.Join(e.t.TempDir(), "members.yaml")
+	testenv.Must(e.t, os.WriteFile(path, []byte(list), 0o600))
+	return path
+}
+
+// command runs coordd as the operator, with the default timeout, against the healthy nodes.
+func (e *healthExperiment) command(args ...string) ([]byte, error) {
+	return e.commandWith(nil, args...)
+}
+
+func (e *healthExperiment) commandWith(env []string, args ...string) ([]byte, error) {
+	cmd := exec.CommandContext(e.t.Context(), e.bin, append(args, "--nats-url", e.healthyURLs())...)
+	withLogin(cmd, e.profile, e.profile.Operator)
+	cmd.Env = append(cmd.Env, env...)
+	out, err := cmd.Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		err = fmt.Errorf("%w: %s", err, exit.Stderr)
+	}
+	return out, err
+}

@@ -1,0 +1,192 @@
+//go:build net
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+// memberFault is a fault of one member.
+type memberFault struct {
+	name string
+	// problems has the codes that may describe the fault.
+	problems []string
+	// inject returns the name of the faulty member.
+	inject func(g *grayCluster, victim *node) string
+}
+
+// onVoter adapts a fault of the victim itself.
+func onVoter(inject func(g *grayCluster, victim *node)) func(*grayCluster, *node) string {
+	return func(g *grayCluster, victim *node) string {
+		inject(g, victim)
+		return victim.name
+	}
+}
+
+var memberFaults = []memberFault{
+	{"down", []string{"unreachable"}, onVoter((*grayCluster).crash)},
+	{"frozen", []string{"unreachable"}, onVoter((*grayCluster).freeze)},
+	{"full disk", []string{"disk_full"}, onVoter((*grayCluster).fill)},
+	{"stalled disk", []string{"disk_stalled"}, onVoter(func(g *grayCluster, victim *node) {
+		g.t.Cleanup(g.disks.begin(victim.pid(), time.Hour))
+	})},
+	{"no NATS routes", []string{"no_nats"}, onVoter(func(g *grayCluster, victim *node) {
+		g.cutEach(g.others(victim), func(to string) []cut { return both(victim.name, to, portRoutes) })
+	})},
+	{"cannot send", []string{"unreachable", "no_leader_contact"}, onVoter(func(g *grayCluster, victim *node) {
+		g.cutEach(g.others(victim), func(to string) []cut { return []cut{{from: victim.name, to: to}} })
+	})},
+	{"cannot receive", []string{"unreachable", "no_leader_contact"}, onVoter(func(g *grayCluster, victim *node) {
+		g.cutEach(g.others(victim), func(from string) []cut { return []cut{{from: from, to: victim.name}} })
+	})},
+	{"catching up", []string{"behind"}, onVoter((*grayCluster).leaveBehind)},
+	{"stopping", []string{"stopping"}, onVoter(func(g *grayCluster, victim *node) {
+		victim.kill()
+		victim.args = append(victim.args, "--shutdown-delay", "1h")
+		testenv.Must(g.t, victim.start(g.bin))
+		g.waitReady(g.nodes...)
+		testenv.Must(g.t, victim.signal(syscall.SIGTERM))
+	})},
+	{"unreachable learner", []string{"unreachable"}, func(g *grayCluster, victim *node) string {
+		g.must(g.operate("member", "add", "archive", g.f.at(victim.name, portPeer+50), "--learner"))
+		return "archive"
+	}},
+}
+
+// TestNetHealthMatchesExperiment compares what every surface reports with what happens when further
+// members stop. The seed decides which faults begin on the leader.
+func TestNetHealthMatchesExperiment(t *testing.T) {
+	t.Logf("seed %d (-net.seed)", netSeed())
+	var careful []string
+	for _, size := range []int{3, 5} {
+		for i, fault := range memberFaults {
+			onLeader := (netSeed()+uint64(i+size/2))%2 == 0
+			name := fmt.Sprintf("%d nodes, %s", size, fault.name)
+			t.Run(name, func(t *testing.T) {
+				if runHealthExperiment(t, size, fault, onLeader) {
+					careful = append(careful, name)
+				}
+			})
+		}
+	}
+	t.Logf("writes continued although the stop was rejected: %q", careful)
+}
+
+// healthExperiment is a cluster with one faulty member.
+type healthExperiment struct {
+	*grayCluster
+	fault   memberFault
+	faulty  string
+	healthy []*node // the running voters without a fault
+	stopped []*node
+}
+
+// runHealthExperiment reports whether writes continued after a stop that the cluster had rejected.
+func runHealthExperiment(t *testing.T, size int, fault memberFault, onLeader bool) (careful bool) {
+	g := newGrayCluster(t, size, "--leave-on-stop")
+	victim := g.waitLeader(nil)
+	if !onLeader {
+		victim = g.others(victim)[0]
+	}
+	t.Logf("the fault begins on %s; leader: %v", victim.name, onLeader)
+	e := &healthExperiment{grayCluster: g, fault: fault, faulty: fault.inject(g, victim)}
+	e.healthy = slices.DeleteFunc(slices.Clone(g.nodes), func(nd *node) bool { return nd.name == e.faulty })
+
+	// Each promised failure hits the leader, which is the hardest one to survive.
+	for e.awaitAgreement(); e.tolerance() > 0; e.awaitAgreement() {
+		leader := e.healthyLeader()
+		leader.kill()
+		e.noteStopped(leader)
+		if err := e.write(testenv.Timeout); err != nil {
+			t.Fatalf("a write without %s returned %v, although the cluster promised to tolerate that failure", leader.name, err)
+		}
+	}
+
+	other := e.healthyFollower()
+	if out, err := e.command("member", "remove", other.name); !strings.Contains(fmt.Sprint(err), "LAST_VOTER") {
+		t.Fatalf("member remove %s returned %q, %v; want LAST_VOTER", other.name, out, err)
+	}
+	other.terminate(t)
+	e.noteStopped(other)
+	// A stopping member votes until it has left too.
+	left := strings.Contains(other.logOutput(), "left the cluster")
+	if want := fault.name == "stopping"; left != want {
+		t.Fatalf("%s left the cluster as it stopped: %v, want %v", other.name, left, want)
+	}
+	careful = e.write(writesResume) == nil
+	if left {
+		return careful
+	}
+
+	// The healthy voters do not need the faulty member.
+	testenv.Must(t, other.start(g.bin))
+	e.healthy = append(e.healthy, other)
+	testenv.Must(t, testenv.Poll("the removal of "+e.faulty, func() error {
+		_, err := e.command("member", "remove", e.faulty)
+		return err
+	}))
+	if err := e.write(testenv.Timeout); err != nil {
+		t.Errorf("a write after the removal of %s returned %v, want success", e.faulty, err)
+	}
+	return careful
+}
+
+// tolerance is the failure tolerance that the experiment expects.
+func (e *healthExperiment) tolerance() int { return len(e.healthy) - (len(e.nodes)/2 + 1) }
+
+func (e *healthExperiment) noteStopped(nd *node) {
+	e.healthy = slices.DeleteFunc(e.healthy, func(h *node) bool { return h == nd })
+	e.stopped = append(e.stopped, nd)
+}
+
+func (e *healthExperiment) healthyLeader() *node {
+	return (&cluster{t: e.t, nodes: e.healthy}).waitLeader(nil)
+}
+
+func (e *healthExperiment) healthyFollower() *node {
+	return (&cluster{nodes: e.healthy}).others(e.healthyLeader())[0]
+}
+
+func (e *healthExperiment) healthyURLs() string { return (&cluster{nodes: e.healthy}).urls() }
+
+// write acquires and releases a lock through the healthy nodes.
+func (e *healthExperiment) write(limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(e.t.Context(), limit)
+	defer cancel()
+	c, err := connectApp(ctx, e.profile, e.healthyURLs())
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	lock, err := c.Lock(ctx, fmt.Sprint("write-", time.Now().UnixNano()))
+	if err != nil {
+		return err
+	}
+	return lock.Unlock(ctx)
+}
+
+// leaveBehind restarts a node with a backlog that takes minutes to cross its link.
+func (g *grayCluster) leaveBehind(victim *node) {
+	victim.kill()
+	running := &cluster{nodes: g.others(victim)}
+	padding := client.Meta(map[string]string{"padding": strings.Repeat("x", 4000)})
+	c, err := connectApp(g.t.Context(), g.profile, running.urls(), client.WithTimeout(testenv.Timeout))
+	testenv.Must(g.t, err)
+	defer c.Close()
+	for i := range 1000 {
+		lock, err := c.Lock(g.t.Context(), fmt.Sprint("backlog-", i), padding)
+		testenv.Must(g.t, err)
+		testenv.Must(g.t, lock.Unlock(g.t.Context()))
+	}
+	g.f.slow(victim.name, 200)
+	testenv.Must(g.t, victim.start(g.bin))
+}
