@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/memberplan"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
@@ -71,7 +73,8 @@ func TestMemberListErrorsNameTheCause(t *testing.T) {
 // to it. That happens if the member became the leader after the command had observed the cluster.
 func TestMemberApplySurvivesLostResponse(t *testing.T) {
 	t.Parallel()
-	nc := connectToFakeNodes(t, &coorddv1.NodeStatus{Name: "n1", Role: "leader", Active: []string{"n1"}})
+	leader := &coorddv1.NodeStatus{Name: "n1", Role: "leader", Active: []string{"n1"}}
+	nc := connectToFakeNodes(t, leader)
 	members := []*coorddv1.Member{
 		{Name: "n1", Address: "a:1", Role: "voter", Reachable: true, Leader: true},
 		{Name: "n2", Address: "b:1", Role: "voter", Reachable: true},
@@ -91,6 +94,13 @@ func TestMemberApplySurvivesLostResponse(t *testing.T) {
 			err = msg.Respond(b)
 		}
 		if err != nil {
+			t.Error(err)
+		}
+	})
+	check(t, err)
+	_, err = nc.Subscribe(subjects.Node("n1", "status"), func(msg *nats.Msg) { // the test write
+		b, err := proto.Marshal(leader)
+		if err := errors.Join(err, msg.Respond(b)); err != nil {
 			t.Error(err)
 		}
 	})

@@ -276,11 +276,14 @@ tests:
     input_series:
       - {series: 'coordd_disk_free_bytes{job="coordd-bad", instance="n1"}', values: '9000000000x20 900000000x60'}
       - {series: 'coordd_disk_free_bytes{job="coordd-near", instance="n1"}', values: '9000000000x20 900000000x60'}
+      - {series: 'coordd_disk_free_bytes{job="coordd-unreadable", instance="n1"}', values: '9000000000x20 stale'}
+      - {series: 'coordd_disk_stalled{job="coordd-unreadable", instance="n1"}', values: '0x80'}
+      - {series: 'coordd_disk_stalled{job="coordd-near", instance="n1"}', values: '0x80'}
       - {series: 'coordd_snapshot_size_bytes{job="coordd-bad", instance="n1"}', values: '300000000x80'}
       - {series: 'coordd_snapshot_size_bytes{job="coordd-near", instance="n1"}', values: '1000000x80'}
     promql_expr_test:
       - {expr: 'count by (job) (ALERTS{alertname="CoorddDiskNearlyFull", alertstate="firing"})', eval_time: 5m}
-      - {expr: 'count by (job) (ALERTS{alertname="CoorddDiskNearlyFull", alertstate="firing"})', eval_time: 11m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddDiskNearlyFull", alertstate="firing"})', eval_time: 11m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}, {labels: '{job="coordd-unreadable"}', value: 1}]}
 
   # Near miss: entries retained for a member that is catching up.
   - name: CoorddLogNotCut

@@ -219,10 +219,13 @@ func zeroNewBlock(path string, before []byte) error {
 // stall blocks the disk writes of both followers, which keep responding to heartbeats.
 func (x *clusterFaults) stall() {
 	var heals []func()
+	followers := x.c.others(x.c.waitLeader(nil))
+	x.w.waitInactive(job, "CoorddNoFailureTolerance")
+	x.w.fault("the disk of one follower stalls", job, func() {
+		heals = append(heals, followers[0].slowDisk(x.c.t, 5*time.Minute))
+	}, "CoorddNoFailureTolerance")()
 	x.w.fault("the disks of both followers stall, while clients write", job, func() {
-		for _, nd := range x.c.others(x.c.waitLeader(nil)) {
-			heals = append(heals, nd.slowDisk(x.c.t, 5*time.Minute))
-		}
+		heals = append(heals, followers[1].slowDisk(x.c.t, 5*time.Minute))
 	}, "CoorddCommitsStalled")()
 	for _, heal := range heals {
 		heal()

@@ -57,7 +57,7 @@ var memberFaults = []memberFault{
 		testenv.Must(g.t, victim.signal(syscall.SIGTERM))
 	})},
 	{"unreachable learner", []string{"unreachable"}, func(g *grayCluster, victim *node) string {
-		g.must(g.operate("member", "add", "archive", g.f.at(victim.name, portPeer+50), "--learner"))
+		g.must(g.operate("member", "add", "archive", "--address", g.f.at(victim.name, portPeer+50), "--learner"))
 		return "archive"
 	}},
 }

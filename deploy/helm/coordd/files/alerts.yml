@@ -94,13 +94,13 @@ groups:
           description: "{{ $value }} members of {{ $labels.job }} are unreachable from the leader."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddmemberunreachable
       - alert: CoorddNoFailureTolerance
-        # Only the leader knows which members are reachable; a partitioned node reports 0.
+        # In releases up to 0.4.0, only the leader's value is valid.
         expr: max without (instance, pod) (coordd_failure_tolerance == 0 and coordd_is_leader == 1 and coordd_voters > 1)
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} cannot tolerate another failure"
-          description: "{{ $labels.job }} has a bare quorum. Losing one more member makes the cluster unavailable."
+          description: "{{ $labels.job }} has no healthy voter to spare. Losing one more member makes the cluster unavailable."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddnofailuretolerance
       - alert: CoorddLeaderChanges
         expr: max without (instance, pod) (increase(coordd_leader_changes_total[15m])) > 5
@@ -201,12 +201,15 @@ groups:
           description: "The p99 latency of log writes is {{ $value | humanizeDuration }}. By default, an election starts after 150 ms without a heartbeat."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coordddiskslow
       - alert: CoorddDiskNearlyFull
-        expr: coordd_disk_free_bytes < 512 * 1024 * 1024 + 2 * coordd_snapshot_size_bytes
+        # The value is -1 if the node cannot read its free space.
+        expr: |
+          coordd_disk_free_bytes < 512 * 1024 * 1024 + 2 * coordd_snapshot_size_bytes
+          or (coordd_disk_stalled unless coordd_disk_free_bytes) * 0 - 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full"
-          description: "The data directory of {{ $labels.instance }} has {{ $value | humanize1024 }}B free. Below 16 MiB the node rejects writes."
+          description: "The data directory of {{ $labels.instance }} has {{ if lt $value 0.0 }}an unknown amount of space{{ else }}{{ $value | humanize1024 }}B{{ end }} free. Below 16 MiB the node rejects writes."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coordddisknearlyfull
       - alert: CoorddLogNotCut
         expr: coordd_log_entries > 2000000
