@@ -235,7 +235,7 @@ func TestMemberLeavesOnStop(t *testing.T) {
 		rest := nodetest.Without(nodes, leader)
 		// An election can interrupt the removal. The member then returns, and the next leader
 		// tries.
-		if strings.Contains(leader.Log.String(), "failed to leave the cluster") && term(nodes) > before {
+		if !strings.Contains(leader.Log.String(), "left the cluster") && term(nodes) > before {
 			again := nodetest.Start(t, *leader.Config())
 			all := append(slices.Clone(rest), again)
 			if len(rows(nodetest.WaitLeader(all))) == len(all) {

@@ -130,13 +130,18 @@ func (d *Daemon) leave(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	err := d.svc.CheckLeave(ctx)
-	if err == nil {
-		err = d.node.Leave(ctx)
-	}
-	if err != nil {
-		d.log.Warn("failed to leave the cluster; remove this member with `coordd member remove`", "error", err)
+	const failed = "failed to leave the cluster; remove this member with `coordd member remove`"
+	if err := d.svc.CheckLeave(ctx); err != nil {
+		d.log.Warn(failed, "error", err)
 		return
 	}
-	d.log.Info("left the cluster")
+	switch err := d.node.Leave(ctx); {
+	case err == nil:
+		d.log.Info("left the cluster")
+	case ctx.Err() != nil, errors.Is(err, raft.ErrLeadershipLost):
+		d.log.Warn("the removal of this member is unconfirmed and may still commit; "+
+			"complete it with `coordd member remove`", "error", err)
+	default:
+		d.log.Warn(failed, "error", err)
+	}
 }

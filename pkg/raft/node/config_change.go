@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,7 @@ var errNoChange = errors.New("nothing to change")
 type change struct {
 	edit edit
 	// operator is true if an operator requested the change. An operator change is rejected while
-	// another operator change is uncommitted. In all other cases a change waits for the pending
+	// a different operator change is uncommitted. In all other cases a change waits for the pending
 	// one.
 	operator  bool
 	abandoned atomic.Bool // signals that the caller has stopped waiting
@@ -32,6 +33,9 @@ type change struct {
 type changeResult struct {
 	index uint64
 	err   error
+	// readTerm is nonzero if the result comes from reading the configuration in that term, without
+	// a new entry.
+	readTerm uint64
 }
 
 // change proposes a configuration change, waits for it to commit and returns the index at which it
@@ -43,23 +47,54 @@ func (n *Node) change(ctx context.Context, operator bool, e edit) (index uint64,
 	}
 	select {
 	case r := <-c.result:
+		if operator && r.readTerm != 0 { // a deposed leader may have missed changes
+			if err := n.confirmTerm(ctx, r.readTerm); err != nil {
+				return 0, err
+			}
+		}
 		return r.index, r.err
 	case <-ctx.Done():
 		c.abandoned.Store(true)
 		return 0, fmt.Errorf("stopped waiting for the configuration change; outcome unknown: %w", ctx.Err())
 	case <-n.halted:
-		return 0, ErrStopped
+		return 0, errAbandoned
 	}
 }
 
+// confirmTerm returns nil once a quorum has confirmed that term is still the current one.
+func (n *Node) confirmTerm(ctx context.Context, term uint64) error {
+	if err := n.ForceReplication(ctx); err != nil {
+		return err
+	}
+	if n.view.Load().soft.Term != term {
+		return raft.ErrLeadershipLost
+	}
+	return nil
+}
+
 func (l *loop) change(c *change, now time.Duration) {
-	if o := l.lastOperatorChange; c.operator && o.term == l.soft.Term && o.index > l.soft.Commit {
-		c.result <- changeResult{err: raft.ErrChangePending}
+	core := l.core.Status()
+	if c.operator && core.Proposed != nil && l.lastOperatorChange == (logPoint{core.ProposedIndex, core.Term}) {
+		next, err := l.edited(c, core.Active)
+		if isRetry := err == nil && bytes.Equal(next.Encode(), core.Proposed.Encode()); isRetry {
+			l.awaitCommit(c, core.Term, changeResult{index: core.ProposedIndex})
+		} else {
+			c.result <- changeResult{err: raft.ErrChangePending}
+		}
 		return
 	}
 	if !l.tryChange(c, now) {
 		l.watch(func(now time.Duration) bool { return l.tryChange(c, now) })
 	}
+}
+
+// edited returns the configuration that c proposes after conf.
+func (l *loop) edited(c *change, conf raft.Configuration) (raft.Configuration, error) {
+	next, err := c.edit(conf)
+	if err == nil && l.n.gate.holds {
+		next = versiongate.Keep(&conf, next, l.n.cfg.Version)
+	}
+	return next, err
 }
 
 // tryChange proposes a change if possible. It returns false if another change or this leader's
@@ -74,13 +109,18 @@ func (l *loop) tryChange(c *change, now time.Duration) (over bool) {
 		return true
 	}
 	conf, index := l.core.Config()
-	next, err := c.edit(conf)
-	if err == nil && l.n.gate.holds {
-		next = versiongate.Keep(&conf, next, l.n.cfg.Version)
+	next, err := l.edited(c, conf)
+	switch {
+	case errors.Is(err, errNoChange):
+		l.awaitCommit(c, core.Term, changeResult{index: index, readTerm: core.Term})
+		return true
+	case errors.Is(err, raft.ErrChangePending), err != nil && core.Proposed != nil:
+		return false // only a committed configuration rejects a change
+	case err != nil:
+		c.result <- changeResult{err: err, readTerm: core.Term}
+		return true
 	}
-	if err == nil {
-		index, err = l.core.ProposeConfChange(next, now)
-	}
+	index, err = l.core.ProposeConfChange(next, now)
 	switch {
 	case err == nil:
 		l.n.gate.configured(&next) // proposals may arrive before the loop publishes the change
@@ -89,9 +129,7 @@ func (l *loop) tryChange(c *change, now time.Duration) (over bool) {
 			l.lastOperatorChange = logPoint{index, core.Term}
 		}
 		notify(l.n.in.ready) // the core has new output
-		l.awaitCommit(c, logPoint{index, core.Term})
-	case errors.Is(err, errNoChange):
-		l.awaitCommit(c, logPoint{index, core.Term})
+		l.awaitCommit(c, core.Term, changeResult{index: index})
 	case errors.Is(err, raft.ErrChangePending):
 		return false
 	case errors.Is(err, raft.ErrTransferring):
@@ -105,16 +143,16 @@ func (l *loop) tryChange(c *change, now time.Duration) (over bool) {
 // logPoint identifies a log entry by index and term.
 type logPoint struct{ index, term uint64 }
 
-// awaitCommit completes a change once its entry is committed. If the change was a no-op, it waits
-// for the existing configuration entry instead.
-func (l *loop) awaitCommit(c *change, at logPoint) {
+// awaitCommit completes a change with r once the leader of term has committed r.index. For a no-op,
+// that is the index of the existing configuration.
+func (l *loop) awaitCommit(c *change, term uint64, r changeResult) {
 	l.watch(func(time.Duration) bool {
 		switch {
-		case l.soft.Term < at.term: // the loop has not published this term yet
+		case l.soft.Term < term: // the loop has not published this term yet
 			return false
-		case l.soft.Term == at.term && l.soft.Commit >= at.index:
-			c.result <- changeResult{index: at.index}
-		case l.soft.Term > at.term || l.soft.Role != raft.Leader:
+		case l.soft.Term == term && l.soft.Commit >= r.index:
+			c.result <- r
+		case l.soft.Term > term || l.soft.Role != raft.Leader:
 			c.result <- changeResult{err: raft.ErrLeadershipLost}
 		default:
 			return false

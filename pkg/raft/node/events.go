@@ -22,9 +22,11 @@ const (
 	EventLeading
 	// EventReady reports that this member is ready.
 	EventReady
-	// EventMemberAdded reports that Member was added to the current configuration.
+	// EventMemberAdded reports that Member was added to the current configuration, which may be
+	// uncommitted. EventConfiguration reports the commit.
 	EventMemberAdded
-	// EventMemberRemoved reports that Member was removed from the current configuration.
+	// EventMemberRemoved reports that Member was removed from the current configuration, which may
+	// be uncommitted.
 	EventMemberRemoved
 	// EventStatus reports that Member stopped or resumed responding to this leader (see Reachable).
 	EventStatus

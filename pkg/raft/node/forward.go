@@ -109,16 +109,20 @@ func decodeResult(b []byte) (conf raft.Configuration, err error) {
 // forwardToLeader runs an operation on the leader and retries across leader changes. An operation
 // with an unknown outcome is retried only if it is idempotent.
 func (n *Node) forwardToLeader(ctx context.Context, o memberOp) error {
-	for unknown := false; ; {
+	unknown := false
+	failed := func(err error) error {
+		if err != nil && unknown {
+			return unknownOutcome(ctx, fmt.Sprintf("an earlier attempt may have been executed: %v", err))
+		}
+		return err
+	}
+	for {
 		leader, err := n.awaitLeader(ctx)
 		if o == opLeave && errors.Is(err, ErrRemoved) {
 			return nil
 		}
-		if err != nil && unknown {
-			return unknownOutcome(ctx, fmt.Sprintf("an earlier attempt may have been executed: %v", err))
-		}
 		if err != nil {
-			return err
+			return failed(err)
 		}
 		attempt, cancel := context.WithTimeout(ctx, forwardTimeout)
 		err = n.sendOp(attempt, leader, o)
@@ -136,11 +140,12 @@ func (n *Node) forwardToLeader(ctx context.Context, o memberOp) error {
 		case errors.Is(err, raft.ErrNotLeader):
 		case late && o != opResign, errors.Is(err, raft.ErrLeadershipLost) && o != opResign:
 			unknown = true
+		case unknown && errors.Is(err, raft.ErrChangePending): // possibly the earlier attempt
 		default:
-			return err
+			return failed(err)
 		}
 		if perr := n.waitHeartbeat(ctx); perr != nil {
-			return errors.Join(err, perr)
+			return failed(errors.Join(err, perr))
 		}
 	}
 }

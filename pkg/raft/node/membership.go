@@ -2,15 +2,17 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/coordd/coordd/pkg/raft"
 )
 
 // The membership methods must be called on the leader; other members return a [NotLeaderError].
-// Only one change runs at a time. A call returns raft.ErrChangePending if another operator change
-// is in progress, but waits for an automatic change to finish. raft.ErrLeadershipLost and the
-// context's error mean that the outcome is unknown; check the configuration. [ErrStopped] and
+// Only one change runs at a time. A call returns raft.ErrChangePending if a different operator
+// change is in progress, but waits for the same change or an automatic one to finish. Success and
+// rejections such as raft.ErrNoMember reflect the committed configuration. raft.ErrLeadershipLost
+// and the context's error mean that the outcome is unknown; retry the call. [ErrStopped] and
 // raft.ErrBusy mean that the call had no effect.
 
 // AddOptions holds the options for AddMember.
@@ -57,6 +59,9 @@ func (n *Node) awaitPromotion(ctx context.Context, id raft.MemberID, index uint6
 		}
 		return true
 	})
+	if errors.Is(err, ErrStopped) {
+		err = errAbandoned // the request for the promotion is committed
+	}
 	if err != nil {
 		return fmt.Errorf("stopped waiting for the promotion, which continues in the background: %w", err)
 	}
