@@ -34,6 +34,8 @@ type fakeNode struct {
 	follows   atomic.Bool   // the status names n2 as the leader
 	reject    atomic.Pointer[error]
 	config    atomic.Pointer[raft.Configuration] // if nil, n1 is the only member
+	proposed  atomic.Pointer[raft.Configuration] // follows config
+	commits   atomic.Uint64                      // index of config
 	peers     atomic.Pointer[[]node.PeerStatus]
 	stays     atomic.Pointer[error] // error returned by TransferLeadership
 	transfers atomic.Int64          // calls of TransferLeadership
@@ -152,12 +154,17 @@ func (f *fakeNode) Events() (<-chan node.Event, func()) {
 	return ch, func() {}
 }
 func (f *fakeNode) Status() node.Status {
+	proposed, index := f.proposed.Load(), f.commits.Load() // before config, which commit stores first
 	config := f.config.Load()
 	if config == nil {
 		config = &raft.Configuration{Members: []raft.Member{{ID: 1, Name: "n1", Version: f.version.Load()}}}
 	}
 	st := node.Status{ID: 1, Name: "n1", Role: raft.Leader, Term: 1, Leader: 1, LeaderName: "n1", ClusterID: raft.ClusterID{1},
-		Active: *config}
+		Active: *config, ActiveIndex: index}
+	if proposed != nil && proposed != config {
+		st.Proposed = proposed
+		st.ProposedIndex = index + 1
+	}
 	if f.follows.Load() {
 		st.Role, st.Leader, st.LeaderName = raft.Follower, 2, "n2"
 	}
@@ -166,8 +173,17 @@ func (f *fakeNode) Status() node.Status {
 	}
 	return st
 }
+
+// commit activates a configuration.
+func (f *fakeNode) commit(c *raft.Configuration) {
+	f.config.Store(c)
+	f.commits.Add(1)
+	f.proposed.Store(nil)
+}
+
 func (f *fakeNode) LowestVersion() uint32 {
-	return versiongate.Lowest(f.ClusterVersion(), f.Status().Active.Members)
+	st := f.Status()
+	return versiongate.Lowest(f.ClusterVersion(), effectiveConfig(&st).Members)
 }
 func (f *fakeNode) ClusterTime() (int64, bool) { return f.now(), true }
 func (f *fakeNode) ClusterVersion() uint32     { return f.version.Load() }

@@ -3,7 +3,6 @@ package service
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,11 +28,19 @@ type memberMonitor struct {
 	known chan struct{} // closed once state is set
 	state atomic.Pointer[coorddv1.MemberEvent]
 
+	configIndex atomic.Uint64 // of the configuration that state reflects
+	outdated    chan struct{} // signaled by a reader that needs a later configuration
+
 	ready map[raft.MemberID]raft.Incarnation // incarnations that reported ready; owned by run
 }
 
 func newMemberMonitor(r *leadership) *memberMonitor {
-	return &memberMonitor{r: r, begin: make(chan struct{}, 1), known: make(chan struct{})}
+	return &memberMonitor{
+		r:        r,
+		begin:    make(chan struct{}, 1),
+		known:    make(chan struct{}),
+		outdated: make(chan struct{}, 1),
+	}
 }
 
 // run monitors the members until leadership ends.
@@ -58,6 +65,7 @@ func (o *memberMonitor) run() {
 			return
 		case <-nextPoll:
 			signaled = false
+		case <-o.outdated:
 		case _, signaled = <-events:
 			if !signaled {
 				return
@@ -102,9 +110,10 @@ func (o *memberMonitor) poll() (settled bool) {
 			o.ready[members[i].ID] = members[i].Incarnation
 		}
 	}
-	slices.SortFunc(now.Members, func(a, b *coorddv1.Member) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(now.Members, byName)
 	slices.Sort(now.Ready)
 	o.update(now)
+	o.configIndex.Store(st.ActiveIndex)
 	return settled
 }
 
@@ -125,9 +134,7 @@ func (o *memberMonitor) conditionOf(st *node.Status, m *raft.Member) (c conditio
 	} else {
 		var health coorddv1.ProbeReply
 		responded := s.requestPeer(o.r.ctx, m.ID, healthRequest, &health)
-		// A new leader counts the time since last contact from its election, so that value alone
-		// would briefly make a long-dead member appear reachable.
-		c.reachable = responded || p.Match > 0 || p.SnapshotSent > 0
+		c.reachable = responded || heardFrom(p)
 		c.ready = responded && health.Healthy && !health.GetCatchingUp() && !(m.Learner && m.Promote)
 	}
 	c.steady = c.ready && p.LastContact < s.cfg.ElectionTimeoutMax
@@ -169,7 +176,7 @@ func (o *memberMonitor) publish(e *coorddv1.MemberEvent) {
 }
 
 func runMemberState(
-	ctx context.Context, r *leadership, m *coorddv1.MemberListRequest,
+	ctx context.Context, r *leadership, _ *coorddv1.MemberListRequest,
 ) (proto.Message, *coorddv1.Error) {
 	select {
 	case <-r.members.known:
@@ -178,9 +185,21 @@ func runMemberState(
 	case <-ctx.Done():
 		return nil, nil
 	}
-	// Confirms that this node is still the leader.
-	if proof, bad := runMemberList(ctx, r, m); proof == nil || r.ctx.Err() != nil {
-		return nil, bad
+	s := r.s
+	if err := s.confirmLeader(ctx, s.node.Status().Term); err != nil {
+		return nil, s.listError(err)
+	}
+	// The monitor runs in the background, so its state may lack a change that has committed.
+	committed := s.node.Status().ActiveIndex
+	err := s.awaitStatus(ctx, func(*node.Status) bool {
+		if r.members.configIndex.Load() >= committed || r.ctx.Err() != nil {
+			return true
+		}
+		notify(r.members.outdated)
+		return false
+	})
+	if err != nil || r.ctx.Err() != nil {
+		return nil, nil
 	}
 	return proto.Clone(r.members.state.Load()), nil
 }

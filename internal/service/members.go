@@ -25,11 +25,11 @@ import (
 func init() {
 	bindAdmin(verb.MemberList, changeTimeout, hasMembers, runMemberList)
 	bindAdmin(verb.MemberState, changeTimeout, hasMembers, runMemberState)
-	bindAdmin(verb.MemberAdd, changeTimeout+longestChangeWait, hasMembers, runMemberAdd)
-	bindAdmin(verb.MemberRemove, changeTimeout, hasMembers, runMemberRemove)
-	bindAdmin(verb.MemberReplace, changeTimeout+longestChangeWait, hasMembers, runMemberReplace)
-	bindAdmin(verb.MemberPromote, changeTimeout+longestChangeWait, hasMembers, runMemberPromote)
-	bindAdmin(verb.MemberStandby, changeTimeout, hasMembers, runMemberStandby)
+	bindChange(verb.MemberAdd, changeTimeout+longestChangeWait, runMemberAdd)
+	bindChange(verb.MemberRemove, changeTimeout, runMemberRemove)
+	bindChange(verb.MemberReplace, changeTimeout+longestChangeWait, runMemberReplace)
+	bindChange(verb.MemberPromote, changeTimeout+longestChangeWait, runMemberPromote)
+	bindChange(verb.MemberStandby, changeTimeout, runMemberStandby)
 }
 
 func hasMembers(c *Config) bool { return c.Members != nil }
@@ -64,20 +64,18 @@ func memberRole(m *raft.Member) string {
 	return "voter"
 }
 
-// memberNamed looks up a member in the current configuration.
+// memberNamed looks up a member in the committed configuration.
 func (s *Service) memberNamed(name string) (raft.Member, *coorddv1.Error) {
 	st := s.node.Status()
-	members := effectiveConfig(&st).Members
-	if i := slices.IndexFunc(members, func(m raft.Member) bool { return m.Name == name }); i >= 0 {
-		return members[i], nil
+	return memberIn(&st.Active, name)
+}
+
+func memberIn(c *raft.Configuration, name string) (raft.Member, *coorddv1.Error) {
+	if i := slices.IndexFunc(c.Members, func(m raft.Member) bool { return m.Name == name }); i >= 0 {
+		return c.Members[i], nil
 	}
-	var names []string
-	for _, m := range members {
-		names = append(names, m.Name)
-	}
-	slices.Sort(names)
 	return raft.Member{}, handler.Errorf(coorddv1.CodeNotFound, "member %s not found; the members are %s",
-		document.Quote(name), strings.Join(names, ", "))
+		document.Quote(name), strings.Join(memberNames(c), ", "))
 }
 
 // member describes a member from this node's point of view.
@@ -103,63 +101,71 @@ func (s *Service) inContact(p *node.PeerStatus) bool {
 	return p.LastContact >= 0 && p.LastContact < contactLimit*s.cfg.ElectionTimeoutMax
 }
 
-// members lists the current configuration, sorted by name.
+// heardFrom reports whether a peer is known to have responded to this leader. A new leader counts
+// the time since last contact from its election, so inContact is briefly true for a dead member.
+func heardFrom(p *node.PeerStatus) bool { return p.Match > 0 || p.SnapshotSent > 0 }
+
+// probedMember is like member, but probes a member whose reachability the leader cannot know yet.
+func (s *Service) probedMember(ctx context.Context, st *node.Status, m *raft.Member) *coorddv1.Member {
+	out := s.member(st, m)
+	unheard := slices.ContainsFunc(st.Peers, func(p node.PeerStatus) bool { return p.ID == m.ID && !heardFrom(&p) })
+	if out.Reachable && unheard {
+		ctx, cancel := context.WithTimeout(ctx, peerRequestTimeout)
+		defer cancel()
+		out.Reachable = s.cfg.Members.Answers(ctx, m.ID)
+	}
+	return out
+}
+
+// members lists the effective configuration for the status, sorted by name.
 func (s *Service) members(st *node.Status) (out []*coorddv1.Member) {
 	members := effectiveConfig(st).Members
 	for i := range members {
 		out = append(out, s.member(st, &members[i]))
 	}
-	slices.SortFunc(out, func(a, b *coorddv1.Member) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(out, byName)
 	return out
 }
 
+func byName(a, b *coorddv1.Member) int { return strings.Compare(a.Name, b.Name) }
+
+// runMemberList lists the committed configuration, from which clients learn the outcome of a change.
 func runMemberList(ctx context.Context, r *leadership, _ *coorddv1.MemberListRequest) (proto.Message, *coorddv1.Error) {
 	s := r.s
-	proven := make(chan error, 1)
-	s.node.SubmitRead(func(_ uint64, err error) { proven <- err })
-	select {
-	case err := <-proven:
-		if err != nil {
-			return nil, s.adminError("list members", err)
-		}
-	case <-ctx.Done():
-		return nil, nil
+	if err := s.confirmLeader(ctx, s.node.Status().Term); err != nil {
+		return nil, s.listError(err)
 	}
 	st := s.node.Status()
-	return &coorddv1.MemberListReply{Index: st.Applied, Members: s.members(&st)}, nil
+	members := make([]*coorddv1.Member, len(st.Active.Members))
+	var probes sync.WaitGroup
+	for i := range members {
+		probes.Go(func() { members[i] = s.probedMember(ctx, &st, &st.Active.Members[i]) })
+	}
+	probes.Wait()
+	slices.SortFunc(members, byName)
+	return &coorddv1.MemberListReply{Index: st.Applied, Members: members}, nil
 }
 
-// memberReply builds the response to a membership change: the member's new state, or the reason
-// that the change failed.
-func (s *Service) memberReply(operation, name string, err error) (proto.Message, *coorddv1.Error) {
+// listError is adminError for a read, which the client retries after a timeout.
+func (s *Service) listError(err error) *coorddv1.Error {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil
+	}
+	return s.adminError("list members", err)
+}
+
+// memberReply builds the response to a membership change: the member's committed record, or the
+// reason that the change failed.
+func (s *Service) memberReply(ctx context.Context, operation, name string, err error) (proto.Message, *coorddv1.Error) {
 	if err != nil {
 		return nil, s.adminError(operation+" "+document.Quote(name), err)
 	}
 	st := s.node.Status()
-	for _, m := range effectiveConfig(&st).Members {
-		if m.Name == name {
-			return &coorddv1.MemberReply{Index: st.Commit, Member: s.member(&st, &m)}, nil
-		}
+	m, missing := memberIn(&st.Active, name)
+	if missing != nil {
+		return nil, nil // removed in the meantime; the client learns the outcome when it retries
 	}
-	// The member was removed or leadership was lost in the meantime. The client learns the outcome
-	// when it retries.
-	return nil, nil
-}
-
-// await polls until the committed configuration satisfies done. It reports false if ctx ends first.
-func (s *Service) await(ctx context.Context, done func(*raft.Configuration) bool) bool {
-	poll := time.NewTicker(changePollInterval)
-	defer poll.Stop()
-	for {
-		if st := s.node.Status(); st.Proposed == nil && done(&st.Active) {
-			return true
-		}
-		select {
-		case <-ctx.Done():
-			return false
-		case <-poll.C:
-		}
-	}
+	return &coorddv1.MemberReply{Index: st.Commit, Member: s.probedMember(ctx, &st, &m)}, nil
 }
 
 // runLongChange runs a membership change that completes when a learner is promoted to voter.
@@ -176,9 +182,11 @@ func (s *Service) runLongChange(
 	s.wg.Go(func() { ended <- change(ctx) })
 	committed := make(chan struct{})
 	s.wg.Go(func() {
-		bound, cancel := context.WithTimeout(ctx, changeTimeout)
-		defer cancel()
-		if s.await(bound, func(c *raft.Configuration) bool { m, ok := c.Member(id); return ok && begun(&m) }) {
+		hasBegun := func(st *node.Status) bool {
+			m, listed := st.Active.Member(id)
+			return listed && begun(&m)
+		}
+		if s.awaitStatus(ctx, hasBegun) == nil {
 			close(committed)
 		}
 	})
@@ -199,8 +207,6 @@ func (s *Service) runLongChange(
 	}
 	return nil
 }
-
-func isLearner(m *raft.Member) bool { return m.Learner }
 
 // waitOf validates the wait field of a membership request.
 func waitOf(d *durationpb.Duration) (time.Duration, *coorddv1.Error) {
@@ -224,9 +230,8 @@ func checkMemberAddress(address string) *coorddv1.Error {
 }
 
 // checkAddressUnused rejects an address that another member uses.
-func (s *Service) checkAddressUnused(name, address string) *coorddv1.Error {
-	st := s.node.Status()
-	for _, m := range effectiveConfig(&st).Members {
+func checkAddressUnused(c *raft.Configuration, name, address string) *coorddv1.Error {
+	for _, m := range c.Members {
 		if m.Address == address && m.Name != name {
 			return handler.Errorf(coorddv1.CodeMemberExists, "member %s already uses address %s",
 				document.Quote(m.Name), document.Quote(address))
@@ -235,7 +240,9 @@ func (s *Service) checkAddressUnused(name, address string) *coorddv1.Error {
 	return nil
 }
 
-func runMemberAdd(ctx context.Context, r *leadership, m *coorddv1.MemberAddRequest) (proto.Message, *coorddv1.Error) {
+func runMemberAdd(
+	ctx context.Context, r *leadership, c *raft.Configuration, m *coorddv1.MemberAddRequest,
+) (proto.Message, *coorddv1.Error) {
 	s := r.s
 	wait, bad := waitOf(m.Wait)
 	if bad == nil && !memberNamePattern.MatchString(m.Name) {
@@ -248,37 +255,40 @@ func runMemberAdd(ctx context.Context, r *leadership, m *coorddv1.MemberAddReque
 		bad = handler.CheckMetadata(m.Metadata)
 	}
 	if bad == nil {
-		if old, none := s.memberNamed(m.Name); none == nil {
+		if old, none := memberIn(c, m.Name); none == nil {
 			return nil, handler.Errorf(coorddv1.CodeMemberExists,
 				"member %s already exists as a %s at %s; use member.replace to give it a new data directory",
 				document.Quote(m.Name), memberRole(&old), old.Address)
 		}
-		bad = s.checkAddressUnused(m.Name, m.Address)
+		bad = checkAddressUnused(c, m.Name, m.Address)
 	}
 	if bad != nil {
 		return nil, bad
 	}
 	id := s.cfg.MemberID(m.Name)
 	added := raft.Member{ID: id, Name: m.Name, Address: m.Address, Metadata: m.Metadata}
-	err := s.runLongChange(ctx, id, wait, isLearner, func(ctx context.Context) error {
+	begun := func(now *raft.Member) bool { return now.Learner && now.Address == m.Address }
+	err := s.runLongChange(ctx, id, wait, begun, func(ctx context.Context) error {
 		return s.cfg.Members.AddMember(ctx, added, node.AddOptions{Learner: m.Learner})
 	})
-	return s.memberReply("add", m.Name, err)
+	return s.memberReply(ctx, "add", m.Name, err)
 }
 
-func runMemberRemove(ctx context.Context, r *leadership, m *coorddv1.MemberRequest) (proto.Message, *coorddv1.Error) {
+func runMemberRemove(
+	ctx context.Context, r *leadership, c *raft.Configuration, m *coorddv1.MemberRequest,
+) (proto.Message, *coorddv1.Error) {
 	s := r.s
-	old, bad := s.memberNamed(m.Name)
+	old, bad := memberIn(c, m.Name)
 	if bad != nil {
 		return nil, bad
 	}
 	if bad := s.checkRemovable(ctx, "remove", &old); ctx.Err() != nil {
-		return s.memberReply("remove", m.Name, ctx.Err())
+		return s.memberReply(ctx, "remove", m.Name, ctx.Err())
 	} else if bad != nil {
 		return nil, bad
 	}
 	st := s.node.Status()
-	before := s.member(&st, &old)
+	before := s.probedMember(ctx, &st, &old)
 	remove := func() error { return s.cfg.Members.RemoveMember(ctx, old.ID) }
 	var err error
 	if old.ID == st.ID {
@@ -293,18 +303,18 @@ func runMemberRemove(ctx context.Context, r *leadership, m *coorddv1.MemberReque
 }
 
 func runMemberReplace(
-	ctx context.Context, r *leadership, m *coorddv1.MemberReplaceRequest,
+	ctx context.Context, r *leadership, c *raft.Configuration, m *coorddv1.MemberReplaceRequest,
 ) (proto.Message, *coorddv1.Error) {
 	s := r.s
 	wait, bad := waitOf(m.Wait)
 	var old raft.Member
 	if bad == nil {
-		old, bad = s.memberNamed(m.Name)
+		old, bad = memberIn(c, m.Name)
 	}
 	if bad == nil && m.Address != "" {
 		bad = checkMemberAddress(m.Address)
 		if bad == nil {
-			bad = s.checkAddressUnused(m.Name, m.Address)
+			bad = checkAddressUnused(c, m.Name, m.Address)
 		}
 	}
 	if bad == nil && old.ID == s.node.Status().ID {
@@ -321,11 +331,11 @@ func runMemberReplace(
 	replaced := old.Learner && old.Promote && (m.Address == "" || m.Address == old.Address)
 	if !m.Force {
 		if replaced && old.Incarnation.IsZero() {
-			return runMemberPromote(ctx, r, &coorddv1.MemberRequest{Name: m.Name, Wait: m.Wait})
+			return runMemberPromote(ctx, r, c, &coorddv1.MemberRequest{Name: m.Name, Wait: m.Wait})
 		}
 		switch running, err := s.probeMember(ctx, &old); {
 		case running && replaced:
-			return runMemberPromote(ctx, r, &coorddv1.MemberRequest{Name: m.Name, Wait: m.Wait})
+			return runMemberPromote(ctx, r, c, &coorddv1.MemberRequest{Name: m.Name, Wait: m.Wait})
 		case running:
 			e := handler.Errorf(coorddv1.CodeMemberExists,
 				"member %s is still running at %s with its current data directory; to replace it, "+
@@ -333,7 +343,7 @@ func runMemberReplace(
 			e.Details.Holder = old.Address
 			return nil, e
 		case ctx.Err() != nil: // an interrupted probe has no result
-			return s.memberReply("replace", m.Name, ctx.Err())
+			return s.memberReply(ctx, "replace", m.Name, ctx.Err())
 		case err != nil:
 			return nil, handler.Errorf(coorddv1.CodeMemberExists,
 				"cannot determine whether member %s is still running: %v; "+
@@ -341,7 +351,7 @@ func runMemberReplace(
 		}
 	}
 	if bad := s.checkRemovable(ctx, "replace", &old); ctx.Err() != nil {
-		return s.memberReply("replace", m.Name, ctx.Err())
+		return s.memberReply(ctx, "replace", m.Name, ctx.Err())
 	} else if bad != nil {
 		return nil, bad
 	}
@@ -352,7 +362,7 @@ func runMemberReplace(
 	err := s.runLongChange(ctx, old.ID, wait, begun, func(ctx context.Context) error {
 		return s.cfg.Members.ReplaceMember(ctx, old.ID, m.Address)
 	})
-	return s.memberReply("replace", m.Name, err)
+	return s.memberReply(ctx, "replace", m.Name, err)
 }
 
 // probeMember reports whether a member responds. Otherwise, err is any failure that would hide a
@@ -367,18 +377,20 @@ func (s *Service) probeMember(ctx context.Context, m *raft.Member) (running bool
 	return running, err
 }
 
-func runMemberPromote(ctx context.Context, r *leadership, m *coorddv1.MemberRequest) (proto.Message, *coorddv1.Error) {
+func runMemberPromote(
+	ctx context.Context, r *leadership, c *raft.Configuration, m *coorddv1.MemberRequest,
+) (proto.Message, *coorddv1.Error) {
 	s := r.s
 	wait, bad := waitOf(m.Wait)
 	var old raft.Member
 	if bad == nil {
-		old, bad = s.memberNamed(m.Name)
+		old, bad = memberIn(c, m.Name)
 	}
 	if bad != nil {
 		return nil, bad
 	}
 	if !old.Learner {
-		return s.memberReply("", m.Name, nil) // already promoted by an earlier attempt
+		return s.memberReply(ctx, "", m.Name, nil) // already promoted by an earlier attempt
 	}
 	begun := func(now *raft.Member) bool { return now.Learner && now.Promote }
 	err := s.runLongChange(ctx, old.ID, wait, begun, func(ctx context.Context) error {
@@ -387,30 +399,30 @@ func runMemberPromote(ctx context.Context, r *leadership, m *coorddv1.MemberRequ
 	if errors.Is(err, raft.ErrMemberExists) { // already a voter
 		err = nil
 	}
-	return s.memberReply("promote", m.Name, err)
+	return s.memberReply(ctx, "promote", m.Name, err)
 }
 
 func runMemberStandby(
-	ctx context.Context, r *leadership, m *coorddv1.MemberStandbyRequest,
+	ctx context.Context, r *leadership, c *raft.Configuration, m *coorddv1.MemberStandbyRequest,
 ) (proto.Message, *coorddv1.Error) {
 	s := r.s
-	old, bad := s.memberNamed(m.Name)
+	old, bad := memberIn(c, m.Name)
 	if bad != nil {
 		return nil, bad
 	}
 	if old.Standby != m.Off {
-		return s.memberReply("", m.Name, nil) // already in the requested state
+		return s.memberReply(ctx, "", m.Name, nil) // already in the requested state
 	}
 	st := s.node.Status()
 	otherCanLead := func(o raft.Member) bool { return o.ID != old.ID && !o.Learner && !o.Standby }
-	if !m.Off && !slices.ContainsFunc(effectiveConfig(&st).Members, otherCanLead) {
+	if !m.Off && !slices.ContainsFunc(c.Members, otherCanLead) {
 		return nil, handler.BadRequest("cannot make %s a standby: no other member could become leader",
 			document.Quote(m.Name))
 	}
 	if !m.Off && old.ID == st.ID {
-		return s.memberReply("standby", m.Name, r.becomeStandby(ctx, st.ID))
+		return s.memberReply(ctx, "standby", m.Name, r.becomeStandby(ctx, st.ID))
 	}
-	return s.memberReply("standby", m.Name, s.cfg.Members.SetMemberStandby(ctx, old.ID, !m.Off))
+	return s.memberReply(ctx, "standby", m.Name, s.cfg.Members.SetMemberStandby(ctx, old.ID, !m.Off))
 }
 
 // becomeStandby makes the leader a standby, which ends its leadership. A failed transfer is not an

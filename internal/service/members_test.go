@@ -30,6 +30,7 @@ type fakeMembers struct {
 	reachable atomic.Bool  // whether all members respond
 	replaced  atomic.Int64 // number of data directories replaced
 	broken    error
+	stalled   chan struct{} // if not nil, a change commits once this channel is closed
 }
 
 func (f *fakeMembers) IDOf(name string) raft.MemberID {
@@ -46,6 +47,9 @@ func (f *fakeMembers) change(id raft.MemberID, edit func(c *raft.Configuration, 
 		return f.broken
 	}
 	st := f.node.Status()
+	if st.Proposed != nil {
+		return raft.ErrChangePending
+	}
 	c := st.Active.Clone()
 	i := len(c.Members)
 	for k, m := range c.Members {
@@ -56,7 +60,13 @@ func (f *fakeMembers) change(id raft.MemberID, edit func(c *raft.Configuration, 
 	if err := edit(&c, i); err != nil {
 		return err
 	}
-	f.node.config.Store(&c)
+	if stalled := f.stalled; stalled != nil {
+		f.node.proposed.Store(&c)
+		f.mu.Unlock()
+		<-stalled
+		f.mu.Lock()
+	}
+	f.node.commit(&c)
 	return nil
 }
 
@@ -129,6 +139,7 @@ func (f *fakeMembers) RemoveMember(_ context.Context, id raft.MemberID) error {
 func (f *fakeMembers) ReplaceMember(ctx context.Context, id raft.MemberID, address string) error {
 	f.replaced.Add(1)
 	err := f.change(id, func(c *raft.Configuration, i int) error {
+		c.Members[i].Promote = c.Members[i].Promote || !c.Members[i].Learner
 		c.Members[i].Learner, c.Members[i].Incarnation = true, raft.Incarnation{}
 		if address != "" {
 			c.Members[i].Address = address

@@ -60,6 +60,14 @@ func (s *Service) UpgradeStatus() *coorddv1.UpgradeStatus {
 func runUpgradeFinish(
 	ctx context.Context, r *leadership, _ *coorddv1.UpgradeFinishRequest,
 ) (proto.Message, *coorddv1.Error) {
+	// The state of the upgrade depends on every record of a proposed configuration.
+	anyChange := func(_, _ *raft.Configuration) bool { return true }
+	return r.s.fromCommitted(ctx, "finish the upgrade", anyChange,
+		func(*raft.Configuration) (proto.Message, *coorddv1.Error) { return r.finishReply(ctx) })
+}
+
+// finishReply finishes the upgrade and builds the response.
+func (r *leadership) finishReply(ctx context.Context) (proto.Message, *coorddv1.Error) {
 	s := r.s
 	state, limit := s.upgradeState()
 	// Without job records, 0.3.0 may have read the backups so far. A retry must repeat the warning.
