@@ -149,18 +149,18 @@ func TestUpgradeFinishHasNoOutcomeUntilItCommits(t *testing.T) {
 	b.wantCode(verb.UpgradeFinish.Name, `{}`, "")
 }
 
-// A new leader counts the time since last contact from its election.
-func TestMemberListProbesMemberThatHasNotResponded(t *testing.T) {
+// The leader has not heard from n2 since its election, and does not track n3.
+func TestMemberListProbesMembersOfUnknownReachability(t *testing.T) {
 	t.Parallel()
 	b, f := newThreeMemberBench(t)
-	b.node.peers.Store(&[]node.PeerStatus{{ID: 2}, {ID: 3, Match: 1}})
+	b.node.peers.Store(&[]node.PeerStatus{{ID: 2}})
 	for _, responds := range []bool{false, true} {
 		f.reachable.Store(responds)
 		var got []bool
 		for _, m := range b.admin("member.list", `{}`).List("members") {
 			got = append(got, m["reachable"] == true)
 		}
-		if want := []bool{true, responds, true}; !slices.Equal(got, want) {
+		if want := []bool{true, responds, responds}; !slices.Equal(got, want) {
 			t.Errorf("member.list returned reachable %v, want %v", got, want)
 		}
 	}

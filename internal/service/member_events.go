@@ -123,21 +123,20 @@ func (o *memberMonitor) conditionOf(st *node.Status, m *raft.Member) (c conditio
 	if m.ID == st.ID {
 		return condition{reachable: true, ready: true, steady: true}
 	}
-	i := slices.IndexFunc(st.Peers, func(p node.PeerStatus) bool { return p.ID == m.ID })
-	if i < 0 || !s.inContact(&st.Peers[i]) {
+	p, tracked := peerOf(st, m.ID)
+	if tracked && !s.inContact(&p) {
 		return c
 	}
-	p := &st.Peers[i]
-	if directory, ok := o.ready[m.ID]; ok && directory == m.Incarnation {
+	if directory, ok := o.ready[m.ID]; tracked && ok && directory == m.Incarnation {
 		c.reachable = true
 		c.ready = true
 	} else {
 		var health coorddv1.ProbeReply
 		responded := s.requestPeer(o.r.ctx, m.ID, healthRequest, &health)
-		c.reachable = responded || heardFrom(p)
+		c.reachable = responded || heardFrom(&p)
 		c.ready = responded && health.Healthy && !health.GetCatchingUp() && !(m.Learner && m.Promote)
 	}
-	c.steady = c.ready && p.LastContact < s.cfg.ElectionTimeoutMax
+	c.steady = tracked && c.ready && p.LastContact < s.cfg.ElectionTimeoutMax
 	return c
 }
 

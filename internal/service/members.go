@@ -89,10 +89,8 @@ func (s *Service) member(st *node.Status, m *raft.Member) *coorddv1.Member {
 		Reachable: m.ID == st.ID,
 		Metadata:  m.Metadata,
 	}
-	for i := range st.Peers {
-		if st.Peers[i].ID == m.ID {
-			out.Reachable = s.inContact(&st.Peers[i])
-		}
+	if p, tracked := peerOf(st, m.ID); tracked {
+		out.Reachable = s.inContact(&p)
 	}
 	return out
 }
@@ -105,11 +103,20 @@ func (s *Service) inContact(p *node.PeerStatus) bool {
 // the time since last contact from its election, so inContact is briefly true for a dead member.
 func heardFrom(p *node.PeerStatus) bool { return p.Match > 0 || p.SnapshotSent > 0 }
 
-// probedMember is like member, but probes a member whose reachability the leader cannot know yet.
+// peerOf returns the leader's view of a member. The leader stops tracking a member before the
+// removal of that member commits.
+func peerOf(st *node.Status, id raft.MemberID) (p node.PeerStatus, tracked bool) {
+	if i := slices.IndexFunc(st.Peers, func(p node.PeerStatus) bool { return p.ID == id }); i >= 0 {
+		return st.Peers[i], true
+	}
+	return p, false
+}
+
+// probedMember is like member, but probes a member whose reachability the leader does not know.
 func (s *Service) probedMember(ctx context.Context, st *node.Status, m *raft.Member) *coorddv1.Member {
 	out := s.member(st, m)
-	unheard := slices.ContainsFunc(st.Peers, func(p node.PeerStatus) bool { return p.ID == m.ID && !heardFrom(&p) })
-	if out.Reachable && unheard {
+	p, tracked := peerOf(st, m.ID)
+	if m.ID != st.ID && (!tracked || out.Reachable && !heardFrom(&p)) {
 		ctx, cancel := context.WithTimeout(ctx, peerRequestTimeout)
 		defer cancel()
 		out.Reachable = s.cfg.Members.Answers(ctx, m.ID)
