@@ -170,9 +170,15 @@ func sessionCloseCommand(c *clientFlags) *cobra.Command {
 			// owner's requests.
 			req := &coorddv1.SessionCloseRequest{Session: id, Secret: secret, Generation: generation}
 			r, err := read(ctx, o, verb.SessionClose, "", req, &coorddv1.SessionCloseReply{})
-			// Send a new request to check whether the session has ended.
+			// Send a new request to check whether the session has ended. Any other failure of that
+			// request leaves the outcome of the first one unknown.
 			if codeOf(err) == coorddv1.CodeOutcomeUnknown {
-				r, err = read(ctx, o, verb.SessionClose, "", req, r)
+				_, checkErr := read(ctx, o, verb.SessionClose, "", req, r)
+				if checkErr == nil || codeOf(checkErr) == coorddv1.CodeSessionExpired {
+					err = checkErr
+				} else {
+					err = fmt.Errorf("%w; the check of the session failed: %v", err, checkErr)
+				}
 			}
 			ended = codeOf(err) == coorddv1.CodeSessionExpired
 			if ended {

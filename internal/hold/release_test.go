@@ -35,3 +35,21 @@ func TestReleaseRejectedByAnOldLeaderMayHaveBeenExecuted(t *testing.T) {
 	s.reply(3, "session.close", noLeader)
 	s.want(coorddv1.CodeTimeout)
 }
+
+// Success would imply that the lock was not lost.
+func TestReleaseOfEndedSessionNeedsTheTimeline(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		why  *coorddv1.Error
+		want string
+	}{
+		{noLeader, coorddv1.CodeNotLeader},
+		{coorddv1.NewError(coorddv1.CodeDenied, ""), ""},
+	} {
+		s := start(t, "upgraded", Spec{Op: Release, Token: Token{Session: 3}})
+		s.reply(1, "session.close", coorddv1.NewError(coorddv1.CodeSessionExpired, ""))
+		s.noQuorum = true
+		s.reply(2, "lock.why", c.why)
+		s.want(c.want)
+	}
+}

@@ -168,6 +168,11 @@ func (r *Request) releaseSession() {
 func (r *Request) reportLoss() {
 	m := &coorddv1.LockWhyRequest{Cluster: r.session.Cluster}
 	r.call(&exchange{verb: verb.LockWhy, name: r.Name, message: m, then: func(res response) {
+		// After a permanent rejection, such as DENIED, no retry could learn more.
+		if res.err.GetRetryable() {
+			r.fail(res.err)
+			return
+		}
 		reply, _ := res.reply.(*coorddv1.LockWhyReply)
 		var result Result
 		if slices.ContainsFunc(reply.GetTimeline(), func(t *coorddv1.Transition) bool {
