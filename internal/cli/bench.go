@@ -38,7 +38,8 @@ type benchResult struct {
 	CPUusPerOp float64     `json:"cpu_us_per_op"`
 	Nodes      []benchNode `json:"nodes"`
 
-	firstError error
+	firstError  error
+	cpuMeasured bool // false unless a node runs on this host
 }
 
 type benchNode struct {
@@ -108,16 +109,24 @@ func benchCommand() *cobra.Command {
 
 func (r *benchResult) print(cmd *cobra.Command) error {
 	out := cmd.OutOrStdout()
+	cpu := dash
+	if r.cpuMeasured {
+		cpu = micros(r.CPUusPerOp)
+	}
 	err := table(out, []string{"WORKLOAD", "CLIENTS", "OPS", "OPS/S", "P50", "P99", "P99.9", "ERRORS", "CPU/OP"},
 		[][]string{{
 			r.Workload, fmt.Sprint(r.Clients), fmt.Sprint(r.Ops), fmt.Sprintf("%.0f", r.OpsPerS), micros(r.P50us),
-			micros(r.P99us), micros(r.P999us), fmt.Sprint(r.Errors), micros(r.CPUusPerOp)}})
+			micros(r.P99us), micros(r.P999us), fmt.Sprint(r.Errors), cpu}})
 	if err != nil {
 		return err
 	}
 	var rows [][]string
 	for _, n := range r.Nodes {
-		rows = append(rows, []string{n.Name, bytesText(uint64(n.RSSBytes))})
+		memory := dash
+		if n.RSSBytes > 0 {
+			memory = bytesText(uint64(n.RSSBytes))
+		}
+		rows = append(rows, []string{n.Name, memory})
 	}
 	fmt.Fprintln(out)
 	if r.firstError != nil {
@@ -241,6 +250,7 @@ func (c *clientFlags) bench(ctx context.Context, cl *client.Client, o benchFlags
 		if exitedBetween(n, before, after) {
 			continue
 		}
+		r.cpuMeasured = r.cpuMeasured || after[n.GetName()] > 0
 		used += after[n.GetName()] - before[n.GetName()]
 		r.Nodes = append(r.Nodes, benchNode{n.GetName(), memoryOf(n)})
 	}

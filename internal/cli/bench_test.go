@@ -1,8 +1,11 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 )
@@ -21,5 +24,17 @@ func TestBenchExcludesExitedNode(t *testing.T) {
 	n.Peer = "192.0.2.1:8410" // a remote node has no CPU samples
 	if exitedBetween(n, nil, nil) {
 		t.Error("a remote node was excluded")
+	}
+}
+
+func TestBenchPrintsNoUsageOfRemoteNodes(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	cmd := new(cobra.Command)
+	cmd.SetOut(&out)
+	r := &benchResult{Workload: "lock", Nodes: []benchNode{{Name: "n1"}}}
+	check(t, r.print(cmd))
+	if got := strings.Count(out.String(), " -\n"); got != 2 {
+		t.Errorf("print wrote %q, want - for the CPU time and the memory", out.String())
 	}
 }
