@@ -142,7 +142,8 @@ func (o *Operator) adminForName(ctx context.Context, v *verb.Spec, name string, 
 	return o.sendAdmin(ctx, o.route(v, name), requestOptions{effect: effectOf(v, req)}, req, reply)
 }
 
-// Members lists the members of the active Raft configuration.
+// Members lists the members of the committed Raft configuration. A change with an unknown outcome
+// may commit later. A leader of release 0.4.0 or earlier also lists uncommitted changes.
 func (o *Operator) Members(ctx context.Context) (*coorddv1.MemberListReply, error) {
 	r := &coorddv1.MemberListReply{}
 	return r, o.admin(ctx, verb.MemberList, &coorddv1.MemberListRequest{}, r)
