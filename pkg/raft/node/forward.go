@@ -126,7 +126,8 @@ func (n *Node) forwardToLeader(ctx context.Context, o memberOp) error {
 		}
 		attempt, cancel := context.WithTimeout(ctx, forwardTimeout)
 		err = n.sendOp(attempt, leader, o)
-		late := attempt.Err() != nil && ctx.Err() == nil
+		timedOut := attempt.Err() != nil || errors.Is(err, context.DeadlineExceeded) // here or at the leader
+		late := timedOut && ctx.Err() == nil
 		cancel()
 		switch {
 		case o == opLeave && unknown && errors.Is(err, raft.ErrNoMember):
