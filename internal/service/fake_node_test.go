@@ -160,7 +160,7 @@ func (f *fakeNode) Status() node.Status {
 		config = &raft.Configuration{Members: []raft.Member{{ID: 1, Name: "n1", Version: f.version.Load()}}}
 	}
 	st := node.Status{ID: 1, Name: "n1", Role: raft.Leader, Term: 1, Leader: 1, LeaderName: "n1", ClusterID: raft.ClusterID{1},
-		Active: *config, ActiveIndex: index}
+		Active: *config, ActiveIndex: index, Durable: 1}
 	if proposed != nil && proposed != config {
 		st.Proposed = proposed
 		st.ProposedIndex = index + 1

@@ -38,6 +38,9 @@ func runTransfer(
 		return nil, bad
 	}
 	if st := s.node.Status(); to == st.ID {
+		if err := s.confirmLeader(ctx, st.Term); err != nil {
+			return nil, s.adminError("transfer leadership", err)
+		}
 		return &coorddv1.LeaderTransferReply{Index: st.Commit, Leader: s.cfg.Name, Term: st.Term}, nil
 	}
 	if to == 0 {
@@ -45,6 +48,10 @@ func runTransfer(
 	}
 	before := s.node.Status()
 	if err := r.transfer(ctx, to); err != nil {
+		if s.confirmLeader(ctx, before.Term) != nil {
+			return nil, handler.Errorf(coorddv1.CodeTimeout, "leadership transfer is unconfirmed: %s",
+				document.SingleLine(err.Error()))
+		}
 		return nil, handler.Errorf(coorddv1.CodeBusy, "leadership transfer failed, %s remains leader: %s",
 			s.cfg.Name, s.transferFailure(&before, m.To, to, err))
 	}

@@ -80,8 +80,7 @@ func (p *progressTracker) testWrite(ctx context.Context, except raft.MemberID) {
 		}
 	})
 	awaited := func(peer node.PeerStatus) bool {
-		responsive := peer.LastContact >= 0 && peer.LastContact < s.cfg.ElectionTimeoutMax
-		return peer.Match < index && responsive && peer.ID != except && !slices.Contains(known, peer.Name)
+		return peer.Match < index && s.inContact(&peer) && peer.ID != except && !slices.Contains(known, peer.Name)
 	}
 	poll := time.NewTicker(changePollInterval)
 	defer poll.Stop()

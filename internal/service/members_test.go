@@ -5,14 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/health"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -171,11 +175,30 @@ func (f *fakeMembers) SetMemberStandby(_ context.Context, id raft.MemberID, on b
 	})
 }
 
+func makeHealthy(st *coorddv1.NodeStatus) {
+	st.NatsConnected = true
+	st.DiskFreeBytes = health.MinFreeBytes
+}
+
+// requestStatus responds to the survey for each member, if the members are reachable.
+func (f *fakeMembers) requestStatus(_ context.Context, to raft.MemberID, request []byte) ([]byte, error) {
+	if !f.reachable.Load() || !slices.Equal(request, fullStatusRequest) {
+		return nil, errors.New("no response")
+	}
+	st := f.node.Status()
+	m, _ := effectiveConfig(&st).Member(to)
+	status := &coorddv1.NodeStatus{Name: m.Name, Reachable: true, Leader: st.LeaderName}
+	makeHealthy(status)
+	return proto.Marshal(status)
+}
+
 // memberBench returns a service that supports membership changes.
 func memberBench(t *testing.T) (*bench, *fakeMembers) {
 	f := &fakeMembers{}
 	b := newBench(t, Limits{}, Timing{}, func(n *fakeNode, c *Config) {
 		f.node, c.Members, c.MemberID = n, f, f.IDOf
+		c.Describe = makeHealthy
+		c.RequestPeer = f.requestStatus
 		n.config.Store(&raft.Configuration{Members: []raft.Member{{ID: 1, Name: "n1", Address: "127.0.0.1:1001"}}})
 	})
 	t.Cleanup(func() { b.node.depose(raft.ErrNotLeader) })

@@ -13,6 +13,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/health"
 	"github.com/coordd/coordd/internal/verb"
 )
 
@@ -250,14 +251,9 @@ func (o *Operator) TransferLeadership(ctx context.Context, to string) (*coorddv1
 		return nil, err
 	}
 	if to == "" { // pick the target here, or a retry would transfer leadership twice
-		i := slices.IndexFunc(list.GetMembers(), func(m *coorddv1.Member) bool {
-			return m.GetRole() == "voter" && m.GetReachable() && !m.GetLeader()
-		})
-		if i < 0 {
-			return nil, localError(coorddv1.CodeNotFound, "no eligible member to transfer leadership to: "+
-				"all others are learners, standbys or unreachable; see `coordd member ls`")
+		if to, err = o.pickSuccessor(ctx, list); err != nil {
+			return nil, err
 		}
-		to = list.GetMembers()[i].GetName()
 	}
 	r := &coorddv1.LeaderTransferReply{}
 	q := requestOptions{
@@ -266,6 +262,29 @@ func (o *Operator) TransferLeadership(ctx context.Context, to string) (*coorddv1
 		firstTimeout: longestTransfer,
 	}
 	return r, o.sendAdmin(ctx, o.route(verb.LeaderTransfer, ""), q, &coorddv1.LeaderTransferRequest{To: to}, r)
+}
+
+// pickSuccessor returns a member that may lead, and prefers a healthy one.
+func (o *Operator) pickSuccessor(ctx context.Context, list *coorddv1.MemberListReply) (string, error) {
+	var eligible []string
+	for _, m := range list.GetMembers() {
+		if m.GetRole() == "voter" && m.GetReachable() && !m.GetLeader() {
+			eligible = append(eligible, m.GetName())
+		}
+	}
+	if len(eligible) == 0 {
+		return "", localError(coorddv1.CodeNotFound, "no eligible member to transfer leadership to: "+
+			"all others are learners, standbys or unreachable; see `coordd member ls`")
+	}
+	// A caller may transfer leadership without permission to read the status.
+	if nodes, err := o.Nodes(ctx); err == nil {
+		for _, name := range health.Assess(nodes).Successors() {
+			if slices.Contains(eligible, name) {
+				return name, nil
+			}
+		}
+	}
+	return eligible[0], nil
 }
 
 // longestTransfer exceeds the leader's time limit for a transfer. The leader does not listen during

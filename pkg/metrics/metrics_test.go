@@ -246,3 +246,21 @@ func TestObserversUpdateMetrics(t *testing.T) {
 		}
 	}
 }
+
+func TestUnknownValuesAreAbsent(t *testing.T) {
+	t.Parallel()
+	for name, state := range map[string]State{
+		"coordd_failure_tolerance": {FailureToleranceUnknown: true},
+		"coordd_disk_free_bytes":   {DiskFreeUnknown: true},
+		"coordd_locks_held":        {ReplicatedUnknown: true},
+		"coordd_lock_grants_total": {ReplicatedUnknown: true, CaughtUp: true},
+	} {
+		c := newStateCollector()
+		for want, state := range []State{state, {CaughtUp: true}} {
+			c.source.Store(new(func() State { return state }))
+			if got := testutil.CollectAndCount(c, name); got != want {
+				t.Errorf("a scrape of %+v has %d series of %s, want %d", state, got, name, want)
+			}
+		}
+	}
+}

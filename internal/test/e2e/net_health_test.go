@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -174,19 +175,36 @@ func (e *healthExperiment) write(limit time.Duration) error {
 	return lock.Unlock(ctx)
 }
 
-// leaveBehind restarts a node with a backlog that takes minutes to cross its link.
+// leaveBehind restarts a node with a backlog, which then grows faster than its link can carry it.
 func (g *grayCluster) leaveBehind(victim *node) {
 	victim.kill()
 	running := &cluster{nodes: g.others(victim)}
-	padding := client.Meta(map[string]string{"padding": strings.Repeat("x", 4000)})
-	c, err := connectApp(g.t.Context(), g.profile, running.urls(), client.WithTimeout(testenv.Timeout))
+	ctx := g.t.Context()
+	c, err := connectApp(ctx, g.profile, running.urls(), client.WithTimeout(testenv.Timeout))
 	testenv.Must(g.t, err)
-	defer c.Close()
-	for i := range 1000 {
-		lock, err := c.Lock(g.t.Context(), fmt.Sprint("backlog-", i), padding)
-		testenv.Must(g.t, err)
-		testenv.Must(g.t, lock.Unlock(g.t.Context()))
+	padding := client.Meta(map[string]string{"padding": strings.Repeat("x", 4000)})
+	write := func(i int) error {
+		lock, err := c.Lock(ctx, fmt.Sprint("backlog-", i), padding)
+		if err != nil {
+			return err
+		}
+		return lock.Unlock(ctx)
 	}
-	g.f.slow(victim.name, 200)
+	var writer sync.WaitGroup
+	g.t.Cleanup(func() {
+		writer.Wait()
+		c.Close()
+	})
+	const backlog, total = 2000, 20_000
+	for i := range backlog {
+		testenv.Must(g.t, write(i))
+	}
+	writer.Go(func() {
+		for i := backlog; i < total && ctx.Err() == nil; i++ {
+			_ = write(i) // fails while the experiment has stopped the quorum
+			pause(ctx, 10*time.Millisecond)
+		}
+	})
+	g.f.slow(victim.name, 2000)
 	testenv.Must(g.t, victim.start(g.bin))
 }

@@ -89,7 +89,7 @@ var allowedImports = map[string][]string{
 	"pkg/idgen":                      {"pkg/idgen/ff1"},
 	"pkg/idgen/ff1":                  {},
 	"pkg/idgen/alloc":                {"pkg/idgen"},
-	"pkg/client":                     {"internal/compat", "internal/fenceset", "internal/shard", "internal/shard/worker", "internal/verb", "internal/memberevent", "internal/retry", "internal/session", "pkg/client/lease", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen", "pkg/idgen/alloc", "internal/natsconn"},
+	"pkg/client":                     {"internal/health", "internal/compat", "internal/fenceset", "internal/shard", "internal/shard/worker", "internal/verb", "internal/memberevent", "internal/retry", "internal/session", "pkg/client/lease", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen", "pkg/idgen/alloc", "internal/natsconn"},
 	"pkg/client/coorddtest":          {"internal/verb", "pkg/client", "pkg/client/lease", "api/coordd/v1", "api/coordd/v1/subjects", "internal/service", "internal/machine", "pkg/raft/node", "pkg/raft"},
 	"examples":                       {"pkg/raft", "pkg/raft/node", "pkg/raft/redirect", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials"},
 	"internal/usage":                 {"internal/machine"},

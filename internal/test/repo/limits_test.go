@@ -175,7 +175,8 @@ var limits = []struct {
 	}},
 	{"Nodes", []limit{
 		{"Minimum free disk space for writes", "internal/daemon.reserveBytes", bytesOf, "the node transfers leadership"},
-		{"Unapplied log entries on a ready node", "internal/daemon.maxLag", number, "`/readyz` returns 503"},
+		{"Minimum free disk space of a healthy member", "internal/health.MinFreeBytes", bytesOf, "the failure tolerance drops"},
+		{"Unapplied log entries on a ready node", "internal/health.MaxLag", number, "`/readyz` returns 503"},
 		{"Minimum `--udp-datagram-size`", "pkg/transport/udp.MinDatagramSize", bytesOf, "the node does not start"},
 		{"Maximum `--udp-datagram-size`", "pkg/transport/udp.MaxDatagramSize", bytesOf, "the node does not start"},
 	}},
