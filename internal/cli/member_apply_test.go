@@ -73,12 +73,13 @@ func TestMemberListErrorsNameTheCause(t *testing.T) {
 // to it. That happens if the member became the leader after the command had observed the cluster.
 func TestMemberApplySurvivesLostResponse(t *testing.T) {
 	t.Parallel()
-	leader := &coorddv1.NodeStatus{Name: "n1", Role: "leader", Active: []string{"n1"}}
-	nc := connectToFakeNodes(t, leader)
 	members := []*coorddv1.Member{
 		{Name: "n1", Address: "a:1", Role: "voter", Reachable: true, Leader: true},
 		{Name: "n2", Address: "b:1", Role: "voter", Reachable: true},
 	}
+	leader := &coorddv1.NodeStatus{Name: "n1", Role: "leader", Active: []string{"n1"}, Members: members,
+		Reachable: true, NatsConnected: true, DiskFreeBytes: 1 << 30}
+	nc := connectToFakeNodes(t, leader)
 	var removed atomic.Bool
 	_, err := nc.Subscribe("coord.admin.v1.member.*", func(msg *nats.Msg) {
 		if strings.HasSuffix(msg.Subject, ".remove") {
