@@ -310,8 +310,10 @@ func (j *clusterChecker) tolerance() {
 	up := len(slices.DeleteFunc(slices.Clone(c.Members), func(m *health.Member) bool {
 		return !m.Votes() || m.Status == nil
 	}))
-	bootstrapping := j.st.bootstrapOutage().summary != "" && up >= c.Quorum
+	bootstrapping := j.st.bootstrapOutage().summary != ""
 	switch causes := strings.Join(c.Causes(), "; "); {
+	case bootstrapping && up < c.Quorum:
+		j.add("tolerance", checkFail, fmt.Sprintf("%d/%d voters up, no quorum", up, c.Voters), "")
 	case bootstrapping && up == c.Voters:
 		j.add("tolerance", checkFail,
 			fmt.Sprintf("%d/%d voters up, but the cluster has not bootstrapped", up, c.Voters), "")

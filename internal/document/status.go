@@ -115,11 +115,11 @@ func (st *Status) MarshalJSON() ([]byte, error) {
 		Cluster  json.RawMessage   `json:"cluster"`
 		Upgrade  json.RawMessage   `json:"upgrade,omitempty"`
 		Nodes    []json.RawMessage `json:"nodes"`
+		Health   health.Document   `json:"health"`
 		Active   []string          `json:"active"`
 		Proposed []string          `json:"proposed"`
 		// An unreachable node reports no role, so a reader needs this list to count the voters.
-		Learners []string        `json:"learners,omitempty"`
-		Health   health.Document `json:"health"`
+		Learners []string `json:"learners,omitempty"`
 	}{Health: st.Health.Document(), Active: st.Active, Proposed: st.Proposed}
 	for _, m := range st.Members {
 		if m.GetRole() == "learner" {

@@ -43,8 +43,9 @@ func TestStatusMatchesContract(t *testing.T) {
 	}
 	rest := regexp.MustCompile(`,"pid":"0"(\{\}|[^{}])*\}`)
 	want := `{"cluster":{"id":"","name":"demo","leader":"n2","term":"0","fence":"0","domain":0},` +
-		`"nodes":[{"name":"n1","id":"","role":""},{"name":"n2","id":"7","role":"leader"}],"active":["n1","n2"],"proposed":null,"health":{`
-	if short := rest.ReplaceAllString(string(got), "}"); !strings.HasPrefix(short, want) {
+		`"nodes":[{"name":"n1","id":"","role":""},{"name":"n2","id":"7","role":"leader"}],"health":{},"active":["n1","n2"],"proposed":null}`
+	short := regexp.MustCompile(`"health":\{.*\},"active"`).ReplaceAllString(string(got), `"health":{},"active"`)
+	if short = rest.ReplaceAllString(short, "}"); short != want {
 		t.Errorf("%s\nwant %s", short, want)
 	}
 	for _, twice := range []string{`"members"`, `"leader":""`} {
