@@ -225,10 +225,10 @@ restore() {
   kubectl delete pvc --timeout=5m -l app.kubernetes.io/instance=coordd,app.kubernetes.io/component=server
   kubectl delete pod coordd-toolbox
 
-  apply_values --set restore.file=mistyped.snap,restore.domain=40001
+  apply_values --set restore.file=mistyped.snap
   kubectl wait --for=condition=failed --timeout=5m job/coordd-restore
   expect_rejection 'has not completed' apply_values
-  apply_values --set restore.file=offsite.snap,restore.domain=40001
+  apply_values --set restore.file=offsite.snap
   kubectl wait --for=condition=complete --timeout=5m job/coordd-restore-2
   apply_values
   await_members 3

@@ -29,7 +29,7 @@ func snapshotCommand() *cobra.Command {
 			"A snapshot file contains the complete state of a cluster: locks, sessions,\n" +
 			"sequences, members and cluster time. Each block is protected by a checksum.",
 		Example: "  coordd snapshot save backup.snap\n  coordd snapshot inspect backup.snap\n" +
-			"  coordd snapshot restore backup.snap --name n1 --data-dir /var/lib/coordd --domain 40001",
+			"  coordd snapshot restore backup.snap --name n1 --data-dir /var/lib/coordd",
 	}
 	parentCommand(cmd)
 	cmd.AddCommand(snapshotSaveCommand(), snapshotListCommand(), snapshotCopyCommand(), snapshotInspectCommand(),
@@ -189,30 +189,37 @@ func countText(n uint64, one, many string) string {
 	return fmt.Sprintf("%d %s", n, plural(int(min(n, 2)), one, many))
 }
 
+// The help for the ID domain of a restore or recovery.
+const (
+	domainUsage = "ID domain of the new cluster: greater than the old one, at most 65535, and never used before " +
+		"(default automatic)"
+	domainHelp = "The fencing tokens and the domain derive from this host's clock, which must be\n" +
+		"correct. The domain is greater than the old one and than 32767, so MariaDB\n" +
+		"accepts all its UUIDs. Two restores or recoveries that are more than an hour\n" +
+		"apart get the same domain about once in 4,000 cases. To exclude that, assign\n" +
+		"the domains yourself with --domain."
+)
+
 func snapshotRestoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "restore FILE --data-dir DIR --name NAME --domain N",
+		Use:   "restore FILE --data-dir DIR --name NAME",
 		Short: "Restore a snapshot as the first member of a new cluster",
 		Args:  exactly(1),
 		Long: "Create a data directory from a snapshot, for the first member of a new cluster.\n" +
-			"Start that member, then join the other members with empty data directories.\n" +
+			"Run the command on one host only. Start that member, then join the other\n" +
+			"members with empty data directories.\n" +
 			"If FILE is -, read from stdin. After an interruption, run the command again.\n\n" +
 			"The new cluster keeps the locks, sessions and sequences, but gets a new\n" +
-			"cluster ID, ID domain and range of fencing tokens. It therefore never reissues\n" +
-			"an ID or token, even if the same file is restored twice. Nothing expires before\n" +
-			"clients have had time to find the new cluster. Clients of the old cluster must\n" +
-			"restart or reconnect. This host's clock must be correct.\n\n" +
-			"--domain must be greater than the snapshot's domain (see\n" +
-			"`coordd snapshot inspect`), at most 65535, and never used by any of your\n" +
-			"clusters. Prefer a value above 32767: new clusters never use that range, and\n" +
-			"MariaDB accepts all UUIDs from domains in that range.\n\n" +
+			"cluster ID, ID domain and range of fencing tokens, also if the same file is\n" +
+			"restored twice. Nothing expires before clients have had time to find the new\n" +
+			"cluster. Clients of the old cluster must restart or reconnect.\n\n" +
+			domainHelp + "\n\n" +
 			"UUIDs are available immediately. IDs that do not include the domain are blocked\n" +
 			"until you stop the old cluster and run:\n" +
 			"  coordd worker accept-clock  for timestamps\n" +
 			"  coordd worker confirm       for worker pools\n" +
 			"  coordd seq advance          for sequences that issue integer IDs",
-		Example: "  coordd snapshot restore backup.snap --name n1 --cluster prod --data-dir /var/lib/coordd " +
-			"--domain 40001\n" +
+		Example: "  coordd snapshot restore backup.snap --name n1 --cluster prod --data-dir /var/lib/coordd\n" +
 			"  coordd serve --name n1 --cluster prod --data-dir /var/lib/coordd --peer-listen 10.0.0.1:8410 --insecure",
 	}
 	var o datadir.RestoreOptions
@@ -223,16 +230,17 @@ func snapshotRestoreCommand() *cobra.Command {
 		"cluster name; must match the --cluster value passed to 'coordd serve'")
 	f.StringVar(&o.Address, "peer-advertise", config.DefaultPeerListen,
 		"peer address to advertise to joining members; 'coordd serve' can override it")
-	f.Uint16Var(&o.Domain, "domain", 0,
-		"ID domain of the new cluster: greater than the snapshot's, at most 65535, and never used before")
+	f.Uint16Var(&o.Domain, "domain", 0, domainUsage)
 	commandLineOnly(f, "domain")
 	format := outputFlag(cmd, f)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		for flag, v := range map[string]bool{"data-dir": o.DataDir == "", "name": o.Name == "",
-			"domain": !f.Changed("domain")} {
-			if v {
-				return usagef("snapshot restore requires --data-dir, --name and --domain (missing: --%s)", flag)
+		for flag, missing := range map[string]bool{"data-dir": o.DataDir == "", "name": o.Name == ""} {
+			if missing {
+				return usagef("snapshot restore requires --data-dir and --name (missing: --%s)", flag)
 			}
+		}
+		if f.Changed("domain") && o.Domain == 0 {
+			return usagef("--domain: ID domain must be between 1 and 65535, got 0; omit the flag for an automatic domain")
 		}
 		if o.Cluster == "" {
 			return usagef("--cluster: %w", config.ErrGivenEmpty)
@@ -320,6 +328,7 @@ func memberRecoverCommand() *cobra.Command {
 			"are blocked until you run `seq advance`, `worker confirm` and\n" +
 			"`worker accept-clock`. The previous data is kept in a before-recover-*\n" +
 			"subdirectory; remove it once the cluster is healthy.\n\n" +
+			domainHelp + "\n\n" +
 			"If a majority of the other members is reachable at the recorded addresses, the\n" +
 			"command changes nothing and exits with code 1. Use `coordd member replace` in\n" +
 			"that case, or --force to skip this check.",
@@ -331,8 +340,7 @@ func memberRecoverCommand() *cobra.Command {
 	f.BoolVar(&o.AcceptLoss, "accept-loss", false, "acknowledge that writes missing from this member will be lost")
 	f.StringVar(&o.Address, "peer-advertise", "",
 		"peer address to advertise to joining members; 'coordd serve' can override it (default unchanged)")
-	f.Uint16Var(&o.Domain, "domain", 0, "ID domain of the new cluster: greater than the member's, at most 65535, "+
-		"and never used before (default random)")
+	f.Uint16Var(&o.Domain, "domain", 0, domainUsage)
 	f.BoolVar(&o.Force, "force", false, "proceed even if a majority of the other members is reachable")
 	commandLineOnly(f, "accept-loss", "domain", "force")
 	format := outputFlag(cmd, f)

@@ -13,7 +13,7 @@ const (
 
 var (
 	BeginRecovery = beginRecovery
-	DrawDomain    = randomDomainAbove
+	ChooseDomain  = chooseDomain
 	MoveOut       = moveOut
 	WriteDurably  = writeDurably
 )

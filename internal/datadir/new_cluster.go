@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,7 +61,7 @@ type seed struct {
 	*loadedState
 	cluster string // cluster name
 	member  raft.Member
-	domain  uint16
+	domain  uint16 // 0: see chooseDomain
 }
 
 // domainError converts the state machine's domain errors into errors of --domain.
@@ -80,7 +81,8 @@ func (s *seed) create(ctx context.Context, dir string) (*NewCluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.machine.Renew(machine.Renewal{Domain: s.domain, Second: second}); err != nil {
+	domain := cmp.Or(s.domain, chooseDomain(s.machine.Live().Domain(), second))
+	if err := s.machine.Renew(machine.Renewal{Domain: domain, Second: second}); err != nil {
 		return nil, domainError(err)
 	}
 	log, err := badgerlog.Open(badgerlog.Options{
@@ -113,7 +115,7 @@ func (s *seed) create(ctx context.Context, dir string) (*NewCluster, error) {
 		Address:   s.member.Address,
 		Index:     meta.Index,
 		Term:      meta.Term,
-		Domain:    s.domain,
+		Domain:    domain,
 		Fence:     s.machine.Live().Fence(),
 		Sequences: counts.Sequences,
 		Pools:     counts.Pools,

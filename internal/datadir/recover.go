@@ -3,13 +3,10 @@ package datadir
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"os"
 	"path/filepath"
 	"time"
@@ -29,7 +26,7 @@ type RecoverOptions struct {
 	DataDir    string
 	AcceptLoss bool
 	Address    string // peer address; default: the previous address
-	Domain     uint16 // ID domain of the new cluster, greater than the old one; 0: random
+	Domain     uint16 // ID domain of the new cluster, greater than the old one; 0: automatic
 	Force      bool   // recover even if the other members have a quorum
 	// Warn, if set, receives a message for each other member that is or may be running.
 	Warn func(message string)
@@ -129,9 +126,6 @@ func beginRecovery(ctx context.Context, o RecoverOptions, dir, work string) (*Ne
 	}
 	s.member.Address = cmp.Or(s.member.Address, config.DefaultPeerListen)
 	s.domain = o.Domain
-	if s.domain == 0 {
-		s.domain = randomDomainAbove(s.machine.Live().Domain())
-	}
 	r, err := s.create(ctx, filepath.Join(work, recoverCreated))
 	if err != nil {
 		return nil, err
@@ -143,21 +137,6 @@ func beginRecovery(ctx context.Context, o RecoverOptions, dir, work string) (*Ne
 		return nil, err
 	}
 	return r, writeDurably(filepath.Join(work, recoverReady), b)
-}
-
-// randomDomainAbove returns a random domain that is greater than old and above the range that new
-// clusters use. It picks from the lowest eighth of the remaining range, or from the next 256
-// domains if that range is larger, which leaves room for hundreds of consecutive recoveries. It
-// returns 0 if old is the highest domain.
-func randomDomainAbove(old uint16) uint16 {
-	above := uint32(max(old, math.MaxInt16))
-	left := math.MaxUint16 - above
-	if left == 0 {
-		return 0
-	}
-	var b [4]byte
-	_, _ = rand.Read(b[:]) // crypto/rand.Read never fails
-	return uint16(above + 1 + binary.BigEndian.Uint32(b[:])%min(left, max(left/8, 256)))
 }
 
 // endRecovery moves the old files out and the new files in. Each step is idempotent.

@@ -21,30 +21,6 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
 
-// Each new domain exceeds the old one and those of new clusters, until the range is exhausted.
-func TestRecoveryDomainsIncrease(t *testing.T) {
-	t.Parallel()
-	for range 50 {
-		n := 0
-		for old := uint16(n + 1); ; n++ {
-			next := datadir.DrawDomain(old)
-			if next == 0 {
-				if old != 1<<16-1 {
-					t.Fatalf("no domain after %d", old)
-				}
-				break
-			}
-			if next <= old || next < 1<<15 {
-				t.Fatalf("domain %d after %d", next, old)
-			}
-			old = next
-		}
-		if n < 30 {
-			t.Fatalf("domains exhausted after %d consecutive recoveries", n)
-		}
-	}
-}
-
 // member creates the directory of a stopped member, with the first inSnapshot entries in a snapshot
 // and the rest in the log.
 func member(t *testing.T, inSnapshot int) string {

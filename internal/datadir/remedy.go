@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -36,16 +37,12 @@ func adviceUnrecoverable(dir string, owner badgerlog.Identity) string {
 func adviceRestore(dir string, owner badgerlog.Identity) string {
 	for _, path := range snapshotFiles(dir) {
 		s, err := Inspect(path, nil)
-		if err != nil {
+		if err != nil || s.Domain == math.MaxUint16 {
 			continue // the advice must name only a file that Restore accepts
 		}
-		domain := randomDomainAbove(s.Domain)
-		if domain == 0 {
-			continue
-		}
-		return fmt.Sprintf("run `coordd snapshot restore %s --name %s --cluster %s --domain %d --data-dir NEW_DIR`, "+
+		return fmt.Sprintf("run `coordd snapshot restore %s --name %s --cluster %s --data-dir NEW_DIR`, "+
 			"which discards the writes after index %d, or restore a newer backup",
-			path, cmp.Or(owner.MemberName, "NAME"), cmp.Or(owner.ClusterName, "CLUSTER"), domain, s.Index)
+			path, cmp.Or(owner.MemberName, "NAME"), cmp.Or(owner.ClusterName, "CLUSTER"), s.Index)
 	}
 	return "restore a backup with `coordd snapshot restore`"
 }

@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -55,7 +54,7 @@ func startError(t *testing.T, dir string) error {
 	return datadir.ExplainOpenError(t.Context(), &config.Config{Name: "n1", Cluster: "c", DataDir: dir}, err)
 }
 
-var restoreCommand = regexp.MustCompile("`coordd snapshot restore (.+) --name (\\S+) --cluster (\\S+) --domain (\\d+) --data-dir NEW_DIR`")
+var restoreCommand = regexp.MustCompile("`coordd snapshot restore (.+) --name (\\S+) --cluster (\\S+) --data-dir NEW_DIR`")
 
 // followRestoreAdvice runs the restore that an error advises.
 func followRestoreAdvice(t *testing.T, advice error) *datadir.NewCluster {
@@ -67,9 +66,7 @@ func followRestoreAdvice(t *testing.T, advice error) *datadir.NewCluster {
 	if args == nil {
 		t.Fatalf("got the error %v, want one with a complete restore command", advice)
 	}
-	domain, err := strconv.ParseUint(args[4], 10, 16)
-	testenv.Must(t, err)
-	r, err := datadir.Restore(t.Context(), datadir.RestoreOptions{File: args[1], Name: args[2], Cluster: args[3], Domain: uint16(domain), DataDir: t.TempDir()})
+	r, err := datadir.Restore(t.Context(), datadir.RestoreOptions{File: args[1], Name: args[2], Cluster: args[3], DataDir: t.TempDir()})
 	if err != nil {
 		t.Fatalf("the advised command %s failed: %v", args[0], err)
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 )
 
-// RestoreOptions configures Restore. File, DataDir, Name and Domain are required.
+// RestoreOptions configures Restore. File, DataDir and Name are required.
 type RestoreOptions struct {
 	File     string
 	Input    io.Reader // if set, supplies the snapshot, and File only appears in errors
@@ -25,7 +25,7 @@ type RestoreOptions struct {
 	Name     string
 	Cluster  string // default: "coordd"
 	Address  string // peer address; default: config.DefaultPeerListen
-	Domain   uint16 // ID domain of the new cluster; must exceed the snapshot's
+	Domain   uint16 // ID domain of the new cluster, greater than the snapshot's; 0: automatic
 	Progress Progress
 }
 
@@ -172,7 +172,7 @@ func (o *RestoreOptions) finishedRestore() (*NewCluster, error) {
 		return nil, err
 	}
 	meta := &stored.Meta
-	if members := meta.Config.Members; state.Domain != o.Domain || len(members) != 1 || members[0].Address != o.Address {
+	if members := meta.Config.Members; len(members) != 1 || members[0].Address != o.Address {
 		return nil, nil
 	}
 	source, err := o.load()
@@ -180,6 +180,9 @@ func (o *RestoreOptions) finishedRestore() (*NewCluster, error) {
 		return nil, err
 	}
 	if from := &source.recovery.Meta; from.Mark() != meta.Mark() || from.Config.ClusterID == meta.Config.ClusterID {
+		return nil, nil
+	}
+	if !matchesDomain(o.Domain, source.machine.Live().Domain(), state.Domain) {
 		return nil, nil
 	}
 	log, err := badgerlog.OpenReadOnly(badgerlog.Options{
@@ -202,7 +205,7 @@ func (o *RestoreOptions) finishedRestore() (*NewCluster, error) {
 		Address:   o.Address,
 		Index:     meta.Index,
 		Term:      meta.Term,
-		Domain:    o.Domain,
+		Domain:    state.Domain,
 		Fence:     state.Fence,
 		Sequences: state.Sequences,
 		Pools:     state.Pools,

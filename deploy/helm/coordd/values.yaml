@@ -99,7 +99,8 @@ backup:
 restore:
   # A file name on the backup claim.
   file: ""
-  # The ID domain of the new cluster: 32768 to 65535, above the backup's, and never used before.
+  # The ID domain of the new cluster. With 0, the Job chooses one. Any other value must be from
+  # 32768 to 65535, above the backup's, and never used before.
   domain: 0
 
 rollout:

@@ -31,7 +31,7 @@ const (
 	setUsers       = "auth.existingSecret=coordd-auth"
 	setSecure      = setSecretTLS + "," + setUsers
 	setOptional    = "serviceMonitor.enabled=true,prometheusRule.enabled=true,backup.enabled=true"
-	setRestore     = "restore.file=a.snap,restore.domain=40001,bootstrap.joinOnly=true"
+	setRestore     = "restore.file=a.snap,bootstrap.joinOnly=true"
 	setTuning      = "podAntiAffinity=preferred,nodeSelector.disk=ssd,tolerations[0].operator=Exists,priorityClassName=high," +
 		"imagePullSecrets[0].name=pull,image.tag=v1,podLabels.team=a,podAnnotations.a=b,service.annotations.a=b," +
 		"extraEnv[0].name=GOMEMLIMIT,extraEnv[0].value=1GiB,persistence.storageClass=fast,backup.storageClass=slow," +

@@ -47,7 +47,7 @@ func TestPodsBackUpAndRestore(t *testing.T) {
 	s.suspend(0, 1, 2)
 	restore := map[string]any{
 		"bootstrap": map[string]any{"joinOnly": true},
-		"restore":   map[string]any{"file": filepath.Base(files[0]), "domain": 40001},
+		"restore":   map[string]any{"file": filepath.Base(files[0])},
 	}
 	s.rejects(restore, "delete all data claims first")
 	for i := range 3 {

@@ -96,7 +96,22 @@ func TestRestoreConsidersOnlyNewestJob(t *testing.T) {
 func TestRestoreRejectsClaimOfEarlierRestoredCluster(t *testing.T) {
 	t.Parallel()
 	claim, _ := restoreAttempt(t, batchv1.JobStatus{})
-	expectFailure(t, upgradeOf(t, setRestore+",restore.domain=40002", claim), "the claim data-coordd-0 of the old cluster exists")
+	for _, other := range []string{"restore.domain=40002", "restore.file=b.snap"} {
+		expectFailure(t, upgradeOf(t, setRestore+","+other, claim), "the claim data-coordd-0 of the old cluster exists")
+	}
+	// An interrupted Helm can leave the claim of the same restore without its Job.
+	upgradeOf(t, setRestore, claim).mustRender(t)
+}
+
+func TestRestorePassesDomainOnlyIfSet(t *testing.T) {
+	t.Parallel()
+	for set, want := range map[string]string{"restore.domain=0": "", "restore.domain=40001": "40001"} {
+		job := objectNamed[*batchv1.Job](t, upgradeOf(t, setRestore+","+set).mustRender(t), "coordd-restore")
+		_, got, _ := strings.Cut(strings.Join(job.Spec.Template.Spec.Containers[0].Args, " "), "--domain=")
+		if got != want {
+			t.Errorf("with %s, the Job has the domain %q, want %q", set, got, want)
+		}
+	}
 }
 
 func TestRestoreWarnsOfMissingBackupClaim(t *testing.T) {

@@ -231,11 +231,11 @@ func TestManualBackupAndRestoreWithFaults(t *testing.T) {
 	m.interruptBefore(rejoin, "n3 sh")
 	m.must("coordd lock run job --once=restored -- true")
 
-	// Starting over must not discard the new cluster, which would reuse its ID domain.
+	// Starting over must not discard the new cluster.
 	m.expectStops(restore, "n1 was already cleared")
 	m.must(rejoin)
 	m.expectVoters("n1", "n2", "n3")
 	m.must("coordd lock run job --once=restored -- false")
-	m.must("for i in 1 2 3; do ssh n$i test -s /var/lib/coordd.before-40001/journal; done")
+	m.must("for i in 1 2 3; do ssh n$i test -s /var/lib/coordd.before-$(cksum < backup.snap | cut -d ' ' -f 1)/journal; done")
 	expectRestored()
 }

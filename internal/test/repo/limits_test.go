@@ -188,7 +188,7 @@ var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxR
 	`internal/service\.(?:max(?:Buckets|Traces|IdleClients|Watched|SnapshotReaders)|minCachedShards|longest(?:Trace|Header))|` +
 	`internal/service/handler\.(?:max(?:Explained|ListedOwners|ShownBytes|ShownNames)|minRetention|(?:longest|shortest)Window)|` +
 	`internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/gateway\.max(?:FailingAddresses|Segments|KeptBody)|` +
-	`internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:longest|shortest)Window|internal/cli\.longestPreview|` +
+	`internal/datadir\.(?:longest|shortest)DomainPeriod|internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:longest|shortest)Window|internal/cli\.longestPreview|` +
 	`pkg/client\.(?:max(?:NameBytes|ReasonBytes|Buffered|Window|Flights|UnbatchedFlights|Deferred|Dials|Overdue)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
 
 // constants evaluates the constants in the source code.

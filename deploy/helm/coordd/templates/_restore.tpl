@@ -16,7 +16,9 @@ spec:
         - --cluster={{ .Values.cluster }}
         - --data-dir=/var/lib/coordd/data
         - --peer-advertise={{ $pod }}.{{ include "coordd.podDomain" . }}:8410
-        - --domain={{ int .Values.restore.domain }}
+        {{- with int .Values.restore.domain }}
+        - --domain={{ . }}
+        {{- end }}
       resources: {{- toYaml .Values.resources | nindent 8 }}
       volumeMounts:
         - {name: data, mountPath: /var/lib/coordd}
@@ -26,6 +28,11 @@ spec:
       persistentVolumeClaim: {claimName: data-{{ $pod }}}
     - name: backup
       persistentVolumeClaim: {claimName: {{ include "coordd.backupClaim" . | quote }}}
+{{- end -}}
+
+{{/* Identifies a restore in a label of its claim: by the domain if that is set, or by the file. */}}
+{{- define "coordd.restoreLabel" -}}
+{{ int .Values.restore.domain | default (print "auto-" (sha256sum .Values.restore.file | trunc 16)) }}
 {{- end -}}
 
 {{/*
@@ -73,8 +80,11 @@ The newest restore Job as JSON, or {} if none is known:
 
 {{- define "coordd.checkRestoreValues" -}}
 {{- $v := .Values -}}
-{{- if and $v.restore.file (or (lt (int $v.restore.domain) 32768) (not $v.bootstrap.joinOnly)) -}}
-  {{- fail "restore.file requires bootstrap.joinOnly=true and a restore.domain from 32768 to 65535 that none of your clusters has used" -}}
+{{- if and $v.restore.file (not $v.bootstrap.joinOnly) -}}
+  {{- fail "restore.file requires bootstrap.joinOnly=true" -}}
+{{- end -}}
+{{- if and $v.restore.file (int $v.restore.domain) (lt (int $v.restore.domain) 32768) -}}
+  {{- fail "restore.file requires a restore.domain from 32768 to 65535, or 0 for an automatic domain" -}}
 {{- end -}}
 {{- end -}}
 
@@ -96,12 +106,12 @@ The newest restore Job as JSON, or {} if none is known:
 {{- end -}}
 {{- range $i := until 9 -}}
   {{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name $i) -}}
-    {{- $domain := dig "metadata" "labels" "coordd-restored-domain" "" . -}}
+    {{- $label := dig "metadata" "labels" "coordd-restored-domain" "" . -}}
     {{- if .metadata.deletionTimestamp -}}
       {{- fail (printf "restore.file is set, but the claim %s of the old cluster exists and is still being deleted, so its member may be running: retry when the claim is gone; to find the pod that uses it, run: %s describe pvc %s" .metadata.name $kubectl .metadata.name) -}}
     {{- end -}}
-    {{- /* The Job exists only until the cluster starts, and until then a retry may correct the domain. */ -}}
-    {{- if not (and $domain (or $last (eq $domain (toString (int $.Values.restore.domain))))) -}}
+    {{- /* The Job exists only until the cluster starts, and until then a retry may correct the values. */ -}}
+    {{- if not (and $label (or $last (eq $label (include "coordd.restoreLabel" $)))) -}}
       {{- fail (printf "restore.file is set, but the claim %s of the old cluster exists: verify the backup, then delete all data claims first, or old members could form a second cluster (see docs/kubernetes-backup.md)" .metadata.name) -}}
     {{- end -}}
     {{- if and $last (not $last.unchanged) (eq $last.state "complete") -}}

@@ -8,7 +8,7 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "coordd.fixedLabels" . | nindent 4 }}
-    coordd-restored-domain: {{ int .Values.restore.domain | quote }}
+    coordd-restored-domain: {{ include "coordd.restoreLabel" . | quote }}
   annotations:
     helm.sh/resource-policy: keep
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
