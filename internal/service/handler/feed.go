@@ -5,7 +5,6 @@ import (
 	"container/list"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -193,11 +192,11 @@ func (l *eventLog) since(after uint64, found []*feedEvent) []*feedEvent {
 	return found
 }
 
-// readFeed returns the newest events after a cursor. A cursor is the log index of the latest event
+// readFeed returns the newest events after a cursor. A cursor holds the log index of the latest event
 // that the namespace can see, so activity in other namespaces does not move it.
 func readFeed(op operation, v machine.Reader, r *coorddv1.FeedRequest) (*coorddv1.FeedReply, *coorddv1.Error) {
-	after, err := strconv.ParseUint(cmp.Or(r.After, "0"), 10, 64)
-	if err != nil {
+	cursor, ok := parseFeedCursor(cmp.Or(r.After, "0"))
+	if !ok {
 		return nil, BadRequest("invalid after: must be the cursor of an earlier response")
 	}
 	p, bad := op.page("", r.Limit, "")
@@ -208,20 +207,20 @@ func readFeed(op operation, v machine.Reader, r *coorddv1.FeedRequest) (*coorddv
 	if e := f.spaces[op.ns]; e != nil {
 		own = e.Value.(*eventLog)
 	}
-	missed := after < max(f.skipped, f.leaders.evicted, own.evicted)
-	// A node's local state may lag behind the cursor. The leader's state cannot, so such a cursor
-	// is from another log, for example from before a restore.
-	if after > v.Index() && op.verb.Scope != verb.Stale {
-		after, missed = 0, true
+	tag := cursorTag(op.node.ClusterID())
+	now := feedCursor{index: v.Index()}
+	if v.Version() >= machine.FinishedVersion { // nodes of earlier releases reject a tag
+		now.tag = tag
 	}
+	cursor, missed := cursor.resume(tag, now, op.verb.Scope == verb.Stale)
+	after := cursor.index
+	missed = missed || after < max(f.skipped, f.leaders.evicted, own.evicted)
 	found := own.since(after, f.leaders.since(after, nil))
 	slices.SortFunc(found, func(a, b *feedEvent) int {
 		return cmp.Or(cmp.Compare(b.index, a.index), cmp.Compare(b.ordinal, a.ordinal))
 	})
-	m := &coorddv1.FeedReply{
-		Index:  v.Index(),
-		Cursor: strconv.FormatUint(max(after, f.skipped, f.leaders.lastIndex(), own.lastIndex()), 10),
-	}
+	cursor.index = max(after, f.skipped, f.leaders.lastIndex(), own.lastIndex())
+	m := &coorddv1.FeedReply{Index: v.Index(), Cursor: cursor.String()}
 	for i, e := range found {
 		shown := e.message()
 		if i == p.size || !p.fits(shown, i == 0) {
