@@ -177,6 +177,7 @@ export interface Election {
   /**
    * Yields the current leader, then each change of leader or value, also through outages. A
    * short-lived state may be skipped. Aborting `signal` makes the iteration throw its reason.
+   * If the cluster is replaced, as by a restore, the iteration fails with `WRONG_CLUSTER`.
    */
   observe(options?: { signal?: AbortSignal }): AsyncGenerator<Leader | null, void>
   /**

@@ -10,6 +10,7 @@ const { isInteger, leaderOf } = require('./results.cjs')
 
 /** @typedef {import('./context.cjs').Context} Context */
 /** @typedef {import('../coordd.cjs').Leader | null} Leader */
+/** @typedef {import('./cluster.cjs').Cluster} Cluster */
 
 const reconnectInterval = 500
 const pollInterval = 5000 // detects a node that keeps its stream open but delivers nothing
@@ -18,14 +19,16 @@ const candidateEvents = ['QUEUED', 'LEFT', 'REENTERED']
 /**
  * Reads the leader linearizably.
  * @param {Context} context @param {string} path @param {AbortSignal[]} signals
+ * @param {Cluster} [onlyIn]
  */
-async function readLeader(context, path, signals) {
-  const { value } = await context.request('GET', path, {
+async function readLeader(context, path, signals, onlyIn) {
+  const { value, cluster } = await context.request('GET', path, {
     signals,
+    onlyIn,
     matches: document => isInteger(document.index) && isInteger(document.campaigning) &&
       (!document.leader || isInteger(document.leader.fence)),
   })
-  return { leader: leaderOf(value.leader), index: BigInt(value.index) }
+  return { leader: leaderOf(value.leader), index: BigInt(value.index), cluster }
 }
 
 /** @param {Leader} leader */
@@ -41,15 +44,20 @@ function mayChangeLeader({ type, data }, index) {
 /**
  * Yields the leader, possibly with repetitions, for as long as one stream is usable.
  * @param {Context} context @param {string} path @param {AbortSignal[]} signals
+ * @param {{ cluster?: Cluster }} watched set by the first read, because the fences of two clusters
+ *   are not comparable
  * @returns {AsyncGenerator<Leader, void>}
  */
-async function* followStream(context, path, signals) {
+async function* followStream(context, path, signals, watched) {
   // The stream opens before the first read, so that no change falls between the two.
   const headers = { Accept: 'text/event-stream' }
-  const { value, monitor } = await context.request('GET', `${path}/events`, { signals, headers })
+  const request = { signals, headers, onlyIn: watched.cluster }
+  const { value, monitor } = await context.request('GET', `${path}/events`, request)
   const stream = new EventStream(value, monitor)
   try {
-    let { leader, index } = await readLeader(context, path, signals)
+    const first = await readLeader(context, path, signals, watched.cluster)
+    watched.cluster = first.cluster
+    let { leader, index } = first
     let nextPoll = monotonic() + pollInterval
     yield leader
     while (stream.open) {
@@ -60,7 +68,7 @@ async function* followStream(context, path, signals) {
       const changed = events.some(event => mayChangeLeader(event, index))
       if (!changed && monotonic() < nextPoll) continue
       const previous = identify(leader)
-      const state = await readLeader(context, path, signals)
+      const state = await readLeader(context, path, signals, watched.cluster)
       leader = state.leader
       index = state.index
       nextPoll = monotonic() + pollInterval
@@ -80,11 +88,12 @@ async function* followStream(context, path, signals) {
  * @returns {AsyncGenerator<Leader, void>}
  */
 async function* observe(context, path, signals, onOutage) {
+  const watched = {}
   let last
   for (;;) {
     const began = monotonic()
     try {
-      for await (const leader of followStream(context, path, signals)) {
+      for await (const leader of followStream(context, path, signals, watched)) {
         throwIfAborted(signals)
         const identity = identify(leader)
         if (identity === last) continue

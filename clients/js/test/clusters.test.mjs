@@ -157,9 +157,14 @@ function actions(t, nodes, ports, timeout) {
     granted: want => expect(want, call),
     fails: want => expect(want, call),
     async observe(want) {
-      if (!leaders) defer(t, () => leaders.return())
+      if (!leaders) defer(t, () => leaders?.return())
       leaders ??= c.election(name).observe()
       assert.equal((await leaders.next()).value?.owner ?? null, want)
+    },
+    /** @param {string} code */
+    async 'observer fails'(code) {
+      await assert.rejects(leaders.next(), { code })
+      leaders = undefined
     },
     async job() {
       call = settled(c.once(name, { key: 'key' }, () => new Promise(end => { finish = end })))

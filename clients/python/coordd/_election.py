@@ -256,7 +256,8 @@ class Election(_BaseElection):
     def observe(self) -> Generator[Optional[Leader], None, None]:
         """Yields the current leader, or None, and then each change of leader or value.
 
-        A state that lasted only briefly may be skipped, but none follows a newer one.
+        A state that lasted only briefly may be skipped, but none follows a newer one. If the
+        cluster is replaced, as by a restore, the iteration fails with the code WRONG_CLUSTER.
         """
         yield from observe(self._core, self.name, self._path, Call())
 

@@ -62,10 +62,11 @@ def read_leader(core: Core, path: str, call: Call) -> tuple[int, Optional[Leader
 
 def observe(core: Core, name: str, path: str,
             call: Call) -> Generator[Optional[Leader], None, None]:
-    """Yields the leader, and then each change."""
+    """Yields the leader, and then each change in the cluster of the first read."""
     last: object = call  # differs from every leader, and from None
     with core.cancellable(call), contextlib.closing(_states(core, name, path, call)) as states:
         for leader in states:
+            call.only_in = call.cluster  # the fences of two clusters are not comparable
             if leader != last:
                 last = leader
                 yield leader

@@ -217,11 +217,17 @@ class Scenario:
 
     def observe(self, want):
         if self.leaders is None:
-            self.leaders = self.c.election(self.name).observe()
+            leaders = self.leaders = self.c.election(self.name).observe()
             self.cleanup.callback(
-                lambda: self.done(self.leaders.aclose() if self.loop else self.leaders.close()))
+                lambda: self.done(leaders.aclose() if self.loop else leaders.close()))
         leader = self.done(self.leaders.__anext__() if self.loop else next(self.leaders))
         self.test.assertEqual(leader and leader.owner, want)
+
+    def observer_fails(self, want: str) -> None:
+        with self.test.assertRaises(coordd.CoorddError) as caught:
+            self.observe(None)
+        self.test.assertEqual(caught.exception.code, want)
+        self.leaders = None
 
     def job(self):
         started, self.finish = queue.SimpleQueue(), threading.Event()
