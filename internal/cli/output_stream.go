@@ -14,7 +14,8 @@ import (
 
 // streamEnd is the final help paragraph for streaming commands.
 const streamEnd = "The command reconnects after outages and runs until interrupted. It exits with\n" +
-	"code 130 on Ctrl-C and 143 on SIGTERM."
+	"code 130 on Ctrl-C and 143 on SIGTERM. If the cluster is replaced, as by a\n" +
+	"restore, the command reports WRONG_CLUSTER and exits with code 1."
 
 // stream connects and runs f until it returns or a signal arrives, retrying through outages.
 func (c *clientFlags) stream(cmd *cobra.Command, f func(context.Context, *client.Client, *streamWriter) error) error {

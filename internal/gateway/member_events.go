@@ -68,7 +68,9 @@ func (c *call) watchMembers(ctx context.Context, events chan<- *coorddv1.MemberE
 	for ctx.Err() == nil {
 		for e, err := range c.operator().WatchMembers(ctx) {
 			if err != nil {
-				if !transient(err) && ctx.Err() == nil {
+				// The first event of the next watch reports another cluster as a gap.
+				replaced := codeOf(err) == coorddv1.CodeWrongCluster
+				if !transient(err) && !replaced && ctx.Err() == nil {
 					return err
 				}
 				break

@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // maxWatched limits the number of transitions waiting to be published. Watchers detect dropped
@@ -143,9 +144,14 @@ func (w *watcher) publish(c *machine.Change) {
 		w.s.cfg.Logger.Error("failed to encode lock transition", "subject", subject, "error", err)
 		return
 	}
-	if err := w.s.nc.PublishMsg(&nats.Msg{Subject: subject, Data: body}); err != nil {
+	if err := w.s.nc.PublishMsg(&nats.Msg{Subject: subject, Header: w.s.clusterHeader(), Data: body}); err != nil {
 		w.s.cfg.Logger.Debug("failed to publish lock transition", "subject", subject, "error", err)
 	}
+}
+
+// clusterHeader returns a new header that lets a watcher detect a replaced cluster.
+func (s *Service) clusterHeader() nats.Header {
+	return nats.Header{verb.ClusterHeader: {s.clusterID()}}
 }
 
 // hasSubscribers reports whether a subject has subscribers. It returns true if that is unknown.

@@ -328,6 +328,8 @@ func (a *responder) send(c *call, body []byte, e *coorddv1.Error) {
 	msg := &nats.Msg{Subject: c.inbox, Data: body}
 	if e != nil {
 		msg.Header = errorHeader(e)
+	} else if c.Verb.NamesCluster() {
+		msg.Header = a.s.clusterHeader()
 	}
 	if c.locate && c.atLeader() && !a.s.cfg.ExternalNATS {
 		if msg.Header == nil {

@@ -92,6 +92,13 @@ func Subjects() []Subject {
 // command. It is not a protobuf field, because released nodes reject unknown fields.
 const HoldsHeader = "Coordd-Holds"
 
+// ClusterHeader holds the cluster ID in each published transition, and in the responses of the verbs
+// for which [Spec.NamesCluster] is true. A watcher has no session from which to learn the ID.
+const ClusterHeader = "Coordd-Cluster"
+
+// NamesCluster reports whether the verb returns a position from which a watcher continues.
+func (v *Spec) NamesCluster() bool { return v == LockWhy || v == LockChanges || v == ElectionObserve }
+
 // A request with LocateHeader gets a response with LeaderServerHeader, the name of the leader's
 // embedded NATS server, if the leader responds.
 const (

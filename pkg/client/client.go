@@ -289,6 +289,9 @@ func (c *Client) openDefault(o *openAttempt) {
 func (c *Client) request(
 	ctx context.Context, cfg config, v *verb.Spec, name string, req, rep proto.Message,
 ) (instant, error) {
+	if watched := watchedClusterOf(ctx); watched != nil {
+		watched.address(req)
+	}
 	if v := cfg.atAnyNode(v); v != nil {
 		return c.readAnywhere(ctx, &cfg, v, name, req, rep)
 	}
@@ -335,6 +338,9 @@ func (c *Client) roundTrip(ctx context.Context, q requestOptions, req, rep proto
 	case err == nil:
 		if err := unmarshal(out.data, rep); err != nil {
 			return instant{}, fmt.Errorf("failed to decode response on %s: %w", q.subject, err)
+		}
+		if watched := watchedClusterOf(ctx); watched != nil {
+			return out.sent, watched.confirm(out.header.Get(verb.ClusterHeader), rep)
 		}
 		return out.sent, nil
 	case bounded.Err() != nil && errors.Is(err, context.Cause(bounded)):

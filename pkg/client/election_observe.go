@@ -13,7 +13,8 @@ import (
 // leaders may be skipped, but leaders are never reported out of order.
 //
 // Observe keeps retrying through outages, including during the initial read. The iteration ends
-// after it yields an error: the context's error, [ErrClosed], or a rejection by the service.
+// after it yields an error: the context's error, [ErrClosed], or a rejection by the service, such
+// as WRONG_CLUSTER after a restore; see [Client.Watch].
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		c, cfg := e.provider.clientConfig()

@@ -85,6 +85,10 @@ func transitionOf(name string, t *coorddv1.Transition) Transition {
 //
 // Watch keeps retrying through outages, including during the initial read. The iteration ends after
 // it yields an error: the context's error, [ErrClosed], or a rejection by the service.
+//
+// A watch stays with the cluster of its first read. If another cluster replaces that one, as after
+// a restore, the watch ends with an [Error] of code WRONG_CLUSTER. Read the state again before you
+// start another watch.
 func (c *Client) Watch(ctx context.Context, name string) iter.Seq2[Transition, error] {
 	return func(yield func(Transition, error) bool) {
 		err := checkName("lock", name)

@@ -34,7 +34,8 @@ const (
 // its names. Outages and errors are handled as in [Client.Watch].
 func (c *Client) WatchPrefix(ctx context.Context, prefix string) iter.Seq2[Transition, error] {
 	return func(yield func(Transition, error) bool) {
-		err := c.followPrefix(ctx, prefix, func(batch []Transition) bool {
+		var cluster watchedCluster
+		err := c.followPrefix(cluster.bind(ctx), prefix, func(batch []Transition) bool {
 			for _, t := range batch {
 				if !yield(t, nil) {
 					return false
@@ -49,6 +50,7 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string) iter.Seq2[Trans
 }
 
 // followPrefix calls handle with the result of each read, which may be empty, until it returns false.
+// ctx must be bound to a watchedCluster.
 func (c *Client) followPrefix(ctx context.Context, prefix string, handle func([]Transition) bool) error {
 	if prefix != "" {
 		if err := checkName("lock prefix", prefix); err != nil {

@@ -42,7 +42,7 @@ func (o *Operator) MemberState(ctx context.Context) (*coorddv1.MemberEvent, erro
 // An outage delays the first event but does not end the watch. After the first event, an outage
 // longer than the client timeout yields NO_LEADER with the last known members, and later LEADER.
 // The iteration ends after it yields an error: the context's error, [ErrClosed], or a rejection by
-// the service.
+// the service, such as WRONG_CLUSTER after a restore.
 func (o *Operator) WatchMembers(ctx context.Context) iter.Seq2[*coorddv1.MemberEvent, error] {
 	return func(yield func(*coorddv1.MemberEvent, error) bool) {
 		w := &memberWatch{
@@ -62,6 +62,7 @@ func (o *Operator) WatchMembers(ctx context.Context) iter.Seq2[*coorddv1.MemberE
 type memberWatch struct {
 	waiter
 	o       *Operator
+	cluster watchedCluster
 	events  chan *coorddv1.MemberEvent
 	last    *coorddv1.MemberEvent
 	yield   func(*coorddv1.MemberEvent, error) bool
@@ -78,7 +79,7 @@ func (w *memberWatch) run(ctx context.Context) error {
 	}
 	defer func() { _ = sub.Unsubscribe() }() // the connection may already be closed
 	err = w.retryThroughOutages(ctx, func(ctx context.Context) (err error) {
-		w.last, err = w.o.MemberState(ctx)
+		w.last, err = w.read(ctx)
 		return err
 	})
 	if err != nil {
@@ -106,6 +107,15 @@ func (w *memberWatch) run(ctx context.Context) error {
 	return nil
 }
 
+// read returns the current state of the watched cluster.
+func (w *memberWatch) read(ctx context.Context) (*coorddv1.MemberEvent, error) {
+	state, err := w.o.MemberState(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return state, w.cluster.confirm(state.GetCluster(), state)
+}
+
 func (w *memberWatch) receive(m *nats.Msg) {
 	e := &coorddv1.MemberEvent{}
 	if unmarshal(m.Data, e) != nil {
@@ -121,7 +131,7 @@ func (w *memberWatch) receive(m *nats.Msg) {
 // the intermediate states.
 func (w *memberWatch) reread(ctx context.Context) error {
 	before, began := w.last, w.c.clock.Now().Mono
-	state, err := w.o.MemberState(ctx)
+	state, err := w.read(ctx)
 	for range len(w.events) {
 		w.handle(<-w.events)
 	}
@@ -134,9 +144,6 @@ func (w *memberWatch) reread(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
 		return contextError(ctx)
-	case err == nil && state.Cluster != w.last.Cluster:
-		// The cluster was restored, so its terms cannot be compared with earlier terms.
-		w.notify(state)
 	case err == nil:
 		w.handle(state)
 	case !transient(err):

@@ -78,6 +78,7 @@ func (r *request) fail(lastErr error, notExecuted bool) {
 // outcome is the result of a request.
 type outcome struct {
 	data      []byte
+	header    nats.Header
 	attempt   int     // index of the attempt that got the response
 	sent      instant // send time of that attempt
 	delivered int     // attempts that may have been executed, including the successful one
@@ -367,6 +368,7 @@ func (a *pendingRequest) handleResponse(ctx context.Context, got response) (fina
 		a.recordResponse(got.attempt)
 		cn.recordResponseIndex(got.msg.Data)
 		a.out.data = got.msg.Data
+		a.out.header = got.msg.Header
 		a.out.attempt = got.attempt
 		a.out.sent = a.x.sent[got.attempt]
 		return true, nil

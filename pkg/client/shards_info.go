@@ -119,8 +119,10 @@ func (s *Shards) observe(ctx context.Context, yield func(ShardsInfo) bool) error
 	var (
 		last    ShardsInfo
 		covered uint64 // log index that last reflects
+		cluster watchedCluster
 		readErr error
 	)
+	ctx = cluster.bind(ctx)
 	wait := s.c.newWaiter(0)
 	err := s.c.followPrefix(ctx, s.group.Prefix(), func(changes []Transition) bool {
 		changed := slices.ContainsFunc(changes, func(t Transition) bool {
@@ -131,7 +133,7 @@ func (s *Shards) observe(ctx context.Context, yield func(ShardsInfo) bool) error
 		if !changed && !slices.ContainsFunc(last.Shards, inHandover) {
 			return true
 		}
-		covered = s.c.Index()
+		covered = cluster.index // the client's index may be from an earlier cluster
 		var locks shardLocks
 		var status shard.Status
 		if readErr = wait.retryThroughOutages(ctx, func(ctx context.Context) (err error) {

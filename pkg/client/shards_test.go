@@ -455,6 +455,7 @@ func TestShardsObserveRoutesKeys(t *testing.T) {
 		r := newWatchRig(t)
 		g := newShardGroup(t, r, 16)
 		router := r.connect(t)
+		router.conn.recordIndex(1 << 40) // as if the client had watched a cluster with a longer log
 		// The locks of a nested group share the prefix.
 		_, err := router.Lock(t.Context(), "shards/g/s/s/1")
 		check(t, err)

@@ -13,6 +13,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 const (
@@ -25,13 +26,20 @@ const (
 	maxBuffered = 1024
 )
 
+// published is a transition and the ID of its cluster, which a leader before 0.5.0 omits.
+type published struct {
+	*coorddv1.Transition
+	cluster string
+}
+
 // subscription buffers the transitions of one lock.
 type subscription struct {
-	sub   *nats.Subscription
-	ready chan struct{} // signaled when drain has something to return
+	sub     *nats.Subscription
+	ready   chan struct{}  // signaled when drain has something to return
+	cluster watchedCluster // not used by receive
 
 	mu       sync.Mutex
-	buffered []*coorddv1.Transition
+	buffered []published
 	missed   bool // transitions were dropped
 }
 
@@ -72,7 +80,7 @@ func (x *subscription) receive(m *nats.Msg) {
 	if malformed || len(x.buffered) == maxBuffered {
 		x.missed = true
 	} else {
-		x.buffered = append(x.buffered, &t)
+		x.buffered = append(x.buffered, published{&t, m.Header.Get(verb.ClusterHeader)})
 	}
 	x.mu.Unlock()
 	select {
@@ -82,7 +90,7 @@ func (x *subscription) receive(m *nats.Msg) {
 }
 
 // drain returns the buffered transitions and whether any were dropped.
-func (x *subscription) drain() (got []*coorddv1.Transition, missed bool) {
+func (x *subscription) drain() (got []published, missed bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	got, missed = x.buffered, x.missed
@@ -136,6 +144,7 @@ func (c *Client) follow(ctx context.Context, cfg config, name string, v view) er
 		return err
 	}
 	defer x.stop()
+	ctx = x.cluster.bind(ctx)
 	timer := c.clock.NewTimer(firstReread)
 	defer timer.Stop()
 	w := c.newCompatWaiter(0)
@@ -182,7 +191,11 @@ func (c *Client) follow(ctx context.Context, cfg config, name string, v view) er
 // catchUp applies the buffered transitions. stale is true if the lock must be reread.
 func catchUp(v view, x *subscription, at position) (_ position, stale, stopped bool) {
 	got, missed := x.drain()
-	for _, t := range got {
+	for _, p := range got {
+		if x.cluster.isOther(p.cluster) {
+			return at, true, false // the reread fails if that cluster has replaced the watched one
+		}
+		t := p.Transition
 		if at.passed(t) {
 			continue
 		}
