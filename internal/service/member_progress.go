@@ -24,6 +24,7 @@ type progressTracker struct {
 	mu      sync.Mutex
 	due     uint64 // the index that every member should have stored
 	samples []commitSample
+	overdue map[raft.MemberID]uint64 // the index of the test write that a member failed to store
 }
 
 type commitSample struct {
@@ -33,7 +34,12 @@ type commitSample struct {
 
 func newProgressTracker(r *leadership) *progressTracker {
 	// A member is behind until its first acknowledgement in this term.
-	return &progressTracker{r: r, responses: make(chan func(), testWriteQueueSize), due: 1}
+	return &progressTracker{
+		r:         r,
+		responses: make(chan func(), testWriteQueueSize),
+		due:       1,
+		overdue:   make(map[raft.MemberID]uint64),
+	}
 }
 
 // sample records the commit index, which is due after health.MaxDelay.
@@ -47,15 +53,15 @@ func (p *progressTracker) sample(now time.Time, commit uint64) {
 	}
 }
 
-// behind returns the names of the members that have not stored the due entry.
+// behind returns the names of the members that have not stored a due entry.
 func (p *progressTracker) behind(st *node.Status) (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if st.Durable < p.due {
+	if st.Durable < max(p.due, p.overdue[st.ID]) {
 		names = append(names, st.Name)
 	}
 	for _, peer := range st.Peers {
-		if peer.Match < p.due && !peer.Leaving {
+		if peer.Match < max(p.due, p.overdue[peer.ID]) && !peer.Leaving {
 			names = append(names, peer.Name)
 		}
 	}
@@ -63,9 +69,9 @@ func (p *progressTracker) behind(st *node.Status) (names []string) {
 	return names
 }
 
-// testWrite appends an entry, and makes it due once the members have stored it or ctx has ended. A
-// stalled disk shows only at a write, and an idle leader writes once a minute. testWrite does not
-// wait for the member except, or for members that are silent or already behind.
+// testWrite appends an entry. A member that has not stored the entry when ctx ends is behind until it
+// has. A stalled disk shows only at a write, and an idle leader writes once a minute. The test omits
+// the member except, and members that are out of contact or already behind.
 func (p *progressTracker) testWrite(ctx context.Context, except raft.MemberID) {
 	s := p.r.s
 	ctx, cancel := context.WithTimeout(ctx, health.MaxDelay)
@@ -97,7 +103,15 @@ func (p *progressTracker) testWrite(ctx context.Context, except raft.MemberID) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.due = max(p.due, min(index, st.Last))
+	index = min(index, st.Last) // the leader may not have appended the entry yet
+	if st.Durable < index {
+		p.overdue[st.ID] = index
+	}
+	for _, peer := range st.Peers {
+		if awaited(peer) {
+			p.overdue[peer.ID] = index
+		}
+	}
 }
 
 // afterTestWrite calls respond after the next test write, or immediately if too many calls wait.

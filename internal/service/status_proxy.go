@@ -14,7 +14,7 @@ import (
 const (
 	// proxyQueueSize limits the cluster status requests waiting to be proxied. Further requests are
 	// not proxied.
-	proxyQueueSize = 8
+	proxyQueueSize = 64
 	// proxyProbeTimeout is how long to wait for a member to respond to a NATS probe.
 	proxyProbeTimeout = 100 * time.Millisecond
 )
@@ -52,14 +52,19 @@ func (r *statusProxy) run() {
 		case <-r.s.ctx.Done():
 			return
 		case msg := <-r.requests:
-			r.forward(msg)
+			// A member that is down prolongs each round, so one round serves all waiting requests.
+			batch := []*nats.Msg{msg}
+			for range len(r.requests) {
+				batch = append(batch, <-r.requests)
+			}
+			r.forward(batch)
 		}
 	}
 }
 
 // forward queries all members concurrently, since most members that are unreachable over NATS are
 // down.
-func (r *statusProxy) forward(msg *nats.Msg) {
+func (r *statusProxy) forward(batch []*nats.Msg) {
 	began := time.Now()
 	if began.Sub(r.allReachedAt) < proxyProbeTimeout {
 		return
@@ -83,8 +88,8 @@ func (r *statusProxy) forward(msg *nats.Msg) {
 				return
 			}
 			status.ToldBy = r.s.cfg.Name
-			if body, err := document.Encode(status, document.IsJSON(document.Normalize(msg.Data))); err == nil {
-				_ = r.s.internalConn.Publish(msg.Reply, body) // fails only on a closed connection
+			for _, msg := range batch {
+				r.s.publishStatus(nats.NewMsg(msg.Reply), status, document.IsJSON(msg.Data))
 			}
 		})
 	}

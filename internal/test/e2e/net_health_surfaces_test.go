@@ -30,11 +30,11 @@ func (e *healthExperiment) awaitAgreement() {
 			queries.Go(func() { errs[i] = query() })
 		}
 		queries.Wait()
-		if err := errors.Join(errs...); err != nil {
-			e.t.Logf("the surfaces do not agree yet: %v", err)
-			return err
+		err := errors.Join(errs...)
+		if err != nil {
+			e.t.Logf("the surfaces do not agree yet: %.300v", err)
 		}
-		return nil
+		return err
 	}))
 }
 
