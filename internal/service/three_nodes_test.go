@@ -284,6 +284,39 @@ func TestStatusOfMemberWithoutNATS(t *testing.T) {
 	}
 }
 
+// A member that never responds prolongs each round of the relay, so requests must share rounds.
+func TestStatusRelayServesConcurrentRequests(t *testing.T) {
+	t.Parallel()
+	var silent atomic.Uint64
+	c, leader, _ := startThree(t, quick, requestPeers, func(_ *cluster, sc *service.Config) {
+		request := sc.RequestPeer
+		sc.RequestPeer = func(ctx context.Context, to raft.MemberID, body []byte) ([]byte, error) {
+			if uint64(to) == silent.Load() {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return request(ctx, to, body)
+		}
+	})
+	others := c.Others(leader)
+	silent.Store(uint64(others[1].ID))
+	c.cutFromNATS(others[0])
+	c.cutFromNATS(others[1])
+	u := c.user(leader)
+	const requests = 40
+	sub, inbox := u.Inbox()
+	for range requests {
+		testenv.Must(t, u.Conn.PublishRequest("coord.cluster.v1.status", inbox, nil))
+	}
+	for relayed := 0; relayed < requests; {
+		st := new(coorddv1.NodeStatus)
+		testenv.Must(t, proto.Unmarshal(u.Message(sub).Data, st))
+		if st.GetName() == others[0].Name {
+			relayed++
+		}
+	}
+}
+
 // Without a quorum there is no leader, and NATS immediately reports "no responders".
 func TestQuorumLossGivesNoResponders(t *testing.T) {
 	t.Parallel()

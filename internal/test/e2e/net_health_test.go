@@ -3,7 +3,9 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -107,7 +109,7 @@ func runHealthExperiment(t *testing.T, size int, fault memberFault, onLeader boo
 		leader := e.healthyLeader()
 		leader.kill()
 		e.noteStopped(leader)
-		if err := e.write(testenv.Timeout); err != nil {
+		if err := e.writeLater(testenv.Timeout); err != nil {
 			t.Fatalf("a write without %s returned %v, although the cluster promised to tolerate that failure", leader.name, err)
 		}
 	}
@@ -123,7 +125,7 @@ func runHealthExperiment(t *testing.T, size int, fault memberFault, onLeader boo
 	if want := fault.name == "stopping"; left != want {
 		t.Fatalf("%s left the cluster as it stopped: %v, want %v", other.name, left, want)
 	}
-	careful = e.write(writesResume) == nil
+	careful = e.writeLater(writesResume) == nil
 	if left {
 		return careful
 	}
@@ -135,7 +137,7 @@ func runHealthExperiment(t *testing.T, size int, fault memberFault, onLeader boo
 		_, err := e.command("member", "remove", e.faulty)
 		return err
 	}))
-	if err := e.write(testenv.Timeout); err != nil {
+	if err := e.writeLater(testenv.Timeout); err != nil {
 		t.Errorf("a write after the removal of %s returned %v, want success", e.faulty, err)
 	}
 	return careful
@@ -150,7 +152,17 @@ func (e *healthExperiment) noteStopped(nd *node) {
 }
 
 func (e *healthExperiment) healthyLeader() *node {
-	return (&cluster{t: e.t, nodes: e.healthy}).waitLeader(nil)
+	var leader *node
+	testenv.Must(e.t, testenv.Poll("a healthy leader", func() (err error) {
+		if leader = (&cluster{nodes: e.healthy}).leader(); leader != nil {
+			return nil
+		}
+		if e.fault.name == "stopping" { // such a member may lead until its delay ends
+			_, err = e.command("leader", "transfer")
+		}
+		return cmp.Or(err, errors.New("no healthy node leads"))
+	}))
+	return leader
 }
 
 func (e *healthExperiment) healthyFollower() *node {
@@ -159,8 +171,10 @@ func (e *healthExperiment) healthyFollower() *node {
 
 func (e *healthExperiment) healthyURLs() string { return (&cluster{nodes: e.healthy}).urls() }
 
-// write acquires and releases a lock through the healthy nodes.
-func (e *healthExperiment) write(limit time.Duration) error {
+// writeLater acquires and releases a lock through the healthy nodes. It first lets the failure take
+// effect, because a leader keeps serving for 2 s after it has lost its NATS routes.
+func (e *healthExperiment) writeLater(limit time.Duration) error {
+	pause(e.t.Context(), 3*time.Second)
 	ctx, cancel := context.WithTimeout(e.t.Context(), limit)
 	defer cancel()
 	c, err := connectApp(ctx, e.profile, e.healthyURLs())
