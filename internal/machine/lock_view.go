@@ -37,6 +37,8 @@ type LockQuery struct {
 	Limit             int        // no limit if ≤ 0
 	Search            *Search    // selects by name; may be nil
 	Window            NameWindow // the zero value selects all names
+
+	Omit func(name string) bool // may be nil
 }
 
 // NameWindow is a range of names. A search examines a bounded number of locks, so in an order other
@@ -158,6 +160,9 @@ func (s *lockScan) byWaiting(table *locks.Table) {
 
 func (s *lockScan) consider(l *locks.Lock) {
 	if s.Elections && (len(l.Holds) == 0 || len(l.Holds[0].Value) == 0) {
+		return
+	}
+	if s.Omit != nil && s.Omit(l.Key[len(s.Namespace)+1:]) {
 		return
 	}
 	next := ranked{s.Order.rank(l), l.Key}

@@ -50,6 +50,9 @@ func Read(ctx context.Context, op *client.Operator, v *verb.Spec, name string, i
 	if once, ok := in.(*coorddv1.LockOnceRequest); ok && once.ByTime != nil {
 		return tooOld("by_time")
 	}
+	if list, ok := in.(*coorddv1.LockListRequest); ok && list.CollapseShards {
+		return tooOld("collapse_shards")
+	}
 	if search, ok := in.(interface{ GetContains() string }); ok && search.GetContains() != "" {
 		return tooOld("substring search")
 	}

@@ -44,7 +44,8 @@ func TestReadDistinguishesAnOldLeaderFromNone(t *testing.T) {
 	serve(verb.IDList, new(nats.Msg))
 	rejection, err := proto.Marshal(&coorddv1.ErrorReply{Error: coorddv1.NewError(coorddv1.CodeBadRequest, "unknown field number 8 in coordd.v1.LockListRequest")})
 	testenv.Must(t, err)
-	for _, v := range []*verb.Spec{verb.LockList, verb.JobList, verb.ShardList, verb.LockOnce, verb.StaleNamespaceTotals} {
+	for _, v := range []*verb.Spec{verb.LockList, verb.JobList, verb.ShardList, verb.LockOnce, verb.StaleNamespaceTotals,
+		verb.StaleLockList} {
 		header := nats.Header{"Nats-Service-Error-Code": {"400"}, "Nats-Service-Error": {"BAD_REQUEST"}}
 		serve(v, &nats.Msg{Data: rejection, Header: header})
 	}
@@ -57,6 +58,7 @@ func TestReadDistinguishesAnOldLeaderFromNone(t *testing.T) {
 		verb.LockOnce:        &coorddv1.LockOnceRequest{ByTime: proto.Bool(false)},
 
 		verb.StaleNamespaceTotals: &coorddv1.TotalsRequest{Health: true},
+		verb.StaleLockList:        &coorddv1.LockListRequest{CollapseShards: true},
 	} {
 		err := read(testenv.Timeout, v, in)
 		e, ok := errors.AsType[*client.Error](err)

@@ -896,7 +896,7 @@ func (x Transition_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Transition_Kind.Descriptor instead.
 func (Transition_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{63, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{64, 0}
 }
 
 type SessionLock_State int32
@@ -945,7 +945,7 @@ func (x SessionLock_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SessionLock_State.Descriptor instead.
 func (SessionLock_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{86, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{87, 0}
 }
 
 type FeedEvent_Kind int32
@@ -1000,7 +1000,7 @@ func (x FeedEvent_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FeedEvent_Kind.Descriptor instead.
 func (FeedEvent_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{101, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{102, 0}
 }
 
 type SequenceConfirmReply_State int32
@@ -1049,7 +1049,7 @@ func (x SequenceConfirmReply_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SequenceConfirmReply_State.Descriptor instead.
 func (SequenceConfirmReply_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{112, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{113, 0}
 }
 
 type Event_Kind int32
@@ -1107,7 +1107,7 @@ func (x Event_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Kind.Descriptor instead.
 func (Event_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{146, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{147, 0}
 }
 
 type MemberEvent_Kind int32
@@ -1180,7 +1180,7 @@ func (x MemberEvent_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemberEvent_Kind.Descriptor instead.
 func (MemberEvent_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{157, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{158, 0}
 }
 
 // Error is the body of a reply that has the header Nats-Service-Error-Code.
@@ -7086,9 +7086,12 @@ type LockListRequest struct {
 	// number of items per request, so a page can be short or empty and still have a next_page_token.
 	Contains string `protobuf:"bytes,8,opt,name=contains,proto3" json:"contains,omitempty"`
 	// unless_digest is the digest of an earlier reply. A reply with the same digest omits the locks.
-	UnlessDigest  string `protobuf:"bytes,9,opt,name=unless_digest,json=unlessDigest,proto3" json:"unless_digest,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	UnlessDigest string `protobuf:"bytes,9,opt,name=unless_digest,json=unlessDigest,proto3" json:"unless_digest,omitempty"`
+	// collapse_shards omits the locks of shard groups, and counts them in the first page's shard_locks.
+	// With contains, the field applies only to the groups whose name contains that text.
+	CollapseShards bool `protobuf:"varint,10,opt,name=collapse_shards,json=collapseShards,proto3" json:"collapse_shards,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *LockListRequest) Reset() {
@@ -7184,6 +7187,13 @@ func (x *LockListRequest) GetUnlessDigest() string {
 	return ""
 }
 
+func (x *LockListRequest) GetCollapseShards() bool {
+	if x != nil {
+		return x.CollapseShards
+	}
+	return false
+}
+
 // LockListReply is one page of locks.
 type LockListReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7196,7 +7206,8 @@ type LockListReply struct {
 	ShardRecords *bool `protobuf:"varint,6,opt,name=shard_records,json=shardRecords,proto3,oneof" json:"shard_records,omitempty"`
 	// digest identifies the listed holds, but not their deadlines or waiters. The field is set along
 	// with shard_records, if one page contains the whole list.
-	Digest        *string `protobuf:"bytes,7,opt,name=digest,proto3,oneof" json:"digest,omitempty"`
+	Digest        *string     `protobuf:"bytes,7,opt,name=digest,proto3,oneof" json:"digest,omitempty"`
+	ShardLocks    *ShardLocks `protobuf:"bytes,8,opt,name=shard_locks,json=shardLocks,proto3,oneof" json:"shard_locks,omitempty"` // only with collapse_shards, and on the first page
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7280,6 +7291,66 @@ func (x *LockListReply) GetDigest() string {
 	return ""
 }
 
+func (x *LockListReply) GetShardLocks() *ShardLocks {
+	if x != nil {
+		return x.ShardLocks
+	}
+	return nil
+}
+
+// ShardLocks counts the locks that collapse_shards omits.
+type ShardLocks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Groups        []*ShardLocks_Group    `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`                            // sorted by name; at most page_size
+	MoreGroups    uint32                 `protobuf:"varint,2,opt,name=more_groups,json=moreGroups,proto3" json:"more_groups,omitempty"` // the number of groups that did not fit
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardLocks) Reset() {
+	*x = ShardLocks{}
+	mi := &file_coordd_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardLocks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardLocks) ProtoMessage() {}
+
+func (x *ShardLocks) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardLocks.ProtoReflect.Descriptor instead.
+func (*ShardLocks) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *ShardLocks) GetGroups() []*ShardLocks_Group {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *ShardLocks) GetMoreGroups() uint32 {
+	if x != nil {
+		return x.MoreGroups
+	}
+	return 0
+}
+
 // Transition is one state change of a lock. lock.why lists transitions, and
 // coord.v1.<ns>.watch.<name> publishes them, always as JSON.
 type Transition struct {
@@ -7308,7 +7379,7 @@ type Transition struct {
 
 func (x *Transition) Reset() {
 	*x = Transition{}
-	mi := &file_coordd_proto_msgTypes[63]
+	mi := &file_coordd_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7320,7 +7391,7 @@ func (x *Transition) String() string {
 func (*Transition) ProtoMessage() {}
 
 func (x *Transition) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[63]
+	mi := &file_coordd_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7333,7 +7404,7 @@ func (x *Transition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transition.ProtoReflect.Descriptor instead.
 func (*Transition) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{63}
+	return file_coordd_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Transition) GetNumber() uint64 {
@@ -7455,7 +7526,7 @@ type LockChangesRequest struct {
 
 func (x *LockChangesRequest) Reset() {
 	*x = LockChangesRequest{}
-	mi := &file_coordd_proto_msgTypes[64]
+	mi := &file_coordd_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7467,7 +7538,7 @@ func (x *LockChangesRequest) String() string {
 func (*LockChangesRequest) ProtoMessage() {}
 
 func (x *LockChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[64]
+	mi := &file_coordd_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7480,7 +7551,7 @@ func (x *LockChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChangesRequest.ProtoReflect.Descriptor instead.
 func (*LockChangesRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{64}
+	return file_coordd_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *LockChangesRequest) GetPrefix() string {
@@ -7532,7 +7603,7 @@ type LockChangesReply struct {
 
 func (x *LockChangesReply) Reset() {
 	*x = LockChangesReply{}
-	mi := &file_coordd_proto_msgTypes[65]
+	mi := &file_coordd_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7544,7 +7615,7 @@ func (x *LockChangesReply) String() string {
 func (*LockChangesReply) ProtoMessage() {}
 
 func (x *LockChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[65]
+	mi := &file_coordd_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7557,7 +7628,7 @@ func (x *LockChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChangesReply.ProtoReflect.Descriptor instead.
 func (*LockChangesReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{65}
+	return file_coordd_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LockChangesReply) GetIndex() uint64 {
@@ -7598,7 +7669,7 @@ type LockWhyRequest struct {
 
 func (x *LockWhyRequest) Reset() {
 	*x = LockWhyRequest{}
-	mi := &file_coordd_proto_msgTypes[66]
+	mi := &file_coordd_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7610,7 +7681,7 @@ func (x *LockWhyRequest) String() string {
 func (*LockWhyRequest) ProtoMessage() {}
 
 func (x *LockWhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[66]
+	mi := &file_coordd_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7623,7 +7694,7 @@ func (x *LockWhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWhyRequest.ProtoReflect.Descriptor instead.
 func (*LockWhyRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{66}
+	return file_coordd_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LockWhyRequest) GetCluster() string {
@@ -7653,7 +7724,7 @@ type LockWhyReply struct {
 
 func (x *LockWhyReply) Reset() {
 	*x = LockWhyReply{}
-	mi := &file_coordd_proto_msgTypes[67]
+	mi := &file_coordd_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7665,7 +7736,7 @@ func (x *LockWhyReply) String() string {
 func (*LockWhyReply) ProtoMessage() {}
 
 func (x *LockWhyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[67]
+	mi := &file_coordd_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7678,7 +7749,7 @@ func (x *LockWhyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWhyReply.ProtoReflect.Descriptor instead.
 func (*LockWhyReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{67}
+	return file_coordd_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *LockWhyReply) GetIndex() uint64 {
@@ -7753,7 +7824,7 @@ type ElectionCampaignRequest struct {
 
 func (x *ElectionCampaignRequest) Reset() {
 	*x = ElectionCampaignRequest{}
-	mi := &file_coordd_proto_msgTypes[68]
+	mi := &file_coordd_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7765,7 +7836,7 @@ func (x *ElectionCampaignRequest) String() string {
 func (*ElectionCampaignRequest) ProtoMessage() {}
 
 func (x *ElectionCampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[68]
+	mi := &file_coordd_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7778,7 +7849,7 @@ func (x *ElectionCampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionCampaignRequest.ProtoReflect.Descriptor instead.
 func (*ElectionCampaignRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{68}
+	return file_coordd_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ElectionCampaignRequest) GetSession() uint64 {
@@ -7889,7 +7960,7 @@ type ElectionObserveRequest struct {
 
 func (x *ElectionObserveRequest) Reset() {
 	*x = ElectionObserveRequest{}
-	mi := &file_coordd_proto_msgTypes[69]
+	mi := &file_coordd_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7901,7 +7972,7 @@ func (x *ElectionObserveRequest) String() string {
 func (*ElectionObserveRequest) ProtoMessage() {}
 
 func (x *ElectionObserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[69]
+	mi := &file_coordd_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7914,7 +7985,7 @@ func (x *ElectionObserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionObserveRequest.ProtoReflect.Descriptor instead.
 func (*ElectionObserveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{69}
+	return file_coordd_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ElectionObserveRequest) GetCluster() string {
@@ -7939,7 +8010,7 @@ type ElectionLeader struct {
 
 func (x *ElectionLeader) Reset() {
 	*x = ElectionLeader{}
-	mi := &file_coordd_proto_msgTypes[70]
+	mi := &file_coordd_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7951,7 +8022,7 @@ func (x *ElectionLeader) String() string {
 func (*ElectionLeader) ProtoMessage() {}
 
 func (x *ElectionLeader) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[70]
+	mi := &file_coordd_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7964,7 +8035,7 @@ func (x *ElectionLeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionLeader.ProtoReflect.Descriptor instead.
 func (*ElectionLeader) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{70}
+	return file_coordd_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ElectionLeader) GetSession() uint64 {
@@ -8022,7 +8093,7 @@ type ElectionObserveReply struct {
 
 func (x *ElectionObserveReply) Reset() {
 	*x = ElectionObserveReply{}
-	mi := &file_coordd_proto_msgTypes[71]
+	mi := &file_coordd_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8034,7 +8105,7 @@ func (x *ElectionObserveReply) String() string {
 func (*ElectionObserveReply) ProtoMessage() {}
 
 func (x *ElectionObserveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[71]
+	mi := &file_coordd_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8047,7 +8118,7 @@ func (x *ElectionObserveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionObserveReply.ProtoReflect.Descriptor instead.
 func (*ElectionObserveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{71}
+	return file_coordd_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ElectionObserveReply) GetIndex() uint64 {
@@ -8090,7 +8161,7 @@ type ElectionProclaimRequest struct {
 
 func (x *ElectionProclaimRequest) Reset() {
 	*x = ElectionProclaimRequest{}
-	mi := &file_coordd_proto_msgTypes[72]
+	mi := &file_coordd_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8102,7 +8173,7 @@ func (x *ElectionProclaimRequest) String() string {
 func (*ElectionProclaimRequest) ProtoMessage() {}
 
 func (x *ElectionProclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[72]
+	mi := &file_coordd_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8115,7 +8186,7 @@ func (x *ElectionProclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionProclaimRequest.ProtoReflect.Descriptor instead.
 func (*ElectionProclaimRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{72}
+	return file_coordd_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ElectionProclaimRequest) GetSession() uint64 {
@@ -8198,7 +8269,7 @@ type ElectionProclaimReply struct {
 
 func (x *ElectionProclaimReply) Reset() {
 	*x = ElectionProclaimReply{}
-	mi := &file_coordd_proto_msgTypes[73]
+	mi := &file_coordd_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8210,7 +8281,7 @@ func (x *ElectionProclaimReply) String() string {
 func (*ElectionProclaimReply) ProtoMessage() {}
 
 func (x *ElectionProclaimReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[73]
+	mi := &file_coordd_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8223,7 +8294,7 @@ func (x *ElectionProclaimReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionProclaimReply.ProtoReflect.Descriptor instead.
 func (*ElectionProclaimReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{73}
+	return file_coordd_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ElectionProclaimReply) GetIndex() uint64 {
@@ -8254,7 +8325,7 @@ type BarrierWaitRequest struct {
 
 func (x *BarrierWaitRequest) Reset() {
 	*x = BarrierWaitRequest{}
-	mi := &file_coordd_proto_msgTypes[74]
+	mi := &file_coordd_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8266,7 +8337,7 @@ func (x *BarrierWaitRequest) String() string {
 func (*BarrierWaitRequest) ProtoMessage() {}
 
 func (x *BarrierWaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[74]
+	mi := &file_coordd_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8279,7 +8350,7 @@ func (x *BarrierWaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierWaitRequest.ProtoReflect.Descriptor instead.
 func (*BarrierWaitRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{74}
+	return file_coordd_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *BarrierWaitRequest) GetSession() uint64 {
@@ -8372,7 +8443,7 @@ type LockResizeRequest struct {
 
 func (x *LockResizeRequest) Reset() {
 	*x = LockResizeRequest{}
-	mi := &file_coordd_proto_msgTypes[75]
+	mi := &file_coordd_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8384,7 +8455,7 @@ func (x *LockResizeRequest) String() string {
 func (*LockResizeRequest) ProtoMessage() {}
 
 func (x *LockResizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[75]
+	mi := &file_coordd_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8397,7 +8468,7 @@ func (x *LockResizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResizeRequest.ProtoReflect.Descriptor instead.
 func (*LockResizeRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{75}
+	return file_coordd_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *LockResizeRequest) GetSession() uint64 {
@@ -8474,7 +8545,7 @@ type LockResizeReply struct {
 
 func (x *LockResizeReply) Reset() {
 	*x = LockResizeReply{}
-	mi := &file_coordd_proto_msgTypes[76]
+	mi := &file_coordd_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8486,7 +8557,7 @@ func (x *LockResizeReply) String() string {
 func (*LockResizeReply) ProtoMessage() {}
 
 func (x *LockResizeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[76]
+	mi := &file_coordd_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8499,7 +8570,7 @@ func (x *LockResizeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResizeReply.ProtoReflect.Descriptor instead.
 func (*LockResizeReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{76}
+	return file_coordd_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *LockResizeReply) GetIndex() uint64 {
@@ -8535,7 +8606,7 @@ type LatchSetRequest struct {
 
 func (x *LatchSetRequest) Reset() {
 	*x = LatchSetRequest{}
-	mi := &file_coordd_proto_msgTypes[77]
+	mi := &file_coordd_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8547,7 +8618,7 @@ func (x *LatchSetRequest) String() string {
 func (*LatchSetRequest) ProtoMessage() {}
 
 func (x *LatchSetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[77]
+	mi := &file_coordd_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8560,7 +8631,7 @@ func (x *LatchSetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchSetRequest.ProtoReflect.Descriptor instead.
 func (*LatchSetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{77}
+	return file_coordd_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *LatchSetRequest) GetSession() uint64 {
@@ -8645,7 +8716,7 @@ type LatchCountDownRequest struct {
 
 func (x *LatchCountDownRequest) Reset() {
 	*x = LatchCountDownRequest{}
-	mi := &file_coordd_proto_msgTypes[78]
+	mi := &file_coordd_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8657,7 +8728,7 @@ func (x *LatchCountDownRequest) String() string {
 func (*LatchCountDownRequest) ProtoMessage() {}
 
 func (x *LatchCountDownRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[78]
+	mi := &file_coordd_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8670,7 +8741,7 @@ func (x *LatchCountDownRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchCountDownRequest.ProtoReflect.Descriptor instead.
 func (*LatchCountDownRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{78}
+	return file_coordd_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *LatchCountDownRequest) GetSession() uint64 {
@@ -8747,7 +8818,7 @@ type LatchReply struct {
 
 func (x *LatchReply) Reset() {
 	*x = LatchReply{}
-	mi := &file_coordd_proto_msgTypes[79]
+	mi := &file_coordd_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8759,7 +8830,7 @@ func (x *LatchReply) String() string {
 func (*LatchReply) ProtoMessage() {}
 
 func (x *LatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[79]
+	mi := &file_coordd_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8772,7 +8843,7 @@ func (x *LatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchReply.ProtoReflect.Descriptor instead.
 func (*LatchReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{79}
+	return file_coordd_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *LatchReply) GetIndex() uint64 {
@@ -8808,7 +8879,7 @@ type LatchWaitRequest struct {
 
 func (x *LatchWaitRequest) Reset() {
 	*x = LatchWaitRequest{}
-	mi := &file_coordd_proto_msgTypes[80]
+	mi := &file_coordd_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8820,7 +8891,7 @@ func (x *LatchWaitRequest) String() string {
 func (*LatchWaitRequest) ProtoMessage() {}
 
 func (x *LatchWaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[80]
+	mi := &file_coordd_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8833,7 +8904,7 @@ func (x *LatchWaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchWaitRequest.ProtoReflect.Descriptor instead.
 func (*LatchWaitRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{80}
+	return file_coordd_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *LatchWaitRequest) GetSession() uint64 {
@@ -8916,7 +8987,7 @@ type SessionInfo struct {
 
 func (x *SessionInfo) Reset() {
 	*x = SessionInfo{}
-	mi := &file_coordd_proto_msgTypes[81]
+	mi := &file_coordd_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8928,7 +8999,7 @@ func (x *SessionInfo) String() string {
 func (*SessionInfo) ProtoMessage() {}
 
 func (x *SessionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[81]
+	mi := &file_coordd_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8941,7 +9012,7 @@ func (x *SessionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionInfo.ProtoReflect.Descriptor instead.
 func (*SessionInfo) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{81}
+	return file_coordd_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SessionInfo) GetSession() uint64 {
@@ -9014,7 +9085,7 @@ type SessionListRequest struct {
 
 func (x *SessionListRequest) Reset() {
 	*x = SessionListRequest{}
-	mi := &file_coordd_proto_msgTypes[82]
+	mi := &file_coordd_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9026,7 +9097,7 @@ func (x *SessionListRequest) String() string {
 func (*SessionListRequest) ProtoMessage() {}
 
 func (x *SessionListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[82]
+	mi := &file_coordd_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9039,7 +9110,7 @@ func (x *SessionListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionListRequest.ProtoReflect.Descriptor instead.
 func (*SessionListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{82}
+	return file_coordd_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SessionListRequest) GetOwner() string {
@@ -9090,7 +9161,7 @@ type SessionListReply struct {
 
 func (x *SessionListReply) Reset() {
 	*x = SessionListReply{}
-	mi := &file_coordd_proto_msgTypes[83]
+	mi := &file_coordd_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9102,7 +9173,7 @@ func (x *SessionListReply) String() string {
 func (*SessionListReply) ProtoMessage() {}
 
 func (x *SessionListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[83]
+	mi := &file_coordd_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9115,7 +9186,7 @@ func (x *SessionListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionListReply.ProtoReflect.Descriptor instead.
 func (*SessionListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{83}
+	return file_coordd_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SessionListReply) GetIndex() uint64 {
@@ -9159,7 +9230,7 @@ type SessionGetRequest struct {
 
 func (x *SessionGetRequest) Reset() {
 	*x = SessionGetRequest{}
-	mi := &file_coordd_proto_msgTypes[84]
+	mi := &file_coordd_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9171,7 +9242,7 @@ func (x *SessionGetRequest) String() string {
 func (*SessionGetRequest) ProtoMessage() {}
 
 func (x *SessionGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[84]
+	mi := &file_coordd_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9184,7 +9255,7 @@ func (x *SessionGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionGetRequest.ProtoReflect.Descriptor instead.
 func (*SessionGetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{84}
+	return file_coordd_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SessionGetRequest) GetSession() uint64 {
@@ -9230,7 +9301,7 @@ type SessionGetReply struct {
 
 func (x *SessionGetReply) Reset() {
 	*x = SessionGetReply{}
-	mi := &file_coordd_proto_msgTypes[85]
+	mi := &file_coordd_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9242,7 +9313,7 @@ func (x *SessionGetReply) String() string {
 func (*SessionGetReply) ProtoMessage() {}
 
 func (x *SessionGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[85]
+	mi := &file_coordd_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9255,7 +9326,7 @@ func (x *SessionGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionGetReply.ProtoReflect.Descriptor instead.
 func (*SessionGetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{85}
+	return file_coordd_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SessionGetReply) GetIndex() uint64 {
@@ -9314,7 +9385,7 @@ type SessionLock struct {
 
 func (x *SessionLock) Reset() {
 	*x = SessionLock{}
-	mi := &file_coordd_proto_msgTypes[86]
+	mi := &file_coordd_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9326,7 +9397,7 @@ func (x *SessionLock) String() string {
 func (*SessionLock) ProtoMessage() {}
 
 func (x *SessionLock) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[86]
+	mi := &file_coordd_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9339,7 +9410,7 @@ func (x *SessionLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionLock.ProtoReflect.Descriptor instead.
 func (*SessionLock) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{86}
+	return file_coordd_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SessionLock) GetName() string {
@@ -9388,7 +9459,7 @@ type TotalsRequest struct {
 
 func (x *TotalsRequest) Reset() {
 	*x = TotalsRequest{}
-	mi := &file_coordd_proto_msgTypes[87]
+	mi := &file_coordd_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9400,7 +9471,7 @@ func (x *TotalsRequest) String() string {
 func (*TotalsRequest) ProtoMessage() {}
 
 func (x *TotalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[87]
+	mi := &file_coordd_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9413,7 +9484,7 @@ func (x *TotalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TotalsRequest.ProtoReflect.Descriptor instead.
 func (*TotalsRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{87}
+	return file_coordd_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *TotalsRequest) GetCluster() string {
@@ -9447,7 +9518,7 @@ type TotalsReply struct {
 
 func (x *TotalsReply) Reset() {
 	*x = TotalsReply{}
-	mi := &file_coordd_proto_msgTypes[88]
+	mi := &file_coordd_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9459,7 +9530,7 @@ func (x *TotalsReply) String() string {
 func (*TotalsReply) ProtoMessage() {}
 
 func (x *TotalsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[88]
+	mi := &file_coordd_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9472,7 +9543,7 @@ func (x *TotalsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TotalsReply.ProtoReflect.Descriptor instead.
 func (*TotalsReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{88}
+	return file_coordd_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *TotalsReply) GetIndex() uint64 {
@@ -9543,7 +9614,7 @@ type JobTotals struct {
 
 func (x *JobTotals) Reset() {
 	*x = JobTotals{}
-	mi := &file_coordd_proto_msgTypes[89]
+	mi := &file_coordd_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9555,7 +9626,7 @@ func (x *JobTotals) String() string {
 func (*JobTotals) ProtoMessage() {}
 
 func (x *JobTotals) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[89]
+	mi := &file_coordd_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9568,7 +9639,7 @@ func (x *JobTotals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobTotals.ProtoReflect.Descriptor instead.
 func (*JobTotals) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{89}
+	return file_coordd_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *JobTotals) GetFailing() uint32 {
@@ -9604,7 +9675,7 @@ type ShardTotals struct {
 
 func (x *ShardTotals) Reset() {
 	*x = ShardTotals{}
-	mi := &file_coordd_proto_msgTypes[90]
+	mi := &file_coordd_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9616,7 +9687,7 @@ func (x *ShardTotals) String() string {
 func (*ShardTotals) ProtoMessage() {}
 
 func (x *ShardTotals) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[90]
+	mi := &file_coordd_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9629,7 +9700,7 @@ func (x *ShardTotals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardTotals.ProtoReflect.Descriptor instead.
 func (*ShardTotals) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{90}
+	return file_coordd_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ShardTotals) GetDegraded() uint32 {
@@ -9670,7 +9741,7 @@ type QuotaAmounts struct {
 
 func (x *QuotaAmounts) Reset() {
 	*x = QuotaAmounts{}
-	mi := &file_coordd_proto_msgTypes[91]
+	mi := &file_coordd_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9682,7 +9753,7 @@ func (x *QuotaAmounts) String() string {
 func (*QuotaAmounts) ProtoMessage() {}
 
 func (x *QuotaAmounts) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[91]
+	mi := &file_coordd_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9695,7 +9766,7 @@ func (x *QuotaAmounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaAmounts.ProtoReflect.Descriptor instead.
 func (*QuotaAmounts) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{91}
+	return file_coordd_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *QuotaAmounts) GetSessions() uint64 {
@@ -9767,7 +9838,7 @@ type NamespaceQuota struct {
 
 func (x *NamespaceQuota) Reset() {
 	*x = NamespaceQuota{}
-	mi := &file_coordd_proto_msgTypes[92]
+	mi := &file_coordd_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9779,7 +9850,7 @@ func (x *NamespaceQuota) String() string {
 func (*NamespaceQuota) ProtoMessage() {}
 
 func (x *NamespaceQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[92]
+	mi := &file_coordd_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9792,7 +9863,7 @@ func (x *NamespaceQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceQuota.ProtoReflect.Descriptor instead.
 func (*NamespaceQuota) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{92}
+	return file_coordd_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *NamespaceQuota) GetNamespace() string {
@@ -9843,7 +9914,7 @@ type QuotaSetRequest struct {
 
 func (x *QuotaSetRequest) Reset() {
 	*x = QuotaSetRequest{}
-	mi := &file_coordd_proto_msgTypes[93]
+	mi := &file_coordd_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9855,7 +9926,7 @@ func (x *QuotaSetRequest) String() string {
 func (*QuotaSetRequest) ProtoMessage() {}
 
 func (x *QuotaSetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[93]
+	mi := &file_coordd_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9868,7 +9939,7 @@ func (x *QuotaSetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSetRequest.ProtoReflect.Descriptor instead.
 func (*QuotaSetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{93}
+	return file_coordd_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *QuotaSetRequest) GetNamespace() string {
@@ -9958,7 +10029,7 @@ type QuotaSetReply struct {
 
 func (x *QuotaSetReply) Reset() {
 	*x = QuotaSetReply{}
-	mi := &file_coordd_proto_msgTypes[94]
+	mi := &file_coordd_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9970,7 +10041,7 @@ func (x *QuotaSetReply) String() string {
 func (*QuotaSetReply) ProtoMessage() {}
 
 func (x *QuotaSetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[94]
+	mi := &file_coordd_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9983,7 +10054,7 @@ func (x *QuotaSetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSetReply.ProtoReflect.Descriptor instead.
 func (*QuotaSetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{94}
+	return file_coordd_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *QuotaSetReply) GetIndex() uint64 {
@@ -10003,7 +10074,7 @@ type QuotaGetRequest struct {
 
 func (x *QuotaGetRequest) Reset() {
 	*x = QuotaGetRequest{}
-	mi := &file_coordd_proto_msgTypes[95]
+	mi := &file_coordd_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10015,7 +10086,7 @@ func (x *QuotaGetRequest) String() string {
 func (*QuotaGetRequest) ProtoMessage() {}
 
 func (x *QuotaGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[95]
+	mi := &file_coordd_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10028,7 +10099,7 @@ func (x *QuotaGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaGetRequest.ProtoReflect.Descriptor instead.
 func (*QuotaGetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{95}
+	return file_coordd_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *QuotaGetRequest) GetCluster() string {
@@ -10049,7 +10120,7 @@ type QuotaGetReply struct {
 
 func (x *QuotaGetReply) Reset() {
 	*x = QuotaGetReply{}
-	mi := &file_coordd_proto_msgTypes[96]
+	mi := &file_coordd_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10061,7 +10132,7 @@ func (x *QuotaGetReply) String() string {
 func (*QuotaGetReply) ProtoMessage() {}
 
 func (x *QuotaGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[96]
+	mi := &file_coordd_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10074,7 +10145,7 @@ func (x *QuotaGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaGetReply.ProtoReflect.Descriptor instead.
 func (*QuotaGetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{96}
+	return file_coordd_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *QuotaGetReply) GetIndex() uint64 {
@@ -10104,7 +10175,7 @@ type QuotaListRequest struct {
 
 func (x *QuotaListRequest) Reset() {
 	*x = QuotaListRequest{}
-	mi := &file_coordd_proto_msgTypes[97]
+	mi := &file_coordd_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10116,7 +10187,7 @@ func (x *QuotaListRequest) String() string {
 func (*QuotaListRequest) ProtoMessage() {}
 
 func (x *QuotaListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[97]
+	mi := &file_coordd_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10129,7 +10200,7 @@ func (x *QuotaListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaListRequest.ProtoReflect.Descriptor instead.
 func (*QuotaListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{97}
+	return file_coordd_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *QuotaListRequest) GetPageSize() uint32 {
@@ -10165,7 +10236,7 @@ type QuotaListReply struct {
 
 func (x *QuotaListReply) Reset() {
 	*x = QuotaListReply{}
-	mi := &file_coordd_proto_msgTypes[98]
+	mi := &file_coordd_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10177,7 +10248,7 @@ func (x *QuotaListReply) String() string {
 func (*QuotaListReply) ProtoMessage() {}
 
 func (x *QuotaListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[98]
+	mi := &file_coordd_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10190,7 +10261,7 @@ func (x *QuotaListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaListReply.ProtoReflect.Descriptor instead.
 func (*QuotaListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{98}
+	return file_coordd_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *QuotaListReply) GetIndex() uint64 {
@@ -10227,7 +10298,7 @@ type FeedRequest struct {
 
 func (x *FeedRequest) Reset() {
 	*x = FeedRequest{}
-	mi := &file_coordd_proto_msgTypes[99]
+	mi := &file_coordd_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10239,7 +10310,7 @@ func (x *FeedRequest) String() string {
 func (*FeedRequest) ProtoMessage() {}
 
 func (x *FeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[99]
+	mi := &file_coordd_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10252,7 +10323,7 @@ func (x *FeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
 func (*FeedRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{99}
+	return file_coordd_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *FeedRequest) GetAfter() string {
@@ -10290,7 +10361,7 @@ type FeedReply struct {
 
 func (x *FeedReply) Reset() {
 	*x = FeedReply{}
-	mi := &file_coordd_proto_msgTypes[100]
+	mi := &file_coordd_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10302,7 +10373,7 @@ func (x *FeedReply) String() string {
 func (*FeedReply) ProtoMessage() {}
 
 func (x *FeedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[100]
+	mi := &file_coordd_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10315,7 +10386,7 @@ func (x *FeedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedReply.ProtoReflect.Descriptor instead.
 func (*FeedReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{100}
+	return file_coordd_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *FeedReply) GetIndex() uint64 {
@@ -10373,7 +10444,7 @@ type FeedEvent struct {
 
 func (x *FeedEvent) Reset() {
 	*x = FeedEvent{}
-	mi := &file_coordd_proto_msgTypes[101]
+	mi := &file_coordd_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10385,7 +10456,7 @@ func (x *FeedEvent) String() string {
 func (*FeedEvent) ProtoMessage() {}
 
 func (x *FeedEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[101]
+	mi := &file_coordd_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10398,7 +10469,7 @@ func (x *FeedEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedEvent.ProtoReflect.Descriptor instead.
 func (*FeedEvent) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{101}
+	return file_coordd_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *FeedEvent) GetId() string {
@@ -10507,7 +10578,7 @@ type Sequence struct {
 
 func (x *Sequence) Reset() {
 	*x = Sequence{}
-	mi := &file_coordd_proto_msgTypes[102]
+	mi := &file_coordd_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10519,7 +10590,7 @@ func (x *Sequence) String() string {
 func (*Sequence) ProtoMessage() {}
 
 func (x *Sequence) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[102]
+	mi := &file_coordd_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10532,7 +10603,7 @@ func (x *Sequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sequence.ProtoReflect.Descriptor instead.
 func (*Sequence) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{102}
+	return file_coordd_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Sequence) GetName() string {
@@ -10674,7 +10745,7 @@ type SequenceCreateRequest struct {
 
 func (x *SequenceCreateRequest) Reset() {
 	*x = SequenceCreateRequest{}
-	mi := &file_coordd_proto_msgTypes[103]
+	mi := &file_coordd_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10686,7 +10757,7 @@ func (x *SequenceCreateRequest) String() string {
 func (*SequenceCreateRequest) ProtoMessage() {}
 
 func (x *SequenceCreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[103]
+	mi := &file_coordd_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10699,7 +10770,7 @@ func (x *SequenceCreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceCreateRequest.ProtoReflect.Descriptor instead.
 func (*SequenceCreateRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{103}
+	return file_coordd_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *SequenceCreateRequest) GetSession() uint64 {
@@ -10834,7 +10905,7 @@ type SequenceAllocRequest struct {
 
 func (x *SequenceAllocRequest) Reset() {
 	*x = SequenceAllocRequest{}
-	mi := &file_coordd_proto_msgTypes[104]
+	mi := &file_coordd_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10846,7 +10917,7 @@ func (x *SequenceAllocRequest) String() string {
 func (*SequenceAllocRequest) ProtoMessage() {}
 
 func (x *SequenceAllocRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[104]
+	mi := &file_coordd_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10859,7 +10930,7 @@ func (x *SequenceAllocRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAllocRequest.ProtoReflect.Descriptor instead.
 func (*SequenceAllocRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{104}
+	return file_coordd_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SequenceAllocRequest) GetSession() uint64 {
@@ -10955,7 +11026,7 @@ type SequenceAllocReply struct {
 
 func (x *SequenceAllocReply) Reset() {
 	*x = SequenceAllocReply{}
-	mi := &file_coordd_proto_msgTypes[105]
+	mi := &file_coordd_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10967,7 +11038,7 @@ func (x *SequenceAllocReply) String() string {
 func (*SequenceAllocReply) ProtoMessage() {}
 
 func (x *SequenceAllocReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[105]
+	mi := &file_coordd_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10980,7 +11051,7 @@ func (x *SequenceAllocReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAllocReply.ProtoReflect.Descriptor instead.
 func (*SequenceAllocReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{105}
+	return file_coordd_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SequenceAllocReply) GetIndex() uint64 {
@@ -11050,7 +11121,7 @@ type SequenceAdvanceRequest struct {
 
 func (x *SequenceAdvanceRequest) Reset() {
 	*x = SequenceAdvanceRequest{}
-	mi := &file_coordd_proto_msgTypes[106]
+	mi := &file_coordd_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11062,7 +11133,7 @@ func (x *SequenceAdvanceRequest) String() string {
 func (*SequenceAdvanceRequest) ProtoMessage() {}
 
 func (x *SequenceAdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[106]
+	mi := &file_coordd_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11075,7 +11146,7 @@ func (x *SequenceAdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAdvanceRequest.ProtoReflect.Descriptor instead.
 func (*SequenceAdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{106}
+	return file_coordd_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SequenceAdvanceRequest) GetSession() uint64 {
@@ -11159,7 +11230,7 @@ type SequenceRequest struct {
 
 func (x *SequenceRequest) Reset() {
 	*x = SequenceRequest{}
-	mi := &file_coordd_proto_msgTypes[107]
+	mi := &file_coordd_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11171,7 +11242,7 @@ func (x *SequenceRequest) String() string {
 func (*SequenceRequest) ProtoMessage() {}
 
 func (x *SequenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[107]
+	mi := &file_coordd_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11184,7 +11255,7 @@ func (x *SequenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceRequest.ProtoReflect.Descriptor instead.
 func (*SequenceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{107}
+	return file_coordd_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SequenceRequest) GetSession() uint64 {
@@ -11261,7 +11332,7 @@ type SequenceReply struct {
 
 func (x *SequenceReply) Reset() {
 	*x = SequenceReply{}
-	mi := &file_coordd_proto_msgTypes[108]
+	mi := &file_coordd_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11273,7 +11344,7 @@ func (x *SequenceReply) String() string {
 func (*SequenceReply) ProtoMessage() {}
 
 func (x *SequenceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[108]
+	mi := &file_coordd_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11286,7 +11357,7 @@ func (x *SequenceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReply.ProtoReflect.Descriptor instead.
 func (*SequenceReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{108}
+	return file_coordd_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *SequenceReply) GetIndex() uint64 {
@@ -11322,7 +11393,7 @@ type SequenceReserveRequest struct {
 
 func (x *SequenceReserveRequest) Reset() {
 	*x = SequenceReserveRequest{}
-	mi := &file_coordd_proto_msgTypes[109]
+	mi := &file_coordd_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11334,7 +11405,7 @@ func (x *SequenceReserveRequest) String() string {
 func (*SequenceReserveRequest) ProtoMessage() {}
 
 func (x *SequenceReserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[109]
+	mi := &file_coordd_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11347,7 +11418,7 @@ func (x *SequenceReserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReserveRequest.ProtoReflect.Descriptor instead.
 func (*SequenceReserveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{109}
+	return file_coordd_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SequenceReserveRequest) GetSession() uint64 {
@@ -11420,7 +11491,7 @@ type SequenceReserveReply struct {
 
 func (x *SequenceReserveReply) Reset() {
 	*x = SequenceReserveReply{}
-	mi := &file_coordd_proto_msgTypes[110]
+	mi := &file_coordd_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11432,7 +11503,7 @@ func (x *SequenceReserveReply) String() string {
 func (*SequenceReserveReply) ProtoMessage() {}
 
 func (x *SequenceReserveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[110]
+	mi := &file_coordd_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11445,7 +11516,7 @@ func (x *SequenceReserveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReserveReply.ProtoReflect.Descriptor instead.
 func (*SequenceReserveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{110}
+	return file_coordd_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *SequenceReserveReply) GetIndex() uint64 {
@@ -11504,7 +11575,7 @@ type SequenceConfirmRequest struct {
 
 func (x *SequenceConfirmRequest) Reset() {
 	*x = SequenceConfirmRequest{}
-	mi := &file_coordd_proto_msgTypes[111]
+	mi := &file_coordd_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11516,7 +11587,7 @@ func (x *SequenceConfirmRequest) String() string {
 func (*SequenceConfirmRequest) ProtoMessage() {}
 
 func (x *SequenceConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[111]
+	mi := &file_coordd_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11529,7 +11600,7 @@ func (x *SequenceConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceConfirmRequest.ProtoReflect.Descriptor instead.
 func (*SequenceConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{111}
+	return file_coordd_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SequenceConfirmRequest) GetSession() uint64 {
@@ -11620,7 +11691,7 @@ type SequenceConfirmReply struct {
 
 func (x *SequenceConfirmReply) Reset() {
 	*x = SequenceConfirmReply{}
-	mi := &file_coordd_proto_msgTypes[112]
+	mi := &file_coordd_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11632,7 +11703,7 @@ func (x *SequenceConfirmReply) String() string {
 func (*SequenceConfirmReply) ProtoMessage() {}
 
 func (x *SequenceConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[112]
+	mi := &file_coordd_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11645,7 +11716,7 @@ func (x *SequenceConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceConfirmReply.ProtoReflect.Descriptor instead.
 func (*SequenceConfirmReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{112}
+	return file_coordd_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SequenceConfirmReply) GetIndex() uint64 {
@@ -11684,7 +11755,7 @@ type IdNextRequest struct {
 
 func (x *IdNextRequest) Reset() {
 	*x = IdNextRequest{}
-	mi := &file_coordd_proto_msgTypes[113]
+	mi := &file_coordd_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11696,7 +11767,7 @@ func (x *IdNextRequest) String() string {
 func (*IdNextRequest) ProtoMessage() {}
 
 func (x *IdNextRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[113]
+	mi := &file_coordd_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11709,7 +11780,7 @@ func (x *IdNextRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdNextRequest.ProtoReflect.Descriptor instead.
 func (*IdNextRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{113}
+	return file_coordd_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *IdNextRequest) GetSession() uint64 {
@@ -11793,7 +11864,7 @@ type IdNextReply struct {
 
 func (x *IdNextReply) Reset() {
 	*x = IdNextReply{}
-	mi := &file_coordd_proto_msgTypes[114]
+	mi := &file_coordd_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11805,7 +11876,7 @@ func (x *IdNextReply) String() string {
 func (*IdNextReply) ProtoMessage() {}
 
 func (x *IdNextReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[114]
+	mi := &file_coordd_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11818,7 +11889,7 @@ func (x *IdNextReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdNextReply.ProtoReflect.Descriptor instead.
 func (*IdNextReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{114}
+	return file_coordd_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *IdNextReply) GetIndex() uint64 {
@@ -11849,7 +11920,7 @@ type IdInspectRequest struct {
 
 func (x *IdInspectRequest) Reset() {
 	*x = IdInspectRequest{}
-	mi := &file_coordd_proto_msgTypes[115]
+	mi := &file_coordd_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11861,7 +11932,7 @@ func (x *IdInspectRequest) String() string {
 func (*IdInspectRequest) ProtoMessage() {}
 
 func (x *IdInspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[115]
+	mi := &file_coordd_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11874,7 +11945,7 @@ func (x *IdInspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdInspectRequest.ProtoReflect.Descriptor instead.
 func (*IdInspectRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{115}
+	return file_coordd_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *IdInspectRequest) GetId() string {
@@ -11910,7 +11981,7 @@ type IdInspectReply struct {
 
 func (x *IdInspectReply) Reset() {
 	*x = IdInspectReply{}
-	mi := &file_coordd_proto_msgTypes[116]
+	mi := &file_coordd_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11922,7 +11993,7 @@ func (x *IdInspectReply) String() string {
 func (*IdInspectReply) ProtoMessage() {}
 
 func (x *IdInspectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[116]
+	mi := &file_coordd_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11935,7 +12006,7 @@ func (x *IdInspectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdInspectReply.ProtoReflect.Descriptor instead.
 func (*IdInspectReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{116}
+	return file_coordd_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *IdInspectReply) GetIndex() uint64 {
@@ -11981,7 +12052,7 @@ type IdParts struct {
 
 func (x *IdParts) Reset() {
 	*x = IdParts{}
-	mi := &file_coordd_proto_msgTypes[117]
+	mi := &file_coordd_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11993,7 +12064,7 @@ func (x *IdParts) String() string {
 func (*IdParts) ProtoMessage() {}
 
 func (x *IdParts) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[117]
+	mi := &file_coordd_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12006,7 +12077,7 @@ func (x *IdParts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdParts.ProtoReflect.Descriptor instead.
 func (*IdParts) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{117}
+	return file_coordd_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *IdParts) GetId() string {
@@ -12099,7 +12170,7 @@ type IdOrigin struct {
 
 func (x *IdOrigin) Reset() {
 	*x = IdOrigin{}
-	mi := &file_coordd_proto_msgTypes[118]
+	mi := &file_coordd_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12111,7 +12182,7 @@ func (x *IdOrigin) String() string {
 func (*IdOrigin) ProtoMessage() {}
 
 func (x *IdOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[118]
+	mi := &file_coordd_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12124,7 +12195,7 @@ func (x *IdOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdOrigin.ProtoReflect.Descriptor instead.
 func (*IdOrigin) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{118}
+	return file_coordd_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *IdOrigin) GetKnown() bool {
@@ -12240,7 +12311,7 @@ type IdWhoseRequest struct {
 
 func (x *IdWhoseRequest) Reset() {
 	*x = IdWhoseRequest{}
-	mi := &file_coordd_proto_msgTypes[119]
+	mi := &file_coordd_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12252,7 +12323,7 @@ func (x *IdWhoseRequest) String() string {
 func (*IdWhoseRequest) ProtoMessage() {}
 
 func (x *IdWhoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[119]
+	mi := &file_coordd_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12265,7 +12336,7 @@ func (x *IdWhoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdWhoseRequest.ProtoReflect.Descriptor instead.
 func (*IdWhoseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{119}
+	return file_coordd_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *IdWhoseRequest) GetNumber() int64 {
@@ -12307,7 +12378,7 @@ type IdWhoseReply struct {
 
 func (x *IdWhoseReply) Reset() {
 	*x = IdWhoseReply{}
-	mi := &file_coordd_proto_msgTypes[120]
+	mi := &file_coordd_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12319,7 +12390,7 @@ func (x *IdWhoseReply) String() string {
 func (*IdWhoseReply) ProtoMessage() {}
 
 func (x *IdWhoseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[120]
+	mi := &file_coordd_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12332,7 +12403,7 @@ func (x *IdWhoseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdWhoseReply.ProtoReflect.Descriptor instead.
 func (*IdWhoseReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{120}
+	return file_coordd_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *IdWhoseReply) GetIndex() uint64 {
@@ -12375,7 +12446,7 @@ type WorkerAcquireRequest struct {
 
 func (x *WorkerAcquireRequest) Reset() {
 	*x = WorkerAcquireRequest{}
-	mi := &file_coordd_proto_msgTypes[121]
+	mi := &file_coordd_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12387,7 +12458,7 @@ func (x *WorkerAcquireRequest) String() string {
 func (*WorkerAcquireRequest) ProtoMessage() {}
 
 func (x *WorkerAcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[121]
+	mi := &file_coordd_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12400,7 +12471,7 @@ func (x *WorkerAcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcquireRequest.ProtoReflect.Descriptor instead.
 func (*WorkerAcquireRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{121}
+	return file_coordd_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *WorkerAcquireRequest) GetSession() uint64 {
@@ -12500,7 +12571,7 @@ type WorkerExtendRequest struct {
 
 func (x *WorkerExtendRequest) Reset() {
 	*x = WorkerExtendRequest{}
-	mi := &file_coordd_proto_msgTypes[122]
+	mi := &file_coordd_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12512,7 +12583,7 @@ func (x *WorkerExtendRequest) String() string {
 func (*WorkerExtendRequest) ProtoMessage() {}
 
 func (x *WorkerExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[122]
+	mi := &file_coordd_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12525,7 +12596,7 @@ func (x *WorkerExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerExtendRequest.ProtoReflect.Descriptor instead.
 func (*WorkerExtendRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{122}
+	return file_coordd_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *WorkerExtendRequest) GetSession() uint64 {
@@ -12615,7 +12686,7 @@ type WorkerReply struct {
 
 func (x *WorkerReply) Reset() {
 	*x = WorkerReply{}
-	mi := &file_coordd_proto_msgTypes[123]
+	mi := &file_coordd_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12627,7 +12698,7 @@ func (x *WorkerReply) String() string {
 func (*WorkerReply) ProtoMessage() {}
 
 func (x *WorkerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[123]
+	mi := &file_coordd_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12640,7 +12711,7 @@ func (x *WorkerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReply.ProtoReflect.Descriptor instead.
 func (*WorkerReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{123}
+	return file_coordd_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *WorkerReply) GetIndex() uint64 {
@@ -12715,7 +12786,7 @@ type WorkerReleaseRequest struct {
 
 func (x *WorkerReleaseRequest) Reset() {
 	*x = WorkerReleaseRequest{}
-	mi := &file_coordd_proto_msgTypes[124]
+	mi := &file_coordd_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12727,7 +12798,7 @@ func (x *WorkerReleaseRequest) String() string {
 func (*WorkerReleaseRequest) ProtoMessage() {}
 
 func (x *WorkerReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[124]
+	mi := &file_coordd_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12740,7 +12811,7 @@ func (x *WorkerReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReleaseRequest.ProtoReflect.Descriptor instead.
 func (*WorkerReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{124}
+	return file_coordd_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *WorkerReleaseRequest) GetSession() uint64 {
@@ -12830,7 +12901,7 @@ type WorkerReleaseReply struct {
 
 func (x *WorkerReleaseReply) Reset() {
 	*x = WorkerReleaseReply{}
-	mi := &file_coordd_proto_msgTypes[125]
+	mi := &file_coordd_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12842,7 +12913,7 @@ func (x *WorkerReleaseReply) String() string {
 func (*WorkerReleaseReply) ProtoMessage() {}
 
 func (x *WorkerReleaseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[125]
+	mi := &file_coordd_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12855,7 +12926,7 @@ func (x *WorkerReleaseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReleaseReply.ProtoReflect.Descriptor instead.
 func (*WorkerReleaseReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{125}
+	return file_coordd_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *WorkerReleaseReply) GetIndex() uint64 {
@@ -12875,7 +12946,7 @@ type WorkerPoolRequest struct {
 
 func (x *WorkerPoolRequest) Reset() {
 	*x = WorkerPoolRequest{}
-	mi := &file_coordd_proto_msgTypes[126]
+	mi := &file_coordd_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12887,7 +12958,7 @@ func (x *WorkerPoolRequest) String() string {
 func (*WorkerPoolRequest) ProtoMessage() {}
 
 func (x *WorkerPoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[126]
+	mi := &file_coordd_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12900,7 +12971,7 @@ func (x *WorkerPoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolRequest.ProtoReflect.Descriptor instead.
 func (*WorkerPoolRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{126}
+	return file_coordd_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *WorkerPoolRequest) GetCluster() string {
@@ -12927,7 +12998,7 @@ type WorkerPool struct {
 
 func (x *WorkerPool) Reset() {
 	*x = WorkerPool{}
-	mi := &file_coordd_proto_msgTypes[127]
+	mi := &file_coordd_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12939,7 +13010,7 @@ func (x *WorkerPool) String() string {
 func (*WorkerPool) ProtoMessage() {}
 
 func (x *WorkerPool) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[127]
+	mi := &file_coordd_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12952,7 +13023,7 @@ func (x *WorkerPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPool.ProtoReflect.Descriptor instead.
 func (*WorkerPool) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{127}
+	return file_coordd_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *WorkerPool) GetName() string {
@@ -13007,7 +13078,7 @@ type WorkerSlot struct {
 
 func (x *WorkerSlot) Reset() {
 	*x = WorkerSlot{}
-	mi := &file_coordd_proto_msgTypes[128]
+	mi := &file_coordd_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13019,7 +13090,7 @@ func (x *WorkerSlot) String() string {
 func (*WorkerSlot) ProtoMessage() {}
 
 func (x *WorkerSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[128]
+	mi := &file_coordd_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13032,7 +13103,7 @@ func (x *WorkerSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerSlot.ProtoReflect.Descriptor instead.
 func (*WorkerSlot) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{128}
+	return file_coordd_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *WorkerSlot) GetWorker() uint32 {
@@ -13095,7 +13166,7 @@ type WorkerPoolReply struct {
 
 func (x *WorkerPoolReply) Reset() {
 	*x = WorkerPoolReply{}
-	mi := &file_coordd_proto_msgTypes[129]
+	mi := &file_coordd_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13107,7 +13178,7 @@ func (x *WorkerPoolReply) String() string {
 func (*WorkerPoolReply) ProtoMessage() {}
 
 func (x *WorkerPoolReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[129]
+	mi := &file_coordd_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13120,7 +13191,7 @@ func (x *WorkerPoolReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolReply.ProtoReflect.Descriptor instead.
 func (*WorkerPoolReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{129}
+	return file_coordd_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *WorkerPoolReply) GetIndex() uint64 {
@@ -13150,7 +13221,7 @@ type WorkerPoolListRequest struct {
 
 func (x *WorkerPoolListRequest) Reset() {
 	*x = WorkerPoolListRequest{}
-	mi := &file_coordd_proto_msgTypes[130]
+	mi := &file_coordd_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13162,7 +13233,7 @@ func (x *WorkerPoolListRequest) String() string {
 func (*WorkerPoolListRequest) ProtoMessage() {}
 
 func (x *WorkerPoolListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[130]
+	mi := &file_coordd_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13175,7 +13246,7 @@ func (x *WorkerPoolListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolListRequest.ProtoReflect.Descriptor instead.
 func (*WorkerPoolListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{130}
+	return file_coordd_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *WorkerPoolListRequest) GetPrefix() string {
@@ -13221,7 +13292,7 @@ type WorkerPoolListReply struct {
 
 func (x *WorkerPoolListReply) Reset() {
 	*x = WorkerPoolListReply{}
-	mi := &file_coordd_proto_msgTypes[131]
+	mi := &file_coordd_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13233,7 +13304,7 @@ func (x *WorkerPoolListReply) String() string {
 func (*WorkerPoolListReply) ProtoMessage() {}
 
 func (x *WorkerPoolListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[131]
+	mi := &file_coordd_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13246,7 +13317,7 @@ func (x *WorkerPoolListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolListReply.ProtoReflect.Descriptor instead.
 func (*WorkerPoolListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{131}
+	return file_coordd_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *WorkerPoolListReply) GetIndex() uint64 {
@@ -13291,7 +13362,7 @@ type WorkerWhoseRequest struct {
 
 func (x *WorkerWhoseRequest) Reset() {
 	*x = WorkerWhoseRequest{}
-	mi := &file_coordd_proto_msgTypes[132]
+	mi := &file_coordd_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13303,7 +13374,7 @@ func (x *WorkerWhoseRequest) String() string {
 func (*WorkerWhoseRequest) ProtoMessage() {}
 
 func (x *WorkerWhoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[132]
+	mi := &file_coordd_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13316,7 +13387,7 @@ func (x *WorkerWhoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerWhoseRequest.ProtoReflect.Descriptor instead.
 func (*WorkerWhoseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{132}
+	return file_coordd_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *WorkerWhoseRequest) GetWorker() uint32 {
@@ -13355,7 +13426,7 @@ type FenceAdvanceRequest struct {
 
 func (x *FenceAdvanceRequest) Reset() {
 	*x = FenceAdvanceRequest{}
-	mi := &file_coordd_proto_msgTypes[133]
+	mi := &file_coordd_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13367,7 +13438,7 @@ func (x *FenceAdvanceRequest) String() string {
 func (*FenceAdvanceRequest) ProtoMessage() {}
 
 func (x *FenceAdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[133]
+	mi := &file_coordd_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13380,7 +13451,7 @@ func (x *FenceAdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceAdvanceRequest.ProtoReflect.Descriptor instead.
 func (*FenceAdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{133}
+	return file_coordd_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *FenceAdvanceRequest) GetAbove() uint64 {
@@ -13422,7 +13493,7 @@ type FenceAdvanceReply struct {
 
 func (x *FenceAdvanceReply) Reset() {
 	*x = FenceAdvanceReply{}
-	mi := &file_coordd_proto_msgTypes[134]
+	mi := &file_coordd_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13434,7 +13505,7 @@ func (x *FenceAdvanceReply) String() string {
 func (*FenceAdvanceReply) ProtoMessage() {}
 
 func (x *FenceAdvanceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[134]
+	mi := &file_coordd_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13447,7 +13518,7 @@ func (x *FenceAdvanceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceAdvanceReply.ProtoReflect.Descriptor instead.
 func (*FenceAdvanceReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{134}
+	return file_coordd_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *FenceAdvanceReply) GetIndex() uint64 {
@@ -13477,7 +13548,7 @@ type WorkerAcceptClockRequest struct {
 
 func (x *WorkerAcceptClockRequest) Reset() {
 	*x = WorkerAcceptClockRequest{}
-	mi := &file_coordd_proto_msgTypes[135]
+	mi := &file_coordd_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13489,7 +13560,7 @@ func (x *WorkerAcceptClockRequest) String() string {
 func (*WorkerAcceptClockRequest) ProtoMessage() {}
 
 func (x *WorkerAcceptClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[135]
+	mi := &file_coordd_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13502,7 +13573,7 @@ func (x *WorkerAcceptClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcceptClockRequest.ProtoReflect.Descriptor instead.
 func (*WorkerAcceptClockRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{135}
+	return file_coordd_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *WorkerAcceptClockRequest) GetClock() string {
@@ -13530,7 +13601,7 @@ type WorkerAcceptClockReply struct {
 
 func (x *WorkerAcceptClockReply) Reset() {
 	*x = WorkerAcceptClockReply{}
-	mi := &file_coordd_proto_msgTypes[136]
+	mi := &file_coordd_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13542,7 +13613,7 @@ func (x *WorkerAcceptClockReply) String() string {
 func (*WorkerAcceptClockReply) ProtoMessage() {}
 
 func (x *WorkerAcceptClockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[136]
+	mi := &file_coordd_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13555,7 +13626,7 @@ func (x *WorkerAcceptClockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcceptClockReply.ProtoReflect.Descriptor instead.
 func (*WorkerAcceptClockReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{136}
+	return file_coordd_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *WorkerAcceptClockReply) GetIndex() uint64 {
@@ -13586,7 +13657,7 @@ type WorkerConfirmRequest struct {
 
 func (x *WorkerConfirmRequest) Reset() {
 	*x = WorkerConfirmRequest{}
-	mi := &file_coordd_proto_msgTypes[137]
+	mi := &file_coordd_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13598,7 +13669,7 @@ func (x *WorkerConfirmRequest) String() string {
 func (*WorkerConfirmRequest) ProtoMessage() {}
 
 func (x *WorkerConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[137]
+	mi := &file_coordd_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13611,7 +13682,7 @@ func (x *WorkerConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerConfirmRequest.ProtoReflect.Descriptor instead.
 func (*WorkerConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{137}
+	return file_coordd_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *WorkerConfirmRequest) GetFloor() int64 {
@@ -13647,7 +13718,7 @@ type TimestampRequest struct {
 
 func (x *TimestampRequest) Reset() {
 	*x = TimestampRequest{}
-	mi := &file_coordd_proto_msgTypes[138]
+	mi := &file_coordd_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13659,7 +13730,7 @@ func (x *TimestampRequest) String() string {
 func (*TimestampRequest) ProtoMessage() {}
 
 func (x *TimestampRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[138]
+	mi := &file_coordd_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13672,7 +13743,7 @@ func (x *TimestampRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampRequest.ProtoReflect.Descriptor instead.
 func (*TimestampRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{138}
+	return file_coordd_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *TimestampRequest) GetCount() uint32 {
@@ -13702,7 +13773,7 @@ type TimestampReply struct {
 
 func (x *TimestampReply) Reset() {
 	*x = TimestampReply{}
-	mi := &file_coordd_proto_msgTypes[139]
+	mi := &file_coordd_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13714,7 +13785,7 @@ func (x *TimestampReply) String() string {
 func (*TimestampReply) ProtoMessage() {}
 
 func (x *TimestampReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[139]
+	mi := &file_coordd_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13727,7 +13798,7 @@ func (x *TimestampReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampReply.ProtoReflect.Descriptor instead.
 func (*TimestampReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{139}
+	return file_coordd_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *TimestampReply) GetIndex() uint64 {
@@ -13765,7 +13836,7 @@ type SequenceListRequest struct {
 
 func (x *SequenceListRequest) Reset() {
 	*x = SequenceListRequest{}
-	mi := &file_coordd_proto_msgTypes[140]
+	mi := &file_coordd_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13777,7 +13848,7 @@ func (x *SequenceListRequest) String() string {
 func (*SequenceListRequest) ProtoMessage() {}
 
 func (x *SequenceListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[140]
+	mi := &file_coordd_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13790,7 +13861,7 @@ func (x *SequenceListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceListRequest.ProtoReflect.Descriptor instead.
 func (*SequenceListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{140}
+	return file_coordd_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *SequenceListRequest) GetPrefix() string {
@@ -13841,7 +13912,7 @@ type SequenceListReply struct {
 
 func (x *SequenceListReply) Reset() {
 	*x = SequenceListReply{}
-	mi := &file_coordd_proto_msgTypes[141]
+	mi := &file_coordd_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13853,7 +13924,7 @@ func (x *SequenceListReply) String() string {
 func (*SequenceListReply) ProtoMessage() {}
 
 func (x *SequenceListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[141]
+	mi := &file_coordd_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13866,7 +13937,7 @@ func (x *SequenceListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceListReply.ProtoReflect.Descriptor instead.
 func (*SequenceListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{141}
+	return file_coordd_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *SequenceListReply) GetIndex() uint64 {
@@ -13919,7 +13990,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_coordd_proto_msgTypes[142]
+	mi := &file_coordd_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13931,7 +14002,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[142]
+	mi := &file_coordd_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13944,7 +14015,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{142}
+	return file_coordd_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *BatchRequest) GetSession() uint64 {
@@ -14023,7 +14094,7 @@ type BatchCommand struct {
 
 func (x *BatchCommand) Reset() {
 	*x = BatchCommand{}
-	mi := &file_coordd_proto_msgTypes[143]
+	mi := &file_coordd_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14035,7 +14106,7 @@ func (x *BatchCommand) String() string {
 func (*BatchCommand) ProtoMessage() {}
 
 func (x *BatchCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[143]
+	mi := &file_coordd_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14048,7 +14119,7 @@ func (x *BatchCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCommand.ProtoReflect.Descriptor instead.
 func (*BatchCommand) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{143}
+	return file_coordd_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *BatchCommand) GetSeq() uint64 {
@@ -14091,7 +14162,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_coordd_proto_msgTypes[144]
+	mi := &file_coordd_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14103,7 +14174,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[144]
+	mi := &file_coordd_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14116,7 +14187,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{144}
+	return file_coordd_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *BatchReply) GetResults() []*BatchResult {
@@ -14144,7 +14215,7 @@ type BatchResult struct {
 
 func (x *BatchResult) Reset() {
 	*x = BatchResult{}
-	mi := &file_coordd_proto_msgTypes[145]
+	mi := &file_coordd_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14156,7 +14227,7 @@ func (x *BatchResult) String() string {
 func (*BatchResult) ProtoMessage() {}
 
 func (x *BatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[145]
+	mi := &file_coordd_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14169,7 +14240,7 @@ func (x *BatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResult.ProtoReflect.Descriptor instead.
 func (*BatchResult) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{145}
+	return file_coordd_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *BatchResult) GetRaw() []byte {
@@ -14205,7 +14276,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_coordd_proto_msgTypes[146]
+	mi := &file_coordd_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14217,7 +14288,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[146]
+	mi := &file_coordd_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14230,7 +14301,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{146}
+	return file_coordd_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *Event) GetEventSeq() uint64 {
@@ -14315,7 +14386,7 @@ type LeaderTransferRequest struct {
 
 func (x *LeaderTransferRequest) Reset() {
 	*x = LeaderTransferRequest{}
-	mi := &file_coordd_proto_msgTypes[147]
+	mi := &file_coordd_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14327,7 +14398,7 @@ func (x *LeaderTransferRequest) String() string {
 func (*LeaderTransferRequest) ProtoMessage() {}
 
 func (x *LeaderTransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[147]
+	mi := &file_coordd_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14340,7 +14411,7 @@ func (x *LeaderTransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderTransferRequest.ProtoReflect.Descriptor instead.
 func (*LeaderTransferRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{147}
+	return file_coordd_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *LeaderTransferRequest) GetTo() string {
@@ -14369,7 +14440,7 @@ type LeaderTransferReply struct {
 
 func (x *LeaderTransferReply) Reset() {
 	*x = LeaderTransferReply{}
-	mi := &file_coordd_proto_msgTypes[148]
+	mi := &file_coordd_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14381,7 +14452,7 @@ func (x *LeaderTransferReply) String() string {
 func (*LeaderTransferReply) ProtoMessage() {}
 
 func (x *LeaderTransferReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[148]
+	mi := &file_coordd_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14394,7 +14465,7 @@ func (x *LeaderTransferReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderTransferReply.ProtoReflect.Descriptor instead.
 func (*LeaderTransferReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{148}
+	return file_coordd_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *LeaderTransferReply) GetIndex() uint64 {
@@ -14435,7 +14506,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_coordd_proto_msgTypes[149]
+	mi := &file_coordd_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14447,7 +14518,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[149]
+	mi := &file_coordd_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14460,7 +14531,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{149}
+	return file_coordd_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *Member) GetName() string {
@@ -14522,7 +14593,7 @@ type MemberListRequest struct {
 
 func (x *MemberListRequest) Reset() {
 	*x = MemberListRequest{}
-	mi := &file_coordd_proto_msgTypes[150]
+	mi := &file_coordd_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14534,7 +14605,7 @@ func (x *MemberListRequest) String() string {
 func (*MemberListRequest) ProtoMessage() {}
 
 func (x *MemberListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[150]
+	mi := &file_coordd_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14547,7 +14618,7 @@ func (x *MemberListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberListRequest.ProtoReflect.Descriptor instead.
 func (*MemberListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{150}
+	return file_coordd_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *MemberListRequest) GetCluster() string {
@@ -14568,7 +14639,7 @@ type MemberListReply struct {
 
 func (x *MemberListReply) Reset() {
 	*x = MemberListReply{}
-	mi := &file_coordd_proto_msgTypes[151]
+	mi := &file_coordd_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14580,7 +14651,7 @@ func (x *MemberListReply) String() string {
 func (*MemberListReply) ProtoMessage() {}
 
 func (x *MemberListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[151]
+	mi := &file_coordd_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14593,7 +14664,7 @@ func (x *MemberListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberListReply.ProtoReflect.Descriptor instead.
 func (*MemberListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{151}
+	return file_coordd_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *MemberListReply) GetIndex() uint64 {
@@ -14627,7 +14698,7 @@ type MemberAddRequest struct {
 
 func (x *MemberAddRequest) Reset() {
 	*x = MemberAddRequest{}
-	mi := &file_coordd_proto_msgTypes[152]
+	mi := &file_coordd_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14639,7 +14710,7 @@ func (x *MemberAddRequest) String() string {
 func (*MemberAddRequest) ProtoMessage() {}
 
 func (x *MemberAddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[152]
+	mi := &file_coordd_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14652,7 +14723,7 @@ func (x *MemberAddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberAddRequest.ProtoReflect.Descriptor instead.
 func (*MemberAddRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{152}
+	return file_coordd_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *MemberAddRequest) GetName() string {
@@ -14710,7 +14781,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_coordd_proto_msgTypes[153]
+	mi := &file_coordd_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14722,7 +14793,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[153]
+	mi := &file_coordd_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14735,7 +14806,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{153}
+	return file_coordd_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *MemberRequest) GetName() string {
@@ -14776,7 +14847,7 @@ type MemberReplaceRequest struct {
 
 func (x *MemberReplaceRequest) Reset() {
 	*x = MemberReplaceRequest{}
-	mi := &file_coordd_proto_msgTypes[154]
+	mi := &file_coordd_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14788,7 +14859,7 @@ func (x *MemberReplaceRequest) String() string {
 func (*MemberReplaceRequest) ProtoMessage() {}
 
 func (x *MemberReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[154]
+	mi := &file_coordd_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14801,7 +14872,7 @@ func (x *MemberReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReplaceRequest.ProtoReflect.Descriptor instead.
 func (*MemberReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{154}
+	return file_coordd_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *MemberReplaceRequest) GetName() string {
@@ -14852,7 +14923,7 @@ type MemberStandbyRequest struct {
 
 func (x *MemberStandbyRequest) Reset() {
 	*x = MemberStandbyRequest{}
-	mi := &file_coordd_proto_msgTypes[155]
+	mi := &file_coordd_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14864,7 +14935,7 @@ func (x *MemberStandbyRequest) String() string {
 func (*MemberStandbyRequest) ProtoMessage() {}
 
 func (x *MemberStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[155]
+	mi := &file_coordd_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14877,7 +14948,7 @@ func (x *MemberStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStandbyRequest.ProtoReflect.Descriptor instead.
 func (*MemberStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{155}
+	return file_coordd_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *MemberStandbyRequest) GetName() string {
@@ -14913,7 +14984,7 @@ type MemberReply struct {
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_coordd_proto_msgTypes[156]
+	mi := &file_coordd_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14925,7 +14996,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[156]
+	mi := &file_coordd_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14938,7 +15009,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{156}
+	return file_coordd_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *MemberReply) GetIndex() uint64 {
@@ -14976,7 +15047,7 @@ type MemberEvent struct {
 
 func (x *MemberEvent) Reset() {
 	*x = MemberEvent{}
-	mi := &file_coordd_proto_msgTypes[157]
+	mi := &file_coordd_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14988,7 +15059,7 @@ func (x *MemberEvent) String() string {
 func (*MemberEvent) ProtoMessage() {}
 
 func (x *MemberEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[157]
+	mi := &file_coordd_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15001,7 +15072,7 @@ func (x *MemberEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberEvent.ProtoReflect.Descriptor instead.
 func (*MemberEvent) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{157}
+	return file_coordd_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *MemberEvent) GetKind() MemberEvent_Kind {
@@ -15081,7 +15152,7 @@ type SnapshotSaveRequest struct {
 
 func (x *SnapshotSaveRequest) Reset() {
 	*x = SnapshotSaveRequest{}
-	mi := &file_coordd_proto_msgTypes[158]
+	mi := &file_coordd_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15093,7 +15164,7 @@ func (x *SnapshotSaveRequest) String() string {
 func (*SnapshotSaveRequest) ProtoMessage() {}
 
 func (x *SnapshotSaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[158]
+	mi := &file_coordd_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15106,7 +15177,7 @@ func (x *SnapshotSaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSaveRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotSaveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{158}
+	return file_coordd_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *SnapshotSaveRequest) GetSnapshot() string {
@@ -15158,7 +15229,7 @@ type SnapshotSaveReply struct {
 
 func (x *SnapshotSaveReply) Reset() {
 	*x = SnapshotSaveReply{}
-	mi := &file_coordd_proto_msgTypes[159]
+	mi := &file_coordd_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15170,7 +15241,7 @@ func (x *SnapshotSaveReply) String() string {
 func (*SnapshotSaveReply) ProtoMessage() {}
 
 func (x *SnapshotSaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[159]
+	mi := &file_coordd_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15183,7 +15254,7 @@ func (x *SnapshotSaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSaveReply.ProtoReflect.Descriptor instead.
 func (*SnapshotSaveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{159}
+	return file_coordd_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *SnapshotSaveReply) GetIndex() uint64 {
@@ -15233,7 +15304,7 @@ type SnapshotCompactRequest struct {
 
 func (x *SnapshotCompactRequest) Reset() {
 	*x = SnapshotCompactRequest{}
-	mi := &file_coordd_proto_msgTypes[160]
+	mi := &file_coordd_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15245,7 +15316,7 @@ func (x *SnapshotCompactRequest) String() string {
 func (*SnapshotCompactRequest) ProtoMessage() {}
 
 func (x *SnapshotCompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[160]
+	mi := &file_coordd_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15258,7 +15329,7 @@ func (x *SnapshotCompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotCompactRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotCompactRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{160}
+	return file_coordd_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *SnapshotCompactRequest) GetMember() string {
@@ -15286,7 +15357,7 @@ type SnapshotCompactReply struct {
 
 func (x *SnapshotCompactReply) Reset() {
 	*x = SnapshotCompactReply{}
-	mi := &file_coordd_proto_msgTypes[161]
+	mi := &file_coordd_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15298,7 +15369,7 @@ func (x *SnapshotCompactReply) String() string {
 func (*SnapshotCompactReply) ProtoMessage() {}
 
 func (x *SnapshotCompactReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[161]
+	mi := &file_coordd_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15311,7 +15382,7 @@ func (x *SnapshotCompactReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotCompactReply.ProtoReflect.Descriptor instead.
 func (*SnapshotCompactReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{161}
+	return file_coordd_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *SnapshotCompactReply) GetIndex() uint64 {
@@ -15341,7 +15412,7 @@ type CompactedLog struct {
 
 func (x *CompactedLog) Reset() {
 	*x = CompactedLog{}
-	mi := &file_coordd_proto_msgTypes[162]
+	mi := &file_coordd_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15353,7 +15424,7 @@ func (x *CompactedLog) String() string {
 func (*CompactedLog) ProtoMessage() {}
 
 func (x *CompactedLog) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[162]
+	mi := &file_coordd_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15366,7 +15437,7 @@ func (x *CompactedLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactedLog.ProtoReflect.Descriptor instead.
 func (*CompactedLog) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{162}
+	return file_coordd_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *CompactedLog) GetName() string {
@@ -15408,7 +15479,7 @@ type UpgradeFinishRequest struct {
 
 func (x *UpgradeFinishRequest) Reset() {
 	*x = UpgradeFinishRequest{}
-	mi := &file_coordd_proto_msgTypes[163]
+	mi := &file_coordd_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15420,7 +15491,7 @@ func (x *UpgradeFinishRequest) String() string {
 func (*UpgradeFinishRequest) ProtoMessage() {}
 
 func (x *UpgradeFinishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[163]
+	mi := &file_coordd_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15433,7 +15504,7 @@ func (x *UpgradeFinishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeFinishRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeFinishRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{163}
+	return file_coordd_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *UpgradeFinishRequest) GetCluster() string {
@@ -15457,7 +15528,7 @@ type UpgradeFinishReply struct {
 
 func (x *UpgradeFinishReply) Reset() {
 	*x = UpgradeFinishReply{}
-	mi := &file_coordd_proto_msgTypes[164]
+	mi := &file_coordd_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15469,7 +15540,7 @@ func (x *UpgradeFinishReply) String() string {
 func (*UpgradeFinishReply) ProtoMessage() {}
 
 func (x *UpgradeFinishReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[164]
+	mi := &file_coordd_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15482,7 +15553,7 @@ func (x *UpgradeFinishReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeFinishReply.ProtoReflect.Descriptor instead.
 func (*UpgradeFinishReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{164}
+	return file_coordd_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *UpgradeFinishReply) GetIndex() uint64 {
@@ -15517,7 +15588,7 @@ type UpgradeStatus struct {
 
 func (x *UpgradeStatus) Reset() {
 	*x = UpgradeStatus{}
-	mi := &file_coordd_proto_msgTypes[165]
+	mi := &file_coordd_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15529,7 +15600,7 @@ func (x *UpgradeStatus) String() string {
 func (*UpgradeStatus) ProtoMessage() {}
 
 func (x *UpgradeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[165]
+	mi := &file_coordd_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15542,7 +15613,7 @@ func (x *UpgradeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeStatus.ProtoReflect.Descriptor instead.
 func (*UpgradeStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{165}
+	return file_coordd_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *UpgradeStatus) GetFinished() bool {
@@ -15574,7 +15645,7 @@ type ProbeReply struct {
 
 func (x *ProbeReply) Reset() {
 	*x = ProbeReply{}
-	mi := &file_coordd_proto_msgTypes[166]
+	mi := &file_coordd_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15586,7 +15657,7 @@ func (x *ProbeReply) String() string {
 func (*ProbeReply) ProtoMessage() {}
 
 func (x *ProbeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[166]
+	mi := &file_coordd_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15599,7 +15670,7 @@ func (x *ProbeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeReply.ProtoReflect.Descriptor instead.
 func (*ProbeReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{166}
+	return file_coordd_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *ProbeReply) GetName() string {
@@ -15636,7 +15707,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_coordd_proto_msgTypes[167]
+	mi := &file_coordd_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15648,7 +15719,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[167]
+	mi := &file_coordd_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15661,7 +15732,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{167}
+	return file_coordd_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *StatusRequest) GetActivity() bool {
@@ -15762,7 +15833,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_coordd_proto_msgTypes[168]
+	mi := &file_coordd_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15774,7 +15845,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[168]
+	mi := &file_coordd_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15787,7 +15858,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{168}
+	return file_coordd_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -16189,7 +16260,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_coordd_proto_msgTypes[169]
+	mi := &file_coordd_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16201,7 +16272,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[169]
+	mi := &file_coordd_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16214,7 +16285,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{169}
+	return file_coordd_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *ReplicaStatus) GetResult() string {
@@ -16255,7 +16326,7 @@ type TLSStatus struct {
 
 func (x *TLSStatus) Reset() {
 	*x = TLSStatus{}
-	mi := &file_coordd_proto_msgTypes[170]
+	mi := &file_coordd_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16267,7 +16338,7 @@ func (x *TLSStatus) String() string {
 func (*TLSStatus) ProtoMessage() {}
 
 func (x *TLSStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[170]
+	mi := &file_coordd_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16280,7 +16351,7 @@ func (x *TLSStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TLSStatus.ProtoReflect.Descriptor instead.
 func (*TLSStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{170}
+	return file_coordd_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *TLSStatus) GetFingerprint() string {
@@ -16337,7 +16408,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_coordd_proto_msgTypes[171]
+	mi := &file_coordd_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16349,7 +16420,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[171]
+	mi := &file_coordd_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16362,7 +16433,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{171}
+	return file_coordd_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *Activity) GetStep() *durationpb.Duration {
@@ -16394,7 +16465,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_coordd_proto_msgTypes[172]
+	mi := &file_coordd_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16406,7 +16477,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[172]
+	mi := &file_coordd_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16419,7 +16490,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{172}
+	return file_coordd_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *ActivitySample) GetAt() *timestamppb.Timestamp {
@@ -16467,7 +16538,7 @@ type PeerLink struct {
 
 func (x *PeerLink) Reset() {
 	*x = PeerLink{}
-	mi := &file_coordd_proto_msgTypes[173]
+	mi := &file_coordd_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16479,7 +16550,7 @@ func (x *PeerLink) String() string {
 func (*PeerLink) ProtoMessage() {}
 
 func (x *PeerLink) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[173]
+	mi := &file_coordd_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16492,7 +16563,7 @@ func (x *PeerLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLink.ProtoReflect.Descriptor instead.
 func (*PeerLink) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{173}
+	return file_coordd_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *PeerLink) GetName() string {
@@ -16553,7 +16624,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_coordd_proto_msgTypes[174]
+	mi := &file_coordd_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16565,7 +16636,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[174]
+	mi := &file_coordd_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16578,7 +16649,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{174}
+	return file_coordd_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *PeerStatus) GetName() string {
@@ -16645,7 +16716,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_coordd_proto_msgTypes[175]
+	mi := &file_coordd_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16657,7 +16728,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[175]
+	mi := &file_coordd_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16670,7 +16741,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{175}
+	return file_coordd_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *ClusterInfo) GetId() string {
@@ -16711,6 +16782,67 @@ func (x *ClusterInfo) GetFence() uint64 {
 func (x *ClusterInfo) GetDomain() uint32 {
 	if x != nil {
 		return x.Domain
+	}
+	return 0
+}
+
+// Group counts the locks of one shard group.
+type ShardLocks_Group struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Locks         uint64                 `protobuf:"varint,2,opt,name=locks,proto3" json:"locks,omitempty"` // held, delayed or with waiters
+	Waiting       uint64                 `protobuf:"varint,3,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardLocks_Group) Reset() {
+	*x = ShardLocks_Group{}
+	mi := &file_coordd_proto_msgTypes[183]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardLocks_Group) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardLocks_Group) ProtoMessage() {}
+
+func (x *ShardLocks_Group) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[183]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardLocks_Group.ProtoReflect.Descriptor instead.
+func (*ShardLocks_Group) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{63, 0}
+}
+
+func (x *ShardLocks_Group) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ShardLocks_Group) GetLocks() uint64 {
+	if x != nil {
+		return x.Locks
+	}
+	return 0
+}
+
+func (x *ShardLocks_Group) GetWaiting() uint64 {
+	if x != nil {
+		return x.Waiting
 	}
 	return 0
 }
@@ -17388,7 +17520,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12#\n" +
 	"\x04lock\x18\x02 \x01(\v2\x0f.coordd.v1.LockR\x04lock\x12+\n" +
 	"\x03age\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x10\n" +
-	"\x03now\x18\x04 \x01(\x03R\x03now\"\xdc\x02\n" +
+	"\x03now\x18\x04 \x01(\x03R\x03now\"\x85\x03\n" +
 	"\x0fLockListRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -17399,11 +17531,13 @@ const file_coordd_proto_rawDesc = "" +
 	"\telections\x18\x06 \x01(\bR\telections\x12\x1b\n" +
 	"\tmin_index\x18\a \x01(\x04R\bminIndex\x12\x1a\n" +
 	"\bcontains\x18\b \x01(\tR\bcontains\x12#\n" +
-	"\runless_digest\x18\t \x01(\tR\funlessDigest\"'\n" +
+	"\runless_digest\x18\t \x01(\tR\funlessDigest\x12'\n" +
+	"\x0fcollapse_shards\x18\n" +
+	" \x01(\bR\x0ecollapseShards\"'\n" +
 	"\x05Order\x12\b\n" +
 	"\x04NAME\x10\x00\x12\v\n" +
 	"\aWAITING\x10\x01\x12\a\n" +
-	"\x03AGE\x10\x02\"\x97\x02\n" +
+	"\x03AGE\x10\x02\"\xe4\x02\n" +
 	"\rLockListReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12%\n" +
 	"\x05locks\x18\x02 \x03(\v2\x0f.coordd.v1.LockR\x05locks\x12&\n" +
@@ -17411,9 +17545,21 @@ const file_coordd_proto_rawDesc = "" +
 	"\x03age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x10\n" +
 	"\x03now\x18\x05 \x01(\x03R\x03now\x12(\n" +
 	"\rshard_records\x18\x06 \x01(\bH\x00R\fshardRecords\x88\x01\x01\x12\x1b\n" +
-	"\x06digest\x18\a \x01(\tH\x01R\x06digest\x88\x01\x01B\x10\n" +
+	"\x06digest\x18\a \x01(\tH\x01R\x06digest\x88\x01\x01\x12;\n" +
+	"\vshard_locks\x18\b \x01(\v2\x15.coordd.v1.ShardLocksH\x02R\n" +
+	"shardLocks\x88\x01\x01B\x10\n" +
 	"\x0e_shard_recordsB\t\n" +
-	"\a_digest\"\xb9\x04\n" +
+	"\a_digestB\x0e\n" +
+	"\f_shard_locks\"\xaf\x01\n" +
+	"\n" +
+	"ShardLocks\x123\n" +
+	"\x06groups\x18\x01 \x03(\v2\x1b.coordd.v1.ShardLocks.GroupR\x06groups\x12\x1f\n" +
+	"\vmore_groups\x18\x02 \x01(\rR\n" +
+	"moreGroups\x1aK\n" +
+	"\x05Group\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05locks\x18\x02 \x01(\x04R\x05locks\x12\x18\n" +
+	"\awaiting\x18\x03 \x01(\x04R\awaiting\"\xb9\x04\n" +
 	"\n" +
 	"Transition\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12.\n" +
@@ -18427,7 +18573,7 @@ func file_coordd_proto_rawDescGZIP() []byte {
 }
 
 var file_coordd_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
-var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 188)
+var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 190)
 var file_coordd_proto_goTypes = []any{
 	(Mode)(0),                        // 0: coordd.v1.Mode
 	(Order)(0),                       // 1: coordd.v1.Order
@@ -18513,329 +18659,333 @@ var file_coordd_proto_goTypes = []any{
 	(*LockGetReply)(nil),             // 81: coordd.v1.LockGetReply
 	(*LockListRequest)(nil),          // 82: coordd.v1.LockListRequest
 	(*LockListReply)(nil),            // 83: coordd.v1.LockListReply
-	(*Transition)(nil),               // 84: coordd.v1.Transition
-	(*LockChangesRequest)(nil),       // 85: coordd.v1.LockChangesRequest
-	(*LockChangesReply)(nil),         // 86: coordd.v1.LockChangesReply
-	(*LockWhyRequest)(nil),           // 87: coordd.v1.LockWhyRequest
-	(*LockWhyReply)(nil),             // 88: coordd.v1.LockWhyReply
-	(*ElectionCampaignRequest)(nil),  // 89: coordd.v1.ElectionCampaignRequest
-	(*ElectionObserveRequest)(nil),   // 90: coordd.v1.ElectionObserveRequest
-	(*ElectionLeader)(nil),           // 91: coordd.v1.ElectionLeader
-	(*ElectionObserveReply)(nil),     // 92: coordd.v1.ElectionObserveReply
-	(*ElectionProclaimRequest)(nil),  // 93: coordd.v1.ElectionProclaimRequest
-	(*ElectionProclaimReply)(nil),    // 94: coordd.v1.ElectionProclaimReply
-	(*BarrierWaitRequest)(nil),       // 95: coordd.v1.BarrierWaitRequest
-	(*LockResizeRequest)(nil),        // 96: coordd.v1.LockResizeRequest
-	(*LockResizeReply)(nil),          // 97: coordd.v1.LockResizeReply
-	(*LatchSetRequest)(nil),          // 98: coordd.v1.LatchSetRequest
-	(*LatchCountDownRequest)(nil),    // 99: coordd.v1.LatchCountDownRequest
-	(*LatchReply)(nil),               // 100: coordd.v1.LatchReply
-	(*LatchWaitRequest)(nil),         // 101: coordd.v1.LatchWaitRequest
-	(*SessionInfo)(nil),              // 102: coordd.v1.SessionInfo
-	(*SessionListRequest)(nil),       // 103: coordd.v1.SessionListRequest
-	(*SessionListReply)(nil),         // 104: coordd.v1.SessionListReply
-	(*SessionGetRequest)(nil),        // 105: coordd.v1.SessionGetRequest
-	(*SessionGetReply)(nil),          // 106: coordd.v1.SessionGetReply
-	(*SessionLock)(nil),              // 107: coordd.v1.SessionLock
-	(*TotalsRequest)(nil),            // 108: coordd.v1.TotalsRequest
-	(*TotalsReply)(nil),              // 109: coordd.v1.TotalsReply
-	(*JobTotals)(nil),                // 110: coordd.v1.JobTotals
-	(*ShardTotals)(nil),              // 111: coordd.v1.ShardTotals
-	(*QuotaAmounts)(nil),             // 112: coordd.v1.QuotaAmounts
-	(*NamespaceQuota)(nil),           // 113: coordd.v1.NamespaceQuota
-	(*QuotaSetRequest)(nil),          // 114: coordd.v1.QuotaSetRequest
-	(*QuotaSetReply)(nil),            // 115: coordd.v1.QuotaSetReply
-	(*QuotaGetRequest)(nil),          // 116: coordd.v1.QuotaGetRequest
-	(*QuotaGetReply)(nil),            // 117: coordd.v1.QuotaGetReply
-	(*QuotaListRequest)(nil),         // 118: coordd.v1.QuotaListRequest
-	(*QuotaListReply)(nil),           // 119: coordd.v1.QuotaListReply
-	(*FeedRequest)(nil),              // 120: coordd.v1.FeedRequest
-	(*FeedReply)(nil),                // 121: coordd.v1.FeedReply
-	(*FeedEvent)(nil),                // 122: coordd.v1.FeedEvent
-	(*Sequence)(nil),                 // 123: coordd.v1.Sequence
-	(*SequenceCreateRequest)(nil),    // 124: coordd.v1.SequenceCreateRequest
-	(*SequenceAllocRequest)(nil),     // 125: coordd.v1.SequenceAllocRequest
-	(*SequenceAllocReply)(nil),       // 126: coordd.v1.SequenceAllocReply
-	(*SequenceAdvanceRequest)(nil),   // 127: coordd.v1.SequenceAdvanceRequest
-	(*SequenceRequest)(nil),          // 128: coordd.v1.SequenceRequest
-	(*SequenceReply)(nil),            // 129: coordd.v1.SequenceReply
-	(*SequenceReserveRequest)(nil),   // 130: coordd.v1.SequenceReserveRequest
-	(*SequenceReserveReply)(nil),     // 131: coordd.v1.SequenceReserveReply
-	(*SequenceConfirmRequest)(nil),   // 132: coordd.v1.SequenceConfirmRequest
-	(*SequenceConfirmReply)(nil),     // 133: coordd.v1.SequenceConfirmReply
-	(*IdNextRequest)(nil),            // 134: coordd.v1.IdNextRequest
-	(*IdNextReply)(nil),              // 135: coordd.v1.IdNextReply
-	(*IdInspectRequest)(nil),         // 136: coordd.v1.IdInspectRequest
-	(*IdInspectReply)(nil),           // 137: coordd.v1.IdInspectReply
-	(*IdParts)(nil),                  // 138: coordd.v1.IdParts
-	(*IdOrigin)(nil),                 // 139: coordd.v1.IdOrigin
-	(*IdWhoseRequest)(nil),           // 140: coordd.v1.IdWhoseRequest
-	(*IdWhoseReply)(nil),             // 141: coordd.v1.IdWhoseReply
-	(*WorkerAcquireRequest)(nil),     // 142: coordd.v1.WorkerAcquireRequest
-	(*WorkerExtendRequest)(nil),      // 143: coordd.v1.WorkerExtendRequest
-	(*WorkerReply)(nil),              // 144: coordd.v1.WorkerReply
-	(*WorkerReleaseRequest)(nil),     // 145: coordd.v1.WorkerReleaseRequest
-	(*WorkerReleaseReply)(nil),       // 146: coordd.v1.WorkerReleaseReply
-	(*WorkerPoolRequest)(nil),        // 147: coordd.v1.WorkerPoolRequest
-	(*WorkerPool)(nil),               // 148: coordd.v1.WorkerPool
-	(*WorkerSlot)(nil),               // 149: coordd.v1.WorkerSlot
-	(*WorkerPoolReply)(nil),          // 150: coordd.v1.WorkerPoolReply
-	(*WorkerPoolListRequest)(nil),    // 151: coordd.v1.WorkerPoolListRequest
-	(*WorkerPoolListReply)(nil),      // 152: coordd.v1.WorkerPoolListReply
-	(*WorkerWhoseRequest)(nil),       // 153: coordd.v1.WorkerWhoseRequest
-	(*FenceAdvanceRequest)(nil),      // 154: coordd.v1.FenceAdvanceRequest
-	(*FenceAdvanceReply)(nil),        // 155: coordd.v1.FenceAdvanceReply
-	(*WorkerAcceptClockRequest)(nil), // 156: coordd.v1.WorkerAcceptClockRequest
-	(*WorkerAcceptClockReply)(nil),   // 157: coordd.v1.WorkerAcceptClockReply
-	(*WorkerConfirmRequest)(nil),     // 158: coordd.v1.WorkerConfirmRequest
-	(*TimestampRequest)(nil),         // 159: coordd.v1.TimestampRequest
-	(*TimestampReply)(nil),           // 160: coordd.v1.TimestampReply
-	(*SequenceListRequest)(nil),      // 161: coordd.v1.SequenceListRequest
-	(*SequenceListReply)(nil),        // 162: coordd.v1.SequenceListReply
-	(*BatchRequest)(nil),             // 163: coordd.v1.BatchRequest
-	(*BatchCommand)(nil),             // 164: coordd.v1.BatchCommand
-	(*BatchReply)(nil),               // 165: coordd.v1.BatchReply
-	(*BatchResult)(nil),              // 166: coordd.v1.BatchResult
-	(*Event)(nil),                    // 167: coordd.v1.Event
-	(*LeaderTransferRequest)(nil),    // 168: coordd.v1.LeaderTransferRequest
-	(*LeaderTransferReply)(nil),      // 169: coordd.v1.LeaderTransferReply
-	(*Member)(nil),                   // 170: coordd.v1.Member
-	(*MemberListRequest)(nil),        // 171: coordd.v1.MemberListRequest
-	(*MemberListReply)(nil),          // 172: coordd.v1.MemberListReply
-	(*MemberAddRequest)(nil),         // 173: coordd.v1.MemberAddRequest
-	(*MemberRequest)(nil),            // 174: coordd.v1.MemberRequest
-	(*MemberReplaceRequest)(nil),     // 175: coordd.v1.MemberReplaceRequest
-	(*MemberStandbyRequest)(nil),     // 176: coordd.v1.MemberStandbyRequest
-	(*MemberReply)(nil),              // 177: coordd.v1.MemberReply
-	(*MemberEvent)(nil),              // 178: coordd.v1.MemberEvent
-	(*SnapshotSaveRequest)(nil),      // 179: coordd.v1.SnapshotSaveRequest
-	(*SnapshotSaveReply)(nil),        // 180: coordd.v1.SnapshotSaveReply
-	(*SnapshotCompactRequest)(nil),   // 181: coordd.v1.SnapshotCompactRequest
-	(*SnapshotCompactReply)(nil),     // 182: coordd.v1.SnapshotCompactReply
-	(*CompactedLog)(nil),             // 183: coordd.v1.CompactedLog
-	(*UpgradeFinishRequest)(nil),     // 184: coordd.v1.UpgradeFinishRequest
-	(*UpgradeFinishReply)(nil),       // 185: coordd.v1.UpgradeFinishReply
-	(*UpgradeStatus)(nil),            // 186: coordd.v1.UpgradeStatus
-	(*ProbeReply)(nil),               // 187: coordd.v1.ProbeReply
-	(*StatusRequest)(nil),            // 188: coordd.v1.StatusRequest
-	(*NodeStatus)(nil),               // 189: coordd.v1.NodeStatus
-	(*ReplicaStatus)(nil),            // 190: coordd.v1.ReplicaStatus
-	(*TLSStatus)(nil),                // 191: coordd.v1.TLSStatus
-	(*Activity)(nil),                 // 192: coordd.v1.Activity
-	(*ActivitySample)(nil),           // 193: coordd.v1.ActivitySample
-	(*PeerLink)(nil),                 // 194: coordd.v1.PeerLink
-	(*PeerStatus)(nil),               // 195: coordd.v1.PeerStatus
-	(*ClusterInfo)(nil),              // 196: coordd.v1.ClusterInfo
-	nil,                              // 197: coordd.v1.SessionOpenRequest.MetadataEntry
-	nil,                              // 198: coordd.v1.LockAcquireRequest.MetadataEntry
-	nil,                              // 199: coordd.v1.LockAcquireAllRequest.MetadataEntry
-	nil,                              // 200: coordd.v1.LockTakeRequest.MetadataEntry
-	nil,                              // 201: coordd.v1.ShardWorker.MetadataEntry
-	nil,                              // 202: coordd.v1.Holder.MetadataEntry
-	nil,                              // 203: coordd.v1.ElectionCampaignRequest.MetadataEntry
-	nil,                              // 204: coordd.v1.ElectionLeader.MetadataEntry
-	nil,                              // 205: coordd.v1.SessionInfo.MetadataEntry
-	nil,                              // 206: coordd.v1.Member.MetadataEntry
-	nil,                              // 207: coordd.v1.MemberAddRequest.MetadataEntry
-	nil,                              // 208: coordd.v1.NodeStatus.SettingsEntry
-	(*durationpb.Duration)(nil),      // 209: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 210: google.protobuf.Timestamp
+	(*ShardLocks)(nil),               // 84: coordd.v1.ShardLocks
+	(*Transition)(nil),               // 85: coordd.v1.Transition
+	(*LockChangesRequest)(nil),       // 86: coordd.v1.LockChangesRequest
+	(*LockChangesReply)(nil),         // 87: coordd.v1.LockChangesReply
+	(*LockWhyRequest)(nil),           // 88: coordd.v1.LockWhyRequest
+	(*LockWhyReply)(nil),             // 89: coordd.v1.LockWhyReply
+	(*ElectionCampaignRequest)(nil),  // 90: coordd.v1.ElectionCampaignRequest
+	(*ElectionObserveRequest)(nil),   // 91: coordd.v1.ElectionObserveRequest
+	(*ElectionLeader)(nil),           // 92: coordd.v1.ElectionLeader
+	(*ElectionObserveReply)(nil),     // 93: coordd.v1.ElectionObserveReply
+	(*ElectionProclaimRequest)(nil),  // 94: coordd.v1.ElectionProclaimRequest
+	(*ElectionProclaimReply)(nil),    // 95: coordd.v1.ElectionProclaimReply
+	(*BarrierWaitRequest)(nil),       // 96: coordd.v1.BarrierWaitRequest
+	(*LockResizeRequest)(nil),        // 97: coordd.v1.LockResizeRequest
+	(*LockResizeReply)(nil),          // 98: coordd.v1.LockResizeReply
+	(*LatchSetRequest)(nil),          // 99: coordd.v1.LatchSetRequest
+	(*LatchCountDownRequest)(nil),    // 100: coordd.v1.LatchCountDownRequest
+	(*LatchReply)(nil),               // 101: coordd.v1.LatchReply
+	(*LatchWaitRequest)(nil),         // 102: coordd.v1.LatchWaitRequest
+	(*SessionInfo)(nil),              // 103: coordd.v1.SessionInfo
+	(*SessionListRequest)(nil),       // 104: coordd.v1.SessionListRequest
+	(*SessionListReply)(nil),         // 105: coordd.v1.SessionListReply
+	(*SessionGetRequest)(nil),        // 106: coordd.v1.SessionGetRequest
+	(*SessionGetReply)(nil),          // 107: coordd.v1.SessionGetReply
+	(*SessionLock)(nil),              // 108: coordd.v1.SessionLock
+	(*TotalsRequest)(nil),            // 109: coordd.v1.TotalsRequest
+	(*TotalsReply)(nil),              // 110: coordd.v1.TotalsReply
+	(*JobTotals)(nil),                // 111: coordd.v1.JobTotals
+	(*ShardTotals)(nil),              // 112: coordd.v1.ShardTotals
+	(*QuotaAmounts)(nil),             // 113: coordd.v1.QuotaAmounts
+	(*NamespaceQuota)(nil),           // 114: coordd.v1.NamespaceQuota
+	(*QuotaSetRequest)(nil),          // 115: coordd.v1.QuotaSetRequest
+	(*QuotaSetReply)(nil),            // 116: coordd.v1.QuotaSetReply
+	(*QuotaGetRequest)(nil),          // 117: coordd.v1.QuotaGetRequest
+	(*QuotaGetReply)(nil),            // 118: coordd.v1.QuotaGetReply
+	(*QuotaListRequest)(nil),         // 119: coordd.v1.QuotaListRequest
+	(*QuotaListReply)(nil),           // 120: coordd.v1.QuotaListReply
+	(*FeedRequest)(nil),              // 121: coordd.v1.FeedRequest
+	(*FeedReply)(nil),                // 122: coordd.v1.FeedReply
+	(*FeedEvent)(nil),                // 123: coordd.v1.FeedEvent
+	(*Sequence)(nil),                 // 124: coordd.v1.Sequence
+	(*SequenceCreateRequest)(nil),    // 125: coordd.v1.SequenceCreateRequest
+	(*SequenceAllocRequest)(nil),     // 126: coordd.v1.SequenceAllocRequest
+	(*SequenceAllocReply)(nil),       // 127: coordd.v1.SequenceAllocReply
+	(*SequenceAdvanceRequest)(nil),   // 128: coordd.v1.SequenceAdvanceRequest
+	(*SequenceRequest)(nil),          // 129: coordd.v1.SequenceRequest
+	(*SequenceReply)(nil),            // 130: coordd.v1.SequenceReply
+	(*SequenceReserveRequest)(nil),   // 131: coordd.v1.SequenceReserveRequest
+	(*SequenceReserveReply)(nil),     // 132: coordd.v1.SequenceReserveReply
+	(*SequenceConfirmRequest)(nil),   // 133: coordd.v1.SequenceConfirmRequest
+	(*SequenceConfirmReply)(nil),     // 134: coordd.v1.SequenceConfirmReply
+	(*IdNextRequest)(nil),            // 135: coordd.v1.IdNextRequest
+	(*IdNextReply)(nil),              // 136: coordd.v1.IdNextReply
+	(*IdInspectRequest)(nil),         // 137: coordd.v1.IdInspectRequest
+	(*IdInspectReply)(nil),           // 138: coordd.v1.IdInspectReply
+	(*IdParts)(nil),                  // 139: coordd.v1.IdParts
+	(*IdOrigin)(nil),                 // 140: coordd.v1.IdOrigin
+	(*IdWhoseRequest)(nil),           // 141: coordd.v1.IdWhoseRequest
+	(*IdWhoseReply)(nil),             // 142: coordd.v1.IdWhoseReply
+	(*WorkerAcquireRequest)(nil),     // 143: coordd.v1.WorkerAcquireRequest
+	(*WorkerExtendRequest)(nil),      // 144: coordd.v1.WorkerExtendRequest
+	(*WorkerReply)(nil),              // 145: coordd.v1.WorkerReply
+	(*WorkerReleaseRequest)(nil),     // 146: coordd.v1.WorkerReleaseRequest
+	(*WorkerReleaseReply)(nil),       // 147: coordd.v1.WorkerReleaseReply
+	(*WorkerPoolRequest)(nil),        // 148: coordd.v1.WorkerPoolRequest
+	(*WorkerPool)(nil),               // 149: coordd.v1.WorkerPool
+	(*WorkerSlot)(nil),               // 150: coordd.v1.WorkerSlot
+	(*WorkerPoolReply)(nil),          // 151: coordd.v1.WorkerPoolReply
+	(*WorkerPoolListRequest)(nil),    // 152: coordd.v1.WorkerPoolListRequest
+	(*WorkerPoolListReply)(nil),      // 153: coordd.v1.WorkerPoolListReply
+	(*WorkerWhoseRequest)(nil),       // 154: coordd.v1.WorkerWhoseRequest
+	(*FenceAdvanceRequest)(nil),      // 155: coordd.v1.FenceAdvanceRequest
+	(*FenceAdvanceReply)(nil),        // 156: coordd.v1.FenceAdvanceReply
+	(*WorkerAcceptClockRequest)(nil), // 157: coordd.v1.WorkerAcceptClockRequest
+	(*WorkerAcceptClockReply)(nil),   // 158: coordd.v1.WorkerAcceptClockReply
+	(*WorkerConfirmRequest)(nil),     // 159: coordd.v1.WorkerConfirmRequest
+	(*TimestampRequest)(nil),         // 160: coordd.v1.TimestampRequest
+	(*TimestampReply)(nil),           // 161: coordd.v1.TimestampReply
+	(*SequenceListRequest)(nil),      // 162: coordd.v1.SequenceListRequest
+	(*SequenceListReply)(nil),        // 163: coordd.v1.SequenceListReply
+	(*BatchRequest)(nil),             // 164: coordd.v1.BatchRequest
+	(*BatchCommand)(nil),             // 165: coordd.v1.BatchCommand
+	(*BatchReply)(nil),               // 166: coordd.v1.BatchReply
+	(*BatchResult)(nil),              // 167: coordd.v1.BatchResult
+	(*Event)(nil),                    // 168: coordd.v1.Event
+	(*LeaderTransferRequest)(nil),    // 169: coordd.v1.LeaderTransferRequest
+	(*LeaderTransferReply)(nil),      // 170: coordd.v1.LeaderTransferReply
+	(*Member)(nil),                   // 171: coordd.v1.Member
+	(*MemberListRequest)(nil),        // 172: coordd.v1.MemberListRequest
+	(*MemberListReply)(nil),          // 173: coordd.v1.MemberListReply
+	(*MemberAddRequest)(nil),         // 174: coordd.v1.MemberAddRequest
+	(*MemberRequest)(nil),            // 175: coordd.v1.MemberRequest
+	(*MemberReplaceRequest)(nil),     // 176: coordd.v1.MemberReplaceRequest
+	(*MemberStandbyRequest)(nil),     // 177: coordd.v1.MemberStandbyRequest
+	(*MemberReply)(nil),              // 178: coordd.v1.MemberReply
+	(*MemberEvent)(nil),              // 179: coordd.v1.MemberEvent
+	(*SnapshotSaveRequest)(nil),      // 180: coordd.v1.SnapshotSaveRequest
+	(*SnapshotSaveReply)(nil),        // 181: coordd.v1.SnapshotSaveReply
+	(*SnapshotCompactRequest)(nil),   // 182: coordd.v1.SnapshotCompactRequest
+	(*SnapshotCompactReply)(nil),     // 183: coordd.v1.SnapshotCompactReply
+	(*CompactedLog)(nil),             // 184: coordd.v1.CompactedLog
+	(*UpgradeFinishRequest)(nil),     // 185: coordd.v1.UpgradeFinishRequest
+	(*UpgradeFinishReply)(nil),       // 186: coordd.v1.UpgradeFinishReply
+	(*UpgradeStatus)(nil),            // 187: coordd.v1.UpgradeStatus
+	(*ProbeReply)(nil),               // 188: coordd.v1.ProbeReply
+	(*StatusRequest)(nil),            // 189: coordd.v1.StatusRequest
+	(*NodeStatus)(nil),               // 190: coordd.v1.NodeStatus
+	(*ReplicaStatus)(nil),            // 191: coordd.v1.ReplicaStatus
+	(*TLSStatus)(nil),                // 192: coordd.v1.TLSStatus
+	(*Activity)(nil),                 // 193: coordd.v1.Activity
+	(*ActivitySample)(nil),           // 194: coordd.v1.ActivitySample
+	(*PeerLink)(nil),                 // 195: coordd.v1.PeerLink
+	(*PeerStatus)(nil),               // 196: coordd.v1.PeerStatus
+	(*ClusterInfo)(nil),              // 197: coordd.v1.ClusterInfo
+	nil,                              // 198: coordd.v1.SessionOpenRequest.MetadataEntry
+	nil,                              // 199: coordd.v1.LockAcquireRequest.MetadataEntry
+	nil,                              // 200: coordd.v1.LockAcquireAllRequest.MetadataEntry
+	nil,                              // 201: coordd.v1.LockTakeRequest.MetadataEntry
+	nil,                              // 202: coordd.v1.ShardWorker.MetadataEntry
+	nil,                              // 203: coordd.v1.Holder.MetadataEntry
+	(*ShardLocks_Group)(nil),         // 204: coordd.v1.ShardLocks.Group
+	nil,                              // 205: coordd.v1.ElectionCampaignRequest.MetadataEntry
+	nil,                              // 206: coordd.v1.ElectionLeader.MetadataEntry
+	nil,                              // 207: coordd.v1.SessionInfo.MetadataEntry
+	nil,                              // 208: coordd.v1.Member.MetadataEntry
+	nil,                              // 209: coordd.v1.MemberAddRequest.MetadataEntry
+	nil,                              // 210: coordd.v1.NodeStatus.SettingsEntry
+	(*durationpb.Duration)(nil),      // 211: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 212: google.protobuf.Timestamp
 }
 var file_coordd_proto_depIdxs = []int32{
 	22,  // 0: coordd.v1.Error.details:type_name -> coordd.v1.ErrorDetails
-	209, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
+	211, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
 	21,  // 2: coordd.v1.ErrorReply.error:type_name -> coordd.v1.Error
-	209, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
-	197, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
-	209, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
-	209, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
+	211, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
+	198, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
+	211, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
+	211, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
 	0,   // 7: coordd.v1.Hold.mode:type_name -> coordd.v1.Mode
 	3,   // 8: coordd.v1.Wait.state:type_name -> coordd.v1.Wait.State
-	209, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
-	209, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
+	211, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
+	211, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
 	28,  // 11: coordd.v1.SessionReply.holds:type_name -> coordd.v1.Hold
 	29,  // 12: coordd.v1.SessionReply.waits:type_name -> coordd.v1.Wait
 	0,   // 13: coordd.v1.LockAcquireRequest.mode:type_name -> coordd.v1.Mode
-	209, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
-	209, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
-	209, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
-	198, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
-	209, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
-	209, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
-	209, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
-	199, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
+	211, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
+	211, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
+	211, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
+	199, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
+	211, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
+	211, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
+	211, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
+	200, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
 	4,   // 22: coordd.v1.LockAcquireReply.state:type_name -> coordd.v1.LockAcquireReply.State
 	77,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
 	35,  // 24: coordd.v1.LockAcquireReply.fences:type_name -> coordd.v1.NamedFence
-	209, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
-	209, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
+	211, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
+	211, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
 	0,   // 27: coordd.v1.LockTakeRequest.mode:type_name -> coordd.v1.Mode
-	209, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
-	209, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
-	209, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
-	200, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
-	209, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
-	209, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
-	209, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
+	211, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
+	211, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
+	211, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
+	201, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
+	211, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
+	211, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
+	211, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
 	4,   // 35: coordd.v1.LockTakeReply.state:type_name -> coordd.v1.LockAcquireReply.State
 	77,  // 36: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
 	5,   // 37: coordd.v1.LockCancelReply.state:type_name -> coordd.v1.LockCancelReply.State
 	6,   // 38: coordd.v1.LockReleaseReply.state:type_name -> coordd.v1.LockReleaseReply.State
-	210, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
-	209, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
-	209, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
-	209, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
-	210, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
-	209, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
+	212, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
+	211, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
+	211, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
+	211, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
+	212, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
+	211, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
 	43,  // 45: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
 	77,  // 46: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
-	210, // 47: coordd.v1.LockOnceReply.scheduled_at:type_name -> google.protobuf.Timestamp
-	209, // 48: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
+	212, // 47: coordd.v1.LockOnceReply.scheduled_at:type_name -> google.protobuf.Timestamp
+	211, // 48: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
 	43,  // 49: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
 	7,   // 50: coordd.v1.JobListRequest.state:type_name -> coordd.v1.Job.State
 	59,  // 51: coordd.v1.JobListReply.jobs:type_name -> coordd.v1.Job
-	209, // 52: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
-	210, // 53: coordd.v1.JobListReply.time:type_name -> google.protobuf.Timestamp
+	211, // 52: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
+	212, // 53: coordd.v1.JobListReply.time:type_name -> google.protobuf.Timestamp
 	59,  // 54: coordd.v1.JobGetReply.job:type_name -> coordd.v1.Job
-	209, // 55: coordd.v1.JobGetReply.age:type_name -> google.protobuf.Duration
-	210, // 56: coordd.v1.JobGetReply.time:type_name -> google.protobuf.Timestamp
+	211, // 55: coordd.v1.JobGetReply.age:type_name -> google.protobuf.Duration
+	212, // 56: coordd.v1.JobGetReply.time:type_name -> google.protobuf.Timestamp
 	43,  // 57: coordd.v1.Job.runs:type_name -> coordd.v1.Mark
 	77,  // 58: coordd.v1.Job.running:type_name -> coordd.v1.Holder
 	7,   // 59: coordd.v1.Job.state:type_name -> coordd.v1.Job.State
 	60,  // 60: coordd.v1.Job.record:type_name -> coordd.v1.JobRecord
 	61,  // 61: coordd.v1.JobRecord.attempts:type_name -> coordd.v1.JobAttempt
 	61,  // 62: coordd.v1.JobRecord.last_success:type_name -> coordd.v1.JobAttempt
-	210, // 63: coordd.v1.JobRecord.scheduled_at:type_name -> google.protobuf.Timestamp
-	210, // 64: coordd.v1.JobRecord.next_due:type_name -> google.protobuf.Timestamp
-	210, // 65: coordd.v1.JobRecord.overdue_at:type_name -> google.protobuf.Timestamp
-	210, // 66: coordd.v1.JobAttempt.ended_at:type_name -> google.protobuf.Timestamp
-	209, // 67: coordd.v1.JobAttempt.duration:type_name -> google.protobuf.Duration
+	212, // 63: coordd.v1.JobRecord.scheduled_at:type_name -> google.protobuf.Timestamp
+	212, // 64: coordd.v1.JobRecord.next_due:type_name -> google.protobuf.Timestamp
+	212, // 65: coordd.v1.JobRecord.overdue_at:type_name -> google.protobuf.Timestamp
+	212, // 66: coordd.v1.JobAttempt.ended_at:type_name -> google.protobuf.Timestamp
+	211, // 67: coordd.v1.JobAttempt.duration:type_name -> google.protobuf.Duration
 	8,   // 68: coordd.v1.JobAttempt.outcome:type_name -> coordd.v1.JobAttempt.Outcome
 	66,  // 69: coordd.v1.ShardListReply.groups:type_name -> coordd.v1.ShardGroup
-	209, // 70: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
+	211, // 70: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
 	66,  // 71: coordd.v1.ShardGetReply.group:type_name -> coordd.v1.ShardGroup
 	67,  // 72: coordd.v1.ShardGetReply.workers:type_name -> coordd.v1.ShardWorker
-	209, // 73: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
+	211, // 73: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
 	68,  // 74: coordd.v1.ShardGetReply.entries:type_name -> coordd.v1.ShardEntry
 	9,   // 75: coordd.v1.ShardGroup.state:type_name -> coordd.v1.ShardGroup.State
-	201, // 76: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
+	202, // 76: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
 	10,  // 77: coordd.v1.ShardEntry.phase:type_name -> coordd.v1.ShardEntry.Phase
-	209, // 78: coordd.v1.ShardEntry.drain:type_name -> google.protobuf.Duration
+	211, // 78: coordd.v1.ShardEntry.drain:type_name -> google.protobuf.Duration
 	69,  // 79: coordd.v1.ShardEntry.failures:type_name -> coordd.v1.ShardFailure
-	210, // 80: coordd.v1.ShardEntry.crash_time:type_name -> google.protobuf.Timestamp
+	212, // 80: coordd.v1.ShardEntry.crash_time:type_name -> google.protobuf.Timestamp
 	10,  // 81: coordd.v1.ShardReportRequest.phase:type_name -> coordd.v1.ShardEntry.Phase
-	209, // 82: coordd.v1.ShardReportRequest.drain:type_name -> google.protobuf.Duration
+	211, // 82: coordd.v1.ShardReportRequest.drain:type_name -> google.protobuf.Duration
 	69,  // 83: coordd.v1.ShardReportRequest.failures:type_name -> coordd.v1.ShardFailure
 	11,  // 84: coordd.v1.ShardReportReply.result:type_name -> coordd.v1.ShardReportReply.Result
-	209, // 85: coordd.v1.ShardReportReply.retry_after:type_name -> google.protobuf.Duration
+	211, // 85: coordd.v1.ShardReportReply.retry_after:type_name -> google.protobuf.Duration
 	68,  // 86: coordd.v1.ShardReportReply.entries:type_name -> coordd.v1.ShardEntry
 	12,  // 87: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
 	0,   // 88: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
-	209, // 89: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
-	202, // 90: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
+	211, // 89: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
+	203, // 90: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
 	0,   // 91: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
 	13,  // 92: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
 	77,  // 93: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
 	78,  // 94: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
-	209, // 95: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
+	211, // 95: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
 	79,  // 96: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
-	209, // 97: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
+	211, // 97: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
 	14,  // 98: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
 	79,  // 99: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
-	209, // 100: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
-	15,  // 101: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
-	0,   // 102: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
-	84,  // 103: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
-	79,  // 104: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
-	84,  // 105: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
-	209, // 106: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
-	209, // 107: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
-	209, // 108: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
-	209, // 109: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
-	203, // 110: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
-	204, // 111: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
-	91,  // 112: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
-	209, // 113: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
-	209, // 114: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
-	209, // 115: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
-	209, // 116: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
-	205, // 117: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
-	102, // 118: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
-	209, // 119: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
-	102, // 120: coordd.v1.SessionGetReply.session:type_name -> coordd.v1.SessionInfo
-	107, // 121: coordd.v1.SessionGetReply.locks:type_name -> coordd.v1.SessionLock
-	209, // 122: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
-	16,  // 123: coordd.v1.SessionLock.state:type_name -> coordd.v1.SessionLock.State
-	0,   // 124: coordd.v1.SessionLock.mode:type_name -> coordd.v1.Mode
-	209, // 125: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
-	110, // 126: coordd.v1.TotalsReply.jobs:type_name -> coordd.v1.JobTotals
-	111, // 127: coordd.v1.TotalsReply.shards:type_name -> coordd.v1.ShardTotals
-	112, // 128: coordd.v1.NamespaceQuota.usage:type_name -> coordd.v1.QuotaAmounts
-	112, // 129: coordd.v1.NamespaceQuota.limits:type_name -> coordd.v1.QuotaAmounts
-	112, // 130: coordd.v1.NamespaceQuota.own:type_name -> coordd.v1.QuotaAmounts
-	113, // 131: coordd.v1.QuotaGetReply.quota:type_name -> coordd.v1.NamespaceQuota
-	113, // 132: coordd.v1.QuotaListReply.quotas:type_name -> coordd.v1.NamespaceQuota
-	122, // 133: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
-	209, // 134: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
-	17,  // 135: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
-	210, // 136: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
-	1,   // 137: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
-	1,   // 138: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
-	2,   // 139: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
-	123, // 140: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
-	18,  // 141: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
-	138, // 142: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
-	139, // 143: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
-	139, // 144: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
-	209, // 145: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	209, // 146: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
-	149, // 147: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
-	148, // 148: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
-	148, // 149: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
-	123, // 150: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
-	209, // 151: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
-	164, // 152: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
-	166, // 153: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
-	21,  // 154: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
-	19,  // 155: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	206, // 156: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
-	170, // 157: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	207, // 158: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	209, // 159: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	209, // 160: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	209, // 161: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
-	170, // 162: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
-	20,  // 163: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
-	170, // 164: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
-	183, // 165: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
-	209, // 166: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	196, // 167: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	195, // 168: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	209, // 169: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
-	170, // 170: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	209, // 171: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	210, // 172: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	210, // 173: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	208, // 174: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	194, // 175: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	192, // 176: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	209, // 177: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
-	209, // 178: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
-	191, // 179: coordd.v1.NodeStatus.tls:type_name -> coordd.v1.TLSStatus
-	186, // 180: coordd.v1.NodeStatus.upgrade:type_name -> coordd.v1.UpgradeStatus
-	190, // 181: coordd.v1.NodeStatus.replica:type_name -> coordd.v1.ReplicaStatus
-	210, // 182: coordd.v1.TLSStatus.external_end:type_name -> google.protobuf.Timestamp
-	209, // 183: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	193, // 184: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	210, // 185: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	209, // 186: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	209, // 187: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	209, // 188: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	189, // [189:189] is the sub-list for method output_type
-	189, // [189:189] is the sub-list for method input_type
-	189, // [189:189] is the sub-list for extension type_name
-	189, // [189:189] is the sub-list for extension extendee
-	0,   // [0:189] is the sub-list for field type_name
+	211, // 100: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
+	84,  // 101: coordd.v1.LockListReply.shard_locks:type_name -> coordd.v1.ShardLocks
+	204, // 102: coordd.v1.ShardLocks.groups:type_name -> coordd.v1.ShardLocks.Group
+	15,  // 103: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
+	0,   // 104: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
+	85,  // 105: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
+	79,  // 106: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
+	85,  // 107: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
+	211, // 108: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
+	211, // 109: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
+	211, // 110: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
+	211, // 111: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
+	205, // 112: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
+	206, // 113: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
+	92,  // 114: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
+	211, // 115: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
+	211, // 116: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
+	211, // 117: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
+	211, // 118: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
+	207, // 119: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
+	103, // 120: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
+	211, // 121: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
+	103, // 122: coordd.v1.SessionGetReply.session:type_name -> coordd.v1.SessionInfo
+	108, // 123: coordd.v1.SessionGetReply.locks:type_name -> coordd.v1.SessionLock
+	211, // 124: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
+	16,  // 125: coordd.v1.SessionLock.state:type_name -> coordd.v1.SessionLock.State
+	0,   // 126: coordd.v1.SessionLock.mode:type_name -> coordd.v1.Mode
+	211, // 127: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
+	111, // 128: coordd.v1.TotalsReply.jobs:type_name -> coordd.v1.JobTotals
+	112, // 129: coordd.v1.TotalsReply.shards:type_name -> coordd.v1.ShardTotals
+	113, // 130: coordd.v1.NamespaceQuota.usage:type_name -> coordd.v1.QuotaAmounts
+	113, // 131: coordd.v1.NamespaceQuota.limits:type_name -> coordd.v1.QuotaAmounts
+	113, // 132: coordd.v1.NamespaceQuota.own:type_name -> coordd.v1.QuotaAmounts
+	114, // 133: coordd.v1.QuotaGetReply.quota:type_name -> coordd.v1.NamespaceQuota
+	114, // 134: coordd.v1.QuotaListReply.quotas:type_name -> coordd.v1.NamespaceQuota
+	123, // 135: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
+	211, // 136: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
+	17,  // 137: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
+	212, // 138: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
+	1,   // 139: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
+	1,   // 140: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
+	2,   // 141: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
+	124, // 142: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
+	18,  // 143: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
+	139, // 144: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
+	140, // 145: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
+	140, // 146: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
+	211, // 147: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
+	211, // 148: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
+	150, // 149: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
+	149, // 150: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
+	149, // 151: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
+	124, // 152: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
+	211, // 153: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
+	165, // 154: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
+	167, // 155: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
+	21,  // 156: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
+	19,  // 157: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
+	208, // 158: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	171, // 159: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
+	209, // 160: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	211, // 161: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	211, // 162: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	211, // 163: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	171, // 164: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
+	20,  // 165: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
+	171, // 166: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
+	184, // 167: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
+	211, // 168: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	197, // 169: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	196, // 170: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	211, // 171: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	171, // 172: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
+	211, // 173: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	212, // 174: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	212, // 175: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	210, // 176: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	195, // 177: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	193, // 178: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	211, // 179: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
+	211, // 180: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
+	192, // 181: coordd.v1.NodeStatus.tls:type_name -> coordd.v1.TLSStatus
+	187, // 182: coordd.v1.NodeStatus.upgrade:type_name -> coordd.v1.UpgradeStatus
+	191, // 183: coordd.v1.NodeStatus.replica:type_name -> coordd.v1.ReplicaStatus
+	212, // 184: coordd.v1.TLSStatus.external_end:type_name -> google.protobuf.Timestamp
+	211, // 185: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	194, // 186: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	212, // 187: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	211, // 188: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	211, // 189: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	211, // 190: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	191, // [191:191] is the sub-list for method output_type
+	191, // [191:191] is the sub-list for method input_type
+	191, // [191:191] is the sub-list for extension type_name
+	191, // [191:191] is the sub-list for extension extendee
+	0,   // [0:191] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }
@@ -18849,19 +18999,19 @@ func file_coordd_proto_init() {
 	file_coordd_proto_msgTypes[27].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[40].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[62].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[91].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[93].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[103].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[166].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[168].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[173].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[92].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[94].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[104].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[167].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[169].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[174].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordd_proto_rawDesc), len(file_coordd_proto_rawDesc)),
 			NumEnums:      21,
-			NumMessages:   188,
+			NumMessages:   190,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

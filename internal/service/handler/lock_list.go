@@ -20,6 +20,9 @@ func readLocks(op operation, v machine.Reader, r *coorddv1.LockListRequest) (*co
 	if r.Order < coorddv1.LockListRequest_NAME || r.Order > coorddv1.LockListRequest_AGE {
 		return nil, BadRequest("unknown order %d", r.Order)
 	}
+	if r.CollapseShards && r.Elections {
+		return nil, BadRequest("collapse_shards does not apply to elections")
+	}
 	order := machine.LockOrder(r.Order)
 	selected := r.Prefix
 	if r.Elections || order != machine.ByName {
@@ -48,12 +51,19 @@ func readLocks(op operation, v machine.Reader, r *coorddv1.LockListRequest) (*co
 	if !ok {
 		return nil, invalidToken()
 	}
+	m := &coorddv1.LockListReply{Index: v.Index(), Now: op.now}
+	if r.CollapseShards {
+		collapsed := collapsedGroups{search: machine.NewSearch(r.Contains)}
+		q.Omit = collapsed.hasLock
+		if r.PageToken == "" {
+			m.ShardLocks = collapsed.count(v, op.ns, r.Prefix, &p)
+		}
+	}
 	found, last := v.SearchLocks(q)
 	window := ""
 	if windowed {
 		window = windowText(machine.NameWindow{After: q.Window.After, Last: last})
 	}
-	m := &coorddv1.LockListReply{Index: v.Index(), Now: op.now}
 	if strings.HasPrefix(r.Prefix, shard.Root) && op.node.Supports(machine.KindShardReport) {
 		m.ShardRecords = new(true)
 		if r.PageToken == "" && last == "" && len(found) <= p.size {
