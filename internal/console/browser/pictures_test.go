@@ -56,7 +56,7 @@ func (b *tab) pictures(name string) {
 	for _, style := range styles {
 		b.media("prefers-color-scheme", style.scheme)
 		b.size(style.width, 600)
-		b.size(style.width, eval[int64](b, `document.querySelector('dialog') ? 760 : Math.min(1400, Math.ceil(document.getElementById('view').getBoundingClientRect().bottom + scrollY) + 20)`))
+		b.size(style.width, eval[int64](b, `document.querySelector('dialog') ? 760 : Math.min(1400, Math.ceil(document.getElementById('columns').getBoundingClientRect().bottom + scrollY) + 20)`))
 		eval[bool](b, `scrollTo(0, 0) === undefined`)
 		b.picture(name + "-" + style.name)
 	}
@@ -280,7 +280,7 @@ func TestPicturesOfFailingJobs(t *testing.T) {
 	s.exits(s.runJob("deploy@eu-1", "migrate", "v42", "true"), 0)
 	testenv.Must(t, testenv.Poll("a curve", func() error { return hasCurve(s.c.Members[0].HTTPURL, *flagCurve) }))
 	b := s.open("jobs")
-	b.shows("#members", "Healthy")
+	b.shows("#members h1", "1 job failing, 1 job overdue")
 	b.shows("#job-alerts", "2 jobs need attention")
 	b.shows("#view", "Overdue")
 	b.pictures("failing-jobs")

@@ -31,8 +31,10 @@ func (b *tab) showsRow(table string, texts ...string) {
 }
 
 // shardWorker runs a worker until the test ends. work runs for each shard that the worker owns.
-func (s *site) shardWorker(name, group string, count int, work func(ctx context.Context, shard int)) {
-	shards := s.client(name).Shards(group, count, client.ShardWorker(name))
+func (s *site) shardWorker(
+	name, group string, count int, work func(ctx context.Context, shard int), opts ...client.ShardOption,
+) {
+	shards := s.client(name).Shards(group, count, append(opts, client.ShardWorker(name))...)
 	var wg sync.WaitGroup
 	s.Cleanup(wg.Wait)
 	wg.Go(func() {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -121,8 +122,14 @@ func TestConsoleShowsQuorumWithoutStatusPermission(t *testing.T) {
 
 const denied = `{"error":{"code":"DENIED","number":403,"message":"permission denied"}}`
 
-// madeUp serves the console with a fake API that returns only the status and state or, without a
-// status, reports that it is loading.
+// emptyNamespace is a valid response for each request of the console's checks.
+const emptyNamespace = `{"jobs":[],"locks":[],"groups":[],"sequences":[],"namespaces":[],"next_page_token":"",
+	"quota":{"usage":{},"limits":{}}}`
+
+var checkedPaths = []string{"/jobs", "/locks", "/shards", "/sequences", "/namespaces", "/quota"}
+
+// madeUp serves the console with a fake API that returns the status, the state and an empty
+// namespace or, without a status, reports that it is loading.
 func madeUp(t *testing.T, status, state string) string {
 	loading := func(context.Context) error {
 		if status == "" {
@@ -142,6 +149,10 @@ func madeUp(t *testing.T, status, state string) string {
 			_, _ = w.Write([]byte(status)) // the page is closed
 		case r.URL.Path == "/api/v1/health" && status != "":
 			_, _ = w.Write([]byte(`{"state":"` + state + `","login":false}`)) // the page is closed
+		case r.URL.Path == "/api/v1/totals" && status != "":
+			_, _ = w.Write([]byte(`{"locks":"0","holders":"0","waiters":"0","sessions":"0"}`)) // the page is closed
+		case slices.Contains(checkedPaths, strings.TrimPrefix(r.URL.Path, "/api/v1")) && status != "":
+			_, _ = w.Write([]byte(emptyNamespace)) // the page is closed
 		default:
 			w.Header().Set("Content-Type", "application/json") // or the page assumes a proxy's error
 			w.WriteHeader(http.StatusServiceUnavailable)

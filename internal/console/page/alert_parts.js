@@ -1,4 +1,4 @@
-// The parts that the overview's warnings about jobs and shard groups share.
+// The parts that the overview's warnings share.
 
 import { APIError } from './api.js'
 import { el } from './dom.js'
@@ -8,29 +8,34 @@ import { link } from './route.js'
 
 /**
  * @typedef {import('./find_types').NamespaceList | APIError} Namespaces
- * @typedef {{view: string, noun: string, title: string}} Subject the title is the capitalized noun
- * @typedef {{name: string, badge: Node, problem: import('./dom.js').Children}} Example
+ * @typedef {{view: string, noun: string, title: string, state: string}} Subject the title is the
+ * capitalized noun, and the state is the list's filter for the items that need attention
+ * @typedef {{name: string, href?: string, badge: Node, problem: import('./dom.js').Children}} Example
+ * @typedef {Record<string, number>} Counts the number of items in each bad state
  */
 
 export const shownExamples = 3
 const shownNamespaces = 5
 
 /** @param {Subject} subject @param {string} namespace */
-const unhealthyLink = ({ view }, namespace) => link({ view, namespace, state: 'unhealthy' })
+const unhealthyLink = ({ view, state }, namespace) => link({ view, namespace, state })
+
+/** @param {Counts} counts */
+const summaryOf = counts => Object.entries(counts).flatMap(([state, n]) => n > 0 ? [`${count(n)} ${state}`] : []).join(', ')
 
 /**
  * @param {Subject} subject @param {string} namespace
- * @param {number} total @param {string} summary @param {Example[]} examples
+ * @param {number} total @param {Counts} counts @param {Example[]} examples
  */
-export function warning(subject, namespace, total, summary, examples) {
+export function warning(subject, namespace, total, counts, examples) {
   const headline = `${plural(total, subject.noun)} ${total === 1 ? 'needs' : 'need'} attention`
   return el('div.alert', { key: 'warning' },
     el('div.title-row', null,
-      el('h2', null, `${headline}: `, el('span', null, summary)),
+      el('h2', null, `${headline}: `, el('span', null, summaryOf(counts))),
       el('a', { href: unhealthyLink(subject, namespace) }, 'Show all')),
-    el('ul', null, examples.map(({ name, badge, problem }) => el('li', { key: name },
+    el('ul', null, examples.map(({ name, href, badge, problem }) => el('li', { key: name },
       badge,
-      el('a', { href: link({ view: subject.view, name, namespace }) }, name),
+      el('a', { href: href ?? link({ view: subject.view, name, namespace }) }, name),
       el('span.dim', null, problem)))))
 }
 
@@ -45,20 +50,52 @@ export const readNamespaces = (request, namespace) =>
     throw err
   })
 
+/** @typedef {(totals: import('./find_types').Totals) => Counts} CountsOf */
+
 /**
- * @param {Subject} subject @param {Namespaces} list
- * @param {(totals: import('./find_types').Totals) => string} summarize returns "" for a healthy namespace
+ * elsewhere returns the counts of the namespaces other than the selected one.
+ * @param {Namespaces | undefined} list @param {CountsOf} countsOf
  */
-export function otherNamespaces(subject, list, summarize) {
-  if (list instanceof APIError) return note(`${subject.title} health in other namespaces is unknown: ${list.message}.`)
-  const links = list.namespaces.flatMap(({ name, totals }) => {
-    const summary = name !== list.current && totals && summarize(totals)
+export function elsewhere(list, countsOf) {
+  if (!list || list instanceof APIError) return []
+  return list.namespaces.flatMap(({ name, totals }) => name !== list.current && totals ? [{ name, counts: countsOf(totals) }] : [])
+}
+
+/**
+ * isIncomplete reports whether namespaces are missing that the node could have listed.
+ * @param {Namespaces | undefined} list
+ */
+export const isIncomplete = list => list instanceof APIError || !!list?.next_page_token
+
+/**
+ * problemsIn adds up each bad state over the namespaces. A problem links to the first namespace that
+ * has the problem.
+ * @param {Subject} subject @param {string} namespace @param {Counts} counts those of namespace
+ * @param {ReturnType<typeof elsewhere>} [others]
+ * @returns {import('./attention.js').Problem[]}
+ */
+export function problemsIn(subject, namespace, counts, others = []) {
+  return Object.keys(counts).flatMap(state => {
+    const affected = [{ name: namespace, counts }, ...others].filter(n => n.counts[state] > 0)
+    const total = affected.reduce((sum, n) => sum + n.counts[state], 0)
+    return total > 0 ? [{ text: `${plural(total, subject.noun)} ${state}`, href: unhealthyLink(subject, affected[0].name) }] : []
+  })
+}
+
+/** @param {Subject} subject @param {Namespaces} list @param {CountsOf} countsOf */
+export function otherNamespaces(subject, list, countsOf) {
+  if (list instanceof APIError) return [note(`${subject.title} health in other namespaces is unknown: ${list.message}.`)]
+  const links = elsewhere(list, countsOf).flatMap(({ name, counts }) => {
+    const summary = summaryOf(counts)
     return summary ? [[el('a', { href: unhealthyLink(subject, name) }, name), ` (${summary})`]] : []
   })
   const hidden = links.length - shownNamespaces
-  return links.length > 0 && el('p.alert', { key: 'others' }, `${subject.title}s need attention in other namespaces: `,
-    links.slice(0, shownNamespaces).flatMap((item, i) => [i > 0 && ', ', ...item]),
-    hidden > 0 && ` and ${count(hidden)} more`)
+  return [
+    links.length > 0 && el('p.alert', { key: 'others' }, `${subject.title}s need attention in other namespaces: `,
+      links.slice(0, shownNamespaces).flatMap((item, i) => [i > 0 && ', ', ...item]),
+      hidden > 0 && ` and ${count(hidden)} more`),
+    isIncomplete(list) && note(`${subject.title} health is unknown beyond the first ${plural(list.namespaces.length, 'namespace')}.`),
+  ]
 }
 
 /**

@@ -36,6 +36,12 @@ const superscript = n => [...String(n)].map(d => '⁰¹²³⁴⁵⁶⁷⁸⁹'[N
 export const plural = (n, thing) => `${count(n)} ${thing}${n === 1 ? '' : 's'}`
 
 /**
+ * listed formats "a, b and c".
+ * @param {string[]} items
+ */
+export const listed = items => items.length < 2 ? items.join('') : `${items.slice(0, -1).join(', ')} and ${items.at(-1)}`
+
+/**
  * span formats a long duration: "12 s", "3 min 4 s", "2 d 5 h".
  * @param {number} s
  */

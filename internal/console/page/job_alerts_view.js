@@ -1,27 +1,27 @@
 // The overview's warning about failing and overdue jobs. An absent warning implies healthy jobs, so
 // the view also reports when their health is unknown.
 
-import { errorNote, otherNamespaces, readNamespaces, shownExamples, staleNote, warning } from './alert_parts.js'
-import { count } from './format.js'
+import {
+  elsewhere, errorNote, isIncomplete, otherNamespaces, problemsIn, readNamespaces, shownExamples, staleNote, warning,
+} from './alert_parts.js'
 import { notRecording, problemsOf, stateBadge } from './job_parts.js'
 import { note, searchPages } from './list_view.js'
 import { isUnsupported } from './state_parts.js'
 
 /**
- * @typedef {import('./view_loader.js').View} View
  * @typedef {import('./jobs_types').Job} Job
  * @typedef {import('./find_types').JobTotals} JobTotals
  * @typedef {import('./alert_parts.js').Namespaces} Namespaces
  * @typedef {{unrecorded?: boolean, totals?: JobTotals, jobs?: Job[], others?: Namespaces}} Alerts
  */
 
-const subject = { view: 'jobs', noun: 'job', title: 'Job' }
+const subject = { view: 'jobs', noun: 'job', title: 'Job', state: 'unhealthy' }
 
 /**
  * jobAlertsView polls the totals, and lists jobs only if some need attention.
- * @param {import('./route.js').Place} place @returns {View}
+ * @param {string} namespace @returns {import('./checks.js').CheckView}
  */
-export function jobAlertsView({ namespace }) {
+export function jobAlertsView(namespace) {
   const unhealthy = { namespace, unhealthy: 'true', limit: shownExamples }
   let recording = false // a cluster never stops recording
   return {
@@ -40,19 +40,22 @@ export function jobAlertsView({ namespace }) {
       return { totals, jobs: page?.jobs, others }
     },
     every: (_, took) => Math.min(30, Math.max(5, 20 * took)),
+    finding: (/** @type {Alerts} */ { unrecorded, totals, others }) => ({
+      problems: problemsIn(subject, namespace, countsOf({ jobs: totals }), elsewhere(others, countsOf)),
+      unknown: unrecorded || isIncomplete(others),
+    }),
     draw: (/** @type {Alerts} */ { unrecorded, totals, jobs = [], others }) => [
       unrecorded && note(notRecording),
-      totals && warning(subject, namespace, totals.unhealthy, summary(totals), jobs.map(example)),
-      others && otherNamespaces(subject, others, t => t.jobs ? summary(t.jobs) : ''),
+      totals && warning(subject, namespace, totals.unhealthy, countsOf({ jobs: totals }), jobs.map(example)),
+      ...others ? otherNamespaces(subject, others, countsOf) : [],
       staleNote(subject),
     ],
     drawError: err => [isUnsupported(err) ? note(notRecording) : errorNote(subject, err)],
   }
 }
 
-/** @param {JobTotals} totals */
-const summary = ({ failing, overdue }) =>
-  [failing && `${count(failing)} failing`, overdue && `${count(overdue)} overdue`].filter(Boolean).join(', ')
+/** @param {{jobs?: JobTotals | null}} totals */
+const countsOf = ({ jobs }) => ({ failing: jobs?.failing ?? 0, overdue: jobs?.overdue ?? 0 })
 
 /** @param {Job} job */
 const example = job => ({

@@ -2,14 +2,17 @@
 
 import { APIError } from './api.js'
 import { el } from './dom.js'
-import { about, between, count, quote, readable, seconds } from './format.js'
+import { about, between, count, plural, quote, readable, seconds } from './format.js'
 import { left, since } from './live_times.js'
 import { link } from './route.js'
+import { isNearEnd, percentLeft } from './sequence_parts.js'
+import { isUnsupported } from './state_parts.js'
 
 /**
  * @typedef {import('./route.js').Place} Place
  * @typedef {import('./dom.js').Children} Children
  * @typedef {import('./types').Lock} Lock
+ * @typedef {import('./types').GroupLocks} GroupLocks
  */
 
 /**
@@ -19,6 +22,7 @@ import { link } from './route.js'
  * @property {string} [order] by which the list can be ordered
  * @property {boolean} [number]
  * @property {(item: any, page: any) => Children} cell
+ * @property {(group: GroupLocks) => Children} [groupCell] in the row that replaces a shard group's locks
  *
  * List describes how a list is requested and displayed.
  * @typedef {object} List
@@ -57,15 +61,29 @@ function heldBy(place, l) {
 /** @param {Lock} l @param {{now: string}} page */
 const heldFor = (l, page) => l.holders[0] && since(between(l.holders[0].since, page.now))
 
+/** @param {{waiting: string}} of */
+const waiting = of => Number(of.waiting) > 0 && count(of.waiting)
+
+/** @param {Place} place @param {GroupLocks} group */
+const groupLink = ({ namespace }, { name }) =>
+  [el('a', { href: link({ view: 'shards', name, namespace }) }, name), el('span.dim', null, ' · shard group')]
+
+/**
+ * groupLocksLink searches for more than the group's name, which lists the single locks.
+ * @param {Place} place @param {GroupLocks} group
+ */
+const groupLocksLink = ({ namespace, order }, { name, locks }) =>
+  el('a', { href: link({ namespace, order, find: `shards/${name}/` }) }, plural(Number(locks), 'internal lock'))
+
 /** @type {(place: Place) => Record<string, List>} */
 const lists = place => ({
   locks: {
     field: 'locks', path: '/locks', by: 'prefix', order: 'waiting', key: l => l.name,
     empty: ['No locks in this namespace. To acquire one:', 'coordd lock run demo -- sleep 60'],
     columns: [
-      { label: 'Lock', order: 'name', cell: l => nameLink(place, l.name) },
-      { label: 'Held by', cell: l => heldBy(place, l) },
-      { label: 'Waiting', order: 'waiting', number: true, cell: l => Number(l.waiting) > 0 && count(l.waiting) },
+      { label: 'Lock', order: 'name', cell: l => nameLink(place, l.name), groupCell: g => groupLink(place, g) },
+      { label: 'Held by', cell: l => heldBy(place, l), groupCell: g => groupLocksLink(place, g) },
+      { label: 'Waiting', order: 'waiting', number: true, cell: waiting, groupCell: waiting },
       { label: 'Held for', order: 'age', number: true, cell: heldFor },
       { label: 'Fence', number: true, cell: l => l.holders[0]?.fence },
     ],
@@ -77,7 +95,7 @@ const lists = place => ({
       { label: 'Election', order: 'name', cell: l => nameLink(place, l.name) },
       { label: 'Leader', cell: l => heldBy(place, l) },
       { label: 'Value', cell: l => l.holders[0]?.value && readable(l.holders[0].value) },
-      { label: 'Candidates', order: 'waiting', number: true, cell: l => Number(l.waiting) > 0 && count(l.waiting) },
+      { label: 'Candidates', order: 'waiting', number: true, cell: waiting },
       { label: 'Leader for', order: 'age', number: true, cell: heldFor },
     ],
   },
@@ -100,22 +118,12 @@ const lists = place => ({
       { label: 'Sequence', cell: s => s.name },
       { label: 'Next number', number: true, cell: s => count(s.next) },
       { label: 'Remaining', number: true, cell: s => el('span', { title: count(s.remaining) }, about(s.remaining)) },
-      { label: 'Remaining %', number: true, cell: s => share(s) },
+      { label: 'Remaining %', number: true, cell: s => el(isNearEnd(s) ? 'strong.bad' : 'span', null, `${percentLeft(s)} %`) },
       { label: 'Kind', cell: s => [s.dense ? 'gapless' : s.order.toLowerCase(), s.cycle && ', cycling', Number(s.reserved) > 0 && `, ${count(s.reserved)} reserved`,
         s.restored && el('strong', null, ', restored: must be advanced')] },
     ],
   },
 })
-
-/**
- * share returns the remaining fraction of a sequence.
- * @param {import('./types').Sequence} s
- */
-function share(s) {
-  const all = (BigInt(s.max) - BigInt(s.min)) / BigInt(s.step) // negative steps count down
-  const left = Number(BigInt(s.remaining) * 1000n / ((all < 0n ? -all : all) + 1n)) / 10
-  return el(left < 10 ? 'strong.bad' : 'span', null, `${left >= 99.9 ? 100 : left} %`)
-}
 
 /**
  * listView shows one page of the list that place selects.
@@ -131,10 +139,18 @@ export function listView(place) {
   return {
     title: place.view[0].toUpperCase() + place.view.slice(1),
     async load(request) {
+      const search = { ...params, contains: place.find }
+      const collapses = place.view === 'locks'
       try {
-        return await searchPages(request, list.path, { ...params, contains: place.find }, list.field)
+        if (collapses) return await searchPages(request, list.path, { ...search, collapse_shards: 'true' }, list.field)
       } catch (err) {
-        if (!(err instanceof APIError) || err.reason !== 'leader_too_old' || !place.find) throw err
+        // A load balancer can select an old node, which rejects the parameter without a reason.
+        if (!(err instanceof APIError) || err.code !== 'BAD_REQUEST') throw err
+      }
+      try {
+        return { ...await searchPages(request, list.path, search, list.field), uncollapsed: collapses }
+      } catch (err) {
+        if (!isUnsupported(err) || !place.find) throw err
         return { ...await request(list.path, { ...params, [list.by]: place.find }), byPrefix: true }
       }
     },
@@ -142,13 +158,21 @@ export function listView(place) {
     every: (_, took) => scans ? Math.min(30, Math.max(3, 100 * took)) : Math.min(30, Math.max(2, 20 * took)),
     draw(page) {
       const shown = page[list.field].length, next = page.next_page_token
+      /** @type {NonNullable<import('./types').LockList['shard_locks']>} */
+      const { groups, more_groups: more } = page.shard_locks ?? { groups: [], more_groups: 0 }
+      const flooded = page.uncollapsed && page.locks.some((/** @type {Lock} */ l) => l.name.startsWith('shards/'))
       const notes = [
+        flooded && note('Until all nodes are upgraded, the list shows each lock of a shard group.'),
         page.byPrefix && note('Until the leader is upgraded, the search matches only prefixes and is case-sensitive.'),
         page.partial && partialNote(place, shown, next),
         place.view === 'sessions' && /^[1-9]\d*$/.test(place.find) && note(sessionLink(place, { session: place.find, owner: '' }, `Open session ${place.find}`)),
       ]
-      if (shown === 0) return [...notes, !page.partial && nothing(place, list)]
-      return [...notes, pager(place, shown, next), table(place, list, order, page)]
+      if (shown + groups.length === 0) return [...notes, !page.partial && nothing(place, list)]
+      const allGroups = link({ view: 'shards', namespace: place.namespace, find: place.find })
+      return [
+        ...notes, pager(place, shown, next, groups.length + more), table(place, list, order, page, groups),
+        more > 0 && note(el('a', { href: allGroups }, plural(more, 'more shard group'))),
+      ]
     },
   }
 }
@@ -178,7 +202,7 @@ export async function searchPages(request, path, params, field) {
   for (let sent = 1; filtered && page.next_page_token && page[field].length < limit; sent++) {
     if (sent === maxSearchRequests) return { ...page, partial: true }
     const next = await request(path, { ...params, limit: limit - page[field].length, page: page.next_page_token })
-    page = { ...next, [field]: [...page[field], ...next[field]] }
+    page = { ...page, ...next, [field]: [...page[field], ...next[field]] }
   }
   return page
 }
@@ -192,25 +216,35 @@ export function nothing(place, list) {
   return el('div.empty', null, el('h2', null, `No ${place.view}`), el('p', null, text), el('pre', null, el('code', null, command)))
 }
 
-/** @param {Place} place @param {number} shown @param {string} next */
-export function pager(place, shown, next) {
+/**
+ * @param {Place} place @param {number} shown @param {string} next
+ * @param {number} groups the shard groups that follow the locks
+ */
+export function pager(place, shown, next, groups = 0) {
   const from = place.skipped + 1
+  const all = groups > 0 ? plural(shown, 'lock') : `${count(shown)} total`
+  const range = shown > 0 && (next || from > 1) ? `${count(from)}–${count(place.skipped + shown)}` : all
   return el('nav.pager', { 'aria-label': 'Pages' },
-    el('span', null, next || from > 1 ? `${count(from)}–${count(place.skipped + shown)}` : `${count(shown)} total`),
+    el('span', null, range, groups > 0 && ` and ${plural(groups, 'shard group')}`),
     place.page && el('a', { key: 'first', href: link({ ...place, page: '', skipped: 0 }) }, 'First page'),
     next && el('a', { key: 'next', href: link({ ...place, page: next, skipped: place.skipped + shown }), rel: 'next' }, 'Next page'))
 }
 
-/** @param {Place} place @param {Pick<List, 'field' | 'key' | 'columns'>} list @param {string} order @param {any} page */
-export function table(place, list, order, page) {
+/**
+ * @param {Place} place @param {Pick<List, 'field' | 'key' | 'columns'>} list @param {string} order @param {any} page
+ * @param {GroupLocks[]} groups come last, so that they never displace a lock
+ */
+export function table(place, list, order, page, groups = []) {
   const head = list.columns.map(c => el(`th${c.number ? '.number' : ''}`, { scope: 'col', role: 'columnheader', 'aria-sort': c.order === order && (order === 'name' ? 'ascending' : 'descending') },
     c.order ? el('a', { href: link({ ...place, order: c.order, page: '', skipped: 0 }), title: `Sort by ${c.label.toLowerCase()}` }, c.label) : c.label))
   // Keep the previous order while a row is hovered or focused, so that the row does not move.
   const before = /** @type {HTMLElement[]} */ ([...document.querySelectorAll('#view tbody:is(:hover, :focus-within) tr')]).map(r => r.dataset.key ?? '')
   const placeOf = (/** @type {any} */ item) => (before.indexOf(list.key(item)) + 1) || before.length + 1
   const items = [...page[list.field]].sort((a, b) => placeOf(a) - placeOf(b))
-  const row = (/** @type {any} */ item) => el('tr', { key: list.key(item), role: 'row' }, ...list.columns.map((c, i) =>
-    el(`${i === 0 ? 'th' : 'td'}${c.number ? '.number' : ''}`, { role: i === 0 ? 'rowheader' : 'cell', scope: i === 0 && 'row', 'data-label': c.label }, ...[c.cell(item, page)].flat())))
+  /** @param {string} key @param {(column: Column) => Children} cell */
+  const row = (key, cell) => el('tr', { key, role: 'row' }, ...list.columns.map((c, i) =>
+    el(`${i === 0 ? 'th' : 'td'}${c.number ? '.number' : ''}`, { role: i === 0 ? 'rowheader' : 'cell', scope: i === 0 && 'row', 'data-label': c.label }, ...[cell(c)].flat())))
   return el('table.list', { role: 'table' }, el('thead', { role: 'rowgroup' }, el('tr', { role: 'row' }, ...head)),
-    el('tbody', { role: 'rowgroup' }, ...items.map(row)))
+    el('tbody', { role: 'rowgroup' }, items.map(item => row(list.key(item), c => c.cell(item, page)))),
+    groups.length > 0 && el('tbody.shard-groups', { role: 'rowgroup' }, groups.map(g => row(g.name, c => c.groupCell?.(g)))))
 }

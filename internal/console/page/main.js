@@ -3,25 +3,23 @@
 import { activityView } from './activity_view.js'
 import { announce } from './announce.js'
 import { reach } from './api.js'
+import { runChecks } from './checks.js'
 import { login, logOut } from './credentials.js'
 import { el, show } from './dom.js'
 import { feedView, recentView } from './feed_view.js'
 import { timeOfDay } from './format.js'
 import { siteOf } from './health.js'
-import { jobAlertsView } from './job_alerts_view.js'
 import { jobListView } from './job_list_view.js'
 import { jobView } from './job_view.js'
 import { listView } from './list_view.js'
 import { tick } from './live_times.js'
 import { lockView } from './lock_view.js'
 import { logIn } from './login_dialog.js'
-import { denied, drawHealth, health, membersView } from './members_view.js'
+import { denied, drawHealth, health, membersView, summary } from './members_view.js'
 import { mountNamespaces } from './namespaces.js'
 import { quorum, watchQuorum } from './quorum.js'
-import { quotaView } from './quota_view.js'
 import { link, parse, views } from './route.js'
 import { sessionView } from './session_view.js'
-import { shardAlertsView } from './shard_alerts_view.js'
 import { shardListView } from './shard_list_view.js'
 import { shardView } from './shard_view.js'
 import { totalsView } from './totals_view.js'
@@ -53,13 +51,10 @@ const pages = {
 }
 
 /**
- * panels maps the IDs of the overview's per-namespace parts to their content.
+ * panels maps the IDs of the overview's per-namespace parts, other than the checks, to their content.
  * @type {Record<string, ViewOf>}
  */
 const panels = {
-  'job-alerts': jobAlertsView,
-  'shard-alerts': shardAlertsView,
-  quota: quotaView,
   recent: recentView,
   totals: totalsView,
 }
@@ -70,17 +65,23 @@ let title = '', cluster = '', leader = '', headline = '', detailed = false
 let others = []
 let view = new AbortController(), overview = new AbortController(), glance = new AbortController()
 
-/** open shows the view that the URL selects. */
-function open() {
+/**
+ * open shows the view that the URL selects.
+ * @param {boolean} recheck restarts the checks, even if the namespace is unchanged
+ */
+function open(recheck) {
   const last = place
   place = parse(location.hash)
   view.abort()
   view = new AbortController()
+  if (recheck || last.namespace !== place.namespace) {
+    runChecks(place.namespace, [login()?.name, quorum.health?.state, reach.lost], showSummary)
+  }
   if (document.hidden) return
   const shown = (pages[place.view] ?? pages.locks)(place)
   const moved = last.view !== place.view || last.name !== place.name
   // The new view removes or hides the focused link, which would send Tab back to the top of the page.
-  if (moved && document.activeElement?.closest('#view, #overview')) part('view').focus({ preventScroll: true })
+  if (moved && document.activeElement?.closest('#view, #overview, .health .summary')) part('view').focus({ preventScroll: true })
   title = shown.title
   frame()
   showView(part('view'), shown, view.signal)
@@ -110,12 +111,17 @@ function frame() {
     : (quorum.health?.login || denied()) && el('button', { key: 'in', onclick: () => logIn(start) }, 'Log in'))
 }
 
-/** showTitle shows the health in the tab. A problem comes first, where a narrow tab still shows it. */
+function showSummary() {
+  show(part('members'), ...drawHealth())
+  showTitle()
+}
+
+/** showTitle shows the summary in the tab. A problem comes first, where a narrow tab still shows it. */
 function showTitle() {
-  const { level, label } = health()
+  const { level, label } = summary()
   const parts = level === 'healthy' ? [title, label] : [`${{ degraded: '⚠', down: '✖', unknown: '?' }[level]} ${label}`, title]
   document.title = [...parts, cluster, 'coordd'].filter(Boolean).join(' · ')
-  const icon = level === 'down' ? 'icon-down.svg' : level === 'degraded' ? 'icon-degraded.svg' : 'icon.svg'
+  const icon = level === 'healthy' ? 'icon.svg' : `icon-${level}.svg`
   if (part('icon').getAttribute('href') !== icon) part('icon').setAttribute('href', icon)
 }
 
@@ -131,9 +137,7 @@ function start() {
   glance.abort()
   overview.abort()
   glance = new AbortController()
-  if (quorum.health || reach.lost) show(part('members'), ...drawHealth())
-  showTitle()
-  open()
+  open(true)
   if (!document.hidden) namespaces.reload()
   showView(part('members'), membersView(seen), glance.signal) // a hidden tab still shows the health in its title
   if (!document.hidden) showView(part('activity'), activityView(part('activity')), glance.signal)
@@ -143,7 +147,7 @@ function start() {
 function seen(st) {
   const now = st?.nodes.find(n => n.role === 'leader')?.name ?? ''
   const is = health().headline
-  const news = [headline && is !== headline && `${is}.`, leader && now && now !== leader && `${now} is now the leader.`].filter(Boolean)
+  const news = [headline && is !== headline && `${summary().cluster}.`, leader && now && now !== leader && `${now} is now the leader.`].filter(Boolean)
   if (news.length > 0 && detailed === (st !== null)) announce(news.join(' ')) // a login changes only the wording
   headline = is
   detailed = st !== null
@@ -183,7 +187,7 @@ part('skip').onclick = event => {
   event.preventDefault() // the fragment selects the view
   part('view').focus()
 }
-window.onhashchange = open
+window.onhashchange = () => open(false)
 document.onvisibilitychange = quorum.changed = start
 setInterval(() => document.hidden || tick(), 1000)
 frame()

@@ -1,6 +1,8 @@
 // The health summary and the member table.
 
 import { reach } from './api.js'
+import { attention } from './attention.js'
+import { checks } from './checks.js'
 import { el } from './dom.js'
 import { bytes, count, dateAndTime, plural, quick, seconds, span } from './format.js'
 import { assess, isLearner, roleOf, roundTrip, siteOf } from './health.js'
@@ -34,7 +36,7 @@ export const denied = () => failure?.status === 401 || failure?.status === 403
 const current = () => !reach.lost && latest?.state === quorum.health?.state ? latest : null
 
 /**
- * health returns the current assessment.
+ * health returns the current assessment of the cluster alone.
  * @returns {Assessment}
  */
 export function health() {
@@ -42,6 +44,9 @@ export function health() {
   const result = assess(quorum.health?.state, current()?.st ?? null)
   return result.level === 'unknown' && failure ? { ...result, headline: failure.title } : result
 }
+
+/** summary returns what needs attention, in the cluster and in the namespaces. */
+export const summary = () => attention(health(), checks)
 
 /**
  * membersView polls the status of all nodes.
@@ -78,21 +83,27 @@ const icons = {
 
 /** drawHealth renders the summary from the latest responses. */
 export function drawHealth() {
-  const { level, headline, impact, troubles } = health()
+  const { level: clusterLevel, troubles } = health()
+  const { level, headline, problems: others, detail } = summary()
   const now = current(), contact = quorum.health?.leader_contact
   if (now) {
-    const next = level === 'healthy' ? '' : `${level} ${now.st.nodes.map(n => n.reachable)}`
+    const next = clusterLevel === 'healthy' ? '' : `${clusterLevel} ${now.st.nodes.map(n => n.reachable)}`
     if (next !== problems) expanded = next !== ''
     problems = next
   }
+  const links = others.flatMap(({ text, href }, i) => [i > 0 && ', ', el('a', { href }, text)])
+  const lastContact = level === 'down' && leaderless() && !!contact && [' Last contact with a leader: ', since(seconds(contact)), ' ago.']
   return [el(`div.health.${level}`, null,
     el('div.summary', null,
       el('svg.icon', { viewBox: '0 0 24 24', 'aria-hidden': 'true' }, ...icons[level].map(d => el('path', { d }))),
-      el('div', null, el('h1', null, headline),
-        impact && el('p', null, impact, level === 'down' && leaderless() && !!contact && [' Last contact with a leader: ', since(seconds(contact)), ' ago.']))),
-    troubles.length > 0 && el('ul.troubles', { key: 'troubles' }, ...troubles.map(t => el('li', null, t.text, t.run && ' ', t.run && el('code', null, t.run)))),
+      el('div', null, el('h1', null, headline || links),
+        detail && el('p', null, detail, lastContact),
+        headline && others.length > 0 && el('p.also', null, 'Also: ', links))),
+    // A long list scrolls, so the keyboard must be able to focus the list.
+    troubles.length > 0 && el('ul.troubles', { key: 'troubles', tabindex: 0, 'aria-label': 'Problems of the cluster' },
+      ...troubles.map(t => el('li', null, t.text, t.run && ' ', t.run && el('code', null, t.run)))),
     denied() && el('p.hint', { key: 'denied' }, 'To see the nodes, log in as a user with ', el('code', null, 'status: true'), '.'),
-    now && members(now.st, now.at),
+    now && el('div.nodes', { key: 'nodes' }, members(now.st, now.at)),
     now && upgradeReminder(now.st))]
 }
 

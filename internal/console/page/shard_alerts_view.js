@@ -1,33 +1,39 @@
 // The overview's warning about shard groups. An absent warning implies healthy groups, so the view
 // also reports when their health is unknown.
 
-import { errorNote, otherNamespaces, readNamespaces, shownExamples, staleNote, warning } from './alert_parts.js'
+import {
+  elsewhere, errorNote, isIncomplete, otherNamespaces, problemsIn, readNamespaces, shownExamples, staleNote, warning,
+} from './alert_parts.js'
 import { el } from './dom.js'
-import { count, plural } from './format.js'
+import { plural } from './format.js'
 import { note } from './list_view.js'
 import { link } from './route.js'
+import { readShortage, shortageText } from './shard_capacity.js'
 import { listUnhealthy, notRecording, shardSummary, stateBadge } from './shard_parts.js'
-import { isUnsupported } from './state_parts.js'
+import { detail, isUnsupported } from './state_parts.js'
 
 /**
  * @typedef {import('./find_types').ShardTotals} ShardTotals
+ * @typedef {{group: import('./shards_types').ShardGroup, shortage: Awaited<ReturnType<typeof readShortage>>}} Unhealthy
  * @typedef {object} Alerts
  * @property {boolean} unrecorded
  * @property {ShardTotals} totals
  * @property {import('./shard_parts.js').Page | null} page
+ * @property {Unhealthy[]} groups
  * @property {import('./alert_parts.js').Namespaces} others
  */
 
-const subject = { view: 'shards', noun: 'shard group', title: 'Shard group' }
+const subject = { view: 'shards', noun: 'shard group', title: 'Shard group', state: 'unhealthy' }
+const shownCaps = 4
 
 /** @type {ShardTotals} */
 const healthy = { degraded: 0, down: 0, stopped: 0 }
 
 /**
  * shardAlertsView polls the totals, and lists groups only if some may need attention.
- * @param {import('./route.js').Place} place @returns {import('./view_loader.js').View}
+ * @param {string} namespace @returns {import('./checks.js').CheckView}
  */
-export function shardAlertsView({ namespace }) {
+export function shardAlertsView(namespace) {
   let supported = false // all nodes support group records
   return {
     title: '',
@@ -51,20 +57,22 @@ export function shardAlertsView({ namespace }) {
         unrecorded = true
         totals = { ...healthy, degraded: page.groups.length }
       }
-      return { unrecorded, totals, page, others: await readNamespaces(request, namespace) }
+      const groups = await Promise.all((page?.groups ?? []).slice(0, shownExamples)
+        .map(async group => ({ group, shortage: await readShortage(request, namespace, group) })))
+      return { unrecorded, totals, page, groups, others: await readNamespaces(request, namespace) }
     },
     every: (_, took) => Math.min(30, Math.max(5, 20 * took)),
-    draw(/** @type {Alerts} */ { unrecorded, totals, page, others }) {
-      const examples = (page?.groups ?? []).slice(0, shownExamples)
-        .map(g => ({ name: g.name, badge: stateBadge(g), problem: shardSummary(g) }))
-      return [
-        unhealthyCount(totals) > 0 && warning(subject, namespace, unhealthyCount(totals), summary(totals), examples),
-        totals.stopped > 0 && stoppedNote(namespace, totals.stopped),
-        unrecorded && note(notRecording, page?.partial && ' The console checked only the first groups.'),
-        otherNamespaces(subject, others, t => summary(t.shards ?? healthy)),
-        staleNote(subject),
-      ]
-    },
+    finding: (/** @type {Alerts} */ { unrecorded, totals, others }) => ({
+      problems: problemsIn(subject, namespace, countsOf({ shards: totals }), elsewhere(others, countsOf)),
+      unknown: unrecorded || isIncomplete(others),
+    }),
+    draw: (/** @type {Alerts} */ { unrecorded, totals, page, groups, others }) => [
+      unhealthyCount(totals) > 0 && warning(subject, namespace, unhealthyCount(totals), countsOf({ shards: totals }), groups.map(example)),
+      totals.stopped > 0 && stoppedNote(namespace, totals.stopped),
+      unrecorded && note(notRecording, page?.partial && ' The console checked only the first groups.'),
+      ...otherNamespaces(subject, others, countsOf),
+      staleNote(subject),
+    ],
     drawError: err => [errorNote(subject, err)],
   }
 }
@@ -72,9 +80,15 @@ export function shardAlertsView({ namespace }) {
 /** @param {ShardTotals} totals */
 const unhealthyCount = ({ down, degraded }) => down + degraded
 
-/** @param {ShardTotals} totals */
-const summary = ({ down, degraded }) =>
-  [down && `${count(down)} down`, degraded && `${count(degraded)} degraded`].filter(Boolean).join(', ')
+/** @param {{shards?: ShardTotals | null}} totals */
+const countsOf = ({ shards }) => ({ down: shards?.down ?? 0, degraded: shards?.degraded ?? 0 })
+
+/** @param {Unhealthy} unhealthy */
+const example = ({ group, shortage }) => ({
+  name: group.name,
+  badge: stateBadge(group),
+  problem: [...shardSummary(group), shortage && detail(shortageText(shortage, shownCaps))],
+})
 
 /**
  * stoppedNote is less prominent than a warning, because a clean stop is often intended.

@@ -1,11 +1,13 @@
 // One shard group: its state, its map of owners and its workers.
 
+import { APIError } from './api.js'
 import { el, show } from './dom.js'
 import { confirmForget } from './forget_dialog.js'
 import { count, plural, quote } from './format.js'
 import { note } from './list_view.js'
 import { isDots } from './lock_view.js'
 import { link } from './route.js'
+import { readShortage, shortageText } from './shard_capacity.js'
 import { gridFor, shardMap, shardStates, stateIcon } from './shard_map.js'
 import { hasState, notRecording, shardCount, shardSummary, stateBadge, workerSummary } from './shard_parts.js'
 import { crashTable, failingShards, lockOf, workerLink, workerRows, workerTable } from './shard_workers.js'
@@ -14,11 +16,12 @@ import { crashTable, failingShards, lockOf, workerLink, workerRows, workerTable 
  * @typedef {import('./route.js').Place} Place
  * @typedef {import('./view_loader.js').View} View
  * @typedef {import('./dom.js').Child} Child
- * @typedef {import('./shards_types').Shards} Shards
+ * @typedef {import('./shards_types').Shards & {shortage: Awaited<ReturnType<typeof readShortage>>}} Shards
  * @typedef {Record<import('./shard_map.js').ShardState, number[]>} States
  */
 
 const listedShards = 12 // links for each kind of problem
+const listedCaps = 12 // the table of workers has all caps
 
 /**
  * shardView shows the group that a place names.
@@ -52,7 +55,10 @@ function oneGroup(place) {
   const selection = { shard: -1, worker: '' }
   return {
     title: place.name,
-    load: request => request(`/shards/${encodeURIComponent(place.name)}`, { namespace }),
+    async load(request) {
+      const data = await request(`/shards/${encodeURIComponent(place.name)}`, { namespace })
+      return { ...data, shortage: await readShortage(request, namespace, data.group) }
+    },
     every: (/** @type {Shards} */ data) => data.owners.length > 1024 ? 5 : 2,
     draw: (/** @type {Shards} */ data) => [
       back(place),
@@ -97,10 +103,13 @@ function groupParts(place, data, selection) {
     !hasState(group) && note(notRecording),
     workerRows(data).length === 0 && note('No shard is running. Start a worker, or forget the group if it is retired.'),
     ...group.count > 0 ? mapParts(place, data, selection, select) : [],
-    workerTable(place, data, selection.worker, worker => select({ worker })),
+    workerTable(place, data, seatsOf(data), selection.worker, worker => select({ worker })),
     crashTable(place, data),
   ]
 }
+
+/** @param {Shards} data */
+const seatsOf = ({ shortage }) => shortage instanceof APIError ? [] : shortage?.seats ?? []
 
 /** @param {Shards} data @returns {States} */
 function statesOf(data) {
@@ -155,7 +164,7 @@ function mapParts(place, data, selection, select) {
   }
 
   return [
-    ...problemsOf(place, states, data.group.failing),
+    ...problemsOf(place, states, data),
     el('div.shard-picker', { key: 'picker' },
       el('label', null, 'Shard ', el('input', { type: 'number', min: 0, max: owners.length - 1, value: selection.shard >= 0 && selection.shard, oninput })),
       el('p', { role: 'status' }, selection.shard >= 0 ? describe(place, data, states, selection.shard)
@@ -168,11 +177,14 @@ function mapParts(place, data, selection, select) {
   ]
 }
 
-/** @param {Place} place @param {States} states @param {number} failing the total, which can exceed the examples */
-const problemsOf = (place, states, failing = 0) => [
-  problem(place, 'Unowned', states.unowned, [
-    'If a shard stays unowned, check the workers’ caps and the log of its assigned worker: ',
-    el('code', null, listCommand(place)),
+/**
+ * problemsOf takes the number of failing shards from the group, because it can exceed the examples.
+ * @param {Place} place @param {States} states @param {Shards} data
+ */
+const problemsOf = (place, states, { group: { failing = 0 }, shortage }) => [
+  shortage && capacityProblem(shortage),
+  problem(place, 'Unowned', states.unowned, shortage && !(shortage instanceof APIError) ? [] : [
+    'If a shard stays unowned, check the log of its assigned worker: ', el('code', null, listCommand(place)),
   ]),
   problem(place, 'Failing', states.failing, [
     'A failing shard is retried, and is unowned between attempts. The table of workers shows the errors.',
@@ -186,6 +198,16 @@ const problemsOf = (place, states, failing = 0) => [
   ]),
 ]
 
+/** @param {NonNullable<Shards['shortage']>} shortage */
+function capacityProblem(shortage) {
+  const text = shortageText(shortage, listedCaps)
+  if (shortage instanceof APIError) return note(text)
+  return el('div.shard-problem.capacity', { key: 'capacity' },
+    el('p', null, el('strong', null, 'Not enough capacity. '), text),
+    el('p.hint', null, `To run the other ${plural(shortage.shards - shortage.total, 'shard')}, start more workers, or raise `,
+      el('code', null, '--max-shards'), ' or ', el('code', null, 'ShardCap'), '.'))
+}
+
 /**
  * problem lists the first shards that are in a bad state, with the remedy.
  * @param {Place} place @param {string} label @param {number[]} shards @param {Child[]} remedy
@@ -197,7 +219,7 @@ function problem(place, label, shards, remedy, total = shards.length) {
     el('p', null, el('strong', null, `${label} ${total === 1 ? 'shard' : 'shards'}: `),
       listed.flatMap((s, i) => [i > 0 && ', ', el('a', { href: lockOf(place, s) }, s)]),
       hidden > 0 && (listed.length > 0 ? ` and ${count(hidden)} more` : `${count(hidden)} in total`)),
-    el('p.hint', null, remedy))
+    remedy.length > 0 && el('p.hint', null, remedy))
 }
 
 /** @param {Place} place @param {Shards} data @param {States} states @param {number} shard */

@@ -57,9 +57,12 @@ export function failingShards(data) {
 /**
  * workerTable is also the legend of the map.
  * @param {Place} place @param {Shards} data
+ * @param {import('./shard_capacity.js').Seat[]} seats empty unless the group lacks capacity
  * @param {string} highlighted a worker's name, or "" @param {(name: string) => void} highlight
  */
-export function workerTable(place, data, highlighted, highlight) {
+export function workerTable(place, data, seats, highlighted, highlight) {
+  const caps = new Map(seats.map(seat => [seat.worker, count(seat.cap)]))
+  const capColumn = { label: 'Cap', number: true, cell: (/** @type {Row} */ w) => !w.absent && caps.get(w.name) }
   const rows = workerRows(data)
   const tag = (/** @type {Row} */ w) => w.index < 0 ? el('span') : el(`button.${tintOf(w.index)}`, {
     'aria-pressed': String(w.name === highlighted),
@@ -75,6 +78,7 @@ export function workerTable(place, data, highlighted, highlight) {
     columns: [
       { label: 'Worker', cell: w => el('span.worker', null, tag(w), name(w)) },
       { label: 'Shards', number: true, cell: w => count(w.shards) },
+      ...caps.size > 0 ? [capColumn] : [],
       { label: 'Phase', cell: w => phaseCell(w, data.now) },
       { label: 'Health', cell: w => healthCell(place, w) },
     ],

@@ -12,7 +12,11 @@ export interface Lock {
   name: string; state: 'FREE' | 'HELD' | 'DELAYED'; holders: Holder[]; queue: Waiter[]
   waiting: string; holds: string; limit: string; in_use: string; delayed_for?: string
 }
-export interface LockList { index: string; now: string; locks: Lock[]; next_page_token: string }
+export interface GroupLocks { name: string; locks: string; waiting: string }
+export interface LockList {
+  index: string; now: string; locks: Lock[]; next_page_token: string
+  shard_locks?: { groups: GroupLocks[]; more_groups: number }
+}
 
 export interface Transition {
   number: string; kind: string; at: string; index: string; session: string; owner: string; ticket: string; fence: string

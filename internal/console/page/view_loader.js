@@ -14,6 +14,7 @@ import { leaderless, quorum } from './quorum.js'
  * @property {(request: (path: string, params: Record<string, string | number>) => Promise<any>) => Promise<any>} load
  * @property {(data: any) => Drawn} draw
  * @property {(err: APIError, why: {title: string, more: Drawn}) => Drawn} [drawError] replaces the default error message
+ * @property {(data: any) => void} [loaded] called after each load, with null unless the data is current
  * @property {{path: string, params: Record<string, string>}} [events] a stream whose events reload the view
  * @property {(data: any, took: number) => number} [every] the seconds until the next load, given the seconds that this load took; 5 by default
  */
@@ -112,10 +113,12 @@ export function showView(part, view, signal) {
       const data = await view.load((path, params) => read(path, params, signal, s => { age = Math.max(age, s) }))
       if (signal.aborted) return
       draw(data, Date.now() - 1000 * Math.max(0, age), age >= 0)
+      view.loaded?.(age < 0 ? data : null)
       next = view.every?.(data, (performance.now() - began) / 1000) ?? (view.events ? Infinity : pollSeconds)
       if (view.events && !live || age >= 0 && (next === Infinity || !leaderless())) next = Math.min(next, pollSeconds)
     } catch (err) {
       if (signal.aborted) return
+      view.loaded?.(null)
       if (!(err instanceof APIError)) throw err
       await fail(err)
     } finally {
