@@ -133,7 +133,7 @@ func TestSummaryClaimsNoHealthThatIsUnknown(t *testing.T) {
 	const busy = `Response.json({error: {code: 'BUSY', message: 'the leader is busy'}}, {status: 429})`
 	for path, subjects := range map[string]string{
 		"/totals": "jobs and shard groups", "/namespaces": "jobs and shard groups",
-		"/quota": "quotas", "/sequences": "sequences",
+		"/quota": "quotas", "/sequences": "sequences", "/status": "nodes",
 	} {
 		b.isHealthy()
 		b.intercept(`u => u.pathname.endsWith(` + quoted(path) + `) && ` + busy)

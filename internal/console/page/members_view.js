@@ -46,7 +46,12 @@ export function health() {
 }
 
 /** summary returns what needs attention, in the cluster and in the namespaces. */
-export const summary = () => attention(health(), checks)
+export function summary() {
+  // A quorum does not show that all nodes are up. A user without the permission never learns more.
+  const known = current() !== null || denied()
+  const finding = known || failure ? { problems: [], unknown: !known } : null
+  return attention(health(), [{ subject: 'nodes', finding }, ...checks])
+}
 
 /**
  * membersView polls the status of all nodes.
