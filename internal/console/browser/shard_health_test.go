@@ -323,7 +323,7 @@ func TestShardViewsWithOldLeader(t *testing.T) {
 		case r.URL.Query().Has("unhealthy"):
 			respond(http.StatusBadRequest, tooOld)
 		case strings.HasSuffix(r.URL.Path, "/locks"):
-			respond(http.StatusOK, `{"locks":[{"name":"shards/owned/m/host-a"}]}`)
+			respond(http.StatusOK, `{"locks":[{"name":"shards/owned/m/host-a","holders":[]}]}`)
 		case strings.HasSuffix(r.URL.Path, "/owned"):
 			respond(http.StatusOK, group)
 		default:
