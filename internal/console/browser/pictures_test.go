@@ -41,7 +41,7 @@ var documented = map[string]string{"busy-locks-light": "console", "busy-lock-dar
 var styles = []struct {
 	name, scheme string
 	width        int64
-}{{"light", "light", 1200}, {"dark", "dark", 1200}, {"narrow", "light", 390}}
+}{{"light", "light", laptopWidth}, {"dark", "dark", laptopWidth}, {"narrow", "light", 390}}
 
 // views maps the name of each view to its URL fragment and to text that it shows when busy.
 var views = map[string]struct{ path, text string }{
@@ -321,7 +321,7 @@ func TestPicturesOfFailingShards(t *testing.T) {
 	b.shows("#shard-alerts", "1 down, 1 degraded")
 	b.showsRow(".groups", "search", "OK")
 	b.pictures("failing-shards")
-	b.size(1200, 800) // the map adapts to the width when the view is drawn
+	b.size(laptopWidth, 800) // the map adapts to the width when the view is drawn
 	b.visit("shards/mailboxes")
 	b.shows(".workers", "Broken")
 	b.pictures("failing-group")

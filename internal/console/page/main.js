@@ -121,7 +121,7 @@ function showTitle() {
   const { level, label } = summary()
   const parts = level === 'healthy' ? [title, label] : [`${{ degraded: '⚠', down: '✖', unknown: '?' }[level]} ${label}`, title]
   document.title = [...parts, cluster, 'coordd'].filter(Boolean).join(' · ')
-  const icon = level === 'healthy' ? 'icon.svg' : `icon-${level}.svg`
+  const icon = { healthy: 'icon.svg', degraded: 'icon-degraded.svg', down: 'icon-down.svg', unknown: 'icon-unknown.svg' }[level]
   if (part('icon').getAttribute('href') !== icon) part('icon').setAttribute('href', icon)
 }
 
