@@ -3,6 +3,12 @@ package browser
 import (
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -10,6 +16,39 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
+
+// The new cluster's cursor is higher, and its event has the ID of an old one.
+func TestConsoleDropsEventsOfReplacedCluster(t *testing.T) {
+	var replaced atomic.Bool
+	page, err := url.Parse(madeUp(t, statusOf(t, []string{`{"name":"n1","role":"leader","reachable":true}`}), "SERVING"))
+	testenv.Must(t, err)
+	proxy := httputil.NewSingleHostReverseProxy(page)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/api/v1/feed" {
+			proxy.ServeHTTP(w, r)
+			return
+		}
+		cluster, cursor := "old", "10"
+		if replaced.Load() {
+			cluster, cursor = "new", "20"
+		}
+		events := `{"id":"5","kind":"EXPIRED","name":"lock-of-` + cluster + `","session":"1","cycle":[]}`
+		if r.URL.Query().Get("after") == cursor {
+			events = ""
+		}
+		w.Header().Set("Coordd-Cluster", cluster)
+		fmt.Fprintf(w, `{"events":[%s],"cursor":%q,"missed":false}`, events, cursor)
+	}))
+	t.Cleanup(server.Close)
+
+	b := open(t, server.URL+"/#/events")
+	b.shows("#view", "lock-of-old")
+	replaced.Store(true)
+	b.shows("#view", "lock-of-new")
+	if text := b.text("#view"); strings.Contains(text, "lock-of-old") {
+		t.Errorf("the event list shows %q after the replacement, want no event of the old cluster", text)
+	}
+}
 
 // incidents causes a forced release, an expiry and a deadlock.
 func incidents(s *site) {

@@ -18,6 +18,8 @@ export class APIError extends Error {
 
 /** reach tracks whether the node is reachable, and calls changed when that changes. */
 export const reach = {
+  /** cluster is the ID in the latest response that had one. */
+  cluster: '',
   /** @type {Date | null} */
   lost: null,
   changed: () => {},
@@ -59,6 +61,7 @@ export async function request(path, params, { method, body, signal, timeout = 15
     const text = await response.text()
     if (fromProxy(response)) throw new Error(`HTTP status ${response.status}`)
     reached(true)
+    reach.cluster = response.headers.get('Coordd-Cluster') ?? reach.cluster
     if (!response.ok) throw parseError(response.status, text)
     return JSON.parse(text)
   } catch (err) {

@@ -1,5 +1,6 @@
 // The live feed of expiries, forced releases, deadlocks and leader changes.
 
+import { reach } from './api.js'
 import { el } from './dom.js'
 import { count, plural, timeOfDay } from './format.js'
 import { link } from './route.js'
@@ -68,11 +69,12 @@ export function recentView(place) {
 function loader(place, limit) {
   /** @type {Row[]} */
   let rows = []
-  let after = '', missed = false
+  let after = '', cluster = '', missed = false
   return async request => {
     /** @type {import('./feed_types').Feed} */
     const feed = await request('/feed', { namespace: place.namespace, after, limit })
-    if (after && BigInt(feed.cursor) < BigInt(after)) rows = [] // the cluster has a new log
+    if (cluster !== reach.cluster) rows = [] // a restore has replaced the cluster
+    cluster = reach.cluster
     missed = rows.length > 0 && (missed || feed.missed)
     const added = feed.events.map((e, i) => ({ ...e, gap: missed && i === 0 }))
     if (added.length > 0) missed = false

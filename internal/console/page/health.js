@@ -1,15 +1,12 @@
 // Presents the cluster's health. The node that serves the page assesses it; this file has no rules.
 
-import { plural, quote, seconds, span } from './format.js'
+import { listed, plural, quote, seconds, span } from './format.js'
 
 /**
  * @typedef {import('./types').Status} Status
  * @typedef {import('./types').Node} Member
  * @typedef {{text: string, run?: string}} Trouble run is a suggested command
  */
-
-/** @param {string[]} names */
-const list = names => names.length < 2 ? names.join('') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`
 
 /**
  * Assessment is the summary at the top of the page.
@@ -98,7 +95,7 @@ function troublesOf({ nodes, health: { problems } }) {
   const trouble = (p, text = p.text) => ({ text: `${text}. ${p.advice ?? ''}`.trim(), run: p.command })
   const down = problems.filter(p => p.code === 'unreachable')
   const all = problems.filter(p => !down.includes(p)).map(p => trouble(p))
-  if (down.length > 0) all.push(trouble(down[0], down.length > 1 ? `${list(down.map(p => p.member))} are unreachable` : undefined))
+  if (down.length > 0) all.push(trouble(down[0], down.length > 1 ? `${listed(down.map(p => p.member))} are unreachable` : undefined))
   const hasLeader = nodes.some(n => n.role === 'leader')
   return [...all, ...nodes.filter(n => !n.reachable || !hasLeader).flatMap(n => linkFailure(n, nodes)), ...nodes.flatMap(certificateTroubles)]
 }

@@ -158,7 +158,7 @@ function row(n, st, at) {
     el('td', null, n.version),
     el('td.number', null, count(n.lag)),
     el('td.number', null, trip > 0 && quick(trip)),
-    el('td.number', null, bytes(n.disk_free_bytes)),
+    el('td.number', null, n.disk_free_unknown ? 'unknown' : bytes(n.disk_free_bytes)),
     el('td.number', null, span(seconds(n.uptime))))
 }
 
