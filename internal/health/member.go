@@ -134,18 +134,17 @@ func (c *Cluster) examineProgress(m *Member) {
 	peer := PeerOf(leader, m.Name)
 	lostLeader := n != nil && n.GetLeader() != c.Leader || peer != nil && !peer.GetConnected()
 	switch stall := n.GetCommitStall().AsDuration().Round(time.Second); {
-	case leader != nil && !leads && lostLeader:
-		m.report(NoLeaderContact, "has no contact with the leader")
-	case n.GetRecovering():
 	case leads && stall > 0:
 		m.report(CommitsStalled, "has seen no commit for %v, although entries are waiting", stall)
+	case m.Has(DiskFull, DiskStalled): // the member cannot store entries, or the term of a new leader
+	case leader != nil && !leads && lostLeader:
+		m.report(NoLeaderContact, "has no contact with the leader")
+	case n.GetRecovering(), m.Has(Uninitialized):
 	case slices.Contains(leader.GetBehind(), m.Name),
 		peer != nil && peer.GetMatch()+MaxLag < leader.GetCommitIndex(), // leaders up to 0.4.0 report only this
 		n.GetAppliedIndex()+MaxLag < n.GetCommitIndex(),
 		stall > 0 && leader.GetCommitStall() == nil:
-		if !m.Has(DiskFull, DiskStalled, Uninitialized) {
-			m.report(Behind, "has not caught up")
-		}
+		m.report(Behind, "has not caught up")
 	}
 	if n.GetRecovering() {
 		m.report(Recovering, "is recovering lost log entries")
