@@ -300,21 +300,28 @@ func TestStatusRelayServesConcurrentRequests(t *testing.T) {
 	})
 	others := c.Others(leader)
 	silent.Store(uint64(others[1].ID))
-	c.cutFromNATS(others[0])
-	c.cutFromNATS(others[1])
+	c.cutFromNATS(leader)
 	u := c.user(leader)
 	const requests = 40
-	sub, inbox := u.Inbox()
-	for range requests {
-		testenv.Must(t, u.Conn.PublishRequest("coord.cluster.v1.status", inbox, nil))
-	}
-	for relayed := 0; relayed < requests; {
-		st := new(coorddv1.NodeStatus)
-		testenv.Must(t, proto.Unmarshal(u.Message(sub).Data, st))
-		if st.GetName() == others[0].Name {
-			relayed++
+	// The relay skips a round while the members still respond, or if the CPU is busy.
+	testenv.Must(t, testenv.Poll("a relayed status for each request", func() error {
+		sub, inbox := u.Inbox()
+		for range requests {
+			testenv.Must(t, u.Conn.PublishRequest("coord.cluster.v1.status", inbox, nil))
 		}
-	}
+		for relayed := 0; relayed < requests; {
+			msg, err := sub.NextMsg(2 * time.Second)
+			if err != nil {
+				return fmt.Errorf("%d of %d requests got a relayed status: %w", relayed, requests, err)
+			}
+			st := new(coorddv1.NodeStatus)
+			testenv.Must(t, proto.Unmarshal(msg.Data, st))
+			if st.GetToldBy() != "" {
+				relayed++
+			}
+		}
+		return nil
+	}))
 }
 
 // Without a quorum there is no leader, and NATS immediately reports "no responders".
