@@ -97,14 +97,16 @@ func (c *clientFlags) settledStatus(ctx context.Context, cl *client.Client) (st 
 	return st, err
 }
 
-// afterTestWrite returns a new status if a test write changes which members are behind.
+// afterTestWrite returns a new status if a test of the disks and connections may have changed it.
 func (c *clientFlags) afterTestWrite(cmd *cobra.Command, cl *client.Client, st *clusterStatus) *clusterStatus {
 	leader := st.Health.LeaderStatus()
 	if leader == nil || leader.GetToldBy() != "" {
 		return st
 	}
+	began := time.Now()
 	tested, err := requestTestWrite(cmd.Context(), cl.Operator(), leader.GetName())
-	if tested != nil && !slices.Equal(tested.GetBehind(), leader.GetBehind()) {
+	slow := time.Since(began) >= health.MaxLinkDelay // a connection may have failed its probe
+	if tested != nil && (slow || !slices.Equal(tested.GetBehind(), leader.GetBehind())) {
 		var next *clusterStatus
 		if next, err = c.settledStatus(cmd.Context(), cl); err == nil {
 			return next

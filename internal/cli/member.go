@@ -221,13 +221,16 @@ func memberRemoveCommand() *cobra.Command {
 		Long: "Remove a member from the cluster. Its node keeps running, but no longer votes\n" +
 			"and fails its readiness check. It can rejoin with an empty data directory.\n\n" +
 			"If you remove the leader, another member takes over. The leader rejects the\n" +
-			"removal unless a quorum of the remaining voters responds.",
+			"removal unless a quorum of the remaining voters is healthy.",
 		Example: "  coordd member remove n3",
 	}
 	c := addClientFlags(cmd)
 	cmd.ValidArgsFunction = completeMember(c)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.MemberReply, error) {
+			if err := checkRemovalForOldLeader(ctx, o, "remove", args[0]); err != nil {
+				return nil, err
+			}
 			return o.RemoveMember(ctx, args[0])
 		}, printChange(cmd, "removed member %s (%s at %s)", false))
 	}
@@ -262,6 +265,9 @@ func memberReplaceCommand() *cobra.Command {
 			}
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.MemberReply, error) {
+			if err := checkRemovalForOldLeader(ctx, o, "replace", req.Name); err != nil {
+				return nil, err
+			}
 			r, err := o.ReplaceMember(ctx, req)
 			if at := reachableAddress(err); at != "" {
 				if err := confirmReplaceHealthy(cmd, req.Name, at); err != nil {

@@ -2,6 +2,8 @@ package cli
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/health"
@@ -54,6 +56,34 @@ func requestTestWrite(ctx context.Context, o *client.Operator, leader string) (*
 	case ctx.Err() != nil:
 		return nil, err
 	}
-	return nil, &failure{exit: exitError, code: coorddv1.CodeBusy,
-		err: waitErrorf("leader %s did not test the members' disks: %v", leader, err)}
+	exit := exitError
+	if errors.Is(err, client.ErrNoLeader) {
+		exit = exitUnreachable
+	}
+	return nil, &failure{exit: exit, code: coorddv1.CodeBusy,
+		err: waitErrorf("leader %s did not test the members: %v", leader, err)}
+}
+
+// checkRemovalForOldLeader applies the leader's check on behalf of a leader up to release 0.4.0, whose
+// own check ignores disk space and NATS. If the members cannot be observed, that leader decides.
+func checkRemovalForOldLeader(ctx context.Context, o *client.Operator, operation, name string) error {
+	limited, cancel := context.WithTimeout(ctx, testWriteTimeout)
+	defer cancel()
+	var rejection error
+	_ = retry(limited, func() (retryable bool, _ error) {
+		nodes, err := o.Nodes(limited)
+		if err != nil || limited.Err() != nil { // an interrupted request would hide healthy members
+			return false, err
+		}
+		rejection = nil
+		if c := health.Assess(nodes); c.LeaderStatus() != nil && c.LeaderStatus().GetUpgrade() == nil {
+			rejection = c.CheckRemove(name)
+		}
+		return true, rejection
+	})
+	if rejection == nil {
+		return nil
+	}
+	return &failure{exit: exitError, code: coorddv1.CodeLastVoter,
+		err: fmt.Errorf("cannot %s %q: %w%s", operation, name, rejection, codeSuffix(coorddv1.CodeLastVoter))}
 }

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -218,6 +219,27 @@ func TestMemberThatQuorumNeedsDoesNotLeaveOnStop(t *testing.T) {
 		t.Fatalf("log of the stopped node lacks %q:\n%s", want, log)
 	}
 	nodetest.Start(t, *nodes[0].Config()).WaitReady()
+}
+
+func TestMembersLeaveTogetherOnStop(t *testing.T) {
+	t.Parallel()
+	cfgs := nodetest.ClusterConfigs(t, 5)
+	for i := range cfgs {
+		cfgs[i].LeaveOnStop = true
+	}
+	nodes := nodetest.StartAll(t, cfgs)
+	leaving := nodetest.Without(nodes, nodetest.WaitLeader(nodes))[:3]
+	var stops sync.WaitGroup
+	for _, n := range leaving {
+		stops.Go(n.Stop)
+	}
+	stops.Wait()
+	for _, n := range leaving {
+		// An election on a busy machine can interrupt a removal, but another removal must not.
+		if log := n.Log.String(); strings.Contains(log, raft.ErrChangePending.Error()) {
+			t.Errorf("%s failed to leave because of another member, want a retry:\n%s", n.Config().Name, log)
+		}
+	}
 }
 
 func TestMemberLeavesOnStop(t *testing.T) {

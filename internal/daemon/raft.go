@@ -130,18 +130,37 @@ func (d *Daemon) leave(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	const failed = "failed to leave the cluster; remove this member with `coordd member remove`"
-	if err := d.svc.CheckLeave(ctx); err != nil {
-		d.log.Warn(failed, "error", err)
-		return
-	}
-	switch err := d.node.Leave(ctx); {
+	switch err := d.requestLeave(ctx); {
 	case err == nil:
 		d.log.Info("left the cluster")
-	case ctx.Err() != nil, errors.Is(err, raft.ErrLeadershipLost):
+	case errors.Is(err, errLeaveUnconfirmed):
 		d.log.Warn("the removal of this member is unconfirmed and may still commit; "+
 			"complete it with `coordd member remove`", "error", err)
 	default:
-		d.log.Warn(failed, "error", err)
+		d.log.Warn("failed to leave the cluster; remove this member with `coordd member remove`", "error", err)
+	}
+}
+
+var errLeaveUnconfirmed = errors.New("outcome unknown")
+
+// requestLeave retries while another change is pending, because members often stop together. Each
+// attempt checks the quorum of the configuration that it would change.
+func (d *Daemon) requestLeave(ctx context.Context) error {
+	for {
+		if err := d.svc.CheckLeave(ctx); err != nil {
+			return err
+		}
+		err := d.node.Leave(ctx)
+		if err != nil && (ctx.Err() != nil || errors.Is(err, raft.ErrLeadershipLost)) {
+			return fmt.Errorf("%w: %w", errLeaveUnconfirmed, err)
+		}
+		if !errors.Is(err, raft.ErrChangePending) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(d.cfg.ElectionTimeoutMin / 4):
+		}
 	}
 }

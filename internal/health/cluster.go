@@ -171,13 +171,15 @@ func (c *Cluster) UsableVoters() int {
 // Summary describes the voters and the failure tolerance.
 func (c *Cluster) Summary() string {
 	usable, adjective := c.UsableVoters(), "healthy"
-	if usable == c.countVoters(func(m *Member) bool { return m.Status != nil }) {
+	if usable == c.countVoters(func(m *Member) bool { return !m.Has(Unreachable) }) {
 		adjective = "up"
 	}
 	voters := fmt.Sprintf("%d/%d voters %s", usable, c.Voters, adjective)
 	switch tolerance, known := c.Tolerance(); {
-	case c.State == NoQuorum, c.State == Failing:
+	case c.State == NoQuorum:
 		return voters + ", no quorum"
+	case c.State == Failing:
+		return voters + ", no healthy quorum"
 	case c.State == NoLeader:
 		return voters + ", but no leader"
 	case c.State == Stalled:

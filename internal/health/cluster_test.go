@@ -218,6 +218,17 @@ func TestStopAndRemovalOfFirstMember(t *testing.T) {
 	}
 }
 
+func TestStandbyKeepsAHealthyLeader(t *testing.T) {
+	t.Parallel()
+	for roles, want := range map[string]string{"vvv": "<nil>", "vvs": "because n2 is unreachable"} {
+		all := newNodes(roles)
+		all.kill(all[1])
+		if err := Assess(all).CheckStandby("n1"); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s without n2: CheckStandby returned %v, want %q", roles, err, want)
+		}
+	}
+}
+
 func TestStopWaitsForUncommittedChange(t *testing.T) {
 	t.Parallel()
 	all := newNodes("vvv")

@@ -93,4 +93,6 @@ const (
 	MaxLag = 10_000
 	// MaxDelay is the time in which a member must store a committed entry.
 	MaxDelay = 2 * time.Second
+	// MaxLinkDelay is the time in which a member must respond to another member's probe.
+	MaxLinkDelay = 500 * time.Millisecond
 )

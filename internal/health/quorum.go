@@ -119,6 +119,16 @@ func (c *Cluster) checkRemaining(name string, ignored ...Code) error {
 		len(healthy), len(others), quorum, because, remedy)
 }
 
+// CheckStandby returns an error if the named member is the last healthy one that could lead.
+func (c *Cluster) CheckStandby(name string) error {
+	healthy := c.voters((*Member).Healthy)
+	couldLead := func(m *Member) bool { return m.Name != name && m.mayLead() && votes(m, healthy) >= c.Quorum }
+	if slices.ContainsFunc(healthy, couldLead) || c.spare(NoStatus) < 0 { // the change makes nothing worse
+		return nil
+	}
+	return fmt.Errorf("no other healthy member could become leader, because %s", Join(c.Causes(), "and"))
+}
+
 // Successors returns the healthy members that could take over from the leader.
 func (c *Cluster) Successors() (successors []string) {
 	healthy := c.voters((*Member).Healthy)

@@ -71,11 +71,15 @@ func (p *progressTracker) behind(st *node.Status) (names []string) {
 
 // testWrite appends an entry. A member that has not stored the entry when ctx ends is behind until it
 // has. A stalled disk shows only at a write, and an idle leader writes once a minute. The test omits
-// the member except, and members that are out of contact or already behind.
+// the member except, and members that are out of contact or already behind. Meanwhile, the other
+// voters probe their connections.
 func (p *progressTracker) testWrite(ctx context.Context, except raft.MemberID) {
 	s := p.r.s
 	ctx, cancel := context.WithTimeout(ctx, health.MaxDelay)
 	defer cancel()
+	var links sync.WaitGroup
+	defer links.Wait()
+	links.Go(func() { s.requestLinkProbes(ctx, except) })
 	st := s.node.Status()
 	index := st.Last + 1
 	known := p.behind(&st)
@@ -88,9 +92,10 @@ func (p *progressTracker) testWrite(ctx context.Context, except raft.MemberID) {
 	awaited := func(peer node.PeerStatus) bool {
 		return peer.Match < index && s.inContact(&peer) && peer.ID != except && !slices.Contains(known, peer.Name)
 	}
+	awaitsOwnDisk := func() bool { return st.Durable < index && !st.Full && !slices.Contains(known, st.Name) }
 	poll := time.NewTicker(changePollInterval)
 	defer poll.Stop()
-	for ctx.Err() == nil && (st.Durable < index || slices.ContainsFunc(st.Peers, awaited)) {
+	for ctx.Err() == nil && (awaitsOwnDisk() || slices.ContainsFunc(st.Peers, awaited)) {
 		select {
 		case <-rejected: // an overloaded leader has other entries to measure with
 			return
@@ -104,7 +109,7 @@ func (p *progressTracker) testWrite(ctx context.Context, except raft.MemberID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	index = min(index, st.Last) // the leader may not have appended the entry yet
-	if st.Durable < index {
+	if awaitsOwnDisk() {
 		p.overdue[st.ID] = index
 	}
 	for _, peer := range st.Peers {
@@ -115,7 +120,7 @@ func (p *progressTracker) testWrite(ctx context.Context, except raft.MemberID) {
 }
 
 // afterTestWrite calls respond after the next test write, or immediately if too many calls wait.
-// If the leadership ends first, respond may never run, and the client retries.
+// If the leadership has just ended, respond may never run, and the client retries.
 func (p *progressTracker) afterTestWrite(respond func()) {
 	select {
 	case p.responses <- respond:
@@ -129,6 +134,9 @@ func (p *progressTracker) run() {
 	for {
 		select {
 		case <-p.r.ctx.Done():
+			for range len(p.responses) {
+				(<-p.responses)()
+			}
 			return
 		case first := <-p.responses:
 			others := len(p.responses)

@@ -15,6 +15,9 @@ import (
 // client would report the rejection as an unknown outcome.
 const quorumCheckTimeout = 1300 * time.Millisecond
 
+// quorumTestTimeout is the part of quorumCheckTimeout for the test of the disks and connections.
+const quorumTestTimeout = health.MaxLinkDelay + 200*time.Millisecond
+
 // CheckLeave returns an error if the quorum needs this member.
 func (s *Service) CheckLeave(ctx context.Context) error {
 	if st := s.node.Status(); st.Leader != 0 && s.cfg.RequestPeer != nil {
@@ -31,17 +34,30 @@ func (s *Service) CheckLeave(ctx context.Context) error {
 
 // checkRemovable rejects the removal or replacement of a voter that the quorum needs.
 func (s *Service) checkRemovable(ctx context.Context, operation string, m *raft.Member) *coorddv1.Error {
-	ctx, cancel := context.WithTimeout(ctx, quorumCheckTimeout)
-	defer cancel()
-	if r := s.leadership.Load(); r != nil && !m.Learner {
-		ctx, cancel := context.WithTimeout(ctx, quorumCheckTimeout/2)
-		defer cancel()
-		r.progress.testWrite(ctx, m.ID)
-	}
-	if err := s.awaitQuorum(ctx, func(c *health.Cluster) error { return c.CheckRemove(m.Name) }); err != nil {
+	if err := s.checkChange(ctx, m, (*health.Cluster).CheckRemove); err != nil {
 		return handler.Errorf(coorddv1.CodeLastVoter, "cannot %s %s: %v", operation, document.Quote(m.Name), err)
 	}
 	return nil
+}
+
+// checkStandby rejects a standby that would leave no healthy member that may lead.
+func (s *Service) checkStandby(ctx context.Context, m *raft.Member) *coorddv1.Error {
+	if err := s.checkChange(ctx, m, (*health.Cluster).CheckStandby); err != nil {
+		return handler.Errorf(coorddv1.CodeLastVoter, "cannot make %s a standby: %v", document.Quote(m.Name), err)
+	}
+	return nil
+}
+
+// checkChange tests the other members, and applies check to a change of m.
+func (s *Service) checkChange(ctx context.Context, m *raft.Member, check func(*health.Cluster, string) error) error {
+	ctx, cancel := context.WithTimeout(ctx, quorumCheckTimeout)
+	defer cancel()
+	if r := s.leadership.Load(); r != nil && !m.Learner {
+		ctx, cancel := context.WithTimeout(ctx, quorumTestTimeout)
+		defer cancel()
+		r.progress.testWrite(ctx, m.ID)
+	}
+	return s.awaitQuorum(ctx, func(c *health.Cluster) error { return check(c, m.Name) })
 }
 
 // awaitQuorum surveys the members until check passes or ctx ends, and returns the last result.

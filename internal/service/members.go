@@ -426,6 +426,13 @@ func runMemberStandby(
 		return nil, handler.BadRequest("cannot make %s a standby: no other member could become leader",
 			document.Quote(m.Name))
 	}
+	if !m.Off {
+		if bad := s.checkStandby(ctx, &old); ctx.Err() != nil {
+			return s.memberReply(ctx, "standby", m.Name, ctx.Err())
+		} else if bad != nil {
+			return nil, bad
+		}
+	}
 	if !m.Off && old.ID == st.ID {
 		return s.memberReply(ctx, "standby", m.Name, r.becomeStandby(ctx, st.ID))
 	}

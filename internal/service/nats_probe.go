@@ -43,6 +43,7 @@ type prober struct {
 	responses        map[string]probeResponse // by node name
 	probedSince      map[string]time.Time     // time of the first probe for each current target
 	lastResponseAt   map[string]time.Time     // arrival of each member's last response, however late
+	lastReplyAt      map[string]time.Time     // like lastResponseAt, but includes "no responders"
 	changed          chan struct{}            // closed and replaced on each response
 
 	leaderSeen time.Time // last contact with a leader
@@ -65,6 +66,7 @@ func newProber(s *Service) *prober {
 		responses:      make(map[string]probeResponse),
 		probedSince:    make(map[string]time.Time),
 		lastResponseAt: make(map[string]time.Time),
+		lastReplyAt:    make(map[string]time.Time),
 		changed:        make(chan struct{}),
 		leaderSeen:     s.started,
 	}
@@ -163,20 +165,36 @@ func (p *prober) send() uint64 {
 		}
 	}
 	p.mu.Unlock()
-	reply := p.inbox + "." + strconv.FormatUint(round, 10)
+	reply := p.inbox + "." + strconv.FormatUint(round, 10) + "_"
 	if !p.s.nc.IsConnected() {
 		return round // a leader that cannot receive client requests must not appear healthy
 	}
 	for _, name := range names {
 		// A probe that cannot be sent counts as unanswered.
-		_ = p.s.internalConn.PublishRequest(p.s.addPrefix(subjects.Node(name, "probe")), reply, nil)
+		_ = p.s.internalConn.PublishRequest(p.s.addPrefix(subjects.Node(name, "probe")), reply+name, nil)
 	}
 	return round
 }
 
-// receive processes a probe response. It ignores "no responders".
+// isSilent reports whether the probes of a member have vanished for Timing.NATSLost. The server
+// needs several times as long to close a route that drops packets.
+func (p *prober) isSilent(name string) bool {
+	since := time.Now().Add(-p.s.cfg.Timing.NATSLost)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	first, probed := p.probedSince[name]
+	return probed && first.Before(since) && p.lastReplyAt[name].Before(since)
+}
+
+// receive processes a probe response. "No responders" shows only that the probe has not vanished.
 func (p *prober) receive(msg *nats.Msg) {
-	round, err := strconv.ParseUint(msg.Subject[strings.LastIndexByte(msg.Subject, '.')+1:], 10, 64)
+	number, target, _ := strings.Cut(msg.Subject[strings.LastIndexByte(msg.Subject, '.')+1:], "_")
+	p.mu.Lock()
+	if _, probed := p.probedSince[target]; probed {
+		p.lastReplyAt[target] = time.Now()
+	}
+	p.mu.Unlock()
+	round, err := strconv.ParseUint(number, 10, 64)
 	if err != nil || len(msg.Data) == 0 {
 		return
 	}

@@ -34,6 +34,9 @@ var fullStatusRequest = []byte{1, 'S'}
 // testWriteRequest makes a leader run a test write before it responds.
 var testWriteRequest = []byte{1, 'w'}
 
+// probeLinksRequest makes a member probe its connections before it responds.
+var probeLinksRequest = []byte{1, 'l'}
+
 // backupRequest notifies a member that a client has stored a backup.
 var backupRequest = []byte{1, 'b'}
 
@@ -72,6 +75,9 @@ func (s *Service) HandlePeerRequest(ctx context.Context, from raft.MemberID, bod
 		if r := s.leadership.Load(); r != nil {
 			r.progress.testWrite(ctx, from)
 		}
+		return nil, nil
+	case string(probeLinksRequest):
+		s.probeLinks(ctx)
 		return nil, nil
 	case string(activityRequest):
 		return document.Encode(s.sm.activity.message(time.Now()), false)

@@ -36,6 +36,7 @@ type Service struct {
 	statusProxy   *statusProxy
 	replicas      *replicaChecker
 	healthCache   healthCache
+	linkProbes    linkProbes
 	clients       *clientLimiter
 	rate          *rateLimiter // per-namespace request limit
 	admission     sessionAdmission

@@ -121,6 +121,7 @@ func (s *Service) Status() *coorddv1.NodeStatus {
 	if s.cfg.Describe != nil {
 		s.cfg.Describe(m)
 	}
+	s.markSilentLinks(m)
 	return m
 }
 

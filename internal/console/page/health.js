@@ -24,6 +24,12 @@ import { listed, plural, quote, seconds, span } from './format.js'
  */
 export const isLearner = (n, st) => n.role === 'learner' || (st.learners ?? []).includes(n.name)
 
+/**
+ * isSilent reports whether a member without a status is still in contact with the leader.
+ * @param {Member} n @param {Status} st
+ */
+export const isSilent = (n, st) => st.health.problems.some(p => p.member === n.name && p.code === 'no_status')
+
 const outage = 'Locks cannot be acquired or renewed. Holders stop when their TTL ends.'
 
 /**
@@ -74,7 +80,7 @@ export function assess(state, st) {
 /** @param {Status} st */
 function votersOf(st) {
   const { usable_voters: usable, voters } = st.health
-  const running = st.nodes.filter(n => n.reachable && st.active.includes(n.name) && !isLearner(n, st))
+  const running = st.nodes.filter(n => (n.reachable || isSilent(n, st)) && st.active.includes(n.name) && !isLearner(n, st))
   const learnerIsDown = st.nodes.some(n => !n.reachable && isLearner(n, st))
   if (usable < running.length) return `${usable}/${voters} voters healthy`
   return `${usable}/${voters} ${learnerIsDown ? 'voters' : 'nodes'} up`

@@ -5,7 +5,7 @@ import { attention } from './attention.js'
 import { checks } from './checks.js'
 import { el } from './dom.js'
 import { bytes, count, dateAndTime, plural, quick, seconds, span } from './format.js'
-import { assess, isLearner, roleOf, roundTrip, siteOf } from './health.js'
+import { assess, isLearner, isSilent, roleOf, roundTrip, siteOf } from './health.js'
 import { since } from './live_times.js'
 import { leaderless, quorum } from './quorum.js'
 
@@ -149,7 +149,7 @@ function row(n, st, at) {
   const site = sites.get(n.name)
   const name = el('th', { scope: 'row' }, site ? el('a', { href: `${site}/${location.hash}`, title: 'Open this page on this node' }, n.name) : n.name)
   if (!n.reachable) {
-    const role = el('td', { colspan: 2 }, isLearner(n, st) && 'learner, ', downSince(n, st, at))
+    const role = el('td', { colspan: 2 }, isLearner(n, st) && 'learner, ', isSilent(n, st) ? 'status unknown' : downSince(n, st, at))
     return el('tr.lost', { key }, name, role, el('td.number', { colspan: 4 }))
   }
   const trip = roundTrip(n, st)

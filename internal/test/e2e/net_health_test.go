@@ -222,3 +222,30 @@ func (g *grayCluster) leaveBehind(victim *node) {
 	g.f.slow(victim.name, 2000)
 	testenv.Must(g.t, victim.start(g.bin))
 }
+
+// TestNetHealthOfLinkBetweenFollowers cuts a link that no traffic uses until the leader is gone. The
+// chart's timeouts make the transport slow to notice.
+func TestNetHealthOfLinkBetweenFollowers(t *testing.T) {
+	for name, port := range map[string]int{"Raft": portPeer, "NATS": portRoutes} {
+		t.Run(name, func(t *testing.T) {
+			g := newGrayCluster(t, 3, testenv.ChartTimeouts...)
+			leader := g.waitLeader(nil)
+			followers := g.others(leader)
+			g.f.cuts(both(followers[0].name, followers[1].name, port)...)
+			if port == portRoutes {
+				pause(t.Context(), 3*time.Second) // the documented time to detect this fault
+			}
+			e := &healthExperiment{grayCluster: g, healthy: g.nodes}
+			_, err := e.command("member", "remove", leader.name)
+			if !strings.Contains(fmt.Sprint(err), "is not connected with") {
+				t.Fatalf("member remove %s returned %v, want a rejection that names the link", leader.name, err)
+			}
+			g.must(e.command("member", "can-stop", followers[0].name))
+			g.heal()
+			testenv.Must(t, testenv.Poll("the leader to be able to stop", func() error {
+				_, err := e.command("member", "can-stop", leader.name)
+				return err
+			}))
+		})
+	}
+}
