@@ -151,7 +151,7 @@ func (s *Service) restoreActivity() {
 		select {
 		case <-s.ctx.Done():
 			return
-		case <-time.After(s.cfg.Timing.ProbeInterval):
+		case <-time.After(s.cfg.Timing.ProbeInterval / 20): // the next member may stop once this one is ready
 		}
 	}
 	st := s.node.Status()
