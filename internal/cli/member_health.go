@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/health"
@@ -69,16 +70,16 @@ func requestTestWrite(ctx context.Context, o *client.Operator, leader string) (*
 func checkRemovalForOldLeader(ctx context.Context, o *client.Operator, operation, name string) error {
 	limited, cancel := context.WithTimeout(ctx, testWriteTimeout)
 	defer cancel()
+	if !hasOldLeader(limited, o) {
+		return nil
+	}
 	var rejection error
 	_ = retry(limited, func() (retryable bool, _ error) {
 		nodes, err := o.Nodes(limited)
 		if err != nil || limited.Err() != nil { // an interrupted request would hide healthy members
 			return false, err
 		}
-		rejection = nil
-		if c := health.Assess(nodes); c.LeaderStatus() != nil && c.LeaderStatus().GetUpgrade() == nil {
-			rejection = c.CheckRemove(name)
-		}
+		rejection = health.Assess(nodes).CheckRemove(name)
 		return true, rejection
 	})
 	if rejection == nil {
@@ -86,4 +87,15 @@ func checkRemovalForOldLeader(ctx context.Context, o *client.Operator, operation
 	}
 	return &failure{exit: exitError, code: coorddv1.CodeLastVoter,
 		err: fmt.Errorf("cannot %s %q: %w%s", operation, name, rejection, codeSuffix(coorddv1.CodeLastVoter))}
+}
+
+// hasOldLeader reports whether the leader is known to run a release up to 0.4.0.
+func hasOldLeader(ctx context.Context, o *client.Operator) bool {
+	list, err := o.Members(ctx)
+	i := slices.IndexFunc(list.GetMembers(), (*coorddv1.Member).GetLeader)
+	if err != nil || i < 0 {
+		return false
+	}
+	status, err := o.Node(ctx, list.GetMembers()[i].GetName())
+	return err == nil && status.GetUpgrade() == nil
 }

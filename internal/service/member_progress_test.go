@@ -74,3 +74,27 @@ func TestMemberStatusFallsBackForReleasedMembers(t *testing.T) {
 		})
 	}
 }
+
+func TestHealthDoesNotWaitForASilentMember(t *testing.T) {
+	t.Parallel()
+	b, f := memberBench(t)
+	f.reachable.Store(true)
+	b.node.commit(&raft.Configuration{Members: []raft.Member{{ID: 1, Name: "n1"}, {ID: 2, Name: "n2"}, {ID: 3, Name: "n3"}}})
+	b.node.peers.Store(&[]node.PeerStatus{{ID: 2, Name: "n2", Match: 1}, {ID: 3, Name: "n3", Match: 1}})
+	testenv.Eventually(t, "a healthy cluster", func() bool { return b.s.Health().State == health.Healthy })
+
+	// A survey that never ends leaves the previous result.
+	cache := &b.s.healthCache
+	testenv.Eventually(t, "the end of the last survey", func() bool {
+		cache.mu.Lock()
+		defer cache.mu.Unlock()
+		if cache.running != nil {
+			return false
+		}
+		cache.running = make(chan struct{})
+		return true
+	})
+	if c := b.s.Health(); c == nil {
+		t.Error("Health during a slow survey returned nil, want the previous result")
+	}
+}

@@ -17,34 +17,75 @@ import (
 )
 
 const (
-	// surveyTimeout limits the wait of Health for a member that the leader still hears from.
+	// surveyTimeout limits a survey for Health, if a member that the leader still hears from is silent.
 	surveyTimeout = time.Second
-	// surveyInterval is how often a survey requests each status, and how long Health reuses its result.
+	// surveyInterval is how often a survey requests each status. Health waits this long for a survey.
 	surveyInterval = 100 * time.Millisecond
+	// healthMaxAge outlasts a long scrape interval.
+	healthMaxAge = 2 * time.Minute
 )
 
 // healthCache makes concurrent scrapes share one survey.
 type healthCache struct {
-	mu     sync.Mutex
-	at     time.Time
-	result *health.Cluster
+	mu      sync.Mutex
+	running chan struct{} // closed when the survey ends; nil without a survey
+	at      time.Time
+	result  *health.Cluster
 }
 
-// Health surveys the members, and returns the cluster's health. The result is nil without a leader.
+// Health surveys the members, and returns the cluster's health. A scrape must not wait for a silent
+// member, so a slow survey yields the previous result if there is one. The result is nil without a
+// leader.
 func (s *Service) Health() *health.Cluster {
 	if !s.HasLeader() {
 		return nil
 	}
+	wait := surveyInterval
+	if s.previousHealth() == nil {
+		wait = 2 * surveyTimeout // the survey ends first
+	}
+	limit := time.NewTimer(wait)
+	defer limit.Stop()
+	select {
+	case <-s.startSurvey():
+	case <-limit.C:
+	}
+	return s.previousHealth()
+}
+
+func (s *Service) previousHealth() *health.Cluster {
 	cache := &s.healthCache
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
-	if time.Since(cache.at) >= surveyInterval {
-		ctx, cancel := context.WithTimeout(s.ctx, surveyTimeout)
-		defer cancel()
-		cache.result = s.survey(ctx, isComplete)
-		cache.at = time.Now()
+	if time.Since(cache.at) > healthMaxAge {
+		return nil
 	}
 	return cache.result
+}
+
+// startSurvey starts a survey for Health unless one is running, and returns a channel that signals
+// its end.
+func (s *Service) startSurvey() <-chan struct{} {
+	cache := &s.healthCache
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	if cache.running != nil {
+		return cache.running
+	}
+	done := make(chan struct{})
+	cache.running = done
+	go func() { // ends with s.ctx; scrapes also arrive after Stop, so s.wg cannot track it
+		defer close(done)
+		ctx, cancel := context.WithTimeout(s.ctx, surveyTimeout)
+		defer cancel()
+		result := s.survey(ctx, isComplete)
+		cache.mu.Lock()
+		defer cache.mu.Unlock()
+		cache.running = nil
+		cache.at = time.Now()
+		cache.result = result
+	}()
+	return done
 }
 
 // isComplete reports whether the leader, and each member that it hears from, has responded.
