@@ -67,14 +67,14 @@ func TestEndToEndStaleReads(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for known := 0; known < 10; { // until every node that may respond knows the lock
-		info, err := g.StaleLockInfo(ctx, "x")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if known++; len(info.Holders) == 0 {
-			known = 0
-		}
+	// Any node may respond, so each must have applied the grant.
+	granted, err := g.LockInfo(ctx, "x")
+	testenv.Must(t, err)
+	for _, nd := range c.nodes {
+		testenv.Eventually(t, nd.name+" to apply the grant", func() bool {
+			st, err := nd.status()
+			return err == nil && st.AppliedIndex >= granted.Index
+		})
 	}
 	for _, stopped := range []*node{rest[1], leader} {
 		if err := stopped.signal(syscall.SIGSTOP); err != nil {
