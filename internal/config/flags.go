@@ -71,7 +71,7 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 			"defaults to twice --election-timeout-min if that flag is set")
 	f.Float64Var(&cfg.HeartbeatThreshold, "heartbeat-threshold", 0.5,
 		"heartbeat interval, as a fraction of --election-timeout-min")
-	f.Float64Var(&cfg.ClientRate, "client-rate", 0, "maximum requests per second per client, excluding keepalives; "+
+	f.Float64Var(&cfg.ClientRate, "client-rate", 0, "maximum requests per second per client, excluding renewals and releases; "+
 		"excess requests fail with BUSY (default unlimited)")
 	f.Float64Var(&cfg.NamespaceRate, "namespace-rate", 0, "maximum requests per second per namespace, "+
 		"excluding renewals and releases; excess requests fail with BUSY (default unlimited)")

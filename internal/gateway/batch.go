@@ -40,7 +40,7 @@ func batch(c *call) error {
 	retries := session.NewRetry(0)
 	for timeout := batchAttemptTimeout; ; {
 		sent := time.Now()
-		response, err := attemptBatch(ctx, c.x, subject, body, timeout)
+		response, err := c.attemptBatch(ctx, subject, body, timeout)
 		switch {
 		case err == nil && outcomeUnknown && !resultsCoverLostAttempt(response):
 			return errBatchUnknown
@@ -52,18 +52,19 @@ func batch(c *call) error {
 		case !outcomeUnknown && codeOf(err) == coorddv1.CodeNotLeader && c.g.shouldFailFast():
 			return err
 		}
-		if errorOf(err).GetRetryable() && !c.x.nc.IsClosed() {
+		if e := errorOf(err); e.GetRetryable() && !c.x.nc.IsClosed() && c.relay.Retries(e) {
 			backoff := batchBackoff
-			if codeOf(err) == coorddv1.CodeNotLeader {
+			if e.GetCode() == coorddv1.CodeNotLeader {
 				backoff = retries.NoLeader(time.Since(sent))
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(backoff/2 + rand.N(backoff)):
+			backoff = backoff/2 + rand.N(backoff)
+			if retry.ClassOfResponse(e) == retry.Throttled {
+				backoff = retry.Pause(1, e.GetDetails())
+				c.relay.Prioritize()
 			}
 			// Do not retry if there is no time left for a response, because the outcome would
 			// become unknown.
-			if end, _ := ctx.Deadline(); ctx.Err() == nil && time.Until(end) > batchBackoff {
+			if end, _ := ctx.Deadline(); c.sleep(ctx, backoff) && time.Until(end) > batchBackoff {
 				continue
 			}
 		}
@@ -95,7 +96,8 @@ func resultsCoverLostAttempt(response []byte) bool {
 	return true
 }
 
-func attemptBatch(ctx context.Context, x *caller, subject string, body []byte, timeout time.Duration) ([]byte, error) {
+func (c *call) attemptBatch(ctx context.Context, subject string, body []byte, timeout time.Duration) ([]byte, error) {
+	x := c.x
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	ctx, deny := context.WithCancelCause(ctx)
@@ -110,7 +112,11 @@ func attemptBatch(ctx context.Context, x *caller, subject string, body []byte, t
 	}
 	defer x.inbox.forget(id)
 	var msg *nats.Msg
-	if err = x.nc.PublishRequest(subject, x.inbox.subject(id, 0), body); err == nil {
+	request := &nats.Msg{Subject: subject, Reply: x.inbox.subject(id, 0), Data: body}
+	if c.relay.HasPriority() {
+		request.Header = priorityHeader
+	}
+	if err = x.nc.PublishMsg(request); err == nil {
 		select {
 		case in := <-responses:
 			msg = in.msg

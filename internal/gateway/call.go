@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -32,6 +33,7 @@ type call struct {
 	long    bool                    // the request may wait or stream
 	cancel  context.CancelCauseFunc // cancels ctx; nil for a short request
 	wait    *waitContext            // the source of ctx for a lock wait; otherwise nil
+	relay   retry.RelayContext      // wraps ctx while the route is served
 	buffer  [256]byte               // for a short response body
 
 	// For the audit log.
@@ -115,7 +117,7 @@ func (c *call) serve() (err error) {
 		return err
 	}
 	// A short request is not canceled on disconnect, because net/http cannot distinguish a closed
-	// connection from a half-closed one, which can still receive the response.
+	// connection from a half-closed one, which can still receive the response. Only its retries end.
 	c.ctx = c.g.drain
 	c.long = c.route.long && !c.isTryLock()
 	if c.long {
@@ -123,6 +125,9 @@ func (c *call) serve() (err error) {
 			return err
 		}
 		defer c.endLong()
+	}
+	if err := c.beginRelay(); err != nil {
+		return err
 	}
 	return c.rewordForHTTP(c.route.serve(c))
 }

@@ -14,6 +14,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -132,8 +133,7 @@ func transient(err error) bool {
 	if err == nil || errors.Is(err, client.ErrClosed) {
 		return false
 	}
-	e := errorOf(err)
-	return e.GetRetryable() || e.GetCode() == coorddv1.CodeOutcomeUnknown
+	return retry.ClassOfResponse(errorOf(err)).Temporary()
 }
 
 // statusOf returns the HTTP status for an error. The status equals the error number, except for
@@ -166,13 +166,7 @@ func writeError(w http.ResponseWriter, err error) {
 		http.Error(w, e.GetMessage(), status)
 		return
 	}
-	if status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests && e.GetRetryable() {
-		after := 1
-		if own != nil && own.retryAfter != 0 {
-			after = own.retryAfter
-		}
-		w.Header().Set("Retry-After", strconv.Itoa(after))
-	}
+	adviseRetry(w, e, err)
 	writeJSON(w, status, body)
 }
 

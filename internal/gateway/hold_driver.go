@@ -14,6 +14,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/hold"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/verb"
 )
 
@@ -84,6 +85,11 @@ func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 	}
 	spec.Name = c.name()
 	spec.Timeout = cmp.Or(c.g.cfg.Timeout, commandTimeout)
+	// The request's own timeout would end a longer pause.
+	c.relay.Wait = min(spec.Take.GetWait().AsDuration(), spec.Timeout/2)
+	if spec.Op == hold.Release || spec.Op == hold.Finish {
+		c.relay.Caller = nil
+	}
 	d.request = *hold.New(d, spec)
 	d.request.Start()
 	ctx, conn := c.ctx, context.Background()
@@ -161,6 +167,9 @@ func (d *driver) receive(in input) {
 	if in.err == nil {
 		in.err = d.plain.received(d.c, in.attempt, reply)
 	}
+	if in.err == nil || retry.ClassOfResponse(in.err) == retry.Throttled {
+		d.c.relay.Prioritize()
+	}
 	d.request.Receive(in.attempt, in.err)
 }
 
@@ -203,7 +212,10 @@ func (d *driver) deliverDenial() {
 	deliver(d.inputs, input{attempt: d.attempt, err: denied.reason})
 }
 
-var urgentHeader = nats.Header{verb.UrgentHeader: {"true"}}
+var (
+	urgentHeader   = nats.Header{verb.UrgentHeader: {"true"}}
+	priorityHeader = nats.Header{verb.ThrottledHeader: {"true"}}
+)
 
 // Send implements hold.Env, as do the methods below.
 func (d *driver) Send(attempt uint64, verb, name string, urgent bool, request, reply proto.Message) *coorddv1.Error {
@@ -222,6 +234,8 @@ func (d *driver) Send(attempt uint64, verb, name string, urgent bool, request, r
 	msg := nats.Msg{Subject: subject, Reply: x.inbox.subject(d.id, attempt), Data: body}
 	if urgent {
 		msg.Header = urgentHeader
+	} else if d.c.relay.HasPriority() {
+		msg.Header = priorityHeader
 	}
 	switch err := x.nc.PublishMsg(&msg); {
 	case err == nil:
@@ -277,6 +291,7 @@ func (d *driver) Unanswered()                          { d.c.x.inbox.check(d.c.x
 func (d *driver) Jitter(t time.Duration) time.Duration { return t/2 + rand.N(t) }
 func (d *driver) Index() uint64                        { return d.c.g.cfg.Applied() }
 func (d *driver) Disconnected() bool                   { return d.c.r.Context().Err() != nil }
+func (d *driver) Retries(e *coorddv1.Error) bool       { return d.c.relay.Retries(e) }
 func (d *driver) NoQuorum() bool                       { return d.c.g.noQuorum() }
 
 // readMessage decodes a JSON or protobuf message from the service. It ignores unknown fields, which

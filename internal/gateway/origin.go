@@ -63,7 +63,8 @@ func (c *call) checkOrigin() (done bool, err error) {
 	}
 	h.Set("Access-Control-Allow-Methods", "GET, POST, PUT, DELETE")
 	h.Set("Access-Control-Allow-Headers",
-		"Authorization, Content-Type, "+tokenHeader+", "+keyHeader+", "+releaseHeader+", Last-Event-ID, "+clusterHeader)
+		"Authorization, Content-Type, "+tokenHeader+", "+keyHeader+", "+releaseHeader+", Last-Event-ID, "+clusterHeader+
+			", "+throttledHeader)
 	h.Set("Access-Control-Max-Age", "600")
 	c.w.WriteHeader(http.StatusNoContent)
 	return true, nil

@@ -38,6 +38,7 @@ func (c *call) reject(err error) {
 		writeError(c.w, err)
 		return
 	}
+	adviseReconnect(c.w, errorOf(err))
 	s := &sse{c: c}
 	s.printf(": %s %q\n\n", codeOf(err), errorOf(err).GetMessage())
 	if c.r.Header.Get(lastEventHeader) == "" && slices.Contains(c.route.headers, lastEventHeader) {

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/session"
 	"github.com/coordd/coordd/internal/verb"
 )
@@ -38,6 +39,7 @@ type exchange struct {
 	resendAt, deadline time.Duration
 	latest             uint64          // ID of the latest attempt
 	backoff            bool            // the latest attempt failed with a retryable error
+	throttled          int             // rejections by the rate limit
 	lastErr            *coorddv1.Error // most recent retryable error
 	rejection          *coorddv1.Error // final error, deferred until other attempts settle
 }
@@ -116,6 +118,10 @@ func (r *Request) send(x *exchange) {
 }
 
 func (r *Request) resend(x *exchange) {
+	if x.backoff && r.mayReject(x) && r.servesOnlyCaller() && r.env.Disconnected() {
+		r.expire(x)
+		return
+	}
 	if !x.backoff {
 		x.retry.TimedOut()
 		r.env.Unanswered()
@@ -180,17 +186,33 @@ func (r *Request) notExecuted(a attempt, err *coorddv1.Error) {
 	case err.GetCode() == coorddv1.CodeNotLeader:
 		x.backoff = true
 		x.resendAt = now + r.env.Jitter(x.retry.NoLeader(now-a.sent))
+	case retry.ClassOfResponse(err) == retry.Throttled:
+		x.backoff = true
+		x.throttled++
+		x.resendAt = now + retry.Pause(x.throttled, err.GetDetails())
 	default:
 		x.backoff = true
 		x.resendAt = now + r.env.Jitter(x.retry.Rejected())
 	}
-	if r.retriesThroughOutage(x) {
-		return
-	}
-	if cleanup := r.responded || r.fallbackAt != never; !cleanup && !r.awaitsResponse(x) && r.env.NoQuorum() {
+	switch {
+	case r.cleansUp() || r.awaitsResponse(x) || r.retriesThroughOutage(x):
+	case r.env.NoQuorum(), r.mayReject(x) && !r.env.Retries(err):
 		r.expire(x)
 	}
 }
+
+// cleansUp reports whether the request's result is decided.
+func (r *Request) cleansUp() bool { return r.responded || r.fallbackAt != never }
+
+// mayReject reports whether the request can end with the last rejection of x, because nothing that
+// it has sent can have had an effect.
+func (r *Request) mayReject(x *exchange) bool {
+	return !r.cleansUp() && !r.awaitsResponse(x) && !r.executed && !r.mayHold()
+}
+
+// servesOnlyCaller reports whether the request is useless without its caller. A release or a job's
+// result also serves the next holder.
+func (r *Request) servesOnlyCaller() bool { return r.Op == Acquire || r.Op == Renew }
 
 // rejected handles a non-retryable error. Another attempt of the same lock.take request may still
 // be granted, unless the state machine has superseded it.

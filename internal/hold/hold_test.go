@@ -45,6 +45,7 @@ func (s *script) Jitter(d time.Duration) time.Duration { return d }
 func (s *script) Cluster() string                      { return s.cluster }
 func (s *script) Index() uint64                        { return 7 }
 func (s *script) Disconnected() bool                   { return false }
+func (s *script) Retries(*coorddv1.Error) bool         { return true }
 func (s *script) NoQuorum() bool                       { return s.noQuorum }
 
 func start(t *testing.T, cluster string, spec Spec) *script {

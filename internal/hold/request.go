@@ -56,6 +56,9 @@ type Env interface {
 	// Disconnected reports whether the caller has closed its side of the connection. The caller may
 	// still read the response.
 	Disconnected() bool
+	// Retries reports whether to retry after a temporary rejection of a request that has had no
+	// effect. Otherwise the caller receives the rejection.
+	Retries(rejection *coorddv1.Error) bool
 	// NoQuorum reports whether the node has been without a leader for much longer than an election
 	// takes.
 	NoQuorum() bool

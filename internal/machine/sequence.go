@@ -188,9 +188,10 @@ func (m *Machine) alloc(s *session, c *Command) Reply {
 		if c.Name != V7Name {
 			return m.fail(CodeBadRequest, "version 7 UUIDs use one cluster-wide sequence: the name must be %s", V7Name)
 		}
-		r, err = m.seqs.AllocV7(in.Count, in.MinCount)
+		r, err = m.seqs.AllocV7(m.rangeSize(in, idgen.DefaultMaxRange), in.MinCount)
 	} else {
-		r, err = m.seqs.Alloc(key, idgen.Purpose(in.Purpose), in.Count, in.MinCount)
+		q, _ := m.seqs.Get(key)
+		r, err = m.seqs.Alloc(key, idgen.Purpose(in.Purpose), m.rangeSize(in, q.MaxRange), in.MinCount)
 	}
 	if err != nil {
 		return m.reject(err)
@@ -212,6 +213,14 @@ func (m *Machine) alloc(s *session, c *Command) Reply {
 	return Reply{Index: m.index, Range: out}
 }
 
+// rangeSize shortens a request to the sequence's largest range, if its MinCount allows that.
+func (m *Machine) rangeSize(a *SeqAlloc, maxRange int64) int64 {
+	if m.version >= FinishedVersion && a.MinCount > 0 && a.MinCount <= maxRange {
+		return min(a.Count, maxRange)
+	}
+	return a.Count
+}
+
 // createOnUse creates the missing sequence for an allocation, unless the allocation would fail: a
 // rejected command must have no side effects.
 func (m *Machine) createOnUse(c *Command, key string) Reply {
@@ -219,7 +228,7 @@ func (m *Machine) createOnUse(c *Command, key string) Reply {
 	q, err := idgen.NewSequence(in.params(), 1)
 	if err == nil {
 		a := c.Body.(*SeqAlloc)
-		_, _, err = q.Alloc(a.Count, a.MinCount)
+		_, _, err = q.Alloc(m.rangeSize(a, q.MaxRange), a.MinCount)
 	}
 	switch {
 	case err != nil:

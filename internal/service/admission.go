@@ -23,6 +23,7 @@ func (s *Service) newCall(v *verb.Spec, msg *nats.Msg) *call {
 	}
 	c.locate = msg.Header.Get(verb.LocateHeader) != ""
 	c.urgent = msg.Header.Get(verb.UrgentHeader) != ""
+	c.paused = msg.Header.Get(verb.ThrottledHeader) != ""
 	if s.validReplySubject(msg.Reply) {
 		c.inbox = msg.Reply
 	}
@@ -72,7 +73,7 @@ func (r *leadership) handle(v *verb.Spec) receiver {
 			c.known = fenceset.Parse(msg.Header.Get(verb.HoldsHeader), len(c.Commands))
 		}
 		if busy := s.checkRate(c); busy != nil && !c.KeepOnlyUpkeep(busy) {
-			r.rejectBusy(c, busy.Message)
+			r.rejectAsLeader(c, busy)
 			return
 		}
 		if !s.admitsSessions(c, behind) {
@@ -106,7 +107,7 @@ func (s *Service) shouldReportLimit(x *clientLimit) bool {
 	return true
 }
 
-const clientLimitMessage = "too many requests from this client: in-flight or rate limit exceeded"
+const clientLimitMessage = "too many requests in flight from this client"
 
 // handleOperators is like handle, for operator commands.
 func (r *leadership) handleOperators(v *verb.Spec) receiver {
@@ -254,11 +255,15 @@ func (r *leadership) enqueue(c *call) {
 
 func (s *Service) mayUseLease(c *call) bool { return s.cfg.LeaseRead != nil && c.MayUseLease() }
 
-// rejectBusy responds with BUSY only if this node is certainly still the leader. Otherwise it sends
-// nothing, so that the real leader's response wins.
 func (r *leadership) rejectBusy(c *call, reason string) {
+	r.rejectAsLeader(c, handler.Errorf(coorddv1.CodeBusy, "%s", reason))
+}
+
+// rejectAsLeader responds with busy only if this node is certainly still the leader. Otherwise it
+// sends nothing, so that the real leader's response wins.
+func (r *leadership) rejectAsLeader(c *call, busy *coorddv1.Error) {
 	if policy.Reject(raft.ErrBusy, r.s.node.Lease()) == policy.Busy {
-		r.s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy, "%s", reason))
+		r.s.responder.reject(c, busy)
 		return
 	}
 	r.s.responder.drop(c)

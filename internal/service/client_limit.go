@@ -24,8 +24,7 @@ const (
 // clientLimiter bounds each client's requests in flight, so that a client that does not wait for
 // responses cannot starve the others.
 type clientLimiter struct {
-	maxInFlight int64   // requests in flight per client
-	rate        float64 // requests per second, with a one-second burst; 0 means unlimited
+	maxInFlight int64 // requests in flight per client
 
 	floods atomic.Pointer[map[string]*clientLimit] // clients that recently flooded, by name
 
@@ -51,7 +50,6 @@ type clientLimit struct {
 func newClientLimiter(l *Limits) *clientLimiter {
 	return &clientLimiter{
 		maxInFlight: int64(l.ClientOutstanding),
-		rate:        l.ClientRate,
 		byClient:    make(map[string]*clientLimit),
 	}
 }
@@ -80,7 +78,7 @@ func clientOf(inbox string) string {
 	return inbox
 }
 
-// acquire counts a request and reports whether the client is within its limits. The caller must
+// acquire counts a request and reports whether the client is within its limit. The caller must
 // call release exactly once in either case.
 func (s *clientLimiter) acquire(inbox string) (*clientLimit, bool) {
 	s.mu.Lock()
@@ -98,7 +96,7 @@ func (s *clientLimiter) acquire(inbox string) (*clientLimit, bool) {
 	if strings.HasPrefix(x.name, imported) {
 		limit *= importedClients
 	}
-	return x, open <= limit && (s.rate <= 0 || x.allow(s.rate, time.Now()))
+	return x, open <= limit
 }
 
 // recordRejection counts a rejection and reports whether to notify the client.
@@ -148,13 +146,11 @@ func (x *clientLimit) release() {
 	}
 }
 
-func (x *clientLimit) allow(rate float64, now time.Time) bool {
+// charge is bucket.charge for one request of the client.
+func (x *clientLimit) charge(perSecond float64, paused bool, now time.Time) time.Duration {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.bucket.at.IsZero() {
-		x.bucket = bucket{tokens: max(1, rate), at: now}
-	}
-	return x.bucket.consume(1, rate, now)
+	return x.bucket.charge(1, perSecond, paused, now)
 }
 
 // advanceWindow resets the counters when the window has elapsed. A flood continues as long as the

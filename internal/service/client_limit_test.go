@@ -3,12 +3,13 @@ package service
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // A client over its in-flight limit is rejected immediately, and other clients are unaffected.
@@ -47,25 +48,30 @@ func TestClientInFlightLimit(t *testing.T) {
 
 func TestClientRateLimit(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := newClientLimiter(&Limits{ClientOutstanding: 1000, ClientRate: 10})
-		taken := func(inbox string) (n int) {
-			for range 50 {
-				x, ok := s.acquire(inbox)
-				x.release()
-				if ok {
-					n++
-				}
+	s := newBench(t, Limits{ClientRate: 10}, Timing{}).s
+	now := time.Now()
+	admitted := func(inbox string, v *verb.Spec) (n int) {
+		for range 50 {
+			x, _ := s.clients.acquire(inbox)
+			busy := s.checkRate(&call{Request: handler.Request{Verb: v}, client: x, arrived: now})
+			x.release()
+			if busy == nil {
+				n++
+			} else if busy.GetDetails().GetReason() != verb.ReasonRateLimit || busy.GetDetails().GetExpiresIn() == nil {
+				t.Fatalf("checkRate returned %v, want the reason %s and a pause", busy, verb.ReasonRateLimit)
 			}
-			return n
 		}
-		if n := taken("_INBOX.a.1"); n != 10 {
-			t.Errorf("got a burst of %d requests, want 10", n)
+		return n
+	}
+	for _, step := range []struct {
+		inbox string
+		verb  *verb.Spec
+		want  int
+	}{{"_INBOX.a.1", verb.LockGet, 10}, {"_INBOX.a.1", verb.LockRelease, 50}, {"_INBOX.b.1", verb.LockGet, 10}} {
+		if n := admitted(step.inbox, step.verb); n != step.want {
+			t.Errorf("checkRate admitted %d %s requests of %s, want %d", n, step.verb, step.inbox, step.want)
 		}
-		if n := taken("_INBOX.b.1"); n != 10 {
-			t.Errorf("another client was taken %d", n)
-		}
-	})
+	}
 }
 
 func TestClientsAreIdentifiedByInbox(t *testing.T) {

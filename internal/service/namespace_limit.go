@@ -4,23 +4,45 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/verb"
 )
 
-// checkRate charges a decoded call to its namespace, or returns BUSY.
+// checkRate charges a decoded call to its client and its namespace, or returns BUSY.
 func (s *Service) checkRate(c *call) *coorddv1.Error {
+	if s.rate.perSecond <= 0 && s.cfg.Limits.ClientRate <= 0 {
+		return nil
+	}
+	cost := rateCost(c)
+	if cost == 0 {
+		return nil
+	}
+	if rate := s.cfg.Limits.ClientRate; rate > 0 && c.client != nil {
+		if pause := c.client.charge(rate, c.paused, c.arrived); pause > 0 {
+			s.clients.recordRejection(c.client, c.arrived) // detects a flood
+			s.cfg.Observer.QuotaRefused(verb.QuotaClient)
+			return throttled("this client", rate, pause)
+		}
+	}
 	if s.rate.perSecond <= 0 {
 		return nil
 	}
-	if cost := rateCost(c); cost == 0 || s.rate.allowAt(c.Namespace, cost, c.arrived) {
+	pause := s.rate.charge(c.Namespace, cost, c.paused, c.arrived)
+	if pause == 0 {
 		return nil
 	}
 	s.cfg.Observer.QuotaRefused(verb.QuotaRate)
 	s.sm.namespaces.RateExceeded(c.Namespace)
-	return handler.Errorf(coorddv1.CodeBusy, "namespace %s exceeded its rate limit of %v requests per second",
-		c.Namespace, s.rate.perSecond)
+	return throttled("namespace "+c.Namespace, s.rate.perSecond, pause)
+}
+
+func throttled(sender string, perSecond float64, pause time.Duration) *coorddv1.Error {
+	busy := handler.Errorf(coorddv1.CodeBusy, "%s exceeded its rate limit of %v requests per second", sender, perSecond)
+	busy.Details.ExpiresIn = durationpb.New(pause)
+	return verb.WithReason(busy, verb.ReasonRateLimit)
 }
 
 func rateCost(c *call) int {
@@ -39,7 +61,7 @@ func rateCost(c *call) int {
 // bucket also starts full.
 const maxBuckets = 4096
 
-// rateLimiter keeps a token bucket per namespace, with a one-second burst.
+// rateLimiter keeps a token bucket per namespace.
 type rateLimiter struct {
 	perSecond float64 // 0 means unlimited
 
@@ -47,16 +69,12 @@ type rateLimiter struct {
 	buckets map[string]*bucket
 }
 
-type bucket struct {
-	tokens float64
-	at     time.Time
-}
-
 func newRateLimiter(perSecond float64) *rateLimiter {
 	return &rateLimiter{perSecond: perSecond, buckets: make(map[string]*bucket)}
 }
 
-func (l *rateLimiter) allowAt(ns string, cost int, now time.Time) bool {
+// charge is bucket.charge for a namespace.
+func (l *rateLimiter) charge(ns string, cost int, paused bool, now time.Time) (pause time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b, ok := l.buckets[ns]
@@ -65,31 +83,12 @@ func (l *rateLimiter) allowAt(ns string, cost int, now time.Time) bool {
 			l.evictFull(now)
 		}
 		if len(l.buckets) >= maxBuckets {
-			return true // a user with many namespaces must not lock out the others
+			return 0 // a user with many namespaces must not lock out the others
 		}
-		b = &bucket{tokens: max(1, l.perSecond), at: now}
+		b = new(bucket)
 		l.buckets[ns] = b
 	}
-	return b.consume(cost, l.perSecond, now)
-}
-
-// consume removes cost tokens if at least one is available. The balance may become negative, so
-// that a batch larger than the burst can pass.
-func (b *bucket) consume(cost int, perSecond float64, now time.Time) bool {
-	b.refill(perSecond, now)
-	if b.tokens < 1 {
-		return false
-	}
-	b.tokens -= float64(cost)
-	return true
-}
-
-func (b *bucket) refill(perSecond float64, now time.Time) {
-	if !now.After(b.at) { // concurrent requests can arrive out of order
-		return
-	}
-	b.tokens = min(max(1, perSecond), b.tokens+now.Sub(b.at).Seconds()*perSecond)
-	b.at = now
+	return b.charge(cost, l.perSecond, paused, now)
 }
 
 func (l *rateLimiter) evictFull(now time.Time) {

@@ -93,6 +93,12 @@ func (t *Ticket) InDoubt() bool { return t.resending }
 // Track registers a ticket that has a sequence number and is about to be sent.
 func (s *Core) Track(t *Ticket) { s.tickets[t.Seq] = t }
 
+// Untrack reverts Track for a ticket whose request was not executed, and is sent again later.
+func (s *Core) Untrack(t *Ticket) {
+	delete(s.tickets, t.Seq)
+	t.Seq = 0
+}
+
 // Acquired applies the reply to a ticket's request or to a retry. The result is true if the session
 // must be renewed immediately.
 func (s *Core) Acquired(t *Ticket, rep *coorddv1.LockAcquireReply, at lease.Instant) (renewNow bool) {

@@ -16,6 +16,9 @@ const (
 
 	ReasonConfirmationRequired = "confirmation_required"
 	ReasonMarkMayHaveExpired   = "mark_may_have_expired"
+
+	// With ReasonRateLimit, ErrorDetails.expires_in is the pause after which a retry is admitted.
+	ReasonRateLimit = "rate_limit"
 )
 
 // HeaderReason carries the reason in an HTTP error response whose body is plain text.

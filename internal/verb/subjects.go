@@ -110,3 +110,7 @@ const (
 // On lock.once, lock.why, election.proclaim and session.open, the header marks a step of a renewal
 // or a release, which the namespace's rate limit exempts.
 const UrgentHeader = "Coordd-Urgent"
+
+// ThrottledHeader marks a retry that has paused for the rate limit. Such a request has priority over
+// new ones, which would otherwise use its turn.
+const ThrottledHeader = "Coordd-Throttled"

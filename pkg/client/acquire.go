@@ -190,7 +190,9 @@ func (t *ticket) handleResponseLocked(c *call) (renewNow bool) {
 // resendTicket resends the request for a ticket that is missing from a renewal response. The
 // response to that request reports the ticket's current state.
 func (s *Session) resendTicket(t *ticket) {
-	c := &call{verb: t.spec.verb, name: t.Name, raw: t.raw, seq: t.Seq, unbatched: true, done: make(chan struct{})}
+	c := &call{verb: t.spec.verb, name: t.Name, raw: t.raw, seq: t.Seq, done: make(chan struct{})}
+	c.resent = true
+	c.unbatched = true
 	c.onDone = func() { t.handleResponse(c) }
 	s.submit(c)
 }

@@ -40,6 +40,9 @@ type call struct {
 	lastErr    error  // why the last attempt failed
 	abandoned  bool   // the caller has stopped waiting
 	persistent bool   // once sent, retry until a response arrives, even if the caller stops waiting
+	throttled  int    // rejections by the rate limit
+	parked     bool   // pauses in the queue for the rate limit
+	resent     bool   // repeats a command that was executed
 	unbatched  bool   // must not be batched
 	selected   bool   // part of the message that is being assembled
 	finished   bool

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/session"
 )
 
@@ -25,25 +26,25 @@ var (
 
 	// ErrNotHeld means that the session holds no lock or reservation with the given name and
 	// fencing token.
-	ErrNotHeld = errors.New("lock is not held with this fence")
+	ErrNotHeld = retry.WithClass(errors.New("lock is not held with this fence"), retry.Lost)
 
 	// ErrSessionExpired means that the session expired or was resumed elsewhere, and that its locks
 	// are lost. It is also the cause of their contexts.
-	ErrSessionExpired = errors.New("session expired")
+	ErrSessionExpired = retry.WithClass(errors.New("session expired"), retry.Lost)
 
 	// ErrNoLeader means that the client could not reach a leader, for example during an election or
 	// a network outage.
-	ErrNoLeader = errors.New("no leader available")
+	ErrNoLeader = retry.WithClass(errors.New("no leader available"), retry.Outage)
 
-	// ErrBusy means that the leader or the session has too many requests in flight. Retry after a
-	// backoff.
-	ErrBusy = errors.New("service is busy")
+	// ErrBusy means that the namespace has exceeded its rate limit, or that the leader or the session
+	// has too many requests in flight. Retry after a backoff.
+	ErrBusy = retry.WithClass(errors.New("service is busy"), retry.Busy)
 
 	// ErrQuota means that the request would exceed a quota of the namespace or the cluster.
-	ErrQuota = errors.New("quota exceeded")
+	ErrQuota = retry.WithClass(errors.New("quota exceeded"), retry.Quota)
 
 	// ErrTimeout means that no response arrived within the client timeout; see [WithTimeout].
-	ErrTimeout = errors.New("request timed out")
+	ErrTimeout = retry.WithClass(errors.New("request timed out"), retry.Outage)
 
 	// ErrOutcomeUnknown means that a command may or may not have been executed. The returned error
 	// also wraps the underlying failure, so check for ErrOutcomeUnknown first.
@@ -94,11 +95,19 @@ var sentinels = map[string]error{
 
 // Is reports whether target is the sentinel error for e's code.
 func (e *Error) Is(target error) bool {
+	if class, ok := target.(retry.Class); ok {
+		return class == retry.ClassOfResponse(e.response())
+	}
 	if e.Code == coorddv1.CodeTimeout {
 		return target == ErrTimeout
 	}
 	info, ok := coorddv1.LookupCode(e.Code)
 	return ok && info.GoName != "" && sentinels[info.GoName] == target
+}
+
+// response returns the fields that determine the error's class.
+func (e *Error) response() *coorddv1.Error {
+	return &coorddv1.Error{Code: e.Code, Retryable: e.Retryable, Details: e.Details}
 }
 
 // LockedError is returned by a non-blocking call, such as [Client.TryLock], when the lock is
@@ -220,3 +229,14 @@ func sessionGone(err error) bool {
 	}
 	return false
 }
+
+// temporary reports whether a retry may succeed after err.
+func temporary(err error) bool { return retry.ClassOf(err).Temporary() }
+
+// matchAlso returns err with its own text, as an error that also matches other.
+func matchAlso(err, other error) error { return &alsoError{err, other} }
+
+type alsoError struct{ err, other error }
+
+func (e *alsoError) Error() string   { return e.err.Error() }
+func (e *alsoError) Unwrap() []error { return []error{e.err, e.other} }

@@ -127,7 +127,7 @@ func (s *Session) verify(holds []*session.Hold) {
 	for _, h := range holds {
 		l := h.Owner.(*Lock)
 		for backoff := firstBackoff; ; backoff = min(2*backoff, longestBackoff) {
-			if err := l.Verify(s.ctx); err == nil || l.Valid() != nil || !transient(err) {
+			if err := l.Verify(s.ctx); err == nil || l.Valid() != nil || !temporary(err) {
 				break
 			}
 			clock.Sleep(s.c.clock, jitter(backoff), s.ctx.Done())

@@ -135,7 +135,7 @@ func (w *memberWatch) reread(ctx context.Context) error {
 	for range len(w.events) {
 		w.handle(<-w.events)
 	}
-	if transient(err) && ctx.Err() == nil {
+	if temporary(err) && ctx.Err() == nil {
 		if denied := w.c.conn.loginRejected(began); denied != nil {
 			return denied
 		}
@@ -146,7 +146,7 @@ func (w *memberWatch) reread(ctx context.Context) error {
 		return contextError(ctx)
 	case err == nil:
 		w.handle(state)
-	case !transient(err):
+	case !temporary(err):
 		return err
 	case w.last == before && !errors.Is(err, ErrBusy):
 		state = memberevent.Of(w.last, coorddv1.MemberEvent_NO_LEADER, "")

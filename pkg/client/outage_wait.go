@@ -72,7 +72,7 @@ func (w *waiter) retryThroughOutages(ctx context.Context, f func(context.Context
 			return nil
 		case ctx.Err() != nil:
 			return w.explain(ctx, err)
-		case !transient(err), w.policy == failInOutage:
+		case !temporary(err), w.policy == failInOutage:
 			return err
 		}
 		if denied := w.c.conn.loginRejected(began); denied != nil {
@@ -142,11 +142,11 @@ func (w *waiter) pace(ctx context.Context, attemptBegan time.Duration) {
 // explain annotates the error of a wait that timed out or was canceled. It adds the context's error
 // and, during an outage, ErrNoLeader.
 func (w *waiter) explain(ctx context.Context, err error) error {
-	if ctx.Err() == nil && !transient(err) {
+	if ctx.Err() == nil && !temporary(err) {
 		return err
 	}
 	if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
-		if !transient(err) {
+		if !temporary(err) {
 			return err // the result arrived just before the context was done
 		}
 		err = chain(err, contextError(ctx))

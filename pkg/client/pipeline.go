@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
@@ -24,11 +25,19 @@ const (
 
 // startSenderLocked starts another sender if calls are queued and the in-flight limit allows it.
 func (s *Session) startSenderLocked() {
-	if len(s.queue) == 0 || s.flights >= s.flightLimitLocked() || s.err != nil {
-		return
+	switch {
+	case len(s.queue) == 0 || s.err != nil:
+	case s.flights >= s.flightLimitLocked():
+		s.startUpkeepSenderLocked()
+	default:
+		s.flights++
+		s.wg.Go(func() { s.sendQueued(false) })
 	}
-	s.flights++
-	s.wg.Go(s.sendQueued)
+}
+
+func (s *Session) endFlightLocked() {
+	s.flights--
+	s.congested = s.congested && s.flights > 0
 }
 
 func (s *Session) flightLimitLocked() int {
@@ -105,10 +114,10 @@ func (s *Session) leaveFlight(calls ...*call) {
 	defer s.mu.Unlock()
 	s.endSeqsLocked(calls)
 	if len(s.queue) > 0 && s.err == nil {
-		s.wg.Go(s.sendQueued)
+		s.wg.Go(func() { s.sendQueued(false) })
 		return
 	}
-	s.flights--
+	s.endFlightLocked()
 }
 
 // beginFlight reserves an in-flight slot for an inline call, if one is free and the queue is empty.
@@ -153,9 +162,9 @@ func setSelected(calls []*call, selected bool) {
 }
 
 // sendQueued sends queued calls, one message at a time, until the queue is empty.
-func (s *Session) sendQueued() {
+func (s *Session) sendQueued(onlyUpkeep bool) {
 	for {
-		calls := s.dequeue()
+		calls := s.dequeue(onlyUpkeep)
 		if len(calls) == 0 {
 			return
 		}
@@ -165,14 +174,15 @@ func (s *Session) sendQueued() {
 }
 
 // dequeue removes the calls for the next message from the queue and assigns their sequence numbers.
-// It skips acquires that wait for a release. If no call can be sent, it releases the in-flight slot.
-func (s *Session) dequeue() []*call {
+// It skips parked calls, and acquires that wait for a release. If no call can be sent, it releases
+// the in-flight slot.
+func (s *Session) dequeue(onlyUpkeep bool) []*call {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var first *call
 	n, size := 0, 0
 	for _, c := range s.queue {
-		if s.blockedLocked(c) {
+		if c.parked || onlyUpkeep && !c.isUpkeep() || s.blockedLocked(c) {
 			continue
 		}
 		size += len(c.raw) + len(c.name) + commandBytes
@@ -191,7 +201,11 @@ func (s *Session) dequeue() []*call {
 		n++
 	}
 	if n == 0 { // also after the end of the session, which empties the queue
-		s.flights--
+		if onlyUpkeep {
+			s.sendsUpkeep = false
+		} else {
+			s.endFlightLocked()
+		}
 		return nil
 	}
 	calls := make([]*call, 0, n)
@@ -274,7 +288,7 @@ func (s *Session) exchange(calls []*call) {
 
 // singleRequest returns the request that sends c unbatched.
 func (s *Session) singleRequest(c *call) request {
-	return request{subject: s.cfg.subject(c.verb, c.name), s: s, call: c}
+	return request{subject: s.cfg.subject(c.verb, c.name), s: s, call: c, inSession: true, priority: c.throttled > 0}
 }
 
 // failAttempt records why an attempt for the given calls failed.
@@ -282,10 +296,7 @@ func (s *Session) failAttempt(lastErr error, notExecuted bool, calls ...*call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range calls {
-		c.lastErr = lastErr
-		if notExecuted {
-			c.delivered--
-		}
+		s.recordFailureLocked(c, lastErr, notExecuted)
 	}
 }
 
@@ -330,6 +341,9 @@ func (s *Session) batchRequest(calls []*call) request {
 		body:    func() ([]byte, error) { return s.encodeBatch(calls) },
 		begin:   func() bool { return s.beginAttempt(calls...) },
 		failed:  func(lastErr error, notExecuted bool) { s.failAttempt(lastErr, notExecuted, calls...) },
+
+		inSession: true,
+		priority:  slices.ContainsFunc(calls, func(c *call) bool { return c.throttled > 0 }),
 	}
 }
 
@@ -345,7 +359,7 @@ func (s *Session) settleBatch(calls []*call, reply []byte, err error) (retries [
 	}
 	switch code := codeOf(err); {
 	case err == nil:
-	case code == "" || sessionGone(err):
+	case code == "" || sessionGone(err) || retry.ClassOf(err) == retry.Throttled:
 		for _, c := range calls {
 			s.settle(c, nil, err)
 		}
@@ -367,10 +381,11 @@ func (s *Session) settleBatch(calls []*call, reply []byte, err error) (retries [
 		switch e := r.GetError(); {
 		case e == nil:
 			s.settle(c, r.GetRaw(), nil)
+		case retry.ClassOfResponse(e) == retry.Throttled:
+			s.failAttempt(errorOf(e, c.name), true, c)
+			s.park(c, errorOf(e, c.name))
 		case e.GetRetryable():
-			s.mu.Lock()
-			c.lastErr = errorOf(e, c.name)
-			s.mu.Unlock()
+			s.failAttempt(errorOf(e, c.name), false, c)
 			retries = append(retries, c)
 		default:
 			s.settle(c, nil, rejectionOf(e, c.name))
@@ -392,6 +407,9 @@ func (s *Session) settle(c *call, reply []byte, err error) {
 		if s.attempts(c) > 0 {
 			err = chain(ErrOutcomeUnknown, err)
 		}
+	case retry.ClassOf(err) == retry.Throttled:
+		s.park(c, err)
+		return
 	case errors.As(err, &locked):
 		locked.Name = c.name
 		if c.ticket != nil {

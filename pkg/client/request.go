@@ -37,6 +37,8 @@ type request struct {
 	finalCode string // normally retryable error code to treat as final
 	// hasFallback makes "no responders" final, unless an attempt is pending.
 	hasFallback bool
+	inSession   bool // the request carries commands of a Session
+	priority    bool // the request has paused for the rate limit
 
 	renewal *pendingRenewal // nil unless the request renews sessions
 
@@ -124,6 +126,7 @@ type pendingRequest struct {
 
 	retry        session.Retry
 	probe        session.Probe
+	throttled    int   // rejections by the rate limit
 	due          bool  // an attempt is due
 	sleeping     bool  // backing off until the next attempt
 	timerFired   bool  // the timer fired during an inline run; the background run handles it
@@ -147,6 +150,7 @@ func (cn *conn) newPending(r request) *pendingRequest {
 	a.out = outcome{}
 	a.retry = session.NewRetry(r.firstTimeout)
 	a.probe = cn.newProbe(&a.r)
+	a.throttled = 0
 	a.due = true
 	a.sleeping = false
 	a.timerFired = false
@@ -245,6 +249,10 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 		return fmt.Errorf("client is %w", ErrClosed)
 	default:
 	}
+	relay := retry.RelayOf(ctx)
+	if relay != nil && a.out.lastErr != nil && a.out.pending == 0 && relay.CallerLeft() {
+		return a.out.lastErr
+	}
 	if cn.move.delays(&a.x) {
 		a.reconnectCh = cn.reconnected()
 		a.due = false
@@ -267,8 +275,12 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 	a.sleeping = false
 	a.priorConnErr = cn.nc.LastError()
 	a.x.header = r.renewal.header()
-	if a.x.header == nil && retry.IsUpkeep(ctx) {
+	switch {
+	case a.x.header != nil:
+	case retry.IsUpkeep(ctx):
 		a.x.header = nats.Header{verb.UrgentHeader: {"true"}}
+	case r.priority || relay != nil && relay.HasPriority():
+		a.x.header = nats.Header{verb.ThrottledHeader: {"true"}}
 	}
 	switch err := a.publish(ctx, body); {
 	case err == nil:
@@ -353,6 +365,7 @@ func (a *pendingRequest) handleResponse(ctx context.Context, got response) (fina
 		a.out.pending--
 		return a.reject(got.denied)
 	}
+	relay := retry.RelayOf(ctx)
 	noLeader := noResponders(got.msg)
 	if noLeader {
 		a.out.pending--
@@ -371,6 +384,9 @@ func (a *pendingRequest) handleResponse(ctx context.Context, got response) (fina
 		a.out.header = got.msg.Header
 		a.out.attempt = got.attempt
 		a.out.sent = a.x.sent[got.attempt]
+		if relay != nil {
+			relay.Prioritize()
+		}
 		return true, nil
 	} else {
 		a.recordResponse(got.attempt)
@@ -380,7 +396,16 @@ func (a *pendingRequest) handleResponse(ctx context.Context, got response) (fina
 		if !e.GetRetryable() || e.GetCode() == r.finalCode {
 			return a.reject(rejectionOf(e, ""))
 		}
-		a.fail(errorOf(e, ""), false)
+		err := errorOf(e, "")
+		throttled := retry.ClassOfResponse(e) == retry.Throttled
+		a.fail(err, throttled)
+		switch {
+		case a.rejection != nil:
+		case throttled && a.handleThrottling(err, relay):
+			return true, err
+		case !throttled && relay != nil && a.out.pending == 0 && !relay.Retries(e):
+			return true, err
+		}
 		noLeader = e.GetCode() == coorddv1.CodeNotLeader
 	}
 	if a.rejection != nil {

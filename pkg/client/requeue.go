@@ -99,7 +99,7 @@ func (s *Session) closeExpired(ctx context.Context) error {
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return contextError(ctx)
-	case transient(err):
+	case temporary(err):
 		return fmt.Errorf("failed to close expired session: %w", err)
 	}
 	return nil // if the close was rejected, the session expires because it is no longer renewed

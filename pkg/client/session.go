@@ -60,8 +60,11 @@ type Session struct {
 	core      session.Core // held locks and pending requests; its generation never changes
 	queue     []*call      // unsent calls, oldest first
 	flights   int          // messages in flight
-	noBatch   bool         // batches were denied, so send commands individually
-	expiry    clock.Timer  // fires when the lease expires
+	// congested is set from a BUSY response until no message is in flight.
+	congested   bool
+	sendsUpkeep bool        // see startUpkeepSenderLocked
+	noBatch     bool        // batches were denied, so send commands individually
+	expiry      clock.Timer // fires when the lease expires
 
 	// Releases from UnlockAsync, also guarded by mu.
 	unconfirmed   map[*asyncRelease]struct{}

@@ -52,7 +52,7 @@ func workerCode(err error) worker.Code {
 		return worker.Denied
 	case errors.Is(err, ErrSessionExpired), sessionGone(err):
 		return worker.Expired
-	case transient(err), isUnknown(err), errors.Is(err, context.Canceled):
+	case temporary(err), isUnknown(err), errors.Is(err, context.Canceled):
 		return worker.Transient
 	case code == coorddv1.CodeLocked:
 		return worker.Locked

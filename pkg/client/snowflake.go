@@ -116,7 +116,7 @@ func (s *Snowflake) wrap(ctx context.Context, err error) error {
 			err = chain(s.lessor.lastError(), err)
 		}
 	}
-	if transient(err) && s.source.Growing() {
+	if temporary(err) && s.source.Growing() {
 		err = fmt.Errorf("%w (%s)", err, compat.FullWindow.Hint("start with a window of 10s"))
 	}
 	return fmt.Errorf("worker pool %q: %w", s.lessor.pool, err)

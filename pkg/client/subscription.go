@@ -209,8 +209,3 @@ func catchUp(v view, x *subscription, at position) (_ position, stale, stopped b
 	}
 	return at, stale || missed, false
 }
-
-// transient reports whether a retry may succeed after err.
-func transient(err error) bool {
-	return errors.Is(err, ErrNoLeader) || errors.Is(err, ErrTimeout) || errors.Is(err, ErrBusy)
-}

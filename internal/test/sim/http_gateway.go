@@ -246,6 +246,7 @@ func (r *httpRequest) Now() time.Duration                   { return r.n.clock()
 func (r *httpRequest) Unanswered()                          { r.h.w.operated("HTTP: command resent") }
 func (r *httpRequest) Watch(session uint64)                 { r.watched = session }
 func (r *httpRequest) Jitter(d time.Duration) time.Duration { return d/2 + r.rnd.between(0, d) }
+func (r *httpRequest) Retries(*coorddv1.Error) bool         { return !r.gone }
 func (r *httpRequest) Disconnected() bool                   { return r.gone }
 func (r *httpRequest) Index() uint64                        { return r.n.machine.applied }
 

@@ -1,0 +1,80 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/internal/verb"
+)
+
+// throttledHeader is set by a caller that retries BUSY itself. Its value is the number of times that
+// the rate limit has rejected the call.
+const throttledHeader = verb.ThrottledHeader
+
+// beginRelay sets the retry policy for the requests that the call sends to the leader.
+func (c *call) beginRelay() error {
+	relay := &c.relay.Relay
+	if values := c.r.Header[throttledHeader]; len(values) > 0 {
+		n, err := strconv.ParseUint(values[0], 10, 32)
+		if err != nil {
+			return badRequest("invalid %s %.20q: must be a count, such as 0", throttledHeader, values[0])
+		}
+		relay.CallerRetries = true
+		if n > 0 {
+			relay.Prioritize()
+		}
+	}
+	if !c.route.releases() {
+		relay.Caller = c.r.Context()
+	}
+	c.relay.Context = c.ctx
+	c.ctx = &c.relay
+	return nil
+}
+
+// releases reports whether a route frees something, and therefore continues without its caller.
+func (r *route) releases() bool {
+	return r.verb != nil && r.verb.Upkeep && r.verb != verb.SessionKeepalive
+}
+
+// sleep waits for d, and reports false if ctx ends or the caller leaves first.
+func (c *call) sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-c.r.Context().Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
+// adviseRetry sets the headers that tell the caller when and where to retry.
+func adviseRetry(w http.ResponseWriter, e *coorddv1.Error, err error) {
+	class := retry.ClassOfResponse(e)
+	adviseReconnect(w, e)
+	status := statusOf(e)
+	if status != http.StatusServiceUnavailable && (status != http.StatusTooManyRequests || !class.Temporary()) {
+		return
+	}
+	seconds := 1
+	if own, ok := errors.AsType[*rejection](err); ok && own.retryAfter != 0 {
+		seconds = own.retryAfter
+	} else if class == retry.Throttled {
+		seconds = max(1, int((e.GetDetails().GetExpiresIn().AsDuration()+time.Second-1)/time.Second))
+	}
+	w.Header().Set("Retry-After", strconv.Itoa(seconds))
+}
+
+// adviseReconnect closes the connection after an error that another node might not have. Behind one
+// address, only a new connection can reach that node.
+func adviseReconnect(w http.ResponseWriter, e *coorddv1.Error) {
+	if e.GetCode() == coorddv1.CodeNotLeader {
+		requestReconnect(w)
+	}
+}
