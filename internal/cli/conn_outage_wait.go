@@ -5,10 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync/atomic"
 	"time"
-
-	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/compat"
@@ -28,8 +25,8 @@ type outageWait struct {
 	limit     time.Duration // 0 means a single attempt, unless forever is set
 	began     time.Time
 	reported  bool
-	streaming bool        // a stream is connected, and compat.WaitTimeout would not end it
-	rejected  atomic.Bool // a server rejected the credentials during the current attempt
+	causes    retries.Causes
+	streaming bool // a stream is connected, and compat.WaitTimeout would not end it
 }
 
 func newOutageWait(errOut io.Writer, forever bool, limit time.Duration) *outageWait {
@@ -53,10 +50,10 @@ func (w *outageWait) attemptContext(ctx context.Context) (context.Context, conte
 	return context.WithTimeoutCause(ctx, max(w.remaining(), time.Second), client.ErrTimeout)
 }
 
-// report prints the first error that interrupts the wait.
+// report prints an error that interrupts the wait, once per cause.
 func (w *outageWait) report(cause error) {
-	if !w.reported {
-		w.reported = true
+	w.reported = true
+	if w.causes.IsNew(cause) {
 		fmt.Fprintf(w.errOut, "coordd: still waiting; retrying after error: %v%s\n", cause, w.hint())
 	}
 }
@@ -79,14 +76,13 @@ func (w *outageWait) withRetryReports(ctx context.Context) context.Context {
 func (w *outageWait) retry(ctx context.Context, attempt func(context.Context) error) error {
 	for ctx = w.withRetryReports(ctx); ; {
 		next := time.After(attemptSpacing)
-		w.rejected.Store(false)
 		err := attempt(ctx)
-		if !isOutage(err) || ctx.Err() != nil || compat.WaitTimeout.Enabled() {
-			return err
-		}
-		if w.rejected.Load() && errors.Is(err, nats.ErrDisconnected) {
+		if errors.Is(err, retries.ErrLoginPeriod) {
 			return fmt.Errorf("authentication failed after reconnecting to NATS (check --user and $COORDD_PASSWORD, "+
 				"--tls-cert, --creds or --nkey): %w", client.ErrDenied)
+		}
+		if !isOutage(err) || ctx.Err() != nil || compat.WaitTimeout.Enabled() {
+			return err
 		}
 		if w.expired() {
 			if errors.Is(err, client.ErrSessionExpired) && w.limit > 0 {
@@ -108,7 +104,6 @@ func (w *outageWait) retry(ctx context.Context, attempt func(context.Context) er
 func (w *outageWait) connect(
 	ctx context.Context, c *clientFlags, opts ...client.Option,
 ) (cl *client.Client, err error) {
-	opts = append(opts, client.WithNATSOptions(w.recordRejections))
 	var last error
 	err = w.retry(ctx, func(ctx context.Context) error {
 		bounded, cancel := w.attemptContext(ctx)
@@ -121,19 +116,6 @@ func (w *outageWait) connect(
 		return last
 	})
 	return cl, err
-}
-
-// recordRejections is a NATS option that records authentication failures, so that the command can
-// stop waiting. The connection itself retries rejected credentials forever.
-func (w *outageWait) recordRejections(o *nats.Options) error {
-	next := o.AsyncErrorCB // installed by the client library
-	o.AsyncErrorCB = func(nc *nats.Conn, sub *nats.Subscription, err error) {
-		if errors.Is(err, nats.ErrAuthorization) {
-			w.rejected.Store(true)
-		}
-		next(nc, sub, err)
-	}
-	return nil
 }
 
 type transientConnectError struct{ error }
@@ -150,8 +132,7 @@ func isTransientConnectError(err error) bool {
 // isOutage reports whether err is retryable for a command that does not hold a lock.
 func isOutage(err error) bool {
 	_, absent := errors.AsType[transientConnectError](err)
-	return absent || errors.Is(err, client.ErrNoLeader) || errors.Is(err, client.ErrTimeout) ||
-		errors.Is(err, client.ErrBusy) || errors.Is(err, client.ErrSessionExpired)
+	return absent || retries.Continues(err) || errors.Is(err, client.ErrSessionExpired)
 }
 
 // closeAbandonedSession closes the session left by a failed attempt. A new leader extends every
@@ -162,8 +143,7 @@ func closeAbandonedSession(ctx context.Context, cl *client.Client, s *client.Ses
 	t := s.Token()
 	req := &coorddv1.SessionCloseRequest{Session: t.Session, Secret: t.Secret, Cluster: t.Cluster}
 	err := cl.Operator().Repeat(ctx, verb.SessionClose.Name, "", req, &coorddv1.SessionCloseReply{})
-	code := codeOf(err)
-	if code == coorddv1.CodeSessionExpired || code == coorddv1.CodeSessionUnknown || !isOutage(err) {
+	if !retries.Continues(err) {
 		return nil // if the close was rejected, the session expires
 	}
 	return fmt.Errorf("failed to close the previous session: %w", err)

@@ -249,16 +249,13 @@ func (c *clientFlags) allocateRange(
 	r := &coorddv1.SequenceAllocReply{}
 	req := &coorddv1.SequenceAllocRequest{Count: min(count, idgen.DefaultMaxRange), Purpose: purpose}
 	err := o.Ask(ctx, verb.IDAlloc.Name, seq, req, r)
-	for codeOf(err) == coorddv1.CodeCountTooLarge && req.Count > 1 {
-		// Look up the sequence's maximum range size, which may be lower than the default.
+	if codeOf(err) == coorddv1.CodeCountTooLarge {
+		// min_count would also accept the rest of an exhausted sequence, which the command then wastes.
 		s, gErr := getSequence(ctx, o, seq)
 		if gErr != nil {
 			return nil, gErr
 		}
-		req.Count = min(req.Count/2, s.GetSequence().GetMaxRange())
-		if req.Count < 1 {
-			return nil, err
-		}
+		req.Count = min(req.Count, s.GetSequence().GetMaxRange())
 		err = o.Ask(ctx, verb.IDAlloc.Name, seq, req, r)
 	}
 	if codeOf(err) != coorddv1.CodeSeqNotFound {

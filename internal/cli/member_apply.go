@@ -16,6 +16,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/health"
 	"github.com/coordd/coordd/internal/memberplan"
+	retries "github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -208,13 +209,7 @@ func (a *memberApplier) completeStep(ctx context.Context) (finished bool, err er
 
 // isTransient reports whether a later attempt may succeed.
 func isTransient(err error) bool {
-	var e *client.Error
-	if errors.As(err, &e) && e.Retryable {
-		return true
-	}
-	return errors.As(err, new(waitError)) || errors.Is(err, client.ErrOutcomeUnknown) ||
-		errors.Is(err, client.ErrNoLeader) ||
-		errors.Is(err, client.ErrTimeout) || errors.Is(err, nats.ErrDisconnected)
+	return retries.Continues(err) || errors.As(err, new(waitError)) || errors.Is(err, client.ErrOutcomeUnknown)
 }
 
 // advance observes the cluster, then either records the pending step as done or sends one request.

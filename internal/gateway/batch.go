@@ -57,11 +57,7 @@ func batch(c *call) error {
 			if e.GetCode() == coorddv1.CodeNotLeader {
 				backoff = retries.NoLeader(time.Since(sent))
 			}
-			backoff = backoff/2 + rand.N(backoff)
-			if retry.ClassOfResponse(e) == retry.Throttled {
-				backoff = retry.Pause(1, e.GetDetails())
-				c.relay.Prioritize()
-			}
+			backoff = c.backoff(err, backoff/2+rand.N(backoff))
 			// Do not retry if there is no time left for a response, because the outcome would
 			// become unknown.
 			if end, _ := ctx.Deadline(); c.sleep(ctx, backoff) && time.Until(end) > batchBackoff {

@@ -161,12 +161,12 @@ func writeError(w http.ResponseWriter, err error) {
 			w.Header().Set("Allow", own.allow)
 		}
 	}
+	adviseRetry(w, e, err)
 	body, err := document.From(&coorddv1.ErrorReply{Error: e})
 	if err != nil {
 		http.Error(w, e.GetMessage(), status)
 		return
 	}
-	adviseRetry(w, e, err)
 	writeJSON(w, status, body)
 }
 

@@ -42,6 +42,17 @@ func (r *route) releases() bool {
 	return r.verb != nil && r.verb.Upkeep && r.verb != verb.SessionKeepalive
 }
 
+// backoff returns the delay before the retry after err. That is usual, unless the rate limit has
+// assigned the retry a later turn.
+func (c *call) backoff(err error, usual time.Duration) time.Duration {
+	e := errorOf(err)
+	if retry.ClassOfResponse(e) != retry.Throttled {
+		return usual
+	}
+	c.relay.Prioritize()
+	return max(usual, retry.Pause(1, e.GetDetails()))
+}
+
 // sleep waits for d, and reports false if ctx ends or the caller leaves first.
 func (c *call) sleep(ctx context.Context, d time.Duration) bool {
 	select {

@@ -71,6 +71,9 @@ type streamSender struct {
 
 	lastID   string // last event ID that the client received
 	lastIDAt time.Time
+
+	failure error // of the last read, if temporary
+	retryAt time.Time
 }
 
 // stream sends a feed until the client disconnects, the node stops or a read fails permanently.
@@ -131,15 +134,20 @@ func (f *streamSender) retry(limit time.Duration) (update, error) {
 	ctx, cancel := context.WithTimeout(f.c.ctx, limit)
 	defer cancel()
 	for {
+		if f.failure != nil {
+			select {
+			case <-ctx.Done():
+				return update{}, f.failure
+			case <-time.After(time.Until(f.retryAt)):
+			}
+		}
 		got, err := f.advance(ctx)
 		if !transient(err) {
+			f.failure = nil
 			return got, err
 		}
-		select {
-		case <-ctx.Done():
-			return got, err
-		case <-time.After(readBackoff):
-		}
+		f.failure = err
+		f.retryAt = time.Now().Add(f.c.backoff(err, readBackoff))
 	}
 }
 

@@ -16,14 +16,15 @@ import (
 
 // script is an Env in which the test plays the leader.
 type script struct {
-	t        *testing.T
-	r        *Request
-	now      time.Duration
-	cluster  string
-	noQuorum bool
-	sent     []sent
-	secrets  byte
-	result   *Result
+	t            *testing.T
+	r            *Request
+	now          time.Duration
+	cluster      string
+	noQuorum     bool
+	disconnected bool
+	sent         []sent
+	secrets      byte
+	result       *Result
 }
 
 type sent struct {
@@ -44,7 +45,7 @@ func (s *script) Secret() []byte                       { s.secrets++; return byt
 func (s *script) Jitter(d time.Duration) time.Duration { return d }
 func (s *script) Cluster() string                      { return s.cluster }
 func (s *script) Index() uint64                        { return 7 }
-func (s *script) Disconnected() bool                   { return false }
+func (s *script) Disconnected() bool                   { return s.disconnected }
 func (s *script) Retries(*coorddv1.Error) bool         { return true }
 func (s *script) NoQuorum() bool                       { return s.noQuorum }
 
@@ -208,5 +209,17 @@ func TestRetryIsFastOnlyWithoutLeader(t *testing.T) {
 		if len(s.sent) != 5 || s.now != want {
 			t.Errorf("%s: attempt %d was sent after %v, want attempt 5 after %v", code, len(s.sent), s.now, want)
 		}
+	}
+}
+
+func TestRetriesEndWhenCallerLeaves(t *testing.T) {
+	t.Parallel()
+	s := start(t, "upgraded", acquire(0))
+	s.reply(1, "lock.take", coorddv1.NewError(coorddv1.CodeBusy, ""))
+	s.disconnected = true
+	s.tick()
+	s.want(coorddv1.CodeBusy)
+	if len(s.sent) != 1 {
+		t.Errorf("the request sent %d attempts, want 1", len(s.sent))
 	}
 }

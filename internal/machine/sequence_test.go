@@ -271,3 +271,17 @@ func TestUUID7TimestampsAreMonotonic(t *testing.T) {
 		t.Errorf("a bare number is stamped %d", got)
 	}
 }
+
+func TestMinCountShortensRangeToMaxRange(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	a := r.open("a", time.Hour)
+	r.want(a.do(createCommand("s", SeqCreate{MaxRange: 8})), OK)
+	r.want(a.do(allocCommand("s", 1000, 8)), CodeCountTooLarge) // as in released versions
+	r.want(r.apply(Command{Kind: KindFinishUpgrade}), OK)
+	if got := r.want(a.do(allocCommand("s", 1000, 8)), OK).Range; got.Count != 8 {
+		t.Errorf("the allocation returned %d numbers, want 8", got.Count)
+	}
+	r.want(a.do(allocCommand("s", 1000, 9)), CodeCountTooLarge)
+	r.want(a.do(allocCommand("s", 1000, 0)), CodeCountTooLarge)
+}

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,6 +27,7 @@ type Dialer struct {
 	tcp       net.Dialer
 	randomize bool
 	timeout   atomic.Int64
+	dialed    sync.Map // the netip.Addr of the last connection, by host and port
 }
 
 // RememberAddresses returns an option that installs a Dialer, unless the earlier options choose how
@@ -85,18 +87,32 @@ func (d *Dialer) Dial(network, address string) (conn net.Conn, err error) {
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
 	}
-	if d.randomize {
-		addrs = slices.Clone(addrs)
-		rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
-	}
+	addrs = d.order(address, addrs)
 	tcp.Timeout /= time.Duration(len(addrs))
 	for _, addr := range addrs {
 		conn, err = tcp.Dial(network, net.JoinHostPort(addr.Unmap().String(), port))
 		if err == nil {
+			d.dialed.Store(address, addr)
 			break
 		}
 	}
 	return conn, err
+}
+
+// order moves the address of the previous connection, and those before it, to the end. A frozen or
+// isolated server still accepts connections.
+func (d *Dialer) order(server string, addrs []netip.Addr) []netip.Addr {
+	first := 0
+	if d.randomize {
+		addrs = slices.SortedFunc(slices.Values(addrs), netip.Addr.Compare) // DNS may rotate them
+		first = rand.N(len(addrs))
+	}
+	if previous, ok := d.dialed.Load(server); ok {
+		if i := slices.Index(addrs, previous.(netip.Addr)); i >= 0 {
+			first = i + 1
+		}
+	}
+	return slices.Concat(addrs[first:], addrs[:first])
 }
 
 // resolve returns at least one address, or an error.

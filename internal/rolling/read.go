@@ -80,7 +80,7 @@ func readNewVerb(ctx context.Context, op *client.Operator, v *verb.Spec, name st
 		}
 		err := op.Ask(ctx, verb.IDList.Name, "",
 			&coorddv1.SequenceListRequest{PageSize: 1}, new(coorddv1.SequenceListReply))
-		if errors.Is(err, client.ErrDenied) {
+		if lacksPermission(err) {
 			return op.Ask(ctx, v.Name, name, in, out)
 		} else if err != nil {
 			return err
@@ -105,4 +105,9 @@ func clientError(e *coorddv1.Error) error {
 	return &client.Error{
 		Code: e.Code, Number: int(e.Number), Message: e.Message, Retryable: e.Retryable, Details: e.Details,
 	}
+}
+
+// lacksPermission excludes a rejected login, which also matches client.ErrDenied.
+func lacksPermission(err error) bool {
+	return errors.Is(err, client.ErrDenied) && retry.ClassOf(err) != retry.Login
 }

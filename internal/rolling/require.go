@@ -74,7 +74,7 @@ func RequireQuotas(ctx context.Context, op *client.Operator, v *verb.Spec) error
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Details.GetReason() == verb.ReasonLeaderTooOld {
 		return lacksVerb(v)
 	}
-	if err != nil && !errors.Is(err, client.ErrDenied) { // a denied user may still be permitted to send v
+	if err != nil && !lacksPermission(err) { // a denied user may still be permitted to send v
 		return err
 	}
 	if v.Access == verb.Read {
@@ -106,7 +106,7 @@ func lacksRecordFormats(ctx context.Context, op *client.Operator) (bool, error) 
 
 // rejectsOnlyProbe reports whether the request may succeed although its probe failed.
 func rejectsOnlyProbe(err error) bool {
-	return errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrQuota)
+	return lacksPermission(err) || errors.Is(err, client.ErrQuota)
 }
 
 // lacksVerb returns the error for a leader without v. A command also needs a newer format.

@@ -47,6 +47,10 @@ func (s *Session) acquireTicket(ctx context.Context, spec *acquireSpec) (_ *tick
 	timer := s.c.clock.NewTimer(timeout - (s.c.clock.Now().Mono - began.Mono))
 	defer timer.Stop()
 	queued := t.enqueued()
+	var loginExpired <-chan struct{}
+	if !spec.tryOnce() {
+		loginExpired = s.c.conn.login.expiry().Done()
+	}
 	for {
 		select {
 		case <-t.settled:
@@ -54,6 +58,7 @@ func (s *Session) acquireTicket(ctx context.Context, spec *acquireSpec) (_ *tick
 		case <-queued:
 			queued = nil
 			wasQueued = true
+			spec.options.recordQueued()
 			timer.Stop()
 			if spec.limit > 0 && spec.left() < clock.Never/2 { // avoid overflow
 				timer.Reset(max(spec.left(), 0) + spec.grace())
@@ -74,13 +79,12 @@ func (s *Session) acquireTicket(ctx context.Context, spec *acquireSpec) (_ *tick
 				}
 				return nil, wasQueued, fmt.Errorf("%v: %w", spec, err)
 			}
-			if denied := s.c.conn.loginRejected(began.Mono); denied != nil {
-				return nil, wasQueued, fmt.Errorf("%v: %w", spec, s.abandonTicket(t, c, denied))
-			}
 			// The request stays in flight with the same seq, so the cluster executes it at most
 			// once.
 			spec.report(ctx, fmt.Errorf("%v: %w", spec, s.pendingError(c)))
 			timer.Reset(min(s.cfg.timeout, spec.left()))
+		case <-loginExpired:
+			return nil, wasQueued, fmt.Errorf("%v: %w", spec, s.abandonTicket(t, c, errLoginRejected))
 		case rejection := <-t.rejected:
 			return nil, wasQueued, fmt.Errorf("%v: %w", spec, s.abandonTicket(t, c, rejection))
 		case <-ctx.Done():

@@ -254,7 +254,7 @@ func (c *Client) session(ctx context.Context) (*Session, error) {
 				return o.s, nil
 			}
 		case <-ctx.Done():
-			return nil, fmt.Errorf("failed to open session: %w", c.conn.explainDisconnect(contextError(ctx)))
+			return nil, fmt.Errorf("failed to open session: %w", c.conn.explainStall(contextError(ctx)))
 		}
 	}
 }

@@ -48,9 +48,10 @@ type conn struct {
 	checking         bool   // a health check is in flight
 	capturingStream  string // JetStream stream that captures coordd's subjects, if any
 	stopped          bool
-	done             chan struct{} // closed by stop
-	inboxDenied      *Error        // set if NATS denied the inbox subscription
-	inboxDeniedSince time.Duration // on the client's clock
+	done             chan struct{}    // closed by stop
+	inboxDenied      *Error           // set if NATS denied the inbox subscription
+	inboxDeniedSince time.Duration    // on the client's clock
+	reconnectCauses  []reconnectCause // since the last connection; replaced, never modified
 
 	requestPool      sync.Pool     // of *pendingRequest
 	connected        atomic.Bool   // true while connected, when publishing cannot block on a dial
@@ -68,10 +69,8 @@ type conn struct {
 	serverResponded atomic.Pointer[atomic.Int64]
 	leaveQueue      atomic.Pointer[func()] // frees the reconnect queue's slot
 
-	reconnectErr atomic.Pointer[reconnectError] // nil until a reconnect fails
-
-	leaderless atomic.Bool  // the last attempt reached no leader
-	rejectedAt atomic.Int64 // time of the last authentication failure on the client's clock, or 0
+	login   loginState
+	failure atomic.Pointer[error] // why the latest attempt failed; nil after a response
 }
 
 // exchange is one request and all its attempts.
@@ -120,6 +119,9 @@ func (cn *conn) start() error {
 	cn.sub = sub
 	cn.status = cn.nc.StatusChanged()
 	cn.connected.Store(cn.nc.IsConnected())
+	if cn.connected.Load() {
+		cn.login.recordAccepted()
+	}
 	cn.wg.Go(cn.watchStatus)
 	return nil
 }
@@ -151,7 +153,7 @@ func (cn *conn) watchStatus() {
 			cn.move.due.Store(0)
 			continue
 		}
-		cn.reconnectErr.Store(nil)
+		cn.login.recordAccepted()
 		cn.log.Debug("reconnected to NATS", "server", cn.nc.ConnectedUrlRedacted())
 		if cn.owned {
 			cn.affinity.reconnect.connected(cn.nc.ConnectedUrl())
@@ -164,6 +166,7 @@ func (cn *conn) watchStatus() {
 		cn.recordReconnects()
 		cn.mu.Lock()
 		cn.inboxDenied = nil
+		cn.reconnectCauses = nil
 		f := cn.onReconnect
 		cn.mu.Unlock()
 		cn.resendAll()
@@ -315,10 +318,13 @@ func (cn *conn) asyncError(nc *nats.Conn, sub *nats.Subscription, err error) {
 		return
 	}
 	if errors.Is(err, nats.ErrAuthorization) {
-		cn.rejectedAt.Store(int64(cn.clock.Now().Mono))
-	}
-	if cn.owned && errors.Is(err, nats.ErrAuthorization) && cn.affinity.moving.Load() {
-		cn.affinity.disabled.Store(true)
+		if cn.owned && cn.affinity.moving.Load() {
+			cn.affinity.disabled.Store(true)
+		}
+		if !cn.connected.Load() {
+			cn.recordReconnectError(err)
+			return
+		}
 	}
 	// Short-lived certificates expire routinely. A rejected reconnect logs its own warning.
 	if errors.Is(err, nats.ErrAuthExpired) {

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -27,8 +28,9 @@ import (
 // Calls of f never overlap. If f ignores its context, Run blocks, and logs a warning after one
 // session TTL. Run does not resign until f returns, but f cannot delay a successor after a loss.
 //
-// Run waits through outages, and replaces the client's default session if it expires. Run returns
-// the other errors of [Election.Campaign], such as [ErrClosed], [ErrDenied], [ErrWaitTimeout], and
+// Run waits through outages, and replaces the client's default session if it expires. Once the
+// caller has been queued or elected, Run also waits for room in a full namespace. Run returns the
+// other errors of [Election.Campaign], such as [ErrClosed], [ErrDenied], [ErrWaitTimeout], and
 // [ErrSessionExpired] for a session that the caller opened.
 func (e *Election) Run(
 	ctx context.Context, value []byte, f func(ctx context.Context, l *Leadership) error, opts ...LockOption,
@@ -38,20 +40,33 @@ func (e *Election) Run(
 	}
 	c, _ := e.provider.clientConfig()
 	_, fixedSession := e.provider.(*Session)
-	opts = append([]LockOption{ignoreWaitTimeout}, opts...)
-	w := c.newWaiter(0)
+	var campaigns loop
+	opts = append([]LockOption{ignoreWaitTimeout, campaigns.option}, opts...)
+	o, err := lockOptionsOf(coorddv1.Mode_EXCLUSIVE, false, opts)
+	if err != nil {
+		return err
+	}
+	w := campaigns.newWaiter(c)
+	w.limit = o.waitLimit() // also ends the wait for room
 	for {
 		began := c.clock.Now().Mono
 		l, err := e.Campaign(ctx, value, opts...)
-		if err == nil {
-			var campaignAgain bool
-			if campaignAgain, err = l.serve(ctx, f); !campaignAgain {
+		switch class := retry.ClassOf(err); {
+		case err == nil:
+			campaigns.recordSuccess()
+			if campaignAgain, err := l.serve(ctx, f); !campaignAgain {
 				return err
 			}
-		} else if fixedSession || !errors.Is(err, ErrSessionExpired) {
+			w.began = c.clock.Now().Mono
+		case class == retry.Quota && campaigns.admitted.Load() && !o.tryOnce() && w.left() > 0:
+			w.report(ctx, err)
+		case errors.Is(err, ErrSessionExpired) && !fixedSession:
+			w.report(ctx, err)
+			w.began = c.clock.Now().Mono
+		default:
 			return err
 		}
-		w.pace(ctx, began)
+		w.pace(ctx, began, err)
 		if ctx.Err() != nil {
 			return fmt.Errorf("election %q: %w", e.name, contextError(ctx))
 		}

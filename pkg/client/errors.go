@@ -230,9 +230,6 @@ func sessionGone(err error) bool {
 	return false
 }
 
-// temporary reports whether a retry may succeed after err.
-func temporary(err error) bool { return retry.ClassOf(err).Temporary() }
-
 // matchAlso returns err with its own text, as an error that also matches other.
 func matchAlso(err, other error) error { return &alsoError{err, other} }
 

@@ -28,17 +28,24 @@ func (f *failover) snapshot() *session.Failover {
 // latency returns the typical response time.
 func (f *failover) latency() time.Duration { return f.snapshot().Latency() }
 
+// assumedServers is the size of a cluster that has one address, such as a load balancer's. A new
+// connection can reach another server there.
+const assumedServers = 3
+
 // situation returns the input of a decision for a request. renewal is nil unless the request is a
 // renewal.
 func (cn *conn) situation(renewal *pendingRenewal) session.FailoverInput {
 	servers := len(cn.nc.Servers()) // blocks during a reconnect attempt, so read the lease afterward
+	if servers == 1 && cn.nc.ConnectedClusterName() != "" {
+		servers = assumedServers
+	}
 	return session.FailoverInput{Servers: servers, Crowd: cn.inFailingCrowd(), Renewal: renewal.state()}
 }
 
 // recordResponse records a response from a coordd node to an attempt sent at the given time.
 func (cn *conn) recordResponse(sent instant) {
 	cn.responded.Store(true)
-	cn.leaderless.Store(false)
+	cn.failure.Store(nil)
 	cn.recordServerResponse()
 	now := cn.clock.Now().Mono
 	cn.failover.mu.Lock()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -162,5 +163,21 @@ func TestRenewalDeadlineSkipsExpiredSessions(t *testing.T) {
 		if got, want := batch.state().Left, long.Remaining(); got != want {
 			t.Errorf("the batch has %v left, want the %v of its live session", got, want)
 		}
+	})
+}
+
+// Behind a load balancer, a new connection to the same address reaches another server.
+func TestFailoverReconnectsToSingleAddressOfCluster(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r, isolated := newRig(t), startNATS(t, &server.Options{Cluster: server.ClusterOpts{Name: "c"}})
+		var dials atomic.Int32
+		c := connectTo(t, dialFunc(func() (net.Conn, error) {
+			if dials.Add(1) == 1 {
+				return isolated.InProcessConn()
+			}
+			return r.front.InProcessConn()
+		}))
+		_, err := c.TryLock(t.Context(), "x")
+		check(t, err)
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/fenceset"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/session"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
@@ -127,7 +128,8 @@ func (s *Session) verify(holds []*session.Hold) {
 	for _, h := range holds {
 		l := h.Owner.(*Lock)
 		for backoff := firstBackoff; ; backoff = min(2*backoff, longestBackoff) {
-			if err := l.Verify(s.ctx); err == nil || l.Valid() != nil || !temporary(err) {
+			class := retry.ClassOf(l.Verify(s.ctx))
+			if l.Valid() != nil || !class.Temporary() && class != retry.Login { // a holder outlasts the login period
 				break
 			}
 			clock.Sleep(s.c.clock, jitter(backoff), s.ctx.Done())

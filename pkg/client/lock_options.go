@@ -26,7 +26,8 @@ type lockOptions struct {
 	keep      *durationpb.Duration // retention of a job's completion record
 	job       *jobOptions
 
-	retryAlways bool // see ignoreWaitTimeout
+	retryAlways bool  // see ignoreWaitTimeout
+	loop        *loop // nil outside a loop
 }
 
 // Wait limits how long the call waits for the lock, including time spent in outages. On timeout the

@@ -142,6 +142,7 @@ func (n *notifications) pending() bool {
 
 // read calls f, and retries through outages. The read covers all earlier notifications.
 func (n *notifications) read(ctx context.Context, f func(context.Context) error) error {
+	defer n.recovered()
 	return n.retryThroughOutages(ctx, func(ctx context.Context) error {
 		n.reconnected = n.c.conn.reconnected()
 		n.pending()

@@ -4,25 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/pkg/client/internal/clock"
+	"github.com/coordd/coordd/internal/retry"
 )
-
-// longestLockerBackoff caps a Locker's backoff during an outage.
-const longestLockerBackoff = time.Second
 
 // Locker returns the named lock as a sync.Locker, which goroutines may share like a sync.Mutex.
 //
-// Its Lock method blocks through outages, session expiries and rejected reconnects. Lock
+// Its Lock method blocks through outages, session expiries, quotas and rejected reconnects. Lock
 // panics on a permanent failure: an invalid name, denied permission, a closed client, or the end of
 // the [Session] that created the Locker. Unlock panics if the Locker is not locked, but not if the
-// lock was lost in the meantime. Without [WithLogger], a blocked Locker logs rejected credentials
-// once to the default logger of log/slog.
+// lock was lost in the meantime. Without [WithLogger], a blocked Locker logs a quota or rejected
+// credentials once to the default logger of log/slog.
 //
 // A Locker exposes no fencing token and does not report a lost lock. Use [Client.Lock] if you need
 // either.
@@ -37,8 +32,7 @@ type locker struct {
 
 	local sync.Mutex // lets only one local goroutine queue at a time
 	held  atomic.Pointer[Lock]
-
-	loginWarning sync.Once
+	loop  loop
 }
 
 func (k *locker) Lock() {
@@ -56,13 +50,16 @@ func (k *locker) Lock() {
 // acquire retries until it holds the lock.
 func (k *locker) acquire() *Lock {
 	c, _ := k.provider.clientConfig()
-	for backoff := firstBackoff; ; backoff = min(2*backoff, longestLockerBackoff) {
-		l, err := acquireLock(context.Background(), k.provider, k.name, k.mode, false, nil)
+	opts := []LockOption{k.loop.option}
+	for {
+		began := c.clock.Now().Mono
+		l, err := acquireLock(context.Background(), k.provider, k.name, k.mode, false, opts)
 		if err == nil {
+			k.loop.recordSuccess()
 			return l
 		}
-		k.handleFailure(err)
-		clock.Sleep(c.clock, jitter(backoff), nil)
+		w := k.handleFailure(err)
+		w.pace(context.Background(), began, err)
 	}
 }
 
@@ -86,45 +83,38 @@ func (k *locker) tryLock() bool {
 // tryAcquire acquires the lock without waiting, or returns nil.
 func (k *locker) tryAcquire() *Lock {
 	l, err := acquireLock(context.Background(), k.provider, k.name, k.mode, true, nil)
-	if err != nil {
-		var locked *LockedError
-		if !errors.As(err, &locked) {
-			k.handleFailure(err)
-		}
-		return nil
+	if _, locked := errors.AsType[*LockedError](err); err == nil || locked {
+		k.loop.recordSuccess()
+	} else {
+		k.handleFailure(err)
 	}
 	return l
 }
 
-// handleFailure reports an error that the methods of a Locker cannot return.
-func (k *locker) handleFailure(err error) {
-	k.panicIfPermanent(err)
-	if !errors.Is(err, errLoginRejected) {
-		return
-	}
-	// A revoked password blocks Lock indefinitely. The connection reports that only to a logger.
-	k.loginWarning.Do(func() {
-		_, cfg := k.provider.clientConfig()
-		cfg.logFallback(context.Background(), slog.LevelWarn, "failed to acquire lock", "lock", k.name, "error", err)
-	})
-}
-
-// panicIfPermanent panics if retrying cannot fix err.
-func (k *locker) panicIfPermanent(err error) {
-	// Session expiry is permanent only for an explicit session, because a client replaces its
-	// default session.
-	s, explicit := k.provider.(*Session)
-	permanent := explicit && s.Err() != nil || errors.Is(err, ErrClosed)
-	switch codeOf(err) {
-	case coorddv1.CodeBadName, coorddv1.CodeBadRequest,
-		coorddv1.CodeWrongCluster, coorddv1.CodeLimitMismatch:
-		permanent = true
-	case coorddv1.CodeDenied:
-		permanent = permanent || !errors.Is(err, errLoginRejected)
-	}
-	if permanent {
+// handleFailure logs an error that the methods of a Locker cannot return, or panics if no retry can
+// succeed. It returns a waiter for the pause.
+func (k *locker) handleFailure(err error) waiter {
+	if k.isPermanent(err) {
 		panic(fmt.Sprintf("coordd: failed to acquire lock %q: %v", k.name, err))
 	}
+	c, _ := k.provider.clientConfig()
+	w := k.loop.newWaiter(c)
+	w.report(context.Background(), err)
+	return w
+}
+
+func (k *locker) isPermanent(err error) bool {
+	// Session expiry is permanent only for an explicit session, because a client replaces its
+	// default session.
+	if s, explicit := k.provider.(*Session); explicit && s.Err() != nil {
+		return true
+	}
+	// A panic ends the program, and these two errors do not depend on the Locker's arguments.
+	if code := codeOf(err); code == coorddv1.CodeInternal || code == coorddv1.CodeDeadlock {
+		return false
+	}
+	class := retry.ClassOf(err)
+	return class == retry.Final || class == retry.OtherCluster || errors.Is(err, ErrClosed)
 }
 
 func (k *locker) Unlock() {

@@ -198,7 +198,7 @@ func TestLockerLogsRejectedLoginOnceWithoutLogger(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		fallback := captureDefaultLog(t)
 		c, restore := newRig(t).connectFailing(t, rejectLogin)
-		const message = "coordd: failed to acquire lock"
+		const message = "coordd: wait interrupted; retrying"
 		locker := c.Locker("a")
 		locked := inBackground(func() error {
 			locker.Lock()

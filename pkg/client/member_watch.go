@@ -13,6 +13,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/memberevent"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/verb"
 )
 
@@ -130,25 +131,27 @@ func (w *memberWatch) receive(m *nats.Msg) {
 // reread polls the leader. Events received in the meantime are handled first, because they contain
 // the intermediate states.
 func (w *memberWatch) reread(ctx context.Context) error {
-	before, began := w.last, w.c.clock.Now().Mono
-	state, err := w.read(ctx)
+	before := w.last
+	var state *coorddv1.MemberEvent
+	err := w.attempt(ctx, func(ctx context.Context) (err error) {
+		state, err = w.read(ctx)
+		return err
+	})
 	for range len(w.events) {
 		w.handle(<-w.events)
-	}
-	if temporary(err) && ctx.Err() == nil {
-		if denied := w.c.conn.loginRejected(began); denied != nil {
-			return denied
-		}
-		w.report(ctx, err)
 	}
 	switch {
 	case ctx.Err() != nil:
 		return contextError(ctx)
 	case err == nil:
+		w.recovered()
 		w.handle(state)
-	case !temporary(err):
-		return err
-	case w.last == before && !errors.Is(err, ErrBusy):
+		return nil
+	case !retry.Continues(err):
+		return finalError(err)
+	}
+	w.report(ctx, err)
+	if w.last == before && !errors.Is(err, ErrBusy) {
 		state = memberevent.Of(w.last, coorddv1.MemberEvent_NO_LEADER, "")
 		state.Leader = ""
 		for _, m := range state.Members {

@@ -22,8 +22,11 @@ import (
 //
 // PeriodKey fails with code TIME_OVERFLOW if the leader's clock has jumped, and logs a warning near
 // a period boundary. For a job that a scheduler starts, prefer [Client.CronKey].
+//
+// If ctx has a deadline, PeriodKey waits through outages until then. Otherwise it fails after the
+// client timeout.
 func (p *primitives) PeriodKey(ctx context.Context, name string, period time.Duration) (string, error) {
-	return p.newJobReader(name, jobOptions{period: &period}).resolveKey(ctx)
+	return p.newJobReader(name, jobOptions{period: &period}).awaitKey(ctx)
 }
 
 // CronKey returns a job key for the scheduled run that started the caller, such as
@@ -38,9 +41,10 @@ func (p *primitives) PeriodKey(ctx context.Context, name string, period time.Dur
 // leader's clock by more than 2 minutes. CronKey logs a warning if the start does not fit the
 // schedule.
 //
-// Prefer the [Cron] option, which also records the schedule and waits through outages.
+// If ctx has a deadline, CronKey waits through outages until then. Otherwise it fails after the
+// client timeout. Prefer the [Cron] option, which also records the schedule.
 func (p *primitives) CronKey(ctx context.Context, name, expr, timezone string, elapsed time.Duration) (string, error) {
-	return p.newJobReader(name, jobOptions{cron: &cronSchedule{expr, timezone}, startedAgo: elapsed}).resolveKey(ctx)
+	return p.newJobReader(name, jobOptions{cron: &cronSchedule{expr, timezone}, startedAgo: elapsed}).awaitKey(ctx)
 }
 
 // jobReader sends the lock.once requests of one call, and reports each warning once.
@@ -61,6 +65,21 @@ func (p *primitives) newJobReader(name string, o jobOptions) *jobReader {
 // waited returns how long ago the call began.
 func (q *jobReader) waited() time.Duration {
 	return (q.clock.Now().Mono - q.began).Truncate(time.Millisecond)
+}
+
+// awaitKey is resolveKey for a caller that may wait. Released programs rely on the client timeout
+// if they set no deadline.
+func (q *jobReader) awaitKey(ctx context.Context) (key string, err error) {
+	if _, bounded := ctx.Deadline(); !bounded {
+		return q.resolveKey(ctx)
+	}
+	c, _ := q.p.provider.clientConfig()
+	w := c.newCompatWaiter(0)
+	err = w.retryThroughOutages(ctx, func(ctx context.Context) (err error) {
+		key, err = q.resolveKey(ctx)
+		return err
+	})
+	return key, err
 }
 
 // resolveKey returns the key of the period or scheduled run.

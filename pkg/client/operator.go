@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -244,7 +243,7 @@ func (o *Operator) SetStandby(ctx context.Context, name string, standby bool) (*
 // "". If the target does not take over, the current leader remains and the error has code BUSY.
 func (o *Operator) TransferLeadership(ctx context.Context, to string) (*coorddv1.LeaderTransferReply, error) {
 	list, err := o.Members(ctx) // wait for a responsive leader here, where retries are harmless
-	if errors.Is(err, ErrDenied) && to != "" {
+	if permissionDenied(err) && to != "" {
 		err = nil // a transfer to a named member needs no permission to list the members
 	}
 	if err != nil {

@@ -19,7 +19,7 @@ const longestVersionCheck = 3 * time.Second
 // finishUpgrade sends upgrade.finish. The NATS server of an old node denies that verb even to an admin.
 func (o *Operator) finishUpgrade(ctx context.Context, req, reply proto.Message) error {
 	err := o.sendFinish(ctx, req, reply)
-	if !errors.Is(err, ErrDenied) {
+	if !permissionDenied(err) {
 		return err
 	}
 	if _, listErr := o.Members(ctx); listErr != nil { // the user is no admin, or that is unknown
@@ -45,7 +45,7 @@ func (o *Operator) sendFinish(ctx context.Context, req, reply proto.Message) err
 			return err
 		}
 		members, err = o.Members(ctx)
-		if errors.Is(err, ErrDenied) {
+		if permissionDenied(err) {
 			return o.sendAdmin(ctx, route, q, req, reply)
 		}
 		if err != nil {

@@ -39,7 +39,12 @@ func (c *Client) newCompatWaiter(limit time.Duration) waiter {
 func (w *waiter) logInterruption(ctx context.Context, cause error) {
 	const message = "wait interrupted; retrying"
 	cfg := &w.c.cfg
-	switch {
+	switch class := retry.ClassOf(cause); {
+	case class == retry.Quota || class == retry.Login: // an operator may have to act
+		cfg.log.Warn(message, "error", cause)
+		if !retry.HasNotice(ctx) {
+			cfg.logFallback(ctx, slog.LevelWarn, message, "error", cause)
+		}
 	case w.policy != retryByDefault:
 		cfg.log.Warn(message, "error", cause)
 	case cfg.hasLogger:

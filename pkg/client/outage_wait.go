@@ -18,6 +18,9 @@ const (
 	// waitGrace is how long the client lets the cluster report a Wait timeout before enforcing it
 	// locally. Nothing expires during an outage, so the cluster alone cannot enforce the limit.
 	waitGrace = time.Second
+	// rejectedSpacing replaces attemptSpacing after a rejection that only an operator or another
+	// client can remove.
+	rejectedSpacing = 500 * time.Millisecond
 )
 
 // waiter is the state of a call that retries through outages until its context is done or its limit
@@ -29,6 +32,7 @@ type waiter struct {
 	interrupted bool          // an outage or session expiry was reported
 	needsHint   bool          // see withHint
 	policy      outagePolicy
+	causes      *retry.Causes // nil until the first report, unless a loop shares its own
 }
 
 func (c *Client) newWaiter(limit time.Duration) waiter {
@@ -48,21 +52,32 @@ func (w *waiter) grace() time.Duration {
 	return waitGrace + 2*w.c.conn.failover.latency()
 }
 
-// report logs the first interruption of the wait.
+// report logs an interruption of the wait, once per cause.
 func (w *waiter) report(ctx context.Context, cause error) {
+	w.interrupted = true
 	if outer, _ := ctx.Value(outerWaitKey{}).(*outerWait); outer != nil && outer.waiter != w && !outer.finished.Load() {
-		w.interrupted = true
 		outer.report(ctx, cause)
-	} else if !w.interrupted {
-		w.interrupted = true
+		return
+	}
+	if w.causes == nil {
+		w.causes = new(retry.Causes)
+	}
+	if w.causes.IsNew(cause) {
 		w.needsHint = true
 		w.logInterruption(ctx, cause)
 		retry.Notify(ctx, cause)
 	}
 }
 
-// retryThroughOutages calls f until it succeeds, fails for a reason other than an outage, or the
-// wait ends. f must be safe to retry.
+// recovered lets a loop report the next interruption.
+func (w *waiter) recovered() {
+	if w.causes != nil {
+		w.causes.Reset()
+	}
+}
+
+// retryThroughOutages calls f until it succeeds, fails with an error that ends waits, or the wait
+// ends. f must be safe to retry.
 func (w *waiter) retryThroughOutages(ctx context.Context, f func(context.Context) error) error {
 	for {
 		began := w.c.clock.Now().Mono
@@ -72,20 +87,28 @@ func (w *waiter) retryThroughOutages(ctx context.Context, f func(context.Context
 			return nil
 		case ctx.Err() != nil:
 			return w.explain(ctx, err)
-		case !temporary(err), w.policy == failInOutage:
+		case w.policy == failInOutage:
 			return err
-		}
-		if denied := w.c.conn.loginRejected(began); denied != nil {
-			return denied
+		case !retry.Continues(err):
+			return finalError(err)
 		}
 		if w.left() > 0 {
 			w.report(ctx, err)
-			w.pace(ctx, began)
+			w.pace(ctx, began, err)
 		}
 		if ctx.Err() != nil || w.left() <= 0 {
 			return w.explain(ctx, err)
 		}
 	}
+}
+
+// finalError returns the error of a wait that err has ended. After a rejected login it must not
+// match ErrNoLeader, which programs retry.
+func finalError(err error) error {
+	if errors.Is(err, retry.ErrLoginPeriod) && !isUnknown(err) {
+		return errLoginRejected
+	}
+	return err
 }
 
 // responseTimeout returns how long a call with a limit waits for its next response. The minimum
@@ -100,21 +123,34 @@ func (w *waiter) queueLimit() time.Duration {
 	return max(w.left(), time.Millisecond) // a limit of 0 would disable waiting
 }
 
-// attempt calls f once, with a context that enforces the limit.
+// attempt calls f once, with a context that enforces the limit and the end of the login period.
 func (w *waiter) attempt(ctx context.Context, f func(context.Context) error) error {
-	if w.limit == 0 || w.limit > clock.Never/2 { // avoid overflow
-		return f(ctx)
+	cn := w.c.conn
+	if !cn.connected.Load() {
+		var release func()
+		ctx, release = cn.login.bind(ctx)
+		defer release()
 	}
-	ctx, cancel := clock.WithTimeout(ctx, w.c.clock, w.responseTimeout(), ErrTimeout)
-	defer cancel()
+	if w.limit != 0 && w.limit <= clock.Never/2 { // avoid overflow
+		var cancel context.CancelFunc
+		ctx, cancel = clock.WithTimeout(ctx, w.c.clock, w.responseTimeout(), ErrTimeout)
+		defer cancel()
+	}
 	err := f(ctx)
-	if context.Cause(ctx) != ErrTimeout || !errors.Is(err, ctx.Err()) {
+	if err == nil || !errors.Is(err, ctx.Err()) {
 		return err
 	}
 	// Omit the context error, because the caller's context is not done.
-	cn := w.c.conn
-	if cn.unreachable() {
-		return chain(cn.explainTimeout(ErrTimeout), cn.explainNoLeader(ErrNoLeader))
+	switch cause := context.Cause(ctx); {
+	case cause == errLoginRejected:
+		return cause
+	case cause != ErrTimeout:
+		return err
+	case cn.unreachable():
+		return cn.explainDisconnect(chain(cn.explainTimeout(ErrTimeout), cn.explainNoLeader(ErrNoLeader)))
+	}
+	if busy, ok := errors.AsType[*Error](err); ok && errors.Is(busy, ErrBusy) {
+		return chain(ErrTimeout, busy)
 	}
 	return ErrTimeout
 }
@@ -132,21 +168,30 @@ func interruptible(ctx context.Context, f func(context.Context) error) error {
 	}
 }
 
-// pace sleeps between attempts, so that immediate failures do not cause a busy loop.
-func (w *waiter) pace(ctx context.Context, attemptBegan time.Duration) {
-	if d := attemptSpacing - (w.c.clock.Now().Mono - attemptBegan); d > 0 {
-		clock.Sleep(w.c.clock, d, ctx.Done())
+// pace sleeps after an attempt that ended with err, so that immediate failures do not cause a busy
+// loop.
+func (w *waiter) pace(ctx context.Context, attemptBegan time.Duration, err error) {
+	took := w.c.clock.Now().Mono - attemptBegan
+	pause := attemptSpacing - took
+	switch retry.ClassOf(err) {
+	case retry.Throttled:
+		pause = throttlePause(retry.ThrottledRequests, err)
+	case retry.Quota, retry.Login:
+		pause = jitter(rejectedSpacing) - took
+	}
+	if pause = min(pause, w.left()); pause > 0 {
+		clock.Sleep(w.c.clock, pause, ctx.Done())
 	}
 }
 
 // explain annotates the error of a wait that timed out or was canceled. It adds the context's error
 // and, during an outage, ErrNoLeader.
 func (w *waiter) explain(ctx context.Context, err error) error {
-	if ctx.Err() == nil && !temporary(err) {
+	if ctx.Err() == nil && !retry.Continues(err) {
 		return err
 	}
 	if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
-		if !temporary(err) {
+		if !retry.Continues(err) {
 			return err // the result arrived just before the context was done
 		}
 		err = chain(err, contextError(ctx))
@@ -156,25 +201,6 @@ func (w *waiter) explain(ctx context.Context, err error) error {
 	}
 	return w.withHint(ctx, w.c.conn.explainDisconnect(err))
 }
-
-// unreachable reports whether the connection is down or the latest attempt reached no leader.
-func (cn *conn) unreachable() bool { return cn.leaderless.Load() || !cn.connected.Load() }
-
-// loginRejected returns an error if the connection is down and a server has rejected the
-// credentials since the given time. The connection itself retries forever.
-func (cn *conn) loginRejected(since time.Duration) error {
-	if cn.connected.Load() {
-		return nil
-	}
-	if at := time.Duration(cn.rejectedAt.Load()); at == 0 || at < since {
-		return nil
-	}
-	return errLoginRejected
-}
-
-// errLoginRejected differs from other DENIED errors in that a later reconnect may succeed, for
-// example after a password rotation.
-var errLoginRejected error = localError(coorddv1.CodeDenied, "NATS rejected the credentials")
 
 // rejectionOf converts an error response, and adds a remedy to WRONG_CLUSTER. A client stays bound
 // to its first cluster, because its fences and cached IDs are valid only there.

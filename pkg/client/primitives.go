@@ -64,6 +64,9 @@ func obtainTicket(ctx context.Context, provider sessionProvider, spec *acquireSp
 	if spec.options != nil && spec.options.retryAlways {
 		spec.policy = retryAlways
 	}
+	if spec.options != nil && spec.options.loop != nil {
+		spec.causes = &spec.options.loop.causes
+	}
 	if t, err = provider.await(ctx, spec); err != nil {
 		return nil, spec.explain(ctx, err)
 	}

@@ -4,30 +4,62 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/retry"
 )
 
-// rejectionPrecedence is how long a failed handshake takes precedence over network errors, so that
-// a stopped server does not hide the untrusted certificate of another.
-const rejectionPrecedence = 10 * time.Second
+// causeRetention is how long the error of one server is reported. It covers a pass over five
+// servers whose dials time out.
+const causeRetention = 20 * time.Second
 
-// reconnectError is the reason that reconnects fail. The client keeps its own copy, because nats.go
-// forgets the error at the next attempt, and blocks LastError during a dial.
+// reconnectError lists the reasons that reconnects fail, so that a stopped server does not hide the
+// untrusted certificate of another. The client keeps its own copy, because nats.go forgets an error
+// at the next attempt, and blocks LastError during a dial.
 type reconnectError struct {
+	causes       []reconnectCause
+	loginOverdue bool
+}
+
+type reconnectCause struct {
+	key string // the server's address if the error has one, and otherwise the error's text
 	err error
 	at  time.Duration // on the client's clock
 }
 
-func (e *reconnectError) Error() string { return "failed to reconnect: " + e.err.Error() }
-
-// Unwrap omits a network error, because a dial timeout matches context.DeadlineExceeded.
-func (e *reconnectError) Unwrap() error {
-	if isNetworkError(e.err) {
-		return nil
+func newReconnectCause(err error, at time.Duration) reconnectCause {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Addr != nil {
+		return reconnectCause{op.Addr.String(), err, at}
 	}
-	return e.err
+	return reconnectCause{strings.ToLower(err.Error()), err, at} // nats.go varies the case
+}
+
+func (e *reconnectError) Error() string {
+	texts := make([]string, len(e.causes))
+	for i, c := range e.causes {
+		texts[i] = c.err.Error()
+	}
+	return "failed to reconnect: " + strings.Join(texts, "; ")
+}
+
+// Unwrap omits network errors, because a dial timeout matches context.DeadlineExceeded.
+func (e *reconnectError) Unwrap() (errs []error) {
+	for _, c := range e.causes {
+		if !isNetworkError(c.err) {
+			errs = append(errs, c.err)
+		}
+		if errors.Is(c.err, nats.ErrAuthorization) {
+			errs = append(errs, ErrDenied, retry.Login)
+			if e.loginOverdue {
+				errs = append(errs, retry.ErrLoginPeriod)
+			}
+		}
+	}
+	return errs
 }
 
 func isNetworkError(err error) bool {
@@ -62,17 +94,24 @@ func (cn *conn) recordReconnectError(err error) {
 	}
 	now := cn.clock.Now().Mono
 	if errors.Is(err, nats.ErrAuthorization) {
-		cn.rejectedAt.Store(int64(now))
+		cn.login.recordRejected(now)
 	}
-	last := cn.reconnectErr.Load()
-	rejected := last != nil && !isNetworkError(last.err) && now-last.at < rejectionPrecedence
-	switch network := isNetworkError(err); {
-	case network && rejected:
-		return
-	case !network && !rejected:
-		cn.log.Warn("failed to reconnect to NATS", "error", err)
+	cause := newReconnectCause(err, now)
+	cn.mu.Lock()
+	causes := slices.DeleteFunc(slices.Clone(cn.reconnectCauses), func(c reconnectCause) bool {
+		return now-c.at >= causeRetention
+	})
+	i := slices.IndexFunc(causes, func(c reconnectCause) bool { return c.key == cause.key })
+	if i < 0 {
+		causes = append(causes, cause)
+	} else {
+		causes[i] = cause
 	}
-	cn.reconnectErr.CompareAndSwap(last, &reconnectError{err, now})
+	cn.reconnectCauses = causes
+	cn.mu.Unlock()
+	if i < 0 && !isNetworkError(err) {
+		cn.log.Warn("failed to reconnect to NATS; retrying", "error", err)
+	}
 }
 
 // explainDisconnect adds the reason that reconnects fail to err, unless err already has one.
@@ -80,9 +119,37 @@ func (cn *conn) explainDisconnect(err error) error {
 	if cn == nil || cn.connected.Load() {
 		return err
 	}
-	reason := cn.reconnectErr.Load()
-	if _, explained := errors.AsType[*reconnectError](err); explained || reason == nil {
+	cn.mu.Lock()
+	causes := cn.reconnectCauses
+	cn.mu.Unlock()
+	if _, explained := errors.AsType[*reconnectError](err); explained || causes == nil {
 		return err
 	}
-	return chain(err, reason)
+	return chain(err, &reconnectError{causes, cn.login.isOverdue()})
+}
+
+// explainStall adds the connection's state to the error of a call that waited for another
+// goroutine's request.
+func (cn *conn) explainStall(err error) error {
+	switch last := cn.lastFailure(); {
+	case errors.Is(err, ErrNoLeader), errors.Is(err, ErrBusy):
+	case cn.unreachable():
+		err = chain(err, ErrNoLeader)
+	case last != nil:
+		err = chain(err, last)
+	}
+	return cn.explainDisconnect(err)
+}
+
+// lastFailure returns why the latest attempt of any request failed, or nil.
+func (cn *conn) lastFailure() error {
+	if err := cn.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// unreachable reports whether the connection is down or the latest attempt reached no leader.
+func (cn *conn) unreachable() bool {
+	return !cn.connected.Load() || retry.ClassOf(cn.lastFailure()) == retry.Outage
 }

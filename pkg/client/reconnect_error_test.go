@@ -93,7 +93,7 @@ func TestReconnectErrorPrefersFailedHandshake(t *testing.T) {
 		cn.recordReconnectError(untrusted)
 		cn.recordReconnectError(dial)
 		wantMatch(t, "explainDisconnect", cn.explainDisconnect(ErrNoLeader), untrusted)
-		time.Sleep(rejectionPrecedence)
+		time.Sleep(causeRetention)
 		cn.recordReconnectError(dial)
 		err = cn.explainDisconnect(ErrNoLeader)
 		if errors.Is(err, untrusted) || errors.Is(err, context.DeadlineExceeded) {
@@ -113,4 +113,17 @@ func TestConnectIgnoresOverdueRenewalsOfOtherCluster(t *testing.T) {
 			t.Errorf("Connect took %v, want no delay", took)
 		}
 	})
+}
+
+func TestReconnectErrorNamesEveryServer(t *testing.T) {
+	cfg, err := newConfig(nil)
+	check(t, err)
+	cn := newConn(nil, nil, cfg.log, cfg.clock, "")
+	for _, port := range []int{1, 2, 1} {
+		cn.recordReconnectError(&net.OpError{Op: "dial", Addr: &net.TCPAddr{Port: port}, Err: errors.New("refused")})
+	}
+	const want = "failed to reconnect: dial :1: refused; dial :2: refused"
+	if got := cn.explainDisconnect(ErrNoLeader).Error(); !strings.HasSuffix(got, want) {
+		t.Errorf("explainDisconnect returned %q, want the suffix %q", got, want)
+	}
 }

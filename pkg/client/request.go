@@ -97,7 +97,7 @@ func (a *pendingRequest) fail(lastErr error, notExecuted bool) {
 		a.conn.addFailing(1)
 	}
 	a.out.lastErr = lastErr
-	a.conn.leaderless.Store(errors.Is(lastErr, ErrNoLeader) || errors.Is(lastErr, ErrTimeout))
+	a.conn.failure.Store(&lastErr)
 	a.r.fail(lastErr, notExecuted)
 }
 

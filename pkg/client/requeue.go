@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
@@ -51,7 +52,7 @@ func (c *Client) await(ctx context.Context, spec *acquireSpec) (*ticket, error) 
 			return nil, fmt.Errorf("%v: %w", spec, contextError(ctx))
 		}
 		if expired != nil {
-			spec.pace(ctx, began)
+			spec.pace(ctx, began, err)
 		}
 		if spec.left() <= 0 && c.conn.unreachable() {
 			return nil, fmt.Errorf("%v: %w", spec, ErrNoLeader)
@@ -99,7 +100,7 @@ func (s *Session) closeExpired(ctx context.Context) error {
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return contextError(ctx)
-	case temporary(err):
+	case retry.Continues(err), retry.ClassOf(err) == retry.Login:
 		return fmt.Errorf("failed to close expired session: %w", err)
 	}
 	return nil // if the close was rejected, the session expires because it is no longer renewed

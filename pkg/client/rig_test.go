@@ -11,12 +11,14 @@ import (
 	"github.com/nats-io/nats.go"
 	"go.uber.org/goleak"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/service"
 	"github.com/coordd/coordd/internal/test/testenv/inproc"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
@@ -66,6 +68,7 @@ type Fate struct {
 	DropRequest  bool            // drop the request
 	DropReply    bool            // execute the request, but drop the response
 	Refuse       string          // reject with this code without executing
+	Throttle     time.Duration   // with Refuse, the pause of the rate limit
 	Answer       proto.Message   // respond with this message without executing
 	NoResponders bool            // respond with "no responders"
 	Twice        bool            // duplicate the request and its response
@@ -243,6 +246,10 @@ func (r *Rig) relay(m *nats.Msg, f Fate) {
 		return
 	case f.Refuse != "":
 		e := coorddv1.NewError(f.Refuse, "")
+		if f.Throttle > 0 {
+			e.Details.ExpiresIn = durationpb.New(f.Throttle)
+			e = verb.WithReason(e, verb.ReasonRateLimit)
+		}
 		body, _ := proto.Marshal(&coorddv1.ErrorReply{Error: e})
 		_ = r.out.PublishMsg(&nats.Msg{Subject: m.Reply, Data: body, Header: nats.Header{
 			coorddv1.ErrorHeader: {e.Message}, coorddv1.ErrorCodeHeader: {fmt.Sprint(e.Number)}}})

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"maps"
@@ -97,7 +96,7 @@ func (c *Client) shardsPage(ctx context.Context, prefix, token string) ([]Shards
 	var rep coorddv1.ShardListReply
 	req := &coorddv1.ShardListRequest{Prefix: prefix, PageSize: listPage, PageToken: token, Cluster: c.clusterID()}
 	_, err := c.request(ctx, c.cfg, verb.ShardList, "", req, &rep)
-	if token == "" && errors.Is(err, ErrDenied) { // the user's permissions may predate the verb
+	if token == "" && permissionDenied(err) { // the user's permissions may predate the verb
 		groups, err := c.shardsFromLocks(ctx, prefix)
 		return groups, "", err
 	}
@@ -167,7 +166,7 @@ func (c *Client) shardHealth(ctx context.Context, g shard.Group) (*coorddv1.Shar
 	var rep coorddv1.ShardGetReply
 	req := &coorddv1.ShardGetRequest{Group: string(g), Cluster: c.clusterID()}
 	_, err := c.request(ctx, c.cfg, verb.ShardGet, "", req, &rep)
-	if errors.Is(err, ErrDenied) {
+	if permissionDenied(err) {
 		return nil, nil
 	}
 	if err != nil {

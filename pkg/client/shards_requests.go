@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/shard/worker"
 	"github.com/coordd/coordd/internal/verb"
 )
@@ -45,21 +46,22 @@ func (d *shardDriver) retryThroughOutages(ctx context.Context, f func(context.Co
 }
 
 func workerCode(err error) worker.Code {
-	switch code := codeOf(err); {
+	code := codeOf(err)
+	switch class := retry.ClassOf(err); {
 	case err == nil:
 		return worker.OK
-	case code == coorddv1.CodeDenied, code == coorddv1.CodeWrongCluster:
+	case class == retry.OtherCluster, errors.Is(err, ErrDenied) && !retry.Continues(err):
 		return worker.Denied
 	case errors.Is(err, ErrSessionExpired), sessionGone(err):
 		return worker.Expired
-	case temporary(err), isUnknown(err), errors.Is(err, context.Canceled):
+	case retry.Continues(err), isUnknown(err), errors.Is(err, context.Canceled):
 		return worker.Transient
+	case class == retry.Quota:
+		return worker.Quota
 	case code == coorddv1.CodeLocked:
 		return worker.Locked
 	case code == coorddv1.CodeLimitMismatch:
 		return worker.Mismatch
-	case code == coorddv1.CodeQuota:
-		return worker.Quota
 	case errors.Is(err, errCountReserved):
 		return worker.Reserved
 	}

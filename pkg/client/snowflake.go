@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/compat"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/pkg/client/internal/flake"
 )
 
@@ -107,16 +109,14 @@ func (s *Snowflake) wrap(ctx context.Context, err error) error {
 	case errors.Is(err, flake.ErrClosed):
 		err = ErrClosed
 	case errors.Is(err, flake.ErrTimeout):
-		if err = s.lessor.lastError(); err == nil {
-			err = ErrTimeout
-		}
+		err = s.lessor.set.c.conn.explainStall(cmp.Or(s.lessor.lastError(), ErrTimeout))
 	case errors.Is(err, flake.ErrCancelled):
 		err = contextError(ctx)
 		if s.lessor.lastError() != nil {
 			err = chain(s.lessor.lastError(), err)
 		}
 	}
-	if temporary(err) && s.source.Growing() {
+	if retry.Continues(err) && s.source.Growing() {
 		err = fmt.Errorf("%w (%s)", err, compat.FullWindow.Hint("start with a window of 10s"))
 	}
 	return fmt.Errorf("worker pool %q: %w", s.lessor.pool, err)

@@ -168,6 +168,7 @@ func (c *Client) follow(ctx context.Context, cfg config, name string, v view) er
 			return err
 		}
 		w.policy = retryAlways
+		w.recovered()
 		timer.Reset(wait)
 		for stale := false; !stale; {
 			select {

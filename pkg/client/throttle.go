@@ -11,7 +11,7 @@ import (
 
 // throttlePause returns the delay after the nth rejection by the rate limit.
 func throttlePause(n int, rejection error) time.Duration {
-	e, _ := errors.AsType[*Error](rejection)
+	e, _ := errors.AsType[*Error](rejection) // only an *Error has this class
 	pause := retry.Pause(n, e.Details)
 	return pause + rand.N(pause/10)
 }

@@ -26,6 +26,7 @@ var (
 	flagHTTPHolders   = flag.Int("load.http-holders", 500, "HTTP clients that each hold a lock during the overload")
 	flagNewcomers     = flag.Int("load.newcomers", 10_000, "Go clients that connect and acquire a lock during the overload")
 	flagNewcomersHold = flag.Bool("load.newcomers-hold", false, "newcomers keep their sessions and locks, which doubles the renewals")
+	flagCrowdSize     = flag.Int("load.crowd-size", 10_000, "Go clients per process")
 	flagDialers       = flag.Int("load.dialers", 1000, "newcomers that connect concurrently")
 	flagTTL           = flag.Duration("load.ttl", 15*time.Second, "session TTL of the holders and newcomers")
 	flagBusyLoops     = flag.Int("load.busy", 2, "busy loops that compete with the nodes for CPU")
@@ -34,12 +35,8 @@ var (
 	flagBinary        = flag.String("load.binary", "", "coordd binary for the overload test, in place of a build of the working tree")
 )
 
-const (
-	// clientsPerCrowd keeps a crowd process within common file descriptor limits.
-	clientsPerCrowd = 10_000
-	// holderDialers is the number of holders that connect concurrently.
-	holderDialers = 32
-)
+// holderDialers is the number of holders that connect concurrently.
+const holderDialers = 32
 
 // TestLoadOverload checks that holders keep their locks while as many new clients connect, the
 // leader is killed, and busy loops compete for the CPU. Each client has its own connection, session
@@ -97,7 +94,7 @@ func startOverload(t *testing.T, c *cluster) *overload {
 	o := &overload{t: t, c: c, began: time.Now(), total: newCrowdReport()}
 	var readers sync.WaitGroup
 	t.Cleanup(readers.Wait)
-	for i := range (*flagHolders + *flagNewcomers + clientsPerCrowd - 1) / clientsPerCrowd {
+	for i := range (*flagHolders + *flagNewcomers + *flagCrowdSize - 1) / *flagCrowdSize {
 		cfg := crowdConfig{Number: i, URLs: c.urls(), TTL: *flagTTL}
 		for _, nd := range c.nodes {
 			cfg.HTTP = append(cfg.HTTP, nd.httpAddr)

@@ -247,7 +247,7 @@ func (b *idObserver) allocated(c *replicated.Command, r *replicated.Reply, q *se
 	default:
 		b.wrong(c, r, "the allocation should succeed")
 	}
-	if g.SequenceID != q.id || g.Step != q.step || g.Count < least || g.Count > in.Count || q.left(g.Lo, g.Count) < g.Count {
+	if g.SequenceID != q.id || g.Step != q.step || g.Count < least || g.Count > min(in.Count, q.maxRange) || q.left(g.Lo, g.Count) < g.Count {
 		b.w.fail("entry %d returns %+v for %+v on %q, whose state is %+v", b.index, *g, *in, c.Name, *q)
 	}
 	switch {

@@ -1,0 +1,108 @@
+package gateway_test
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
+	"github.com/coordd/coordd/internal/verb"
+)
+
+// everyRoute returns a request for each route of the API, and a lock wait.
+func everyRoute(t *testing.T, r *nodetest.Node) []string {
+	t.Helper()
+	requests := []string{"POST /locks/x?wait=30s"}
+	paths, _ := r.Do("GET /openapi.json").Fields["paths"].(map[string]any)
+	placeholder := regexp.MustCompile(`\{\w+\}`)
+	for path, methods := range paths {
+		for method := range methods.(map[string]any) {
+			if path, ok := strings.CutPrefix(path, "/api/v1"); ok && method != "parameters" {
+				requests = append(requests, strings.ToUpper(method)+" "+placeholder.ReplaceAllString(path, "x"))
+			}
+		}
+	}
+	slices.Sort(requests)
+	return requests
+}
+
+func startThrottled(t *testing.T, perSecond float64) *nodetest.Node {
+	t.Helper()
+	cfg := nodetest.SingleConfig(t, "n1")
+	cfg.NamespaceRate = perSecond
+	r := nodetest.Start(t, cfg)
+	r.WaitReady()
+	return r
+}
+
+var rateRejections = regexp.MustCompile(`coordd_quota_refusals_total\{kind="rate"\} (\d+)`)
+
+func countRateRejections(t *testing.T, r *nodetest.Node) int {
+	t.Helper()
+	_, metrics := r.Get("/metrics")
+	match := rateRejections.FindStringSubmatch(metrics)
+	if match == nil {
+		t.Fatalf("GET /metrics returned no match of %v, want one", rateRejections)
+	}
+	n, _ := strconv.Atoi(match[1])
+	return n
+}
+
+func TestLongPauseIsReportedWithoutRetry(t *testing.T) {
+	t.Parallel()
+	r := startThrottled(t, 1e-6)
+	r.Do("GET /locks/x").Want(t, "the first request", 200, "")
+	throttled := 0
+	for _, request := range everyRoute(t, r) {
+		before := countRateRejections(t, r)
+		got := r.As().Once(request, "")
+		n := countRateRejections(t, r) - before
+		if n == 0 {
+			continue // the route is exempt, or needs more parameters
+		}
+		throttled++
+		if n > 2 { // a read at any node also tries the leader
+			t.Errorf("%s caused %d rejections, want at most 2", request, n)
+		}
+		if strings.HasSuffix(request, "/events") {
+			continue // a stream starts, and reads at its turn
+		}
+		if got.Want(t, request, 429, "BUSY"); got.Header.Get("Retry-After") != "60" || !strings.Contains(got.Body, verb.ReasonRateLimit) {
+			t.Errorf("%s returned %v with Retry-After %q, want the reason and 60", request, got, got.Header.Get("Retry-After"))
+		}
+	}
+	if throttled < 20 {
+		t.Errorf("the rate limit rejected %d routes, want at least 20", throttled)
+	}
+}
+
+func TestCallerSlightlyOverItsRateSucceeds(t *testing.T) {
+	t.Parallel()
+	const rate = 10
+	r := startThrottled(t, rate)
+	for i := range 3 * rate {
+		request := fmt.Sprint("POST /locks/x", i)
+		if i%2 == 0 {
+			request = "POST /ids"
+		}
+		r.As().Once(request, "").Want(t, request, 200, "")
+	}
+}
+
+func TestGatewayLeavesRetryToCallerThatAsks(t *testing.T) {
+	t.Parallel()
+	r := startThrottled(t, 1)
+	for range 100 { // a slow machine can stay below the rate for a while
+		got := r.As().Once("GET /locks/x", "", verb.ThrottledHeader, "0")
+		if got.Status != 200 {
+			got.Want(t, "a throttled request", 429, "BUSY")
+			r.As().Once("GET /locks/x", "", verb.ThrottledHeader, "1").Want(t, "its retry", 200, "")
+			r.As().Once("GET /locks/x", "", verb.ThrottledHeader, "yes").Want(t, "an invalid header", 400, "BAD_REQUEST")
+			return
+		}
+	}
+	t.Error("100 requests succeeded, want a 429")
+}
