@@ -164,9 +164,7 @@ func (c *Client) addSession(s *Session) bool {
 	if !c.detectingSuspend && clock.CanSuspend(c.clock) {
 		c.detectingSuspend = true
 		since := c.clock.Now() // read the clock now, because the goroutine may start late
-		if !c.shareDetector() {
-			c.wg.Go(func() { detectSuspend(c.ctx, c.clock, since, c.handleResume) })
-		}
+		c.wg.Go(func() { detectSuspend(c.ctx, c.clock, since, c.handleResume) })
 	}
 	return true
 }
