@@ -44,8 +44,8 @@ const (
 //
 // Connect retries until a server accepts the connection, ctx is done, or the client timeout (see
 // [WithTimeout]) expires. It extends that timeout to 30 seconds while a server is up but slow to
-// authenticate clients. Permanent failures, such as rejected credentials or an untrusted
-// certificate, are not retried.
+// authenticate clients. Permanent failures, such as an untrusted certificate or credentials that
+// are rejected twice, are not retried.
 //
 // The error describes the failure for each server. It matches [ErrDenied] if a server rejected the
 // credentials, and [ErrNoLeader] if Connect timed out.
@@ -132,12 +132,20 @@ func dial(ctx context.Context, url string, cfg config, last nats.Option, handler
 	diagnoser := natsconn.Diagnoser{URLs: strings.Split(url, ","), Options: options}
 	backoff := firstBackoff
 	timeout := dialTimeout
+	rejected := false
 	for {
 		// Copy the slice, because an abandoned attempt may still be reading it.
 		options = append([]nats.Option{nats.Timeout(timeout)}, options[1:]...)
 		nc, err := natsconn.Dial(ctx, url, options)
 		if err == nil {
 			return nc, nil
+		}
+		// A server that reloads its options rejects every login in progress.
+		if errors.Is(err, nats.ErrAuthorization) && !rejected && ctx.Err() == nil {
+			rejected = true
+			if nc, again := natsconn.Dial(ctx, url, options); again == nil {
+				return nc, nil
+			}
 		}
 		if diagnosis := diagnoser.PermanentCause(callerCtx, err); diagnosis != nil {
 			if diagnosis.Kind() == natsconn.Denied {

@@ -113,3 +113,19 @@ func TestReconnectErrorNamesEveryServer(t *testing.T) {
 		t.Errorf("explainDisconnect returned %q, want the suffix %q", got, want)
 	}
 }
+
+// A server that reloads its options rejects every login in progress.
+func TestConnectConfirmsRejectedLogin(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		var dials atomic.Int32
+		connectTo(t, dialFunc(func() (net.Conn, error) {
+			if dials.Add(1) == 1 {
+				return rejectLogin()
+			}
+			return r.front.InProcessConn()
+		}))
+		_, err := Connect(t.Context(), inProcessURL, WithNATSOptions(nats.InProcessServer(dialFunc(rejectLogin))))
+		wantMatch(t, "Connect", err, ErrDenied)
+	})
+}
