@@ -9,7 +9,6 @@ import (
 	"os/signal"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -205,9 +204,8 @@ func (w *shardWorker) work(ctx context.Context) error {
 	if w.name != "" {
 		opts = append(opts, client.ShardWorker(w.name))
 	}
-	var once sync.Once
 	reporting := retries.WithNotice(ctx, func(cause error) {
-		once.Do(func() { fmt.Fprintf(w.errOut, "coordd: still waiting; retrying after error: %v\n", cause) })
+		fmt.Fprintf(w.errOut, "coordd: still waiting; retrying after error: %v\n", cause)
 	})
 	err = cl.Shards(w.group, w.count, opts...).Run(reporting, w.runShard)
 	if ctx.Err() != nil { // do not diagnose an interrupt

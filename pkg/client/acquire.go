@@ -47,8 +47,9 @@ func (s *Session) acquireTicket(ctx context.Context, spec *acquireSpec) (_ *tick
 	timer := s.c.clock.NewTimer(timeout - (s.c.clock.Now().Mono - began.Mono))
 	defer timer.Stop()
 	queued := t.enqueued()
-	var loginExpired <-chan struct{}
+	var loginRejected, loginExpired <-chan struct{}
 	if !spec.tryOnce() {
+		loginRejected = s.c.conn.login.rejection()
 		loginExpired = s.c.conn.login.expiry().Done()
 	}
 	for {
@@ -83,6 +84,9 @@ func (s *Session) acquireTicket(ctx context.Context, spec *acquireSpec) (_ *tick
 			// once.
 			spec.report(ctx, fmt.Errorf("%v: %w", spec, s.pendingError(c)))
 			timer.Reset(min(s.cfg.timeout, spec.left()))
+		case <-loginRejected:
+			loginRejected = s.c.conn.login.rejection()
+			spec.report(ctx, fmt.Errorf("%v: %w", spec, s.c.conn.explainDisconnect(ErrNoLeader)))
 		case <-loginExpired:
 			return nil, wasQueued, fmt.Errorf("%v: %w", spec, s.abandonTicket(t, c, errLoginRejected))
 		case rejection := <-t.rejected:

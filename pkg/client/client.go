@@ -48,9 +48,10 @@ type Client struct {
 
 // openAttempt is one attempt to open the default session, shared by all concurrent callers.
 type openAttempt struct {
-	done chan struct{}
-	s    *Session
-	err  error
+	began time.Duration
+	done  chan struct{}
+	s     *Session
+	err   error
 }
 
 // New returns a client that uses an existing NATS connection. The client does not reconfigure the
@@ -252,7 +253,7 @@ func (c *Client) session(ctx context.Context) (*Session, error) {
 				return o.s, nil
 			}
 		case <-ctx.Done():
-			return nil, fmt.Errorf("failed to open session: %w", c.conn.explainStall(contextError(ctx)))
+			return nil, fmt.Errorf("failed to open session: %w", c.conn.explainStall(contextError(ctx), o.began))
 		}
 	}
 }
@@ -263,7 +264,7 @@ func (c *Client) startOpening() *openAttempt {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.opening == nil && !c.closed {
-		o := &openAttempt{done: make(chan struct{})}
+		o := &openAttempt{done: make(chan struct{}), began: c.clock.Now().Mono}
 		c.opening = o
 		c.wg.Go(func() { c.openDefault(o) })
 	}

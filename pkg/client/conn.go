@@ -64,8 +64,9 @@ type conn struct {
 
 	overdue atomic.Int64 // renewals that are being retried
 
-	login   loginState
-	failure atomic.Pointer[error] // why the latest attempt failed; nil after a response
+	login      loginState
+	leaderless atomic.Bool // the last attempt reached no leader
+	lastBusy   atomic.Pointer[busyResponse]
 }
 
 // exchange is one request and all its attempts.

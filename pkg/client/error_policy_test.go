@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -71,16 +73,21 @@ func TestThrottledWaitsContinueSlowly(t *testing.T) {
 }
 
 func TestWaitReportsBusyAtItsLimit(t *testing.T) {
-	for _, v := range []string{"session.open", "lock.acquire"} {
+	limit := Wait(time.Second)
+	lock := func(ctx context.Context, c *Client) error { _, err := c.Lock(ctx, "a", limit); return err }
+	job := func(ctx context.Context, c *Client) error { _, err := c.BeginJob(ctx, "j", "k", limit); return err }
+	for v, wait := range map[string]func(context.Context, *Client) error{
+		"session.open": lock, "lock.acquire": lock, "lock.once": job,
+	} {
 		t.Run(v, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				r := newRig(t)
 				c := r.connect(t)
 				r.throttle(v)
 				began := time.Now()
-				_, err := c.Lock(t.Context(), "a", Wait(3*time.Second))
-				if took := time.Since(began); !errors.Is(err, ErrBusy) || errors.Is(err, ErrNoLeader) || took > 5*time.Second {
-					t.Errorf("Lock returned %v after %v, want ErrBusy within 5 s", err, took)
+				err := wait(t.Context(), c)
+				if took := time.Since(began); !errors.Is(err, ErrBusy) || errors.Is(err, ErrNoLeader) || took > 3*time.Second {
+					t.Errorf("the wait returned %v after %v, want ErrBusy within 3 s", err, took)
 				}
 			})
 		})
@@ -189,6 +196,33 @@ func TestWaitsRetryRejectedLoginForItsPeriod(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestQueuedWaitReportsRejectedLogin(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		_, err := r.connect(t).Lock(t.Context(), "a")
+		check(t, err)
+		var rejecting atomic.Bool
+		var reports interruptions
+		c := connectTo(t, dialFunc(func() (net.Conn, error) {
+			if rejecting.Load() {
+				return rejectLogin()
+			}
+			return r.front.InProcessConn()
+		}), WithTTL(5*time.Minute), shortTimeout, reports.option())
+		defer rejecting.Store(false)
+		result := inBackground(func() error { return waitingCalls["Lock"](t.Context(), c) })
+		rejecting.Store(true)
+		check(t, c.conn.nc.ForceReconnect())
+		time.Sleep(retry.LoginPeriod - time.Second)
+		stillWaiting(t, result)
+		began := time.Now()
+		wantMatch(t, "Lock", <-result, ErrDenied)
+		if took := time.Since(began); took > 4*time.Second || reports.Load() != 1 {
+			t.Errorf("Lock took another %v and logged %d times, want at most 4 s and once", took, reports.Load())
+		}
+	})
 }
 
 func TestCallsReportRejectedLogin(t *testing.T) {

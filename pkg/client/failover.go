@@ -43,7 +43,7 @@ func (cn *conn) situation(renewal *pendingRenewal) session.FailoverInput {
 // recordResponse records a response from a coordd node to an attempt sent at the given time.
 func (cn *conn) recordResponse(sent instant) {
 	cn.responded.Store(true)
-	cn.failure.Store(nil)
+	cn.leaderless.Store(false)
 	now := cn.clock.Now().Mono
 	cn.failover.mu.Lock()
 	defer cn.failover.mu.Unlock()

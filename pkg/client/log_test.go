@@ -146,7 +146,7 @@ func TestShardsLogRejectionWithoutLogger(t *testing.T) {
 			g.expectLoads(2*shardTTL, nil)
 			g.startOn(g.rig.connect(t), "b", 3, nil)
 		},
-		"quota": func(t *testing.T, g *shardGroup, a *testWorker) {
+		"quota exceeded": func(t *testing.T, g *shardGroup, a *testWorker) {
 			g.rig.setQuota(t, &coorddv1.QuotaSetRequest{Holds: new(uint64)})
 			expel(t, g, a.c)
 		},
@@ -167,6 +167,8 @@ func TestShardsLogRejectionWithoutLogger(t *testing.T) {
 				g.settle(1, time.Second)
 				reject(t, g, a)
 				fallback.await(t, want)
+				time.Sleep(time.Minute) // virtual time, for further attempts
+				fallback.expectCount(t, want, 1)
 			})
 		})
 	}

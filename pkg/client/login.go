@@ -22,6 +22,7 @@ type loginState struct {
 	first, last time.Duration
 	deadline    context.Context // see expiry; nil until a wait needs it
 	expire      context.CancelFunc
+	notice      chan struct{} // see rejection; nil until a wait needs it
 }
 
 func (l *loginState) recordAccepted() {
@@ -39,6 +40,10 @@ func (l *loginState) recordRejected(now time.Duration) {
 	}
 	l.rejected = true
 	l.last = now
+	if l.notice != nil {
+		close(l.notice)
+		l.notice = nil
+	}
 	if l.isOverdueLocked() && l.deadline != nil {
 		l.expire()
 		l.deadline = nil
@@ -53,6 +58,16 @@ func (l *loginState) isOverdue() bool {
 
 func (l *loginState) isOverdueLocked() bool {
 	return l.rejected && (!l.accepted || l.last-l.first >= retry.LoginPeriod)
+}
+
+// rejection returns a channel that is closed at the next rejection.
+func (l *loginState) rejection() <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.notice == nil {
+		l.notice = make(chan struct{})
+	}
+	return l.notice
 }
 
 // expiry returns a context that is done at the next rejection that ends waits.

@@ -6,7 +6,7 @@ import (
 	"github.com/coordd/coordd/internal/retry"
 )
 
-// loop is the state that the successive waits of [Election.Run] or of a Locker share.
+// loop is the state that the successive waits of an election, a shard worker or a Locker share.
 type loop struct {
 	causes retry.Causes
 	// admitted is set once a request has been queued or granted. Another client can fill the

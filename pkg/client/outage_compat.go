@@ -40,16 +40,15 @@ func (w *waiter) logInterruption(ctx context.Context, cause error) {
 	const message = "wait interrupted; retrying"
 	cfg := &w.c.cfg
 	switch class := retry.ClassOf(cause); {
+	case retry.HasNotice(ctx): // the caller prints its own message
 	case class == retry.Quota || class == retry.Login: // an operator may have to act
 		cfg.log.Warn(message, "error", cause)
-		if !retry.HasNotice(ctx) {
-			cfg.logFallback(ctx, slog.LevelWarn, message, "error", cause)
-		}
+		cfg.logFallback(ctx, slog.LevelWarn, message, "error", cause)
 	case w.policy != retryByDefault:
 		cfg.log.Warn(message, "error", cause)
 	case cfg.hasLogger:
 		cfg.log.Warn(message, "error", cause, "hint", waitTimeoutHint)
-	case cfg.timeoutWarning != nil && !retry.HasNotice(ctx):
+	case cfg.timeoutWarning != nil:
 		cfg.timeoutWarning.Do(func() {
 			cfg.logFallback(ctx, slog.LevelWarn, message, "error", cause, "hint", waitTimeoutHint)
 		})

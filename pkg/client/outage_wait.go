@@ -149,10 +149,7 @@ func (w *waiter) attempt(ctx context.Context, f func(context.Context) error) err
 	case cn.unreachable():
 		return cn.explainDisconnect(chain(cn.explainTimeout(ErrTimeout), cn.explainNoLeader(ErrNoLeader)))
 	}
-	if busy, ok := errors.AsType[*Error](err); ok && errors.Is(busy, ErrBusy) {
-		return chain(ErrTimeout, busy)
-	}
-	return ErrTimeout
+	return cn.explainStall(ErrTimeout, w.began)
 }
 
 // interruptible runs f in a goroutine, and returns as soon as ctx is done. nats.go blocks every

@@ -92,10 +92,10 @@ func (cn *conn) recordReconnectError(err error) {
 	if errors.Is(err, nats.ErrPermissionViolation) || errors.Is(err, nats.ErrSlowConsumer) {
 		return // left over from the previous connection
 	}
-	now := cn.clock.Now().Mono
-	if errors.Is(err, nats.ErrAuthorization) {
-		cn.login.recordRejected(now)
+	if cn.owned && errors.Is(err, nats.ErrNoServers) {
+		return // summarizes dial errors that are recorded separately
 	}
+	now := cn.clock.Now().Mono
 	cause := newReconnectCause(err, now)
 	cn.mu.Lock()
 	causes := slices.DeleteFunc(slices.Clone(cn.reconnectCauses), func(c reconnectCause) bool {
@@ -109,8 +109,11 @@ func (cn *conn) recordReconnectError(err error) {
 	}
 	cn.reconnectCauses = causes
 	cn.mu.Unlock()
+	if errors.Is(err, nats.ErrAuthorization) {
+		cn.login.recordRejected(now) // wakes waits, which then read the causes
+	}
 	if i < 0 && !isNetworkError(err) {
-		cn.log.Warn("failed to reconnect to NATS; retrying", "error", err)
+		cn.log.Warn("failed to reconnect to NATS", "error", err)
 	}
 }
 
@@ -128,28 +131,32 @@ func (cn *conn) explainDisconnect(err error) error {
 	return chain(err, &reconnectError{causes, cn.login.isOverdue()})
 }
 
-// explainStall adds the connection's state to the error of a call that waited for another
-// goroutine's request.
-func (cn *conn) explainStall(err error) error {
-	switch last := cn.lastFailure(); {
+// explainStall adds the connection's state to the error of a call that has waited for another
+// goroutine's request since the given time.
+func (cn *conn) explainStall(err error, since time.Duration) error {
+	switch busy := cn.lastBusy.Load(); {
 	case errors.Is(err, ErrNoLeader), errors.Is(err, ErrBusy):
 	case cn.unreachable():
 		err = chain(err, ErrNoLeader)
-	case last != nil:
-		err = chain(err, last)
+	case busy != nil && busy.at >= since:
+		err = chain(err, busy.err)
 	}
 	return cn.explainDisconnect(err)
 }
 
-// lastFailure returns why the latest attempt of any request failed, or nil.
-func (cn *conn) lastFailure() error {
-	if err := cn.failure.Load(); err != nil {
-		return *err
+// busyResponse is a BUSY rejection and its time on the client's clock.
+type busyResponse struct {
+	err error
+	at  time.Duration
+}
+
+// recordAttempt records why an attempt has failed.
+func (cn *conn) recordAttempt(err error) {
+	cn.leaderless.Store(retry.ClassOf(err) == retry.Outage)
+	if errors.Is(err, ErrBusy) {
+		cn.lastBusy.Store(&busyResponse{err, cn.clock.Now().Mono})
 	}
-	return nil
 }
 
 // unreachable reports whether the connection is down or the latest attempt reached no leader.
-func (cn *conn) unreachable() bool {
-	return !cn.connected.Load() || retry.ClassOf(cn.lastFailure()) == retry.Outage
-}
+func (cn *conn) unreachable() bool { return cn.leaderless.Load() || !cn.connected.Load() }

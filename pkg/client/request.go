@@ -94,7 +94,7 @@ func (a *pendingRequest) fail(lastErr error, notExecuted bool) {
 		a.out.delivered--
 	}
 	a.out.lastErr = lastErr
-	a.conn.failure.Store(&lastErr)
+	a.conn.recordAttempt(lastErr)
 	a.r.fail(lastErr, notExecuted)
 }
 

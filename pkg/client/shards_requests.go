@@ -41,8 +41,12 @@ func (d *shardDriver) request(id worker.ID, send func(context.Context, *worker.R
 }
 
 func (d *shardDriver) retryThroughOutages(ctx context.Context, f func(context.Context) error) error {
-	wait := d.c.newWaiter(0)
-	return wait.retryThroughOutages(ctx, f)
+	wait := d.waits.newWaiter(d.c)
+	err := wait.retryThroughOutages(ctx, f)
+	if err == nil {
+		d.waits.recordSuccess()
+	}
+	return err
 }
 
 func workerCode(err error) worker.Code {
@@ -145,7 +149,7 @@ func (d *shardDriver) acquire(a worker.Acquire) {
 	}
 	var l *Lock
 	send := func(ctx context.Context, result *worker.Result) (err error) {
-		l, err = acquire(ctx, a.Name, Meta(a.Metadata), ignoreWaitTimeout)
+		l, err = acquire(ctx, a.Name, Meta(a.Metadata), ignoreWaitTimeout, d.waits.option)
 		if err == nil {
 			result.Fence = l.Fence()
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/shard"
 	"github.com/coordd/coordd/internal/shard/worker"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
@@ -32,6 +33,8 @@ type shardDriver struct {
 	requests map[worker.ID]context.CancelFunc
 	calls    map[worker.ID]context.CancelCauseFunc
 
+	waits        loop
+	quotaLogged  bool // since a call last started
 	recording    bool // the cluster supports reports; owned by the report in flight
 	lastList     knownHolders
 	shuttingDown bool
@@ -168,6 +171,12 @@ func (d *shardDriver) perform(action worker.Action) {
 }
 
 func (d *shardDriver) warn(a worker.Warn) {
+	if a.Severity == worker.Blocked && slices.ContainsFunc(a.Args, isQuotaError) {
+		if d.quotaLogged {
+			return
+		}
+		d.quotaLogged = true
+	}
 	args := append([]any{"group", d.group}, a.Args...)
 	cfg := &d.c.cfg
 	cfg.log.Warn(a.Message, args...)
@@ -177,6 +186,11 @@ func (d *shardDriver) warn(a worker.Warn) {
 	case worker.Panic:
 		cfg.logFallback(d.ctx, slog.LevelError, a.Message, args...)
 	}
+}
+
+func isQuotaError(arg any) bool {
+	err, _ := arg.(error)
+	return retry.ClassOf(err) == retry.Quota
 }
 
 // checkHold notifies the worker if a lock is lost.
@@ -194,6 +208,7 @@ func (d *shardDriver) checkHold(id worker.ID) {
 
 // start calls the user's function, and turns a panic or runtime.Goexit into an error.
 func (d *shardDriver) start(a worker.Start) {
+	d.quotaLogged = false
 	lock := d.holds[a.Lock].Lock
 	ctx, cancel := lock.bind(d.ctx)
 	d.calls[a.Lock] = func(cause error) {

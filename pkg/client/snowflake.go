@@ -109,7 +109,8 @@ func (s *Snowflake) wrap(ctx context.Context, err error) error {
 	case errors.Is(err, flake.ErrClosed):
 		err = ErrClosed
 	case errors.Is(err, flake.ErrTimeout):
-		err = s.lessor.set.c.conn.explainStall(cmp.Or(s.lessor.lastError(), ErrTimeout))
+		set := s.lessor.set
+		err = set.c.conn.explainStall(cmp.Or(s.lessor.lastError(), ErrTimeout), set.c.clock.Now().Mono-set.cfg.timeout)
 	case errors.Is(err, flake.ErrCancelled):
 		err = contextError(ctx)
 		if s.lessor.lastError() != nil {
