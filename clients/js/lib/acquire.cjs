@@ -3,12 +3,12 @@
 'use strict'
 
 const { checkOptions, checkSignal, rejectUnknown } = require('./arguments.cjs')
+const { util: { inspect } } = require('./builtins.cjs').builtins
 const { monotonic, sleep } = require('./clock.cjs')
 const { formatDuration, milliseconds, optionalDuration, parseDuration } = require('./duration.cjs')
 const { throwIfAborted } = require('./endpoint.cjs')
 const { Locked, LockLost, WaitTimeout, isRetryable } = require('./errors.cjs')
 const { Hold } = require('./hold.cjs')
-const { util: { inspect } } = require('./loader.cjs').builtins
 const { isInteger } = require('./results.cjs')
 const { idempotencyKey, waitOverdue } = require('./transport.cjs')
 

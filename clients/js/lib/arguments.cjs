@@ -2,7 +2,7 @@
 
 'use strict'
 
-const { util: { inspect } } = require('./loader.cjs').builtins
+const { util: { inspect } } = require('./builtins.cjs').builtins
 
 const defaultAddress = 'http://127.0.0.1:8411'
 

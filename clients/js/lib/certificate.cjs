@@ -2,8 +2,8 @@
 
 'use strict'
 
+const { crypto, fs, path, tls } = require('./builtins.cjs').builtins
 const { warn } = require('./errors.cjs')
-const { crypto, fs, path, tls } = require('./loader.cjs').builtins
 
 /**
  * Returns an absolute path, because the program may change its directory.

@@ -6,12 +6,12 @@ const { acquireHold, parseTerms } = require('./acquire.cjs')
 const {
   checkCount, checkFunction, checkOptions, checkSignal, encodeName, rejectUnknown,
 } = require('./arguments.cjs')
+const { os, path: { basename }, util: { inspect } } = require('./builtins.cjs').builtins
 const { Context } = require('./context.cjs')
 const { parseDuration } = require('./duration.cjs')
 const { Election } = require('./election.cjs')
 const { Snowflake, sequenceSource, uuidSource } = require('./ids.cjs')
 const { once } = require('./job.cjs')
-const { os, path: { basename }, util: { inspect } } = require('./loader.cjs').builtins
 const { Lock, runBlock } = require('./lock.cjs')
 const { checkNamespace } = require('./namespace.cjs')
 const { lockInfoOf } = require('./results.cjs')

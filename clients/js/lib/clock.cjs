@@ -3,8 +3,8 @@
 
 'use strict'
 
+const { perfHooks: { performance }, timers, vm } = require('./builtins.cjs').builtins
 const { Clocks } = require('./lease.cjs')
-const { perfHooks: { performance }, timers, vm } = require('./loader.cjs').builtins
 
 const { setImmediate, setTimeout, clearTimeout } = timers
 

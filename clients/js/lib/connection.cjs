@@ -2,8 +2,8 @@
 
 'use strict'
 
+const { net, tls } = require('./builtins.cjs').builtins
 const { monotonic } = require('./clock.cjs')
-const { net, tls } = require('./loader.cjs').builtins
 const { ResponseParser } = require('./response.cjs')
 
 const maxIdle = 256

@@ -2,11 +2,11 @@
 
 'use strict'
 
+const { events } = require('./builtins.cjs').builtins
 const { clearTimeout, setTimeout, sleep } = require('./clock.cjs')
 const { Compat } = require('./compat.cjs')
 const { CoorddError, isRetryable, warn } = require('./errors.cjs')
 const { closeOnSignals, unwatchExit, watchExit } = require('./lifecycle.cjs')
-const { events } = require('./loader.cjs').builtins
 const { detectSignals, tolerateUncaught } = require('./shutdown.cjs')
 
 /** @typedef {import('./hold.cjs').Hold} Hold */

@@ -2,8 +2,8 @@
 
 'use strict'
 
+const { util: { inspect } } = require('./builtins.cjs').builtins
 const { warn } = require('./errors.cjs')
-const { util: { inspect } } = require('./loader.cjs').builtins
 
 /** @type {Record<string, bigint>} */
 const nanoseconds = {

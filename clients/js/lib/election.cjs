@@ -6,8 +6,8 @@ const { acquireHold, parseTerms } = require('./acquire.cjs')
 const {
   checkFunction, checkOptions, checkSignal, encodeName, rejectUnknown,
 } = require('./arguments.cjs')
+const { util: { inspect, types } } = require('./builtins.cjs').builtins
 const { causedBy, hasCode, warn } = require('./errors.cjs')
-const { util: { inspect, types } } = require('./loader.cjs').builtins
 const { Lock, runBlock } = require('./lock.cjs')
 const { observe, readLeader } = require('./observer.cjs')
 const { textOf } = require('./results.cjs')

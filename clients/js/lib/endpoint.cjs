@@ -2,11 +2,11 @@
 
 'use strict'
 
+const { util: { inspect } } = require('./builtins.cjs').builtins
 const { clearTimeout, monotonic, pendingIO, setTimeout } = require('./clock.cjs')
 const { OtherCluster, clusterInBody } = require('./cluster.cjs')
 const { Pool } = require('./connection.cjs')
 const { CoorddError, NoLeader, responseError } = require('./errors.cjs')
-const { util: { inspect } } = require('./loader.cjs').builtins
 const { decodeUTF8 } = require('./response.cjs')
 
 /**

@@ -3,11 +3,11 @@
 'use strict'
 
 const { checkFunction, checkOptions, rejectUnknown } = require('./arguments.cjs')
+const { util: { inspect } } = require('./builtins.cjs').builtins
 const { monotonic, sleep } = require('./clock.cjs')
 const { parseDuration } = require('./duration.cjs')
 const { CoorddError, LockLost, hasCode, nameErrors } = require('./errors.cjs')
 const { dialects, foreignTransaction, postgres, sqlite } = require('./fencesql.cjs')
-const { util: { inspect } } = require('./loader.cjs').builtins
 
 /** @typedef {import('../fencedb.cjs').Query} Query */
 /** @typedef {Query | import('../fencedb.cjs').Connection} Database */

@@ -5,8 +5,8 @@
 
 'use strict'
 
+const { crypto, util: { inspect } } = require('./builtins.cjs').builtins
 const { CoorddError } = require('./errors.cjs')
-const { crypto, util: { inspect } } = require('./loader.cjs').builtins
 
 /** @typedef {(sql: string) => Promise<string | undefined>} Run returns the first value as text */
 

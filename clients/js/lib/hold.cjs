@@ -2,11 +2,11 @@
 
 'use strict'
 
+const { events, util: { inspect } } = require('./builtins.cjs').builtins
 const { clearTimeout, now, setTimeout } = require('./clock.cjs')
 const { milliseconds } = require('./duration.cjs')
 const { LockLost, hasCode, isRetryable, warn } = require('./errors.cjs')
 const { Lease, elapsed } = require('./lease.cjs')
-const { events, util: { inspect } } = require('./loader.cjs').builtins
 
 /** @typedef {import('./transport.cjs').Request} Request */
 /** @typedef {import('./transport.cjs').Response} Response */

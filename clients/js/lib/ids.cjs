@@ -3,10 +3,10 @@
 'use strict'
 
 const { checkCount } = require('./arguments.cjs')
+const { crypto, util: { inspect } } = require('./builtins.cjs').builtins
 const { monotonic } = require('./clock.cjs')
 const { formatDuration } = require('./duration.cjs')
 const { CoorddError, hasCode } = require('./errors.cjs')
-const { crypto, util: { inspect } } = require('./loader.cjs').builtins
 const { isInteger } = require('./results.cjs')
 const { idempotencyKey, maxTimeout } = require('./transport.cjs')
 

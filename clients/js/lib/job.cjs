@@ -4,10 +4,10 @@
 
 const { acquire, parseTerms } = require('./acquire.cjs')
 const { checkFunction, checkOptions, encodeName } = require('./arguments.cjs')
+const { util: { inspect } } = require('./builtins.cjs').builtins
 const { monotonic, wallClock } = require('./clock.cjs')
 const { formatDuration, optionalDuration } = require('./duration.cjs')
 const { CoorddError, LockLost, hasCode, warn } = require('./errors.cjs')
-const { util: { inspect } } = require('./loader.cjs').builtins
 const { Lock, runHeld } = require('./lock.cjs')
 const { markOf, serializable } = require('./results.cjs')
 

@@ -2,7 +2,7 @@
 
 'use strict'
 
-const { os } = require('./loader.cjs').builtins
+const { os } = require('./builtins.cjs').builtins
 const { isInternal, markInternal, programListens } = require('./shutdown.cjs')
 
 /** @typedef {{ onBeforeExit(): void, onExit(): void }} Holder a client that holds locks */

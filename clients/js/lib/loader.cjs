@@ -6,24 +6,9 @@
 
 'use strict'
 
-/**
- * @typedef {object} Builtins
- * @property {typeof import('node:crypto')} crypto
- * @property {typeof import('node:events')} events
- * @property {typeof import('node:fs')} fs
- * @property {typeof import('node:net')} net
- * @property {typeof import('node:os')} os
- * @property {typeof import('node:path')} path
- * @property {typeof import('node:perf_hooks')} perfHooks
- * @property {typeof import('node:timers')} timers
- * @property {typeof import('node:tls')} tls
- * @property {typeof import('node:util')} util
- * @property {typeof import('node:vm')} vm
- */
+const { builtins } = require('./builtins.cjs')
 
-const builtins = /** @type {Builtins} */ ({})
-
-/** @param {Builtins} modules */
+/** @param {import('./builtins.cjs').Builtins} modules */
 function load(modules) {
   Object.assign(builtins, modules)
   const { connect } = require('./client.cjs')
@@ -32,4 +17,4 @@ function load(modules) {
   return { ...require('./errors.cjs'), connect, Clocks, Lease, milliseconds }
 }
 
-module.exports = { builtins, load }
+module.exports = { load }

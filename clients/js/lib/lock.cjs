@@ -3,9 +3,9 @@
 'use strict'
 
 const { checkFunction } = require('./arguments.cjs')
+const { util: { inspect } } = require('./builtins.cjs').builtins
 const { causedBy, hasCode, warn } = require('./errors.cjs')
 const { pollingController } = require('./hold.cjs')
-const { util: { inspect } } = require('./loader.cjs').builtins
 
 /** @typedef {import('./hold.cjs').Hold} Hold */
 

@@ -5,8 +5,8 @@
 
 'use strict'
 
+const { util: { inspect } } = require('./builtins.cjs').builtins
 const { warn } = require('./errors.cjs')
-const { util: { inspect } } = require('./loader.cjs').builtins
 
 const remedy = 'the client ignores the variable, and namespaces share no locks, jobs or ' +
   'sequences. Pass the same namespace to connect, or unset the variable'

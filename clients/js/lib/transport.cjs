@@ -4,13 +4,13 @@
 
 const { parseAddresses } = require('./arguments.cjs')
 const { Attempt } = require('./attempt.cjs')
+const { crypto, fs, util: { inspect } } = require('./builtins.cjs').builtins
 const { ClientCertificate } = require('./certificate.cjs')
 const { monotonic, now, sleep } = require('./clock.cjs')
 const { Binding, OtherCluster, Survey } = require('./cluster.cjs')
 const { parseDuration } = require('./duration.cjs')
 const { Endpoint, Latency, attemptTimedOut } = require('./endpoint.cjs')
 const { CoorddError, hasCode } = require('./errors.cjs')
-const { crypto, fs, util: { inspect } } = require('./loader.cjs').builtins
 const { Monitor } = require('./monitor.cjs')
 
 /** @typedef {import('./cluster.cjs').Cluster} Cluster */
