@@ -4,6 +4,7 @@
 
 const api = require('./lib/loader.cjs').load({
   crypto: require('node:crypto'),
+  dns: require('node:dns'),
   events: require('node:events'),
   fs: require('node:fs'),
   net: require('node:net'),

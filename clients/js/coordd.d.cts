@@ -8,7 +8,10 @@
  *     })
  */
 
-/** The nodes: a URL such as `http://127.0.0.1:8411`, a comma-separated string of URLs, or a list. */
+/**
+ * The nodes: a URL such as `http://127.0.0.1:8411`, a comma-separated string of URLs, or a list.
+ * A URL may have a proxy's path prefix: `/coordd`, or any path that ends with a slash.
+ */
 export type Addresses = string | URL | readonly (string | URL)[]
 
 /** A number of **seconds**, or a string with units: `'500ms'`, `'30s'`, `'1h30m'`, `'35d'`. */
@@ -40,7 +43,7 @@ export interface ConnectOptions {
   owner?: string
   /** How long a lock outlives a crashed program: 1 s to 24 h. Default: 15 s. */
   ttl?: Duration
-  /** How long a request is retried while no node responds. Default: 5 s. */
+  /** How long a call is retried while the cluster is unavailable or busy. Default: 5 s. */
   timeout?: Duration
   /** Signals that close the client, and then end the process unless it has other listeners. */
   signals?: readonly NodeSignal[]
@@ -184,6 +187,7 @@ export interface Election {
    * Campaigns and runs `fn` as the leader. After a loss, it waits for `fn` to end and campaigns
    * again. If `fn` ends while still leading, it resigns and settles as `fn` did. Aborting
    * `signal` keeps the leadership until `fn` ends; a loss meanwhile rejects with {@link LockLost}.
+   * `QUOTA` ends only a first campaign that has not been queued.
    */
   run<T>(value: Value, fn: Block<T, Leadership>, options?: LockOptions): Promise<T>
 }

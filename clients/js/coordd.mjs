@@ -1,6 +1,7 @@
 // Entry point for `import`. It shares all classes and state with coordd.cjs.
 
 import crypto from 'node:crypto'
+import dns from 'node:dns'
 import events from 'node:events'
 import fs from 'node:fs'
 import net from 'node:net'
@@ -13,7 +14,9 @@ import util from 'node:util'
 import vm from 'node:vm'
 import loader from './lib/loader.cjs'
 
-const api = loader.load({ crypto, events, fs, net, os, path, perfHooks, timers, tls, util, vm })
+const api = loader.load({
+  crypto, dns, events, fs, net, os, path, perfHooks, timers, tls, util, vm,
+})
 
 export const { connect, CoorddError, Denied, Locked, LockLost, NoLeader, WaitTimeout } = api
 

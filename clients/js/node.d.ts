@@ -76,6 +76,12 @@ declare module 'node:crypto' {
   export function randomBytes(size: number): Buffer
   export function randomUUID(): string
 }
+declare module 'node:dns' {
+  export function lookup(
+    host: string,
+    options: { all: true },
+    callback: (err: Error | null, found: { address: string, family: number }[]) => void): void
+}
 declare module 'node:events' {
   export function setMaxListeners(n: number, target: AbortSignal): void
 }
@@ -88,6 +94,7 @@ declare module 'node:fs' {
 }
 declare module 'node:net' {
   export interface Socket {
+    remoteAddress?: string
     on(event: 'close' | 'connect' | 'end' | 'secureConnect', listener: () => void): void
     on(event: 'data' | 'session', listener: (data: Buffer) => void): void
     on(event: 'error', listener: (err: Error) => void): void
@@ -98,7 +105,7 @@ declare module 'node:net' {
     unref(): void
     destroy(): void
   }
-  export function connect(options: { host: string, port: number }): Socket
+  export function connect(options: { host: string, port: number, lookup: Function }): Socket
   export function isIP(host: string): number
 }
 declare module 'node:os' {
@@ -123,6 +130,7 @@ declare module 'node:tls' {
   export function connect(options: {
     host: string
     port: number
+    lookup: Function
     servername?: string
     secureContext: object
     session?: Buffer

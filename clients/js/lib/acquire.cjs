@@ -2,15 +2,16 @@
 
 'use strict'
 
+const { throwIfAborted, waitAtMost } = require('./abort.cjs')
 const { checkOptions, checkSignal, rejectUnknown } = require('./arguments.cjs')
 const { util: { inspect } } = require('./builtins.cjs').builtins
 const { monotonic, sleep } = require('./clock.cjs')
 const { formatDuration, milliseconds, optionalDuration, parseDuration } = require('./duration.cjs')
-const { throwIfAborted } = require('./endpoint.cjs')
-const { Locked, LockLost, WaitTimeout, isRetryable } = require('./errors.cjs')
+const { Locked, LockLost, WaitTimeout, classify, isTemporary } = require('./errors.cjs')
 const { Hold } = require('./hold.cjs')
+const { CallPolicy, WaitPolicy } = require('./policy.cjs')
 const { isInteger } = require('./results.cjs')
-const { idempotencyKey, waitOverdue } = require('./transport.cjs')
+const { idempotencyKey } = require('./transport.cjs')
 
 /** @typedef {import('./context.cjs').Context} Context */
 /** @typedef {import('./transport.cjs').Response} Response */
@@ -23,7 +24,7 @@ const { idempotencyKey, waitOverdue } = require('./transport.cjs')
  * @property {object} [params]
  * @property {() => Record<string, string>} [query] evaluated for each attempt to acquire
  * @property {string} [key] of a job
- * @property {(err: Error) => void} [onOutage] makes the wait continue while no node is reachable
+ * @property {CallPolicy} policy
  */
 
 /** @typedef {ReturnType<typeof parseTerms>} Terms */
@@ -61,14 +62,23 @@ function parseTerms(context, options = {}) {
   }
 }
 
+/**
+ * Returns the policy of an acquisition, which is a call unless it may wait.
+ * @param {Context} context @param {Terms} terms @param {import('./policy.cjs').Traits} traits
+ * @returns {CallPolicy}
+ */
+function policyOf({ transport }, { waits, deadline }, traits) {
+  return waits
+    ? new WaitPolicy(transport, deadline, traits)
+    : new CallPolicy(monotonic() + transport.timeout)
+}
+
 class Acquisition {
   #context
   #target
   #terms
   #signals
   #reacquiredAtExit
-  /** @type {((err: Error) => void) | undefined} */
-  #report
   /** @type {import('./cluster.cjs').Cluster | undefined} that has run during the wait */
   #waitedIn
 
@@ -83,9 +93,10 @@ class Acquisition {
 
   /** @returns {Promise<{ hold?: Hold, document: any }>} no hold if the target is a finished job */
   async run() {
-    const { name, key, onOutage } = this.#target
+    const { name, key, policy } = this.#target
     const { waits, deadline } = this.#terms
-    if (this.#context.exitReleases) await this.#context.exitReleases // may include this lock
+    const { exitReleases } = this.#context
+    if (exitReleases) await this.#withinLimit(exitReleases) // may include this lock
     for (;;) {
       const wait = waits ? Math.min(Math.max(deadline - monotonic(), 1), maxRequestWait) : 0
       try {
@@ -100,29 +111,21 @@ class Acquisition {
         }
       } catch (err) {
         throwIfAborted(this.#signals)
-        const expired = monotonic() >= deadline
-        if (waits && expired && err instanceof Locked) { // from the check after an overdue wait
-          throw new WaitTimeout(`timed out waiting for ${inspect(name)}`, { code: 'WAIT_TIMEOUT' })
-        }
-        if (expired) throw err
-        if (isRetryable(err) && (onOutage || this.#context.transport.degraded)) {
-          this.#onDegraded(/** @type {Error} */ (err))
-          await sleep(inFlightDelay)
-        } else if (!(err instanceof Locked || err instanceof WaitTimeout)) {
-          throw err
-        }
+        const requestEnded = err instanceof Locked || err instanceof WaitTimeout
+        if (requestEnded && monotonic() < deadline) continue
+        const pause = policy.restartAfter(err)
+        if (pause === Infinity) throw err
+        await waitAtMost(Math.min(pause, deadline - monotonic()), { signals: this.#signals })
       }
     }
   }
 
-  /** @param {Error} err of an outage that has outlasted the client timeout */
-  #onDegraded(err) {
-    const { name, path, onOutage } = this.#target
-    const { compat } = this.#context
-    if (compat.applies('wait-timeout', path)) throw err
-    this.#report ??= onOutage ?? this.#context.outageReporter(
-      `the wait for ${inspect(name)}`, compat.hint('wait-timeout', path))
-    this.#report(err)
+  /**
+   * Waits for cleanup, which continues in the background once the call's time has ended.
+   * @param {Promise<unknown>} work
+   */
+  #withinLimit(work) {
+    return waitAtMost(this.#target.policy.deadline - monotonic(), { work })
   }
 
   /** @param {any} document */
@@ -146,7 +149,8 @@ class Acquisition {
     const signals = this.#signals
     const params = { ...target.params, ...this.#terms.params, wait: formatDuration(wait) }
     const headers = idempotencyKey()
-    const attempts = { sent: false, uncertain: false }
+    /** @type {import('./transport.cjs').Attempts} */
+    const attempts = {}
     const retryInterval = Math.max(target.ttl / 3, minAttemptTimeout)
     try {
       const response = await context.transport.request('POST', target.path, {
@@ -155,24 +159,38 @@ class Acquisition {
         attemptTimeout: wait ? Math.min(retryInterval, context.transport.timeout) : undefined,
         onlyIn: this.#waitedIn,
         onQueued: cluster => { this.#waitedIn = cluster },
-        onOutage: target.onOutage,
-        onDegraded: err => this.#onDegraded(err),
+        policy: target.policy,
         matches: document => this.#matches(document),
       })
       return { response, spentKey: response.retried ? undefined : headers['Idempotency-Key'] }
     } catch (err) {
       const aborted = signals.some(signal => signal.aborted)
-      if (!attempts.uncertain && !(attempts.sent && (aborted || isRetryable(err)))) throw err
+      const mayHold = attempts.uncertain || attempts.sent && (aborted || isTemporary(err))
+      let withdrawn = false
       // Nodes before 0.4.0 would reject a cancellation with by_time.
       const cancellation =
         { params: { ...params, by_time: undefined }, headers, onlyIn: this.#waitedIn }
-      const cancelled = context.track(
-        sleep(inFlightDelay).then(() => context.release(target, cancellation)))
-      if (err !== waitOverdue) throw err
-      const failure = await untilAborted(cancelled, signals)
-      if (failure && !(failure instanceof LockLost)) throw failure
-      return this.#request(0) // the lock may be free, and only the node gone
+      const withdrawal = mayHold ? this.#withdraw(cancellation) : Promise.resolve(false)
+      if (!attempts.overdue) throw err
+      // A retry that began a new wait is as silent as a frozen node. Only a healthy cluster
+      // responds to the withdrawal in the time that is left.
+      const work = withdrawal.then(result => { withdrawn = result })
+      const timeLeft = Math.min(target.policy.deadline - monotonic(), context.transport.timeout)
+      await waitAtMost(timeLeft, { work, signals })
+      if (!withdrawn && monotonic() >= this.#terms.deadline) throw err
+      throw new WaitTimeout(`timed out waiting for ${inspect(target.name)}`,
+        { code: 'WAIT_TIMEOUT' })
     }
+  }
+
+  /**
+   * @param {import('./transport.cjs').Request} cancellation
+   * @returns {Promise<boolean>} whether the cluster has responded; never rejects
+   */
+  #withdraw(cancellation) {
+    const context = this.#context
+    const released = sleep(inFlightDelay).then(() => context.release(this.#target, cancellation))
+    return context.track(released).then(err => !err || classify(err) === 'lost')
   }
 
   /**
@@ -184,7 +202,8 @@ class Acquisition {
     hold.reacquiredAtExit = this.#reacquiredAtExit
     try {
       const expiredJob = this.#target.key !== undefined && !milliseconds(grant.value.expires_in)
-      const held = !expiredJob && await hold.start(grant, this.#signals)
+      const renewal = { signals: this.#signals, policy: this.#target.policy }
+      const held = !expiredJob && await hold.start(grant, renewal)
       throwIfAborted(this.#signals)
       if (held && hold.remaining()) {
         this.#context.add(hold)
@@ -192,31 +211,12 @@ class Acquisition {
       }
     } catch (err) {
       if (err !== hold.ended) {
-        await hold.release()
+        await this.#withinLimit(hold.release())
         throw err
       }
     }
-    await hold.release()
+    await this.#withinLimit(hold.release())
     return undefined
-  }
-}
-
-/**
- * @template T @param {Promise<T>} promise @param {AbortSignal[]} signals
- * @returns {Promise<T | undefined>} rejects as soon as a signal is aborted
- */
-async function untilAborted(promise, signals) {
-  throwIfAborted(signals)
-  let wake = () => {}
-  /** @type {Promise<undefined>} */
-  const aborted = new Promise(resolve => { wake = () => resolve(undefined) })
-  for (const signal of signals) signal.addEventListener('abort', wake)
-  try {
-    const result = await Promise.race([promise, aborted])
-    throwIfAborted(signals)
-    return result
-  } finally {
-    for (const signal of signals) signal.removeEventListener('abort', wake)
   }
 }
 
@@ -229,4 +229,4 @@ async function acquireHold(context, target, terms) {
   return /** @type {Hold} */ ((await acquire(context, target, terms)).hold)
 }
 
-module.exports = { acquire, acquireHold, parseTerms, untilAborted }
+module.exports = { acquire, acquireHold, parseTerms, policyOf }

@@ -5,6 +5,8 @@
 const { util: { inspect } } = require('./builtins.cjs').builtins
 
 const defaultAddress = 'http://127.0.0.1:8411'
+// A proxy's path prefix ends with a slash, which that of the shipped proxy files may omit.
+const proxyPrefix = /\/(coordd)?$/
 
 /**
  * @param {string} kind with its article, such as 'a lock'
@@ -61,9 +63,8 @@ function checkFunction(method, value) {
 function parseAddress(address) {
   try {
     const url = new URL(String(address).trim())
-    if (/^https?:$/.test(url.protocol) && url.pathname === '/' && !url.search && !url.hash) {
-      return url
-    }
+    const validPath = proxyPrefix.test(url.pathname) && !url.pathname.includes('/api/v1/')
+    if (/^https?:$/.test(url.protocol) && validPath && !url.search && !url.hash) return url
   } catch {
     // Reported below.
   }

@@ -23,8 +23,12 @@ class Attempt {
   interruptions = 0
   /** The request may be waiting in a queue, so a healthy node is silent too. */
   queued = false
+  /** The request may stay silent for hours, as that of a standby does. */
+  idle = false
   /** A late duplicate of the request is harmless. */
   repeatable = true
+  /** @type {import('./connection.cjs').Connection | undefined} */
+  connection
   /** Set by the code that performs the I/O. */
   onInterrupt = () => {}
 

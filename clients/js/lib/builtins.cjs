@@ -5,6 +5,7 @@
 /**
  * @typedef {object} Builtins
  * @property {typeof import('node:crypto')} crypto
+ * @property {typeof import('node:dns')} dns
  * @property {typeof import('node:events')} events
  * @property {typeof import('node:fs')} fs
  * @property {typeof import('node:net')} net

@@ -2,7 +2,7 @@
 
 'use strict'
 
-const { acquireHold, parseTerms } = require('./acquire.cjs')
+const { acquireHold, parseTerms, policyOf } = require('./acquire.cjs')
 const {
   checkCount, checkFunction, checkOptions, checkSignal, encodeName, rejectUnknown,
 } = require('./arguments.cjs')
@@ -70,7 +70,14 @@ class Client {
     const context = this.#context
     const terms = parseTerms(context, options)
     const path = `/locks/${encodeName('a lock', name)}`
-    return acquireHold(context, { name, path, mode, params }, terms).catch(context.fail)
+    const policy = policyOf(context, terms, {
+      activity: 'the wait for',
+      name,
+      hint: context.compat.hint('wait-timeout', path),
+      // Without a reachable node, the address may be wrong.
+      needs: context.compat.applies('wait-timeout', path) ? 'leader' : 'node',
+    })
+    return acquireHold(context, { name, path, mode, params, policy }, terms).catch(context.fail)
   }
 
   /** @param {string} name @param {LockOptions} [options] */

@@ -2,7 +2,7 @@
 
 'use strict'
 
-const { net, tls } = require('./builtins.cjs').builtins
+const { dns, net, tls } = require('./builtins.cjs').builtins
 const { monotonic } = require('./clock.cjs')
 const { ResponseParser } = require('./response.cjs')
 
@@ -19,6 +19,8 @@ class Connection {
   response = new ResponseParser(false)
   /** @type {Error | undefined} why the connection has ended */
   error
+  /** The address of the host's name that the connection uses; empty if the host is an address. */
+  address = ''
   /** Why the connection presents an earlier client certificate. */
   certificateProblem = ''
   /** @type {object | undefined} the Cluster with which a lookup has compared the node */
@@ -28,9 +30,16 @@ class Connection {
   /** Called when `ready`, `response` or `error` has changed. */
   onChange = () => {}
 
-  /** @param {import('node:net').Socket} socket @param {'connect' | 'secureConnect'} readyEvent */
-  constructor(socket, readyEvent) {
+  /**
+   * @param {(connection: Connection) => import('node:net').Socket} connect
+   * @param {'connect' | 'secureConnect'} readyEvent
+   */
+  constructor(connect, readyEvent) {
+    const socket = connect(this)
     this.socket = socket
+    socket.on('connect', () => { // Node skips the addresses that accept no connection
+      this.address &&= socket.remoteAddress ?? this.address
+    })
     socket.on(readyEvent, () => {
       socket.setNoDelay(true)
       socket.setKeepAlive(true, keepAliveDelay)
@@ -87,6 +96,9 @@ class Pool {
   /** @type {Connection[]} the latest is last */
   #idle = []
   #released = 0
+  /** @type {string[]} the addresses of the host's name that have failed; the latest is last */
+  #failed = []
+  failures = 0
 
   /**
    * @param {URL} url @param {string | Buffer | undefined} ca
@@ -107,33 +119,46 @@ class Pool {
   acquire() {
     const idle = this.#idle.pop()
     if (idle) return idle
-    const connection = this.#secure
-      ? this.#connectTLS()
-      : new Connection(net.connect({ host: this.#host, port: this.#port }), 'connect')
+    const readyEvent = this.#secure ? 'secureConnect' : 'connect'
+    const connection = new Connection(created => this.#connect(created), readyEvent)
     this.#open.add(connection)
     connection.socket.on('close', () => this.#open.delete(connection))
     return connection
   }
 
-  #connectTLS() {
-    const target = {
-      host: this.#host,
-      port: this.#port,
-      servername: net.isIP(this.#host) ? undefined : this.#host,
-    }
+  /** @param {Connection} connection */
+  #connect(connection) {
+    /** @type {(host: string, options: object, callback: Function) => void} */
+    const lookup = (_host, options, callback) => this.#resolve(connection, options, callback)
+    const target = { host: this.#host, port: this.#port, lookup }
+    if (!this.#secure) return net.connect(target)
+    const servername = net.isIP(this.#host) ? undefined : this.#host
     if (this.#certificate) { // a resumed session would keep its original certificate
       const { context, problem } = this.#certificate.reload()
-      const socket = tls.connect({ ...target, secureContext: context })
-      const connection = new Connection(socket, 'secureConnect')
       connection.certificateProblem = problem
-      return connection
+      return tls.connect({ ...target, servername, secureContext: context })
     }
     this.#secureContext ??= tls.createSecureContext({ ca: this.#ca })
-    const socket =
-      tls.connect({ ...target, secureContext: this.#secureContext, session: this.#session })
+    const socket = tls.connect(
+      { ...target, servername, secureContext: this.#secureContext, session: this.#session })
     socket.on('session', session => { this.#session = session })
     socket.on('error', () => { this.#session = undefined })
-    return new Connection(socket, 'secureConnect')
+    return socket
+  }
+
+  /**
+   * Resolves the host's name, and puts failed addresses last, because a frozen node still accepts.
+   * @param {Connection} connection @param {{ all?: boolean }} options @param {Function} callback
+   */
+  #resolve(connection, options, callback) {
+    dns.lookup(this.#host, { ...options, all: true }, (err, found) => {
+      if (err) return callback(err)
+      this.#failed = this.#failed.filter(failed => found.some(({ address }) => address === failed))
+      found.sort((a, b) => this.#failed.indexOf(a.address) - this.#failed.indexOf(b.address))
+      const [{ address, family }] = found
+      connection.address = address
+      return options.all ? callback(null, found) : callback(null, address, family)
+    })
   }
 
   /**
@@ -155,7 +180,13 @@ class Pool {
     this.#released = monotonic()
   }
 
-  closeIdle() {
+  /**
+   * Makes the next request use a new connection, to the name's next address.
+   * @param {Connection} failed
+   */
+  avoid({ address }) {
+    this.failures++
+    this.#failed = [...this.#failed.filter(other => other !== address), address]
     for (const connection of this.#idle.splice(0)) connection.close()
   }
 

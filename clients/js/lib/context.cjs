@@ -5,7 +5,7 @@
 const { events } = require('./builtins.cjs').builtins
 const { clearTimeout, setTimeout, sleep } = require('./clock.cjs')
 const { Compat } = require('./compat.cjs')
-const { CoorddError, isRetryable, warn } = require('./errors.cjs')
+const { CoorddError, isTemporary } = require('./errors.cjs')
 const { closeOnSignals, unwatchExit, watchExit } = require('./lifecycle.cjs')
 const { detectSignals, tolerateUncaught } = require('./shutdown.cjs')
 
@@ -73,19 +73,6 @@ class Context {
     throw err
   }
 
-  /**
-   * @param {string} subject @param {string} hint
-   * @returns {(err: Error) => void} warns of the first outage only
-   */
-  outageReporter(subject, hint = '') {
-    let reported = false
-    return err => {
-      if (reported) return
-      warn('COORDD_OUTAGE', `${subject} was interrupted; retrying: ${err.message}${hint}`)
-      reported = true
-    }
-  }
-
   /** @template T @param {Promise<T>} work that `close` waits for @returns {Promise<T>} */
   track(work) {
     const forget = () => { this.#pending.delete(settled) }
@@ -104,7 +91,7 @@ class Context {
   release({ name, path, ttl }, request) {
     request = { ...request, matches: document => document.name === name && document.state }
     return this.track(this.transport.request('DELETE', path, request).then(() => undefined, err => {
-      if (isRetryable(err)) {
+      if (isTemporary(err)) {
         const retry = { ...request, timeout: ttl, background: true }
         this.track(this.transport.request('DELETE', path, retry))
       }

@@ -2,14 +2,16 @@
 
 'use strict'
 
-const { acquireHold, parseTerms } = require('./acquire.cjs')
+const { acquireHold, parseTerms, policyOf } = require('./acquire.cjs')
 const {
   checkFunction, checkOptions, checkSignal, encodeName, rejectUnknown,
 } = require('./arguments.cjs')
 const { util: { inspect, types } } = require('./builtins.cjs').builtins
-const { causedBy, hasCode, warn } = require('./errors.cjs')
+const { monotonic } = require('./clock.cjs')
+const { causedBy, classify, hasCode, isTemporary, warn } = require('./errors.cjs')
 const { Lock, runBlock } = require('./lock.cjs')
 const { observe, readLeader } = require('./observer.cjs')
+const { CallPolicy, WaitPolicy, warnOfRetry } = require('./policy.cjs')
 const { textOf } = require('./results.cjs')
 
 /** @typedef {import('./context.cjs').Context} Context */
@@ -28,7 +30,7 @@ class Leadership extends Lock {
   #context
   #hold
   #value
-  /** @type {Promise<unknown>} */
+  /** @type {Promise<unknown>} resolves to its error */
   #lastProclaim = Promise.resolve()
 
   /** @param {Context} context @param {import('./hold.cjs').Hold} hold @param {Buffer} value */
@@ -45,14 +47,16 @@ class Leadership extends Lock {
   /** @param {Value} value */
   async proclaim(value) {
     const bytes = bytesOf(value)
+    const policy = new CallPolicy(monotonic() + this.#context.transport.timeout)
     // One at a time, so that the value of the last call wins.
-    const proclaimed = this.#lastProclaim.then(async () => {
+    const proclaimed = this.#lastProclaim.then(async failure => {
+      if (isTemporary(failure) && monotonic() >= policy.deadline) throw failure
       const params = { value: bytes.toString('base64') }
       // A late duplicate would overwrite a newer value.
-      await this.#hold.renew({ params, signals: [this.signal], repeatable: false })
+      await this.#hold.renew({ params, policy, signals: [this.signal], repeatable: false })
       this.#value = bytes
     })
-    this.#lastProclaim = proclaimed.catch(() => {})
+    this.#lastProclaim = proclaimed.catch(err => err)
     await proclaimed.catch(err => {
       if (err === this.#hold.ended) this.#hold.reported = true
       return this.#context.fail(err)
@@ -75,14 +79,18 @@ class Election {
     this.name = name
   }
 
-  /** @param {Buffer} value @param {import('./acquire.cjs').Terms} terms */
-  #acquire(value, terms) {
+  /**
+   * @param {Buffer} value @param {import('./acquire.cjs').Terms} terms
+   * @param {{ loop: true, started: boolean }} [round] of `run`
+   */
+  #acquire(value, terms, round) {
+    const traits = { activity: 'the campaign for', name: this.name, ...round }
     return acquireHold(this.#context, {
       name: this.name,
       path: this.#path,
       mode: 'EXCLUSIVE',
       params: { value: value.toString('base64') },
-      onOutage: this.#context.outageReporter(`the campaign for ${inspect(this.name)}`),
+      policy: policyOf(this.#context, terms, traits),
     }, terms).catch(this.#context.fail)
   }
 
@@ -95,7 +103,7 @@ class Election {
 
   async leader() {
     const context = this.#context
-    return (await readLeader(context, this.#path, context.signals()).catch(context.fail)).leader
+    return (await readLeader(context, this.#path, {}).catch(context.fail)).leader
   }
 
   /** @param {{ signal?: AbortSignal }} [options] */
@@ -104,8 +112,10 @@ class Election {
     const { signal, ...rest } = options
     rejectUnknown(rest)
     checkSignal(signal)
-    const onOutage = this.#context.outageReporter(`the observation of ${inspect(this.name)}`)
-    return observe(this.#context, this.#path, this.#context.signals(signal), onOutage)
+    const context = this.#context
+    const traits = { activity: 'the observation of', name: this.name, loop: true }
+    const policy = new WaitPolicy(context.transport, Infinity, traits)
+    return observe(context, this.#path, context.signals(signal), policy)
   }
 
   /**
@@ -118,11 +128,11 @@ class Election {
   async run(value, fn, options) {
     const bytes = bytesOf(value)
     checkFunction('run', fn)
-    for (;;) {
+    for (let started = false; ; started = true) {
       const terms = parseTerms(this.#context, options)
       const cluster = this.#context.transport.binding.current
-      const hold = await this.#acquire(bytes, terms).catch(err => {
-        if (!cluster.successor || !hasCode(err, 'WRONG_CLUSTER')) throw err
+      const hold = await this.#acquire(bytes, terms, { loop: true, started }).catch(err => {
+        if (!cluster.successor || classify(err) !== 'other_cluster') throw err
       })
       if (!hold) continue // a new campaign begins in the new cluster
       const leadership = new Leadership(this.#context, hold, bytes)
@@ -142,6 +152,9 @@ class Election {
         if (!causedBy(err, hold.ended)) {
           warn('COORDD_LEADER_ERROR', `the leader function of ${inspect(this.name)} failed ` +
             `after the leadership was lost; campaigning again: ${inspect(err)}`)
+        }
+        if (hold.ended && !stop?.aborted && !hasCode(hold.ended.cause, 'CLOSED')) {
+          warnOfRetry(`the leadership of ${inspect(this.name)}`, hold.ended)
         }
       }
     }

@@ -2,11 +2,12 @@
 
 'use strict'
 
+const { throwIfAborted } = require('./abort.cjs')
 const { util: { inspect } } = require('./builtins.cjs').builtins
 const { clearTimeout, monotonic, pendingIO, setTimeout } = require('./clock.cjs')
 const { OtherCluster, clusterInBody } = require('./cluster.cjs')
 const { Pool } = require('./connection.cjs')
-const { CoorddError, NoLeader, responseError } = require('./errors.cjs')
+const { CoorddError, NoLeader, hasClass, responseError } = require('./errors.cjs')
 const { decodeUTF8 } = require('./response.cjs')
 
 /**
@@ -44,10 +45,18 @@ const attemptTimedOut = new Error('request timed out')
 /** Statuses of a proxy that has no healthy node, or no capacity, at the moment. */
 const transientStatuses = [408, 429, 500, 502, 503, 504]
 
-/** @param {AbortSignal[]} signals */
-function throwIfAborted(signals) {
-  for (const signal of signals) if (signal.aborted) throw signal.reason
-}
+/** A wrong CA, or another protocol than TLS or HTTP. */
+const wrongProtocol = /CERT|SIGNATURE|EPROTO|WRONG_VERSION|PACKET_LENGTH|_ALERT_|NOT_HTTP/
+
+/**
+ * The errors that suggest that an address does not lead to coordd. A mismatch is a JSON document
+ * that could be a node's response to another request.
+ * @type {WeakMap<Error, 'foreign' | 'mismatch'>}
+ */
+const wrongServices = new WeakMap()
+
+/** @param {CoorddError} err of an attempt */
+const wrongService = err => wrongServices.get(err)
 
 /** @param {string} text @returns {any} undefined if the text is not JSON */
 function parseJSON(text) {
@@ -75,6 +84,7 @@ class Latency {
 
 class Endpoint {
   #host
+  #prefix
   #pool
   #sender
   /** @type {boolean | undefined} the node ignores Coordd-Cluster; undefined until it responds */
@@ -96,6 +106,7 @@ class Endpoint {
       throw new TypeError(`invalid address ${url.origin}: must begin with https:// if cert is set`)
     }
     this.#host = url.host
+    this.#prefix = url.pathname.replace(/\/$/, '')
     this.#pool = new Pool(url, ca, certificate)
   }
 
@@ -114,19 +125,36 @@ class Endpoint {
    * @param {Message} message @param {Timeouts} timeouts @param {Attempt} attempt
    * @returns {Promise<any>}
    */
-  async send(message, timeouts, attempt) {
+  send(message, timeouts, attempt) {
+    return this.#send(message, timeouts, attempt).catch(err => {
+      // The idle connections may lead to the same node, or have the same expired certificate.
+      if (hasClass(err, 'outage', 'login')) this.avoid(attempt)
+      throw err
+    })
+  }
+
+  /** @param {Attempt} attempt that has failed or is late */
+  avoid({ connection }) {
+    if (connection) this.#pool.avoid(connection)
+  }
+
+  /** @param {Message} message @param {Timeouts} timeouts @param {Attempt} attempt */
+  async #send(message, timeouts, attempt) {
     const { method, matches, signals } = message
     const cluster = attempt.cluster ??= this.#sender.binding.current
     // A request on a closed connection would seem to have reached the node.
     if (this.#pool.mayBeStale) await pendingIO()
     throwIfAborted(signals)
+    const { failures } = this.#pool
     let connection = this.#pool.acquire()
+    attempt.connection = connection
     const unchecked = this.#needsLookup ?? Boolean(cluster.id)
     if (unchecked && connection.lookedUp !== cluster && message.path !== probePath) {
       await this.#lookUp(connection, cluster, message, timeouts, attempt)
       if (connection.response.done && !connection.reusable) {
         connection.close()
         connection = this.#pool.acquire()
+        attempt.connection = connection
       }
     }
     if (!connection.error) {
@@ -135,31 +163,27 @@ class Endpoint {
     }
     if (isStream(message, connection)) return connection
     const { error, certificateProblem, response } = connection
-    const { status, body, done, reusable } = response
+    const { status, body, done } = response
     if (error && !done) {
       attempt.confirmed ||= attempt.sent && connection.servedBy === cluster
       throwIfAborted(signals)
-      // After a suspend or a failover, the other idle connections are probably dead too.
-      this.closeIdleConnections()
-      const reason = error.message || Reflect.get(error, 'code')
-      throw new NoLeader(`no response from ${this.origin}: ${reason}`,
-        { code: 'TIMEOUT', retryable: true, cause: error })
+      throw this.#noResponse(error)
     }
     const text = decodeUTF8(body)
     const document = body ? parseJSON(text) : undefined
     await this.#checkResponse(connection, cluster, document, message, timeouts, attempt)
+    // A node that has just failed another request still responds to a probe.
+    if (method === 'HEAD' && failures !== this.#pool.failures) connection.close()
     this.#pool.release(connection)
     if (method === 'HEAD') return status
     if (status === 200 && document && matches?.(document)) return document
-    // The idle connections may have the same expired certificate.
-    if ((status === 401 || status === 503) && !reusable) this.closeIdleConnections()
     throwIfAborted(signals)
     if (status === 401 && certificateProblem) { // a retry may find the rotation complete
       throw new NoLeader(
         `${this.origin} rejected the previous client certificate: ${certificateProblem}`,
         { code: 'TIMEOUT', retryable: true })
     }
-    throw responseError(document?.error) ?? this.#unexpected(status, text)
+    throw responseError(document?.error, status) ?? this.#unexpected(status, text, document)
   }
 
   /**
@@ -249,7 +273,8 @@ class Endpoint {
     const { method, path, body = '', signals, background } = message
     const headers = message.headers + header
     const length = body && `Content-Length: ${Buffer.byteLength(body)}\r\n`
-    const head = `${method} ${path} HTTP/1.1\r\nHost: ${this.#host}\r\n${headers}${length}\r\n`
+    const head = `${method} ${this.#prefix}${path} HTTP/1.1\r\n` +
+      `Host: ${this.#host}\r\n${headers}${length}\r\n`
     const deadline = monotonic() + timeouts.response
     const expire = () => connection.close(attemptTimedOut)
     const abort = () => connection.close()
@@ -286,18 +311,29 @@ class Endpoint {
     })
   }
 
-  /** @param {number} status @param {string} text */
-  #unexpected(status, text) {
+  /** @param {number} status @param {string} text @param {unknown} document */
+  #unexpected(status, text, document) {
+    const mismatch = status === 200 && document !== undefined
     const excerpt = text.replace(/("(?:token|secret)"\s*:\s*")[^"]*/g, '$1***').slice(0, 100)
-    const problem = status === 200 ? 'does not match the request' : 'is not from coordd'
-    return new CoorddError(
+    const problem = mismatch ? 'does not match the request' : 'is not from coordd'
+    const err = new CoorddError(
       `the response of ${this.origin} ${problem}: status ${status}, ${inspect(excerpt)}`,
-      { code: 'NOT_COORDD', retryable: transientStatuses.includes(status) })
+      { code: 'NOT_COORDD', retryable: true })
+    if (!transientStatuses.includes(status)) wrongServices.set(err, mismatch ? 'mismatch' : 'foreign')
+    return err
   }
 
-  closeIdleConnections() { this.#pool.closeIdle() }
+  /** @param {Error & { code?: string, errors?: Error[] }} cause */
+  #noResponse(cause) {
+    // Node reports the addresses of a name in one error without a message.
+    const reason = cause.errors?.map(({ message }) => message).join(', ') ?? cause.message
+    const err = new NoLeader(`no response from ${this.origin}: ${reason || cause.code}`,
+      { code: 'TIMEOUT', retryable: true, cause })
+    if (wrongProtocol.test(cause.code ?? '')) wrongServices.set(err, 'foreign')
+    return err
+  }
 
   close() { this.#pool.close() }
 }
 
-module.exports = { Endpoint, Latency, attemptTimedOut, parseJSON, throwIfAborted }
+module.exports = { Endpoint, Latency, attemptTimedOut, parseJSON, wrongService }

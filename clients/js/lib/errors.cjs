@@ -39,25 +39,65 @@ const classByCode = new Map([
   ['TIMEOUT', NoLeader],
 ])
 
+/** @type {WeakSet<object>} the errors with HTTP status 401, which no public field shows */
+const rejectedLogins = new WeakSet()
+
 /**
  * Converts the `error` member of a response.
- * @param {any} error
+ * @param {any} error @param {number} [status] of the response
  * @returns {CoorddError | undefined} undefined if the value is not an error of coordd
  */
-function responseError(error) {
+function responseError(error, status) {
   const { code, message, details, retryable } = error ?? {}
   if (typeof code !== 'string' || typeof retryable !== 'boolean') return undefined
   const ErrorClass = classByCode.get(code) ?? CoorddError
   // Every request of this client is safe to retry, even if its outcome is unknown.
   const fields = { code, details, retryable: retryable || code === 'OUTCOME_UNKNOWN' }
-  return new ErrorClass(message, fields)
+  const err = new ErrorClass(message, fields)
+  if (status === 401) rejectedLogins.add(err)
+  return err
 }
+
+/**
+ * Returns the class of an error, which alone decides how calls, waits and loops react.
+ * @param {unknown} err
+ * @returns {'outage' | 'busy' | 'throttled' | 'quota' | 'login' | 'lost' | 'other_cluster'
+ *   | 'final'}
+ */
+function classify(err) {
+  if (!(err instanceof CoorddError)) return 'final'
+  switch (err.code) {
+  case 'BUSY':
+  case 'WINDOW_FULL':
+  case 'CHANGE_IN_PROGRESS':
+    return err.details?.reason === 'rate_limit' ? 'throttled' : 'busy'
+  case 'QUOTA':
+    return 'quota'
+  case 'DENIED':
+    return rejectedLogins.has(err) ? 'login' : 'final'
+  case 'NOT_HELD':
+  case 'SESSION_EXPIRED':
+  case 'SESSION_UNKNOWN':
+  case 'LEASE_LOST':
+    return 'lost'
+  case 'WRONG_CLUSTER':
+    return 'other_cluster'
+  default:
+    return err.retryable ? 'outage' : 'final'
+  }
+}
+
+/** @param {unknown} err @param {...ReturnType<typeof classify>} classes */
+const hasClass = (err, ...classes) => classes.includes(classify(err))
+
+/**
+ * Reports whether the same request may succeed without a change by its caller or an operator.
+ * @param {unknown} err
+ */
+const isTemporary = err => hasClass(err, 'outage', 'busy', 'throttled')
 
 /** @param {unknown} err @param {...string} codes */
 const hasCode = (err, ...codes) => err instanceof CoorddError && codes.includes(err.code)
-
-/** @param {unknown} err */
-const isRetryable = err => err instanceof CoorddError && err.retryable
 
 /** @param {any} err @returns {any[]} the error and its chain of causes */
 function causesOf(err) {
@@ -79,5 +119,5 @@ function warn(code, message) {
 
 module.exports = {
   CoorddError, Locked, WaitTimeout, LockLost, Denied, NoLeader,
-  causedBy, causesOf, hasCode, isRetryable, nameErrors, responseError, warn,
+  causedBy, causesOf, classify, hasClass, hasCode, isTemporary, nameErrors, responseError, warn,
 }

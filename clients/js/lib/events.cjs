@@ -2,9 +2,9 @@
 
 'use strict'
 
-const { untilAborted } = require('./acquire.cjs')
+const { waitAtMost } = require('./abort.cjs')
 const { Attempt } = require('./attempt.cjs')
-const { clearTimeout, monotonic, setTimeout } = require('./clock.cjs')
+const { monotonic } = require('./clock.cjs')
 const { parseJSON } = require('./endpoint.cjs')
 const { decodeUTF8 } = require('./response.cjs')
 
@@ -70,14 +70,14 @@ class EventStream {
     if (!this.#events.length && !this.#ended) {
       /** @type {Promise<void>} */
       const woken = new Promise(resolve => { this.#wake = resolve })
-      const timer = setTimeout(this.#wake, timeout)
       const attempt = new Attempt(this.#monitor.watch)
-      attempt.sent = attempt.queued = true
+      attempt.sent = true
+      attempt.queued = true
+      attempt.idle = true
       attempt.onInterrupt = () => this.close()
       try {
-        await untilAborted(woken, signals)
+        await waitAtMost(timeout, { work: woken, signals })
       } finally {
-        clearTimeout(timer)
         attempt.end()
       }
     }

@@ -2,15 +2,17 @@
 
 'use strict'
 
+const { waitAtMost } = require('./abort.cjs')
 const { events, util: { inspect } } = require('./builtins.cjs').builtins
 const { clearTimeout, now, setTimeout } = require('./clock.cjs')
 const { milliseconds } = require('./duration.cjs')
-const { LockLost, hasCode, isRetryable, warn } = require('./errors.cjs')
+const { LockLost, hasClass, hasCode, isTemporary, warn } = require('./errors.cjs')
 const { Lease, elapsed } = require('./lease.cjs')
 
 /** @typedef {import('./transport.cjs').Request} Request */
 /** @typedef {import('./transport.cjs').Response} Response */
 
+const cleanupWait = 1500 // for the release after a job's result has used up its timeout
 const native = Object.getOwnPropertyDescriptors(AbortSignal.prototype)
 
 /**
@@ -117,14 +119,14 @@ class Hold {
 
   /**
    * Starts the renewals.
-   * @param {Response} grant @param {AbortSignal[]} signals
+   * @param {Response} grant @param {Request} request for a first renewal
    * @returns {Promise<boolean>} whether the lock is held
    */
-  async start({ sent, received }, signals) {
+  async start({ sent, received }, request) {
     // The lease counts from the request, so a wait has used up part of it.
     if (elapsed(sent, received) >= this.#length / 10) {
       this.#lease = new Lease()
-      await this.renew({ signals })
+      await this.renew(request)
     }
     this.#watch()
     return this.remaining() > 0
@@ -147,7 +149,7 @@ class Hold {
         matches: document => document.fence === fence && milliseconds(document.expires_in) >= 0,
       }))
     } catch (err) {
-      if (!hasCode(err, 'NOT_HELD', 'WRONG_CLUSTER')) throw err
+      if (!hasClass(err, 'lost', 'other_cluster')) throw err
       this.lose(err)
       throw this.ended
     }
@@ -262,7 +264,7 @@ class Hold {
       })
     } catch (err) {
       // Nodes before 0.4.0 lack the route. A plain release also counts as a failure.
-      const background = isRetryable(err) // an outage has used up the caller's timeout
+      const background = isTemporary(err) // an outage has used up the caller's timeout
       const released = this.#context.release(this.#target, { ...this.#identity, background })
       if (!background) await released
     }
@@ -270,8 +272,8 @@ class Hold {
 
   async #sendRelease() {
     const err = await this.#context.release(this.#target, this.#identity)
-    if (!(err instanceof Error) || isRetryable(err) || hasCode(err, 'CLOSED') || this.lost) return
-    if (!hasCode(err, 'NOT_HELD', 'WRONG_CLUSTER')) {
+    if (!(err instanceof Error) || isTemporary(err) || hasCode(err, 'CLOSED') || this.lost) return
+    if (!hasClass(err, 'lost', 'other_cluster')) {
       warn('COORDD_RELEASE', `cannot release the lock ${inspect(this.name)}, which expires ` +
         `within ${this.#target.ttl / 1000} s: ${err.message}`)
     } else if (this.#lease.left(now())) { // otherwise the lock may have expired after the work
@@ -296,7 +298,10 @@ class Hold {
     // Deferred, so that the holder is notified first and a listener's release() finds #released.
     const response = Promise.resolve().then(() =>
       transport.request('POST', path, { ...request, ...this.#identity, timeout }))
-    this.#released = this.#context.track(response.then(() => {}, () => this.#sendRelease()))
+    this.#released = this.#context.track(response.then(() => {}, err => {
+      const work = this.#sendRelease()
+      return isTemporary(err) ? waitAtMost(cleanupWait, { work }) : work
+    }))
     this.#endAsReleased()
     return response
   }

@@ -6,7 +6,8 @@ const { checkCount } = require('./arguments.cjs')
 const { crypto, util: { inspect } } = require('./builtins.cjs').builtins
 const { monotonic } = require('./clock.cjs')
 const { formatDuration } = require('./duration.cjs')
-const { CoorddError, hasCode } = require('./errors.cjs')
+const { CoorddError, classify, hasCode } = require('./errors.cjs')
+const { CallPolicy } = require('./policy.cjs')
 const { isInteger } = require('./results.cjs')
 const { idempotencyKey, maxTimeout } = require('./transport.cjs')
 
@@ -16,8 +17,6 @@ const { idempotencyKey, maxTimeout } = require('./transport.cjs')
 
 const maxBatch = 1000
 const sessionUse = 60_000 // how long one session serves the requests of a sequence
-// DENIED: another client has the session's ID, in a new cluster that its node did not report.
-const sessionGone = ['SESSION_EXPIRED', 'SESSION_UNKNOWN', 'DENIED']
 const maxNewDomain = 32767 // only a restore or a recovery gives a cluster a higher ID domain
 
 // The remedies for a sequence that would repeat numbers.
@@ -33,23 +32,26 @@ class Source {
   #binding
   #cluster // of the items that are ready
   #draw
+  #timeout
   #drawing = false
   /** @type {T[]} */
   #ready = []
-  /** @type {{ resolve: (item: T) => void, reject: (reason: unknown) => void }[]} */
+  /** @type {{ resolve: (item: T) => void, reject: (reason: unknown) => void, began: number }[]} */
   #waiting = []
 
-  /** @param {Context} context @param {(needed: number) => Promise<T[]>} draw */
+  /** @param {Context} context @param {(needed: number, policy: CallPolicy) => Promise<T[]>} draw */
   constructor(context, draw) {
     this.#binding = context.transport.binding
     this.#cluster = this.#binding.current
-    this.#draw = (/** @type {number} */ needed) => draw(needed).catch(context.fail)
+    this.#timeout = context.transport.timeout
+    /** @type {typeof draw} */
+    this.#draw = (needed, policy) => draw(needed, policy).catch(context.fail)
   }
 
   /** @returns {Promise<T>} */
   next() {
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ resolve, reject })
+      this.#waiting.push({ resolve, reject, began: monotonic() })
       if (!this.#drawing) this.#serve()
     })
   }
@@ -62,7 +64,8 @@ class Source {
         if (!this.#ready.length || this.#cluster.successor) {
           this.#ready = []
           this.#cluster = this.#binding.current
-          this.#ready = await this.#draw(Math.min(this.#waiting.length, maxBatch))
+          const policy = new CallPolicy(this.#waiting[0].began + this.#timeout)
+          this.#ready = await this.#draw(Math.min(this.#waiting.length, maxBatch), policy)
         }
         const items = this.#ready.splice(0, this.#waiting.length)
         this.#waiting.splice(0, items.length).forEach(({ resolve }, i) => resolve(items[i]))
@@ -78,12 +81,13 @@ class Source {
  * Draws exactly `count` IDs, so that none is cached with an old timestamp. The request needs no
  * idempotency key: an ID in a lost response is merely unused.
  * @param {Context} context @param {{ format: string, count: number, pool?: string }} params
- * @param {(id: any) => boolean} isValid
+ * @param {(id: any) => boolean} isValid @param {CallPolicy} policy
  * @returns {Promise<string[]>}
  */
-async function drawIDs(context, params, isValid) {
+async function drawIDs(context, params, isValid, policy) {
   const { value } = await context.request('POST', '/ids', {
     params,
+    policy,
     matches: ({ ids }) => Array.isArray(ids) && ids.length === params.count && ids.every(isValid),
   })
   return value.ids
@@ -94,7 +98,8 @@ function uuidSource(context, format) {
   /** @param {unknown} id */
   const isValid = id =>
     typeof id === 'string' && id.length === 36 && (id[14] === '7') === (format === 'uuid7')
-  return new Source(context, count => drawIDs(context, { format, count }, isValid))
+  return new Source(context, (count, policy) =>
+    drawIDs(context, { format, count }, isValid, policy))
 }
 
 class Snowflake {
@@ -102,8 +107,10 @@ class Snowflake {
 
   /** @param {Context} context @param {string} pool */
   constructor(context, pool) {
-    this.#source = new Source(context, async count =>
-      (await drawIDs(context, { format: 'snowflake', pool, count }, isInteger)).map(BigInt))
+    this.#source = new Source(context, async (count, policy) => {
+      const ids = await drawIDs(context, { format: 'snowflake', pool, count }, isInteger, policy)
+      return ids.map(BigInt)
+    })
   }
 
   next() { return this.#source.next() }
@@ -129,10 +136,13 @@ class Allocator {
   #path
   #identity = { session: '', secret: '', seq: 0 }
   #opened = -Infinity
+  #maxRange = Infinity // known only after a rejection
   /** @type {boolean | undefined} the cluster comes from a restore; undefined until known */
   #restored
   /** @type {any} the latest description of the sequence */
   description
+  /** @type {CallPolicy | undefined} of the draw in progress */
+  policy
 
   /** @param {Context} context @param {string} name @param {string} path */
   constructor(context, name, path) {
@@ -144,7 +154,8 @@ class Allocator {
 
   /** @param {string} method @param {string} path @param {Request} request */
   async #request(method, path, request) {
-    return (await this.#context.request(method, path, { ...request, onlyIn: this.cluster })).value
+    const scope = { onlyIn: this.cluster, policy: this.policy }
+    return (await this.#context.request(method, path, { ...request, ...scope })).value
   }
 
   /** @param {any} document */
@@ -179,6 +190,7 @@ class Allocator {
       const reused = monotonic() - this.#opened < sessionUse
       if (!reused) await this.#openSession()
       this.#identity.seq++
+      count = Math.min(count, this.#maxRange)
       try {
         const value = await this.#request('POST', `${this.#path}/alloc`, {
           params: { count, min_count: 1, ...this.#identity },
@@ -187,7 +199,14 @@ class Allocator {
         })
         return { first: BigInt(value.lo), step: BigInt(value.step), count: Number(value.count) }
       } catch (err) {
-        if (!reused || !hasCode(err, ...sessionGone)) throw err
+        // A cluster before 0.5.0 does not shorten a range to the sequence's largest.
+        if (hasCode(err, 'COUNT_TOO_LARGE')) {
+          this.#maxRange = Number((await this.describe())?.max_range) || Infinity
+          if (this.#maxRange < count) continue
+        }
+        // DENIED: another client has the session's ID, in a new cluster that no node has reported.
+        const sessionGone = classify(err) === 'lost' || hasCode(err, 'DENIED')
+        if (!reused || !sessionGone) throw err
         this.#opened = -Infinity
       }
     }
@@ -283,18 +302,19 @@ function sequenceSource(context, name, path) {
     }
   }
 
-  return new Source(context, async needed => {
+  return new Source(context, async (needed, policy) => {
     // Ranges grow only under load, so that few numbers are wasted when the program ends.
     size = monotonic() - lastDraw < 1000 ? Math.min(2 * size, maxBatch) : 1
     lastDraw = monotonic()
     for (;;) {
       if (allocator.cluster.successor) allocator = new Allocator(context, name, path)
+      allocator.policy = policy
       try {
         const { first, step, count } = await draw(needed)
         last = { first, step, count, cluster: allocator.cluster }
         return Array.from({ length: count }, (_, i) => first + BigInt(i) * step)
       } catch (err) {
-        if (!allocator.cluster.successor || !hasCode(err, 'WRONG_CLUSTER')) throw err
+        if (!allocator.cluster.successor || classify(err) !== 'other_cluster') throw err
       }
     }
   })

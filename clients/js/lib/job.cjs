@@ -2,7 +2,7 @@
 
 'use strict'
 
-const { acquire, parseTerms } = require('./acquire.cjs')
+const { acquire, parseTerms, policyOf } = require('./acquire.cjs')
 const { checkFunction, checkOptions, encodeName } = require('./arguments.cjs')
 const { util: { inspect } } = require('./builtins.cjs').builtins
 const { monotonic, wallClock } = require('./clock.cjs')
@@ -123,7 +123,7 @@ class Once {
   #selector
   #byTime
   #terms
-  #onOutage
+  #policy
   #began = monotonic()
   #key // that the call acquires and marks
   #stableKey = '' // that the caller sees
@@ -140,7 +140,7 @@ class Once {
     this.#key = selector.key
     this.#byTime = byTime
     this.#terms = parseTerms(context, lockOptions)
-    this.#onOutage = context.outageReporter(`the wait for the job ${inspect(name)}`)
+    this.#policy = policyOf(context, this.#terms, { activity: 'the wait for the job', name })
   }
 
   /** @template T @param {Work<T>} fn @returns {Promise<JobResult<T>>} */
@@ -219,11 +219,9 @@ class Once {
 
   /** @param {boolean} withTime */
   async #read(withTime) {
-    const { waits, deadline, signal } = this.#terms
     const { value } = await this.#context.request('GET', this.#path, {
-      signals: this.#context.signals(signal),
-      retryFor: waits ? Math.max(deadline - monotonic(), 1) : 0,
-      onOutage: this.#onOutage,
+      signals: this.#context.signals(this.#terms.signal),
+      policy: this.#policy,
       query: () => this.#query(withTime),
       matches: ({ key }) => typeof key === 'string' && key && key === (this.#selector.key ?? key),
     })
@@ -267,7 +265,7 @@ class Once {
       key,
       params: { key, by_time: this.#byTime },
       query,
-      onOutage: this.#onOutage,
+      policy: this.#policy,
     }, { ...this.#terms, params: { ...params, metadata } })
   }
 

@@ -13,12 +13,14 @@
 
 const { Attempt } = require('./attempt.cjs')
 const { monotonic, sleep } = require('./clock.cjs')
+const { attemptTimedOut } = require('./endpoint.cjs')
 const { CoorddError } = require('./errors.cjs')
 
 /** @typedef {import('./endpoint.cjs').Endpoint} Endpoint */
 
 const interval = 400
 const balancerInterval = 200 // each probe reaches only one of the nodes
+const idleInterval = 1500 // keeps a standby below one request per second in a balancer's log
 const probeLate = 300
 const maxProbeLate = 1000 // leaves time for a second probe before the timeout
 const probeTimeouts = { connect: 2000, response: 2000 }
@@ -36,6 +38,9 @@ class Monitor {
   /** @type {Set<Attempt>} */
   #attempts = new Set()
   #running = false
+  #lastProbe = -Infinity
+  /** Whether the latest probe has timed out. */
+  frozen = false
 
   /**
    * @param {Endpoint} endpoint @param {Endpoint[]} endpoints
@@ -65,16 +70,24 @@ class Monitor {
     this.#running = true
     while (this.#pending().length) {
       const next = monotonic() + (this.#others.length ? interval : balancerInterval)
-      await this.#check()
+      if (this.#probeDue()) await this.#check()
       await sleep(Math.max(1, next - monotonic()), true)
     }
     this.#running = false
   }
 
+  #probeDue() {
+    if (this.#others.length) return true
+    return this.#pending().some(({ idle, sent, began }) =>
+      !idle || !sent || monotonic() - Math.max(began, this.#lastProbe) >= idleInterval)
+  }
+
   async #check() {
+    this.#lastProbe = monotonic()
     const late = Math.min(this.#endpoint.latency.limit(probeLate), maxProbeLate)
     const probe = new Attempt(attempt => this.#suspect(attempt), late)
     const alive = await isAlive(this.#endpoint, probe)
+    this.frozen = !probe.interrupted && probe.connection?.error === attemptTimedOut
     if (alive && !probe.slow && !this.#others.length) {
       this.#interrupt(this.#latency.limit(this.#endpoint.latency.limit(balancerMinAge)), true)
     }
@@ -84,7 +97,7 @@ class Monitor {
   #suspect(probe) {
     for (const other of this.#others) this.#compare(other, probe)
     if (this.#others.length) return
-    this.#endpoint.closeIdleConnections() // a new connection may reach another node
+    this.#endpoint.avoid(probe) // a new connection may reach another node
     this.#compare(this.#endpoint, probe)
   }
 

@@ -2,15 +2,15 @@
 
 'use strict'
 
-const { monotonic, sleep } = require('./clock.cjs')
-const { throwIfAborted } = require('./endpoint.cjs')
-const { isRetryable, responseError } = require('./errors.cjs')
+const { throwIfAborted, waitAtMost } = require('./abort.cjs')
+const { monotonic } = require('./clock.cjs')
+const { Denied, isTemporary, responseError } = require('./errors.cjs')
 const { EventStream } = require('./events.cjs')
 const { isInteger, leaderOf } = require('./results.cjs')
 
 /** @typedef {import('./context.cjs').Context} Context */
 /** @typedef {import('../coordd.cjs').Leader | null} Leader */
-/** @typedef {import('./cluster.cjs').Cluster} Cluster */
+/** @typedef {import('./transport.cjs').Request} Request */
 
 const reconnectInterval = 500
 const pollInterval = 5000 // detects a node that keeps its stream open but delivers nothing
@@ -18,13 +18,11 @@ const candidateEvents = ['QUEUED', 'LEFT', 'REENTERED']
 
 /**
  * Reads the leader linearizably.
- * @param {Context} context @param {string} path @param {AbortSignal[]} signals
- * @param {Cluster} [onlyIn]
+ * @param {Context} context @param {string} path @param {Request} request
  */
-async function readLeader(context, path, signals, onlyIn) {
+async function readLeader(context, path, request) {
   const { value, cluster } = await context.request('GET', path, {
-    signals,
-    onlyIn,
+    ...request,
     matches: document => isInteger(document.index) && isInteger(document.campaigning) &&
       (!document.leader || isInteger(document.leader.fence)),
   })
@@ -43,32 +41,33 @@ function mayChangeLeader({ type, data }, index) {
 
 /**
  * Yields the leader, possibly with repetitions, for as long as one stream is usable.
- * @param {Context} context @param {string} path @param {AbortSignal[]} signals
- * @param {{ cluster?: Cluster }} watched set by the first read, because the fences of two clusters
- *   are not comparable
+ * @param {Context} context @param {string} path
+ * @param {Request & { signals: AbortSignal[] }} request the first read sets `onlyIn`, because the
+ *   fences of two clusters are not comparable
  * @returns {AsyncGenerator<Leader, void>}
  */
-async function* followStream(context, path, signals, watched) {
+async function* followStream(context, path, request) {
   // The stream opens before the first read, so that no change falls between the two.
   const headers = { Accept: 'text/event-stream' }
-  const request = { signals, headers, onlyIn: watched.cluster }
-  const { value, monitor } = await context.request('GET', `${path}/events`, request)
+  const { value, monitor } = await context.request('GET', `${path}/events`, { ...request, headers })
   const stream = new EventStream(value, monitor)
   try {
-    const first = await readLeader(context, path, signals, watched.cluster)
-    watched.cluster = first.cluster
+    const first = await readLeader(context, path, request)
+    request.onlyIn = first.cluster
     let { leader, index } = first
     let nextPoll = monotonic() + pollInterval
     yield leader
     while (stream.open) {
       // Events carry no value, so they only trigger a read.
-      const events = await stream.read(Math.max(nextPoll - monotonic(), 1), signals)
+      const events = await stream.read(nextPoll - monotonic(), request.signals)
       const error = responseError(events.find(({ type }) => type === 'ERROR')?.data?.error)
+      // An event has no status, so only a new request reveals whether the login was rejected.
+      if (error instanceof Denied || isTemporary(error)) return
       if (error) throw error
       const changed = events.some(event => mayChangeLeader(event, index))
       if (!changed && monotonic() < nextPoll) continue
       const previous = identify(leader)
-      const state = await readLeader(context, path, signals, watched.cluster)
+      const state = await readLeader(context, path, request)
       leader = state.leader
       index = state.index
       nextPoll = monotonic() + pollInterval
@@ -84,27 +83,27 @@ async function* followStream(context, path, signals, watched) {
 /**
  * Yields the current leader and then each change, across outages.
  * @param {Context} context @param {string} path @param {AbortSignal[]} signals
- * @param {(err: Error) => void} onOutage
+ * @param {import('./policy.cjs').WaitPolicy} policy
  * @returns {AsyncGenerator<Leader, void>}
  */
-async function* observe(context, path, signals, onOutage) {
-  const watched = {}
+async function* observe(context, path, signals, policy) {
+  const request = { signals, policy }
   let last
   for (;;) {
     const began = monotonic()
     try {
-      for await (const leader of followStream(context, path, signals, watched)) {
+      for await (const leader of followStream(context, path, request)) {
         throwIfAborted(signals)
         const identity = identify(leader)
         if (identity === last) continue
         last = identity
         yield leader
       }
-    } catch (/** @type {any} */ err) {
-      if (!isRetryable(err) || signals.some(signal => signal.aborted)) await context.fail(err)
-      onOutage(err)
+    } catch (err) {
+      const aborted = signals.some(signal => signal.aborted)
+      if (aborted || policy.restartAfter(err) === Infinity) await context.fail(err)
     }
-    await sleep(Math.max(1, began + reconnectInterval - monotonic()))
+    await waitAtMost(began + reconnectInterval - monotonic(), { signals }).catch(context.fail)
   }
 }
 

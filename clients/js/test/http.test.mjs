@@ -88,6 +88,13 @@ test('another protocol is rejected', limit, async t => {
   }
 })
 
+test('a maintenance page is an outage once the client has reached coordd', limit, async t => {
+  const fromNode = sized(ids).replace(ok, `${ok}Coordd-Cluster: ${'a'.repeat(32)}\r\n`)
+  const pages = [sized('<html>'), sized('{"down":true}'), 'not HTTP']
+  const { c } = await serve(t, [fromNode, ...pages, fromNode])
+  assert.deepEqual([await c.snowflake().next(), await c.snowflake().next()], [7n, 7n])
+})
+
 test('a token cannot add a header', limit, async t => {
   const [, document] = grant('x', { token: 't\r\nA: b' })
   const { c } = await serve(t, [sized(JSON.stringify(document))])

@@ -4,10 +4,10 @@ import { once } from 'node:events'
 import { defer } from './cluster.mjs'
 
 /** Starts a server on loopback, ends it after the test, and returns its port. */
-export async function listen(t, server) {
+export async function listen(t, server, host = '127.0.0.1', port = 0) {
   const sockets = new Set()
   server.on('connection', socket => sockets.add(socket))
-  await once(server.listen(0, '127.0.0.1'), 'listening')
+  await once(server.listen(port, host), 'listening')
   defer(t, () => {
     server.close()
     for (const socket of sockets) socket.destroy()
@@ -15,8 +15,8 @@ export async function listen(t, server) {
   return server.address().port
 }
 
-export const rejection = (status, code, retryable = false) =>
-  [status, { error: { code, message: code, retryable } }]
+export const rejection = (status, code, retryable = false, details) =>
+  [status, { error: { code, message: code, retryable, details } }]
 
 export const grant = (name, fields) =>
   [200, { name, mode: 'EXCLUSIVE', fence: '7', token: 'SECRET', expires_in: '60s', ...fields }]
@@ -54,6 +54,9 @@ export async function scriptedNode(t, profile, script) {
       path: url.pathname.slice('/api/v1'.length),
       key: incoming.headers['idempotency-key'],
       releasedKey: incoming.headers['idempotency-release'],
+      throttled: incoming.headers['coordd-throttled'],
+      socket: incoming.socket,
+      time: performance.now(),
       params: { ...Object.fromEntries(url.searchParams), ...JSON.parse(body || '{}') },
     }
     requests.push(request)
