@@ -280,7 +280,7 @@ class Delivery {
     const { binding, loginAccepted } = this.#transport
     // A proxy may hide the cluster's ID.
     const reached = binding.current.id || loginAccepted && wrongService(err) === 'foreign'
-    if (!reached && failures.allWrong) {
+    if (failures.allWrong && (!reached || this.#request.hasFallback)) {
       throw new CoorddError(failures.describe(err), { code: 'NOT_COORDD', cause })
     }
   }

@@ -319,7 +319,8 @@ class Endpoint {
     const err = new CoorddError(
       `the response of ${this.origin} ${problem}: status ${status}, ${inspect(excerpt)}`,
       { code: 'NOT_COORDD', retryable: true })
-    if (!transientStatuses.includes(status)) wrongServices.set(err, mismatch ? 'mismatch' : 'foreign')
+    if (transientStatuses.includes(status)) return err
+    wrongServices.set(err, mismatch ? 'mismatch' : 'foreign')
     return err
   }
 

@@ -260,6 +260,7 @@ class Hold {
       await this.#context.transport.request('POST', `${this.#target.path}/fail`, {
         ...this.#identity,
         params: { reason: this.failure },
+        hasFallback: true,
         matches: ({ name, state }) => name === this.name && state === 'RELEASED',
       })
     } catch (err) {

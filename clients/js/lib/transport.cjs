@@ -50,6 +50,7 @@ const { Monitor } = require('./monitor.cjs')
  * @property {() => number} [leaseLeft] the rest of the lease that the request renews
  * @property {boolean} [repeatable] false if a late duplicate does harm. Such a request follows a
  *   probe, and is not interrupted once it has been sent.
+ * @property {boolean} [hasFallback] a foreign response is final, as a proxy may block the route
  * @property {Attempts} [attempts] updated for the caller
  * @property {Cluster} [onlyIn] the request fails with WRONG_CLUSTER once the client has left it
  * @property {(cluster: Cluster) => void} [onQueued] called if a cluster has run during the wait,
