@@ -32,7 +32,7 @@ class Delivery {
   #onlyIn
   #wait
   #waitEnd
-  #end
+  #earliestEnd
   #attemptTimeout
   #maxAttemptTimeout
   #connectTimeout
@@ -66,7 +66,7 @@ class Delivery {
     this.#wait = request.wait ?? 0
     this.#waitEnd = this.#wait ? began + this.#wait : Infinity
     // A blocked event loop or a long local queue may have used up the time of a healthy call.
-    this.#end = Math.max(this.#policy.deadline, began + Math.min(healthyResponse, timeout))
+    this.#earliestEnd = began + Math.min(healthyResponse, timeout)
     this.#attemptTimeout = attemptTimeout
     this.#maxAttemptTimeout = 4 * attemptTimeout
     // An unreachable node must not use up a wait's timeout, or its place in the queue.
@@ -155,13 +155,16 @@ class Delivery {
     return Math.max(healthyResponse, left / parts)
   }
 
+  get #end() { return Math.max(this.#policy.deadline, this.#earliestEnd) }
+
   get #frozen() { return this.#transport.monitors[this.#index].frozen }
 
   /** @param {number} ms that were no outage, such as a pause of this process */
   #extend(ms) {
     if (ms <= 0) return
     this.#reachedAt += ms
-    this.#end += ms
+    this.#earliestEnd += ms
+    this.#policy.extend(ms)
   }
 
   /** @param {Attempt} attempt whose response ends the request */
@@ -204,14 +207,14 @@ class Delivery {
       return 0
     }
     this.#checkAddresses(err, failures)
+    // An attempt overruns its timeout only if this process was paused.
+    const paused = Math.max(0, took - (attempt.sent ? timeouts.response : timeouts.connect))
+    this.#extend(paused)
     // A retry may have begun a new wait, and a long wait needs more than one request.
     if (failed >= this.#waitEnd && (silent || failed < this.#policy.limit)) {
       this.#attempts.overdue = true
       throw failures.error(err, attempt.repeatable)
     }
-    // An attempt overruns its timeout only if this process was paused.
-    const paused = Math.max(0, took - (attempt.sent ? timeouts.response : timeouts.connect))
-    this.#extend(paused)
     this.#adaptTimeouts(attempt, timedOut)
     const pause = this.#policy.pauseAfter(err, this.#nextBackoff())
     if (errorClass === 'login') {
@@ -231,7 +234,7 @@ class Delivery {
     const timedOut = err.cause === attemptTimedOut
     const silence = this.#silence + took
     this.#silence = attempt.sent && timedOut ? silence : 0
-    if (!attempt.sent || hasCode(err, 'NOT_COORDD')) return
+    if (!attempt.sent || wrongService(err) || hasCode(err, 'NOT_COORDD')) return
     const rejectedAtOnce = hasCode(err, 'NOT_LEADER') && !attempt.slow
     const dropped = classify(err) === 'outage' && !timedOut && !rejectedAtOnce
     if (!dropped && silence < queuedAfter) return

@@ -40,6 +40,12 @@ class CallPolicy {
     this.deadline = limit
   }
 
+  /** @param {number} ms that were no outage, such as a pause of this process */
+  extend(ms) {
+    this.limit += ms
+    this.deadline += ms
+  }
+
   /**
    * Returns the pause before the same request is sent again, or Infinity to fail.
    * @param {CoorddError} err @param {number} backoff
@@ -104,6 +110,15 @@ class WaitPolicy extends CallPolicy {
     this.#client = client
     this.#traits = traits
     this.#started = traits.started
+  }
+
+  /**
+   * Only a pause that passes the limit delays the end, so that the wait still gets its result.
+   * @param {number} ms
+   */
+  extend(ms) {
+    const latest = monotonic() + waitOverrun
+    this.deadline = Math.max(this.deadline, Math.min(this.deadline + ms, latest))
   }
 
   /** @param {CoorddError} err @param {number} backoff */

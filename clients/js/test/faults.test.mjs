@@ -56,6 +56,17 @@ test('faults', { timeout: 300_000 }, async t => {
     assert(BigInt(await outputOf(stopped)) > second.fence)
   })
 
+  await t.test('the event loop is blocked past the limit of a wait', async t => {
+    const held = await c.lock('late', { ttl: 600 })
+    const blocked = program(t, nodes, `
+      const c = connect()
+      await c.lockInfo('late')
+      setImmediate(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3000))
+      await c.lock('late', { wait: 0.5 }).catch(err => console.log(err.code))`)
+    assert.equal(await outputOf(blocked), 'WAIT_TIMEOUT')
+    await held.release()
+  })
+
   await t.test('the event loop is blocked past the lease', async t => {
     const blocked = program(t, nodes, `
       const c = connect(undefined, { ttl: 1 })

@@ -85,6 +85,7 @@ test('another protocol is rejected', limit, async t => {
   for (const scheme of ['http', 'https']) {
     const { c } = await serve(t, ['INFO {"server_id":"n1"}\r\n'], { scheme })
     await assert.rejects(c.snowflake().next(), { code: 'NOT_COORDD' })
+    await assert.rejects(c.election('x').campaign(), { code: 'NOT_COORDD' })
   }
 })
 
