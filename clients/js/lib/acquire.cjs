@@ -170,7 +170,8 @@ class Acquisition {
       // Nodes before 0.4.0 would reject a cancellation with by_time.
       const cancellation =
         { params: { ...params, by_time: undefined }, headers, onlyIn: this.#waitedIn }
-      const withdrawal = mayHold ? this.#withdraw(cancellation) : Promise.resolve(false)
+      const delay = attempts.overdue ? 0 : inFlightDelay
+      const withdrawal = mayHold ? this.#withdraw(cancellation, delay) : Promise.resolve(false)
       if (!attempts.overdue) throw err
       // A retry that began a new wait is as silent as a frozen node. Only a healthy cluster
       // responds to the withdrawal in the time that is left.
@@ -184,12 +185,12 @@ class Acquisition {
   }
 
   /**
-   * @param {import('./transport.cjs').Request} cancellation
+   * @param {import('./transport.cjs').Request} cancellation @param {number} delay
    * @returns {Promise<boolean>} whether the cluster has responded; never rejects
    */
-  #withdraw(cancellation) {
+  #withdraw(cancellation, delay) {
     const context = this.#context
-    const released = sleep(inFlightDelay).then(() => context.release(this.#target, cancellation))
+    const released = sleep(delay).then(() => context.release(this.#target, cancellation))
     return context.track(released).then(err => !err || classify(err) === 'lost')
   }
 

@@ -134,15 +134,18 @@ class Delivery {
 
   /** @param {number} began @returns {Timeouts} */
   #timeouts(began) {
+    const waitLeft = Math.max(0, this.#waitEnd - began)
     const response = Math.min(
       this.#attemptTimeout + (this.#wait ? this.#connectTimeout : 0),
       Math.max(this.#reachedAt + this.#policy.patience - began, minBackoff),
-      Math.max(0, this.#waitEnd - began) + waitGrace,
+      waitLeft + waitGrace,
       this.#end - began,
       this.#leaseShare())
     if (!this.#wait) return { connect: response, response }
     const connect = Math.min(this.#connectTimeout, response)
-    return { connect, response, silence: this.#attemptTimeout }
+    // A retry may have begun a new wait, whose withdrawal needs the rest of the time.
+    const grace = this.#retried ? this.#transport.latency.limit(healthyResponse) : waitGrace
+    return { connect, response, silence: Math.min(this.#attemptTimeout, waitLeft + grace) }
   }
 
   /**

@@ -24,6 +24,7 @@ const throttledRequests = 4 // of one call
 const leastPauses = [50, 250, 1250] // after the first, the second and each later throttled request
 const loginRetry = 30_000 // a renewed certificate can arrive late
 const waitOverrun = 1700 // leaves a margin to the 2 s by which a wait may exceed its limit
+const minProcessPause = 500 // late timers on a busy machine must not add up to an overrun
 const restartPause = 500
 
 /** The policy of a call. All requests of the call share one timeout. */
@@ -117,6 +118,7 @@ class WaitPolicy extends CallPolicy {
    * @param {number} ms
    */
   extend(ms) {
+    if (ms < minProcessPause) return
     const latest = monotonic() + waitOverrun
     this.deadline = Math.max(this.deadline, Math.min(this.deadline + ms, latest))
   }
