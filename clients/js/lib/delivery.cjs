@@ -285,8 +285,10 @@ class Delivery {
     }
     const { binding, loginAccepted } = this.#transport
     // A proxy may hide the cluster's ID.
-    const reached = binding.current.id || loginAccepted && wrongService(err) === 'foreign'
-    if (failures.allWrong && (!reached || this.#request.hasFallback)) {
+    const reached = binding.current.id || loginAccepted && wrongService(err) !== 'mismatch'
+    // Released programs expect NOT_COORDD if another API rejects a lock without a wait.
+    const rejected = this.#request.wait === 0 && wrongService(err) === 'rejection'
+    if (failures.allWrong && (!reached || rejected || this.#request.hasFallback)) {
       throw new CoorddError(failures.describe(err), { code: 'NOT_COORDD', cause })
     }
   }

@@ -50,8 +50,8 @@ const wrongProtocol = /CERT|SIGNATURE|EPROTO|WRONG_VERSION|PACKET_LENGTH|_ALERT_
 
 /**
  * The errors that suggest that an address does not lead to coordd. A mismatch is a JSON document
- * that could be a node's response to another request.
- * @type {WeakMap<Error, 'foreign' | 'mismatch'>}
+ * that could be a node's response to another request. A rejection is the JSON error of another API.
+ * @type {WeakMap<Error, 'foreign' | 'mismatch' | 'rejection'>}
  */
 const wrongServices = new WeakMap()
 
@@ -311,7 +311,7 @@ class Endpoint {
     })
   }
 
-  /** @param {number} status @param {string} text @param {unknown} document */
+  /** @param {number} status @param {string} text @param {any} document */
   #unexpected(status, text, document) {
     const mismatch = status === 200 && document !== undefined
     const excerpt = text.replace(/("(?:token|secret)"\s*:\s*")[^"]*/g, '$1***').slice(0, 100)
@@ -320,7 +320,8 @@ class Endpoint {
       `the response of ${this.origin} ${problem}: status ${status}, ${inspect(excerpt)}`,
       { code: 'NOT_COORDD', retryable: true })
     if (transientStatuses.includes(status)) return err
-    wrongServices.set(err, mismatch ? 'mismatch' : 'foreign')
+    const kind = document?.error ? 'rejection' : 'foreign'
+    wrongServices.set(err, mismatch ? 'mismatch' : kind)
     return err
   }
 

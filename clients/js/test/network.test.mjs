@@ -55,11 +55,10 @@ test('network faults', { timeout: 300_000 }, async t => {
     statuses = [408, 429, 500, 502]
     await (await proxied.tryLock('proxied')).release()
     statuses = [404]
-    await (await proxied.tryLock('proxied')).release()
-    const fresh = client(t, nodes.url(port), { ttl: 600 })
+    await (await proxied.lock('proxied')).release()
     statuses = [404]
-    await assert.rejects(fresh.tryLock('proxied'), { code: 'NOT_COORDD' })
-    await fresh.close()
+    await assert.rejects(proxied.tryLock('proxied'), { code: 'NOT_COORDD' })
+    await proxied.close()
     assert.equal(await state('proxied'), 'FREE')
   })
 
