@@ -12,20 +12,20 @@ from . import _args
 from ._args import Duration, format_duration
 from ._attempt import Call
 from ._cancel import cancel_on, checked_event
+from ._compat import WAIT_TIMEOUT
 from ._core import Core, State
-from ._errors import CoorddError, Locked, LockLost, WaitTimeout
+from ._errors import CoorddError, WaitTimeout
 from ._hold import Grant, Hold, JobNotes
 from ._node import BadResponse, Json, expect
+from ._policy import Retry, backoff_after
 from ._runtime import process, reraise_interrupt, sleep
 from ._time import monotonic
-from ._transport import Overdue
+from ._transport import WAIT_GRACE
 
 T = TypeVar("T")
 
 _MAX_WAIT = 3600.0  # of one request
 _IN_FLIGHT = 0.1  # a cancelled request may still arrive for this long; its withdrawal must follow
-_RETRY_PAUSE = 0.05
-_HOLD_OVER = ("NOT_HELD", "SESSION_EXPIRED", "SESSION_UNKNOWN")
 
 
 class Spec(NamedTuple):
@@ -74,19 +74,31 @@ def make_spec(kind: str, name: str, wait: Optional[Duration], ttl: Optional[Dura
                 checked_event(cancel))
 
 
-def acquire(core: Core, spec: Spec, call: Call, wrap: Callable[[Hold], T]) -> T:
-    """Returns a wrapped hold. If this function raises, the caller holds and waits for nothing."""
+def acquire(core: Core, spec: Spec, call: Call, wrap: Callable[[Hold], T],
+            retry: Optional[Retry] = None) -> T:
+    """Returns a wrapped hold. If this function raises, the caller holds and waits for nothing.
+
+    `retry` is that of a wait or a loop which has begun before this step.
+    """
     acquirer = None
     try:
         with core.state().busy(), core.cancellable(call) as state:
             acquirer = _Acquirer(core, state, spec, call)
             with cancel_on(spec.cancel, call, spec.name):
-                hold = acquirer.run()
+                hold = acquirer.run(retry)
         return wrap(hold)
     except BaseException:
         if acquirer is not None and acquirer.hold is not None:
             acquirer.hold.release(block=False)
         raise
+
+
+def _wait_retry(core: Core, spec: Spec) -> Retry:
+    compat = core.transport.compat
+    end = math.inf if spec.wait is None else monotonic() + spec.wait
+    return Retry(core.transport.contact, f"wait for {spec.path}", end,
+                 outages=False if compat.applies(WAIT_TIMEOUT, spec.path) else None,
+                 hint=compat.hint(WAIT_TIMEOUT, spec.path))
 
 
 class _Acquirer:
@@ -100,22 +112,32 @@ class _Acquirer:
         self.params: Json = {"ttl": format_duration(self.ttl), "keep_place": True,
                              "owner": core.owner(), **spec.params}
 
-    def run(self) -> Hold:
-        wait = self.spec.wait
-        end = math.inf if wait is None else monotonic() + wait
+    def run(self, retry: Optional[Retry]) -> Hold:
+        call = self.call
+        if self.spec.wait == 0:
+            call.deadline = min(call.deadline, monotonic() + self.core.timeout)
+            return self._request(0, None)
+        retry = retry or _wait_retry(self.core, self.spec)
+        call.deadline = retry.end + WAIT_GRACE
         while True:
-            left = 0 if wait == 0 else min(_MAX_WAIT, max(0.001, end - monotonic()))
             try:
-                return self._request(left)
+                return self._request(min(_MAX_WAIT, max(0.001, retry.end - monotonic())), retry)
+            except WaitTimeout as err:
+                reraise_interrupt(err)
+                if monotonic() + 0.001 >= retry.end:
+                    raise
+                retry.succeeded()
+                backoff = backoff_after(err)
             except CoorddError as err:
                 reraise_interrupt(err)
-                retry = (err.code == "WAIT_TIMEOUT" or err.code in _HOLD_OVER
-                         or self.core.transport.outlasts(err, self.spec.path))
-                if not retry or monotonic() + 0.001 >= end:
+                if call.unresolved:  # the cluster may have queued an earlier attempt
+                    retry.started = True
+                if not retry.continues(err):
                     raise
-            self.call.cancelled.wait(min(_RETRY_PAUSE, end - monotonic()))
+                backoff = backoff_after(err)
+            call.cancelled.wait(min(backoff, retry.end - monotonic()))
 
-    def _request(self, wait: float) -> Hold:
+    def _request(self, wait: float, retry: Optional[Retry]) -> Hold:
         call, transport, path = self.call, self.core.transport, self.spec.path
         params = {**self.params, "wait": format_duration(wait)}
         key = secrets.token_hex(16)
@@ -123,45 +145,29 @@ class _Acquirer:
         call.unresolved = call.sends = 0
         hold = None
         try:
-            try:
-                sent, grant = transport.send(
-                    call, "POST", path, lambda: {**params, **self.spec.attempt_params()},
-                    self._parse, headers=headers, wait=wait, ttl=self.ttl)
-            except Overdue:
-                sleep(_IN_FLIGHT)
-                self._withdraw(call, params, headers, self.core.timeout)
-                call.unresolved = 0
+            sent, grant = transport.send(
+                call, "POST", path, lambda: {**params, **self.spec.attempt_params()},
+                self._parse, headers=headers, retry=retry, wait=wait, ttl=self.ttl)
+            if not isinstance(grant, Grant):
+                call.unresolved -= 1
+                raise grant
+            assert call.cluster is not None
+            hold = self.hold = Hold(self.core, self.state, call.cluster, path, self.ttl, grant,
+                                    key if call.sends == 1 else None)
+            if grant.expires_in == 0 and "key" in params:  # the job may have run since
+                hold.lose("its grant had expired on arrival")
             else:
-                if not isinstance(grant, Grant):
-                    call.unresolved -= 1
-                    raise grant
-                assert call.cluster is not None
-                hold = self.hold = Hold(self.core, self.state, call.cluster, path, self.ttl, grant,
-                                        key if call.sends == 1 else None)
-                if grant.expires_in == 0 and "key" in params:  # the job may have run since
-                    hold.lose("its grant had expired on arrival")
-                else:
-                    hold.begin(sent, grant.expires_in, call)
-                hold.check()
-                hold.activate()
-                return hold
+                hold.begin(sent, grant.expires_in, call)
+            hold.check()
+            hold.activate()
+            return hold
         except BaseException:
             if hold is not None:
                 hold.release(block=False)
             elif call.unresolved and self.state.process is process():
                 # Also after a rejection: a stalled node may still execute an earlier attempt.
-                self.state.background(lambda: self._withdraw_later(params, headers))
+                self.state.background(lambda: self._withdraw(params, headers))
             raise
-        return self._last_attempt()
-
-    def _last_attempt(self) -> Hold:
-        """Ends a wait without a response. The lock may be free, and only the node gone."""
-        try:
-            return self._request(0)
-        except Locked as err:
-            reraise_interrupt(err)
-            message = f"timed out waiting for lock {self.spec.name!r}"
-            raise WaitTimeout("WAIT_TIMEOUT", message) from None
 
     def _parse(self, response: Json) -> Union[Grant, JobDone]:
         spec = self.spec
@@ -179,20 +185,14 @@ class _Acquirer:
         return Grant(spec.name, spec.mode, int(response["fence"]), token,
                      _args.parse_duration(response["expires_in"]), notes)
 
-    def _withdraw(self, call: Call, params: Json, headers: dict[str, str], timeout: float) -> None:
+    def _withdraw(self, params: Json, headers: dict[str, str]) -> None:
         """Releases what the request with this key holds, or ends its wait."""
-        params = dict(params)
-        params.pop("by_time", None)  # nodes before 0.4.0 would reject the withdrawal
-        try:
-            self.core.transport.send(call, "DELETE", self.spec.path, params,
-                                     lambda r: expect("lock", r["name"], self.spec.name),
-                                     headers=headers, timeout=timeout)
-        except LockLost as err:  # the request had the lock, and lost it
-            reraise_interrupt(err)
-
-    def _withdraw_later(self, params: Json, headers: dict[str, str]) -> None:
         call = Call(self.call.cluster)
         call.process = self.state.process
+        params = dict(params)
+        params.pop("by_time", None)  # nodes before 0.4.0 would reject the withdrawal
         sleep(_IN_FLIGHT)
         with contextlib.suppress(CoorddError):  # the TTL frees the lock
-            self._withdraw(call, params, headers, self.ttl)
+            self.core.transport.send(call, "DELETE", self.spec.path, params,
+                                     lambda r: expect("lock", r["name"], self.spec.name),
+                                     headers=headers, timeout=self.ttl)

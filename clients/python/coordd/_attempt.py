@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import _socket
+import math
 import socket
 import ssl
-from typing import Callable, Optional, TypeVar
+from typing import Any, Callable, Mapping, Optional, TypeVar
 
 from ._cluster import Cluster
-from ._errors import closed_error, error
+from ._errors import CoorddError, closed_error, error
 from ._runtime import Flag, process, reraise_interrupt
 from ._time import monotonic
 
 T = TypeVar("T")
+SocketAddress = tuple[Any, ...]  # empty before the name is resolved
 
 SLOW = 0.2  # an attempt is slow after this much silence
 _MIN_TIMEOUT = 0.01  # a process that was paused past a deadline still reads what has arrived
@@ -29,8 +31,11 @@ def reraise_foreign(err: BaseException) -> None:
 class Call:
     """An operation in flight, which another thread or a signal handler can cancel."""
 
-    def __init__(self, only_in: Optional[Cluster] = None) -> None:
+    def __init__(self, only_in: Optional[Cluster] = None, deadline: float = math.inf) -> None:
         self.process = process()
+        self.deadline = deadline  # of all its requests together
+        self.throttled = 0  # rejections by the rate limit
+        self.cause: Optional[CoorddError] = None  # of its latest delay, for the calls behind it
         self.cancelled = Flag()
         self.sock: Optional[socket.socket] = None
         self.sent = False  # the latest attempt may have reached a node
@@ -62,7 +67,13 @@ class Attempt:
     slow_after = SLOW
     interruptions = 0  # of the earlier attempts of the same request
     queued = False  # the request may be waiting in a queue, so a healthy node is silent too
+    idle = False  # the silence is likely to last, so frequent probes would be wasted
     repeatable = True  # a late duplicate of the request is harmless
+    fresh = False  # the attempt must not use an idle connection
+    end = math.inf  # no step lasts longer
+    address: SocketAddress = ()  # of the connection
+    generation = 0  # of the connection
+    unreachable: Mapping[SocketAddress, Exception] = {}  # addresses that accepted no connection
 
     def __init__(self, call: Call, connect_timeout: float, response_timeout: float,
                  on_slow: Optional[Callable[[Attempt], object]] = None) -> None:
@@ -74,7 +85,7 @@ class Attempt:
 
     def allow(self, timeout: float) -> None:
         """Sets the deadline of the next steps."""
-        self.deadline = monotonic() + timeout
+        self.deadline = min(monotonic() + timeout, self.end)
 
     def use(self, sock: socket.socket) -> None:
         """Exposes a socket to cancellation and interruption."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import atexit
 import contextlib
-import math
 import os
 import socket
 import sys
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Callable, Iterator, NoReturn, Optional, TypeVa
 from ._attempt import Call
 from ._errors import closed_error
 from ._node import Json
+from ._policy import Retry
 from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, join_green_threads, process,
                        running_loop, sleep, spawn, stop_delegate)
 from ._time import monotonic
@@ -125,11 +125,11 @@ class Core:
 
     def request(self, method: str, path: str, params: Params, parse: Callable[[Json], T],
                 headers: Optional[dict[str, str]] = None, call: Optional[Call] = None,
-                wait_end: float = math.inf) -> T:
+                retry: Optional[Retry] = None) -> T:
         self.check_open()
         self.state()
         return self.transport.send(call or Call(), method, path, params, parse, headers=headers,
-                                   wait_end=wait_end)[1]
+                                   retry=retry)[1]
 
     def close(self) -> None:
         self.revoke()

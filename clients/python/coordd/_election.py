@@ -17,10 +17,11 @@ from ._args import Duration, Value
 from ._attempt import Call
 from ._cancel import checked_event
 from ._core import Core
-from ._errors import OUTAGE, CoorddError, LockLost
+from ._errors import CoorddError, LockLost
 from ._hold import Hold
 from ._lock import ASYNC_REMEDY, BaseLock, Lock, _LostEvent
 from ._observe import Leader, as_text, observe, read_leader
+from ._policy import ErrorClass, Retry, classify
 from ._runtime import Flag, caller, calling_thread, log, reraise_interrupt, spawn
 from ._time import monotonic
 
@@ -192,21 +193,25 @@ class _BaseElection:
         return make_spec("elections", self.name, wait, ttl, metadata, max_hold, delay,
                          value=_args.encode(value))
 
-    def _win(self, spec: Spec, call: Call, pause: float, wrap: Callable[[Hold], T]) -> T:
-        """Campaigns through any outage, even the first, and again if the cluster is replaced."""
-        warned = False
+    def _run_retry(self) -> Retry:
+        """A run campaigns through any outage, even the first."""
+        return Retry(self._core.transport.contact, f"campaign in election {self.name!r}",
+                     loop=True, outages=True)
+
+    def _win(self, spec: Spec, call: Call, retry: Retry, pause: float,
+             wrap: Callable[[Hold], T]) -> T:
+        """Campaigns, and campaigns again if the cluster is replaced."""
         while True:
             call.cancelled.wait(pause)
             try:
-                return acquire(self._core, spec, call, wrap)
+                return acquire(self._core, spec, call, wrap, retry)
             except CoorddError as err:
                 reraise_interrupt(err)
                 moved = call.only_in is not None and call.only_in.successor
-                if err.code not in OUTAGE and not (moved and err.code == "WRONG_CLUSTER"):
+                if not moved or classify(err) is not ErrorClass.OTHER_CLUSTER:
                     raise
-                if not warned:
-                    log.warning("campaign in election %r interrupted; retrying: %s", self.name, err)
-            warned, pause = True, _CAMPAIGN_PAUSE
+                retry.warn(err)
+            pause = _CAMPAIGN_PAUSE
 
 
 def _leaves(err: BaseException) -> list[BaseException]:
@@ -232,7 +237,8 @@ def _rejected_write(err: BaseException) -> bool:
 
 def _log_loss(hold: Hold, err: BaseException) -> None:
     if not hold.core.closed:
-        log.warning("lost the leadership of %r: %s", hold.name, err)
+        log.warning("lost the leadership of %r%s: %s", hold.name,
+                    "" if hold.stopping() else "; retrying", err)
 
 
 class Election(_BaseElection):
@@ -279,11 +285,12 @@ class Election(_BaseElection):
         _args.plain_function("run", fn, ASYNC_REMEDY)
         data = _args.value_bytes(value)
         spec = self._spec(data, None, ttl, metadata, max_hold, delay)
+        retry = self._run_retry()
         pause = 0.0
         with contextlib.closing(_Stopper(stop)) as stopper:
             while not stopper.requested():
                 try:
-                    leadership = self._win(spec, stopper.call, pause,
+                    leadership = self._win(spec, stopper.call, retry, pause,
                                            lambda hold: _StoppableLeadership(hold, data, stop))
                 except CoorddError as err:
                     reraise_interrupt(err)
@@ -397,6 +404,7 @@ class AsyncElection(_BaseElection):
         _args.function("run", fn)
         data = _args.value_bytes(value)
         spec = self._spec(data, None, ttl, metadata, max_hold, delay)
+        retry = self._run_retry()
         pause = 0.0
 
         async def lead(hold: Hold) -> T:
@@ -404,7 +412,7 @@ class AsyncElection(_BaseElection):
                 return await _args.awaited("run", fn(leadership))
 
         while True:
-            hold = await in_thread(lambda call: self._win(spec, call, pause, unwrapped),
+            hold = await in_thread(lambda call: self._win(spec, call, retry, pause, unwrapped),
                                    discard_hold)
             try:
                 term = await _run_term(lead(hold), hold)

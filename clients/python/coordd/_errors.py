@@ -15,6 +15,7 @@ class CoorddError(Exception):
     """
 
     __module__ = _PACKAGE
+    _status = 0  # of the HTTP response, if a node has sent this error
 
     def __init__(self, code: str, message: str, retryable: bool = False,
                  details: Optional[Mapping[str, Any]] = None) -> None:
@@ -77,9 +78,6 @@ _CLASSES: dict[str, type[CoorddError]] = {
     "NOT_LEADER": NoLeader,
     "TIMEOUT": NoLeader,
 }
-
-# The codes of a cluster that is unavailable for the moment.
-OUTAGE = ("NOT_LEADER", "TIMEOUT", "OUTCOME_UNKNOWN", "BUSY")
 
 
 def error(code: str, message: str, retryable: bool = False,

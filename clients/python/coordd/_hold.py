@@ -14,14 +14,14 @@ from ._attempt import Call
 from ._cluster import Cluster
 from ._compat import CLOSE_RELEASE
 from ._core import Core, State
-from ._errors import OUTAGE, CoorddError, LockLost
+from ._errors import CoorddError, LockLost
 from ._node import Json, expect
+from ._policy import ErrorClass, classify, undecided
 from ._runtime import (POLL, Flag, caller, can_run, in_uwsgi_master, join_before_fork, log, process,
                        reraise_interrupt, scheduler, spawn)
 from ._time import SECOND, Instant, Lease, monotonic, now
 
 _MIN_RENEWAL_INTERVAL = 0.02
-_NOT_HELD = ("NOT_HELD", "WRONG_CLUSTER")
 _Loop = Optional[asyncio.AbstractEventLoop]
 
 
@@ -256,7 +256,7 @@ class Hold:
                                      headers=self.release_headers, timeout=timeout)
         except CoorddError as err:
             reraise_interrupt(err)
-            if err.code in OUTAGE or err.code in ("CLOSED", "NOT_COORDD"):
+            if undecided(err):
                 return
             self._release_rejected(err)
         self.freed = True
@@ -264,7 +264,7 @@ class Hold:
     def _release_rejected(self, err: CoorddError) -> None:
         if self.lost():
             return
-        if err.code not in _NOT_HELD:
+        if not _ends_hold(err):
             log.warning("cannot release lock %r, which expires within %g s: %s",
                         self.name, self.ttl, err)
         elif self.lease.left(now()):  # otherwise the lock may have expired after the work ended
@@ -276,7 +276,7 @@ class Hold:
         try:
             self.core.transport.send(call, "POST", self.path + "/fail", {"reason": reason},
                                      self._parse_release, headers=self.release_headers,
-                                     timeout=timeout)
+                                     timeout=timeout, optional=True)
             self.freed = True
         except CoorddError as err:
             # Nodes before 0.4.0 lack the route. A plain release also counts as a failure.
@@ -305,7 +305,7 @@ class Hold:
                 timeout=timeout, lease=lease, repeatable="value" not in params)
         except CoorddError as err:
             reraise_interrupt(err)
-            if err.code not in _NOT_HELD:
+            if not _ends_hold(err):
                 raise
             self.lose(err.message)
             if self.lost():  # a concurrent release needs its own response to detect the loss
@@ -360,6 +360,10 @@ class Hold:
             self._renewing = False
             if self.lease.due(now()) < POLL * SECOND:
                 self.state.wake_watcher.set()
+
+
+def _ends_hold(err: CoorddError) -> bool:
+    return classify(err) in (ErrorClass.LOST, ErrorClass.OTHER_CLUSTER)
 
 
 def _watch(state: State, role: Optional[int]) -> None:

@@ -13,7 +13,7 @@ import socket
 from http.client import BadStatusLine, HTTPException, RemoteDisconnected
 from typing import Optional
 
-from ._attempt import Attempt
+from ._attempt import Attempt, SocketAddress
 from ._runtime import reraise_interrupt
 
 MAX_RESPONSE = 4 << 20
@@ -35,6 +35,8 @@ class Connection:
     def __init__(self, sock: socket.socket, certificate_problem: str = "") -> None:
         self.certificate_problem = certificate_problem  # why an earlier certificate was presented
         self.sock = sock
+        self.address: SocketAddress = ()
+        self.generation = 0  # of its Node when the connection was opened
         self.looked_up: object = None  # the Cluster with which a lookup has compared the node
         self.served_by: object = None  # the Cluster of the latest response, if known
         self.cluster_id = ""  # in the latest response

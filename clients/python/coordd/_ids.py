@@ -18,15 +18,15 @@ from ._cluster import Cluster
 from ._core import Core
 from ._errors import CoorddError, error
 from ._node import Json, Mismatch, expect
+from ._policy import ErrorClass, classify
 from ._runtime import process, processes, reraise_interrupt
 from ._time import monotonic, wall_ns
 
 T = TypeVar("T")
 
 _SESSION_USE = 60.0  # how long one session serves allocations
-# DENIED: another client has the session's ID, in a new cluster that its node did not report.
-_SESSION_OVER = ("SESSION_EXPIRED", "SESSION_UNKNOWN", "DENIED")
-_MAX_UUID7_RANGE = 1_000_000
+_MAX_RANGE = 1_000_000  # a node shortens a range to the sequence's max_range
+_GATE_GRACE = 0.5  # lets an earlier call end, whose error explains the timeout
 _MAX_SNOWFLAKES = 1000  # in one request
 _MAX_NEW_DOMAIN = 32767  # only a restore or a recovery gives a cluster a higher ID domain
 
@@ -81,6 +81,7 @@ class Range:
         self.session: Json = {}  # with the last `seq`
         self._gates: dict[object, threading.RLock] = {}
         self._filling = False
+        self._latest = Call()  # of the latest allocation
 
     def cached(self) -> Optional[Drawn]:
         block = self.block
@@ -90,19 +91,40 @@ class Range:
         return None
 
     def take(self) -> Drawn:
+        """Returns a number within one timeout, which includes the time behind other calls."""
         drawn = self.cached()
-        if drawn is None:
-            # A monkey patch replaces threading.Lock, and then needs a gate of its own kind.
-            with self._gates.setdefault(threading.Lock, threading.RLock()):
-                drawn = self.cached() or self._fill()
-        return drawn
+        if drawn is not None:
+            return drawn
+        deadline = monotonic() + self.core.timeout
+        limit = min(self.core.timeout + _GATE_GRACE, threading.TIMEOUT_MAX)
+        # A monkey patch replaces threading.Lock, and then needs a gate of its own kind.
+        gate = self._gates.setdefault(threading.Lock, threading.RLock())
+        try:
+            entered = gate.acquire(timeout=limit)
+            drawn = self.cached()
+            if drawn is None and (not entered or monotonic() >= deadline):
+                raise self._queue_error()
+            return drawn or self._fill(Call(deadline=deadline))
+        finally:
+            try:  # `entered` would be unset after an interrupt that directly follows the acquire
+                gate.release()
+            except RuntimeError as err:
+                reraise_interrupt(err)
 
-    def _fill(self) -> Drawn:
+    def _queue_error(self) -> CoorddError:
+        cause = self._latest.cause
+        message = f"timed out behind other requests for sequence {self.name!r}"
+        if cause is None:
+            return error("TIMEOUT", message, True)
+        return error(cause.code, f"{message}: {cause.message}", cause.retryable, cause.details)
+
+    def _fill(self, call: Call) -> Drawn:
         """Allocates a range and returns its first number. A signal handler may re-enter."""
         nested, before = self._filling, self.block
         try:
             self._filling = True
-            block = self._allocate(nested)
+            self._latest = call
+            block = self._allocate(call, nested)
         finally:
             if not nested:
                 self._filling = False
@@ -112,7 +134,7 @@ class Range:
                 self.core.last_ranges[self.name] = block
         return block.lo, block
 
-    def _allocate(self, nested: bool) -> Block:
+    def _allocate(self, call: Call, nested: bool) -> Block:
         now = monotonic()
         if now - self.filled < 1:
             self.size *= 2
@@ -127,20 +149,25 @@ class Range:
                 self.restored = None
                 self.cluster = cluster
             try:
-                limit = self.max_size
-                if not limit or self._earlier_range():
-                    limit = _MAX_UUID7_RANGE if self.purpose == "UUID7" else self._describe()
-                size = min(self.size, limit)
-                self.size, self.max_size = size, limit
-                block = self._request(size, nested)
-                self._check_continues(block.lo, block.step)
+                if self.purpose == "UUID7":
+                    self.max_size = self.max_size or _MAX_RANGE
+                elif not self.max_size or self._earlier_range():
+                    self._describe(call)
+                size = self.size = max(1, min(self.size, self.max_size))
+                block = self._request(call, size, nested)
+                self._check_continues(call, block.lo, block.step)
             except CoorddError as err:
-                if err.code == "WRONG_CLUSTER" and cluster.successor:
+                reraise_interrupt(err)
+                if classify(err) is ErrorClass.OTHER_CLUSTER and cluster.successor:
+                    continue
+                if err.code == "COUNT_TOO_LARGE" and self.size > 1:  # from a node before 0.5.0
+                    self.max_size = self.size // 2
                     continue
                 if err.code != "SEQ_NOT_FOUND" or retried:
                     raise
                 self.max_size, retried = 0, True  # the sequence was deleted
             else:
+                self.size = block.size
                 self.filled = now
                 return block
 
@@ -149,7 +176,7 @@ class Range:
         last = self.core.last_ranges.get(self.name) if self.purpose == "NUMBER" else None
         return last if last is not None and last.cluster is not self.cluster else None
 
-    def _check_continues(self, first: Optional[int], step: int) -> None:
+    def _check_continues(self, call: Call, first: Optional[int], step: int) -> None:
         """Raises unless an operator has set the sequence past the range of a replaced cluster.
 
         `first` proves nothing by itself, because other clients also move a sequence that began
@@ -161,23 +188,24 @@ class Range:
         if first is None:
             raise last.repeat_error(self.name, _CREATE)
         same_direction = step * last.step > 0
-        if not same_direction or not (last.precedes(self.start) or self._was_restored()):
+        if not same_direction or not (last.precedes(self.start) or self._was_restored(call)):
             raise last.repeat_error(self.name, _RECREATE)
         if not last.precedes(first):
             raise last.repeat_error(self.name, _ADVANCE)
 
-    def _was_restored(self) -> bool:
+    def _was_restored(self, call: Call) -> bool:
         if self.restored is None:
             # Not the range's session, which an interrupted request may be using.
-            _, domain = self._new_session()
+            _, domain = self._new_session(call)
             self.restored = domain > _MAX_NEW_DOMAIN
         return self.restored
 
-    def _send(self, method: str, path: str, params: Json, parse: Callable[[Json], T],
+    def _send(self, call: Call, method: str, path: str, params: Json, parse: Callable[[Json], T],
               headers: Optional[dict[str, str]] = None) -> T:
-        return self.core.request(method, path, params, parse, headers, Call(self.cluster))
+        call.only_in = self.cluster
+        return self.core.request(method, path, params, parse, headers, call)
 
-    def _request(self, size: int, nested: bool) -> Block:
+    def _request(self, call: Call, size: int, nested: bool) -> Block:
         """Allocates exactly once, however often the request is sent.
 
         An idempotency key would cost the cluster a session for each number of a strict sequence,
@@ -191,7 +219,8 @@ class Range:
                 raise Mismatch(f"received {count} numbers, but requested {size}")
             sequence_id = int(response["sequence_id"])
             if sequence_id != self.sequence_id and self.purpose != "UUID7":
-                self._describe()  # a sequence that was deleted and created again has a new ID
+                # A sequence that was deleted and created again has a new ID.
+                self._describe(Call(deadline=call.deadline))
             expect("sequence ID", sequence_id, self.sequence_id)
             return Block(int(response["lo"]), count, int(response["step"]),
                          int(response["domain"]), sequence_id, itertools.count(1), cluster)
@@ -199,28 +228,31 @@ class Range:
         path = self.path + "/alloc"
         params = {"count": size, "min_count": 1, "purpose": self.purpose}
         if self.purpose != "NUMBER":  # a gap between UUIDs is harmless
-            return self._send("POST", path, params, parse)
+            return self._send(call, "POST", path, params, parse)
         if nested or self.process is not process():  # another request may be using the session
             key = {"Idempotency-Key": secrets.token_hex(16)}
-            return self._send("POST", path, params, parse, key)
+            return self._send(call, "POST", path, params, parse, key)
         while True:
             reused = monotonic() - self.opened < _SESSION_USE
             if not reused:
-                self._open_session()
+                self._open_session(call)
             self.session["seq"] += 1
             try:
-                return self._send("POST", path, {**params, **self.session}, parse)
+                return self._send(call, "POST", path, {**params, **self.session}, parse)
             except CoorddError as err:
-                if err.code not in _SESSION_OVER or not reused:
+                reraise_interrupt(err)
+                # DENIED: another client has the session's ID, in a cluster that was not reported.
+                session_over = classify(err) is ErrorClass.LOST or err.code == "DENIED"
+                if not session_over or not reused:
                     raise
                 self.opened = -math.inf
 
-    def _open_session(self) -> None:
+    def _open_session(self, call: Call) -> None:
         now = monotonic()
-        self.session, _ = self._new_session()
+        self.session, _ = self._new_session(call)
         self.opened = now
 
-    def _new_session(self) -> tuple[Json, int]:
+    def _new_session(self, call: Call) -> tuple[Json, int]:
         """Returns a session, and the ID domain of its cluster."""
         secret = secrets.token_hex(16)  # hex is valid base64
         ttl = min(_SESSION_USE + 2 * self.core.timeout, 86_400)  # outlasts the last retry
@@ -231,10 +263,10 @@ class Range:
             session = {"session": str(int(response["session"])), "secret": secret, "seq": 0}
             return session, int(response.get("domain", 0))
 
-        return self._send("POST", "/sessions", params, parse)
+        return self._send(call, "POST", "/sessions", params, parse)
 
-    def _describe(self) -> int:
-        """Returns the largest range of the sequence, and creates the sequence if necessary."""
+    def _describe(self, call: Call) -> None:
+        """Reads the settings of the sequence, and creates the sequence if necessary."""
 
         def parse(response: Json) -> Json:
             info: Json = response["sequence"]
@@ -242,25 +274,26 @@ class Range:
             self.sequence_id = int(info["sequence_id"])
             self.cycles = bool(info.get("cycle"))
             self.start = int(info.get("start", 0))
-            return {**info, "limit": 1 if info["order"] == "STRICT" else int(info["max_range"])}
+            self.max_size = 1 if info["order"] == "STRICT" else _MAX_RANGE
+            return info
 
         while True:
             for method in ("GET", "POST"):
                 try:
-                    info = self._send(method, self.path, {}, parse)
+                    info = self._send(call, method, self.path, {}, parse)
                 except CoorddError as err:
                     reraise_interrupt(err)
                     if err.code not in ("SEQ_NOT_FOUND", "SEQ_CONFLICT"):  # created concurrently
                         raise
                     self.cycles = False
-                    self._check_continues(None, 0)  # a new sequence would start again
+                    self._check_continues(call, None, 0)  # a new sequence would start again
                 else:
                     if info.get("restored"):  # the allocation fails with RESTORED
                         self.restored = True
                     elif self._earlier_range():
                         # Before the allocation, so that failing calls do not advance the sequence.
-                        self._check_continues(int(info["next"]), int(info["step"]))
-                    return int(info["limit"])
+                        self._check_continues(call, int(info["next"]), int(info["step"]))
+                    return
 
 
 class Source:

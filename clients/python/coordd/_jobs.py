@@ -16,17 +16,17 @@ from ._args import Duration, format_duration
 from ._attempt import Call
 from ._cancel import cancel_on
 from ._core import Core
-from ._errors import OUTAGE, CoorddError, error
+from ._errors import CoorddError, error
 from ._hold import Hold, JobNotes
 from ._lock import Lock
 from ._node import Json, expect
+from ._policy import ErrorClass, Retry, classify, undecided
 from ._runtime import log, reraise_interrupt
 from ._time import SECOND, monotonic, wall_ns
 
 T = TypeVar("T")
 
 _EPOCH = datetime.datetime.fromisoformat("1970-01-01T00:00:00+00:00")
-_RETRY_PAUSE = 0.1
 _MAX_METADATA_BYTES = 4096
 _TIMED_KEY = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)Z/(cron/)?(\d+[hms])+")
 
@@ -140,7 +140,13 @@ class Once:
             "keep": format_duration(_args.seconds("keep", keep, 1))}
         self._start = monotonic()
         self._send_time = "key" not in select
-        self._deadline = math.inf if spec.wait is None else self._start + spec.wait
+        self._retry: Optional[Retry] = None
+        if spec.wait != 0:
+            end = math.inf if spec.wait is None else self._start + spec.wait
+            # A process that cron has just started has never reached a node. Without a limit, a
+            # wrong address would block it forever.
+            self._retry = Retry(core.transport.contact, f"wait for job {spec.name!r}", end,
+                                outages=None if spec.wait is None else True)
         self._by_time: Optional[bool] = select.get("by_time")  # None once a node has rejected it
         self._key = ""  # that the call acquires and marks
         self._stable_key = ""  # that the caller sees
@@ -197,6 +203,8 @@ class Once:
 
     def _begin(self, call: Call, wrap: Callable[[Hold], T]) -> Union[T, Mark, None]:
         """Returns the job's lock, or its record if the job is done."""
+        if self._retry is None:
+            call.deadline = self._start + self._core.timeout
         with self._core.cancellable(call), cancel_on(self._spec.cancel, call, self._spec.name):
             mark = self._with_fallback(lambda: self._resolve(call))
         if mark is not None:
@@ -208,13 +216,13 @@ class Once:
 
         def start() -> T:
             try:
-                return acquire(self._core, self._lock_spec(self._age), call, granted)
+                return acquire(self._core, self._lock_spec(self._age), call, granted, self._retry)
             except CoorddError as err:
                 reraise_interrupt(err)
                 if err.code != "BAD_REQUEST":
                     raise
             # Nodes before 0.5.0 reject the age.
-            return acquire(self._core, self._lock_spec(dict), call, granted)
+            return acquire(self._core, self._lock_spec(dict), call, granted, self._retry)
 
         try:
             return self._with_fallback(start)
@@ -247,8 +255,7 @@ class Once:
             params["by_time"] = self._by_time
         if "cron" in self._select:
             params["metadata"] = self._with_schedule(params.get("metadata", {}))
-        wait = max(0.001, self._deadline - monotonic()) if spec.wait else spec.wait
-        return spec._replace(wait=wait, params=params, attempt_params=attempt_params)
+        return spec._replace(params=params, attempt_params=attempt_params)
 
     def _with_schedule(self, metadata: Json) -> Json:
         """Adds the schedule for the job's record, unless the metadata would exceed its limit."""
@@ -267,31 +274,19 @@ class Once:
 
         The cluster also validates `keep` here, before the work.
         """
-        warned = False
-        while True:
-            try:
-                self._key, notes, mark = self._core.request(
-                    "GET", self._spec.path, self._query, self._parse_state, call=call,
-                    wait_end=self._deadline if self._spec.wait else math.inf)
-                self._apply(notes)
-                return mark
-            except CoorddError as err:
-                reraise_interrupt(err)
-                if err.code == "BAD_REQUEST" and self._send_time and "per" in self._select:
-                    self._send_time = False  # release 0.2.0 rejects `time`
-                    continue
-                if not self._outlasts(err):
-                    raise
-                if not warned:
-                    log.warning("wait for job %r interrupted; retrying: %s", self._spec.name, err)
-            warned = True
-            call.cancelled.wait(_RETRY_PAUSE)
-
-    def _outlasts(self, err: CoorddError) -> bool:
-        if self._spec.wait is None:  # a wrong address must not block forever
-            return self._core.transport.outlasts(err)
-        # A process that cron has just started has never reached a node.
-        return err.code in OUTAGE and monotonic() < self._deadline
+        try:
+            self._key, notes, mark = self._core.request(
+                "GET", self._spec.path, self._query, self._parse_state, call=call,
+                retry=self._retry)
+        except CoorddError as err:
+            reraise_interrupt(err)
+            if err.code != "BAD_REQUEST" or not self._send_time or "per" not in self._select:
+                raise
+        else:
+            self._apply(notes)
+            return mark
+        self._send_time = False  # release 0.2.0 rejects `time`
+        return self._resolve(call)
 
     def _query(self) -> Json:
         query = {**self._select, **self._keep}
@@ -340,11 +335,11 @@ class Once:
         return _mark(response.get("mark"))
 
     def _unmarked(self, err: CoorddError, call: Call) -> CoorddError:
-        unknown = (err.code in OUTAGE or err.code in ("NOT_COORDD", "CLOSED")
-                   or err.code == "WRONG_CLUSTER" and call.unresolved > 0)
+        moved = classify(err) is ErrorClass.OTHER_CLUSTER
+        unknown = undecided(err) or moved and call.unresolved > 0
         state = "may not be marked" if unknown else "is not marked"
         message = (f"job {self._stable_key!r} of {self._spec.name!r} ran, but {state} as done "
                    f"and may run again: {err.message}")
-        code = "NOT_HELD" if err.code == "WRONG_CLUSTER" else err.code
+        code = "NOT_HELD" if moved else err.code
         return error("OUTCOME_UNKNOWN" if unknown else code, message, False,
                      {**err.details, "ran": True, "key": self._stable_key})

@@ -21,6 +21,7 @@ from ._time import monotonic
 
 _INTERVAL = 0.4
 _BALANCER_INTERVAL = 0.2  # each probe reaches only one of the nodes
+_IDLE_INTERVAL = 1.5  # with its resent request, a standby stays below one request per second
 _PROBE_LATE = 0.3
 _MAX_PROBE_LATE = 1.0  # leaves time for a second probe before the timeout
 _PROBE_TIMEOUT = 2.0
@@ -42,6 +43,7 @@ class Monitor:
         self._process = process()
         self._attempts: set[Attempt] = set()
         self._role: dict[str, object] = {}  # the thread that probes
+        self._probed = 0.0
 
     def watch(self, attempt: Attempt) -> None:
         """Without a thread, the attempt ends at its timeout."""
@@ -65,12 +67,20 @@ class Monitor:
         # The outer loop picks up an attempt that was added while this thread still had the role.
         while self._pending() and self._role.setdefault("thread", me) is me:
             try:
-                while self._pending():
+                while pending := self._pending():
                     began = monotonic()
-                    self._check()
+                    if began >= self._next_probe(pending):
+                        self._probed = began
+                        self._check()
                     sleep(began + (_INTERVAL if self._others else _BALANCER_INTERVAL) - monotonic())
             finally:
                 del self._role["thread"]
+
+    def _next_probe(self, pending: set[Attempt]) -> float:
+        """A single address is often a proxy, which logs each probe of an idle standby."""
+        if self._others or not all(attempt.idle and attempt.call.sent for attempt in pending):
+            return 0.0
+        return max(self._probed, min(attempt.began for attempt in pending)) + _IDLE_INTERVAL
 
     def _check(self) -> None:
         done = Flag()
@@ -86,7 +96,7 @@ class Monitor:
 
     def _suspect(self, probe: Attempt, done: Flag) -> None:
         if not self._others:
-            self._node.drop_idle()  # a new connection may reach another node
+            self._node.avoid(probe)  # a new connection may reach another node
         for other in self._others or [self._node]:
             spawn(functools.partial(self._compare, other, probe, done))
 

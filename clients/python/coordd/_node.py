@@ -6,6 +6,7 @@ import encodings.idna  # noqa: F401  (getaddrinfo would import it lazily, which 
 import errno
 import functools
 import http.client
+import itertools
 import json
 import socket
 import ssl
@@ -13,11 +14,12 @@ import urllib.parse
 from typing import Any, Callable, NamedTuple, Optional, Protocol, TypeVar
 
 from . import _args
-from ._attempt import Attempt, reraise_foreign
+from ._attempt import Attempt, SocketAddress, reraise_foreign
 from ._cluster import Binding, Cluster, OtherCluster, read_body
 from ._errors import CoorddError, error
 from ._http import Connection
 from ._runtime import in_native_pool, process, reraise_interrupt, resolve, scheduler, tls_turn
+from ._time import monotonic
 from ._tls import TLS
 
 T = TypeVar("T")
@@ -92,7 +94,7 @@ def decode(status: int, data: bytes, parse: Callable[[Json], T]) -> T:
         response = json.loads(data)
         if status == 200:
             return parse(response)
-        failure = error_of(response)
+        failure = error_of(response, status)
     except (ValueError, LookupError, TypeError, AttributeError) as err:
         reraise_interrupt(err)
         proxy = status in (408, 429, 500, 502, 503, 504)  # a proxy without a healthy node
@@ -101,9 +103,12 @@ def decode(status: int, data: bytes, parse: Callable[[Json], T]) -> T:
     raise failure
 
 
-def error_of(response: Json) -> CoorddError:
+def error_of(response: Json, status: int) -> CoorddError:
     fields = response["error"]
-    return error(fields["code"], fields["message"], fields["retryable"], fields["details"])
+    err = error(fields["code"], fields["message"], fields["retryable"],
+                dict(fields["details"] or {}))
+    err._status = status
+    return err
 
 
 class Node:
@@ -131,8 +136,34 @@ class Node:
         self._host_header = _host_header(self._host, self._port, default_port)
         self._tls = tls if url.scheme == "https" else None
         self._pools: dict[tuple[object, ...], list[Connection]] = {}
+        self._generation = 0  # connections of earlier generations are not reused
+        # The order of the name's addresses: those without a failure, then the oldest failure.
+        self._ranks: dict[SocketAddress, tuple[bool, int]] = {}
+        self._next_rank = itertools.count()
         self._closed = False
         self._needs_lookup: Optional[bool] = None  # the node ignores Coordd-Cluster; None: unknown
+
+    @property
+    def has_several_addresses(self) -> bool:
+        return len(self._ranks) > 1
+
+    def label(self, address: SocketAddress) -> str:
+        """Names one of the node's addresses in an error."""
+        return f"{self.url} ({address[0]})" if address and self.has_several_addresses else self.url
+
+    def avoid(self, attempt: Attempt) -> None:
+        """Directs later requests away from the server at which an attempt has failed.
+
+        The idle connections may lead to the same server, even through a load balancer.
+        """
+        self._demote(attempt.address)
+        if attempt.generation == self._generation:  # newer connections have replaced the others
+            self._generation += 1
+            self.drop_idle()
+
+    def _demote(self, address: SocketAddress) -> None:
+        if address in self._ranks:
+            self._ranks[address] = (True, next(self._next_rank))
 
     def exchange(self, attempt: Attempt, message: Message, parse: Callable[[Json], T]) -> T:
         """Sends one request and parses its response."""
@@ -144,7 +175,7 @@ class Node:
 
     def _pooled(self, attempt: Attempt, message: Message, read: Callable[[int, bytes], T]) -> T:
         pool = self._pool()
-        conn = _pop(pool)
+        conn = None if attempt.fresh else _pop(pool)
         if conn is not None:
             try:
                 return self._exchange(conn, pool, attempt, message, read)
@@ -160,10 +191,12 @@ class Node:
             call.sent = False
             cluster = attempt.cluster = attempt.cluster or self.sender.binding.current()
             # A request on a dropped connection would seem to have reached the node.
-            if conn is not None and conn.dropped():
+            if conn is not None and (conn.generation != self._generation or conn.dropped()):
                 conn.close()
             if conn is None or not conn.reusable:
                 conn = self._connect(attempt)
+            attempt.address = conn.address
+            attempt.generation = conn.generation
             unchecked = bool(cluster.id) if self._needs_lookup is None else self._needs_lookup
             if unchecked and conn.looked_up is not cluster and message is not _PROBE:
                 self._look_up(conn, attempt, cluster)
@@ -332,20 +365,8 @@ class Node:
 
     def _connect(self, attempt: Attempt) -> Connection:
         timeout = min(attempt.connect_timeout, attempt.response_timeout, CONNECT_TIMEOUT)
-        # socket.create_connection would swallow an OSError that a signal handler raises.
-        failure = OSError(f"{self._host} has no address")
-        for target in resolve(self._host, self._port, attempt.deadline):
-            try:
-                attempt.allow(timeout)
-                sock = attempt.block(functools.partial(_dial, attempt, target))
-                break
-            except OSError as err:
-                reraise_foreign(err)
-                # A name refuses connections only if none of its hosts may still be running.
-                if not isinstance(failure, socket.timeout) and failure.errno != errno.EHOSTUNREACH:
-                    failure = err
-        else:
-            raise failure
+        attempt.generation = self._generation
+        sock = self._dial_any(attempt, timeout)
         try:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             certificate_problem = ""
@@ -358,10 +379,43 @@ class Node:
                 attempt.use(sock)
                 attempt.allow(timeout)
                 attempt.block(functools.partial(_shake_hands, sock))
-            return Connection(sock, certificate_problem)
+            conn = Connection(sock, certificate_problem)
+            conn.address = attempt.address
+            conn.generation = attempt.generation
+            return conn
         except BaseException:
             sock.close()
             raise
+
+    def _dial_any(self, attempt: Attempt, timeout: float) -> socket.socket:
+        # socket.create_connection would swallow an OSError that a signal handler raises.
+        failure = OSError(f"{self._host} has no address")
+        for target in self._targets(attempt):
+            attempt.address = target[4]
+            try:
+                attempt.allow(timeout)
+                return attempt.block(functools.partial(_dial, attempt, target))
+            except OSError as err:
+                reraise_foreign(err)
+                if attempt.interrupted:
+                    raise
+                self._demote(attempt.address)
+                attempt.unreachable = {**attempt.unreachable, attempt.address: err}
+                # A name refuses connections only if none of its hosts may still be running.
+                if not isinstance(failure, socket.timeout) and failure.errno != errno.EHOSTUNREACH:
+                    failure = err
+            if monotonic() >= attempt.end:
+                raise socket.timeout("timed out")
+        raise failure
+
+    def _targets(self, attempt: Attempt) -> list[tuple[Any, ...]]:
+        """Resolves the name. The order is stable, so that probes reach the server of a request."""
+        targets = resolve(self._host, self._port, attempt.deadline)
+        ranks = {target[4]: self._ranks.setdefault(target[4], (False, next(self._next_rank)))
+                 for target in targets}
+        for removed in self._ranks.copy().keys() - ranks.keys():
+            self._ranks.pop(removed, None)
+        return sorted(targets, key=lambda target: ranks[target[4]])
 
 
 def _host_header(host: str, port: int, default_port: int) -> str:

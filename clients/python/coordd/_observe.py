@@ -11,10 +11,10 @@ from typing import Generator, Iterator, Optional
 
 from ._attempt import Attempt, Call, reraise_foreign
 from ._core import Core
-from ._errors import OUTAGE, CoorddError
+from ._errors import CoorddError
 from ._http import Connection
-from ._node import FAILURES, BadResponse, Json, NoResponse, error_of
-from ._runtime import log
+from ._node import FAILURES, BadResponse, Json, Node, NoResponse, error_of
+from ._policy import ErrorClass, Retry, backoff_after, classify, throttle_pause
 from ._time import monotonic
 
 # After this much silence, an observer reconnects and reads the leader again. That bounds the delay
@@ -45,7 +45,8 @@ def as_text(value: bytes) -> Optional[str]:
         return None
 
 
-def read_leader(core: Core, path: str, call: Call) -> tuple[int, Optional[Leader]]:
+def read_leader(core: Core, path: str, call: Call,
+                retry: Optional[Retry] = None) -> tuple[int, Optional[Leader]]:
     """Returns the log index of a linearizable read, and the leader at that index."""
 
     def parse(response: Json) -> tuple[int, Optional[Leader]]:
@@ -57,7 +58,7 @@ def read_leader(core: Core, path: str, call: Call) -> tuple[int, Optional[Leader
         value = base64.b64decode(fields["value"])
         return index, Leader(fields["owner"], int(fields["fence"]), value)
 
-    return core.request("GET", path, {}, parse, call=call)
+    return core.request("GET", path, {}, parse, call=call, retry=retry)
 
 
 def observe(core: Core, name: str, path: str,
@@ -76,60 +77,61 @@ def observe(core: Core, name: str, path: str,
 def _states(core: Core, name: str, path: str,
             call: Call) -> Generator[Optional[Leader], None, None]:
     """Yields states in log order, with duplicates, across any number of connections."""
-    transport, warned = core.transport, False
+    transport = core.transport
+    retry = Retry(transport.contact, f"observation of election {name!r}", loop=True)
     while True:
-        at, began, quiet = transport.current, monotonic(), False
+        at = transport.current
+        node = transport.nodes[at % len(transport.nodes)]
+        attempt = transport.attempt(call, node, _QUIET, _QUIET)
         try:
-            yield from _follow(core, path, call, at)
+            yield from _follow(core, path, retry, node, attempt)
         except CoorddError as err:
             reraise_foreign(err)
-            if err.code not in OUTAGE:
+            kind = classify(err)
+            if not (kind.temporary or retry.rechecks(err) or retry.continues(err)):
                 raise
+            if kind is ErrorClass.THROTTLED:
+                call.throttled += 1
+                retry.warn(err)
+                call.cancelled.wait(throttle_pause(call.throttled, err))
+            else:
+                transport.leave(at, attempt)
+                call.cancelled.wait(backoff_after(err))
         except FAILURES as err:
             reraise_foreign(err)
-            quiet = isinstance(err, socket.timeout)
+            if not isinstance(err, socket.timeout):  # the read below detects a stalled node
+                transport.leave(at, attempt)
         call.check()
-        if transport.current == at and not quiet:  # the read below detects a stalled node
-            transport.current = at + 1
-        try:  # this read also classifies the failure: an outage, a wrong address or a denial
-            yield read_leader(core, path, call)[1]
-            warned = False
-        except CoorddError as err:
-            reraise_foreign(err)
-            if not transport.outlasts(err):
-                raise
-            if not warned:
-                log.warning("observation of election %r interrupted; retrying: %s", name, err)
-            warned = True
-        call.cancelled.wait(began + _RECONNECT_INTERVAL - monotonic())
+        # This read also classifies the failure: an outage, a wrong address or a denial.
+        yield read_leader(core, path, call, retry)[1]
+        call.cancelled.wait(attempt.began + _RECONNECT_INTERVAL - monotonic())
 
 
-def _follow(core: Core, path: str, call: Call, at: int) -> Iterator[Optional[Leader]]:
+def _follow(core: Core, path: str, retry: Retry, node: Node,
+            attempt: Attempt) -> Iterator[Optional[Leader]]:
     """Follows one event stream. The read comes after its start, so no change falls between."""
-    transport = core.transport
-    node = transport.nodes[at % len(transport.nodes)]
+    transport, call = core.transport, attempt.call
     message = transport.message("GET", path + "/events", {}, {"Accept": "text/event-stream"})
-    attempt = transport.attempt(call, node, _QUIET, _QUIET)
     try:
         stream = node.stream(attempt, message)
     finally:
         attempt.ended = True
     with contextlib.closing(stream):
-        index, leader = read_leader(core, path, call)
+        index, leader = read_leader(core, path, call, retry)
         yield leader
         while True:
             attempt = transport.attempt(call, node, _QUIET, _QUIET)
-            attempt.queued = True
+            attempt.queued = attempt.idle = True
             try:
                 attempt.use(stream.sock)
                 kind, event = _next_event(stream, attempt)
             finally:
                 attempt.ended = True
             if kind == "ERROR":
-                raise error_of(event)
+                raise error_of(event, 0)
             # An event only triggers a read: the stream does not always carry the leader's value.
             if kind == "GAP" or kind not in _QUEUE_EVENTS and int(event["index"]) > index:
-                index, leader = read_leader(core, path, call)
+                index, leader = read_leader(core, path, call, retry)
                 yield leader
 
 

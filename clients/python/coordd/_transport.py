@@ -3,39 +3,38 @@
 from __future__ import annotations
 
 import functools
-import http.client
 import json
 import math
-import socket
-import ssl
 import urllib.parse
 from typing import Callable, Mapping, Optional, TypeVar, Union
 
 from ._attempt import Attempt, Call, reraise_foreign
 from ._cluster import Binding, Cluster, OtherCluster, Survey
-from ._compat import WAIT_TIMEOUT, Compat
-from ._errors import OUTAGE, CoorddError, error
+from ._compat import Compat
+from ._errors import CoorddError, error
+from ._failures import Failures
 from ._monitor import Monitor
-from ._node import (CONNECT_TIMEOUT, FAILURES, BadResponse, Json, Latency, Message, Mismatch, Node,
-                    NoResponse)
-from ._runtime import log, process, scheduler
+from ._node import CONNECT_TIMEOUT, FAILURES, Json, Latency, Message, Node, NoResponse
+from ._policy import (REQUESTS_PER_CALL, Contact, ErrorClass, Retry, backoff_after, classify,
+                      throttle_pause)
+from ._runtime import process, scheduler
 from ._time import Instant, monotonic, now
 
 T = TypeVar("T")
 Params = Union[Json, Callable[[], Json]]  # a function is called for each attempt
 
-_OVERTIME = 1.0  # how long after the end of a wait its response may arrive
-_RETRY_OVERTIME = 1.5  # how long after the end of a wait a failed attempt is retried
+# These three count from the end of a wait.
+_OVERTIME = 0.7  # its response may arrive
+_RETRY_OVERTIME = 1.35  # another node may respond
+WAIT_GRACE = 1.75  # the call returns
+
+_SHORT_WAIT = 1.0
+_QUEUED_AFTER = 1.0  # a running node that keeps a wait for this long has queued it
 _MIN_ATTEMPT = 0.25  # a shorter attempt would only leave its outcome unknown
 _MIN_SHARE = 0.5  # a healthy node needs less time for a renewal
 _MAX_SILENCE = 20.0  # of one attempt of a wait
-_MAX_MISMATCHES = 3
 _MAX_HEALTH_CHECK = 0.5
 _NAMED = ("/locks/", "/elections/", "/jobs/", "/sequences/")
-
-
-class Overdue(Exception):
-    """A wait has ended, and its node has not responded. A retry may have begun another wait."""
 
 
 class Transport:
@@ -45,11 +44,10 @@ class Transport:
                  timeout: float) -> None:
         self.nodes, self.timeout = nodes, timeout
         self._headers, self._common = _header_lines(headers), common
-        self._latency = Latency()  # of requests that do not wait
+        self.latency = Latency()  # of requests that do not wait
         self._monitors: dict[tuple[object, ...], Monitor] = {}
         self.current = 0  # modulo the number of nodes
-        # Waits outlast an outage only once a node was reached: a wrong address must fail.
-        self.reached = False
+        self.contact = Contact()
         self.compat = Compat()
         self.on_success: Optional[Callable[[], None]] = None
         self.binding = Binding()
@@ -58,9 +56,10 @@ class Transport:
             node.sender = self
 
     def message(self, method: str, path: str, params: Params,
-                headers: Optional[Mapping[str, str]] = None) -> Message:
+                headers: Optional[Mapping[str, str]] = None, throttled: int = 0) -> Message:
         fields = {**self._common, **(params() if callable(params) else params)}
         lines = self._headers + _header_lines(headers) if headers else self._headers
+        lines += f"Coordd-Throttled: {throttled}\r\n"  # the node leaves retries to the client
         if method in ("GET", "HEAD"):
             return Message(method, f"/api/v1{path}?{urllib.parse.urlencode(fields)}", "", lines)
         return Message(method, "/api/v1" + path, json.dumps(fields) if fields else "{}", lines)
@@ -80,7 +79,7 @@ class Transport:
                        functools.partial(self._watch, node))
 
     def _watch(self, node: Node, attempt: Attempt) -> None:
-        monitor = Monitor(node, self.nodes, self._latency, self._prefer)
+        monitor = Monitor(node, self.nodes, self.latency, self._prefer)
         self._monitors.setdefault((process(), scheduler(), node), monitor).watch(attempt)
 
     def _prefer(self, frozen: Node, other: Node) -> None:
@@ -88,76 +87,95 @@ class Transport:
         if self.nodes[at % count] is frozen:
             self.current = at + (self.nodes.index(other) - at) % count
 
+    def leave(self, at: int, attempt: Attempt) -> None:
+        """Moves on from the node at a position, after an attempt has failed there."""
+        self.nodes[at % len(self.nodes)].avoid(attempt)
+        self.advance(at)
+
+    def advance(self, at: int) -> None:
+        if self.current == at:  # otherwise another request has moved on
+            self.current = at + 1
+
     def send(self, call: Call, method: str, path: str, params: Params, parse: Callable[[Json], T],
              *, headers: Optional[Mapping[str, str]] = None, timeout: Optional[float] = None,
-             wait: float = 0, ttl: float = 0, lease: bool = False,
-             repeatable: bool = True, wait_end: float = math.inf) -> tuple[Instant, T]:
+             retry: Optional[Retry] = None, wait: float = 0, ttl: float = 0, lease: bool = False,
+             repeatable: bool = True, optional: bool = False) -> tuple[Instant, T]:
         """Retries until a node responds. Returns when that attempt was sent, and its result.
 
-        A request with `wait` queues for a lock of `ttl`. Silence is normal during the wait, and
-        raises Overdue after it. With `lease`, a lock is lost when `timeout` ends. A request
-        that is not `repeatable` follows a probe, and is not interrupted once it has been sent.
-        `wait_end` is the end of a wait that this request precedes. Once a cluster has run during
-        a wait, the call continues only in that cluster.
+        The request fails after `timeout`, unless it belongs to a wait or a loop, whose `retry` then
+        decides. A request with `wait` queues for a lock of `ttl`, so silence is normal. Once a
+        cluster has run during that wait, the call continues only in that cluster.
+
+        With `lease`, a lock is lost when `timeout` ends. A request that is not `repeatable` follows
+        a probe, and is not interrupted once it has been sent. A proxy may block an `optional`
+        request, so a foreign response always ends that request.
         """
         if path.startswith(_NAMED):
             self._named_path = path
-        timeout = self.timeout if timeout is None else timeout
-        # A place in the queue survives its node if the retry arrives within the TTL.
-        per_attempt = min(ttl / 2, _MAX_SILENCE) if wait else min(timeout / 3, self.timeout)
-        # A frozen node completes no TLS handshake, and must leave time for the other nodes.
-        connect_timeout = min_connect_timeout = max(_MIN_ATTEMPT, timeout / 3)
+        request = _Request(self, call, method, path, self.timeout if timeout is None else timeout,
+                           retry, wait, ttl, lease, repeatable, optional)
+        return request.run(lambda: self.message(method, path, params, headers, call.throttled),
+                           parse)
+
+
+def _header_lines(headers: Mapping[str, str]) -> str:
+    return "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
+
+
+class _Request:
+    """The attempts of one call of Transport.send."""
+
+    def __init__(self, transport: Transport, call: Call, method: str, path: str, timeout: float,
+                 retry: Optional[Retry], wait: float, ttl: float, lease: bool, repeatable: bool,
+                 optional: bool) -> None:
+        self.transport, self.call, self.retry = transport, call, retry
+        self.method, self.path, self.timeout, self.wait = method, path, timeout, wait
+        self.lease, self.repeatable, self.optional = lease, repeatable, optional
         start = monotonic()
-        due = start + wait if wait else math.inf
-        end, retry_until = start + wait + timeout, start + timeout
-        failures: Optional[_Failures] = None
-        unresolved, backoff, warned = call.unresolved, 0.01, False
-        attempts = interruptions = 0
-        survey: Optional[Survey] = None
-        at = self.current
+        self.due = start + wait if wait else math.inf  # the end of the wait
+        if retry is None:
+            self.retries_end = self.end = min(start + timeout, call.deadline)
+        else:
+            self.due = min(self.due, retry.end)
+            self.retries_end = self.due + _RETRY_OVERTIME
+            self.end = self.due + WAIT_GRACE
+        self.outage_at = start + timeout  # failures until then are an ordinary failover
+        # A place in the queue survives its node if the retry arrives within the TTL.
+        self.per_attempt = (min(ttl / 2, _MAX_SILENCE) if wait
+                            else min(timeout / 3, transport.timeout))
+        self.connect_timeout = self._min_connect_timeout()
+        self.backoff = 0.01
+        self.at = transport.current
+        self.attempts = self.interruptions = 0
+        self.unresolved = call.unresolved  # before this request
+        self.failures: Optional[Failures] = None
+        self.failed_at: set[Node] = set()
+        self.survey: Optional[Survey] = None
+
+    def run(self, message: Callable[[], Message], parse: Callable[[Json], T]) -> tuple[Instant, T]:
+        call, contact = self.call, self.transport.contact
         while True:
-            cluster = self.binding.current()
-            if call.only_in is not None and call.only_in is not cluster:
-                raise call.only_in.left_error()
-            if call.cluster is not cluster:
-                call.cluster = cluster
-                failures = survey = None
-            at = self.current if survey is None else at + 1
-            node = self.nodes[at % len(self.nodes)]
-            message = self.message(method, path, params, headers)
-            sent, began = now(), monotonic()
-            if lease:
-                per_attempt = min(per_attempt, self._share(end - began))
-            limit = max(min(_MIN_ATTEMPT, timeout),
-                        min(per_attempt, end - began, max(0, due - began) + _OVERTIME))
-            attempt = self.attempt(call, node, connect_timeout, limit)
-            attempt.interruptions, attempt.repeatable = interruptions, repeatable
-            attempt.cluster = cluster
+            cluster = self._select_cluster()
+            node = self._select_node()
+            sent = now()
+            attempt = self._new_attempt(node, cluster)
             responses = cluster.responses
-            # A retry of a short wait could arrive after its end, and begin another wait.
-            attempt.queued = wait > 0 and (attempts > 0 or wait <= _OVERTIME)
+            kind = ErrorClass.OUTAGE
             failure: Exception
             try:
-                if not repeatable and attempts == 0:  # a proxy may drop every probe
-                    node.probe(attempt)
-                result = node.exchange(attempt, message, parse)
-                self.reached = True
-                if survey is not None:
-                    survey.abandon()
-                if not wait:
-                    self._latency.record(monotonic() - began)
-                on_success = self.on_success
-                if on_success is not None:
-                    on_success()
+                self._prepare(node, attempt)
+                result = node.exchange(attempt, message(), parse)
+                self._succeed(attempt)
                 return sent, result
             except CoorddError as err:
                 reraise_foreign(err)
-                self.reached = self.reached or call.sent
-                if not err.retryable and err.code != "OUTCOME_UNKNOWN":
-                    if not wait:
-                        self._latency.record(monotonic() - began)
-                    if survey is not None:
-                        survey.abandon()
+                if err._status:
+                    contact.record(err._status)
+                kind = classify(err)
+                if self.retry is not None and self.retry.rechecks(err):
+                    continue
+                if not kind.temporary and kind is not ErrorClass.LOGIN:
+                    self._settle(attempt)
                     raise
                 failure = err
             except FAILURES as err:
@@ -166,63 +184,53 @@ class Transport:
             finally:
                 attempt.ended = True
                 # Silence alone proves nothing: it may come from a new cluster that is starting.
-                if wait and (attempt.confirmed or cluster.responses > responses):
+                if self.wait and (attempt.confirmed or cluster.responses > responses):
                     call.only_in = cluster
+                    contact.reached = True
             call.check()
-            interruptions = interruptions + 1 if attempt.interrupted else 0
-            failures = failures or _Failures(len({node.url for node in self.nodes}))
-            if failures.add(node.url, failure, call.sent):
-                self.reached = True
-            time, silent = monotonic(), isinstance(failure, NoResponse)
-            may_stay = wait > 0 and silent and time < due and not attempt.interrupted
-            if self.current == at and not (may_stay and self._serves(call, node, path, limit)):
-                self.current = at + 1
-            if survey is None and isinstance(failure, OtherCluster):
-                survey = Survey(self.binding, cluster, node.url, failure)
-            if survey is not None:
-                if survey.add(failure, len(self.nodes)):
-                    continue
-                survey.abandon()
-                survey = None
-            if silent and time >= due:
-                raise Overdue
-            if wait and call.sent and (silent or time - began > CONNECT_TIMEOUT):
-                retry_until = time + timeout  # a node had the request until now
-            tried_all = attempts + 1 >= len(self.nodes)
-            wait_over = tried_all and time >= min(due, wait_end) + _RETRY_OVERTIME
-            if wait_over or time >= min(end, retry_until) or failures.permanent():
-                final = failures.error(method != "GET" and call.unresolved > unresolved)
-                if not wait or time >= due or not self.outlasts(final, path):
-                    raise final
-                if not warned:
-                    log.warning("wait for %s interrupted; retrying: %s%s", path, final,
-                                self.compat.hint(WAIT_TIMEOUT, path))
-                    warned = True
-            attempts += 1
-            if attempts % len(self.nodes) == 0:
-                left = end - monotonic()
-                call.cancelled.wait(min(backoff, max(0.01, left / 10) if lease else left))
-                backoff = min(2 * backoff, 0.5)
-                connect_timeout = min(2 * connect_timeout, timeout)  # the network may be slow
-            if call.sent:
-                connect_timeout = min_connect_timeout
+            if not isinstance(failure, CoorddError):
+                if cluster.responses > responses:
+                    self._notice_queueing(attempt)
+                self._after_outage(node, attempt, cluster, failure)
+            elif kind is ErrorClass.THROTTLED:
+                self._after_throttling(node, attempt, failure)
+            elif kind is ErrorClass.LOGIN:
+                self._after_rejected_login(node, attempt, failure)
+            else:
+                self._after_outage(node, attempt, cluster, failure, kind is ErrorClass.BUSY)
 
-    def _serves(self, call: Call, node: Node, path: str, limit: float) -> bool:
-        """Reports whether a node at which a wait was silent reaches the leader.
+    def _select_cluster(self) -> Cluster:
+        call, cluster = self.call, self.transport.binding.current()
+        if call.only_in is not None and call.only_in is not cluster:
+            raise call.only_in.left_error()
+        if call.cluster is not cluster:
+            call.cluster = cluster
+            self.failures = self.survey = None
+        return cluster
 
-        A probe would not suffice, because a partitioned node keeps its waits silent too.
-        """
-        if len(self.nodes) == 1 or not self.binding.current().id:
-            return False
-        timeout = min(limit / 4, _MAX_HEALTH_CHECK)
-        check = Attempt(Call(), timeout, timeout)
-        check.call.process = call.process
-        try:
-            status = node.probe(check, self.message("HEAD", "/locks/" + path.split("/")[2], {}))
-        except FAILURES as err:
-            reraise_foreign(err)
-            return False
-        return status == 200 and check.confirmed
+    def _select_node(self) -> Node:
+        nodes = self.transport.nodes
+        self.at = self.transport.current if self.survey is None else self.at + 1
+        return nodes[self.at % len(nodes)]
+
+    def _new_attempt(self, node: Node, cluster: Cluster) -> Attempt:
+        began = monotonic()
+        if self.lease:
+            self.per_attempt = min(self.per_attempt, self._share(self.end - began))
+        until = self.due + _OVERTIME if self.wait and began < self.due else self.retries_end
+        least = min(_MIN_ATTEMPT, self.timeout)
+        limit = max(least, min(self.per_attempt, min(until, self.end) - began))
+        attempt = self.transport.attempt(self.call, node, self.connect_timeout, limit)
+        attempt.end = max(self.end, began + least)
+        attempt.cluster = cluster
+        attempt.interruptions = self.interruptions
+        attempt.repeatable = self.repeatable
+        attempt.fresh = node in self.failed_at
+        if self.wait:
+            # A retry of a short wait could arrive after its end, and begin another wait.
+            attempt.queued = self.attempts > 0 or self.wait <= _SHORT_WAIT
+            attempt.idle = self.attempts > 0 and self.due - began > _SHORT_WAIT
+        return attempt
 
     def _share(self, left: float) -> float:
         """Returns how much of the remaining lease one attempt may use.
@@ -230,67 +238,196 @@ class Transport:
         The rest must suffice for a minority of silent nodes and then a healthy one. A single
         address may be a load balancer.
         """
-        return max(_MIN_SHARE, left / max(3, len(self.nodes) // 2 + 2))
+        return max(_MIN_SHARE, left / max(3, len(self.transport.nodes) // 2 + 2))
 
-    def outlasts(self, err: CoorddError, path: str = "") -> bool:
-        """Reports whether a wait continues after this error."""
-        if self.compat.applies(WAIT_TIMEOUT, path):
+    def _min_connect_timeout(self) -> float:
+        """A frozen node completes no TLS handshake, and must leave time for the other nodes."""
+        return max(_MIN_ATTEMPT, self.timeout / 3)
+
+    def _prepare(self, node: Node, attempt: Attempt) -> None:
+        if not self.repeatable and self.attempts == 0:  # a proxy may drop every probe
+            node.probe(attempt)
+        elif self.wait > _SHORT_WAIT and self.transport.contact.claim_login_check():
+            self._check_login(node, attempt)
+
+    def _check_login(self, node: Node, attempt: Attempt) -> None:
+        """A queued request gets no response that could confirm the address and the login."""
+        call = self.call
+        unresolved, sends = call.unresolved, call.sends
+        try:
+            status = node.probe(attempt, self._lock_read("HEAD", "/stale"))
+        finally:  # a read leaves nothing to withdraw
+            call.unresolved = unresolved
+            call.sends = sends
+        if attempt.confirmed:
+            self.transport.contact.record(status)
+
+    def _succeed(self, attempt: Attempt) -> None:
+        self.transport.contact.record(200)
+        self._settle(attempt)
+        if self.retry is not None:
+            self.retry.succeeded()
+        if self.retry is not None or self.lease:  # their Call lasts for any number of requests
+            self.call.throttled = 0
+        on_success = self.transport.on_success
+        if on_success is not None:
+            on_success()
+
+    def _settle(self, attempt: Attempt) -> None:
+        """Follows a response that ends the request."""
+        self._abandon_survey()
+        if not self.wait:
+            self.transport.latency.record(monotonic() - attempt.began)
+
+    def _abandon_survey(self) -> None:
+        if self.survey is not None:
+            self.survey.abandon()
+            self.survey = None
+
+    def _notice_queueing(self, attempt: Attempt) -> None:
+        """Counts a place in the queue as a success, after which the next failure is news."""
+        kept = self.wait and self.call.sent and monotonic() - attempt.began >= _QUEUED_AFTER
+        if kept and self.retry is not None:
+            self.retry.succeeded()
+            self.call.throttled = 0
+            self.failures = None
+
+    def _record(self, node: Node, attempt: Attempt, failure: Exception) -> Failures:
+        failures = self.failures = self.failures or Failures(self.transport.nodes)
+        truncated = monotonic() >= self.retries_end or self.wait > 0 and attempt.began >= self.due
+        failures.add(node, attempt, failure, truncated)
+        return failures
+
+    def _after_throttling(self, node: Node, attempt: Attempt, err: CoorddError) -> None:
+        """Stays at the node: the limit is the leader's."""
+        call = self.call
+        call.throttled += 1
+        call.cause = err
+        self._record(node, attempt, err)
+        pause = throttle_pause(call.throttled, err)
+        exhausted = call.throttled >= REQUESTS_PER_CALL or monotonic() + pause >= self.end
+        if self.retry is None and exhausted:
+            raise err
+        self._pause(err, pause)
+
+    def _after_rejected_login(self, node: Node, attempt: Attempt, err: CoorddError) -> None:
+        """Keeps the request's key, and with it the place in the queue."""
+        if self.retry is None:
+            raise err
+        self._leave(node, attempt)  # only a new connection presents a renewed certificate
+        self._pause(err, backoff_after(err))
+
+    def _pause(self, err: CoorddError, pause: float) -> None:
+        """Sleeps after a rejection, and raises it if the wait or loop ends instead."""
+        self._abandon_survey()
+        if self.retry is not None and not self.retry.continues(err):
+            raise err
+        left = self.due - monotonic()
+        self.call.cancelled.wait(min(pause, left))
+        self.call.check()
+        if pause > left:
+            raise err
+        self.outage_at = monotonic() + self.timeout
+
+    def _after_outage(self, node: Node, attempt: Attempt, cluster: Cluster, failure: Exception,
+                      busy: bool = False) -> None:
+        call, contact = self.call, self.transport.contact
+        self.interruptions = self.interruptions + 1 if attempt.interrupted else 0
+        failures = self._record(node, attempt, failure)
+        if failures.stopped(node):
+            contact.reached = True
+        silent = self.wait > 0 and isinstance(failure, NoResponse)
+        if silent and monotonic() >= self.due:
+            self._end_if_queued_again(node, attempt)
+        if busy:  # the connection is healthy, but the limit may be the node's own
+            self.transport.advance(self.at)
+        elif silent and monotonic() < self.due:
+            self._after_silence(node, attempt)
+        else:
+            self._leave(node, attempt)
+        if self._surveys(node, cluster, failure):
+            return
+        time = monotonic()
+        if self.wait and call.sent and (silent or time - attempt.began > CONNECT_TIMEOUT):
+            self.outage_at = time + self.timeout  # a node had the request until now
+        reached = contact.reached and not self.optional
+        if time >= min(self.retries_end, self.outage_at) or failures.permanent(reached):
+            maybe_executed = self.method != "GET" and call.unresolved > self.unresolved
+            err = call.cause = failures.error(reached, maybe_executed)
+            if self.retry is None or time >= self.due or not self.retry.continues(err):
+                raise err
+        self._back_off()
+
+    def _leave(self, node: Node, attempt: Attempt) -> None:
+        self.failed_at.add(node)
+        self.transport.leave(self.at, attempt)
+
+    def _after_silence(self, node: Node, attempt: Attempt) -> None:
+        """Selects the node for a wait that is probably queued."""
+        if attempt.interrupted:  # the monitor has dropped the connections, and a frozen address
+            self.transport.advance(self.at)
+            return
+        has_choice = len(self.transport.nodes) > 1 or node.has_several_addresses
+        if has_choice and not self._serves(node, attempt):
+            self._leave(node, attempt)
+
+    def _serves(self, node: Node, silent: Attempt) -> bool:
+        """Reports whether a node at which a wait was silent reaches the leader.
+
+        A probe would not suffice, because a partitioned node keeps its waits silent too.
+        """
+        if self.transport.current != self.at or not self.transport.binding.current().id:
             return False
-        return self.reached and err.code in OUTAGE
+        check = self._new_check(min(silent.response_timeout / 4, _MAX_HEALTH_CHECK))
+        try:
+            status = node.probe(check, self._lock_read("HEAD"))
+        except (CoorddError, *FAILURES) as err:
+            reraise_foreign(err)
+            return False
+        return status == 200 and check.confirmed
 
+    def _end_if_queued_again(self, node: Node, silent: Attempt) -> None:
+        """A retry can begin another wait, so silence after the end need not be an outage."""
+        if self.attempts == 0 or silent.interrupted:
+            return
+        try:
+            lock = node.exchange(self._new_check(_MAX_HEALTH_CHECK), self._lock_read("GET"),
+                                 lambda response: dict(response["lock"]))
+        except (CoorddError, *FAILURES) as err:
+            reraise_foreign(err)
+            return
+        if lock.get("state") != "FREE":
+            raise error("WAIT_TIMEOUT", f"timed out waiting for lock {lock.get('name')!r}")
 
-def _header_lines(headers: Mapping[str, str]) -> str:
-    return "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
+    def _new_check(self, timeout: float) -> Attempt:
+        check = Attempt(Call(), timeout, timeout)
+        check.call.process = self.call.process
+        check.end = self.end
+        return check
 
+    def _lock_read(self, method: str, prefix: str = "") -> Message:
+        name = self.path.split("/")[2]
+        return self.transport.message(method, f"{prefix}/locks/{name}", {})
 
-class _Failures:
-    """The latest failure of a request at each node."""
-
-    def __init__(self, nodes: int) -> None:
-        self._nodes = nodes
-        self._latest: dict[str, Exception] = {}
-        self._accepted: set[str] = set()
-        self._mismatches = 0
-
-    def add(self, url: str, err: Exception, sent: bool) -> bool:
-        """Records a failure, and reports whether the node stopped after accepting the request."""
-        self._latest[url] = err
-        self._mismatches += isinstance(err, Mismatch)
-        if sent:
-            self._accepted.add(url)
-        # A dead node rejects the connection, and a frozen node completes no TLS handshake.
-        return isinstance(err, (ConnectionRefusedError, socket.timeout)) and url in self._accepted
-
-    def permanent(self) -> bool:
-        """Reports whether retries are pointless."""
-        if self._scattered():
+    def _surveys(self, node: Node, cluster: Cluster, failure: Exception) -> bool:
+        """Reports whether the request is visiting all addresses, to detect a new cluster."""
+        if self.survey is None and isinstance(failure, OtherCluster):
+            self.survey = Survey(self.transport.binding, cluster, node.url, failure)
+        agrees = self.survey is not None and self.survey.add(failure, len(self.transport.nodes))
+        if agrees and monotonic() < self.end:
             return True
-        return (len(self._latest) == self._nodes and all(map(_not_coordd, self._latest.values()))
-                and not 0 < self._mismatches < _MAX_MISMATCHES)
+        self._abandon_survey()
+        return False
 
-    def _scattered(self) -> bool:
-        """Reports whether all addresses belong to other clusters, and not to the same one."""
-        others = [err.reported for err in self._latest.values() if isinstance(err, OtherCluster)]
-        return len(others) == self._nodes and len(set(others)) > 1
-
-    def error(self, maybe_executed: bool) -> CoorddError:
-        reasons = "; ".join(f"{url}: {err}" for url, err in self._latest.items())
-        for err in reversed(self._latest.values()):
-            if not isinstance(err, CoorddError):
-                continue
-            if maybe_executed and err.code not in ("TIMEOUT", "OUTCOME_UNKNOWN"):
-                return error("TIMEOUT", f"the request may have been executed: {reasons}", True)
-            return err
-        if self._scattered():
-            return error("WRONG_CLUSTER", f"the addresses belong to several clusters: {reasons}")
-        if all(map(_not_coordd, self._latest.values())):
-            return error("NOT_COORDD", f"no trusted coordd node responded: {reasons}")
-        return error("TIMEOUT", f"no node responded: {reasons}", True)
-
-
-def _not_coordd(err: Exception) -> bool:
-    if isinstance(err, http.client.BadStatusLine):
-        return not isinstance(err, http.client.RemoteDisconnected)
-    if isinstance(err, (ssl.SSLCertVerificationError, BadResponse)):
-        return True
-    return isinstance(err, ssl.SSLError) and getattr(err, "reason", "") == "WRONG_VERSION_NUMBER"
+    def _back_off(self) -> None:
+        """Sleeps once the request has failed at every node."""
+        self.attempts += 1
+        if self.attempts % len(self.transport.nodes) == 0:
+            left = self.retries_end - monotonic()
+            longest = max(0.01, left / 10) if self.lease else left
+            self.call.cancelled.wait(min(self.backoff, longest))
+            self.backoff = min(2 * self.backoff, 0.5)
+            # The network may be slow.
+            self.connect_timeout = min(2 * self.connect_timeout, self.timeout)
+        if self.call.sent:
+            self.connect_timeout = self._min_connect_timeout()
