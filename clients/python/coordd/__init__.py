@@ -20,8 +20,8 @@ Durations are seconds or timedeltas. Threads, tasks and forked workers may share
 """
 
 from ._aio import AsyncLock
-from ._async_client import AsyncClient, AsyncSequence, AsyncSnowflake
-from ._client import Addresses, Client, Sequence, Snowflake, connect
+from ._client import (Addresses, AsyncClient, AsyncSequence, AsyncSnowflake, Client, Sequence,
+                      Snowflake, connect)
 from ._election import AsyncElection, AsyncLeadership, Election, Leadership
 from ._errors import Canceled, CoorddError, Denied, Locked, LockLost, NoLeader, WaitTimeout
 from ._info import Holder, LockInfo

@@ -1,31 +1,30 @@
-"""The client for threads."""
+"""The clients for threads and for asyncio. Each can be obtained from the other."""
 
 from __future__ import annotations
 
 import os
 import threading
 import uuid
-from typing import TYPE_CHECKING, Any, Callable, Generator, Iterable, Iterator, Mapping, NoReturn
-from typing import Optional, TypeVar, Union
+from typing import (Any, AsyncIterator, Awaitable, Callable, Generator, Iterable, Iterator, Mapping,
+                    NoReturn, Optional, TypeVar, Union)
 
 from . import _args
 from ._acquire import Spec, acquire, make_spec
+from ._aio import Acquisition, AsyncLock, finish_in_thread, in_thread
 from ._args import Duration
 from ._attempt import Call
 from ._core import Core
-from ._election import Election
-from ._ids import Range, Source, snowflakes, uuid8
+from ._election import AsyncElection, Election
+from ._ids import Drawn, Range, Ranges, Source, snowflakes, uuid8
 from ._info import LockInfo, LockPages, lock_info
-from ._jobs import Job, JobResult, Once, selector
+from ._jobs import AsyncJob, Job, JobResult, Once, selector
 from ._lock import ASYNC_REMEDY, Lock
-from ._mutex import Mutex
+from ._mutex import AsyncMutex, Mutex
 from ._namespace import check_namespace
 from ._node import Node
+from ._runtime import caller
 from ._tls import TLS, Authority, FilePath
 from ._transport import Transport
-
-if TYPE_CHECKING:
-    from ._async_client import AsyncClient
 
 T = TypeVar("T")
 Addresses = Union[str, Iterable[str]]
@@ -87,8 +86,9 @@ class Client:
         transport = Transport(nodes, headers, common, _args.seconds("timeout", timeout, 0.001))
         self._core = Core(transport, None if owner is None else _args.text("owner", owner),
                           _args.seconds("ttl", ttl, 1))
-        self._uuids = Source(self._core, "uuid", "UUID")
-        self._uuid7s = Source(self._core, "uuid7", "UUID7")
+        self._ranges = Ranges(self._core)
+        self._uuids = Source(self._ranges, "uuid", "UUID")
+        self._uuid7s = Source(self._ranges, "uuid7", "UUID7")
         check_namespace(self._core, namespace, has_login=bool(user or cert))
 
     def __enter__(self) -> Client:
@@ -107,7 +107,6 @@ class Client:
         return self._async().__await__()
 
     async def _async(self) -> AsyncClient:
-        from ._async_client import AsyncClient  # that module imports this one
         return AsyncClient(self)
 
     def __reduce__(self) -> NoReturn:
@@ -232,14 +231,14 @@ class Client:
 
     def _range(self, name: str, purpose: str) -> Range:
         """Returns the cache of a sequence, for tests."""
-        return Source(self._core, name, purpose).range()
+        return self._ranges.get(name, purpose)
 
 
 class Sequence:
     """Unique numbers. Clients cache ranges, so the numbers have gaps and interleave."""
 
     def __init__(self, client: Client, name: str) -> None:
-        self.name, self._source = name, Source(client._core, name, "NUMBER")
+        self.name, self._source = name, Source(client._ranges, name, "NUMBER")
 
     def next(self) -> int:
         """Returns the next number. Fails with WRONG_CLUSTER if a new cluster could repeat one."""
@@ -259,3 +258,164 @@ class Snowflake:
     def batch(self, count: int) -> list[int]:
         """Returns `count` IDs."""
         return snowflakes(self._core, self.pool, _args.integer("count", count, 1))
+
+
+class AsyncClient:
+    """A client for asyncio. It needs no event loop to be created, and works in any number of them.
+
+    The arguments are those of `connect`, or a Client whose locks and connections to share. The
+    methods are those of Client.
+    """
+
+    def __init__(self, addresses: Union[Addresses, Client, None] = None, user: Optional[str] = None,
+                 password: Optional[str] = None, ca: Optional[Authority] = None,
+                 namespace: Optional[str] = None, owner: Optional[str] = None, ttl: Duration = 15,
+                 timeout: Duration = 5, *, cert: Optional[FilePath] = None,
+                 key: Optional[FilePath] = None, client: Optional[Client] = None) -> None:
+        options = (user, password, ca, namespace, owner, ttl, timeout)
+        if isinstance(addresses, Client):
+            client, addresses = addresses, None
+        if client is None:
+            client = Client(addresses, *options, cert=cert, key=key)
+        elif (addresses, cert, key, *options) != (None,) * 8 + (15, 5):
+            raise TypeError("AsyncClient takes either a Client or connection options, not both")
+        self._client, self._core = client, client._core
+
+    async def __aenter__(self) -> AsyncClient:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    def __await__(self) -> Generator[Any, None, AsyncClient]:
+        return self.__aenter__().__await__()
+
+    async def close(self) -> None:
+        """Ends all waits, tells all holders that their locks are lost, and releases the locks."""
+        closer = caller()
+        self._core.revoke()
+        await finish_in_thread(lambda: self._core.finish_close(closer, None))
+
+    def lock(self, name: str, wait: Optional[Duration] = None, ttl: Optional[Duration] = None,
+             metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
+             delay: Optional[Duration] = None, *,
+             cancel_on_loss: bool = False) -> Acquisition[AsyncLock]:
+        """Acquires an exclusive lock: use `await` or `async with`. See Client.lock.
+
+        cancel_on_loss: a loss cancels the `async with` block, which then raises LockLost.
+        """
+        spec = make_spec("locks", name, wait, ttl, metadata, max_hold, delay)
+        return self._acquisition(spec, cancel_on_loss)
+
+    def try_lock(self, name: str, ttl: Optional[Duration] = None,
+                 metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
+                 delay: Optional[Duration] = None, *,
+                 cancel_on_loss: bool = False) -> Acquisition[AsyncLock]:
+        """Acquires a lock if it is free, and raises Locked otherwise."""
+        spec = make_spec("locks", name, 0, ttl, metadata, max_hold, delay)
+        return self._acquisition(spec, cancel_on_loss)
+
+    def shared(self, name: str, wait: Optional[Duration] = None, ttl: Optional[Duration] = None,
+               metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
+               delay: Optional[Duration] = None, *,
+               cancel_on_loss: bool = False) -> Acquisition[AsyncLock]:
+        """Acquires a read lock, which other shared holders can have at the same time."""
+        spec = make_spec("locks", name, wait, ttl, metadata, max_hold, delay, shared=True)
+        return self._acquisition(spec, cancel_on_loss)
+
+    def semaphore(self, name: str, limit: int, count: int = 1, wait: Optional[Duration] = None,
+                  ttl: Optional[Duration] = None, metadata: Optional[Mapping[str, str]] = None,
+                  max_hold: Optional[Duration] = None, delay: Optional[Duration] = None, *,
+                  cancel_on_loss: bool = False) -> Acquisition[AsyncLock]:
+        """Acquires `count` of `limit` permits."""
+        spec = make_spec("locks", name, wait, ttl, metadata, max_hold, delay,
+                         limit=_args.integer("limit", limit, 1),
+                         count=_args.integer("count", count, 1))
+        return self._acquisition(spec, cancel_on_loss)
+
+    def _acquisition(self, spec: Spec, cancel_on_loss: bool) -> Acquisition[AsyncLock]:
+        return Acquisition(self._core, spec, lambda hold: AsyncLock(hold, cancel_on_loss))
+
+    def mutex(self, name: str, wait: Optional[Duration] = None, ttl: Optional[Duration] = None,
+              metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
+              delay: Optional[Duration] = None, *, cancel_on_loss: bool = True) -> AsyncMutex:
+        """Returns a reusable lock object without acquiring it. The options are those of `lock`."""
+        spec = make_spec("locks", name, wait, ttl, metadata, max_hold, delay)
+        return AsyncMutex(self._core, spec, cancel_on_loss)
+
+    def election(self, name: str) -> AsyncElection:
+        """Returns an election without campaigning."""
+        return AsyncElection(self._core, name)
+
+    async def once(self, name: str, fn: Callable[[AsyncJob], Awaitable[T]],
+                   key: Optional[str] = None, *, per: Optional[Duration] = None,
+                   cron: Optional[str] = None, timezone: Optional[str] = None,
+                   wait: Optional[Duration] = None, keep: Optional[Duration] = None,
+                   ttl: Optional[Duration] = None, metadata: Optional[Mapping[str, str]] = None,
+                   max_hold: Optional[Duration] = None, delay: Optional[Duration] = None,
+                   cancel_on_loss: bool = True, by_time: Optional[bool] = None) -> JobResult[T]:
+        """Awaits fn(job) unless the job is done, and then marks it as done. See Client.once."""
+        _args.function("once", fn)
+        spec = make_spec("jobs", name, wait, ttl, metadata, max_hold, delay)
+        once = Once(self._core, spec, selector(key, per, cron, timezone, by_time), keep)
+        return await once.run_async(fn, cancel_on_loss)
+
+    async def lock_info(self, name: str) -> LockInfo:
+        """Returns the holders of a lock."""
+        return await in_thread(lambda _: self._client.lock_info(name))
+
+    async def list_locks(self, prefix: str = "", *, contains: str = "",
+                         page_size: Optional[int] = None) -> AsyncIterator[LockInfo]:
+        """Yields the locks in use: use `async for`. See Client.list_locks."""
+        pages = LockPages(self._core, prefix, contains, page_size)
+        while pages.more:
+            for lock in await in_thread(pages.read):
+                yield lock
+
+    async def new_uuid(self) -> uuid.UUID:
+        """Returns a unique UUID of version 8, usually without a request."""
+        return uuid8(await _take(self._client._uuids))
+
+    async def new_uuid7(self) -> uuid.UUID:
+        """Returns a unique UUID of version 7, which sorts by time."""
+        source = self._client._uuid7s
+        return source.uuid7(await _take(source))
+
+    def sequence(self, name: str) -> AsyncSequence:
+        """Returns a sequence. Its first use creates it if necessary."""
+        return AsyncSequence(self._client.sequence(name))
+
+    def snowflake(self, pool: str = "default") -> AsyncSnowflake:
+        """Returns a source of time-ordered 64-bit IDs."""
+        return AsyncSnowflake(self._client.snowflake(pool))
+
+
+async def _take(source: Source) -> Drawn:
+    drawn = source.cached()
+    return await in_thread(lambda _: source.take()) if drawn is None else drawn
+
+
+class AsyncSequence:
+    """A Sequence for asyncio."""
+
+    def __init__(self, sequence: Sequence) -> None:
+        self.name, self._source = sequence.name, sequence._source
+
+    async def next(self) -> int:
+        """Returns the next number."""
+        return (await _take(self._source))[0]
+
+
+class AsyncSnowflake:
+    """A Snowflake for asyncio."""
+
+    def __init__(self, source: Snowflake) -> None:
+        self.pool, self._source = source.pool, source
+
+    async def next(self) -> int:
+        """Returns one ID."""
+        return (await self.batch(1))[0]
+
+    async def batch(self, count: int) -> list[int]:
+        """Returns `count` IDs."""
+        return await in_thread(lambda _: self._source.batch(count))

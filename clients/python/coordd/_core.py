@@ -10,7 +10,7 @@ import socket
 import sys
 import threading
 import weakref
-from typing import TYPE_CHECKING, Callable, Iterator, NoReturn, Optional, TypeVar
+from typing import Callable, Iterator, NoReturn, Optional, Protocol, TypeVar
 
 from ._attempt import Call
 from ._errors import closed_error
@@ -21,10 +21,6 @@ from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, join_green
 from ._time import monotonic
 from ._transport import Params, Transport
 
-if TYPE_CHECKING:
-    from ._hold import Hold
-    from ._ids import Block, Range
-
 T = TypeVar("T")
 
 _BLOCK_GRACE = 1.0  # how long close waits for the blocks of other threads and tasks to end
@@ -33,16 +29,37 @@ _BLOCK_GRACE = 1.0  # how long close waits for the blocks of other threads and t
 _cores: set[weakref.ref[Core]] = set()
 
 
+class Held(Protocol):
+    """What a client needs from a Hold to renew it, and to end it."""
+
+    name: str
+    fence: int
+    released_by_close: bool
+
+    def poll(self) -> float: ...
+
+    def lost(self) -> bool: ...
+
+    def lose(self, reason: str) -> None: ...
+
+    def end_by_close(self) -> None: ...
+
+    def notifying(self, closer: object, blocked_loop: object) -> bool: ...
+
+    def in_use(self, closer: object, blocked_loop: object) -> bool: ...
+
+    def free(self, timeout: float) -> None: ...
+
+
 class State:
     """The part of a client that belongs to one process. A child process starts with a new one."""
 
     def __init__(self) -> None:
         self.process = process()
-        self.holds: set[Hold] = set()  # that have not ended
-        self.revoked: set[Hold] = set()  # that close has ended, and must release
+        self.holds: set[Held] = set()  # that have not ended
+        self.revoked: set[Held] = set()  # that close has ended, and must release
         self.calls: set[Call] = set()  # that close cancels
         self.pending: dict[object, object] = {}  # work that close waits for, and its caller
-        self.ranges: dict[tuple[str, str], Range] = {}
         self.watchers: dict[Optional[int], object] = {}  # at most one for each scheduler
         self.wake_watcher = Flag()
         self.exit_hook = False
@@ -82,7 +99,6 @@ class Core:
     def __init__(self, transport: Transport, owner: Optional[str], ttl: float) -> None:
         self.transport, self.ttl, self.timeout = transport, ttl, transport.timeout
         self.closed = False
-        self.last_ranges: dict[str, Block] = {}  # by sequence; a child process inherits them
         self._owner = owner
         self._states: dict[object, State] = {}
         _cores.add(weakref.ref(self, _cores.discard))

@@ -63,11 +63,27 @@ class Block:
 Drawn = tuple[int, Block]
 
 
+class Ranges:
+    """The cached numbers of a client."""
+
+    def __init__(self, core: Core) -> None:
+        self._core = core
+        self._last: dict[str, Block] = {}  # by sequence; a child process inherits them
+        self._ranges: dict[tuple[object, str, str], Range] = {}
+
+    def get(self, name: str, purpose: str) -> Range:
+        """Returns the range of the current process."""
+        key = (process(), name, purpose)
+        return self._ranges.get(key) or self._ranges.setdefault(
+            key, Range(self._core, self._last, name, purpose))
+
+
 class Range:
     """The cached numbers of one sequence, for one purpose and one process."""
 
-    def __init__(self, core: Core, name: str, purpose: str) -> None:
+    def __init__(self, core: Core, last_ranges: dict[str, Block], name: str, purpose: str) -> None:
         self.core, self.name, self.purpose = core, name, purpose
+        self.last_ranges = last_ranges
         self.path, self.process = _args.path("sequences", name), process()
         self.cluster = core.transport.binding.current()  # of the session and the description
         self.block = Block(0, 0, 1, 0, 0, itertools.count(), self.cluster)
@@ -131,7 +147,7 @@ class Range:
         if self.block is before or (block.lo - self.block.lo) * block.step > 0:  # keeps the order
             self.block = block
             if self.purpose == "NUMBER":
-                self.core.last_ranges[self.name] = block
+                self.last_ranges[self.name] = block
         return block.lo, block
 
     def _allocate(self, call: Call, nested: bool) -> Block:
@@ -173,7 +189,7 @@ class Range:
 
     def _earlier_range(self) -> Optional[Block]:
         """Returns the last range of the sequence, if that range came from a replaced cluster."""
-        last = self.core.last_ranges.get(self.name) if self.purpose == "NUMBER" else None
+        last = self.last_ranges.get(self.name) if self.purpose == "NUMBER" else None
         return last if last is not None and last.cluster is not self.cluster else None
 
     def _check_continues(self, call: Call, first: Optional[int], step: int) -> None:
@@ -299,15 +315,14 @@ class Range:
 class Source:
     """Draws from the current process's range. A fork invalidates the range, not the source."""
 
-    def __init__(self, core: Core, name: str, purpose: str) -> None:
-        self._core, self._key = core, (name, purpose)
+    def __init__(self, ranges: Ranges, name: str, purpose: str) -> None:
+        self._ranges, self._key = ranges, (name, purpose)
         self._range: Optional[Range] = None
         # The bits that consecutive UUID7s share, after the time, number and domain they apply to.
         self._uuid7_base = (0, 0, 0, 0)
 
     def range(self) -> Range:
-        ranges, key = self._core.state().ranges, self._key
-        numbers = self._range = ranges.get(key) or ranges.setdefault(key, Range(self._core, *key))
+        numbers = self._range = self._ranges.get(*self._key)
         return numbers
 
     def cached(self) -> Optional[Drawn]:

@@ -19,8 +19,7 @@ import tempfile
 from typing import Any, Optional, Union
 
 from . import _args
-from ._async_client import AsyncClient
-from ._client import Client
+from ._client import AsyncClient, Client
 from ._core import Core, _cores
 from ._errors import LockLost
 from ._node import Json
