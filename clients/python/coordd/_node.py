@@ -149,7 +149,10 @@ class Node:
 
     def label(self, address: SocketAddress) -> str:
         """Names one of the node's addresses in an error."""
-        return f"{self.url} ({address[0]})" if address and self.has_several_addresses else self.url
+        if not address or not self.has_several_addresses:
+            return self.url
+        host, port = address[:2]
+        return f"{self.url} ([{host}]:{port})" if ":" in host else f"{self.url} ({host}:{port})"
 
     def avoid(self, attempt: Attempt) -> None:
         """Directs later requests away from the server at which an attempt has failed.

@@ -85,6 +85,7 @@ def _states(core: Core, name: str, path: str,
         attempt = transport.attempt(call, node, _QUIET, _QUIET)
         try:
             yield from _follow(core, path, retry, node, attempt)
+            continue
         except CoorddError as err:
             reraise_foreign(err)
             kind = classify(err)
@@ -109,7 +110,7 @@ def _states(core: Core, name: str, path: str,
 
 def _follow(core: Core, path: str, retry: Retry, node: Node,
             attempt: Attempt) -> Iterator[Optional[Leader]]:
-    """Follows one event stream. The read comes after its start, so no change falls between."""
+    """Follows one event stream until it is quiet. The first read closes the gap before it."""
     transport, call = core.transport, attempt.call
     message = transport.message("GET", path + "/events", {}, {"Accept": "text/event-stream"})
     try:
@@ -125,6 +126,9 @@ def _follow(core: Core, path: str, retry: Retry, node: Node,
             try:
                 attempt.use(stream.sock)
                 kind, event = _next_event(stream, attempt)
+            except socket.timeout as err:
+                reraise_foreign(err)
+                return
             finally:
                 attempt.ended = True
             if kind == "ERROR":

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import enum
 import math
+import re
 import secrets
 from typing import Optional
 
-from ._args import parse_duration
 from ._errors import CoorddError
 from ._runtime import log
-from ._time import SECOND, monotonic
+from ._time import monotonic
 
 REQUESTS_PER_CALL = 4  # a call reports the rate limit after this many rejections
 LEAST_PAUSES = (0.05, 0.25, 1.25)  # after each rejection by the rate limit
@@ -23,6 +23,7 @@ _SHORT_BACKOFF = 0.05
 _LONG_BACKOFF = 1.0  # while only an operator or another program can remove the cause
 _LOGIN_CHECK_INTERVAL = 1.0
 _RECHECK_INTERVAL = 60.0
+_SECONDS = re.compile(r"\d+(\.\d+)?s", re.ASCII)
 
 
 class ErrorClass(enum.Enum):
@@ -66,7 +67,8 @@ def undecided(err: CoorddError) -> bool:
 
 def throttle_pause(rejections: int, err: CoorddError) -> float:
     """Returns the time until a throttled request's turn. An earlier retry would be rejected."""
-    turn = parse_duration(err.details.get("expires_in") or "") / SECOND
+    text = str(err.details.get("expires_in"))
+    turn = float(text[:-1]) if _SECONDS.fullmatch(text) else 0.0
     least = LEAST_PAUSES[min(rejections, len(LEAST_PAUSES)) - 1]
     # `random` would consume numbers of the program's seeded generator.
     return max(turn, least) * (1 + secrets.randbelow(100) / 1000)
@@ -83,22 +85,19 @@ class Contact:
 
     def __init__(self) -> None:
         self.reached = False  # an address has led to coordd
-        self.logins = 0  # responses that prove an accepted login
-        self._check_at = -math.inf  # when a wait may check the login; never while it is accepted
+        self.accepted = False  # a node has accepted the login
+        self._check_at = -math.inf
 
     def record(self, status: int) -> None:
         """Applies the HTTP status of a node's response."""
         self.reached = True
-        if status == 401:
-            self._check_at = min(self._check_at, monotonic())
-        elif status < 500 and status != 429:  # a node can respond with these before the login
-            self.logins += 1
-            self._check_at = math.inf
+        if status < 500 and status not in (401, 429):  # the others can precede the login
+            self.accepted = True
 
     def claim_login_check(self) -> bool:
         """Reports whether the caller should check the login. One check serves all waits."""
         time = monotonic()
-        if time < self._check_at:
+        if self.accepted or time < self._check_at:
             return False
         self._check_at = time + _LOGIN_CHECK_INTERVAL
         return True
@@ -115,11 +114,12 @@ class Retry:
         self._contact, self._activity = contact, activity
         self._loop, self._outages, self._hint = loop, outages, hint
         self._logged: set[ErrorClass] = set()
-        self._logins = -1  # of the contact, at the first of the consecutive rejections
-        self._login_end = self._recheck_at = -math.inf
+        self._login_end = math.inf  # counts from the first rejection since a success
+        self._recheck_at = -math.inf
 
     def succeeded(self) -> None:
         self.started = True
+        self._login_end = math.inf
         self._logged.clear()
 
     def continues(self, err: CoorddError) -> bool:
@@ -160,9 +160,5 @@ class Retry:
     def _login_may_recover(self) -> bool:
         """The retries must end, because programs exit on DENIED to restart with new credentials."""
         self._recheck_at = -math.inf
-        logins = self._contact.logins
-        if logins != self._logins:
-            self._logins = logins
-            self._login_end = monotonic() + LOGIN_RETRY
-            self._logged.discard(ErrorClass.LOGIN)
-        return logins > 0 and monotonic() < self._login_end
+        self._login_end = min(self._login_end, monotonic() + LOGIN_RETRY)
+        return self._contact.accepted and monotonic() < self._login_end

@@ -172,6 +172,8 @@ class _Request:
                 if err._status:
                     contact.record(err._status)
                 kind = classify(err)
+                if kind in (ErrorClass.LOST, ErrorClass.FINAL):
+                    self._notice_queueing(attempt)
                 if self.retry is not None and self.retry.rechecks(err):
                     continue
                 if not kind.temporary and kind is not ErrorClass.LOGIN:
@@ -285,7 +287,7 @@ class _Request:
             self.survey = None
 
     def _notice_queueing(self, attempt: Attempt) -> None:
-        """Counts a place in the queue as a success, after which the next failure is news."""
+        """Counts a place in the queue as a success, so that the next failure is logged again."""
         kept = self.wait and self.call.sent and monotonic() - attempt.began >= _QUEUED_AFTER
         if kept and self.retry is not None:
             self.retry.succeeded()
