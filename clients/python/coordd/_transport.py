@@ -31,7 +31,7 @@ WAIT_GRACE = 1.75  # the call returns
 _SHORT_WAIT = 1.0
 _QUEUED_AFTER = 1.0  # a running node that keeps a wait for this long has queued it
 _MIN_ATTEMPT = 0.25  # a shorter attempt would only leave its outcome unknown
-_MIN_SHARE = 0.5  # a healthy node needs less time for a renewal
+_MIN_SHARE = 0.5  # a healthy node needs less time for a response
 _MAX_SILENCE = 20.0  # of one attempt of a wait
 _MAX_HEALTH_CHECK = 0.5
 _NAMED = ("/locks/", "/elections/", "/jobs/", "/sequences/")
@@ -219,9 +219,8 @@ class _Request:
         began = monotonic()
         if self.lease:
             self.per_attempt = min(self.per_attempt, self._share(self.end - began))
-        until = self.due + _OVERTIME if self.wait and began < self.due else self.retries_end
         least = min(_MIN_ATTEMPT, self.timeout)
-        limit = max(least, min(self.per_attempt, min(until, self.end) - began))
+        limit = max(least, min(self.per_attempt, self._response_end(began) - began))
         attempt = self.transport.attempt(self.call, node, self.connect_timeout, limit)
         attempt.end = max(self.end, began + least)
         attempt.cluster = cluster
@@ -233,6 +232,14 @@ class _Request:
             attempt.queued = self.attempts > 0 or self.wait <= _SHORT_WAIT
             attempt.idle = self.attempts > 0 and self.due - began > _SHORT_WAIT
         return attempt
+
+    def _response_end(self, began: float) -> float:
+        """Returns how long silence may last. A wait leaves time for a retry, or for a read."""
+        if not self.wait:
+            return self.retries_end
+        if self.due <= began <= self.retries_end - self.wait:  # even a new wait would end in time
+            return self.end
+        return min(self.retries_end, max(self.due + _OVERTIME, began + _MIN_SHARE))
 
     def _share(self, left: float) -> float:
         """Returns how much of the remaining lease one attempt may use.
@@ -392,9 +399,9 @@ class _Request:
         """A retry can begin another wait, so silence after the end need not be an outage."""
         if self.attempts == 0 or silent.interrupted:
             return
+        check = self._new_check(WAIT_GRACE if len(self.transport.nodes) == 1 else _MAX_HEALTH_CHECK)
         try:
-            lock = node.exchange(self._new_check(_MAX_HEALTH_CHECK), self._lock_read("GET"),
-                                 lambda response: dict(response["lock"]))
+            lock = node.exchange(check, self._lock_read("GET"), lambda r: dict(r["lock"]))
         except (CoorddError, *FAILURES) as err:
             reraise_foreign(err)
             return

@@ -74,8 +74,8 @@ class PolicyTest(ScriptedTest):
     def retries(self) -> list[str]:
         return [line for line in self.warnings if "retrying" in line]
 
-    def assert_outlasted(self, response: Response, operations: Operations) -> None:
-        for name, operation in operations.items():
+    def assert_outlasted(self, response: Response) -> None:
+        for name, operation in {**WAITS, **LOOPS}.items():
             with self.subTest(name):
                 c = self.reached(timeout=1)
                 self.warnings.clear()
@@ -90,16 +90,16 @@ class PolicyTest(ScriptedTest):
                 c.close()
 
     def test_waits_and_loops_outlast_a_foreign_response(self) -> None:
-        self.assert_outlasted(FOREIGN, {**WAITS, **LOOPS})
+        self.assert_outlasted(FOREIGN)
 
     def test_waits_and_loops_outlast_an_overload(self) -> None:
-        self.assert_outlasted(failure(429, "WINDOW_FULL", True), {**WAITS, **LOOPS})
+        self.assert_outlasted(failure(429, "WINDOW_FULL", True))
 
     def test_waits_and_loops_outlast_the_rate_limit(self) -> None:
-        self.assert_outlasted(throttled("0.01s"), {**WAITS, **LOOPS})
+        self.assert_outlasted(throttled("0.01s"))
 
     def test_waits_and_loops_outlast_a_rejected_login(self) -> None:
-        self.assert_outlasted(WRONG_LOGIN, {**WAITS, **LOOPS})
+        self.assert_outlasted(WRONG_LOGIN)
 
     def test_foreign_response_is_an_outage_for_a_call(self) -> None:
         for name, call in CALLS.items():
