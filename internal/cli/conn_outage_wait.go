@@ -143,7 +143,7 @@ func closeAbandonedSession(ctx context.Context, cl *client.Client, s *client.Ses
 	t := s.Token()
 	req := &coorddv1.SessionCloseRequest{Session: t.Session, Secret: t.Secret, Cluster: t.Cluster}
 	err := cl.Operator().Repeat(ctx, verb.SessionClose.Name, "", req, &coorddv1.SessionCloseReply{})
-	if !retries.Continues(err) {
+	if !retries.Continues(err) && retries.ClassOf(err) != retries.Login {
 		return nil // if the close was rejected, the session expires
 	}
 	return fmt.Errorf("failed to close the previous session: %w", err)

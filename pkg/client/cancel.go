@@ -46,7 +46,7 @@ func (s *Session) abandonTicket(t *ticket, c *call, cause error) error {
 	default:
 		s.cancelTicket(t, func() { close(confirmed) })
 	}
-	timer := s.c.clock.NewTimer(cancelTimeout)
+	timer := s.c.clock.NewTimer(t.spec.cleanupTimeout())
 	defer timer.Stop()
 	select {
 	case <-confirmed:

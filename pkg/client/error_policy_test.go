@@ -94,6 +94,22 @@ func TestWaitReportsBusyAtItsLimit(t *testing.T) {
 	}
 }
 
+func TestWaitEndsWithinTwoSecondsOfItsLimit(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		_, err := r.connect(t).Lock(t.Context(), "a")
+		check(t, err)
+		c := r.connect(t)
+		began := time.Now()
+		result := inBackground(func() error { _, err := c.Lock(t.Context(), "a", Wait(time.Second)); return err })
+		r.Script(func(Message) Fate { return Fate{DropRequest: true} })
+		defer r.Script(nil)
+		if err, took := <-result, time.Since(began); err == nil || took > 2800*time.Millisecond {
+			t.Errorf("Lock returned %v after %v, want an error within 2.8 s", err, took)
+		}
+	})
+}
+
 func TestReleasePassesRejectedRequests(t *testing.T) {
 	for name, pause := range map[string]time.Duration{"throttled": time.Second, "busy": 0} {
 		t.Run(name, func(t *testing.T) {

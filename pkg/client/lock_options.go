@@ -34,8 +34,8 @@ type lockOptions struct {
 // call returns [ErrWaitTimeout], and the lock is guaranteed not to be held. If the timeout expires
 // during an outage, the call returns [ErrNoLeader]. Wait(0) tries once without queuing.
 //
-// If the cluster does not respond, the call can take about two seconds longer than d: one for the
-// pending response, and one to cancel the request.
+// If the cluster does not respond, the call can take up to two seconds longer than d: one for the
+// pending response, and the rest to cancel the request.
 func Wait(d time.Duration) LockOption { return func(o *lockOptions) { o.wait = &d } }
 
 // Delay sets a lock-delay: the lock stays unavailable for d after it is lost through session

@@ -18,6 +18,8 @@ const (
 	// waitGrace is how long the client lets the cluster report a Wait timeout before enforcing it
 	// locally. Nothing expires during an outage, so the cluster alone cannot enforce the limit.
 	waitGrace = time.Second
+	// waitOverrun leaves a margin to the two seconds by which a wait may exceed its limit.
+	waitOverrun = 1700 * time.Millisecond
 	// rejectedSpacing replaces attemptSpacing after a rejection that only an operator or another
 	// client can remove.
 	rejectedSpacing = 500 * time.Millisecond
@@ -50,6 +52,15 @@ func (w *waiter) left() time.Duration {
 // grace returns waitGrace plus two round trips, to allow for network latency.
 func (w *waiter) grace() time.Duration {
 	return waitGrace + 2*w.c.conn.failover.latency()
+}
+
+// cleanupTimeout returns how long the call waits for the withdrawal of its request, which continues in
+// the background.
+func (w *waiter) cleanupTimeout() time.Duration {
+	if w.left() > 0 {
+		return cancelTimeout
+	}
+	return min(cancelTimeout, max(w.left()+waitOverrun, 2*w.c.conn.failover.latency()))
 }
 
 // report logs an interruption of the wait, once per cause.

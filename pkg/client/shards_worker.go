@@ -171,7 +171,7 @@ func (d *shardDriver) perform(action worker.Action) {
 }
 
 func (d *shardDriver) warn(a worker.Warn) {
-	if a.Severity == worker.Blocked && slices.ContainsFunc(a.Args, isQuotaError) {
+	if slices.ContainsFunc(a.Args, isQuotaError) {
 		if d.quotaLogged {
 			return
 		}
