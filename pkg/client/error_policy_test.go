@@ -241,6 +241,21 @@ func TestQueuedWaitReportsRejectedLogin(t *testing.T) {
 	})
 }
 
+func TestRejectedLoginLeavesExpiredSessionLost(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		captureDefaultLog(t)
+		c, restore := newRig(t).connectFailing(t, rejectLogin)
+		defer restore()
+		s := c.liveSession()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		_, err := s.BeginJob(ctx, "j", "k")
+		if !errors.Is(err, ErrSessionExpired) || errors.Is(err, ErrDenied) || ctx.Err() != nil {
+			t.Errorf("BeginJob returned %v, want only ErrSessionExpired", err)
+		}
+	})
+}
+
 func TestCallsReportRejectedLogin(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, restore := newRig(t).connectFailing(t, rejectLogin)

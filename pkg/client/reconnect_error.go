@@ -21,8 +21,10 @@ const causeRetention = 20 * time.Second
 // untrusted certificate of another. The client keeps its own copy, because nats.go forgets an error
 // at the next attempt, and blocks LastError during a dial.
 type reconnectError struct {
-	causes       []reconnectCause
-	loginOverdue bool
+	causes []reconnectCause
+	// outage is set if the causes explain an outage. Only then does a rejected login change the
+	// error's class: an expired session stays lost.
+	outage, loginOverdue bool
 }
 
 type reconnectCause struct {
@@ -52,7 +54,7 @@ func (e *reconnectError) Unwrap() (errs []error) {
 		if !isNetworkError(c.err) {
 			errs = append(errs, c.err)
 		}
-		if errors.Is(c.err, nats.ErrAuthorization) {
+		if e.outage && errors.Is(c.err, nats.ErrAuthorization) {
 			errs = append(errs, ErrDenied, retry.Login)
 			if e.loginOverdue {
 				errs = append(errs, retry.ErrLoginPeriod)
@@ -128,7 +130,7 @@ func (cn *conn) explainDisconnect(err error) error {
 	if _, explained := errors.AsType[*reconnectError](err); explained || causes == nil {
 		return err
 	}
-	return chain(err, &reconnectError{causes, cn.login.isOverdue()})
+	return chain(err, &reconnectError{causes, errors.Is(err, retry.Outage), cn.login.isOverdue()})
 }
 
 // explainStall adds the connection's state to the error of a call that has waited for another
