@@ -24,13 +24,16 @@ func Continues(err error) bool {
 // concurrent use.
 type Causes struct{ logged atomic.Uint32 }
 
-// ownCauses are logged separately. Any other error, such as an expired session, belongs to an
-// outage.
+// ownCauses are logged separately. Any other error counts as an outage.
 var ownCauses = [...]Class{Busy, Throttled, Quota, Login}
 
 // IsNew records the cause of err, and reports whether to log it.
 func (c *Causes) IsNew(err error) bool {
-	bit := uint32(1) << (1 + slices.Index(ownCauses[:], ClassOf(err)))
+	class := ClassOf(err)
+	if class == Lost && c.logged.Load() != 0 {
+		return false // the session has expired because of an earlier cause
+	}
+	bit := uint32(1) << (1 + slices.Index(ownCauses[:], class))
 	return c.logged.Or(bit)&bit == 0
 }
 

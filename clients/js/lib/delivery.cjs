@@ -18,7 +18,9 @@ const { CallPolicy } = require('./policy.cjs')
 
 const waitGrace = 1000 // how late the response to a wait may arrive
 const queuedAfter = 1000 // a node that has not rejected a wait by then has probably queued it
+const longestLogin = 10_000 // a busy node can need seconds to reject a password
 const healthyResponse = 500 // a healthy node needs less time for a request that does not wait
+const recheckInterval = 60_000
 const minBackoff = 20
 const maxBackoff = 500
 
@@ -40,6 +42,7 @@ class Delivery {
   #backoff = minBackoff
   #index = 0 // of the endpoint of the latest attempt
   #retried = false
+  #recheckAt = 0
   #interruptions = 0
   #silence = 0 // how long the latest consecutive attempts have had no response
   #reachedAt // when a node last rejected the request, or kept it waiting
@@ -191,6 +194,12 @@ class Delivery {
     if (aborted || !(err instanceof CoorddError)) throw err
     if (!isTemporary(err) && errorClass !== 'login') {
       transport.loginAccepted = true
+      // When a login is revoked, a node ends its waits as if a permission were missing.
+      if (this.#wait && hasCode(err, 'DENIED') && failed >= this.#recheckAt) {
+        this.#recheckAt = failed + recheckInterval
+        this.#retried = true
+        return 0
+      }
       this.#onResponse(attempt)
       throw err
     }
@@ -241,7 +250,7 @@ class Delivery {
     const rejectedAtOnce = hasCode(err, 'NOT_LEADER') && !attempt.slow
     const dropped = classify(err) === 'outage' && !timedOut && !rejectedAtOnce
     if (!dropped && silence < queuedAfter) return
-    this.#transport.loginAccepted = true
+    if (dropped || silence >= longestLogin) this.#transport.loginAccepted = true
     if (timedOut && !this.#frozen) this.#policy.onSuccess()
     else this.#policy.onQueued()
   }

@@ -209,6 +209,14 @@ test('a rejected login ends a call, and a wait without an earlier login', limit,
   }
 })
 
+test('a wait tells a revoked login from a missing permission', limit, async t => {
+  const denied = rejection(403, 'DENIED')
+  for (const wait of waits) {
+    await wait((await connected(t, first(denied, login))).c)
+    await assert.rejects(wait((await connected(t, () => denied)).c), Denied)
+  }
+})
+
 test('waits and loops retry a rejected login for 30 s', limit, async t => {
   await Promise.all([...waits, c => c.election('x').observe().next()].map(async operation => {
     const { c } = await connected(t, () => login, { timeout: 5 })
