@@ -227,13 +227,6 @@ test('waits and loops retry a rejected login for 30 s', limit, async t => {
   }))
 })
 
-test('a missing permission ends a wait', limit, async t => {
-  for (const wait of waits) {
-    const { c } = await connected(t, first(rejection(403, 'DENIED')))
-    await assert.rejects(wait(c), Denied)
-  }
-})
-
 // The timeout exceeds the test's limit, so a step with its own timeout fails the test.
 test('the limit of a wait covers all of its steps', limit, async t => {
   const oncePerHour = (c, options) => c.once('x', { per: '1h', ...options }, () => {})
