@@ -70,7 +70,7 @@ func TestReconnectTriesLeastRecentServer(t *testing.T) {
 	r.Connected("a")
 	var got []string
 	for _, servers := range [][]string{{"a", "b", "c"}, {"a", "b", "c"}, {"c", "b"}, {"c", "b", "a"}, {"a", "b", "c", "d"}} {
-		server := servers[r.Next(servers)]
+		server := servers[r.Next(servers, 0)]
 		r.Connected(server)
 		got = append(got, server)
 	}
@@ -112,5 +112,25 @@ func TestReconnectLimitsTimeoutOnlyForMinority(t *testing.T) {
 	}
 	if want := []time.Duration{minServerTime, minServerTime, 2 * time.Second, 2 * time.Second}; !slices.Equal(got, want) {
 		t.Errorf("Dial returned the timeouts %v, want %v", got, want)
+	}
+}
+
+func TestReconnectReturnsToSingleURLIfDiscoveredServersAreSilent(t *testing.T) {
+	r := Reconnect{Single: "balancer"}
+	r.Connected(r.Single)
+	servers := []string{"balancer", "a", "b"}
+	var now time.Duration
+	var got []string
+	for range 6 {
+		for server := ""; server != r.Single; {
+			server = servers[r.Next(servers, now)]
+			got = append(got, server)
+			now += r.Dial(server, now, time.Second, new(Failover), FailoverInput{Servers: len(servers)})
+		}
+		r.Connected(r.Single)
+	}
+	want := []string{"a", "balancer", "b", "balancer", "balancer", "balancer", "balancer", "a", "balancer"}
+	if !slices.Equal(got, want) {
+		t.Errorf("six reconnects dialed %v, want %v", got, want)
 	}
 }

@@ -37,6 +37,7 @@ type outage struct {
 	silentElection bool
 	moves          int           // server switches that other requests have caused before
 	dialTimeout    time.Duration // configured
+	singleURL      bool          // the client has discovered all servers but the first
 }
 
 // holder drives the rules in the same order as the Go client, for one renewal.
@@ -56,6 +57,9 @@ func newHolder(o outage, rnd *rand.Rand) *holder {
 	h.end = lease.NewTerm(lease.Instant{}, lease.Instant{}, 0, int64(defaultTTL), lease.Drift).Budget - defaultTTL/3
 	for i := range o.servers {
 		h.names = append(h.names, strconv.Itoa(i))
+	}
+	if o.singleURL {
+		h.reconnect.Single = h.names[0]
 	}
 	h.reconnect.Connected(h.names[0])
 	return h
@@ -111,7 +115,7 @@ func (h *holder) failed(sent, wait time.Duration) bool {
 func (h *holder) dial() {
 	for h.now < h.end {
 		h.dials++
-		h.server = h.reconnect.Next(h.names)
+		h.server = h.reconnect.Next(h.names, h.now)
 		timeout := h.reconnect.Dial(h.names[h.server], h.now, h.dialTimeout, &h.failover, h.situation())
 		switch h.servers[h.server] {
 		case hung:
@@ -178,6 +182,23 @@ func TestHolderKeepsLockWhileQuorumIsHealthy(t *testing.T) {
 				checkHolders(t, servers, writesResume, rnd)
 			}
 		})
+	}
+}
+
+// The returns to a single URL must leave time for the discovered servers.
+func TestHolderWithSingleURLKeepsLock(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 1))
+	for _, n := range []int{3, 4, 5} {
+		for _, servers := range minorities(n, n/2) {
+			for election := time.Duration(0); election <= writesResume; election += 100 * time.Millisecond {
+				for _, silent := range []bool{false, true} {
+					o := outage{servers: servers, election: election, silentElection: silent, dialTimeout: time.Second, singleURL: true}
+					if h := newHolder(o, rnd); !h.renew() {
+						t.Fatalf("the renewal failed after %d reconnect attempts, want a response within %v: %+v", h.dials, h.end, o)
+					}
+				}
+			}
+		}
 	}
 }
 

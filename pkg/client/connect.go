@@ -96,7 +96,7 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.reconnect.start(nc)
+	a.reconnect.start(nc, len(servers) == 1)
 	a.pool.record(nc)
 	a.disabled.Store(reflect.ValueOf(nc.Opts.ReconnectToServerCB).Pointer() != reflect.ValueOf(a.selectServer).Pointer())
 	if err := c.start(nc, a); err != nil {

@@ -23,7 +23,7 @@ type reconnector struct {
 }
 
 // start attaches the connection that Connect has dialed.
-func (r *reconnector) start(nc *nats.Conn) {
+func (r *reconnector) start(nc *nats.Conn, singleURL bool) {
 	server := nc.ConnectedUrl()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -31,6 +31,9 @@ func (r *reconnector) start(nc *nats.Conn) {
 	r.base = nc.Opts.Timeout
 	r.origin = time.Now()
 	r.rules = session.Reconnect{}
+	if singleURL {
+		r.rules.Single = server
+	}
 	r.rules.Connected(server)
 }
 
@@ -56,7 +59,7 @@ func (r *reconnector) next(
 	if passes := r.rules.FailedPasses(s.Servers); passes > 0 && s.Servers > 1 {
 		backoff = r.backoff(passes)
 	}
-	i := r.rules.Next(urls)
+	i := r.rules.Next(urls, time.Since(r.origin))
 	timeout := r.rules.Dial(urls[i], time.Since(r.origin)+backoff, r.base, f, s)
 	if r.nc != nil {
 		setDialTimeout(&r.nc.Opts, timeout)

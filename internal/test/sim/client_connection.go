@@ -215,7 +215,7 @@ func (n *connection) dial() {
 	if n.reconnect.FailedPasses(len(servers)) > 0 {
 		backoff = n.jitter(20 * time.Millisecond)
 	}
-	next := n.reconnect.Next(names)
+	next := n.reconnect.Next(names, n.now())
 	server, name := servers[next], names[next]
 	timeout := n.reconnect.Dial(name, n.now()+backoff, dialTimeout, &n.failover, n.situation(c.session, n.now()))
 	handshake := n.rnd.between(time.Millisecond, 10*time.Millisecond)
