@@ -4,15 +4,22 @@ package e2e
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/signal"
+	"regexp"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -36,13 +43,17 @@ func (k task) runActor(t *testing.T) {
 		switch commands.Text() {
 		case "resume":
 			election = k.resumeLeader(t, c).Election(o.Name)
+		case "connect":
+			fmt.Println("connected", actorCode(reachCluster(ctx, c)))
 		case "call":
 			go func() {
+				began := time.Now()
 				err := connectErr
 				if err == nil {
 					err = o.call(ctx, c, election, finish)
 				}
-				fmt.Printf("error %v\nresult %s\n", err, actorResult(err))
+				fmt.Printf("error %v\nended %s %.3f\nresult %s\n",
+					err, actorCode(err), time.Since(began).Seconds(), actorResult(err))
 			}()
 		case "finish":
 			finish <- struct{}{}
@@ -57,12 +68,24 @@ func (k task) runActor(t *testing.T) {
 // connectActor retries a connection that a busy machine has delayed.
 func (k task) connectActor(ctx context.Context) (*client.Client, error) {
 	for {
-		c, err := k.connectApp(ctx,
+		c, err := k.connectApp(ctx, client.WithLogger(hclog.New(&hclog.LoggerOptions{Level: hclog.Warn})),
+			client.WithNamespace(cmp.Or(k.Actor.Namespace, testenv.Namespace)),
 			client.WithTTL(fromSeconds(k.Actor.TTL)), client.WithTimeout(fromSeconds(k.Actor.Timeout)))
 		if !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, client.ErrTimeout) {
 			return c, err
 		}
 	}
+}
+
+// actorNumbers makes the names of an actor's locks unique.
+var actorNumbers atomic.Int64
+
+func reachCluster(ctx context.Context, c *client.Client) error {
+	l, err := c.TryLock(ctx, fmt.Sprintf("connect/%d/%d", os.Getpid(), actorNumbers.Add(1)))
+	if err != nil {
+		return err
+	}
+	return l.Unlock(ctx)
 }
 
 // resumeLeader wins the election with another client, and resumes that session with c.
@@ -98,6 +121,17 @@ func (o actorOptions) call(ctx context.Context, c *client.Client, e *client.Elec
 	locked := func(ctx context.Context, l *client.Lock) error { return work(ctx, l) }
 	wait := client.Wait(fromSeconds(o.Wait))
 	switch o.Form {
+	case tryLockForm:
+		_, err := c.TryLock(ctx, fmt.Sprintf("%s/%d", o.Name, actorNumbers.Add(1)))
+		return err
+	case sequenceForm:
+		return drawNumber(ctx, c, o.Name)
+	case observerForm:
+		return printLeaders(ctx, e)
+	case lockerForm:
+		return blockInLocker(c.Locker(o.Name))
+	case shardsForm:
+		return c.Shards(o.Name, 1).Run(ctx, func(ctx context.Context, _ int, l *client.Lock) error { return work(ctx, l) })
 	case electionForm:
 		return e.Run(ctx, nil, func(ctx context.Context, l *client.Leadership) error { return work(ctx, l) }, wait)
 	case jobForm:
@@ -105,6 +139,65 @@ func (o actorOptions) call(ctx context.Context, c *client.Client, e *client.Elec
 		return err
 	default:
 		return c.Do(ctx, o.Name, locked, wait)
+	}
+}
+
+func drawNumber(ctx context.Context, c *client.Client, name string) error {
+	sequence, err := c.Sequence(ctx, name)
+	if err != nil {
+		return err
+	}
+	_, err = sequence.Next(ctx)
+	return err
+}
+
+func printLeaders(ctx context.Context, e *client.Election) error {
+	for leader, err := range e.Observe(ctx) {
+		if err != nil {
+			return err
+		}
+		fmt.Println("observed", leader.Fence)
+	}
+	return nil
+}
+
+// codeInText matches the code in the text of a client.Error.
+var codeInText = regexp.MustCompile(`\(([A-Z_]+)\)`)
+
+// blockInLocker converts the panic of a Locker, which is a text, to an error.
+func blockInLocker(l sync.Locker) (err error) {
+	defer func() {
+		if reason := recover(); reason != nil {
+			text := fmt.Sprint(reason)
+			err = errors.New(text)
+			if match := codeInText.FindStringSubmatch(text); match != nil {
+				err = &client.Error{Code: match[1], Message: text}
+			}
+		}
+	}()
+	l.Lock()
+	fmt.Println("working 0")
+	return nil
+}
+
+// actorCode returns the code that the other clients report for err.
+func actorCode(err error) string {
+	if e, ok := errors.AsType[*client.Error](err); ok {
+		return e.Code
+	}
+	switch {
+	case err == nil:
+		return codeOK
+	case errors.Is(err, client.ErrDenied):
+		return coorddv1.CodeDenied
+	case errors.Is(err, client.ErrWaitTimeout):
+		return coorddv1.CodeWaitTimeout
+	case errors.Is(err, client.ErrNoLeader):
+		return coorddv1.CodeNotLeader
+	case errors.Is(err, client.ErrTimeout):
+		return coorddv1.CodeTimeout
+	default:
+		return "UNKNOWN"
 	}
 }
 

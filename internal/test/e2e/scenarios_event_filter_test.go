@@ -19,14 +19,7 @@ import (
 // startEventFilter returns the URL of a NATS proxy for a node. The proxy drops session events, which
 // NATS delivers at most once, so that a holder does not learn of a forced release.
 func startEventFilter(t *testing.T, p *testenv.Profile, n testenv.Node) string {
-	var config *tls.Config
-	if p.Secure() {
-		settings, err := p.Settings(n)
-		testenv.Must(t, err)
-		cert, err := tls.LoadX509KeyPair(settings["node-tls-cert"], settings["node-tls-key"])
-		testenv.Must(t, err)
-		config = &tls.Config{Certificates: []tls.Certificate{cert}}
-	}
+	config := serverTLS(t, p, n)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	testenv.Must(t, err)
 	var relays sync.WaitGroup
@@ -44,6 +37,18 @@ func startEventFilter(t *testing.T, p *testenv.Profile, n testenv.Node) string {
 		}
 	})
 	return p.NATSURL(listener.Addr().String())
+}
+
+// serverTLS returns the configuration of a server that clients trust like a node, or nil without TLS.
+func serverTLS(t *testing.T, p *testenv.Profile, n testenv.Node) *tls.Config {
+	if !p.Secure() {
+		return nil
+	}
+	settings, err := p.Settings(n)
+	testenv.Must(t, err)
+	cert, err := tls.LoadX509KeyPair(settings["node-tls-cert"], settings["node-tls-key"])
+	testenv.Must(t, err)
+	return &tls.Config{Certificates: []tls.Certificate{cert}}
 }
 
 // relayWithoutEvents serves one connection. The client sees any error as a disconnect.

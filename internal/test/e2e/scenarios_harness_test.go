@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/shard"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/natstest"
 	"github.com/coordd/coordd/pkg/client"
@@ -30,6 +32,18 @@ const (
 	jobForm      = "job"
 )
 
+// The further forms of the error table.
+const (
+	tryLockForm  = "try_lock"
+	sequenceForm = "sequence"
+	observerForm = "observer"
+	lockerForm   = "locker"
+	shardsForm   = "shards"
+)
+
+// codeOK is the code of a call that has succeeded.
+const codeOK = "OK"
+
 // clientScenario is a row of clientScenarios.
 type clientScenario struct {
 	name   string
@@ -38,9 +52,11 @@ type clientScenario struct {
 
 	nodes              int // default: 1
 	ttl, wait, timeout time.Duration
-	secure             bool // needs TLS and users, whatever the default profile
-	untrusted          bool // the actors trust another CA
-	dropEvents         bool // NATS clients receive no session events, like HTTP clients
+	flags              []string // of the nodes
+	plain              bool     // needs readable traffic, whatever the default profile
+	secure             bool     // needs TLS and users, whatever the default profile
+	untrusted          bool     // the actors trust another CA
+	dropEvents         bool     // NATS clients receive no session events, like HTTP clients
 }
 
 // scenarioRun is a scenario with its own cluster.
@@ -52,7 +68,9 @@ type scenarioRun struct {
 	operator *client.Client
 	login    testenv.Profile // of the actors
 	natsURLs string
+	httpURLs []string          // default: those of the members
 	connect  map[string]string // see actorOptions.Connect
+	python   pythonRuntime
 }
 
 func newScenarioRun(t *testing.T, scenario clientScenario) *scenarioRun {
@@ -64,7 +82,10 @@ func newScenarioRun(t *testing.T, scenario clientScenario) *scenarioRun {
 	if s.secure {
 		profile = testenv.Production(t)
 	}
-	s.cluster = testenv.StartCluster(t, s.binary, profile, cmp.Or(s.nodes, 1))
+	if s.plain {
+		profile = testenv.Plain()
+	}
+	s.cluster = testenv.StartCluster(t, s.binary, profile, cmp.Or(s.nodes, 1), s.flags...)
 	testenv.Must(t, testenv.Poll("the operator's connection", func() (err error) {
 		s.operator, err = client.Connect(t.Context(), s.cluster.NATSURLs(), client.WithTTL(time.Hour),
 			client.WithTimeout(testenv.Timeout), client.WithNATSOptions(natstest.Options(profile, profile.Operator)...))
@@ -108,7 +129,7 @@ func (s *scenarioRun) listLeaderFirst() {
 
 func (s *scenarioRun) lockInfo(a *actor) (info client.LockInfo) {
 	testenv.Must(s.t, testenv.Poll("the state of "+a.name, func() (err error) {
-		info, err = s.operator.LockInfo(s.t.Context(), a.name)
+		info, err = s.operator.LockInfo(s.t.Context(), a.lockName())
 		return err
 	}))
 	return info
@@ -125,11 +146,28 @@ type actor struct {
 	fence   uint64
 	rival   *client.Lock
 	failed  bool
+
+	// These fields override the settings of the run.
+	namespace string
+	wait      time.Duration
+	natsURLs  string
+	httpURLs  []string
+	env       []string
+	wrap      []string // a command that runs the actor
+}
+
+// lockName returns the name of the lock under which the actor's function runs.
+func (a *actor) lockName() string {
+	if a.form == shardsForm {
+		return shard.Group(a.name).Numbered(shard.Shard, 0)
+	}
+	return a.name
 }
 
 // actorOptions is the argument of an actor's program. Durations are in seconds.
 type actorOptions struct {
 	Addresses []string `json:"addresses"`
+	Namespace string   `json:"namespace,omitempty"`
 	Form      string   `json:"form"`
 	Name      string   `json:"name"`
 	TTL       float64  `json:"ttl"`
@@ -159,6 +197,7 @@ func (s *scenarioRun) startActors() (actors []*actor) {
 
 func (s *scenarioRun) launch(a *actor) {
 	cmd := withLogin(s.command(a), &s.login, s.login.App)
+	cmd.Env = append(cmd.Env, a.env...)
 	var err error
 	a.input, err = cmd.StdinPipe()
 	testenv.Must(s.t, err)
@@ -169,11 +208,8 @@ func (s *scenarioRun) launch(a *actor) {
 
 func (s *scenarioRun) command(a *actor) *exec.Cmd {
 	options := actorOptions{
-		Form: a.form, Name: a.name, TTL: s.ttl.Seconds(), Wait: s.wait.Seconds(), Timeout: s.timeout.Seconds(),
-		Connect: s.connect,
-	}
-	for _, m := range s.cluster.Members {
-		options.Addresses = append(options.Addresses, m.HTTPURL)
+		Form: a.form, Name: a.name, TTL: s.ttl.Seconds(), Wait: cmp.Or(a.wait, s.wait).Seconds(),
+		Timeout: s.timeout.Seconds(), Addresses: s.addresses(a), Namespace: a.namespace, Connect: s.connect,
 	}
 	encode := func(value any) string {
 		text, err := json.Marshal(value)
@@ -184,35 +220,86 @@ func (s *scenarioRun) command(a *actor) *exec.Cmd {
 	case cliClient:
 		return s.cliCommand(a)
 	case javaScriptClient:
-		return exec.Command("node", "testdata/clients/actor.mjs", encode(options))
+		return a.command("node", "testdata/clients/actor.mjs", encode(options))
 	case goClient:
-		cmd := exec.Command("/proc/self/exe", "-test.run", "^TestChildProcess$")
-		k := task{Role: "client-actor", Profile: &s.login, URLs: s.natsURLs, Actor: options}
+		self, err := os.Executable()
+		testenv.Must(s.t, err)
+		cmd := a.command(self, "-test.run", "^TestChildProcess$")
+		k := task{Role: "client-actor", Profile: &s.login, URLs: cmp.Or(a.natsURLs, s.natsURLs), Actor: options}
 		cmd.Env = append(cmd.Environ(), envChild+"="+encode(k))
 		return cmd
 	default:
-		cmd := exec.Command("python3", "-B", "testdata/clients/actor.py", string(a.kind), encode(options))
-		cmd.Env = append(cmd.Environ(), "PYTHONPATH="+clientsFolder+"/python")
+		cmd := a.command(cmp.Or(s.python.program, "python3"), "testdata/clients/actor.py", string(a.kind), encode(options))
+		cmd.Env = append(cmd.Environ(), s.python.env()...)
 		return cmd
 	}
+}
+
+func (s *scenarioRun) addresses(a *actor) (urls []string) {
+	switch {
+	case a.httpURLs != nil:
+		return a.httpURLs
+	case s.httpURLs != nil:
+		return s.httpURLs
+	}
+	for _, m := range s.cluster.Members {
+		urls = append(urls, m.HTTPURL)
+	}
+	return urls
+}
+
+// pythonRuntime starts Python actors. The zero value compiles the client each time.
+type pythonRuntime struct {
+	program  string
+	bytecode string // a directory outside the checkout
+}
+
+// cachingPython returns a runtime for a test with many actors. It also bypasses a launcher such as
+// pyenv's, which takes longer than the interpreter.
+func cachingPython(t *testing.T) pythonRuntime {
+	program, err := exec.Command("python3", "-c", "import sys; print(sys.executable, end='')").Output()
+	testenv.Must(t, err)
+	return pythonRuntime{program: string(program), bytecode: t.TempDir()}
+}
+
+func (p pythonRuntime) env() []string {
+	path := "PYTHONPATH=" + clientsFolder + "/python"
+	if p.bytecode == "" {
+		return []string{path, "PYTHONDONTWRITEBYTECODE=1"}
+	}
+	return []string{path, "PYTHONDONTWRITEBYTECODE=", "PYTHONPYCACHEPREFIX=" + p.bytecode}
+}
+
+func (a *actor) command(line ...string) *exec.Cmd {
+	line = slices.Concat(a.wrap, line)
+	return exec.Command(line[0], line[1:]...)
 }
 
 func (s *scenarioRun) cliCommand(a *actor) *exec.Cmd {
 	// The background reader ignores SIGTERM, which interrupts only the first wait.
 	const work = `exec 3<&0; trap '' TERM; read line <&3 &
 		trap 'echo notified' TERM; echo working $COORDD_FENCE; wait || wait`
-	args := map[string][]string{
-		lockForm:     {"lock", "run"},
-		electionForm: {"election", "campaign"},
-		jobForm:      {"lock", "run", "--once", "key"},
-	}[a.form]
+	wait := cmp.Or(a.wait, s.wait)
 	timeout := s.timeout
-	if s.wait < timeout { // the first connection gets the whole timeout
-		timeout = 5 * time.Second
+	if wait < timeout { // the first connection gets the whole timeout
+		timeout = min(timeout, 5*time.Second)
 	}
-	args = append(args, a.name, "--nats-url", s.natsURLs, "--ttl", s.ttl.String(), "--wait", s.wait.String(),
-		"--timeout", timeout.String(), "--", "sh", "-c", work)
-	return exec.Command(s.binary, args...)
+	ttl := "--ttl=" + s.ttl.String()
+	waiting := []string{a.name, ttl, "--wait", wait.String(), "--", "sh", "-c", work}
+	args := map[string][]string{
+		lockForm:     append([]string{"lock", "run"}, waiting...),
+		electionForm: append([]string{"election", "campaign"}, waiting...),
+		jobForm:      append([]string{"lock", "run", "--once", "key"}, waiting...),
+		tryLockForm:  {"lock", "run", a.name, ttl, "--wait", "0", "--", "true"},
+		sequenceForm: {"id", "next", "--format", "int"},
+		observerForm: {"election", "observe", a.name},
+		shardsForm:   {"shard", "run", a.name, ttl, "--count", "1", "--", "sh", "-c", "echo working $COORDD_FENCE; exec sleep 600"},
+	}[a.form]
+	common := []string{
+		"--nats-url", cmp.Or(a.natsURLs, s.natsURLs), "--namespace", cmp.Or(a.namespace, testenv.Namespace),
+		"--timeout", timeout.String(),
+	}
+	return exec.Command(s.binary, slices.Insert(args, 2, common...)...)
 }
 
 func (a *actor) send(command string) error {

@@ -76,11 +76,11 @@ var (
 
 	forceLockRelease = eachActor(func(s *scenarioRun, a *actor) error {
 		request := &coorddv1.LockForceReleaseRequest{Fence: a.fence, Now: true}
-		_, err := s.operator.Operator().ForceRelease(s.t.Context(), a.name, request)
+		_, err := s.operator.Operator().ForceRelease(s.t.Context(), a.lockName(), request)
 		return err
 	})
 	rivalAcquires = eachActor(func(s *scenarioRun, a *actor) (err error) {
-		a.rival, err = s.operator.Lock(s.t.Context(), a.name)
+		a.rival, err = s.operator.Lock(s.t.Context(), a.lockName())
 		return err
 	})
 	rivalReleases = eachActor(func(s *scenarioRun, a *actor) error {
@@ -104,10 +104,20 @@ func freezeFirstNode(s *scenarioRun, _ []*actor) {
 }
 
 func revokePassword(s *scenarioRun, _ []*actor) {
+	password := s.cluster.Profile.App.Password
+	s.replacePassword(password, "new-"+password)
+}
+
+func restorePassword(s *scenarioRun, _ []*actor) {
+	password := s.cluster.Profile.App.Password
+	s.replacePassword("new-"+password, password)
+}
+
+func (s *scenarioRun) replacePassword(from, to string) {
 	p := s.cluster.Profile
 	users, err := os.ReadFile(p.UsersFile)
 	testenv.Must(s.t, err)
-	rotated := strings.Replace(string(users), p.App.Password, "new-"+p.App.Password, 1)
+	rotated := strings.Replace(string(users), from, to, 1)
 	testenv.Must(s.t, os.WriteFile(p.UsersFile, []byte(rotated), 0o600))
 	for _, m := range s.cluster.Members {
 		testenv.Must(s.t, m.Process().Signal(syscall.SIGHUP))

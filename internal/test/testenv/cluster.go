@@ -183,6 +183,13 @@ func (m *Member) Launch() error {
 	return nil
 }
 
+// Configure adds flags for the member's next starts. A later flag overrides an earlier one.
+func (m *Member) Configure(flags ...string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.flags = slices.Concat(m.flags, flags)
+}
+
 // Process returns the member's latest process, or nil before its first start.
 func (m *Member) Process() *Process {
 	m.mu.Lock()

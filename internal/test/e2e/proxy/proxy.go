@@ -18,6 +18,8 @@ const defaultDialTimeout = 2 * time.Second
 type Config struct {
 	Listen string // host:port
 	Target string // host:port
+	// Route, if not nil, replaces Target: it returns the target of each new connection.
+	Route  func() string
 	Source string // local IP address for connections to the target; "" means any
 	Seed   uint64 // seeds the random faults
 	// DialTimeout bounds the dial to the target. The default is 2 seconds.
@@ -27,7 +29,7 @@ type Config struct {
 	Tap func(caller string, up bool, b []byte)
 }
 
-// Proxy forwards TCP connections to one target.
+// Proxy forwards TCP connections to a target.
 type Proxy struct {
 	cfg Config
 	ln  net.Listener
@@ -217,7 +219,11 @@ func (p *Proxy) serve(in net.Conn) {
 	if p.cfg.Source != "" {
 		d.LocalAddr = &net.TCPAddr{IP: net.ParseIP(p.cfg.Source)}
 	}
-	out, err := d.Dial("tcp", p.cfg.Target)
+	target := p.cfg.Target
+	if p.cfg.Route != nil {
+		target = p.cfg.Route()
+	}
+	out, err := d.Dial("tcp", target)
 	if err != nil {
 		return
 	}

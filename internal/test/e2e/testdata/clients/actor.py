@@ -1,27 +1,34 @@
-"""Makes one call for the scenario table: actor.py Python|asyncio OPTIONS.
+"""Makes the calls of the scenarios and the error table: actor.py Python|asyncio OPTIONS.
 
 The input has one command per line. SIGTERM requests a planned stop.
 
-    call     run a function under a lock, as a leader or as a job
+    connect  acquire and release another lock, so that the client has reached the cluster
+    call     run a function under a lock, as a leader or as a job; or try a lock, draw a number
+             or observe an election. Calls run concurrently
     finish   let the function return
     close    close the client twice, concurrently
 
 Output:
 
     ready            the client exists
+    connected CODE   the result of connect: OK or an error code
+    observed FENCE   the observer has seen a leader, or none (0)
     working FENCE    the function has started
     notified         the function was signaled to end
     valid            the lock was valid when the function returned
     closed           a close has returned
+    ended CODE TIME  the call's code, and its duration in seconds
     result RESULT    the call has ended; the process continues, so its exit cleans up nothing
 """
 
 import asyncio
+import itertools
 import json
 import os
 import signal
 import sys
 import threading
+import time
 
 import coordd
 from login import LOGIN
@@ -33,7 +40,8 @@ WAIT = OPTIONS["wait"]
 POLL = 0.05
 
 client = coordd.connect(OPTIONS["addresses"], ttl=OPTIONS["ttl"], timeout=OPTIONS["timeout"],
-                        **OPTIONS.get("connect", LOGIN))
+                        **{"namespace": OPTIONS.get("namespace"), **OPTIONS.get("connect", LOGIN)})
+numbers = itertools.count()
 finish = threading.Semaphore(0)
 stop = threading.Event()
 
@@ -53,6 +61,22 @@ def result_of(err: BaseException) -> str:
     return "closed" if getattr(err, "code", "") == "CLOSED" else "error"
 
 
+def code_of(err: BaseException) -> str:
+    return getattr(err, "code", "INVALID" if isinstance(err, ValueError) else type(err).__name__)
+
+
+def report_end(began: float, code: str, result: str) -> None:
+    report(f"ended {code} {time.monotonic() - began:.3f}\nresult {result}")
+
+
+def connect() -> None:
+    try:
+        client.try_lock(f"connect/{os.getpid()}/{next(numbers)}").release()
+        report("connected OK")
+    except coordd.CoorddError as err:
+        report(f"connected {err.code}")
+
+
 def work(lock: coordd.Lock) -> str:
     report(f"working {lock.fence}")
     while not finish.acquire(timeout=POLL):
@@ -67,8 +91,18 @@ def work(lock: coordd.Lock) -> str:
 
 
 def call() -> None:
+    began = time.monotonic()
+    code = "OK"
+    result = "ok"
     try:
-        if FORM == "election":
+        if FORM == "try_lock":
+            client.try_lock(f"{NAME}/{next(numbers)}")
+        elif FORM == "sequence":
+            client.sequence(NAME).next()
+        elif FORM == "observer":
+            for leader in client.election(NAME).observe():
+                report(f"observed {leader.fence if leader else 0}")
+        elif FORM == "election":
             result = client.election(NAME).run(work, stop=stop) or "stopped"
         elif FORM == "job":
             result = client.once(NAME, work, key="key", wait=WAIT, cancel=stop).value
@@ -76,8 +110,9 @@ def call() -> None:
             with client.lock(NAME, wait=WAIT, cancel=stop) as lock:
                 result = work(lock)
     except Exception as err:
+        code = code_of(err)
         result = result_of(err)
-    report(f"result {result}")
+    report_end(began, code, result)
 
 
 def close() -> None:
@@ -87,11 +122,21 @@ def close() -> None:
 
 def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: stop.set())
-    actions = {"call": [call], "finish": [finish.release], "close": [close, close]}
+    actions = {"connect": [connect], "call": [call], "finish": [finish.release],
+               "close": [close, close]}
     report("ready")
     for command in sys.stdin:
         for action in actions[command.strip()]:
             threading.Thread(target=action, daemon=True).start()
+
+
+async def connect_async(c: coordd.AsyncClient) -> None:
+    try:
+        lock = await c.try_lock(f"connect/{os.getpid()}/{next(numbers)}")
+        await lock.release()
+        report("connected OK")
+    except coordd.CoorddError as err:
+        report(f"connected {err.code}")
 
 
 async def work_async(lock: coordd.AsyncLock) -> str:
@@ -107,8 +152,18 @@ async def work_async(lock: coordd.AsyncLock) -> str:
 
 
 async def call_async(c: coordd.AsyncClient) -> None:
+    began = time.monotonic()
+    code = "OK"
+    result = "ok"
     try:
-        if FORM == "election":
+        if FORM == "try_lock":
+            await c.try_lock(f"{NAME}/{next(numbers)}")
+        elif FORM == "sequence":
+            await c.sequence(NAME).next()
+        elif FORM == "observer":
+            async for leader in c.election(NAME).observe():
+                report(f"observed {leader.fence if leader else 0}")
+        elif FORM == "election":
             result = await c.election(NAME).run(work_async)
         elif FORM == "job":
             result = (await c.once(NAME, work_async, key="key", wait=WAIT)).value
@@ -116,8 +171,9 @@ async def call_async(c: coordd.AsyncClient) -> None:
             async with c.lock(NAME, wait=WAIT, cancel_on_loss=True) as lock:
                 result = await work_async(lock)
     except (Exception, asyncio.CancelledError) as err:
+        code = code_of(err)
         result = result_of(err)
-    report(f"result {result}")
+    report_end(began, code, result)
 
 
 async def close_async(c: coordd.AsyncClient) -> None:
@@ -127,10 +183,14 @@ async def close_async(c: coordd.AsyncClient) -> None:
 
 async def main_async() -> None:
     c = await client
+    tasks = []  # the event loop keeps only weak references
     report("ready")
     while command := (await asyncio.to_thread(sys.stdin.readline)).strip():
-        if command == "call":
+        if command == "connect":
+            await connect_async(c)
+        elif command == "call":
             task = asyncio.create_task(call_async(c))
+            tasks.append(task)
             asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
         elif command == "close":
             await asyncio.gather(close_async(c), close_async(c))

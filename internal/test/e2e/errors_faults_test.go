@@ -1,0 +1,302 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/test/e2e/proxy"
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+// clientFault implements a fault of clients/testdata/errors.json, which describes it.
+type clientFault struct {
+	name    string
+	cluster clientScenario
+
+	prepare    faultStep // before the actors start
+	begin, end faultStep
+}
+
+// faultStep may be nil.
+type faultStep func(*faultRun)
+
+func (step faultStep) run(r *faultRun) {
+	if step != nil {
+		step(r)
+	}
+}
+
+func asFaultStep(step scenarioStep) faultStep {
+	return func(r *faultRun) { r.run(plainActors(r.actors), step) }
+}
+
+var (
+	withUsers   = clientScenario{secure: true}
+	threeNodes  = clientScenario{nodes: 3, flags: testenv.ChartTimeouts}
+	rateLimited = clientScenario{flags: []string{"--namespace-rate", fmt.Sprint(namespaceRate)}}
+)
+
+// clientFaults begins with the longest faults, so that the test ends sooner.
+var clientFaults = []clientFault{
+	{name: "revoked_password", cluster: withUsers, begin: rejectPassword, end: acceptPassword},
+	{name: "frozen", begin: asFaultStep(freezeFirstNode), end: resumeFirstNode},
+	{name: "rate_debt", cluster: rateLimited, prepare: separateNamespaces, begin: overdrawRate},
+	{name: "client_rate", begin: exhaustClientRate, end: func(r *faultRun) { r.restart("--client-rate", "0") }},
+	{name: "late_password", cluster: withUsers, begin: rejectPassword, end: acceptPassword},
+	{name: "frozen_node", cluster: threeNodes, prepare: behindAddresses(1), begin: freezeNodeBehindAddress},
+	{name: "removed_node", cluster: threeNodes, prepare: behindAddresses(1), begin: removeNodeBehindAddress},
+	{name: "killed", begin: asFaultStep(killAllNodes), end: asFaultStep(startAllNodes)},
+	{name: "full_namespace", begin: fillNamespace, end: func(r *faultRun) { r.setQuota(testenv.Namespace, `"reset":true`) }},
+	{name: "ingress_404", prepare: behindAddresses(1), begin: serveNotFound, end: serveFirstNode},
+	{name: "replaced_cluster", prepare: behindAddresses(2), begin: replaceClusterBy(1)},
+	{name: "two_other_clusters", prepare: behindAddresses(2), begin: replaceClusterBy(2)},
+	{name: "expired_session", prepare: behindAddresses(1), begin: expireWaiters},
+	{name: "forced_release", begin: releaseWorkingLocks},
+	{name: "rate_burst", cluster: rateLimited, prepare: separateNamespaces, begin: (*faultRun).countRejections},
+	{name: "wrong_password", cluster: withUsers, prepare: func(r *faultRun) { r.login.App.Password = "wrong" }},
+	{name: "other_namespace", cluster: withUsers, prepare: useForbiddenNamespace},
+	{name: "long_name", prepare: useLongNames},
+}
+
+func faultNames() (names []string) {
+	for _, fault := range clientFaults {
+		names = append(names, fault.name)
+	}
+	return names
+}
+
+// request sends an API request to the first node, and returns the status and the body.
+func (r *faultRun) request(u testenv.User, method, path, body string) (int, string) {
+	c := r.cluster.Profile.HTTPClient(u)
+	defer c.CloseIdleConnections()
+	c.Timeout = testenv.Timeout
+	request, err := http.NewRequest(method, r.cluster.Members[0].HTTPURL+"/api/v1"+path, strings.NewReader(body))
+	testenv.Must(r.t, err)
+	request.Header.Set("Content-Type", "application/json")
+	response, err := c.Do(request)
+	testenv.Must(r.t, err)
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	testenv.Must(r.t, err)
+	return response.StatusCode, string(text)
+}
+
+func (r *faultRun) postAsOperator(path, body string) {
+	if status, text := r.request(r.cluster.Profile.Operator, http.MethodPost, path, body); status != http.StatusOK {
+		r.t.Fatalf("POST %s returned %d %s, want 200", path, status, text)
+	}
+}
+
+func resumeFirstNode(r *faultRun) {
+	testenv.Must(r.t, r.cluster.Members[0].Process().Signal(syscall.SIGCONT))
+}
+
+// Logins.
+
+func rejectPassword(r *faultRun) {
+	asFaultStep(revokePassword)(r)
+	r.awaitLoginStatus(http.StatusUnauthorized)
+}
+
+func acceptPassword(r *faultRun) {
+	asFaultStep(restorePassword)(r)
+	r.awaitLoginStatus(http.StatusOK)
+}
+
+func (r *faultRun) awaitLoginStatus(want int) {
+	testenv.Must(r.t, testenv.Poll("the reload of the users", func() error {
+		if status, text := r.request(r.login.App, http.MethodGet, "/locks/probe", ""); status != want {
+			return fmt.Errorf("a read returned %d %s, want %d", status, text, want)
+		}
+		return nil
+	}))
+}
+
+func useForbiddenNamespace(r *faultRun) {
+	for _, a := range r.actors {
+		a.namespace = "forbidden"
+	}
+}
+
+func useLongNames(r *faultRun) {
+	for _, a := range r.actors {
+		a.name = strings.Repeat("n", subjects.MaxNameBytes+1)
+		a.env = append(a.env, "COORDD_SEQ="+a.name)
+	}
+}
+
+// Rates and quotas.
+
+const (
+	namespaceRate = 2 // requests per second
+	rateDebt      = 15 * time.Second
+)
+
+func (r *faultRun) restart(flags ...string) {
+	node := r.cluster.Members[0]
+	node.Process().Kill()
+	node.Configure(flags...)
+	testenv.Must(r.t, r.cluster.Start())
+}
+
+// exhaustClientRate allows each client one request, and has each client send it.
+func exhaustClientRate(r *faultRun) {
+	r.restart("--client-rate", "0.001")
+	r.connectUntil(r.actors, func(code string) bool { return code == "BUSY" })
+}
+
+func (r *faultRun) setQuota(namespace, fields string) {
+	r.postAsOperator("/quotas/"+namespace+"?namespace="+namespace, "{"+fields+"}")
+}
+
+// separateNamespaces gives each actor its own rate limit and its own metrics.
+func separateNamespaces(r *faultRun) {
+	r.login.App = r.login.Operator
+	for _, a := range r.actors {
+		a.namespace = a.name
+		r.setQuota(a.namespace, `"sessions":1000`) // only namespaces with a quota have metrics
+	}
+}
+
+func overdrawRate(r *faultRun) {
+	const read = `{"verb":"lock.get","name":"debt"}`
+	reads := strings.Repeat(read+",", namespaceRate*int(rateDebt.Seconds()+1)) + read
+	r.endsAt = time.Now().Add(rateDebt)
+	for _, a := range r.actors {
+		testenv.Must(r.t, testenv.Poll("the batch", func() error {
+			path := "/batch?namespace=" + a.namespace
+			if status, text := r.request(r.login.App, http.MethodPost, path, `{"commands":[`+reads+`]}`); status != http.StatusOK {
+				return fmt.Errorf("POST %s returned %d %s, want 200", path, status, text)
+			}
+			return nil
+		}))
+	}
+	r.countRejections()
+}
+
+// rateRejections returns the rejections in a namespace since countRejections.
+func (r *faultRun) rateRejections(namespace string) float64 {
+	return r.scrapeRejections()[namespace] - r.rejected[namespace]
+}
+
+func (r *faultRun) countRejections() { r.rejected = r.scrapeRejections() }
+
+func (r *faultRun) scrapeRejections() map[string]float64 {
+	counts := map[string]float64{}
+	_, text := testenv.Get("http://" + r.cluster.Members[0].HTTP + "/metrics")
+	for line := range strings.Lines(text) {
+		var namespace string
+		var count float64
+		if _, err := fmt.Sscanf(line, "coordd_namespace_rate_rejections_total{namespace=%q} %g", &namespace, &count); err == nil {
+			counts[namespace] = count
+		}
+	}
+	return counts
+}
+
+func fillNamespace(r *faultRun) {
+	r.setQuota(testenv.Namespace, `"holds":0,"bytes":0`)
+	releaseWorkingLocks(r)
+}
+
+// Losses.
+
+func releaseWorkingLocks(r *faultRun) { r.run(plainActors(r.inState(stateWorking)), forceLockRelease) }
+
+func expireWaiters(r *faultRun) {
+	r.each(r.actors, func(a *caseActor) error { return a.process.Signal(syscall.SIGSTOP) })
+	serveFirstNode(r) // a node renews a waiter's place while its connection is open
+	r.await(r.actors, casePatience, func(a *caseActor) error {
+		if r.lockInfo(a.actor).Waiting > 0 {
+			return pending("the suspended client is still in the queue, want its expiry")
+		}
+		return nil
+	})
+	r.each(r.actors, func(a *caseActor) error { return a.process.Signal(syscall.SIGCONT) })
+}
+
+// Addresses.
+
+// frontAddress is a load balancer that keeps established connections on their node.
+type frontAddress struct {
+	nats, http *proxy.Proxy
+	target     atomic.Pointer[testenv.Node] // of new connections
+}
+
+// behindAddresses makes the actors reach the first node through n load balancers.
+func behindAddresses(n int) faultStep {
+	return func(r *faultRun) {
+		var natsURLs []string
+		for range n {
+			f := new(frontAddress)
+			f.target.Store(&r.cluster.Members[0].Node)
+			f.nats = startFront(r.t, proxy.Config{Route: func() string { return f.target.Load().NATS }})
+			f.http = startFront(r.t, proxy.Config{Route: func() string { return f.target.Load().HTTP }})
+			r.fronts = append(r.fronts, f)
+			natsURLs = append(natsURLs, r.login.NATSURL(f.nats.Addr()))
+			r.httpURLs = append(r.httpURLs, r.login.HTTPURL(f.http.Addr()))
+		}
+		r.natsURLs = strings.Join(natsURLs, ",")
+	}
+}
+
+func freezeNodeBehindAddress(r *faultRun) {
+	r.fronts[0].target.Store(&r.cluster.Members[1].Node)
+	asFaultStep(freezeFirstNode)(r)
+}
+
+func removeNodeBehindAddress(r *faultRun) {
+	r.fronts[0].target.Store(&r.cluster.Members[1].Node)
+	_, err := r.operator.Operator().RemoveMember(r.t.Context(), r.cluster.Members[0].Name)
+	testenv.Must(r.t, err)
+}
+
+// moveHTTP sends all HTTP connections to a node, including the established ones.
+func (f *frontAddress) moveHTTP(to *testenv.Node) {
+	f.target.Store(to)
+	f.http.Set(proxy.Fault{Refuse: true})
+	f.http.Clear()
+}
+
+func serveNotFound(r *faultRun) {
+	ingress := httptest.NewUnstartedServer(http.NotFoundHandler())
+	ingress.Config.ErrorLog = log.New(io.Discard, "", 0) // clients abandon handshakes
+	ingress.TLS = serverTLS(r.t, r.cluster.Profile, r.cluster.Members[0].Node)
+	if ingress.TLS != nil {
+		ingress.StartTLS()
+	} else {
+		ingress.Start()
+	}
+	r.t.Cleanup(ingress.Close)
+	r.fronts[0].moveHTTP(&testenv.Node{HTTP: ingress.Listener.Addr().String()})
+}
+
+func serveFirstNode(r *faultRun) { r.fronts[0].moveHTTP(&r.cluster.Members[0].Node) }
+
+// replaceClusterBy kills the cluster, and spreads the addresses over n new ones with the same logins.
+func replaceClusterBy(n int) faultStep {
+	return func(r *faultRun) {
+		var nodes []*testenv.Node
+		for range n {
+			nodes = append(nodes, &testenv.StartCluster(r.t, r.binary, r.cluster.Profile, 1).Members[0].Node)
+		}
+		asFaultStep(killAllNodes)(r)
+		for i, f := range r.fronts {
+			f.target.Store(nodes[i%n])
+		}
+		for _, a := range r.actors {
+			a.rival = nil
+		}
+		r.began = time.Now()
+	}
+}
