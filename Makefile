@@ -368,7 +368,7 @@ test-python: build ## the tests of clients/python, also under uWSGI, gunicorn, g
 test-js: build ## the tests of clients/js, also bundled by esbuild
 	cd clients/js && node --test --test-concurrency=8 test/*.test.mjs
 
-test-languages: ## Go, Python and JavaScript share a lock, an election and jobs under faults; the scenario table; installation; the documented examples
+test-languages: ## Go, Python and JavaScript share a lock, an election and jobs under faults; the scenario table; the error table; installation; the documented examples
 	$(GO) test -tags e2e -count=1 -timeout 60m -parallel 3 -v -run '^TestClients' -skip '^TestClientsReleased' ./internal/test/e2e -args -e2e.hammer=$(E2E_HAMMER)
 
 test-clients-released: ## the clients against the tests and the servers of each release since 0.2.0, and their clients against this server
@@ -484,6 +484,9 @@ test-compose: ## the cluster of deploy/compose: containers killed, partitioned, 
 
 test-proxies: ## the configurations in deploy/ under nginx and HAProxy: check each rule, then run HTTP callers while nodes with slow disks are killed (needs nginx, haproxy, strace)
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestProxy' ./internal/test/e2e -args -proxy.faults=$(PROXY_FAULTS)
+
+test-topologies: ## clients in three languages keep their locks through node faults, over a URL list, a DNS name, nginx, HAProxy and a simulated Service (needs root, ip, nft, nginx with its stream module, haproxy, python3, node)
+	$(GO) test -tags e2e -count=1 -timeout 30m -v -run '^TestTopologies$$' ./internal/test/e2e
 
 test-alerts: ## a real Prometheus scrapes real nodes: each alert fires on its fault, and rules and dashboards use existing metrics (some need root and strace)
 	internal/test/e2e/prometheus.sh $(GO) test -tags e2e -count=1 -timeout 20m -v -run '^TestAlerts' ./internal/test/e2e -args -alerts.faster=$(ALERTS_FASTER)

@@ -55,15 +55,13 @@ type balancer struct {
 	client    *http.Client // opens a connection per request, so it never resends one
 }
 
-// startBalancer runs a shipped configuration in front of three nodes. Only addresses and paths are
-// replaced. pki is the result of issueCertificates, or empty for a configuration without TLS.
-func startBalancer(t *testing.T, config shippedConfig, pki string, nodes []string) *balancer {
+// install copies the program's shipped files to dir. Only addresses and paths are replaced.
+func (c shippedConfig) install(t *testing.T, dir, pki, addr string, nodes []string) {
 	t.Helper()
-	dir, addr := t.TempDir(), testenv.Addresses(t, 1)[0]
 	local := strings.NewReplacer("10.0.0.10:80", addr, "10.0.0.10:443", addr,
 		"10.0.0.1:8411", nodes[0], "10.0.0.2:8411", nodes[1], "10.0.0.3:8411", nodes[2],
 		"/etc/nginx/snippets", dir, "/etc/coordd", pki)
-	shipped := filepath.Join(testenv.Root(t), "deploy", config.program)
+	shipped := filepath.Join(testenv.Root(t), "deploy", c.program)
 	files, err := os.ReadDir(shipped)
 	testenv.Must(t, err)
 	for _, f := range files {
@@ -71,17 +69,38 @@ func startBalancer(t *testing.T, config shippedConfig, pki string, nodes []strin
 		testenv.Must(t, err)
 		testenv.Must(t, os.WriteFile(filepath.Join(dir, f.Name()), []byte(local.Replace(string(text))), 0o600))
 	}
+}
+
+// main returns the text of the file "main" in dir.
+func (c shippedConfig) main(dir string) string {
+	if c.program == "nginx" {
+		return strings.ReplaceAll(fmt.Sprintf(nginxMain, c.file), "DIR", dir)
+	}
+	return haproxyMain
+}
+
+// command runs the program with the files in dir.
+func (c shippedConfig) command(dir string, flags ...string) *exec.Cmd {
 	main := filepath.Join(dir, "main")
-	text, args := haproxyMain, []string{"-db", "-dW", "-f", main, "-f", filepath.Join(dir, config.file)}
-	if config.program == "nginx" {
-		text, args = strings.ReplaceAll(fmt.Sprintf(nginxMain, config.file), "DIR", dir), []string{"-e", "stderr", "-c", main}
+	args := []string{"-db", "-dW", "-f", main, "-f", filepath.Join(dir, c.file)}
+	if c.program == "nginx" {
+		args = []string{"-e", "stderr", "-c", main}
 	}
-	testenv.Must(t, os.WriteFile(main, []byte(text), 0o600))
-	program, err := exec.LookPath(config.program)
+	program, err := exec.LookPath(c.program)
 	if err != nil {
-		program = "/usr/sbin/" + config.program // only root has this directory in PATH
+		program = "/usr/sbin/" + c.program // only root has this directory in PATH
 	}
-	p := testenv.Start(t, exec.Command(program, args...))
+	return exec.Command(program, append(args, flags...)...)
+}
+
+// startBalancer runs a shipped configuration in front of three nodes. pki is the result of
+// issueCertificates, or empty for a configuration without TLS.
+func startBalancer(t *testing.T, config shippedConfig, pki string, nodes []string) *balancer {
+	t.Helper()
+	dir, addr := t.TempDir(), testenv.Addresses(t, 1)[0]
+	config.install(t, dir, pki, addr, nodes)
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, "main"), []byte(config.main(dir)), 0o600))
+	p := testenv.Start(t, config.command(dir))
 	testenv.Must(t, testenv.Poll(config.program+" to listen", func() error {
 		if !p.Running() {
 			t.Fatalf("%s exited", config.program)

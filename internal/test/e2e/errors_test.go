@@ -33,7 +33,7 @@ func TestClientsErrors(t *testing.T) {
 	policy, table := loadErrorPolicy(t)
 	cases := slices.DeleteFunc(table.cases(t), func(c *cellCase) bool { return c.want.Outcome == outcomeNotApplicable })
 	buildBinary(t)
-	suite := &errorSuite{stalls: startStallMeter(t), python: cachingPython(t)}
+	suite := &errorSuite{stalls: startStallMeter(t, 0), python: cachingPython(t)}
 
 	var subtests sync.WaitGroup
 	slots := make(chan struct{}, parallelFaults)

@@ -1,4 +1,4 @@
-//go:build net
+//go:build e2e || net
 
 package e2e
 

@@ -16,8 +16,8 @@ import (
 // envNetns is set in a process that has its own network namespace.
 const envNetns = "COORDD_E2E_ALONE"
 
-// runInNetns reruns a test in a process with its own network namespace, where loopback packets can
-// be dropped without affecting other processes. The namespace and its rules disappear with the
+// runInNetns reruns a test in a process with its own network and mount namespaces, where dropped
+// packets and mounts affect no other process. The namespaces and their rules disappear with the
 // process. It returns false if root or nft is unavailable, or if this is that process.
 func runInNetns(t *testing.T) bool {
 	t.Helper()
@@ -27,7 +27,10 @@ func runInNetns(t *testing.T) bool {
 	cmd := exec.Command("/proc/self/exe", append(os.Args[1:], "-test.run", "^"+t.Name()+"$")...)
 	cmd.Env = append(os.Environ(), envNetns+"=yes")
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{
+		Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL,
+		Unshareflags: syscall.CLONE_NEWNS, // unlike Cloneflags, also makes all mounts private
+	}
 	p, err := testenv.Launch(cmd, os.DevNull)
 	if err != nil {
 		t.Logf("failed to create a network namespace: %v", err)

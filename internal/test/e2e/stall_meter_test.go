@@ -3,9 +3,12 @@
 package e2e
 
 import (
+	"runtime"
 	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // stallMeter records how long the machine keeps a runnable thread waiting. A test adds that time to
@@ -17,12 +20,16 @@ type stallMeter struct {
 
 type stall struct{ from, to time.Time }
 
-func startStallMeter(t *testing.T) *stallMeter {
+// startStallMeter measures at the priority of a child process that runs under `nice -n niceness`.
+func startStallMeter(t *testing.T, niceness int) *stallMeter {
 	const interval = 10 * time.Millisecond
 	m := new(stallMeter)
 	var sampler sync.WaitGroup
 	t.Cleanup(sampler.Wait)
 	sampler.Go(func() {
+		if err := lowerThreadPriority(niceness); err != nil {
+			t.Errorf("failed to lower the priority of the stall meter: %v", err)
+		}
 		for t.Context().Err() == nil {
 			due := time.Now().Add(interval)
 			time.Sleep(interval)
@@ -34,6 +41,16 @@ func startStallMeter(t *testing.T) *stallMeter {
 		}
 	})
 	return m
+}
+
+// lowerThreadPriority gives the goroutine its own thread, which ends with the goroutine.
+func lowerThreadPriority(niceness int) error {
+	runtime.LockOSThread()
+	priority, err := unix.Getpriority(unix.PRIO_PROCESS, unix.Gettid()) // 20 minus the niceness
+	if err != nil {
+		return err
+	}
+	return unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), 20-priority+niceness)
 }
 
 // between returns the duration of the stalls that overlap an interval.

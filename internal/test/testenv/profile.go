@@ -195,25 +195,34 @@ func (p *Profile) Settings(n Node) (map[string]string, error) {
 	if !p.Secure() {
 		return settings, nil
 	}
-	name := credentials.Name{Cluster: ClusterName, Member: n.Name}
-	pair, err := p.authority.Issue(name, []string{p.Host}, time.Now(), certificateLifetime)
+	cert, key, err := p.Issue(n.Name, p.Host)
 	if err != nil {
 		return nil, err
 	}
-	// Each call gets its own files, because a running node of the same name would reload them.
-	dir, err := os.MkdirTemp(p.dir, n.Name+"-")
-	if err != nil {
-		return nil, err
-	}
-	cert := filepath.Join(dir, n.Name+".crt")
-	key := filepath.Join(dir, n.Name+".key")
 	settings["node-tls-cert"] = cert
 	settings["node-tls-key"] = key
 	settings["node-tls-ca"] = p.CA
 	settings["nats-users"] = p.UsersFile
 	settings["nats-advertise"] = p.Address(n.NATS)
 	settings["http-advertise"] = p.Address(n.HTTP)
-	return settings, errors.Join(os.WriteFile(cert, pair.Cert, 0o600), os.WriteFile(key, pair.Key, 0o600))
+	return settings, nil
+}
+
+// Issue writes a member's certificate for the given hosts and its key, and returns their paths.
+func (p *Profile) Issue(member string, hosts ...string) (cert, key string, err error) {
+	name := credentials.Name{Cluster: ClusterName, Member: member}
+	pair, err := p.authority.Issue(name, hosts, time.Now(), certificateLifetime)
+	if err != nil {
+		return "", "", err
+	}
+	// Each call gets its own files, because a running node of the same name would reload them.
+	dir, err := os.MkdirTemp(p.dir, member+"-")
+	if err != nil {
+		return "", "", err
+	}
+	cert = filepath.Join(dir, member+".crt")
+	key = filepath.Join(dir, member+".key")
+	return cert, key, errors.Join(os.WriteFile(cert, pair.Cert, 0o600), os.WriteFile(key, pair.Key, 0o600))
 }
 
 // Flags is [Profile.Settings] as a command line.
