@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"log"
@@ -42,6 +43,7 @@ func asFaultStep(step scenarioStep) faultStep {
 
 var (
 	withUsers   = clientScenario{secure: true}
+	readable    = clientScenario{plain: true}
 	threeNodes  = clientScenario{nodes: 3, flags: testenv.ChartTimeouts}
 	rateLimited = clientScenario{flags: []string{"--namespace-rate", fmt.Sprint(namespaceRate)}}
 )
@@ -51,15 +53,15 @@ var clientFaults = []clientFault{
 	{name: "revoked_password", cluster: withUsers, begin: rejectPassword, end: acceptPassword},
 	{name: "frozen", begin: asFaultStep(freezeFirstNode), end: resumeFirstNode},
 	{name: "rate_debt", cluster: rateLimited, prepare: separateNamespaces, begin: overdrawRate},
-	{name: "client_rate", begin: exhaustClientRate, end: func(r *faultRun) { r.restart("--client-rate", "0") }},
+	{name: "overloaded", cluster: readable, prepare: disguiseRateLimit, begin: exhaustClientRate, end: liftClientRate},
 	{name: "late_password", cluster: withUsers, begin: rejectPassword, end: acceptPassword},
 	{name: "frozen_node", cluster: threeNodes, prepare: behindAddresses(1), begin: freezeNodeBehindAddress},
 	{name: "removed_node", cluster: threeNodes, prepare: behindAddresses(1), begin: removeNodeBehindAddress},
 	{name: "killed", begin: asFaultStep(killAllNodes), end: asFaultStep(startAllNodes)},
 	{name: "full_namespace", begin: fillNamespace, end: func(r *faultRun) { r.setQuota(testenv.Namespace, `"reset":true`) }},
 	{name: "ingress_404", prepare: behindAddresses(1), begin: serveNotFound, end: serveFirstNode},
-	{name: "replaced_cluster", prepare: behindAddresses(2), begin: replaceClusterBy(1)},
-	{name: "two_other_clusters", prepare: behindAddresses(2), begin: replaceClusterBy(2)},
+	{name: "replaced_cluster", prepare: behindAddresses(2), begin: replaceClusterBy(1), end: startOldCluster},
+	{name: "two_other_clusters", prepare: behindAddresses(2), begin: replaceClusterBy(2), end: startOldCluster},
 	{name: "expired_session", prepare: behindAddresses(1), begin: expireWaiters},
 	{name: "forced_release", begin: releaseWorkingLocks},
 	{name: "rate_burst", cluster: rateLimited, prepare: separateNamespaces, begin: (*faultRun).countRejections},
@@ -148,6 +150,20 @@ func (r *faultRun) restart(flags ...string) {
 	node.Configure(flags...)
 	testenv.Must(r.t, r.cluster.Start())
 }
+
+// disguiseRateLimit turns the rejections of a rate limit into those of an overloaded leader, which
+// would take tens of thousands of requests.
+func disguiseRateLimit(r *faultRun) {
+	r.tap = func(_ string, up bool, data []byte) {
+		if !up {
+			copy(data, bytes.ReplaceAll(data, []byte("rate_limit"), []byte("overloaded"))) // of the same length
+		}
+	}
+	behindAddresses(1)(r)
+	r.restart("--nats-advertise", r.fronts[0].nats.Addr()) // NATS clients must not discover the node
+}
+
+func liftClientRate(r *faultRun) { r.restart("--client-rate", "0") }
 
 // exhaustClientRate allows each client one request, and has each client send it.
 func exhaustClientRate(r *faultRun) {
@@ -240,8 +256,8 @@ func behindAddresses(n int) faultStep {
 		for range n {
 			f := new(frontAddress)
 			f.target.Store(&r.cluster.Members[0].Node)
-			f.nats = startFront(r.t, proxy.Config{Route: func() string { return f.target.Load().NATS }})
-			f.http = startFront(r.t, proxy.Config{Route: func() string { return f.target.Load().HTTP }})
+			f.nats = startFront(r.t, proxy.Config{Tap: r.tap, Route: func() string { return f.target.Load().NATS }})
+			f.http = startFront(r.t, proxy.Config{Tap: r.tap, Route: func() string { return f.target.Load().HTTP }})
 			r.fronts = append(r.fronts, f)
 			natsURLs = append(natsURLs, r.login.NATSURL(f.nats.Addr()))
 			r.httpURLs = append(r.httpURLs, r.login.HTTPURL(f.http.Addr()))
@@ -282,6 +298,9 @@ func serveNotFound(r *faultRun) {
 }
 
 func serveFirstNode(r *faultRun) { r.fronts[0].moveHTTP(&r.cluster.Members[0].Node) }
+
+// startOldCluster lets the operator close its session.
+func startOldCluster(r *faultRun) { testenv.Must(r.t, r.cluster.Start()) }
 
 // replaceClusterBy kills the cluster, and spreads the addresses over n new ones with the same logins.
 func replaceClusterBy(n int) faultStep {

@@ -35,8 +35,9 @@ type faultRun struct {
 
 	// The remaining fields belong to some faults.
 	fronts   []*frontAddress
-	rejected map[string]float64 // by namespace, before the calls
-	endsAt   time.Time          // if the fault ends by itself
+	tap      func(caller string, up bool, data []byte) // of the fronts
+	rejected map[string]float64                        // by namespace, before the calls
+	endsAt   time.Time                                 // if the fault ends by itself
 }
 
 // caseActor is the actor of a case.

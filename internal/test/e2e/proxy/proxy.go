@@ -25,7 +25,7 @@ type Config struct {
 	// DialTimeout bounds the dial to the target. The default is 2 seconds.
 	DialTimeout time.Duration
 	// Tap, if not nil, receives all data before faults are applied, with the client's host:port and
-	// the direction (up is towards the target). It must not retain b.
+	// the direction (up is towards the target). It may overwrite b, but must not retain it.
 	Tap func(caller string, up bool, b []byte)
 }
 
