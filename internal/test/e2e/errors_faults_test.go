@@ -42,7 +42,7 @@ func asFaultStep(step scenarioStep) faultStep {
 }
 
 var (
-	withUsers   = clientScenario{secure: true}
+	secured     = clientScenario{secure: true}
 	readable    = clientScenario{plain: true}
 	threeNodes  = clientScenario{nodes: 3, flags: testenv.ChartTimeouts}
 	rateLimited = clientScenario{flags: []string{"--namespace-rate", fmt.Sprint(namespaceRate)}}
@@ -50,11 +50,11 @@ var (
 
 // clientFaults begins with the longest faults, so that the test ends sooner.
 var clientFaults = []clientFault{
-	{name: "revoked_password", cluster: withUsers, begin: rejectPassword, end: acceptPassword},
-	{name: "frozen", begin: asFaultStep(freezeFirstNode), end: resumeFirstNode},
+	{name: "revoked_password", cluster: secured, begin: rejectPassword, end: acceptPassword},
+	{name: "frozen", cluster: secured, begin: asFaultStep(freezeFirstNode), end: resumeFirstNode},
 	{name: "rate_debt", cluster: rateLimited, prepare: separateNamespaces, begin: overdrawRate},
 	{name: "overloaded", cluster: readable, prepare: disguiseRateLimit, begin: exhaustClientRate, end: liftClientRate},
-	{name: "late_password", cluster: withUsers, begin: rejectPassword, end: acceptPassword},
+	{name: "late_password", cluster: secured, begin: rejectPassword, end: acceptPassword},
 	{name: "frozen_node", cluster: threeNodes, prepare: behindAddresses(1), begin: freezeNodeBehindAddress},
 	{name: "removed_node", cluster: threeNodes, prepare: behindAddresses(1), begin: removeNodeBehindAddress},
 	{name: "killed", begin: asFaultStep(killAllNodes), end: asFaultStep(startAllNodes)},
@@ -65,8 +65,8 @@ var clientFaults = []clientFault{
 	{name: "expired_session", prepare: behindAddresses(1), begin: expireWaiters},
 	{name: "forced_release", begin: releaseWorkingLocks},
 	{name: "rate_burst", cluster: rateLimited, prepare: separateNamespaces, begin: (*faultRun).countRejections},
-	{name: "wrong_password", cluster: withUsers, prepare: func(r *faultRun) { r.login.App.Password = "wrong" }},
-	{name: "other_namespace", cluster: withUsers, prepare: useForbiddenNamespace},
+	{name: "wrong_password", cluster: secured, prepare: func(r *faultRun) { r.login.App.Password = "wrong" }},
+	{name: "other_namespace", cluster: secured, prepare: useForbiddenNamespace},
 	{name: "long_name", prepare: useLongNames},
 }
 
