@@ -67,10 +67,14 @@ func (k task) runActor(t *testing.T) {
 
 // connectActor retries a connection that a busy machine has delayed.
 func (k task) connectActor(ctx context.Context) (*client.Client, error) {
+	o := k.Actor
+	options := []client.Option{
+		client.WithLogger(hclog.New(&hclog.LoggerOptions{Level: hclog.Warn})),
+		client.WithNamespace(cmp.Or(o.Namespace, testenv.Namespace)),
+		client.WithTTL(fromSeconds(o.TTL)), client.WithTimeout(fromSeconds(o.Timeout)),
+	}
 	for {
-		c, err := k.connectApp(ctx, client.WithLogger(hclog.New(&hclog.LoggerOptions{Level: hclog.Warn})),
-			client.WithNamespace(cmp.Or(k.Actor.Namespace, testenv.Namespace)),
-			client.WithTTL(fromSeconds(k.Actor.TTL)), client.WithTimeout(fromSeconds(k.Actor.Timeout)))
+		c, err := k.connectApp(ctx, options...)
 		if !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, client.ErrTimeout) {
 			return c, err
 		}

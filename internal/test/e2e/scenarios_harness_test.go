@@ -279,6 +279,7 @@ func (s *scenarioRun) cliCommand(a *actor) *exec.Cmd {
 	// The background reader ignores SIGTERM, which interrupts only the first wait.
 	const work = `exec 3<&0; trap '' TERM; read line <&3 &
 		trap 'echo notified' TERM; echo working $COORDD_FENCE; wait || wait`
+	const shardWork = `echo working $COORDD_FENCE; exec sleep 600`
 	wait := cmp.Or(a.wait, s.wait)
 	timeout := s.timeout
 	if wait < timeout { // the first connection gets the whole timeout
@@ -293,7 +294,7 @@ func (s *scenarioRun) cliCommand(a *actor) *exec.Cmd {
 		tryLockForm:  {"lock", "run", a.name, ttl, "--wait", "0", "--", "true"},
 		sequenceForm: {"id", "next", "--format", "int"},
 		observerForm: {"election", "observe", a.name},
-		shardsForm:   {"shard", "run", a.name, ttl, "--count", "1", "--", "sh", "-c", "echo working $COORDD_FENCE; exec sleep 600"},
+		shardsForm:   {"shard", "run", a.name, ttl, "--count", "1", "--", "sh", "-c", shardWork},
 	}[a.form]
 	common := []string{
 		"--nats-url", cmp.Or(a.natsURLs, s.natsURLs), "--namespace", cmp.Or(a.namespace, testenv.Namespace),
