@@ -28,6 +28,7 @@ const (
 // FailoverInput is the input of a failover decision.
 type FailoverInput struct {
 	Servers int     // known servers; one server may count twice, under two addresses
+	Crowd   bool    // many clients of the process are retrying
 	Renewal Renewal // zero unless a lease depends on the decision
 }
 
@@ -86,13 +87,14 @@ func (f *Failover) Failed(sent time.Duration, servers int, jitter func(time.Dura
 	f.since = max(f.since, sent)
 }
 
-// ShouldLeave reports whether the failures have lasted long enough to switch servers. wait is the
-// timeout of the request's next attempt.
-func (f *Failover) ShouldLeave(now, wait time.Duration, s FailoverInput) bool {
+// ShouldLeave reports whether the failures have lasted long enough to switch servers, and by how
+// much they exceed that time. wait is the timeout of the request's next attempt.
+func (f *Failover) ShouldLeave(now, wait time.Duration, s FailoverInput) (late time.Duration, leave bool) {
 	if f.timeout == 0 || s.Servers < 2 || s.Renewal.CanStay(wait, s.Servers) {
-		return false
+		return 0, false
 	}
-	return now-f.since >= f.Limit(f.timeout, s)
+	late = now - f.since - f.Limit(f.timeout, s)
+	return late, late >= 0
 }
 
 // Leave records a switch to another server.
@@ -105,12 +107,15 @@ func (f *Failover) Leave(now time.Duration) {
 // leaves time to try every other server, and then the first one again.
 //
 // The lower bound keeps the end of a lease from causing a reconnect storm. The bound is higher
-// where responses are slow.
+// where responses are slow, and in a crowd.
 func (f *Failover) Limit(wait time.Duration, s FailoverInput) time.Duration {
 	if s.Renewal.Left <= 0 {
 		return wait
 	}
 	least := max(minServerTime, min(2*f.latency, firstFailoverTimeout))
+	if s.Crowd {
+		least = firstFailoverTimeout
+	}
 	share := s.Renewal.Left / time.Duration(s.Servers+1)
 	return min(wait, max(share, least))
 }

@@ -12,12 +12,8 @@ func noJitter(d time.Duration) time.Duration { return d }
 func stay(f *Failover, s FailoverInput) time.Duration {
 	f.Connected(0)
 	f.Failed(0, s.Servers, noJitter)
-	for d := time.Duration(0); d < time.Hour; d += 10 * time.Millisecond {
-		if f.ShouldLeave(d, time.Second, s) {
-			return d
-		}
-	}
-	return time.Hour
+	late, _ := f.ShouldLeave(time.Hour, time.Second, s)
+	return time.Hour - late
 }
 
 func TestFailoverTimeoutGrowsPerPass(t *testing.T) {
@@ -37,6 +33,7 @@ func TestFailoverLimitsWaitToShareOfLease(t *testing.T) {
 	const ms = time.Millisecond
 	for name, tc := range map[string]struct {
 		left, latency, want time.Duration
+		crowd               bool
 	}{
 		"no lease":         {want: time.Minute},
 		"long lease":       {left: time.Hour, want: time.Minute},
@@ -44,9 +41,10 @@ func TestFailoverLimitsWaitToShareOfLease(t *testing.T) {
 		"end of the lease": {left: 100 * ms, want: 500 * ms},
 		"slow responses":   {left: 100 * ms, latency: 400 * ms, want: 800 * ms},
 		"one stall":        {left: 100 * ms, latency: 3000 * ms, want: 1000 * ms},
+		"failing crowd":    {left: 100 * ms, crowd: true, want: 1000 * ms},
 	} {
 		f := Failover{latency: tc.latency}
-		s := FailoverInput{Servers: 3, Renewal: Renewal{Left: tc.left}}
+		s := FailoverInput{Servers: 3, Crowd: tc.crowd, Renewal: Renewal{Left: tc.left}}
 		if got := f.Limit(time.Minute, s); got != tc.want {
 			t.Errorf("%s: Limit(1m) = %v, want %v", name, got, tc.want)
 		}
@@ -55,11 +53,11 @@ func TestFailoverLimitsWaitToShareOfLease(t *testing.T) {
 
 func TestFailoverNeedsFailureAndAnotherServer(t *testing.T) {
 	var f Failover
-	if f.ShouldLeave(time.Hour, time.Second, FailoverInput{Servers: 3}) {
+	if _, leave := f.ShouldLeave(time.Hour, time.Second, FailoverInput{Servers: 3}); leave {
 		t.Error("ShouldLeave = true without a failure, want false")
 	}
 	f.Failed(0, 1, noJitter)
-	if f.ShouldLeave(time.Hour, time.Second, FailoverInput{Servers: 1}) {
+	if _, leave := f.ShouldLeave(time.Hour, time.Second, FailoverInput{Servers: 1}); leave {
 		t.Error("ShouldLeave = true with one server, want false")
 	}
 }

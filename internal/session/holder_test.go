@@ -38,6 +38,7 @@ type outage struct {
 	moves          int           // server switches that other requests have caused before
 	dialTimeout    time.Duration // configured
 	singleURL      bool          // the client has discovered all servers but the first
+	crowd          bool
 }
 
 // holder drives the rules in the same order as the Go client, for one renewal.
@@ -71,7 +72,7 @@ func (h *holder) jitter(d time.Duration) time.Duration {
 
 func (h *holder) situation() FailoverInput {
 	r := Renewal{TTL: defaultTTL, Elapsed: h.now, Left: max(h.end-h.now, 0)}
-	return FailoverInput{Servers: len(h.servers), Renewal: r}
+	return FailoverInput{Servers: len(h.servers), Crowd: h.crowd, Renewal: r}
 }
 
 // renew reports whether a response arrives before the lease ends.
@@ -104,7 +105,7 @@ func (h *holder) renew() bool {
 // failed handles a failed attempt, and reports whether the client has switched servers.
 func (h *holder) failed(sent, wait time.Duration) bool {
 	h.failover.Failed(sent, len(h.servers), h.jitter)
-	leave := h.failover.ShouldLeave(h.now, wait, h.situation())
+	_, leave := h.failover.ShouldLeave(h.now, wait, h.situation())
 	if leave {
 		h.failover.Leave(h.now)
 		h.dial()
@@ -221,16 +222,19 @@ func TestHolderReconnectsRarelyDuringOutage(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	for _, tc := range []struct {
 		servers int
+		crowd   bool
 		lasts   time.Duration
 		most    int
 	}{
+		{servers: 3, crowd: true, lasts: 2 * time.Second, most: 0},
+		{servers: 3, crowd: true, lasts: time.Hour, most: 6},
 		{servers: 3, lasts: 2 * time.Second, most: 0},
 		{servers: 3, lasts: time.Hour, most: 8},
 		{servers: 5, lasts: time.Hour, most: 12},
 	} {
 		for i := range 1000 {
 			o := outage{servers: slices.Repeat([]serverState{healthy}, tc.servers), election: tc.lasts, silentElection: i%2 == 0,
-				dialTimeout: time.Second}
+				dialTimeout: time.Second, crowd: tc.crowd}
 			h := newHolder(o, rnd)
 			h.renew()
 			if h.dials > tc.most {

@@ -165,7 +165,9 @@ func (c *Client) addSession(s *Session) bool {
 	if !c.detectingSuspend && clock.CanSuspend(c.clock) {
 		c.detectingSuspend = true
 		since := c.clock.Now() // read the clock now, because the goroutine may start late
-		c.wg.Go(func() { detectSuspend(c.ctx, c.clock, since, c.handleResume) })
+		if !c.shareDetector() {
+			c.wg.Go(func() { detectSuspend(c.ctx, c.clock, since, c.handleResume) })
+		}
 	}
 	return true
 }

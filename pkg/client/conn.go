@@ -61,8 +61,13 @@ type conn struct {
 	failover         failover
 	move             plannedMove
 	affinity         *leaderAffinity // nil unless the client owns the connection
+	gate             *connectGate    // nil unless the client owns the connection
 
+	failing atomic.Int64 // requests that are being retried
 	overdue atomic.Int64 // renewals that are being retried
+	// serverResponded is the gate's record of the current server; nil without a gate.
+	serverResponded atomic.Pointer[atomic.Int64]
+	leaveQueue      atomic.Pointer[func()] // frees the reconnect queue's slot
 
 	login      loginState
 	leaderless atomic.Bool // the last attempt reached no leader
@@ -136,6 +141,8 @@ func (cn *conn) stop() {
 		cn.nc.Close()
 	}
 	cn.wg.Wait()
+	cn.endReconnect()
+	cn.gate.release()
 }
 
 // watchStatus wakes all pending requests after a reconnect, because requests sent over the old
@@ -151,7 +158,11 @@ func (cn *conn) watchStatus() {
 		cn.log.Debug("reconnected to NATS", "server", cn.nc.ConnectedUrlRedacted())
 		if cn.owned {
 			cn.affinity.reconnect.connected(cn.nc.ConnectedUrl())
+			cn.endReconnect()
 			cn.affinity.pool.record(cn.nc)
+			if cn.affinity.client.Load() != nil { // Connect has set the gate
+				cn.recordServer()
+			}
 		}
 		cn.recordReconnects()
 		cn.mu.Lock()
@@ -425,7 +436,7 @@ func (cn *conn) startHealthCheck(timeout func() time.Duration) {
 		return
 	}
 	// Skip the check with a virtual clock, because the ping timeout uses the system clock.
-	if !clock.IsRealTime(cn.clock) {
+	if !clock.IsRealTime(cn.clock) || cn.serverIsOnlySlow(session.HealthTimeout) {
 		return
 	}
 	cn.checking = true
@@ -446,11 +457,11 @@ func (cn *conn) pingServer(timeout func() time.Duration) {
 	if !cn.owned {
 		limit = session.LongestHealthTimeout // the connection is shared with the caller
 	}
-	if err := cn.nc.FlushTimeout(limit); !errors.Is(err, nats.ErrTimeout) {
+	if err := cn.nc.FlushTimeout(limit); !errors.Is(err, nats.ErrTimeout) || cn.starved(limit) {
 		return
 	}
 	after := cn.nc.Stats()
-	if after.InMsgs != before.InMsgs || after.Reconnects != before.Reconnects {
+	if after.InMsgs != before.InMsgs || after.Reconnects != before.Reconnects || cn.serverIsOnlySlow(limit) {
 		return // the server is only slow, or the client has already left the server
 	}
 	cn.leaveHungServer()

@@ -36,7 +36,6 @@ const (
 	acceptQueueTimeout = 30 * time.Second
 	// writeTimeout bounds a write to a server that has stopped reading.
 	writeTimeout = 2 * time.Second
-	pingInterval = 5 * time.Second
 )
 
 // Connect connects to NATS and returns a client. url is a server URL or a comma-separated list of
@@ -46,6 +45,10 @@ const (
 // [WithTimeout]) expires. It extends that timeout to 30 seconds while a server is up but slow to
 // authenticate clients. Permanent failures, such as an untrusted certificate or credentials that
 // are rejected twice, are not retried.
+//
+// Existing sessions have priority. While many clients of this process with the same url, subject
+// prefix and user have overdue renewals, or many are connecting, Connect first waits for up to 30
+// seconds, or for the client timeout if that is longer. Its error then also matches [ErrBusy].
 //
 // The error describes the failure for each server. It matches [ErrDenied] if a server rejected the
 // credentials, and [ErrNoLeader] if Connect timed out.
@@ -90,9 +93,17 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 		}
 	}
 	cfg.nats = append(slices.Clip(cfg.nats), observeDialErrors(onDialError), a.pool.option)
+	key := gateKey(url, cfg)
+	gate := acquireGate(key)
+	defer gate.release()
+	leave, err := gate.enter(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
 	nc, err := dial(ctx, url, cfg, new(memberVerifier).option(servers),
 		nats.ErrorHandler(onError), nats.ReconnectToServer(a.selectServer),
-		nats.LameDuckModeHandler(onLameDuck))
+		nats.LameDuckModeHandler(onLameDuck), nats.PingInterval(gate.pingInterval()))
+	leave()
 	if err != nil {
 		return nil, err
 	}
@@ -103,7 +114,9 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 		nc.Close()
 		return nil, err
 	}
+	c.conn.gate = acquireGate(key) // no session exists yet that could read the field
 	a.client.Store(c)
+	c.conn.recordServer()
 	return c, nil
 }
 

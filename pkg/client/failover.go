@@ -1,7 +1,9 @@
 package client
 
 import (
+	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coordd/coordd/internal/session"
@@ -37,13 +39,14 @@ func (cn *conn) situation(renewal *pendingRenewal) session.FailoverInput {
 	if servers == 1 && cn.nc.ConnectedClusterName() != "" {
 		servers = assumedServers
 	}
-	return session.FailoverInput{Servers: servers, Renewal: renewal.state()}
+	return session.FailoverInput{Servers: servers, Crowd: cn.inFailingCrowd(), Renewal: renewal.state()}
 }
 
 // recordResponse records a response from a coordd node to an attempt sent at the given time.
 func (cn *conn) recordResponse(sent instant) {
 	cn.responded.Store(true)
 	cn.leaderless.Store(false)
+	cn.recordServerResponse()
 	now := cn.clock.Now().Mono
 	cn.failover.mu.Lock()
 	defer cn.failover.mu.Unlock()
@@ -78,7 +81,14 @@ func (cn *conn) recordFailure(sent instant, wait time.Duration, renewal *pending
 	f := &cn.failover
 	f.mu.Lock()
 	f.rules.Failed(sent.Mono, s.Servers, jitter)
-	leave := f.rules.ShouldLeave(now, wait, s)
+	late, leave := f.rules.ShouldLeave(now, wait, s)
+	f.mu.Unlock()
+	if !leave || cn.serverIsOnlySlow(overloadCooldown) || cn.starved(time.Second+late) {
+		return
+	}
+	// A response may have arrived meanwhile, or another request may have switched servers.
+	f.mu.Lock()
+	_, leave = f.rules.ShouldLeave(now, wait, s)
 	if leave {
 		f.rules.Leave(now)
 	}
@@ -103,3 +113,41 @@ func (cn *conn) switchServer(message string) {
 		cn.log.Debug("failed to reconnect", "error", err)
 	}
 }
+
+// schedulerPasses is roughly how often a request and its response wait for the Go scheduler, with a
+// margin for variance.
+const schedulerPasses = 10
+
+// starved reports whether this process is so short of CPU that it may have caused the given wait
+// itself. The scheduler runs a goroutine whose timer has fired before those with network input, so
+// a starved process times out on responses that it has already received. Reconnecting would discard
+// them and cost more CPU. Yielding measures the run queue, and lets the connection's reader run.
+func (cn *conn) starved(waited time.Duration) bool {
+	began := cn.clock.Now().Mono
+	runtime.Gosched()
+	return (cn.clock.Now().Mono-began)*schedulerPasses > waited
+}
+
+// recordServerResponse records in a crowded gate that the current server reaches a leader.
+func (cn *conn) recordServerResponse() {
+	if at := cn.serverResponded.Load(); at != nil && cn.gate.crowded() {
+		at.Store(time.Now().UnixNano())
+	}
+}
+
+// recordServer selects the gate's entry for the current server.
+func (cn *conn) recordServer() {
+	at, _ := cn.gate.respondedAt.LoadOrStore(cn.nc.ConnectedUrlRedacted(), new(atomic.Int64))
+	cn.serverResponded.Store(at.(*atomic.Int64))
+}
+
+// serverIsOnlySlow reports whether a crowd of clients is retrying although the current server has
+// delivered a response to one of them within d. The cluster is then overloaded, and a health check
+// or a switch would add to its load.
+func (cn *conn) serverIsOnlySlow(d time.Duration) bool {
+	at := cn.serverResponded.Load()
+	return at != nil && cn.inFailingCrowd() && within(at, d)
+}
+
+// inFailingCrowd reports whether many clients of this process are retrying.
+func (cn *conn) inFailingCrowd() bool { return cn.gate.failingClients() > fewClients }

@@ -2,6 +2,8 @@ package client
 
 import (
 	"bufio"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -103,6 +105,93 @@ func TestRenewalPrecedesGracePeriod(t *testing.T) {
 				t.Fatalf("Remaining returned %v during a failover of %v, want more than the grace period of %v", left, failover, grace)
 			}
 		}
+	})
+}
+
+func TestConnectWaitsForOverdueRenewals(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		for range maxOverdue {
+			_, err := r.connect(t).NewSession(t.Context())
+			check(t, err)
+		}
+		var stalled atomic.Bool
+		stalled.Store(true)
+		r.Script(renewalsWhile(stalled.Load, Fate{DropRequest: true}))
+		time.Sleep(6 * time.Second)
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		c, err := Connect(ctx, inProcessURL, WithNATSOptions(nats.InProcessServer(r.front)))
+		if err == nil {
+			_ = c.Close()
+		}
+		if !errors.Is(err, ErrBusy) || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v while renewals are overdue, want ErrBusy", err)
+		}
+		stalled.Store(false)
+		inspectLock(t, r.connect(t), "x")
+	})
+}
+
+func TestConnectGateLimitsConcurrentDials(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg, err := newConfig(nil)
+		check(t, err)
+		g, began := acquireGate(t.Name()), time.Now()
+		for i := range maxDials + 1 {
+			leave, err := g.enter(t.Context(), cfg)
+			check(t, err)
+			defer leave()
+			if waited := time.Since(began); (waited >= dialSlot) != (i == maxDials) {
+				t.Fatalf("call %d waited for %v", i, waited)
+			}
+		}
+		if g.release(); gates.byURL[t.Name()] != nil {
+			t.Error("the gate outlives its users")
+		}
+	})
+}
+
+func TestConnectGateSpacesDialsAfterOverload(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		g := acquireGate(t.Name())
+		defer g.release()
+		g.addOverdue(maxOverdue)
+		g.addOverdue(-maxOverdue)
+		for _, step := range []struct {
+			after time.Duration
+			want  bool
+		}{{0, false}, {overloadCooldown, true}, {0, false}, {slowStartSpacing, true}, {slowStartPeriod, true}, {0, true}} {
+			if time.Sleep(step.after); g.tryEnter() != step.want {
+				t.Fatalf("after another %v: admitted is %v", step.after, !step.want)
+			}
+		}
+	})
+}
+
+func TestConnectWaitsAtGateForLongTimeout(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		g := acquireGate(inProcessURL)
+		defer g.release()
+		g.addOverdue(maxOverdue)
+		time.AfterFunc(2*acceptQueueTimeout, func() { g.addOverdue(-maxOverdue) })
+		c, err := Connect(t.Context(), inProcessURL, WithTimeout(3*acceptQueueTimeout), WithNATSOptions(nats.InProcessServer(r.front)))
+		check(t, err)
+		check(t, c.Close())
+	})
+}
+
+func TestConnectInBackgroundSkipsGate(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRig(t)
+		g := acquireGate(inProcessURL)
+		defer g.release()
+		g.addOverdue(maxOverdue)
+		c, err := Connect(t.Context(), inProcessURL, WithNATSOptions(nats.InProcessServer(r.front), nats.RetryOnFailedConnect(true)))
+		check(t, err)
+		check(t, c.Close())
 	})
 }
 

@@ -67,6 +67,9 @@ func newLeaderAffinity(servers []string) *leaderAffinity {
 // selectServer selects the server for a reconnect attempt. nats.go calls it before each attempt.
 func (a *leaderAffinity) selectServer(servers []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
 	c := a.client.Load()
+	if c != nil {
+		c.awaitReconnect()
+	}
 	candidates := slices.DeleteFunc(slices.Clone(servers), func(s nats.Server) bool {
 		return a.remote && isLocalHost(s.URL.Hostname())
 	})
@@ -76,6 +79,7 @@ func (a *leaderAffinity) selectServer(servers []nats.Server, _ nats.ServerInfo) 
 	situation := session.FailoverInput{Servers: len(candidates)}
 	rules := new(session.Failover)
 	if c != nil {
+		situation.Crowd = c.conn.inFailingCrowd()
 		situation.Renewal = c.shortestLease()
 		rules = c.conn.failover.snapshot()
 	}

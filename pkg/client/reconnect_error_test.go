@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 )
 
@@ -97,6 +98,19 @@ func TestReconnectErrorPrefersFailedHandshake(t *testing.T) {
 		err = cn.explainDisconnect(ErrNoLeader)
 		if errors.Is(err, untrusted) || errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("explainDisconnect returned %v, want no match of the old error or a context's error", err)
+		}
+	})
+}
+
+func TestConnectIgnoresOverdueRenewalsOfOtherCluster(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := startNATS(t, &server.Options{})
+		connectTo(t, s).conn.gate.addOverdue(maxOverdue)
+		began := time.Now()
+		connectTo(t, s, WithSubjectPrefix("green"))
+		connectTo(t, s, WithNATSOptions(nats.UserInfo("green", "secret")))
+		if took := time.Since(began); took >= overloadCooldown {
+			t.Errorf("Connect took %v, want no delay", took)
 		}
 	})
 }

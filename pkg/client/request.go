@@ -93,6 +93,9 @@ func (a *pendingRequest) fail(lastErr error, notExecuted bool) {
 	if notExecuted {
 		a.out.delivered--
 	}
+	if a.out.lastErr == nil {
+		a.conn.addFailing(1)
+	}
 	a.out.lastErr = lastErr
 	a.conn.recordAttempt(lastErr)
 	a.r.fail(lastErr, notExecuted)
@@ -160,6 +163,9 @@ func (cn *conn) newPending(r request) *pendingRequest {
 // end frees the pending request after its last run. The caller must not use it afterward.
 func (a *pendingRequest) end() {
 	a.timer.Stop()
+	if a.out.lastErr != nil {
+		a.conn.addFailing(-1)
+	}
 	a.notifyHandled()
 	a.conn.unregister(&a.x)
 	if clock.IsRealTime(a.conn.clock) { // a virtual clock counts timers, so they must not be reused
@@ -315,7 +321,17 @@ func (a *pendingRequest) timeout() time.Duration {
 // backOff schedules the next attempt after a backoff.
 func (a *pendingRequest) backOff(backoff time.Duration) {
 	a.sleeping = true
-	a.timer.Reset(jitter(max(backoff, a.r.renewal.state().Backoff())))
+	a.timer.Reset(jitter(max(backoff, a.r.renewal.state().Backoff(), a.crowdInterval())))
+}
+
+// crowdInterval returns the minimum time between two attempts, given how many clients of this
+// process are retrying.
+func (a *pendingRequest) crowdInterval() time.Duration {
+	interval := session.CrowdInterval(a.conn.gate.failingClients())
+	if interval == 0 || a.r.renewal == nil {
+		return min(interval, session.LongestCrowdInterval)
+	}
+	return a.r.renewal.state().Limit(interval)
 }
 
 // handleTimeout handles the expiry of an attempt's timeout or of the backoff. Any error is final.
@@ -331,7 +347,7 @@ func (a *pendingRequest) handleTimeout() error {
 	a.due = true
 	a.fail(ErrTimeout, false)
 	a.retry.TimedOut()
-	a.retry.Wait = max(a.retry.Wait, r.renewal.state().Timeout())
+	a.retry.Wait = max(a.retry.Wait, r.renewal.state().Timeout(), a.crowdInterval())
 	cn.recordFailure(a.x.sent[len(a.x.sent)-1], a.retry.Wait, r.renewal)
 	cn.checkHealth(r.renewal)
 	if e := cn.denied(r.subject, a.priorConnErr); e != nil {

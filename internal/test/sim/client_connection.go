@@ -161,7 +161,7 @@ func (n *connection) failed(x *exchange, sent time.Duration) {
 		n.failing = true
 		n.failingSince = max(sent, n.servedAt)
 	}
-	if n.failover.ShouldLeave(n.now(), x.attempts.Wait, s) {
+	if _, leave := n.failover.ShouldLeave(n.now(), x.attempts.Wait, s); leave {
 		n.leave("client left a server without a leader")
 		return
 	}
