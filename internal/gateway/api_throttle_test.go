@@ -106,3 +106,22 @@ func TestGatewayLeavesRetryToCallerThatAsks(t *testing.T) {
 	}
 	t.Error("100 requests succeeded, want a 429")
 }
+
+// A retry starts at the first step, so a rejected later step could repeat forever.
+func TestAdmittedRequestCompletesAllSteps(t *testing.T) {
+	t.Parallel()
+	r := startThrottled(t, 1e-6)
+	admitted := 0
+	for i := range 10 {
+		before := countRateRejections(t, r)
+		got := r.As().Once(fmt.Sprintf("POST /jobs/j%d?key=k", i), "", verb.ThrottledHeader, "1")
+		if got.Status == 200 {
+			admitted++
+		} else if n := countRateRejections(t, r) - before; got.Status != 429 || n != 1 {
+			t.Fatalf("job %d returned %v after %d rejections, want 200, or 429 after one", i, got, n)
+		}
+	}
+	if admitted != 2 { // the second job begins with two of the five tokens, and needs three
+		t.Errorf("the rate limit admitted %d jobs, want 2", admitted)
+	}
+}

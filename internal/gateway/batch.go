@@ -60,7 +60,8 @@ func batch(c *call) error {
 			backoff = c.backoff(err, backoff/2+rand.N(backoff))
 			// Do not retry if there is no time left for a response, because the outcome would
 			// become unknown.
-			if end, _ := ctx.Deadline(); c.sleep(ctx, backoff) && time.Until(end) > batchBackoff {
+			if end, _ := ctx.Deadline(); c.sleep(ctx, backoff) && !c.relay.Abandons(retry.ClassOfResponse(e)) &&
+				time.Until(end) > batchBackoff {
 				continue
 			}
 		}
@@ -108,10 +109,7 @@ func (c *call) attemptBatch(ctx context.Context, subject string, body []byte, ti
 	}
 	defer x.inbox.forget(id)
 	var msg *nats.Msg
-	request := &nats.Msg{Subject: subject, Reply: x.inbox.subject(id, 0), Data: body}
-	if c.relay.HasPriority() {
-		request.Header = priorityHeader
-	}
+	request := &nats.Msg{Subject: subject, Reply: x.inbox.subject(id, 0), Data: body, Header: c.priorityHeader()}
 	if err = x.nc.PublishMsg(request); err == nil {
 		select {
 		case in := <-responses:

@@ -167,7 +167,9 @@ func (d *driver) receive(in input) {
 	if in.err == nil {
 		in.err = d.plain.received(d.c, in.attempt, reply)
 	}
-	if in.err == nil || retry.ClassOfResponse(in.err) == retry.Throttled {
+	if in.err == nil {
+		d.c.relay.RecordAdmission()
+	} else if retry.ClassOfResponse(in.err) == retry.Throttled {
 		d.c.relay.Prioritize()
 	}
 	d.request.Receive(in.attempt, in.err)
@@ -212,10 +214,7 @@ func (d *driver) deliverDenial() {
 	deliver(d.inputs, input{attempt: d.attempt, err: denied.reason})
 }
 
-var (
-	urgentHeader   = nats.Header{verb.UrgentHeader: {"true"}}
-	priorityHeader = nats.Header{verb.ThrottledHeader: {"true"}}
-)
+var urgentHeader = nats.Header{verb.UrgentHeader: {"true"}}
 
 // Send implements hold.Env, as do the methods below.
 func (d *driver) Send(attempt uint64, verb, name string, urgent bool, request, reply proto.Message) *coorddv1.Error {
@@ -234,8 +233,8 @@ func (d *driver) Send(attempt uint64, verb, name string, urgent bool, request, r
 	msg := nats.Msg{Subject: subject, Reply: x.inbox.subject(d.id, attempt), Data: body}
 	if urgent {
 		msg.Header = urgentHeader
-	} else if d.c.relay.HasPriority() {
-		msg.Header = priorityHeader
+	} else {
+		msg.Header = d.c.priorityHeader()
 	}
 	switch err := x.nc.PublishMsg(&msg); {
 	case err == nil:

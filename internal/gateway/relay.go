@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/verb"
@@ -53,16 +55,22 @@ func (c *call) backoff(err error, usual time.Duration) time.Duration {
 	return max(usual, retry.Pause(1, e.GetDetails()))
 }
 
-// sleep waits for d, and reports false if ctx ends or the caller leaves first.
+// sleep waits for d, and reports false if ctx ends first.
 func (c *call) sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-c.r.Context().Done():
-		return false
 	case <-time.After(d):
 		return true
 	}
+}
+
+// priorityHeader returns the NATS header for the call's next request, or nil.
+func (c *call) priorityHeader() nats.Header {
+	if value := c.relay.NextHeader(); value != "" {
+		return nats.Header{verb.ThrottledHeader: {value}}
+	}
+	return nil
 }
 
 // adviseRetry sets the headers that tell the caller when and where to retry.

@@ -118,7 +118,9 @@ func (r *Request) send(x *exchange) {
 }
 
 func (r *Request) resend(x *exchange) {
-	if x.backoff && r.mayReject(x) && r.servesOnlyCaller() && r.env.Disconnected() {
+	// A caller that has closed only its sending side must outlast an election.
+	busy := x.backoff && retry.ClassOfResponse(x.lastErr) != retry.Outage
+	if busy && r.mayReject(x) && r.servesOnlyCaller() && r.env.Disconnected() {
 		r.expire(x)
 		return
 	}

@@ -223,3 +223,14 @@ func TestRetriesEndWhenCallerLeaves(t *testing.T) {
 		t.Errorf("the request sent %d attempts, want 1", len(s.sent))
 	}
 }
+
+// net/http cannot tell a caller that has left from one that has closed only its sending side.
+func TestHalfClosedCallerOutlastsElection(t *testing.T) {
+	t.Parallel()
+	s := start(t, "upgraded", acquire(0))
+	s.disconnected = true
+	s.reply(1, "lock.take", noLeader)
+	s.tick()
+	s.reply(2, "lock.take", granted)
+	s.want("")
+}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // ThrottledRequests is how many requests a call sends before it reports the rate limit.
@@ -35,24 +36,43 @@ type Relay struct {
 	// Caller is done when the caller has left. It is nil for work that must finish anyway.
 	Caller context.Context
 
-	priority, paused atomic.Bool
+	priority, paused, admitted atomic.Bool
+	steps                      atomic.Int32
 }
 
-// Prioritize gives the further requests priority at the rate limit: the caller has waited for its
-// turn, or the limiter has admitted an earlier step.
+// maxSteps exceeds the steps of any HTTP request, but not the reads of a stream.
+const maxSteps = 6
+
+// Prioritize records that the caller has waited for its turn.
 func (r *Relay) Prioritize() { r.priority.Store(true) }
 
-// HasPriority reports whether the next request gets verb.ThrottledHeader.
-func (r *Relay) HasPriority() bool { return r.priority.Load() }
+// RecordAdmission records that the leader has served a step. A rejection of a later step would waste
+// that one, and a retry from the start could do so forever.
+func (r *Relay) RecordAdmission() { r.admitted.Store(true) }
 
-// CallerLeft reports whether a retry would serve nobody.
-func (r *Relay) CallerLeft() bool { return r.Caller != nil && r.Caller.Err() != nil }
+// NextHeader returns the value of verb.ThrottledHeader for a request that is about to be sent, or "".
+func (r *Relay) NextHeader() string {
+	switch {
+	case r.admitted.Load() && r.steps.Load() < maxSteps:
+		r.steps.Add(1)
+		return verb.ThrottledStep
+	case r.priority.Load():
+		return verb.ThrottledRetry
+	}
+	return ""
+}
+
+// Abandons reports whether the caller has left, and a retry after this class of error would add load.
+// A caller that has closed only its sending side looks the same, and must outlast an election.
+func (r *Relay) Abandons(class Class) bool {
+	return class != Outage && r.Caller != nil && r.Caller.Err() != nil
+}
 
 // Retries reports whether the gateway retries after a temporary rejection, or responds with it. The
 // request must have had no effect so far.
 func (r *Relay) Retries(e *coorddv1.Error) bool {
 	switch class := ClassOfResponse(e); {
-	case r.CallerLeft():
+	case r.Abandons(class):
 		return false
 	case class == Busy:
 		return !r.CallerRetries

@@ -23,7 +23,7 @@ func (s *Service) newCall(v *verb.Spec, msg *nats.Msg) *call {
 	}
 	c.locate = msg.Header.Get(verb.LocateHeader) != ""
 	c.urgent = msg.Header.Get(verb.UrgentHeader) != ""
-	c.paused = msg.Header.Get(verb.ThrottledHeader) != ""
+	c.rank = rankOf(msg.Header.Get(verb.ThrottledHeader))
 	if s.validReplySubject(msg.Reply) {
 		c.inbox = msg.Reply
 	}

@@ -204,7 +204,7 @@ func TestRateLimit(t *testing.T) {
 	t.Parallel()
 	l := newRateLimiter(2)
 	now := time.Unix(0, 0)
-	ok := func(ns string) bool { return l.charge(ns, 1, false, now) == 0 }
+	ok := func(ns string) bool { return l.charge(ns, 1, newRequest, now) == 0 }
 	for i, want := range []bool{true, true, false} {
 		if ok("a") != want {
 			t.Errorf("request %d: a burst of one second's worth is allowed", i)

@@ -3,6 +3,8 @@ package service
 import (
 	"math"
 	"time"
+
+	"github.com/coordd/coordd/internal/verb"
 )
 
 const (
@@ -11,9 +13,29 @@ const (
 	turnHorizon = 5 * time.Second
 	// longestPause caps the pause at very low rates.
 	longestPause = time.Minute
-	// minOverdraft lets all steps of one HTTP request pass at a rate of one request per second.
+	// minOverdraft lets a few retries overtake new requests at a rate of one request per second.
 	minOverdraft = 4
 )
+
+// rank is the priority of a request at a rate limit.
+type rank uint8
+
+const (
+	newRequest rank = iota
+	pausedRequest
+	laterStep
+)
+
+// rankOf decodes verb.ThrottledHeader.
+func rankOf(header string) rank {
+	switch header {
+	case "":
+		return newRequest
+	case verb.ThrottledStep:
+		return laterStep
+	}
+	return pausedRequest
+}
 
 // bucket is a token bucket with a one-second burst. Each rejected request is assigned its own turn,
 // so that one retry suffices. That retry may overdraw the bucket by another burst, which later
@@ -24,16 +46,15 @@ type bucket struct {
 	turn   time.Time // the earliest turn that is not assigned
 }
 
-// charge admits a request and returns 0, or returns the pause until the request's turn. paused is
-// true for a retry after such a pause.
-func (b *bucket) charge(cost int, perSecond float64, paused bool, now time.Time) (pause time.Duration) {
+// charge admits a request and returns 0, or returns the pause until the request's turn.
+func (b *bucket) charge(cost int, perSecond float64, r rank, now time.Time) (pause time.Duration) {
 	b.refill(perSecond, now)
 	available := b.tokens
-	if paused {
+	if r == pausedRequest {
 		available += max(minOverdraft, perSecond)
 	}
 	// One token suffices, so that a batch larger than the burst can pass.
-	if available >= 1 {
+	if available >= 1 || r == laterStep {
 		b.tokens -= float64(cost)
 		return 0
 	}

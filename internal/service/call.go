@@ -18,7 +18,7 @@ type call struct {
 	trace   string // traceparent header, if any
 	locate  bool   // the request has verb.LocateHeader
 	urgent  bool   // the request has verb.UrgentHeader
-	paused  bool   // the request has verb.ThrottledHeader
+	rank    rank   // at the rate limit
 	counted bool   // included in the count of requests in flight
 	arrived time.Time
 	client  *clientLimit    // the client's limit; nil if the call is not counted

@@ -147,10 +147,10 @@ func (x *clientLimit) release() {
 }
 
 // charge is bucket.charge for one request of the client.
-func (x *clientLimit) charge(perSecond float64, paused bool, now time.Time) time.Duration {
+func (x *clientLimit) charge(perSecond float64, r rank, now time.Time) time.Duration {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.bucket.charge(1, perSecond, paused, now)
+	return x.bucket.charge(1, perSecond, r, now)
 }
 
 // advanceWindow resets the counters when the window has elapsed. A flood continues as long as the

@@ -21,7 +21,7 @@ func (s *Service) checkRate(c *call) *coorddv1.Error {
 		return nil
 	}
 	if rate := s.cfg.Limits.ClientRate; rate > 0 && c.client != nil {
-		if pause := c.client.charge(rate, c.paused, c.arrived); pause > 0 {
+		if pause := c.client.charge(rate, c.rank, c.arrived); pause > 0 {
 			s.clients.recordRejection(c.client, c.arrived) // detects a flood
 			s.cfg.Observer.QuotaRefused(verb.QuotaClient)
 			return throttled("this client", rate, pause)
@@ -30,7 +30,7 @@ func (s *Service) checkRate(c *call) *coorddv1.Error {
 	if s.rate.perSecond <= 0 {
 		return nil
 	}
-	pause := s.rate.charge(c.Namespace, cost, c.paused, c.arrived)
+	pause := s.rate.charge(c.Namespace, cost, c.rank, c.arrived)
 	if pause == 0 {
 		return nil
 	}
@@ -74,7 +74,7 @@ func newRateLimiter(perSecond float64) *rateLimiter {
 }
 
 // charge is bucket.charge for a namespace.
-func (l *rateLimiter) charge(ns string, cost int, paused bool, now time.Time) (pause time.Duration) {
+func (l *rateLimiter) charge(ns string, cost int, r rank, now time.Time) (pause time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b, ok := l.buckets[ns]
@@ -88,7 +88,7 @@ func (l *rateLimiter) charge(ns string, cost int, paused bool, now time.Time) (p
 		b = new(bucket)
 		l.buckets[ns] = b
 	}
-	return b.charge(cost, l.perSecond, paused, now)
+	return b.charge(cost, l.perSecond, r, now)
 }
 
 func (l *rateLimiter) evictFull(now time.Time) {

@@ -15,7 +15,7 @@ func TestNamespaceRateAdmitsLargeBatchAsDebt(t *testing.T) {
 		cost   int
 		want   bool
 	}{{0, 100, true}, {0, 1, false}, {9, 1, false}, {10, 1, true}} {
-		if got := l.charge("a", step.cost, false, time.Unix(step.second, 0)) == 0; got != step.want {
+		if got := l.charge("a", step.cost, newRequest, time.Unix(step.second, 0)) == 0; got != step.want {
 			t.Errorf("charge(cost %d) after %d s admitted: %v, want %v", step.cost, step.second, got, step.want)
 		}
 	}
@@ -25,7 +25,7 @@ func TestNamespaceRateAdmitsNewNamespaceWhenTableIsFull(t *testing.T) {
 	t.Parallel()
 	l := newRateLimiter(1)
 	for i := range maxBuckets + 10 {
-		if l.charge(fmt.Sprint("ns", i), 1000, false, time.Unix(0, 0)) != 0 {
+		if l.charge(fmt.Sprint("ns", i), 1000, newRequest, time.Unix(0, 0)) != 0 {
 			t.Fatalf("charge rejected the first request of namespace %d, want admission", i)
 		}
 	}
@@ -39,17 +39,17 @@ func TestNamespaceRateAdmitsEachRetryAtItsTurn(t *testing.T) {
 	const rate = 10
 	l := newRateLimiter(rate)
 	start := time.Unix(0, 0)
-	l.charge("a", rate, false, start)
+	l.charge("a", rate, newRequest, start)
 	var turns []time.Duration
 	for range 3 * rate {
-		turns = append(turns, l.charge("a", 1, false, start))
+		turns = append(turns, l.charge("a", 1, newRequest, start))
 	}
 	for i, turn := range turns {
 		if want := time.Duration(i+1) * time.Second / rate; turn.Round(time.Millisecond) != want {
 			t.Fatalf("rejection %d has the pause %v, want %v", i, turn, want)
 		}
-		l.charge("a", 1, false, start.Add(turn)) // a new request arrives first
-		if pause := l.charge("a", 1, true, start.Add(turn)); pause != 0 {
+		l.charge("a", 1, newRequest, start.Add(turn)) // a new request arrives first
+		if pause := l.charge("a", 1, pausedRequest, start.Add(turn)); pause != 0 {
 			t.Fatalf("retry %d got the pause %v at its turn, want admission", i, pause)
 		}
 	}
@@ -61,7 +61,7 @@ func TestNamespaceRateHoldsIfEveryRequestClaimsPriority(t *testing.T) {
 	l := newRateLimiter(rate)
 	admitted := 0
 	for ms := range seconds * 1000 {
-		switch pause := l.charge("a", 1, true, time.UnixMilli(int64(ms))); {
+		switch pause := l.charge("a", 1, pausedRequest, time.UnixMilli(int64(ms))); {
 		case pause == 0:
 			admitted++
 		case pause > turnHorizon+time.Second:

@@ -114,3 +114,7 @@ const UrgentHeader = "Coordd-Urgent"
 // ThrottledHeader marks a retry that has paused for the rate limit. Such a request has priority over
 // new ones, which would otherwise use its turn.
 const ThrottledHeader = "Coordd-Throttled"
+
+// The values of ThrottledHeader. The rate limit charges a step, but never rejects it, because it has
+// admitted the first step of the same HTTP request.
+const ThrottledRetry, ThrottledStep = "true", "step"

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,6 +60,24 @@ func (r *request) beginAttempt() bool {
 		return r.s.beginAttempt(r.call)
 	}
 	return r.begin == nil || r.begin()
+}
+
+// header returns the NATS header of the attempt that was just encoded, or nil.
+func (r *request) header(ctx context.Context, relay *retry.Relay) nats.Header {
+	if header := r.renewal.header(); header != nil {
+		return header
+	}
+	if retry.IsUpkeep(ctx) {
+		return nats.Header{verb.UrgentHeader: {"true"}}
+	}
+	var priority string
+	if relay != nil {
+		priority = relay.NextHeader()
+	}
+	if priority == "" && !r.priority {
+		return nil
+	}
+	return nats.Header{verb.ThrottledHeader: {cmp.Or(priority, verb.ThrottledRetry)}}
 }
 
 // encode returns the encoded message, using buf if it is large enough.
@@ -250,7 +269,7 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 	default:
 	}
 	relay := retry.RelayOf(ctx)
-	if relay != nil && a.out.lastErr != nil && a.out.pending == 0 && relay.CallerLeft() {
+	if relay != nil && a.out.lastErr != nil && a.out.pending == 0 && relay.Abandons(retry.ClassOf(a.out.lastErr)) {
 		return a.out.lastErr
 	}
 	if cn.move.delays(&a.x) {
@@ -274,14 +293,7 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 	a.due = false
 	a.sleeping = false
 	a.priorConnErr = cn.nc.LastError()
-	a.x.header = r.renewal.header()
-	switch {
-	case a.x.header != nil:
-	case retry.IsUpkeep(ctx):
-		a.x.header = nats.Header{verb.UrgentHeader: {"true"}}
-	case r.priority || relay != nil && relay.HasPriority():
-		a.x.header = nats.Header{verb.ThrottledHeader: {"true"}}
-	}
+	a.x.header = r.header(ctx, relay)
 	switch err := a.publish(ctx, body); {
 	case err == nil:
 		a.out.pending++
@@ -385,7 +397,7 @@ func (a *pendingRequest) handleResponse(ctx context.Context, got response) (fina
 		a.out.attempt = got.attempt
 		a.out.sent = a.x.sent[got.attempt]
 		if relay != nil {
-			relay.Prioritize()
+			relay.RecordAdmission()
 		}
 		return true, nil
 	} else {

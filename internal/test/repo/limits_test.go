@@ -187,7 +187,7 @@ var limits = []struct {
 var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxResumes|minReplyBytes|MaxShown\w+)|` +
 	`internal/service\.(?:max(?:Buckets|Traces|IdleClients|Watched|SnapshotReaders)|min(?:CachedShards|Overdraft)|longest(?:Trace|Header|Pause))|` +
 	`internal/service/handler\.(?:max(?:Explained|ListedOwners|ShownBytes|ShownNames)|minRetention|(?:longest|shortest)Window)|` +
-	`internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/gateway\.max(?:FailingAddresses|Segments|KeptBody)|` +
+	`internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/retry\.maxSteps|internal/gateway\.max(?:FailingAddresses|Segments|KeptBody)|` +
 	`internal/datadir\.(?:longest|shortest)DomainPeriod|internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:longest|shortest)Window|internal/cli\.longestPreview|` +
 	`pkg/client\.(?:max(?:NameBytes|ReasonBytes|Buffered|Window|Flights|UnbatchedFlights|Deferred|Dials|Overdue)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
 
