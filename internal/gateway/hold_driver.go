@@ -85,8 +85,7 @@ func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 	}
 	spec.Name = c.name()
 	spec.Timeout = cmp.Or(c.g.cfg.Timeout, commandTimeout)
-	// The request's own timeout would end a longer pause.
-	c.relay.Wait = min(spec.Take.GetWait().AsDuration(), spec.Timeout/2)
+	c.relay.Wait = min(spec.Take.GetWait().AsDuration(), spec.Timeout)
 	if spec.Op == hold.Release || spec.Op == hold.Finish {
 		c.relay.Caller = nil
 	}

@@ -192,6 +192,9 @@ func (r *Request) notExecuted(a attempt, err *coorddv1.Error) {
 		x.backoff = true
 		x.throttled++
 		x.resendAt = now + retry.Pause(x.throttled, err.GetDetails())
+		if x.throttled == 1 && x.resendAt <= now+r.Timeout { // leave time for a response at the turn
+			x.deadline = max(x.deadline, x.resendAt+r.Timeout/2)
+		}
 	default:
 		x.backoff = true
 		x.resendAt = now + r.env.Jitter(x.retry.Rejected())

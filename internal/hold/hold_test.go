@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // The simulator checks this package's guarantees under faults. These tests pin the most important
@@ -230,6 +231,17 @@ func TestHalfClosedCallerOutlastsElection(t *testing.T) {
 	s := start(t, "upgraded", acquire(0))
 	s.disconnected = true
 	s.reply(1, "lock.take", noLeader)
+	s.tick()
+	s.reply(2, "lock.take", granted)
+	s.want("")
+}
+
+func TestRetryAtLateTurnHasTimeForResponse(t *testing.T) {
+	t.Parallel()
+	s := start(t, "upgraded", acquire(time.Minute))
+	throttled := verb.WithReason(coorddv1.NewError(coorddv1.CodeBusy, ""), verb.ReasonRateLimit)
+	throttled.Details.ExpiresIn = durationpb.New(5 * time.Second)
+	s.reply(1, "lock.take", throttled)
 	s.tick()
 	s.reply(2, "lock.take", granted)
 	s.want("")

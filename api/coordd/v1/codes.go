@@ -148,8 +148,8 @@ var codes = []CodeInfo{
 		"Back off and retry the same request."},
 	{CodeLocked, 423, 3, false, "*LockedError", "The lock is held by another session, and the request did not set a wait timeout.", "Retry later, or set a wait timeout."},
 	{CodeBusy, 429, 1, true, "ErrBusy",
-		"The cluster cannot serve the request yet, because it is overloaded, a member is lagging, or an upgrade is " +
-			"incomplete; the request was not executed.",
+		"The cluster cannot serve the request yet, because of overload, a rate limit, a lagging member or an " +
+			"incomplete upgrade; the request was not executed.",
 		"Back off and retry the same request. After an upgrade, run `coordd upgrade finish`."},
 	{CodeWindowFull, 429, 1, true, "ErrBusy",
 		"The session has too many unacknowledged responses.",
