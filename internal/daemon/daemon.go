@@ -111,6 +111,8 @@ func newDaemon(cfg config.Config, log hclog.Logger) *Daemon {
 	d.audit = audit.New(d.log.Named("audit"), d.metrics.AuditDropped)
 	d.phi.Store(math.Float64bits(cfg.PhiThreshold))
 	d.usage = usage.NewNamespaces(d.scanNamespaces)
+	d.usage.Logger = d.log.Named("usage")
+	d.usage.NamesAllowed = cfg.MetricsNames
 	d.metrics.MustRegister(d.usage, usage.Memory{})
 	return d
 }

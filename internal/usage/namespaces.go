@@ -5,7 +5,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/coordd/coordd/internal/machine"
@@ -28,6 +30,7 @@ const (
 	expirations
 	quotaRejections
 	rateRejections
+	overloadRejections
 	numCounters
 )
 
@@ -46,7 +49,9 @@ var (
 			"Locks lost to expiry. Every node counts each loss; aggregate rates with max()."),
 		quotaRejections: namespaceDesc("quota_rejections_total", "Commands that this node rejected with QUOTA."),
 		rateRejections: namespaceDesc("rate_rejections_total",
-			"Requests that this node rejected because of --namespace-rate."),
+			"Requests that this node rejected because of --namespace-rate or --client-rate."),
+		overloadRejections: namespaceDesc("overload_rejections_total",
+			"Requests that this node rejected with BUSY because a shared pool or queue was full."),
 	}
 )
 
@@ -59,7 +64,13 @@ type Scan func(visit func(*machine.QuotaInfo)) bool
 
 // Namespaces collects the metrics of the namespaces. Its methods are safe for concurrent use.
 type Namespaces struct {
+	// Logger and NamesAllowed may be set before the first use.
+	Logger hclog.Logger
+	// NamesAllowed lets a rejected namespace have its own series even without a default quota.
+	NamesAllowed bool
+
 	scan Scan
+	now  func() time.Time
 
 	mu     sync.Mutex
 	gauges selection          // from the last complete scan
@@ -67,17 +78,28 @@ type Namespaces struct {
 	// pending holds the events of unlabeled namespaces until the next scrape assigns them to a
 	// label. An event never changes its label afterwards, so no counter decreases.
 	pending map[string]*counts
+	// rejected holds the time of the last rejection of each namespace that is labeled for that reason.
+	rejected map[string]*time.Time
+	logged   logLimit
 }
 
 // selection divides the namespaces into those with their own series and the rest.
 type selection struct {
-	named []machine.QuotaInfo
-	rest  machine.Amounts
+	named      []machine.QuotaInfo
+	rest       machine.Amounts
+	hasDefault bool // a namespace inherits a limit from the default quota
 }
 
 // NewNamespaces returns a collector that calls scan for each scrape.
 func NewNamespaces(scan Scan) *Namespaces {
-	return &Namespaces{scan: scan, totals: map[string]*counts{others: {}}, pending: map[string]*counts{}}
+	return &Namespaces{
+		Logger:   hclog.NewNullLogger(),
+		scan:     scan,
+		now:      time.Now,
+		totals:   map[string]*counts{others: {}},
+		pending:  map[string]*counts{},
+		rejected: map[string]*time.Time{},
+	}
 }
 
 // Applied counts the grants and expirations among the lock transitions of an entry.
@@ -92,18 +114,6 @@ func (n *Namespaces) Applied(changes []machine.Change) {
 			n.countsOf(c.Namespace)[expirations]++
 		}
 	}
-}
-
-// QuotaExceeded counts a command that failed with QUOTA.
-func (n *Namespaces) QuotaExceeded(ns string) { n.count(ns, quotaRejections) }
-
-// RateExceeded counts a request that exceeded the namespace's rate.
-func (n *Namespaces) RateExceeded(ns string) { n.count(ns, rateRejections) }
-
-func (n *Namespaces) count(ns string, counter int) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.countsOf(ns)[counter]++
 }
 
 func (n *Namespaces) countsOf(ns string) *counts {
@@ -172,6 +182,12 @@ func (n *Namespaces) relabel(s selection) {
 	for _, q := range s.named {
 		totals[q.Namespace] = cmp.Or(n.totals[q.Namespace], new(counts))
 	}
+	if n.NamesAllowed || s.hasDefault {
+		n.nameRejectedLocked()
+	}
+	for ns := range n.rejected {
+		totals[ns] = cmp.Or(n.totals[ns], new(counts))
+	}
 	for ns, c := range n.pending {
 		total := cmp.Or(totals[ns], totals[others])
 		for i := range c {
@@ -191,6 +207,7 @@ func selectNamespaces(scan Scan) (s selection, complete bool) {
 	}
 	var near []machine.QuotaInfo // the fullest first
 	complete = scan(func(q *machine.QuotaInfo) {
+		s.hasDefault = s.hasDefault || q.Quota != q.Own
 		switch used := utilization(q); {
 		case q.Explicit():
 			s.named = append(s.named, *q)

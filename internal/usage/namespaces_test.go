@@ -117,8 +117,7 @@ func TestNamespaceCountersNeverDecrease(t *testing.T) {
 	if len(f.pending) > maxPending {
 		t.Errorf("the collector tracks %d namespaces, want at most %d", len(f.pending), maxPending)
 	}
-	f.expect(t, "rate_rejections_total", byNamespace{"*": 2 * maxPending, "a": 1})
-
 	f.all = nil
-	f.expect(t, "grants_total", byNamespace{"*": 1})
+	f.expect(t, "rate_rejections_total", byNamespace{"*": 2 * maxPending, "a": 1})
+	f.expect(t, "grants_total", byNamespace{"*": 1, "a": 1})
 }

@@ -1,0 +1,107 @@
+package usage
+
+import (
+	"strings"
+	"time"
+)
+
+const (
+	// maxRejected limits the namespaces that have their own series because of a rejection.
+	maxRejected = 1000
+	// keepRejected is how long after its last rejection a namespace cannot lose its series to another.
+	keepRejected = time.Hour
+
+	// The log has one line per namespace and cause in each logWindow, and at most logLines in total.
+	logWindow = time.Minute
+	logLines  = 100
+)
+
+var causes = [numCounters]string{quotaRejections: "quota", rateRejections: "rate", overloadRejections: "overload"}
+
+// QuotaExceeded counts a command that failed with QUOTA.
+func (n *Namespaces) QuotaExceeded(ns string) { n.reject(ns, quotaRejections) }
+
+// RateExceeded counts a request that exceeded the rate of its namespace or its client.
+func (n *Namespaces) RateExceeded(ns string) { n.reject(ns, rateRejections) }
+
+// Overloaded counts a request that failed with BUSY because a shared pool or queue was full.
+func (n *Namespaces) Overloaded(ns string) { n.reject(ns, overloadRejections) }
+
+func (n *Namespaces) reject(ns string, counter int) {
+	if ns == "" {
+		ns = others
+	}
+	now := n.now()
+	n.mu.Lock()
+	n.countsOf(ns)[counter]++
+	if at := n.rejected[ns]; at != nil {
+		*at = now
+	} else if n.totals[ns] != nil && ns != others && len(n.rejected) < maxRejected {
+		n.rejected[strings.Clone(ns)] = new(now) // the series must outlast a drop in usage
+	}
+	report := n.logged.admit(rejection{ns, counter}, now)
+	n.mu.Unlock()
+	if report {
+		n.Logger.Warn("rejecting requests of a namespace", "namespace", ns, "cause", causes[counter])
+	}
+}
+
+// nameRejectedLocked selects the namespaces with pending rejections. A namespace stays selected until
+// another one needs its place, so that its counters do not restart.
+func (n *Namespaces) nameRejectedLocked() {
+	now := n.now()
+	swept := false
+	for ns, c := range n.pending {
+		if c[quotaRejections]+c[rateRejections]+c[overloadRejections] == 0 {
+			continue
+		}
+		if len(n.rejected) >= maxRejected && !swept {
+			swept = true
+			for quiet, at := range n.rejected {
+				if now.Sub(*at) >= keepRejected {
+					delete(n.rejected, quiet)
+				}
+			}
+		}
+		if len(n.rejected) < maxRejected {
+			n.rejected[ns] = new(now)
+		}
+	}
+}
+
+type rejection struct {
+	ns      string
+	counter int
+}
+
+// logLimit limits the log lines about rejections.
+type logLimit struct {
+	since      time.Time // start of the window
+	lines      int
+	logged     map[rejection]struct{}
+	suppressed bool
+}
+
+// admit reports whether to log a rejection. After a window with too many namespaces, those that were
+// logged yield to the others.
+func (l *logLimit) admit(r rejection, now time.Time) bool {
+	if now.Sub(l.since) >= logWindow {
+		l.since = now
+		if !l.suppressed || len(l.logged) >= maxPending {
+			l.logged = make(map[rejection]struct{})
+		}
+		l.lines = 0
+		l.suppressed = false
+	}
+	if _, logged := l.logged[r]; logged {
+		return false
+	}
+	if l.lines >= logLines {
+		l.suppressed = true
+		return false
+	}
+	l.lines++
+	r.ns = strings.Clone(r.ns)
+	l.logged[r] = struct{}{}
+	return true
+}
