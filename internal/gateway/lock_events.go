@@ -21,29 +21,29 @@ const (
 	eventsPage = 1000
 )
 
-// streamTransitions streams the transitions returned by read. Change notifications arrive on
-// subject.
-func (c *call) streamTransitions(subject string, read func(context.Context, string, *position) (update, error)) error {
+// streamTransitions completes a feed of transitions, and streams it.
+func (c *call) streamTransitions(source feed) error {
 	var first atomic.Pointer[position]
-	return c.stream(feed{
-		subject: c.g.prefix + subject,
-		indexed: true,
-		spacing: readSpacing,
-		read:    read,
-		rewind:  first.Load,
-		notify: func(m *nats.Msg) {
-			var t coorddv1.Transition
-			if first.Load() == nil && readMessage(m.Data, &t) == nil && t.GetIndex() > 0 {
-				first.Store(&position{index: t.GetIndex() - 1})
-			}
-		},
-	})
+	source.subject = c.g.prefix + source.subject
+	source.indexed = true
+	source.spacing = readSpacing
+	source.rewind = first.Load
+	source.notify = func(m *nats.Msg) {
+		if first.Load() != nil {
+			return
+		}
+		if t := new(coorddv1.Transition); readMessage(m.Data, t) == nil && t.GetIndex() > 0 {
+			first.Store(&position{index: t.GetIndex() - 1})
+		}
+	}
+	return c.stream(source)
 }
 
 // lockEvents streams the transitions of one lock or election. position.number identifies the lock's
 // last transition, and is 0 if the lock has no timeline.
 func lockEvents(c *call) error {
 	var readAt time.Time
+	var readIndex uint64
 	read := func(ctx context.Context, cluster string, after *position) (update, error) {
 		var r coorddv1.LockWhyReply
 		err := c.operator().Ask(ctx, verb.LockWhy.Name, c.name(), &coorddv1.LockWhyRequest{Cluster: cluster}, &r)
@@ -52,12 +52,13 @@ func lockEvents(c *call) error {
 		}
 		got := timelineUpdate(&r, c.name(), after)
 		if after != nil && !readAt.IsZero() {
-			got.poll = pollBeforeEviction(&r, after.index, time.Since(readAt))
+			got.poll = pollBeforeEviction(&r, readIndex, time.Since(readAt))
 		}
 		readAt = time.Now()
+		readIndex = r.GetIndex()
 		return got, nil
 	}
-	return c.streamTransitions(subjects.Watch(c.ns, c.name()), read)
+	return c.streamTransitions(feed{subject: subjects.Watch(c.ns, c.name()), exact: c.name() + endOfName, read: read})
 }
 
 // timelineUpdate returns the part of a lock's timeline that follows a position.
@@ -140,5 +141,5 @@ func allEvents(c *call) error {
 		}
 		return got, nil
 	}
-	return c.streamTransitions(subjects.Client(c.ns, "watch", "")+".>", read)
+	return c.streamTransitions(feed{subject: subjects.Watch(c.ns, "") + ".>", prefix: m.Prefix, read: read})
 }

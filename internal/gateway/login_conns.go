@@ -48,6 +48,7 @@ type loginConn struct {
 	err    error
 	nc     *nats.Conn
 	closed context.Context // canceled with a cause when nc is permanently closed
+	cancel context.CancelCauseFunc
 
 	onClose cancelGroup // long requests, which end with closed
 	denials denials
@@ -63,6 +64,7 @@ type loginConn struct {
 	removed     bool                // removed from the table; closed after its last use
 
 	table      callerTable
+	streams    streamTable
 	snowflakes snowflakeSources
 }
 
@@ -296,15 +298,8 @@ func (p *callers) dial(login Login, opts ...nats.Option) (*nats.Conn, error) {
 
 // connect establishes x and records the result.
 func (p *callers) connect(x *loginConn, login Login, from netip.Addr) {
-	var end context.CancelCauseFunc
-	x.closed, end = context.WithCancelCause(context.Background())
-	x.nc, x.err = p.dial(login, nats.ErrorHandler(x.natsError), nats.ClosedHandler(func(nc *nats.Conn) {
-		if rejectsLogin(nc.LastError()) {
-			end(errLoginRevoked)
-		} else {
-			end(errConnClosed)
-		}
-	}))
+	x.closed, x.cancel = context.WithCancelCause(context.Background())
+	x.nc, x.err = p.dial(login, nats.ErrorHandler(x.natsError), nats.ClosedHandler(x.closeWith))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -321,6 +316,15 @@ func (p *callers) connect(x *loginConn, login Login, from netip.Addr) {
 	close(x.ready)
 }
 
+// closeWith ends the login's long requests, because one of its connections is permanently closed.
+func (x *loginConn) closeWith(nc *nats.Conn) {
+	if rejectsLogin(nc.LastError()) {
+		x.cancel(errLoginRevoked)
+	} else {
+		x.cancel(errConnClosed)
+	}
+}
+
 // denies reports whether err is a permission violation for subject. The subject matters because all
 // requests of a login share the connection.
 func denies(err error, subject string) bool {
@@ -332,6 +336,7 @@ func (x *loginConn) natsError(nc *nats.Conn, sub *nats.Subscription, err error) 
 		cl.NATSError(nc, sub, err)
 	}
 	x.denials.report(err)
+	x.streams.dropDenied(err)
 }
 
 // release releases a reference to a connection.
@@ -377,6 +382,7 @@ func (p *callers) end(x *loginConn) {
 	}
 	p.closeCallers(&x.table)
 	x.nc.Close()
+	x.streams.close()
 }
 
 // sweepLocked schedules a sweep that closes idle connections.

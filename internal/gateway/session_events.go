@@ -45,11 +45,11 @@ func sessionEvents(c *call) error {
 	f := &sessionFeed{pushed: make(chan *coorddv1.Event, pushedEvents)}
 	f.replica = func(ctx context.Context) (none SessionEvents, err error) {
 		// Reading the replica bypasses NATS authorization, so check the permission with NATS first.
-		stop, confirmed, err := c.listen(subject, func(*nats.Msg) {})
+		sub, confirmed, err := c.listen(subject, func(*nats.Msg) {})
 		if err != nil {
 			return none, err
 		}
-		stop()
+		_ = sub.Unsubscribe() // fails only on a closed connection
 		if !confirmed || c.g.cfg.SessionEvents == nil {
 			return none, errUnconfirmed
 		}

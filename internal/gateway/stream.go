@@ -28,6 +28,8 @@ const (
 // from a position, so no event is duplicated or silently skipped, even across leader changes.
 type feed struct {
 	subject string          // notification subject
+	prefix  string          // of the lock names, if subject ends with a wildcard
+	exact   string          // the name and endOfName, for the stream of one lock
 	notify  func(*nats.Msg) // must not block
 	indexed bool            // event IDs contain a log index
 	spacing time.Duration   // minimum interval between reads
@@ -69,6 +71,9 @@ type streamSender struct {
 	cursor
 	pinned string // the cluster parameter
 
+	follower *follower // nil unless the feed is indexed
+	idle     bool      // the next read is only a periodic poll
+
 	lastID   string // last event ID that the client received
 	lastIDAt time.Time
 
@@ -85,20 +90,19 @@ func (c *call) stream(source feed) (err error) {
 	if err := extract(c.params, clusterParam, &f.pinned); err != nil {
 		return err
 	}
-	notified := make(chan struct{}, 1)
-	// If NATS is disconnected, the subscription takes effect on reconnect, and permissions are
-	// checked by the reads.
-	stop, _, err := c.listen(f.subject, func(m *nats.Msg) {
-		f.notify(m)
-		select {
-		case notified <- struct{}{}:
-		default:
-		}
-	})
+	l := &listener{prefix: f.prefix, notify: f.notify, due: make(signal, 1)}
+	// If NATS is disconnected, permissions are checked by the reads.
+	stop, err := c.subscribe(f.subject, l)
 	if err != nil {
 		return err
 	}
 	defer stop()
+	if f.indexed {
+		if f.follower, err = c.follow(cmp.Or(f.exact, f.prefix), l.due); err != nil {
+			return err
+		}
+		defer f.follower.stop()
+	}
 	for limit := c.g.headerDelay(); ; limit = pollInterval {
 		got, err := f.retry(limit)
 		switch {
@@ -117,7 +121,7 @@ func (c *call) stream(source feed) (err error) {
 		if c.ctx.Err() == nil && !f.flush() {
 			return nil
 		}
-		if !f.wait(&got, notified) {
+		if !f.wait(&got, l.due) {
 			if c.wrote {
 				f.sendID()
 			}
@@ -162,6 +166,13 @@ func (f *streamSender) advance(ctx context.Context) (got update, err error) {
 	} else if err != nil {
 		f.cursor = cursor{lost: true}
 	}
+	if f.follower != nil && f.at != nil {
+		at, current := f.follower.skip(own, *f.at)
+		f.at = &at
+		if current && f.idle {
+			return update{next: at}, nil
+		}
+	}
 	got, err = f.read(ctx, own, f.at)
 	if err == nil && f.lost && f.rewind != nil {
 		// Also deliver the events between the election of a leader and the first read.
@@ -173,6 +184,9 @@ func (f *streamSender) advance(ctx context.Context) (got update, err error) {
 		return got, reject(coorddv1.CodeNotLeader, "another cluster's leader responded")
 	} else if err != nil {
 		return got, err
+	}
+	if f.follower != nil && f.follower.recordRead(own, &got) {
+		got.poll = readSpacing
 	}
 	got.gap = got.gap || f.lost
 	f.cursor = cursor{at: &got.next, cluster: own}
@@ -214,6 +228,7 @@ func (f *streamSender) sendID() {
 // wait blocks until the next read is due. It returns false when the request has ended.
 func (f *streamSender) wait(got *update, notified <-chan struct{}) bool {
 	ctx := f.c.ctx
+	f.idle = false
 	if !got.more {
 		due := time.NewTimer(cmp.Or(got.poll, pollInterval))
 		defer due.Stop()
@@ -225,28 +240,8 @@ func (f *streamSender) wait(got *update, notified <-chan struct{}) bool {
 		case <-ctx.Done():
 		case <-notified:
 		case <-due.C:
+			f.idle = true
 		}
 	}
 	return ctx.Err() == nil
-}
-
-// listen subscribes to subject and fails if NATS denies the subscription. confirmed is true if NATS
-// definitely accepted it.
-func (c *call) listen(subject string, handler nats.MsgHandler) (stop func(), confirmed bool, err error) {
-	nc := c.x.nc
-	before, reconnects := nc.LastError(), nc.Stats().Reconnects
-	sub, err := nc.Subscribe(subject, handler)
-	if err != nil {
-		return nil, false, reject(coorddv1.CodeNotLeader, "this node failed to subscribe to %s: %v", subject, err)
-	}
-	stop = func() { _ = sub.Unsubscribe() } // fails only on a closed connection
-	flushed := nc.IsConnected() && nc.FlushTimeout(listenTimeout) == nil
-	// The connection is shared and keeps only its last error: another error may hide a denial.
-	last := nc.LastError()
-	if last != before && denies(last, subject) {
-		stop()
-		return nil, false, reject(coorddv1.CodeDenied, "permission denied: this NATS user cannot subscribe to %s",
-			subject)
-	}
-	return stop, flushed && last == before && nc.IsConnected() && nc.Stats().Reconnects == reconnects, nil
 }

@@ -1,0 +1,53 @@
+package gateway_test
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"sync"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/gateway"
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/nodetest"
+)
+
+func TestStreamsShareOneSubscriptionAndFilterByPrefix(t *testing.T) {
+	t.Parallel()
+	const streams, changes = 30, 50
+	r := readyNode(t)
+	var mu sync.Mutex
+	var conns []*nats.Conn
+	connect := func(login gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
+		nc, err := r.ConnectAs(login, opts...)
+		mu.Lock()
+		defer mu.Unlock()
+		conns = append(conns, nc)
+		return nc, err
+	}
+	g := gateway.New(gateway.Config{Connect: connect, Timeout: nodetest.RequestTimeout})
+	server := httptest.NewServer(g)
+	defer server.Close()
+	defer g.Close()
+	address := server.Listener.Addr().String()
+	for i := range streams - 1 {
+		openStream(t, address, fmt.Sprintf("/events?prefix=idle-%d/", i), "").position()
+	}
+	last := openStream(t, address, "/events?prefix=last/", "").position()
+	for i := range changes {
+		acquire(t, r, fmt.Sprintf("/locks/other-%d?ttl=1h", i))
+	}
+	acquire(t, r, "/locks/last%2Fx?ttl=1h")
+	last.expect("GRANTED")
+
+	mu.Lock()
+	defer mu.Unlock()
+	if len(conns) != 2 {
+		t.Fatalf("the login opened %d connections, want one for requests and one for notifications", len(conns))
+	}
+	testenv.Eventually(t, "the notifications", func() bool { return conns[1].Stats().InMsgs > changes })
+	if got := conns[1].Stats().InMsgs; got != changes+1 {
+		t.Errorf("%d streams received %d notifications, want %d", streams, got, changes+1)
+	}
+}
