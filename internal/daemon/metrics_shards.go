@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 
+	"github.com/coordd/coordd/internal/fair"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/shard"
 	"github.com/coordd/coordd/pkg/metrics"
@@ -54,22 +55,36 @@ func countShards(groups []machine.ShardGroupInfo) *metrics.Shards {
 	return m
 }
 
-// namedShardGroups selects by severity, so that stopped groups cannot displace a group that is down.
+// namedShardGroups divides the series among the namespaces. Each namespace keeps a group of each
+// state, because each state has its own alert, and fills the rest of its share by severity.
 func namedShardGroups(groups []machine.ShardGroupInfo) (named []metrics.NamedShardGroup) {
+	var lists [][]*machine.ShardGroupInfo
+	positions := make(map[string]int)
 	for _, health := range []shard.Health{shard.Down, shard.Degraded, shard.Stopped} {
-		for _, g := range groups {
-			if g.Health != health || len(named) == maxNamedShardGroups {
+		for i := range groups {
+			g := &groups[i]
+			if g.Health != health {
 				continue
 			}
-			named = append(named, metrics.NamedShardGroup{
-				Namespace: g.Namespace,
-				Name:      string(g.Name),
-				State:     health.String(),
-				Unhealthy: metrics.UnhealthyShards{
-					Unowned: g.Unowned, Stuck: g.Stuck, Failing: g.Failing, Stalled: g.Stalled,
-				},
-			})
+			at, known := positions[g.Namespace]
+			if !known {
+				at = len(lists)
+				positions[g.Namespace] = at
+				lists = append(lists, nil)
+			}
+			lists[at] = append(lists[at], g)
 		}
+	}
+	alerts := func(g *machine.ShardGroupInfo) uint { return 1 << g.Health }
+	for _, g := range fair.Select(lists, alerts, maxNamedShardGroups, maxNamedSeries) {
+		named = append(named, metrics.NamedShardGroup{
+			Namespace: g.Namespace,
+			Name:      string(g.Name),
+			State:     g.Health.String(),
+			Unhealthy: metrics.UnhealthyShards{
+				Unowned: g.Unowned, Stuck: g.Stuck, Failing: g.Failing, Stalled: g.Stalled,
+			},
+		})
 	}
 	return named
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/coordd/coordd/internal/fair"
 	"github.com/coordd/coordd/pkg/locks"
 )
 
@@ -172,20 +173,23 @@ func (a UnhealthyJob) compare(b UnhealthyJob) int {
 // JobTotals returns the counters of attempts and dropped records.
 func (v *View) JobTotals() JobTotals { return v.s.jobs.totals }
 
-// JobCounts returns the statistics at wall, in Unix nanoseconds, with up to names unhealthy jobs.
-// JobCounts visits only the jobs that are running, failing or overdue.
+// JobCounts returns the statistics at wall, in Unix nanoseconds, and divides names unhealthy jobs
+// among the namespaces. A namespace's first failing and first overdue job may exceed that number, up
+// to NamesOverdraft times. JobCounts visits only running, failing and overdue jobs.
 func (v *View) JobCounts(wall int64, names int) JobCounts {
 	t := &v.s.jobs
 	c := JobCounts{Records: uint64(t.records.Len()), Bytes: uint64(t.budget.total), Totals: t.totals}
 	c.ByState[JobOK] = c.Records
+	named := jobCandidates{limit: names, first: make(map[jobClass][]UnhealthyJob)}
 	t.held.Scan(func(lock string, _ bool) bool {
-		v.s.countJob(&c, lock, wall, names)
+		v.s.countJob(&c, lock, wall, &named)
 		return true
 	})
 	t.budget.used.Scan(func(ns string, _ int) bool {
-		t.idleUnhealthy(ns, wall, func(lock string) { v.s.countJob(&c, lock, wall, names) })
+		t.idleUnhealthy(ns, wall, func(lock string) { v.s.countJob(&c, lock, wall, &named) })
 		return true
 	})
+	c.Unhealthy = named.selected()
 	return c
 }
 
@@ -229,7 +233,7 @@ func (t *jobTable) idleUnhealthy(ns string, wall int64, f func(lock string)) {
 }
 
 // countJob counts a job in its actual state. Every record is initially counted as JobOK.
-func (s *state) countJob(c *JobCounts, lock string, wall int64, names int) {
+func (s *state) countJob(c *JobCounts, lock string, wall int64, named *jobCandidates) {
 	h, state := s.jobState(lock, wall)
 	if state == JobUnknown {
 		return
@@ -243,14 +247,65 @@ func (s *state) countJob(c *JobCounts, lock string, wall int64, names int) {
 	} else if state != JobOverdue {
 		return
 	}
-	job := UnhealthyJob{
+	named.add(UnhealthyJob{
 		Namespace: keyNamespace(lock),
 		Name:      keyName(lock),
 		State:     state,
 		Failures:  h.Failures,
 		Scheduled: h.Latest.Scheduled(),
+	})
+}
+
+// NamesOverdraft is the factor by which a list of unhealthy objects may exceed its limit, so that
+// every namespace keeps its alerts.
+const NamesOverdraft = 20
+
+// alerts returns one bit for each alert that the job raises.
+func (a UnhealthyJob) alerts() (bits uint) {
+	if a.Failures > 0 {
+		bits |= 1
 	}
-	if at, _ := slices.BinarySearchFunc(c.Unhealthy, job, UnhealthyJob.compare); at < names {
-		c.Unhealthy = slices.Insert(c.Unhealthy[:min(len(c.Unhealthy), names-1)], at, job)
+	if a.State == JobOverdue {
+		bits |= 2
 	}
+	return bits
+}
+
+type jobClass struct {
+	namespace string
+	alerts    uint
+}
+
+// jobCandidates collects the candidates for JobCounts.Unhealthy.
+type jobCandidates struct {
+	limit   int
+	first   map[jobClass][]UnhealthyJob // sorted, and at most limit long
+	classes []jobClass                  // the keys of first
+}
+
+func (n *jobCandidates) add(job UnhealthyJob) {
+	class := jobClass{job.Namespace, job.alerts()}
+	list := n.first[class]
+	if at, _ := slices.BinarySearchFunc(list, job, UnhealthyJob.compare); at < n.limit {
+		if list == nil {
+			n.classes = append(n.classes, class)
+		}
+		n.first[class] = slices.Insert(list[:min(len(list), n.limit-1)], at, job)
+	}
+}
+
+func (n *jobCandidates) selected() []UnhealthyJob {
+	slices.SortFunc(n.classes, func(a, b jobClass) int { return strings.Compare(a.namespace, b.namespace) })
+	var lists [][]UnhealthyJob
+	for i, class := range n.classes {
+		if i == 0 || class.namespace != n.classes[i-1].namespace {
+			lists = append(lists, nil)
+		}
+		last := &lists[len(lists)-1]
+		*last = append(*last, n.first[class]...)
+		slices.SortFunc(*last, UnhealthyJob.compare)
+	}
+	jobs := fair.Select(lists, UnhealthyJob.alerts, n.limit, NamesOverdraft*n.limit)
+	slices.SortFunc(jobs, UnhealthyJob.compare)
+	return jobs
 }

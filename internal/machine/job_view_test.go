@@ -200,3 +200,20 @@ func TestJobCountsMatchStatesUnderRandomWorkload(t *testing.T) {
 		t.Errorf("the workload reached the states %v times, want every state", seen)
 	}
 }
+
+func TestJobCountsNameAJobOfEveryNamespace(t *testing.T) {
+	t.Parallel()
+	r, p := newJobRig(t)
+	for _, name := range []string{"a", "b", "c"} {
+		p.failJob(name, "k")
+	}
+	r.openIn("other", "b").failJob("x", "k")
+	r.openIn("third", "c").failJob("y", "k")
+	for limit, want := range map[int][]string{0: nil, 2: {"a", "x", "y"}, 4: {"a", "b", "x", "y"}} {
+		var got []string
+		for _, job := range r.m.Live().JobCounts(r.wall(), limit).Unhealthy {
+			got = append(got, job.Name)
+		}
+		wantEqual(t, fmt.Sprintf("jobs of JobCounts with %d names", limit), got, want)
+	}
+}
