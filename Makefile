@@ -147,6 +147,10 @@ HOST_TEST_oldest = $(GO) test
 HOST_TEST_newest = env GO='$(GO)' '$(CURDIR)/internal/tools/test-newest.sh'
 HOST_TEST = $(or $(HOST_TEST_$(HOST_VERSIONS)),$(error invalid HOST_VERSIONS "$(HOST_VERSIONS)": must be oldest or newest))
 
+# `make test-isolation`: the duration of each flood, the number of nodes, and a pattern that selects entries.
+ISOLATION_FLOOD ?= 6s
+ISOLATION_NODES ?= 1
+ISOLATION_RUN ?=
 # Sizes of the measured runs in `make test-load`.
 LOAD_SESSIONS ?= 10000
 LOAD_LOCKS ?= 1000000
@@ -262,6 +266,7 @@ test-long: ## the long forms: race and integration tiers, end to end, 10^9 IDs, 
 	$(MAKE) test-net NET_ROUNDS=3
 	$(MAKE) test-compose COMPOSE_TIME=10m
 	$(MAKE) test-load
+	$(MAKE) test-isolation
 	$(GO) test -count=1 -timeout 60m -v -run '^TestMachineMatchesModel$$' ./internal/machine -args -machine.commands=$(MODEL_COMMANDS)
 	$(GO) test -count=1 -timeout 60m -v -run '^TestRoundTrips$$' ./pkg/idgen -args -idgen.roundtrips=$(ROUND_TRIPS)
 	$(MAKE) sim SEEDS=10000
@@ -445,6 +450,10 @@ test-load: ## measure a large state, a lagging follower, many commands and sessi
 	$(GO) test -tags load -count=1 -timeout 30m -v -run '^TestLoad' ./internal/test/e2e -args -load.connections=$(LOAD_CONNECTIONS) \
 	  -load.joined=$(LOAD_JOINED) -load.keep=$(LOAD_KEEP) -load.storm=$(LOAD_STORM) -load.election=$(LOAD_ELECTION) -load.locks=$(LOAD_LOCKS) -load.rest=$(LOAD_REST) -load.flood=$(LOAD_FLOOD) \
 	  -load.holders=$(LOAD_HOLDERS) -load.http-holders=$(LOAD_HTTP_HOLDERS) -load.newcomers=$(LOAD_NEWCOMERS) -load.keyed=$(LOAD_KEYED)
+
+test-isolation: ## one tenant floods each verb and route on a node with the chart's resources; another keeps and acquires locks (needs root)
+	$(GO) test -tags e2e -count=1 -timeout 90m -v -run '^TestIsolation$$/$(ISOLATION_RUN)' ./internal/test/e2e \
+	  -args -isolation.flood=$(ISOLATION_FLOOD) -isolation.nodes=$(ISOLATION_NODES)
 
 ##@ Deployment tests
 
