@@ -101,15 +101,28 @@ func (c *call) executeOnce(key *idempotencyKey, v *verb.Spec, name string, in, o
 		c.ctx = retry.WithUpkeep(c.ctx)
 	}
 	open, s := &coorddv1.SessionOpenRequest{Owner: onceOwner}, new(coorddv1.SessionOpenReply)
+	cleansUp := v.CleansUp(in)
 	var err error
 	if key != nil {
 		open.Ttl = durationpb.New(onceTTL)
 		open.Nonce = key.plain.nonce[:]
-		err = c.openWithKey(key, open, s, gatewaySecret, func() error { return c.openKeyed(open, s) })
+		err = c.openWithKey(key, open, s, gatewaySecret, func() error {
+			if cleansUp {
+				return c.openKeyedForCleanup(open, s)
+			}
+			return c.openKeyed(open, s)
+		})
 	} else {
 		open.Nonce = newSecret()
 		open.Secret = newSecret()
-		if err = c.openUnkeyed(open, s); err == nil {
+		err = c.openUnkeyed(open, s)
+		if cleansUp && codeOf(err) == coorddv1.CodeQuota {
+			open.Nonce = newSecret() // a delayed duplicate may still open the ordinary session
+			open.Ttl = durationpb.New(verb.CleanupTTL)
+			open.Metadata = verb.CleanupMetadata()
+			err = c.openUnkeyed(open, s)
+		}
+		if err == nil {
 			defer c.discard(open, s.GetSession())
 		}
 	}
@@ -141,6 +154,25 @@ func (c *call) openKeyed(open *coorddv1.SessionOpenRequest, s *coorddv1.SessionO
 		return c.operator().Repeat(c.ctx, verb.SessionOpen.Name, "", open, s)
 	}
 	return err
+}
+
+// openKeyedForCleanup is like openKeyed, but falls back to a cleanup session in a full namespace. Both
+// sessions have the same nonce, so the cluster opens only one, and rejects a request for the other
+// with REQUEST_REUSED.
+func (c *call) openKeyedForCleanup(open *coorddv1.SessionOpenRequest, s *coorddv1.SessionOpenReply) error {
+	open.Metadata = nil
+	err := c.openKeyed(open, s)
+	if code := codeOf(err); code != coorddv1.CodeQuota && code != coorddv1.CodeRequestReused {
+		return err
+	}
+	open.Metadata = verb.CleanupMetadata()
+	err = c.openKeyed(open, s)
+	if codeOf(err) != coorddv1.CodeRequestReused {
+		return err
+	}
+	// A concurrent retry has found room for the ordinary session.
+	open.Metadata = nil
+	return c.openKeyed(open, s)
 }
 
 // openUnkeyed opens a session with a nonce that is private to this request. If the response is

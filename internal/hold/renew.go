@@ -64,8 +64,15 @@ func (r *Request) command(v *verb.Spec, build func(seq, ack uint64) proto.Messag
 			return
 		}
 		seq := session.GetHighestSeq() + 1
-		m := build(seq, max(seq, keptReplies+1)-keptReplies)
-		r.call(&exchange{verb: v, name: r.Name, effect: writes, message: m, then: func(res response) {
+		ack := max(seq, keptReplies+1) - keptReplies
+		request := func(r *Request) proto.Message {
+			// A full namespace narrows the window, and then has no room for the kept replies.
+			if r.current.lastErr.GetCode() == coorddv1.CodeWindowFull {
+				ack = seq
+			}
+			return build(seq, ack)
+		}
+		r.call(&exchange{verb: v, name: r.Name, effect: writes, request: request, then: func(res response) {
 			switch code := res.err.GetCode(); {
 			case code == coorddv1.CodeRequestReused && r.env.Now() < r.startedAt+r.Timeout:
 				r.command(v, build, then)

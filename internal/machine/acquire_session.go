@@ -258,6 +258,9 @@ func (m *Machine) abandon(c *Command, id digest, hash uint64) Reply {
 	t, ok := m.takes.find(id)
 	if !ok {
 		in := m.space(c.Namespace)
+		if m.hasReserves() && m.spentIDs.contains(id) && m.lacksBlockedKey(in) {
+			return m.blockedTake() // the spent nonce already blocks the key
+		}
 		if r, withinQuota := m.rememberQuota(&session{namespace: c.Namespace, in: in}, body); !withinQuota {
 			m.dropIfEmpty(in)
 			return r
@@ -273,6 +276,9 @@ func (m *Machine) abandon(c *Command, id digest, hash uint64) Reply {
 		m.due.Set(t.due())
 	}
 	r := m.replyToRetriedTake(t, hash, body.Fingerprint)
+	if r.Code == OK && m.cancelInPlace(c, t, until) {
+		return m.blockedTake()
+	}
 	if r.Code == OK && t.until != 0 && t.until < until {
 		next := *t
 		next.until = until
@@ -301,13 +307,15 @@ func (a *Acquire) hash(c *Command) uint64 {
 func (m *Machine) rememberQuota(s *session, t *Take) (Reply, bool) {
 	switch {
 	case t.Remember == 0:
+	case t.Abandon && m.reservesBlockedKey(s.in):
 	case s.in.remembered >= MaxRememberedPerNamespace:
 		return m.fail(CodeQuota, "quota exceeded: namespace %s has %d retained lock.take results",
 			s.namespace, s.in.remembered), false
 	case m.remembered() >= MaxRemembered:
 		return m.fail(CodeQuota, "quota exceeded: the cluster has %d retained lock.take results", m.remembered()), false
 	default:
-		if short := s.in.lacksObjects(ResourceTakes, s.in.remembered, 1, takeCharge(t.Sealed)); short != nil {
+		short := s.in.lacksObjects(ResourceTakes, s.in.remembered, 1, takeCharge(t.Sealed))
+		if short = m.acquireShortage(s.in, &t.Acquire, short); short != nil {
 			return m.overQuota(s.namespace, short), false
 		}
 	}
@@ -354,6 +362,9 @@ func (m *Machine) blockedTake() Reply {
 func (m *Machine) addTakeRecord(t *takeRecord) {
 	m.takes.Set(t)
 	m.charge(t.namespace, takeCharge(t.sealed))
+	if t.cancelsEarly() {
+		m.space(t.namespace).earlyCancels++
+	}
 	if t.terms != (takeTerms{}) {
 		m.takes.withTerms++
 	}
@@ -365,6 +376,9 @@ func (m *Machine) addTakeRecord(t *takeRecord) {
 
 func (m *Machine) deleteTakeRecord(t *takeRecord) {
 	m.takes.Delete(t)
+	if t.cancelsEarly() {
+		m.space(t.namespace).earlyCancels--
+	}
 	m.charge(t.namespace, -takeCharge(t.sealed))
 	if t.terms != (takeTerms{}) {
 		m.takes.withTerms--
@@ -557,7 +571,7 @@ func (c *checker) takes() {
 		}
 		return c.err == nil
 	})
-	if c.err == nil && (sessions != 0 || remembered != m.takes.remembered || m.remembered() > MaxRemembered) {
+	if c.err == nil && (sessions != 0 || remembered != m.takes.remembered || m.remembered() > reserveCeiling(MaxRemembered)) {
 		c.fail("found %d retained acquire records but the counter is %d; %d sessions lack their acquire record",
 			remembered, m.takes.remembered, sessions)
 	}

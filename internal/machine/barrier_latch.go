@@ -51,10 +51,12 @@ func (m *Machine) barrierWait(s *session, c *Command, hash uint64) (Reply, bool)
 	} else if r, ok := m.gateQuota(s); !ok {
 		return r, false
 	}
-	if r, ok := m.ticketQuota(s, 1); !ok {
-		return r, false
-	}
 	mustWait := arrived+1 < w.Parties && (!ok || b.Parties == w.Parties)
+	if mustWait || !m.hasReserves() { // the last party frees all the others
+		if r, ok := m.ticketQuota(s, 1); !ok {
+			return r, false
+		}
+	}
 	if w.Wait == 0 && mustWait {
 		return m.fail(CodeWaitTimeout, "only %d of %d parties are at the barrier", arrived, w.Parties), false
 	}

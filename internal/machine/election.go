@@ -39,10 +39,11 @@ func (m *Machine) proclaim(s *session, c *Command) Reply {
 		return m.notHeld(s, p.Fence)
 	}
 	growth := textCharge(len(p.Value)) - textCharge(len(h.Value))
-	if short := s.in.lacksBytes(growth); short != nil {
+	if short := s.in.lacksBytes(growth); short != nil && !m.reservesValue(s.in, growth) {
 		return m.overQuota(s.namespace, short)
 	}
 	s.in.bytes += growth
+	s.in.valueBytes += int64(len(p.Value) - len(h.Value))
 	h, _ = m.locks.SetValue(key, h.Fence, p.Value)
 	m.recordTransition(key, holdTransition(TransitionProclaimed, s.owner, &h, ""), p.Value)
 	return m.ok()

@@ -36,7 +36,7 @@ func (m *Machine) check() error {
 	if err := m.latches.Check(); err != nil {
 		return err
 	}
-	if m.places() > MaxTickets || m.sessions.Len() > MaxSessions || m.seqs.Len() > MaxSequences {
+	if m.places() > MaxTickets || m.sessions.Len() > reserveCeiling(MaxSessions) || m.seqs.Len() > MaxSequences {
 		c.fail("cluster quota exceeded")
 	}
 	c.sessions()
@@ -388,9 +388,10 @@ func (c *checker) spaces() {
 		if counts := m.spaces[ns]; counts == nil || *counts != *has {
 			c.fail("namespace %s counts %+v, but has %+v", ns, counts, has)
 		}
-		if has.sessions > MaxSessionsPerNamespace || has.gates > MaxGatesPerNamespace ||
+		if has.sessions > MaxSessionsPerNamespace+SpareBriefSessions+SpareRetainedSessions ||
+			has.gates > MaxGatesPerNamespace ||
 			has.seqs > MaxSequencesPerNamespace || has.pools > MaxPoolsPerNamespace ||
-			has.remembered > MaxRememberedPerNamespace || has.spent > MaxSpentPerNamespace {
+			has.remembered > MaxRememberedPerNamespace+SpareBlockedKeys || has.spent > MaxSpentPerNamespace {
 			c.fail("namespace %s exceeds a quota: %+v", ns, has)
 		}
 	}

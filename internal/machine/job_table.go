@@ -168,7 +168,7 @@ func (m *Machine) insertJob(lock string, e encodedJob) {
 	m.jobs.records.Set(lock, e)
 	m.jobs.budget.add(keyNamespace(lock), e.size(lock))
 	m.space(keyNamespace(lock)).jobs++
-	m.charge(keyNamespace(lock), int64(e.size(lock)))
+	m.chargeRecord(keyNamespace(lock), int64(e.size(lock)))
 	m.due.Set(h.due(lock))
 	if entry, ok := h.alertEntry(lock); ok {
 		m.jobs.alerts.Set(entry)
@@ -187,7 +187,7 @@ func (m *Machine) removeJob(lock string) bool {
 	h := e.header()
 	m.jobs.budget.add(keyNamespace(lock), -e.size(lock))
 	m.space(keyNamespace(lock)).jobs--
-	m.charge(keyNamespace(lock), -int64(e.size(lock)))
+	m.chargeRecord(keyNamespace(lock), -int64(e.size(lock)))
 	m.due.Delete(h.due(lock))
 	if entry, ok := h.alertEntry(lock); ok {
 		m.jobs.alerts.Delete(entry)

@@ -98,6 +98,22 @@ const (
 	maxResumes      = 16 // resume nonces kept per session
 )
 
+// Reserves of a full namespace, for the requests that free or keep state. See quota_reserves.go.
+const (
+	// SpareBriefSessions limits the cleanup sessions with a TTL of up to BriefCleanupTTL.
+	SpareBriefSessions = 256
+	// BriefCleanupTTL suffices for a cleanup session that its owner closes after one command.
+	BriefCleanupTTL = int64(30 * time.Second)
+	// SpareRetainedSessions limits the other cleanup sessions.
+	SpareRetainedSessions = 1024
+	// RetainedCleanupTTL is the longest TTL with which a cleanup session can use the reserve.
+	RetainedCleanupTTL = int64(2 * time.Minute)
+	// SpareBlockedKeys limits the canceled keys that had no pending request.
+	SpareBlockedKeys = 1024
+	// SpareValueBytes is the room in which the values of leaders can grow.
+	SpareValueBytes = 256 << 10
+)
+
 // Limits of job records. Reaching a byte limit never rejects a request.
 const (
 	// MaxJobAttempts is the number of attempts kept per job.

@@ -187,7 +187,7 @@ func (m *Machine) handOverTo(s *session, c *Command) Reply {
 	m.totals.releases++
 	m.held = append(m.held, m.now-released.Since)
 	s.in.holds--
-	s.in.bytes -= holdCharge(key, &released)
+	s.in.chargeHolds(key, &released, -1)
 	m.recordTransition(key, holdTransition(TransitionHandedOver, s.owner, &released, ""), nil)
 	fence := grants[0].Hold.Fence
 	m.handOver(grants)
@@ -226,7 +226,7 @@ func (m *Machine) requestHandOver(s *session, key string, h *locks.Hold, to uint
 func (m *Machine) free(sp *space, key string, h *locks.Hold) {
 	m.held = append(m.held, m.now-h.Since)
 	sp.holds--
-	sp.bytes -= holdCharge(key, h)
+	sp.chargeHolds(key, h, -1)
 	if sp.sessions == 0 {
 		m.dropIfEmpty(sp)
 	}
@@ -300,7 +300,8 @@ func (m *Machine) grantTo(grants []locks.Grant) {
 		}
 		s.fences.Add(g.Hold.Fence)
 		m.totals.grants++
-		s.in.bytes += holdCharge(g.Key, g.Hold) - waiterCharge(g.Key, w)
+		s.in.chargeHolds(g.Key, g.Hold, 1)
+		s.in.bytes -= waiterCharge(g.Key, w)
 		m.waited = append(m.waited, m.now-w.Since)
 		m.scheduleHoldEnd(g.Key, g.Hold)
 		m.startAttempt(g.Key, g.Hold)

@@ -73,7 +73,8 @@ type state struct {
 	marks *btree.Map[string, *Mark] // by markID
 	// marksIn counts marks per namespace. It is not in spaces because views must be able to read
 	// it.
-	marksIn *btree.Map[string, int]
+	marksIn   *btree.Map[string, int]
+	markBytes *btree.Map[string, int] // the charges of the marks, by namespace
 
 	jobs   jobTable
 	shards shardTable
@@ -160,11 +161,12 @@ func New() *Machine {
 			recent: newRecent(),
 			spent:  btree.NewBTreeGOptions(spentOrder, btree.Options{NoLocks: true}),
 
-			marks:   btree.NewMap[string, *Mark](0),
-			marksIn: btree.NewMap[string, int](0),
-			jobs:    newJobTable(),
-			shards:  newShardTable(),
-			quotas:  newQuotaTable(),
+			marks:     btree.NewMap[string, *Mark](0),
+			marksIn:   btree.NewMap[string, int](0),
+			markBytes: btree.NewMap[string, int](0),
+			jobs:      newJobTable(),
+			shards:    newShardTable(),
+			quotas:    newQuotaTable(),
 		},
 		stamp:  1,
 		due:    btree.NewBTreeGOptions(dueOrder, btree.Options{NoLocks: true}),

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidwall/btree"
+
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 )
 
@@ -105,6 +107,11 @@ func (s *state) checkMark(ns, name string, fence uint64) (Code, string) {
 	return OK, ""
 }
 
+const (
+	marksFillBytes = "quota exceeded: completion records fill the byte quota of namespace %s"
+	unmarkRemedy   = "; no job can start until old records are deleted with `coordd lock unmark`"
+)
+
 // markQuota returns an error text if the number of marks has reached the namespace's limit or the
 // cluster's, plus spare, and "" otherwise.
 func (s *state) markQuota(ns string, limit, spare int) string {
@@ -143,6 +150,9 @@ func (m *Machine) done(s *session, c *Command) Reply {
 		}
 		if full := m.markQuota(c.Namespace, limit, SpareMarks); full != "" {
 			return m.fail(CodeQuota, "%s", full)
+		}
+		if m.marksOutgrow(c.Namespace, &h, lockReserve(s.in.quota[ResourceBytes])) {
+			return m.fail(CodeQuota, marksFillBytes, c.Namespace)
 		}
 	}
 	m.endAttempt(s, key, &h, holdEnd{outcome: OutcomeOK, command: d})
@@ -192,21 +202,26 @@ func (m *Machine) addMark(id string, k *Mark) {
 	m.marks.Set(id, k)
 	m.due.Set(k.due(id))
 	m.countMarks(keyNamespace(id), 1)
-	m.charge(keyNamespace(id), markCharge(id, k))
+	addCount(m.markBytes, keyNamespace(id), int(markCharge(id, k)))
+	m.chargeRecord(keyNamespace(id), markCharge(id, k))
 }
 
 func (m *Machine) forgetMark(id string) {
 	k, _ := m.marks.Delete(id)
 	m.due.Delete(k.due(id))
 	m.countMarks(keyNamespace(id), -1)
-	m.charge(keyNamespace(id), -markCharge(id, k))
+	addCount(m.markBytes, keyNamespace(id), -int(markCharge(id, k)))
+	m.chargeRecord(keyNamespace(id), -markCharge(id, k))
 }
 
-func (m *Machine) countMarks(ns string, more int) {
-	if n, _ := m.marksIn.Get(ns); n+more > 0 {
-		m.marksIn.Set(ns, n+more)
+func (m *Machine) countMarks(ns string, more int) { addCount(m.marksIn, ns, more) }
+
+// addCount changes the count of a namespace, and stores no count of zero.
+func addCount(counts *btree.Map[string, int], ns string, more int) {
+	if n, _ := counts.Get(ns); n+more > 0 {
+		counts.Set(ns, n+more)
 	} else {
-		m.marksIn.Delete(ns)
+		counts.Delete(ns)
 	}
 }
 
@@ -241,7 +256,10 @@ func (v *View) CheckJobStart(ns, name string, fence uint64) (Code, string) {
 		return code, bad
 	}
 	if full := v.s.markQuota(ns, v.s.markLimit(ns), 0); full != "" {
-		return CodeQuota, full + "; no job can start until old records are deleted with `coordd lock unmark`"
+		return CodeQuota, full + unmarkRemedy
+	}
+	if h, _ := v.s.locks.Hold(keyOf(ns, name), fence); v.s.marksOutgrow(ns, &h, 0) {
+		return CodeQuota, fmt.Sprintf(marksFillBytes, ns) + unmarkRemedy
 	}
 	return OK, ""
 }

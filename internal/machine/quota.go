@@ -15,9 +15,16 @@ type space struct {
 	jobs       int // job records
 	groups     int // records of shard groups
 
-	bytes      int64    // the charges of all objects; see quota_bytes.go
-	replyBytes int64    // the part of bytes that cached replies are charged
-	quota      *Amounts // caches quotaTable.of
+	cleanups     cleanupCounts // the cleanup sessions among sessions
+	earlyCancels int           // the part of remembered that blocks keys without a request
+
+	bytes        int64 // the charges of all objects; see quota_bytes.go
+	replyBytes   int64 // the part of bytes that cached replies are charged
+	sessionBytes int64 // the part that sessions are charged
+	recordBytes  int64 // the part that outlives sessions: marks, records, sequences, pools and gates
+	valueBytes   int64 // the length of the values of all holds
+
+	quota *Amounts // caches quotaTable.of
 }
 
 // space returns the counters of a namespace.

@@ -132,6 +132,34 @@ func (m *Machine) charge(ns string, n int64) {
 	}
 }
 
+// chargeRecord is like charge, for an object that outlives sessions.
+func (m *Machine) chargeRecord(ns string, n int64) {
+	sp := m.space(ns)
+	sp.chargeRecord(n)
+	m.dropIfEmpty(sp)
+}
+
+func (sp *space) chargeRecord(n int64) {
+	sp.bytes += n
+	sp.recordBytes += n
+}
+
+// chargeHolds charges n copies of a hold. n is 1 or -1.
+func (sp *space) chargeHolds(key string, h *locks.Hold, n int64) {
+	sp.bytes += n * holdCharge(key, h)
+	sp.valueBytes += n * int64(len(h.Value))
+}
+
+// chargeSessions charges n copies of a session, without its replies. n is 1 or -1.
+func (sp *space) chargeSessions(s *session, n int) {
+	bytes := int64(n) * sessionCharge(s.owner, s.metadata)
+	sp.bytes += bytes
+	sp.sessionBytes += bytes
+	if s.cleanup {
+		sp.cleanups.add(s.ttl, n)
+	}
+}
+
 func (sp *space) chargeReplies(n int64) {
 	sp.bytes += n
 	sp.replyBytes += n
@@ -140,7 +168,7 @@ func (sp *space) chargeReplies(n int64) {
 // countGates counts n new barriers or latches with the given key. n may be negative.
 func (sp *space) countGates(key string, n int) {
 	sp.gates += n
-	sp.bytes += int64(n) * namedCharge(key)
+	sp.chargeRecord(int64(n) * namedCharge(key))
 }
 
 // dropReplies removes the replies below floor from one of the session's caches.
@@ -164,6 +192,11 @@ func (m *Machine) recountBytes() {
 	m.eachSpace(func(sp *space) {
 		sp.bytes = 0
 		sp.replyBytes = 0
+		sp.sessionBytes = 0
+		sp.recordBytes = 0
+		sp.valueBytes = 0
+		sp.cleanups = cleanupCounts{}
+		sp.earlyCancels = 0
 	})
 	m.countBytes(m.space)
 }
@@ -176,9 +209,13 @@ func (s *state) countBytes(in func(ns string) *space) {
 		}
 		return true
 	}
+	record := func(key string, n int64) bool {
+		in(keyNamespace(key)).chargeRecord(n)
+		return true
+	}
 	s.sessions.Scan(func(_ uint64, ss *session) bool {
 		sp := in(ss.namespace)
-		sp.bytes += sessionCharge(ss.owner, ss.metadata)
+		sp.chargeSessions(ss, 1)
 		sp.chargeReplies(ss.replies.charge() + ss.guestReplies.charge())
 		return true
 	})
@@ -193,7 +230,7 @@ func (s *state) countBytes(in func(ns string) *space) {
 	})
 	s.locks.Scan("", func(l *locks.Lock) bool {
 		for _, h := range l.Holds {
-			add(l.Key, holdCharge(l.Key, h))
+			in(keyNamespace(l.Key)).chargeHolds(l.Key, h, 1)
 		}
 		if l.Waiters > 0 {
 			s.locks.Queue(l.Key, func(w *locks.Waiter) bool { return add(w.Key, waiterCharge(w.Key, w)) })
@@ -205,17 +242,20 @@ func (s *state) countBytes(in func(ns string) *space) {
 	})
 	s.takes.Scan(func(t *takeRecord) bool {
 		in(t.namespace).bytes += takeCharge(t.sealed)
+		if t.cancelsEarly() {
+			in(t.namespace).earlyCancels++
+		}
 		return true
 	})
 	s.spent.Scan(func(g spentGroup) bool {
 		in(g.namespace).bytes += int64(len(g.ids)) * spentBytes
 		return true
 	})
-	s.barriers.All("", func(b *locks.Barrier) bool { return add(b.Key, namedCharge(b.Key)) })
-	s.latches.All("", func(l *locks.Latch) bool { return add(l.Key, namedCharge(l.Key)) })
-	s.seqs.Ascend("", func(key string, q idgen.Sequence) bool { return add(key, sequenceCharge(key, &q)) })
-	s.pools.Ascend("", func(key string, q idgen.Pool) bool { return add(key, poolCharge(key, &q)) })
-	s.marks.Scan(func(id string, k *Mark) bool { return add(id, markCharge(id, k)) })
-	s.jobs.records.Scan(func(lock string, e encodedJob) bool { return add(lock, int64(e.size(lock))) })
-	s.shards.records.Scan(func(key string, g *groupRecord) bool { return add(key, int64(g.size())) })
+	s.barriers.All("", func(b *locks.Barrier) bool { return record(b.Key, namedCharge(b.Key)) })
+	s.latches.All("", func(l *locks.Latch) bool { return record(l.Key, namedCharge(l.Key)) })
+	s.seqs.Ascend("", func(key string, q idgen.Sequence) bool { return record(key, sequenceCharge(key, &q)) })
+	s.pools.Ascend("", func(key string, q idgen.Pool) bool { return record(key, poolCharge(key, &q)) })
+	s.marks.Scan(func(id string, k *Mark) bool { return record(id, markCharge(id, k)) })
+	s.jobs.records.Scan(func(lock string, e encodedJob) bool { return record(lock, int64(e.size(lock))) })
+	s.shards.records.Scan(func(key string, g *groupRecord) bool { return record(key, int64(g.size())) })
 }

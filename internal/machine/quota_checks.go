@@ -8,6 +8,7 @@ import (
 
 // This file enforces the quotas that operators set. The built-in limits are checked separately and
 // first, so that a cluster without quotas applies its log exactly as earlier releases do.
+// quota_reserves.go has the exceptions for a full namespace.
 
 const (
 	// spareSessionBytes lets a full namespace open the session that deletes marks or sequences.
@@ -15,6 +16,8 @@ const (
 	// jobShare limits job records to a fraction of the byte quota. They are kept for weeks, and
 	// would otherwise displace the locks.
 	jobShare = 4
+	// lockShare sizes the reserve for locks as a fraction of the byte quota.
+	lockShare = 4
 	// A session's window shrinks to narrowWindow while the cached replies of its namespace exceed
 	// both the byte quota and minReplyBytes.
 	narrowWindow  = 4
@@ -71,14 +74,24 @@ func (m *Machine) sessionShortage(c *Command) *shortage {
 	sp := m.peekSpace(c.Namespace)
 	if t := As[*Take](c.Body); t != nil {
 		hold, _ := t.charges([]string{keyOf(c.Namespace, c.Name)})
-		return sp.lacksObjects(ResourceSessions, sp.sessions, 1, sessionCharge(t.Owner, nil)+takeCharge(t.Sealed)+hold)
+		short := sp.lacksObjects(ResourceSessions, sp.sessions, 1, sessionCharge(t.Owner, nil)+takeCharge(t.Sealed)+hold)
+		return m.acquireShortage(sp, &t.Acquire, short)
 	}
 	o := c.Body.(*Open)
 	bytes := sessionCharge(o.Owner, o.Metadata)
-	if sp.bytes+bytes-spareSessionBytes <= sp.quota[ResourceBytes] {
+	fewSessions := m.hasReserves() && sp.sessionBytes+bytes <= spareSessionBytes
+	if fewSessions || sp.bytes+bytes-spareSessionBytes <= sp.quota[ResourceBytes] {
 		bytes = 0
 	}
-	return sp.lacksObjects(ResourceSessions, sp.sessions, 1, bytes)
+	return m.unlessReserved(sp, sp.lacksObjects(ResourceSessions, sp.sessions, 1, bytes))
+}
+
+// acquireShortage returns what remains of a request's shortage, given the reserve for locks.
+func (m *Machine) acquireShortage(sp *space, a *Acquire, short *shortage) *shortage {
+	if short == nil || hasJobKey(a.Mode, a.Metadata) {
+		return short
+	}
+	return m.unlessReserved(sp, short)
 }
 
 // acquireShortages checks whether a request may be granted, and whether the request may queue.
@@ -88,12 +101,12 @@ func (m *Machine) acquireShortages(s *session, a *Acquire, keys []string) (toHol
 		return nil, nil
 	}
 	granted, queued := a.charges(keys)
-	toHold = sp.lacksObjects(ResourceHolds, sp.holds, len(keys), granted)
+	toHold = m.acquireShortage(sp, a, sp.lacksObjects(ResourceHolds, sp.holds, len(keys), granted))
 	if toHold != nil && m.reenters(s, a, keys[0]) {
 		toHold = nil
 	}
 	if a.Wait != 0 {
-		toWait = sp.lacksObjects(ResourceWaiters, sp.waiters, len(keys), queued)
+		toWait = m.acquireShortage(sp, a, sp.lacksObjects(ResourceWaiters, sp.waiters, len(keys), queued))
 	}
 	return toHold, toWait
 }
@@ -140,10 +153,16 @@ func (m *Machine) workerShortage(sp *space, key string) *shortage {
 // groupShortage checks whether g may replace the stored record.
 func (m *Machine) groupShortage(g *groupRecord) *shortage {
 	sp := m.peekSpace(keyNamespace(g.key))
+	short := sp.lacksObjects(ResourceShardGroups, sp.groups, 1, int64(g.size()))
 	if old, ok := m.shards.records.Get(g.key); ok {
-		return sp.lacksBytes(int64(g.size() - old.size()))
+		short = sp.lacksBytes(int64(g.size() - old.size()))
 	}
-	return sp.lacksObjects(ResourceShardGroups, sp.groups, 1, int64(g.size()))
+	if short == nil {
+		return nil
+	}
+	// Group records must not open the reserve for more group records.
+	groups, _ := m.shards.budget.used.Get(sp.name)
+	return m.unlessDisplaced(sp, short, sp.recordBytes-int64(groups))
 }
 
 // jobAllowance is the room for the job records of a namespace.
@@ -175,12 +194,13 @@ func (s *state) markLimit(ns string) int {
 // repliesFull defers a request while clients that do not acknowledge replies fill the namespace.
 // QUOTA cannot bound the replies: a final rejection must itself be cached, or a delayed duplicate
 // could be executed. WINDOW_FULL leaves the request outstanding. Guests are exempt, because a guest
-// would retry with another seq.
+// would retry with another seq. The window of a cleanup session is always narrow.
 func (m *Machine) repliesFull(s *session, c *Command) bool {
-	if s.in.replyBytes <= max(s.in.quota[ResourceBytes], minReplyBytes) {
+	if s.in.replyBytes <= max(s.in.quota[ResourceBytes], minReplyBytes) && !m.onlyCleansUp(s) {
 		return false
 	}
-	return len(s.replies) >= narrowWindow && c.Seq != s.floor && !s.isGuest(c.Seq) && !m.freesState(s, c)
+	full := len(s.replies) >= narrowWindow && c.Seq != s.floor && !s.isGuest(c.Seq)
+	return full && !m.freesState(s, c) && !m.hasOwnWindow(s, c)
 }
 
 func (m *Machine) narrowWindowFull(s *session) Reply {

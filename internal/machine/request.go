@@ -80,6 +80,9 @@ func (m *Machine) applyRequest(s *session, c *Command, hash uint64) (r Reply, ti
 	if m.pastDeadline(c) {
 		return m.deadlineExceeded(), false
 	}
+	if m.onlyCleansUp(s) && c.AddsState() {
+		return m.rejectInCleanup(s), false
+	}
 	k := &kinds[c.Kind]
 	if k.wait != nil {
 		return k.wait(m, s, c, hash)

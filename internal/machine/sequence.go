@@ -101,7 +101,7 @@ func (m *Machine) createSequence(ns, key string, in *SeqCreate) Reply {
 	s, err := m.seqs.Create(key, in.params())
 	if m.seqs.Len() > before {
 		m.space(ns).seqs++
-		m.charge(ns, namedCharge(key))
+		m.chargeRecord(ns, namedCharge(key))
 		if m.seqs.Renewed() && !in.HasStart && in.Start == 0 {
 			s = m.seqs.Doubt(key)
 		}
@@ -315,7 +315,7 @@ func (m *Machine) deleteSequence(_ *session, c *Command) Reply {
 	if err == nil {
 		sp := m.space(c.Namespace)
 		sp.seqs--
-		sp.bytes -= sequenceCharge(key, &q)
+		sp.chargeRecord(-sequenceCharge(key, &q))
 		m.dropIfEmpty(sp)
 	}
 	return m.sequenceReply(key, q, err)

@@ -34,7 +34,7 @@ func (m *Machine) reserve(s *session, c *Command) Reply {
 	}
 	m.locks.SetCounters(fence, m.locks.Arrivals())
 	s.numbers++
-	s.in.bytes += sequenceCharge(key, &q) - sequenceCharge(key, &before)
+	s.in.chargeRecord(sequenceCharge(key, &q) - sequenceCharge(key, &before))
 	m.totals.idRanges++
 	if q.Next != before.Next || q.Exhausted != before.Exhausted {
 		m.totals.idsAllocated++ // a new number, rather than a reissued one
@@ -84,7 +84,7 @@ func (m *Machine) confirm(s *session, c *Command) Reply {
 	}
 	s.numbers--
 	if !in.GiveBack {
-		s.in.bytes -= openNumberBytes
+		s.in.chargeRecord(-openNumberBytes)
 	}
 	return Reply{
 		Index: m.index,

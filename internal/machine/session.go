@@ -29,6 +29,7 @@ type session struct {
 	take      digest // ID of the acquire record; zero unless opened by lock.take with a nonce
 	owner     string
 	metadata  map[string]string
+	cleanup   bool // derived from metadata; see CleanupMetadata
 
 	ttl        int64
 	deadline   int64
@@ -193,18 +194,19 @@ func (m *Machine) open(c *Command, hash uint64) Reply {
 // newSession builds a session record without inserting it. On failure it returns nil and an error
 // reply.
 func (m *Machine) newSession(c *Command, owner string, ttl int64) (*session, Reply) {
+	reserved := m.reservesSession(c)
 	switch {
 	case m.pastDeadline(c):
 		return nil, m.deadlineExceeded()
-	case m.sessionsIn(c.Namespace) >= MaxSessionsPerNamespace:
+	case !reserved && m.sessionsIn(c.Namespace) >= MaxSessionsPerNamespace:
 		return nil, m.fail(CodeQuota, "quota exceeded: namespace %s has %d sessions",
 			c.Namespace, MaxSessionsPerNamespace)
-	case m.sessions.Len() >= MaxSessions:
+	case !reserved && m.sessions.Len() >= MaxSessions:
 		return nil, m.fail(CodeQuota, "quota exceeded: the cluster has %d sessions", MaxSessions)
 	case m.lastSession == math.MaxUint64:
 		return nil, m.fail(CodeInternal, "session IDs exhausted")
 	}
-	if short := m.sessionShortage(c); short != nil {
+	if short := m.sessionShortage(c); short != nil && !reserved {
 		return nil, m.overQuota(c.Namespace, short)
 	}
 	return &session{
@@ -254,7 +256,8 @@ func (m *Machine) addSession(s *session) {
 	m.sessions.Set(s.id, s)
 	s.in = m.space(s.namespace)
 	s.in.sessions++
-	s.in.bytes += sessionCharge(s.owner, s.metadata)
+	s.cleanup = isCleanup(s.metadata)
+	s.in.chargeSessions(s, 1)
 	m.due.Set(due{at: s.deadline, kind: dueSession, a: s.id})
 	if s.nonce != (digest{}) {
 		m.nonces[s.nonce] = s.id
@@ -477,7 +480,7 @@ func (m *Machine) removeSession(s *session) {
 		delete(m.nonces, s.nonce)
 	}
 	s.in.sessions--
-	s.in.bytes -= sessionCharge(s.owner, s.metadata)
+	s.in.chargeSessions(s, -1)
 	s.in.chargeReplies(-s.replies.charge() - s.guestReplies.charge())
 	m.dropIfEmpty(s.in)
 }

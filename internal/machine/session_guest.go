@@ -34,6 +34,8 @@ func (m *Machine) allocateGuest(c *Command, _ uint64) Reply {
 	switch {
 	case s == nil:
 		return rejection
+	case m.onlyCleansUp(s): // the replies to guests would multiply the reserve
+		return m.rejectInCleanup(s)
 	case s.floor > GuestSeq-Window || s.guests == math.MaxUint64-GuestSeq:
 		return m.fail(CodeRequestStale, "session %d has no guest seqs available; the lowest outstanding seq is %d",
 			s.id, s.floor).withSeq(s.floor)

@@ -144,7 +144,7 @@ func (m *Machine) insertGroup(g *groupRecord) {
 	m.shards.records.Set(g.key, g)
 	m.shards.budget.add(keyNamespace(g.key), g.size())
 	m.space(keyNamespace(g.key)).groups++
-	m.charge(keyNamespace(g.key), int64(g.size()))
+	m.chargeRecord(keyNamespace(g.key), int64(g.size()))
 	m.due.Set(g.due())
 }
 
@@ -154,7 +154,7 @@ func (m *Machine) removeGroup(key string) bool {
 	if existed {
 		m.shards.budget.add(keyNamespace(key), -g.size())
 		m.space(keyNamespace(key)).groups--
-		m.charge(keyNamespace(key), -int64(g.size()))
+		m.chargeRecord(keyNamespace(key), -int64(g.size()))
 		m.due.Delete(g.due())
 	}
 	return existed

@@ -77,6 +77,7 @@ func (m *Machine) View() *View {
 	s.jobs = m.jobs.copied()
 	s.shards = m.shards.copied()
 	s.quotas = m.quotas.copied()
+	s.markBytes = m.markBytes.Copy()
 	m.stamp++ // makes existing session records copy-on-write
 	p.view.s = s
 	return &p.view

@@ -56,7 +56,7 @@ func (m *Machine) acquireWorker(s *session, c *Command) Reply {
 	charged := m.poolBytes(key)
 	request := idgen.Ask{Workers: a.Workers, Window: a.Window, First: a.First, Holder: s.leaseHolder()}
 	g, err := m.pools.Acquire(key, request, &m.clock, m.moment())
-	s.in.bytes += m.poolBytes(key) - charged
+	s.in.chargeRecord(m.poolBytes(key) - charged)
 	if m.pools.Len() > before {
 		m.space(c.Namespace).pools++
 	}

@@ -99,11 +99,8 @@ func (l *Latch) change(ctx context.Context, v *verb.Spec, req proto.Message) err
 	if err := checkName(spec.noun, spec.Name); err != nil {
 		return err
 	}
-	return l.provider.withSession(ctx, spec, func(s *Session) (bool, error) {
-		var rep coorddv1.LatchReply
-		if err := s.execute(ctx, v, l.name, req, &rep); err != nil {
-			return isUnknown(err), fmt.Errorf("%v: %w", spec, err)
-		}
-		return false, nil
-	})
+	if err := l.provider.command(ctx, l.name, v, req, new(coorddv1.LatchReply)); err != nil {
+		return fmt.Errorf("%v: %w", spec, err)
+	}
+	return nil
 }

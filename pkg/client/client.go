@@ -44,6 +44,8 @@ type Client struct {
 
 	renewals *renewals
 	releases releaseOrder
+
+	cleanupSlots chan struct{} // has an element for each open cleanup session
 }
 
 // openAttempt is one attempt to open the default session, shared by all concurrent callers.
@@ -82,6 +84,7 @@ func newClient(cfg config) *Client {
 	c := &Client{cfg: cfg, clock: cfg.clock, sessions: make(map[*Session]struct{}), closing: make(chan struct{})}
 	c.primitives = primitives{c, newSequenceSet(c, cfg, c.session)}
 	c.renewals = newRenewals(c)
+	c.cleanupSlots = make(chan struct{}, cleanupSessions)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }

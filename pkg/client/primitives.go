@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 
+	"google.golang.org/protobuf/proto"
+
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 )
 
 // primitives implements the methods common to Client and Session. A Client runs them in its default
@@ -23,6 +26,16 @@ type sessionProvider interface {
 	// await implements obtainTicket for a blocking call.
 	await(ctx context.Context, spec *acquireSpec) (*ticket, error)
 	clientConfig() (*Client, config)
+	// command runs a command that never queues.
+	command(ctx context.Context, name string, v *verb.Spec, req, rep proto.Message) error
+}
+
+func (s *Session) command(ctx context.Context, name string, v *verb.Spec, req, rep proto.Message) error {
+	return s.execute(ctx, v, name, req, rep)
+}
+
+func (c *Client) command(ctx context.Context, name string, v *verb.Spec, req, rep proto.Message) error {
+	return c.sequences.execute(ctx, name, v, req, rep)
 }
 
 func (s *Session) withSession(_ context.Context, _ *acquireSpec, f func(*Session) (bool, error)) error {

@@ -108,18 +108,12 @@ func (m *Semaphore) Resize(ctx context.Context, limit int) error {
 	if limit < 1 {
 		return localError(coorddv1.CodeBadRequest, "invalid limit %d for semaphore %q: must be at least 1", limit, m.name)
 	}
-	err := m.provider.withSession(ctx, spec, func(s *Session) (bool, error) {
-		var rep coorddv1.LockResizeReply
-		err := s.execute(ctx, verb.LockResize, m.name, &coorddv1.LockResizeRequest{Limit: uint64(limit)}, &rep)
-		if err != nil {
-			return isUnknown(err), fmt.Errorf("%v: %w", spec, err)
-		}
-		return false, nil
-	})
+	req := &coorddv1.LockResizeRequest{Limit: uint64(limit)}
+	err := m.provider.command(ctx, m.name, verb.LockResize, req, new(coorddv1.LockResizeReply))
 	var e *Error
 	if err == nil || errors.As(err, &e) && e.Code == coorddv1.CodeNotFound {
 		m.limit.Store(int64(limit))
 		return nil
 	}
-	return err
+	return fmt.Errorf("%v: %w", spec, err)
 }

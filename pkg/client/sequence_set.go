@@ -122,11 +122,12 @@ func (x *sequenceSet) describe(
 // once in a new session.
 func (x *sequenceSet) execute(ctx context.Context, name string, v *verb.Spec, req, rep proto.Message) error {
 	for retried := false; ; retried = true {
-		s, err := x.session(ctx)
+		s, done, err := x.sessionFor(ctx, v, req)
 		if err != nil {
 			return err
 		}
 		err = s.execute(ctx, v, name, req, rep)
+		done()
 		if errors.Is(err, ErrSessionExpired) && !errors.Is(err, ErrOutcomeUnknown) && !retried {
 			continue
 		}

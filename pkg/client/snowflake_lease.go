@@ -147,8 +147,12 @@ type poolLessor struct {
 // Lease implements flake.Lessor.
 func (p *poolLessor) Lease(ctx context.Context, last *flake.Window) (flake.Window, error) {
 	defer p.closeBurstSession()
+	v := verb.WorkerAcquire
+	if last != nil {
+		v = verb.WorkerExtend
+	}
 	for retried := false; ; retried = true {
-		s, err := p.set.session(ctx)
+		s, done, err := p.set.sessionFor(ctx, v, nil)
 		if err != nil {
 			return flake.Window{}, err
 		}
@@ -157,6 +161,7 @@ func (p *poolLessor) Lease(ctx context.Context, last *flake.Window) (flake.Windo
 		if last == nil && codeOf(err) == coorddv1.CodeBadRequest {
 			l, err = p.leaseIn(ctx, s, nil, 0)
 		}
+		done()
 		if errors.Is(err, ErrSessionExpired) && !retried {
 			continue // any window leased by the failed attempt stays unused
 		}

@@ -290,6 +290,9 @@ func (o *observer) command(v replicated.Reader, c *replicated.Command, r *replic
 	if r.Code == replicated.CodeQuota {
 		o.checkQuotaRejection(c, r)
 	}
+	if isQuotaSeed(o.w.opt.Seed) && o.checkReserves(v, c, r) {
+		return
+	}
 	switch c.Kind {
 	case replicated.KindQuotaSet:
 		o.quotaChanged(v, c.Body.(*replicated.QuotaSet), r)

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"encoding/binary"
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
@@ -15,6 +16,7 @@ func isQuotaSeed(seed uint64) bool { return seed/1_000_000 == FirstQuotaSeed/1_0
 // quotaOps lists the events that must occur in a few such seeds.
 var quotaOps = []string{
 	"quota set", "quota reset", "quota below the usage", "request rejected by a quota",
+	"cleanup session opened in a full namespace", "key canceled in a full namespace",
 	"fence advanced", "fence advance without effect", "fence advance rejected",
 }
 
@@ -26,6 +28,7 @@ var simulatedResources = []replicated.Resource{
 // startQuotaChanges starts an operator with a separate random stream.
 func (w *world) startQuotaChanges() {
 	rnd := newStream(w.opt.Seed, "quotas", 0)
+	reserves := newStream(w.opt.Seed, "reserves", 0)
 	var next func()
 	next = func() {
 		if w.idle || w.silent {
@@ -34,9 +37,57 @@ func (w *world) startQuotaChanges() {
 		w.after(rnd.between(w.opt.Pace.Operate/4, 2*w.opt.Pace.Operate), next)
 		if l := w.leader(); l != nil {
 			w.changeQuota(&rnd, l.machine.service.Live())
+			w.useReserves(&reserves, l.machine.service.Live())
 		}
 	}
 	w.after(time.Second, next)
+}
+
+// useReserves finishes the upgrade in every second seed, and then sends the requests for which a full
+// namespace has reserves. The other seeds keep the rules of release 0.4.0.
+func (w *world) useReserves(rnd *stream, v replicated.Reader) {
+	if w.opt.Seed%2 == 0 || w.now >= w.opt.For {
+		return
+	}
+	c := w.clients[rnd.intn(len(w.clients))]
+	if v.Secret() == nil {
+		secret := &replicated.SetSecret{Secret: make([]byte, replicated.ClusterSecretBytes)}
+		w.sendFrom(c, "finish the upgrade", replicated.Command{Kind: replicated.KindSetSecret, Body: secret})
+		return
+	}
+	nonce := binary.BigEndian.AppendUint64([]byte("reserve"), rnd.next())
+	open := &replicated.Open{TTL: replicated.MinTTL, Owner: "janitor", Nonce: nonce,
+		Metadata: map[string]string{replicated.CleanupMetadata: "true"}}
+	w.sendFrom(c, "open a cleanup session", replicated.Command{Kind: replicated.KindSessionOpen,
+		Namespace: namespace, Secret: replicated.SecretHash{1}, Body: open})
+	cancel := &replicated.Take{TTL: replicated.MinTTL, Nonce: nonce, Remember: int64(time.Second), Abandon: true,
+		Acquire: replicated.Acquire{Mode: replicated.Exclusive}}
+	w.sendFrom(c, "cancel a key", replicated.Command{Kind: replicated.KindLockTake,
+		Namespace: namespace, Name: lockName(0), Secret: replicated.SecretHash{1}, Body: cancel})
+}
+
+// checkReserves follows the commands that use a reserve. It reports whether the command needs no
+// other check.
+func (o *observer) checkReserves(v replicated.Reader, c *replicated.Command, r *replicated.Reply) bool {
+	if c.Kind == replicated.KindSetSecret {
+		o.finished = true
+	}
+	opens := c.Kind == replicated.KindSessionOpen
+	if !opens && c.Kind != replicated.KindLockTake || c.AddsState() {
+		return false
+	}
+	if r.Code != replicated.OK {
+		o.w.fail("entry %d: command kind %d returned %s, want OK from its reserve", o.index, c.Kind, r.Code)
+	}
+	q := v.Quota(namespace)
+	exceeds := func(r replicated.Resource) bool { return q.Usage[r] > q.Quota[r] }
+	switch {
+	case opens && (exceeds(replicated.ResourceSessions) || exceeds(replicated.ResourceBytes)):
+		o.w.operated("cleanup session opened in a full namespace")
+	case !opens && (exceeds(replicated.ResourceTakes) || exceeds(replicated.ResourceBytes)):
+		o.w.operated("key canceled in a full namespace")
+	}
+	return !opens
 }
 
 // changeQuota sets a limit near the usage, or resets a quota. After the faults, the operator resets
@@ -104,6 +155,10 @@ func (o *observer) checkQuotaRejection(c *replicated.Command, r *replicated.Repl
 		replicated.KindLockRelease, replicated.KindLockCancel, replicated.KindLockDone, replicated.KindLockHandOver,
 		replicated.KindSeqConfirm, replicated.KindWorkerExtend, replicated.KindWorkerRelease:
 		o.w.fail("entry %d: command kind %d returned QUOTA, but only renews or releases", o.index, c.Kind)
+	}
+	// The simulated clients are too few to exhaust a reserve.
+	if o.finished && !cached && !c.AddsState() {
+		o.w.fail("entry %d: command kind %d returned QUOTA, but adds no state", o.index, c.Kind)
 	}
 	if s := o.sessions[c.Session]; s != nil && s.acquires[c.Seq] != nil {
 		o.w.fail("entry %d: a retry of acquire %d of session %d returned QUOTA, want its ticket", o.index, c.Seq, s.id)
