@@ -3,9 +3,12 @@ package daemon
 import (
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/coordd/coordd/internal/fair"
 )
 
 const (
@@ -39,25 +42,37 @@ func descriptorLimit() uint64 {
 	return uint64(r.Cur)
 }
 
-// connLimiter limits the number of connections to an HTTP server. Above the limit, it closes the
-// oldest idle connection. Connections that have renewed a lease are closed last, unless they use
-// more than half of the limit.
+// connLimiter limits the number of connections to an HTTP server. A connection belongs to the tenant
+// of its latest request, or to newConns. Above the limit, the largest tenant loses its oldest idle
+// connection. Connections that have renewed a lease are closed last, unless they are more than half
+// of the tenant's. If the tenant has no idle connection, it loses an active one once the spare
+// connections are in use too.
 type connLimiter struct {
 	limit int
 
-	mu                sync.Mutex
-	open              map[net.Conn]*connState
-	idle, idleHolders connQueue
+	mu      sync.Mutex
+	open    map[net.Conn]*connState
+	usage   fair.Pool // excludes the connections that are closing
+	tenants map[string]*tenantConns
+}
+
+// newConns is the tenant of the connections without an authorized request.
+const newConns = ""
+
+type tenantConns struct {
+	name                      string
+	idle, idleHolders, active connQueue
 }
 
 type connState struct {
 	conn       net.Conn
 	holder     bool
-	queue      *connQueue // nil unless the connection is idle
+	tenant     *tenantConns // nil once the limiter has closed the connection
+	queue      *connQueue
 	prev, next *connState
 }
 
-// connQueue lists idle connections, oldest first. Unlike container/list, the queue does not
+// connQueue lists connections, oldest first. Unlike container/list, the queue does not
 // allocate when a connection becomes idle, which happens after every request.
 type connQueue struct {
 	first, last *connState
@@ -94,47 +109,139 @@ func (q *connQueue) remove(s *connState) {
 }
 
 func newConnLimiter(limit int) *connLimiter {
-	return &connLimiter{limit: limit, open: make(map[net.Conn]*connState)}
+	return &connLimiter{
+		limit:   limit,
+		open:    make(map[net.Conn]*connState),
+		usage:   fair.Pool{Capacity: limit},
+		tenants: make(map[string]*tenantConns),
+	}
 }
+
+// spare returns the number of connections above the limit in which new ones can reveal their tenant.
+func (w *connLimiter) spare() int { return w.limit / 32 }
 
 // onStateChange implements http.Server.ConnState.
 func (w *connLimiter) onStateChange(c net.Conn, state http.ConnState) {
 	w.mu.Lock()
-	defer w.mu.Unlock()
+	victim := w.changeLocked(c, state)
+	w.mu.Unlock()
+	closeConn(victim)
+}
+
+// closeConn must run without the mutex, because closing a TLS connection writes to it.
+func closeConn(c net.Conn) {
+	if secure, ok := c.(*optionalTLSConn); ok {
+		go func() { _ = secure.Close() }()
+	} else if c != nil {
+		_ = c.Close()
+	}
+}
+
+func (w *connLimiter) changeLocked(c net.Conn, state http.ConnState) (victim net.Conn) {
 	s := w.open[c]
 	if s == nil {
 		s = &connState{conn: c}
 		w.open[c] = s
+		w.joinLocked(s, newConns)
 	}
-	if s.queue != nil {
-		s.queue.remove(s)
-	}
-	switch state {
-	case http.StateActive:
-	case http.StateNew, http.StateIdle:
-		if s.holder {
-			w.idleHolders.push(s)
-		} else {
-			w.idle.push(s)
-		}
-		if len(w.open) > w.limit {
-			w.evictLocked()
-		}
-	default:
+	switch {
+	case state == http.StateClosed, state == http.StateHijacked:
+		w.leaveLocked(s)
 		delete(w.open, c)
+	case s.tenant == nil:
+	case state == http.StateActive:
+		s.moveTo(&s.tenant.active)
+	case s.holder:
+		s.moveTo(&s.tenant.idleHolders)
+		return w.evictLocked()
+	default:
+		s.moveTo(&s.tenant.idle)
+		return w.evictLocked()
+	}
+	return nil
+}
+
+func (s *connState) moveTo(q *connQueue) {
+	s.queue.remove(s)
+	q.push(s)
+}
+
+func (w *connLimiter) joinLocked(s *connState, tenant string) {
+	t := w.tenants[tenant]
+	if t == nil {
+		t = &tenantConns{name: strings.Clone(tenant)}
+		w.tenants[t.name] = t
+	}
+	s.tenant = t
+	t.active.push(s)
+	w.usage.Add(t.name, 1)
+}
+
+func (w *connLimiter) leaveLocked(s *connState) {
+	if s.tenant == nil {
+		return
+	}
+	name := s.tenant.name
+	s.queue.remove(s)
+	s.tenant = nil
+	w.usage.Add(name, -1)
+	if w.usage.Used(name) == 0 {
+		delete(w.tenants, name)
 	}
 }
 
-func (w *connLimiter) evictLocked() {
-	from := &w.idle
-	// The last other idle connection is usually the new one, which may also bring a renewal.
-	if holders := w.idleHolders.len; holders > w.limit/2 || holders > 0 && w.idle.len <= 1 {
-		from = &w.idleHolders
+// evictLocked returns the connection to close, or nil.
+func (w *connLimiter) evictLocked() net.Conn {
+	largest, overdrawn := w.usage.Overdrawn()
+	if !overdrawn {
+		return nil
 	}
-	oldest := from.first
-	from.remove(oldest) // counted as open until the server reports the close
-	oldest.holder = false
-	_ = oldest.conn.Close()
+	victim := w.idleVictim(w.tenants[largest])
+	if victim == nil && w.usage.Used(newConns) > w.spare() {
+		largest = newConns
+		victim = w.idleVictim(w.tenants[newConns])
+	}
+	switch {
+	case victim != nil:
+	case largest == newConns: // the oldest is the slowest to send its request
+		victim = w.tenants[newConns].active.first
+	case w.usage.Total() > w.limit+w.spare():
+		victim = w.tenants[largest].active.last
+	}
+	if victim == nil {
+		return nil
+	}
+	w.leaveLocked(victim)
+	return victim.conn
+}
+
+func (w *connLimiter) idleVictim(t *tenantConns) *connState {
+	holders := t.idleHolders.len
+	switch {
+	case holders > w.usage.Used(t.name)/2, t.idle.len == 0:
+		return t.idleHolders.first
+	// The last idle connections are the new ones, which had no time to send a request.
+	case t.name == newConns && t.idle.len <= w.spare():
+		return t.idleHolders.first
+	}
+	return t.idle.first
+}
+
+// assign moves a request's connection to a tenant. It returns false if the connection exceeds both
+// the limit and the tenant's share, and the tenant has no idle connection to lose instead.
+func (w *connLimiter) assign(r *http.Request, tenant string) bool {
+	c, _ := r.Context().Value(connKey{}).(net.Conn)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s := w.open[c]
+	// An HTTP/2 connection can be idle while the handler of a reset stream starts.
+	if s == nil || s.tenant == nil || s.tenant.name == tenant || s.queue != &s.tenant.active {
+		return true
+	}
+	w.leaveLocked(s)
+	admitted := w.usage.Admits(tenant, 1)
+	w.joinLocked(s, tenant)
+	return admitted || w.idleVictim(s.tenant) != nil
 }
 
 // recordRequest marks the connection of a renewal as a holder's. The API renews with PUT.
@@ -145,8 +252,7 @@ func (w *connLimiter) recordRequest(r *http.Request) {
 	c, _ := r.Context().Value(connKey{}).(net.Conn)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	// An HTTP/2 connection can be idle while the handler of a reset stream starts.
-	if s := w.open[c]; s != nil && s.queue == nil {
+	if s := w.open[c]; s != nil {
 		s.holder = true
 	}
 }

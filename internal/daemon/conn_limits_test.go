@@ -125,3 +125,42 @@ func TestClientLimitReservesDescriptorsForLog(t *testing.T) {
 		}
 	}
 }
+
+func TestHTTPTenantCannotCloseOrBlockAnothersConnections(t *testing.T) {
+	t.Parallel()
+	const limit = 64
+	// An empty tenant stands for requests that never complete.
+	for _, greedy := range []struct {
+		tenant string
+		state  http.ConnState
+	}{{"a", http.StateActive}, {"a", http.StateIdle}, {"", http.StateActive}, {"", http.StateIdle}} {
+		w := newConnLimiter(limit)
+		isClosed := func(c net.Conn) bool { return c.SetDeadline(time.Time{}) != nil }
+		connect := func(tenant string, state http.ConnState) net.Conn {
+			c, _ := net.Pipe()
+			w.onStateChange(c, http.StateNew)
+			w.onStateChange(c, http.StateActive)
+			if !w.assign(httptest.NewRequestWithContext(withConn(t.Context(), c), "GET", "/", nil), tenant) {
+				_ = c.Close()
+				state = http.StateClosed
+			}
+			w.onStateChange(c, state)
+			return c
+		}
+		var others []net.Conn
+		for range limit / 4 {
+			others = append(others, connect("b", http.StateIdle))
+			for range limit {
+				connect(greedy.tenant, greedy.state)
+			}
+		}
+		for i, c := range others {
+			if isClosed(c) {
+				t.Errorf("beside %v, connection %d of another tenant is closed, want open", greedy, i)
+			}
+		}
+		if got := w.usage.Total(); got < limit || got > limit+w.spare() {
+			t.Errorf("beside %v, %d connections are open, want %d to %d", greedy, got, limit, limit+w.spare())
+		}
+	}
+}

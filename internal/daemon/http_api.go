@@ -30,6 +30,8 @@ func (d *Daemon) startAPI() error {
 		SubjectPrefix:    d.cfg.SubjectPrefix,
 		Origins:          d.cfg.HTTPOrigins,
 		MaxLong:          d.MaxLongRequests(),
+		AdmitConnection:  d.httpConns.assign,
+		Overloaded:       d.usage.Overloaded,
 		CutOff:           d.svc.CutOff,
 		Cluster:          d.svc.Cluster,
 		ForgetsResults:   d.svc.ForgetsResults,

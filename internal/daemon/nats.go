@@ -66,6 +66,7 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 		Advertise:    d.cfg.NATSAdvertise,
 		Access:       access,
 		MaxClients:   clientConnections(descriptorLimit() - uint64(d.httpConns.limit)),
+		Overloaded:   d.usage.Overloaded,
 		StopTimeout:  d.cfg.NATSStopTimeout(),
 		RouteListen:  d.cfg.NATSClusterListen,
 		Routes:       d.cfg.NATSRoutes,

@@ -30,6 +30,7 @@ const (
 // resend.
 func batch(c *call) error {
 	body, err := json.Marshal(c.params)
+	c.endTurn()
 	if err != nil {
 		return badRequest("invalid JSON body: %v", err)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"net/http"
+	"net/netip"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -28,6 +29,8 @@ type call struct {
 	ns      string
 	login   Login
 	x       *caller // nil for a public route
+	from    netip.Addr
+	tenant  string // whose shares of the pools the request uses
 	arrived time.Time
 	wrote   bool
 	long    bool                    // the request may wait or stream
@@ -35,6 +38,11 @@ type call struct {
 	wait    *waitContext            // the source of ctx for a lock wait; otherwise nil
 	relay   retry.RelayContext      // wraps ctx while the route is served
 	buffer  [256]byte               // for a short response body
+
+	reassigned   bool // x is a second caller, because the body named another tenant
+	counted      bool // the request has entered the longPool
+	slot         longSlot
+	memory, turn lease
 
 	// For the audit log.
 	request       proto.Message // the forwarded request, or nil
@@ -59,7 +67,9 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{g: g, w: w, r: r, ctx: g.ctx, arrived: time.Now()}
 	maps.Copy(w.Header(), safeHeaders)
 	code := codeOK
+	defer c.releaseBudgets() // also after a panic
 	err := c.serve()
+	c.releaseBudgets()
 	if err != nil {
 		code = codeOf(err)
 		if errors.Is(err, context.Canceled) && r.Context().Err() != nil {
@@ -110,6 +120,13 @@ func (c *call) serve() (err error) {
 	if err := c.readInput(); err != nil {
 		return err
 	}
+	err = c.assignTenant()
+	if c.reassigned {
+		defer c.x.refs.Add(-1)
+	}
+	if err != nil {
+		return err
+	}
 	if err := c.checkName(); err != nil {
 		return err
 	}
@@ -129,13 +146,20 @@ func (c *call) serve() (err error) {
 	if err := c.beginRelay(); err != nil {
 		return err
 	}
-	return c.rewordForHTTP(c.route.serve(c))
+	err = c.route.serve(c)
+	if err == nil && c.tenant == unverified && c.route.mediaType != eventStream && c.route.provesAccess() {
+		c.verifyTenant()
+	}
+	return c.rewordForHTTP(err)
 }
 
 // readInput reads the parameters and the namespace, unless the login check has already done so.
 func (c *call) readInput() (err error) {
 	if c.ns != "" {
 		return nil
+	}
+	if err := c.admitBody(); err != nil {
+		return err
 	}
 	if c.params, err = readParams(c.w, c.r, c.route); err != nil {
 		return err
@@ -146,6 +170,7 @@ func (c *call) readInput() (err error) {
 
 // operator returns the caller's client, bound to the request's namespace.
 func (c *call) operator() *client.Operator {
+	c.endTurn()
 	op, _ := c.x.client.Operator().In(c.ns) // readInput has validated the namespace
 	return op
 }

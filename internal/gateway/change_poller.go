@@ -55,7 +55,7 @@ func (c *call) follow(prefix string, due signal) (*follower, error) {
 	t := &c.x.streams
 	access, _ := c.readAccess()
 	// The poller has its own caller, because it may outlive the caller of this stream.
-	x, err := c.g.callers.callerOf(c.x.loginConn, callerKey{})
+	x, err := c.g.callers.callerOf(c.x.loginConn, callerKey{tenant: c.tenant})
 	if err != nil {
 		return nil, err
 	}

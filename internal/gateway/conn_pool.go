@@ -3,6 +3,7 @@ package gateway
 import (
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,11 +13,11 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-// maxCallers limits the callers across all logins. Above the limit, new addresses of a login share
-// one caller.
+// maxCallers limits the callers across all logins. Above the limit, the new addresses of a login
+// share one caller, unless their tenant is within its share.
 const maxCallers = 4096
 
-// caller represents one login at one address. The leader distinguishes clients by their reply
+// caller represents one login at one address in one tenant. The leader distinguishes clients by their reply
 // inboxes, so each caller has its own client, and therefore its own rate limit and in-flight limit.
 // This works with leaders of every release, and requests do not need to carry a caller identity.
 type caller struct {
@@ -24,14 +25,16 @@ type caller struct {
 	client *client.Client
 	inbox  inbox // for lock and batch requests, which bypass client
 
-	long atomic.Int64 // waits and streams in flight
-	refs atomic.Int64 // requests and background cleanups
-	used bool         // since the last sweep; guarded by callerTable.mu
+	tenant string
+	long   int          // waits and streams in flight; guarded by longPool.mu
+	refs   atomic.Int64 // requests and background cleanups
+	used   bool         // since the last sweep; guarded by callerTable.mu
 }
 
 // callerKey distinguishes callers that share a login.
 type callerKey struct {
-	from netip.Addr
+	from   netip.Addr
+	tenant string
 	// renewsOrReleases is set for renewals and releases, which use a separate caller. Behind a proxy
 	// many programs share an address, and one program's polling must not cause another to lose its
 	// lock.
@@ -63,14 +66,40 @@ func (c *call) connect() (*caller, error) {
 		return nil, c.unauthorized("authentication required: %s", loginAdvice)
 	case err == errWrongLogin:
 		return nil, c.unauthorized("authentication failed for user %q", c.login.User)
+	case err == errTooManyLogins:
+		return nil, c.overloaded(err)
 	case err != nil:
 		return nil, err
 	}
-	x, err := p.callerOf(conn, callerKey{a.from, c.route.renewsOrReleases()})
+	c.from = a.from
+	c.tenant = c.presumedTenant(conn)
+	x, err := p.callerOf(conn, c.callerKey())
 	if err != nil {
 		p.release(conn)
 	}
 	return x, err
+}
+
+func (c *call) callerKey() callerKey { return callerKey{c.from, c.tenant, c.route.renewsOrReleases()} }
+
+// shareOf returns the key of the caller that a new address uses.
+func (p *callers) shareOf(key callerKey) callerKey {
+	p.callersMu.Lock()
+	defer p.callersMu.Unlock()
+	if !p.callers.Admits(key.tenant, 1) {
+		key.from = netip.Addr{}
+	}
+	if p.callers.Total() >= 4*maxCallers { // a login may have any number of namespaces
+		return callerKey{renewsOrReleases: key.renewsOrReleases}
+	}
+	key.tenant = strings.Clone(key.tenant)
+	return key
+}
+
+func (p *callers) countCaller(x *caller, n int) {
+	p.callersMu.Lock()
+	defer p.callersMu.Unlock()
+	p.callers.Add(x.tenant, n)
 }
 
 // callerOf returns a caller on a connection, creating the caller if necessary.
@@ -82,8 +111,8 @@ func (p *callers) callerOf(conn *loginConn, key callerKey) (*caller, error) {
 		return nil, errStopping
 	}
 	x := t.all[key]
-	if x == nil && p.count.Load() >= maxCallers {
-		key.from = netip.Addr{}
+	if x == nil {
+		key = p.shareOf(key)
 		x = t.all[key]
 	}
 	if x == nil {
@@ -95,9 +124,9 @@ func (p *callers) callerOf(conn *loginConn, key callerKey) (*caller, error) {
 			t.all = make(map[callerKey]*caller)
 			t.sweep = time.AfterFunc(p.g.cfg.KeepCaller, func() { p.sweepCallers(t) })
 		}
-		x = &caller{loginConn: conn, client: cl}
+		x = &caller{loginConn: conn, client: cl, tenant: key.tenant}
 		t.all[key] = x
-		p.count.Add(1)
+		p.countCaller(x, 1)
 	}
 	x.used = true
 	x.refs.Add(1)
@@ -173,5 +202,5 @@ func (p *callers) closeCallers(t *callerTable) {
 func (p *callers) closeCaller(x *caller) {
 	_ = x.client.Close() // the client has no session
 	x.inbox.close()
-	p.count.Add(-1)
+	p.countCaller(x, -1)
 }

@@ -97,18 +97,25 @@ func TestCallersAreKeyedByLoginAddressAndPurpose(t *testing.T) {
 
 func TestCallersAreBoundedAndSwept(t *testing.T) {
 	t.Parallel()
-	r := newTenantRig(t, Config{KeepCaller: time.Millisecond})
+	r := newTenantRig(t, Config{KeepCaller: time.Millisecond, ReadAccess: ownNamespace})
 	p := &r.g.callers
 	busy := r.call("a", "192.0.2.1", "GET /locks").x
 	p.done(r.call("a", "192.0.2.2", "GET /locks").x)
-	testenv.Eventually(t, "the idle caller to be closed", func() bool { return p.count.Load() == 1 })
-	p.count.Add(maxCallers)
+	testenv.Eventually(t, "the idle caller to be closed", func() bool {
+		p.callersMu.Lock()
+		defer p.callersMu.Unlock()
+		return p.callers.Total() == 1
+	})
+	p.countCaller(busy, maxCallers)
 	if r.call("a", "192.0.2.1", "GET /locks").x != busy {
 		t.Error("a caller in use was replaced")
 	}
 	further := r.call("a", "192.0.2.3", "GET /locks").x
 	if further == busy || r.call("a", "192.0.2.4", "GET /locks").x != further || r.call("a", "192.0.2.4", "PUT /locks/x").x == further {
 		t.Error("addresses beyond the limit must share one caller, and another one for renewals")
+	}
+	if r.call("b", "192.0.2.3", "GET /locks").x == r.call("b", "192.0.2.4", "GET /locks").x {
+		t.Error("two addresses of a tenant within its share have one caller, want one each")
 	}
 }
 
@@ -171,7 +178,7 @@ func TestCallerCannotUseAllLongRequests(t *testing.T) {
 	for i := range 20 {
 		admitted(fmt.Sprint("u", i))
 	}
-	if n := r.g.long.Load(); n != limit+limit/8 {
+	if n := r.g.long.usage.Total(); n != limit+limit/8 {
 		t.Errorf("%d long requests in total", n)
 	}
 }

@@ -2,8 +2,10 @@ package gateway
 
 import (
 	"cmp"
+	"container/list"
 	"context"
 	"net/http"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -67,9 +69,15 @@ type Config struct {
 	// Origins lists the web origins (https://host:port) that may use the API, in addition to the
 	// node's own.
 	Origins []string
-	// MaxLong limits the number of waiting and streaming requests. The default is 4,096. Callers
-	// with few such requests may exceed the limit by up to one eighth.
+	// MaxLong limits the number of waiting and streaming requests. The default is 4,096. Tenants
+	// within their share, and callers with few such requests, may exceed the limit by one eighth.
 	MaxLong int
+	// AdmitConnection assigns a request's connection to a tenant. It returns false if the tenant
+	// exceeds its share of the connections. May be nil.
+	AdmitConnection func(r *http.Request, tenant string) bool
+	// Overloaded receives the namespace, or "" if there is none, of each request that a full pool
+	// rejects. May be nil.
+	Overloaded func(namespace string)
 	// KeepCaller is the idle timeout of a caller's NATS connection. The default is one minute.
 	KeepCaller time.Duration
 	// Timeout limits one request to the cluster, including retries. Zero selects the client's
@@ -97,9 +105,12 @@ type Gateway struct {
 	callers callers
 	tokens  atomic.Pointer[Tokens]
 	bearers bearers
-	long    atomic.Int64 // waits and streams in flight
-	drivers sync.Pool    // of *driver
-	waits   sync.Pool    // of *waitContext
+	reloads atomic.Uint64 // of the users
+	long    longPool
+	memory  budget    // bytes of large bodies
+	turns   budget    // concurrent decodings and encodings of large bodies
+	drivers sync.Pool // of *driver
+	waits   sync.Pool // of *waitContext
 
 	certificates certificateCalls
 	clusterValue atomic.Pointer[[1]string] // of clusterHeader, shared by all responses
@@ -134,6 +145,11 @@ func New(cfg Config) *Gateway {
 	g.ctx, g.cancel = context.WithCancelCause(context.Background())
 	g.drain, g.endDrain = context.WithCancelCause(g.failFast(context.Background()))
 	g.servers = &httpServers{calls: make(map[*http.Server]map[*call]struct{})}
+	g.long.usage.Capacity = cfg.MaxLong
+	g.long.calls = make(map[string]*list.List)
+	g.memory.usage.Capacity = maxBodyBytes
+	g.memory.ceiling = 4 * maxBodyBytes
+	g.turns.usage.Capacity = max(1, runtime.GOMAXPROCS(0)/2)
 	g.callers.init(g)
 	return g
 }

@@ -47,6 +47,7 @@ type driverState struct {
 
 	result    hold.Result
 	responded bool
+	canceled  bool // the leader has confirmed that the request left the queue
 }
 
 // maxKeptBody is the largest encoding buffer that an idle driver keeps.
@@ -54,6 +55,7 @@ const maxKeptBody = 1024
 
 // newDriver returns a driver for c. Call close after use.
 func (c *call) newDriver() (_ *driver, err error) {
+	c.endTurn()
 	d, _ := c.g.drivers.Get().(*driver)
 	if d == nil {
 		d = &driver{
@@ -95,8 +97,15 @@ func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 	if c.wait != nil {
 		conn = c.r.Context()
 	}
+	displaced := false
 	for !d.responded {
-		if cause := d.step(ctx, conn); cause != nil {
+		d.countWait()
+		cause := d.step(ctx, conn)
+		if cause == errDisplaced && d.finishGrant() {
+			continue
+		}
+		if cause != nil {
+			displaced = cause == errDisplaced
 			stopping := c.g.ctx.Err() != nil || cause == errStopping
 			retryExpected := stopping || cause == ErrStaleCertificate
 			d.request.Abort(errorOf(cause), !retryExpected)
@@ -113,6 +122,9 @@ func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 		}
 	} else if err == nil {
 		err = asError(d.result.Err)
+		if displaced && key != nil && d.confirmCancel() {
+			err = errDisplaced
+		}
 	}
 	if d.request.Done() {
 		d.close()
@@ -124,6 +136,43 @@ func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 		}
 	})
 	return err
+}
+
+// countWait counts the request among the waits once it is in the queue, or is waiting for a leader.
+func (d *driver) countWait() {
+	c := d.c
+	switch {
+	case c.wait == nil, d.request.Granted():
+	case d.watched && c.tenant == unverified:
+		c.verifyTenant()
+		c.countLong()
+	case c.counted:
+	case c.x.displaced.Load() && d.watched:
+		c.cancel(errDisplaced)
+	case d.watched, d.Now() > cmp.Or(c.g.cfg.Timeout, commandTimeout):
+		c.countLong()
+	}
+}
+
+// finishGrant reports whether a displaced request has been granted, and if so performs its next step.
+func (d *driver) finishGrant() bool {
+	for len(d.inputs) > 0 && !d.responded {
+		d.receive(<-d.inputs)
+	}
+	if d.responded {
+		return true
+	}
+	return d.request.Granted() && d.step(d.c.g.ctx, d.c.r.Context()) == nil
+}
+
+// confirmCancel reports whether a request with a key has left the queue without a grant. Otherwise
+// its outcome is unknown, and a retry recovers the grant or the place.
+func (d *driver) confirmCancel() bool {
+	ctx, cancel := context.WithTimeout(d.c.g.ctx, time.Second)
+	defer cancel()
+	for !d.request.Done() && d.step(ctx, context.Background()) == nil {
+	}
+	return d.canceled
 }
 
 // step feeds the request one input or timeout. If ctx or conn is canceled first, step returns the
@@ -170,6 +219,9 @@ func (d *driver) receive(in input) {
 		d.c.relay.RecordAdmission()
 	} else if retry.ClassOfResponse(in.err) == retry.Throttled {
 		d.c.relay.Prioritize()
+	}
+	if r, ok := reply.(*coorddv1.LockCancelReply); ok && in.err == nil {
+		d.canceled = r.GetState() == coorddv1.LockCancelReply_CANCELLED
 	}
 	d.request.Receive(in.attempt, in.err)
 }

@@ -15,7 +15,7 @@ const (
 	formatSnowflake = "snowflake"
 	formatUUID7     = "uuid7"
 
-	maxPools = 16 // worker pools per login connection
+	maxPools = 16 // worker pools per login connection and namespace
 )
 
 // idsResponse is the response to POST /ids.
@@ -83,8 +83,9 @@ func generateIDs(c *call) error {
 
 // snowflakeSources holds the snowflake generators that a login has used.
 type snowflakeSources struct {
-	mu    sync.Mutex
-	pools map[string]*client.Snowflake // by namespace and name
+	mu     sync.Mutex
+	pools  map[string]*client.Snowflake // by namespace and name
+	counts map[string]int               // by namespace
 
 	clients []*client.Client
 }
@@ -121,7 +122,8 @@ func (c *call) source(pool string) (*client.Snowflake, error) {
 	if s := f.pools[key]; s != nil {
 		return s, nil
 	}
-	if len(f.pools) >= maxPools {
+	if f.counts[c.ns] >= maxPools || len(f.pools) >= maxPools*maxPools && f.counts[c.ns] > 0 {
+		c.g.overloaded(c.tenant)
 		return nil, reject(coorddv1.CodeBusy, "too many worker pools in use (limit %d): retry in a minute", maxPools)
 	}
 	cl, err := c.g.newClient(c.x.nc, client.WithNamespace(c.ns), client.WithOwner("HTTP "+c.login.User))
@@ -135,8 +137,10 @@ func (c *call) source(pool string) (*client.Snowflake, error) {
 	}
 	if f.pools == nil {
 		f.pools = make(map[string]*client.Snowflake)
+		f.counts = make(map[string]int)
 	}
 	f.pools[key] = s
+	f.counts[c.ns]++
 	f.clients = append(f.clients, cl)
 	return s, nil
 }

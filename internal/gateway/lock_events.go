@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
@@ -125,8 +126,14 @@ func allEvents(c *call) error {
 			m.AfterIndex = after.index
 			m.AfterOrdinal = uint32(min(after.number, math.MaxUint32))
 		}
+		c.retainBytes(0)
+		if err := c.reserve(ctx, batchReserve, maxBodyWait); err != nil {
+			return got, err
+		}
 		var r coorddv1.LockChangesReply
-		if err := c.operator().Ask(ctx, verb.LockChanges.Name, "", m, &r); err != nil {
+		err = c.operator().Ask(ctx, verb.LockChanges.Name, "", m, &r)
+		c.retainBytes(bodyCopies * proto.Size(&r)) // until the events are sent
+		if err != nil {
 			return got, err
 		}
 		got.gap = after != nil && !r.GetComplete()

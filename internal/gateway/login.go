@@ -158,6 +158,7 @@ func (g *Gateway) SetTokens(t *Tokens) {
 
 // ExpireRejections expires the cached login rejections, so that changed users can log in at once.
 func (g *Gateway) ExpireRejections() {
+	g.reloads.Add(1)
 	g.callers.mu.Lock()
 	defer g.callers.mu.Unlock()
 	g.callers.failures.expireRejections()

@@ -18,6 +18,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/fair"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -25,7 +26,7 @@ const (
 	// connectTimeout is long, because the server verifies passwords sequentially.
 	connectTimeout = 10 * time.Second
 	// maxLogins limits the number of NATS connections. At the limit, the least recently used idle
-	// connection is closed. The same number of additional connections is reserved for lock holders.
+	// connection of a tenant above its share is closed. Logins in use may reach twice the limit.
 	maxLogins = 256
 	// rejectionTTL is how long a login rejection from NATS is cached.
 	rejectionTTL = 5 * time.Second
@@ -50,11 +51,16 @@ type loginConn struct {
 	closed context.Context // canceled with a cause when nc is permanently closed
 	cancel context.CancelCauseFunc
 
-	onClose cancelGroup // long requests, which end with closed
-	denials denials
+	onClose   cancelGroup // long requests, which end with closed
+	denials   denials
+	tenants   loginTenants
+	charged   atomic.Bool // tenant is final
+	displaced atomic.Bool // by the login of another tenant
 
 	// Guarded by callers.mu.
-	users int
+	users  int
+	tenant string
+	number uint64 // in the order of opening
 	// from holds the addresses that have used this login. The login limit does not apply to this
 	// login at these addresses.
 	from        map[netip.Addr]struct{}
@@ -71,12 +77,16 @@ type loginConn struct {
 // callers caches one connection per login, so that NATS verifies a password hash once instead of on
 // every request.
 type callers struct {
-	g     *Gateway
-	salt  []byte       // for login keys, so that no key derives from a password alone
-	count atomic.Int64 // callers of all logins
+	g    *Gateway
+	salt []byte // for login keys, so that no key derives from a password alone
+
+	callersMu sync.Mutex
+	callers   fair.Pool // of all logins
 
 	mu        sync.Mutex
 	all       map[loginKey]*loginConn
+	logins    fair.Pool // counts all
+	opened    uint64
 	idle      *list.List // least recently used first
 	sweep     *time.Timer
 	closed    bool
@@ -87,6 +97,8 @@ type callers struct {
 
 func (p *callers) init(g *Gateway) {
 	p.g = g
+	p.callers.Capacity = maxCallers
+	p.logins.Capacity = maxLogins
 	p.salt = make([]byte, sha256.Size)
 	_, _ = crand.Read(p.salt) // crypto/rand.Read never fails
 	p.all = make(map[loginKey]*loginConn)
@@ -194,6 +206,9 @@ func (p *callers) admitLocked(a *attempt) (x *loginConn, remember bool, err erro
 			namespaces: make(map[string]struct{}),
 		}
 		p.all[a.key] = x
+		p.logins.Add(unverified, 1)
+		p.opened++
+		x.number = p.opened
 		p.pending[a.from] = append(p.pending[a.from], x)
 		go p.connect(x, a.login, a.from) // bounded by connectTimeout
 	}
@@ -224,15 +239,6 @@ func (p *callers) lockForAttempt(ctx context.Context, a *attempt) error {
 			return context.Cause(ctx)
 		}
 	}
-}
-
-// makeRoomLocked closes idle connections to make room for a new one, and reports whether it
-// succeeded.
-func (p *callers) makeRoomLocked(forHolder bool) bool {
-	for len(p.all) >= maxLogins && p.idle.Len() > 0 {
-		p.forgetLocked(p.idle.Front().Value.(*loginConn))
-	}
-	return len(p.all) < maxLogins || forHolder && len(p.all) < 2*maxLogins
 }
 
 func (x *loginConn) verifiedFrom(from netip.Addr) bool {
@@ -345,9 +351,10 @@ func (p *callers) release(x *loginConn) {
 	defer p.mu.Unlock()
 	x.users--
 	switch {
-	case x.users > 0, p.closed:
+	case x.users > 0:
 	case x.removed:
 		go p.end(x)
+	case p.closed:
 	case x.broken():
 		p.forgetLocked(x)
 	default:
@@ -361,6 +368,7 @@ func (p *callers) release(x *loginConn) {
 func (p *callers) forgetLocked(x *loginConn) {
 	if p.all[x.key] == x {
 		delete(p.all, x.key)
+		p.logins.Add(x.tenant, -1)
 	}
 	if x.idleElement != nil {
 		p.idle.Remove(x.idleElement)

@@ -31,6 +31,7 @@ func (c *call) connectHolder(a attempt, rejection error) (*loginConn, error) {
 		return nil, rejection
 	}
 	proof := c.sessionProof()
+	c.endTurn()
 	if proof == nil {
 		return nil, rejection
 	}

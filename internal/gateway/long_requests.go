@@ -30,18 +30,11 @@ func (g *Gateway) newWaitContext() *waitContext {
 
 // beginLong admits a request that waits or streams, and sets its context. The context is canceled
 // when the caller disconnects, the gateway or the HTTP server stops, or the login is revoked. If
-// beginLong succeeds, call endLong afterwards.
+// beginLong succeeds, call endLong afterwards. A lock request counts against the limit only once it
+// waits, so a free lock is always available.
 func (c *call) beginLong() error {
 	g, x := c.g, c.x
-	total := g.long.Add(1)
-	own := x.long.Add(1)
-	limit := int64(g.cfg.MaxLong)
-	// A single caller can exhaust the limit, so extra capacity is reserved for callers with few
-	// long requests.
-	if total > limit && (total > limit+limit/8 || own > max(1, limit/64)) {
-		c.uncountLong()
-		return reject(coorddv1.CodeBusy, "too many waiting or streaming requests on this node (limit %d)", limit)
-	}
+	c.shrinkParams()
 	if c.route.verb == verb.LockTake {
 		c.wait = g.newWaitContext()
 		c.ctx = c.wait.ctx
@@ -58,10 +51,25 @@ func (c *call) beginLong() error {
 	if c.login.Certificate {
 		g.certificates.add(c)
 	}
+	if c.wait != nil {
+		return nil
+	}
+	c.endTurn()
+	if x.displaced.Load() || !c.countLong() {
+		c.cancel(errDisplaced)
+		c.endLong()
+		return errDisplaced
+	}
 	return nil
 }
 
 func (c *call) endLong() {
+	if c.counted {
+		c.g.long.leave(c)
+	}
+	if c.ctx.Err() != nil && context.Cause(c.ctx) == errDisplaced {
+		c.g.overloaded(c.tenant)
+	}
 	if c.login.Role != User {
 		c.g.bearers.remove(c)
 	}
@@ -77,12 +85,6 @@ func (c *call) endLong() {
 	} else {
 		c.cancel(nil)
 	}
-	c.uncountLong()
-}
-
-func (c *call) uncountLong() {
-	c.g.long.Add(-1)
-	c.x.long.Add(-1)
 }
 
 // cancelGroup cancels its requests when one context ends. Unlike a context.AfterFunc for each

@@ -150,6 +150,8 @@ func (c *call) respondNamespaces(list namespaceList, names []string, totals []*c
 	if err != nil {
 		return err
 	}
+	c.endTurn()
+	c.retainBytes(len(body))
 	c.wrote = true
 	writeJSON(c.w, http.StatusOK, body)
 	return nil

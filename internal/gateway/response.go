@@ -15,6 +15,9 @@ import (
 
 // respondMessage writes a protobuf message as a JSON response.
 func (c *call) respondMessage(m proto.Message) error {
+	if err := c.admitResponse(proto.Size(m)); err != nil {
+		return err
+	}
 	body, err := document.From(m)
 	if err != nil {
 		return err
@@ -30,6 +33,8 @@ func (c *call) respondEncoded(body []byte, m proto.Message) error {
 		id, _ := c.g.cfg.Cluster()
 		body = withCluster(body, id)
 	}
+	c.endTurn()
+	c.retainBytes(len(body))
 	c.wrote = true
 	writeJSON(c.w, http.StatusOK, body)
 	return nil

@@ -30,6 +30,8 @@ var (
 // streamParams are the parameters of streams that have no request message.
 var streamParams = map[string]kind{clusterParam: {}}
 
+const memberEventsPath = "/members/events"
+
 // routes lists all routes.
 var routes []*route
 
@@ -159,7 +161,7 @@ var compositeRoutes = map[*verb.Spec][]*route{
 			in:      new(coorddv1.StatusRequest), paramFields: noParams, out: new(coorddv1.NodeStatus)},
 	},
 	verb.MemberAdd: {
-		{method: get, path: "/members/events", serve: memberEvents,
+		{method: get, path: memberEventsPath, serve: memberEvents,
 			summary: "Stream changes of leader, membership and readiness.",
 			long:    true, mediaType: "text/event-stream", extra: streamParams},
 	},

@@ -108,6 +108,8 @@ func (c *call) stream(source feed) (err error) {
 		switch {
 		case err == nil:
 			f.send(&got)
+			got.events = nil
+			c.retainBytes(0)
 		case c.ctx.Err() != nil: // f.wait below ends the stream
 		case !transient(err):
 			return f.end(err)
@@ -184,6 +186,12 @@ func (f *streamSender) advance(ctx context.Context) (got update, err error) {
 		return got, reject(coorddv1.CodeNotLeader, "another cluster's leader responded")
 	} else if err != nil {
 		return got, err
+	}
+	if f.c.tenant == unverified {
+		f.c.verifyTenant()
+		if !f.c.countLong() {
+			return got, errDisplaced
+		}
 	}
 	if f.follower != nil && f.follower.recordRead(own, &got) {
 		got.poll = readSpacing

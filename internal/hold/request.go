@@ -238,6 +238,9 @@ func (r *Request) Abort(cause *coorddv1.Error, dequeue bool) {
 	}
 }
 
+// Granted reports whether the request knows that it holds the lock.
+func (r *Request) Granted() bool { return r.fence != 0 }
+
 // Undelivered reports that the response did not reach the caller. A caller without a key cannot
 // recover the grant, so the request releases the lock.
 func (r *Request) Undelivered() {

@@ -1,6 +1,7 @@
 package natsserver
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
@@ -8,6 +9,7 @@ import (
 	"encoding/base64"
 	"maps"
 	"runtime"
+	"strings"
 	"sync"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -33,6 +35,7 @@ type logins struct {
 	trust     func() *certlogin.Trust // nil without TLS
 	deadlines *sync.Map               // certificate expiry by connection ID
 	log       *logBridge
+	shares    *clientShares
 
 	mu         sync.RWMutex
 	users      map[string]login            // by name or public NKey
@@ -53,6 +56,7 @@ type login struct {
 	inProcessOnly bool
 	certificate   bool   // network clients log in with a certificate
 	nkey          string // public key
+	tenant        string // the user's namespaces
 }
 
 func newLogins() *logins {
@@ -61,6 +65,7 @@ func newLogins() *logins {
 	return &logins{
 		key:       key,
 		deadlines: new(sync.Map),
+		shares:    newClientShares(0),
 		accepted:  make(map[string]passwordDigest),
 		rejected:  make(map[passwordDigest]struct{}),
 		slot:      newSlots(runtime.GOMAXPROCS(0) / 2),
@@ -83,6 +88,10 @@ func (l *logins) set(opts *server.Options, a *Access) {
 			userByName[name] = u.Name
 			users[u.Name] = login{User: users[u.Name].User, certificate: true}
 		}
+		id := cmp.Or(u.NKey, u.Name)
+		own := users[id]
+		own.tenant = strings.Join(u.Reads.Namespaces, ",")
+		users[id] = own
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -122,6 +131,10 @@ func (l *logins) Check(c server.ClientAuthentication) bool {
 		return false
 	}
 	c.RegisterUser(&u.User)
+	if inProcess {
+		u.tenant = inProcessTenant
+	}
+	l.shares.add(c.GetID(), u.tenant)
 	return true
 }
 

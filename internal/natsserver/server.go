@@ -87,6 +87,9 @@ type Config struct {
 	// client and "route" for a route.
 	HandshakeFailed func(kind string)
 
+	// Overloaded, if not nil, receives the namespace of a client that is closed because of MaxClients.
+	Overloaded func(namespace string)
+
 	Access *Access // nil disables authentication
 	// Trust returns the current CAs of client certificates. Certificate users require Trust, and Trust
 	// requires ClientTLS.
@@ -158,6 +161,10 @@ func Start(cfg Config) (*Server, error) {
 		if err := checkFree("routes", cfg.RouteListen); err != nil {
 			return nil, err
 		}
+	}
+	if cfg.Access != nil && cfg.Access.Operator == nil && cfg.MaxClients > 0 {
+		s.logins.shares = s.shareClients()
+		opts.MaxConn += spareClients(cfg.MaxClients)
 	}
 	srv, err := server.NewServer(opts)
 	if err != nil {

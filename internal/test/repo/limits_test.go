@@ -161,12 +161,14 @@ var limits = []struct {
 		{"Large requests in flight for all namespaces", "internal/service.totalBytesInFlight", bytesOf, "`BUSY`"},
 		{"Extra room for large renewals and releases in flight", "internal/service.upkeepBytesInFlight", bytesOf, "`BUSY`"},
 		{"Administrative requests in flight", "internal/service.adminCalls", number, "`BUSY`"},
-		{"Client connections per embedded NATS server, given enough file descriptors", "internal/daemon.maxClientConns", number, "the connection is rejected"},
+		{"Client connections per embedded NATS server, given enough file descriptors", "internal/daemon.maxClientConns", number, "the largest namespace loses its newest connection; without `users`, the new one is rejected"},
 		{"File descriptors reserved for the node itself (at most half of all)", "internal/daemon.reservedDescriptors", number, ""},
-		{"HTTP connections per node", "internal/daemon.maxHTTPConns", number, "the oldest idle connection is closed"},
-		{"Waiting or streaming HTTP requests per node (at most three quarters of the connections)", "internal/daemon.maxLong", number, "`BUSY`"},
-		{"Concurrent HTTP logins per node, plus as many for lock holders", "internal/gateway.maxLogins", number, "`BUSY`"},
-		{"HTTP callers per node with their own request limit", "internal/gateway.maxCallers", number, "further addresses of a login share one limit"},
+		{"HTTP connections per node", "internal/daemon.maxHTTPConns", number, "the largest namespace loses a connection, an idle one if possible"},
+		{"Waiting or streaming HTTP requests per node (at most three quarters of the connections)", "internal/daemon.maxLong", number, "`BUSY` for a namespace above its share"},
+		{"Memory per node for HTTP requests and responses above 8 KiB", "internal/gateway.maxBodyBytes", bytesOf, "a namespace above its share waits"},
+		{"Wait for that memory, or for a turn to decode or encode such a body", "internal/gateway.maxBodyWait", times, "`BUSY`"},
+		{"Concurrent HTTP logins per node, plus as many while all are in use", "internal/gateway.maxLogins", number, "the largest namespace loses a login; its waits and streams get `BUSY`"},
+		{"HTTP callers per node with their own request limit", "internal/gateway.maxCallers", number, "further addresses of a login share one limit, if their namespace is above its share"},
 		{"Distinct wrong passwords or tokens per address and minute over HTTP", "internal/gateway.maxFailures", number, "`BUSY`, except for holders and for logins in use at that address"},
 		{"Further wrong passwords from that address, per session", "internal/gateway.maxSessionFailures", number, "`BUSY` for that session"},
 		{"Further wrong passwords from that address, per namespace", "internal/gateway.maxNamespaceFailures", number, "`BUSY` for holders of that namespace whose login the node has not verified"},
@@ -175,7 +177,7 @@ var limits = []struct {
 		{"`Idempotency-Key` header", "internal/gateway.maxKeyBytes", bytesOf, "`BAD_REQUEST`"},
 		{"Retention of a grant for retries with its `Idempotency-Key` (longer while the lock is held)", "internal/hold.Remember", times, "the retry is a new request"},
 		{"Lifetime of an HTTP hold's session after the wait or hold ends", "internal/hold.Linger", times, "the session expires"},
-		{"Snowflake pools per user over HTTP", "internal/gateway.maxPools", number, "`BUSY`"},
+		{"Snowflake pools per user and namespace over HTTP", "internal/gateway.maxPools", number, "`BUSY`"},
 		{"Maximum wait for a member to become a voter", "internal/service.longestChangeWait", times, "`BAD_REQUEST`"},
 		{"Idle time of a snapshot download", "internal/service.saveRetention", times, "`NOT_FOUND`"},
 	}},
@@ -193,7 +195,7 @@ var limits = []struct {
 var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxResumes|minReplyBytes|MaxShown\w+)|` +
 	`internal/service\.(?:max(?:Buckets|Traces|IdleClients|Watched|SnapshotReaders)|min(?:CachedShards|Overdraft)|longest(?:Trace|Header|Pause))|` +
 	`internal/service/handler\.(?:max(?:Explained|ListedOwners|ShownBytes|ShownNames)|minRetention|(?:longest|shortest)Window)|` +
-	`internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/retry\.maxSteps|internal/gateway\.max(?:FailingAddresses|Segments|KeptBody)|` +
+	`internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/retry\.maxSteps|internal/gateway\.max(?:FailingAddresses|Segments|KeptBody|Verified)|` +
 	`internal/datadir\.(?:longest|shortest)DomainPeriod|internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:longest|shortest)Window|internal/cli\.longestPreview|` +
 	`pkg/client\.(?:max(?:NameBytes|ReasonBytes|Buffered|Window|Flights|UnbatchedFlights|Deferred|Dials|Overdue)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
 
