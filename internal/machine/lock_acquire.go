@@ -231,6 +231,9 @@ func (m *Machine) acquireKeys(s *session, t *ticket, a *Acquire, keys []string) 
 	q.Now = m.now
 	q.Try = a.Wait == 0 || toWait != nil // a full queue must not block free locks
 	q.Until = until
+	if len(q.Holding) > 0 && m.version >= FinishedVersion {
+		q.SearchBudget = m.entryWork.searchBudget(s.id)
+	}
 	o := m.locks.Acquire(q)
 	if o.State == locks.Refused && toWait != nil {
 		return m.overQuota(s.namespace, toWait), false

@@ -26,6 +26,19 @@ type Entry struct {
 	Data        []byte
 	// Audience affects only the replies, never the state. If it is nil, all replies are complete.
 	Audience Audience
+	Meter    Meter // optional
+}
+
+// Meter lets the caller time commands, because the machine has no clock.
+type Meter interface {
+	// Mark is called before the first command of an entry, and after each command.
+	Mark()
+}
+
+func (e *Entry) mark() {
+	if e.Meter != nil {
+		e.Meter.Mark()
+	}
 }
 
 // Audience represents the recipients of an entry's replies on this member.
@@ -113,7 +126,8 @@ type Machine struct {
 
 	groupOfSession map[uint64]string // key of the shard group in which a session has an entry
 
-	audience Audience // of the entry being applied
+	audience  Audience // of the entry being applied
+	entryWork entryWork
 
 	// Effects of the entry being applied. All slices except events and deadlocks are reused for
 	// the next entry.
@@ -208,6 +222,7 @@ func (m *Machine) Apply(e Entry) Result {
 	m.lastTimeline = nil
 	m.lastTimelineKey = ""
 	m.audience = e.Audience
+	m.entryWork = entryWork{}
 	m.index = e.Index
 	m.version = max(m.version, version)
 	m.now = max(m.now, e.Time)
@@ -224,8 +239,10 @@ func (m *Machine) Apply(e Entry) Result {
 	var replies []Reply
 	if len(cs) > 0 {
 		replies = make([]Reply, len(cs))
+		e.mark()
 		for i := range cs {
 			replies[i] = m.execute(&cs[i], hashes[i])
+			e.mark()
 		}
 	}
 	return Result{Replies: replies, Events: m.events, Changes: orNil(m.changes), Deadlocks: m.deadlocks,

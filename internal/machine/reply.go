@@ -155,6 +155,7 @@ type SessionReply struct {
 	Waits      []Wait
 	EventSeq   uint64
 	Unlisted   bool `json:",omitzero"` // keepalive: the Audience does not need Holds and Waits
+	Repeated   bool `json:",omitzero"` // keepalive: only an earlier reply of the entry has Holds and Waits
 }
 
 // TakeReply holds the lock.take reply fields that distinguish the original request from a retry.

@@ -276,11 +276,18 @@ func (m *Machine) keepalive(c *Command, _ uint64) Reply {
 		return m.deadlineExceeded()
 	}
 	m.renew(s)
-	if m.audience == nil || m.audience.NeedsList(s.id, s.settledHolds(c.EventsSeen)) {
+	if m.audience == nil {
 		return m.sessionReply(s)
 	}
+	needed := m.audience.NeedsList(s.id, s.settledHolds(c.EventsSeen))
+	if needed && m.entryWork.mayList(s.id) {
+		r := m.sessionReply(s)
+		m.entryWork.addList(r.Session)
+		return r
+	}
 	r := m.clockOf(s)
-	r.Unlisted = true
+	r.Unlisted = !needed
+	r.Repeated = needed
 	return Reply{Index: m.index, Session: r}
 }
 

@@ -8,6 +8,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/document"
 	"github.com/coordd/coordd/internal/fenceset"
+	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/internal/verb"
@@ -88,9 +89,42 @@ func (r *leadership) handle(v *verb.Spec) receiver {
 	}
 }
 
+// shedUndecoded returns the function with which a verb's intake rejects a message.
+func (r *leadership) shedUndecoded(v *verb.Spec) func(*nats.Msg) {
+	return func(msg *nats.Msg) {
+		x, ok := r.s.clients.acquire(msg.Reply)
+		if !ok {
+			r.rejectOverLimit(v, msg, x)
+			return
+		}
+		c := r.s.newCall(v, msg)
+		c.client = x
+		c.Namespace = r.s.namespaceOf(msg)
+		r.shed(c, r.s.backlogMessage(c))
+	}
+}
+
+// shedCalls rejects calls that have waited too long at a gate. It does not block.
+func (r *leadership) shedCalls(calls []*call) {
+	for _, c := range calls {
+		r.s.sm.namespaces.Overloaded(c.Namespace)
+		// A lease from a later term does not prove that no other leader has executed the request.
+		if policy.Reject(raft.ErrBusy, r.s.node.Lease()) != policy.Busy || r.ctx.Err() != nil {
+			r.s.responder.drop(c)
+			continue
+		}
+		c.failed = handler.Errorf(coorddv1.CodeBusy, "%s", r.s.backlogMessage(c))
+		r.s.responder.finish(c)
+	}
+}
+
+func (s *Service) backlogMessage(c *call) string {
+	return "namespace " + c.Namespace + " sends more requests than node " + s.cfg.Name + " can serve; retry later"
+}
+
 // rejectOverLimit rejects a request from a client that is over its limit, without decoding it.
 func (r *leadership) rejectOverLimit(v *verb.Spec, msg *nats.Msg, x *clientLimit) {
-	if r.s.shouldReportLimit(x) {
+	if r.s.shouldReportLimit(x, msg) {
 		c := r.s.newCall(v, msg)
 		c.client = x
 		r.rejectBusy(c, clientLimitMessage)
@@ -98,12 +132,13 @@ func (r *leadership) rejectOverLimit(v *verb.Spec, msg *nats.Msg, x *clientLimit
 }
 
 // shouldReportLimit counts a rejected request and reports whether to send the client an error.
-func (s *Service) shouldReportLimit(x *clientLimit) bool {
+func (s *Service) shouldReportLimit(x *clientLimit, msg *nats.Msg) bool {
 	if !s.clients.recordRejection(x, time.Now()) {
 		x.release()
 		return false
 	}
 	s.cfg.Observer.QuotaRefused(verb.QuotaClient)
+	s.sm.namespaces.Overloaded(s.namespaceOf(msg))
 	return true
 }
 
@@ -141,47 +176,14 @@ func (s *Service) parseRequest(
 	return bad
 }
 
-// handleStale returns the handler for a stale read, which any node serves from its applied state.
-func (s *Service) handleStale(v *verb.Spec) nats.MsgHandler {
-	return func(msg *nats.Msg) {
-		x, ok := s.clients.acquire(msg.Reply)
-		if !ok && !s.shouldReportLimit(x) {
-			return
-		}
-		c := s.newCall(v, msg)
-		c.client = x
-		if !ok {
-			s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy, "%s", clientLimitMessage))
-			return
-		}
-		if bad := s.parseRequest(c, msg, parseSubject); bad != nil {
-			s.responder.reject(c, bad)
-			return
-		}
-		if c.MinIndex() != 0 {
-			s.responder.reject(c,
-				handler.BadRequest("min_index is not supported for stale reads; use any.lock.get or any.lock.list"))
-			return
-		}
-		if busy := s.checkRate(c); busy != nil {
-			s.responder.reject(c, busy)
-			return
-		}
-		c.Age = s.staleReadAge()
-		if !s.node.Inspect(func(uint64) { s.executeRead(c) }) {
-			s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy,
-				"node %s has too many reads in flight or is shutting down", s.cfg.Name))
-		}
-	}
-}
-
 // executeRead runs a read on the applier goroutine. Small reads are served from the live tables;
 // large ones get a view of the state and run later.
 func (s *Service) executeRead(c *call) {
+	began := time.Now()
 	v := s.sm.machine.Live()
 	c.Index = v.Index()
 	c.Now = s.now(v.Now())
-	if c.atAnyNode() && s.leadership.Load() == nil {
+	if c.Verb.Scope == verb.AnyNode && s.leadership.Load() == nil {
 		// A follower's cluster time advances only when it applies an entry. Add the time elapsed
 		// since then so that session ages are current.
 		c.Now = v.Now() + int64(max(c.arrived.Sub(s.sm.appliedAt), 0))
@@ -193,8 +195,8 @@ func (s *Service) executeRead(c *call) {
 	if c.Verb == verb.NamespaceTotals || c.Verb == verb.StaleNamespaceTotals {
 		c.Totals = v.Totals(c.Namespace)
 	}
-	if c.Scans() || c.IsBatch() {
-		c.View, c.History = s.sm.readView()
+	if c.class == handler.Scan || c.IsBatch() {
+		s.setView(c, s.sm.machine.View())
 	} else {
 		c.Response, c.failed = c.Read(s.handlerNode(), v)
 		// lock.once is the only read that returns QUOTA, and it does so only when a job is about to
@@ -204,17 +206,26 @@ func (s *Service) executeRead(c *call) {
 			s.sm.namespaces.QuotaExceeded(c.Namespace)
 		}
 	}
-	s.responder.read(c)
+	c.cost.Measured += time.Since(began)
+	s.responder.finish(c)
+}
+
+// setView gives a call a view of the current state, on the applier goroutine.
+func (s *Service) setView(c *call, view machine.Reader) {
+	c.View = view
+	if c.class == handler.Scan {
+		c.History = s.sm.history.Of(c.Namespace)
+	}
 }
 
 // admit queues a decoded call or rejects it.
 func (r *leadership) admit(c *call) {
 	s := r.s
 	s.auditRequested(c)
-	inFlight := s.responder.inFlight(c)
-	c.counted = inFlight.Add(1) <= int64(s.cfg.Limits.Outstanding)
+	c.classify()
+	c.counted = s.responder.inFlight(c).acquire(c.tenant(), 1)
 	if !c.counted {
-		inFlight.Add(-1)
+		s.sm.namespaces.Overloaded(c.Namespace)
 		r.rejectBusy(c, "leader "+s.cfg.Name+" has too many requests in flight")
 		return
 	}
@@ -233,16 +244,25 @@ func (r *leadership) admit(c *call) {
 	case c.IsBatch() && !c.NeedsView():
 		s.responder.finish(c) // all commands in the batch were rejected
 	default:
-		done := func(_ uint64, err error) {
-			if err != nil {
-				s.responder.drop(c)
-				return
-			}
-			s.executeRead(c)
+		s.readGate.put(c, r)
+	}
+}
+
+// startRead implements reader.
+func (r *leadership) startRead(c *call) {
+	s := r.s
+	done := func(_ uint64, err error) {
+		if err != nil {
+			s.responder.drop(c)
+			return
 		}
-		if !s.mayUseLease(c) || !s.cfg.LeaseRead(done) {
-			s.node.SubmitRead(done)
-		}
+		s.executeRead(c)
+	}
+	switch {
+	case r.ctx.Err() != nil:
+		s.responder.drop(c)
+	case !s.mayUseLease(c) || !s.cfg.LeaseRead(done):
+		s.node.SubmitRead(done)
 	}
 }
 

@@ -16,7 +16,8 @@ import (
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
-// batcher proposes queued calls as log entries. policy.Batcher decides which calls share an entry.
+// batcher proposes queued calls as log entries. The gates decide when a call may be
+// proposed, and policy.Batcher decides which calls share an entry.
 type batcher struct {
 	r *leadership
 	// number of proposeAll calls since the current proposer started; 0 if there is no proposer
@@ -24,7 +25,9 @@ type batcher struct {
 	scratch   []byte // encoding buffer of the current proposer
 
 	mu     sync.Mutex
+	gates  gates
 	policy policy.Batcher[*call]
+	closed bool
 	timer  *time.Timer
 	armed  time.Duration // when the timer fires
 
@@ -39,23 +42,71 @@ func newBatcher(r *leadership) *batcher {
 // goroutine for each request would cost more than the proposal itself.
 func (b *batcher) put(c *call) bool {
 	urgent := c.Keepalive && b.r.s.isUrgent(c)
+	now := c.arrived.Sub(b.r.s.started)
 	b.mu.Lock()
-	queued := b.policy.Put(c, c.Keepalive)
+	if b.closed {
+		b.mu.Unlock()
+		return false
+	}
+	c.gate = b
+	var overdue []*call
+	if b.gateOf(c).Put(c, now) {
+		b.policy.Put(c, c.Keepalive)
+	} else {
+		_, overdue = b.advanceLocked(c, now)
+	}
 	if urgent {
 		b.policy.Expedite()
 	}
 	b.mu.Unlock()
+	b.r.shedCalls(overdue)
+	b.proposeAll()
+	return true
+}
+
+// gateOf returns the gate of a call. Batches with reads keep their order among the other commands.
+func (b *batcher) gateOf(c *call) *policy.Gate[*call] { return &b.gates[min(c.class, handler.Command)] }
+
+// leave implements gate.
+func (b *batcher) leave(c *call) {
+	b.mu.Lock()
+	b.gateOf(c).Done(c)
+	queued, overdue := b.advanceLocked(c, time.Since(b.r.s.started))
+	b.mu.Unlock()
+	b.r.shedCalls(overdue)
 	if queued {
-		b.proposeAll()
+		notify(b.signal)
 	}
-	return queued
+}
+
+// advanceLocked queues the calls that wait at the same gate as c, and may enter it.
+func (b *batcher) advanceLocked(c *call, now time.Duration) (queued bool, overdue []*call) {
+	entered, overdue := b.gateOf(c).Advance(c.cost.Tenant, now)
+	for _, next := range entered {
+		b.policy.Put(next, next.Keepalive)
+		if next.Keepalive { // has waited long enough
+			b.policy.Expedite()
+		}
+	}
+	for _, late := range overdue {
+		late.gate = nil
+	}
+	return len(entered) > 0, overdue
 }
 
 // close stops the batcher and returns the calls that were never proposed.
 func (b *batcher) close() []*call {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.policy.Close()
+	b.closed = true
+	var waiting []*call
+	for i := range b.gates {
+		waiting = append(waiting, b.gates[i].Drain()...)
+	}
+	for _, c := range waiting {
+		c.gate = nil
+	}
+	return append(b.policy.Close(), waiting...)
 }
 
 // run proposes deferred calls until leadership ends.
@@ -201,23 +252,21 @@ func (b *batcher) done(calls []*call, res node.Result, err error) {
 		}
 		return
 	}
-	reads := false
+	var view machine.Reader
 	for _, c := range calls {
+		n := len(c.Commands)
 		c.Index = res.Index
-		c.Replies = replies[:len(c.Commands):len(c.Commands)]
-		replies = replies[len(c.Commands):]
-		reads = reads || c.NeedsView()
-	}
-	if reads {
-		v, past := s.sm.readView()
-		now := s.now(v.Now())
-		for _, c := range calls {
-			if c.IsBatch() || c.NeedsView() {
-				c.View = v
-				c.History = past
-				c.Now = now
-			}
+		c.Replies = replies[:n:n]
+		replies = replies[n:]
+		c.cost.Measured += s.sm.meter.consume(n)
+		if !c.NeedsView() {
+			continue
 		}
+		if view == nil {
+			view = s.sm.machine.View()
+		}
+		s.setView(c, view)
+		c.Now = s.now(view.Now())
 	}
 	if s.startedFirstJob(calls) { // the caller must find the records enabled
 		s.responder.entry(nil, s.sm.drainEvents())

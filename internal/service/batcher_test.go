@@ -42,7 +42,7 @@ func TestBatcherMergesQueuedCalls(t *testing.T) {
 	if sizes := b.node.entries()[before:]; len(sizes) != 3 || sizes[2] != more {
 		t.Errorf("entries of %v commands", sizes)
 	}
-	testenv.Eventually(t, "nothing outstanding", func() bool { return b.s.responder.outstanding.Load() == 0 })
+	testenv.Eventually(t, "nothing outstanding", func() bool { return b.s.responder.outstanding.total() == 0 })
 }
 
 // The log retains an entry's data, so the data must not be oversized or share a buffer.
@@ -105,7 +105,7 @@ func TestBusyRequiresLeaderLease(t *testing.T) {
 	for range 3 {
 		b.send(inbox, "session.open", `{}`)
 	}
-	testenv.Eventually(t, "a full house", func() bool { return b.s.responder.outstanding.Load() == 3 })
+	testenv.Eventually(t, "a full house", func() bool { return b.s.responder.outstanding.total() == 3 })
 	if o := b.request("session.open", `{}`); o.Code() != "BUSY" || o.Object("error")["retryable"] != true {
 		t.Errorf("%v", o)
 	}
@@ -147,7 +147,7 @@ func TestProposalRejections(t *testing.T) {
 		if tc.code == "" {
 			// Ensures that the previous request was admitted.
 			b.request("session.open", `{"ttl":"0s"}`)
-			testenv.Eventually(t, "silence", func() bool { return b.s.responder.outstanding.Load() == 0 })
+			testenv.Eventually(t, "silence", func() bool { return b.s.responder.outstanding.total() == 0 })
 			b.silent(sub, fmt.Sprintf("after %v, lease %v", tc.err, tc.lease))
 			continue
 		}
@@ -169,7 +169,7 @@ func TestLeaderStopsRespondingWhenDeposed(t *testing.T) {
 	for range 3 {
 		b.send(inbox, "session.open", `{}`)
 	}
-	testenv.Eventually(t, "the calls", func() bool { return b.s.responder.outstanding.Load() == 4 })
+	testenv.Eventually(t, "the calls", func() bool { return b.s.responder.outstanding.total() == 4 })
 	b.queued("session.open")
 	b.node.depose(errors.New("another leads"))
 	testenv.Eventually(t, "the end", func() bool { return b.s.leadership.Load() == nil })
@@ -181,7 +181,7 @@ func TestLeaderStopsRespondingWhenDeposed(t *testing.T) {
 	// All responses have now arrived.
 	check(t, errors.Join(b.s.nc.FlushTimeout(testenv.Timeout), b.Conn.FlushTimeout(testenv.Timeout)))
 	// The entry in flight completes or fails later.
-	if n := b.s.responder.outstanding.Load(); n != 1 {
+	if n := b.s.responder.outstanding.total(); n != 1 {
 		t.Errorf("%d calls are still counted", n)
 	}
 	b.silent(sub, "of a deposed leader")
@@ -248,10 +248,10 @@ func TestCommandsRequireSupportOfAllMembers(t *testing.T) {
 	old, first := b.Inbox()
 	newer, second := b.Inbox()
 	b.send(first, "session.open", `{}`)
-	testenv.Eventually(t, "an entry to be in flight", func() bool { return b.s.responder.outstanding.Load() == 1 && len(b.node.entries()) > 0 })
+	testenv.Eventually(t, "an entry to be in flight", func() bool { return b.s.responder.outstanding.total() == 1 && len(b.node.entries()) > 0 })
 	b.send(first, "lock.acquire.a", `{`+s+`,"seq":1,"ack":1}`)
 	b.send(second, "lock.acquire.b", `{`+s+`,"seq":2,"ack":1,"mode":"SHARED"}`)
-	testenv.Eventually(t, "both to wait", func() bool { return b.s.responder.outstanding.Load() == 3 })
+	testenv.Eventually(t, "both to wait", func() bool { return b.s.responder.outstanding.total() == 3 })
 	b.node.resume()
 	for range 2 {
 		b.Next(old).Coded(t, "")

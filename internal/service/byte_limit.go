@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/fair"
 	"github.com/coordd/coordd/internal/service/handler"
 )
 
@@ -18,11 +19,10 @@ const (
 	smallRequestBytes = 512
 )
 
-// byteLimiter bounds the size of the leader's requests in flight. The zero value is ready to use.
+// byteLimiter bounds the size of requests in flight. The zero value is ready to use.
 type byteLimiter struct {
-	mu          sync.Mutex
-	total       int
-	byNamespace map[string]int
+	mu   sync.Mutex
+	pool fair.Pool
 }
 
 // acquire charges size bytes to c, unless they exceed a limit by more than extra. A namespace may
@@ -33,15 +33,12 @@ func (l *byteLimiter) acquire(c *call, size, extra int) bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	used := l.byNamespace[c.Namespace]
-	if used > 0 && (used+size > namespaceBytesInFlight+extra || l.total+size > totalBytesInFlight+extra) {
+	used := l.pool.Used(c.Namespace)
+	l.pool.Capacity = totalBytesInFlight + extra
+	if used > 0 && (used+size > namespaceBytesInFlight+extra || !l.pool.Admits(c.Namespace, size)) {
 		return false
 	}
-	if l.byNamespace == nil {
-		l.byNamespace = make(map[string]int)
-	}
-	l.byNamespace[c.Namespace] = used + size
-	l.total += size
+	l.pool.Add(c.Namespace, size)
 	c.chargedBytes = size
 	return true
 }
@@ -52,22 +49,26 @@ func (l *byteLimiter) release(c *call) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.total -= c.chargedBytes
-	l.byNamespace[c.Namespace] -= c.chargedBytes
-	if l.byNamespace[c.Namespace] == 0 {
-		delete(l.byNamespace, c.Namespace)
-	}
+	l.pool.Add(c.Namespace, -c.chargedBytes)
 	c.chargedBytes = 0
+}
+
+// bytesOf returns the limiter of a call. Keepalives have their own, which other requests cannot fill.
+func (a *responder) bytesOf(c *call) *byteLimiter {
+	if c.Keepalive {
+		return &a.keepaliveBytes
+	}
+	return &a.bytes
 }
 
 // reserveBytes charges a decoded call to the bytes in flight, or returns BUSY. Over the limit, only
 // the renewals and releases of a batch remain.
 func (s *Service) reserveBytes(c *call, bodyBytes int) *coorddv1.Error {
-	limiter := &s.responder.bytes
-	if c.Keepalive || limiter.acquire(c, max(bodyBytes, c.Bytes()), 0) {
+	limiter := s.responder.bytesOf(c)
+	if limiter.acquire(c, max(bodyBytes, c.Bytes()), 0) {
 		return nil
 	}
-	busy := handler.Errorf(coorddv1.CodeBusy, "leader %s has too many request bytes in flight", s.cfg.Name)
+	busy := handler.Errorf(coorddv1.CodeBusy, "node %s has too many request bytes in flight", s.cfg.Name)
 	upkeep := rateCost(c) == 0 || c.KeepOnlyUpkeep(busy)
 	if upkeep && limiter.acquire(c, c.Bytes(), upkeepBytesInFlight) {
 		return nil

@@ -28,7 +28,8 @@ func TestByteLimitAcrossNamespaces(t *testing.T) {
 		{"b", 1024, 0, true},
 		{"b", 1024, 0, true},
 		{"c", totalBytesInFlight, 0, true},
-		{"b", 1024, 0, false},
+		{"b", 1024, 0, true}, // within its share
+		{"c", 1024, 0, false},
 		{"d", 1024, 0, true},
 	} {
 		c := &call{Request: handler.Request{Namespace: step.namespace}}
@@ -40,8 +41,8 @@ func TestByteLimitAcrossNamespaces(t *testing.T) {
 	for _, c := range calls {
 		l.release(c)
 	}
-	if l.total != 0 || len(l.byNamespace) != 0 {
-		t.Errorf("release left %d bytes and the namespaces %v, want none", l.total, l.byNamespace)
+	if l.pool.Total() != 0 {
+		t.Errorf("release left %d bytes, want none", l.pool.Total())
 	}
 }
 
@@ -52,7 +53,7 @@ func TestStalledLeaderBoundsResentBatches(t *testing.T) {
 	fence := b.request("lock.acquire.held", `{`+s+`,"seq":1}`)["fence"]
 	s += `,"ack":1` // keeps the responses for the resends
 	var commands []string
-	for i := range 50 {
+	for i := range 63 { // so few batches fill the limit that none is shed by its age
 		commands = append(commands, fmt.Sprintf(`{"verb":"lock.acquire","name":"l%d","seq":%d,"body":{"metadata":{"k":%q}}}`,
 			i, i+3, strings.Repeat("x", 4000)))
 	}
@@ -77,6 +78,6 @@ func TestStalledLeaderBoundsResentBatches(t *testing.T) {
 	if results := response.List("results"); len(results) < 2 || results[0].Code() != "" || results[1].Code() != "BUSY" {
 		t.Errorf("a mixed batch returned %v, want a release followed by BUSY", response)
 	}
-	testenv.Eventually(t, "all responses", func() bool { return b.s.responder.outstanding.Load() == 0 })
+	testenv.Eventually(t, "all responses", func() bool { return b.s.responder.outstanding.total() == 0 })
 	b.request("batch", batch).List("results")[0].Coded(t, "")
 }

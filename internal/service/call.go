@@ -6,6 +6,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/fenceset"
 	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/internal/verb"
 )
 
@@ -27,11 +28,58 @@ type call struct {
 
 	chargedBytes int // see byteLimiter
 
+	class  handler.Class
+	cost   policy.Cost
+	gate   gate   // nil unless the call waits at a gate or has entered it
+	reader reader // starts a read
+
 	known []fenceset.Digest // from verb.HoldsHeader, one per command; may be nil
 }
 
 // atAnyNode reports whether the call is a read that followers serve too.
-func (c *call) atAnyNode() bool { return c.Verb.Scope == verb.AnyNode }
+func (c *call) atAnyNode() bool { return c.Verb.Scope == verb.AnyNode || c.Verb.Scope == verb.Stale }
 
 // atLeader reports whether this node admitted the call as the leader.
 func (c *call) atLeader() bool { return c.counted && !c.atAnyNode() }
+
+// tenant returns the namespace whose share the call uses. Operators have their own share.
+func (c *call) tenant() string {
+	if c.Verb.ForOperators() {
+		return ""
+	}
+	return c.Namespace
+}
+
+func (c *call) flow() flowKey { return flowKey{c.tenant(), c.class} }
+
+// isRenewalStep reports whether the call is a step of a renewal or a release over HTTP.
+func (c *call) isRenewalStep() bool {
+	switch c.Verb {
+	case verb.LockOnce, verb.LockWhy, verb.ElectionProclaim, verb.SessionOpen:
+		return c.urgent
+	}
+	return false
+}
+
+// classify sets the class and the cost of a decoded call.
+func (c *call) classify() {
+	c.class = c.Class()
+	if c.isRenewalStep() {
+		c.class = handler.Renewal
+	}
+	c.cost = policy.Cost{
+		Tenant:  c.tenant(),
+		Upkeep:  c.class == handler.Renewal || c.HasUpkeep(),
+		Nominal: policy.CommandCost(c.Commands, c.Bytes()) + time.Duration(c.Reads())*policy.ReadCost,
+	}
+}
+
+// Cost describes the call to a policy.Gate.
+func (c *call) Cost() *policy.Cost { return &c.cost }
+
+func (c *call) leaveGate() {
+	if g := c.gate; g != nil {
+		c.gate = nil
+		g.leave(c)
+	}
+}

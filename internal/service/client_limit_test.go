@@ -31,7 +31,7 @@ func TestClientInFlightLimit(t *testing.T) {
 		open(fmt.Sprintf("_INBOX.other.%d", i))
 	}
 	open("_INBOX.single")
-	testenv.Eventually(t, "the others to wait for the log", func() bool { return b.s.responder.outstanding.Load() == 7 })
+	testenv.Eventually(t, "the others to wait for the log", func() bool { return b.s.responder.outstanding.total() == 7 })
 	b.node.resume()
 	for sub, n := range map[*nats.Subscription]int{greedy: 3, other: 3, single: 1} {
 		for range n {
@@ -121,7 +121,7 @@ func TestListIsSkippedForDisconnectedClient(t *testing.T) {
 	sub, inbox := b.Inbox()
 	reads := b.node.reads.Load()
 	b.send(inbox, "lock.list", `{}`)
-	testenv.Eventually(t, "the request to be dropped", func() bool { return b.node.reads.Load() > reads && b.s.responder.outstanding.Load() == 0 })
+	testenv.Eventually(t, "the request to be dropped", func() bool { return b.node.reads.Load() > reads && b.s.responder.outstanding.total() == 0 })
 	b.silent(sub, "in a stop that has taken long enough")
 }
 

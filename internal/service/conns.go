@@ -18,13 +18,14 @@ const (
 	connInternal = iota // requests from nodes and operators
 	connReads           // read-only requests
 	connIDs
-	// Connection for unbatched commands, including those that open sessions. Requests of existing
-	// sessions and batches use the first connection because they carry keepalives.
+	// Connection for unbatched commands, including those that open sessions. Keepalives and other
+	// requests about an existing session use the first connection.
 	connCommands
+	connBatches
 	connCount
 )
 
-var connNames = [connCount]string{"own", "reads", "ids", "commands"}
+var connNames = [connCount]string{"own", "reads", "ids", "commands", "batches"}
 
 // open opens the connections. If connect is nil, they all alias first. Connections for client
 // requests discard a message if shouldDrop returns true.
@@ -78,7 +79,9 @@ func (l *connections) forVerb(first *nats.Conn, v *verb.Spec) *nats.Conn {
 	switch {
 	case v == verb.SessionOpen:
 		return l[connCommands]
-	case v == verb.Batch, strings.HasPrefix(v.Name, "session."):
+	case v == verb.Batch:
+		return l[connBatches]
+	case v.Session == verb.Controls:
 		return first
 	case v.Access == verb.Read:
 		return l[connReads]

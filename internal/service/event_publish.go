@@ -1,6 +1,8 @@
 package service
 
 import (
+	"sync"
+
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
@@ -14,8 +16,9 @@ const maxTraces = 65536
 
 // eventFormats tracks the encoding of each session's events. Events are JSON unless the session's
 // last request to this leader was protobuf. A new leader starts with JSON, which every client
-// recognizes by its first byte. eventFormats is not safe for concurrent use.
+// recognizes by its first byte.
 type eventFormats struct {
+	mu       sync.Mutex
 	protobuf map[uint64]struct{} // set of session IDs
 	traces   map[ticket]string   // trace contexts of queued acquires
 }
@@ -23,13 +26,23 @@ type eventFormats struct {
 type ticket struct{ session, seq uint64 }
 
 func (f *eventFormats) reset() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.protobuf = make(map[uint64]struct{})
 	f.traces = make(map[ticket]string)
 }
 
-// record updates the formats and traces from an executed call.
-func (f *eventFormats) record(c *call) {
-	for i := range c.Commands {
+// record updates the formats and traces from executed calls, in the order of the log.
+func (f *eventFormats) record(calls ...*call) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, c := range calls {
+		f.recordLocked(c)
+	}
+}
+
+func (f *eventFormats) recordLocked(c *call) {
+	for i := range c.Replies {
 		cmd, r := &c.Commands[i], &c.Replies[i]
 		id, seq := cmd.Session, cmd.Seq
 		gone := cmd.Kind == machine.KindSessionClose || r.Code == machine.CodeSessionExpired ||
@@ -55,26 +68,25 @@ func (f *eventFormats) record(c *call) {
 	}
 }
 
-// trace removes and returns the trace context of the acquire request that an event refers to. Only
-// a ticket's first event is traced, because losing the lock after the grant is not part of any
-// request.
-func (f *eventFormats) trace(e *machine.Event) string {
-	if len(f.traces) == 0 {
-		return ""
+// consume returns an event's format, and the trace context of the acquire request that the event
+// refers to. Only a ticket's first event is traced, because losing the lock after the grant is not
+// part of any request.
+func (f *eventFormats) consume(e *machine.Event) (protobuf bool, trace string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	_, protobuf = f.protobuf[e.Session]
+	if e.Kind == machine.EventSessionExpired {
+		delete(f.protobuf, e.Session)
 	}
 	k := ticket{e.Session, e.Ticket}
-	t := f.traces[k]
+	trace = f.traces[k]
 	delete(f.traces, k)
-	return t
+	return protobuf, trace
 }
 
 // publishEvent pushes one event to its session's client.
 func (a *responder) publishEvent(e *machine.Event) {
-	_, protobuf := a.formats.protobuf[e.Session]
-	trace := a.formats.trace(e)
-	if e.Kind == machine.EventSessionExpired {
-		delete(a.formats.protobuf, e.Session)
-	}
+	protobuf, trace := a.formats.consume(e)
 	subject := a.s.addPrefix(subjects.Events(e.Namespace, e.Session))
 	if !a.s.hasSubscribers(subject) {
 		return

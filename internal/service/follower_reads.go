@@ -15,14 +15,15 @@ import (
 )
 
 // anyVerbs are the reads that any node can serve, including followers.
-var anyVerbs = verb.In(verb.AnyNode)
+var anyVerbs = verb.In(verb.AnyNode, verb.Stale)
 
 // readersGroup is the queue group that an external NATS server uses to pick a node. An embedded
 // server sees only its local node.
 const readersGroup = "coordd"
 
-// followerReader serves the any.* reads according to the rules in package policy. Unlike a leader
-// without a lease, it may always reject a request, because no other node received that request.
+// followerReader serves the stale.* reads, and the any.* reads according to the rules in package
+// policy. Unlike a leader without a lease, it may always reject a request, because a read has no
+// effect.
 type followerReader struct {
 	s *Service
 	// Maximum time since the leader's last message, and maximum wait for a barrier.
@@ -32,6 +33,7 @@ type followerReader struct {
 
 	mu      sync.Mutex
 	waiting policy.Readers[*call]
+	stopped bool
 }
 
 func newFollowerReader(s *Service) *followerReader {
@@ -47,8 +49,14 @@ func (r *followerReader) listen(add func(*nats.Subscription, error) error) error
 		if v.Named {
 			on = append(on, on[0]+".>")
 		}
+		group := readersGroup
+		if v.Scope == verb.Stale {
+			// Every node responds, and the client uses the first response. In a queue group, NATS
+			// could route requests to stalled members.
+			group = ""
+		}
 		for _, subject := range on {
-			if err := add(r.s.conns[connReads].ChanQueueSubscribe(subject, readersGroup, queue)); err != nil {
+			if err := add(r.s.conns[connReads].ChanQueueSubscribe(subject, group, queue)); err != nil {
 				return err
 			}
 		}
@@ -61,25 +69,22 @@ func (r *followerReader) start() (stop func()) {
 	var wg sync.WaitGroup
 	done := make(chan struct{})
 	for i, v := range anyVerbs {
-		wg.Go(func() {
-			for queue := r.queues[i]; ; {
-				select {
-				case msg := <-queue:
-					r.handle(v, msg, len(queue))
-				case <-done:
-					for n := len(queue); n > 0; n-- {
-						r.handle(v, <-queue, n-1)
-					}
-					return
-				}
+		in := intake{s: r.s, verb: v, queue: r.queues[i]}
+		in.handle = func(msg *nats.Msg, behind int) { r.handle(v, msg, behind) }
+		in.shed = func(msg *nats.Msg) {
+			if c := r.newCall(v, msg, 0); c != nil {
+				c.Namespace = r.s.namespaceOf(msg)
+				r.s.responder.reject(c, r.overloaded(c))
 			}
-		})
+		}
+		wg.Go(func() { in.run(done, func() bool { return true }) })
 	}
 	wg.Go(func() { r.run(done) })
 	return func() {
 		close(done)
 		wg.Wait()
 		r.mu.Lock()
+		r.stopped = true
 		left, _ := r.waiting.Expire(time.Since(r.s.started), 0)
 		r.mu.Unlock()
 		for _, c := range left {
@@ -88,65 +93,111 @@ func (r *followerReader) start() (stop func()) {
 	}
 }
 
-// handle decodes, validates and queues a read without blocking.
-func (r *followerReader) handle(v *verb.Spec, msg *nats.Msg, behind int) {
+// newCall returns nil if it has rejected the message, because the client is over its limit.
+func (r *followerReader) newCall(v *verb.Spec, msg *nats.Msg, behind int) *call {
 	s := r.s
 	x, ok := s.clients.acquire(msg.Reply)
 	ok = ok && !(behind > backlogThreshold && x.recordBacklog(time.Now()))
-	if !ok && !s.shouldReportLimit(x) {
-		return
+	if !ok && !s.shouldReportLimit(x, msg) {
+		return nil
 	}
 	c := s.newCall(v, msg)
 	c.client = x
 	if !ok {
 		s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy, "%s", clientLimitMessage))
+		return nil
+	}
+	return c
+}
+
+// handle decodes, validates and queues a read without blocking.
+func (r *followerReader) handle(v *verb.Spec, msg *nats.Msg, behind int) {
+	s := r.s
+	c := r.newCall(v, msg, behind)
+	if c == nil {
+		return
+	}
+	switch bad := s.parseRequest(c, msg, parseSubject); {
+	case v.Scope == verb.AnyNode && bad.GetCode() == coorddv1.CodeWrongCluster && s.clusterID() == "":
+		// A node that does not know its cluster ID yet cannot validate the ID in the request.
+		s.responder.reject(c, r.errorFor(policy.ReadRecovering))
+	case bad != nil:
+		s.responder.reject(c, bad)
+	case v.Scope == verb.Stale && c.MinIndex() != 0:
+		s.responder.reject(c,
+			handler.BadRequest("min_index is not supported for stale reads; use any.lock.get or any.lock.list"))
+	default:
+		r.admit(c, len(msg.Data))
+	}
+}
+
+// admit counts a read as in flight, or rejects a read that would exceed a limit.
+func (r *followerReader) admit(c *call, bodyBytes int) {
+	s := r.s
+	if busy := s.checkRate(c); busy != nil {
+		s.responder.reject(c, busy)
+		return
+	}
+	c.classify()
+	c.counted = s.responder.inFlight(c).acquire(c.tenant(), 1)
+	if !c.counted || !s.responder.bytes.acquire(c, bodyBytes, 0) {
+		s.responder.reject(c, r.overloaded(c))
+		return
+	}
+	s.readGate.put(c, r)
+}
+
+// overloaded counts a read that exceeds the share of its namespace, and returns the error.
+func (r *followerReader) overloaded(c *call) *coorddv1.Error {
+	r.s.sm.namespaces.Overloaded(c.Namespace)
+	return r.busy(c, "has too many reads of namespace "+c.Namespace+" in flight")
+}
+
+func (r *followerReader) busy(c *call, reason string) *coorddv1.Error {
+	if c.Verb.Scope == verb.Stale {
+		return handler.Errorf(coorddv1.CodeBusy, "node %s %s", r.s.cfg.Name, reason)
+	}
+	return r.redirectError(coorddv1.CodeBusy, reason)
+}
+
+// shedCalls implements reader.
+func (r *followerReader) shedCalls(calls []*call) {
+	for _, c := range calls {
+		r.s.responder.reject(c, r.overloaded(c))
+	}
+}
+
+// serve executes a read on the applied state.
+func (r *followerReader) serve(c *call) {
+	if !r.s.node.Inspect(func(uint64) { r.s.executeRead(c) }) {
+		r.s.responder.reject(c, r.busy(c, "has too many reads in flight or is shutting down"))
+	}
+}
+
+// startRead implements reader.
+func (r *followerReader) startRead(c *call) {
+	s := r.s
+	if c.Verb.Scope == verb.Stale {
+		c.Age = s.staleReadAge()
+		r.serve(c)
 		return
 	}
 	st := s.node.Status()
-	bad := s.parseRequest(c, msg, parseSubject)
-	// A node that does not know its cluster ID yet cannot validate the ID in the request.
-	if bad != nil && bad.Code == coorddv1.CodeWrongCluster && st.ClusterID.IsZero() {
-		s.responder.reject(c, r.errorFor(policy.ReadRecovering))
-		return
-	}
-	if bad == nil {
-		bad = r.reserve(c)
-	}
-	if bad != nil {
-		s.responder.reject(c, bad)
-		return
-	}
-	r.admit(c, policy.NodeState{Removed: st.Removed, Recovering: st.Recovering || st.Blank, HasLeader: st.Leader != 0,
-		Silence: st.LeaderContact, Commit: st.Commit, Applied: s.sm.index.Load()})
-}
-
-// reserve counts a read as in flight. It returns an error if the read would exceed a limit.
-func (r *followerReader) reserve(c *call) *coorddv1.Error {
-	s := r.s
-	if busy := s.checkRate(c); busy != nil {
-		return busy
-	}
-	inFlight := s.responder.inFlight(c)
-	c.counted = inFlight.Add(1) <= int64(s.cfg.Limits.Outstanding)
-	if !c.counted {
-		inFlight.Add(-1)
-		return r.redirectError(coorddv1.CodeBusy, "has too many reads in flight")
-	}
-	return nil
-}
-
-func (r *followerReader) admit(c *call, state policy.NodeState) {
-	s := r.s
+	state := policy.NodeState{Removed: st.Removed, Recovering: st.Recovering || st.Blank, HasLeader: st.Leader != 0,
+		Silence: st.LeaderContact, Commit: st.Commit, Applied: s.sm.index.Load()}
 	switch decision := policy.AdmitRead(state, c.MinIndex(), r.timeout); decision {
 	case policy.ReadServe:
-		if !s.node.Inspect(func(uint64) { s.executeRead(c) }) {
-			r.reject(c, coorddv1.CodeBusy, "has too many reads in flight or is shutting down")
-		}
+		r.serve(c)
 	case policy.ReadWait:
 		if s.mayUseLease(c) && s.cfg.LeaseRead(func(_ uint64, err error) { r.complete(c, err) }) {
 			return
 		}
 		r.mu.Lock()
+		if r.stopped {
+			r.mu.Unlock()
+			r.reject(c, coorddv1.CodeNotLeader, "is shutting down")
+			return
+		}
 		r.waiting.Put(c, time.Since(s.started))
 		first := r.waiting.Len() == 1 // only the first waiting read needs to signal the run loop
 		r.mu.Unlock()

@@ -78,7 +78,7 @@ func TestReadsAreBoundedBehindStalledBarrier(t *testing.T) {
 	for range 3 {
 		b.request("any.lock.get.x", `{}`).Coded(t, "BUSY")
 	}
-	if left := b.s.responder.anyNode.Load(); left != 0 || len(n.barriers) > 1 {
+	if left := b.s.responder.anyNode.total(); left != 0 || len(n.barriers) > 1 {
 		t.Errorf("%d reads and %d barriers are in flight", left, len(n.barriers))
 	}
 }

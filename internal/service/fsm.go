@@ -39,6 +39,7 @@ type StateMachine struct {
 	feed         *handler.Feed
 	activity     *activity
 	renewals     renewals
+	meter        commandMeter
 	hasher       *stateHasher
 
 	leader atomic.Pointer[func() (term uint64, name string)] // nil until the service exists
@@ -134,12 +135,6 @@ func (sm *StateMachine) Machine() machine.Replica { return sm.machine }
 // Restored is called by the Raft node, which never stops a restored cluster in favor of another.
 func (sm *StateMachine) Restored() bool { return sm.restored.Load() }
 
-// readView returns copies of the current state and history that may be read from any goroutine.
-func (sm *StateMachine) readView() (machine.Reader, *handler.History) {
-	past := sm.history
-	return sm.machine.View(), &past
-}
-
 // Apply implements node.StateMachine. An entry that the machine cannot apply is an error, because
 // continuing would diverge from the other members.
 func (sm *StateMachine) Apply(e raft.Entry) (any, error) {
@@ -153,6 +148,9 @@ func (sm *StateMachine) Apply(e raft.Entry) (any, error) {
 		Data:    e.Data,
 	}
 	entry.Audience = &sm.renewals
+	if sm.meter.start(sm.watch.Load() != nil) {
+		entry.Meter = &sm.meter
+	}
 	before := sm.machine.Live().Now()
 	r := sm.machine.Apply(entry)
 	if r.Err != nil {

@@ -233,7 +233,7 @@ func (r *leadership) shutdown() {
 	for _, c := range append(r.batcher.close(), r.timestamps.close()...) {
 		s.responder.drop(c)
 	}
-	s.responder.work.put(job{resetFormats: true})
+	s.responder.formats.reset()
 }
 
 // abandon stops serving as leader immediately.

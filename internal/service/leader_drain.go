@@ -146,7 +146,7 @@ func (r *leadership) drain(timeout time.Duration) {
 	defer r.draining.Store(false)
 	notify(r.batcher.signal)
 	a := r.s.responder
-	a.await(r.ctx, timeout, func() bool { return a.outstanding.Load()+a.keepalives.Load() == 0 })
+	a.await(r.ctx, timeout, func() bool { return a.outstanding.total()+a.keepalives.total() == 0 })
 }
 
 // await waits until idle returns true, ctx is done, or the timeout expires. It calls idle whenever

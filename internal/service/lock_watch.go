@@ -9,16 +9,18 @@ import (
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/fair"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/verb"
 )
 
 // maxWatched limits the number of transitions waiting to be published. Watchers detect dropped
-// transitions by gaps in the numbering. watchBatchSize is the number dequeued per batch.
+// transitions by gaps in the numbering. watchBatchSize is the number that a namespace publishes
+// in one turn.
 const (
 	maxWatched     = 65536
-	watchBatchSize = 1024
+	watchBatchSize = 256
 )
 
 // watcher publishes lock transitions on coord.v1.<ns>.watch.<name>. It runs in a separate
@@ -28,33 +30,36 @@ type watcher struct {
 	signal chan struct{} // signaled when work is pending
 
 	mu      sync.Mutex
-	waiting []machine.Change // the queue starts at index first
-	first   int
+	waiting fair.Queue[string, machine.Change] // by namespace
+	lengths fair.Pool
 	closed  bool
 	earlier iter.Seq[*machine.Change] // published before the queue; may be nil
 
 	dropped atomic.Uint64 // transitions dropped because the queue was full
 }
 
-func newWatcher(s *Service) *watcher { return &watcher{s: s, signal: make(chan struct{}, 1)} }
+func newWatcher(s *Service) *watcher {
+	return &watcher{s: s, signal: make(chan struct{}, 1), lengths: fair.Pool{Capacity: maxWatched}}
+}
 
-// put queues a copy of the transitions without blocking. When the queue is full, the oldest are
-// dropped, because the newest reflect the current state.
+// put queues a copy of the transitions without blocking. When the queue is full, the namespace with
+// the most transitions loses its oldest, because the newest reflect the current state.
 func (w *watcher) put(changes []machine.Change) {
 	if len(changes) == 0 {
 		return
 	}
 	w.mu.Lock()
-	if w.first > len(w.waiting)/2 {
-		n := copy(w.waiting, w.waiting[w.first:])
-		clear(w.waiting[n:])
-		w.waiting = w.waiting[:n]
-		w.first = 0
+	for len(changes) > 0 {
+		ns := changes[0].Namespace
+		n := prefixLength(changes, func(c *machine.Change) bool { return c.Namespace == ns })
+		w.waiting.Flow(ns).Push(changes[:n]...)
+		w.lengths.Add(ns, n)
+		changes = changes[n:]
 	}
-	w.waiting = append(w.waiting, changes...)
-	if n := len(w.waiting) - w.first - maxWatched; n > 0 {
-		w.first += n
-		w.dropped.Add(uint64(n))
+	for largest, overdrawn := w.lengths.Overdrawn(); overdrawn; largest, overdrawn = w.lengths.Overdrawn() {
+		w.waiting.Flow(largest).Pop()
+		w.lengths.Add(largest, -1)
+		w.dropped.Add(1)
 	}
 	w.mu.Unlock()
 	notify(w.signal)
@@ -82,21 +87,20 @@ func (w *watcher) publishEarlier() {
 	}
 }
 
-// drain dequeues a batch of the oldest transitions and appends it to the list.
+// drain dequeues a batch of one namespace's oldest transitions and appends it to the list.
 func (w *watcher) drain(to []machine.Change) (drained []machine.Change, closed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	next := w.waiting[w.first:min(len(w.waiting), w.first+watchBatchSize)]
-	to = append(to, next...)
-	clear(next)
-	w.first += len(next)
-	if w.first == len(w.waiting) {
-		w.waiting = w.waiting[:0]
-		w.first = 0
-		if cap(w.waiting) > watchBatchSize {
-			w.waiting = nil // release the memory used by a burst
-		}
+	f := w.waiting.Next()
+	if f == nil {
+		return to, w.closed
 	}
+	n := min(f.Len(), watchBatchSize)
+	for range n {
+		to = append(to, f.Pop())
+	}
+	w.lengths.Add(f.Key, -n)
+	w.waiting.Charge(f, int64(n))
 	return to, w.closed
 }
 

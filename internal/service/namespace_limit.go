@@ -24,6 +24,7 @@ func (s *Service) checkRate(c *call) *coorddv1.Error {
 		if pause := c.client.charge(rate, c.rank, c.arrived); pause > 0 {
 			s.clients.recordRejection(c.client, c.arrived) // detects a flood
 			s.cfg.Observer.QuotaRefused(verb.QuotaClient)
+			s.sm.namespaces.RateExceeded(c.Namespace)
 			return throttled("this client", rate, pause)
 		}
 	}
@@ -49,10 +50,9 @@ func rateCost(c *call) int {
 	switch c.Verb {
 	case verb.QuotaGet, verb.NamespaceTotals, verb.StaleNamespaceTotals:
 		return 0 // the usage of a throttled namespace stays visible
-	case verb.LockOnce, verb.LockWhy, verb.ElectionProclaim, verb.SessionOpen:
-		if c.urgent { // a step of a renewal or a release over HTTP
-			return 0
-		}
+	}
+	if c.isRenewalStep() {
+		return 0
 	}
 	return c.RateCost()
 }

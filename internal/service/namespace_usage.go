@@ -12,11 +12,13 @@ type NamespaceObserver interface {
 	Applied(changes []machine.Change) // on every member, except during a replay
 	QuotaExceeded(namespace string)
 	RateExceeded(namespace string)
+	Overloaded(namespace string) // a request got BUSY, because the namespace has used up its share
 }
 
 func (noObserver) Applied([]machine.Change) {}
 func (noObserver) QuotaExceeded(string)     {}
 func (noObserver) RateExceeded(string)      {}
+func (noObserver) Overloaded(string)        {}
 
 // SetNamespaceObserver sets the observer of the state machine and of its service. Call it before
 // the node starts.

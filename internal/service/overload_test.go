@@ -24,13 +24,14 @@ func TestResponsesOvertakeEventStorm(t *testing.T) {
 	const sessions, each, ready = 4000, 5, 3000
 	var b *bench
 	var events atomic.Int64
-	a := &responder{}
+	var a *responder
 	b = newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
 		received := c.Interest
 		c.Interest = func(subject string) bool {
 			if strings.Contains(subject, ".evt.") && events.Add(1) == ready {
-				a.work.put(job{calls: []*call{{Request: handler.Request{Verb: verb.SessionKeepalive, JSON: true}, inbox: "coord.v1.default.answer", failed: handler.BadRequest("late")}}})
-				a.work.put(job{events: []machine.Event{{Namespace: "default", Session: 1, Seq: each + 1, Kind: machine.EventLost}}})
+				a.finish(&call{Request: handler.Request{Verb: verb.LockAcquire, Namespace: "default", JSON: true},
+					class: handler.Command, inbox: "coord.v1.default.answer", failed: handler.BadRequest("late")})
+				a.entry(nil, []machine.Event{{Namespace: "default", Session: 1, Seq: each + 1, Kind: machine.EventLost}})
 			}
 			return received(subject)
 		}
@@ -39,9 +40,7 @@ func TestResponsesOvertakeEventStorm(t *testing.T) {
 	check(t, err)
 	check(t, sub.SetPendingLimits(-1, -1))
 	check(t, b.Conn.FlushTimeout(testenv.Timeout))
-	*a = responder{s: b.s}
-	a.work.signal, a.reads.signal = make(chan struct{}, 1), make(chan struct{}, 1)
-	a.formats.reset()
+	a = newResponder(b.s)
 	var storm []machine.Event
 	for seq := range uint64(each) {
 		for id := range uint64(sessions) {
@@ -121,7 +120,7 @@ func TestKeepalivesAreNotRejectedUnderOtherLoad(t *testing.T) {
 	for range 2 {
 		b.Next(sub).Coded(t, "")
 	}
-	testenv.Eventually(t, "nothing to be counted", func() bool { return b.s.responder.outstanding.Load() == 0 && b.s.responder.keepalives.Load() == 0 })
+	testenv.Eventually(t, "nothing to be counted", func() bool { return b.s.responder.outstanding.total() == 0 && b.s.responder.keepalives.total() == 0 })
 }
 
 // Keepalives for many sessions, each with its own envelope, can share one message and one entry.

@@ -16,27 +16,23 @@ import (
 	"github.com/coordd/coordd/internal/verb"
 )
 
-// responder encodes and publishes responses and events off the applier goroutine. One goroutine
-// handles all session traffic, which keeps a session's responses and events in order. A second
-// goroutine runs scans. The queues are bounded by the number of requests in flight and the number
-// of events per entry.
+// responder encodes and publishes responses and events off the applier goroutine. Scans have their
+// own goroutine. On each goroutine, the tenants and classes take turns. A namespace's responses to
+// commands and its events stay in order, except that responses overtake a burst of events.
 type responder struct {
 	s *Service
-	// Counts of admitted calls that have been neither completed nor dropped. Keepalives are counted
-	// separately, so that other load cannot prevent a session from being renewed.
-	outstanding, keepalives atomic.Int64
-	// count of admitted any.* reads, which are unaffected by leader changes.
-	anyNode atomic.Int64
-	idle    chan struct{} // signaled when one of the counts drops to zero
-	bytes   byteLimiter
+	// Admitted calls that have been neither completed nor dropped. Keepalives are counted separately,
+	// so that other load cannot prevent a session from being renewed.
+	outstanding, keepalives sharedPool
+	anyNode                 sharedPool    // any.* and stale.* reads, which outlast leader changes
+	idle                    chan struct{} // signaled when one of the counts drops to zero
+	bytes, keepaliveBytes   byteLimiter
 
-	work         jobQueue
-	reads        jobQueue
-	drainExpired atomic.Bool  // the service is stopping and its drain timeout has expired
-	formats      eventFormats // owned by the work goroutine
-	// Events deferred during a burst until pending responses are sent; owned by the work goroutine.
-	deferredEvents []machine.Event
-	wg             sync.WaitGroup
+	work, scans  jobQueue
+	drainExpired atomic.Bool // the service is stopping and its drain timeout has expired
+	formats      eventFormats
+	bursts       map[string]int // jobs of burstClass by namespace; owned by the work goroutine
+	wg           sync.WaitGroup
 }
 
 // scanTimeout is the maximum time that a client is assumed to wait for a scan. It is twice
@@ -47,72 +43,27 @@ const scanTimeout = 10 * time.Second
 // millisecond of work.
 const eventChunk = 256
 
-// job holds the responses and events resulting from one entry, read or rejection.
-type job struct {
-	calls        []*call
-	events       []machine.Event
-	resetFormats bool // leadership has ended, so its event formats are obsolete
-}
-
-// jobQueue is an unbounded queue, so put never blocks.
-type jobQueue struct {
-	mu     sync.Mutex
-	list   []job
-	closed bool
-	signal chan struct{}
-}
-
-func (q *jobQueue) put(j job) {
-	q.mu.Lock()
-	q.list = append(q.list, j)
-	q.mu.Unlock()
-	notify(q.signal)
-}
-
-// drain dequeues all jobs, blocking for one if wait is set. open is false once the queue is closed
-// and empty.
-func (q *jobQueue) drain(spare []job, wait bool) (list []job, open bool) {
-	for {
-		q.mu.Lock()
-		list, closed := q.list, q.closed
-		if len(list) > 0 {
-			q.list = spare[:0]
-			q.mu.Unlock()
-			return list, true
-		}
-		q.mu.Unlock()
-		if closed || !wait {
-			return nil, !closed
-		}
-		<-q.signal
-	}
-}
-
-func (q *jobQueue) close() {
-	q.mu.Lock()
-	q.closed = true
-	q.mu.Unlock()
-	notify(q.signal)
-}
-
 func newResponder(s *Service) *responder {
-	a := &responder{s: s, idle: make(chan struct{}, 1)}
+	a := &responder{s: s, idle: make(chan struct{}, 1), bursts: make(map[string]int)}
+	for _, inFlight := range []*sharedPool{&a.outstanding, &a.keepalives, &a.anyNode} {
+		inFlight.pool.Capacity = s.cfg.Limits.Outstanding
+	}
 	a.work.signal = make(chan struct{}, 1)
-	a.reads.signal = make(chan struct{}, 1)
+	a.scans.signal = make(chan struct{}, 1)
 	a.formats.reset()
 	return a
 }
 
 func (a *responder) start() {
-	a.wg.Go(func() { a.run(&a.work) })
-	a.wg.Go(func() { a.run(&a.reads) })
+	a.wg.Go(func() { a.work.run(a.turn) })
+	a.wg.Go(func() { a.scans.run(a.turn) })
 }
 
 // stop flushes the pending responses and waits for the goroutines to exit. Slow reads are dropped
 // once the timeout has elapsed.
 func (a *responder) stop(timeout time.Duration) {
 	a.work.close()
-	a.reads.close()
+	a.scans.close()
 	limit := time.AfterFunc(timeout, func() { a.drainExpired.Store(true) })
 	defer limit.Stop()
 	a.wg.Wait()
@@ -126,91 +77,109 @@ func (a *responder) stillAwaited(c *call) bool {
 	return subscribed && !a.drainExpired.Load() && time.Since(c.arrived) < scanTimeout
 }
 
-// run processes jobs until the queue is closed. Between jobs it publishes deferred events in
-// chunks, so that thousands of sessions expiring simultaneously do not delay responses to other
-// clients.
-func (a *responder) run(q *jobQueue) {
-	var spare []job
-	for {
-		hasDeferred := q == &a.work && len(a.deferredEvents) > 0
-		list, open := q.drain(spare, !hasDeferred)
-		if !open && !hasDeferred {
-			return
-		}
-		for i := range list {
-			a.do(&list[i])
-			list[i] = job{}
-		}
-		if list != nil {
-			spare = list
-		}
-		if hasDeferred {
-			a.publishDeferredEvents()
+// turn processes a job for about turnLength, and returns the rest.
+func (a *responder) turn(key flowKey, j job, began time.Time) job {
+	if len(j.events) > 0 {
+		return job{events: a.publishEvents(key, j.events)}
+	}
+	for now := began; len(j.calls) > 0 && now.Sub(began) < turnLength; {
+		c := j.calls[0]
+		finished := a.step(c)
+		end := time.Now()
+		c.cost.Measured += end.Sub(now)
+		now = end
+		if finished {
+			c.leaveGate()
+			j.calls[0] = nil
+			j.calls = j.calls[1:]
 		}
 	}
+	return j
 }
 
-// publishDeferredEvents publishes the next chunk of deferred events.
-func (a *responder) publishDeferredEvents() {
-	n := min(len(a.deferredEvents), eventChunk)
+// step encodes one item of a batch, or completes a call.
+func (a *responder) step(c *call) (finished bool) {
+	if c.View != nil && c.class >= handler.Lookup && !a.stillAwaited(c) {
+		if c.Replies == nil {
+			a.discard(c)
+			return true
+		}
+		// The commands have been executed, so their results are still sent and audited.
+		c.FailReads(handler.Errorf(coorddv1.CodeBusy, "the reads of this batch took too long"))
+	}
+	if c.failed == nil && c.EncodeNextItem(a.s.handlerNode()) {
+		return false
+	}
+	a.complete(c)
+	return true
+}
+
+// publishEvents publishes up to eventChunk events of a namespace, and returns the rest. It moves a
+// burst to another flow, so that thousands of sessions expiring together delay no response.
+func (a *responder) publishEvents(key flowKey, events []machine.Event) (rest []machine.Event) {
+	// Later events follow the burst, to keep each session's events in order.
+	if key.class != burstClass && (len(events) > eventChunk || a.bursts[key.tenant] > 0) {
+		a.bursts[key.tenant]++
+		a.work.put(flowKey{key.tenant, burstClass}, job{events: events})
+		return nil
+	}
+	n := min(len(events), eventChunk)
 	for i := range n {
-		a.publishEvent(&a.deferredEvents[i])
-		a.deferredEvents[i] = machine.Event{}
+		a.publishEvent(&events[i])
 	}
-	a.deferredEvents = a.deferredEvents[n:]
-	if len(a.deferredEvents) == 0 {
-		a.deferredEvents = nil
+	if key.class == burstClass && n == len(events) {
+		a.bursts[key.tenant]--
+		if a.bursts[key.tenant] == 0 {
+			delete(a.bursts, key.tenant)
+		}
 	}
+	return events[n:]
 }
 
-func (a *responder) do(j *job) {
-	if j.resetFormats {
-		a.formats.reset()
-	}
-	a.s.recordAwaited(j)
-	for _, c := range j.calls {
-		if c.View != nil && c.Replies == nil && !a.stillAwaited(c) {
-			a.drop(c)
-			continue
-		}
-		if c.Replies != nil {
-			a.formats.record(c)
-		}
-		a.respond(c)
-	}
-	if len(a.deferredEvents) > 0 || len(j.events) > eventChunk {
-		// Append after previously deferred events to keep each session's events in order.
-		a.deferredEvents = append(a.deferredEvents, j.events...)
-		return
-	}
-	for i := range j.events {
-		a.publishEvent(&j.events[i])
-	}
-}
-
-// entry queues the responses and events for an applied entry. Small sets of events are published
-// right after the responses; large sets are deferred until no response is pending. It is called on
-// the applier goroutine.
+// entry queues the responses for an applied entry, and then its events. It is called on the applier
+// goroutine, and takes ownership of both slices.
 func (a *responder) entry(calls []*call, events []machine.Event) {
-	if len(calls) > 0 || len(events) > 0 {
-		a.work.put(job{calls: calls, events: events})
+	a.s.recordAwaited(calls, events)
+	a.formats.record(calls...)
+	for len(calls) > 0 {
+		key := calls[0].flow()
+		n := prefixLength(calls, func(c **call) bool { return (*c).flow() == key })
+		if key.class == handler.Scan {
+			for _, c := range calls[:n] {
+				c.leaveGate() // a batch's scans must not hold back the commands of its namespace
+			}
+		}
+		a.queueOf(key.class).put(key, job{calls: calls[:n]})
+		calls = calls[n:]
+	}
+	for len(events) > 0 {
+		ns := events[0].Namespace
+		n := prefixLength(events, func(e *machine.Event) bool { return e.Namespace == ns })
+		a.work.put(flowKey{ns, handler.Command}, job{events: events[:n]})
+		events = events[n:]
 	}
 }
 
-// finish queues the response to one call.
-func (a *responder) finish(c *call) { a.work.put(job{calls: []*call{c}}) }
-
-// read queues the response to one read.
-func (a *responder) read(c *call) {
-	if c.Scans() {
-		a.reads.put(job{calls: []*call{c}})
-		return
+// prefixLength returns the number of leading items that match.
+func prefixLength[T any](items []T, matches func(*T) bool) (n int) {
+	for n < len(items) && matches(&items[n]) {
+		n++
 	}
-	a.finish(c)
+	return n
 }
 
-// inFlight returns the counter that includes c.
-func (a *responder) inFlight(c *call) *atomic.Int64 {
+func (a *responder) queueOf(class handler.Class) *jobQueue {
+	if class == handler.Scan {
+		return &a.scans
+	}
+	return &a.work
+}
+
+// finish queues the response to a read, or to a call that was not executed.
+func (a *responder) finish(c *call) { a.queueOf(c.class).put(c.flow(), job{calls: []*call{c}}) }
+
+// inFlight returns the pool that includes c.
+func (a *responder) inFlight(c *call) *sharedPool {
 	if c.Keepalive {
 		return &a.keepalives
 	}
@@ -222,14 +191,20 @@ func (a *responder) inFlight(c *call) *atomic.Int64 {
 
 // drop releases a call without responding.
 func (a *responder) drop(c *call) {
+	a.discard(c)
+	c.leaveGate()
+}
+
+// discard is like drop, but the call stays in its gate.
+func (a *responder) discard(c *call) {
 	a.s.auditCompleted(c, audit.Unknown)
 	a.release(c)
 }
 
 // release removes a call from the counts of requests in flight.
 func (a *responder) release(c *call) {
-	a.bytes.release(c)
-	if c.counted && a.inFlight(c).Add(-1) == 0 {
+	a.bytesOf(c).release(c)
+	if c.counted && a.inFlight(c).add(c.tenant(), -1) == 0 {
 		notify(a.idle)
 	}
 	c.client.release()
@@ -243,6 +218,12 @@ func (a *responder) reject(c *call, e *coorddv1.Error) {
 }
 
 func (a *responder) respond(c *call) {
+	a.complete(c)
+	c.leaveGate()
+}
+
+// complete is like respond, but the call stays in its gate.
+func (a *responder) complete(c *call) {
 	a.release(c)
 	code := a.publish(c)
 	a.s.auditCompleted(c, code)

@@ -64,7 +64,7 @@ func (r *leadership) preview(c *call) {
 			return
 		}
 		c.Replies = replies
-		c.View, c.History = s.sm.readView()
+		s.setView(c, s.sm.machine.View())
 		c.Index = c.View.Index()
 		c.Now = at.Now
 		s.responder.entry([]*call{c}, nil)

@@ -25,23 +25,25 @@ type Service struct {
 	conns        connections
 	started      time.Time
 
-	queues        map[*verb.Spec]chan *nats.Msg // see newRequestQueues
-	responder     *responder
-	awaited       awaitedSessions
-	shardCache    shardCache
-	followerReads *followerReader
-	watches       *watcher
-	prober        *prober
-	foreign       *foreignDetector
-	statusProxy   *statusProxy
-	replicas      *replicaChecker
-	healthCache   healthCache
-	linkProbes    linkProbes
-	clients       *clientLimiter
-	rate          *rateLimiter // per-namespace request limit
-	admission     sessionAdmission
-	saver         *snapshotSaver
-	admins        atomic.Int64 // admin requests in flight
+	queues                       map[*verb.Spec]chan *nats.Msg // see newRequestQueues
+	undecoded, undecodedRenewals sharedPool                    // bytes in the intakes
+	readGate                     readGate
+	responder                    *responder
+	awaited                      awaitedSessions
+	shardCache                   shardCache
+	followerReads                *followerReader
+	watches                      *watcher
+	prober                       *prober
+	foreign                      *foreignDetector
+	statusProxy                  *statusProxy
+	replicas                     *replicaChecker
+	healthCache                  healthCache
+	linkProbes                   linkProbes
+	clients                      *clientLimiter
+	rate                         *rateLimiter // per-namespace request limit
+	admission                    sessionAdmission
+	saver                        *snapshotSaver
+	admins                       atomic.Int64 // admin requests in flight
 
 	leadership atomic.Pointer[leadership] // nil unless this node is the leader
 	cluster    atomic.Pointer[string]
@@ -84,6 +86,9 @@ func New(cfg Config) (*Service, error) {
 	s.internalConn = s.conns[connInternal]
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.queues = newRequestQueues()
+	s.undecoded.pool.Capacity = undecodedBytes
+	s.undecodedRenewals.pool.Capacity = undecodedBytes
+	s.readGate.s = s
 	s.responder = newResponder(s)
 	s.followerReads = newFollowerReader(s)
 	s.watches = newWatcher(s)
@@ -147,7 +152,7 @@ func (s *Service) Stop(ctx context.Context) error {
 		s.unsubscribeNode()
 		if s.stopReader != nil {
 			s.stopReader()
-			s.responder.await(ctx, s.cfg.Timing.Drain, func() bool { return s.responder.anyNode.Load() == 0 })
+			s.responder.await(ctx, s.cfg.Timing.Drain, func() bool { return s.responder.anyNode.total() == 0 })
 		}
 		s.saver.stop()
 		s.responder.stop(s.cfg.Timing.Drain)

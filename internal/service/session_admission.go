@@ -1,6 +1,7 @@
 package service
 
 import (
+	"maps"
 	"sync"
 	"time"
 
@@ -8,10 +9,27 @@ import (
 	"github.com/coordd/coordd/internal/verb"
 )
 
-// sessionAdmission applies policy.Admission, which sheds new sessions while renewals are slow.
+// sessionAdmission applies policy.Admission, which sheds new sessions while renewals are slow. It
+// does so for each namespace, because a flood of one namespace's renewals delays only those.
 type sessionAdmission struct {
-	mu     sync.Mutex
-	policy policy.Admission
+	mu         sync.Mutex
+	namespaces map[string]*policy.Admission // those whose renewals were slow recently
+	sweptAt    time.Duration
+}
+
+// ofLocked returns the state of a namespace, and forgets the namespaces that have recovered.
+func (a *sessionAdmission) ofLocked(ns string, now time.Duration) *policy.Admission {
+	if now-a.sweptAt > time.Second {
+		a.sweptAt = now
+		maps.DeleteFunc(a.namespaces, func(_ string, p *policy.Admission) bool { return p.Recovered(now) })
+	}
+	if a.namespaces[ns] == nil {
+		if a.namespaces == nil {
+			a.namespaces = make(map[string]*policy.Admission)
+		}
+		a.namespaces[ns] = new(policy.Admission)
+	}
+	return a.namespaces[ns]
 }
 
 // recordRenewal records the latency of a keepalive call whose response was just sent.
@@ -20,11 +38,13 @@ func (s *Service) recordRenewal(c *call) {
 	slow := now.Sub(c.arrived) > policy.SlowRenewal(s.cfg.Timing.KeepaliveWindow, s.cfg.ElectionTimeoutMax)
 	s.admission.mu.Lock()
 	defer s.admission.mu.Unlock()
-	s.admission.policy.Renewed(now.Sub(s.started), len(c.Commands), slow)
+	if at := now.Sub(s.started); slow || s.admission.namespaces[c.Namespace] != nil {
+		s.admission.ofLocked(c.Namespace, at).Renewed(at, len(c.Commands), slow)
+	}
 }
 
 // admitsSessions reports whether the load allows the sessions that c opens, if any. behind is the
-// number of messages queued after c.
+// number of messages that its namespace has queued after c.
 func (s *Service) admitsSessions(c *call, behind int) bool {
 	backlogged := c.Keepalive && behind > backlogThreshold
 	renews := c.urgent && c.Verb == verb.SessionOpen // the temporary session of a renewal over HTTP
@@ -35,10 +55,11 @@ func (s *Service) admitsSessions(c *call, behind int) bool {
 	defer s.admission.mu.Unlock()
 	now := c.arrived.Sub(s.started)
 	if backlogged {
-		s.admission.policy.Backlogged(now)
+		s.admission.ofLocked(c.Namespace, now).Backlogged(now)
 		return true
 	}
-	return s.admission.policy.AdmitSession(now)
+	p := s.admission.namespaces[c.Namespace]
+	return p == nil || p.AdmitSession(now)
 }
 
 func onlyOpensSessions(c *call) bool {
@@ -53,13 +74,14 @@ func onlyOpensSessions(c *call) bool {
 // shed rejects a call after policy.ShedDelay, which slows the client's retries. The call counts as
 // in flight, so that a leader that steps down responds to it first.
 func (r *leadership) shed(c *call, reason string) {
+	r.s.sm.namespaces.Overloaded(c.Namespace)
 	if c.audit != nil { // the audit record needs the payload, which must not stay in memory
 		r.rejectBusy(c, reason)
 		return
 	}
 	c.Reset()
 	c.counted = true
-	r.s.responder.inFlight(c).Add(1)
+	r.s.responder.inFlight(c).add(c.tenant(), 1)
 	time.AfterFunc(policy.ShedDelay, func() {
 		// A lease from a later term does not prove that no other leader has executed the request.
 		if r.ctx.Err() != nil {

@@ -15,8 +15,8 @@ func (b *bench) overload() {
 	a := &b.s.admission
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.policy.Backlogged(time.Hour)
-	a.policy.AdmitSession(time.Hour)
+	a.ofLocked("default", 0).Backlogged(time.Hour)
+	a.ofLocked("default", 0).AdmitSession(time.Hour)
 }
 
 func TestOverloadedLeaderRejectsOnlyNewSessions(t *testing.T) {

@@ -23,9 +23,6 @@ const (
 	unsubscribeTimeout = 100 * time.Millisecond
 )
 
-// receiver handles one message; behind is the number of messages queued after it.
-type receiver func(msg *nats.Msg, behind int)
-
 // subjectHandler is the receiver for a subject, which may contain wildcards.
 type subjectHandler struct {
 	subject string
@@ -63,20 +60,6 @@ func (s *Service) subscribeNode() error {
 	probeSubject := s.addPrefix(subjects.Node(s.cfg.Name, "probe"))
 	if err := add(s.internalConn.Subscribe(probeSubject, s.prober.respond)); err != nil {
 		return err
-	}
-	for _, v := range verb.In(verb.Stale) {
-		subject, h := s.addPrefix(subjects.Client("*", v.Name, "")), s.handleStale(v)
-		// Every node responds, and the client uses the first response. A queue group is not used,
-		// because NATS could route requests to stalled members.
-		if err := add(s.nc.Subscribe(subject, h)); err != nil {
-			return err
-		}
-		if !v.Named {
-			continue
-		}
-		if err := add(s.nc.Subscribe(subject+".>", h)); err != nil {
-			return err
-		}
 	}
 	if err := s.followerReads.listen(add); err != nil {
 		return err
@@ -117,7 +100,8 @@ func (r *leadership) subscribe() error {
 	unsubscribed := make(chan struct{})
 	r.unsubscribed = unsubscribed
 	r.handlers = nil
-	add := func(nc *nats.Conn, queue chan *nats.Msg, h receiver, subjects ...string) error {
+	add := func(nc *nats.Conn, v *verb.Spec, h receiver, shed func(*nats.Msg), subjects ...string) error {
+		queue := r.s.queues[v]
 		discardQueued(queue) // late deliveries to an earlier leadership
 		for _, subject := range subjects {
 			sub, err := nc.ChanSubscribe(r.s.addPrefix(subject), queue)
@@ -127,7 +111,7 @@ func (r *leadership) subscribe() error {
 			r.subs = append(r.subs, sub)
 			r.handlers = append(r.handlers, subjectHandler{sub.Subject, h})
 		}
-		r.receivers.Go(func() { r.receive(queue, unsubscribed, h) })
+		r.receivers.Go(func() { r.receive(v, unsubscribed, h, shed) })
 		return nil
 	}
 	var errs []error
@@ -137,7 +121,7 @@ func (r *leadership) subscribe() error {
 			subject += ".>"
 		}
 		h = r.s.checkUserSubject(v, h)
-		errs = append(errs, add(r.s.internalConn, r.s.queues[v], h, verb.UserSubject("*", subject), subject))
+		errs = append(errs, add(r.s.internalConn, v, h, nil, verb.UserSubject("*", subject), subject))
 	}
 	// Subscribe to operator verbs first, so that an operator can act on a lock as soon as it is
 	// granted.
@@ -159,7 +143,7 @@ func (r *leadership) subscribe() error {
 			// of "no responders".
 			on = append(on, on[0]+".>")
 		}
-		errs = append(errs, add(r.s.conns.forVerb(r.s.nc, v), r.s.queues[v], r.handle(v), on...))
+		errs = append(errs, add(r.s.conns.forVerb(r.s.nc, v), v, r.handle(v), r.shedUndecoded(v), on...))
 	}
 	if err := errors.Join(errs...); err != nil {
 		r.endSubscriptionsLocked((*nats.Subscription).Unsubscribe, unsubscribeTimeout)
@@ -174,35 +158,24 @@ func (r *leadership) subscribe() error {
 
 // receive passes messages to h until the subscriptions end. A node that is still the leader then
 // handles the messages that remain in the queue.
-func (r *leadership) receive(queue chan *nats.Msg, unsubscribed <-chan struct{}, h receiver) {
-	handle := func(msg *nats.Msg) {
+func (r *leadership) receive(v *verb.Spec, unsubscribed <-chan struct{}, h receiver, shed func(*nats.Msg)) {
+	record := func(msg *nats.Msg) {
 		if t := r.tap.Load(); t != nil {
 			t.record(msg)
 		}
-		h(msg, len(queue))
 	}
-	for {
-		select {
-		case msg := <-queue:
-			handle(msg)
-		case <-unsubscribed:
-			for n := len(queue); n > 0 && r.ctx.Err() == nil; n-- {
-				handle(<-queue)
-			}
-			discardQueued(queue)
-			return
+	in := intake{s: r.s, verb: v, queue: r.s.queues[v]}
+	in.handle = func(msg *nats.Msg, behind int) {
+		record(msg)
+		h(msg, behind)
+	}
+	if shed != nil {
+		in.shed = func(msg *nats.Msg) {
+			record(msg)
+			shed(msg)
 		}
 	}
-}
-
-func discardQueued(queue chan *nats.Msg) {
-	for {
-		select {
-		case <-queue:
-		default:
-			return
-		}
-	}
+	in.run(unsubscribed, func() bool { return r.ctx.Err() == nil })
 }
 
 // unsubscribe ends the subscriptions at once, so that clients get "no responders" instead of a

@@ -15,18 +15,18 @@ type awaitedSessions struct {
 	policy policy.Awaited
 }
 
-// recordAwaited records the sessions that will wait for a keepalive after they receive the job's
-// responses or events. The responder calls it before publishing those.
-func (s *Service) recordAwaited(j *job) {
-	for _, c := range j.calls {
+// recordAwaited records the sessions that will wait for a keepalive after they receive the
+// responses or events of an entry. The responder calls it before publishing those.
+func (s *Service) recordAwaited(calls []*call, events []machine.Event) {
+	for _, c := range calls {
 		for i := range c.Replies {
 			if session := policy.AwaitsAfterReply(&c.Commands[i], &c.Replies[i]); session != 0 {
 				s.addAwaited(session)
 			}
 		}
 	}
-	for i := range j.events {
-		if e := &j.events[i]; policy.AwaitsAfterEvent(e) {
+	for i := range events {
+		if e := &events[i]; policy.AwaitsAfterEvent(e) {
 			s.addAwaited(e.Session)
 		}
 	}

@@ -21,6 +21,8 @@ type batch struct {
 	texts int // total number of IDs requested as text
 
 	audited []AuditedItem
+
+	response batchResponse
 }
 
 // item is one entry of a batch: an error, a read, or the command at Request.Commands[cmd].
@@ -33,10 +35,12 @@ type item struct {
 	cmd     int           // -1 for a read or an error
 }
 
+func (it *item) isRead() bool { return it.err == nil && it.handler.read != nil }
+
 // needsView reports whether the response needs a view of the state.
 func (b *batch) needsView() bool {
 	for i := range b.items {
-		if it := &b.items[i]; it.handler != nil && (it.handler.needsView || it.handler.read != nil && it.err == nil) {
+		if it := &b.items[i]; it.isRead() || it.handler != nil && it.handler.needsView {
 			return true
 		}
 	}
@@ -237,88 +241,4 @@ func (r *Request) addItem(node Node, it *item, outer *envelope, n *nested) *coor
 	it.cmd = len(r.Commands)
 	r.add(cmd)
 	return nil
-}
-
-const (
-	// resultReserve is an upper bound on the size of any result in its shortest form.
-	resultReserve = 320
-	// batchMargin is the space reserved for the fields around the results.
-	batchMargin = 1024
-)
-
-// encodeBatch encodes a batch response. If the response would be too large, later results are
-// shortened: error messages and holders are omitted, and reads return an error, since they are safe
-// to retry.
-func (r *Request) encodeBatch(node Node) ([]byte, error) {
-	out := &coorddv1.BatchReply{Index: r.Index}
-	var list []json.RawMessage
-	bytesLeft := node.MaxResponseBytes() - batchMargin
-	for i := range r.batch.items {
-		it := &r.batch.items[i]
-		reserve := resultReserve * (len(r.batch.items) - i - 1)
-		raw, e, err := r.encodeItem(node, it, bytesLeft-reserve)
-		if err != nil {
-			return nil, err
-		}
-		if !r.JSON {
-			bytesLeft -= len(raw) + proto.Size(e) + 16
-			out.Results = append(out.Results, &coorddv1.BatchResult{Raw: raw, Error: e})
-			continue
-		}
-		if e != nil {
-			if raw, err = document.Encode(&coorddv1.ErrorReply{Error: e}, true); err != nil {
-				return nil, err
-			}
-		}
-		bytesLeft -= len(raw) + 1
-		list = append(list, raw)
-	}
-	if !r.JSON {
-		return proto.Marshal(out)
-	}
-	return json.Marshal(struct {
-		Results []json.RawMessage `json:"results"`
-		Index   string            `json:"index"`
-	}{list, strconv.FormatUint(r.Index, 10)})
-}
-
-// encodeItem encodes one response or error in at most room bytes.
-func (r *Request) encodeItem(node Node, it *item, bytesLeft int) (raw []byte, e *coorddv1.Error, err error) {
-	m, e := r.itemResult(node, it)
-	if e != nil {
-		if 2*proto.Size(e)+resultReserve > bytesLeft {
-			e = &coorddv1.Error{Code: e.Code, Number: e.Number, Retryable: e.Retryable}
-		}
-		return nil, e, nil
-	}
-	raw, err = document.Encode(m, r.JSON)
-	if err != nil || len(raw) <= bytesLeft {
-		return raw, nil, err
-	}
-	if it.message != nil {
-		return nil, &coorddv1.Error{Code: coorddv1.CodeTooLarge, Number: 413}, nil
-	}
-	switch m := m.(type) {
-	case *coorddv1.LockAcquireReply:
-		m.Holders = nil
-	case *coorddv1.SessionReply:
-		m.Holds = nil
-		m.Waits = nil
-		m.Incomplete = true
-	case *coorddv1.SequenceReply:
-		m.Sequence = nil
-	}
-	raw, err = document.Encode(m, r.JSON)
-	return raw, nil, err
-}
-
-func (r *Request) itemResult(node Node, it *item) (proto.Message, *coorddv1.Error) {
-	if it.err != nil {
-		return nil, it.err
-	}
-	op := r.operation(node, it.verb, it.name)
-	if it.handler.read != nil {
-		return it.handler.read(op, r.View, it.message)
-	}
-	return it.handler.respond(op, it.message, &r.Replies[it.cmd])
 }

@@ -46,7 +46,7 @@ type operation struct {
 	ns, name string
 	secret   []byte         // generated for a new session
 	view     machine.Reader // state after a command; see withView
-	history  *History       // for scans
+	history  *Changes       // for scans
 	feed     *Feed          // for namespace.feed
 	totals   machine.Totals // for namespace.totals
 	now      int64          // cluster time of a read

@@ -49,7 +49,7 @@ func TestHistoryResumesAfterPosition(t *testing.T) {
 		{endOfEntry(4), "a", 2, "5.1 a, 5.3 a/1", true},
 		{endOfEntry(4), "c", 9, "", true},
 	} {
-		found, complete := h.after(tc.after, "ns", tc.prefix, tc.limit)
+		found, complete := h.Of("ns").after(tc.after, tc.prefix, tc.limit)
 		if got := placesOf(found); got != tc.want || complete != tc.complete {
 			t.Errorf("behind %v with %q: %s, complete %t; want %s, %t", tc.after, tc.prefix, got, complete, tc.want, tc.complete)
 		}
@@ -79,10 +79,10 @@ func TestHistoryIsBounded(t *testing.T) {
 			t.Errorf("%s: %d transitions in %d bytes", name, n, h.bytes)
 		}
 		gone := last - uint64(n)
-		if _, complete := h.after(endOfEntry(gone), "ns", "", 1); !complete {
+		if _, complete := h.Of("ns").after(endOfEntry(gone), "", 1); !complete {
 			t.Errorf("%s: behind entry %d something seems to be missing", name, gone)
 		}
-		if found, complete := h.after(endOfEntry(gone-1), "ns", "", 1); complete || found[0].Index != gone+1 {
+		if found, complete := h.Of("ns").after(endOfEntry(gone-1), "", 1); complete || found[0].Index != gone+1 {
 			t.Errorf("%s: behind entry %d nothing seems to be missing, %s", name, gone-1, placesOf(found))
 		}
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 func init() {
-	bindRead(verb.NamespaceTotals, readTotals) // a scan if the request sets health; see Request.Scans
+	bindRead(verb.NamespaceTotals, readTotals) // a scan if the request sets health; see Request.Class
 }
 
 func readTotals(op operation, v machine.Reader, r *coorddv1.TotalsRequest) (*coorddv1.TotalsReply, *coorddv1.Error) {

@@ -14,8 +14,8 @@ func TestTotalsScanOnlyForHealth(t *testing.T) {
 			if bad := r.Decode(fakeNode{}, []byte(body)); bad != nil {
 				t.Fatalf("%s %s: Decode returned %v, want success", v.Name, body, bad)
 			}
-			if got := r.Scans(); got != want {
-				t.Errorf("%s %s: Scans returned %t, want %t", v.Name, body, got, want)
+			if got := r.Class() == Scan; got != want {
+				t.Errorf("%s %s: Class is Scan: %t, want %t", v.Name, body, got, want)
 			}
 		}
 	}

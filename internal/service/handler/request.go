@@ -32,8 +32,8 @@ type Request struct {
 	Replies  []machine.Reply // one per command
 	Response proto.Message   // set by Read, or by the service for verbs that it executes itself
 	Index    uint64          // index of the log entry, or of the state that was read
-	View     machine.Reader  // see Scans and NeedsView
-	History  *History        // as of View
+	View     machine.Reader  // for a Scan or a batch; see also NeedsView
+	History  *Changes        // of the namespace, as of View
 	Feed     *Feed           // for namespace.feed; valid only on the applier goroutine
 	Now      int64           // cluster time of the read
 	Age      time.Duration   // stale reads: time since the leader's last message
@@ -120,14 +120,6 @@ func (r *Request) Bytes() int { return r.bytes }
 
 // IsBatch reports whether the request is a decoded batch.
 func (r *Request) IsBatch() bool { return r.batch != nil }
-
-// Scans reports whether the request is a slow read. The caller sets View instead of calling Read.
-func (r *Request) Scans() bool {
-	if totals, ok := r.Message.(*coorddv1.TotalsRequest); ok {
-		return totals.Health
-	}
-	return r.handler != nil && r.handler.scans
-}
 
 // NeedsView reports whether Encode needs View to respond to a command or a batch.
 func (r *Request) NeedsView() bool {

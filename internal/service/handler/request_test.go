@@ -341,8 +341,8 @@ func FuzzRequest(f *testing.F) {
 		case bad != nil:
 			checkError(t, bad)
 		case v.Access == verb.Read:
-			r.View, r.History = empty, &history
-			if !r.Scans() && !v.Batchable { // the service executes these on the live state
+			r.View, r.History = empty, history.Of("default")
+			if r.Class() != Scan && !v.Batchable { // the service executes these on the live state
 				r.View = machine.NewReplica().Live()
 				r.Feed = NewFeed()
 			}

@@ -111,6 +111,7 @@ func replySession(op operation, r *machine.Reply) *coorddv1.SessionReply {
 		m.Unchanged = new(true)
 		return m
 	}
+	m.Incomplete = x.Repeated
 	bytesLeft := op.node.MaxResponseBytes() - 1024
 	for i := range x.Holds {
 		h := &x.Holds[i]

@@ -50,6 +50,9 @@ func (a *Admission) Renewed(now time.Duration, keepalives int, slow bool) {
 // Backlogged records that many keepalives are waiting to be decoded.
 func (a *Admission) Backlogged(now time.Duration) { a.backlogUntil = now + ShedDelay }
 
+// Recovered reports whether the state admits every session, like the zero value.
+func (a *Admission) Recovered(now time.Duration) bool { return now >= max(a.slowUntil, a.backlogUntil) }
+
 // AdmitSession reports whether to admit a request that opens a session.
 func (a *Admission) AdmitSession(now time.Duration) bool {
 	overloaded := now < a.backlogUntil || a.slow >= slowRenewals && now < a.slowUntil

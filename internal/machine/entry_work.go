@@ -1,0 +1,50 @@
+package machine
+
+const (
+	// shortListing is the length of a list that a keepalive may always repeat.
+	shortListing = 16
+	// repeatedListings is the number of holds and waits that an entry lists more than once.
+	repeatedListings = MaxTicketsPerSession
+	// MaxSearchSteps limits the deadlock searches of one session's consecutive commands in an entry.
+	MaxSearchSteps = 100_000
+)
+
+// entryWork bounds the work that a batch can multiply by its thousand commands, because all tenants
+// wait while an entry is applied. The zero value is the state before an entry.
+type entryWork struct {
+	listed   map[uint64]int // the length of each long list in a keepalive reply, by session
+	repeated int
+
+	searcher    uint64 // the session of the last deadlock search
+	searchSteps int
+}
+
+// mayList reports whether a reply may list a session's holds and waits. The first reply always may.
+func (w *entryWork) mayList(session uint64) bool {
+	length := w.listed[session]
+	if w.repeated+length > repeatedListings {
+		return false
+	}
+	w.repeated += length
+	return true
+}
+
+func (w *entryWork) addList(r *SessionReply) {
+	length := len(r.Holds) + len(r.Waits)
+	if length <= shortListing {
+		return
+	}
+	if w.listed == nil {
+		w.listed = make(map[uint64]int)
+	}
+	w.listed[r.ID] = length
+}
+
+// searchBudget returns the steps that remain for a session's deadlock searches.
+func (w *entryWork) searchBudget(session uint64) *int {
+	if w.searcher != session {
+		w.searcher = session
+		w.searchSteps = MaxSearchSteps
+	}
+	return &w.searchSteps
+}

@@ -1,0 +1,189 @@
+package policy
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/internal/machine"
+)
+
+const (
+	// GateBudget is the processing time of the requests that a Gate lets in. Each stage behind the
+	// Gate is first in, first out, so the budget bounds how long a request waits for other tenants.
+	GateBudget = 50 * time.Millisecond
+	// unknownCost multiplies the nominal cost of a tenant's requests until one has been measured.
+	unknownCost = 8
+
+	// maxQueueAge and maxUpkeepAge limit how long a request waits behind those of its own tenant.
+	// Clients have resent a renewal or a release before the longer limit.
+	maxQueueAge  = time.Second
+	maxUpkeepAge = 5 * time.Second
+	// shortQueue is the length of a queue that is never shed, so that a stall of the node causes no
+	// rejections for a tenant with little load.
+	shortQueue = 32
+)
+
+// Overdue reports whether to reject the oldest request of a tenant's queue, which has the given
+// length. upkeep is true if the request renews or releases something.
+func Overdue(waited time.Duration, length int, upkeep bool) bool {
+	if upkeep {
+		return length > shortQueue && waited > maxUpkeepAge
+	}
+	return length > shortQueue && waited > maxQueueAge
+}
+
+// Nominal costs on a fast machine. A command whose cost grows with the state costs more, because a
+// Gate learns the real cost only afterwards.
+const (
+	ReadCost    = 50 * time.Microsecond
+	commandCost = 4 * time.Microsecond // also for each further name of an acquire-all
+	byteCost    = 10 * time.Nanosecond
+	searchCost  = 100 * time.Microsecond // an acquire that may search for a deadlock
+	resumeCost  = 5 * time.Millisecond   // replaces the fencing token of each hold
+)
+
+// CommandCost returns the nominal cost of commands that have the given size.
+func CommandCost(commands []machine.Command, bytes int) time.Duration {
+	cost := time.Duration(bytes) * byteCost
+	for i := range commands {
+		cost += commandCost
+		switch body := commands[i].Body.(type) {
+		case *machine.Resume:
+			cost += resumeCost
+		case *machine.Acquire:
+			cost += searchCostOf(body)
+		case *machine.AcquireAll:
+			cost += searchCostOf(&body.Acquire) + time.Duration(len(body.Names))*commandCost
+		}
+	}
+	return cost
+}
+
+func searchCostOf(a *machine.Acquire) time.Duration {
+	if len(a.Holding) == 0 {
+		return 0
+	}
+	return searchCost
+}
+
+// Cost describes a request to a Gate.
+type Cost struct {
+	Tenant   string
+	Upkeep   bool
+	Nominal  time.Duration
+	Measured time.Duration // the processing time; set before Done
+
+	charged time.Duration
+}
+
+// Gate keeps a tenant's backlog out of the stages that all tenants share. It divides GateBudget by
+// the rule of package fair. It scales each request's nominal cost by what the tenant's recent
+// requests took, so fewer requests enter if they are expensive or the machine is slow. The others
+// wait in order until they are Overdue. The zero value is ready to use.
+type Gate[C interface{ Cost() *Cost }] struct {
+	inside  fair.Pool
+	tenants map[string]*gateTenant[C] // those with a request inside
+	spare   *gateTenant[C]
+}
+
+type gateTenant[C any] struct {
+	waiting fair.FIFO[gateWaiter[C]]
+	// The sums over recent requests.
+	nominal, measured time.Duration
+}
+
+type gateWaiter[C any] struct {
+	call  C
+	since time.Duration
+}
+
+// Put reports whether a request may enter at once. Otherwise the request waits, and the caller must
+// call Advance.
+func (g *Gate[C]) Put(c C, now time.Duration) bool {
+	t := g.tenant(c.Cost().Tenant)
+	if t.waiting.Len() == 0 && g.enter(t, c.Cost()) {
+		return true
+	}
+	t.waiting.Push(gateWaiter[C]{c, now})
+	return false
+}
+
+func (g *Gate[C]) tenant(name string) *gateTenant[C] {
+	if t := g.tenants[name]; t != nil {
+		return t
+	}
+	if g.tenants == nil {
+		g.tenants = make(map[string]*gateTenant[C])
+		g.inside.Capacity = int(GateBudget)
+	}
+	t := g.spare
+	g.spare = nil
+	if t == nil {
+		t = new(gateTenant[C])
+	}
+	t.nominal = commandCost
+	t.measured = unknownCost * commandCost
+	g.tenants[name] = t
+	return t
+}
+
+// enter charges a request if it fits. A tenant may always have one request inside, so each waiting
+// request has a Done ahead of it.
+func (g *Gate[C]) enter(t *gateTenant[C], cost *Cost) bool {
+	scale := max(1, float64(t.measured)/float64(t.nominal))
+	estimate := time.Duration(min(float64(max(cost.Nominal, commandCost))*scale, float64(GateBudget)))
+	if !g.inside.Admits(cost.Tenant, int(estimate)) && g.inside.Used(cost.Tenant) > 0 {
+		return false
+	}
+	cost.charged = estimate
+	g.inside.Add(cost.Tenant, int(estimate))
+	return true
+}
+
+// Done records that a request has left. The caller must then call Advance.
+func (g *Gate[C]) Done(c C) {
+	cost := c.Cost()
+	g.inside.Add(cost.Tenant, -int(cost.charged))
+	if cost.Measured == 0 { // a request that was not processed reveals nothing
+		return
+	}
+	t := g.tenants[cost.Tenant]
+	for t.measured > GateBudget {
+		t.measured /= 2
+		t.nominal /= 2
+	}
+	t.measured += cost.Measured
+	t.nominal += max(cost.Nominal, commandCost)
+}
+
+// Advance dequeues a tenant's requests that may enter, and those that the caller must reject.
+func (g *Gate[C]) Advance(tenant string, now time.Duration) (entered, overdue []C) {
+	t := g.tenants[tenant]
+	for t.waiting.Len() > 0 {
+		switch next := t.waiting.First(); {
+		case Overdue(now-next.since, t.waiting.Len(), next.call.Cost().Upkeep):
+			overdue = append(overdue, t.waiting.Pop().call)
+		case g.enter(t, next.call.Cost()):
+			entered = append(entered, t.waiting.Pop().call)
+		default:
+			return entered, overdue
+		}
+	}
+	if g.inside.Used(tenant) == 0 {
+		delete(g.tenants, tenant)
+		g.spare = t
+	}
+	return entered, overdue
+}
+
+// Drain dequeues all waiting requests.
+func (g *Gate[C]) Drain() (waiting []C) {
+	for _, name := range slices.Sorted(maps.Keys(g.tenants)) {
+		for t := g.tenants[name]; t.waiting.Len() > 0; {
+			waiting = append(waiting, t.waiting.Pop().call)
+		}
+	}
+	return waiting
+}
