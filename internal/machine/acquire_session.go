@@ -311,7 +311,7 @@ func (m *Machine) rememberQuota(s *session, t *Take) (Reply, bool) {
 	case s.in.remembered >= MaxRememberedPerNamespace:
 		return m.fail(CodeQuota, "quota exceeded: namespace %s has %d retained lock.take results",
 			s.namespace, s.in.remembered), false
-	case m.remembered() >= MaxRemembered:
+	case m.clusterLacksResult(s.namespace):
 		return m.fail(CodeQuota, "quota exceeded: the cluster has %d retained lock.take results", m.remembered()), false
 	default:
 		short := s.in.lacksObjects(ResourceTakes, s.in.remembered, 1, takeCharge(t.Sealed))

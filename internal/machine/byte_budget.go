@@ -25,12 +25,6 @@ func (b byteBudget) copied() byteBudget {
 	return b
 }
 
-// available returns the number of bytes that a namespace may add.
-func (b *byteBudget) available(ns string) int {
-	used, _ := b.used.Get(ns)
-	return min(b.namespaceLimit-used, b.clusterLimit-b.total)
-}
-
 // add charges a namespace n bytes. A negative n returns bytes to the budget.
 func (b *byteBudget) add(ns string, n int) {
 	b.total += n
@@ -50,14 +44,14 @@ func allocatedBytes(n int) int { return n + n/4 + 16 }
 func (c *checker) budget(records string, b *byteBudget, actual map[string]int) {
 	total := 0
 	b.used.Scan(func(ns string, used int) bool {
-		if used != actual[ns] || b.available(ns) < 0 {
+		if used != actual[ns] || used > b.namespaceLimit {
 			c.fail("%s of namespace %s use %d bytes, but the budget counts %d with %d available",
-				records, ns, actual[ns], used, b.available(ns))
+				records, ns, actual[ns], used, c.m.available(b, ns))
 		}
 		total += used
 		return c.err == nil
 	})
-	if total != b.total || len(actual) != b.used.Len() {
+	if total != b.total || total > overdrawn(b.clusterLimit) || len(actual) != b.used.Len() {
 		c.fail("%s use %d bytes in %d namespaces, but the budget counts %d in %d",
 			records, total, len(actual), b.total, b.used.Len())
 	}

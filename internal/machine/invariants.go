@@ -36,7 +36,8 @@ func (m *Machine) check() error {
 	if err := m.latches.Check(); err != nil {
 		return err
 	}
-	if m.places() > MaxTickets || m.sessions.Len() > reserveCeiling(MaxSessions) || m.seqs.Len() > MaxSequences {
+	if m.places() > overdrawn(MaxTickets) || m.sessions.Len() > reserveCeiling(MaxSessions) ||
+		m.seqs.Len() > overdrawn(MaxSequences) {
 		c.fail("cluster quota exceeded")
 	}
 	c.sessions()
@@ -49,6 +50,7 @@ func (m *Machine) check() error {
 	c.workers()
 	c.takes()
 	c.recent()
+	c.windows()
 	c.spent()
 	c.marks()
 	c.jobs()

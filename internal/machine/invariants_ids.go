@@ -92,7 +92,7 @@ func (c *checker) workers() {
 		return c.err == nil
 	})
 	needsVersion3 := m.rectangles.Len()+m.pools.Len() > 0 || m.clock.Seen() || m.stamps.Hi > 0
-	if m.rectangles.Len() > historyRectangles || m.pools.Len() > MaxPools || m.version < 3 && needsVersion3 {
+	if m.rectangles.Len() > historyRectangles || m.pools.Len() > overdrawn(MaxPools) || m.version < 3 && needsVersion3 {
 		c.fail("%d history windows and %d pools are invalid for version %d", m.rectangles.Len(), m.pools.Len(), m.version)
 	}
 }

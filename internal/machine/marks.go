@@ -118,8 +118,8 @@ func (s *state) markQuota(ns string, limit, spare int) string {
 	if n, _ := s.marksIn.Get(ns); n >= limit+spare {
 		return fmt.Sprintf("quota exceeded: namespace %s has %d completion records", ns, n)
 	}
-	if n := s.marks.Len(); n >= MaxMarks+spare {
-		return fmt.Sprintf("quota exceeded: the cluster has %d completion records", n)
+	if s.clusterLacksMark(ns, spare) {
+		return fmt.Sprintf("quota exceeded: the cluster has %d completion records", s.marks.Len())
 	}
 	return ""
 }
@@ -329,7 +329,7 @@ func (c *checker) marks() {
 		}
 		return c.err == nil
 	})
-	if len(in) != m.marksIn.Len() || m.marks.Len() > MaxMarks+SpareMarks {
+	if len(in) != m.marksIn.Len() || m.marks.Len() > overdrawn(MaxMarks)+SpareMarks {
 		c.fail("%d marks span %d namespaces, but %d namespaces have counters", m.marks.Len(), len(in), m.marksIn.Len())
 	}
 }

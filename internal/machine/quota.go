@@ -12,6 +12,7 @@ type space struct {
 	pools      int
 	remembered int // retained acquire records, plus groups of spent nonces
 	spent      int // spent nonces
+	numbers    int // reserved or returned numbers
 	jobs       int // job records
 	groups     int // records of shard groups
 
@@ -73,8 +74,8 @@ func (m *Machine) ticketQuota(s *session, n int) (Reply, bool) {
 	switch {
 	case s.quotaUsed()+n > MaxTicketsPerSession:
 		return m.sessionQuotaExceeded(s), false
-	case m.places()+n > MaxTickets:
-		return m.fail(CodeQuota, "quota exceeded: the cluster has %d holds and waiters", MaxTickets), false
+	case m.places()+n > MaxTickets && m.clusterLacksTickets(s.namespace, n):
+		return m.fail(CodeQuota, "quota exceeded: the cluster has %d holds and waiters", m.places()), false
 	case m.version < 2:
 	case s.in.holds+n > MaxHoldsPerNamespace:
 		return m.fail(CodeQuota, "quota exceeded: namespace %s has %d holds", s.namespace, s.in.holds), false

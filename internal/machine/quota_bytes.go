@@ -78,7 +78,7 @@ func takeCharge(sealed []byte) int64 { return takeBytes + textCharge(len(sealed)
 func markCharge(id string, k *Mark) int64 { return markBytes + textCharge(2*len(id)+len(k.Owner)) }
 
 func sequenceCharge(key string, q *idgen.Sequence) int64 {
-	return namedCharge(key) + (int64(q.Reserved)+int64(q.Returned))*openNumberBytes
+	return namedCharge(key) + int64(openNumbers(q))*openNumberBytes
 }
 
 func poolCharge(key string, q *idgen.Pool) int64 {
@@ -197,6 +197,7 @@ func (m *Machine) recountBytes() {
 		sp.valueBytes = 0
 		sp.cleanups = cleanupCounts{}
 		sp.earlyCancels = 0
+		sp.numbers = 0
 	})
 	m.countBytes(m.space)
 }
@@ -253,7 +254,10 @@ func (s *state) countBytes(in func(ns string) *space) {
 	})
 	s.barriers.All("", func(b *locks.Barrier) bool { return record(b.Key, namedCharge(b.Key)) })
 	s.latches.All("", func(l *locks.Latch) bool { return record(l.Key, namedCharge(l.Key)) })
-	s.seqs.Ascend("", func(key string, q idgen.Sequence) bool { return record(key, sequenceCharge(key, &q)) })
+	s.seqs.Ascend("", func(key string, q idgen.Sequence) bool {
+		in(keyNamespace(key)).numbers += openNumbers(&q)
+		return record(key, sequenceCharge(key, &q))
+	})
 	s.pools.Ascend("", func(key string, q idgen.Pool) bool { return record(key, poolCharge(key, &q)) })
 	s.marks.Scan(func(id string, k *Mark) bool { return record(id, markCharge(id, k)) })
 	s.jobs.records.Scan(func(lock string, e encodedJob) bool { return record(lock, int64(e.size(lock))) })

@@ -168,22 +168,22 @@ func (m *Machine) groupShortage(g *groupRecord) *shortage {
 // jobAllowance is the room for the job records of a namespace.
 type jobAllowance struct{ records, bytes int64 }
 
-// jobAllowance is never below the usage, so that a lowered quota evicts no more than a new record
-// needs.
+// jobAllowance is never below the usage, so that a lowered quota or an overdrawn cluster evicts no
+// more than a new record needs.
 func (m *Machine) jobAllowance(ns string) jobAllowance {
 	sp := m.peekSpace(ns)
 	used, _ := m.jobs.budget.used.Get(ns)
+	budget := int64(used + m.available(&m.jobs.budget, ns))
 	return jobAllowance{
 		records: max(int64(sp.jobs), sp.quota[ResourceJobs]),
-		bytes:   max(int64(used), sp.quota[ResourceBytes]/jobShare),
+		bytes:   min(budget, max(int64(used), sp.quota[ResourceBytes]/jobShare)),
 	}
 }
 
 // jobFits reports whether a namespace has room for one more job record of the given size.
 func (m *Machine) jobFits(ns string, size int, allowed jobAllowance) bool {
 	used, _ := m.jobs.budget.used.Get(ns)
-	withinQuota := int64(m.peekSpace(ns).jobs) < allowed.records && int64(used+size) <= allowed.bytes
-	return withinQuota && size <= m.jobs.budget.available(ns)
+	return int64(m.peekSpace(ns).jobs) < allowed.records && int64(used+size) <= allowed.bytes
 }
 
 // markLimit returns the number of marks at which a namespace can start no job.

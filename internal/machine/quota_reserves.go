@@ -71,7 +71,7 @@ func (m *Machine) reservesSession(c *Command) bool {
 }
 
 // reserveCeiling bounds the reserves of all namespaces together, given a limit of the cluster.
-func reserveCeiling(limit int) int { return limit + limit/8 }
+func reserveCeiling(limit int) int { return overdrawn(limit) + limit/8 }
 
 // onlyCleansUp reports whether a session is barred from adding state.
 func (m *Machine) onlyCleansUp(s *session) bool { return s.cleanup && m.hasReserves() }
@@ -98,7 +98,7 @@ func (t *takeRecord) cancelsEarly() bool { return t.session == 0 && t.terms.ling
 
 // lacksBlockedKey reports whether the limits leave no room for a record that blocks a key.
 func (m *Machine) lacksBlockedKey(sp *space) bool {
-	return sp.remembered >= MaxRememberedPerNamespace || m.remembered() >= MaxRemembered ||
+	return sp.remembered >= MaxRememberedPerNamespace || m.clusterLacksResult(sp.name) ||
 		sp.lacksObjects(ResourceTakes, sp.remembered, 1, takeCharge(nil)) != nil
 }
 

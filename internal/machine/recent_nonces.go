@@ -19,21 +19,29 @@ const (
 // the result. A command with AfterIndex opens a session only if no command with the same nonce was
 // applied after that index. A delayed duplicate therefore cannot acquire the lock after a
 // rejection, timeout or release. A command that predates the table is also treated as superseded.
-// That only costs the sender a retry, so the table does not need a quota.
+// That only costs the sender a retry, so the table does not need a quota. nonce_window.go keeps one
+// namespace from superseding the retries of another.
 type recent struct {
 	// Maps from nonce to index. At worst, a collision causes an unnecessary retry.
 	young, old *btree.Map[uint64, uint64]
 	horizon    uint64 // records up to this index have been discarded
 	oldEnd     uint64 // the last index covered by old
 	until      int64  // when the table is dropped; 0 if there is no table
+
+	windows nonceWindows
 }
 
 func newRecent() recent {
-	return recent{young: btree.NewMap[uint64, uint64](0), old: btree.NewMap[uint64, uint64](0)}
+	return recent{
+		young:   btree.NewMap[uint64, uint64](0),
+		old:     btree.NewMap[uint64, uint64](0),
+		windows: newNonceWindows(),
+	}
 }
 
 func (r recent) copied() recent {
 	r.young = r.young.Copy() // old is immutable
+	r.windows = r.windows.copied()
 	return r
 }
 
@@ -63,7 +71,8 @@ func (m *Machine) recordTake(c *Command, nonce digest) (superseded bool) {
 	// Do not record a superseded command: it stays superseded anyway, and recording it would
 	// supersede the sender's next attempt. Always record a command that is past its deadline,
 	// because senders use such commands to invalidate requests that are still in flight.
-	if i := c.Body.(*Take).AfterIndex; !m.pastDeadline(c) && (i >= m.index || r.executedAfter(id, i)) {
+	i := c.Body.(*Take).AfterIndex
+	if !m.pastDeadline(c) && (i >= m.index || r.executedAfter(id, i) && !m.windowClears(c.Namespace, id, i)) {
 		return true
 	}
 	if r.young.Len() >= recentTakes {
@@ -71,8 +80,10 @@ func (m *Machine) recordTake(c *Command, nonce digest) (superseded bool) {
 		r.oldEnd = m.index
 		r.old = r.young
 		r.young = btree.NewMap[uint64, uint64](0)
+		r.windows.dropIdle(m.now)
 	}
 	r.young.Set(id, m.index)
+	r.windows.record(c.Namespace, id, m.index)
 	return false
 }
 

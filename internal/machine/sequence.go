@@ -90,8 +90,8 @@ func (m *Machine) createSequence(ns, key string, in *SeqCreate) Reply {
 		if sp, ok := m.spaces[ns]; ok && sp.seqs >= MaxSequencesPerNamespace {
 			return m.fail(CodeQuota, "quota exceeded: namespace %s has %d sequences", ns, MaxSequencesPerNamespace)
 		}
-		if m.seqs.Len() >= MaxSequences {
-			return m.fail(CodeQuota, "quota exceeded: the cluster has %d sequences", MaxSequences)
+		if m.clusterLacksSequence(ns) {
+			return m.fail(CodeQuota, "quota exceeded: the cluster has %d sequences", m.seqs.Len())
 		}
 		if short := m.peekSpace(ns).lacksBytes(namedCharge(key)); short != nil {
 			return m.overQuota(ns, short)
@@ -315,6 +315,7 @@ func (m *Machine) deleteSequence(_ *session, c *Command) Reply {
 	if err == nil {
 		sp := m.space(c.Namespace)
 		sp.seqs--
+		sp.numbers -= openNumbers(&q)
 		sp.chargeRecord(-sequenceCharge(key, &q))
 		m.dropIfEmpty(sp)
 	}

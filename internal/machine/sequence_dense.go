@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"fmt"
+
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/locks"
 )
@@ -27,6 +29,11 @@ func (m *Machine) reserve(s *session, c *Command) Reply {
 		if short := s.in.lacksBytes(openNumberBytes); short != nil {
 			return m.overQuota(s.namespace, short)
 		}
+		unconfirmed := before.Restored && !before.Exhausted // Reserve reports that first
+		if !unconfirmed && m.clusterLacksNumber(s.namespace) {
+			reserved, returned := m.seqs.OpenNumbers()
+			return m.reject(fmt.Errorf("%w: %d in the cluster", idgen.ErrManyOpen, reserved+returned))
+		}
 	}
 	r, q, err := m.seqs.Reserve(key, s.id, fence)
 	if err != nil {
@@ -34,6 +41,7 @@ func (m *Machine) reserve(s *session, c *Command) Reply {
 	}
 	m.locks.SetCounters(fence, m.locks.Arrivals())
 	s.numbers++
+	s.in.numbers += openNumbers(&q) - openNumbers(&before)
 	s.in.chargeRecord(sequenceCharge(key, &q) - sequenceCharge(key, &before))
 	m.totals.idRanges++
 	if q.Next != before.Next || q.Exhausted != before.Exhausted {
@@ -51,6 +59,9 @@ func (m *Machine) reserve(s *session, c *Command) Reply {
 		Number: &NumberReply{Number: r.Number, Fence: fence, SequenceID: uint64(q.ID), Generation: q.Generation},
 	}
 }
+
+// openNumbers counts the reserved and returned numbers of a sequence.
+func openNumbers(q *idgen.Sequence) int { return int(q.Reserved) + int(q.Returned) }
 
 // SeqConfirm is the command to end the reservation of Number with token Fence. The number is
 // permanently used or, if GiveBack is set, returned to the sequence.
@@ -84,6 +95,7 @@ func (m *Machine) confirm(s *session, c *Command) Reply {
 	}
 	s.numbers--
 	if !in.GiveBack {
+		s.in.numbers--
 		s.in.chargeRecord(-openNumberBytes)
 	}
 	return Reply{

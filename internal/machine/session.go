@@ -201,8 +201,8 @@ func (m *Machine) newSession(c *Command, owner string, ttl int64) (*session, Rep
 	case !reserved && m.sessionsIn(c.Namespace) >= MaxSessionsPerNamespace:
 		return nil, m.fail(CodeQuota, "quota exceeded: namespace %s has %d sessions",
 			c.Namespace, MaxSessionsPerNamespace)
-	case !reserved && m.sessions.Len() >= MaxSessions:
-		return nil, m.fail(CodeQuota, "quota exceeded: the cluster has %d sessions", MaxSessions)
+	case !reserved && m.clusterLacksSession(c.Namespace):
+		return nil, m.fail(CodeQuota, "quota exceeded: the cluster has %d sessions", m.sessions.Len())
 	case m.lastSession == math.MaxUint64:
 		return nil, m.fail(CodeInternal, "session IDs exhausted")
 	}

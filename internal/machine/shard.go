@@ -193,10 +193,10 @@ func (m *Machine) storeReport(g *groupRecord, e *shard.Entry, r shard.Report) Re
 		g.Count = r.Count
 		g.Crashed = false
 	}
-	if !m.shards.fits(g) || m.groupShortage(g) != nil {
+	if !m.groupFits(g) || m.groupShortage(g) != nil {
 		e.Failures = nil // a full namespace must not freeze the health of existing entries
 	}
-	if !m.shards.fits(g) {
+	if !m.groupFits(g) {
 		return m.fail(CodeQuota, "quota exceeded: no space for the record of shard group %q; forget unused groups",
 			g.name())
 	}

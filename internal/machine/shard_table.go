@@ -58,10 +58,10 @@ func (t *shardTable) edit(key string) *groupRecord {
 	return &g
 }
 
-// fits reports whether the budget allows g to replace the stored record.
-func (t *shardTable) fits(g *groupRecord) bool {
-	available := t.budget.available(keyNamespace(g.key))
-	if old, ok := t.records.Get(g.key); ok {
+// groupFits reports whether the budget allows g to replace the stored record.
+func (s *state) groupFits(g *groupRecord) bool {
+	available := s.available(&s.shards.budget, keyNamespace(g.key))
+	if old, ok := s.shards.records.Get(g.key); ok {
 		available += old.size()
 	}
 	return g.size() <= available

@@ -23,6 +23,7 @@ import (
 //   - if shard records are enabled: a marker, then the groups by key
 //   - quotas by namespace, then the time of their last change
 //   - the cluster secret
+//   - the nonce windows by namespace, then their nonces
 //   - one end record
 const (
 	recHeader   byte = 1
@@ -68,6 +69,9 @@ const (
 	recQuotaChange byte = 35
 
 	recSecret byte = 36
+
+	recWindow      byte = 37
+	recWindowNonce byte = 38
 )
 
 // Save streams a snapshot of the view to w, buffering one block at a time. If the view came from
@@ -172,6 +176,7 @@ func (s *state) record(r *recorder) {
 	s.shardRecords(r)
 	s.quotaRecords(r)
 	s.secretRecord(r)
+	s.windowRecords(r)
 	end, n := r.begin(recEnd), r.n
 	end.uint(&n)
 	r.end(end)

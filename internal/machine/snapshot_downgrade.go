@@ -20,6 +20,9 @@ const downgradeVersion = 10
 var downgrades = map[byte]func(from *fields) []byte{
 	recHeader: downgradeHeader,
 	recSecret: downgradeSecret,
+
+	recWindow:      downgradeWindow,
+	recWindowNonce: downgradeWindowNonce,
 }
 
 func downgradeHeader(from *fields) []byte {

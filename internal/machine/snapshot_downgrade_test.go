@@ -136,6 +136,12 @@ func TestDowngradeOfEveryRecordKindIsRestored(t *testing.T) {
 	r.apply(r.onceTake("a"))
 	r.m.recent.old, r.m.recent.young = r.m.recent.young, r.m.recent.old
 	verify(r.m)
+	r.entry(Command{Kind: KindFinishUpgrade}, secretCommand(1))
+	late := r.onceTake("b")
+	r.floodTakes("other", fullTurn)
+	r.wantSuperseded(late) // opens a nonce window
+	r.floodTakes("ns", 1)
+	verify(r.m)
 	if len(missing) > 0 {
 		t.Errorf("no tested state has the record kinds %d, want all kinds; extend the workload", missing)
 	}

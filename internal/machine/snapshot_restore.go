@@ -270,6 +270,10 @@ func (l *loader) record(kind byte, f *fields) error {
 		l.putQuotaChange(r)
 	case recSecret:
 		l.putSecret(f)
+	case recWindow:
+		l.putWindow(f)
+	case recWindowNonce:
+		l.putWindowNonce(f)
 	default:
 		r.fail(fmt.Sprintf("unknown record kind %d", kind))
 	}

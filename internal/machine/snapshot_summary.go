@@ -163,6 +163,10 @@ func skipRecord(kind byte, f *fields) {
 		r.int()
 	case recSecret:
 		new(ClusterSecret).fields(f)
+	case recWindow:
+		new(nonceWindow).fields(f, new(string))
+	case recWindowNonce:
+		new(windowNonce).fields(f)
 	default:
 		r.fail(fmt.Sprintf("unknown record kind %d", kind))
 	}

@@ -101,7 +101,7 @@ func (m *Machine) forgetTake(s *session, nonce []byte) {
 		return
 	}
 	in := m.space(t.namespace)
-	if in.spent >= MaxSpentPerNamespace || m.spentIDs.Len() >= MaxSpent {
+	if in.spent >= MaxSpentPerNamespace || m.clusterLacksSpent(in.name) {
 		return
 	}
 	until := (t.until + spentStep - 1) / spentStep * spentStep
@@ -214,7 +214,7 @@ func (c *checker) spent() {
 		in.remembered++
 		return c.err == nil
 	})
-	if c.err == nil && (total != m.spentIDs.Len() || total > MaxSpent) {
+	if c.err == nil && (total != m.spentIDs.Len() || total > overdrawn(MaxSpent)) {
 		c.fail("found %d spent nonces but the index has %d; the limit is %d", total, m.spentIDs.Len(), MaxSpent)
 	}
 }

@@ -124,8 +124,8 @@ func (m *Machine) poolQuota(ns, key string) (Reply, bool) {
 	if sp, ok := m.spaces[ns]; ok && sp.pools >= MaxPoolsPerNamespace {
 		return m.fail(CodeQuota, "quota exceeded: namespace %s has %d worker pools", ns, MaxPoolsPerNamespace), false
 	}
-	if m.pools.Len() >= MaxPools {
-		return m.fail(CodeQuota, "quota exceeded: the cluster has %d worker pools", MaxPools), false
+	if m.clusterLacksPool(ns) {
+		return m.fail(CodeQuota, "quota exceeded: the cluster has %d worker pools", m.pools.Len()), false
 	}
 	return Reply{}, true
 }

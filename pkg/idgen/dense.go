@@ -12,8 +12,11 @@ import (
 const (
 	// MaxOpenNumbers is the limit per sequence.
 	MaxOpenNumbers = 10_000
-	// MaxOpenOfCluster is the limit across all sequences.
+	// MaxOpenOfCluster is the limit that a cluster applies across all sequences. A Table holds twice
+	// as many, so that a full cluster can still serve the namespaces below their share.
 	MaxOpenOfCluster = 1_000_000
+
+	tableCapacity = 2 * MaxOpenOfCluster
 )
 
 // Errors returned by gapless (dense) sequences.
@@ -23,7 +26,7 @@ var (
 	// ErrNotReserved indicates that the session has not reserved the number with the given fencing
 	// token.
 	ErrNotReserved = errors.New("number is not reserved")
-	// ErrManyOpen indicates that MaxOpenNumbers or MaxOpenOfCluster has been reached.
+	// ErrManyOpen indicates that a limit on reserved or returned numbers has been reached.
 	ErrManyOpen = errors.New("too many unconfirmed reservations")
 )
 
@@ -153,7 +156,7 @@ func (t *Table) Reserve(key string, session, fence uint64) (Reservation, Sequenc
 		if s.Reserved >= MaxOpenNumbers {
 			return Reservation{}, *s, fmt.Errorf("%w: %d in this sequence", ErrManyOpen, s.Reserved)
 		}
-		if n := t.dense.open.Len(); n >= MaxOpenOfCluster {
+		if n := t.dense.open.Len(); n >= tableCapacity {
 			return Reservation{}, *s, fmt.Errorf("%w: %d in the cluster", ErrManyOpen, n)
 		}
 		got, changed, err := s.Alloc(1, 1)
@@ -357,7 +360,7 @@ func (t *Table) checkDense() (err error) {
 		return true
 	})
 	if err == nil && (all != t.dense.open.Len() || held != t.dense.held.Len() || held != t.dense.reserved ||
-		all > MaxOpenOfCluster) {
+		all > tableCapacity) {
 		fail("indexes have %d open, %d held and %d reserved numbers, but sequences have %d open and %d held",
 			t.dense.open.Len(), t.dense.held.Len(), t.dense.reserved, all, held)
 	}
