@@ -109,7 +109,8 @@ func readEntries() []floodEntry {
 	return slices.Concat(
 		read(holdsFixture, "page", "", fullPage.with(fields{"order": "AGE"}), verb.LockList),
 		read(holdsFixture, "search", "", fullSearch.with(fields{"order": "WAITING"}), verb.LockList, verb.AnyLockList, verb.StaleLockList),
-		read(holdsFixture, "", "", fullPage.with(fields{"after_index": 1}), verb.LockChanges),
+		read(holdsFixture, "page", "", fullPage.with(fields{"after_index": 1}), verb.LockChanges),
+		read(holdsFixture, "unrelated", "", fullPage.with(fields{"after_index": 1, "prefix": longName("held/", -1)}), verb.LockChanges),
 		read(holdsFixture, "", "", nil, verb.QuotaGet),
 		forVerbs(floodEntry{fixture: holdsFixture, round: func(c *floodCaller) {
 			c.hit("", fullPage.with(fields{"session": c.state().huge.id}))

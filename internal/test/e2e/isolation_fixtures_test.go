@@ -41,6 +41,7 @@ const (
 	maxPage         = 1000
 	crowdHolders    = 110
 	bigGroupWorkers = shard.MaxWorkers - 100
+	chainLinks      = 9900
 	chainClosers    = 64
 	bigJobMarks     = 20_000
 )
@@ -131,11 +132,11 @@ func chainLink(i int) string { return fmt.Sprint("chain/", i) }
 // chainFixture has a wait chain that is almost as long as the limit of the deadlock search, and a
 // feed full of deadlocks.
 var chainFixture = &floodFixture{"chain", func(c *floodCaller) {
-	const sessions, links = 3, 3300
+	const sessions, links = 3, chainLinks / 3
 	state := c.state()
 	for range chainClosers {
 		state.closers = append(state.closers, c.open(nil))
-		held := c.call(verb.LockAcquire, chainLink(sessions*links), fields{"mode": "SHARED"})
+		held := c.call(verb.LockAcquire, chainLink(chainLinks), fields{"mode": "SHARED"})
 		state.fences = append(state.fences, held.get("fence"))
 	}
 	var owners []*floodSession
@@ -156,7 +157,7 @@ var chainFixture = &floodFixture{"chain", func(c *floodCaller) {
 	c.run.entry = &floodEntry{verb: verb.LockAcquire, want: coorddv1.CodeDeadlock}
 	close(c.run.begin)
 	for range 200 {
-		c.hit(chainLink(sessions*links-20), c.closeChain())
+		c.hit(chainLink(chainLinks-20), c.closeChain())
 	}
 }}
 

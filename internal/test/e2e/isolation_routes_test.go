@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"bytes"
 	"crypto/rand"
 	"fmt"
 	"slices"
@@ -108,7 +109,7 @@ func streamEntries() []floodEntry {
 		c.closeSession()
 	}
 	// Each wait that times out is an event of the watched session.
-	ofSession := func(c *floodCaller) (string, fields) { return "", c.state().watched.credentials() }
+	ofSession := func(c *floodCaller) (string, fields) { return "", fields{"session": c.state().watched.id} }
 	timeOut := func(c *floodCaller) {
 		if c.id > 0 {
 			share(c)
@@ -119,6 +120,17 @@ func streamEntries() []floodEntry {
 			return batchCommand(verb.LockAcquire, longName("held/", i), fields{"wait": "0.001s"})
 		})
 	}
+	replay := func(c *floodCaller) {
+		oldest := c.once(func() fields {
+			changes := c.call(verb.LockChanges, "", fields{"after_index": 1, "page_size": 1}).get("changes")
+			return fields{"id": floodResponse(bytes.Trim(changes, "[]")).text("index") + ".0"}
+		})
+		events := 0
+		c.stream("", nil, oldest["id"].(string), func(string) bool {
+			events++
+			return c.round > 0 && events < maxPage
+		})
+	}
 	stream := func(route, label string, callers int, round func(*floodCaller)) floodEntry {
 		return floodEntry{route: route, label: label, fixture: holdsFixture, callers: callers, round: round}
 	}
@@ -127,6 +139,7 @@ func streamEntries() []floodEntry {
 		stream("GET /elections/{name}/events", "", longFloodCallers, streamRound(ofLock, proclaim)),
 		stream("GET /events", "matching", longFloodCallers, streamRound(withPrefix("watched/"), share)),
 		stream("GET /events", "unrelated", longFloodCallers, streamRound(withPrefix("unrelated/"), share)),
+		stream("GET /events", "replay", httpFloodCallers, replay),
 		stream("GET /events", "limit", overLongLimit, streamRound(withPrefix("unrelated/"), share)),
 		stream("GET /sessions/{session}/events", "", longFloodCallers, streamRound(ofSession, timeOut)),
 	}
@@ -166,8 +179,8 @@ func routeEntries() []floodEntry {
 		constant(idsFixture, "uuid7", "", fields{"count": 1000, "format": "uuid7"}, "POST /ids"),
 		constant(emptyFixture, "snowflake", "", fields{"count": 1000, "format": "snowflake"}, "POST /ids"),
 		constant(jobsFixture, "", "", fields{"health": true, "limit": maxPage}, "GET /namespaces"),
-		constant(holdsFixture, "", "n1", nil, "GET /openapi.json", "GET /health", "GET /status", "GET /activity", "GET /nodes/{name}/status"),
-		forRoutes(floodEntry{fixture: holdsFixture, want: coorddv1.CodeDenied, round: func(c *floodCaller) { c.hitRoute("", nil) }},
-			"GET /snapshot", "GET /members/events"),
+		constant(holdsFixture, "", "", nil, "GET /openapi.json", "GET /health"),
+		forRoutes(floodEntry{fixture: holdsFixture, want: coorddv1.CodeDenied, round: func(c *floodCaller) { c.hitRoute("n1", nil) }},
+			"GET /snapshot", "GET /members/events", "GET /status", "GET /activity", "GET /nodes/{name}/status"),
 	)
 }

@@ -224,17 +224,10 @@ func (v *victim) verify(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, victimProbeTimeout)
 	defer cancel()
-	held := 0
-	for l, err := range v.client.ListLocks(ctx, "held/") {
-		if err != nil {
-			v.fail("ListLocks returned %v, want the victim's locks", err)
-			return
+	for name, fence := range v.fences {
+		l, err := v.client.LockInfo(ctx, name)
+		if err != nil || len(l.Holders) != 1 || l.Holders[0].Fence != fence {
+			v.fail("LockInfo of %s returned the holders %v and %v, want fence %d", name, l.Holders, err, fence)
 		}
-		if len(l.Holders) == 1 && l.Holders[0].Fence == v.fences[l.Name] {
-			held++
-		}
-	}
-	if held != len(v.fences) {
-		v.fail("ListLocks returned %d of the victim's holds, want %d", held, len(v.fences))
 	}
 }

@@ -30,7 +30,7 @@ const (
 
 	maxFloodBytes = 32 << 20 // of the requests in flight
 	soloRounds    = 5
-	drainTimeout  = 2 * time.Second // after which a new cluster is faster
+	drainTimeout  = time.Second // after which a new cluster is faster
 )
 
 // TestEndToEndIsolationTableIsComplete keeps TestIsolation in step with the verbs and the routes.
@@ -125,7 +125,7 @@ func (s *isolationSite) walk(t *testing.T, e *floodEntry, result *floodResult) (
 		t.Errorf("the other tenant acquired a free lock in %v, want at most %v", latency.Round(time.Millisecond), maxVictimAcquire)
 	}
 	if failures := result.victim.Failures; len(failures) > 0 {
-		t.Fatalf("the other tenant had %d failures:\n%s", len(failures), strings.Join(failures, "\n"))
+		t.Fatalf("the other tenant had %d failures, first:\n%s", len(failures), strings.Join(failures[:min(3, len(failures))], "\n"))
 	}
 	if !drained {
 		return false

@@ -90,6 +90,9 @@ func lockEntries() []floodEntry {
 			c.call(verb.LockCancel, chainLink(0), fields{"ticket": c.session.seq})
 		}}, verb.LockAcquire),
 		forVerbs(floodEntry{fixture: chainFixture, label: "deadlock", callers: chainClosers, want: coorddv1.CodeDeadlock,
+			round: func(c *floodCaller) { c.hit(chainLink(chainLinks/2), c.closeChain()) }}, verb.LockAcquire),
+		// The description of this cycle exceeds the size of a NATS message.
+		forVerbs(floodEntry{fixture: chainFixture, label: "longest-deadlock", callers: chainClosers, want: coorddv1.CodeDeadlock,
 			round: func(c *floodCaller) { c.hit(chainLink(0), c.closeChain()) }}, verb.LockAcquire),
 		forVerbs(floodEntry{fixture: chainFixture, label: "chain", callers: 48, round: func(c *floodCaller) {
 			c.hit("", c.holdOwnLock().with(fields{"names": chainNames}))
