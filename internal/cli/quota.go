@@ -135,7 +135,7 @@ func quotaGetCommand(c *clientFlags) *cobra.Command {
 		Use: "get", Short: "Show the usage and the limits of your namespace", Args: exactly(0),
 		Long: "Show the usage and the limits of the namespace that --namespace selects. OWN is\n" +
 			"the limit that is set for this namespace; other limits come from the default\n" +
-			"quota or are built in.",
+			"quota or are built in. The rows charged.* divide the bytes by kind of object.",
 		Example: "  coordd quota get --namespace billing",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.QuotaGetReply, error) {
@@ -146,10 +146,24 @@ func quotaGetCommand(c *clientFlags) *cobra.Command {
 				for _, r := range quotaResources {
 					rows = append(rows, []string{r.flag, r.text(q.GetUsage()), r.text(q.GetLimits()), r.text(q.GetOwn())})
 				}
+				rows = append(rows, chargedRows(q.GetBytesByKind())...)
 				return table(cmd.OutOrStdout(), []string{"RESOURCE", "USAGE", "LIMIT", "OWN"}, rows)
 			})
 		},
 	}
+}
+
+// chargedRows returns a row for each kind of object that uses bytes. The prefix keeps the rows apart
+// from those of the resources, which scripts select by name.
+func chargedRows(bytes *coorddv1.QuotaBytes) (rows [][]string) {
+	fields := bytes.ProtoReflect().Descriptor().Fields()
+	for i := range fields.Len() {
+		if n := bytes.ProtoReflect().Get(fields.Get(i)).Uint(); n > 0 {
+			kind := strings.ReplaceAll(string(fields.Get(i).Name()), "_", "-")
+			rows = append(rows, []string{"charged." + kind, bytesText(n), "-", "-"})
+		}
+	}
+	return rows
 }
 
 func quotaListCommand(c *clientFlags) *cobra.Command {

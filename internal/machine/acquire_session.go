@@ -361,7 +361,7 @@ func (m *Machine) blockedTake() Reply {
 // addTakeRecord inserts a new or restored record into the table.
 func (m *Machine) addTakeRecord(t *takeRecord) {
 	m.takes.Set(t)
-	m.charge(t.namespace, takeCharge(t.sealed))
+	m.chargeTake(t.namespace, takeCharge(t.sealed))
 	if t.cancelsEarly() {
 		m.space(t.namespace).earlyCancels++
 	}
@@ -379,7 +379,7 @@ func (m *Machine) deleteTakeRecord(t *takeRecord) {
 	if t.cancelsEarly() {
 		m.space(t.namespace).earlyCancels--
 	}
-	m.charge(t.namespace, -takeCharge(t.sealed))
+	m.chargeTake(t.namespace, -takeCharge(t.sealed))
 	if t.terms != (takeTerms{}) {
 		m.takes.withTerms--
 	}

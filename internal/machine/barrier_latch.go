@@ -145,7 +145,7 @@ func (m *Machine) latchWait(s *session, c *Command, hash uint64) (Reply, bool) {
 func (m *Machine) waitAt(s *session, t *ticket) Reply {
 	t.state = TicketQueued
 	s.addWaits(1)
-	s.in.bytes += partyCharge(t.key)
+	s.in.chargeWaiters(partyCharge(t.key))
 	if t.until != locks.Forever {
 		m.due.Set(due{at: t.until, kind: dueWait, a: t.session, b: t.seq})
 	}
@@ -168,7 +168,7 @@ func (m *Machine) pass(ps []*locks.Party) {
 		old, _ := m.sessions.Get(p.Session)
 		s := m.edit(old)
 		eventSeq := m.emit(s, Event{Kind: EventGranted, Name: t.name(), Ticket: t.seq, Generation: s.generation})
-		s.in.bytes -= partyCharge(t.key)
+		s.in.chargeWaiters(-partyCharge(t.key))
 		m.endTicket(s, t, TicketGranted, "", 0, eventSeq)
 	}
 }

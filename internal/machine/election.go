@@ -43,6 +43,7 @@ func (m *Machine) proclaim(s *session, c *Command) Reply {
 		return m.overQuota(s.namespace, short)
 	}
 	s.in.bytes += growth
+	s.in.holdBytes += growth
 	s.in.valueBytes += int64(len(p.Value) - len(h.Value))
 	h, _ = m.locks.SetValue(key, h.Fence, p.Value)
 	m.recordTransition(key, holdTransition(TransitionProclaimed, s.owner, &h, ""), p.Value)

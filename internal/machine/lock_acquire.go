@@ -248,7 +248,7 @@ func (m *Machine) acquireKeys(s *session, t *ticket, a *Acquire, keys []string) 
 		t.until = until
 		s.addWaits(len(q.Keys))
 		_, queued := a.charges(keys)
-		s.in.bytes += queued
+		s.in.chargeWaiters(queued)
 		if until != locks.Forever {
 			m.due.Set(due{at: until, kind: dueWait, a: s.id, b: t.seq})
 		}

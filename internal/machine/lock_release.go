@@ -301,7 +301,7 @@ func (m *Machine) grantTo(grants []locks.Grant) {
 		s.fences.Add(g.Hold.Fence)
 		m.totals.grants++
 		s.in.chargeHolds(g.Key, g.Hold, 1)
-		s.in.bytes -= waiterCharge(g.Key, w)
+		s.in.chargeWaiters(-waiterCharge(g.Key, w))
 		m.waited = append(m.waited, m.now-w.Since)
 		m.scheduleHoldEnd(g.Key, g.Hold)
 		m.startAttempt(g.Key, g.Hold)
@@ -330,7 +330,7 @@ func (m *Machine) leave(s *session, t *ticket, reason string) bool {
 		_, ok := g.Leave(t.key, t.arrival)
 		s.in.countGates(t.key, g.Len()-before)
 		if ok {
-			s.in.bytes -= partyCharge(t.key)
+			s.in.chargeWaiters(-partyCharge(t.key))
 		}
 		return ok
 	}
@@ -340,7 +340,7 @@ func (m *Machine) leave(s *session, t *ticket, reason string) bool {
 	}
 	for i := range t.places() {
 		key, _ := t.place(i)
-		s.in.bytes -= waiterCharge(key, w)
+		s.in.chargeWaiters(-waiterCharge(key, w))
 		m.recordTransition(key, ticketTransition(TransitionLeft, s, t, reason), nil)
 		m.touched = append(m.touched, key)
 	}

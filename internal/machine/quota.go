@@ -25,6 +25,8 @@ type space struct {
 	recordBytes  int64 // the part that outlives sessions: marks, records, sequences, pools and gates
 	valueBytes   int64 // the length of the values of all holds
 
+	holdBytes, waiterBytes, takeBytes, gateBytes int64 // only for bytesByKind
+
 	quota *Amounts // caches quotaTable.of
 }
 

@@ -146,7 +146,9 @@ func (sp *space) chargeRecord(n int64) {
 
 // chargeHolds charges n copies of a hold. n is 1 or -1.
 func (sp *space) chargeHolds(key string, h *locks.Hold, n int64) {
-	sp.bytes += n * holdCharge(key, h)
+	bytes := n * holdCharge(key, h)
+	sp.bytes += bytes
+	sp.holdBytes += bytes
 	sp.valueBytes += n * int64(len(h.Value))
 }
 
@@ -168,6 +170,7 @@ func (sp *space) chargeReplies(n int64) {
 // countGates counts n new barriers or latches with the given key. n may be negative.
 func (sp *space) countGates(key string, n int) {
 	sp.gates += n
+	sp.gateBytes += int64(n) * namedCharge(key)
 	sp.chargeRecord(int64(n) * namedCharge(key))
 }
 
@@ -195,6 +198,10 @@ func (m *Machine) recountBytes() {
 		sp.sessionBytes = 0
 		sp.recordBytes = 0
 		sp.valueBytes = 0
+		sp.holdBytes = 0
+		sp.waiterBytes = 0
+		sp.takeBytes = 0
+		sp.gateBytes = 0
 		sp.cleanups = cleanupCounts{}
 		sp.earlyCancels = 0
 		sp.numbers = 0
@@ -214,6 +221,14 @@ func (s *state) countBytes(in func(ns string) *space) {
 		in(keyNamespace(key)).chargeRecord(n)
 		return true
 	}
+	waiter := func(key string, n int64) bool {
+		in(keyNamespace(key)).chargeWaiters(n)
+		return true
+	}
+	gate := func(key string) bool {
+		in(keyNamespace(key)).gateBytes += namedCharge(key)
+		return record(key, namedCharge(key))
+	}
 	s.sessions.Scan(func(_ uint64, ss *session) bool {
 		sp := in(ss.namespace)
 		sp.chargeSessions(ss, 1)
@@ -225,7 +240,7 @@ func (s *state) countBytes(in func(ns string) *space) {
 		case t.ended():
 			add(t.key, endedCharge(t.key, t.reason))
 		case t.isGate():
-			add(t.key, partyCharge(t.key))
+			waiter(t.key, partyCharge(t.key))
 		}
 		return true
 	})
@@ -234,7 +249,7 @@ func (s *state) countBytes(in func(ns string) *space) {
 			in(keyNamespace(l.Key)).chargeHolds(l.Key, h, 1)
 		}
 		if l.Waiters > 0 {
-			s.locks.Queue(l.Key, func(w *locks.Waiter) bool { return add(w.Key, waiterCharge(w.Key, w)) })
+			s.locks.Queue(l.Key, func(w *locks.Waiter) bool { return waiter(w.Key, waiterCharge(w.Key, w)) })
 		}
 		return true
 	})
@@ -243,6 +258,7 @@ func (s *state) countBytes(in func(ns string) *space) {
 	})
 	s.takes.Scan(func(t *takeRecord) bool {
 		in(t.namespace).bytes += takeCharge(t.sealed)
+		in(t.namespace).takeBytes += takeCharge(t.sealed)
 		if t.cancelsEarly() {
 			in(t.namespace).earlyCancels++
 		}
@@ -252,8 +268,8 @@ func (s *state) countBytes(in func(ns string) *space) {
 		in(g.namespace).bytes += int64(len(g.ids)) * spentBytes
 		return true
 	})
-	s.barriers.All("", func(b *locks.Barrier) bool { return record(b.Key, namedCharge(b.Key)) })
-	s.latches.All("", func(l *locks.Latch) bool { return record(l.Key, namedCharge(l.Key)) })
+	s.barriers.All("", func(b *locks.Barrier) bool { return gate(b.Key) })
+	s.latches.All("", func(l *locks.Latch) bool { return gate(l.Key) })
 	s.seqs.Ascend("", func(key string, q idgen.Sequence) bool {
 		in(keyNamespace(key)).numbers += openNumbers(&q)
 		return record(key, sequenceCharge(key, &q))

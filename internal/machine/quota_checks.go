@@ -54,8 +54,8 @@ func (sp *space) lacksObjects(r Resource, used, added int, bytes int64) *shortag
 }
 
 func (m *Machine) overQuota(ns string, short *shortage) Reply {
-	return m.fail(CodeQuota, "quota exceeded: namespace %s has %d %s and the request needs %d more, but the quota is %d",
-		ns, short.used, resourceNouns[short.resource], short.added, short.limit)
+	return m.fail(CodeQuota, "quota exceeded: namespace %s has %d %s and the request needs %d more, but the quota is %d%s",
+		ns, short.used, resourceNouns[short.resource], short.added, short.limit, m.largestKindText(ns, short.resource))
 }
 
 // peekSpace returns the counters of a namespace without registering an empty namespace.

@@ -6,6 +6,7 @@ import "slices"
 type QuotaInfo struct {
 	Namespace string
 	Usage     Amounts
+	Bytes     BytesByKind
 	Own       Amounts // the limits in the namespace's own record
 	Quota     Amounts // Own, completed from the default record
 }
@@ -20,6 +21,7 @@ func (q *QuotaInfo) Limits() Amounts { return q.Quota.Or(BuiltInLimits()) }
 func (v *View) Quota(ns string) QuotaInfo {
 	q := QuotaInfo{Namespace: ns, Own: v.s.quotas.own(ns), Quota: *v.s.quotas.of(ns)}
 	if sp, ok := v.m.spaces[ns]; ok {
+		q.Bytes = v.s.bytesByKind(sp)
 		marks, _ := v.s.marksIn.Get(ns)
 		q.Usage = Amounts{
 			ResourceSessions:    int64(sp.sessions),

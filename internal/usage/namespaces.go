@@ -42,6 +42,9 @@ var (
 			"The namespace \"*\" is the sum of all others. Aggregate across nodes with max().", "resource")
 	quotaDesc = namespaceDesc("quota",
 		"Limits in effect for each namespace that coordd_namespace_usage names.", "resource")
+	bytesDesc = namespaceDesc("bytes",
+		"Bytes by kind of object of each namespace that coordd_namespace_usage names. "+
+			"Aggregate across nodes with max().", "kind")
 	counterDescs = [numCounters]*prometheus.Desc{
 		grants: namespaceDesc("grants_total",
 			"Locks granted. Every node counts each grant; aggregate rates with max()."),
@@ -87,6 +90,7 @@ type Namespaces struct {
 type selection struct {
 	named      []machine.QuotaInfo
 	rest       machine.Amounts
+	restBytes  machine.BytesByKind
 	hasDefault bool // a namespace inherits a limit from the default quota
 }
 
@@ -132,6 +136,7 @@ func (n *Namespaces) countsOf(ns string) *counts {
 func (n *Namespaces) Describe(ch chan<- *prometheus.Desc) {
 	ch <- usageDesc
 	ch <- quotaDesc
+	ch <- bytesDesc
 	for _, desc := range counterDescs {
 		ch <- desc
 	}
@@ -151,10 +156,17 @@ func (n *Namespaces) Collect(ch chan<- prometheus.Metric) {
 			}
 		}
 	}
+	bytes := func(ns string, b machine.BytesByKind) {
+		for k := range machine.NumByteKinds {
+			ch <- prometheus.MustNewConstMetric(bytesDesc, prometheus.GaugeValue, float64(b[k]), ns, k.String())
+		}
+	}
 	amounts(usageDesc, others, gauges.rest)
+	bytes(others, gauges.restBytes)
 	for _, q := range gauges.named {
 		amounts(usageDesc, q.Namespace, q.Usage)
 		amounts(quotaDesc, q.Namespace, q.Limits())
+		bytes(q.Namespace, q.Bytes)
 	}
 	for ns, c := range totals {
 		for i, desc := range counterDescs {
@@ -203,6 +215,9 @@ func selectNamespaces(scan Scan) (s selection, complete bool) {
 	addToRest := func(q *machine.QuotaInfo) {
 		for r, used := range q.Usage {
 			s.rest[r] += used
+		}
+		for k, used := range q.Bytes {
+			s.restBytes[k] += used
 		}
 	}
 	var near []machine.QuotaInfo // the fullest first

@@ -2,6 +2,7 @@ package usage
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,6 +54,9 @@ func (f *fixture) expect(t *testing.T, metric string, want byNamespace) {
 	for _, family := range families {
 		for _, m := range family.GetMetric() {
 			labels := m.GetLabel()
+			if labels[0].GetName() == "kind" {
+				slices.Reverse(labels)
+			}
 			if strings.HasSuffix(family.GetName(), metric) && (len(labels) == 1 || labels[1].GetValue() == "holds") {
 				got[labels[0].GetValue()] = m.GetGauge().GetValue() + m.GetCounter().GetValue()
 			}
@@ -72,6 +76,8 @@ func TestNamespacesAreNamedOnlyThroughQuotas(t *testing.T) {
 	f.add("empty", 0, 0)
 	own := f.add("own", 1, 50)
 	own.Own = own.Quota
+	own.Bytes[machine.BytesOfHolds] = 600
+	f.expect(t, "bytes", byNamespace{"above": 0, "own": 600, "*": 0})
 	f.expect(t, "usage", byNamespace{"above": 81, "own": 1, "*": machine.MaxHoldsPerNamespace + 80})
 	f.expect(t, "quota", byNamespace{"above": 100, "own": 50})
 

@@ -1000,7 +1000,7 @@ func (x FeedEvent_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FeedEvent_Kind.Descriptor instead.
 func (FeedEvent_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{102, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{103, 0}
 }
 
 type SequenceConfirmReply_State int32
@@ -1049,7 +1049,7 @@ func (x SequenceConfirmReply_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SequenceConfirmReply_State.Descriptor instead.
 func (SequenceConfirmReply_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{113, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{114, 0}
 }
 
 type Event_Kind int32
@@ -1107,7 +1107,7 @@ func (x Event_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Kind.Descriptor instead.
 func (Event_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{147, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{148, 0}
 }
 
 type MemberEvent_Kind int32
@@ -1180,7 +1180,7 @@ func (x MemberEvent_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemberEvent_Kind.Descriptor instead.
 func (MemberEvent_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{158, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{159, 0}
 }
 
 // Error is the body of a reply that has the header Nats-Service-Error-Code.
@@ -9830,8 +9830,9 @@ type NamespaceQuota struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"` // "*" for the default quota
 	Usage         *QuotaAmounts          `protobuf:"bytes,2,opt,name=usage,proto3" json:"usage,omitempty"`
-	Limits        *QuotaAmounts          `protobuf:"bytes,3,opt,name=limits,proto3" json:"limits,omitempty"` // in effect: the namespace's own, else the default, else built in
-	Own           *QuotaAmounts          `protobuf:"bytes,4,opt,name=own,proto3" json:"own,omitempty"`       // set for this namespace
+	Limits        *QuotaAmounts          `protobuf:"bytes,3,opt,name=limits,proto3" json:"limits,omitempty"`                                // in effect: the namespace's own, else the default, else built in
+	Own           *QuotaAmounts          `protobuf:"bytes,4,opt,name=own,proto3" json:"own,omitempty"`                                      // set for this namespace
+	BytesByKind   *QuotaBytes            `protobuf:"bytes,5,opt,name=bytes_by_kind,json=bytesByKind,proto3" json:"bytes_by_kind,omitempty"` // absent before release 0.5.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9894,6 +9895,138 @@ func (x *NamespaceQuota) GetOwn() *QuotaAmounts {
 	return nil
 }
 
+func (x *NamespaceQuota) GetBytesByKind() *QuotaBytes {
+	if x != nil {
+		return x.BytesByKind
+	}
+	return nil
+}
+
+// QuotaBytes divides the bytes that a namespace uses by kind of object.
+type QuotaBytes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sessions      uint64                 `protobuf:"varint,1,opt,name=sessions,proto3" json:"sessions,omitempty"`
+	Holds         uint64                 `protobuf:"varint,2,opt,name=holds,proto3" json:"holds,omitempty"`
+	Waiters       uint64                 `protobuf:"varint,3,opt,name=waiters,proto3" json:"waiters,omitempty"`
+	Takes         uint64                 `protobuf:"varint,4,opt,name=takes,proto3" json:"takes,omitempty"`         // retained lock.take results
+	Responses     uint64                 `protobuf:"varint,5,opt,name=responses,proto3" json:"responses,omitempty"` // unacknowledged responses
+	History       uint64                 `protobuf:"varint,6,opt,name=history,proto3" json:"history,omitempty"`     // transitions of held locks, and waits that have ended
+	Marks         uint64                 `protobuf:"varint,7,opt,name=marks,proto3" json:"marks,omitempty"`         // completion records
+	Jobs          uint64                 `protobuf:"varint,8,opt,name=jobs,proto3" json:"jobs,omitempty"`           // job records
+	ShardGroups   uint64                 `protobuf:"varint,9,opt,name=shard_groups,json=shardGroups,proto3" json:"shard_groups,omitempty"`
+	Sequences     uint64                 `protobuf:"varint,10,opt,name=sequences,proto3" json:"sequences,omitempty"` // including reserved numbers and worker pools
+	Latches       uint64                 `protobuf:"varint,11,opt,name=latches,proto3" json:"latches,omitempty"`     // including barriers
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaBytes) Reset() {
+	*x = QuotaBytes{}
+	mi := &file_coordd_proto_msgTypes[94]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaBytes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaBytes) ProtoMessage() {}
+
+func (x *QuotaBytes) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[94]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaBytes.ProtoReflect.Descriptor instead.
+func (*QuotaBytes) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{94}
+}
+
+func (x *QuotaBytes) GetSessions() uint64 {
+	if x != nil {
+		return x.Sessions
+	}
+	return 0
+}
+
+func (x *QuotaBytes) GetHolds() uint64 {
+	if x != nil {
+		return x.Holds
+	}
+	return 0
+}
+
+func (x *QuotaBytes) GetWaiters() uint64 {
+	if x != nil {
+		return x.Waiters
+	}
+	return 0
+}
+
+func (x *QuotaBytes) GetTakes() uint64 {
+	if x != nil {
+		return x.Takes
+	}
+	return 0
+}
+
+func (x *QuotaBytes) GetResponses() uint64 {
+	if x != nil {
+		return x.Responses
+	}
+	return 0
+}
+
+func (x *QuotaBytes) GetHistory() uint64 {
+	if x != nil {
+		return x.History
+	}
+	return 0
+}
+
+func (x *QuotaBytes) GetMarks() uint64 {
+	if x != nil {
+		return x.Marks
+	}
+	return 0
+}
+
+func (x *QuotaBytes) GetJobs() uint64 {
+	if x != nil {
+		return x.Jobs
+	}
+	return 0
+}
+
+func (x *QuotaBytes) GetShardGroups() uint64 {
+	if x != nil {
+		return x.ShardGroups
+	}
+	return 0
+}
+
+func (x *QuotaBytes) GetSequences() uint64 {
+	if x != nil {
+		return x.Sequences
+	}
+	return 0
+}
+
+func (x *QuotaBytes) GetLatches() uint64 {
+	if x != nil {
+		return x.Latches
+	}
+	return 0
+}
+
 // QuotaSetRequest is sent to coord.admin.v1.quota.set. An omitted limit keeps its value.
 type QuotaSetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9914,7 +10047,7 @@ type QuotaSetRequest struct {
 
 func (x *QuotaSetRequest) Reset() {
 	*x = QuotaSetRequest{}
-	mi := &file_coordd_proto_msgTypes[94]
+	mi := &file_coordd_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9926,7 +10059,7 @@ func (x *QuotaSetRequest) String() string {
 func (*QuotaSetRequest) ProtoMessage() {}
 
 func (x *QuotaSetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[94]
+	mi := &file_coordd_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9939,7 +10072,7 @@ func (x *QuotaSetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSetRequest.ProtoReflect.Descriptor instead.
 func (*QuotaSetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{94}
+	return file_coordd_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *QuotaSetRequest) GetNamespace() string {
@@ -10029,7 +10162,7 @@ type QuotaSetReply struct {
 
 func (x *QuotaSetReply) Reset() {
 	*x = QuotaSetReply{}
-	mi := &file_coordd_proto_msgTypes[95]
+	mi := &file_coordd_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10041,7 +10174,7 @@ func (x *QuotaSetReply) String() string {
 func (*QuotaSetReply) ProtoMessage() {}
 
 func (x *QuotaSetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[95]
+	mi := &file_coordd_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10054,7 +10187,7 @@ func (x *QuotaSetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSetReply.ProtoReflect.Descriptor instead.
 func (*QuotaSetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{95}
+	return file_coordd_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *QuotaSetReply) GetIndex() uint64 {
@@ -10074,7 +10207,7 @@ type QuotaGetRequest struct {
 
 func (x *QuotaGetRequest) Reset() {
 	*x = QuotaGetRequest{}
-	mi := &file_coordd_proto_msgTypes[96]
+	mi := &file_coordd_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10086,7 +10219,7 @@ func (x *QuotaGetRequest) String() string {
 func (*QuotaGetRequest) ProtoMessage() {}
 
 func (x *QuotaGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[96]
+	mi := &file_coordd_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10099,7 +10232,7 @@ func (x *QuotaGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaGetRequest.ProtoReflect.Descriptor instead.
 func (*QuotaGetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{96}
+	return file_coordd_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *QuotaGetRequest) GetCluster() string {
@@ -10120,7 +10253,7 @@ type QuotaGetReply struct {
 
 func (x *QuotaGetReply) Reset() {
 	*x = QuotaGetReply{}
-	mi := &file_coordd_proto_msgTypes[97]
+	mi := &file_coordd_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10132,7 +10265,7 @@ func (x *QuotaGetReply) String() string {
 func (*QuotaGetReply) ProtoMessage() {}
 
 func (x *QuotaGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[97]
+	mi := &file_coordd_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10145,7 +10278,7 @@ func (x *QuotaGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaGetReply.ProtoReflect.Descriptor instead.
 func (*QuotaGetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{97}
+	return file_coordd_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *QuotaGetReply) GetIndex() uint64 {
@@ -10175,7 +10308,7 @@ type QuotaListRequest struct {
 
 func (x *QuotaListRequest) Reset() {
 	*x = QuotaListRequest{}
-	mi := &file_coordd_proto_msgTypes[98]
+	mi := &file_coordd_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10187,7 +10320,7 @@ func (x *QuotaListRequest) String() string {
 func (*QuotaListRequest) ProtoMessage() {}
 
 func (x *QuotaListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[98]
+	mi := &file_coordd_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10200,7 +10333,7 @@ func (x *QuotaListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaListRequest.ProtoReflect.Descriptor instead.
 func (*QuotaListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{98}
+	return file_coordd_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *QuotaListRequest) GetPageSize() uint32 {
@@ -10236,7 +10369,7 @@ type QuotaListReply struct {
 
 func (x *QuotaListReply) Reset() {
 	*x = QuotaListReply{}
-	mi := &file_coordd_proto_msgTypes[99]
+	mi := &file_coordd_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10248,7 +10381,7 @@ func (x *QuotaListReply) String() string {
 func (*QuotaListReply) ProtoMessage() {}
 
 func (x *QuotaListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[99]
+	mi := &file_coordd_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10261,7 +10394,7 @@ func (x *QuotaListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaListReply.ProtoReflect.Descriptor instead.
 func (*QuotaListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{99}
+	return file_coordd_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *QuotaListReply) GetIndex() uint64 {
@@ -10298,7 +10431,7 @@ type FeedRequest struct {
 
 func (x *FeedRequest) Reset() {
 	*x = FeedRequest{}
-	mi := &file_coordd_proto_msgTypes[100]
+	mi := &file_coordd_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10310,7 +10443,7 @@ func (x *FeedRequest) String() string {
 func (*FeedRequest) ProtoMessage() {}
 
 func (x *FeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[100]
+	mi := &file_coordd_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10323,7 +10456,7 @@ func (x *FeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
 func (*FeedRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{100}
+	return file_coordd_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *FeedRequest) GetAfter() string {
@@ -10361,7 +10494,7 @@ type FeedReply struct {
 
 func (x *FeedReply) Reset() {
 	*x = FeedReply{}
-	mi := &file_coordd_proto_msgTypes[101]
+	mi := &file_coordd_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10373,7 +10506,7 @@ func (x *FeedReply) String() string {
 func (*FeedReply) ProtoMessage() {}
 
 func (x *FeedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[101]
+	mi := &file_coordd_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10386,7 +10519,7 @@ func (x *FeedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedReply.ProtoReflect.Descriptor instead.
 func (*FeedReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{101}
+	return file_coordd_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *FeedReply) GetIndex() uint64 {
@@ -10444,7 +10577,7 @@ type FeedEvent struct {
 
 func (x *FeedEvent) Reset() {
 	*x = FeedEvent{}
-	mi := &file_coordd_proto_msgTypes[102]
+	mi := &file_coordd_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10456,7 +10589,7 @@ func (x *FeedEvent) String() string {
 func (*FeedEvent) ProtoMessage() {}
 
 func (x *FeedEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[102]
+	mi := &file_coordd_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10469,7 +10602,7 @@ func (x *FeedEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedEvent.ProtoReflect.Descriptor instead.
 func (*FeedEvent) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{102}
+	return file_coordd_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *FeedEvent) GetId() string {
@@ -10578,7 +10711,7 @@ type Sequence struct {
 
 func (x *Sequence) Reset() {
 	*x = Sequence{}
-	mi := &file_coordd_proto_msgTypes[103]
+	mi := &file_coordd_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10590,7 +10723,7 @@ func (x *Sequence) String() string {
 func (*Sequence) ProtoMessage() {}
 
 func (x *Sequence) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[103]
+	mi := &file_coordd_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10603,7 +10736,7 @@ func (x *Sequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sequence.ProtoReflect.Descriptor instead.
 func (*Sequence) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{103}
+	return file_coordd_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Sequence) GetName() string {
@@ -10745,7 +10878,7 @@ type SequenceCreateRequest struct {
 
 func (x *SequenceCreateRequest) Reset() {
 	*x = SequenceCreateRequest{}
-	mi := &file_coordd_proto_msgTypes[104]
+	mi := &file_coordd_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10757,7 +10890,7 @@ func (x *SequenceCreateRequest) String() string {
 func (*SequenceCreateRequest) ProtoMessage() {}
 
 func (x *SequenceCreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[104]
+	mi := &file_coordd_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10770,7 +10903,7 @@ func (x *SequenceCreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceCreateRequest.ProtoReflect.Descriptor instead.
 func (*SequenceCreateRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{104}
+	return file_coordd_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SequenceCreateRequest) GetSession() uint64 {
@@ -10905,7 +11038,7 @@ type SequenceAllocRequest struct {
 
 func (x *SequenceAllocRequest) Reset() {
 	*x = SequenceAllocRequest{}
-	mi := &file_coordd_proto_msgTypes[105]
+	mi := &file_coordd_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10917,7 +11050,7 @@ func (x *SequenceAllocRequest) String() string {
 func (*SequenceAllocRequest) ProtoMessage() {}
 
 func (x *SequenceAllocRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[105]
+	mi := &file_coordd_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10930,7 +11063,7 @@ func (x *SequenceAllocRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAllocRequest.ProtoReflect.Descriptor instead.
 func (*SequenceAllocRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{105}
+	return file_coordd_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SequenceAllocRequest) GetSession() uint64 {
@@ -11026,7 +11159,7 @@ type SequenceAllocReply struct {
 
 func (x *SequenceAllocReply) Reset() {
 	*x = SequenceAllocReply{}
-	mi := &file_coordd_proto_msgTypes[106]
+	mi := &file_coordd_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11038,7 +11171,7 @@ func (x *SequenceAllocReply) String() string {
 func (*SequenceAllocReply) ProtoMessage() {}
 
 func (x *SequenceAllocReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[106]
+	mi := &file_coordd_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11051,7 +11184,7 @@ func (x *SequenceAllocReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAllocReply.ProtoReflect.Descriptor instead.
 func (*SequenceAllocReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{106}
+	return file_coordd_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SequenceAllocReply) GetIndex() uint64 {
@@ -11121,7 +11254,7 @@ type SequenceAdvanceRequest struct {
 
 func (x *SequenceAdvanceRequest) Reset() {
 	*x = SequenceAdvanceRequest{}
-	mi := &file_coordd_proto_msgTypes[107]
+	mi := &file_coordd_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11133,7 +11266,7 @@ func (x *SequenceAdvanceRequest) String() string {
 func (*SequenceAdvanceRequest) ProtoMessage() {}
 
 func (x *SequenceAdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[107]
+	mi := &file_coordd_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11146,7 +11279,7 @@ func (x *SequenceAdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAdvanceRequest.ProtoReflect.Descriptor instead.
 func (*SequenceAdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{107}
+	return file_coordd_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SequenceAdvanceRequest) GetSession() uint64 {
@@ -11230,7 +11363,7 @@ type SequenceRequest struct {
 
 func (x *SequenceRequest) Reset() {
 	*x = SequenceRequest{}
-	mi := &file_coordd_proto_msgTypes[108]
+	mi := &file_coordd_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11242,7 +11375,7 @@ func (x *SequenceRequest) String() string {
 func (*SequenceRequest) ProtoMessage() {}
 
 func (x *SequenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[108]
+	mi := &file_coordd_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11255,7 +11388,7 @@ func (x *SequenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceRequest.ProtoReflect.Descriptor instead.
 func (*SequenceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{108}
+	return file_coordd_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *SequenceRequest) GetSession() uint64 {
@@ -11332,7 +11465,7 @@ type SequenceReply struct {
 
 func (x *SequenceReply) Reset() {
 	*x = SequenceReply{}
-	mi := &file_coordd_proto_msgTypes[109]
+	mi := &file_coordd_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11344,7 +11477,7 @@ func (x *SequenceReply) String() string {
 func (*SequenceReply) ProtoMessage() {}
 
 func (x *SequenceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[109]
+	mi := &file_coordd_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11357,7 +11490,7 @@ func (x *SequenceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReply.ProtoReflect.Descriptor instead.
 func (*SequenceReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{109}
+	return file_coordd_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SequenceReply) GetIndex() uint64 {
@@ -11393,7 +11526,7 @@ type SequenceReserveRequest struct {
 
 func (x *SequenceReserveRequest) Reset() {
 	*x = SequenceReserveRequest{}
-	mi := &file_coordd_proto_msgTypes[110]
+	mi := &file_coordd_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11405,7 +11538,7 @@ func (x *SequenceReserveRequest) String() string {
 func (*SequenceReserveRequest) ProtoMessage() {}
 
 func (x *SequenceReserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[110]
+	mi := &file_coordd_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11418,7 +11551,7 @@ func (x *SequenceReserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReserveRequest.ProtoReflect.Descriptor instead.
 func (*SequenceReserveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{110}
+	return file_coordd_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *SequenceReserveRequest) GetSession() uint64 {
@@ -11491,7 +11624,7 @@ type SequenceReserveReply struct {
 
 func (x *SequenceReserveReply) Reset() {
 	*x = SequenceReserveReply{}
-	mi := &file_coordd_proto_msgTypes[111]
+	mi := &file_coordd_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11503,7 +11636,7 @@ func (x *SequenceReserveReply) String() string {
 func (*SequenceReserveReply) ProtoMessage() {}
 
 func (x *SequenceReserveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[111]
+	mi := &file_coordd_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11516,7 +11649,7 @@ func (x *SequenceReserveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReserveReply.ProtoReflect.Descriptor instead.
 func (*SequenceReserveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{111}
+	return file_coordd_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SequenceReserveReply) GetIndex() uint64 {
@@ -11575,7 +11708,7 @@ type SequenceConfirmRequest struct {
 
 func (x *SequenceConfirmRequest) Reset() {
 	*x = SequenceConfirmRequest{}
-	mi := &file_coordd_proto_msgTypes[112]
+	mi := &file_coordd_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11587,7 +11720,7 @@ func (x *SequenceConfirmRequest) String() string {
 func (*SequenceConfirmRequest) ProtoMessage() {}
 
 func (x *SequenceConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[112]
+	mi := &file_coordd_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11600,7 +11733,7 @@ func (x *SequenceConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceConfirmRequest.ProtoReflect.Descriptor instead.
 func (*SequenceConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{112}
+	return file_coordd_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SequenceConfirmRequest) GetSession() uint64 {
@@ -11691,7 +11824,7 @@ type SequenceConfirmReply struct {
 
 func (x *SequenceConfirmReply) Reset() {
 	*x = SequenceConfirmReply{}
-	mi := &file_coordd_proto_msgTypes[113]
+	mi := &file_coordd_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11703,7 +11836,7 @@ func (x *SequenceConfirmReply) String() string {
 func (*SequenceConfirmReply) ProtoMessage() {}
 
 func (x *SequenceConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[113]
+	mi := &file_coordd_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11716,7 +11849,7 @@ func (x *SequenceConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceConfirmReply.ProtoReflect.Descriptor instead.
 func (*SequenceConfirmReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{113}
+	return file_coordd_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *SequenceConfirmReply) GetIndex() uint64 {
@@ -11755,7 +11888,7 @@ type IdNextRequest struct {
 
 func (x *IdNextRequest) Reset() {
 	*x = IdNextRequest{}
-	mi := &file_coordd_proto_msgTypes[114]
+	mi := &file_coordd_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11767,7 +11900,7 @@ func (x *IdNextRequest) String() string {
 func (*IdNextRequest) ProtoMessage() {}
 
 func (x *IdNextRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[114]
+	mi := &file_coordd_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11780,7 +11913,7 @@ func (x *IdNextRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdNextRequest.ProtoReflect.Descriptor instead.
 func (*IdNextRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{114}
+	return file_coordd_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *IdNextRequest) GetSession() uint64 {
@@ -11864,7 +11997,7 @@ type IdNextReply struct {
 
 func (x *IdNextReply) Reset() {
 	*x = IdNextReply{}
-	mi := &file_coordd_proto_msgTypes[115]
+	mi := &file_coordd_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11876,7 +12009,7 @@ func (x *IdNextReply) String() string {
 func (*IdNextReply) ProtoMessage() {}
 
 func (x *IdNextReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[115]
+	mi := &file_coordd_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11889,7 +12022,7 @@ func (x *IdNextReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdNextReply.ProtoReflect.Descriptor instead.
 func (*IdNextReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{115}
+	return file_coordd_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *IdNextReply) GetIndex() uint64 {
@@ -11920,7 +12053,7 @@ type IdInspectRequest struct {
 
 func (x *IdInspectRequest) Reset() {
 	*x = IdInspectRequest{}
-	mi := &file_coordd_proto_msgTypes[116]
+	mi := &file_coordd_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11932,7 +12065,7 @@ func (x *IdInspectRequest) String() string {
 func (*IdInspectRequest) ProtoMessage() {}
 
 func (x *IdInspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[116]
+	mi := &file_coordd_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11945,7 +12078,7 @@ func (x *IdInspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdInspectRequest.ProtoReflect.Descriptor instead.
 func (*IdInspectRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{116}
+	return file_coordd_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *IdInspectRequest) GetId() string {
@@ -11981,7 +12114,7 @@ type IdInspectReply struct {
 
 func (x *IdInspectReply) Reset() {
 	*x = IdInspectReply{}
-	mi := &file_coordd_proto_msgTypes[117]
+	mi := &file_coordd_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11993,7 +12126,7 @@ func (x *IdInspectReply) String() string {
 func (*IdInspectReply) ProtoMessage() {}
 
 func (x *IdInspectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[117]
+	mi := &file_coordd_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12006,7 +12139,7 @@ func (x *IdInspectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdInspectReply.ProtoReflect.Descriptor instead.
 func (*IdInspectReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{117}
+	return file_coordd_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *IdInspectReply) GetIndex() uint64 {
@@ -12052,7 +12185,7 @@ type IdParts struct {
 
 func (x *IdParts) Reset() {
 	*x = IdParts{}
-	mi := &file_coordd_proto_msgTypes[118]
+	mi := &file_coordd_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12064,7 +12197,7 @@ func (x *IdParts) String() string {
 func (*IdParts) ProtoMessage() {}
 
 func (x *IdParts) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[118]
+	mi := &file_coordd_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12077,7 +12210,7 @@ func (x *IdParts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdParts.ProtoReflect.Descriptor instead.
 func (*IdParts) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{118}
+	return file_coordd_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *IdParts) GetId() string {
@@ -12170,7 +12303,7 @@ type IdOrigin struct {
 
 func (x *IdOrigin) Reset() {
 	*x = IdOrigin{}
-	mi := &file_coordd_proto_msgTypes[119]
+	mi := &file_coordd_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12182,7 +12315,7 @@ func (x *IdOrigin) String() string {
 func (*IdOrigin) ProtoMessage() {}
 
 func (x *IdOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[119]
+	mi := &file_coordd_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12195,7 +12328,7 @@ func (x *IdOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdOrigin.ProtoReflect.Descriptor instead.
 func (*IdOrigin) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{119}
+	return file_coordd_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *IdOrigin) GetKnown() bool {
@@ -12311,7 +12444,7 @@ type IdWhoseRequest struct {
 
 func (x *IdWhoseRequest) Reset() {
 	*x = IdWhoseRequest{}
-	mi := &file_coordd_proto_msgTypes[120]
+	mi := &file_coordd_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12323,7 +12456,7 @@ func (x *IdWhoseRequest) String() string {
 func (*IdWhoseRequest) ProtoMessage() {}
 
 func (x *IdWhoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[120]
+	mi := &file_coordd_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12336,7 +12469,7 @@ func (x *IdWhoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdWhoseRequest.ProtoReflect.Descriptor instead.
 func (*IdWhoseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{120}
+	return file_coordd_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *IdWhoseRequest) GetNumber() int64 {
@@ -12378,7 +12511,7 @@ type IdWhoseReply struct {
 
 func (x *IdWhoseReply) Reset() {
 	*x = IdWhoseReply{}
-	mi := &file_coordd_proto_msgTypes[121]
+	mi := &file_coordd_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12390,7 +12523,7 @@ func (x *IdWhoseReply) String() string {
 func (*IdWhoseReply) ProtoMessage() {}
 
 func (x *IdWhoseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[121]
+	mi := &file_coordd_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12403,7 +12536,7 @@ func (x *IdWhoseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdWhoseReply.ProtoReflect.Descriptor instead.
 func (*IdWhoseReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{121}
+	return file_coordd_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *IdWhoseReply) GetIndex() uint64 {
@@ -12446,7 +12579,7 @@ type WorkerAcquireRequest struct {
 
 func (x *WorkerAcquireRequest) Reset() {
 	*x = WorkerAcquireRequest{}
-	mi := &file_coordd_proto_msgTypes[122]
+	mi := &file_coordd_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12458,7 +12591,7 @@ func (x *WorkerAcquireRequest) String() string {
 func (*WorkerAcquireRequest) ProtoMessage() {}
 
 func (x *WorkerAcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[122]
+	mi := &file_coordd_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12471,7 +12604,7 @@ func (x *WorkerAcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcquireRequest.ProtoReflect.Descriptor instead.
 func (*WorkerAcquireRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{122}
+	return file_coordd_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *WorkerAcquireRequest) GetSession() uint64 {
@@ -12571,7 +12704,7 @@ type WorkerExtendRequest struct {
 
 func (x *WorkerExtendRequest) Reset() {
 	*x = WorkerExtendRequest{}
-	mi := &file_coordd_proto_msgTypes[123]
+	mi := &file_coordd_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12583,7 +12716,7 @@ func (x *WorkerExtendRequest) String() string {
 func (*WorkerExtendRequest) ProtoMessage() {}
 
 func (x *WorkerExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[123]
+	mi := &file_coordd_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12596,7 +12729,7 @@ func (x *WorkerExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerExtendRequest.ProtoReflect.Descriptor instead.
 func (*WorkerExtendRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{123}
+	return file_coordd_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *WorkerExtendRequest) GetSession() uint64 {
@@ -12686,7 +12819,7 @@ type WorkerReply struct {
 
 func (x *WorkerReply) Reset() {
 	*x = WorkerReply{}
-	mi := &file_coordd_proto_msgTypes[124]
+	mi := &file_coordd_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12698,7 +12831,7 @@ func (x *WorkerReply) String() string {
 func (*WorkerReply) ProtoMessage() {}
 
 func (x *WorkerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[124]
+	mi := &file_coordd_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12711,7 +12844,7 @@ func (x *WorkerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReply.ProtoReflect.Descriptor instead.
 func (*WorkerReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{124}
+	return file_coordd_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *WorkerReply) GetIndex() uint64 {
@@ -12786,7 +12919,7 @@ type WorkerReleaseRequest struct {
 
 func (x *WorkerReleaseRequest) Reset() {
 	*x = WorkerReleaseRequest{}
-	mi := &file_coordd_proto_msgTypes[125]
+	mi := &file_coordd_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12798,7 +12931,7 @@ func (x *WorkerReleaseRequest) String() string {
 func (*WorkerReleaseRequest) ProtoMessage() {}
 
 func (x *WorkerReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[125]
+	mi := &file_coordd_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12811,7 +12944,7 @@ func (x *WorkerReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReleaseRequest.ProtoReflect.Descriptor instead.
 func (*WorkerReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{125}
+	return file_coordd_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *WorkerReleaseRequest) GetSession() uint64 {
@@ -12901,7 +13034,7 @@ type WorkerReleaseReply struct {
 
 func (x *WorkerReleaseReply) Reset() {
 	*x = WorkerReleaseReply{}
-	mi := &file_coordd_proto_msgTypes[126]
+	mi := &file_coordd_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12913,7 +13046,7 @@ func (x *WorkerReleaseReply) String() string {
 func (*WorkerReleaseReply) ProtoMessage() {}
 
 func (x *WorkerReleaseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[126]
+	mi := &file_coordd_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12926,7 +13059,7 @@ func (x *WorkerReleaseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReleaseReply.ProtoReflect.Descriptor instead.
 func (*WorkerReleaseReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{126}
+	return file_coordd_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *WorkerReleaseReply) GetIndex() uint64 {
@@ -12946,7 +13079,7 @@ type WorkerPoolRequest struct {
 
 func (x *WorkerPoolRequest) Reset() {
 	*x = WorkerPoolRequest{}
-	mi := &file_coordd_proto_msgTypes[127]
+	mi := &file_coordd_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12958,7 +13091,7 @@ func (x *WorkerPoolRequest) String() string {
 func (*WorkerPoolRequest) ProtoMessage() {}
 
 func (x *WorkerPoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[127]
+	mi := &file_coordd_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12971,7 +13104,7 @@ func (x *WorkerPoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolRequest.ProtoReflect.Descriptor instead.
 func (*WorkerPoolRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{127}
+	return file_coordd_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *WorkerPoolRequest) GetCluster() string {
@@ -12998,7 +13131,7 @@ type WorkerPool struct {
 
 func (x *WorkerPool) Reset() {
 	*x = WorkerPool{}
-	mi := &file_coordd_proto_msgTypes[128]
+	mi := &file_coordd_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13010,7 +13143,7 @@ func (x *WorkerPool) String() string {
 func (*WorkerPool) ProtoMessage() {}
 
 func (x *WorkerPool) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[128]
+	mi := &file_coordd_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13023,7 +13156,7 @@ func (x *WorkerPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPool.ProtoReflect.Descriptor instead.
 func (*WorkerPool) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{128}
+	return file_coordd_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *WorkerPool) GetName() string {
@@ -13078,7 +13211,7 @@ type WorkerSlot struct {
 
 func (x *WorkerSlot) Reset() {
 	*x = WorkerSlot{}
-	mi := &file_coordd_proto_msgTypes[129]
+	mi := &file_coordd_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13090,7 +13223,7 @@ func (x *WorkerSlot) String() string {
 func (*WorkerSlot) ProtoMessage() {}
 
 func (x *WorkerSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[129]
+	mi := &file_coordd_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13103,7 +13236,7 @@ func (x *WorkerSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerSlot.ProtoReflect.Descriptor instead.
 func (*WorkerSlot) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{129}
+	return file_coordd_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *WorkerSlot) GetWorker() uint32 {
@@ -13166,7 +13299,7 @@ type WorkerPoolReply struct {
 
 func (x *WorkerPoolReply) Reset() {
 	*x = WorkerPoolReply{}
-	mi := &file_coordd_proto_msgTypes[130]
+	mi := &file_coordd_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13178,7 +13311,7 @@ func (x *WorkerPoolReply) String() string {
 func (*WorkerPoolReply) ProtoMessage() {}
 
 func (x *WorkerPoolReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[130]
+	mi := &file_coordd_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13191,7 +13324,7 @@ func (x *WorkerPoolReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolReply.ProtoReflect.Descriptor instead.
 func (*WorkerPoolReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{130}
+	return file_coordd_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *WorkerPoolReply) GetIndex() uint64 {
@@ -13221,7 +13354,7 @@ type WorkerPoolListRequest struct {
 
 func (x *WorkerPoolListRequest) Reset() {
 	*x = WorkerPoolListRequest{}
-	mi := &file_coordd_proto_msgTypes[131]
+	mi := &file_coordd_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13233,7 +13366,7 @@ func (x *WorkerPoolListRequest) String() string {
 func (*WorkerPoolListRequest) ProtoMessage() {}
 
 func (x *WorkerPoolListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[131]
+	mi := &file_coordd_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13246,7 +13379,7 @@ func (x *WorkerPoolListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolListRequest.ProtoReflect.Descriptor instead.
 func (*WorkerPoolListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{131}
+	return file_coordd_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *WorkerPoolListRequest) GetPrefix() string {
@@ -13292,7 +13425,7 @@ type WorkerPoolListReply struct {
 
 func (x *WorkerPoolListReply) Reset() {
 	*x = WorkerPoolListReply{}
-	mi := &file_coordd_proto_msgTypes[132]
+	mi := &file_coordd_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13304,7 +13437,7 @@ func (x *WorkerPoolListReply) String() string {
 func (*WorkerPoolListReply) ProtoMessage() {}
 
 func (x *WorkerPoolListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[132]
+	mi := &file_coordd_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13317,7 +13450,7 @@ func (x *WorkerPoolListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolListReply.ProtoReflect.Descriptor instead.
 func (*WorkerPoolListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{132}
+	return file_coordd_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *WorkerPoolListReply) GetIndex() uint64 {
@@ -13362,7 +13495,7 @@ type WorkerWhoseRequest struct {
 
 func (x *WorkerWhoseRequest) Reset() {
 	*x = WorkerWhoseRequest{}
-	mi := &file_coordd_proto_msgTypes[133]
+	mi := &file_coordd_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13374,7 +13507,7 @@ func (x *WorkerWhoseRequest) String() string {
 func (*WorkerWhoseRequest) ProtoMessage() {}
 
 func (x *WorkerWhoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[133]
+	mi := &file_coordd_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13387,7 +13520,7 @@ func (x *WorkerWhoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerWhoseRequest.ProtoReflect.Descriptor instead.
 func (*WorkerWhoseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{133}
+	return file_coordd_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *WorkerWhoseRequest) GetWorker() uint32 {
@@ -13426,7 +13559,7 @@ type FenceAdvanceRequest struct {
 
 func (x *FenceAdvanceRequest) Reset() {
 	*x = FenceAdvanceRequest{}
-	mi := &file_coordd_proto_msgTypes[134]
+	mi := &file_coordd_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13438,7 +13571,7 @@ func (x *FenceAdvanceRequest) String() string {
 func (*FenceAdvanceRequest) ProtoMessage() {}
 
 func (x *FenceAdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[134]
+	mi := &file_coordd_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13451,7 +13584,7 @@ func (x *FenceAdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceAdvanceRequest.ProtoReflect.Descriptor instead.
 func (*FenceAdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{134}
+	return file_coordd_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *FenceAdvanceRequest) GetAbove() uint64 {
@@ -13493,7 +13626,7 @@ type FenceAdvanceReply struct {
 
 func (x *FenceAdvanceReply) Reset() {
 	*x = FenceAdvanceReply{}
-	mi := &file_coordd_proto_msgTypes[135]
+	mi := &file_coordd_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13505,7 +13638,7 @@ func (x *FenceAdvanceReply) String() string {
 func (*FenceAdvanceReply) ProtoMessage() {}
 
 func (x *FenceAdvanceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[135]
+	mi := &file_coordd_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13518,7 +13651,7 @@ func (x *FenceAdvanceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceAdvanceReply.ProtoReflect.Descriptor instead.
 func (*FenceAdvanceReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{135}
+	return file_coordd_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *FenceAdvanceReply) GetIndex() uint64 {
@@ -13548,7 +13681,7 @@ type WorkerAcceptClockRequest struct {
 
 func (x *WorkerAcceptClockRequest) Reset() {
 	*x = WorkerAcceptClockRequest{}
-	mi := &file_coordd_proto_msgTypes[136]
+	mi := &file_coordd_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13560,7 +13693,7 @@ func (x *WorkerAcceptClockRequest) String() string {
 func (*WorkerAcceptClockRequest) ProtoMessage() {}
 
 func (x *WorkerAcceptClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[136]
+	mi := &file_coordd_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13573,7 +13706,7 @@ func (x *WorkerAcceptClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcceptClockRequest.ProtoReflect.Descriptor instead.
 func (*WorkerAcceptClockRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{136}
+	return file_coordd_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *WorkerAcceptClockRequest) GetClock() string {
@@ -13601,7 +13734,7 @@ type WorkerAcceptClockReply struct {
 
 func (x *WorkerAcceptClockReply) Reset() {
 	*x = WorkerAcceptClockReply{}
-	mi := &file_coordd_proto_msgTypes[137]
+	mi := &file_coordd_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13613,7 +13746,7 @@ func (x *WorkerAcceptClockReply) String() string {
 func (*WorkerAcceptClockReply) ProtoMessage() {}
 
 func (x *WorkerAcceptClockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[137]
+	mi := &file_coordd_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13626,7 +13759,7 @@ func (x *WorkerAcceptClockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcceptClockReply.ProtoReflect.Descriptor instead.
 func (*WorkerAcceptClockReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{137}
+	return file_coordd_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *WorkerAcceptClockReply) GetIndex() uint64 {
@@ -13657,7 +13790,7 @@ type WorkerConfirmRequest struct {
 
 func (x *WorkerConfirmRequest) Reset() {
 	*x = WorkerConfirmRequest{}
-	mi := &file_coordd_proto_msgTypes[138]
+	mi := &file_coordd_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13669,7 +13802,7 @@ func (x *WorkerConfirmRequest) String() string {
 func (*WorkerConfirmRequest) ProtoMessage() {}
 
 func (x *WorkerConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[138]
+	mi := &file_coordd_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13682,7 +13815,7 @@ func (x *WorkerConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerConfirmRequest.ProtoReflect.Descriptor instead.
 func (*WorkerConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{138}
+	return file_coordd_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *WorkerConfirmRequest) GetFloor() int64 {
@@ -13718,7 +13851,7 @@ type TimestampRequest struct {
 
 func (x *TimestampRequest) Reset() {
 	*x = TimestampRequest{}
-	mi := &file_coordd_proto_msgTypes[139]
+	mi := &file_coordd_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13730,7 +13863,7 @@ func (x *TimestampRequest) String() string {
 func (*TimestampRequest) ProtoMessage() {}
 
 func (x *TimestampRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[139]
+	mi := &file_coordd_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13743,7 +13876,7 @@ func (x *TimestampRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampRequest.ProtoReflect.Descriptor instead.
 func (*TimestampRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{139}
+	return file_coordd_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *TimestampRequest) GetCount() uint32 {
@@ -13773,7 +13906,7 @@ type TimestampReply struct {
 
 func (x *TimestampReply) Reset() {
 	*x = TimestampReply{}
-	mi := &file_coordd_proto_msgTypes[140]
+	mi := &file_coordd_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13785,7 +13918,7 @@ func (x *TimestampReply) String() string {
 func (*TimestampReply) ProtoMessage() {}
 
 func (x *TimestampReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[140]
+	mi := &file_coordd_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13798,7 +13931,7 @@ func (x *TimestampReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampReply.ProtoReflect.Descriptor instead.
 func (*TimestampReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{140}
+	return file_coordd_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *TimestampReply) GetIndex() uint64 {
@@ -13836,7 +13969,7 @@ type SequenceListRequest struct {
 
 func (x *SequenceListRequest) Reset() {
 	*x = SequenceListRequest{}
-	mi := &file_coordd_proto_msgTypes[141]
+	mi := &file_coordd_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13848,7 +13981,7 @@ func (x *SequenceListRequest) String() string {
 func (*SequenceListRequest) ProtoMessage() {}
 
 func (x *SequenceListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[141]
+	mi := &file_coordd_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13861,7 +13994,7 @@ func (x *SequenceListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceListRequest.ProtoReflect.Descriptor instead.
 func (*SequenceListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{141}
+	return file_coordd_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *SequenceListRequest) GetPrefix() string {
@@ -13912,7 +14045,7 @@ type SequenceListReply struct {
 
 func (x *SequenceListReply) Reset() {
 	*x = SequenceListReply{}
-	mi := &file_coordd_proto_msgTypes[142]
+	mi := &file_coordd_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13924,7 +14057,7 @@ func (x *SequenceListReply) String() string {
 func (*SequenceListReply) ProtoMessage() {}
 
 func (x *SequenceListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[142]
+	mi := &file_coordd_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13937,7 +14070,7 @@ func (x *SequenceListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceListReply.ProtoReflect.Descriptor instead.
 func (*SequenceListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{142}
+	return file_coordd_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *SequenceListReply) GetIndex() uint64 {
@@ -13990,7 +14123,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_coordd_proto_msgTypes[143]
+	mi := &file_coordd_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14002,7 +14135,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[143]
+	mi := &file_coordd_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14015,7 +14148,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{143}
+	return file_coordd_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *BatchRequest) GetSession() uint64 {
@@ -14094,7 +14227,7 @@ type BatchCommand struct {
 
 func (x *BatchCommand) Reset() {
 	*x = BatchCommand{}
-	mi := &file_coordd_proto_msgTypes[144]
+	mi := &file_coordd_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14106,7 +14239,7 @@ func (x *BatchCommand) String() string {
 func (*BatchCommand) ProtoMessage() {}
 
 func (x *BatchCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[144]
+	mi := &file_coordd_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14119,7 +14252,7 @@ func (x *BatchCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCommand.ProtoReflect.Descriptor instead.
 func (*BatchCommand) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{144}
+	return file_coordd_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *BatchCommand) GetSeq() uint64 {
@@ -14162,7 +14295,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_coordd_proto_msgTypes[145]
+	mi := &file_coordd_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14174,7 +14307,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[145]
+	mi := &file_coordd_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14187,7 +14320,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{145}
+	return file_coordd_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *BatchReply) GetResults() []*BatchResult {
@@ -14215,7 +14348,7 @@ type BatchResult struct {
 
 func (x *BatchResult) Reset() {
 	*x = BatchResult{}
-	mi := &file_coordd_proto_msgTypes[146]
+	mi := &file_coordd_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14227,7 +14360,7 @@ func (x *BatchResult) String() string {
 func (*BatchResult) ProtoMessage() {}
 
 func (x *BatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[146]
+	mi := &file_coordd_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14240,7 +14373,7 @@ func (x *BatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResult.ProtoReflect.Descriptor instead.
 func (*BatchResult) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{146}
+	return file_coordd_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *BatchResult) GetRaw() []byte {
@@ -14276,7 +14409,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_coordd_proto_msgTypes[147]
+	mi := &file_coordd_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14288,7 +14421,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[147]
+	mi := &file_coordd_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14301,7 +14434,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{147}
+	return file_coordd_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *Event) GetEventSeq() uint64 {
@@ -14386,7 +14519,7 @@ type LeaderTransferRequest struct {
 
 func (x *LeaderTransferRequest) Reset() {
 	*x = LeaderTransferRequest{}
-	mi := &file_coordd_proto_msgTypes[148]
+	mi := &file_coordd_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14398,7 +14531,7 @@ func (x *LeaderTransferRequest) String() string {
 func (*LeaderTransferRequest) ProtoMessage() {}
 
 func (x *LeaderTransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[148]
+	mi := &file_coordd_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14411,7 +14544,7 @@ func (x *LeaderTransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderTransferRequest.ProtoReflect.Descriptor instead.
 func (*LeaderTransferRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{148}
+	return file_coordd_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *LeaderTransferRequest) GetTo() string {
@@ -14440,7 +14573,7 @@ type LeaderTransferReply struct {
 
 func (x *LeaderTransferReply) Reset() {
 	*x = LeaderTransferReply{}
-	mi := &file_coordd_proto_msgTypes[149]
+	mi := &file_coordd_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14452,7 +14585,7 @@ func (x *LeaderTransferReply) String() string {
 func (*LeaderTransferReply) ProtoMessage() {}
 
 func (x *LeaderTransferReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[149]
+	mi := &file_coordd_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14465,7 +14598,7 @@ func (x *LeaderTransferReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderTransferReply.ProtoReflect.Descriptor instead.
 func (*LeaderTransferReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{149}
+	return file_coordd_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *LeaderTransferReply) GetIndex() uint64 {
@@ -14506,7 +14639,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_coordd_proto_msgTypes[150]
+	mi := &file_coordd_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14518,7 +14651,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[150]
+	mi := &file_coordd_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14531,7 +14664,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{150}
+	return file_coordd_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *Member) GetName() string {
@@ -14593,7 +14726,7 @@ type MemberListRequest struct {
 
 func (x *MemberListRequest) Reset() {
 	*x = MemberListRequest{}
-	mi := &file_coordd_proto_msgTypes[151]
+	mi := &file_coordd_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14605,7 +14738,7 @@ func (x *MemberListRequest) String() string {
 func (*MemberListRequest) ProtoMessage() {}
 
 func (x *MemberListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[151]
+	mi := &file_coordd_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14618,7 +14751,7 @@ func (x *MemberListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberListRequest.ProtoReflect.Descriptor instead.
 func (*MemberListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{151}
+	return file_coordd_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *MemberListRequest) GetCluster() string {
@@ -14639,7 +14772,7 @@ type MemberListReply struct {
 
 func (x *MemberListReply) Reset() {
 	*x = MemberListReply{}
-	mi := &file_coordd_proto_msgTypes[152]
+	mi := &file_coordd_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14651,7 +14784,7 @@ func (x *MemberListReply) String() string {
 func (*MemberListReply) ProtoMessage() {}
 
 func (x *MemberListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[152]
+	mi := &file_coordd_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14664,7 +14797,7 @@ func (x *MemberListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberListReply.ProtoReflect.Descriptor instead.
 func (*MemberListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{152}
+	return file_coordd_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *MemberListReply) GetIndex() uint64 {
@@ -14698,7 +14831,7 @@ type MemberAddRequest struct {
 
 func (x *MemberAddRequest) Reset() {
 	*x = MemberAddRequest{}
-	mi := &file_coordd_proto_msgTypes[153]
+	mi := &file_coordd_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14710,7 +14843,7 @@ func (x *MemberAddRequest) String() string {
 func (*MemberAddRequest) ProtoMessage() {}
 
 func (x *MemberAddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[153]
+	mi := &file_coordd_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14723,7 +14856,7 @@ func (x *MemberAddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberAddRequest.ProtoReflect.Descriptor instead.
 func (*MemberAddRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{153}
+	return file_coordd_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *MemberAddRequest) GetName() string {
@@ -14781,7 +14914,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_coordd_proto_msgTypes[154]
+	mi := &file_coordd_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14793,7 +14926,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[154]
+	mi := &file_coordd_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14806,7 +14939,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{154}
+	return file_coordd_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *MemberRequest) GetName() string {
@@ -14847,7 +14980,7 @@ type MemberReplaceRequest struct {
 
 func (x *MemberReplaceRequest) Reset() {
 	*x = MemberReplaceRequest{}
-	mi := &file_coordd_proto_msgTypes[155]
+	mi := &file_coordd_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14859,7 +14992,7 @@ func (x *MemberReplaceRequest) String() string {
 func (*MemberReplaceRequest) ProtoMessage() {}
 
 func (x *MemberReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[155]
+	mi := &file_coordd_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14872,7 +15005,7 @@ func (x *MemberReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReplaceRequest.ProtoReflect.Descriptor instead.
 func (*MemberReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{155}
+	return file_coordd_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *MemberReplaceRequest) GetName() string {
@@ -14923,7 +15056,7 @@ type MemberStandbyRequest struct {
 
 func (x *MemberStandbyRequest) Reset() {
 	*x = MemberStandbyRequest{}
-	mi := &file_coordd_proto_msgTypes[156]
+	mi := &file_coordd_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14935,7 +15068,7 @@ func (x *MemberStandbyRequest) String() string {
 func (*MemberStandbyRequest) ProtoMessage() {}
 
 func (x *MemberStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[156]
+	mi := &file_coordd_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14948,7 +15081,7 @@ func (x *MemberStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStandbyRequest.ProtoReflect.Descriptor instead.
 func (*MemberStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{156}
+	return file_coordd_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *MemberStandbyRequest) GetName() string {
@@ -14984,7 +15117,7 @@ type MemberReply struct {
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_coordd_proto_msgTypes[157]
+	mi := &file_coordd_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14996,7 +15129,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[157]
+	mi := &file_coordd_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15009,7 +15142,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{157}
+	return file_coordd_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *MemberReply) GetIndex() uint64 {
@@ -15047,7 +15180,7 @@ type MemberEvent struct {
 
 func (x *MemberEvent) Reset() {
 	*x = MemberEvent{}
-	mi := &file_coordd_proto_msgTypes[158]
+	mi := &file_coordd_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15059,7 +15192,7 @@ func (x *MemberEvent) String() string {
 func (*MemberEvent) ProtoMessage() {}
 
 func (x *MemberEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[158]
+	mi := &file_coordd_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15072,7 +15205,7 @@ func (x *MemberEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberEvent.ProtoReflect.Descriptor instead.
 func (*MemberEvent) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{158}
+	return file_coordd_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *MemberEvent) GetKind() MemberEvent_Kind {
@@ -15152,7 +15285,7 @@ type SnapshotSaveRequest struct {
 
 func (x *SnapshotSaveRequest) Reset() {
 	*x = SnapshotSaveRequest{}
-	mi := &file_coordd_proto_msgTypes[159]
+	mi := &file_coordd_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15164,7 +15297,7 @@ func (x *SnapshotSaveRequest) String() string {
 func (*SnapshotSaveRequest) ProtoMessage() {}
 
 func (x *SnapshotSaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[159]
+	mi := &file_coordd_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15177,7 +15310,7 @@ func (x *SnapshotSaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSaveRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotSaveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{159}
+	return file_coordd_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *SnapshotSaveRequest) GetSnapshot() string {
@@ -15229,7 +15362,7 @@ type SnapshotSaveReply struct {
 
 func (x *SnapshotSaveReply) Reset() {
 	*x = SnapshotSaveReply{}
-	mi := &file_coordd_proto_msgTypes[160]
+	mi := &file_coordd_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15241,7 +15374,7 @@ func (x *SnapshotSaveReply) String() string {
 func (*SnapshotSaveReply) ProtoMessage() {}
 
 func (x *SnapshotSaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[160]
+	mi := &file_coordd_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15254,7 +15387,7 @@ func (x *SnapshotSaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSaveReply.ProtoReflect.Descriptor instead.
 func (*SnapshotSaveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{160}
+	return file_coordd_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *SnapshotSaveReply) GetIndex() uint64 {
@@ -15304,7 +15437,7 @@ type SnapshotCompactRequest struct {
 
 func (x *SnapshotCompactRequest) Reset() {
 	*x = SnapshotCompactRequest{}
-	mi := &file_coordd_proto_msgTypes[161]
+	mi := &file_coordd_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15316,7 +15449,7 @@ func (x *SnapshotCompactRequest) String() string {
 func (*SnapshotCompactRequest) ProtoMessage() {}
 
 func (x *SnapshotCompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[161]
+	mi := &file_coordd_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15329,7 +15462,7 @@ func (x *SnapshotCompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotCompactRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotCompactRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{161}
+	return file_coordd_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *SnapshotCompactRequest) GetMember() string {
@@ -15357,7 +15490,7 @@ type SnapshotCompactReply struct {
 
 func (x *SnapshotCompactReply) Reset() {
 	*x = SnapshotCompactReply{}
-	mi := &file_coordd_proto_msgTypes[162]
+	mi := &file_coordd_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15369,7 +15502,7 @@ func (x *SnapshotCompactReply) String() string {
 func (*SnapshotCompactReply) ProtoMessage() {}
 
 func (x *SnapshotCompactReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[162]
+	mi := &file_coordd_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15382,7 +15515,7 @@ func (x *SnapshotCompactReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotCompactReply.ProtoReflect.Descriptor instead.
 func (*SnapshotCompactReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{162}
+	return file_coordd_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *SnapshotCompactReply) GetIndex() uint64 {
@@ -15412,7 +15545,7 @@ type CompactedLog struct {
 
 func (x *CompactedLog) Reset() {
 	*x = CompactedLog{}
-	mi := &file_coordd_proto_msgTypes[163]
+	mi := &file_coordd_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15424,7 +15557,7 @@ func (x *CompactedLog) String() string {
 func (*CompactedLog) ProtoMessage() {}
 
 func (x *CompactedLog) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[163]
+	mi := &file_coordd_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15437,7 +15570,7 @@ func (x *CompactedLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactedLog.ProtoReflect.Descriptor instead.
 func (*CompactedLog) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{163}
+	return file_coordd_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *CompactedLog) GetName() string {
@@ -15479,7 +15612,7 @@ type UpgradeFinishRequest struct {
 
 func (x *UpgradeFinishRequest) Reset() {
 	*x = UpgradeFinishRequest{}
-	mi := &file_coordd_proto_msgTypes[164]
+	mi := &file_coordd_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15491,7 +15624,7 @@ func (x *UpgradeFinishRequest) String() string {
 func (*UpgradeFinishRequest) ProtoMessage() {}
 
 func (x *UpgradeFinishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[164]
+	mi := &file_coordd_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15504,7 +15637,7 @@ func (x *UpgradeFinishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeFinishRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeFinishRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{164}
+	return file_coordd_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *UpgradeFinishRequest) GetCluster() string {
@@ -15528,7 +15661,7 @@ type UpgradeFinishReply struct {
 
 func (x *UpgradeFinishReply) Reset() {
 	*x = UpgradeFinishReply{}
-	mi := &file_coordd_proto_msgTypes[165]
+	mi := &file_coordd_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15540,7 +15673,7 @@ func (x *UpgradeFinishReply) String() string {
 func (*UpgradeFinishReply) ProtoMessage() {}
 
 func (x *UpgradeFinishReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[165]
+	mi := &file_coordd_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15553,7 +15686,7 @@ func (x *UpgradeFinishReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeFinishReply.ProtoReflect.Descriptor instead.
 func (*UpgradeFinishReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{165}
+	return file_coordd_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *UpgradeFinishReply) GetIndex() uint64 {
@@ -15588,7 +15721,7 @@ type UpgradeStatus struct {
 
 func (x *UpgradeStatus) Reset() {
 	*x = UpgradeStatus{}
-	mi := &file_coordd_proto_msgTypes[166]
+	mi := &file_coordd_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15600,7 +15733,7 @@ func (x *UpgradeStatus) String() string {
 func (*UpgradeStatus) ProtoMessage() {}
 
 func (x *UpgradeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[166]
+	mi := &file_coordd_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15613,7 +15746,7 @@ func (x *UpgradeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeStatus.ProtoReflect.Descriptor instead.
 func (*UpgradeStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{166}
+	return file_coordd_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *UpgradeStatus) GetFinished() bool {
@@ -15645,7 +15778,7 @@ type ProbeReply struct {
 
 func (x *ProbeReply) Reset() {
 	*x = ProbeReply{}
-	mi := &file_coordd_proto_msgTypes[167]
+	mi := &file_coordd_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15657,7 +15790,7 @@ func (x *ProbeReply) String() string {
 func (*ProbeReply) ProtoMessage() {}
 
 func (x *ProbeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[167]
+	mi := &file_coordd_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15670,7 +15803,7 @@ func (x *ProbeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeReply.ProtoReflect.Descriptor instead.
 func (*ProbeReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{167}
+	return file_coordd_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *ProbeReply) GetName() string {
@@ -15707,7 +15840,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_coordd_proto_msgTypes[168]
+	mi := &file_coordd_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15719,7 +15852,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[168]
+	mi := &file_coordd_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15732,7 +15865,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{168}
+	return file_coordd_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *StatusRequest) GetActivity() bool {
@@ -15833,7 +15966,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_coordd_proto_msgTypes[169]
+	mi := &file_coordd_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15845,7 +15978,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[169]
+	mi := &file_coordd_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15858,7 +15991,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{169}
+	return file_coordd_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -16260,7 +16393,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_coordd_proto_msgTypes[170]
+	mi := &file_coordd_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16272,7 +16405,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[170]
+	mi := &file_coordd_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16285,7 +16418,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{170}
+	return file_coordd_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *ReplicaStatus) GetResult() string {
@@ -16326,7 +16459,7 @@ type TLSStatus struct {
 
 func (x *TLSStatus) Reset() {
 	*x = TLSStatus{}
-	mi := &file_coordd_proto_msgTypes[171]
+	mi := &file_coordd_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16338,7 +16471,7 @@ func (x *TLSStatus) String() string {
 func (*TLSStatus) ProtoMessage() {}
 
 func (x *TLSStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[171]
+	mi := &file_coordd_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16351,7 +16484,7 @@ func (x *TLSStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TLSStatus.ProtoReflect.Descriptor instead.
 func (*TLSStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{171}
+	return file_coordd_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *TLSStatus) GetFingerprint() string {
@@ -16408,7 +16541,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_coordd_proto_msgTypes[172]
+	mi := &file_coordd_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16420,7 +16553,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[172]
+	mi := &file_coordd_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16433,7 +16566,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{172}
+	return file_coordd_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *Activity) GetStep() *durationpb.Duration {
@@ -16465,7 +16598,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_coordd_proto_msgTypes[173]
+	mi := &file_coordd_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16477,7 +16610,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[173]
+	mi := &file_coordd_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16490,7 +16623,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{173}
+	return file_coordd_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *ActivitySample) GetAt() *timestamppb.Timestamp {
@@ -16538,7 +16671,7 @@ type PeerLink struct {
 
 func (x *PeerLink) Reset() {
 	*x = PeerLink{}
-	mi := &file_coordd_proto_msgTypes[174]
+	mi := &file_coordd_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16550,7 +16683,7 @@ func (x *PeerLink) String() string {
 func (*PeerLink) ProtoMessage() {}
 
 func (x *PeerLink) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[174]
+	mi := &file_coordd_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16563,7 +16696,7 @@ func (x *PeerLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLink.ProtoReflect.Descriptor instead.
 func (*PeerLink) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{174}
+	return file_coordd_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *PeerLink) GetName() string {
@@ -16624,7 +16757,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_coordd_proto_msgTypes[175]
+	mi := &file_coordd_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16636,7 +16769,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[175]
+	mi := &file_coordd_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16649,7 +16782,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{175}
+	return file_coordd_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *PeerStatus) GetName() string {
@@ -16716,7 +16849,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_coordd_proto_msgTypes[176]
+	mi := &file_coordd_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16728,7 +16861,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[176]
+	mi := &file_coordd_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16741,7 +16874,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{176}
+	return file_coordd_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *ClusterInfo) GetId() string {
@@ -16798,7 +16931,7 @@ type ShardLocks_Group struct {
 
 func (x *ShardLocks_Group) Reset() {
 	*x = ShardLocks_Group{}
-	mi := &file_coordd_proto_msgTypes[183]
+	mi := &file_coordd_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16810,7 +16943,7 @@ func (x *ShardLocks_Group) String() string {
 func (*ShardLocks_Group) ProtoMessage() {}
 
 func (x *ShardLocks_Group) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[183]
+	mi := &file_coordd_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17833,12 +17966,27 @@ const file_coordd_proto_rawDesc = "" +
 	"\x06_takesB\a\n" +
 	"\x05_jobsB\x0f\n" +
 	"\r_shard_groupsB\b\n" +
-	"\x06_bytes\"\xb9\x01\n" +
+	"\x06_bytes\"\xf4\x01\n" +
 	"\x0eNamespaceQuota\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12-\n" +
 	"\x05usage\x18\x02 \x01(\v2\x17.coordd.v1.QuotaAmountsR\x05usage\x12/\n" +
 	"\x06limits\x18\x03 \x01(\v2\x17.coordd.v1.QuotaAmountsR\x06limits\x12)\n" +
-	"\x03own\x18\x04 \x01(\v2\x17.coordd.v1.QuotaAmountsR\x03own\"\xa7\x03\n" +
+	"\x03own\x18\x04 \x01(\v2\x17.coordd.v1.QuotaAmountsR\x03own\x129\n" +
+	"\rbytes_by_kind\x18\x05 \x01(\v2\x15.coordd.v1.QuotaBytesR\vbytesByKind\"\xab\x02\n" +
+	"\n" +
+	"QuotaBytes\x12\x1a\n" +
+	"\bsessions\x18\x01 \x01(\x04R\bsessions\x12\x14\n" +
+	"\x05holds\x18\x02 \x01(\x04R\x05holds\x12\x18\n" +
+	"\awaiters\x18\x03 \x01(\x04R\awaiters\x12\x14\n" +
+	"\x05takes\x18\x04 \x01(\x04R\x05takes\x12\x1c\n" +
+	"\tresponses\x18\x05 \x01(\x04R\tresponses\x12\x18\n" +
+	"\ahistory\x18\x06 \x01(\x04R\ahistory\x12\x14\n" +
+	"\x05marks\x18\a \x01(\x04R\x05marks\x12\x12\n" +
+	"\x04jobs\x18\b \x01(\x04R\x04jobs\x12!\n" +
+	"\fshard_groups\x18\t \x01(\x04R\vshardGroups\x12\x1c\n" +
+	"\tsequences\x18\n" +
+	" \x01(\x04R\tsequences\x12\x18\n" +
+	"\alatches\x18\v \x01(\x04R\alatches\"\xa7\x03\n" +
 	"\x0fQuotaSetRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x14\n" +
@@ -18573,7 +18721,7 @@ func file_coordd_proto_rawDescGZIP() []byte {
 }
 
 var file_coordd_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
-var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 190)
+var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 191)
 var file_coordd_proto_goTypes = []any{
 	(Mode)(0),                        // 0: coordd.v1.Mode
 	(Order)(0),                       // 1: coordd.v1.Order
@@ -18690,302 +18838,304 @@ var file_coordd_proto_goTypes = []any{
 	(*ShardTotals)(nil),              // 112: coordd.v1.ShardTotals
 	(*QuotaAmounts)(nil),             // 113: coordd.v1.QuotaAmounts
 	(*NamespaceQuota)(nil),           // 114: coordd.v1.NamespaceQuota
-	(*QuotaSetRequest)(nil),          // 115: coordd.v1.QuotaSetRequest
-	(*QuotaSetReply)(nil),            // 116: coordd.v1.QuotaSetReply
-	(*QuotaGetRequest)(nil),          // 117: coordd.v1.QuotaGetRequest
-	(*QuotaGetReply)(nil),            // 118: coordd.v1.QuotaGetReply
-	(*QuotaListRequest)(nil),         // 119: coordd.v1.QuotaListRequest
-	(*QuotaListReply)(nil),           // 120: coordd.v1.QuotaListReply
-	(*FeedRequest)(nil),              // 121: coordd.v1.FeedRequest
-	(*FeedReply)(nil),                // 122: coordd.v1.FeedReply
-	(*FeedEvent)(nil),                // 123: coordd.v1.FeedEvent
-	(*Sequence)(nil),                 // 124: coordd.v1.Sequence
-	(*SequenceCreateRequest)(nil),    // 125: coordd.v1.SequenceCreateRequest
-	(*SequenceAllocRequest)(nil),     // 126: coordd.v1.SequenceAllocRequest
-	(*SequenceAllocReply)(nil),       // 127: coordd.v1.SequenceAllocReply
-	(*SequenceAdvanceRequest)(nil),   // 128: coordd.v1.SequenceAdvanceRequest
-	(*SequenceRequest)(nil),          // 129: coordd.v1.SequenceRequest
-	(*SequenceReply)(nil),            // 130: coordd.v1.SequenceReply
-	(*SequenceReserveRequest)(nil),   // 131: coordd.v1.SequenceReserveRequest
-	(*SequenceReserveReply)(nil),     // 132: coordd.v1.SequenceReserveReply
-	(*SequenceConfirmRequest)(nil),   // 133: coordd.v1.SequenceConfirmRequest
-	(*SequenceConfirmReply)(nil),     // 134: coordd.v1.SequenceConfirmReply
-	(*IdNextRequest)(nil),            // 135: coordd.v1.IdNextRequest
-	(*IdNextReply)(nil),              // 136: coordd.v1.IdNextReply
-	(*IdInspectRequest)(nil),         // 137: coordd.v1.IdInspectRequest
-	(*IdInspectReply)(nil),           // 138: coordd.v1.IdInspectReply
-	(*IdParts)(nil),                  // 139: coordd.v1.IdParts
-	(*IdOrigin)(nil),                 // 140: coordd.v1.IdOrigin
-	(*IdWhoseRequest)(nil),           // 141: coordd.v1.IdWhoseRequest
-	(*IdWhoseReply)(nil),             // 142: coordd.v1.IdWhoseReply
-	(*WorkerAcquireRequest)(nil),     // 143: coordd.v1.WorkerAcquireRequest
-	(*WorkerExtendRequest)(nil),      // 144: coordd.v1.WorkerExtendRequest
-	(*WorkerReply)(nil),              // 145: coordd.v1.WorkerReply
-	(*WorkerReleaseRequest)(nil),     // 146: coordd.v1.WorkerReleaseRequest
-	(*WorkerReleaseReply)(nil),       // 147: coordd.v1.WorkerReleaseReply
-	(*WorkerPoolRequest)(nil),        // 148: coordd.v1.WorkerPoolRequest
-	(*WorkerPool)(nil),               // 149: coordd.v1.WorkerPool
-	(*WorkerSlot)(nil),               // 150: coordd.v1.WorkerSlot
-	(*WorkerPoolReply)(nil),          // 151: coordd.v1.WorkerPoolReply
-	(*WorkerPoolListRequest)(nil),    // 152: coordd.v1.WorkerPoolListRequest
-	(*WorkerPoolListReply)(nil),      // 153: coordd.v1.WorkerPoolListReply
-	(*WorkerWhoseRequest)(nil),       // 154: coordd.v1.WorkerWhoseRequest
-	(*FenceAdvanceRequest)(nil),      // 155: coordd.v1.FenceAdvanceRequest
-	(*FenceAdvanceReply)(nil),        // 156: coordd.v1.FenceAdvanceReply
-	(*WorkerAcceptClockRequest)(nil), // 157: coordd.v1.WorkerAcceptClockRequest
-	(*WorkerAcceptClockReply)(nil),   // 158: coordd.v1.WorkerAcceptClockReply
-	(*WorkerConfirmRequest)(nil),     // 159: coordd.v1.WorkerConfirmRequest
-	(*TimestampRequest)(nil),         // 160: coordd.v1.TimestampRequest
-	(*TimestampReply)(nil),           // 161: coordd.v1.TimestampReply
-	(*SequenceListRequest)(nil),      // 162: coordd.v1.SequenceListRequest
-	(*SequenceListReply)(nil),        // 163: coordd.v1.SequenceListReply
-	(*BatchRequest)(nil),             // 164: coordd.v1.BatchRequest
-	(*BatchCommand)(nil),             // 165: coordd.v1.BatchCommand
-	(*BatchReply)(nil),               // 166: coordd.v1.BatchReply
-	(*BatchResult)(nil),              // 167: coordd.v1.BatchResult
-	(*Event)(nil),                    // 168: coordd.v1.Event
-	(*LeaderTransferRequest)(nil),    // 169: coordd.v1.LeaderTransferRequest
-	(*LeaderTransferReply)(nil),      // 170: coordd.v1.LeaderTransferReply
-	(*Member)(nil),                   // 171: coordd.v1.Member
-	(*MemberListRequest)(nil),        // 172: coordd.v1.MemberListRequest
-	(*MemberListReply)(nil),          // 173: coordd.v1.MemberListReply
-	(*MemberAddRequest)(nil),         // 174: coordd.v1.MemberAddRequest
-	(*MemberRequest)(nil),            // 175: coordd.v1.MemberRequest
-	(*MemberReplaceRequest)(nil),     // 176: coordd.v1.MemberReplaceRequest
-	(*MemberStandbyRequest)(nil),     // 177: coordd.v1.MemberStandbyRequest
-	(*MemberReply)(nil),              // 178: coordd.v1.MemberReply
-	(*MemberEvent)(nil),              // 179: coordd.v1.MemberEvent
-	(*SnapshotSaveRequest)(nil),      // 180: coordd.v1.SnapshotSaveRequest
-	(*SnapshotSaveReply)(nil),        // 181: coordd.v1.SnapshotSaveReply
-	(*SnapshotCompactRequest)(nil),   // 182: coordd.v1.SnapshotCompactRequest
-	(*SnapshotCompactReply)(nil),     // 183: coordd.v1.SnapshotCompactReply
-	(*CompactedLog)(nil),             // 184: coordd.v1.CompactedLog
-	(*UpgradeFinishRequest)(nil),     // 185: coordd.v1.UpgradeFinishRequest
-	(*UpgradeFinishReply)(nil),       // 186: coordd.v1.UpgradeFinishReply
-	(*UpgradeStatus)(nil),            // 187: coordd.v1.UpgradeStatus
-	(*ProbeReply)(nil),               // 188: coordd.v1.ProbeReply
-	(*StatusRequest)(nil),            // 189: coordd.v1.StatusRequest
-	(*NodeStatus)(nil),               // 190: coordd.v1.NodeStatus
-	(*ReplicaStatus)(nil),            // 191: coordd.v1.ReplicaStatus
-	(*TLSStatus)(nil),                // 192: coordd.v1.TLSStatus
-	(*Activity)(nil),                 // 193: coordd.v1.Activity
-	(*ActivitySample)(nil),           // 194: coordd.v1.ActivitySample
-	(*PeerLink)(nil),                 // 195: coordd.v1.PeerLink
-	(*PeerStatus)(nil),               // 196: coordd.v1.PeerStatus
-	(*ClusterInfo)(nil),              // 197: coordd.v1.ClusterInfo
-	nil,                              // 198: coordd.v1.SessionOpenRequest.MetadataEntry
-	nil,                              // 199: coordd.v1.LockAcquireRequest.MetadataEntry
-	nil,                              // 200: coordd.v1.LockAcquireAllRequest.MetadataEntry
-	nil,                              // 201: coordd.v1.LockTakeRequest.MetadataEntry
-	nil,                              // 202: coordd.v1.ShardWorker.MetadataEntry
-	nil,                              // 203: coordd.v1.Holder.MetadataEntry
-	(*ShardLocks_Group)(nil),         // 204: coordd.v1.ShardLocks.Group
-	nil,                              // 205: coordd.v1.ElectionCampaignRequest.MetadataEntry
-	nil,                              // 206: coordd.v1.ElectionLeader.MetadataEntry
-	nil,                              // 207: coordd.v1.SessionInfo.MetadataEntry
-	nil,                              // 208: coordd.v1.Member.MetadataEntry
-	nil,                              // 209: coordd.v1.MemberAddRequest.MetadataEntry
-	nil,                              // 210: coordd.v1.NodeStatus.SettingsEntry
-	(*durationpb.Duration)(nil),      // 211: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 212: google.protobuf.Timestamp
+	(*QuotaBytes)(nil),               // 115: coordd.v1.QuotaBytes
+	(*QuotaSetRequest)(nil),          // 116: coordd.v1.QuotaSetRequest
+	(*QuotaSetReply)(nil),            // 117: coordd.v1.QuotaSetReply
+	(*QuotaGetRequest)(nil),          // 118: coordd.v1.QuotaGetRequest
+	(*QuotaGetReply)(nil),            // 119: coordd.v1.QuotaGetReply
+	(*QuotaListRequest)(nil),         // 120: coordd.v1.QuotaListRequest
+	(*QuotaListReply)(nil),           // 121: coordd.v1.QuotaListReply
+	(*FeedRequest)(nil),              // 122: coordd.v1.FeedRequest
+	(*FeedReply)(nil),                // 123: coordd.v1.FeedReply
+	(*FeedEvent)(nil),                // 124: coordd.v1.FeedEvent
+	(*Sequence)(nil),                 // 125: coordd.v1.Sequence
+	(*SequenceCreateRequest)(nil),    // 126: coordd.v1.SequenceCreateRequest
+	(*SequenceAllocRequest)(nil),     // 127: coordd.v1.SequenceAllocRequest
+	(*SequenceAllocReply)(nil),       // 128: coordd.v1.SequenceAllocReply
+	(*SequenceAdvanceRequest)(nil),   // 129: coordd.v1.SequenceAdvanceRequest
+	(*SequenceRequest)(nil),          // 130: coordd.v1.SequenceRequest
+	(*SequenceReply)(nil),            // 131: coordd.v1.SequenceReply
+	(*SequenceReserveRequest)(nil),   // 132: coordd.v1.SequenceReserveRequest
+	(*SequenceReserveReply)(nil),     // 133: coordd.v1.SequenceReserveReply
+	(*SequenceConfirmRequest)(nil),   // 134: coordd.v1.SequenceConfirmRequest
+	(*SequenceConfirmReply)(nil),     // 135: coordd.v1.SequenceConfirmReply
+	(*IdNextRequest)(nil),            // 136: coordd.v1.IdNextRequest
+	(*IdNextReply)(nil),              // 137: coordd.v1.IdNextReply
+	(*IdInspectRequest)(nil),         // 138: coordd.v1.IdInspectRequest
+	(*IdInspectReply)(nil),           // 139: coordd.v1.IdInspectReply
+	(*IdParts)(nil),                  // 140: coordd.v1.IdParts
+	(*IdOrigin)(nil),                 // 141: coordd.v1.IdOrigin
+	(*IdWhoseRequest)(nil),           // 142: coordd.v1.IdWhoseRequest
+	(*IdWhoseReply)(nil),             // 143: coordd.v1.IdWhoseReply
+	(*WorkerAcquireRequest)(nil),     // 144: coordd.v1.WorkerAcquireRequest
+	(*WorkerExtendRequest)(nil),      // 145: coordd.v1.WorkerExtendRequest
+	(*WorkerReply)(nil),              // 146: coordd.v1.WorkerReply
+	(*WorkerReleaseRequest)(nil),     // 147: coordd.v1.WorkerReleaseRequest
+	(*WorkerReleaseReply)(nil),       // 148: coordd.v1.WorkerReleaseReply
+	(*WorkerPoolRequest)(nil),        // 149: coordd.v1.WorkerPoolRequest
+	(*WorkerPool)(nil),               // 150: coordd.v1.WorkerPool
+	(*WorkerSlot)(nil),               // 151: coordd.v1.WorkerSlot
+	(*WorkerPoolReply)(nil),          // 152: coordd.v1.WorkerPoolReply
+	(*WorkerPoolListRequest)(nil),    // 153: coordd.v1.WorkerPoolListRequest
+	(*WorkerPoolListReply)(nil),      // 154: coordd.v1.WorkerPoolListReply
+	(*WorkerWhoseRequest)(nil),       // 155: coordd.v1.WorkerWhoseRequest
+	(*FenceAdvanceRequest)(nil),      // 156: coordd.v1.FenceAdvanceRequest
+	(*FenceAdvanceReply)(nil),        // 157: coordd.v1.FenceAdvanceReply
+	(*WorkerAcceptClockRequest)(nil), // 158: coordd.v1.WorkerAcceptClockRequest
+	(*WorkerAcceptClockReply)(nil),   // 159: coordd.v1.WorkerAcceptClockReply
+	(*WorkerConfirmRequest)(nil),     // 160: coordd.v1.WorkerConfirmRequest
+	(*TimestampRequest)(nil),         // 161: coordd.v1.TimestampRequest
+	(*TimestampReply)(nil),           // 162: coordd.v1.TimestampReply
+	(*SequenceListRequest)(nil),      // 163: coordd.v1.SequenceListRequest
+	(*SequenceListReply)(nil),        // 164: coordd.v1.SequenceListReply
+	(*BatchRequest)(nil),             // 165: coordd.v1.BatchRequest
+	(*BatchCommand)(nil),             // 166: coordd.v1.BatchCommand
+	(*BatchReply)(nil),               // 167: coordd.v1.BatchReply
+	(*BatchResult)(nil),              // 168: coordd.v1.BatchResult
+	(*Event)(nil),                    // 169: coordd.v1.Event
+	(*LeaderTransferRequest)(nil),    // 170: coordd.v1.LeaderTransferRequest
+	(*LeaderTransferReply)(nil),      // 171: coordd.v1.LeaderTransferReply
+	(*Member)(nil),                   // 172: coordd.v1.Member
+	(*MemberListRequest)(nil),        // 173: coordd.v1.MemberListRequest
+	(*MemberListReply)(nil),          // 174: coordd.v1.MemberListReply
+	(*MemberAddRequest)(nil),         // 175: coordd.v1.MemberAddRequest
+	(*MemberRequest)(nil),            // 176: coordd.v1.MemberRequest
+	(*MemberReplaceRequest)(nil),     // 177: coordd.v1.MemberReplaceRequest
+	(*MemberStandbyRequest)(nil),     // 178: coordd.v1.MemberStandbyRequest
+	(*MemberReply)(nil),              // 179: coordd.v1.MemberReply
+	(*MemberEvent)(nil),              // 180: coordd.v1.MemberEvent
+	(*SnapshotSaveRequest)(nil),      // 181: coordd.v1.SnapshotSaveRequest
+	(*SnapshotSaveReply)(nil),        // 182: coordd.v1.SnapshotSaveReply
+	(*SnapshotCompactRequest)(nil),   // 183: coordd.v1.SnapshotCompactRequest
+	(*SnapshotCompactReply)(nil),     // 184: coordd.v1.SnapshotCompactReply
+	(*CompactedLog)(nil),             // 185: coordd.v1.CompactedLog
+	(*UpgradeFinishRequest)(nil),     // 186: coordd.v1.UpgradeFinishRequest
+	(*UpgradeFinishReply)(nil),       // 187: coordd.v1.UpgradeFinishReply
+	(*UpgradeStatus)(nil),            // 188: coordd.v1.UpgradeStatus
+	(*ProbeReply)(nil),               // 189: coordd.v1.ProbeReply
+	(*StatusRequest)(nil),            // 190: coordd.v1.StatusRequest
+	(*NodeStatus)(nil),               // 191: coordd.v1.NodeStatus
+	(*ReplicaStatus)(nil),            // 192: coordd.v1.ReplicaStatus
+	(*TLSStatus)(nil),                // 193: coordd.v1.TLSStatus
+	(*Activity)(nil),                 // 194: coordd.v1.Activity
+	(*ActivitySample)(nil),           // 195: coordd.v1.ActivitySample
+	(*PeerLink)(nil),                 // 196: coordd.v1.PeerLink
+	(*PeerStatus)(nil),               // 197: coordd.v1.PeerStatus
+	(*ClusterInfo)(nil),              // 198: coordd.v1.ClusterInfo
+	nil,                              // 199: coordd.v1.SessionOpenRequest.MetadataEntry
+	nil,                              // 200: coordd.v1.LockAcquireRequest.MetadataEntry
+	nil,                              // 201: coordd.v1.LockAcquireAllRequest.MetadataEntry
+	nil,                              // 202: coordd.v1.LockTakeRequest.MetadataEntry
+	nil,                              // 203: coordd.v1.ShardWorker.MetadataEntry
+	nil,                              // 204: coordd.v1.Holder.MetadataEntry
+	(*ShardLocks_Group)(nil),         // 205: coordd.v1.ShardLocks.Group
+	nil,                              // 206: coordd.v1.ElectionCampaignRequest.MetadataEntry
+	nil,                              // 207: coordd.v1.ElectionLeader.MetadataEntry
+	nil,                              // 208: coordd.v1.SessionInfo.MetadataEntry
+	nil,                              // 209: coordd.v1.Member.MetadataEntry
+	nil,                              // 210: coordd.v1.MemberAddRequest.MetadataEntry
+	nil,                              // 211: coordd.v1.NodeStatus.SettingsEntry
+	(*durationpb.Duration)(nil),      // 212: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 213: google.protobuf.Timestamp
 }
 var file_coordd_proto_depIdxs = []int32{
 	22,  // 0: coordd.v1.Error.details:type_name -> coordd.v1.ErrorDetails
-	211, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
+	212, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
 	21,  // 2: coordd.v1.ErrorReply.error:type_name -> coordd.v1.Error
-	211, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
-	198, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
-	211, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
-	211, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
+	212, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
+	199, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
+	212, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
+	212, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
 	0,   // 7: coordd.v1.Hold.mode:type_name -> coordd.v1.Mode
 	3,   // 8: coordd.v1.Wait.state:type_name -> coordd.v1.Wait.State
-	211, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
-	211, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
+	212, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
+	212, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
 	28,  // 11: coordd.v1.SessionReply.holds:type_name -> coordd.v1.Hold
 	29,  // 12: coordd.v1.SessionReply.waits:type_name -> coordd.v1.Wait
 	0,   // 13: coordd.v1.LockAcquireRequest.mode:type_name -> coordd.v1.Mode
-	211, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
-	211, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
-	211, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
-	199, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
-	211, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
-	211, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
-	211, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
-	200, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
+	212, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
+	212, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
+	212, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
+	200, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
+	212, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
+	212, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
+	212, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
+	201, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
 	4,   // 22: coordd.v1.LockAcquireReply.state:type_name -> coordd.v1.LockAcquireReply.State
 	77,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
 	35,  // 24: coordd.v1.LockAcquireReply.fences:type_name -> coordd.v1.NamedFence
-	211, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
-	211, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
+	212, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
+	212, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
 	0,   // 27: coordd.v1.LockTakeRequest.mode:type_name -> coordd.v1.Mode
-	211, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
-	211, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
-	211, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
-	201, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
-	211, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
-	211, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
-	211, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
+	212, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
+	212, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
+	212, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
+	202, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
+	212, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
+	212, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
+	212, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
 	4,   // 35: coordd.v1.LockTakeReply.state:type_name -> coordd.v1.LockAcquireReply.State
 	77,  // 36: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
 	5,   // 37: coordd.v1.LockCancelReply.state:type_name -> coordd.v1.LockCancelReply.State
 	6,   // 38: coordd.v1.LockReleaseReply.state:type_name -> coordd.v1.LockReleaseReply.State
-	212, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
-	211, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
-	211, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
-	211, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
-	212, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
-	211, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
+	213, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
+	212, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
+	212, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
+	212, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
+	213, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
+	212, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
 	43,  // 45: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
 	77,  // 46: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
-	212, // 47: coordd.v1.LockOnceReply.scheduled_at:type_name -> google.protobuf.Timestamp
-	211, // 48: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
+	213, // 47: coordd.v1.LockOnceReply.scheduled_at:type_name -> google.protobuf.Timestamp
+	212, // 48: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
 	43,  // 49: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
 	7,   // 50: coordd.v1.JobListRequest.state:type_name -> coordd.v1.Job.State
 	59,  // 51: coordd.v1.JobListReply.jobs:type_name -> coordd.v1.Job
-	211, // 52: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
-	212, // 53: coordd.v1.JobListReply.time:type_name -> google.protobuf.Timestamp
+	212, // 52: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
+	213, // 53: coordd.v1.JobListReply.time:type_name -> google.protobuf.Timestamp
 	59,  // 54: coordd.v1.JobGetReply.job:type_name -> coordd.v1.Job
-	211, // 55: coordd.v1.JobGetReply.age:type_name -> google.protobuf.Duration
-	212, // 56: coordd.v1.JobGetReply.time:type_name -> google.protobuf.Timestamp
+	212, // 55: coordd.v1.JobGetReply.age:type_name -> google.protobuf.Duration
+	213, // 56: coordd.v1.JobGetReply.time:type_name -> google.protobuf.Timestamp
 	43,  // 57: coordd.v1.Job.runs:type_name -> coordd.v1.Mark
 	77,  // 58: coordd.v1.Job.running:type_name -> coordd.v1.Holder
 	7,   // 59: coordd.v1.Job.state:type_name -> coordd.v1.Job.State
 	60,  // 60: coordd.v1.Job.record:type_name -> coordd.v1.JobRecord
 	61,  // 61: coordd.v1.JobRecord.attempts:type_name -> coordd.v1.JobAttempt
 	61,  // 62: coordd.v1.JobRecord.last_success:type_name -> coordd.v1.JobAttempt
-	212, // 63: coordd.v1.JobRecord.scheduled_at:type_name -> google.protobuf.Timestamp
-	212, // 64: coordd.v1.JobRecord.next_due:type_name -> google.protobuf.Timestamp
-	212, // 65: coordd.v1.JobRecord.overdue_at:type_name -> google.protobuf.Timestamp
-	212, // 66: coordd.v1.JobAttempt.ended_at:type_name -> google.protobuf.Timestamp
-	211, // 67: coordd.v1.JobAttempt.duration:type_name -> google.protobuf.Duration
+	213, // 63: coordd.v1.JobRecord.scheduled_at:type_name -> google.protobuf.Timestamp
+	213, // 64: coordd.v1.JobRecord.next_due:type_name -> google.protobuf.Timestamp
+	213, // 65: coordd.v1.JobRecord.overdue_at:type_name -> google.protobuf.Timestamp
+	213, // 66: coordd.v1.JobAttempt.ended_at:type_name -> google.protobuf.Timestamp
+	212, // 67: coordd.v1.JobAttempt.duration:type_name -> google.protobuf.Duration
 	8,   // 68: coordd.v1.JobAttempt.outcome:type_name -> coordd.v1.JobAttempt.Outcome
 	66,  // 69: coordd.v1.ShardListReply.groups:type_name -> coordd.v1.ShardGroup
-	211, // 70: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
+	212, // 70: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
 	66,  // 71: coordd.v1.ShardGetReply.group:type_name -> coordd.v1.ShardGroup
 	67,  // 72: coordd.v1.ShardGetReply.workers:type_name -> coordd.v1.ShardWorker
-	211, // 73: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
+	212, // 73: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
 	68,  // 74: coordd.v1.ShardGetReply.entries:type_name -> coordd.v1.ShardEntry
 	9,   // 75: coordd.v1.ShardGroup.state:type_name -> coordd.v1.ShardGroup.State
-	202, // 76: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
+	203, // 76: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
 	10,  // 77: coordd.v1.ShardEntry.phase:type_name -> coordd.v1.ShardEntry.Phase
-	211, // 78: coordd.v1.ShardEntry.drain:type_name -> google.protobuf.Duration
+	212, // 78: coordd.v1.ShardEntry.drain:type_name -> google.protobuf.Duration
 	69,  // 79: coordd.v1.ShardEntry.failures:type_name -> coordd.v1.ShardFailure
-	212, // 80: coordd.v1.ShardEntry.crash_time:type_name -> google.protobuf.Timestamp
+	213, // 80: coordd.v1.ShardEntry.crash_time:type_name -> google.protobuf.Timestamp
 	10,  // 81: coordd.v1.ShardReportRequest.phase:type_name -> coordd.v1.ShardEntry.Phase
-	211, // 82: coordd.v1.ShardReportRequest.drain:type_name -> google.protobuf.Duration
+	212, // 82: coordd.v1.ShardReportRequest.drain:type_name -> google.protobuf.Duration
 	69,  // 83: coordd.v1.ShardReportRequest.failures:type_name -> coordd.v1.ShardFailure
 	11,  // 84: coordd.v1.ShardReportReply.result:type_name -> coordd.v1.ShardReportReply.Result
-	211, // 85: coordd.v1.ShardReportReply.retry_after:type_name -> google.protobuf.Duration
+	212, // 85: coordd.v1.ShardReportReply.retry_after:type_name -> google.protobuf.Duration
 	68,  // 86: coordd.v1.ShardReportReply.entries:type_name -> coordd.v1.ShardEntry
 	12,  // 87: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
 	0,   // 88: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
-	211, // 89: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
-	203, // 90: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
+	212, // 89: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
+	204, // 90: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
 	0,   // 91: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
 	13,  // 92: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
 	77,  // 93: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
 	78,  // 94: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
-	211, // 95: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
+	212, // 95: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
 	79,  // 96: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
-	211, // 97: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
+	212, // 97: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
 	14,  // 98: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
 	79,  // 99: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
-	211, // 100: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
+	212, // 100: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
 	84,  // 101: coordd.v1.LockListReply.shard_locks:type_name -> coordd.v1.ShardLocks
-	204, // 102: coordd.v1.ShardLocks.groups:type_name -> coordd.v1.ShardLocks.Group
+	205, // 102: coordd.v1.ShardLocks.groups:type_name -> coordd.v1.ShardLocks.Group
 	15,  // 103: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
 	0,   // 104: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
 	85,  // 105: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
 	79,  // 106: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
 	85,  // 107: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
-	211, // 108: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
-	211, // 109: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
-	211, // 110: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
-	211, // 111: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
-	205, // 112: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
-	206, // 113: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
+	212, // 108: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
+	212, // 109: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
+	212, // 110: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
+	212, // 111: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
+	206, // 112: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
+	207, // 113: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
 	92,  // 114: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
-	211, // 115: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
-	211, // 116: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
-	211, // 117: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
-	211, // 118: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
-	207, // 119: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
+	212, // 115: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
+	212, // 116: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
+	212, // 117: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
+	212, // 118: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
+	208, // 119: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
 	103, // 120: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
-	211, // 121: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
+	212, // 121: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
 	103, // 122: coordd.v1.SessionGetReply.session:type_name -> coordd.v1.SessionInfo
 	108, // 123: coordd.v1.SessionGetReply.locks:type_name -> coordd.v1.SessionLock
-	211, // 124: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
+	212, // 124: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
 	16,  // 125: coordd.v1.SessionLock.state:type_name -> coordd.v1.SessionLock.State
 	0,   // 126: coordd.v1.SessionLock.mode:type_name -> coordd.v1.Mode
-	211, // 127: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
+	212, // 127: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
 	111, // 128: coordd.v1.TotalsReply.jobs:type_name -> coordd.v1.JobTotals
 	112, // 129: coordd.v1.TotalsReply.shards:type_name -> coordd.v1.ShardTotals
 	113, // 130: coordd.v1.NamespaceQuota.usage:type_name -> coordd.v1.QuotaAmounts
 	113, // 131: coordd.v1.NamespaceQuota.limits:type_name -> coordd.v1.QuotaAmounts
 	113, // 132: coordd.v1.NamespaceQuota.own:type_name -> coordd.v1.QuotaAmounts
-	114, // 133: coordd.v1.QuotaGetReply.quota:type_name -> coordd.v1.NamespaceQuota
-	114, // 134: coordd.v1.QuotaListReply.quotas:type_name -> coordd.v1.NamespaceQuota
-	123, // 135: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
-	211, // 136: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
-	17,  // 137: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
-	212, // 138: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
-	1,   // 139: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
-	1,   // 140: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
-	2,   // 141: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
-	124, // 142: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
-	18,  // 143: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
-	139, // 144: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
-	140, // 145: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
-	140, // 146: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
-	211, // 147: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	211, // 148: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
-	150, // 149: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
-	149, // 150: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
-	149, // 151: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
-	124, // 152: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
-	211, // 153: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
-	165, // 154: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
-	167, // 155: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
-	21,  // 156: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
-	19,  // 157: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	208, // 158: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
-	171, // 159: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	209, // 160: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	211, // 161: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	211, // 162: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	211, // 163: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
-	171, // 164: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
-	20,  // 165: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
-	171, // 166: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
-	184, // 167: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
-	211, // 168: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	197, // 169: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	196, // 170: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	211, // 171: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
-	171, // 172: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	211, // 173: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	212, // 174: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	212, // 175: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	210, // 176: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	195, // 177: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	193, // 178: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	211, // 179: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
-	211, // 180: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
-	192, // 181: coordd.v1.NodeStatus.tls:type_name -> coordd.v1.TLSStatus
-	187, // 182: coordd.v1.NodeStatus.upgrade:type_name -> coordd.v1.UpgradeStatus
-	191, // 183: coordd.v1.NodeStatus.replica:type_name -> coordd.v1.ReplicaStatus
-	212, // 184: coordd.v1.TLSStatus.external_end:type_name -> google.protobuf.Timestamp
-	211, // 185: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	194, // 186: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	212, // 187: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	211, // 188: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	211, // 189: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	211, // 190: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	191, // [191:191] is the sub-list for method output_type
-	191, // [191:191] is the sub-list for method input_type
-	191, // [191:191] is the sub-list for extension type_name
-	191, // [191:191] is the sub-list for extension extendee
-	0,   // [0:191] is the sub-list for field type_name
+	115, // 133: coordd.v1.NamespaceQuota.bytes_by_kind:type_name -> coordd.v1.QuotaBytes
+	114, // 134: coordd.v1.QuotaGetReply.quota:type_name -> coordd.v1.NamespaceQuota
+	114, // 135: coordd.v1.QuotaListReply.quotas:type_name -> coordd.v1.NamespaceQuota
+	124, // 136: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
+	212, // 137: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
+	17,  // 138: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
+	213, // 139: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
+	1,   // 140: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
+	1,   // 141: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
+	2,   // 142: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
+	125, // 143: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
+	18,  // 144: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
+	140, // 145: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
+	141, // 146: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
+	141, // 147: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
+	212, // 148: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
+	212, // 149: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
+	151, // 150: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
+	150, // 151: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
+	150, // 152: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
+	125, // 153: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
+	212, // 154: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
+	166, // 155: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
+	168, // 156: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
+	21,  // 157: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
+	19,  // 158: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
+	209, // 159: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	172, // 160: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
+	210, // 161: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	212, // 162: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	212, // 163: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	212, // 164: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	172, // 165: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
+	20,  // 166: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
+	172, // 167: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
+	185, // 168: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
+	212, // 169: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	198, // 170: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	197, // 171: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	212, // 172: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	172, // 173: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
+	212, // 174: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	213, // 175: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	213, // 176: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	211, // 177: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	196, // 178: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	194, // 179: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	212, // 180: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
+	212, // 181: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
+	193, // 182: coordd.v1.NodeStatus.tls:type_name -> coordd.v1.TLSStatus
+	188, // 183: coordd.v1.NodeStatus.upgrade:type_name -> coordd.v1.UpgradeStatus
+	192, // 184: coordd.v1.NodeStatus.replica:type_name -> coordd.v1.ReplicaStatus
+	213, // 185: coordd.v1.TLSStatus.external_end:type_name -> google.protobuf.Timestamp
+	212, // 186: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	195, // 187: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	213, // 188: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	212, // 189: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	212, // 190: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	212, // 191: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	192, // [192:192] is the sub-list for method output_type
+	192, // [192:192] is the sub-list for method input_type
+	192, // [192:192] is the sub-list for extension type_name
+	192, // [192:192] is the sub-list for extension extendee
+	0,   // [0:192] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }
@@ -19000,18 +19150,18 @@ func file_coordd_proto_init() {
 	file_coordd_proto_msgTypes[40].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[62].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[92].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[94].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[104].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[167].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[169].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[174].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[95].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[105].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[168].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[170].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[175].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordd_proto_rawDesc), len(file_coordd_proto_rawDesc)),
 			NumEnums:      21,
-			NumMessages:   190,
+			NumMessages:   191,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

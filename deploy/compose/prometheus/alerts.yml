@@ -327,6 +327,22 @@ groups:
           summary: "Namespace {{ $labels.quota_namespace }} on {{ $labels.job }} is near its quota of {{ $labels.resource }}"
           description: "Namespace {{ $labels.quota_namespace }} uses {{ $value | humanizePercentage }} of its quota of {{ $labels.resource }}."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddnamespacenearquota
+      - alert: CoorddNamespaceRejected
+        expr: |
+          label_replace(label_replace(
+            sum without (instance, pod) (
+              label_replace(increase(coordd_namespace_rate_rejections_total[5m]), "cause", "rate", "", "")
+              or label_replace(increase(coordd_namespace_quota_rejections_total[5m]), "cause", "quota", "", "")
+              or label_replace(increase(coordd_namespace_overload_rejections_total[5m]), "cause", "overload", "", "")
+            ) > 10,
+            "quota_namespace", "$1", "namespace", "(.+)"),
+            "quota_namespace", "$1", "exported_namespace", "(.+)")
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} is rejecting requests of namespace {{ $labels.quota_namespace }}: {{ $labels.cause }}"
+          description: "{{ $value | humanize }} requests of namespace {{ $labels.quota_namespace }} were rejected in 5 minutes. For the namespace *, the log has the name."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddnamespacerejected
       - alert: CoorddMemoryNearLimit
         # Garbage adds 75% to the live heap, and a node that installs a snapshot has two states.
         expr: coordd_memory_live_bytes / (coordd_memory_limit_bytes > 0) > 1 / 3

@@ -390,6 +390,17 @@ tests:
       - {expr: 'count by (job) (ALERTS{alertname="CoorddNamespaceNearQuota", alertstate="firing", quota_namespace="billing"})', eval_time: 5m}
       - {expr: 'count by (job) (ALERTS{alertname="CoorddNamespaceNearQuota", alertstate="firing", quota_namespace="billing"})', eval_time: 7m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
 
+  - name: CoorddNamespaceRejected
+    interval: 15s
+    input_series:
+      - {series: 'coordd_namespace_rate_rejections_total{job="coordd-bad", instance="n1", exported_namespace="billing"}', values: '0x20 0+5x60'}
+      - {series: 'coordd_namespace_quota_rejections_total{job="coordd-bad", instance="n1", exported_namespace="billing"}', values: '0x81'}
+      - {series: 'coordd_namespace_overload_rejections_total{job="coordd-bad", instance="n1", exported_namespace="billing"}', values: '0x20 0+5x60'}
+      - {series: 'coordd_namespace_rate_rejections_total{job="coordd-near", instance="n1", exported_namespace="billing"}', values: '0x20 5x60'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddNamespaceRejected", alertstate="firing", quota_namespace="billing"})', eval_time: 5m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddNamespaceRejected", alertstate="firing", quota_namespace="billing"})', eval_time: 15m, exp_samples: [{labels: '{job="coordd-bad"}', value: 2}]}
+
   - name: CoorddMemoryNearLimit
     interval: 15s
     input_series:

@@ -67,10 +67,11 @@ func ListQuotas(node Node, v machine.Reader, r *coorddv1.QuotaListRequest) (prot
 // Quota converts the usage and the limits of a namespace.
 func Quota(q *machine.QuotaInfo) *coorddv1.NamespaceQuota {
 	return &coorddv1.NamespaceQuota{
-		Namespace: q.Namespace,
-		Usage:     quotaAmounts(q.Usage),
-		Limits:    quotaAmounts(q.Limits()),
-		Own:       quotaAmounts(q.Own),
+		Namespace:   q.Namespace,
+		Usage:       quotaAmounts(q.Usage),
+		Limits:      quotaAmounts(q.Limits()),
+		Own:         quotaAmounts(q.Own),
+		BytesByKind: quotaBytes(&q.Bytes),
 	}
 }
 
@@ -80,6 +81,15 @@ func quotaAmounts(a machine.Amounts) *coorddv1.QuotaAmounts {
 		if a[r] != machine.NoQuota {
 			m.ProtoReflect().Set(resourceField(m, r), protoreflect.ValueOfUint64(uint64(a[r])))
 		}
+	}
+	return m
+}
+
+func quotaBytes(b *machine.BytesByKind) *coorddv1.QuotaBytes {
+	m := new(coorddv1.QuotaBytes)
+	fields := m.ProtoReflect().Descriptor().Fields()
+	for k := range machine.NumByteKinds {
+		m.ProtoReflect().Set(fields.ByName(protoreflect.Name(k.String())), protoreflect.ValueOfUint64(uint64(b[k])))
 	}
 	return m
 }

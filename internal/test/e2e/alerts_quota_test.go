@@ -133,6 +133,8 @@ func TestAlertsLeakingTenant(t *testing.T) {
 	report("default quota")
 	p.waitForSeries(fmt.Sprintf("count(coordd_memory_limit_bytes == %d) == 3", memoryLimit))
 	p.waitForSeries(`coordd_namespace_quota_rejections_total{namespace="leaky"} > 0`)
+	p.waitForSeries(`coordd_namespace_bytes{namespace="leaky", kind="holds"} > 0`)
+	p.waitForSeries(`ALERTS{alertname="CoorddNamespaceRejected", quota_namespace="leaky", cause="quota"}`)
 	p.checkQueries(usesQuotaMetrics)
 	for _, alert := range []string{memoryAlert, quotaAlert + `, quota_namespace!="leaky"}`} {
 		p.waitForNamedAlerts("that are false alarms", "count_over_time("+alert+"[1h])")
