@@ -148,7 +148,7 @@ const (
 	// Transitions is the number of transitions kept per lock.
 	Transitions = 16
 	// MaxFreeTimelines is the number of free locks whose timelines are kept. The lock that has been
-	// free the longest is evicted first.
+	// free the longest is evicted first, unless its namespace is within its fair share.
 	MaxFreeTimelines = 16_384
 )
 

@@ -127,6 +127,9 @@ type freeSlot struct {
 	number     uint64 // incremented whenever any lock becomes free
 	key        string
 	prev, next *freeSlot
+
+	share                    *freeShare
+	prevInShare, nextInShare *freeSlot
 }
 
 // timelines holds the timeline of every lock that is held or has waiters, and of recently freed
@@ -153,7 +156,7 @@ func (v *View) EvictedIndex() uint64 { return v.s.timelines.evicted }
 func (m *Machine) EstimateEvictions() {
 	switch {
 	case m.timelines.all.Len() < MaxFreeTimelines: // below the limit, so nothing was evicted
-	case m.freeTimelines.first == nil:
+	case m.freeTimelines.first == nil, !m.evictsInOrder():
 		m.timelines.evicted = m.index
 	default: // timelines are evicted in the order of their last transitions
 		oldest, _ := m.timelines.all.Get(m.freeTimelines.first.key)
@@ -166,6 +169,7 @@ func (m *Machine) EstimateEvictions() {
 type freeList struct {
 	first, last *freeSlot
 	n           int
+	shares      freeShares
 }
 
 func (l *freeList) add(s *freeSlot) {
@@ -177,6 +181,7 @@ func (l *freeList) add(s *freeSlot) {
 	}
 	l.last = s
 	l.n++
+	l.shares.add(s)
 }
 
 func (l *freeList) remove(s *freeSlot) {
@@ -193,6 +198,7 @@ func (l *freeList) remove(s *freeSlot) {
 	s.prev = nil
 	s.next = nil
 	l.n--
+	l.shares.remove(s)
 }
 
 // recordTransition appends a transition to its lock's timeline and reports it to watchers. It sets
@@ -288,7 +294,7 @@ func (m *Machine) copyTimeline(key string, ref timelineRef) *timeline {
 }
 
 // freed must be called when a lock becomes free, after its last transition is recorded. If too many
-// free locks have timelines, it evicts the one that has been free the longest.
+// free locks have timelines, it evicts one; see nextEviction.
 func (m *Machine) freed(key string) {
 	if m.version < 2 {
 		return
@@ -308,8 +314,9 @@ func (m *Machine) freed(key string) {
 	*t.slot = freeSlot{stamp: m.stamp, number: m.timelines.freed, key: key}
 	m.freeTimelines.add(t.slot)
 	if m.freeTimelines.n > MaxFreeTimelines {
-		oldest := m.freeTimelines.first
+		oldest := m.nextEviction()
 		m.freeTimelines.remove(oldest)
+		m.freeTimelines.shares.dropIfEmpty(oldest.share)
 		evicted, _ := m.timelines.all.Delete(oldest.key)
 		m.timelines.evicted = max(m.timelines.evicted, evicted.stored.lastIndex())
 	}

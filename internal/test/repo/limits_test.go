@@ -73,7 +73,7 @@ var limits = []struct {
 		{"Unacknowledged requests per session", "internal/machine.Window", number, "`WINDOW_FULL`"},
 		{"Transitions per lock in `lock why`", "internal/machine.Transitions", number, "the oldest are evicted"},
 		{"Attempts in a job's record", "internal/machine.MaxJobAttempts", number, "the oldest are evicted"},
-		{"Free locks with a retained history", "internal/machine.MaxFreeTimelines", number, "the oldest are evicted"},
+		{"Free locks with a retained history", "internal/machine.MaxFreeTimelines", number, "the oldest are evicted from the namespaces above their share"},
 	}},
 	{"Quotas", []limit{
 		{"Sessions per cluster", "internal/machine.MaxSessions", number, "`QUOTA`"},
