@@ -7,11 +7,13 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"github.com/coordd/coordd/internal/usage"
 )
 
-// gcPercent keeps the amount of garbage below the live heap size. There is deliberately no memory
-// limit: the state machine can outgrow any limit, and above the limit the garbage collector wastes
-// half of the CPU.
+// gcPercent keeps the amount of garbage below the live heap size. There is deliberately no fixed
+// memory limit: the state machine can outgrow any limit, and above the limit the garbage collector
+// wastes half of the CPU.
 const gcPercent = 75
 
 // boundMemory sets the garbage collection target unless GOGC is set.
@@ -19,6 +21,7 @@ func boundMemory() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
+	usage.FollowCgroup()
 }
 
 const (
@@ -49,6 +52,7 @@ func releaseMemory() (stop func()) {
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	return inBackground(func(ctx context.Context) {
 		every(ctx, memoryCheckInterval, func() bool {
+			usage.FollowCgroup() // a running container can be resized
 			metrics.Read(sample)
 			if s.due(sample[0].Value.Uint64()) {
 				runtime.GC() // buffers in a sync.Pool survive one collection

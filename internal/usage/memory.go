@@ -5,10 +5,12 @@ import (
 	"math"
 	"os"
 	"path"
+	"runtime/debug"
 	"runtime/metrics"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -35,13 +37,39 @@ func (Memory) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (Memory) Collect(ch chan<- prometheus.Metric) {
-	limit := min(runtimeBytes("/gc/gomemlimit:bytes"), cgroupLimit(os.DirFS("/")), hostMemory())
+	limit := min(CgroupLimit(), hostMemory())
+	if !followsCgroup.Load() {
+		limit = min(limit, runtimeBytes("/gc/gomemlimit:bytes"))
+	}
 	if limit == noLimit {
 		limit = 0
 	}
 	ch <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(limit))
 	ch <- prometheus.MustNewConstMetric(liveDesc, prometheus.GaugeValue, float64(runtimeBytes("/gc/heap/live:bytes")))
 }
+
+// followsCgroup is true if the runtime's limit comes from FollowCgroup, and not from the operator.
+var followsCgroup atomic.Bool
+
+// FollowCgroup makes the garbage collector work harder near the cgroup's memory limit, where the
+// garbage of a flood would otherwise get the process killed. GOMEMLIMIT takes precedence.
+func FollowCgroup() {
+	if os.Getenv("GOMEMLIMIT") == "" {
+		followsCgroup.Store(true)
+		debug.SetMemoryLimit(softLimit(CgroupLimit()))
+	}
+}
+
+// softLimit leaves a quarter for the program's code, socket buffers and the files of the log.
+func softLimit(hard uint64) int64 {
+	if hard >= noLimit/2 { // version 1 reports "unlimited" as a huge number
+		return noLimit
+	}
+	return int64(hard - hard/4)
+}
+
+// CgroupLimit returns the memory limit of the process's cgroups, or a huge number if there is none.
+func CgroupLimit() uint64 { return cgroupLimit(os.DirFS("/")) }
 
 func runtimeBytes(name string) uint64 {
 	sample := []metrics.Sample{{Name: name}}

@@ -31,3 +31,11 @@ func TestCgroupLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestSoftLimitFollowsOnlyARealLimit(t *testing.T) {
+	for hard, want := range map[uint64]int64{256 << 20: 192 << 20, noLimit: noLimit, noLimit - 4095: noLimit} {
+		if got := softLimit(hard); got != want {
+			t.Errorf("softLimit(%d) = %d, want %d", hard, got, want)
+		}
+	}
+}
