@@ -1,5 +1,11 @@
 package machine
 
+import (
+	"fmt"
+
+	"github.com/coordd/coordd/pkg/locks"
+)
+
 const (
 	// shortListing is the length of a list that a keepalive may always repeat.
 	shortListing = 16
@@ -7,6 +13,8 @@ const (
 	repeatedListings = MaxTicketsPerSession
 	// MaxSearchSteps limits the deadlock searches of one session's consecutive commands in an entry.
 	MaxSearchSteps = 100_000
+	// MaxCycleBytes limits the description of a deadlock, which the session stores with its reply.
+	MaxCycleBytes = 16 << 10
 )
 
 // entryWork bounds the work that a batch can multiply by its thousand commands, because all tenants
@@ -47,4 +55,17 @@ func (w *entryWork) searchBudget(session uint64) *int {
 		w.searchSteps = MaxSearchSteps
 	}
 	return &w.searchSteps
+}
+
+// describeCycle describes the links of a deadlock. A cycle can have thousands.
+func (m *Machine) describeCycle(cycle []locks.Link) (links []string) {
+	bytes := 0
+	for i := range cycle {
+		if bytes > MaxCycleBytes && m.version >= FinishedVersion {
+			return append(links, fmt.Sprintf("and %d more", len(cycle)-i))
+		}
+		links = append(links, m.describeLink(&cycle[i]))
+		bytes += len(links[i])
+	}
+	return links
 }

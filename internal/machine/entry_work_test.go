@@ -2,6 +2,7 @@ package machine
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 )
@@ -74,7 +75,10 @@ func TestDeadlockSearchesOfOneEntryShareABudget(t *testing.T) {
 			t.Errorf("acquire %d of the entry returned %v, want %v", i, got, want)
 		}
 	}
-	r.want(p.do(long.of("2")), CodeDeadlock) // the next entry has a new budget
+	cycle := r.want(p.do(long.of("2")), CodeDeadlock).Detail.Cycle // the next entry has a new budget
+	if size := len(strings.Join(cycle, "")); size > MaxCycleBytes+100 || !strings.HasSuffix(cycle[len(cycle)-1], " more") {
+		t.Errorf("the cycle has %d bytes and ends with %q, want about %d and a count", size, cycle[len(cycle)-1], MaxCycleBytes)
+	}
 }
 
 // A long queue spends no budget, because the search skips to its head.

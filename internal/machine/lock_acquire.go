@@ -314,9 +314,7 @@ func (m *Machine) notQueued(o *locks.Outcome, q *locks.Request) Reply {
 			keyName(o.Key), l.Limit, q.Limit)
 	}
 	r := m.fail(CodeDeadlock, "deadlock detected: the request would complete a wait cycle")
-	for i := range o.Cycle {
-		r.Detail.Cycle = append(r.Detail.Cycle, m.describeLink(&o.Cycle[i]))
-	}
+	r.Detail.Cycle = m.describeCycle(o.Cycle)
 	m.deadlocks = append(m.deadlocks, Deadlock{
 		Namespace: keyNamespace(q.Keys[0]),
 		Name:      keyName(q.Keys[0]),

@@ -21,6 +21,8 @@ func (s *Service) newCall(v *verb.Spec, msg *nats.Msg) *call {
 		Request: handler.Request{Verb: v, JSON: document.IsJSON(msg.Data)},
 		trace:   traceOf(msg),
 		arrived: time.Now(),
+
+		bodyBytes: len(msg.Data),
 	}
 	c.locate = msg.Header.Get(verb.LocateHeader) != ""
 	c.urgent = msg.Header.Get(verb.UrgentHeader) != ""
@@ -81,7 +83,7 @@ func (r *leadership) handle(v *verb.Spec) receiver {
 			r.shed(c, "leader "+s.cfg.Name+" is overloaded and renews existing sessions first; retry later")
 			return
 		}
-		if busy := s.reserveBytes(c, len(msg.Data)); busy != nil {
+		if busy := s.reserveBytes(c); busy != nil {
 			r.shed(c, busy.Message)
 			return
 		}

@@ -63,9 +63,9 @@ func (a *responder) bytesOf(c *call) *byteLimiter {
 
 // reserveBytes charges a decoded call to the bytes in flight, or returns BUSY. Over the limit, only
 // the renewals and releases of a batch remain.
-func (s *Service) reserveBytes(c *call, bodyBytes int) *coorddv1.Error {
+func (s *Service) reserveBytes(c *call) *coorddv1.Error {
 	limiter := s.responder.bytesOf(c)
-	if limiter.acquire(c, max(bodyBytes, c.Bytes()), 0) {
+	if limiter.acquire(c, max(c.bodyBytes, c.Bytes()), 0) {
 		return nil
 	}
 	busy := handler.Errorf(coorddv1.CodeBusy, "node %s has too many request bytes in flight", s.cfg.Name)

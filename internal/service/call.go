@@ -26,6 +26,7 @@ type call struct {
 	failed  *coorddv1.Error // sent instead of a response
 	audit   *auditState     // nil unless the call has an audited command
 
+	bodyBytes    int
 	chargedBytes int // see byteLimiter
 
 	class  handler.Class
@@ -67,11 +68,9 @@ func (c *call) classify() {
 	if c.isRenewalStep() {
 		c.class = handler.Renewal
 	}
-	c.cost = policy.Cost{
-		Tenant:  c.tenant(),
-		Upkeep:  c.class == handler.Renewal || c.HasUpkeep(),
-		Nominal: policy.CommandCost(c.Commands, c.Bytes()) + time.Duration(c.Reads())*policy.ReadCost,
-	}
+	c.cost = policy.NewCost(c.Commands, c.Bytes(), c.Reads())
+	c.cost.Tenant = c.tenant()
+	c.cost.Upkeep = c.class == handler.Renewal || c.HasUpkeep()
 }
 
 // Cost describes the call to a policy.Gate.

@@ -127,12 +127,12 @@ func (r *followerReader) handle(v *verb.Spec, msg *nats.Msg, behind int) {
 		s.responder.reject(c,
 			handler.BadRequest("min_index is not supported for stale reads; use any.lock.get or any.lock.list"))
 	default:
-		r.admit(c, len(msg.Data))
+		r.admit(c)
 	}
 }
 
 // admit counts a read as in flight, or rejects a read that would exceed a limit.
-func (r *followerReader) admit(c *call, bodyBytes int) {
+func (r *followerReader) admit(c *call) {
 	s := r.s
 	if busy := s.checkRate(c); busy != nil {
 		s.responder.reject(c, busy)
@@ -140,7 +140,7 @@ func (r *followerReader) admit(c *call, bodyBytes int) {
 	}
 	c.classify()
 	c.counted = s.responder.inFlight(c).acquire(c.tenant(), 1)
-	if !c.counted || !s.responder.bytes.acquire(c, bodyBytes, 0) {
+	if !c.counted || !s.responder.bytes.acquire(c, c.bodyBytes, 0) {
 		s.responder.reject(c, r.overloaded(c))
 		return
 	}

@@ -100,11 +100,11 @@ func (a *responder) turn(key flowKey, j job, began time.Time) job {
 // step encodes one item of a batch, or completes a call.
 func (a *responder) step(c *call) (finished bool) {
 	if c.View != nil && c.class >= handler.Lookup && !a.stillAwaited(c) {
-		if c.Replies == nil {
+		if c.Replies == nil && !c.HasResults() {
 			a.discard(c)
 			return true
 		}
-		// The commands have been executed, so their results are still sent and audited.
+		// The results so far are still sent, and the commands are audited.
 		c.FailReads(handler.Errorf(coorddv1.CodeBusy, "the reads of this batch took too long"))
 	}
 	if c.failed == nil && c.EncodeNextItem(a.s.handlerNode()) {
@@ -293,6 +293,10 @@ func (a *responder) count(c *call) {
 
 func (a *responder) publishError(c *call, e *coorddv1.Error) {
 	body, err := document.Encode(&coorddv1.ErrorReply{Error: e}, c.JSON)
+	if err == nil && len(body) > a.s.maxResponseBytes() { // the cycle of a deadlock, before the upgrade is finished
+		e.Details = nil
+		body, err = document.Encode(&coorddv1.ErrorReply{Error: e}, c.JSON)
+	}
 	if err != nil {
 		a.s.cfg.Logger.Error("failed to encode error response", "verb", c.Verb.Name, "code", e.Code, "error", err)
 		return

@@ -82,7 +82,7 @@ func (r *leadership) shed(c *call, reason string) {
 	c.Reset()
 	c.counted = true
 	r.s.responder.inFlight(c).add(c.tenant(), 1)
-	time.AfterFunc(policy.ShedDelay, func() {
+	time.AfterFunc(policy.ShedDelayFor(c.bodyBytes), func() {
 		// A lease from a later term does not prove that no other leader has executed the request.
 		if r.ctx.Err() != nil {
 			r.s.responder.drop(c)

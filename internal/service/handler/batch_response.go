@@ -55,6 +55,9 @@ func (r *Request) EncodeNextItem(node Node) (more bool) {
 	return err == nil && len(out.results) < len(items)
 }
 
+// HasResults reports whether EncodeNextItem has encoded a result.
+func (r *Request) HasResults() bool { return r.batch != nil && len(r.batch.response.results) > 0 }
+
 // FailReads fails the reads of a batch that have not run yet.
 func (r *Request) FailReads(e *coorddv1.Error) {
 	if r.batch == nil {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/internal/machine"
 )
@@ -85,5 +86,46 @@ func TestHistoryIsBounded(t *testing.T) {
 		if found, complete := h.Of("ns").after(endOfEntry(gone-1), "", 1); complete || found[0].Index != gone+1 {
 			t.Errorf("%s: behind entry %d nothing seems to be missing, %s", name, gone-1, placesOf(found))
 		}
+	}
+}
+
+// A busy namespace does not evict the latest transitions of a quiet one, and does not make an idle
+// one's history incomplete.
+func TestHistoryKeepsTransitionsOfQuietNamespace(t *testing.T) {
+	t.Parallel()
+	h := NewHistory(0)
+	index := uint64(0)
+	add := func(ns string, n int, at time.Duration) {
+		for range n {
+			index++
+			c := changesAt(index, "a")
+			c[0].Namespace = ns
+			c[0].At = int64(at)
+			h.Add(c)
+		}
+	}
+	expect := func(ns string, after uint64, want int, wantComplete bool) {
+		t.Helper()
+		found, complete := h.Of(ns).after(endOfEntry(after), "", 2*historyLength)
+		if len(found) != want || complete != wantComplete {
+			t.Errorf("%s has %d transitions after entry %d, complete: %t; want %d and %t",
+				ns, len(found), after, complete, want, wantComplete)
+		}
+	}
+	add("quiet", reservedLength+1, 0)
+	add("busy", 3*historyLength, 0)
+	expect("quiet", 1, reservedLength, true)
+	expect("quiet", 0, reservedLength, false)
+	expect("idle", 0, 0, true)
+	expect("busy", 0, historyLength, false)
+
+	add("busy", 1, 2*reservedTime)
+	expect("quiet", reservedLength, 0, false)
+	expect("quiet", reservedLength+1, 0, true)
+	for i := range 3 * historyLength {
+		add(fmt.Sprint("ns", i), 1, 2*reservedTime)
+	}
+	if bytes := h.reserves.Total(); bytes > historyBytes || len(h.spaces) > historyLength+historyBytes/changeOverhead {
+		t.Errorf("the reserves have %d bytes in %d namespaces, want at most %d bytes", bytes, len(h.spaces), historyBytes)
 	}
 }

@@ -20,6 +20,12 @@ const (
 	ShedDelay = 200 * time.Millisecond
 )
 
+// ShedDelayFor returns ShedDelay for a body of the given size. The largest wait a second, because
+// receiving a retry can cost more than serving the request.
+func ShedDelayFor(bytes int) time.Duration {
+	return min(ShedDelay+time.Duration(bytes)*8*time.Microsecond, time.Second)
+}
+
 // Admission decides whether a leader admits new sessions. Every session adds renewals for as long
 // as it lives, so a leader that falls behind with renewals must stop adding sessions, or all of
 // them expire together. The zero value is the state of a new leader.

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/fair"
-	"github.com/coordd/coordd/internal/machine"
 )
 
 const (
@@ -34,50 +33,6 @@ func Overdue(waited time.Duration, length int, upkeep bool) bool {
 	return length > shortQueue && waited > maxQueueAge
 }
 
-// Nominal costs on a fast machine. A command whose cost grows with the state costs more, because a
-// Gate learns the real cost only afterwards.
-const (
-	ReadCost    = 50 * time.Microsecond
-	commandCost = 4 * time.Microsecond // also for each further name of an acquire-all
-	byteCost    = 10 * time.Nanosecond
-	searchCost  = 100 * time.Microsecond // an acquire that may search for a deadlock
-	resumeCost  = 5 * time.Millisecond   // replaces the fencing token of each hold
-)
-
-// CommandCost returns the nominal cost of commands that have the given size.
-func CommandCost(commands []machine.Command, bytes int) time.Duration {
-	cost := time.Duration(bytes) * byteCost
-	for i := range commands {
-		cost += commandCost
-		switch body := commands[i].Body.(type) {
-		case *machine.Resume:
-			cost += resumeCost
-		case *machine.Acquire:
-			cost += searchCostOf(body)
-		case *machine.AcquireAll:
-			cost += searchCostOf(&body.Acquire) + time.Duration(len(body.Names))*commandCost
-		}
-	}
-	return cost
-}
-
-func searchCostOf(a *machine.Acquire) time.Duration {
-	if len(a.Holding) == 0 {
-		return 0
-	}
-	return searchCost
-}
-
-// Cost describes a request to a Gate.
-type Cost struct {
-	Tenant   string
-	Upkeep   bool
-	Nominal  time.Duration
-	Measured time.Duration // the processing time; set before Done
-
-	charged time.Duration
-}
-
 // Gate keeps a tenant's backlog out of the stages that all tenants share. It divides GateBudget by
 // the rule of package fair. It scales each request's nominal cost by what the tenant's recent
 // requests took, so fewer requests enter if they are expensive or the machine is slow. The others
@@ -89,9 +44,18 @@ type Gate[C interface{ Cost() *Cost }] struct {
 }
 
 type gateTenant[C any] struct {
-	waiting fair.FIFO[gateWaiter[C]]
-	// The sums over recent requests.
-	nominal, measured time.Duration
+	waiting          fair.FIFO[gateWaiter[C]]
+	steady, volatile recentCosts
+}
+
+// recentCosts holds the sums over recent requests.
+type recentCosts struct{ nominal, measured time.Duration }
+
+func (t *gateTenant[C]) costsLike(c *Cost) *recentCosts {
+	if c.Volatile {
+		return &t.volatile
+	}
+	return &t.steady
 }
 
 type gateWaiter[C any] struct {
@@ -123,8 +87,8 @@ func (g *Gate[C]) tenant(name string) *gateTenant[C] {
 	if t == nil {
 		t = new(gateTenant[C])
 	}
-	t.nominal = commandCost
-	t.measured = unknownCost * commandCost
+	t.steady = recentCosts{nominal: commandCost, measured: unknownCost * commandCost}
+	t.volatile = recentCosts{nominal: searchCost, measured: GateBudget * 2 / 5}
 	g.tenants[name] = t
 	return t
 }
@@ -132,7 +96,8 @@ func (g *Gate[C]) tenant(name string) *gateTenant[C] {
 // enter charges a request if it fits. A tenant may always have one request inside, so each waiting
 // request has a Done ahead of it.
 func (g *Gate[C]) enter(t *gateTenant[C], cost *Cost) bool {
-	scale := max(1, float64(t.measured)/float64(t.nominal))
+	recent := t.costsLike(cost)
+	scale := max(1, float64(recent.measured)/float64(recent.nominal))
 	estimate := time.Duration(min(float64(max(cost.Nominal, commandCost))*scale, float64(GateBudget)))
 	if !g.inside.Admits(cost.Tenant, int(estimate)) && g.inside.Used(cost.Tenant) > 0 {
 		return false
@@ -149,13 +114,13 @@ func (g *Gate[C]) Done(c C) {
 	if cost.Measured == 0 { // a request that was not processed reveals nothing
 		return
 	}
-	t := g.tenants[cost.Tenant]
-	for t.measured > GateBudget {
-		t.measured /= 2
-		t.nominal /= 2
+	recent := g.tenants[cost.Tenant].costsLike(cost)
+	for recent.measured > GateBudget {
+		recent.measured /= 2
+		recent.nominal /= 2
 	}
-	t.measured += cost.Measured
-	t.nominal += max(cost.Nominal, commandCost)
+	recent.measured += cost.Measured
+	recent.nominal += max(cost.Nominal, commandCost)
 }
 
 // Advance dequeues a tenant's requests that may enter, and those that the caller must reject.

@@ -68,6 +68,7 @@ var limits = []struct {
 		{"Locks acquired atomically (`LockAll`)", "internal/machine.MaxNames", number, "`BAD_REQUEST`"},
 		{"Fencing tokens in `holding`", "internal/machine.MaxHolding", number, "`BAD_REQUEST`"},
 		{"Steps of one session's deadlock searches per log entry", "internal/machine.MaxSearchSteps", number, "only short cycles are detected"},
+		{"Description of a deadlock's cycle", "internal/machine.MaxCycleBytes", bytesOf, "the remaining links are counted"},
 		{"Semaphore permits", "internal/machine.MaxLimit", number, "`BAD_REQUEST`"},
 		{"Barrier parties", "internal/machine.MaxParties", number, "`BAD_REQUEST`"},
 		{"Unacknowledged requests per session", "internal/machine.Window", number, "`WINDOW_FULL`"},
