@@ -15,6 +15,8 @@ import (
 const (
 	// longFloodCallers is the number of concurrent waits or streams.
 	longFloodCallers = 2000
+	// changers is the number of callers that cause events for the streams.
+	changers = 32
 	// overLongLimit exceeds the waits and streams that a node admits.
 	overLongLimit = 7000
 )
@@ -67,7 +69,7 @@ func waitRound(path string, request fields) func(*floodCaller) {
 // streamRound divides the callers. A few cause changes, a few reconnect to replay all events since
 // their first, and the others read their streams.
 func streamRound(open func(c *floodCaller) (name string, body fields), change func(*floodCaller)) func(*floodCaller) {
-	const changers, replayers = 32, 64
+	const replayers = 64
 	return func(c *floodCaller) {
 		if !c.run.solo && c.id < changers {
 			c.ownSession()
@@ -156,7 +158,8 @@ func routeEntries() []floodEntry {
 		return forRoutes(floodEntry{fixture: emptyFixture, round: round}, routes...)
 	}
 	waits := func(path string, request fields) []floodEntry {
-		e := floodEntry{fixture: emptyFixture, label: "waits", callers: longFloodCallers, round: waitRound(path, request)}
+		e := floodEntry{fixture: emptyFixture, label: "waits", callers: longFloodCallers, heavy: true,
+			round: waitRound(path, request)}
 		return forRoutes(e, "POST "+path)
 	}
 	large := fields{"metadata": fullMetadata}
@@ -166,7 +169,8 @@ func routeEntries() []floodEntry {
 	failure := fields{"reason": padded(128, "", 0), "exit_code": 1}
 	return slices.Concat(
 		holds(holdRound(lock, large, nil, "DELETE "+lock, nil), "POST "+lock, "PUT "+lock, "DELETE "+lock),
-		holds(holdRound(election, large.with(value), value, "DELETE "+election, nil), "POST "+election, "PUT "+election, "DELETE "+election),
+		holds(holdRound(election, large.with(value), value, "DELETE "+election, nil),
+			"POST "+election, "PUT "+election, "DELETE "+election),
 		holds(holdRound(job, scheduled, nil, "DELETE "+job, nil), "POST "+job, "PUT "+job, "DELETE "+job),
 		holds(holdRound(job, keyed, nil, "POST "+job+"/done", keyed), "POST "+job+"/done"),
 		holds(holdRound(job, keyed, nil, "POST "+job+"/fail", failure), "POST "+job+"/fail"),

@@ -4,9 +4,13 @@ package e2e
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 
+	"github.com/nats-io/nats.go"
+
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/shard"
 	"github.com/coordd/coordd/internal/verb"
 )
@@ -49,6 +53,25 @@ func handOverRound(acquire, release *verb.Spec, body fields) func(*floodCaller) 
 	}
 }
 
+// watchRound subscribes to all events of the namespace, except for a few callers that cause events
+// and fetch them again.
+func watchRound(c *floodCaller) {
+	if c.id < changers {
+		held := c.call(verb.LockAcquire, c.ownName(), nil)
+		c.call(verb.LockRelease, c.ownName(), fenceOf(held))
+		c.hit("", fields{"after_index": held.get("index")})
+		return
+	}
+	watch, err := c.nc.Subscribe(subjects.ClientPrefix+floodNamespace+".watch.>", func(*nats.Msg) {})
+	if err != nil {
+		c.abort("Subscribe returned %v, want a subscription", err)
+	}
+	c.markReady()
+	<-c.run.ctx.Done()
+	_ = watch.Unsubscribe() // fails only if the connection is closed
+	runtime.Goexit()
+}
+
 // lockEntries are the commands of sessions, locks, elections, barriers and latches.
 func lockEntries() []floodEntry {
 	large := fields{"metadata": fullMetadata}
@@ -80,12 +103,13 @@ func lockEntries() []floodEntry {
 		forVerbs(floodEntry{fixture: holdsFixture, round: func(c *floodCaller) {
 			c.hit(c.ownName(), fenceOf(c.call(verb.LockAcquire, c.ownName(), nil)))
 		}}, verb.LockRelease),
+		forVerbs(floodEntry{fixture: holdsFixture, label: "watchers", callers: longFloodCallers, round: watchRound}, verb.LockChanges),
 		forVerbs(floodEntry{fixture: crowdFixture, label: "crowd", callers: metadataCallers, round: func(c *floodCaller) {
 			c.step(verb.LockAcquire, crowdedName, large.with(fields{"mode": "SEMAPHORE", "limit": crowdHolders}))
 			c.step(verb.LockCancel, crowdedName, fields{"ticket": c.session.seq})
 		}}, verb.LockAcquire, verb.LockCancel),
 		forVerbs(floodEntry{fixture: crowdFixture, round: sends(crowdedName, fields{"limit": crowdHolders})}, verb.LockResize),
-		forVerbs(floodEntry{fixture: chainFixture, label: "chain", round: func(c *floodCaller) {
+		forVerbs(floodEntry{fixture: chainFixture, label: "chain", heavy: true, round: func(c *floodCaller) {
 			c.hit(chainLink(0), c.holdOwnLock())
 			c.call(verb.LockCancel, chainLink(0), fields{"ticket": c.session.seq})
 		}}, verb.LockAcquire),
@@ -206,13 +230,8 @@ func idEntries() []floodEntry {
 			pool := longName("pool/"+c.run.entry.name(), 0)
 			leased := c.step(verb.WorkerAcquire, pool, fields{"window": "60s"})
 			lease := fields{"worker": leased.get("worker"), "lease": leased.get("lease")}
-			if c.run.entry.verb == verb.WorkerExtend {
-				for {
-					c.hit(pool, lease)
-					if c.run.solo {
-						break
-					}
-				}
+			for extending := c.run.entry.verb == verb.WorkerExtend; extending; extending = !c.run.solo {
+				c.hit(pool, lease)
 			}
 			c.step(verb.WorkerRelease, pool, lease.with(fields{"unused_from": leased.get("ts_lo")}))
 		}}, verb.WorkerAcquire, verb.WorkerExtend, verb.WorkerRelease),
