@@ -452,7 +452,7 @@ test-load: ## measure a large state, a lagging follower, many commands and sessi
 	  -load.holders=$(LOAD_HOLDERS) -load.http-holders=$(LOAD_HTTP_HOLDERS) -load.newcomers=$(LOAD_NEWCOMERS) -load.keyed=$(LOAD_KEYED)
 
 test-isolation: ## one tenant floods each verb and route on a node with the chart's resources; another keeps and acquires locks (needs root)
-	$(GO) test -tags e2e -count=1 -timeout 90m -v -run '^TestIsolation$$/$(ISOLATION_RUN)' ./internal/test/e2e \
+	$(GO) test -tags e2e -count=1 -timeout 90m -v -run '^TestIsolation$$/($(ISOLATION_RUN))' ./internal/test/e2e \
 	  -args -isolation.flood=$(ISOLATION_FLOOD) -isolation.nodes=$(ISOLATION_NODES)
 
 ##@ Deployment tests

@@ -19,16 +19,21 @@ type floodEntry struct {
 	label   string // distinguishes the entries of a verb or route
 	fixture *floodFixture
 	// round sends the request with hit or hitRoute, and restores the state that the request changes.
-	round    func(*floodCaller)
-	want     string // the expected error code, if any
-	callers  int    // if set, as many as the quota or another limit allows
-	heavy    bool   // the flood outlasts the other tenant's TTL
-	consumes bool   // round destroys the fixture
+	round   func(*floodCaller)
+	want    string // the expected error code, if any
+	callers int    // if set, as many as the quota or another limit allows
+	heavy   bool   // the flood outlasts the other tenant's TTL
+	// slow marks a batch that needs more CPU time than any flood has. The single request validates a
+	// sample of its commands instead, and the flood needs no response.
+	slow     bool
+	consumes bool // round destroys the fixture
 }
 
 const (
 	natsFloodCallers = floodConnections * 1024 // the limit of requests in flight per client
 	httpFloodCallers = 256
+	// sampleDivisor is the ratio of a slow batch to its sample.
+	sampleDivisor = 64
 	// sessionFloodCallers fit into the rest of the quota, each with a session and a hold.
 	sessionFloodCallers = 2048
 )
@@ -67,7 +72,8 @@ var floodFixtures = []*floodFixture{
 // the verb's route.
 func floodEntries() []floodEntry {
 	var all []floodEntry
-	for _, e := range slices.Concat(readEntries(), lockEntries(), jobEntries(), idEntries(), batchEntries(), deniedEntries()) {
+	for _, e := range slices.Concat(readEntries(), lockEntries(), jobEntries(), idEntries(), batchEntries(),
+		deniedEntries()) {
 		all = append(all, e)
 		if e.verb.Route != verb.NoRoute {
 			e.route = e.verb.Route
@@ -108,15 +114,18 @@ func readEntries() []floodEntry {
 	}
 	return slices.Concat(
 		read(holdsFixture, "page", "", fullPage.with(fields{"order": "AGE"}), verb.LockList),
-		read(holdsFixture, "search", "", fullSearch.with(fields{"order": "WAITING"}), verb.LockList, verb.AnyLockList, verb.StaleLockList),
+		read(holdsFixture, "search", "", fullSearch.with(fields{"order": "WAITING"}), verb.LockList, verb.AnyLockList,
+			verb.StaleLockList),
 		read(holdsFixture, "page", "", fullPage.with(fields{"after_index": 1}), verb.LockChanges),
-		read(holdsFixture, "unrelated", "", fullPage.with(fields{"after_index": 1, "prefix": longName("held/", -1)}), verb.LockChanges),
+		read(holdsFixture, "unrelated", "", fullPage.with(fields{"after_index": 1, "prefix": longName("held/", -1)}),
+			verb.LockChanges),
 		read(holdsFixture, "", "", nil, verb.QuotaGet),
 		forVerbs(floodEntry{fixture: holdsFixture, round: func(c *floodCaller) {
 			c.hit("", fullPage.with(fields{"session": c.state().huge.id}))
 		}}, verb.SessionGet, verb.StaleSessionGet),
 
-		read(crowdFixture, "", crowdedName, nil, verb.LockGet, verb.AnyLockGet, verb.StaleLockGet, verb.LockWhy, verb.StaleLockWhy),
+		read(crowdFixture, "", crowdedName, nil, verb.LockGet, verb.AnyLockGet, verb.StaleLockGet, verb.LockWhy,
+			verb.StaleLockWhy),
 		read(crowdFixture, "crowd", "", fullPage, verb.LockList),
 		read(crowdFixture, "", "election", nil, verb.ElectionObserve),
 		read(chainFixture, "", "", fields{"limit": 200}, verb.NamespaceFeed, verb.StaleNamespaceFeed),
@@ -178,52 +187,61 @@ func batchEntries() []floodEntry {
 	reads := func(f *floodFixture, label string, v *verb.Spec, name string, body fields) floodEntry {
 		return floodEntry{verb: verb.Batch, fixture: f, label: label, round: sends("", repeated(v, name, body))}
 	}
-	// withHuge builds a batch once per caller, because encoding would slow the flood.
-	withHuge := func(build func(keepalive fields) []fields) func(*floodCaller) {
-		return func(c *floodCaller) {
-			c.hit("", c.once(func() fields {
-				return fields{"commands": encode(build(batchCommand(verb.SessionKeepalive, "", c.state().huge.credentials())))}
-			}))
-		}
+	search := batchCommand(verb.LockList, "", fullSearch)
+	keepalive := func(c *floodCaller) fields {
+		return batchCommand(verb.SessionKeepalive, "", c.state().huge.credentials())
+	}
+	searches := func(label string, last func(*floodCaller) fields) floodEntry {
+		return floodEntry{verb: verb.Batch, fixture: holdsFixture, label: label, slow: true, heavy: true,
+			round: func(c *floodCaller) {
+				c.hit("", c.once(func() fields {
+					n := maxBatch
+					if c.run.solo {
+						n /= sampleDivisor
+					}
+					return fields{"commands": encode(append(slices.Repeat([]fields{search}, n-1), last(c)))}
+				}))
+			}}
 	}
 	listings := reads(holdsFixture, "listings", verb.LockList, "", fullPage.with(fields{"order": "AGE"}))
 	listings.heavy = true
 	return []floodEntry{
 		listings,
-		reads(holdsFixture, "searches", verb.LockList, "", fullSearch),
+		searches("searches", func(*floodCaller) fields { return search }),
+		searches("mixed", keepalive),
 		reads(crowdFixture, "gets", verb.LockGet, crowdedName, nil),
-		{verb: verb.Batch, fixture: holdsFixture, label: "keepalives", heavy: true, round: withHuge(func(keepalive fields) []fields {
-			return slices.Repeat([]fields{keepalive}, maxBatch)
-		})},
-		{verb: verb.Batch, fixture: holdsFixture, label: "mixed", round: withHuge(func(keepalive fields) []fields {
-			return append(slices.Repeat([]fields{batchCommand(verb.LockList, "", fullSearch)}, maxBatch-1), keepalive)
-		})},
-		{verb: verb.Batch, fixture: emptyFixture, label: "acquire-alls", callers: 4, heavy: true, round: func(c *floodCaller) {
-			const lists = maxSessionHolds / maxAcquireAll
-			c.hit("", c.batchOf(lists+1, func(list int) fields {
-				if list == lists {
-					return batchCommand(verb.SessionClose, "", nil)
-				}
-				names := nameList(maxAcquireAll, func(i int) string { return fmt.Sprintf("%d/%d/%d", c.id, list, i) })
-				return batchCommand(verb.LockAcquireAll, "", fields{"names": names})
-			}))
-			c.forgetSession()
+		{verb: verb.Batch, fixture: holdsFixture, label: "keepalives", heavy: true, round: func(c *floodCaller) {
+			c.hit("", c.once(func() fields { return repeated(verb.SessionKeepalive, "", c.state().huge.credentials()) }))
 		}},
+		{verb: verb.Batch, fixture: emptyFixture, label: "acquire-alls", callers: 4, heavy: true,
+			round: func(c *floodCaller) {
+				const lists = maxSessionHolds / maxAcquireAll
+				c.hit("", c.batchOf(lists+1, func(list int) fields {
+					if list == lists {
+						return batchCommand(verb.SessionClose, "", nil)
+					}
+					names := nameList(maxAcquireAll, func(i int) string { return fmt.Sprintf("%d/%d/%d", c.id, list, i) })
+					return batchCommand(verb.LockAcquireAll, "", fields{"names": names})
+				}))
+				c.forgetSession()
+			}},
 		{verb: verb.Batch, fixture: emptyFixture, label: "releases", callers: 20, round: func(c *floodCaller) {
 			name := func(i int) string { return fmt.Sprintf("%d/%d", c.id, i) }
-			holds := c.callAll(maxBatch, maxBatch, func(i int) fields { return batchCommand(verb.LockAcquire, name(i), nil) })
+			holds := c.callAll(maxBatch, maxBatch,
+				func(i int) fields { return batchCommand(verb.LockAcquire, name(i), nil) })
 			c.hit("", c.batchOf(maxBatch, func(i int) fields {
 				return batchCommand(verb.LockRelease, name(i), fields{"fence": holds[i].get("fence")})
 			}))
 		}},
-		{verb: verb.Batch, fixture: chainFixture, label: "deadlock-searches", callers: 8, heavy: true, round: func(c *floodCaller) {
-			request := c.holdOwnLock()
-			c.hit("", c.batchOf(maxBatch, func(i int) fields {
-				if i%2 == 0 {
-					return batchCommand(verb.LockAcquire, chainLink(0), request)
-				}
-				return batchCommand(verb.LockCancel, chainLink(0), fields{"ticket": c.session.seq - 1})
-			}))
-		}},
+		{verb: verb.Batch, fixture: chainFixture, label: "deadlock-searches", callers: 8, heavy: true,
+			round: func(c *floodCaller) {
+				request := c.holdOwnLock()
+				c.hit("", c.batchOf(maxBatch, func(i int) fields {
+					if i%2 == 0 {
+						return batchCommand(verb.LockAcquire, chainLink(0), request)
+					}
+					return batchCommand(verb.LockCancel, chainLink(0), fields{"ticket": c.session.seq - 1})
+				}))
+			}},
 	}
 }

@@ -41,7 +41,8 @@ func holdRound(path string, request, renewal fields, end string, result fields) 
 		name := longName(fmt.Sprint(c.run.entry.name(), c.run.solo), c.id)
 		hold := c.once(func() fields {
 			key := rand.Text()
-			held := c.stepRoute("POST "+path, name, request.with(fields{"ttl": "60s", "owner": longOwner}), "Idempotency-Key", key)
+			held := c.stepRoute("POST "+path, name, request.with(fields{"ttl": "60s", "owner": longOwner}),
+				"Idempotency-Key", key)
 			return fields{"header": []string{"Coordd-Token", held.text("token"), "Idempotency-Release", key}}
 		})
 		header := hold["header"].([]string)
@@ -103,7 +104,8 @@ func streamEntries() []floodEntry {
 			c.call(verb.LockCancel, watched, fields{"ticket": c.session.seq})
 			return
 		}
-		if granted := c.call(verb.ElectionCampaign, watched, fields{"value": longValue}); granted.text("state") == "GRANTED" {
+		if granted := c.call(verb.ElectionCampaign, watched,
+			fields{"value": longValue}); granted.text("state") == "GRANTED" {
 			for {
 				c.call(verb.ElectionProclaim, watched, fenceOf(granted).with(fields{"value": longValue}))
 			}
@@ -151,7 +153,8 @@ func streamEntries() []floodEntry {
 func routeEntries() []floodEntry {
 	const lock, election, job = "/locks/{name}", "/elections/{name}", "/jobs/{name}"
 	constant := func(f *floodFixture, label, name string, body fields, routes ...string) []floodEntry {
-		return forRoutes(floodEntry{fixture: f, label: label, round: func(c *floodCaller) { c.hitRoute(name, body) }}, routes...)
+		return forRoutes(floodEntry{fixture: f, label: label, round: func(c *floodCaller) { c.hitRoute(name, body) }},
+			routes...)
 	}
 	// A hold over HTTP outlasts its caller, so these entries use the fixture that is fastest to rebuild.
 	holds := func(round func(*floodCaller), routes ...string) []floodEntry {
@@ -184,7 +187,8 @@ func routeEntries() []floodEntry {
 		constant(emptyFixture, "snowflake", "", fields{"count": 1000, "format": "snowflake"}, "POST /ids"),
 		constant(jobsFixture, "", "", fields{"health": true, "limit": maxPage}, "GET /namespaces"),
 		constant(holdsFixture, "", "", nil, "GET /openapi.json", "GET /health"),
-		forRoutes(floodEntry{fixture: holdsFixture, want: coorddv1.CodeDenied, round: func(c *floodCaller) { c.hitRoute("n1", nil) }},
+		forRoutes(floodEntry{fixture: holdsFixture, want: coorddv1.CodeDenied,
+			round: func(c *floodCaller) { c.hitRoute("n1", nil) }},
 			"GET /snapshot", "GET /members/events", "GET /status", "GET /activity", "GET /nodes/{name}/status"),
 	)
 }

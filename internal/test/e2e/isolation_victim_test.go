@@ -98,9 +98,10 @@ func TestVictimProcess(t *testing.T) {
 	v := &victim{stalls: startStallMeter(t, 0), fences: map[string]uint64{}}
 	testenv.Must(t, json.Unmarshal([]byte(text), &v.cfg))
 	v.hold(t)
-	go v.probe(ctx, &v.probing[0], "the Go client", &v.report.GoAcquire, func(ctx context.Context, name string) (unlocker, error) {
-		return v.client.Lock(ctx, name)
-	})
+	go v.probe(ctx, &v.probing[0], "the Go client", &v.report.GoAcquire,
+		func(ctx context.Context, name string) (unlocker, error) {
+			return v.client.Lock(ctx, name)
+		})
 	web := v.newHTTPClient()
 	go v.probe(ctx, &v.probing[1], "HTTP", &v.report.HTTPAcquire, func(ctx context.Context, name string) (unlocker, error) {
 		return web.lock(ctx, name, "victim", victimTTL, 0)

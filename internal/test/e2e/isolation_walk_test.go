@@ -18,11 +18,14 @@ import (
 )
 
 var (
-	flagIsolationFlood    = flag.Duration("isolation.flood", 1500*time.Millisecond, "duration of each flood; 0 only validates and measures single requests")
-	flagIsolationHeavy    = flag.Duration("isolation.heavy", 6*time.Second, "minimum duration of the heaviest floods")
-	flagIsolationNodes    = flag.Int("isolation.nodes", 1, "number of nodes; with several, the tenants connect to a follower")
+	flagIsolationFlood = flag.Duration("isolation.flood", 1500*time.Millisecond,
+		"duration of each flood; 0 only validates and measures single requests")
+	flagIsolationHeavy = flag.Duration("isolation.heavy", 6*time.Second, "minimum duration of the heaviest floods")
+	flagIsolationNodes = flag.Int("isolation.nodes", 1,
+		"number of nodes; with several, the tenants connect to a follower")
 	flagIsolationBinary   = flag.String("isolation.binary", "", "coordd binary, in place of a build of the working tree")
-	flagIsolationProfiles = flag.String("isolation.profiles", "", "existing directory for the leader's CPU and heap profiles of each flood")
+	flagIsolationProfiles = flag.String("isolation.profiles", "",
+		"existing directory for the leader's CPU and heap profiles of each flood")
 )
 
 const (
@@ -78,7 +81,8 @@ func TestIsolation(t *testing.T) {
 		})
 	}
 	logWorst(t, "most expensive requests", results, func(r *floodResult) time.Duration { return r.cost })
-	logWorst(t, "slowest acquires of the other tenant", results, func(r *floodResult) time.Duration { return r.victim.acquire() })
+	logWorst(t, "slowest acquires of the other tenant", results,
+		func(r *floodResult) time.Duration { return r.victim.acquire() })
 }
 
 // floodResult has the measurements of one entry.
@@ -122,10 +126,12 @@ func (s *isolationSite) walk(t *testing.T, e *floodEntry, result *floodResult) (
 	testenv.Must(t, s.checkNodes())
 	result.victim = commandVictim(t, s.victim, victimVerify)
 	if latency := result.victim.acquire(); latency > maxVictimAcquire {
-		t.Errorf("the other tenant acquired a free lock in %v, want at most %v", latency.Round(time.Millisecond), maxVictimAcquire)
+		t.Errorf("the other tenant acquired a free lock in %v, want at most %v", latency.Round(time.Millisecond),
+			maxVictimAcquire)
 	}
 	if failures := result.victim.Failures; len(failures) > 0 {
-		t.Fatalf("the other tenant had %d failures, first:\n%s", len(failures), strings.Join(failures[:min(3, len(failures))], "\n"))
+		t.Fatalf("the other tenant had %d failures, first:\n%s", len(failures),
+			strings.Join(failures[:min(3, len(failures))], "\n"))
 	}
 	if !drained {
 		return false
@@ -154,6 +160,11 @@ func (s *isolationSite) measureAlone(t *testing.T, e *floodEntry, result *floodR
 		t.Fatalf("a single caller failed: %v", err)
 	}
 	testenv.Must(t, s.closeSessions(r))
+	if e.slow {
+		t.Logf("the cost is extrapolated from 1/%d of the batch", sampleDivisor)
+		result.cost *= sampleDivisor
+		return r.requestBytes * sampleDivisor
+	}
 	return r.requestBytes
 }
 
@@ -213,7 +224,7 @@ func (s *isolationSite) flood(t *testing.T, e *floodEntry, result *floodResult) 
 		t.Errorf("the flood was invalid: %v", r.invalid)
 	}
 	testenv.Must(t, s.checkNodes())
-	if result.served == 0 {
+	if result.served == 0 && !e.slow {
 		t.Errorf("the node served none of the flood's requests, want at least one")
 	}
 	if !drained {
@@ -234,7 +245,8 @@ func (r *floodRun) drain() (drained bool) {
 	}()
 	began := time.Now()
 	done := r.done
-	for time.Since(began) < drainTimeout || r.served.Load() == 0 && time.Since(began) < floodTimeout {
+	needsResponse := func() bool { return r.served.Load() == 0 && !r.entry.slow }
+	for time.Since(began) < drainTimeout || needsResponse() && time.Since(began) < floodTimeout {
 		before := r.site.cpu()
 		select {
 		case <-done:

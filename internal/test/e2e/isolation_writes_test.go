@@ -103,12 +103,14 @@ func lockEntries() []floodEntry {
 		forVerbs(floodEntry{fixture: holdsFixture, round: func(c *floodCaller) {
 			c.hit(c.ownName(), fenceOf(c.call(verb.LockAcquire, c.ownName(), nil)))
 		}}, verb.LockRelease),
-		forVerbs(floodEntry{fixture: holdsFixture, label: "watchers", callers: longFloodCallers, round: watchRound}, verb.LockChanges),
+		forVerbs(floodEntry{fixture: holdsFixture, label: "watchers", callers: longFloodCallers, round: watchRound},
+			verb.LockChanges),
 		forVerbs(floodEntry{fixture: crowdFixture, label: "crowd", callers: metadataCallers, round: func(c *floodCaller) {
 			c.step(verb.LockAcquire, crowdedName, large.with(fields{"mode": "SEMAPHORE", "limit": crowdHolders}))
 			c.step(verb.LockCancel, crowdedName, fields{"ticket": c.session.seq})
 		}}, verb.LockAcquire, verb.LockCancel),
-		forVerbs(floodEntry{fixture: crowdFixture, round: sends(crowdedName, fields{"limit": crowdHolders})}, verb.LockResize),
+		forVerbs(floodEntry{fixture: crowdFixture, round: sends(crowdedName, fields{"limit": crowdHolders})},
+			verb.LockResize),
 		forVerbs(floodEntry{fixture: chainFixture, label: "chain", heavy: true, round: func(c *floodCaller) {
 			c.hit(chainLink(0), c.holdOwnLock())
 			c.call(verb.LockCancel, chainLink(0), fields{"ticket": c.session.seq})
@@ -116,7 +118,8 @@ func lockEntries() []floodEntry {
 		forVerbs(floodEntry{fixture: chainFixture, label: "deadlock", callers: chainClosers, want: coorddv1.CodeDeadlock,
 			round: func(c *floodCaller) { c.hit(chainLink(chainLinks/2), c.closeChain()) }}, verb.LockAcquire),
 		// The description of this cycle exceeds the size of a NATS message.
-		forVerbs(floodEntry{fixture: chainFixture, label: "longest-deadlock", callers: chainClosers, want: coorddv1.CodeDeadlock,
+		forVerbs(floodEntry{fixture: chainFixture, label: "longest-deadlock", callers: chainClosers,
+			want:  coorddv1.CodeDeadlock,
 			round: func(c *floodCaller) { c.hit(chainLink(0), c.closeChain()) }}, verb.LockAcquire),
 		forVerbs(floodEntry{fixture: chainFixture, label: "chain", callers: 48, round: func(c *floodCaller) {
 			c.hit("", c.holdOwnLock().with(fields{"names": chainNames}))
@@ -124,7 +127,8 @@ func lockEntries() []floodEntry {
 		}}, verb.LockAcquireAll),
 		forVerbs(floodEntry{fixture: emptyFixture, label: "granted", callers: 64, round: func(c *floodCaller) {
 			c.hit("", c.once(func() fields {
-				return fields{"names": nameList(maxAcquireAll, func(i int) string { return longName(fmt.Sprint(c.id, "/"), i) })}
+				return fields{"names": nameList(maxAcquireAll,
+					func(i int) string { return longName(fmt.Sprint(c.id, "/"), i) })}
 			}))
 			c.closeSession()
 		}}, verb.LockAcquireAll),
@@ -144,11 +148,15 @@ func lockEntries() []floodEntry {
 			c.step(verb.ElectionResign, c.ownName(), fenceOf(c.step(verb.ElectionCampaign, c.ownName(), candidate)))
 		}}, verb.ElectionCampaign, verb.ElectionResign),
 		forVerbs(floodEntry{fixture: holdsFixture, callers: 400, round: func(c *floodCaller) {
-			held := c.once(func() fields { return fenceOf(c.call(verb.ElectionCampaign, c.ownName(), fields{"value": longValue})) })
+			held := c.once(func() fields {
+				return fenceOf(c.call(verb.ElectionCampaign, c.ownName(),
+					fields{"value": longValue}))
+			})
 			c.hit(c.ownName(), held.with(fields{"value": longValue}))
 		}}, verb.ElectionProclaim),
 
-		forVerbs(floodEntry{fixture: emptyFixture, round: sends(longName("barrier/", 0), fields{"parties": 10_000})}, verb.BarrierWait),
+		forVerbs(floodEntry{fixture: emptyFixture, round: sends(longName("barrier/", 0), fields{"parties": 10_000})},
+			verb.BarrierWait),
 		forVerbs(floodEntry{fixture: emptyFixture, round: func(c *floodCaller) {
 			c.hit(longName("latch/", 0), nil)
 			c.call(verb.LockCancel, longName("latch/", 0), fields{"ticket": c.session.seq})
@@ -195,9 +203,10 @@ func jobEntries() []floodEntry {
 			c.hit(name, fields{"all": true})
 		}}, verb.LockUnmark),
 
-		forVerbs(floodEntry{fixture: shardsFixture, callers: shard.MaxWorkers - bigGroupWorkers, round: func(c *floodCaller) {
-			c.hit("", shardReport(bigGroup, bigGroupWorkers+c.id).with(fields{"failing": 8 + c.round}))
-		}}, verb.ShardReport),
+		forVerbs(floodEntry{fixture: shardsFixture, callers: shard.MaxWorkers - bigGroupWorkers,
+			round: func(c *floodCaller) {
+				c.hit("", shardReport(bigGroup, bigGroupWorkers+c.id).with(fields{"failing": 8 + c.round}))
+			}}, verb.ShardReport),
 		forVerbs(floodEntry{fixture: shardsFixture, callers: jobCallers, round: func(c *floodCaller) {
 			group := shard.Group(padded(shard.MaxGroupBytes, "own", c.id))
 			c.call(verb.ShardReport, "", shardReport(group, 0))
@@ -212,8 +221,10 @@ func idEntries() []floodEntry {
 	const freeSlots = 1000 // of sequences, reserved numbers and workers
 	return slices.Concat(
 		forVerbs(floodEntry{fixture: idsFixture, round: sends("", fields{"count": 1_000_000})}, verb.TSWindow),
-		forVerbs(floodEntry{fixture: idsFixture, round: sends(longName("sequence/", 0), fields{"count": 1_000_000})}, verb.IDAlloc),
-		forVerbs(floodEntry{fixture: idsFixture, round: sends(longName("sequence/", 1), fields{"count": 1000})}, verb.IDNext),
+		forVerbs(floodEntry{fixture: idsFixture, round: sends(longName("sequence/", 0), fields{"count": 1_000_000})},
+			verb.IDAlloc),
+		forVerbs(floodEntry{fixture: idsFixture, round: sends(longName("sequence/", 1), fields{"count": 1000})},
+			verb.IDNext),
 		forVerbs(floodEntry{fixture: idsFixture, round: func(c *floodCaller) {
 			c.hit(longName("sequence/", 2+c.id), fields{"to": c.state().advanced.Add(1) + 1})
 		}}, verb.IDAdvance),
@@ -223,7 +234,8 @@ func idEntries() []floodEntry {
 		}}, verb.IDCreate, verb.IDDelete),
 		forVerbs(floodEntry{fixture: idsFixture, callers: freeSlots, round: func(c *floodCaller) {
 			reserved := c.step(verb.IDReserve, "dense", nil)
-			c.step(verb.IDConfirm, "dense", fenceOf(reserved).with(fields{"number": reserved.get("number"), "give_back": true}))
+			c.step(verb.IDConfirm, "dense",
+				fenceOf(reserved).with(fields{"number": reserved.get("number"), "give_back": true}))
 		}}, verb.IDReserve, verb.IDConfirm),
 		// Each run has its own pool, because a stopped caller leaves its lease behind.
 		forVerbs(floodEntry{fixture: idsFixture, callers: freeSlots, round: func(c *floodCaller) {
