@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/pkg/client/internal/flake"
 )
 
@@ -16,7 +17,10 @@ func (p *poolLessor) leaseEarly(ctx context.Context, last *flake.Window) (flake.
 		return p.Lease(ctx, last)
 	}
 	// A generator must not outlive the explicit session that created it.
-	if _, err := p.set.session(ctx); err != nil {
+	switch _, err := p.set.session(ctx); {
+	case codeOf(err) == coorddv1.CodeQuota:
+		return p.Lease(ctx, last) // in a new cleanup session
+	case err != nil:
 		return flake.Window{}, err
 	}
 	var next flake.Window
