@@ -51,3 +51,25 @@ func TestStreamsShareOneSubscriptionAndFilterByPrefix(t *testing.T) {
 		t.Errorf("%d streams received %d notifications, want %d", streams, got, changes+1)
 	}
 }
+
+func TestManyMemberStreamsShareOneWatch(t *testing.T) {
+	t.Parallel()
+	const streams = 60
+	r := readyNode(t)
+	conns := make(chan *nats.Conn, 1)
+	connect := func(login gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
+		nc, err := r.ConnectAs(login, opts...)
+		conns <- nc
+		return nc, err
+	}
+	g := gateway.New(gateway.Config{Connect: connect, Timeout: nodetest.RequestTimeout})
+	server := httptest.NewServer(g)
+	defer server.Close()
+	defer g.Close()
+	for range streams {
+		openStream(t, server.Listener.Addr().String(), "/members/events", "").expect("STATE")
+	}
+	if got := (<-conns).NumSubscriptions(); got > streams/2 {
+		t.Errorf("%d streams have %d subscriptions, want at most %d", streams, got, streams/2)
+	}
+}

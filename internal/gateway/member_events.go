@@ -28,7 +28,7 @@ func memberEvents(c *call) error {
 	ctx, cancel := context.WithCancelCause(c.ctx)
 	defer cancel(nil)
 	events := make(chan *coorddv1.MemberEvent)
-	watching.Go(func() { cancel(c.watchMembers(ctx, events)) })
+	watching.Go(func() { cancel(c.followMembers(ctx, events)) })
 
 	s := &sse{c: c}
 	tick := time.NewTimer(c.g.headerDelay())
@@ -41,6 +41,9 @@ func memberEvents(c *call) error {
 		case e := <-events:
 			if err := checkCluster(pinned, e.GetCluster()); err != nil {
 				return s.end(err)
+			}
+			if last == nil { // a relayed stream can start with a change
+				e = memberevent.Of(e, coorddv1.MemberEvent_STATE, "")
 			}
 			if last != nil && skipsState(last, e) {
 				s.event(gapEvent, "", memberevent.Of(e, coorddv1.MemberEvent_STATE, ""))
@@ -64,9 +67,9 @@ func memberEvents(c *call) error {
 }
 
 // watchMembers forwards membership events. It retries while no leader responds.
-func (c *call) watchMembers(ctx context.Context, events chan<- *coorddv1.MemberEvent) error {
+func watchMembers(ctx context.Context, op *client.Operator, events chan<- *coorddv1.MemberEvent) error {
 	for ctx.Err() == nil {
-		for e, err := range c.operator().WatchMembers(ctx) {
+		for e, err := range op.WatchMembers(ctx) {
 			if err != nil {
 				// The first event of the next watch reports another cluster as a gap.
 				replaced := codeOf(err) == coorddv1.CodeWrongCluster
@@ -104,11 +107,9 @@ func (c *call) undoneChange(ctx context.Context, last *coorddv1.MemberEvent) *co
 	if last.GetLeader() == "" {
 		return nil
 	}
-	// Keep this short, because the call delays events.
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	state, err := c.operator().MemberState(ctx)
-	if err != nil || state.GetNumber() <= last.GetNumber() || len(memberevent.Between(last, state)) > 0 {
+	state := c.x.streams.members.recentState(ctx, c.operator())
+	if state == nil || state.GetTerm() < last.GetTerm() || state.GetNumber() <= last.GetNumber() ||
+		len(memberevent.Between(last, state)) > 0 {
 		return nil
 	}
 	return state

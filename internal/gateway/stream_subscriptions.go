@@ -18,6 +18,8 @@ type streamTable struct {
 	// connection. It is that connection if NATS has rejected a second one.
 	nc *nats.Conn
 
+	members memberStreams
+
 	mu            sync.Mutex
 	subscriptions map[string]*subscription // by subject
 	pollers       map[string]*changePoller // by namespace
