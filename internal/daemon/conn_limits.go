@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"math"
 	"net"
 	"net/http"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/internal/usage"
 )
 
 const (
@@ -23,6 +25,10 @@ const (
 	// HTTP, if the limit allows. Otherwise a client could exhaust the descriptors, and the node
 	// would fail when the log opens its next file.
 	reservedDescriptors = 1024
+	// httpConnBytes and clientConnBytes are the memory of a TLS connection, with its goroutines and
+	// garbage. The HTTP connection has a wait or a stream.
+	httpConnBytes   = 96 << 10
+	clientConnBytes = 64 << 10
 )
 
 // httpConnections returns the HTTP connection limit for a file descriptor limit.
@@ -31,6 +37,27 @@ func httpConnections(limit uint64) int { return int(max(httpConnsFloor, min(maxH
 // clientConnections returns the NATS client connection limit for a file descriptor limit.
 func clientConnections(limit uint64) int {
 	return int(min(maxClientConns, limit-min(reservedDescriptors, limit/2)))
+}
+
+// memoryLimit returns the memory limit of the process's cgroup, or 0 if there is none.
+func memoryLimit() uint64 {
+	if limit := usage.CgroupLimit(); limit < math.MaxInt64/2 {
+		return limit
+	}
+	return 0
+}
+
+// affordableHTTPConns returns the HTTP connections that fit into half of a memory limit, if any.
+func affordableHTTPConns(memory uint64) int { return affordable(memory, httpConnBytes, maxHTTPConns) }
+
+// affordableClients is like affordableHTTPConns, for NATS clients.
+func affordableClients(memory uint64) int { return affordable(memory, clientConnBytes, maxClientConns) }
+
+func affordable(memory, each, most uint64) int {
+	if memory == 0 {
+		return int(most)
+	}
+	return int(max(httpConnsFloor, min(most, memory/2/each)))
 }
 
 // descriptorLimit returns the file descriptor limit of the process.

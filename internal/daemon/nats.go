@@ -59,13 +59,15 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 	d.access.mu.Lock()
 	d.access.users.setApplied(usersFingerprint(access))
 	d.access.mu.Unlock()
+	memory := memoryLimit()
 	cfg := natsserver.Config{
 		Name:         d.cfg.Name,
 		ClusterName:  d.cfg.Cluster,
 		Listen:       d.cfg.NATSListen,
 		Advertise:    d.cfg.NATSAdvertise,
 		Access:       access,
-		MaxClients:   clientConnections(descriptorLimit() - uint64(d.httpConns.limit)),
+		MaxClients:   min(clientConnections(descriptorLimit()-uint64(d.httpConns.limit)), affordableClients(memory)),
+		MemoryLimit:  memory,
 		Overloaded:   d.usage.Overloaded,
 		StopTimeout:  d.cfg.NATSStopTimeout(),
 		RouteListen:  d.cfg.NATSClusterListen,

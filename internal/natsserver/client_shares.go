@@ -95,16 +95,24 @@ func (s *clientShares) forget(id uint64) {
 // shareClients connects the shares to the server.
 func (s *Server) shareClients() *clientShares {
 	shares := newClientShares(s.cfg.MaxClients)
-	overloaded := s.cfg.Overloaded
 	shares.clients = func() int { return s.srv.NumClients() }
 	shares.connected = func(id uint64) bool { return s.srv.GetClient(id) != nil }
-	shares.disconnect = func(id uint64, tenant string) {
-		// Closing flushes the connection, which may block.
-		go func() { _ = s.srv.DisconnectClientByID(id) }() // fails only if the client has left
-		if overloaded != nil {
-			first, _, _ := strings.Cut(tenant, ",")
-			overloaded(first)
-		}
-	}
+	shares.disconnect = s.disconnect
 	return shares
+}
+
+func (s *Server) disconnect(id uint64, tenant string) {
+	// Closing flushes the connection, which may block.
+	go func() { _ = s.srv.DisconnectClientByID(id) }() // fails only if the client has left
+	if s.cfg.Overloaded != nil {
+		first, _, _ := strings.Cut(tenant, ",")
+		s.cfg.Overloaded(first)
+	}
+}
+
+// tenantOf returns "" if the client's tenant is unknown.
+func (s *clientShares) tenantOf(id uint64) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.tenants[id]
 }

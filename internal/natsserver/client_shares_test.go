@@ -1,6 +1,8 @@
 package natsserver
 
 import (
+	"net"
+	"sync/atomic"
 	"testing"
 
 	"github.com/nats-io/nats.go"
@@ -41,5 +43,32 @@ func TestUserCannotUseAllClientConnections(t *testing.T) {
 		if nc == nil || nc.FlushTimeout(testenv.Timeout) != nil {
 			t.Errorf("connection %d is closed, want the oldest of user a and all of user b open", i)
 		}
+	}
+}
+
+func TestClientThatLeavesTooMuchUnreadIsClosed(t *testing.T) {
+	t.Parallel()
+	var closed atomic.Int64
+	// The heap always exceeds this memory limit.
+	s, err := Start(Config{Name: "n1", ClusterName: "c", Listen: "127.0.0.1:0", MemoryLimit: 1 << 20,
+		Overloaded: func(string) { closed.Add(1) }})
+	testenv.Must(t, err)
+	defer s.Wait()
+	defer func() { _ = s.Stop(t.Context()) }()
+	slow, err := net.Dial("tcp", s.srv.Addr().String())
+	testenv.Must(t, err)
+	defer slow.Close()
+	_, err = slow.Write([]byte("CONNECT {}\r\nSUB out 1\r\n"))
+	testenv.Must(t, err)
+	node, err := s.Connect(ConnOptions{})
+	testenv.Must(t, err)
+	defer node.Close()
+	testenv.Eventually(t, "the subscription", func() bool { return s.Interest("out") })
+	for range 64 { // less than the server's own limit for one client
+		testenv.Must(t, node.Publish("out", make([]byte, maxPayloadBytes/2)))
+	}
+	testenv.Eventually(t, "the slow client to be closed", func() bool { return closed.Load() > 0 })
+	if err := node.FlushTimeout(testenv.Timeout); err != nil {
+		t.Errorf("Flush of the node's connection returned %v, want success", err)
 	}
 }

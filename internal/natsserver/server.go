@@ -87,8 +87,10 @@ type Config struct {
 	// client and "route" for a route.
 	HandshakeFailed func(kind string)
 
-	// Overloaded, if not nil, receives the namespace of a client that is closed because of MaxClients.
+	// Overloaded, if not nil, receives the namespace of a client that is closed because of a limit.
 	Overloaded func(namespace string)
+	// MemoryLimit is the memory of the process, which bounds the output for slow clients. 0 means none.
+	MemoryLimit uint64
 
 	Access *Access // nil disables authentication
 	// Trust returns the current CAs of client certificates. Certificate users require Trust, and Trust
@@ -196,6 +198,9 @@ func Start(cfg Config) (*Server, error) {
 	}
 	if a := srv.ClusterAddr(); a != nil {
 		s.opts.Cluster.Port = a.Port
+	}
+	if cfg.MemoryLimit > 0 {
+		go s.limitUnreadOutput(cfg.MemoryLimit)
 	}
 	return s, nil
 }
