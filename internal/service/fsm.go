@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/ring"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
@@ -16,9 +15,6 @@ import (
 
 // noDue means that no deadline is pending.
 const noDue = policy.NoDue
-
-// recentEventCount is the number of recent events kept.
-const recentEventCount = 1024
 
 var (
 	_ node.StateMachine = (*StateMachine)(nil)
@@ -34,7 +30,7 @@ type StateMachine struct {
 
 	// Every member keeps the recent events, so that a new leader can resend those that the old
 	// leader may not have published.
-	recentEvents ring.Buffer[machine.Event]
+	recentEvents recentEvents
 	history      handler.History
 	feed         *handler.Feed
 	activity     *activity
@@ -96,7 +92,7 @@ func (sm *StateMachine) setMachine(m machine.Replica) {
 	sm.machine = m
 	sm.restored.Store(m.Live().Restored())
 	sm.events = nil
-	sm.recentEvents = ring.New[machine.Event](recentEventCount)
+	sm.recentEvents = newRecentEvents()
 	sm.history = handler.NewHistory(m.Live().Index())
 	sm.feed.Skip(m.Live().Index(), m.Live().Term())
 	sm.noteApplied(m.Live().Index())
@@ -249,7 +245,7 @@ func (sm *StateMachine) recordEvents(es []machine.Event) {
 		sm.events = append(sm.events, es...)
 	}
 	for i := range es {
-		sm.recentEvents.Add(es[i])
+		sm.recentEvents.add(&es[i])
 	}
 }
 
@@ -260,15 +256,8 @@ func (sm *StateMachine) drainEvents() []machine.Event {
 	return es
 }
 
-// lastEvents returns the recent events at or after since, oldest first, and clears the pending
-// events.
-func (sm *StateMachine) lastEvents(since int64) (found []machine.Event) {
+// lastEvents returns the recent events at or after since, and clears the pending events.
+func (sm *StateMachine) lastEvents(since int64) []machine.Event {
 	sm.events = nil
-	sm.recentEvents.All(func(e *machine.Event) bool {
-		if e.At >= since {
-			found = append(found, *e)
-		}
-		return true
-	})
-	return found
+	return sm.recentEvents.since(since)
 }

@@ -190,3 +190,29 @@ func TestWatcherDropsTransitionsOfTheLargestNamespace(t *testing.T) {
 		t.Errorf("three turns published %v, want one transition each of quiet and late", published)
 	}
 }
+
+func TestRecentEventsOfQuietNamespaceOutlastAFlood(t *testing.T) {
+	t.Parallel()
+	r := newRecentEvents()
+	add := func(ns string, n int, at time.Duration) {
+		for seq := range uint64(n) {
+			r.add(&machine.Event{Namespace: ns, Seq: seq + 1, At: int64(at)})
+		}
+	}
+	seqs := func(ns string) (found []uint64) {
+		r.of(ns)(func(e *machine.Event) { found = append(found, e.Seq) })
+		return found
+	}
+	add("quiet", 3, 0)
+	add("busy", 10*recentEventCount, 0)
+	if got := fmt.Sprint(seqs("quiet")); got != "[1 2 3]" {
+		t.Errorf("the quiet namespace has the events %s, want [1 2 3]", got)
+	}
+	if got := len(r.since(0)); got != recentEventCount+3 {
+		t.Errorf("a new leader resends %d events, want %d", got, recentEventCount+3)
+	}
+	add("busy", 1, 2*eventReserveTime)
+	if got := seqs("quiet"); len(got) > 0 || r.shares.Total() > 0 {
+		t.Errorf("the reserve keeps the old events %v, want none", got)
+	}
+}

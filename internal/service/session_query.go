@@ -5,7 +5,6 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/ring"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -22,7 +21,7 @@ type SessionEvents struct {
 func (s *Service) SessionEvents(ctx context.Context, ns string, session uint64) (SessionEvents, error) {
 	var (
 		found  SessionEvents
-		recent ring.Buffer[machine.Event]
+		recent func(visit func(*machine.Event))
 		index  uint64
 	)
 	done := make(chan error, 1)
@@ -30,7 +29,7 @@ func (s *Service) SessionEvents(ctx context.Context, ns string, session uint64) 
 		if err == nil {
 			v := s.sm.machine.Live()
 			found.Last, found.Ended = v.LastEvent(ns, session)
-			recent, index = s.sm.recentEvents, v.Index()
+			recent, index = s.sm.recentEvents.of(ns), v.Index()
 		}
 		done <- err
 	})
@@ -42,12 +41,11 @@ func (s *Service) SessionEvents(ctx context.Context, ns string, session uint64) 
 			return SessionEvents{}, err
 		}
 	}
-	recent.All(func(e *machine.Event) bool {
-		if e.Session == session && e.Namespace == ns {
+	recent(func(e *machine.Event) {
+		if e.Session == session {
 			found.Recent = append(found.Recent, handler.EventMessage(e, index))
 			found.Last = e.Seq
 		}
-		return true
 	})
 	return found, nil
 }
