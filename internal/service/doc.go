@@ -1,10 +1,10 @@
 // Package service is the NATS request pipeline of a node: admit, batch, propose, reply.
 //
 // A request arrives through subscriptions.go, which derives its subjects from package verb. It
-// passes the limits in admission.go, and package handler decodes it. batcher.go combines commands
-// into log entries, fsm.go applies them, and responder.go publishes the responses. leader*.go
-// start, end and transfer leadership. Package policy makes the decisions that are shared with the
-// simulator.
+// waits for its turn in intake.go, package handler decodes it, and it passes the limits in
+// admission.go. Reads wait in read_gate.go. batcher.go combines commands into log entries, fsm.go
+// applies them, and responder.go publishes the responses. leader*.go start, end and transfer
+// leadership. Package policy makes the decisions that are shared with the simulator.
 //
 // Guarantees:
 //
@@ -20,9 +20,9 @@
 //     within an election timeout.
 //   - Subscriptions never block: a request is decoded, validated and queued. Responses are encoded
 //     and published off the applier goroutine.
-//   - Bodies, names, metadata, batches and requests in flight are bounded. Keepalives have a
-//     separate limit and take priority over other work. Pending responses take priority over the
-//     events of a mass expiry.
+//   - Bodies, names, metadata, batches and requests in flight are bounded. Each namespace and each
+//     handler.Class has its own queue at every stage; see package fair. Pending responses overtake
+//     the events of a mass expiry.
 //   - Lock transitions are published asynchronously, and are not encoded without a subscriber.
 //   - Expiry pauses (NotServing) while the leader is unreachable over NATS. The leader then
 //     transfers leadership to a member that reports, over the Raft transport, that it is reachable
