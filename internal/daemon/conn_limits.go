@@ -4,8 +4,11 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"runtime"
+	"runtime/metrics"
 	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -25,9 +28,11 @@ const (
 	// HTTP, if the limit allows. Otherwise a client could exhaust the descriptors, and the node
 	// would fail when the log opens its next file.
 	reservedDescriptors = 1024
+	// acceptDelay is the longest time that a new connection yields the CPU to the open ones.
+	acceptDelay = 50 * time.Millisecond
 	// httpConnBytes and clientConnBytes are the memory of a TLS connection, with its goroutines and
 	// garbage. The HTTP connection has a wait or a stream.
-	httpConnBytes   = 96 << 10
+	httpConnBytes   = 128 << 10
 	clientConnBytes = 64 << 10
 )
 
@@ -151,8 +156,24 @@ func (w *connLimiter) spare() int { return w.limit / 32 }
 func (w *connLimiter) onStateChange(c net.Conn, state http.ConnState) {
 	w.mu.Lock()
 	victim := w.changeLocked(c, state)
+	crowded := state == http.StateNew && w.usage.Total() >= w.limit
 	w.mu.Unlock()
 	closeConn(victim)
+	if crowded {
+		awaitIdleCPU() // the server calls this function in its accept loop
+	}
+}
+
+// awaitIdleCPU paces new connections while all are in use. Rejected clients reconnect at once, and
+// their TLS handshakes would otherwise delay the renewals on open connections.
+func awaitIdleCPU() {
+	runnable := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
+	for began := time.Now(); time.Since(began) < acceptDelay; time.Sleep(time.Millisecond) {
+		metrics.Read(runnable)
+		if runnable[0].Value.Uint64() <= uint64(runtime.GOMAXPROCS(0)) {
+			return
+		}
+	}
 }
 
 // closeConn must run without the mutex, because closing a TLS connection writes to it.

@@ -76,6 +76,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			code = codeCanceled
 		}
 		if !c.wrote {
+			c.delayRejection(err)
 			c.reject(err)
 		}
 	}

@@ -108,6 +108,8 @@ type Gateway struct {
 	reloads atomic.Uint64 // of the users
 	long    longPool
 	memory  budget    // bytes of large bodies
+	reads   budget    // concurrent reads of streams
+	paced   budget    // see call.pace
 	turns   budget    // concurrent decodings and encodings of large bodies
 	drivers sync.Pool // of *driver
 	waits   sync.Pool // of *waitContext
@@ -150,6 +152,8 @@ func New(cfg Config) *Gateway {
 	g.memory.usage.Capacity = maxBodyBytes
 	g.memory.ceiling = 4 * maxBodyBytes
 	g.turns.usage.Capacity = max(1, runtime.GOMAXPROCS(0)/2)
+	g.reads.usage.Capacity = streamReadsPerCPU * runtime.GOMAXPROCS(0)
+	g.paced.usage.Capacity = runtime.GOMAXPROCS(0)
 	g.callers.init(g)
 	return g
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/nats-io/nats.go"
+	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
@@ -22,6 +23,9 @@ type SessionEvents struct {
 
 // pushedEvents is how many session events are buffered for a slow client.
 const pushedEvents = 256
+
+// eventOverhead is the memory of a decoded event beyond its encoded size.
+const eventOverhead = 512
 
 var errUnconfirmed = reject(coorddv1.CodeNotLeader, "NATS has not confirmed the subscription")
 
@@ -44,6 +48,12 @@ func sessionEvents(c *call) error {
 	subject := c.g.prefix + subjects.Events(c.ns, session)
 	f := &sessionFeed{pushed: make(chan *coorddv1.Event, pushedEvents)}
 	f.replica = func(ctx context.Context) (none SessionEvents, err error) {
+		c.retainBytes(0)
+		if err := c.reserve(ctx, listingReserve, maxBodyWait); err != nil {
+			return none, err
+		}
+		size := 0
+		defer func() { c.retainBytes(size) }() // until the events are sent
 		// Reading the replica bypasses NATS authorization, so check the permission with NATS first.
 		sub, confirmed, err := c.listen(subject, func(*nats.Msg) {})
 		if err != nil {
@@ -57,14 +67,30 @@ func sessionEvents(c *call) error {
 		if err != nil {
 			return none, reject(coorddv1.CodeNotLeader, "this node failed to read the session: %v", err)
 		}
+		for _, e := range found.Recent {
+			size += eventOverhead + proto.Size(e)
+		}
 		return found, nil
 	}
-	return c.stream(feed{subject: subject, notify: f.receive, read: f.read})
+	notify := func(m *nats.Msg) { f.push(c.x.streams.sessionEvent(m)) }
+	return c.stream(feed{subject: subject, notify: notify, read: f.read})
 }
 
-func (f *sessionFeed) receive(m *nats.Msg) {
-	e := new(coorddv1.Event)
-	if readMessage(m.Data, e) != nil {
+// sessionEvent decodes a notification once for all of its listeners, which hold the mutex. It returns
+// nil for a malformed one.
+func (t *streamTable) sessionEvent(m *nats.Msg) *coorddv1.Event {
+	if t.decoded != m {
+		t.decoded = m
+		t.event = new(coorddv1.Event)
+		if readMessage(m.Data, t.event) != nil {
+			t.event = nil
+		}
+	}
+	return t.event
+}
+
+func (f *sessionFeed) push(e *coorddv1.Event) {
+	if e == nil {
 		return
 	}
 	select {

@@ -22,7 +22,14 @@ const (
 	idInterval = time.Second
 	// listenTimeout is how long NATS has to accept or reject a subscription.
 	listenTimeout = 3 * time.Second
+	// streamReadsPerCPU limits concurrent reads. One transition can signal thousands of streams, whose
+	// goroutines would otherwise all run before another tenant's renewal.
+	streamReadsPerCPU = 4
+	// eventsPerTurn is how many events a stream encodes before it yields the CPU.
+	eventsPerTurn = 16
 )
+
+var errStreamReads = reject(coorddv1.CodeBusy, "too many streams of this namespace are reading on this node")
 
 // feed is the source of a resumable stream. Notifications trigger reads, and each read continues
 // from a position, so no event is duplicated or silently skipped, even across leader changes.
@@ -175,6 +182,15 @@ func (f *streamSender) advance(ctx context.Context) (got update, err error) {
 			return update{next: at}, nil
 		}
 	}
+	if f.indexed {
+		turn, ok := f.c.g.reads.acquire(ctx, f.c.tenant, 1, pollInterval)
+		if !ok {
+			return got, f.c.overloaded(errStreamReads)
+		}
+		defer f.c.g.reads.resize(&turn, 0)
+	} else {
+		f.c.pace(ctx) // a blocked read of the replica must not delay the pushed events of other streams
+	}
 	got, err = f.read(ctx, own, f.at)
 	if err == nil && f.lost && f.rewind != nil {
 		// Also deliver the events between the election of a leader and the first read.
@@ -213,7 +229,10 @@ func (f *streamSender) send(got *update) {
 	if got.gap {
 		f.event(gapEvent, "", nil)
 	}
-	for _, e := range got.events {
+	for i, e := range got.events {
+		if i%eventsPerTurn == eventsPerTurn-1 {
+			f.c.pace(f.c.ctx)
+		}
 		f.lastID = f.id(e.at)
 		f.lastIDAt = time.Now()
 		f.event(e.kind, f.lastID, e.data)

@@ -23,6 +23,8 @@ type streamTable struct {
 	mu            sync.Mutex
 	subscriptions map[string]*subscription // by subject
 	pollers       map[string]*changePoller // by namespace
+	decoded       *nats.Msg                // the latest notification of a session
+	event         *coorddv1.Event          // its content
 }
 
 // subscription serves all streams of a login that listen to one subject.

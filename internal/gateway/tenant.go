@@ -2,10 +2,12 @@ package gateway
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
@@ -171,5 +173,14 @@ func (g *Gateway) overloaded(tenant string) {
 	}
 	if g.cfg.Overloaded != nil {
 		g.cfg.Overloaded(tenant)
+	}
+}
+
+// rejectionDelay keeps callers that retry without a backoff from using the CPU of a full node.
+const rejectionDelay = time.Second
+
+func (c *call) delayRejection(err error) {
+	if errors.Is(err, errDisplaced) {
+		c.sleep(c.g.ctx, rejectionDelay)
 	}
 }
