@@ -32,8 +32,8 @@ const (
 	acceptDelay = 50 * time.Millisecond
 	// httpConnBytes and clientConnBytes are the memory of a TLS connection, with its goroutines and
 	// garbage. The HTTP connection has a wait or a stream.
-	httpConnBytes   = 128 << 10
-	clientConnBytes = 64 << 10
+	httpConnBytes   = 96 << 10
+	clientConnBytes = 48 << 10
 )
 
 // httpConnections returns the HTTP connection limit for a file descriptor limit.

@@ -168,7 +168,7 @@ func TestHTTPTenantCannotCloseOrBlockAnothersConnections(t *testing.T) {
 func TestConnectionLimitsFitTheMemoryLimit(t *testing.T) {
 	t.Parallel()
 	for memory, want := range map[uint64][2]int{
-		0: {maxHTTPConns, maxClientConns}, 16 << 20: {256, 256}, 256 << 20: {1024, 2048}, 8 << 30: {maxHTTPConns, maxClientConns},
+		0: {maxHTTPConns, maxClientConns}, 16 << 20: {256, 256}, 256 << 20: {1365, 2730}, 8 << 30: {maxHTTPConns, maxClientConns},
 	} {
 		if got := [2]int{affordableHTTPConns(memory), affordableClients(memory)}; got != want {
 			t.Errorf("with %d bytes, the HTTP and NATS limits are %v, want %v", memory, got, want)

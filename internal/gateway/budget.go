@@ -84,6 +84,12 @@ func (b *budget) resize(l *lease, amount int) {
 	b.grantLocked()
 }
 
+func (b *budget) used(tenant string) int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.usage.Used(tenant)
+}
+
 // grantLocked serves the waiting tenants, the one that uses the least first.
 func (b *budget) grantLocked() {
 	for {

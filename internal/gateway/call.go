@@ -43,6 +43,7 @@ type call struct {
 	counted      bool // the request has entered the longPool
 	slot         longSlot
 	memory, turn lease
+	place        lease // in the crowd
 
 	// For the audit log.
 	request       proto.Message // the forwarded request, or nil
@@ -117,6 +118,10 @@ func (c *call) serve() (err error) {
 			return reject(coorddv1.CodeDenied,
 				"permission denied for this token: log in with the name and password of an authorized NATS user")
 		}
+	}
+	defer c.g.requests.Add(-1)
+	if c.g.requests.Add(1) > crowd {
+		c.joinCrowd()
 	}
 	if err := c.readInput(); err != nil {
 		return err

@@ -109,10 +109,14 @@ type Gateway struct {
 	long    longPool
 	memory  budget    // bytes of large bodies
 	reads   budget    // concurrent reads of streams
+	crowd   budget    // only counts; see call.joinCrowd
 	paced   budget    // see call.pace
 	turns   budget    // concurrent decodings and encodings of large bodies
 	drivers sync.Pool // of *driver
 	waits   sync.Pool // of *waitContext
+
+	description func() ([]byte, error) // of the API; anyone may request it
+	requests    atomic.Int64           // in flight
 
 	certificates certificateCalls
 	clusterValue atomic.Pointer[[1]string] // of clusterHeader, shared by all responses
@@ -154,6 +158,7 @@ func New(cfg Config) *Gateway {
 	g.turns.usage.Capacity = max(1, runtime.GOMAXPROCS(0)/2)
 	g.reads.usage.Capacity = streamReadsPerCPU * runtime.GOMAXPROCS(0)
 	g.paced.usage.Capacity = runtime.GOMAXPROCS(0)
+	g.description = sync.OnceValues(func() ([]byte, error) { return description(cfg.Version) })
 	g.callers.init(g)
 	return g
 }

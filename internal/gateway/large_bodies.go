@@ -172,4 +172,5 @@ func (c *call) shrinkParams() {
 func (c *call) releaseBudgets() {
 	c.endTurn()
 	c.retainBytes(0)
+	c.g.crowd.resize(&c.place, 0)
 }

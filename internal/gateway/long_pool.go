@@ -2,9 +2,7 @@ package gateway
 
 import (
 	"container/list"
-	"context"
 	"net/http"
-	"runtime"
 	"sync"
 	"time"
 
@@ -98,15 +96,4 @@ func (c *call) countLong() bool {
 	}
 	c.cancel(errDisplaced)
 	return false
-}
-
-// crowd is the number of long requests from which lock requests with a wait are paced.
-const crowd = 256
-
-// pace lets only a few of a tenant's goroutines through in each round of the scheduler, so that a
-// burst queues here, and not in front of the other tenants' goroutines.
-func (c *call) pace(ctx context.Context) {
-	turn, _ := c.g.paced.acquire(ctx, c.tenant, 1, pollInterval) // continues after a timeout too
-	runtime.Gosched()
-	c.g.paced.resize(&turn, 0)
 }

@@ -42,7 +42,7 @@ func (c *call) beginLong() error {
 	} else {
 		c.ctx, c.cancel = context.WithCancelCause(c.r.Context())
 	}
-	inFlight := g.onClose.add(g.ctx, c)
+	g.onClose.add(g.ctx, c)
 	g.servers.add(c)
 	x.onClose.add(x.closed, c)
 	if c.login.Role != User {
@@ -52,9 +52,6 @@ func (c *call) beginLong() error {
 		g.certificates.add(c)
 	}
 	if c.wait != nil {
-		if inFlight > crowd && c.turn.amount == 0 {
-			c.pace(c.ctx)
-		}
 		return nil
 	}
 	c.endTurn()
@@ -97,9 +94,8 @@ type cancelGroup struct {
 	all map[*call]struct{}
 }
 
-// add cancels c with the cause of ctx when ctx ends. All calls must pass the same context. add
-// returns the size of the group.
-func (s *cancelGroup) add(ctx context.Context, c *call) int {
+// add cancels c with the cause of ctx when ctx ends. All calls must pass the same context.
+func (s *cancelGroup) add(ctx context.Context, c *call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all == nil {
@@ -110,7 +106,6 @@ func (s *cancelGroup) add(ctx context.Context, c *call) int {
 	if ctx.Err() != nil { // cancelAll may already have run
 		c.cancel(context.Cause(ctx))
 	}
-	return len(s.all)
 }
 
 func (s *cancelGroup) remove(c *call) {

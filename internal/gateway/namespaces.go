@@ -97,6 +97,11 @@ func listNamespaces(c *call) error {
 	}
 	totals := make([]*coorddv1.TotalsReply, len(names))
 	if !access.SomeNames {
+		if health && c.turn.amount == 0 { // scans on this goroutine
+			if err := c.beginTurn(); err != nil {
+				return err
+			}
+		}
 		if totals, err = c.g.cfg.Replica.Totals(c.ctx, names, health); err != nil {
 			return replicaBusy(err)
 		}

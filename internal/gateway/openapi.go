@@ -18,7 +18,7 @@ type object = map[string]any
 // describe serves the OpenAPI description, which is generated from the routes and protobuf
 // messages.
 func describe(c *call) error {
-	body, err := description(c.g.cfg.Version)
+	body, err := c.g.description()
 	if err != nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func describe(c *call) error {
 	return nil
 }
 
-// description builds the OpenAPI document. It is rarely requested, so it is not cached.
+// description builds the OpenAPI document.
 func description(version string) ([]byte, error) {
 	s := schemas{}
 	failure := object{

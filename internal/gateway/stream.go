@@ -189,7 +189,7 @@ func (f *streamSender) advance(ctx context.Context) (got update, err error) {
 		}
 		defer f.c.g.reads.resize(&turn, 0)
 	} else {
-		f.c.pace(ctx) // a blocked read of the replica must not delay the pushed events of other streams
+		f.c.pace(ctx, f.c.tenant) // a blocked read of the replica must not delay the pushed events of other streams
 	}
 	got, err = f.read(ctx, own, f.at)
 	if err == nil && f.lost && f.rewind != nil {
@@ -231,7 +231,7 @@ func (f *streamSender) send(got *update) {
 	}
 	for i, e := range got.events {
 		if i%eventsPerTurn == eventsPerTurn-1 {
-			f.c.pace(f.c.ctx)
+			f.c.pace(f.c.ctx, f.c.tenant)
 		}
 		f.lastID = f.id(e.at)
 		f.lastIDAt = time.Now()

@@ -129,6 +129,9 @@ func copyTake(m *coorddv1.LockTakeRequest) *coorddv1.LockTakeRequest {
 // fingerprint hashes the caller's parameters, excluding the defaults that a node fills in. The
 // cluster stores the hash, so the hashed text must not change.
 func (r *Request) fingerprint() uint64 {
+	if r.hash != 0 {
+		return r.hash
+	}
 	m, ns := r.Take, (*durationpb.Duration).AsDuration
 	text := fmt.Appendf(nil, "%q %q %d %d %d %d %d %d %d %q %x %t %q %d",
 		r.Name, m.GetOwner(), m.GetMode(), m.GetCount(), m.GetLimit(),
@@ -138,7 +141,8 @@ func (r *Request) fingerprint() uint64 {
 		text = fmt.Appendf(text, " %q %q", r.Job.GetCron(), r.Job.GetTimezone())
 	}
 	sum := sha256.Sum256(text)
-	return binary.BigEndian.Uint64(sum[:]) | 1
+	r.hash = binary.BigEndian.Uint64(sum[:]) | 1
+	return r.hash
 }
 
 // adopt switches the request to the session specified in a lock.take reply.

@@ -150,6 +150,7 @@ type Request struct {
 	sessionReused bool          // an earlier request with the same key opened the session
 	lastWait      time.Duration // wait duration sent with lock.take
 	afterIndex    uint64        // index sent with lock.take
+	hash          uint64        // caches fingerprint
 	jobKey        string
 	jobWarning    string
 	jobStatus     *coorddv1.LockOnceReply // from the latest read

@@ -49,7 +49,14 @@ func (s *Service) checkBody(body []byte) *coorddv1.Error {
 // validates and queues each request without blocking.
 func (r *leadership) handle(v *verb.Spec) receiver {
 	s := r.s
+	var backoff decodeBackoff
+	shedUndecoded := r.shedUndecoded(v)
 	return func(msg *nats.Msg, behind int) {
+		large := len(msg.Data) > largeBodyBytes
+		if large && backoff.active(s.backoffKeyOf(v, msg)) {
+			shedUndecoded(msg)
+			return
+		}
 		var x *clientLimit
 		// A batch may consist of keepalives.
 		if counted := v != verb.Batch && v != verb.SessionKeepalive; counted {
@@ -83,7 +90,11 @@ func (r *leadership) handle(v *verb.Spec) receiver {
 			r.shed(c, "leader "+s.cfg.Name+" is overloaded and renews existing sessions first; retry later")
 			return
 		}
-		if busy := s.reserveBytes(c); busy != nil {
+		busy, overLimit := s.reserveBytes(c)
+		if large && overLimit {
+			backoff.begin(s.backoffKeyOf(v, msg), c.arrived)
+		}
+		if busy != nil {
 			r.shed(c, busy.Message)
 			return
 		}

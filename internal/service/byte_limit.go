@@ -63,15 +63,15 @@ func (a *responder) bytesOf(c *call) *byteLimiter {
 
 // reserveBytes charges a decoded call to the bytes in flight, or returns BUSY. Over the limit, only
 // the renewals and releases of a batch remain.
-func (s *Service) reserveBytes(c *call) *coorddv1.Error {
+func (s *Service) reserveBytes(c *call) (busy *coorddv1.Error, overLimit bool) {
 	limiter := s.responder.bytesOf(c)
 	if limiter.acquire(c, max(c.bodyBytes, c.Bytes()), 0) {
-		return nil
+		return nil, false
 	}
-	busy := handler.Errorf(coorddv1.CodeBusy, "node %s has too many request bytes in flight", s.cfg.Name)
+	busy = handler.Errorf(coorddv1.CodeBusy, "node %s has too many request bytes in flight", s.cfg.Name)
 	upkeep := rateCost(c) == 0 || c.KeepOnlyUpkeep(busy)
 	if upkeep && limiter.acquire(c, c.Bytes(), upkeepBytesInFlight) {
-		return nil
+		return nil, true
 	}
-	return busy
+	return busy, true
 }

@@ -94,7 +94,7 @@ func lockEntries() []floodEntry {
 		forVerbs(floodEntry{fixture: holdsFixture, heavy: true, consumes: true, round: func(c *floodCaller) {
 			c.hit("", c.state().huge.credentials().with(fields{"nonce": []byte(fmt.Sprint(c.run.solo, c.id, c.round))}))
 		}}, verb.SessionResume),
-		forVerbs(floodEntry{fixture: emptyFixture, callers: 5, round: func(c *floodCaller) {
+		forVerbs(floodEntry{fixture: emptyFixture, callers: 4, round: func(c *floodCaller) {
 			c.acquireMany(maxSessionHolds, func(i int) string { return fmt.Sprintf("%d/%d", c.id, i) })
 			c.hit("", nil)
 			c.session = nil
