@@ -121,8 +121,9 @@ scaleDown:
 # Check the Secrets, the volumes, the pods and the StatefulSet before an install or upgrade.
 preflight: true
 
+# With less CPU, one namespace's flood can delay the others for seconds.
 resources:
-  requests: {cpu: 250m, memory: 256Mi}
+  requests: {cpu: 500m, memory: 256Mi}
 jobResources:
   requests: {cpu: 50m, memory: 64Mi}
 
