@@ -33,7 +33,8 @@ const (
 	// httpConnBytes and clientConnBytes are the memory of a TLS connection, with its goroutines and
 	// garbage. The HTTP connection has a wait or a stream.
 	httpConnBytes   = 96 << 10
-	clientConnBytes = 48 << 10
+	longBytes       = httpConnBytes * maxHTTPConns / maxLong // leaves room for the other connections
+	clientConnBytes = 64 << 10
 )
 
 // httpConnections returns the HTTP connection limit for a file descriptor limit.
@@ -52,19 +53,6 @@ func memoryLimit() uint64 {
 	return 0
 }
 
-// affordableHTTPConns returns the HTTP connections that fit into half of a memory limit, if any.
-func affordableHTTPConns(memory uint64) int { return affordable(memory, httpConnBytes, maxHTTPConns) }
-
-// affordableClients is like affordableHTTPConns, for NATS clients.
-func affordableClients(memory uint64) int { return affordable(memory, clientConnBytes, maxClientConns) }
-
-func affordable(memory, each, most uint64) int {
-	if memory == 0 {
-		return int(most)
-	}
-	return int(max(httpConnsFloor, min(most, memory/2/each)))
-}
-
 // descriptorLimit returns the file descriptor limit of the process.
 func descriptorLimit() uint64 {
 	var r unix.Rlimit
@@ -80,7 +68,10 @@ func descriptorLimit() uint64 {
 // of the tenant's. If the tenant has no idle connection, it loses an active one once the spare
 // connections are in use too.
 type connLimiter struct {
-	limit int
+	limit  int
+	memory usage.Connections // of waits and streams; see affordableLong
+
+	nextPause time.Time // owned by the accept loop
 
 	mu      sync.Mutex
 	open    map[net.Conn]*connState
@@ -140,40 +131,62 @@ func (q *connQueue) remove(s *connState) {
 	q.len--
 }
 
-func newConnLimiter(limit int) *connLimiter {
-	return &connLimiter{
+func newConnLimiter(limit int, memory uint64) *connLimiter {
+	w := &connLimiter{
 		limit:   limit,
+		memory:  usage.Connections{Memory: memory, Each: longBytes},
 		open:    make(map[net.Conn]*connState),
 		usage:   fair.Pool{Capacity: limit},
 		tenants: make(map[string]*tenantConns),
 	}
+	w.affordableLong(0)
+	return w
+}
+
+// affordableLong returns the number of waits and streams that fit into the memory. The limit on
+// connections grows with those in use. Cheap idle connections do not raise it, because all of them
+// can send at once.
+func (w *connLimiter) affordableLong(used int) int {
+	if w.memory.Memory == 0 {
+		return maxLong
+	}
+	w.mu.Lock()
+	w.usage.Capacity = min(w.limit, max(w.memory.Limit(0)*maxHTTPConns/maxLong, used*3/2))
+	w.mu.Unlock()
+	return w.memory.Limit(used)
 }
 
 // spare returns the number of connections above the limit in which new ones can reveal their tenant.
-func (w *connLimiter) spare() int { return w.limit / 32 }
+func (w *connLimiter) spare() int { return w.usage.Capacity / 32 }
 
 // onStateChange implements http.Server.ConnState.
 func (w *connLimiter) onStateChange(c net.Conn, state http.ConnState) {
 	w.mu.Lock()
 	victim := w.changeLocked(c, state)
-	crowded := state == http.StateNew && w.usage.Total() >= w.limit
+	crowded := state == http.StateNew && w.usage.Total() >= w.usage.Capacity
 	w.mu.Unlock()
 	closeConn(victim)
 	if crowded {
-		awaitIdleCPU() // the server calls this function in its accept loop
+		w.awaitIdleCPU() // the server calls this function in its accept loop
 	}
 }
 
 // awaitIdleCPU paces new connections while all are in use. Rejected clients reconnect at once, and
 // their TLS handshakes would otherwise delay the renewals on open connections.
-func awaitIdleCPU() {
+// The pauses take at most a tenth of the time, because every tenant's new connections wait too.
+func (w *connLimiter) awaitIdleCPU() {
+	began := time.Now()
+	if began.Before(w.nextPause) {
+		return
+	}
 	runnable := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
-	for began := time.Now(); time.Since(began) < acceptDelay; time.Sleep(time.Millisecond) {
+	for ; time.Since(began) < acceptDelay; time.Sleep(time.Millisecond) {
 		metrics.Read(runnable)
 		if runnable[0].Value.Uint64() <= uint64(runtime.GOMAXPROCS(0)) {
-			return
+			break
 		}
 	}
+	w.nextPause = began.Add(10 * time.Since(began))
 }
 
 // closeConn must run without the mutex, because closing a TLS connection writes to it.
@@ -253,7 +266,7 @@ func (w *connLimiter) evictLocked() net.Conn {
 	case victim != nil:
 	case largest == newConns: // the oldest is the slowest to send its request
 		victim = w.tenants[newConns].active.first
-	case w.usage.Total() > w.limit+w.spare():
+	case w.usage.Total() > w.usage.Capacity+w.spare():
 		victim = w.tenants[largest].active.last
 	}
 	if victim == nil {

@@ -15,7 +15,7 @@ import (
 func TestHTTPIdleConnectionsAreBounded(t *testing.T) {
 	t.Parallel()
 	const most = 8
-	w := newConnLimiter(most)
+	w := newConnLimiter(most, 0)
 	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) { rw.WriteHeader(http.StatusNoContent) }))
 	defer srv.Close()
 	srv.Config.ConnState = w.onStateChange // httptest wraps this hook
@@ -56,7 +56,7 @@ func TestHTTPEvictsOldestIdleConnection(t *testing.T) {
 		_, err := c.Read(make([]byte, 1))
 		return !isTimeout(err)
 	}
-	w := newConnLimiter(2)
+	w := newConnLimiter(2, 0)
 	a, b, c, d := conns(), conns(), conns(), conns()
 	w.onStateChange(a, http.StateNew)
 	w.onStateChange(a, http.StateActive)
@@ -82,7 +82,7 @@ func TestHTTPEvictsOldestIdleConnection(t *testing.T) {
 func TestHTTPEvictsHoldersLast(t *testing.T) {
 	t.Parallel()
 	const limit = 8
-	w := newConnLimiter(limit)
+	w := newConnLimiter(limit, 0)
 	var conns []net.Conn
 	// connect serves one request on a new connection, and returns the indexes of evicted ones.
 	connect := func(method string) (evicted []int) {
@@ -134,7 +134,7 @@ func TestHTTPTenantCannotCloseOrBlockAnothersConnections(t *testing.T) {
 		tenant string
 		state  http.ConnState
 	}{{"a", http.StateActive}, {"a", http.StateIdle}, {"", http.StateActive}, {"", http.StateIdle}} {
-		w := newConnLimiter(limit)
+		w := newConnLimiter(limit, 0)
 		isClosed := func(c net.Conn) bool { return c.SetDeadline(time.Time{}) != nil }
 		connect := func(tenant string, state http.ConnState) net.Conn {
 			c, _ := net.Pipe()
@@ -165,13 +165,16 @@ func TestHTTPTenantCannotCloseOrBlockAnothersConnections(t *testing.T) {
 	}
 }
 
-func TestConnectionLimitsFitTheMemoryLimit(t *testing.T) {
+func TestConnectionLimitGrowsWithTheWaitsThatFit(t *testing.T) {
 	t.Parallel()
-	for memory, want := range map[uint64][2]int{
-		0: {maxHTTPConns, maxClientConns}, 16 << 20: {256, 256}, 256 << 20: {1365, 2730}, 8 << 30: {maxHTTPConns, maxClientConns},
-	} {
-		if got := [2]int{affordableHTTPConns(memory), affordableClients(memory)}; got != want {
-			t.Errorf("with %d bytes, the HTTP and NATS limits are %v, want %v", memory, got, want)
+	for _, c := range []struct {
+		memory      uint64
+		waits, want int
+	}{{0, 0, maxHTTPConns}, {256 << 20, 0, 1365}, {256 << 20, 2000, 3000}, {8 << 30, 0, maxHTTPConns}} {
+		w := newConnLimiter(maxHTTPConns, c.memory)
+		w.affordableLong(c.waits)
+		if got := w.usage.Capacity; got != c.want {
+			t.Errorf("with %d bytes and %d waits, the limit is %d connections, want %d", c.memory, c.waits, got, c.want)
 		}
 	}
 }

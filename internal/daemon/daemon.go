@@ -107,7 +107,7 @@ func newDaemon(cfg config.Config, log hclog.Logger) *Daemon {
 	log = remedy.DaemonLogger(log)
 	d := &Daemon{cfg: cfg, log: log.With("node", cfg.Name), started: time.Now(), fatal: make(chan error, 1),
 		metrics:   metrics.New(metrics.Build{Version: Version, Revision: Revision(), GoVersion: runtime.Version()}),
-		httpConns: newConnLimiter(min(httpConnections(descriptorLimit()), affordableHTTPConns(memoryLimit())))}
+		httpConns: newConnLimiter(httpConnections(descriptorLimit()), memoryLimit())}
 	d.audit = audit.New(d.log.Named("audit"), d.metrics.AuditDropped)
 	d.phi.Store(math.Float64bits(cfg.PhiThreshold))
 	d.usage = usage.NewNamespaces(d.scanNamespaces)

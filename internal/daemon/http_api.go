@@ -30,6 +30,7 @@ func (d *Daemon) startAPI() error {
 		SubjectPrefix:    d.cfg.SubjectPrefix,
 		Origins:          d.cfg.HTTPOrigins,
 		MaxLong:          d.MaxLongRequests(),
+		AffordableLong:   d.httpConns.affordableLong,
 		AdmitConnection:  d.httpConns.assign,
 		Overloaded:       d.usage.Overloaded,
 		CutOff:           d.svc.CutOff,

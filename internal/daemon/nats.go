@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/internal/usage"
 )
 
 func (d *Daemon) startNATS(ctx context.Context) error {
@@ -61,20 +62,21 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 	d.access.mu.Unlock()
 	memory := memoryLimit()
 	cfg := natsserver.Config{
-		Name:         d.cfg.Name,
-		ClusterName:  d.cfg.Cluster,
-		Listen:       d.cfg.NATSListen,
-		Advertise:    d.cfg.NATSAdvertise,
-		Access:       access,
-		MaxClients:   min(clientConnections(descriptorLimit()-uint64(d.httpConns.limit)), affordableClients(memory)),
-		MemoryLimit:  memory,
-		Overloaded:   d.usage.Overloaded,
-		StopTimeout:  d.cfg.NATSStopTimeout(),
-		RouteListen:  d.cfg.NATSClusterListen,
-		Routes:       d.cfg.NATSRoutes,
-		Identified:   true,
-		MayBootstrap: len(d.cfg.Peers) == 0 && len(d.cfg.Join) == 0,
-		Logger:       d.log.Named("nats"),
+		Name:              d.cfg.Name,
+		ClusterName:       d.cfg.Cluster,
+		Listen:            d.cfg.NATSListen,
+		Advertise:         d.cfg.NATSAdvertise,
+		Access:            access,
+		MaxClients:        clientConnections(descriptorLimit() - uint64(d.httpConns.limit)),
+		AffordableClients: (&usage.Connections{Memory: memory, Each: clientConnBytes}).Limit,
+		MemoryLimit:       memory,
+		Overloaded:        d.usage.Overloaded,
+		StopTimeout:       d.cfg.NATSStopTimeout(),
+		RouteListen:       d.cfg.NATSClusterListen,
+		Routes:            d.cfg.NATSRoutes,
+		Identified:        true,
+		MayBootstrap:      len(d.cfg.Peers) == 0 && len(d.cfg.Join) == 0,
+		Logger:            d.log.Named("nats"),
 	}
 	if creds := d.creds.Load(); creds != nil {
 		cfg.ClientTLS = serverTLS(creds) // only the user grants access

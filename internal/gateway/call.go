@@ -40,6 +40,7 @@ type call struct {
 	buffer  [256]byte               // for a short response body
 
 	reassigned   bool // x is a second caller, because the body named another tenant
+	upkeepBatch  bool // see isUpkeepBatch
 	counted      bool // the request has entered the longPool
 	slot         longSlot
 	memory, turn lease

@@ -72,6 +72,8 @@ type Config struct {
 	// MaxLong limits the number of waiting and streaming requests. The default is 4,096. Tenants
 	// within their share, and callers with few such requests, may exceed the limit by one eighth.
 	MaxLong int
+	// AffordableLong lowers MaxLong while memory is short, given the number in use. May be nil.
+	AffordableLong func(used int) int
 	// AdmitConnection assigns a request's connection to a tenant. It returns false if the tenant
 	// exceeds its share of the connections. May be nil.
 	AdmitConnection func(r *http.Request, tenant string) bool

@@ -49,7 +49,7 @@ func (c *call) admitBody() error {
 	if size > smallBody {
 		amount += bodyCopies * size
 	}
-	if amount == 0 {
+	if amount == 0 || c.isUpkeepBatch(size) {
 		return nil
 	}
 	if err := c.chargeConnection(); err != nil {
@@ -62,6 +62,27 @@ func (c *call) admitBody() error {
 	return c.beginTurn()
 }
 
+// isUpkeepBatch reports whether the request is a small batch of only renewals and releases.
+func (c *call) isUpkeepBatch(size int) bool {
+	if c.route.verb != verb.Batch || size > smallBody {
+		return false
+	}
+	var batch struct{ Commands []struct{ Verb string } }
+	if json.Unmarshal(c.prefetch(size+1), &batch) != nil { // readParams reports the error
+		return false
+	}
+	for _, command := range batch.Commands {
+		if v := verb.Lookup(command.Verb); v == nil || !v.Upkeep {
+			return false
+		}
+	}
+	c.upkeepBatch = true
+	return true
+}
+
+// renewsOrReleases is like route.renewsOrReleases, but includes batches once the body is admitted.
+func (c *call) renewsOrReleases() bool { return c.upkeepBatch || c.route.renewsOrReleases() }
+
 // bodySize returns an upper bound of the bytes that the gateway reads of the request's body.
 func (c *call) bodySize() int {
 	switch {
@@ -69,14 +90,14 @@ func (c *call) bodySize() int {
 		return 0
 	case c.r.ContentLength >= 0:
 		return int(min(c.r.ContentLength, verb.MaxRequestBytes))
-	case c.prefetch(smallBody+1) <= smallBody:
+	case len(c.prefetch(smallBody+1)) <= smallBody:
 		return smallBody
 	}
 	return verb.MaxRequestBytes
 }
 
-// prefetch moves up to limit bytes of the body into memory, and returns their number.
-func (c *call) prefetch(limit int) int {
+// prefetch moves up to limit bytes of the body into memory, and returns them.
+func (c *call) prefetch(limit int) []byte {
 	start, err := io.ReadAll(io.LimitReader(c.r.Body, int64(limit)))
 	var rest io.Reader = c.r.Body
 	if err != nil {
@@ -84,7 +105,7 @@ func (c *call) prefetch(limit int) int {
 	}
 	c.r = c.r.WithContext(c.r.Context()) // the server inspects the original's body
 	c.r.Body = io.NopCloser(io.MultiReader(bytes.NewReader(start), rest))
-	return len(start)
+	return start
 }
 
 type failedReader struct{ err error }
@@ -130,7 +151,7 @@ func (c *call) endTurn() {
 // BUSY means that a request had no effect. A renewal or a release never waits.
 func (c *call) admitResponse(size int) error {
 	c.endTurn()
-	if size <= smallBody || c.route.renewsOrReleases() {
+	if size <= smallBody || c.renewsOrReleases() {
 		return nil
 	}
 	if c.route.method != get {

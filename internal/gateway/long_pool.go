@@ -35,6 +35,9 @@ func (p *longPool) enter(c *call) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.removeLocked(c)
+	if affordable := c.g.cfg.AffordableLong; affordable != nil {
+		p.usage.Capacity = min(c.g.cfg.MaxLong, affordable(p.usage.Total()))
+	}
 	limit := p.usage.Capacity
 	full := p.usage.Total() >= limit+limit/8
 	few := max(1, limit/64)

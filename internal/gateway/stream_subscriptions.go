@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"strings"
 	"sync"
 
@@ -70,7 +71,7 @@ func (c *call) notificationConn() *nats.Conn {
 		}
 		t.nc = nc
 	})
-	return t.nc
+	return cmp.Or(t.nc, x.nc) // nil if the login has been closed
 }
 
 func (t *streamTable) close() {

@@ -124,7 +124,7 @@ func (c *call) assignTenant() error {
 
 func (c *call) chargeConnection() error {
 	admit := c.g.cfg.AdmitConnection
-	if admit == nil || c.tenant == unverified || admit(c.r, c.tenant) || c.route.renewsOrReleases() {
+	if admit == nil || c.tenant == unverified || admit(c.r, c.tenant) || c.renewsOrReleases() {
 		return nil
 	}
 	requestReconnect(c.w)

@@ -42,6 +42,9 @@ func (r *Request) keepalive(then func(*coorddv1.SessionReply, *coorddv1.Error)) 
 func (r *Request) held(then func(*coorddv1.SessionReply, *coorddv1.Error)) {
 	r.session = r.Token
 	r.keepalive(func(reply *coorddv1.SessionReply, err *coorddv1.Error) {
+		if err == nil && r.fence == 0 && reply.GetIncomplete() {
+			err = errorf(coorddv1.CodeBusy, "the leader did not list all locks of the session: retry")
+		}
 		if err == nil && r.fence == 0 {
 			if ticketState(reply) != coorddv1.Wait_QUEUED {
 				r.closeAfter = r.session

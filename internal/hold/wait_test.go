@@ -56,3 +56,12 @@ func TestKeepaliveIsUrgentOnlyBeforeCommand(t *testing.T) {
 		t.Error("the keepalive before a proclamation is not urgent, want urgent")
 	}
 }
+
+func TestIncompleteListDoesNotEndAHold(t *testing.T) {
+	t.Parallel()
+	s := start(t, "upgraded", Spec{Op: Renew, Token: Token{Session: 3}})
+	s.reply(1, "session.keepalive", &coorddv1.SessionReply{Incomplete: true})
+	if code := s.result.Err.GetCode(); code != coorddv1.CodeTimeout || len(s.sent) != 1 {
+		t.Errorf("the renewal returned %q after %d requests, want TIMEOUT and no session.close", code, len(s.sent))
+	}
+}

@@ -20,6 +20,7 @@ func spareClients(limit int) int { return min(limit/8, 256) }
 // loses its newest connection, which is the new one if that tenant is connecting.
 type clientShares struct {
 	clients    func() int
+	affordable func(open int) int // may be nil
 	connected  func(id uint64) bool
 	disconnect func(id uint64, tenant string)
 
@@ -50,13 +51,17 @@ func (s *clientShares) add(id uint64, tenant string) {
 	if tenant != inProcessTenant {
 		s.usage.Add(tenant, 1)
 	}
-	if len(s.tenants) <= s.limit {
+	limit := s.limit
+	if s.affordable != nil {
+		limit = min(limit, s.affordable(s.clients()))
+	}
+	if len(s.tenants) <= limit {
 		return
 	}
-	if s.clients() <= s.limit || time.Since(s.countedAt) >= recountInterval {
+	if s.clients() <= limit || time.Since(s.countedAt) >= recountInterval {
 		s.recount()
 	}
-	s.usage.Capacity = max(0, s.limit-len(s.ids[inProcessTenant]))
+	s.usage.Capacity = max(0, limit-len(s.ids[inProcessTenant]))
 	largest, overdrawn := s.usage.Overdrawn()
 	if !overdrawn {
 		return
@@ -97,6 +102,7 @@ func (s *Server) shareClients() *clientShares {
 	shares := newClientShares(s.cfg.MaxClients)
 	shares.clients = func() int { return s.srv.NumClients() }
 	shares.connected = func(id uint64) bool { return s.srv.GetClient(id) != nil }
+	shares.affordable = s.cfg.AffordableClients
 	shares.disconnect = s.disconnect
 	return shares
 }

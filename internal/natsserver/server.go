@@ -59,14 +59,16 @@ var ErrPortInUse = errors.New("address already in use")
 
 // Config configures the listeners and routes of the embedded server.
 type Config struct {
-	Name        string   // node name; unique in the cluster
-	ClusterName string   // coordd cluster name; the same on all members
-	Listen      string   // host:port for clients; port 0 picks a free port
-	MaxClients  int      // client connection limit; 0: nats-server's default
-	RouteListen string   // host:port for routes; empty disables routes
-	Advertise   string   // host:port advertised to clients; default: Listen
-	RouteAdvert string   // host:port advertised to other servers; default: RouteListen
-	Routes      []string // host:port of the other servers; this server's address is skipped
+	Name        string // node name; unique in the cluster
+	ClusterName string // coordd cluster name; the same on all members
+	Listen      string // host:port for clients; port 0 picks a free port
+	MaxClients  int    // client connection limit; 0: nats-server's default
+	// AffordableClients lowers MaxClients for a server with users, given the open connections. May be nil.
+	AffordableClients func(open int) int
+	RouteListen       string   // host:port for routes; empty disables routes
+	Advertise         string   // host:port advertised to clients; default: Listen
+	RouteAdvert       string   // host:port advertised to other servers; default: RouteListen
+	Routes            []string // host:port of the other servers; this server's address is skipped
 	// Identified restricts routes to one cluster ID. The server dials routes only after SetCluster.
 	// It accepts routes with the same ID and, unless MayBootstrap is set, any route before
 	// SetCluster.

@@ -102,39 +102,6 @@ func (r *leadership) handle(v *verb.Spec) receiver {
 	}
 }
 
-// shedUndecoded returns the function with which a verb's intake rejects a message.
-func (r *leadership) shedUndecoded(v *verb.Spec) func(*nats.Msg) {
-	return func(msg *nats.Msg) {
-		x, ok := r.s.clients.acquire(msg.Reply)
-		if !ok {
-			r.rejectOverLimit(v, msg, x)
-			return
-		}
-		c := r.s.newCall(v, msg)
-		c.client = x
-		c.Namespace = r.s.namespaceOf(msg)
-		r.shed(c, r.s.backlogMessage(c))
-	}
-}
-
-// shedCalls rejects calls that have waited too long at a gate. It does not block.
-func (r *leadership) shedCalls(calls []*call) {
-	for _, c := range calls {
-		r.s.sm.namespaces.Overloaded(c.Namespace)
-		// A lease from a later term does not prove that no other leader has executed the request.
-		if policy.Reject(raft.ErrBusy, r.s.node.Lease()) != policy.Busy || r.ctx.Err() != nil {
-			r.s.responder.drop(c)
-			continue
-		}
-		c.failed = handler.Errorf(coorddv1.CodeBusy, "%s", r.s.backlogMessage(c))
-		r.s.responder.finish(c)
-	}
-}
-
-func (s *Service) backlogMessage(c *call) string {
-	return "namespace " + c.Namespace + " sends more requests than node " + s.cfg.Name + " can serve; retry later"
-}
-
 // rejectOverLimit rejects a request from a client that is over its limit, without decoding it.
 func (r *leadership) rejectOverLimit(v *verb.Spec, msg *nats.Msg, x *clientLimit) {
 	if r.s.shouldReportLimit(x, msg) {

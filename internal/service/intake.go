@@ -21,6 +21,8 @@ const (
 	messageBytes = 192
 	// An intake handles a small message at once while fewer than shortBacklog others wait.
 	shortBacklog = 32
+	// shedAllowance is the time that an intake may spend on rejections beyond that on other messages.
+	shedAllowance = 100 * time.Millisecond
 )
 
 // receiver handles one message; behind is the number of messages that its tenant has queued after
@@ -38,6 +40,9 @@ type intake struct {
 
 	backlog fair.Queue[intakeKey, undecoded]
 	waiting int // messages in backlog
+	// shedExcess is the time spent on rejections minus that on other messages. Rejecting a small
+	// request costs as much as handling it, so a flood could otherwise leave time for nothing else.
+	shedExcess time.Duration
 }
 
 // intakeKey separates the batches that renew sessions from a namespace's other batches.
@@ -107,7 +112,7 @@ func (in *intake) collect() {
 func (in *intake) add(msg *nats.Msg, now time.Time) {
 	key := intakeKey{in.s.namespaceOf(msg), handler.MayRenew(in.verb, msg.Data)}
 	if !in.pool(key).acquire(key.namespace, memoryOf(msg)) {
-		in.shed(msg)
+		in.tryShed(msg) // or drop it, like a full queue
 		return
 	}
 	in.backlog.Flow(key).Push(undecoded{msg, now})
@@ -123,15 +128,27 @@ func (in *intake) takeTurn(wanted bool) {
 	in.pool(f.Key).add(f.Key.namespace, -memoryOf(next.msg))
 	began := time.Now()
 	waited := began.Sub(next.since)
-	switch {
-	case !wanted:
-	case policy.Overdue(waited, length, false) &&
-		policy.Overdue(waited, length, handler.MayHaveUpkeep(in.verb, next.msg.Data)):
-		in.shed(next.msg)
-	default:
-		in.handle(next.msg, f.Len())
+	overdue := policy.Overdue(waited, length, false) &&
+		policy.Overdue(waited, length, handler.MayHaveUpkeep(in.verb, next.msg.Data))
+	if !wanted || overdue && in.tryShed(next.msg) {
+		in.backlog.Charge(f, int64(time.Since(began)))
+		return
 	}
-	in.backlog.Charge(f, int64(time.Since(began)))
+	in.handle(next.msg, f.Len())
+	took := time.Since(began)
+	in.shedExcess = max(0, in.shedExcess-took)
+	in.backlog.Charge(f, int64(took))
+}
+
+// tryShed rejects a message, unless rejections have used up their time.
+func (in *intake) tryShed(msg *nats.Msg) bool {
+	if in.shedExcess > shedAllowance {
+		return false
+	}
+	began := time.Now()
+	in.shed(msg)
+	in.shedExcess += time.Since(began)
+	return true
 }
 
 func (in *intake) pool(key intakeKey) *sharedPool {

@@ -169,9 +169,9 @@ func TestIntakeTakesTurnsAndBoundsBytes(t *testing.T) {
 	if first := strings.Join(handled[:3], ","); first != ",other,renewal" {
 		t.Errorf("the intake first handled %q, want one message of the flood and then the two others", first)
 	}
-	if shed < flood/2 || shed+len(handled) != flood+2 || s.undecoded.total() != 0 {
-		t.Errorf("the intake shed %d and handled %d messages, and kept %d bytes; want at least %d shed, %d in all, and none",
-			shed, len(handled), s.undecoded.total(), flood/2, flood+2)
+	if shed == 0 || len(handled) > flood/2+2 || s.undecoded.total() != 0 {
+		t.Errorf("the intake shed %d and handled %d messages, and kept %d bytes; want some, at most %d, and none",
+			shed, len(handled), s.undecoded.total(), flood/2+2)
 	}
 }
 

@@ -24,8 +24,11 @@ type flowKey struct {
 	class  handler.Class
 }
 
-// burstClass is the class of events that come in bulk, so that responses can overtake them.
-const burstClass = handler.NumClasses
+// The classes of flows that a tenant's responses may overtake.
+const (
+	burstClass = handler.NumClasses + iota // events that come in bulk
+	shedClass                              // rejections of a backlog
+)
 
 // jobQueue divides one goroutine among flows. The gates bound its length, so put never blocks.
 type jobQueue struct {

@@ -70,24 +70,3 @@ func onlyOpensSessions(c *call) bool {
 	}
 	return len(c.Commands) > 0
 }
-
-// shed rejects a call after policy.ShedDelay, which slows the client's retries. The call counts as
-// in flight, so that a leader that steps down responds to it first.
-func (r *leadership) shed(c *call, reason string) {
-	r.s.sm.namespaces.Overloaded(c.Namespace)
-	if c.audit != nil { // the audit record needs the payload, which must not stay in memory
-		r.rejectBusy(c, reason)
-		return
-	}
-	c.Reset()
-	c.counted = true
-	r.s.responder.inFlight(c).add(c.tenant(), 1)
-	time.AfterFunc(policy.ShedDelayFor(c.bodyBytes), func() {
-		// A lease from a later term does not prove that no other leader has executed the request.
-		if r.ctx.Err() != nil {
-			r.s.responder.drop(c)
-			return
-		}
-		r.rejectBusy(c, reason)
-	})
-}
