@@ -31,6 +31,7 @@ func (d *Daemon) startAPI() error {
 		Origins:          d.cfg.HTTPOrigins,
 		MaxLong:          d.MaxLongRequests(),
 		AffordableLong:   d.httpConns.affordableLong,
+		MemoryLimit:      memoryLimit(),
 		AdmitConnection:  d.httpConns.assign,
 		Overloaded:       d.usage.Overloaded,
 		CutOff:           d.svc.CutOff,

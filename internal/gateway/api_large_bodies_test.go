@@ -19,8 +19,11 @@ func TestLargeBodiesAreServedInTurn(t *testing.T) {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	body := `{"namespace":"b","ttl":"1h","wait":"1h",` + strings.Repeat(" ", 200<<10) + `"shared":true}`
 	var wg sync.WaitGroup
-	for i := range 40 {
+	slots := make(chan struct{}, 40)
+	for i := range 450 {
 		wg.Go(func() {
+			slots <- struct{}{}
+			defer func() { <-slots }()
 			err := testenv.Poll("a large request", func() error {
 				var reader io.Reader = strings.NewReader(body)
 				if i%2 == 0 {

@@ -80,6 +80,8 @@ type Config struct {
 	// Overloaded receives the namespace, or "" if there is none, of each request that a full pool
 	// rejects. May be nil.
 	Overloaded func(namespace string)
+	// MemoryLimit is the memory limit of the process in bytes, or 0 if there is none.
+	MemoryLimit uint64
 	// KeepCaller is the idle timeout of a caller's NATS connection. The default is one minute.
 	KeepCaller time.Duration
 	// Timeout limits one request to the cluster, including retries. Zero selects the client's
@@ -155,8 +157,8 @@ func New(cfg Config) *Gateway {
 	g.servers = &httpServers{calls: make(map[*http.Server]map[*call]struct{})}
 	g.long.usage.Capacity = cfg.MaxLong
 	g.long.calls = make(map[string]*list.List)
-	g.memory.usage.Capacity = maxBodyBytes
-	g.memory.ceiling = 4 * maxBodyBytes
+	g.memory.usage.Capacity = bodyMemory(cfg.MemoryLimit)
+	g.memory.ceiling = 4 * g.memory.usage.Capacity
 	g.turns.usage.Capacity = max(1, runtime.GOMAXPROCS(0)/2)
 	g.reads.usage.Capacity = streamReadsPerCPU * runtime.GOMAXPROCS(0)
 	g.paced.usage.Capacity = runtime.GOMAXPROCS(0)

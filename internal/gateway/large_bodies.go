@@ -17,7 +17,7 @@ const (
 	// renewal and release, including an election's value.
 	smallBody = 8 << 10
 	// maxBodyBytes is the memory for larger requests and responses, which the tenants share.
-	maxBodyBytes = 16 << 20
+	maxBodyBytes = 256 << 20
 	// bodyCopies is how many times a body is in memory while it is decoded or encoded.
 	bodyCopies = 3
 	// A response's size is unknown until it arrives, so a request reserves these amounts in advance.
@@ -29,6 +29,14 @@ const (
 
 var errLargeBodies = reject(coorddv1.CodeBusy,
 	"too many large requests and responses on this node: this namespace exceeds its share")
+
+// bodyMemory returns the memory for large bodies under a memory limit, which may be 0 for none.
+func bodyMemory(limit uint64) int {
+	if limit == 0 {
+		return maxBodyBytes
+	}
+	return int(min(maxBodyBytes, limit/16))
+}
 
 // responseReserve returns the memory to reserve for a response of the route.
 func (r *route) responseReserve() int {

@@ -24,18 +24,19 @@ type batcher struct {
 	requested atomic.Int64
 	scratch   []byte // encoding buffer of the current proposer
 
-	mu     sync.Mutex
-	gates  gates
-	policy policy.Batcher[*call]
-	closed bool
-	timer  *time.Timer
-	armed  time.Duration // when the timer fires
+	mu       sync.Mutex
+	gates    gates
+	policy   policy.Batcher[*call]
+	closed   bool
+	renewing map[uint64]int // keepalive calls at or inside the gate, by their first session
+	timer    *time.Timer
+	armed    time.Duration // when the timer fires
 
 	signal chan struct{}
 }
 
 func newBatcher(r *leadership) *batcher {
-	return &batcher{r: r, signal: make(chan struct{}, 1), timer: time.NewTimer(0)}
+	return &batcher{r: r, signal: make(chan struct{}, 1), timer: time.NewTimer(0), renewing: make(map[uint64]int)}
 }
 
 // put queues a call and proposes whatever is ready on the caller's goroutine. Waking another
@@ -49,6 +50,7 @@ func (b *batcher) put(c *call) bool {
 		return false
 	}
 	c.gate = b
+	b.addRenewalLocked(c)
 	var overdue []*call
 	if b.gateOf(c).Put(c, now) {
 		b.policy.Put(c, c.Keepalive)
@@ -67,10 +69,34 @@ func (b *batcher) put(c *call) bool {
 // gateOf returns the gate of a call. Batches with reads keep their order among the other commands.
 func (b *batcher) gateOf(c *call) *policy.Gate[*call] { return &b.gates[min(c.class, handler.Command)] }
 
+// addRenewalLocked gives repeated keepalives a queue of their own, so that a session that floods the
+// leader with them does not delay the other sessions of its namespace.
+func (b *batcher) addRenewalLocked(c *call) {
+	if !c.Keepalive {
+		return
+	}
+	c.renews = c.Commands[0].Session
+	b.renewing[c.renews]++
+	if b.renewing[c.renews] > 1 {
+		c.cost.Tenant += " (repeated)"
+	}
+}
+
+func (b *batcher) removeRenewalLocked(c *call) {
+	if !c.Keepalive {
+		return
+	}
+	b.renewing[c.renews]--
+	if b.renewing[c.renews] == 0 {
+		delete(b.renewing, c.renews)
+	}
+}
+
 // leave implements gate.
 func (b *batcher) leave(c *call) {
 	b.mu.Lock()
 	b.gateOf(c).Done(c)
+	b.removeRenewalLocked(c)
 	queued, overdue := b.advanceLocked(c, time.Since(b.r.s.started))
 	b.mu.Unlock()
 	b.r.shedCalls(overdue)
@@ -90,6 +116,7 @@ func (b *batcher) advanceLocked(c *call, now time.Duration) (queued bool, overdu
 	}
 	for _, late := range overdue {
 		late.gate = nil
+		b.removeRenewalLocked(late)
 	}
 	return len(entered) > 0, overdue
 }

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
@@ -32,6 +33,7 @@ type call struct {
 	class  handler.Class
 	cost   policy.Cost
 	gate   gate   // nil unless the call waits at a gate or has entered it
+	renews uint64 // the first session of a keepalive call
 	reader reader // starts a read
 
 	known []fenceset.Digest // from verb.HoldsHeader, one per command; may be nil
@@ -51,7 +53,7 @@ func (c *call) tenant() string {
 	return c.Namespace
 }
 
-func (c *call) flow() flowKey { return flowKey{c.tenant(), c.class} }
+func (c *call) flow() flowKey { return flowKey{cmp.Or(c.cost.Tenant, c.tenant()), c.class} }
 
 // isRenewalStep reports whether the call is a step of a renewal or a release over HTTP.
 func (c *call) isRenewalStep() bool {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/fenceset"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/test/testenv"
@@ -215,4 +216,22 @@ func TestRecentEventsOfQuietNamespaceOutlastAFlood(t *testing.T) {
 	if got := seqs("quiet"); len(got) > 0 || r.shares.Total() > 0 {
 		t.Errorf("the reserve keeps the old events %v, want none", got)
 	}
+}
+
+func TestRepeatedKeepalivesDelayNoOtherSession(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{}, Timing{KeepaliveWindow: time.Millisecond})
+	_, flooding := b.Session()
+	_, other := b.Session()
+	b.node.held.Store(true)
+	_, ignored := b.Inbox()
+	const flood = 3000
+	for range flood {
+		b.send(ignored, "session.keepalive", "{"+flooding+"}")
+	}
+	b.send(ignored, "session.keepalive", "{"+other+"}")
+	proposed := func(session uint64) bool {
+		return b.s.sm.renewals.NeedsList(session, fenceset.None)
+	}
+	testenv.Eventually(t, "the other session's keepalive to pass the backlog", func() bool { return proposed(2) })
 }

@@ -16,9 +16,10 @@ const (
 	unknownCost = 8
 
 	// maxQueueAge and maxUpkeepAge limit how long a request waits behind those of its own tenant.
-	// Clients have resent a renewal or a release before the longer limit.
-	maxQueueAge  = time.Second
-	maxUpkeepAge = 5 * time.Second
+	// The first is the clients' default timeout. Other tenants do not wait for that backlog, so a
+	// shorter limit would only reject bursts that the node can serve.
+	maxQueueAge  = 5 * time.Second
+	maxUpkeepAge = 10 * time.Second
 	// shortQueue is the length of a queue that is never shed, so that a stall of the node causes no
 	// rejections for a tenant with little load.
 	shortQueue = 32

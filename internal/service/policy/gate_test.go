@@ -97,9 +97,9 @@ func TestGateShedsByAgeAndKeepsOrder(t *testing.T) {
 		shed     bool
 	}{
 		{"fast machine", 20_000, 10 * time.Microsecond, false, false},
-		{"slow machine", 20_000, 100 * time.Microsecond, false, true},
-		{"releases on a slow machine", 20_000, 100 * time.Microsecond, true, false},
-		{"a flood of releases", 100_000, 100 * time.Microsecond, true, true},
+		{"slow machine", 20_000, 400 * time.Microsecond, false, true},
+		{"releases on a slow machine", 20_000, 400 * time.Microsecond, true, false},
+		{"a flood of releases", 100_000, 400 * time.Microsecond, true, true},
 		{"few requests during a stall", shortQueue, time.Minute, false, false},
 	} {
 		var m gateModel

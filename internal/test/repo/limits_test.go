@@ -170,7 +170,7 @@ var limits = []struct {
 		{"File descriptors reserved for the node itself (at most half of all)", "internal/daemon.reservedDescriptors", number, ""},
 		{"HTTP connections per node", "internal/daemon.maxHTTPConns", number, "the largest namespace loses a connection, an idle one if possible"},
 		{"Waiting or streaming HTTP requests per node (at most three quarters of the connections)", "internal/daemon.maxLong", number, "`BUSY` for a namespace above its share"},
-		{"Memory per node for HTTP requests and responses above 8 KiB", "internal/gateway.maxBodyBytes", bytesOf, "a namespace above its share waits"},
+		{"Memory per node for HTTP requests and responses above 8 KiB (at most a sixteenth of a cgroup memory limit)", "internal/gateway.maxBodyBytes", bytesOf, "a namespace above its share waits"},
 		{"Wait for that memory, or for a turn to decode or encode such a body", "internal/gateway.maxBodyWait", times, "`BUSY`"},
 		{"Concurrent HTTP logins per node, plus as many while all are in use", "internal/gateway.maxLogins", number, "the largest namespace loses a login; its waits and streams get `BUSY`"},
 		{"HTTP callers per node with their own request limit", "internal/gateway.maxCallers", number, "further addresses of a login share one limit, if their namespace is above its share"},
