@@ -28,8 +28,9 @@ const (
 	// HTTP, if the limit allows. Otherwise a client could exhaust the descriptors, and the node
 	// would fail when the log opens its next file.
 	reservedDescriptors = 1024
-	// acceptDelay is the longest time that a new connection yields the CPU to the open ones.
-	acceptDelay = 50 * time.Millisecond
+	// acceptDelay is the longest time that a new connection yields the CPU to the open ones. It is
+	// short, because the new connections of every tenant wait behind it.
+	acceptDelay = 5 * time.Millisecond
 	// httpConnBytes and clientConnBytes are the memory of a TLS connection, with its goroutines and
 	// garbage. The HTTP connection has a wait or a stream.
 	httpConnBytes   = 96 << 10
@@ -70,8 +71,6 @@ func descriptorLimit() uint64 {
 type connLimiter struct {
 	limit  int
 	memory usage.Connections // of waits and streams; see affordableLong
-
-	nextPause time.Time // owned by the accept loop
 
 	mu      sync.Mutex
 	open    map[net.Conn]*connState
@@ -167,26 +166,20 @@ func (w *connLimiter) onStateChange(c net.Conn, state http.ConnState) {
 	w.mu.Unlock()
 	closeConn(victim)
 	if crowded {
-		w.awaitIdleCPU() // the server calls this function in its accept loop
+		awaitIdleCPU() // the server calls this function in its accept loop
 	}
 }
 
 // awaitIdleCPU paces new connections while all are in use. Rejected clients reconnect at once, and
 // their TLS handshakes would otherwise delay the renewals on open connections.
-// The pauses take at most a tenth of the time, because every tenant's new connections wait too.
-func (w *connLimiter) awaitIdleCPU() {
-	began := time.Now()
-	if began.Before(w.nextPause) {
-		return
-	}
+func awaitIdleCPU() {
 	runnable := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
-	for ; time.Since(began) < acceptDelay; time.Sleep(time.Millisecond) {
+	for began := time.Now(); time.Since(began) < acceptDelay; time.Sleep(time.Millisecond) {
 		metrics.Read(runnable)
 		if runnable[0].Value.Uint64() <= uint64(runtime.GOMAXPROCS(0)) {
-			break
+			return
 		}
 	}
-	w.nextPause = began.Add(10 * time.Since(began))
 }
 
 // closeConn must run without the mutex, because closing a TLS connection writes to it.

@@ -38,13 +38,13 @@ func (c *Connections) Limit(open int) int {
 // floor returns the connections that always fit.
 func (c *Connections) floor() int { return max(fewestConnections, int(c.Memory/2/c.Each)) }
 
-// limitAt lets the live memory grow to half of the limit, because garbage needs the other half. The
-// limit never falls below the connections that it has admitted.
+// limitAt lets the live memory grow to two fifths of the limit; above that, the garbage collector
+// hardly pauses. The limit never falls below the connections that it has admitted.
 func (c *Connections) limitAt(open int, cycle, live uint64) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if cycle != c.cycle || c.limit == 0 {
-		room := (int64(c.Memory/2) - int64(live)) / int64(c.Each/2)
+		room := (int64(c.Memory/5*2) - int64(live)) / int64(c.Each/2)
 		c.cycle = cycle
 		c.limit = max(c.floor(), open+int(room), min(open, c.limit))
 	}

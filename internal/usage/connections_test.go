@@ -17,8 +17,8 @@ func TestConnectionLimitFollowsTheMemoryInUse(t *testing.T) {
 		cycle, live uint64
 		want        int
 	}{
-		{"cheap connections", 1000, 1, 28 * mib, 2600},
-		{"no new measurement", 1900, 1, 28 * mib, 2600},
+		{"cheap connections", 1000, 1, 28 * mib, 2190},
+		{"no new measurement", 1900, 1, 28 * mib, 2190},
 		{"the state has grown", 1900, 2, 150 * mib, 1900},
 		{"connections have closed", 600, 3, 150 * mib, 1024},
 	} {

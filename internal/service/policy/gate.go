@@ -13,7 +13,8 @@ const (
 	// Gate is first in, first out, so the budget bounds how long a request waits for other tenants.
 	GateBudget = 50 * time.Millisecond
 	// unknownCost multiplies the nominal cost of a tenant's requests until one has been measured.
-	unknownCost = 8
+	unknownCost  = 8
+	peakHalfLife = time.Second
 
 	// maxQueueAge and maxUpkeepAge limit how long a request waits behind those of its own tenant.
 	// The first is the clients' default timeout. Other tenants do not wait for that backlog, so a
@@ -47,6 +48,10 @@ type Gate[C interface{ Cost() *Cost }] struct {
 type gateTenant[C any] struct {
 	waiting          fair.FIFO[gateWaiter[C]]
 	steady, volatile recentCosts
+	// peak is the highest recent ratio of measured to nominal cost among volatile requests. A run of
+	// cheap ones, such as resends, must not open the gate for the expensive ones behind them.
+	peak      float64
+	decayedAt time.Duration
 }
 
 // recentCosts holds the sums over recent requests.
@@ -90,6 +95,7 @@ func (g *Gate[C]) tenant(name string) *gateTenant[C] {
 	}
 	t.steady = recentCosts{nominal: commandCost, measured: unknownCost * commandCost}
 	t.volatile = recentCosts{nominal: searchCost, measured: GateBudget * 2 / 5}
+	t.peak = 1
 	g.tenants[name] = t
 	return t
 }
@@ -99,6 +105,9 @@ func (g *Gate[C]) tenant(name string) *gateTenant[C] {
 func (g *Gate[C]) enter(t *gateTenant[C], cost *Cost) bool {
 	recent := t.costsLike(cost)
 	scale := max(1, float64(recent.measured)/float64(recent.nominal))
+	if cost.Volatile {
+		scale = max(scale, t.peak)
+	}
 	estimate := time.Duration(min(float64(max(cost.Nominal, commandCost))*scale, float64(GateBudget)))
 	if !g.inside.Admits(cost.Tenant, int(estimate)) && g.inside.Used(cost.Tenant) > 0 {
 		return false
@@ -115,7 +124,11 @@ func (g *Gate[C]) Done(c C) {
 	if cost.Measured == 0 { // a request that was not processed reveals nothing
 		return
 	}
-	recent := g.tenants[cost.Tenant].costsLike(cost)
+	t := g.tenants[cost.Tenant]
+	if cost.Volatile { // one stall of the node raises the peak only a little
+		t.peak = max(t.peak, min(4*t.peak, float64(cost.Measured)/float64(cost.Nominal)))
+	}
+	recent := t.costsLike(cost)
 	for recent.measured > GateBudget {
 		recent.measured /= 2
 		recent.nominal /= 2
@@ -127,6 +140,10 @@ func (g *Gate[C]) Done(c C) {
 // Advance dequeues a tenant's requests that may enter, and those that the caller must reject.
 func (g *Gate[C]) Advance(tenant string, now time.Duration) (entered, overdue []C) {
 	t := g.tenants[tenant]
+	if now-t.decayedAt >= peakHalfLife {
+		t.decayedAt = now
+		t.peak = max(1, t.peak/2)
+	}
 	for t.waiting.Len() > 0 {
 		switch next := t.waiting.First(); {
 		case Overdue(now-next.since, t.waiting.Len(), next.call.Cost().Upkeep):

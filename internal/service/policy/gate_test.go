@@ -133,3 +133,23 @@ func TestGateOpensForCheapRequests(t *testing.T) {
 		}
 	}
 }
+
+func TestGateRemembersExpensiveRequestsDuringCheapResends(t *testing.T) {
+	const expensive, resends = 10 * time.Millisecond, 2000
+	var m gateModel
+	cost := Cost{Nominal: searchCost, Volatile: true}
+	for _, run := range []struct {
+		requests int
+		takes    time.Duration
+	}{{20, expensive}, {resends, commandCost}, {200, expensive}} {
+		for range run.requests {
+			m.put(cost, run.takes)
+		}
+	}
+	for range 20 + resends {
+		m.process()
+	}
+	if work := time.Duration(m.stage.Len()) * expensive; work > 2*GateBudget {
+		t.Errorf("%v of work is inside after the resends, want at most %v", work, 2*GateBudget)
+	}
+}
