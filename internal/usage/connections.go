@@ -44,7 +44,7 @@ func (c *Connections) limitAt(open int, cycle, live uint64) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if cycle != c.cycle || c.limit == 0 {
-		room := (int64(c.Memory/5*2) - int64(live)) / int64(c.Each/2)
+		room := (int64(c.Memory/5*2) - int64(live)) / int64(c.Each)
 		c.cycle = cycle
 		c.limit = max(c.floor(), open+int(room), min(open, c.limit))
 	}

@@ -17,9 +17,9 @@ func TestConnectionLimitFollowsTheMemoryInUse(t *testing.T) {
 		cycle, live uint64
 		want        int
 	}{
-		{"cheap connections", 1000, 1, 28 * mib, 2190},
-		{"no new measurement", 1900, 1, 28 * mib, 2190},
-		{"the state has grown", 1900, 2, 150 * mib, 1900},
+		{"cheap connections", 1000, 1, 28 * mib, 1595},
+		{"no new measurement", 1500, 1, 28 * mib, 1595},
+		{"the state has grown", 1500, 2, 150 * mib, 1500},
 		{"connections have closed", 600, 3, 150 * mib, 1024},
 	} {
 		if got := c.limitAt(step.open, step.cycle, step.live); got != step.want {

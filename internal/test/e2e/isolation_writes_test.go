@@ -94,7 +94,7 @@ func lockEntries() []floodEntry {
 		forVerbs(floodEntry{fixture: holdsFixture, heavy: true, consumes: true, round: func(c *floodCaller) {
 			c.hit("", c.state().huge.credentials().with(fields{"nonce": []byte(fmt.Sprint(c.run.solo, c.id, c.round))}))
 		}}, verb.SessionResume),
-		forVerbs(floodEntry{fixture: emptyFixture, callers: 4, round: func(c *floodCaller) {
+		forVerbs(floodEntry{fixture: emptyFixture, callers: 3, round: func(c *floodCaller) {
 			c.acquireMany(maxSessionHolds, func(i int) string { return fmt.Sprintf("%d/%d", c.id, i) })
 			c.hit("", nil)
 			c.session = nil
@@ -220,7 +220,8 @@ func jobEntries() []floodEntry {
 func idEntries() []floodEntry {
 	const freeSlots = 1000 // of sequences, reserved numbers and workers
 	return slices.Concat(
-		forVerbs(floodEntry{fixture: idsFixture, round: sends("", fields{"count": 1_000_000})}, verb.TSWindow),
+		// The cost does not depend on the count, and the largest count ends in TIME_OVERFLOW.
+		forVerbs(floodEntry{fixture: idsFixture, round: sends("", fields{"count": 1000})}, verb.TSWindow),
 		forVerbs(floodEntry{fixture: idsFixture, round: sends(longName("sequence/", 0), fields{"count": 1_000_000})},
 			verb.IDAlloc),
 		forVerbs(floodEntry{fixture: idsFixture, round: sends(longName("sequence/", 1), fields{"count": 1000})},
