@@ -31,6 +31,11 @@ type Flow[K comparable, T any] struct {
 // Flow returns the flow of a key, to which the caller may push items.
 func (q *Queue[K, T]) Flow(key K) *Flow[K, T] {
 	if f := q.flows[key]; f != nil {
+		// A flow without a backlog has no debt, because its last turn may have included a stall.
+		if f.Len() == 0 && f.served > q.served {
+			f.served = q.served
+			heap.Fix(&q.order, f.position)
+		}
 		return f
 	}
 	var f *Flow[K, T]
@@ -61,7 +66,6 @@ func (q *Queue[K, T]) Next() *Flow[K, T] {
 			q.served = f.served
 			return f
 		}
-		// An empty flow stays until its turn, so that a short pause does not cancel its debt.
 		heap.Pop(&q.order)
 		delete(q.flows, f.Key)
 		if len(q.spare) < spareFlows {

@@ -54,3 +54,18 @@ func TestQueueServesNewFlowNextWithoutCredit(t *testing.T) {
 		t.Errorf("Next on an empty queue returned %v and kept %d flows, want none", f, len(q.flows))
 	}
 }
+
+func TestQueueForgetsAStallOfAFlowWithoutBacklog(t *testing.T) {
+	var q Queue[string, int]
+	q.Flow("quiet").Push(1)
+	q.Flow("busy").Push(1, 2, 3)
+	for _, cost := range []int64{1_000_000, 1} {
+		f := q.Next()
+		f.Pop()
+		q.Charge(f, cost)
+	}
+	q.Flow("quiet").Push(2)
+	if got := q.Next().Key; got != "quiet" {
+		t.Errorf("Next returned the flow %s, want quiet", got)
+	}
+}

@@ -205,8 +205,7 @@ func (r *leadership) admit(c *call) {
 	c.classify()
 	c.counted = s.responder.inFlight(c).acquire(c.tenant(), 1)
 	if !c.counted {
-		s.sm.namespaces.Overloaded(c.Namespace)
-		r.rejectBusy(c, "leader "+s.cfg.Name+" has too many requests in flight")
+		r.shed(c, "leader "+s.cfg.Name+" has too many requests in flight")
 		return
 	}
 	switch {
