@@ -11,7 +11,7 @@ import (
 const (
 	// GateBudget is the processing time of the requests that a Gate lets in. Each stage behind the
 	// Gate is first in, first out, so the budget bounds how long a request waits for other tenants.
-	GateBudget = 50 * time.Millisecond
+	GateBudget = 20 * time.Millisecond
 	// unknownCost multiplies the nominal cost of a tenant's requests until one has been measured.
 	unknownCost  = 8
 	peakHalfLife = time.Second
