@@ -16,7 +16,7 @@ from ._attempt import Call
 from ._errors import closed_error
 from ._node import Json
 from ._policy import Retry
-from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, join_green_threads, process,
+from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, join_threads, process,
                        running_loop, sleep, spawn, stop_delegate)
 from ._time import monotonic
 from ._transport import Params, Transport
@@ -210,12 +210,23 @@ def _await(condition: Callable[[], bool], deadline: float) -> None:
         sleep(0.005)
 
 
+def _live_cores() -> list[Core]:
+    return [core for core in (ref() for ref in _cores.copy()) if core is not None]
+
+
 def _close_all() -> None:
-    cores = [core for core in (ref() for ref in _cores.copy()) if core is not None]
+    cores = _live_cores()
     for core in cores:
         core.revoke()
     for core in cores:
         core.close()
+
+
+def _end_threads() -> None:
+    for core in _live_cores():
+        for node in core.transport.nodes:
+            node.abort()
+    join_threads(3.0)  # longer than a probe
 
 
 def _close_unless_threads_run() -> None:
@@ -225,5 +236,5 @@ def _close_unless_threads_run() -> None:
 
 
 atexit.register(stop_delegate, 5.0)  # runs last
-atexit.register(join_green_threads, 3.0)  # longer than a probe
+atexit.register(_end_threads)
 atexit.register(_close_all)

@@ -324,7 +324,7 @@ class _Stopper:
         self.call = Call()
         self.leadership: Optional[_StoppableLeadership] = None
         self._stop, self._closed = stop, Flag()
-        if not self.requested() and stop is not None and not spawn(self._watch):
+        if not self.requested() and stop is not None and not spawn(self._watch, joined=False):
             raise RuntimeError("cannot start a thread to watch the stop event")
 
     def requested(self) -> bool:

@@ -67,7 +67,7 @@ class Listener:
             except RuntimeError as err:  # the loop is closed
                 reraise_interrupt(err)
         self.loop = None
-        if not spawn(run):
+        if not spawn(run, joined=False):
             try:
                 run()
             except Exception as err:

@@ -16,7 +16,7 @@ from typing import Callable
 from ._attempt import Attempt, Call, reraise_foreign
 from ._errors import CoorddError
 from ._node import FAILURES, Latency, Node
-from ._runtime import Flag, in_uwsgi_master, process, sleep, spawn
+from ._runtime import Flag, in_uwsgi_master, nap, process, spawn
 from ._time import monotonic
 
 _INTERVAL = 0.4
@@ -72,7 +72,7 @@ class Monitor:
                     if began >= self._next_probe(pending):
                         self._probed = began
                         self._check()
-                    sleep(began + (_INTERVAL if self._others else _BALANCER_INTERVAL) - monotonic())
+                    nap(began + (_INTERVAL if self._others else _BALANCER_INTERVAL) - monotonic())
             finally:
                 del self._role["thread"]
 

@@ -14,9 +14,9 @@ import urllib.parse
 from typing import Any, Callable, NamedTuple, Optional, Protocol, TypeVar
 
 from . import _args
-from ._attempt import Attempt, SocketAddress, reraise_foreign
+from ._attempt import Attempt, Call, SocketAddress, reraise_foreign
 from ._cluster import Binding, Cluster, OtherCluster, read_body
-from ._errors import CoorddError, error
+from ._errors import CoorddError, closed_error, error
 from ._http import Connection
 from ._runtime import in_native_pool, process, reraise_interrupt, resolve, scheduler, tls_turn
 from ._time import monotonic
@@ -140,7 +140,8 @@ class Node:
         # The order of the name's addresses: those without a failure, then the oldest failure.
         self._ranks: dict[SocketAddress, tuple[bool, int]] = {}
         self._next_rank = itertools.count()
-        self._closed = False
+        self._closed = self._aborted = False
+        self._calls: set[Call] = set()  # with an exchange in flight
         self._needs_lookup: Optional[bool] = None  # the node ignores Coordd-Cluster; None: unknown
 
     @property
@@ -192,6 +193,9 @@ class Node:
         call, reusable = attempt.call, False
         try:
             call.sent = False
+            self._calls.add(call)
+            if self._aborted:  # after the registration, so that abort cannot miss the call
+                raise closed_error()
             cluster = attempt.cluster = attempt.cluster or self.sender.binding.current()
             # A request on a dropped connection would seem to have reached the node.
             if conn is not None and (conn.generation != self._generation or conn.dropped()):
@@ -234,6 +238,7 @@ class Node:
         finally:
             # Before the checks: a cancellation or interruption must not hit a pooled connection.
             call.sock = attempt.sock = None
+            self._calls.discard(call)
             if conn is not None:
                 self._finish(conn, pool,
                              reusable and not call.cancelled.is_set and not attempt.interrupted)
@@ -324,6 +329,12 @@ class Node:
         self._closed = True
         for pool in self._pools.copy().values():
             _drain(pool)
+
+    def abort(self) -> None:
+        """Ends the requests that outlast close, such as probes and retries of a release."""
+        self._aborted = True
+        for call in self._calls.copy():
+            call.cancel()
 
     def drop_idle(self) -> None:
         _drain(self._pool())

@@ -9,6 +9,7 @@ primitive of `threading` and `socket` is looked up when it is used.
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextlib
 import logging
 import math
@@ -31,9 +32,10 @@ log = logging.getLogger("coordd")
 POLL = 0.2
 _DELEGATE_POLL = 0.05
 _TLS_TURN_LIMIT = 5.0
+_NATIVE_EXIT = 5.0  # after this time, the ID of a thread that has ended may belong to another
 
 if TYPE_CHECKING:
-    _Inbox = queue.SimpleQueue[Callable[[], object]]
+    _Inbox = queue.SimpleQueue[Optional[Callable[[], object]]]  # None ends the thread
 
 processes: dict[int, object] = {}  # the identity of each process ID
 _running: dict[object, int] = {}  # the client's threads, with their native IDs
@@ -43,6 +45,8 @@ _delegated: dict[object, list[Callable[[], object]]] = {}  # each process's queu
 _idle: dict[object, dict[_Inbox, bool]] = {}  # each process's threads that wait for work
 _prefork: list[threading.Thread] = []  # the client's threads in uWSGI's master
 _delegate_exit: dict[str, bool] = {}  # the steps by which _delegate's thread ends
+_naps: set[Flag] = set()  # that join_threads cuts short
+_ended: collections.deque[tuple[int, float]] = collections.deque(maxlen=1024)  # native ID and time
 _local = threading.local()
 
 if hasattr(os, "register_at_fork"):  # a child can get an ancestor's ID, as in a PID namespace
@@ -228,13 +232,37 @@ def _delegate(target: Callable[[], object], start_native: Callable[..., object])
             raise
 
 
-def join_green_threads(timeout: float) -> None:
-    """Waits for the client's other native threads if they use greenlets: see stop_delegate."""
-    me, end = threading.get_native_id(), monotonic() + timeout
-    while green_sockets() and monotonic() < end and any(
-            t.name == "coordd" and t.native_id != me and t.is_alive()
-            for t in threading.enumerate()):
-        sleep(0.005)
+def join_threads(timeout: float) -> None:
+    """Waits at exit until the client's other native threads have ended.
+
+    OpenSSL frees its state at exit. The process crashes if a thread is in OpenSSL at that moment,
+    or if a thread that has used OpenSSL ends. For greenlets, see stop_delegate.
+    """
+    end = monotonic() + timeout
+    while (_threads_run() or _threads_exit()) and monotonic() < end:
+        idle = _idle.get(process(), {})
+        for inbox in idle.copy():
+            if idle.pop(inbox, False):
+                inbox.put(None)
+        for flag in _naps.copy():
+            flag.set()
+        sleep(0.002)
+
+
+def _threads_run() -> bool:
+    me = threading.get_native_id()
+    return any(t.name == "coordd" and t.native_id != me and t.is_alive()
+               and (getattr(t, "coordd_joined", False) or green_sockets())
+               for t in threading.enumerate())
+
+
+def _threads_exit() -> bool:
+    """Python considers a thread ended before the destructors of its native thread have run."""
+    now = monotonic()
+    if not os.path.isdir("/proc/self/task"):
+        return any(now - at < _DELEGATE_POLL for _, at in _ended.copy())
+    return any(now - at < _NATIVE_EXIT and os.path.exists(f"/proc/self/task/{native}")
+               for native, at in _ended.copy())
 
 
 def stop_delegate(timeout: float) -> None:
@@ -264,8 +292,11 @@ def join_before_fork(timeout: float) -> None:
             _prefork.pop().join(max(0.0, end - monotonic()))
 
 
-def spawn(target: Callable[[], object]) -> bool:
-    """Starts a daemon thread, and reports whether the interpreter allowed that."""
+def spawn(target: Callable[[], object], joined: bool = True) -> bool:
+    """Starts a daemon thread, and reports whether the interpreter allowed that.
+
+    The exit waits for the thread if it is `joined`. Others may last as long as the program likes.
+    """
     kind, start_native = threading.Lock, _native_starter()
     if start_native is not None:
         _delegate(target, start_native)
@@ -281,9 +312,12 @@ def spawn(target: Callable[[], object]) -> bool:
             # After a monkey patch, the threads that this one started are its greenlets.
             while threading.Lock is not kind and native in _running.copy().values():
                 sleep(0.01)
+            if type(kind()).__module__ == "_thread":
+                _ended.append((native, monotonic()))
 
     try:
         thread = threading.Thread(target=run, name="coordd", daemon=True)
+        setattr(thread, "coordd_joined", joined)
         thread.start()
     except RuntimeError as err:
         if "new thread" not in str(err):  # no thread is available, or Python 3.12 is exiting
@@ -318,6 +352,8 @@ def _work(inbox: _Inbox, idle: dict[_Inbox, bool]) -> None:
             if idle.pop(inbox, False):
                 return
             target = inbox.get()  # a caller has just selected this thread
+        if target is None:
+            return
         target()
         del target  # an idle thread must not keep a result alive
         idle[inbox] = True
@@ -367,3 +403,13 @@ class Flag:
 def sleep(duration: float) -> None:
     """Sleeps although a test has mocked time.sleep."""
     Flag().wait(duration)
+
+
+def nap(duration: float) -> None:
+    """Like sleep, but does not delay the exit."""
+    flag = Flag()
+    try:
+        _naps.add(flag)
+        flag.wait(duration)
+    finally:
+        _naps.discard(flag)

@@ -11,6 +11,7 @@ import tempfile
 import warnings
 
 from cluster import HERE, ClusterTest, until
+from faults import Proxy
 
 FORKS = {"os.fork": "fork = os.fork\n",
          "without hooks": "import ctypes; fork = ctypes.PyDLL(None).fork\n"}
@@ -218,6 +219,40 @@ working.wait()
 {how}
 """).communicate()
                 self.assertEqual((text.splitlines()[-1:], self.fences()), (["HELD"], []), text)
+
+    def test_no_thread_outlasts_the_exit_handlers(self):
+        """OpenSSL frees its state next, and crashes if a thread uses that state or ends."""
+        frozen = Proxy(self)
+        frozen.freeze()
+        programs = {
+            "idle asyncio workers": """
+import asyncio
+async def read(client):
+    await asyncio.gather(*(client.lock_info(name) for _ in range(5)))
+asyncio.run(read(coordd.AsyncClient(timeout=30, **login)))
+""",
+            "probe of a frozen node": """
+import contextlib
+client = coordd.connect(sys.argv[1], timeout=0.5, **login)
+with contextlib.suppress(coordd.CoorddError):
+    client.lock_info(name)
+""",
+            "retry of a release": """
+client = coordd.connect(timeout=30, **login)
+lock = client.lock(name, ttl=600)
+other = coordd.connect(sys.argv[1], **login)
+client._core.transport.nodes, client._core.timeout = other._core.transport.nodes, 0.3
+lock.release()
+""",
+        }
+        for what, source in programs.items():
+            with self.subTest(what):
+                lines = self.output(self.program(source + """
+import atexit
+atexit._run_exitfuncs()
+print(len(os.listdir("/proc/self/task")))
+""", frozen.address))
+                self.assertEqual(lines[-1], "1", "threads after the exit handlers")
 
     def test_exit_handler_may_use_the_client(self):
         lines = self.output(self.program("""
