@@ -1,10 +1,49 @@
 package machine
 
+import (
+	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/internal/ring"
+)
+
 // Maximum number of records in the allocation history.
 const (
 	historyRanges     = 16_384
 	historyRectangles = 4_096
 )
+
+// addOrigin appends a record to a history, whose records usage counts. A full history drops its
+// oldest record, unless that record's namespace has few.
+func (m *Machine) addOrigin(history *ring.Buffer[Origin], usage *fair.Pool, o *Origin) {
+	if history.Len() == usage.Capacity && m.hasReserves() && hasFew(usage, history.At(0).Namespace) {
+		*history = thinned(history, usage)
+	}
+	if history.Len() == usage.Capacity {
+		usage.Add(history.At(0).Namespace, -1)
+	}
+	history.Add(*o)
+	usage.Add(o.Namespace, 1)
+}
+
+// hasFew reports whether a namespace has at most half of its share. The other namespaces then have
+// at least half of the history to spare, so thinned is rarely needed.
+func hasFew(usage *fair.Pool, ns string) bool { return usage.Used(ns) <= usage.Share(ns)/2 }
+
+// thinned returns a history without an eighth of its records: the oldest of the namespaces that have
+// many.
+func thinned(history *ring.Buffer[Origin], usage *fair.Pool) ring.Buffer[Origin] {
+	kept := ring.New[Origin](usage.Capacity)
+	excess := usage.Capacity / 8
+	history.All(func(o *Origin) bool {
+		if excess > 0 && !hasFew(usage, o.Namespace) {
+			excess--
+			usage.Add(o.Namespace, -1)
+		} else {
+			kept.Add(*o)
+		}
+		return true
+	})
+	return kept
+}
 
 // Whose returns the most recently allocated range that contains number. An id of 0 selects the
 // current sequence with that name, and a generation of 0 matches any generation.

@@ -171,3 +171,39 @@ func TestIDHistoryRequiresVersion3(t *testing.T) {
 		}
 	}
 }
+
+func TestIDHistoryOutlastsFloodOfOtherNamespace(t *testing.T) {
+	t.Parallel()
+	finished, _ := newFinishedRig(t)
+	for r, want := range map[*rig]bool{finished: true, newRig(t): false} {
+		quiet, flood := r.openIn("quiet", "q"), r.openIn("flood", "f")
+		r.want(quiet.do(createCommand("s", SeqCreate{})), OK)
+		r.want(flood.do(createCommand("s", SeqCreate{})), OK)
+		r.want(quiet.do(allocCommand("s", 1, 0)), OK)
+		fill := func() {
+			for range historyRanges / 200 {
+				cs := make([]Command, 256)
+				for i := range cs {
+					cs[i] = flood.fill(allocCommand("s", 1, 0))
+				}
+				r.quiet(cs...)
+			}
+		}
+		fill()
+		first, index, seq := r.m, r.index, flood.seq
+		second := restore(t, save(t, first.Live()))
+		fill()
+		r.m, r.index, flood.seq = second, index, seq
+		fill()
+		r.verify()
+		if first.Live().Hash() != second.Live().Hash() {
+			t.Error("a restored machine evicted other ranges, want the same state")
+		}
+		if _, found := r.m.Live().Whose("quiet", "s", 0, 0, 1); found != want {
+			t.Errorf("Whose found the range = %t after a flood, want %t", found, want)
+		}
+		if n := r.m.ranges.Len(); n < historyRanges*7/8 {
+			t.Errorf("the history has %d ranges, want at least %d", n, historyRanges*7/8)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"github.com/coordd/coordd/internal/fair"
 	"github.com/coordd/coordd/internal/fenceset"
 	"github.com/coordd/coordd/internal/ring"
 	"github.com/coordd/coordd/pkg/idgen"
@@ -124,6 +125,8 @@ type Machine struct {
 	spaceNames btree.Set[string]
 	spentIDs   spentIndex
 
+	rangeUsage, rectangleUsage fair.Pool // the records of each namespace in the allocation history
+
 	groupOfSession map[uint64]string // key of the shard group in which a session has an entry
 
 	audience  Audience // of the entry being applied
@@ -156,6 +159,8 @@ type Machine struct {
 // New returns a machine to which no entries have been applied.
 func New() *Machine {
 	m := &Machine{
+		rangeUsage:     fair.Pool{Capacity: historyRanges},
+		rectangleUsage: fair.Pool{Capacity: historyRectangles},
 		state: state{
 			sessions: btree.NewMap[uint64, *session](0),
 			tickets:  btree.NewBTreeGOptions(ticketOrder, btree.Options{NoLocks: true}),

@@ -3,6 +3,7 @@ package machine
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"testing"
 	"time"
 )
@@ -72,5 +73,21 @@ func TestNonceWindowNeedsFinishedUpgrade(t *testing.T) {
 	for range 2 {
 		r.floodTakes("other", fullTurn)
 		c.Body.(*Take).AfterIndex = r.wantSuperseded(c).Index
+	}
+}
+
+// The sample was saved at index 42, after a flood had superseded a take of namespace ns.
+func TestStoredNonceWindowIsRestored(t *testing.T) {
+	t.Parallel()
+	data, err := os.ReadFile("testdata/snapshot-v12-windows")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := restore(t, data)
+	if w, _ := m.recent.windows.byNamespace.Get("ns"); w.size != 5 || w.horizon != 41 {
+		t.Errorf("Restore returned the window %+v, want 5 nonces after index 41", w)
+	}
+	if !bytes.Equal(save(t, m.Live()), data) {
+		t.Error("Save returned other bytes than the sample, want the same")
 	}
 }

@@ -261,22 +261,24 @@ func (m *Machine) recordRange(s *session, c *Command, p Purpose, r idgen.Range) 
 	if m.version < 3 {
 		return
 	}
-	o := m.ranges.Next()
-	o.Namespace = c.Namespace
-	o.Name = c.Name
-	o.Index = m.index
-	o.At = m.now
-	o.Wall = m.wall
-	o.Lo = r.Lo
-	o.Count = r.Count
-	o.Step = r.Step
-	o.SequenceID = uint64(r.SequenceID)
-	o.Generation = r.Generation
-	o.Purpose = p
+	o := Origin{
+		Namespace:  c.Namespace,
+		Name:       c.Name,
+		Index:      m.index,
+		At:         m.now,
+		Wall:       m.wall,
+		Lo:         r.Lo,
+		Count:      r.Count,
+		Step:       r.Step,
+		SequenceID: uint64(r.SequenceID),
+		Generation: r.Generation,
+		Purpose:    p,
+	}
 	if s != nil {
 		o.Session = s.id
 		o.Owner = s.owner
 	}
+	m.addOrigin(&m.ranges, &m.rangeUsage, &o)
 }
 
 // SeqAdvance is the command to move a sequence forward so that To is its next number.

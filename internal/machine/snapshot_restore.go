@@ -238,7 +238,7 @@ func (l *loader) record(kind byte, f *fields) error {
 		case r.err == nil && m.ranges.Len() == historyRanges:
 			r.fail("too many ranges in the allocation history")
 		default:
-			m.ranges.Add(o)
+			m.addOrigin(&m.ranges, &m.rangeUsage, &o)
 		}
 	case recPool, recSlot, recSlotSince, recRectangle:
 		return l.workers(kind, f)

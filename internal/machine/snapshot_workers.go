@@ -74,7 +74,7 @@ func (l *loader) workers(kind byte, f *fields) error {
 		if r.err == nil && m.rectangles.Len() == historyRectangles {
 			r.fail("too many worker windows in the allocation history")
 		} else {
-			m.rectangles.Add(o)
+			m.addOrigin(&m.rectangles, &m.rectangleUsage, &o)
 		}
 	}
 	return r.err

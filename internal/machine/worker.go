@@ -90,7 +90,7 @@ func (m *Machine) rectangleReply(s *session, c *Command, g idgen.Rectangle, err 
 		return m.reject(err)
 	}
 	if !g.Again {
-		m.rectangles.Add(Origin{
+		m.addOrigin(&m.rectangles, &m.rectangleUsage, &Origin{
 			Namespace: c.Namespace,
 			Name:      c.Name,
 			Index:     m.index,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/fair"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/handler"
 )
@@ -21,6 +22,7 @@ type eventFormats struct {
 	mu       sync.Mutex
 	protobuf map[uint64]struct{} // set of session IDs
 	traces   map[ticket]string   // trace contexts of queued acquires
+	traced   fair.Pool           // counts traces
 }
 
 type ticket struct{ session, seq uint64 }
@@ -30,6 +32,7 @@ func (f *eventFormats) reset() {
 	defer f.mu.Unlock()
 	f.protobuf = make(map[uint64]struct{})
 	f.traces = make(map[ticket]string)
+	f.traced = fair.Pool{Capacity: maxTraces}
 }
 
 // record updates the formats and traces from executed calls, in the order of the log.
@@ -62,10 +65,20 @@ func (f *eventFormats) recordLocked(c *call) {
 		default:
 			f.protobuf[id] = struct{}{}
 		}
-		if c.trace != "" && r.Lock != nil && r.Lock.State == machine.StateQueued && len(f.traces) < maxTraces {
-			f.traces[ticket{id, seq}] = c.trace
+		if c.trace != "" && r.Lock != nil && r.Lock.State == machine.StateQueued {
+			f.addTraceLocked(c, ticket{id, seq})
 		}
 	}
+}
+
+func (f *eventFormats) addTraceLocked(c *call, k ticket) {
+	if f.traces[k] == "" {
+		if !f.traced.Admits(c.Namespace, 1) {
+			return
+		}
+		f.traced.Add(c.Namespace, 1)
+	}
+	f.traces[k] = c.trace
 }
 
 // consume returns an event's format, and the trace context of the acquire request that the event
@@ -80,7 +93,10 @@ func (f *eventFormats) consume(e *machine.Event) (protobuf bool, trace string) {
 	}
 	k := ticket{e.Session, e.Ticket}
 	trace = f.traces[k]
-	delete(f.traces, k)
+	if trace != "" {
+		delete(f.traces, k)
+		f.traced.Add(e.Namespace, -1)
+	}
 	return protobuf, trace
 }
 

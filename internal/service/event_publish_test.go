@@ -46,3 +46,26 @@ func TestSessionFormatIsForgottenAfterEnd(t *testing.T) {
 		t.Errorf("%d sessions are remembered, and there is none", len(f.protobuf))
 	}
 }
+
+func TestTraceContextSurvivesWaitersOfOtherNamespace(t *testing.T) {
+	t.Parallel()
+	var f eventFormats
+	f.reset()
+	queue := func(ns string, session uint64) {
+		f.record(&call{trace: "context", Request: handler.Request{
+			Namespace: ns,
+			Commands:  []machine.Command{{Session: session, Seq: 1}},
+			Replies:   []machine.Reply{{Lock: &machine.LockReply{State: machine.StateQueued}}},
+		}})
+	}
+	for i := range uint64(maxTraces + 10) {
+		queue("flood", 2+i)
+	}
+	queue("quiet", 1)
+	if _, trace := f.consume(&machine.Event{Namespace: "quiet", Session: 1, Ticket: 1}); trace != "context" {
+		t.Errorf("consume returned the trace %q, want %q", trace, "context")
+	}
+	if len(f.traces) != maxTraces || f.traced.Total() != maxTraces {
+		t.Errorf("%d traces remain and %d are counted, want %d", len(f.traces), f.traced.Total(), maxTraces)
+	}
+}

@@ -3,6 +3,7 @@ package service
 import (
 	"errors"
 	"sync"
+	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
@@ -26,6 +27,7 @@ type timestampOracle struct {
 
 	mu     sync.Mutex
 	policy policy.Stamps[*call]
+	paused bool // a timer will call resume
 }
 
 // close stops the oracle and returns the pending calls.
@@ -41,7 +43,11 @@ func (t *timestampOracle) do(change func(*policy.Stamps[*call]) (silent []*call)
 	s := t.r.s
 	t.mu.Lock()
 	silent := change(&t.policy)
-	next := t.policy.Next(s.cfg.WallClock().UnixNano(), s.sm.reserved.Load())
+	next := t.policy.Next(time.Since(s.started), s.cfg.WallClock().UnixNano(), s.sm.reserved.Load())
+	if next.RetryAfter > 0 && !t.paused {
+		t.paused = true
+		time.AfterFunc(next.RetryAfter, t.resume)
+	}
 	t.mu.Unlock()
 	for _, c := range silent {
 		s.responder.drop(c)
@@ -55,6 +61,13 @@ func (t *timestampOracle) do(change func(*policy.Stamps[*call]) (silent []*call)
 	if next.Hi != 0 {
 		t.propose(next.Hi)
 	}
+}
+
+func (t *timestampOracle) resume() {
+	t.do(func(*policy.Stamps[*call]) []*call {
+		t.paused = false
+		return nil
+	})
 }
 
 // propose reserves the timestamps below hi.

@@ -1,9 +1,27 @@
 package policy
 
-import "github.com/coordd/coordd/pkg/idgen"
+import (
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/pkg/idgen"
+)
+
+// Requests for more than one timestamp per nanosecond move the timestamps ahead of the clock. At
+// idgen.MaxStampAhead, the requests of all tenants would fail.
+const (
+	// pacedLead is the lead above which the oracle slows down, and the tenants take turns.
+	pacedLead = idgen.MaxStampAhead / 2
+	// stampPace is the time per timestamp. It exceeds a nanosecond, so that the lead shrinks.
+	stampPace = 2 * time.Nanosecond
+	// stampBurst is the time by which the oracle may get ahead of that pace.
+	stampBurst = 10 * time.Millisecond
+)
 
 // StampCall is a request for timestamps.
 type StampCall interface {
+	Cost() *Cost
 	Stamps() int // returns the number of timestamps requested
 	// Assigns the timestamps starting at lo; index is the entry that reserved them.
 	Stamped(lo int64, index uint64)
@@ -28,7 +46,9 @@ type Stamps[C StampCall] struct {
 
 	unconfirmed []C // arrived after the last round started
 	confirming  []C // covered by the round in flight
-	confirmed   []C // can be served as soon as a window has room
+
+	confirmed fair.Queue[string, C] // by tenant; can be served as soon as a window has room
+	paidUntil time.Duration         // when the pace has covered all timestamps
 }
 
 // StampStep lists the actions that the caller of Next must perform.
@@ -37,6 +57,8 @@ type StampStep[C StampCall] struct {
 	Confirm  bool // confirm leadership with a heartbeat round, then call Confirmed
 	// If nonzero, reserve timestamps up to this exclusive bound, then call Reserved or Rejected.
 	Hi int64
+	// If nonzero, call Next again after this time.
+	RetryAfter time.Duration
 }
 
 // Put queues a request. It reports false after Close.
@@ -48,13 +70,13 @@ func (t *Stamps[C]) Put(c C) bool {
 	return true
 }
 
-// Next makes as much progress as possible, given the leader's wall clock and the end of the
-// reserved timestamps in the applied state.
-func (t *Stamps[C]) Next(wall, reserved int64) (next StampStep[C]) {
+// Next makes as much progress as possible, given the leader's monotonic and wall clocks, and the
+// end of the reserved timestamps in the applied state.
+func (t *Stamps[C]) Next(now time.Duration, wall, reserved int64) (next StampStep[C]) {
 	if t.closed {
 		return next
 	}
-	next.Assigned = t.assign(wall)
+	next.Assigned, next.RetryAfter = t.assign(now, wall)
 	if len(t.unconfirmed) > 0 && len(t.confirming) == 0 {
 		t.confirming = t.unconfirmed
 		t.unconfirmed = nil
@@ -64,23 +86,27 @@ func (t *Stamps[C]) Next(wall, reserved int64) (next StampStep[C]) {
 	return next
 }
 
-// assign assigns timestamps to as many calls as the window allows, in order.
-func (t *Stamps[C]) assign(wall int64) (assigned []C) {
-	for n, c := range t.confirmed {
-		lo, ok := int64(0), false
-		if t.oracle != nil {
-			lo, ok = t.oracle.Take(wall, c.Stamps())
+// assign assigns timestamps to as many calls as the window and the pace allow.
+func (t *Stamps[C]) assign(now time.Duration, wall int64) (assigned []C, retryAfter time.Duration) {
+	t.paidUntil = max(t.paidUntil, now)
+	for f := t.confirmed.Next(); f != nil && t.oracle != nil; f = t.confirmed.Next() {
+		if t.paidUntil-now > stampBurst {
+			return assigned, t.paidUntil - now - stampBurst/2
 		}
+		count := (*f.First()).Stamps()
+		lo, ok := t.oracle.Take(wall, count)
 		if !ok {
-			assigned = t.confirmed[:n:n]
-			t.confirmed = t.confirmed[n:]
-			return assigned
+			break
 		}
+		c := f.Pop()
 		c.Stamped(lo, t.index)
+		assigned = append(assigned, c)
+		t.confirmed.Charge(f, int64(count))
+		if lo-wall > pacedLead {
+			t.paidUntil += stampPace * time.Duration(count)
+		}
 	}
-	assigned = t.confirmed
-	t.confirmed = nil
-	return assigned
+	return assigned, 0
 }
 
 // window returns the upper bound of the next window to reserve, or 0 if no reservation is needed.
@@ -109,7 +135,9 @@ func (t *Stamps[C]) Confirmed(leads bool) (silent []C) {
 	if !leads {
 		return calls
 	}
-	t.confirmed = append(t.confirmed, calls...)
+	for _, c := range calls {
+		t.confirmed.Flow(c.Cost().Tenant).Push(c)
+	}
 	return nil
 }
 
@@ -127,18 +155,18 @@ func (t *Stamps[C]) Reserved(hi int64, index uint64, before int64) {
 
 // Rejected records that a reservation failed, and returns the calls that were waiting for it.
 func (t *Stamps[C]) Rejected() (waiting []C) {
-	waiting = t.confirmed
-	t.confirmed = nil
+	for f := t.confirmed.Next(); f != nil; f = t.confirmed.Next() {
+		waiting = append(waiting, f.Pop())
+	}
 	t.reserving = false
 	return waiting
 }
 
 // Close stops the oracle and returns the pending calls, which are left to the next leader.
 func (t *Stamps[C]) Close() []C {
-	left := append(append(t.unconfirmed, t.confirming...), t.confirmed...)
+	left := slices.Concat(t.unconfirmed, t.confirming, t.Rejected())
 	t.unconfirmed = nil
 	t.confirming = nil
-	t.confirmed = nil
 	t.closed = true
 	return left
 }

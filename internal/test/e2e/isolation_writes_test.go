@@ -220,8 +220,7 @@ func jobEntries() []floodEntry {
 func idEntries() []floodEntry {
 	const freeSlots = 1000 // of sequences, reserved numbers and workers
 	return slices.Concat(
-		// The cost does not depend on the count, and the largest count ends in TIME_OVERFLOW.
-		forVerbs(floodEntry{fixture: idsFixture, round: sends("", fields{"count": 1000})}, verb.TSWindow),
+		forVerbs(floodEntry{fixture: idsFixture, round: sends("", fields{"count": verb.MaxTimestamps})}, verb.TSWindow),
 		forVerbs(floodEntry{fixture: idsFixture, round: sends(longName("sequence/", 0), fields{"count": 1_000_000})},
 			verb.IDAlloc),
 		forVerbs(floodEntry{fixture: idsFixture, round: sends(longName("sequence/", 1), fields{"count": 1000})},

@@ -39,10 +39,12 @@ type leadership struct {
 	stopped    bool // because NATS is unreachable
 	course     policy.Lifecycle
 	batcher    policy.Batcher[*message]
+	gate       policy.Gate[*message]
 	awaited    policy.Awaited
 	admission  policy.Admission
 	stamps     policy.Stamps[*message]
-	calls      int // commands and timestamp requests in flight
+	inside     map[string]int // the commands of each tenant that have entered the gate
+	calls      int            // commands and timestamp requests in flight
 
 	running, ticking bool          // a flush is scheduled; a Tick is in flight
 	beat, due        uint64        // generations of the current timers
@@ -55,7 +57,7 @@ func (n *node) followLeadership() {
 	leads := n.soft.Role == raft.Leader && n.machine.term == n.soft.Term
 	switch r := n.leadership; {
 	case r == nil && leads:
-		n.leadership = &leadership{n: n, term: n.soft.Term, proven: n.clock()}
+		n.leadership = &leadership{n: n, term: n.soft.Term, proven: n.clock(), inside: map[string]int{}}
 		n.leadership.soon(n.leadership.next)
 	case r != nil && (n.soft.Role != raft.Leader || n.soft.Term != r.term):
 		n.w.note("node %d stops serving", n.id)
@@ -198,13 +200,18 @@ func (r *leadership) handle(m *message) {
 		r.stamps.Put(&one)
 		r.stamp()
 	default:
-		keepalive := m.cmd.Kind == replicated.KindSessionKeepalive
-		r.batcher.Put(m, keepalive)
-		if keepalive && (m.urgent || r.awaited.Has(r.n.clock(), m.cmd.Session)) {
-			r.batcher.Expedite()
-		}
-		r.run()
+		r.passGate(m)
 	}
+}
+
+// enqueue passes a command to the batcher.
+func (r *leadership) enqueue(m *message) {
+	keepalive := m.cmd.Kind == replicated.KindSessionKeepalive
+	r.batcher.Put(m, keepalive)
+	if keepalive && (m.urgent || r.awaited.Has(r.n.clock(), m.cmd.Session)) {
+		r.batcher.Expedite()
+	}
+	r.run()
 }
 
 // leased reports whether the node holds a valid leader lease.
@@ -259,6 +266,7 @@ func (r *leadership) entry(calls []*message) {
 	}
 	if err != nil {
 		r.batcher.Finished()
+		r.leaveGate(calls)
 		r.reject(calls, err)
 	}
 }
@@ -357,6 +365,7 @@ func (r *leadership) left(p *proposal) {
 	}
 	if p.calls != nil {
 		r.batcher.Finished()
+		r.leaveGate(p.calls)
 		r.calls -= len(p.calls)
 		r.run()
 	}

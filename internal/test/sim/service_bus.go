@@ -5,6 +5,7 @@ import (
 
 	"github.com/coordd/coordd/internal/fenceset"
 	replicated "github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/policy"
 )
 
 // bus simulates NATS for requests, responses and events. It tracks subscriptions and usually
@@ -41,6 +42,7 @@ type message struct {
 	http    *httpRequest
 	respond func(*response)
 	urgent  bool
+	cost    policy.Cost // in a leader's copy
 }
 
 // NumCommands and Bytes implement policy.Call.

@@ -24,10 +24,13 @@ func (r *leadership) stamp() {
 		wall = n.machine.service.Live().Wall()
 	}
 	reserved, _ := n.machine.service.Live().Stamps()
-	next := r.stamps.Next(wall, reserved)
+	next := r.stamps.Next(n.clock(), wall, reserved)
 	for _, m := range next.Assigned {
 		n.w.seen.ids.checkTimestamps(n, m.stamps.first, m.count)
 		r.respond([]*message{m}, &response{stamps: m.stamps})
+	}
+	if next.RetryAfter > 0 {
+		r.later(n.virtual(next.RetryAfter), r.stamp)
 	}
 	if next.Confirm {
 		r.proveStamps()

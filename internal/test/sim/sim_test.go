@@ -49,6 +49,17 @@ func TestSeedsWithForgottenResults(t *testing.T) {
 	}
 }
 
+// TestSeedsWithGates runs a few seeds whose leaders admit commands by their cost.
+func TestSeedsWithGates(t *testing.T) {
+	t.Parallel()
+	total := runSeeds(t, firstGateSeed, 6)
+	for _, op := range []string{"command waited at the gate", "command overtook another tenant"} {
+		if total.Ops[op] == 0 {
+			t.Errorf("the seeds produced no %q, want at least one", op)
+		}
+	}
+}
+
 // TestSeedsWithOldNodes runs a few seeds of the range that TestSeeds reaches with
 // -sim.seed=3000000.
 func TestSeedsWithOldNodes(t *testing.T) {
