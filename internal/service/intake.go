@@ -43,6 +43,7 @@ type intake struct {
 	// shedExcess is the time spent on rejections minus that on other messages. Rejecting a small
 	// request costs as much as handling it, so a flood could otherwise leave time for nothing else.
 	shedExcess time.Duration
+	yield      yielder
 }
 
 // intakeKey separates the batches that renew sessions from a namespace's other batches.
@@ -68,7 +69,7 @@ func (in *intake) run(done <-chan struct{}, wanted func() bool) {
 		}
 		for open && in.waiting > 0 {
 			in.collect()
-			in.takeTurn(true)
+			in.yield.add(in.takeTurn(true), intakeSlice)
 			open = !isClosed(done)
 		}
 	}
@@ -119,8 +120,8 @@ func (in *intake) add(msg *nats.Msg, now time.Time) {
 	in.waiting++
 }
 
-// takeTurn dequeues the next message, and discards it unless it is wanted.
-func (in *intake) takeTurn(wanted bool) {
+// takeTurn dequeues the next message, and discards it unless it is wanted. It returns its duration.
+func (in *intake) takeTurn(wanted bool) time.Duration {
 	f := in.backlog.Next()
 	length := f.Len()
 	next := f.Pop()
@@ -130,14 +131,16 @@ func (in *intake) takeTurn(wanted bool) {
 	waited := began.Sub(next.since)
 	overdue := policy.Overdue(waited, length, false) &&
 		policy.Overdue(waited, length, handler.MayHaveUpkeep(in.verb, next.msg.Data))
-	if !wanted || overdue && in.tryShed(next.msg) {
-		in.backlog.Charge(f, int64(time.Since(began)))
-		return
+	handled := wanted && (!overdue || !in.tryShed(next.msg))
+	if handled {
+		in.handle(next.msg, f.Len())
 	}
-	in.handle(next.msg, f.Len())
 	took := time.Since(began)
-	in.shedExcess = max(0, in.shedExcess-took)
+	if handled {
+		in.shedExcess = max(0, in.shedExcess-took)
+	}
 	in.backlog.Charge(f, int64(took))
+	return took
 }
 
 // tryShed rejects a message, unless rejections have used up their time.

@@ -47,6 +47,7 @@ func (q *jobQueue) put(key flowKey, j job) {
 
 // run gives turns to jobs until the queue is closed and empty. turn returns the rest of the job.
 func (q *jobQueue) run(turn func(key flowKey, j job, began time.Time) job) {
+	var yield yielder
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for {
@@ -65,6 +66,7 @@ func (q *jobQueue) run(turn func(key flowKey, j job, began time.Time) job) {
 		began := time.Now()
 		rest := turn(f.Key, first, began)
 		took := time.Since(began)
+		yield.add(took, responderSlice)
 		q.mu.Lock()
 		*f.First() = rest
 		if len(rest.calls)+len(rest.events) == 0 {
