@@ -48,6 +48,8 @@ func testReleasedValuesKeepWorking(t *testing.T, from released.Release) {
 			t.Errorf("--set %s: flags of the members (-released +new):\n%s", set, diff)
 		}
 		r.Defaults = chart
+		// --reuse-values keeps the released default of the members' resources.
+		podTemplates(upgraded)["coordd"].Spec.Containers[0].Resources = old.Spec.Template.Spec.Containers[0].Resources
 		if diff := cmp.Diff(upgraded, r.mustRender(t)); diff != "" {
 			t.Errorf("--set %s: manifest (-without +with --reuse-values):\n%s", set, diff)
 		}
