@@ -20,18 +20,16 @@ const maxTraces = 65536
 // recognizes by its first byte.
 type eventFormats struct {
 	mu       sync.Mutex
-	protobuf map[uint64]struct{} // set of session IDs
-	traces   map[ticket]string   // trace contexts of queued acquires
-	traced   fair.Pool           // counts traces
+	protobuf map[uint64]struct{}          // set of session IDs
+	traces   map[uint64]map[uint64]string // trace contexts of queued acquires, by session and ticket
+	traced   fair.Pool                    // counts traces
 }
-
-type ticket struct{ session, seq uint64 }
 
 func (f *eventFormats) reset() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.protobuf = make(map[uint64]struct{})
-	f.traces = make(map[ticket]string)
+	f.traces = make(map[uint64]map[uint64]string)
 	f.traced = fair.Pool{Capacity: maxTraces}
 }
 
@@ -66,19 +64,38 @@ func (f *eventFormats) recordLocked(c *call) {
 			f.protobuf[id] = struct{}{}
 		}
 		if c.trace != "" && r.Lock != nil && r.Lock.State == machine.StateQueued {
-			f.addTraceLocked(c, ticket{id, seq})
+			f.addTraceLocked(c, id, seq)
+		}
+		if cancel, ok := cmd.Body.(*machine.Cancel); ok && r.Code == machine.OK { // has no event
+			f.removeTraceLocked(c.Namespace, id, cancel.Ticket)
 		}
 	}
 }
 
-func (f *eventFormats) addTraceLocked(c *call, k ticket) {
-	if f.traces[k] == "" {
+func (f *eventFormats) addTraceLocked(c *call, session, ticket uint64) {
+	if f.traces[session][ticket] == "" {
 		if !f.traced.Admits(c.Namespace, 1) {
 			return
 		}
 		f.traced.Add(c.Namespace, 1)
 	}
-	f.traces[k] = c.trace
+	if f.traces[session] == nil {
+		f.traces[session] = make(map[uint64]string, 1)
+	}
+	f.traces[session][ticket] = c.trace
+}
+
+func (f *eventFormats) removeTraceLocked(ns string, session, ticket uint64) (trace string) {
+	trace = f.traces[session][ticket]
+	if trace == "" {
+		return ""
+	}
+	f.traced.Add(ns, -1)
+	delete(f.traces[session], ticket)
+	if len(f.traces[session]) == 0 {
+		delete(f.traces, session)
+	}
+	return trace
 }
 
 // consume returns an event's format, and the trace context of the acquire request that the event
@@ -88,14 +105,12 @@ func (f *eventFormats) consume(e *machine.Event) (protobuf bool, trace string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	_, protobuf = f.protobuf[e.Session]
+	trace = f.removeTraceLocked(e.Namespace, e.Session, e.Ticket)
 	if e.Kind == machine.EventSessionExpired {
 		delete(f.protobuf, e.Session)
-	}
-	k := ticket{e.Session, e.Ticket}
-	trace = f.traces[k]
-	if trace != "" {
-		delete(f.traces, k)
-		f.traced.Add(e.Namespace, -1)
+		for ticket := range f.traces[e.Session] {
+			f.removeTraceLocked(e.Namespace, e.Session, ticket)
+		}
 	}
 	return protobuf, trace
 }

@@ -69,3 +69,25 @@ func TestTraceContextSurvivesWaitersOfOtherNamespace(t *testing.T) {
 		t.Errorf("%d traces remain and %d are counted, want %d", len(f.traces), f.traced.Total(), maxTraces)
 	}
 }
+
+func TestTraceContextEndsWithItsWait(t *testing.T) {
+	t.Parallel()
+	var f eventFormats
+	f.reset()
+	execute := func(c machine.Command, r machine.Reply) {
+		f.record(&call{trace: "context", Request: handler.Request{
+			Namespace: "n", Commands: []machine.Command{c}, Replies: []machine.Reply{r},
+		}})
+	}
+	for seq := range uint64(3) {
+		execute(machine.Command{Session: 1, Seq: seq + 1}, machine.Reply{Lock: &machine.LockReply{State: machine.StateQueued}})
+	}
+	execute(machine.Command{Kind: machine.KindLockCancel, Session: 1, Seq: 4, Body: &machine.Cancel{Ticket: 2}}, machine.Reply{})
+	if n := f.traced.Total(); n != 2 {
+		t.Errorf("%d traces remain after a cancel, want 2", n)
+	}
+	f.consume(&machine.Event{Kind: machine.EventSessionExpired, Namespace: "n", Session: 1})
+	if n := f.traced.Total(); n != 0 || len(f.traces) != 0 {
+		t.Errorf("%d traces of %d sessions remain after the session's end, want none", n, len(f.traces))
+	}
+}

@@ -35,7 +35,8 @@ func testReleasedValuesKeepWorking(t *testing.T, from released.Release) {
 	tls, auth := placeholderSecrets(3)
 	auth.Data["read-token"] = []byte("x")
 	for _, set := range []string{"insecure=true", setSecure + "," + setTuning, setCertManager + "," + setUsers} {
-		r := releaseWith(t, set, setOptional)
+		// The default has changed, and --reuse-values keeps the released one.
+		r := releaseWith(t, set, setOptional, "resources.requests.cpu=250m")
 		r.Chart = chart
 		old := objectNamed[*appsv1.StatefulSet](t, r.mustRender(t), "coordd")
 
@@ -48,8 +49,6 @@ func testReleasedValuesKeepWorking(t *testing.T, from released.Release) {
 			t.Errorf("--set %s: flags of the members (-released +new):\n%s", set, diff)
 		}
 		r.Defaults = chart
-		// --reuse-values keeps the released default of the members' resources.
-		podTemplates(upgraded)["coordd"].Spec.Containers[0].Resources = old.Spec.Template.Spec.Containers[0].Resources
 		if diff := cmp.Diff(upgraded, r.mustRender(t)); diff != "" {
 			t.Errorf("--set %s: manifest (-without +with --reuse-values):\n%s", set, diff)
 		}
