@@ -399,7 +399,9 @@ tests:
       - {series: 'coordd_namespace_rate_rejections_total{job="coordd-near", instance="n1", exported_namespace="billing"}', values: '0x20 5x60'}
     promql_expr_test:
       - {expr: 'count by (job) (ALERTS{alertname="CoorddNamespaceRejected", alertstate="firing", quota_namespace="billing"})', eval_time: 5m}
-      - {expr: 'count by (job) (ALERTS{alertname="CoorddNamespaceRejected", alertstate="firing", quota_namespace="billing"})', eval_time: 15m, exp_samples: [{labels: '{job="coordd-bad"}', value: 2}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddNamespaceRejected", alertstate="firing", quota_namespace="billing", cause="rate"})', eval_time: 15m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddNamespaceRejected", alertstate="firing", quota_namespace="billing", cause="overload"})', eval_time: 15m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddNamespaceRejected", alertstate="firing", quota_namespace="billing", cause="quota"})', eval_time: 15m}
 
   - name: CoorddMemoryNearLimit
     interval: 15s
