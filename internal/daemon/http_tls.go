@@ -25,6 +25,7 @@ type optionalTLSListener struct {
 func (d *Daemon) withOptionalTLS(l net.Listener) net.Listener {
 	creds := d.creds.Load()
 	forClient := func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		paceHandshake()
 		cfg := serverTLS(creds)
 		d.trust.current.Load().Request(cfg, d.hasCertificateUsers())
 		return cfg, nil

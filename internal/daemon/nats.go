@@ -81,6 +81,7 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 	if creds := d.creds.Load(); creds != nil {
 		cfg.ClientTLS = serverTLS(creds) // only the user grants access
 		cfg.Trust = d.trust.current.Load
+		cfg.BeforeHandshake = paceHandshake
 		cfg.ClientPlaintext = d.cfg.Insecure
 		cfg.HandshakeFailed = d.metrics.HandshakeFailed
 	}

@@ -112,6 +112,9 @@ func (s *Server) requestCertificates(opts *server.Options) {
 	base := s.cfg.ClientTLS
 	opts.TLSConfig = base.Clone()
 	opts.TLSConfig.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		if s.cfg.BeforeHandshake != nil {
+			s.cfg.BeforeHandshake()
+		}
 		if !s.HasCertificateUsers() {
 			return base, nil
 		}

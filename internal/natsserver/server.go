@@ -82,6 +82,7 @@ type Config struct {
 
 	ClientTLS       *tls.Config // nil disables TLS
 	ClientPlaintext bool        // with ClientTLS, also accept plaintext clients
+	BeforeHandshake func()      // optional; called after a client's hello, and requires Trust
 	// RouteTLS applies to both ends of a route; nil disables TLS. Its VerifyConnection is called
 	// again for inbound routes whenever the routes change.
 	RouteTLS *tls.Config
