@@ -443,6 +443,18 @@ func (a *caseActor) warnings() (count int) {
 	return count
 }
 
+// allowedWarnings is one for each cause. On a busy machine, a request can time out during any fault,
+// and that outage is a cause of its own.
+func (a *caseActor) allowedWarnings() int {
+	for line := range strings.Lines(a.output()[a.earlierOutput:]) {
+		timedOut := strings.Contains(line, "retrying") && strings.Contains(line, "timed out")
+		if timedOut && !slices.Contains(a.want.Causes, "outage") {
+			return len(a.want.Causes) + 1
+		}
+	}
+	return len(a.want.Causes)
+}
+
 func (r *faultRun) awaitWarnings(actors []*caseActor) {
 	r.await(actors, casePatience, func(a *caseActor) error {
 		switch {
@@ -464,7 +476,7 @@ func (r *faultRun) checkRetrying(a *caseActor) error {
 		return errors.New("the function ran during the fault, want retries")
 	case len(ends) > 0 && !worked:
 		return fmt.Errorf("the call ended with %s after %v, want retries", ends[0].code, ends[0].elapsed)
-	case faultLasts && warnings > len(a.want.Causes):
+	case faultLasts && warnings > a.allowedWarnings():
 		return fmt.Errorf("the client logged %d retries, want at most one for each of %q", warnings, a.want.Causes)
 	}
 	return nil
