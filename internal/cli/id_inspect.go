@@ -30,7 +30,7 @@ func idInspectCommand(c *clientFlags) *cobra.Command {
 		Short: "Decode an ID and show which client allocated it",
 		Long: "Decode an ID into its fields. If the cluster is reachable, also show which\n" +
 			"client allocated the ID's range, when, and at which log index. The cluster\n" +
-			"retains the last 16,384 ranges and 4,096 worker windows.\n\n" +
+			"retains up to 16,384 ranges and 4,096 worker windows.\n\n" +
 			"A UUID can be looked up without flags. For other formats, set --seq (int,\n" +
 			"base32, base62, reversed) or --pool (snowflake, int53). The decoded fields of a\n" +
 			"sealed UUID are meaningless.\n\n" +
