@@ -40,6 +40,7 @@ var allowedImports = map[string][]string{
 	"internal/latency":               {},
 	"internal/machine":               {"internal/fair", "internal/shard", "internal/fenceset", "internal/ring", "pkg/locks", "pkg/idgen", "api/coordd/v1/subjects"},
 	"internal/test/repo":             {},
+	"internal/test/alertcheck":       {"pkg/metrics"},
 	"internal/test/released":         {"internal/test/testenv"},
 	"internal/test/testenv/allocs":   {},
 	"internal/ports":                 {},
