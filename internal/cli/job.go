@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -23,8 +24,8 @@ func jobCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "job", Short: "Show the state, history and schedule of run-once jobs",
 		Long: "Show the state, history and schedule of run-once jobs. To run a job, use\n" +
 			"`coordd lock run` with --once, --once-cron or --once-per.\n\n" +
-			"A job has the first of these states that applies:\n" +
-			"  OVERDUE  the next scheduled run has not started in time\n" +
+			"A job has the first of these states that applies to the run that is due:\n" +
+			"  OVERDUE  the run has not started in time\n" +
 			"  RUNNING  an attempt holds the lock\n" +
 			"  FAILED   the last attempt failed or lost its lock\n" +
 			"  OK       none of the above"}
@@ -38,7 +39,9 @@ func jobListCommand(c *clientFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "ls [PREFIX]", Aliases: []string{"list"}, Short: "List jobs and their states", Args: atMost(1),
 		Long: "List the jobs whose lock names start with PREFIX. FAILURES counts the failed and\n" +
-			"lost attempts since the last success. Times are in this host's time zone.",
+			"lost attempts since the last success, without those of older runs. Times are in\n" +
+			"this host's time zone. Jobs with incomplete runs or an unknown state are named\n" +
+			"on stderr.",
 		Example:           "  coordd job ls\n  coordd job ls --state overdue",
 		ValidArgsFunction: c.completeNames(jobNames),
 	}
@@ -49,13 +52,14 @@ func jobListCommand(c *clientFlags) *cobra.Command {
 	contains := addContains(cmd, "name")
 	stateName := cmd.Flags().String("state", "", "list only jobs in this state: ok, running, failed or overdue")
 	unhealthy := cmd.Flags().Bool("unhealthy", false,
-		"list only jobs that are overdue or have failed since their last success")
+		"list only jobs that are failing or overdue, or have missed a run within 30 minutes")
 	commandLineOnly(cmd.Flags(), "state", "unhealthy")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		state := coorddv1.Job_State(coorddv1.Job_State_value[strings.ToUpper(*stateName)])
 		if cmd.Flags().Changed("state") && state == coorddv1.Job_STATE_UNSPECIFIED {
 			return usagef("invalid --state %q: must be ok, running, failed or overdue", *stateName)
 		}
+		var notes []string
 		return list(c, cmd, &p, &listing[*coorddv1.JobListReply]{
 			field:  "jobs",
 			prefix: strings.Join(args, ""),
@@ -70,14 +74,16 @@ func jobListCommand(c *clientFlags) *cobra.Command {
 			rows: func(r *coorddv1.JobListReply) (rows [][]string) {
 				for _, j := range r.GetJobs() {
 					rows = append(rows, jobRow(j))
+					notes = append(notes, jobNotes(j, r.GetRecording())...)
 				}
 				return rows
 			},
 			end: func(r *coorddv1.JobListReply) {
 				reportAge(cmd, r.GetIndex(), r.GetAge())
 				if !r.GetRecording() && len(r.GetJobs()) > 0 {
-					fmt.Fprintln(cmd.ErrOrStderr(), "coordd:", notRecording)
+					notes = append(notes, notRecording)
 				}
+				printNotes(cmd, notes)
 			},
 		})
 	}
@@ -110,12 +116,15 @@ func jobRow(j *coorddv1.Job) []string {
 		zone = cmp.Or(record.GetTimezone(), "UTC")
 	}
 	succeeded := record.GetLastSuccess().GetEndedAt()
-	if succeeded == nil && len(j.GetRuns()) > 0 {
+	// A mark can predate the record. A later one belongs to an older run.
+	if succeeded == nil && len(j.GetRuns()) > 0 && !slices.ContainsFunc(record.GetAttempts(), isSuccess) {
 		succeeded = j.GetRuns()[0].GetDoneAt()
 	}
 	return []string{columnText(j.GetName()), state, failures, localTime(succeeded), localTime(record.GetNextDue()),
 		columnText(zone), columnText(record.GetCron())}
 }
+
+func isSuccess(a *coorddv1.JobAttempt) bool { return a.GetOutcome() == coorddv1.JobAttempt_OK }
 
 func localTime(t *timestamppb.Timestamp) string {
 	if t == nil {
@@ -127,8 +136,9 @@ func localTime(t *timestamppb.Timestamp) string {
 func jobGetCommand(c *clientFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "get NAME", Short: "Show a job and its recent attempts", Args: exactly(1),
-		Long: "Show a job, its running attempt and its last ten attempts, newest first. Times\n" +
-			"are in this host's time zone. The exit code is 1 if the job is unknown.",
+		Long: "Show a job, its running attempt, its last ten attempts and its last ten missed\n" +
+			"runs, newest first. Times are in this host's time zone. The exit code is 1 if\n" +
+			"the job is not found.",
 		Example: "  coordd job get nightly\n\n" +
 			"  # Check the job from a monitoring system\n" +
 			"  coordd job get nightly --check",
@@ -137,7 +147,7 @@ func jobGetCommand(c *clientFlags) *cobra.Command {
 	var from readFlags
 	from.addStale(cmd)
 	checkHealth := cmd.Flags().Bool("check", false,
-		"exit with 1 if the job is overdue or has failed since its last success")
+		"exit with 1 if the run that is due is overdue, has failed or has an unknown state")
 	commandLineOnly(cmd.Flags(), "check")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := args[0]
@@ -152,8 +162,12 @@ func jobGetCommand(c *clientFlags) *cobra.Command {
 		}, func(r *coorddv1.JobGetReply) error {
 			reportAge(cmd, r.GetIndex(), r.GetAge())
 			err := printJob(cmd.OutOrStdout(), r)
-			if !r.GetRecording() && !*checkHealth { // --check reports the same problem
-				fmt.Fprintln(cmd.ErrOrStderr(), "coordd:", notRecording)
+			switch {
+			case *checkHealth && problem != "": // --check reports the problem
+			case r.GetRecording():
+				printNotes(cmd, jobNotes(r.GetJob(), true))
+			default:
+				printNotes(cmd, []string{notRecording})
 			}
 			return err
 		})
@@ -197,7 +211,37 @@ func jobProblem(r *coorddv1.JobGetReply) string {
 	case !r.GetRecording():
 		return "cannot be checked: " + notRecording
 	}
-	return ""
+	return unknownState(r.GetJob())
+}
+
+// unknownState explains why the state of a job is unknown, or returns "".
+func unknownState(j *coorddv1.Job) string {
+	if !j.GetUnknown() && j.GetRecord() != nil { // a leader of release 0.4.0 does not set the field
+		return ""
+	}
+	return "has an unknown state: the cluster has no record of the run that is due " +
+		"(after `job forget`, a restore, or at the quota of job records)"
+}
+
+// jobNotes returns the problems of a job that its row does not show.
+func jobNotes(j *coorddv1.Job, recording bool) (notes []string) {
+	add := func(text string) { notes = append(notes, fmt.Sprintf("job %q %s", j.GetName(), text)) }
+	if text := unknownState(j); text != "" && recording {
+		add(text)
+	}
+	if n := j.GetRecord().GetMissedRuns(); j.GetRecord().GetMissedRecently() {
+		add(fmt.Sprintf("has %d missed %s", n, plural(int(n), "run", "runs")))
+	}
+	if j.GetRecord().GetFailedRecently() {
+		add("has an earlier run that failed and was not completed")
+	}
+	return notes
+}
+
+func printNotes(cmd *cobra.Command, notes []string) {
+	for _, note := range notes {
+		fmt.Fprintln(cmd.ErrOrStderr(), "coordd:", note)
+	}
 }
 
 func printJob(out io.Writer, r *coorddv1.JobGetReply) error {
@@ -209,7 +253,14 @@ func printJob(out io.Writer, r *coorddv1.JobGetReply) error {
 		rows = append(rows, []string{columnText(j.GetRunningKey()), coorddv1.Job_RUNNING.String(), "", "",
 			elapsed.Round(time.Millisecond).String(), columnText(h.GetOwner()), fmt.Sprint(h.GetFence()), ""})
 	}
+	missed := j.GetRecord().GetMissed()
+	addMissedAfter := func(t time.Time) {
+		for ; len(missed) > 0 && missed[0].GetScheduledAt().AsTime().After(t); missed = missed[1:] {
+			rows = append(rows, []string{missed[0].GetKey(), "MISSED", "", "", "", "", "", "no attempt"})
+		}
+	}
 	for _, a := range j.GetRecord().GetAttempts() {
+		addMissedAfter(runTime(a))
 		exit := ""
 		if a.ExitCode != nil {
 			exit = strconv.Itoa(int(a.GetExitCode()))
@@ -218,11 +269,21 @@ func printJob(out io.Writer, r *coorddv1.JobGetReply) error {
 			a.GetDuration().AsDuration().Round(time.Millisecond).String(), columnText(a.GetOwner()),
 			fmt.Sprint(a.GetFence()), columnText(a.GetReason())})
 	}
+	addMissedAfter(time.Time{})
 	if err := table(out, jobHeader, [][]string{jobRow(j)}); err != nil || len(rows) == 0 {
 		return err
 	}
 	fmt.Fprintln(out)
 	return table(out, []string{"KEY", "OUTCOME", "EXIT", "ENDED", "DURATION", "OWNER", "FENCE", "REASON"}, rows)
+}
+
+// runTime returns the time in an attempt's key, or else the end of the attempt.
+func runTime(a *coorddv1.JobAttempt) time.Time {
+	text, _, _ := strings.Cut(a.GetKey(), "/")
+	if at, err := time.Parse(time.RFC3339, text); err == nil {
+		return at
+	}
+	return a.GetEndedAt().AsTime()
 }
 
 func jobForgetCommand(c *clientFlags) *cobra.Command {
@@ -231,8 +292,8 @@ func jobForgetCommand(c *clientFlags) *cobra.Command {
 		SuggestFor: []string{"rm", "delete", "remove"},
 		Long: "Delete a job's schedule and history, which clears its alerts. The next attempt\n" +
 			"creates a new record.\n\n" +
-			"The job's marks remain, so no run is repeated, and the job stays listed until\n" +
-			"they expire. `coordd lock unmark` deletes marks.",
+			"The job's marks remain, so no run is repeated, and the job stays listed with an\n" +
+			"unknown state until they expire. `coordd lock unmark` deletes marks.",
 		Example: "  coordd job forget nightly", ValidArgsFunction: c.completeNames(jobNames),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

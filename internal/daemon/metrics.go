@@ -87,6 +87,7 @@ func (s *stateSource) read() metrics.State {
 		JobAttemptsOK:            stats.jobs.OK,
 		JobAttemptsFailed:        stats.jobs.Failed,
 		JobAttemptsLost:          stats.jobs.Lost,
+		JobRunsMissed:            d.svc.MissedRuns(),
 		JobRecordsDropped:        stats.jobs.Evicted + stats.jobs.Unrecorded,
 		Upgrade:                  d.svc.UpgradeStatus(),
 		Replica:                  d.svc.ReplicaStatus(),

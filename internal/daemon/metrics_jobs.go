@@ -32,11 +32,13 @@ func (s *stateSource) jobs(leading bool) *metrics.Jobs {
 		return s.lastJobs.Load()
 	}
 	jobs := &metrics.Jobs{
-		OK:      counts.ByState[machine.JobOK],
-		Running: counts.ByState[machine.JobRunning],
-		Failed:  counts.ByState[machine.JobFailed],
-		Overdue: counts.ByState[machine.JobOverdue],
-		Failing: counts.Failing,
+		OK:         counts.ByState[machine.JobOK],
+		Running:    counts.ByState[machine.JobRunning],
+		Failed:     counts.ByState[machine.JobFailed],
+		Overdue:    counts.ByState[machine.JobOverdue],
+		Failing:    counts.Failing,
+		MissedRuns: counts.MissedRuns,
+		FailedRuns: counts.FailedRuns,
 	}
 	for _, job := range counts.Unhealthy {
 		jobs.Named = append(jobs.Named, metrics.NamedJob{
@@ -44,6 +46,8 @@ func (s *stateSource) jobs(leading bool) *metrics.Jobs {
 			Name:                job.Name,
 			ConsecutiveFailures: job.Failures,
 			Overdue:             job.State == machine.JobOverdue,
+			MissedRun:           job.MissedRun,
+			FailedRun:           job.FailedRun,
 		})
 	}
 	s.lastJobs.Store(jobs)

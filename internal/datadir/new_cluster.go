@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/missed"
 	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
@@ -59,9 +60,10 @@ func nextSecond(ctx context.Context) (int64, error) {
 // seed holds the input for the data directory of a new cluster's first member.
 type seed struct {
 	*loadedState
-	cluster string // cluster name
-	member  raft.Member
-	domain  uint16 // 0: see chooseDomain
+	cluster  string // cluster name
+	member   raft.Member
+	domain   uint16 // 0: see chooseDomain
+	isBackup bool   // the old cluster may have run jobs after it saved the state
 }
 
 // domainError converts the state machine's domain errors into errors of --domain.
@@ -84,6 +86,9 @@ func (s *seed) create(ctx context.Context, dir string) (*NewCluster, error) {
 	domain := cmp.Or(s.domain, chooseDomain(s.machine.Live().Domain(), second))
 	if err := s.machine.Renew(machine.Renewal{Domain: domain, Second: second}); err != nil {
 		return nil, domainError(err)
+	}
+	if s.isBackup {
+		s.machine.ResumeJobs(epoch.Add(time.Duration(second)*time.Second).UnixNano(), missed.Next)
 	}
 	log, err := badgerlog.Open(badgerlog.Options{
 		Dir:         dir,

@@ -135,6 +135,7 @@ func (o *RestoreOptions) stage(ctx context.Context, work string) (*NewCluster, e
 	}
 	state.progress = o.Progress
 	s := &seed{
+		isBackup:    true,
 		cluster:     o.Cluster,
 		member:      raft.Member{ID: config.MemberID(o.Cluster, o.Name), Name: o.Name, Address: o.Address},
 		domain:      o.Domain,

@@ -217,7 +217,7 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 	}
 	s, rejection := m.newSession(c, t.Owner, t.TTL)
 	if s == nil {
-		return rejection
+		return m.recordRejection(c, t.Owner, &t.Acquire, rejection)
 	}
 	s.in = m.space(s.namespace)
 	s.take = id
@@ -230,7 +230,7 @@ func (m *Machine) take(c *Command, hash uint64) Reply {
 	}
 	if !ok {
 		m.dropIfEmpty(s.in)
-		return r
+		return m.recordRejection(c, t.Owner, &t.Acquire, r)
 	}
 	m.begin(s)
 	if id != (digest{}) {

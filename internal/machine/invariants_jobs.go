@@ -2,6 +2,8 @@ package machine
 
 import (
 	"cmp"
+	"slices"
+	"time"
 
 	"github.com/tidwall/btree"
 
@@ -25,6 +27,7 @@ func (c *checker) jobs() {
 	})
 	c.budget("job records", &t.budget, sizes)
 	c.jobIndex("alert", t.alerts, (*jobHeader).alertEntry)
+	c.jobIndex("span", t.spans, (*jobHeader).spanEntry)
 	c.jobIndex("eviction", t.evictable, (*jobHeader).evictionEntry)
 	c.jobHolds()
 }
@@ -50,12 +53,30 @@ func (c *checker) jobRecord(lock string, r *JobRecord) {
 			c.fail("attempt %d of job %q is invalid or out of order: %+v", i, lock, a)
 		}
 		newer = a.Fence
-		if n := uint64(i); n <= r.Failures && (a.Outcome == OutcomeOK) != (n == r.Failures) {
+		if n := uint64(i); !r.followsRuns && n <= r.Failures && (a.Outcome == OutcomeOK) != (n == r.Failures) {
 			c.fail("job %q has %d consecutive failures, but attempt %d has outcome %d", lock, r.Failures, i, a.Outcome)
 		}
 	}
-	if a := r.LastSuccess; a != nil && (!a.valid() || a.Outcome != OutcomeOK || a.Fence > r.fence) {
-		c.fail("invalid last success of job %q: %+v", lock, a)
+	for _, a := range []*JobAttempt{r.LastSuccess, r.currentSuccess} {
+		if a != nil && (!a.valid() || a.Outcome != OutcomeOK || a.Fence > r.fence) {
+			c.fail("invalid last success of job %q: %+v", lock, a)
+		}
+	}
+	if r.followsRuns {
+		c.jobRuns(lock, r)
+	}
+}
+
+// jobRuns checks the current run and the spans, whose lengths the readers divide by.
+func (c *checker) jobRuns(lock string, r *JobRecord) {
+	isValid := func(run ScheduledRun) bool { return run.Length >= int64(time.Second) && run.Length <= MaxKeep }
+	if !c.m.hasReserves() || r.current.Scheduled() != r.Latest.Scheduled() || r.current.Scheduled() && !isValid(r.current) {
+		c.fail("job %q has an invalid current run, or has one before the upgrade is finished: %+v", lock, r)
+	}
+	for _, s := range slices.Concat(r.missed, r.failed) {
+		if s.IsEmpty() || !isValid(s.First) {
+			c.fail("job %q has the invalid span %+v", lock, s)
+		}
 	}
 }
 

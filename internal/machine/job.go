@@ -162,14 +162,52 @@ func (m *Machine) recordAttempt(s *session, lock string, h *locks.Hold, end hold
 		if canceled {
 			return
 		}
+		// Released clients do not report that CheckJobStart rejected them.
+		ns := keyNamespace(lock)
+		if a.Outcome == OutcomeFailed && m.hasReserves() && m.markQuota(ns, m.markLimit(ns), 0) != "" {
+			a.Reason += " at the quota of marks"
+		}
 	}
 	if m.runMarked(lock, a.Key, runsByTime(h)) {
 		return // the holder found the run completed, and skipped the job
 	}
+	m.addAttempt(lock, a, h.Metadata)
+}
+
+func (m *Machine) addAttempt(lock string, a JobAttempt, metadata map[string]string) {
 	m.jobs.totals.count(a.Outcome)
 	record, _ := m.jobs.record(lock)
-	record.add(a, h.Metadata, m.now)
+	if m.hasReserves() {
+		record.followRuns()
+	}
+	if missed := record.add(a, metadata, m.now); !missed.IsEmpty() {
+		m.missed = append(m.missed, missed)
+	}
 	m.storeJob(lock, &record)
+}
+
+// reasonQuota is stored in records, and must not change.
+const reasonQuota = "start rejected: QUOTA"
+
+// recordRejection adds a failed attempt if a quota rejected the acquire of a job, and returns the
+// reply. The caller has no hold whose release could report the cause.
+func (m *Machine) recordRejection(c *Command, owner string, a *Acquire, r Reply) Reply {
+	if r.Code != CodeQuota || !m.hasReserves() || !m.jobs.enabled || !hasJobKey(a.Mode, a.Metadata) {
+		return r
+	}
+	lock := keyOf(c.Namespace, c.Name)
+	key := a.Metadata[JobKeyMetadata]
+	// Attempts do not overlap. A running attempt reports its own run, and a later run becomes overdue.
+	_, running := m.jobs.held.Get(lock)
+	done := m.runMarked(lock, key, a.Metadata[JobByTimeMetadata] == "true")
+	if running || done || m.locks.Fence() >= locks.FenceLimit {
+		return r
+	}
+	fence := m.locks.Fence() + 1 // identifies the attempt, and is granted to no holder
+	m.locks.SetCounters(fence, m.locks.Arrivals())
+	attempt := JobAttempt{Key: key, Owner: owner, Fence: fence, Wall: m.wall, Outcome: OutcomeFailed, Reason: reasonQuota}
+	m.addAttempt(lock, attempt, a.Metadata)
+	return r
 }
 
 // TruncateJobReason shortens reason to at most MaxJobReasonBytes of valid UTF-8.

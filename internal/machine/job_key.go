@@ -48,6 +48,9 @@ func ParseRun(key string) ScheduledRun {
 // Scheduled reports whether the key was a cron key or a period key.
 func (r ScheduledRun) Scheduled() bool { return r.Length != 0 }
 
+// end returns the time of the following run.
+func (r ScheduledRun) end() int64 { return r.Time + r.Length }
+
 // NextDue returns when the following run is due, in Unix nanoseconds, or 0 without a schedule. A
 // periodic job may run at any time in the following period.
 func (r ScheduledRun) NextDue() int64 {
@@ -80,6 +83,12 @@ func (r ScheduledRun) supersedes(old ScheduledRun, wall int64) bool {
 		return true
 	}
 	return r.Time > old.Time
+}
+
+func (r *ScheduledRun) fields(f *fields) {
+	f.int(&r.Time)
+	f.int(&r.Length)
+	f.bool(&r.Cron)
 }
 
 // SameRun reports whether two keys identify one run. With byTime, all cron keys with the same

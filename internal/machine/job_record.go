@@ -31,39 +31,81 @@ type JobAttempt struct {
 // encoded first, and can be decoded without an allocation.
 type jobHeader struct {
 	Latest   ScheduledRun // the latest scheduled run that was attempted
-	Failures uint64       // attempts since the last success
+	Failures uint64       // attempts since a current run last succeeded
 	Until    int64        // expiry, in cluster time
 	updated  int64        // cluster time of the last attempt
 	fence    uint64       // of the last attempt; unique among the records
+
+	// followsRuns is set by the first change after the upgrade is finished. Until then, every attempt
+	// counts as one of the current run, and the following fields are zero.
+	followsRuns        bool
+	current            ScheduledRun
+	resumes            int64 // after a restore, the time of the first run whose result can be known
+	missedAt, failedAt int64 // the latest wall time in each list of spans
 }
 
 // JobRecord is the history of the job under one lock name. A record never decides whether a run is
-// done; only marks do. If the byte budget is exhausted, the last four fields may be incomplete.
+// done; only marks do. If the byte budget is exhausted, the schedule and history may be incomplete.
 type JobRecord struct {
 	jobHeader
 	FirstKey    string       // the first key attempted for Latest.Time
 	Cron, Zone  string       // opaque text from the hold's metadata
 	Attempts    []JobAttempt // newest first
-	LastSuccess *JobAttempt  // may be nil
+	LastSuccess *JobAttempt  // of any run; may be nil
+
+	// The following fields require followsRuns.
+	currentKey     string      // of a job without a schedule
+	backfilled     bool        // LastSuccess belongs to an older run
+	currentSuccess *JobAttempt // valid if backfilled; may be nil
+	missed, failed runSpans
 }
 
-// add applies an attempt that ended at cluster time now.
-func (r *JobRecord) add(a JobAttempt, metadata map[string]string, now int64) {
+// CurrentSuccess returns the last success of a run that was current at that time, or nil.
+func (r *JobRecord) CurrentSuccess() *JobAttempt {
+	if r.backfilled {
+		return r.currentSuccess
+	}
+	return r.LastSuccess
+}
+
+// add applies an attempt that ended at cluster time now, and returns the runs missed before it.
+func (r *JobRecord) add(a JobAttempt, metadata map[string]string, now int64) RunSpan {
+	start := newJobStart(a.Key, metadata, a.Wall-a.Duration)
+	missed, isCurrent := r.start(start, metadata, a.Wall)
 	r.Attempts = slices.Insert(r.Attempts[:min(len(r.Attempts), MaxJobAttempts-1)], 0, a)
-	if a.Outcome == OutcomeOK {
+	switch {
+	case a.Outcome == OutcomeOK && isCurrent:
 		r.Failures = 0
+		r.currentSuccess = nil
+		r.backfilled = false
 		r.LastSuccess = &a
-	} else {
+	case a.Outcome == OutcomeOK:
+		r.currentSuccess = r.CurrentSuccess()
+		r.backfilled = true
+		r.LastSuccess = &a
+	case isCurrent:
 		r.Failures++
 	}
-	r.advance(a.Key, metadata, a.Wall)
+	if r.followsRuns {
+		r.settle(start, &a, isCurrent)
+	}
 	r.updated = now
 	r.fence = a.Fence
 	// A manual run with another key must not expire a yearly job before that job is due.
-	r.Until = after(now, JobRetention+2*max(ParseRun(a.Key).Length, r.Latest.Length))
+	r.Until = after(now, JobRetention+2*max(start.run.Length, r.Latest.Length, r.current.Length))
+	return missed
 }
 
-// advance updates the schedule for an attempt with the given key and hold metadata.
+// start applies the start of an attempt at a later wall time. See begin for the results.
+func (r *JobRecord) start(s jobStart, metadata map[string]string, wall int64) (missed RunSpan, isCurrent bool) {
+	r.advance(s.key, metadata, wall)
+	if !r.followsRuns {
+		return RunSpan{}, true
+	}
+	return r.begin(s)
+}
+
+// advance updates the latest run for an attempt with the given key and hold metadata.
 func (r *JobRecord) advance(key string, metadata map[string]string, wall int64) {
 	run := ParseRun(key)
 	if run.supersedes(r.Latest, wall) {
@@ -74,7 +116,7 @@ func (r *JobRecord) advance(key string, metadata map[string]string, wall int64) 
 	}
 	// A cron key without an expression keeps the stored one, because clients up to 0.3.0 send none.
 	isPeriod := run.Scheduled() && !run.Cron
-	if run == r.Latest && (metadata[JobCronMetadata] != "" || isPeriod) {
+	if !r.followsRuns && run == r.Latest && (metadata[JobCronMetadata] != "" || isPeriod) {
 		r.Cron = metadata[JobCronMetadata]
 		r.Zone = metadata[JobZoneMetadata]
 	}
@@ -86,8 +128,12 @@ func (r *JobRecord) shorten() bool {
 	switch {
 	case len(r.Attempts) > 1:
 		r.Attempts = r.Attempts[:len(r.Attempts)-1]
+	case len(r.missed)+len(r.failed) > 0:
+		r.missed = nil
+		r.failed = nil
 	case r.LastSuccess != nil:
 		r.LastSuccess = nil
+		r.currentSuccess = nil
 	case r.Cron != "" || r.Zone != "":
 		r.Cron = ""
 		r.Zone = ""
@@ -99,14 +145,38 @@ func (r *JobRecord) shorten() bool {
 	return true
 }
 
+// Flags of an encoded header. Release 0.4.0 stores only jobIsCron.
+const (
+	jobIsCron byte = 1 << iota
+	jobFollowsRuns
+)
+
 func (h *jobHeader) fields(f *fields) {
 	f.int(&h.Latest.Time)
 	f.int(&h.Latest.Length)
-	f.bool(&h.Latest.Cron)
+	var flags byte
+	if h.Latest.Cron {
+		flags |= jobIsCron
+	}
+	if h.followsRuns {
+		flags |= jobFollowsRuns
+	}
+	enum(f, &flags)
+	if flags&^(jobIsCron|jobFollowsRuns) != 0 || flags&jobFollowsRuns != 0 && !f.has(downgradeVersion+1) {
+		f.r.fail("unknown flags in a job record")
+	}
+	h.Latest.Cron = flags&jobIsCron != 0
+	h.followsRuns = flags&jobFollowsRuns != 0
 	f.uint(&h.Failures)
 	f.int(&h.Until)
 	f.int(&h.updated)
 	f.uint(&h.fence)
+	if h.followsRuns {
+		h.current.fields(f)
+		f.int(&h.resumes)
+		f.int(&h.missedAt)
+		f.int(&h.failedAt)
+	}
 }
 
 func (r *JobRecord) fields(f *fields) {
@@ -126,10 +196,21 @@ func (r *JobRecord) fields(f *fields) {
 	for i := range r.Attempts {
 		r.Attempts[i].fields(f)
 	}
-	succeeded := r.LastSuccess != nil
-	f.bool(&succeeded)
-	if succeeded {
-		part(f, &r.LastSuccess).fields(f)
+	optionalAttempt(f, &r.LastSuccess)
+	if r.followsRuns {
+		f.string(&r.currentKey)
+		f.bool(&r.backfilled)
+		optionalAttempt(f, &r.currentSuccess)
+		r.missed.fields(f)
+		r.failed.fields(f)
+	}
+}
+
+func optionalAttempt(f *fields, a **JobAttempt) {
+	present := *a != nil
+	f.bool(&present)
+	if present {
+		part(f, a).fields(f)
 	}
 }
 
@@ -159,11 +240,11 @@ func (r *JobRecord) encode(buf []byte) encodedJob {
 }
 
 func (e encodedJob) header() (h jobHeader) {
-	h.fields(&fields{reads: true, r: reader{data: e}})
+	h.fields(&fields{reads: true, r: reader{data: e, version: SnapshotVersion}})
 	return h
 }
 
 func (e encodedJob) decode() (r JobRecord) {
-	r.fields(&fields{reads: true, r: reader{data: e}})
+	r.fields(&fields{reads: true, r: reader{data: e, version: SnapshotVersion}})
 	return r
 }

@@ -19,6 +19,7 @@ type jobTable struct {
 	// The following fields are derived from the records.
 	budget    byteBudget
 	alerts    *btree.BTreeG[jobEntry] // failing records, then scheduled records by OverdueAfter
+	spans     *btree.BTreeG[jobEntry] // records with missed or failed runs, the most recent first
 	evictable *btree.BTreeG[jobEntry] // unscheduled records in eviction order; nil in a view
 }
 
@@ -67,6 +68,7 @@ func newJobTable() jobTable {
 		held:      btree.NewMap[string, bool](0),
 		budget:    newByteBudget(MaxJobBytesPerNamespace, MaxJobBytes),
 		alerts:    btree.NewBTreeGOptions(jobEntryOrder, btree.Options{NoLocks: true}),
+		spans:     btree.NewBTreeGOptions(jobEntryOrder, btree.Options{NoLocks: true}),
 		evictable: btree.NewBTreeGOptions(jobEntryOrder, btree.Options{NoLocks: true}),
 	}
 }
@@ -76,6 +78,7 @@ func (t jobTable) copied() jobTable {
 	t.held = t.held.Copy()
 	t.budget = t.budget.copied()
 	t.alerts = t.alerts.Copy()
+	t.spans = t.spans.Copy()
 	t.evictable = nil
 	return t
 }
@@ -94,7 +97,13 @@ func (h *jobHeader) alertEntry(lock string) (jobEntry, bool) {
 	if h.Failures > 0 {
 		return jobEntry{math.MinInt64, lock}, true
 	}
-	return jobEntry{h.Latest.OverdueAfter(), lock}, h.Latest.Scheduled()
+	return jobEntry{h.OverdueAfter(), lock}, h.Latest.Scheduled()
+}
+
+// spanEntry ranks a record by the last time at which the job left a run behind, if any.
+func (h *jobHeader) spanEntry(lock string) (jobEntry, bool) {
+	noticed := max(h.missedAt, h.failedAt)
+	return jobEntry{-noticed, lock}, noticed != 0
 }
 
 // evictionEntry ranks successful records before failing ones, and then by age. evictionEntry
@@ -173,6 +182,9 @@ func (m *Machine) insertJob(lock string, e encodedJob) {
 	if entry, ok := h.alertEntry(lock); ok {
 		m.jobs.alerts.Set(entry)
 	}
+	if entry, ok := h.spanEntry(lock); ok {
+		m.jobs.spans.Set(entry)
+	}
 	if entry, ok := h.evictionEntry(lock); ok {
 		m.jobs.evictable.Set(entry)
 	}
@@ -191,6 +203,9 @@ func (m *Machine) removeJob(lock string) bool {
 	m.due.Delete(h.due(lock))
 	if entry, ok := h.alertEntry(lock); ok {
 		m.jobs.alerts.Delete(entry)
+	}
+	if entry, ok := h.spanEntry(lock); ok {
+		m.jobs.spans.Delete(entry)
 	}
 	if entry, ok := h.evictionEntry(lock); ok {
 		m.jobs.evictable.Delete(entry)

@@ -1,11 +1,9 @@
 package machine
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/internal/fair"
 	"github.com/coordd/coordd/pkg/locks"
 )
 
@@ -16,20 +14,20 @@ type JobState uint8
 const (
 	// JobUnknown means that the job has no record and is not running, or that jobs are not enabled.
 	JobUnknown JobState = iota
-	// JobOK means that the last attempt succeeded.
+	// JobOK means that the current run was completed.
 	JobOK
-	// JobFailed means that the last attempt failed or was lost.
+	// JobFailed means that the last attempt of the current run failed or was lost.
 	JobFailed
-	// JobRunning means that an attempt holds the lock.
+	// JobRunning means that an attempt of the current run holds the lock.
 	JobRunning
 	// JobOverdue means that a scheduled run has not started in time.
 	JobOverdue
 )
 
-// state returns the state of a job at a wall time. h.Latest must include the running attempt.
+// state returns the state of a job at a wall time. The header must include the running attempt.
 func (h *jobHeader) state(running bool, wall int64) JobState {
 	switch {
-	case h.Latest.Scheduled() && wall > h.Latest.OverdueAfter():
+	case h.Latest.Scheduled() && wall > h.OverdueAfter():
 		return JobOverdue
 	case running:
 		return JobRunning
@@ -52,17 +50,31 @@ func (s *state) runningAttempt(lock string) (locks.Hold, bool) {
 	return h, !s.runMarked(lock, h.Metadata[JobKeyMetadata], runsByTime(&h))
 }
 
-// jobState returns a job's header and state, without decoding its history.
-func (s *state) jobState(lock string, wall int64) (jobHeader, JobState) {
-	var r JobRecord
-	if e, ok := s.jobs.records.Get(lock); ok {
-		r.jobHeader = e.header()
-	}
+// job returns a job's record, updated by the start of a running attempt, and the job's state.
+func (s *state) job(lock string, wall int64) (JobRecord, JobState) {
+	r, _ := s.jobs.record(lock)
 	h, running := s.runningAttempt(lock)
 	if running {
-		r.advance(h.Metadata[JobKeyMetadata], h.Metadata, wall)
+		if s.hasReserves() {
+			r.followRuns()
+		}
+		start := newJobStart(h.Metadata[JobKeyMetadata], h.Metadata, s.wall-(s.now-h.Since))
+		_, running = r.start(start, h.Metadata, wall)
+		r.missed, _ = r.missed.without(start)
 	}
-	return r.jobHeader, r.state(running, wall)
+	return r, r.state(running, wall)
+}
+
+// jobState is like job, but does not decode the history of an idle job.
+func (s *state) jobState(lock string, wall int64) (h jobHeader, _ JobState) {
+	if _, held := s.jobs.held.Get(lock); held {
+		r, state := s.job(lock, wall)
+		return r.jobHeader, state
+	}
+	if e, ok := s.jobs.records.Get(lock); ok {
+		h = e.header()
+	}
+	return h, h.state(false, wall)
 }
 
 // JobsEnabled reports whether attempts are recorded.
@@ -71,16 +83,38 @@ func (v *View) JobsEnabled() bool { return v.s.jobs.enabled }
 // JobRecord returns a job's stored record, which describes only attempts that have ended.
 func (v *View) JobRecord(ns, name string) (JobRecord, bool) { return v.s.jobs.record(keyOf(ns, name)) }
 
-// Job returns a job's record and its state at wall, in Unix nanoseconds. Latest, FirstKey, Cron and
-// Zone include the running attempt, so a job that hangs in its first run also becomes overdue.
+// Job returns a job's record and its state at wall, in Unix nanoseconds. The record includes the
+// start of a running attempt, so a job that hangs in its first run also becomes overdue.
 func (v *View) Job(ns, name string, wall int64) (JobRecord, JobState) {
-	lock := keyOf(ns, name)
-	r, _ := v.s.jobs.record(lock)
-	h, running := v.s.runningAttempt(lock)
-	if running {
-		r.advance(h.Metadata[JobKeyMetadata], h.Metadata, wall)
+	return v.s.job(keyOf(ns, name), wall)
+}
+
+// JobUnknown reports whether the cluster cannot tell the result of the run that is due at wall.
+func (v *View) JobUnknown(ns, name string, wall int64) bool {
+	h, state := v.s.jobState(keyOf(ns, name), wall)
+	switch {
+	case h.fence != 0:
+		return h.LostInRestore(wall)
+	case state == JobUnknown:
+		return true
 	}
-	return r, r.state(running, wall)
+	// A first attempt is running, unless earlier attempts were not recorded.
+	marked := false
+	v.AscendMarks(ns, name, "", func(k *Mark) bool {
+		marked = k.Name == name
+		return false
+	})
+	return marked
+}
+
+// JobNeedsAttention reports whether a job is failing or overdue, or has missed a run recently.
+func (v *View) JobNeedsAttention(ns, name string, wall int64) bool {
+	h, state := v.s.jobState(keyOf(ns, name), wall)
+	return h.needsAttention(state, wall)
+}
+
+func (h *jobHeader) needsAttention(state JobState, wall int64) bool {
+	return h.Failures > 0 || state == JobOverdue || h.MissedRecently(wall)
 }
 
 // JobState returns the same state as Job at a lower cost.
@@ -139,173 +173,4 @@ func (v *View) FirstKey(ns, name, key string) string {
 		return h.Metadata[JobKeyMetadata]
 	}
 	return key
-}
-
-// JobCounts holds the statistics of all jobs that have a record or are running.
-type JobCounts struct {
-	ByState        [JobOverdue + 1]uint64 // ByState[JobUnknown] is 0
-	Failing        uint64                 // jobs with consecutive failures, in any state
-	Records, Bytes uint64
-	Totals         JobTotals
-	// Unhealthy lists failing or overdue jobs by namespace and name. Scheduled jobs come first, so
-	// that many failed one-time jobs cannot displace them.
-	Unhealthy []UnhealthyJob
-}
-
-// UnhealthyJob identifies a job that is overdue or has consecutive failures.
-type UnhealthyJob struct {
-	Namespace, Name string
-	State           JobState
-	Failures        uint64
-	Scheduled       bool
-}
-
-func (a UnhealthyJob) compare(b UnhealthyJob) int {
-	switch {
-	case a.Scheduled == b.Scheduled:
-		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name))
-	case a.Scheduled:
-		return -1
-	}
-	return 1
-}
-
-// JobTotals returns the counters of attempts and dropped records.
-func (v *View) JobTotals() JobTotals { return v.s.jobs.totals }
-
-// JobCounts returns the statistics at wall, in Unix nanoseconds, and divides names unhealthy jobs
-// among the namespaces. A namespace's first failing and first overdue job may exceed that number, up
-// to NamesOverdraft times. JobCounts visits only running, failing and overdue jobs.
-func (v *View) JobCounts(wall int64, names int) JobCounts {
-	t := &v.s.jobs
-	c := JobCounts{Records: uint64(t.records.Len()), Bytes: uint64(t.budget.total), Totals: t.totals}
-	c.ByState[JobOK] = c.Records
-	named := jobCandidates{limit: names, first: make(map[jobClass][]UnhealthyJob)}
-	t.held.Scan(func(lock string, _ bool) bool {
-		v.s.countJob(&c, lock, wall, &named)
-		return true
-	})
-	t.budget.used.Scan(func(ns string, _ int) bool {
-		t.idleUnhealthy(ns, wall, func(lock string) { v.s.countJob(&c, lock, wall, &named) })
-		return true
-	})
-	c.Unhealthy = named.selected()
-	return c
-}
-
-// UnhealthyJobs counts a namespace's jobs that have consecutive failures, that are overdue, and
-// that meet either condition. Like JobCounts, UnhealthyJobs skips idle, healthy jobs at no cost.
-func (v *View) UnhealthyJobs(ns string, wall int64) (failing, overdue, either uint32) {
-	count := func(lock string) {
-		h, state := v.s.jobState(lock, wall)
-		if h.Failures > 0 {
-			failing++
-		}
-		if state == JobOverdue {
-			overdue++
-		}
-		if h.Failures > 0 || state == JobOverdue {
-			either++
-		}
-	}
-	v.s.jobs.held.Ascend(keyOf(ns, ""), func(lock string, _ bool) bool {
-		if keyNamespace(lock) != ns {
-			return false
-		}
-		count(lock)
-		return true
-	})
-	v.s.jobs.idleUnhealthy(ns, wall, count)
-	return failing, overdue, either
-}
-
-// idleUnhealthy calls f for a namespace's failing or overdue jobs that are not in t.held.
-func (t *jobTable) idleUnhealthy(ns string, wall int64, f func(lock string)) {
-	ascendJobEntries(t.alerts, ns, func(e jobEntry) bool {
-		if e.rank >= wall {
-			return false
-		}
-		if _, held := t.held.Get(e.lock); !held {
-			f(e.lock)
-		}
-		return true
-	})
-}
-
-// countJob counts a job in its actual state. Every record is initially counted as JobOK.
-func (s *state) countJob(c *JobCounts, lock string, wall int64, named *jobCandidates) {
-	h, state := s.jobState(lock, wall)
-	if state == JobUnknown {
-		return
-	}
-	if h.fence != 0 {
-		c.ByState[JobOK]--
-	}
-	c.ByState[state]++
-	if h.Failures > 0 {
-		c.Failing++
-	} else if state != JobOverdue {
-		return
-	}
-	named.add(UnhealthyJob{
-		Namespace: keyNamespace(lock),
-		Name:      keyName(lock),
-		State:     state,
-		Failures:  h.Failures,
-		Scheduled: h.Latest.Scheduled(),
-	})
-}
-
-// NamesOverdraft is the factor by which a list of unhealthy objects may exceed its limit, so that
-// every namespace keeps its alerts.
-const NamesOverdraft = 20
-
-// alerts returns one bit for each alert that the job raises.
-func (a UnhealthyJob) alerts() (bits uint) {
-	if a.Failures > 0 {
-		bits |= 1
-	}
-	if a.State == JobOverdue {
-		bits |= 2
-	}
-	return bits
-}
-
-type jobClass struct {
-	namespace string
-	alerts    uint
-}
-
-// jobCandidates collects the candidates for JobCounts.Unhealthy.
-type jobCandidates struct {
-	limit   int
-	first   map[jobClass][]UnhealthyJob // sorted, and at most limit long
-	classes []jobClass                  // the keys of first
-}
-
-func (n *jobCandidates) add(job UnhealthyJob) {
-	class := jobClass{job.Namespace, job.alerts()}
-	list := n.first[class]
-	if at, _ := slices.BinarySearchFunc(list, job, UnhealthyJob.compare); at < n.limit {
-		if list == nil {
-			n.classes = append(n.classes, class)
-		}
-		n.first[class] = slices.Insert(list[:min(len(list), n.limit-1)], at, job)
-	}
-}
-
-func (n *jobCandidates) selected() []UnhealthyJob {
-	slices.SortFunc(n.classes, func(a, b jobClass) int { return strings.Compare(a.namespace, b.namespace) })
-	var lists [][]UnhealthyJob
-	for i, class := range n.classes {
-		if i == 0 || class.namespace != n.classes[i-1].namespace {
-			lists = append(lists, nil)
-		}
-		last := &lists[len(lists)-1]
-		*last = append(*last, n.first[class]...)
-		slices.SortFunc(*last, UnhealthyJob.compare)
-	}
-	jobs := fair.Select(lists, UnhealthyJob.alerts, n.limit, NamesOverdraft*n.limit)
-	slices.SortFunc(jobs, UnhealthyJob.compare)
-	return jobs
 }

@@ -153,14 +153,14 @@ func TestJobCountsOfViewAreImmutable(t *testing.T) {
 		ByState: [...]uint64{JobOK: 1, JobFailed: 1, JobRunning: 1, JobOverdue: 2},
 		Failing: 3, Records: 4, Bytes: bytes, Totals: JobTotals{OK: 1, Failed: 3},
 		Unhealthy: []UnhealthyJob{
-			{"ns", "hung", JobOverdue, 0, true},
-			{"other", "both", JobOverdue, 1, true},
-			{"ns", "a-retry", JobRunning, 1, false},
+			{Namespace: "ns", Name: "hung", State: JobOverdue, Scheduled: true},
+			{Namespace: "other", Name: "both", State: JobOverdue, Failures: 1, Scheduled: true},
+			{Namespace: "ns", Name: "a-retry", State: JobRunning, Failures: 1},
 		},
 	})
 	for ns, want := range map[string][]uint32{"ns": {2, 1, 3}, "other": {1, 1, 1}, "n": {0, 0, 0}} {
-		failing, overdue, either := view.UnhealthyJobs(ns, wall)
-		wantEqual(t, "UnhealthyJobs of "+ns, []uint32{failing, overdue, either}, want)
+		p := view.UnhealthyJobs(ns, wall)
+		wantEqual(t, "UnhealthyJobs of "+ns, []uint32{p.Failing, p.Overdue, p.Any}, want)
 	}
 	wantEqual(t, "AscendJobs after a name", jobNames(view, "ns", "", "a-retry"), []string{"b-failed", "healthy"})
 	wantEqual(t, "AscendJobs with a prefix", jobNames(view, "ns", "b-failed", ""), []string{"b-failed"})

@@ -118,6 +118,10 @@ const (
 const (
 	// MaxJobAttempts is the number of attempts kept per job.
 	MaxJobAttempts = 10
+	// MaxJobSpans is the number of series of missed runs kept per job, and that of failed runs.
+	MaxJobSpans = 10
+	// JobReportWindow is how long a job is reported for a run that it left missed or failed.
+	JobReportWindow = int64(30 * time.Minute)
 	// MaxJobReasonBytes limits the length of an attempt's reason.
 	MaxJobReasonBytes = 128
 	// MaxJobBytes limits the memory of the job records in the cluster.

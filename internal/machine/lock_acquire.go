@@ -185,8 +185,12 @@ func (m *Machine) acquire(s *session, c *Command, hash uint64) (Reply, bool) {
 		return m.fail(code, "%s", bad), false
 	}
 	m.singleKey[0] = keyOf(c.Namespace, c.Name)
-	return m.acquireKeys(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: m.singleKey[0], mode: a.Mode}, a,
+	r, ticketed := m.acquireKeys(s, &ticket{session: s.id, seq: c.Seq, hash: hash, key: m.singleKey[0], mode: a.Mode}, a,
 		m.singleKey[:])
+	if r.Code != OK {
+		r = m.recordRejection(c, s.owner, a, r)
+	}
+	return r, ticketed
 }
 
 // acquireAll is like acquire, but acquires several exclusive locks atomically.

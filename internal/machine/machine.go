@@ -132,11 +132,12 @@ type Machine struct {
 	audience  Audience // of the entry being applied
 	entryWork entryWork
 
-	// Effects of the entry being applied. All slices except events and deadlocks are reused for
-	// the next entry.
+	// Effects of the entry being applied. All slices except events, deadlocks and missed are
+	// reused for the next entry.
 	events          []Event
 	changes         []Change
 	deadlocks       []Deadlock
+	missed          []RunSpan
 	waited, held    []int64
 	lastTimeline    *timeline // caches the timeline and lock key of the last transition
 	lastTimelineKey string
@@ -224,6 +225,7 @@ func (m *Machine) Apply(e Entry) Result {
 	m.waited = resetSlice(m.waited)
 	m.held = resetSlice(m.held)
 	m.deadlocks = nil
+	m.missed = nil
 	m.lastTimeline = nil
 	m.lastTimelineKey = ""
 	m.audience = e.Audience
@@ -251,7 +253,7 @@ func (m *Machine) Apply(e Entry) Result {
 		}
 	}
 	return Result{Replies: replies, Events: m.events, Changes: orNil(m.changes), Deadlocks: m.deadlocks,
-		Waited: orNil(m.waited), Held: orNil(m.held)}
+		Missed: m.missed, Waited: orNil(m.waited), Held: orNil(m.held)}
 }
 
 // scratchKept is the maximum capacity, in elements, of a reused scratch slice. The limit prevents

@@ -16,6 +16,7 @@ type Replica interface {
 	Apply(e Entry) Result
 	Preview(cs []Command, at idgen.Moment) (replies []Reply, propose []Command)
 	Renew(r Renewal) error
+	ResumeJobs(wall int64, next NextRun)
 	NextDue() (int64, bool)
 	EstimateEvictions()
 	Live() Reader
@@ -112,10 +113,12 @@ type jobReader interface {
 	Job(ns, name string, wall int64) (JobRecord, JobState)
 	JobRecord(ns, name string) (JobRecord, bool)
 	JobState(ns, name string, wall int64) JobState
+	JobUnknown(ns, name string, wall int64) bool
+	JobNeedsAttention(ns, name string, wall int64) bool
 	AscendJobs(ns, prefix, after string, f func(name string) bool)
 	JobTotals() JobTotals
 	JobCounts(wall int64, names int) JobCounts
-	UnhealthyJobs(ns string, wall int64) (failing, overdue, either uint32)
+	UnhealthyJobs(ns string, wall int64) JobProblems
 }
 
 type shardReader interface {

@@ -451,6 +451,8 @@ type Result struct {
 	// Deadlocks lists the requests that this entry rejected with CodeDeadlock. A retry receives the
 	// cached reply and is not listed again.
 	Deadlocks []Deadlock
+	// Missed lists the runs that jobs missed before the attempts that ended in this entry.
+	Missed []RunSpan
 	// Waited holds the wait time of each grant in this entry, and Held the duration of each hold
 	// that ended, both in nanoseconds of cluster time. They are used for metrics and are valid
 	// until the next Apply.

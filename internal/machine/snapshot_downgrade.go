@@ -20,6 +20,7 @@ const downgradeVersion = 10
 var downgrades = map[byte]func(from *fields) []byte{
 	recHeader: downgradeHeader,
 	recSecret: downgradeSecret,
+	recJob:    downgradeJob,
 
 	recWindow:      downgradeWindow,
 	recWindowNonce: downgradeWindowNonce,

@@ -55,6 +55,24 @@ func (l *loader) putJob(f *fields) {
 	}
 }
 
+// downgradeJob lets the last attempt determine the state again, as release 0.4.0 requires.
+func downgradeJob(from *fields) []byte {
+	var lock string
+	var r JobRecord
+	from.string(&lock)
+	r.fields(from)
+	r.followsRuns = false
+	if success := slices.IndexFunc(r.Attempts, func(a JobAttempt) bool { return a.Outcome == OutcomeOK }); success >= 0 {
+		r.Failures = uint64(success)
+	} else {
+		r.Failures = max(r.Failures, uint64(len(r.Attempts)))
+	}
+	to := fields{b: []byte{recJob}}
+	to.string(&lock)
+	r.fields(&to)
+	return to.b
+}
+
 func (l *loader) putCanceledJob(r *reader) {
 	lock := r.string()
 	if _, held := l.m.jobs.held.Get(lock); !held || lock <= l.canceledJob {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/service/missed"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -41,6 +42,7 @@ type StateMachine struct {
 	leader atomic.Pointer[func() (term uint64, name string)] // nil until the service exists
 
 	namespaces NamespaceObserver
+	missedRuns missed.Counter
 
 	observer ApplyObserver // optional
 	counted  uint64        // entries up to this index predate the process and were already counted
@@ -171,6 +173,9 @@ func (sm *StateMachine) Apply(e raft.Entry) (any, error) {
 	}
 	if len(r.Waited) > 0 && e.Index > sm.counted {
 		sm.activity.granted(sm.appliedAt, len(r.Waited))
+	}
+	if len(r.Missed) > 0 && e.Index > sm.counted {
+		sm.missedRuns.Add(r.Missed)
 	}
 	if sm.observer != nil && e.Index > sm.counted {
 		for _, ns := range r.Waited {

@@ -50,6 +50,9 @@ func (s *Service) JobCounts(ctx context.Context, names int) (machine.JobCounts, 
 	return v.JobCounts(s.cfg.WallClock().UnixNano(), names), nil
 }
 
+// MissedRuns returns the number of missed runs that this node has seen since its start.
+func (s *Service) MissedRuns() uint64 { return s.sm.missedRuns.Total() }
+
 // ShardGroups returns the shard groups of all namespaces from this node's replica.
 func (s *Service) ShardGroups(ctx context.Context) ([]machine.ShardGroupInfo, error) {
 	v, err := inspect(ctx, s, func(machine.Reader) machine.Reader { return s.sm.machine.View() })

@@ -14,14 +14,14 @@ import (
 	"github.com/coordd/coordd/internal/verb"
 )
 
-// JobState is the state of a job. A job has the first of the following states that applies.
+// JobState is the state of a job's due run. A job has the first of the following states that applies.
 type JobState string
 
 // Job states.
 const (
 	JobOverdue JobState = "OVERDUE" // the next scheduled run has not started in time
 	JobRunning JobState = "RUNNING"
-	JobFailed  JobState = "FAILED" // the last attempt failed or was lost
+	JobFailed  JobState = "FAILED" // the run's last attempt failed or was lost
 	JobOK      JobState = "OK"
 )
 
@@ -41,6 +41,9 @@ type JobInfo struct {
 	State      JobState
 	Running    *HolderInfo // holder of the current attempt, or nil
 	RunningKey string
+	// Unknown is set if the cluster cannot tell whether the due run was completed, because the job has
+	// no record or the run preceded a restore. State is not evidence of health then.
+	Unknown bool
 
 	// The remaining fields are zero if the cluster has no record of the job.
 
@@ -49,6 +52,8 @@ type JobInfo struct {
 	ConsecutiveFailures int
 	LastSuccess         *JobAttempt
 	Attempts            []JobAttempt // at most ten, newest first
+	MissedKeys          []string     // of the last ten runs without an attempt, newest first
+	MissedRuns          int          // all missed runs in the time that the history covers
 }
 
 // JobAttempt is a finished attempt to run a job.
@@ -156,6 +161,8 @@ func jobInfoOf(j *coorddv1.Job) JobInfo {
 		Name:                j.GetName(),
 		State:               JobState(j.GetState().String()),
 		RunningKey:          j.GetRunningKey(),
+		Unknown:             j.GetUnknown() || record == nil,
+		MissedRuns:          int(record.GetMissedRuns()),
 		Cron:                record.GetCron(),
 		Timezone:            record.GetTimezone(),
 		NextDue:             timeOrZero(record.GetNextDue()),
@@ -169,6 +176,9 @@ func jobInfoOf(j *coorddv1.Job) JobInfo {
 	}
 	for _, a := range record.GetAttempts() {
 		info.Attempts = append(info.Attempts, jobAttemptOf(a))
+	}
+	for _, run := range record.GetMissed() {
+		info.MissedKeys = append(info.MissedKeys, run.GetKey())
 	}
 	return info
 }

@@ -6,16 +6,18 @@ import "github.com/prometheus/client_golang/prometheus"
 type Jobs struct {
 	OK, Running, Failed, Overdue uint64 // each job is in one state
 	Failing                      uint64 // jobs with consecutive failures, in any state
+	MissedRuns, FailedRuns       uint64 // jobs that have recently left such a run behind
 
 	// Named lists the jobs that get series of their own. Each job must appear at most once.
 	Named []NamedJob
 }
 
-// NamedJob is a job that is failing, overdue or both.
+// NamedJob is a job that raises an alert.
 type NamedJob struct {
-	Namespace, Name     string
-	ConsecutiveFailures uint64
-	Overdue             bool
+	Namespace, Name      string
+	ConsecutiveFailures  uint64
+	Overdue              bool
+	MissedRun, FailedRun bool // as in Jobs
 }
 
 // The labels "job" and "namespace" would collide with common target labels.
@@ -25,11 +27,19 @@ var (
 	jobsDesc = newDesc("jobs", "Recorded jobs by state. Only the leader exports this metric.", "state")
 
 	jobsFailingDesc = newDesc("jobs_failing",
-		"Jobs whose last attempt failed or was lost, even if a retry is running. Only the leader exports this metric.")
+		"Jobs whose due run has failed, even if a retry is running. Only the leader exports this metric.")
 	jobFailuresDesc = newDesc("job_consecutive_failures",
 		"Consecutive failures of a failing job. Only a leader with --metrics-names exports this metric.", jobLabels...)
 	jobOverdueDesc = newDesc("job_overdue",
 		"1 for an overdue job. Only a leader with --metrics-names exports this metric.", jobLabels...)
+	jobsIncompleteDesc = newDesc("jobs_incomplete",
+		"Jobs that left a missed or failed run behind within 30 minutes. Only the leader exports this metric.", "cause")
+	jobIncompleteDesc = newDesc("job_incomplete",
+		"1 for each job that coordd_jobs_incomplete counts. Only a leader with --metrics-names exports this metric.",
+		"job_namespace", "job_name", "cause")
+	jobRunsMissedDesc = newDesc("job_runs_missed_total",
+		"Scheduled runs without an attempt, counted when a later attempt of the job ends. "+
+			"Every node counts from its own start; aggregate the increase with max().")
 	jobAttemptsDesc = newDesc("job_attempts_total", "Finished job attempts by outcome."+replicatedHelp, "outcome")
 )
 
@@ -42,6 +52,9 @@ func describeJobs(ch chan<- *prometheus.Desc) {
 	ch <- jobsFailingDesc
 	ch <- jobFailuresDesc
 	ch <- jobOverdueDesc
+	ch <- jobsIncompleteDesc
+	ch <- jobIncompleteDesc
+	ch <- jobRunsMissedDesc
 	ch <- jobAttemptsDesc
 }
 
@@ -54,6 +67,7 @@ func collectJobs(ch chan<- prometheus.Metric, s *State) {
 		attempts("failed", s.JobAttemptsFailed)
 		attempts("lost", s.JobAttemptsLost)
 	}
+	ch <- prometheus.MustNewConstMetric(jobRunsMissedDesc, prometheus.CounterValue, float64(s.JobRunsMissed))
 	if s.Jobs == nil {
 		return
 	}
@@ -65,12 +79,20 @@ func collectJobs(ch chan<- prometheus.Metric, s *State) {
 	gauge(jobsDesc, s.Jobs.Failed, "failed")
 	gauge(jobsDesc, s.Jobs.Overdue, "overdue")
 	gauge(jobsFailingDesc, s.Jobs.Failing)
+	gauge(jobsIncompleteDesc, s.Jobs.MissedRuns, "missed")
+	gauge(jobsIncompleteDesc, s.Jobs.FailedRuns, "failed")
 	for _, job := range s.Jobs.Named {
 		if job.ConsecutiveFailures > 0 {
 			gauge(jobFailuresDesc, job.ConsecutiveFailures, job.Namespace, job.Name)
 		}
 		if job.Overdue {
 			gauge(jobOverdueDesc, 1, job.Namespace, job.Name)
+		}
+		if job.MissedRun {
+			gauge(jobIncompleteDesc, 1, job.Namespace, job.Name, "missed")
+		}
+		if job.FailedRun {
+			gauge(jobIncompleteDesc, 1, job.Namespace, job.Name, "failed")
 		}
 	}
 }

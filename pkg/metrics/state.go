@@ -55,6 +55,8 @@ type State struct {
 	Jobs   *Jobs   // nil unless this node is the leader
 	Shards *Shards // nil unless this node is the leader
 
+	JobRunsMissed uint64 // since the node started
+
 	Upgrade *coorddv1.UpgradeStatus // nil while the node does not know the version limit
 	Replica *coorddv1.ReplicaStatus // nil until the node has compared its state
 

@@ -404,14 +404,14 @@ func (LockReleaseReply_State) EnumDescriptor() ([]byte, []int) {
 	return file_coordd_proto_rawDescGZIP(), []int{21, 0}
 }
 
-// A job has the first state that applies: OVERDUE, RUNNING, FAILED, OK.
+// A job has the first state that applies to the run that is due: OVERDUE, RUNNING, FAILED, OK.
 type Job_State int32
 
 const (
 	Job_STATE_UNSPECIFIED Job_State = 0
 	Job_OK                Job_State = 1
 	Job_RUNNING           Job_State = 2
-	Job_FAILED            Job_State = 3 // the last attempt failed or was lost
+	Job_FAILED            Job_State = 3 // the run's last attempt failed or was lost
 	Job_OVERDUE           Job_State = 4 // the next scheduled run has not started in time
 )
 
@@ -509,7 +509,7 @@ func (x JobAttempt_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use JobAttempt_Outcome.Descriptor instead.
 func (JobAttempt_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{40, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{41, 0}
 }
 
 type ShardGroup_State int32
@@ -564,7 +564,7 @@ func (x ShardGroup_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ShardGroup_State.Descriptor instead.
 func (ShardGroup_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{45, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{46, 0}
 }
 
 type ShardEntry_Phase int32
@@ -616,7 +616,7 @@ func (x ShardEntry_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ShardEntry_Phase.Descriptor instead.
 func (ShardEntry_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{47, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{48, 0}
 }
 
 // Only an accepted report stores an entry.
@@ -669,7 +669,7 @@ func (x ShardReportReply_Result) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ShardReportReply_Result.Descriptor instead.
 func (ShardReportReply_Result) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{50, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{51, 0}
 }
 
 type LockHandOverReply_State int32
@@ -718,7 +718,7 @@ func (x LockHandOverReply_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockHandOverReply_State.Descriptor instead.
 func (LockHandOverReply_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{54, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{55, 0}
 }
 
 type Lock_State int32
@@ -770,7 +770,7 @@ func (x Lock_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Lock_State.Descriptor instead.
 func (Lock_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{58, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{59, 0}
 }
 
 // Order is the sort order. Ties are sorted by name.
@@ -820,7 +820,7 @@ func (x LockListRequest_Order) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockListRequest_Order.Descriptor instead.
 func (LockListRequest_Order) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{61, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{62, 0}
 }
 
 type Transition_Kind int32
@@ -896,7 +896,7 @@ func (x Transition_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Transition_Kind.Descriptor instead.
 func (Transition_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{64, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{65, 0}
 }
 
 type SessionLock_State int32
@@ -945,7 +945,7 @@ func (x SessionLock_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SessionLock_State.Descriptor instead.
 func (SessionLock_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{87, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{88, 0}
 }
 
 type FeedEvent_Kind int32
@@ -1000,7 +1000,7 @@ func (x FeedEvent_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FeedEvent_Kind.Descriptor instead.
 func (FeedEvent_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{103, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{104, 0}
 }
 
 type SequenceConfirmReply_State int32
@@ -1049,7 +1049,7 @@ func (x SequenceConfirmReply_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SequenceConfirmReply_State.Descriptor instead.
 func (SequenceConfirmReply_State) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{114, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{115, 0}
 }
 
 type Event_Kind int32
@@ -1107,7 +1107,7 @@ func (x Event_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Kind.Descriptor instead.
 func (Event_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{148, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{149, 0}
 }
 
 type MemberEvent_Kind int32
@@ -1180,7 +1180,7 @@ func (x MemberEvent_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemberEvent_Kind.Descriptor instead.
 func (MemberEvent_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{159, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{160, 0}
 }
 
 // Error is the body of a reply that has the header Nats-Service-Error-Code.
@@ -4376,7 +4376,7 @@ type JobListRequest struct {
 	Runs      uint32                 `protobuf:"varint,6,opt,name=runs,proto3" json:"runs,omitempty"`        // completed runs to return for each job: 1 by default, at most 100
 	// Releases up to 0.3.0 reject the following filters.
 	State         Job_State `protobuf:"varint,7,opt,name=state,proto3,enum=coordd.v1.Job_State" json:"state,omitempty"` // only jobs in this state
-	Unhealthy     bool      `protobuf:"varint,8,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`                  // only jobs that are overdue or have consecutive failures
+	Unhealthy     bool      `protobuf:"varint,8,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`                  // only jobs that are overdue, have consecutive failures or missed_recently
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4855,15 +4855,18 @@ func (x *JobForgetReply) GetDeleted() bool {
 
 // Job is the state of a run-once job.
 type Job struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Runs          []*Mark                `protobuf:"bytes,2,rep,name=runs,proto3" json:"runs,omitempty"`                               // the latest completed runs, newest first
-	Completed     uint64                 `protobuf:"varint,3,opt,name=completed,proto3" json:"completed,omitempty"`                    // the number of retained completion records
-	Running       *Holder                `protobuf:"bytes,4,opt,name=running,proto3" json:"running,omitempty"`                         // the holder of the job's lock, if any
-	RunningKey    string                 `protobuf:"bytes,5,opt,name=running_key,json=runningKey,proto3" json:"running_key,omitempty"` // the key of the current run; empty if the lock is held for other work
-	Waiting       uint64                 `protobuf:"varint,6,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	State         Job_State              `protobuf:"varint,7,opt,name=state,proto3,enum=coordd.v1.Job_State" json:"state,omitempty"`
-	Record        *JobRecord             `protobuf:"bytes,8,opt,name=record,proto3" json:"record,omitempty"` // omitted if the cluster has no record of the job
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Runs       []*Mark                `protobuf:"bytes,2,rep,name=runs,proto3" json:"runs,omitempty"`                               // the latest completed runs, newest first
+	Completed  uint64                 `protobuf:"varint,3,opt,name=completed,proto3" json:"completed,omitempty"`                    // the number of retained completion records
+	Running    *Holder                `protobuf:"bytes,4,opt,name=running,proto3" json:"running,omitempty"`                         // the holder of the job's lock, if any
+	RunningKey string                 `protobuf:"bytes,5,opt,name=running_key,json=runningKey,proto3" json:"running_key,omitempty"` // the key of the current run; empty if the lock is held for other work
+	Waiting    uint64                 `protobuf:"varint,6,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	State      Job_State              `protobuf:"varint,7,opt,name=state,proto3,enum=coordd.v1.Job_State" json:"state,omitempty"`
+	Record     *JobRecord             `protobuf:"bytes,8,opt,name=record,proto3" json:"record,omitempty"` // omitted if the cluster has no record of the job
+	// unknown is set if the cluster cannot tell whether the run that is due was completed: the job has
+	// no record, or the run preceded a restore. The state is not evidence of health then.
+	Unknown       bool `protobuf:"varint,9,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4954,21 +4957,33 @@ func (x *Job) GetRecord() *JobRecord {
 	return nil
 }
 
+func (x *Job) GetUnknown() bool {
+	if x != nil {
+		return x.Unknown
+	}
+	return false
+}
+
 // JobRecord is a job's schedule and recent history. Only marks decide whether a run is complete.
 type JobRecord struct {
-	state               protoimpl.MessageState `protogen:"open.v1"`
-	Cron                string                 `protobuf:"bytes,1,opt,name=cron,proto3" json:"cron,omitempty"` // empty if the client sent no schedule
-	Timezone            string                 `protobuf:"bytes,2,opt,name=timezone,proto3" json:"timezone,omitempty"`
-	Attempts            []*JobAttempt          `protobuf:"bytes,3,rep,name=attempts,proto3" json:"attempts,omitempty"` // at most 10, newest first
-	LastSuccess         *JobAttempt            `protobuf:"bytes,4,opt,name=last_success,json=lastSuccess,proto3" json:"last_success,omitempty"`
-	ConsecutiveFailures uint32                 `protobuf:"varint,5,opt,name=consecutive_failures,json=consecutiveFailures,proto3" json:"consecutive_failures,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Cron     string                 `protobuf:"bytes,1,opt,name=cron,proto3" json:"cron,omitempty"` // empty if the client sent no schedule
+	Timezone string                 `protobuf:"bytes,2,opt,name=timezone,proto3" json:"timezone,omitempty"`
+	Attempts []*JobAttempt          `protobuf:"bytes,3,rep,name=attempts,proto3" json:"attempts,omitempty"` // at most 10, newest first
+	// An attempt of an older run changes neither of the next two fields.
+	LastSuccess         *JobAttempt `protobuf:"bytes,4,opt,name=last_success,json=lastSuccess,proto3" json:"last_success,omitempty"`
+	ConsecutiveFailures uint32      `protobuf:"varint,5,opt,name=consecutive_failures,json=consecutiveFailures,proto3" json:"consecutive_failures,omitempty"`
 	// The remaining fields are set only for jobs with cron or period keys.
-	ScheduledAt   *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=scheduled_at,json=scheduledAt,proto3" json:"scheduled_at,omitempty"` // the latest scheduled time that was attempted
-	FirstKey      string                 `protobuf:"bytes,7,opt,name=first_key,json=firstKey,proto3" json:"first_key,omitempty"`          // the first key that was attempted for scheduled_at
-	NextDue       *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=next_due,json=nextDue,proto3" json:"next_due,omitempty"`
-	OverdueAt     *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=overdue_at,json=overdueAt,proto3" json:"overdue_at,omitempty"` // next_due plus the grace period
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ScheduledAt    *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=scheduled_at,json=scheduledAt,proto3" json:"scheduled_at,omitempty"` // the latest scheduled time that was attempted
+	FirstKey       string                 `protobuf:"bytes,7,opt,name=first_key,json=firstKey,proto3" json:"first_key,omitempty"`          // the first key that was attempted for scheduled_at
+	NextDue        *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=next_due,json=nextDue,proto3" json:"next_due,omitempty"`
+	OverdueAt      *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=overdue_at,json=overdueAt,proto3" json:"overdue_at,omitempty"`                  // next_due plus the grace period
+	Missed         []*MissedRun           `protobuf:"bytes,10,rep,name=missed,proto3" json:"missed,omitempty"`                                        // at most 10, newest first
+	MissedRuns     uint64                 `protobuf:"varint,11,opt,name=missed_runs,json=missedRuns,proto3" json:"missed_runs,omitempty"`             // all missed runs in the time that the history covers
+	MissedRecently bool                   `protobuf:"varint,12,opt,name=missed_recently,json=missedRecently,proto3" json:"missed_recently,omitempty"` // within 30 minutes, a run started although an earlier one had no attempt
+	FailedRecently bool                   `protobuf:"varint,13,opt,name=failed_recently,json=failedRecently,proto3" json:"failed_recently,omitempty"` // a run failed within 30 minutes, and a later run started before a retry succeeded
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *JobRecord) Reset() {
@@ -5064,6 +5079,87 @@ func (x *JobRecord) GetOverdueAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *JobRecord) GetMissed() []*MissedRun {
+	if x != nil {
+		return x.Missed
+	}
+	return nil
+}
+
+func (x *JobRecord) GetMissedRuns() uint64 {
+	if x != nil {
+		return x.MissedRuns
+	}
+	return 0
+}
+
+func (x *JobRecord) GetMissedRecently() bool {
+	if x != nil {
+		return x.MissedRecently
+	}
+	return false
+}
+
+func (x *JobRecord) GetFailedRecently() bool {
+	if x != nil {
+		return x.FailedRecently
+	}
+	return false
+}
+
+// MissedRun is a scheduled run that has no attempt.
+type MissedRun struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	ScheduledAt   *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=scheduled_at,json=scheduledAt,proto3" json:"scheduled_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MissedRun) Reset() {
+	*x = MissedRun{}
+	mi := &file_coordd_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MissedRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MissedRun) ProtoMessage() {}
+
+func (x *MissedRun) ProtoReflect() protoreflect.Message {
+	mi := &file_coordd_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MissedRun.ProtoReflect.Descriptor instead.
+func (*MissedRun) Descriptor() ([]byte, []int) {
+	return file_coordd_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *MissedRun) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *MissedRun) GetScheduledAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ScheduledAt
+	}
+	return nil
+}
+
 // JobAttempt is a finished attempt to run a job.
 type JobAttempt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5081,7 +5177,7 @@ type JobAttempt struct {
 
 func (x *JobAttempt) Reset() {
 	*x = JobAttempt{}
-	mi := &file_coordd_proto_msgTypes[40]
+	mi := &file_coordd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5093,7 +5189,7 @@ func (x *JobAttempt) String() string {
 func (*JobAttempt) ProtoMessage() {}
 
 func (x *JobAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[40]
+	mi := &file_coordd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5106,7 +5202,7 @@ func (x *JobAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAttempt.ProtoReflect.Descriptor instead.
 func (*JobAttempt) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{40}
+	return file_coordd_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *JobAttempt) GetKey() string {
@@ -5181,7 +5277,7 @@ type ShardListRequest struct {
 
 func (x *ShardListRequest) Reset() {
 	*x = ShardListRequest{}
-	mi := &file_coordd_proto_msgTypes[41]
+	mi := &file_coordd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5193,7 +5289,7 @@ func (x *ShardListRequest) String() string {
 func (*ShardListRequest) ProtoMessage() {}
 
 func (x *ShardListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[41]
+	mi := &file_coordd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5206,7 +5302,7 @@ func (x *ShardListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardListRequest.ProtoReflect.Descriptor instead.
 func (*ShardListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{41}
+	return file_coordd_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ShardListRequest) GetPrefix() string {
@@ -5265,7 +5361,7 @@ type ShardListReply struct {
 
 func (x *ShardListReply) Reset() {
 	*x = ShardListReply{}
-	mi := &file_coordd_proto_msgTypes[42]
+	mi := &file_coordd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5277,7 +5373,7 @@ func (x *ShardListReply) String() string {
 func (*ShardListReply) ProtoMessage() {}
 
 func (x *ShardListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[42]
+	mi := &file_coordd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5290,7 +5386,7 @@ func (x *ShardListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardListReply.ProtoReflect.Descriptor instead.
 func (*ShardListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{42}
+	return file_coordd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ShardListReply) GetIndex() uint64 {
@@ -5333,7 +5429,7 @@ type ShardGetRequest struct {
 
 func (x *ShardGetRequest) Reset() {
 	*x = ShardGetRequest{}
-	mi := &file_coordd_proto_msgTypes[43]
+	mi := &file_coordd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5345,7 +5441,7 @@ func (x *ShardGetRequest) String() string {
 func (*ShardGetRequest) ProtoMessage() {}
 
 func (x *ShardGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[43]
+	mi := &file_coordd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5358,7 +5454,7 @@ func (x *ShardGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardGetRequest.ProtoReflect.Descriptor instead.
 func (*ShardGetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{43}
+	return file_coordd_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ShardGetRequest) GetCluster() string {
@@ -5397,7 +5493,7 @@ type ShardGetReply struct {
 
 func (x *ShardGetReply) Reset() {
 	*x = ShardGetReply{}
-	mi := &file_coordd_proto_msgTypes[44]
+	mi := &file_coordd_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5409,7 +5505,7 @@ func (x *ShardGetReply) String() string {
 func (*ShardGetReply) ProtoMessage() {}
 
 func (x *ShardGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[44]
+	mi := &file_coordd_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5422,7 +5518,7 @@ func (x *ShardGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardGetReply.ProtoReflect.Descriptor instead.
 func (*ShardGetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{44}
+	return file_coordd_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ShardGetReply) GetIndex() uint64 {
@@ -5516,7 +5612,7 @@ type ShardGroup struct {
 
 func (x *ShardGroup) Reset() {
 	*x = ShardGroup{}
-	mi := &file_coordd_proto_msgTypes[45]
+	mi := &file_coordd_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5528,7 +5624,7 @@ func (x *ShardGroup) String() string {
 func (*ShardGroup) ProtoMessage() {}
 
 func (x *ShardGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[45]
+	mi := &file_coordd_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5541,7 +5637,7 @@ func (x *ShardGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardGroup.ProtoReflect.Descriptor instead.
 func (*ShardGroup) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{45}
+	return file_coordd_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ShardGroup) GetName() string {
@@ -5647,7 +5743,7 @@ type ShardWorker struct {
 
 func (x *ShardWorker) Reset() {
 	*x = ShardWorker{}
-	mi := &file_coordd_proto_msgTypes[46]
+	mi := &file_coordd_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5659,7 +5755,7 @@ func (x *ShardWorker) String() string {
 func (*ShardWorker) ProtoMessage() {}
 
 func (x *ShardWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[46]
+	mi := &file_coordd_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5672,7 +5768,7 @@ func (x *ShardWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardWorker.ProtoReflect.Descriptor instead.
 func (*ShardWorker) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{46}
+	return file_coordd_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ShardWorker) GetName() string {
@@ -5752,7 +5848,7 @@ type ShardEntry struct {
 
 func (x *ShardEntry) Reset() {
 	*x = ShardEntry{}
-	mi := &file_coordd_proto_msgTypes[47]
+	mi := &file_coordd_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5764,7 +5860,7 @@ func (x *ShardEntry) String() string {
 func (*ShardEntry) ProtoMessage() {}
 
 func (x *ShardEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[47]
+	mi := &file_coordd_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5777,7 +5873,7 @@ func (x *ShardEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardEntry.ProtoReflect.Descriptor instead.
 func (*ShardEntry) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{47}
+	return file_coordd_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ShardEntry) GetSession() uint64 {
@@ -5875,7 +5971,7 @@ type ShardFailure struct {
 
 func (x *ShardFailure) Reset() {
 	*x = ShardFailure{}
-	mi := &file_coordd_proto_msgTypes[48]
+	mi := &file_coordd_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5887,7 +5983,7 @@ func (x *ShardFailure) String() string {
 func (*ShardFailure) ProtoMessage() {}
 
 func (x *ShardFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[48]
+	mi := &file_coordd_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5900,7 +5996,7 @@ func (x *ShardFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardFailure.ProtoReflect.Descriptor instead.
 func (*ShardFailure) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{48}
+	return file_coordd_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ShardFailure) GetShard() uint32 {
@@ -5945,7 +6041,7 @@ type ShardReportRequest struct {
 
 func (x *ShardReportRequest) Reset() {
 	*x = ShardReportRequest{}
-	mi := &file_coordd_proto_msgTypes[49]
+	mi := &file_coordd_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5957,7 +6053,7 @@ func (x *ShardReportRequest) String() string {
 func (*ShardReportRequest) ProtoMessage() {}
 
 func (x *ShardReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[49]
+	mi := &file_coordd_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5970,7 +6066,7 @@ func (x *ShardReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardReportRequest.ProtoReflect.Descriptor instead.
 func (*ShardReportRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{49}
+	return file_coordd_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ShardReportRequest) GetSession() uint64 {
@@ -6117,7 +6213,7 @@ type ShardReportReply struct {
 
 func (x *ShardReportReply) Reset() {
 	*x = ShardReportReply{}
-	mi := &file_coordd_proto_msgTypes[50]
+	mi := &file_coordd_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6129,7 +6225,7 @@ func (x *ShardReportReply) String() string {
 func (*ShardReportReply) ProtoMessage() {}
 
 func (x *ShardReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[50]
+	mi := &file_coordd_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6142,7 +6238,7 @@ func (x *ShardReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardReportReply.ProtoReflect.Descriptor instead.
 func (*ShardReportReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{50}
+	return file_coordd_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ShardReportReply) GetIndex() uint64 {
@@ -6213,7 +6309,7 @@ type ShardForgetRequest struct {
 
 func (x *ShardForgetRequest) Reset() {
 	*x = ShardForgetRequest{}
-	mi := &file_coordd_proto_msgTypes[51]
+	mi := &file_coordd_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6225,7 +6321,7 @@ func (x *ShardForgetRequest) String() string {
 func (*ShardForgetRequest) ProtoMessage() {}
 
 func (x *ShardForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[51]
+	mi := &file_coordd_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6238,7 +6334,7 @@ func (x *ShardForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardForgetRequest.ProtoReflect.Descriptor instead.
 func (*ShardForgetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{51}
+	return file_coordd_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ShardForgetRequest) GetSession() uint64 {
@@ -6315,7 +6411,7 @@ type ShardForgetReply struct {
 
 func (x *ShardForgetReply) Reset() {
 	*x = ShardForgetReply{}
-	mi := &file_coordd_proto_msgTypes[52]
+	mi := &file_coordd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6327,7 +6423,7 @@ func (x *ShardForgetReply) String() string {
 func (*ShardForgetReply) ProtoMessage() {}
 
 func (x *ShardForgetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[52]
+	mi := &file_coordd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6340,7 +6436,7 @@ func (x *ShardForgetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardForgetReply.ProtoReflect.Descriptor instead.
 func (*ShardForgetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{52}
+	return file_coordd_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ShardForgetReply) GetIndex() uint64 {
@@ -6378,7 +6474,7 @@ type LockHandOverRequest struct {
 
 func (x *LockHandOverRequest) Reset() {
 	*x = LockHandOverRequest{}
-	mi := &file_coordd_proto_msgTypes[53]
+	mi := &file_coordd_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6390,7 +6486,7 @@ func (x *LockHandOverRequest) String() string {
 func (*LockHandOverRequest) ProtoMessage() {}
 
 func (x *LockHandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[53]
+	mi := &file_coordd_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6403,7 +6499,7 @@ func (x *LockHandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHandOverRequest.ProtoReflect.Descriptor instead.
 func (*LockHandOverRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{53}
+	return file_coordd_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *LockHandOverRequest) GetSession() uint64 {
@@ -6488,7 +6584,7 @@ type LockHandOverReply struct {
 
 func (x *LockHandOverReply) Reset() {
 	*x = LockHandOverReply{}
-	mi := &file_coordd_proto_msgTypes[54]
+	mi := &file_coordd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6500,7 +6596,7 @@ func (x *LockHandOverReply) String() string {
 func (*LockHandOverReply) ProtoMessage() {}
 
 func (x *LockHandOverReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[54]
+	mi := &file_coordd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6513,7 +6609,7 @@ func (x *LockHandOverReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHandOverReply.ProtoReflect.Descriptor instead.
 func (*LockHandOverReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{54}
+	return file_coordd_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *LockHandOverReply) GetIndex() uint64 {
@@ -6551,7 +6647,7 @@ type LockForceReleaseRequest struct {
 
 func (x *LockForceReleaseRequest) Reset() {
 	*x = LockForceReleaseRequest{}
-	mi := &file_coordd_proto_msgTypes[55]
+	mi := &file_coordd_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6563,7 +6659,7 @@ func (x *LockForceReleaseRequest) String() string {
 func (*LockForceReleaseRequest) ProtoMessage() {}
 
 func (x *LockForceReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[55]
+	mi := &file_coordd_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6576,7 +6672,7 @@ func (x *LockForceReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockForceReleaseRequest.ProtoReflect.Descriptor instead.
 func (*LockForceReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{55}
+	return file_coordd_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *LockForceReleaseRequest) GetFence() uint64 {
@@ -6627,7 +6723,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_coordd_proto_msgTypes[56]
+	mi := &file_coordd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6639,7 +6735,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[56]
+	mi := &file_coordd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6652,7 +6748,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{56}
+	return file_coordd_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Holder) GetSession() uint64 {
@@ -6748,7 +6844,7 @@ type Waiter struct {
 
 func (x *Waiter) Reset() {
 	*x = Waiter{}
-	mi := &file_coordd_proto_msgTypes[57]
+	mi := &file_coordd_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6760,7 +6856,7 @@ func (x *Waiter) String() string {
 func (*Waiter) ProtoMessage() {}
 
 func (x *Waiter) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[57]
+	mi := &file_coordd_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6773,7 +6869,7 @@ func (x *Waiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiter.ProtoReflect.Descriptor instead.
 func (*Waiter) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{57}
+	return file_coordd_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Waiter) GetSession() uint64 {
@@ -6845,7 +6941,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_coordd_proto_msgTypes[58]
+	mi := &file_coordd_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6857,7 +6953,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[58]
+	mi := &file_coordd_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6870,7 +6966,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{58}
+	return file_coordd_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Lock) GetName() string {
@@ -6953,7 +7049,7 @@ type LockGetRequest struct {
 
 func (x *LockGetRequest) Reset() {
 	*x = LockGetRequest{}
-	mi := &file_coordd_proto_msgTypes[59]
+	mi := &file_coordd_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6965,7 +7061,7 @@ func (x *LockGetRequest) String() string {
 func (*LockGetRequest) ProtoMessage() {}
 
 func (x *LockGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[59]
+	mi := &file_coordd_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6978,7 +7074,7 @@ func (x *LockGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockGetRequest.ProtoReflect.Descriptor instead.
 func (*LockGetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{59}
+	return file_coordd_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *LockGetRequest) GetCluster() string {
@@ -7016,7 +7112,7 @@ type LockGetReply struct {
 
 func (x *LockGetReply) Reset() {
 	*x = LockGetReply{}
-	mi := &file_coordd_proto_msgTypes[60]
+	mi := &file_coordd_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7028,7 +7124,7 @@ func (x *LockGetReply) String() string {
 func (*LockGetReply) ProtoMessage() {}
 
 func (x *LockGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[60]
+	mi := &file_coordd_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7041,7 +7137,7 @@ func (x *LockGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockGetReply.ProtoReflect.Descriptor instead.
 func (*LockGetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{60}
+	return file_coordd_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *LockGetReply) GetIndex() uint64 {
@@ -7096,7 +7192,7 @@ type LockListRequest struct {
 
 func (x *LockListRequest) Reset() {
 	*x = LockListRequest{}
-	mi := &file_coordd_proto_msgTypes[61]
+	mi := &file_coordd_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7108,7 +7204,7 @@ func (x *LockListRequest) String() string {
 func (*LockListRequest) ProtoMessage() {}
 
 func (x *LockListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[61]
+	mi := &file_coordd_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7121,7 +7217,7 @@ func (x *LockListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockListRequest.ProtoReflect.Descriptor instead.
 func (*LockListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{61}
+	return file_coordd_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *LockListRequest) GetPrefix() string {
@@ -7214,7 +7310,7 @@ type LockListReply struct {
 
 func (x *LockListReply) Reset() {
 	*x = LockListReply{}
-	mi := &file_coordd_proto_msgTypes[62]
+	mi := &file_coordd_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7226,7 +7322,7 @@ func (x *LockListReply) String() string {
 func (*LockListReply) ProtoMessage() {}
 
 func (x *LockListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[62]
+	mi := &file_coordd_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7239,7 +7335,7 @@ func (x *LockListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockListReply.ProtoReflect.Descriptor instead.
 func (*LockListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{62}
+	return file_coordd_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *LockListReply) GetIndex() uint64 {
@@ -7309,7 +7405,7 @@ type ShardLocks struct {
 
 func (x *ShardLocks) Reset() {
 	*x = ShardLocks{}
-	mi := &file_coordd_proto_msgTypes[63]
+	mi := &file_coordd_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7321,7 +7417,7 @@ func (x *ShardLocks) String() string {
 func (*ShardLocks) ProtoMessage() {}
 
 func (x *ShardLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[63]
+	mi := &file_coordd_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7334,7 +7430,7 @@ func (x *ShardLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLocks.ProtoReflect.Descriptor instead.
 func (*ShardLocks) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{63}
+	return file_coordd_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ShardLocks) GetGroups() []*ShardLocks_Group {
@@ -7379,7 +7475,7 @@ type Transition struct {
 
 func (x *Transition) Reset() {
 	*x = Transition{}
-	mi := &file_coordd_proto_msgTypes[64]
+	mi := &file_coordd_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7391,7 +7487,7 @@ func (x *Transition) String() string {
 func (*Transition) ProtoMessage() {}
 
 func (x *Transition) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[64]
+	mi := &file_coordd_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7404,7 +7500,7 @@ func (x *Transition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transition.ProtoReflect.Descriptor instead.
 func (*Transition) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{64}
+	return file_coordd_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Transition) GetNumber() uint64 {
@@ -7526,7 +7622,7 @@ type LockChangesRequest struct {
 
 func (x *LockChangesRequest) Reset() {
 	*x = LockChangesRequest{}
-	mi := &file_coordd_proto_msgTypes[65]
+	mi := &file_coordd_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7538,7 +7634,7 @@ func (x *LockChangesRequest) String() string {
 func (*LockChangesRequest) ProtoMessage() {}
 
 func (x *LockChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[65]
+	mi := &file_coordd_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7551,7 +7647,7 @@ func (x *LockChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChangesRequest.ProtoReflect.Descriptor instead.
 func (*LockChangesRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{65}
+	return file_coordd_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LockChangesRequest) GetPrefix() string {
@@ -7603,7 +7699,7 @@ type LockChangesReply struct {
 
 func (x *LockChangesReply) Reset() {
 	*x = LockChangesReply{}
-	mi := &file_coordd_proto_msgTypes[66]
+	mi := &file_coordd_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7615,7 +7711,7 @@ func (x *LockChangesReply) String() string {
 func (*LockChangesReply) ProtoMessage() {}
 
 func (x *LockChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[66]
+	mi := &file_coordd_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7628,7 +7724,7 @@ func (x *LockChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChangesReply.ProtoReflect.Descriptor instead.
 func (*LockChangesReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{66}
+	return file_coordd_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LockChangesReply) GetIndex() uint64 {
@@ -7669,7 +7765,7 @@ type LockWhyRequest struct {
 
 func (x *LockWhyRequest) Reset() {
 	*x = LockWhyRequest{}
-	mi := &file_coordd_proto_msgTypes[67]
+	mi := &file_coordd_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7681,7 +7777,7 @@ func (x *LockWhyRequest) String() string {
 func (*LockWhyRequest) ProtoMessage() {}
 
 func (x *LockWhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[67]
+	mi := &file_coordd_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7694,7 +7790,7 @@ func (x *LockWhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWhyRequest.ProtoReflect.Descriptor instead.
 func (*LockWhyRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{67}
+	return file_coordd_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *LockWhyRequest) GetCluster() string {
@@ -7724,7 +7820,7 @@ type LockWhyReply struct {
 
 func (x *LockWhyReply) Reset() {
 	*x = LockWhyReply{}
-	mi := &file_coordd_proto_msgTypes[68]
+	mi := &file_coordd_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7736,7 +7832,7 @@ func (x *LockWhyReply) String() string {
 func (*LockWhyReply) ProtoMessage() {}
 
 func (x *LockWhyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[68]
+	mi := &file_coordd_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7749,7 +7845,7 @@ func (x *LockWhyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWhyReply.ProtoReflect.Descriptor instead.
 func (*LockWhyReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{68}
+	return file_coordd_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *LockWhyReply) GetIndex() uint64 {
@@ -7824,7 +7920,7 @@ type ElectionCampaignRequest struct {
 
 func (x *ElectionCampaignRequest) Reset() {
 	*x = ElectionCampaignRequest{}
-	mi := &file_coordd_proto_msgTypes[69]
+	mi := &file_coordd_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7836,7 +7932,7 @@ func (x *ElectionCampaignRequest) String() string {
 func (*ElectionCampaignRequest) ProtoMessage() {}
 
 func (x *ElectionCampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[69]
+	mi := &file_coordd_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7849,7 +7945,7 @@ func (x *ElectionCampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionCampaignRequest.ProtoReflect.Descriptor instead.
 func (*ElectionCampaignRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{69}
+	return file_coordd_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ElectionCampaignRequest) GetSession() uint64 {
@@ -7960,7 +8056,7 @@ type ElectionObserveRequest struct {
 
 func (x *ElectionObserveRequest) Reset() {
 	*x = ElectionObserveRequest{}
-	mi := &file_coordd_proto_msgTypes[70]
+	mi := &file_coordd_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7972,7 +8068,7 @@ func (x *ElectionObserveRequest) String() string {
 func (*ElectionObserveRequest) ProtoMessage() {}
 
 func (x *ElectionObserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[70]
+	mi := &file_coordd_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7985,7 +8081,7 @@ func (x *ElectionObserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionObserveRequest.ProtoReflect.Descriptor instead.
 func (*ElectionObserveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{70}
+	return file_coordd_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ElectionObserveRequest) GetCluster() string {
@@ -8010,7 +8106,7 @@ type ElectionLeader struct {
 
 func (x *ElectionLeader) Reset() {
 	*x = ElectionLeader{}
-	mi := &file_coordd_proto_msgTypes[71]
+	mi := &file_coordd_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8022,7 +8118,7 @@ func (x *ElectionLeader) String() string {
 func (*ElectionLeader) ProtoMessage() {}
 
 func (x *ElectionLeader) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[71]
+	mi := &file_coordd_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8035,7 +8131,7 @@ func (x *ElectionLeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionLeader.ProtoReflect.Descriptor instead.
 func (*ElectionLeader) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{71}
+	return file_coordd_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ElectionLeader) GetSession() uint64 {
@@ -8093,7 +8189,7 @@ type ElectionObserveReply struct {
 
 func (x *ElectionObserveReply) Reset() {
 	*x = ElectionObserveReply{}
-	mi := &file_coordd_proto_msgTypes[72]
+	mi := &file_coordd_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8105,7 +8201,7 @@ func (x *ElectionObserveReply) String() string {
 func (*ElectionObserveReply) ProtoMessage() {}
 
 func (x *ElectionObserveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[72]
+	mi := &file_coordd_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8118,7 +8214,7 @@ func (x *ElectionObserveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionObserveReply.ProtoReflect.Descriptor instead.
 func (*ElectionObserveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{72}
+	return file_coordd_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ElectionObserveReply) GetIndex() uint64 {
@@ -8161,7 +8257,7 @@ type ElectionProclaimRequest struct {
 
 func (x *ElectionProclaimRequest) Reset() {
 	*x = ElectionProclaimRequest{}
-	mi := &file_coordd_proto_msgTypes[73]
+	mi := &file_coordd_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8173,7 +8269,7 @@ func (x *ElectionProclaimRequest) String() string {
 func (*ElectionProclaimRequest) ProtoMessage() {}
 
 func (x *ElectionProclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[73]
+	mi := &file_coordd_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8186,7 +8282,7 @@ func (x *ElectionProclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionProclaimRequest.ProtoReflect.Descriptor instead.
 func (*ElectionProclaimRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{73}
+	return file_coordd_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ElectionProclaimRequest) GetSession() uint64 {
@@ -8269,7 +8365,7 @@ type ElectionProclaimReply struct {
 
 func (x *ElectionProclaimReply) Reset() {
 	*x = ElectionProclaimReply{}
-	mi := &file_coordd_proto_msgTypes[74]
+	mi := &file_coordd_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8281,7 +8377,7 @@ func (x *ElectionProclaimReply) String() string {
 func (*ElectionProclaimReply) ProtoMessage() {}
 
 func (x *ElectionProclaimReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[74]
+	mi := &file_coordd_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8294,7 +8390,7 @@ func (x *ElectionProclaimReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionProclaimReply.ProtoReflect.Descriptor instead.
 func (*ElectionProclaimReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{74}
+	return file_coordd_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ElectionProclaimReply) GetIndex() uint64 {
@@ -8325,7 +8421,7 @@ type BarrierWaitRequest struct {
 
 func (x *BarrierWaitRequest) Reset() {
 	*x = BarrierWaitRequest{}
-	mi := &file_coordd_proto_msgTypes[75]
+	mi := &file_coordd_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8337,7 +8433,7 @@ func (x *BarrierWaitRequest) String() string {
 func (*BarrierWaitRequest) ProtoMessage() {}
 
 func (x *BarrierWaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[75]
+	mi := &file_coordd_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8350,7 +8446,7 @@ func (x *BarrierWaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierWaitRequest.ProtoReflect.Descriptor instead.
 func (*BarrierWaitRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{75}
+	return file_coordd_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *BarrierWaitRequest) GetSession() uint64 {
@@ -8443,7 +8539,7 @@ type LockResizeRequest struct {
 
 func (x *LockResizeRequest) Reset() {
 	*x = LockResizeRequest{}
-	mi := &file_coordd_proto_msgTypes[76]
+	mi := &file_coordd_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8455,7 +8551,7 @@ func (x *LockResizeRequest) String() string {
 func (*LockResizeRequest) ProtoMessage() {}
 
 func (x *LockResizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[76]
+	mi := &file_coordd_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8468,7 +8564,7 @@ func (x *LockResizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResizeRequest.ProtoReflect.Descriptor instead.
 func (*LockResizeRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{76}
+	return file_coordd_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *LockResizeRequest) GetSession() uint64 {
@@ -8545,7 +8641,7 @@ type LockResizeReply struct {
 
 func (x *LockResizeReply) Reset() {
 	*x = LockResizeReply{}
-	mi := &file_coordd_proto_msgTypes[77]
+	mi := &file_coordd_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8557,7 +8653,7 @@ func (x *LockResizeReply) String() string {
 func (*LockResizeReply) ProtoMessage() {}
 
 func (x *LockResizeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[77]
+	mi := &file_coordd_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8570,7 +8666,7 @@ func (x *LockResizeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResizeReply.ProtoReflect.Descriptor instead.
 func (*LockResizeReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{77}
+	return file_coordd_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *LockResizeReply) GetIndex() uint64 {
@@ -8606,7 +8702,7 @@ type LatchSetRequest struct {
 
 func (x *LatchSetRequest) Reset() {
 	*x = LatchSetRequest{}
-	mi := &file_coordd_proto_msgTypes[78]
+	mi := &file_coordd_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8618,7 +8714,7 @@ func (x *LatchSetRequest) String() string {
 func (*LatchSetRequest) ProtoMessage() {}
 
 func (x *LatchSetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[78]
+	mi := &file_coordd_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8631,7 +8727,7 @@ func (x *LatchSetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchSetRequest.ProtoReflect.Descriptor instead.
 func (*LatchSetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{78}
+	return file_coordd_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *LatchSetRequest) GetSession() uint64 {
@@ -8716,7 +8812,7 @@ type LatchCountDownRequest struct {
 
 func (x *LatchCountDownRequest) Reset() {
 	*x = LatchCountDownRequest{}
-	mi := &file_coordd_proto_msgTypes[79]
+	mi := &file_coordd_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8728,7 +8824,7 @@ func (x *LatchCountDownRequest) String() string {
 func (*LatchCountDownRequest) ProtoMessage() {}
 
 func (x *LatchCountDownRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[79]
+	mi := &file_coordd_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8741,7 +8837,7 @@ func (x *LatchCountDownRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchCountDownRequest.ProtoReflect.Descriptor instead.
 func (*LatchCountDownRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{79}
+	return file_coordd_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *LatchCountDownRequest) GetSession() uint64 {
@@ -8818,7 +8914,7 @@ type LatchReply struct {
 
 func (x *LatchReply) Reset() {
 	*x = LatchReply{}
-	mi := &file_coordd_proto_msgTypes[80]
+	mi := &file_coordd_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8830,7 +8926,7 @@ func (x *LatchReply) String() string {
 func (*LatchReply) ProtoMessage() {}
 
 func (x *LatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[80]
+	mi := &file_coordd_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8843,7 +8939,7 @@ func (x *LatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchReply.ProtoReflect.Descriptor instead.
 func (*LatchReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{80}
+	return file_coordd_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *LatchReply) GetIndex() uint64 {
@@ -8879,7 +8975,7 @@ type LatchWaitRequest struct {
 
 func (x *LatchWaitRequest) Reset() {
 	*x = LatchWaitRequest{}
-	mi := &file_coordd_proto_msgTypes[81]
+	mi := &file_coordd_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8891,7 +8987,7 @@ func (x *LatchWaitRequest) String() string {
 func (*LatchWaitRequest) ProtoMessage() {}
 
 func (x *LatchWaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[81]
+	mi := &file_coordd_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8904,7 +9000,7 @@ func (x *LatchWaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatchWaitRequest.ProtoReflect.Descriptor instead.
 func (*LatchWaitRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{81}
+	return file_coordd_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *LatchWaitRequest) GetSession() uint64 {
@@ -8987,7 +9083,7 @@ type SessionInfo struct {
 
 func (x *SessionInfo) Reset() {
 	*x = SessionInfo{}
-	mi := &file_coordd_proto_msgTypes[82]
+	mi := &file_coordd_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8999,7 +9095,7 @@ func (x *SessionInfo) String() string {
 func (*SessionInfo) ProtoMessage() {}
 
 func (x *SessionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[82]
+	mi := &file_coordd_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9012,7 +9108,7 @@ func (x *SessionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionInfo.ProtoReflect.Descriptor instead.
 func (*SessionInfo) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{82}
+	return file_coordd_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SessionInfo) GetSession() uint64 {
@@ -9085,7 +9181,7 @@ type SessionListRequest struct {
 
 func (x *SessionListRequest) Reset() {
 	*x = SessionListRequest{}
-	mi := &file_coordd_proto_msgTypes[83]
+	mi := &file_coordd_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9097,7 +9193,7 @@ func (x *SessionListRequest) String() string {
 func (*SessionListRequest) ProtoMessage() {}
 
 func (x *SessionListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[83]
+	mi := &file_coordd_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9110,7 +9206,7 @@ func (x *SessionListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionListRequest.ProtoReflect.Descriptor instead.
 func (*SessionListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{83}
+	return file_coordd_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SessionListRequest) GetOwner() string {
@@ -9161,7 +9257,7 @@ type SessionListReply struct {
 
 func (x *SessionListReply) Reset() {
 	*x = SessionListReply{}
-	mi := &file_coordd_proto_msgTypes[84]
+	mi := &file_coordd_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9173,7 +9269,7 @@ func (x *SessionListReply) String() string {
 func (*SessionListReply) ProtoMessage() {}
 
 func (x *SessionListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[84]
+	mi := &file_coordd_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9186,7 +9282,7 @@ func (x *SessionListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionListReply.ProtoReflect.Descriptor instead.
 func (*SessionListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{84}
+	return file_coordd_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SessionListReply) GetIndex() uint64 {
@@ -9230,7 +9326,7 @@ type SessionGetRequest struct {
 
 func (x *SessionGetRequest) Reset() {
 	*x = SessionGetRequest{}
-	mi := &file_coordd_proto_msgTypes[85]
+	mi := &file_coordd_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9242,7 +9338,7 @@ func (x *SessionGetRequest) String() string {
 func (*SessionGetRequest) ProtoMessage() {}
 
 func (x *SessionGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[85]
+	mi := &file_coordd_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9255,7 +9351,7 @@ func (x *SessionGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionGetRequest.ProtoReflect.Descriptor instead.
 func (*SessionGetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{85}
+	return file_coordd_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SessionGetRequest) GetSession() uint64 {
@@ -9301,7 +9397,7 @@ type SessionGetReply struct {
 
 func (x *SessionGetReply) Reset() {
 	*x = SessionGetReply{}
-	mi := &file_coordd_proto_msgTypes[86]
+	mi := &file_coordd_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9313,7 +9409,7 @@ func (x *SessionGetReply) String() string {
 func (*SessionGetReply) ProtoMessage() {}
 
 func (x *SessionGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[86]
+	mi := &file_coordd_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9326,7 +9422,7 @@ func (x *SessionGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionGetReply.ProtoReflect.Descriptor instead.
 func (*SessionGetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{86}
+	return file_coordd_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SessionGetReply) GetIndex() uint64 {
@@ -9385,7 +9481,7 @@ type SessionLock struct {
 
 func (x *SessionLock) Reset() {
 	*x = SessionLock{}
-	mi := &file_coordd_proto_msgTypes[87]
+	mi := &file_coordd_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9397,7 +9493,7 @@ func (x *SessionLock) String() string {
 func (*SessionLock) ProtoMessage() {}
 
 func (x *SessionLock) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[87]
+	mi := &file_coordd_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9410,7 +9506,7 @@ func (x *SessionLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionLock.ProtoReflect.Descriptor instead.
 func (*SessionLock) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{87}
+	return file_coordd_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SessionLock) GetName() string {
@@ -9459,7 +9555,7 @@ type TotalsRequest struct {
 
 func (x *TotalsRequest) Reset() {
 	*x = TotalsRequest{}
-	mi := &file_coordd_proto_msgTypes[88]
+	mi := &file_coordd_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9471,7 +9567,7 @@ func (x *TotalsRequest) String() string {
 func (*TotalsRequest) ProtoMessage() {}
 
 func (x *TotalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[88]
+	mi := &file_coordd_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9484,7 +9580,7 @@ func (x *TotalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TotalsRequest.ProtoReflect.Descriptor instead.
 func (*TotalsRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{88}
+	return file_coordd_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *TotalsRequest) GetCluster() string {
@@ -9518,7 +9614,7 @@ type TotalsReply struct {
 
 func (x *TotalsReply) Reset() {
 	*x = TotalsReply{}
-	mi := &file_coordd_proto_msgTypes[89]
+	mi := &file_coordd_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9530,7 +9626,7 @@ func (x *TotalsReply) String() string {
 func (*TotalsReply) ProtoMessage() {}
 
 func (x *TotalsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[89]
+	mi := &file_coordd_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9543,7 +9639,7 @@ func (x *TotalsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TotalsReply.ProtoReflect.Descriptor instead.
 func (*TotalsReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{89}
+	return file_coordd_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *TotalsReply) GetIndex() uint64 {
@@ -9607,14 +9703,15 @@ type JobTotals struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Failing       uint32                 `protobuf:"varint,1,opt,name=failing,proto3" json:"failing,omitempty"` // jobs with consecutive failures
 	Overdue       uint32                 `protobuf:"varint,2,opt,name=overdue,proto3" json:"overdue,omitempty"`
-	Unhealthy     uint32                 `protobuf:"varint,3,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"` // jobs that are failing, overdue or both
+	Unhealthy     uint32                 `protobuf:"varint,3,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"` // jobs that one of the other fields counts
+	Missed        uint32                 `protobuf:"varint,4,opt,name=missed,proto3" json:"missed,omitempty"`       // jobs with JobRecord.missed_recently
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobTotals) Reset() {
 	*x = JobTotals{}
-	mi := &file_coordd_proto_msgTypes[90]
+	mi := &file_coordd_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9626,7 +9723,7 @@ func (x *JobTotals) String() string {
 func (*JobTotals) ProtoMessage() {}
 
 func (x *JobTotals) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[90]
+	mi := &file_coordd_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9639,7 +9736,7 @@ func (x *JobTotals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobTotals.ProtoReflect.Descriptor instead.
 func (*JobTotals) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{90}
+	return file_coordd_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *JobTotals) GetFailing() uint32 {
@@ -9663,6 +9760,13 @@ func (x *JobTotals) GetUnhealthy() uint32 {
 	return 0
 }
 
+func (x *JobTotals) GetMissed() uint32 {
+	if x != nil {
+		return x.Missed
+	}
+	return 0
+}
+
 // ShardTotals counts the shard groups of a namespace that are not ok.
 type ShardTotals struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9675,7 +9779,7 @@ type ShardTotals struct {
 
 func (x *ShardTotals) Reset() {
 	*x = ShardTotals{}
-	mi := &file_coordd_proto_msgTypes[91]
+	mi := &file_coordd_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9687,7 +9791,7 @@ func (x *ShardTotals) String() string {
 func (*ShardTotals) ProtoMessage() {}
 
 func (x *ShardTotals) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[91]
+	mi := &file_coordd_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9700,7 +9804,7 @@ func (x *ShardTotals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardTotals.ProtoReflect.Descriptor instead.
 func (*ShardTotals) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{91}
+	return file_coordd_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ShardTotals) GetDegraded() uint32 {
@@ -9741,7 +9845,7 @@ type QuotaAmounts struct {
 
 func (x *QuotaAmounts) Reset() {
 	*x = QuotaAmounts{}
-	mi := &file_coordd_proto_msgTypes[92]
+	mi := &file_coordd_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9753,7 +9857,7 @@ func (x *QuotaAmounts) String() string {
 func (*QuotaAmounts) ProtoMessage() {}
 
 func (x *QuotaAmounts) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[92]
+	mi := &file_coordd_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9766,7 +9870,7 @@ func (x *QuotaAmounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaAmounts.ProtoReflect.Descriptor instead.
 func (*QuotaAmounts) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{92}
+	return file_coordd_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *QuotaAmounts) GetSessions() uint64 {
@@ -9839,7 +9943,7 @@ type NamespaceQuota struct {
 
 func (x *NamespaceQuota) Reset() {
 	*x = NamespaceQuota{}
-	mi := &file_coordd_proto_msgTypes[93]
+	mi := &file_coordd_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9851,7 +9955,7 @@ func (x *NamespaceQuota) String() string {
 func (*NamespaceQuota) ProtoMessage() {}
 
 func (x *NamespaceQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[93]
+	mi := &file_coordd_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9864,7 +9968,7 @@ func (x *NamespaceQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceQuota.ProtoReflect.Descriptor instead.
 func (*NamespaceQuota) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{93}
+	return file_coordd_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *NamespaceQuota) GetNamespace() string {
@@ -9922,7 +10026,7 @@ type QuotaBytes struct {
 
 func (x *QuotaBytes) Reset() {
 	*x = QuotaBytes{}
-	mi := &file_coordd_proto_msgTypes[94]
+	mi := &file_coordd_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9934,7 +10038,7 @@ func (x *QuotaBytes) String() string {
 func (*QuotaBytes) ProtoMessage() {}
 
 func (x *QuotaBytes) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[94]
+	mi := &file_coordd_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9947,7 +10051,7 @@ func (x *QuotaBytes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaBytes.ProtoReflect.Descriptor instead.
 func (*QuotaBytes) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{94}
+	return file_coordd_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *QuotaBytes) GetSessions() uint64 {
@@ -10047,7 +10151,7 @@ type QuotaSetRequest struct {
 
 func (x *QuotaSetRequest) Reset() {
 	*x = QuotaSetRequest{}
-	mi := &file_coordd_proto_msgTypes[95]
+	mi := &file_coordd_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10059,7 +10163,7 @@ func (x *QuotaSetRequest) String() string {
 func (*QuotaSetRequest) ProtoMessage() {}
 
 func (x *QuotaSetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[95]
+	mi := &file_coordd_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10072,7 +10176,7 @@ func (x *QuotaSetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSetRequest.ProtoReflect.Descriptor instead.
 func (*QuotaSetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{95}
+	return file_coordd_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *QuotaSetRequest) GetNamespace() string {
@@ -10162,7 +10266,7 @@ type QuotaSetReply struct {
 
 func (x *QuotaSetReply) Reset() {
 	*x = QuotaSetReply{}
-	mi := &file_coordd_proto_msgTypes[96]
+	mi := &file_coordd_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10174,7 +10278,7 @@ func (x *QuotaSetReply) String() string {
 func (*QuotaSetReply) ProtoMessage() {}
 
 func (x *QuotaSetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[96]
+	mi := &file_coordd_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10187,7 +10291,7 @@ func (x *QuotaSetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSetReply.ProtoReflect.Descriptor instead.
 func (*QuotaSetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{96}
+	return file_coordd_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *QuotaSetReply) GetIndex() uint64 {
@@ -10207,7 +10311,7 @@ type QuotaGetRequest struct {
 
 func (x *QuotaGetRequest) Reset() {
 	*x = QuotaGetRequest{}
-	mi := &file_coordd_proto_msgTypes[97]
+	mi := &file_coordd_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10219,7 +10323,7 @@ func (x *QuotaGetRequest) String() string {
 func (*QuotaGetRequest) ProtoMessage() {}
 
 func (x *QuotaGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[97]
+	mi := &file_coordd_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10232,7 +10336,7 @@ func (x *QuotaGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaGetRequest.ProtoReflect.Descriptor instead.
 func (*QuotaGetRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{97}
+	return file_coordd_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *QuotaGetRequest) GetCluster() string {
@@ -10253,7 +10357,7 @@ type QuotaGetReply struct {
 
 func (x *QuotaGetReply) Reset() {
 	*x = QuotaGetReply{}
-	mi := &file_coordd_proto_msgTypes[98]
+	mi := &file_coordd_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10265,7 +10369,7 @@ func (x *QuotaGetReply) String() string {
 func (*QuotaGetReply) ProtoMessage() {}
 
 func (x *QuotaGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[98]
+	mi := &file_coordd_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10278,7 +10382,7 @@ func (x *QuotaGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaGetReply.ProtoReflect.Descriptor instead.
 func (*QuotaGetReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{98}
+	return file_coordd_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *QuotaGetReply) GetIndex() uint64 {
@@ -10308,7 +10412,7 @@ type QuotaListRequest struct {
 
 func (x *QuotaListRequest) Reset() {
 	*x = QuotaListRequest{}
-	mi := &file_coordd_proto_msgTypes[99]
+	mi := &file_coordd_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10320,7 +10424,7 @@ func (x *QuotaListRequest) String() string {
 func (*QuotaListRequest) ProtoMessage() {}
 
 func (x *QuotaListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[99]
+	mi := &file_coordd_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10333,7 +10437,7 @@ func (x *QuotaListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaListRequest.ProtoReflect.Descriptor instead.
 func (*QuotaListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{99}
+	return file_coordd_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *QuotaListRequest) GetPageSize() uint32 {
@@ -10369,7 +10473,7 @@ type QuotaListReply struct {
 
 func (x *QuotaListReply) Reset() {
 	*x = QuotaListReply{}
-	mi := &file_coordd_proto_msgTypes[100]
+	mi := &file_coordd_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10381,7 +10485,7 @@ func (x *QuotaListReply) String() string {
 func (*QuotaListReply) ProtoMessage() {}
 
 func (x *QuotaListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[100]
+	mi := &file_coordd_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10394,7 +10498,7 @@ func (x *QuotaListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaListReply.ProtoReflect.Descriptor instead.
 func (*QuotaListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{100}
+	return file_coordd_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *QuotaListReply) GetIndex() uint64 {
@@ -10431,7 +10535,7 @@ type FeedRequest struct {
 
 func (x *FeedRequest) Reset() {
 	*x = FeedRequest{}
-	mi := &file_coordd_proto_msgTypes[101]
+	mi := &file_coordd_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10443,7 +10547,7 @@ func (x *FeedRequest) String() string {
 func (*FeedRequest) ProtoMessage() {}
 
 func (x *FeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[101]
+	mi := &file_coordd_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10456,7 +10560,7 @@ func (x *FeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
 func (*FeedRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{101}
+	return file_coordd_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *FeedRequest) GetAfter() string {
@@ -10494,7 +10598,7 @@ type FeedReply struct {
 
 func (x *FeedReply) Reset() {
 	*x = FeedReply{}
-	mi := &file_coordd_proto_msgTypes[102]
+	mi := &file_coordd_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10506,7 +10610,7 @@ func (x *FeedReply) String() string {
 func (*FeedReply) ProtoMessage() {}
 
 func (x *FeedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[102]
+	mi := &file_coordd_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10519,7 +10623,7 @@ func (x *FeedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedReply.ProtoReflect.Descriptor instead.
 func (*FeedReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{102}
+	return file_coordd_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *FeedReply) GetIndex() uint64 {
@@ -10577,7 +10681,7 @@ type FeedEvent struct {
 
 func (x *FeedEvent) Reset() {
 	*x = FeedEvent{}
-	mi := &file_coordd_proto_msgTypes[103]
+	mi := &file_coordd_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10589,7 +10693,7 @@ func (x *FeedEvent) String() string {
 func (*FeedEvent) ProtoMessage() {}
 
 func (x *FeedEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[103]
+	mi := &file_coordd_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10602,7 +10706,7 @@ func (x *FeedEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedEvent.ProtoReflect.Descriptor instead.
 func (*FeedEvent) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{103}
+	return file_coordd_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *FeedEvent) GetId() string {
@@ -10711,7 +10815,7 @@ type Sequence struct {
 
 func (x *Sequence) Reset() {
 	*x = Sequence{}
-	mi := &file_coordd_proto_msgTypes[104]
+	mi := &file_coordd_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10723,7 +10827,7 @@ func (x *Sequence) String() string {
 func (*Sequence) ProtoMessage() {}
 
 func (x *Sequence) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[104]
+	mi := &file_coordd_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10736,7 +10840,7 @@ func (x *Sequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sequence.ProtoReflect.Descriptor instead.
 func (*Sequence) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{104}
+	return file_coordd_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Sequence) GetName() string {
@@ -10878,7 +10982,7 @@ type SequenceCreateRequest struct {
 
 func (x *SequenceCreateRequest) Reset() {
 	*x = SequenceCreateRequest{}
-	mi := &file_coordd_proto_msgTypes[105]
+	mi := &file_coordd_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10890,7 +10994,7 @@ func (x *SequenceCreateRequest) String() string {
 func (*SequenceCreateRequest) ProtoMessage() {}
 
 func (x *SequenceCreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[105]
+	mi := &file_coordd_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10903,7 +11007,7 @@ func (x *SequenceCreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceCreateRequest.ProtoReflect.Descriptor instead.
 func (*SequenceCreateRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{105}
+	return file_coordd_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SequenceCreateRequest) GetSession() uint64 {
@@ -11038,7 +11142,7 @@ type SequenceAllocRequest struct {
 
 func (x *SequenceAllocRequest) Reset() {
 	*x = SequenceAllocRequest{}
-	mi := &file_coordd_proto_msgTypes[106]
+	mi := &file_coordd_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11050,7 +11154,7 @@ func (x *SequenceAllocRequest) String() string {
 func (*SequenceAllocRequest) ProtoMessage() {}
 
 func (x *SequenceAllocRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[106]
+	mi := &file_coordd_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11063,7 +11167,7 @@ func (x *SequenceAllocRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAllocRequest.ProtoReflect.Descriptor instead.
 func (*SequenceAllocRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{106}
+	return file_coordd_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SequenceAllocRequest) GetSession() uint64 {
@@ -11159,7 +11263,7 @@ type SequenceAllocReply struct {
 
 func (x *SequenceAllocReply) Reset() {
 	*x = SequenceAllocReply{}
-	mi := &file_coordd_proto_msgTypes[107]
+	mi := &file_coordd_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11171,7 +11275,7 @@ func (x *SequenceAllocReply) String() string {
 func (*SequenceAllocReply) ProtoMessage() {}
 
 func (x *SequenceAllocReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[107]
+	mi := &file_coordd_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11184,7 +11288,7 @@ func (x *SequenceAllocReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAllocReply.ProtoReflect.Descriptor instead.
 func (*SequenceAllocReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{107}
+	return file_coordd_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SequenceAllocReply) GetIndex() uint64 {
@@ -11254,7 +11358,7 @@ type SequenceAdvanceRequest struct {
 
 func (x *SequenceAdvanceRequest) Reset() {
 	*x = SequenceAdvanceRequest{}
-	mi := &file_coordd_proto_msgTypes[108]
+	mi := &file_coordd_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11266,7 +11370,7 @@ func (x *SequenceAdvanceRequest) String() string {
 func (*SequenceAdvanceRequest) ProtoMessage() {}
 
 func (x *SequenceAdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[108]
+	mi := &file_coordd_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11279,7 +11383,7 @@ func (x *SequenceAdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceAdvanceRequest.ProtoReflect.Descriptor instead.
 func (*SequenceAdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{108}
+	return file_coordd_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *SequenceAdvanceRequest) GetSession() uint64 {
@@ -11363,7 +11467,7 @@ type SequenceRequest struct {
 
 func (x *SequenceRequest) Reset() {
 	*x = SequenceRequest{}
-	mi := &file_coordd_proto_msgTypes[109]
+	mi := &file_coordd_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11375,7 +11479,7 @@ func (x *SequenceRequest) String() string {
 func (*SequenceRequest) ProtoMessage() {}
 
 func (x *SequenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[109]
+	mi := &file_coordd_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11388,7 +11492,7 @@ func (x *SequenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceRequest.ProtoReflect.Descriptor instead.
 func (*SequenceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{109}
+	return file_coordd_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SequenceRequest) GetSession() uint64 {
@@ -11465,7 +11569,7 @@ type SequenceReply struct {
 
 func (x *SequenceReply) Reset() {
 	*x = SequenceReply{}
-	mi := &file_coordd_proto_msgTypes[110]
+	mi := &file_coordd_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11477,7 +11581,7 @@ func (x *SequenceReply) String() string {
 func (*SequenceReply) ProtoMessage() {}
 
 func (x *SequenceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[110]
+	mi := &file_coordd_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11490,7 +11594,7 @@ func (x *SequenceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReply.ProtoReflect.Descriptor instead.
 func (*SequenceReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{110}
+	return file_coordd_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *SequenceReply) GetIndex() uint64 {
@@ -11526,7 +11630,7 @@ type SequenceReserveRequest struct {
 
 func (x *SequenceReserveRequest) Reset() {
 	*x = SequenceReserveRequest{}
-	mi := &file_coordd_proto_msgTypes[111]
+	mi := &file_coordd_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11538,7 +11642,7 @@ func (x *SequenceReserveRequest) String() string {
 func (*SequenceReserveRequest) ProtoMessage() {}
 
 func (x *SequenceReserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[111]
+	mi := &file_coordd_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11551,7 +11655,7 @@ func (x *SequenceReserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReserveRequest.ProtoReflect.Descriptor instead.
 func (*SequenceReserveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{111}
+	return file_coordd_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SequenceReserveRequest) GetSession() uint64 {
@@ -11624,7 +11728,7 @@ type SequenceReserveReply struct {
 
 func (x *SequenceReserveReply) Reset() {
 	*x = SequenceReserveReply{}
-	mi := &file_coordd_proto_msgTypes[112]
+	mi := &file_coordd_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11636,7 +11740,7 @@ func (x *SequenceReserveReply) String() string {
 func (*SequenceReserveReply) ProtoMessage() {}
 
 func (x *SequenceReserveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[112]
+	mi := &file_coordd_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11649,7 +11753,7 @@ func (x *SequenceReserveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceReserveReply.ProtoReflect.Descriptor instead.
 func (*SequenceReserveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{112}
+	return file_coordd_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SequenceReserveReply) GetIndex() uint64 {
@@ -11708,7 +11812,7 @@ type SequenceConfirmRequest struct {
 
 func (x *SequenceConfirmRequest) Reset() {
 	*x = SequenceConfirmRequest{}
-	mi := &file_coordd_proto_msgTypes[113]
+	mi := &file_coordd_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11720,7 +11824,7 @@ func (x *SequenceConfirmRequest) String() string {
 func (*SequenceConfirmRequest) ProtoMessage() {}
 
 func (x *SequenceConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[113]
+	mi := &file_coordd_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11733,7 +11837,7 @@ func (x *SequenceConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceConfirmRequest.ProtoReflect.Descriptor instead.
 func (*SequenceConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{113}
+	return file_coordd_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *SequenceConfirmRequest) GetSession() uint64 {
@@ -11824,7 +11928,7 @@ type SequenceConfirmReply struct {
 
 func (x *SequenceConfirmReply) Reset() {
 	*x = SequenceConfirmReply{}
-	mi := &file_coordd_proto_msgTypes[114]
+	mi := &file_coordd_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11836,7 +11940,7 @@ func (x *SequenceConfirmReply) String() string {
 func (*SequenceConfirmReply) ProtoMessage() {}
 
 func (x *SequenceConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[114]
+	mi := &file_coordd_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11849,7 +11953,7 @@ func (x *SequenceConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceConfirmReply.ProtoReflect.Descriptor instead.
 func (*SequenceConfirmReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{114}
+	return file_coordd_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *SequenceConfirmReply) GetIndex() uint64 {
@@ -11888,7 +11992,7 @@ type IdNextRequest struct {
 
 func (x *IdNextRequest) Reset() {
 	*x = IdNextRequest{}
-	mi := &file_coordd_proto_msgTypes[115]
+	mi := &file_coordd_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11900,7 +12004,7 @@ func (x *IdNextRequest) String() string {
 func (*IdNextRequest) ProtoMessage() {}
 
 func (x *IdNextRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[115]
+	mi := &file_coordd_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11913,7 +12017,7 @@ func (x *IdNextRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdNextRequest.ProtoReflect.Descriptor instead.
 func (*IdNextRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{115}
+	return file_coordd_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *IdNextRequest) GetSession() uint64 {
@@ -11997,7 +12101,7 @@ type IdNextReply struct {
 
 func (x *IdNextReply) Reset() {
 	*x = IdNextReply{}
-	mi := &file_coordd_proto_msgTypes[116]
+	mi := &file_coordd_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12009,7 +12113,7 @@ func (x *IdNextReply) String() string {
 func (*IdNextReply) ProtoMessage() {}
 
 func (x *IdNextReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[116]
+	mi := &file_coordd_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12022,7 +12126,7 @@ func (x *IdNextReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdNextReply.ProtoReflect.Descriptor instead.
 func (*IdNextReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{116}
+	return file_coordd_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *IdNextReply) GetIndex() uint64 {
@@ -12053,7 +12157,7 @@ type IdInspectRequest struct {
 
 func (x *IdInspectRequest) Reset() {
 	*x = IdInspectRequest{}
-	mi := &file_coordd_proto_msgTypes[117]
+	mi := &file_coordd_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12065,7 +12169,7 @@ func (x *IdInspectRequest) String() string {
 func (*IdInspectRequest) ProtoMessage() {}
 
 func (x *IdInspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[117]
+	mi := &file_coordd_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12078,7 +12182,7 @@ func (x *IdInspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdInspectRequest.ProtoReflect.Descriptor instead.
 func (*IdInspectRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{117}
+	return file_coordd_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *IdInspectRequest) GetId() string {
@@ -12114,7 +12218,7 @@ type IdInspectReply struct {
 
 func (x *IdInspectReply) Reset() {
 	*x = IdInspectReply{}
-	mi := &file_coordd_proto_msgTypes[118]
+	mi := &file_coordd_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12126,7 +12230,7 @@ func (x *IdInspectReply) String() string {
 func (*IdInspectReply) ProtoMessage() {}
 
 func (x *IdInspectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[118]
+	mi := &file_coordd_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12139,7 +12243,7 @@ func (x *IdInspectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdInspectReply.ProtoReflect.Descriptor instead.
 func (*IdInspectReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{118}
+	return file_coordd_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *IdInspectReply) GetIndex() uint64 {
@@ -12185,7 +12289,7 @@ type IdParts struct {
 
 func (x *IdParts) Reset() {
 	*x = IdParts{}
-	mi := &file_coordd_proto_msgTypes[119]
+	mi := &file_coordd_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12197,7 +12301,7 @@ func (x *IdParts) String() string {
 func (*IdParts) ProtoMessage() {}
 
 func (x *IdParts) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[119]
+	mi := &file_coordd_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12210,7 +12314,7 @@ func (x *IdParts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdParts.ProtoReflect.Descriptor instead.
 func (*IdParts) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{119}
+	return file_coordd_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *IdParts) GetId() string {
@@ -12303,7 +12407,7 @@ type IdOrigin struct {
 
 func (x *IdOrigin) Reset() {
 	*x = IdOrigin{}
-	mi := &file_coordd_proto_msgTypes[120]
+	mi := &file_coordd_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12315,7 +12419,7 @@ func (x *IdOrigin) String() string {
 func (*IdOrigin) ProtoMessage() {}
 
 func (x *IdOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[120]
+	mi := &file_coordd_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12328,7 +12432,7 @@ func (x *IdOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdOrigin.ProtoReflect.Descriptor instead.
 func (*IdOrigin) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{120}
+	return file_coordd_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *IdOrigin) GetKnown() bool {
@@ -12444,7 +12548,7 @@ type IdWhoseRequest struct {
 
 func (x *IdWhoseRequest) Reset() {
 	*x = IdWhoseRequest{}
-	mi := &file_coordd_proto_msgTypes[121]
+	mi := &file_coordd_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12456,7 +12560,7 @@ func (x *IdWhoseRequest) String() string {
 func (*IdWhoseRequest) ProtoMessage() {}
 
 func (x *IdWhoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[121]
+	mi := &file_coordd_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12469,7 +12573,7 @@ func (x *IdWhoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdWhoseRequest.ProtoReflect.Descriptor instead.
 func (*IdWhoseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{121}
+	return file_coordd_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *IdWhoseRequest) GetNumber() int64 {
@@ -12511,7 +12615,7 @@ type IdWhoseReply struct {
 
 func (x *IdWhoseReply) Reset() {
 	*x = IdWhoseReply{}
-	mi := &file_coordd_proto_msgTypes[122]
+	mi := &file_coordd_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12523,7 +12627,7 @@ func (x *IdWhoseReply) String() string {
 func (*IdWhoseReply) ProtoMessage() {}
 
 func (x *IdWhoseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[122]
+	mi := &file_coordd_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12536,7 +12640,7 @@ func (x *IdWhoseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdWhoseReply.ProtoReflect.Descriptor instead.
 func (*IdWhoseReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{122}
+	return file_coordd_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *IdWhoseReply) GetIndex() uint64 {
@@ -12579,7 +12683,7 @@ type WorkerAcquireRequest struct {
 
 func (x *WorkerAcquireRequest) Reset() {
 	*x = WorkerAcquireRequest{}
-	mi := &file_coordd_proto_msgTypes[123]
+	mi := &file_coordd_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12591,7 +12695,7 @@ func (x *WorkerAcquireRequest) String() string {
 func (*WorkerAcquireRequest) ProtoMessage() {}
 
 func (x *WorkerAcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[123]
+	mi := &file_coordd_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12604,7 +12708,7 @@ func (x *WorkerAcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcquireRequest.ProtoReflect.Descriptor instead.
 func (*WorkerAcquireRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{123}
+	return file_coordd_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *WorkerAcquireRequest) GetSession() uint64 {
@@ -12704,7 +12808,7 @@ type WorkerExtendRequest struct {
 
 func (x *WorkerExtendRequest) Reset() {
 	*x = WorkerExtendRequest{}
-	mi := &file_coordd_proto_msgTypes[124]
+	mi := &file_coordd_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12716,7 +12820,7 @@ func (x *WorkerExtendRequest) String() string {
 func (*WorkerExtendRequest) ProtoMessage() {}
 
 func (x *WorkerExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[124]
+	mi := &file_coordd_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12729,7 +12833,7 @@ func (x *WorkerExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerExtendRequest.ProtoReflect.Descriptor instead.
 func (*WorkerExtendRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{124}
+	return file_coordd_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *WorkerExtendRequest) GetSession() uint64 {
@@ -12819,7 +12923,7 @@ type WorkerReply struct {
 
 func (x *WorkerReply) Reset() {
 	*x = WorkerReply{}
-	mi := &file_coordd_proto_msgTypes[125]
+	mi := &file_coordd_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12831,7 +12935,7 @@ func (x *WorkerReply) String() string {
 func (*WorkerReply) ProtoMessage() {}
 
 func (x *WorkerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[125]
+	mi := &file_coordd_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12844,7 +12948,7 @@ func (x *WorkerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReply.ProtoReflect.Descriptor instead.
 func (*WorkerReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{125}
+	return file_coordd_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *WorkerReply) GetIndex() uint64 {
@@ -12919,7 +13023,7 @@ type WorkerReleaseRequest struct {
 
 func (x *WorkerReleaseRequest) Reset() {
 	*x = WorkerReleaseRequest{}
-	mi := &file_coordd_proto_msgTypes[126]
+	mi := &file_coordd_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12931,7 +13035,7 @@ func (x *WorkerReleaseRequest) String() string {
 func (*WorkerReleaseRequest) ProtoMessage() {}
 
 func (x *WorkerReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[126]
+	mi := &file_coordd_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12944,7 +13048,7 @@ func (x *WorkerReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReleaseRequest.ProtoReflect.Descriptor instead.
 func (*WorkerReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{126}
+	return file_coordd_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *WorkerReleaseRequest) GetSession() uint64 {
@@ -13034,7 +13138,7 @@ type WorkerReleaseReply struct {
 
 func (x *WorkerReleaseReply) Reset() {
 	*x = WorkerReleaseReply{}
-	mi := &file_coordd_proto_msgTypes[127]
+	mi := &file_coordd_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13046,7 +13150,7 @@ func (x *WorkerReleaseReply) String() string {
 func (*WorkerReleaseReply) ProtoMessage() {}
 
 func (x *WorkerReleaseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[127]
+	mi := &file_coordd_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13059,7 +13163,7 @@ func (x *WorkerReleaseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReleaseReply.ProtoReflect.Descriptor instead.
 func (*WorkerReleaseReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{127}
+	return file_coordd_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *WorkerReleaseReply) GetIndex() uint64 {
@@ -13079,7 +13183,7 @@ type WorkerPoolRequest struct {
 
 func (x *WorkerPoolRequest) Reset() {
 	*x = WorkerPoolRequest{}
-	mi := &file_coordd_proto_msgTypes[128]
+	mi := &file_coordd_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13091,7 +13195,7 @@ func (x *WorkerPoolRequest) String() string {
 func (*WorkerPoolRequest) ProtoMessage() {}
 
 func (x *WorkerPoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[128]
+	mi := &file_coordd_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13104,7 +13208,7 @@ func (x *WorkerPoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolRequest.ProtoReflect.Descriptor instead.
 func (*WorkerPoolRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{128}
+	return file_coordd_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *WorkerPoolRequest) GetCluster() string {
@@ -13131,7 +13235,7 @@ type WorkerPool struct {
 
 func (x *WorkerPool) Reset() {
 	*x = WorkerPool{}
-	mi := &file_coordd_proto_msgTypes[129]
+	mi := &file_coordd_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13143,7 +13247,7 @@ func (x *WorkerPool) String() string {
 func (*WorkerPool) ProtoMessage() {}
 
 func (x *WorkerPool) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[129]
+	mi := &file_coordd_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13156,7 +13260,7 @@ func (x *WorkerPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPool.ProtoReflect.Descriptor instead.
 func (*WorkerPool) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{129}
+	return file_coordd_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *WorkerPool) GetName() string {
@@ -13211,7 +13315,7 @@ type WorkerSlot struct {
 
 func (x *WorkerSlot) Reset() {
 	*x = WorkerSlot{}
-	mi := &file_coordd_proto_msgTypes[130]
+	mi := &file_coordd_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13223,7 +13327,7 @@ func (x *WorkerSlot) String() string {
 func (*WorkerSlot) ProtoMessage() {}
 
 func (x *WorkerSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[130]
+	mi := &file_coordd_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13236,7 +13340,7 @@ func (x *WorkerSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerSlot.ProtoReflect.Descriptor instead.
 func (*WorkerSlot) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{130}
+	return file_coordd_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *WorkerSlot) GetWorker() uint32 {
@@ -13299,7 +13403,7 @@ type WorkerPoolReply struct {
 
 func (x *WorkerPoolReply) Reset() {
 	*x = WorkerPoolReply{}
-	mi := &file_coordd_proto_msgTypes[131]
+	mi := &file_coordd_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13311,7 +13415,7 @@ func (x *WorkerPoolReply) String() string {
 func (*WorkerPoolReply) ProtoMessage() {}
 
 func (x *WorkerPoolReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[131]
+	mi := &file_coordd_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13324,7 +13428,7 @@ func (x *WorkerPoolReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolReply.ProtoReflect.Descriptor instead.
 func (*WorkerPoolReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{131}
+	return file_coordd_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *WorkerPoolReply) GetIndex() uint64 {
@@ -13354,7 +13458,7 @@ type WorkerPoolListRequest struct {
 
 func (x *WorkerPoolListRequest) Reset() {
 	*x = WorkerPoolListRequest{}
-	mi := &file_coordd_proto_msgTypes[132]
+	mi := &file_coordd_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13366,7 +13470,7 @@ func (x *WorkerPoolListRequest) String() string {
 func (*WorkerPoolListRequest) ProtoMessage() {}
 
 func (x *WorkerPoolListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[132]
+	mi := &file_coordd_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13379,7 +13483,7 @@ func (x *WorkerPoolListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolListRequest.ProtoReflect.Descriptor instead.
 func (*WorkerPoolListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{132}
+	return file_coordd_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *WorkerPoolListRequest) GetPrefix() string {
@@ -13425,7 +13529,7 @@ type WorkerPoolListReply struct {
 
 func (x *WorkerPoolListReply) Reset() {
 	*x = WorkerPoolListReply{}
-	mi := &file_coordd_proto_msgTypes[133]
+	mi := &file_coordd_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13437,7 +13541,7 @@ func (x *WorkerPoolListReply) String() string {
 func (*WorkerPoolListReply) ProtoMessage() {}
 
 func (x *WorkerPoolListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[133]
+	mi := &file_coordd_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13450,7 +13554,7 @@ func (x *WorkerPoolListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPoolListReply.ProtoReflect.Descriptor instead.
 func (*WorkerPoolListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{133}
+	return file_coordd_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *WorkerPoolListReply) GetIndex() uint64 {
@@ -13495,7 +13599,7 @@ type WorkerWhoseRequest struct {
 
 func (x *WorkerWhoseRequest) Reset() {
 	*x = WorkerWhoseRequest{}
-	mi := &file_coordd_proto_msgTypes[134]
+	mi := &file_coordd_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13507,7 +13611,7 @@ func (x *WorkerWhoseRequest) String() string {
 func (*WorkerWhoseRequest) ProtoMessage() {}
 
 func (x *WorkerWhoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[134]
+	mi := &file_coordd_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13520,7 +13624,7 @@ func (x *WorkerWhoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerWhoseRequest.ProtoReflect.Descriptor instead.
 func (*WorkerWhoseRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{134}
+	return file_coordd_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *WorkerWhoseRequest) GetWorker() uint32 {
@@ -13559,7 +13663,7 @@ type FenceAdvanceRequest struct {
 
 func (x *FenceAdvanceRequest) Reset() {
 	*x = FenceAdvanceRequest{}
-	mi := &file_coordd_proto_msgTypes[135]
+	mi := &file_coordd_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13571,7 +13675,7 @@ func (x *FenceAdvanceRequest) String() string {
 func (*FenceAdvanceRequest) ProtoMessage() {}
 
 func (x *FenceAdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[135]
+	mi := &file_coordd_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13584,7 +13688,7 @@ func (x *FenceAdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceAdvanceRequest.ProtoReflect.Descriptor instead.
 func (*FenceAdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{135}
+	return file_coordd_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *FenceAdvanceRequest) GetAbove() uint64 {
@@ -13626,7 +13730,7 @@ type FenceAdvanceReply struct {
 
 func (x *FenceAdvanceReply) Reset() {
 	*x = FenceAdvanceReply{}
-	mi := &file_coordd_proto_msgTypes[136]
+	mi := &file_coordd_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13638,7 +13742,7 @@ func (x *FenceAdvanceReply) String() string {
 func (*FenceAdvanceReply) ProtoMessage() {}
 
 func (x *FenceAdvanceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[136]
+	mi := &file_coordd_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13651,7 +13755,7 @@ func (x *FenceAdvanceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceAdvanceReply.ProtoReflect.Descriptor instead.
 func (*FenceAdvanceReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{136}
+	return file_coordd_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *FenceAdvanceReply) GetIndex() uint64 {
@@ -13681,7 +13785,7 @@ type WorkerAcceptClockRequest struct {
 
 func (x *WorkerAcceptClockRequest) Reset() {
 	*x = WorkerAcceptClockRequest{}
-	mi := &file_coordd_proto_msgTypes[137]
+	mi := &file_coordd_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13693,7 +13797,7 @@ func (x *WorkerAcceptClockRequest) String() string {
 func (*WorkerAcceptClockRequest) ProtoMessage() {}
 
 func (x *WorkerAcceptClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[137]
+	mi := &file_coordd_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13706,7 +13810,7 @@ func (x *WorkerAcceptClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcceptClockRequest.ProtoReflect.Descriptor instead.
 func (*WorkerAcceptClockRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{137}
+	return file_coordd_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *WorkerAcceptClockRequest) GetClock() string {
@@ -13734,7 +13838,7 @@ type WorkerAcceptClockReply struct {
 
 func (x *WorkerAcceptClockReply) Reset() {
 	*x = WorkerAcceptClockReply{}
-	mi := &file_coordd_proto_msgTypes[138]
+	mi := &file_coordd_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13746,7 +13850,7 @@ func (x *WorkerAcceptClockReply) String() string {
 func (*WorkerAcceptClockReply) ProtoMessage() {}
 
 func (x *WorkerAcceptClockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[138]
+	mi := &file_coordd_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13759,7 +13863,7 @@ func (x *WorkerAcceptClockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAcceptClockReply.ProtoReflect.Descriptor instead.
 func (*WorkerAcceptClockReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{138}
+	return file_coordd_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *WorkerAcceptClockReply) GetIndex() uint64 {
@@ -13790,7 +13894,7 @@ type WorkerConfirmRequest struct {
 
 func (x *WorkerConfirmRequest) Reset() {
 	*x = WorkerConfirmRequest{}
-	mi := &file_coordd_proto_msgTypes[139]
+	mi := &file_coordd_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13802,7 +13906,7 @@ func (x *WorkerConfirmRequest) String() string {
 func (*WorkerConfirmRequest) ProtoMessage() {}
 
 func (x *WorkerConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[139]
+	mi := &file_coordd_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13815,7 +13919,7 @@ func (x *WorkerConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerConfirmRequest.ProtoReflect.Descriptor instead.
 func (*WorkerConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{139}
+	return file_coordd_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *WorkerConfirmRequest) GetFloor() int64 {
@@ -13851,7 +13955,7 @@ type TimestampRequest struct {
 
 func (x *TimestampRequest) Reset() {
 	*x = TimestampRequest{}
-	mi := &file_coordd_proto_msgTypes[140]
+	mi := &file_coordd_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13863,7 +13967,7 @@ func (x *TimestampRequest) String() string {
 func (*TimestampRequest) ProtoMessage() {}
 
 func (x *TimestampRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[140]
+	mi := &file_coordd_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13876,7 +13980,7 @@ func (x *TimestampRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampRequest.ProtoReflect.Descriptor instead.
 func (*TimestampRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{140}
+	return file_coordd_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *TimestampRequest) GetCount() uint32 {
@@ -13906,7 +14010,7 @@ type TimestampReply struct {
 
 func (x *TimestampReply) Reset() {
 	*x = TimestampReply{}
-	mi := &file_coordd_proto_msgTypes[141]
+	mi := &file_coordd_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13918,7 +14022,7 @@ func (x *TimestampReply) String() string {
 func (*TimestampReply) ProtoMessage() {}
 
 func (x *TimestampReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[141]
+	mi := &file_coordd_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13931,7 +14035,7 @@ func (x *TimestampReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampReply.ProtoReflect.Descriptor instead.
 func (*TimestampReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{141}
+	return file_coordd_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *TimestampReply) GetIndex() uint64 {
@@ -13969,7 +14073,7 @@ type SequenceListRequest struct {
 
 func (x *SequenceListRequest) Reset() {
 	*x = SequenceListRequest{}
-	mi := &file_coordd_proto_msgTypes[142]
+	mi := &file_coordd_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13981,7 +14085,7 @@ func (x *SequenceListRequest) String() string {
 func (*SequenceListRequest) ProtoMessage() {}
 
 func (x *SequenceListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[142]
+	mi := &file_coordd_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13994,7 +14098,7 @@ func (x *SequenceListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceListRequest.ProtoReflect.Descriptor instead.
 func (*SequenceListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{142}
+	return file_coordd_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *SequenceListRequest) GetPrefix() string {
@@ -14045,7 +14149,7 @@ type SequenceListReply struct {
 
 func (x *SequenceListReply) Reset() {
 	*x = SequenceListReply{}
-	mi := &file_coordd_proto_msgTypes[143]
+	mi := &file_coordd_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14057,7 +14161,7 @@ func (x *SequenceListReply) String() string {
 func (*SequenceListReply) ProtoMessage() {}
 
 func (x *SequenceListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[143]
+	mi := &file_coordd_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14070,7 +14174,7 @@ func (x *SequenceListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceListReply.ProtoReflect.Descriptor instead.
 func (*SequenceListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{143}
+	return file_coordd_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *SequenceListReply) GetIndex() uint64 {
@@ -14123,7 +14227,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_coordd_proto_msgTypes[144]
+	mi := &file_coordd_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14135,7 +14239,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[144]
+	mi := &file_coordd_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14148,7 +14252,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{144}
+	return file_coordd_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *BatchRequest) GetSession() uint64 {
@@ -14227,7 +14331,7 @@ type BatchCommand struct {
 
 func (x *BatchCommand) Reset() {
 	*x = BatchCommand{}
-	mi := &file_coordd_proto_msgTypes[145]
+	mi := &file_coordd_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14239,7 +14343,7 @@ func (x *BatchCommand) String() string {
 func (*BatchCommand) ProtoMessage() {}
 
 func (x *BatchCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[145]
+	mi := &file_coordd_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14252,7 +14356,7 @@ func (x *BatchCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCommand.ProtoReflect.Descriptor instead.
 func (*BatchCommand) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{145}
+	return file_coordd_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *BatchCommand) GetSeq() uint64 {
@@ -14295,7 +14399,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_coordd_proto_msgTypes[146]
+	mi := &file_coordd_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14307,7 +14411,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[146]
+	mi := &file_coordd_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14320,7 +14424,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{146}
+	return file_coordd_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *BatchReply) GetResults() []*BatchResult {
@@ -14348,7 +14452,7 @@ type BatchResult struct {
 
 func (x *BatchResult) Reset() {
 	*x = BatchResult{}
-	mi := &file_coordd_proto_msgTypes[147]
+	mi := &file_coordd_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14360,7 +14464,7 @@ func (x *BatchResult) String() string {
 func (*BatchResult) ProtoMessage() {}
 
 func (x *BatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[147]
+	mi := &file_coordd_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14373,7 +14477,7 @@ func (x *BatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResult.ProtoReflect.Descriptor instead.
 func (*BatchResult) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{147}
+	return file_coordd_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *BatchResult) GetRaw() []byte {
@@ -14409,7 +14513,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_coordd_proto_msgTypes[148]
+	mi := &file_coordd_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14421,7 +14525,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[148]
+	mi := &file_coordd_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14434,7 +14538,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{148}
+	return file_coordd_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *Event) GetEventSeq() uint64 {
@@ -14519,7 +14623,7 @@ type LeaderTransferRequest struct {
 
 func (x *LeaderTransferRequest) Reset() {
 	*x = LeaderTransferRequest{}
-	mi := &file_coordd_proto_msgTypes[149]
+	mi := &file_coordd_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14531,7 +14635,7 @@ func (x *LeaderTransferRequest) String() string {
 func (*LeaderTransferRequest) ProtoMessage() {}
 
 func (x *LeaderTransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[149]
+	mi := &file_coordd_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14544,7 +14648,7 @@ func (x *LeaderTransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderTransferRequest.ProtoReflect.Descriptor instead.
 func (*LeaderTransferRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{149}
+	return file_coordd_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *LeaderTransferRequest) GetTo() string {
@@ -14573,7 +14677,7 @@ type LeaderTransferReply struct {
 
 func (x *LeaderTransferReply) Reset() {
 	*x = LeaderTransferReply{}
-	mi := &file_coordd_proto_msgTypes[150]
+	mi := &file_coordd_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14585,7 +14689,7 @@ func (x *LeaderTransferReply) String() string {
 func (*LeaderTransferReply) ProtoMessage() {}
 
 func (x *LeaderTransferReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[150]
+	mi := &file_coordd_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14598,7 +14702,7 @@ func (x *LeaderTransferReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderTransferReply.ProtoReflect.Descriptor instead.
 func (*LeaderTransferReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{150}
+	return file_coordd_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *LeaderTransferReply) GetIndex() uint64 {
@@ -14639,7 +14743,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_coordd_proto_msgTypes[151]
+	mi := &file_coordd_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14651,7 +14755,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[151]
+	mi := &file_coordd_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14664,7 +14768,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{151}
+	return file_coordd_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *Member) GetName() string {
@@ -14726,7 +14830,7 @@ type MemberListRequest struct {
 
 func (x *MemberListRequest) Reset() {
 	*x = MemberListRequest{}
-	mi := &file_coordd_proto_msgTypes[152]
+	mi := &file_coordd_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14738,7 +14842,7 @@ func (x *MemberListRequest) String() string {
 func (*MemberListRequest) ProtoMessage() {}
 
 func (x *MemberListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[152]
+	mi := &file_coordd_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14751,7 +14855,7 @@ func (x *MemberListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberListRequest.ProtoReflect.Descriptor instead.
 func (*MemberListRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{152}
+	return file_coordd_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *MemberListRequest) GetCluster() string {
@@ -14772,7 +14876,7 @@ type MemberListReply struct {
 
 func (x *MemberListReply) Reset() {
 	*x = MemberListReply{}
-	mi := &file_coordd_proto_msgTypes[153]
+	mi := &file_coordd_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14784,7 +14888,7 @@ func (x *MemberListReply) String() string {
 func (*MemberListReply) ProtoMessage() {}
 
 func (x *MemberListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[153]
+	mi := &file_coordd_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14797,7 +14901,7 @@ func (x *MemberListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberListReply.ProtoReflect.Descriptor instead.
 func (*MemberListReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{153}
+	return file_coordd_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *MemberListReply) GetIndex() uint64 {
@@ -14831,7 +14935,7 @@ type MemberAddRequest struct {
 
 func (x *MemberAddRequest) Reset() {
 	*x = MemberAddRequest{}
-	mi := &file_coordd_proto_msgTypes[154]
+	mi := &file_coordd_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14843,7 +14947,7 @@ func (x *MemberAddRequest) String() string {
 func (*MemberAddRequest) ProtoMessage() {}
 
 func (x *MemberAddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[154]
+	mi := &file_coordd_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14856,7 +14960,7 @@ func (x *MemberAddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberAddRequest.ProtoReflect.Descriptor instead.
 func (*MemberAddRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{154}
+	return file_coordd_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *MemberAddRequest) GetName() string {
@@ -14914,7 +15018,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_coordd_proto_msgTypes[155]
+	mi := &file_coordd_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14926,7 +15030,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[155]
+	mi := &file_coordd_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14939,7 +15043,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{155}
+	return file_coordd_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *MemberRequest) GetName() string {
@@ -14980,7 +15084,7 @@ type MemberReplaceRequest struct {
 
 func (x *MemberReplaceRequest) Reset() {
 	*x = MemberReplaceRequest{}
-	mi := &file_coordd_proto_msgTypes[156]
+	mi := &file_coordd_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14992,7 +15096,7 @@ func (x *MemberReplaceRequest) String() string {
 func (*MemberReplaceRequest) ProtoMessage() {}
 
 func (x *MemberReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[156]
+	mi := &file_coordd_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15005,7 +15109,7 @@ func (x *MemberReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReplaceRequest.ProtoReflect.Descriptor instead.
 func (*MemberReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{156}
+	return file_coordd_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *MemberReplaceRequest) GetName() string {
@@ -15056,7 +15160,7 @@ type MemberStandbyRequest struct {
 
 func (x *MemberStandbyRequest) Reset() {
 	*x = MemberStandbyRequest{}
-	mi := &file_coordd_proto_msgTypes[157]
+	mi := &file_coordd_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15068,7 +15172,7 @@ func (x *MemberStandbyRequest) String() string {
 func (*MemberStandbyRequest) ProtoMessage() {}
 
 func (x *MemberStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[157]
+	mi := &file_coordd_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15081,7 +15185,7 @@ func (x *MemberStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStandbyRequest.ProtoReflect.Descriptor instead.
 func (*MemberStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{157}
+	return file_coordd_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *MemberStandbyRequest) GetName() string {
@@ -15117,7 +15221,7 @@ type MemberReply struct {
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_coordd_proto_msgTypes[158]
+	mi := &file_coordd_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15129,7 +15233,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[158]
+	mi := &file_coordd_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15142,7 +15246,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{158}
+	return file_coordd_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *MemberReply) GetIndex() uint64 {
@@ -15180,7 +15284,7 @@ type MemberEvent struct {
 
 func (x *MemberEvent) Reset() {
 	*x = MemberEvent{}
-	mi := &file_coordd_proto_msgTypes[159]
+	mi := &file_coordd_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15192,7 +15296,7 @@ func (x *MemberEvent) String() string {
 func (*MemberEvent) ProtoMessage() {}
 
 func (x *MemberEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[159]
+	mi := &file_coordd_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15205,7 +15309,7 @@ func (x *MemberEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberEvent.ProtoReflect.Descriptor instead.
 func (*MemberEvent) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{159}
+	return file_coordd_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *MemberEvent) GetKind() MemberEvent_Kind {
@@ -15285,7 +15389,7 @@ type SnapshotSaveRequest struct {
 
 func (x *SnapshotSaveRequest) Reset() {
 	*x = SnapshotSaveRequest{}
-	mi := &file_coordd_proto_msgTypes[160]
+	mi := &file_coordd_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15297,7 +15401,7 @@ func (x *SnapshotSaveRequest) String() string {
 func (*SnapshotSaveRequest) ProtoMessage() {}
 
 func (x *SnapshotSaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[160]
+	mi := &file_coordd_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15310,7 +15414,7 @@ func (x *SnapshotSaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSaveRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotSaveRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{160}
+	return file_coordd_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *SnapshotSaveRequest) GetSnapshot() string {
@@ -15362,7 +15466,7 @@ type SnapshotSaveReply struct {
 
 func (x *SnapshotSaveReply) Reset() {
 	*x = SnapshotSaveReply{}
-	mi := &file_coordd_proto_msgTypes[161]
+	mi := &file_coordd_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15374,7 +15478,7 @@ func (x *SnapshotSaveReply) String() string {
 func (*SnapshotSaveReply) ProtoMessage() {}
 
 func (x *SnapshotSaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[161]
+	mi := &file_coordd_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15387,7 +15491,7 @@ func (x *SnapshotSaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSaveReply.ProtoReflect.Descriptor instead.
 func (*SnapshotSaveReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{161}
+	return file_coordd_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *SnapshotSaveReply) GetIndex() uint64 {
@@ -15437,7 +15541,7 @@ type SnapshotCompactRequest struct {
 
 func (x *SnapshotCompactRequest) Reset() {
 	*x = SnapshotCompactRequest{}
-	mi := &file_coordd_proto_msgTypes[162]
+	mi := &file_coordd_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15449,7 +15553,7 @@ func (x *SnapshotCompactRequest) String() string {
 func (*SnapshotCompactRequest) ProtoMessage() {}
 
 func (x *SnapshotCompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[162]
+	mi := &file_coordd_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15462,7 +15566,7 @@ func (x *SnapshotCompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotCompactRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotCompactRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{162}
+	return file_coordd_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *SnapshotCompactRequest) GetMember() string {
@@ -15490,7 +15594,7 @@ type SnapshotCompactReply struct {
 
 func (x *SnapshotCompactReply) Reset() {
 	*x = SnapshotCompactReply{}
-	mi := &file_coordd_proto_msgTypes[163]
+	mi := &file_coordd_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15502,7 +15606,7 @@ func (x *SnapshotCompactReply) String() string {
 func (*SnapshotCompactReply) ProtoMessage() {}
 
 func (x *SnapshotCompactReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[163]
+	mi := &file_coordd_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15515,7 +15619,7 @@ func (x *SnapshotCompactReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotCompactReply.ProtoReflect.Descriptor instead.
 func (*SnapshotCompactReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{163}
+	return file_coordd_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *SnapshotCompactReply) GetIndex() uint64 {
@@ -15545,7 +15649,7 @@ type CompactedLog struct {
 
 func (x *CompactedLog) Reset() {
 	*x = CompactedLog{}
-	mi := &file_coordd_proto_msgTypes[164]
+	mi := &file_coordd_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15557,7 +15661,7 @@ func (x *CompactedLog) String() string {
 func (*CompactedLog) ProtoMessage() {}
 
 func (x *CompactedLog) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[164]
+	mi := &file_coordd_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15570,7 +15674,7 @@ func (x *CompactedLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactedLog.ProtoReflect.Descriptor instead.
 func (*CompactedLog) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{164}
+	return file_coordd_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *CompactedLog) GetName() string {
@@ -15612,7 +15716,7 @@ type UpgradeFinishRequest struct {
 
 func (x *UpgradeFinishRequest) Reset() {
 	*x = UpgradeFinishRequest{}
-	mi := &file_coordd_proto_msgTypes[165]
+	mi := &file_coordd_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15624,7 +15728,7 @@ func (x *UpgradeFinishRequest) String() string {
 func (*UpgradeFinishRequest) ProtoMessage() {}
 
 func (x *UpgradeFinishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[165]
+	mi := &file_coordd_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15637,7 +15741,7 @@ func (x *UpgradeFinishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeFinishRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeFinishRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{165}
+	return file_coordd_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *UpgradeFinishRequest) GetCluster() string {
@@ -15661,7 +15765,7 @@ type UpgradeFinishReply struct {
 
 func (x *UpgradeFinishReply) Reset() {
 	*x = UpgradeFinishReply{}
-	mi := &file_coordd_proto_msgTypes[166]
+	mi := &file_coordd_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15673,7 +15777,7 @@ func (x *UpgradeFinishReply) String() string {
 func (*UpgradeFinishReply) ProtoMessage() {}
 
 func (x *UpgradeFinishReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[166]
+	mi := &file_coordd_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15686,7 +15790,7 @@ func (x *UpgradeFinishReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeFinishReply.ProtoReflect.Descriptor instead.
 func (*UpgradeFinishReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{166}
+	return file_coordd_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *UpgradeFinishReply) GetIndex() uint64 {
@@ -15721,7 +15825,7 @@ type UpgradeStatus struct {
 
 func (x *UpgradeStatus) Reset() {
 	*x = UpgradeStatus{}
-	mi := &file_coordd_proto_msgTypes[167]
+	mi := &file_coordd_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15733,7 +15837,7 @@ func (x *UpgradeStatus) String() string {
 func (*UpgradeStatus) ProtoMessage() {}
 
 func (x *UpgradeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[167]
+	mi := &file_coordd_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15746,7 +15850,7 @@ func (x *UpgradeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeStatus.ProtoReflect.Descriptor instead.
 func (*UpgradeStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{167}
+	return file_coordd_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *UpgradeStatus) GetFinished() bool {
@@ -15778,7 +15882,7 @@ type ProbeReply struct {
 
 func (x *ProbeReply) Reset() {
 	*x = ProbeReply{}
-	mi := &file_coordd_proto_msgTypes[168]
+	mi := &file_coordd_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15790,7 +15894,7 @@ func (x *ProbeReply) String() string {
 func (*ProbeReply) ProtoMessage() {}
 
 func (x *ProbeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[168]
+	mi := &file_coordd_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15803,7 +15907,7 @@ func (x *ProbeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeReply.ProtoReflect.Descriptor instead.
 func (*ProbeReply) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{168}
+	return file_coordd_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *ProbeReply) GetName() string {
@@ -15840,7 +15944,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_coordd_proto_msgTypes[169]
+	mi := &file_coordd_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15852,7 +15956,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[169]
+	mi := &file_coordd_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15865,7 +15969,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{169}
+	return file_coordd_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *StatusRequest) GetActivity() bool {
@@ -15966,7 +16070,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_coordd_proto_msgTypes[170]
+	mi := &file_coordd_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15978,7 +16082,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[170]
+	mi := &file_coordd_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15991,7 +16095,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{170}
+	return file_coordd_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -16393,7 +16497,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_coordd_proto_msgTypes[171]
+	mi := &file_coordd_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16405,7 +16509,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[171]
+	mi := &file_coordd_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16418,7 +16522,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{171}
+	return file_coordd_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *ReplicaStatus) GetResult() string {
@@ -16459,7 +16563,7 @@ type TLSStatus struct {
 
 func (x *TLSStatus) Reset() {
 	*x = TLSStatus{}
-	mi := &file_coordd_proto_msgTypes[172]
+	mi := &file_coordd_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16471,7 +16575,7 @@ func (x *TLSStatus) String() string {
 func (*TLSStatus) ProtoMessage() {}
 
 func (x *TLSStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[172]
+	mi := &file_coordd_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16484,7 +16588,7 @@ func (x *TLSStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TLSStatus.ProtoReflect.Descriptor instead.
 func (*TLSStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{172}
+	return file_coordd_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *TLSStatus) GetFingerprint() string {
@@ -16541,7 +16645,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_coordd_proto_msgTypes[173]
+	mi := &file_coordd_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16553,7 +16657,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[173]
+	mi := &file_coordd_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16566,7 +16670,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{173}
+	return file_coordd_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *Activity) GetStep() *durationpb.Duration {
@@ -16598,7 +16702,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_coordd_proto_msgTypes[174]
+	mi := &file_coordd_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16610,7 +16714,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[174]
+	mi := &file_coordd_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16623,7 +16727,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{174}
+	return file_coordd_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *ActivitySample) GetAt() *timestamppb.Timestamp {
@@ -16671,7 +16775,7 @@ type PeerLink struct {
 
 func (x *PeerLink) Reset() {
 	*x = PeerLink{}
-	mi := &file_coordd_proto_msgTypes[175]
+	mi := &file_coordd_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16683,7 +16787,7 @@ func (x *PeerLink) String() string {
 func (*PeerLink) ProtoMessage() {}
 
 func (x *PeerLink) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[175]
+	mi := &file_coordd_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16696,7 +16800,7 @@ func (x *PeerLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLink.ProtoReflect.Descriptor instead.
 func (*PeerLink) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{175}
+	return file_coordd_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *PeerLink) GetName() string {
@@ -16757,7 +16861,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_coordd_proto_msgTypes[176]
+	mi := &file_coordd_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16769,7 +16873,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[176]
+	mi := &file_coordd_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16782,7 +16886,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{176}
+	return file_coordd_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *PeerStatus) GetName() string {
@@ -16849,7 +16953,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_coordd_proto_msgTypes[177]
+	mi := &file_coordd_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16861,7 +16965,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[177]
+	mi := &file_coordd_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16874,7 +16978,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{177}
+	return file_coordd_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *ClusterInfo) GetId() string {
@@ -16931,7 +17035,7 @@ type ShardLocks_Group struct {
 
 func (x *ShardLocks_Group) Reset() {
 	*x = ShardLocks_Group{}
-	mi := &file_coordd_proto_msgTypes[184]
+	mi := &file_coordd_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16943,7 +17047,7 @@ func (x *ShardLocks_Group) String() string {
 func (*ShardLocks_Group) ProtoMessage() {}
 
 func (x *ShardLocks_Group) ProtoReflect() protoreflect.Message {
-	mi := &file_coordd_proto_msgTypes[184]
+	mi := &file_coordd_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16956,7 +17060,7 @@ func (x *ShardLocks_Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLocks_Group.ProtoReflect.Descriptor instead.
 func (*ShardLocks_Group) Descriptor() ([]byte, []int) {
-	return file_coordd_proto_rawDescGZIP(), []int{63, 0}
+	return file_coordd_proto_rawDescGZIP(), []int{64, 0}
 }
 
 func (x *ShardLocks_Group) GetName() string {
@@ -17388,7 +17492,7 @@ const file_coordd_proto_rawDesc = "" +
 	"eventsSeen\"@\n" +
 	"\x0eJobForgetReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x18\n" +
-	"\adeleted\x18\x02 \x01(\bR\adeleted\"\xec\x02\n" +
+	"\adeleted\x18\x02 \x01(\bR\adeleted\"\x86\x03\n" +
 	"\x03Job\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\x04runs\x18\x02 \x03(\v2\x0f.coordd.v1.MarkR\x04runs\x12\x1c\n" +
@@ -17398,14 +17502,15 @@ const file_coordd_proto_rawDesc = "" +
 	"runningKey\x12\x18\n" +
 	"\awaiting\x18\x06 \x01(\x04R\awaiting\x12*\n" +
 	"\x05state\x18\a \x01(\x0e2\x14.coordd.v1.Job.StateR\x05state\x12,\n" +
-	"\x06record\x18\b \x01(\v2\x14.coordd.v1.JobRecordR\x06record\"L\n" +
+	"\x06record\x18\b \x01(\v2\x14.coordd.v1.JobRecordR\x06record\x12\x18\n" +
+	"\aunknown\x18\t \x01(\bR\aunknown\"L\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\x06\n" +
 	"\x02OK\x10\x01\x12\v\n" +
 	"\aRUNNING\x10\x02\x12\n" +
 	"\n" +
 	"\x06FAILED\x10\x03\x12\v\n" +
-	"\aOVERDUE\x10\x04\"\xa9\x03\n" +
+	"\aOVERDUE\x10\x04\"\xca\x04\n" +
 	"\tJobRecord\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x1a\n" +
 	"\btimezone\x18\x02 \x01(\tR\btimezone\x121\n" +
@@ -17416,7 +17521,16 @@ const file_coordd_proto_rawDesc = "" +
 	"\tfirst_key\x18\a \x01(\tR\bfirstKey\x125\n" +
 	"\bnext_due\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\anextDue\x129\n" +
 	"\n" +
-	"overdue_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\toverdueAt\"\xfb\x02\n" +
+	"overdue_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\toverdueAt\x12,\n" +
+	"\x06missed\x18\n" +
+	" \x03(\v2\x14.coordd.v1.MissedRunR\x06missed\x12\x1f\n" +
+	"\vmissed_runs\x18\v \x01(\x04R\n" +
+	"missedRuns\x12'\n" +
+	"\x0fmissed_recently\x18\f \x01(\bR\x0emissedRecently\x12'\n" +
+	"\x0ffailed_recently\x18\r \x01(\bR\x0efailedRecently\"\\\n" +
+	"\tMissedRun\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12=\n" +
+	"\fscheduled_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\vscheduledAt\"\xfb\x02\n" +
 	"\n" +
 	"JobAttempt\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -17940,11 +18054,12 @@ const file_coordd_proto_rawDesc = "" +
 	"\bsessions\x18\x05 \x01(\x04R\bsessions\x12+\n" +
 	"\x03age\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12(\n" +
 	"\x04jobs\x18\a \x01(\v2\x14.coordd.v1.JobTotalsR\x04jobs\x12.\n" +
-	"\x06shards\x18\b \x01(\v2\x16.coordd.v1.ShardTotalsR\x06shards\"]\n" +
+	"\x06shards\x18\b \x01(\v2\x16.coordd.v1.ShardTotalsR\x06shards\"u\n" +
 	"\tJobTotals\x12\x18\n" +
 	"\afailing\x18\x01 \x01(\rR\afailing\x12\x18\n" +
 	"\aoverdue\x18\x02 \x01(\rR\aoverdue\x12\x1c\n" +
-	"\tunhealthy\x18\x03 \x01(\rR\tunhealthy\"W\n" +
+	"\tunhealthy\x18\x03 \x01(\rR\tunhealthy\x12\x16\n" +
+	"\x06missed\x18\x04 \x01(\rR\x06missed\"W\n" +
 	"\vShardTotals\x12\x1a\n" +
 	"\bdegraded\x18\x01 \x01(\rR\bdegraded\x12\x12\n" +
 	"\x04down\x18\x02 \x01(\rR\x04down\x12\x18\n" +
@@ -18721,7 +18836,7 @@ func file_coordd_proto_rawDescGZIP() []byte {
 }
 
 var file_coordd_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
-var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 191)
+var file_coordd_proto_msgTypes = make([]protoimpl.MessageInfo, 192)
 var file_coordd_proto_goTypes = []any{
 	(Mode)(0),                        // 0: coordd.v1.Mode
 	(Order)(0),                       // 1: coordd.v1.Order
@@ -18784,358 +18899,361 @@ var file_coordd_proto_goTypes = []any{
 	(*JobForgetReply)(nil),           // 58: coordd.v1.JobForgetReply
 	(*Job)(nil),                      // 59: coordd.v1.Job
 	(*JobRecord)(nil),                // 60: coordd.v1.JobRecord
-	(*JobAttempt)(nil),               // 61: coordd.v1.JobAttempt
-	(*ShardListRequest)(nil),         // 62: coordd.v1.ShardListRequest
-	(*ShardListReply)(nil),           // 63: coordd.v1.ShardListReply
-	(*ShardGetRequest)(nil),          // 64: coordd.v1.ShardGetRequest
-	(*ShardGetReply)(nil),            // 65: coordd.v1.ShardGetReply
-	(*ShardGroup)(nil),               // 66: coordd.v1.ShardGroup
-	(*ShardWorker)(nil),              // 67: coordd.v1.ShardWorker
-	(*ShardEntry)(nil),               // 68: coordd.v1.ShardEntry
-	(*ShardFailure)(nil),             // 69: coordd.v1.ShardFailure
-	(*ShardReportRequest)(nil),       // 70: coordd.v1.ShardReportRequest
-	(*ShardReportReply)(nil),         // 71: coordd.v1.ShardReportReply
-	(*ShardForgetRequest)(nil),       // 72: coordd.v1.ShardForgetRequest
-	(*ShardForgetReply)(nil),         // 73: coordd.v1.ShardForgetReply
-	(*LockHandOverRequest)(nil),      // 74: coordd.v1.LockHandOverRequest
-	(*LockHandOverReply)(nil),        // 75: coordd.v1.LockHandOverReply
-	(*LockForceReleaseRequest)(nil),  // 76: coordd.v1.LockForceReleaseRequest
-	(*Holder)(nil),                   // 77: coordd.v1.Holder
-	(*Waiter)(nil),                   // 78: coordd.v1.Waiter
-	(*Lock)(nil),                     // 79: coordd.v1.Lock
-	(*LockGetRequest)(nil),           // 80: coordd.v1.LockGetRequest
-	(*LockGetReply)(nil),             // 81: coordd.v1.LockGetReply
-	(*LockListRequest)(nil),          // 82: coordd.v1.LockListRequest
-	(*LockListReply)(nil),            // 83: coordd.v1.LockListReply
-	(*ShardLocks)(nil),               // 84: coordd.v1.ShardLocks
-	(*Transition)(nil),               // 85: coordd.v1.Transition
-	(*LockChangesRequest)(nil),       // 86: coordd.v1.LockChangesRequest
-	(*LockChangesReply)(nil),         // 87: coordd.v1.LockChangesReply
-	(*LockWhyRequest)(nil),           // 88: coordd.v1.LockWhyRequest
-	(*LockWhyReply)(nil),             // 89: coordd.v1.LockWhyReply
-	(*ElectionCampaignRequest)(nil),  // 90: coordd.v1.ElectionCampaignRequest
-	(*ElectionObserveRequest)(nil),   // 91: coordd.v1.ElectionObserveRequest
-	(*ElectionLeader)(nil),           // 92: coordd.v1.ElectionLeader
-	(*ElectionObserveReply)(nil),     // 93: coordd.v1.ElectionObserveReply
-	(*ElectionProclaimRequest)(nil),  // 94: coordd.v1.ElectionProclaimRequest
-	(*ElectionProclaimReply)(nil),    // 95: coordd.v1.ElectionProclaimReply
-	(*BarrierWaitRequest)(nil),       // 96: coordd.v1.BarrierWaitRequest
-	(*LockResizeRequest)(nil),        // 97: coordd.v1.LockResizeRequest
-	(*LockResizeReply)(nil),          // 98: coordd.v1.LockResizeReply
-	(*LatchSetRequest)(nil),          // 99: coordd.v1.LatchSetRequest
-	(*LatchCountDownRequest)(nil),    // 100: coordd.v1.LatchCountDownRequest
-	(*LatchReply)(nil),               // 101: coordd.v1.LatchReply
-	(*LatchWaitRequest)(nil),         // 102: coordd.v1.LatchWaitRequest
-	(*SessionInfo)(nil),              // 103: coordd.v1.SessionInfo
-	(*SessionListRequest)(nil),       // 104: coordd.v1.SessionListRequest
-	(*SessionListReply)(nil),         // 105: coordd.v1.SessionListReply
-	(*SessionGetRequest)(nil),        // 106: coordd.v1.SessionGetRequest
-	(*SessionGetReply)(nil),          // 107: coordd.v1.SessionGetReply
-	(*SessionLock)(nil),              // 108: coordd.v1.SessionLock
-	(*TotalsRequest)(nil),            // 109: coordd.v1.TotalsRequest
-	(*TotalsReply)(nil),              // 110: coordd.v1.TotalsReply
-	(*JobTotals)(nil),                // 111: coordd.v1.JobTotals
-	(*ShardTotals)(nil),              // 112: coordd.v1.ShardTotals
-	(*QuotaAmounts)(nil),             // 113: coordd.v1.QuotaAmounts
-	(*NamespaceQuota)(nil),           // 114: coordd.v1.NamespaceQuota
-	(*QuotaBytes)(nil),               // 115: coordd.v1.QuotaBytes
-	(*QuotaSetRequest)(nil),          // 116: coordd.v1.QuotaSetRequest
-	(*QuotaSetReply)(nil),            // 117: coordd.v1.QuotaSetReply
-	(*QuotaGetRequest)(nil),          // 118: coordd.v1.QuotaGetRequest
-	(*QuotaGetReply)(nil),            // 119: coordd.v1.QuotaGetReply
-	(*QuotaListRequest)(nil),         // 120: coordd.v1.QuotaListRequest
-	(*QuotaListReply)(nil),           // 121: coordd.v1.QuotaListReply
-	(*FeedRequest)(nil),              // 122: coordd.v1.FeedRequest
-	(*FeedReply)(nil),                // 123: coordd.v1.FeedReply
-	(*FeedEvent)(nil),                // 124: coordd.v1.FeedEvent
-	(*Sequence)(nil),                 // 125: coordd.v1.Sequence
-	(*SequenceCreateRequest)(nil),    // 126: coordd.v1.SequenceCreateRequest
-	(*SequenceAllocRequest)(nil),     // 127: coordd.v1.SequenceAllocRequest
-	(*SequenceAllocReply)(nil),       // 128: coordd.v1.SequenceAllocReply
-	(*SequenceAdvanceRequest)(nil),   // 129: coordd.v1.SequenceAdvanceRequest
-	(*SequenceRequest)(nil),          // 130: coordd.v1.SequenceRequest
-	(*SequenceReply)(nil),            // 131: coordd.v1.SequenceReply
-	(*SequenceReserveRequest)(nil),   // 132: coordd.v1.SequenceReserveRequest
-	(*SequenceReserveReply)(nil),     // 133: coordd.v1.SequenceReserveReply
-	(*SequenceConfirmRequest)(nil),   // 134: coordd.v1.SequenceConfirmRequest
-	(*SequenceConfirmReply)(nil),     // 135: coordd.v1.SequenceConfirmReply
-	(*IdNextRequest)(nil),            // 136: coordd.v1.IdNextRequest
-	(*IdNextReply)(nil),              // 137: coordd.v1.IdNextReply
-	(*IdInspectRequest)(nil),         // 138: coordd.v1.IdInspectRequest
-	(*IdInspectReply)(nil),           // 139: coordd.v1.IdInspectReply
-	(*IdParts)(nil),                  // 140: coordd.v1.IdParts
-	(*IdOrigin)(nil),                 // 141: coordd.v1.IdOrigin
-	(*IdWhoseRequest)(nil),           // 142: coordd.v1.IdWhoseRequest
-	(*IdWhoseReply)(nil),             // 143: coordd.v1.IdWhoseReply
-	(*WorkerAcquireRequest)(nil),     // 144: coordd.v1.WorkerAcquireRequest
-	(*WorkerExtendRequest)(nil),      // 145: coordd.v1.WorkerExtendRequest
-	(*WorkerReply)(nil),              // 146: coordd.v1.WorkerReply
-	(*WorkerReleaseRequest)(nil),     // 147: coordd.v1.WorkerReleaseRequest
-	(*WorkerReleaseReply)(nil),       // 148: coordd.v1.WorkerReleaseReply
-	(*WorkerPoolRequest)(nil),        // 149: coordd.v1.WorkerPoolRequest
-	(*WorkerPool)(nil),               // 150: coordd.v1.WorkerPool
-	(*WorkerSlot)(nil),               // 151: coordd.v1.WorkerSlot
-	(*WorkerPoolReply)(nil),          // 152: coordd.v1.WorkerPoolReply
-	(*WorkerPoolListRequest)(nil),    // 153: coordd.v1.WorkerPoolListRequest
-	(*WorkerPoolListReply)(nil),      // 154: coordd.v1.WorkerPoolListReply
-	(*WorkerWhoseRequest)(nil),       // 155: coordd.v1.WorkerWhoseRequest
-	(*FenceAdvanceRequest)(nil),      // 156: coordd.v1.FenceAdvanceRequest
-	(*FenceAdvanceReply)(nil),        // 157: coordd.v1.FenceAdvanceReply
-	(*WorkerAcceptClockRequest)(nil), // 158: coordd.v1.WorkerAcceptClockRequest
-	(*WorkerAcceptClockReply)(nil),   // 159: coordd.v1.WorkerAcceptClockReply
-	(*WorkerConfirmRequest)(nil),     // 160: coordd.v1.WorkerConfirmRequest
-	(*TimestampRequest)(nil),         // 161: coordd.v1.TimestampRequest
-	(*TimestampReply)(nil),           // 162: coordd.v1.TimestampReply
-	(*SequenceListRequest)(nil),      // 163: coordd.v1.SequenceListRequest
-	(*SequenceListReply)(nil),        // 164: coordd.v1.SequenceListReply
-	(*BatchRequest)(nil),             // 165: coordd.v1.BatchRequest
-	(*BatchCommand)(nil),             // 166: coordd.v1.BatchCommand
-	(*BatchReply)(nil),               // 167: coordd.v1.BatchReply
-	(*BatchResult)(nil),              // 168: coordd.v1.BatchResult
-	(*Event)(nil),                    // 169: coordd.v1.Event
-	(*LeaderTransferRequest)(nil),    // 170: coordd.v1.LeaderTransferRequest
-	(*LeaderTransferReply)(nil),      // 171: coordd.v1.LeaderTransferReply
-	(*Member)(nil),                   // 172: coordd.v1.Member
-	(*MemberListRequest)(nil),        // 173: coordd.v1.MemberListRequest
-	(*MemberListReply)(nil),          // 174: coordd.v1.MemberListReply
-	(*MemberAddRequest)(nil),         // 175: coordd.v1.MemberAddRequest
-	(*MemberRequest)(nil),            // 176: coordd.v1.MemberRequest
-	(*MemberReplaceRequest)(nil),     // 177: coordd.v1.MemberReplaceRequest
-	(*MemberStandbyRequest)(nil),     // 178: coordd.v1.MemberStandbyRequest
-	(*MemberReply)(nil),              // 179: coordd.v1.MemberReply
-	(*MemberEvent)(nil),              // 180: coordd.v1.MemberEvent
-	(*SnapshotSaveRequest)(nil),      // 181: coordd.v1.SnapshotSaveRequest
-	(*SnapshotSaveReply)(nil),        // 182: coordd.v1.SnapshotSaveReply
-	(*SnapshotCompactRequest)(nil),   // 183: coordd.v1.SnapshotCompactRequest
-	(*SnapshotCompactReply)(nil),     // 184: coordd.v1.SnapshotCompactReply
-	(*CompactedLog)(nil),             // 185: coordd.v1.CompactedLog
-	(*UpgradeFinishRequest)(nil),     // 186: coordd.v1.UpgradeFinishRequest
-	(*UpgradeFinishReply)(nil),       // 187: coordd.v1.UpgradeFinishReply
-	(*UpgradeStatus)(nil),            // 188: coordd.v1.UpgradeStatus
-	(*ProbeReply)(nil),               // 189: coordd.v1.ProbeReply
-	(*StatusRequest)(nil),            // 190: coordd.v1.StatusRequest
-	(*NodeStatus)(nil),               // 191: coordd.v1.NodeStatus
-	(*ReplicaStatus)(nil),            // 192: coordd.v1.ReplicaStatus
-	(*TLSStatus)(nil),                // 193: coordd.v1.TLSStatus
-	(*Activity)(nil),                 // 194: coordd.v1.Activity
-	(*ActivitySample)(nil),           // 195: coordd.v1.ActivitySample
-	(*PeerLink)(nil),                 // 196: coordd.v1.PeerLink
-	(*PeerStatus)(nil),               // 197: coordd.v1.PeerStatus
-	(*ClusterInfo)(nil),              // 198: coordd.v1.ClusterInfo
-	nil,                              // 199: coordd.v1.SessionOpenRequest.MetadataEntry
-	nil,                              // 200: coordd.v1.LockAcquireRequest.MetadataEntry
-	nil,                              // 201: coordd.v1.LockAcquireAllRequest.MetadataEntry
-	nil,                              // 202: coordd.v1.LockTakeRequest.MetadataEntry
-	nil,                              // 203: coordd.v1.ShardWorker.MetadataEntry
-	nil,                              // 204: coordd.v1.Holder.MetadataEntry
-	(*ShardLocks_Group)(nil),         // 205: coordd.v1.ShardLocks.Group
-	nil,                              // 206: coordd.v1.ElectionCampaignRequest.MetadataEntry
-	nil,                              // 207: coordd.v1.ElectionLeader.MetadataEntry
-	nil,                              // 208: coordd.v1.SessionInfo.MetadataEntry
-	nil,                              // 209: coordd.v1.Member.MetadataEntry
-	nil,                              // 210: coordd.v1.MemberAddRequest.MetadataEntry
-	nil,                              // 211: coordd.v1.NodeStatus.SettingsEntry
-	(*durationpb.Duration)(nil),      // 212: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 213: google.protobuf.Timestamp
+	(*MissedRun)(nil),                // 61: coordd.v1.MissedRun
+	(*JobAttempt)(nil),               // 62: coordd.v1.JobAttempt
+	(*ShardListRequest)(nil),         // 63: coordd.v1.ShardListRequest
+	(*ShardListReply)(nil),           // 64: coordd.v1.ShardListReply
+	(*ShardGetRequest)(nil),          // 65: coordd.v1.ShardGetRequest
+	(*ShardGetReply)(nil),            // 66: coordd.v1.ShardGetReply
+	(*ShardGroup)(nil),               // 67: coordd.v1.ShardGroup
+	(*ShardWorker)(nil),              // 68: coordd.v1.ShardWorker
+	(*ShardEntry)(nil),               // 69: coordd.v1.ShardEntry
+	(*ShardFailure)(nil),             // 70: coordd.v1.ShardFailure
+	(*ShardReportRequest)(nil),       // 71: coordd.v1.ShardReportRequest
+	(*ShardReportReply)(nil),         // 72: coordd.v1.ShardReportReply
+	(*ShardForgetRequest)(nil),       // 73: coordd.v1.ShardForgetRequest
+	(*ShardForgetReply)(nil),         // 74: coordd.v1.ShardForgetReply
+	(*LockHandOverRequest)(nil),      // 75: coordd.v1.LockHandOverRequest
+	(*LockHandOverReply)(nil),        // 76: coordd.v1.LockHandOverReply
+	(*LockForceReleaseRequest)(nil),  // 77: coordd.v1.LockForceReleaseRequest
+	(*Holder)(nil),                   // 78: coordd.v1.Holder
+	(*Waiter)(nil),                   // 79: coordd.v1.Waiter
+	(*Lock)(nil),                     // 80: coordd.v1.Lock
+	(*LockGetRequest)(nil),           // 81: coordd.v1.LockGetRequest
+	(*LockGetReply)(nil),             // 82: coordd.v1.LockGetReply
+	(*LockListRequest)(nil),          // 83: coordd.v1.LockListRequest
+	(*LockListReply)(nil),            // 84: coordd.v1.LockListReply
+	(*ShardLocks)(nil),               // 85: coordd.v1.ShardLocks
+	(*Transition)(nil),               // 86: coordd.v1.Transition
+	(*LockChangesRequest)(nil),       // 87: coordd.v1.LockChangesRequest
+	(*LockChangesReply)(nil),         // 88: coordd.v1.LockChangesReply
+	(*LockWhyRequest)(nil),           // 89: coordd.v1.LockWhyRequest
+	(*LockWhyReply)(nil),             // 90: coordd.v1.LockWhyReply
+	(*ElectionCampaignRequest)(nil),  // 91: coordd.v1.ElectionCampaignRequest
+	(*ElectionObserveRequest)(nil),   // 92: coordd.v1.ElectionObserveRequest
+	(*ElectionLeader)(nil),           // 93: coordd.v1.ElectionLeader
+	(*ElectionObserveReply)(nil),     // 94: coordd.v1.ElectionObserveReply
+	(*ElectionProclaimRequest)(nil),  // 95: coordd.v1.ElectionProclaimRequest
+	(*ElectionProclaimReply)(nil),    // 96: coordd.v1.ElectionProclaimReply
+	(*BarrierWaitRequest)(nil),       // 97: coordd.v1.BarrierWaitRequest
+	(*LockResizeRequest)(nil),        // 98: coordd.v1.LockResizeRequest
+	(*LockResizeReply)(nil),          // 99: coordd.v1.LockResizeReply
+	(*LatchSetRequest)(nil),          // 100: coordd.v1.LatchSetRequest
+	(*LatchCountDownRequest)(nil),    // 101: coordd.v1.LatchCountDownRequest
+	(*LatchReply)(nil),               // 102: coordd.v1.LatchReply
+	(*LatchWaitRequest)(nil),         // 103: coordd.v1.LatchWaitRequest
+	(*SessionInfo)(nil),              // 104: coordd.v1.SessionInfo
+	(*SessionListRequest)(nil),       // 105: coordd.v1.SessionListRequest
+	(*SessionListReply)(nil),         // 106: coordd.v1.SessionListReply
+	(*SessionGetRequest)(nil),        // 107: coordd.v1.SessionGetRequest
+	(*SessionGetReply)(nil),          // 108: coordd.v1.SessionGetReply
+	(*SessionLock)(nil),              // 109: coordd.v1.SessionLock
+	(*TotalsRequest)(nil),            // 110: coordd.v1.TotalsRequest
+	(*TotalsReply)(nil),              // 111: coordd.v1.TotalsReply
+	(*JobTotals)(nil),                // 112: coordd.v1.JobTotals
+	(*ShardTotals)(nil),              // 113: coordd.v1.ShardTotals
+	(*QuotaAmounts)(nil),             // 114: coordd.v1.QuotaAmounts
+	(*NamespaceQuota)(nil),           // 115: coordd.v1.NamespaceQuota
+	(*QuotaBytes)(nil),               // 116: coordd.v1.QuotaBytes
+	(*QuotaSetRequest)(nil),          // 117: coordd.v1.QuotaSetRequest
+	(*QuotaSetReply)(nil),            // 118: coordd.v1.QuotaSetReply
+	(*QuotaGetRequest)(nil),          // 119: coordd.v1.QuotaGetRequest
+	(*QuotaGetReply)(nil),            // 120: coordd.v1.QuotaGetReply
+	(*QuotaListRequest)(nil),         // 121: coordd.v1.QuotaListRequest
+	(*QuotaListReply)(nil),           // 122: coordd.v1.QuotaListReply
+	(*FeedRequest)(nil),              // 123: coordd.v1.FeedRequest
+	(*FeedReply)(nil),                // 124: coordd.v1.FeedReply
+	(*FeedEvent)(nil),                // 125: coordd.v1.FeedEvent
+	(*Sequence)(nil),                 // 126: coordd.v1.Sequence
+	(*SequenceCreateRequest)(nil),    // 127: coordd.v1.SequenceCreateRequest
+	(*SequenceAllocRequest)(nil),     // 128: coordd.v1.SequenceAllocRequest
+	(*SequenceAllocReply)(nil),       // 129: coordd.v1.SequenceAllocReply
+	(*SequenceAdvanceRequest)(nil),   // 130: coordd.v1.SequenceAdvanceRequest
+	(*SequenceRequest)(nil),          // 131: coordd.v1.SequenceRequest
+	(*SequenceReply)(nil),            // 132: coordd.v1.SequenceReply
+	(*SequenceReserveRequest)(nil),   // 133: coordd.v1.SequenceReserveRequest
+	(*SequenceReserveReply)(nil),     // 134: coordd.v1.SequenceReserveReply
+	(*SequenceConfirmRequest)(nil),   // 135: coordd.v1.SequenceConfirmRequest
+	(*SequenceConfirmReply)(nil),     // 136: coordd.v1.SequenceConfirmReply
+	(*IdNextRequest)(nil),            // 137: coordd.v1.IdNextRequest
+	(*IdNextReply)(nil),              // 138: coordd.v1.IdNextReply
+	(*IdInspectRequest)(nil),         // 139: coordd.v1.IdInspectRequest
+	(*IdInspectReply)(nil),           // 140: coordd.v1.IdInspectReply
+	(*IdParts)(nil),                  // 141: coordd.v1.IdParts
+	(*IdOrigin)(nil),                 // 142: coordd.v1.IdOrigin
+	(*IdWhoseRequest)(nil),           // 143: coordd.v1.IdWhoseRequest
+	(*IdWhoseReply)(nil),             // 144: coordd.v1.IdWhoseReply
+	(*WorkerAcquireRequest)(nil),     // 145: coordd.v1.WorkerAcquireRequest
+	(*WorkerExtendRequest)(nil),      // 146: coordd.v1.WorkerExtendRequest
+	(*WorkerReply)(nil),              // 147: coordd.v1.WorkerReply
+	(*WorkerReleaseRequest)(nil),     // 148: coordd.v1.WorkerReleaseRequest
+	(*WorkerReleaseReply)(nil),       // 149: coordd.v1.WorkerReleaseReply
+	(*WorkerPoolRequest)(nil),        // 150: coordd.v1.WorkerPoolRequest
+	(*WorkerPool)(nil),               // 151: coordd.v1.WorkerPool
+	(*WorkerSlot)(nil),               // 152: coordd.v1.WorkerSlot
+	(*WorkerPoolReply)(nil),          // 153: coordd.v1.WorkerPoolReply
+	(*WorkerPoolListRequest)(nil),    // 154: coordd.v1.WorkerPoolListRequest
+	(*WorkerPoolListReply)(nil),      // 155: coordd.v1.WorkerPoolListReply
+	(*WorkerWhoseRequest)(nil),       // 156: coordd.v1.WorkerWhoseRequest
+	(*FenceAdvanceRequest)(nil),      // 157: coordd.v1.FenceAdvanceRequest
+	(*FenceAdvanceReply)(nil),        // 158: coordd.v1.FenceAdvanceReply
+	(*WorkerAcceptClockRequest)(nil), // 159: coordd.v1.WorkerAcceptClockRequest
+	(*WorkerAcceptClockReply)(nil),   // 160: coordd.v1.WorkerAcceptClockReply
+	(*WorkerConfirmRequest)(nil),     // 161: coordd.v1.WorkerConfirmRequest
+	(*TimestampRequest)(nil),         // 162: coordd.v1.TimestampRequest
+	(*TimestampReply)(nil),           // 163: coordd.v1.TimestampReply
+	(*SequenceListRequest)(nil),      // 164: coordd.v1.SequenceListRequest
+	(*SequenceListReply)(nil),        // 165: coordd.v1.SequenceListReply
+	(*BatchRequest)(nil),             // 166: coordd.v1.BatchRequest
+	(*BatchCommand)(nil),             // 167: coordd.v1.BatchCommand
+	(*BatchReply)(nil),               // 168: coordd.v1.BatchReply
+	(*BatchResult)(nil),              // 169: coordd.v1.BatchResult
+	(*Event)(nil),                    // 170: coordd.v1.Event
+	(*LeaderTransferRequest)(nil),    // 171: coordd.v1.LeaderTransferRequest
+	(*LeaderTransferReply)(nil),      // 172: coordd.v1.LeaderTransferReply
+	(*Member)(nil),                   // 173: coordd.v1.Member
+	(*MemberListRequest)(nil),        // 174: coordd.v1.MemberListRequest
+	(*MemberListReply)(nil),          // 175: coordd.v1.MemberListReply
+	(*MemberAddRequest)(nil),         // 176: coordd.v1.MemberAddRequest
+	(*MemberRequest)(nil),            // 177: coordd.v1.MemberRequest
+	(*MemberReplaceRequest)(nil),     // 178: coordd.v1.MemberReplaceRequest
+	(*MemberStandbyRequest)(nil),     // 179: coordd.v1.MemberStandbyRequest
+	(*MemberReply)(nil),              // 180: coordd.v1.MemberReply
+	(*MemberEvent)(nil),              // 181: coordd.v1.MemberEvent
+	(*SnapshotSaveRequest)(nil),      // 182: coordd.v1.SnapshotSaveRequest
+	(*SnapshotSaveReply)(nil),        // 183: coordd.v1.SnapshotSaveReply
+	(*SnapshotCompactRequest)(nil),   // 184: coordd.v1.SnapshotCompactRequest
+	(*SnapshotCompactReply)(nil),     // 185: coordd.v1.SnapshotCompactReply
+	(*CompactedLog)(nil),             // 186: coordd.v1.CompactedLog
+	(*UpgradeFinishRequest)(nil),     // 187: coordd.v1.UpgradeFinishRequest
+	(*UpgradeFinishReply)(nil),       // 188: coordd.v1.UpgradeFinishReply
+	(*UpgradeStatus)(nil),            // 189: coordd.v1.UpgradeStatus
+	(*ProbeReply)(nil),               // 190: coordd.v1.ProbeReply
+	(*StatusRequest)(nil),            // 191: coordd.v1.StatusRequest
+	(*NodeStatus)(nil),               // 192: coordd.v1.NodeStatus
+	(*ReplicaStatus)(nil),            // 193: coordd.v1.ReplicaStatus
+	(*TLSStatus)(nil),                // 194: coordd.v1.TLSStatus
+	(*Activity)(nil),                 // 195: coordd.v1.Activity
+	(*ActivitySample)(nil),           // 196: coordd.v1.ActivitySample
+	(*PeerLink)(nil),                 // 197: coordd.v1.PeerLink
+	(*PeerStatus)(nil),               // 198: coordd.v1.PeerStatus
+	(*ClusterInfo)(nil),              // 199: coordd.v1.ClusterInfo
+	nil,                              // 200: coordd.v1.SessionOpenRequest.MetadataEntry
+	nil,                              // 201: coordd.v1.LockAcquireRequest.MetadataEntry
+	nil,                              // 202: coordd.v1.LockAcquireAllRequest.MetadataEntry
+	nil,                              // 203: coordd.v1.LockTakeRequest.MetadataEntry
+	nil,                              // 204: coordd.v1.ShardWorker.MetadataEntry
+	nil,                              // 205: coordd.v1.Holder.MetadataEntry
+	(*ShardLocks_Group)(nil),         // 206: coordd.v1.ShardLocks.Group
+	nil,                              // 207: coordd.v1.ElectionCampaignRequest.MetadataEntry
+	nil,                              // 208: coordd.v1.ElectionLeader.MetadataEntry
+	nil,                              // 209: coordd.v1.SessionInfo.MetadataEntry
+	nil,                              // 210: coordd.v1.Member.MetadataEntry
+	nil,                              // 211: coordd.v1.MemberAddRequest.MetadataEntry
+	nil,                              // 212: coordd.v1.NodeStatus.SettingsEntry
+	(*durationpb.Duration)(nil),      // 213: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 214: google.protobuf.Timestamp
 }
 var file_coordd_proto_depIdxs = []int32{
 	22,  // 0: coordd.v1.Error.details:type_name -> coordd.v1.ErrorDetails
-	212, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
+	213, // 1: coordd.v1.ErrorDetails.expires_in:type_name -> google.protobuf.Duration
 	21,  // 2: coordd.v1.ErrorReply.error:type_name -> coordd.v1.Error
-	212, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
-	199, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
-	212, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
-	212, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
+	213, // 3: coordd.v1.SessionOpenRequest.ttl:type_name -> google.protobuf.Duration
+	200, // 4: coordd.v1.SessionOpenRequest.metadata:type_name -> coordd.v1.SessionOpenRequest.MetadataEntry
+	213, // 5: coordd.v1.SessionOpenReply.ttl:type_name -> google.protobuf.Duration
+	213, // 6: coordd.v1.SessionOpenReply.safe_for:type_name -> google.protobuf.Duration
 	0,   // 7: coordd.v1.Hold.mode:type_name -> coordd.v1.Mode
 	3,   // 8: coordd.v1.Wait.state:type_name -> coordd.v1.Wait.State
-	212, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
-	212, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
+	213, // 9: coordd.v1.SessionReply.ttl:type_name -> google.protobuf.Duration
+	213, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
 	28,  // 11: coordd.v1.SessionReply.holds:type_name -> coordd.v1.Hold
 	29,  // 12: coordd.v1.SessionReply.waits:type_name -> coordd.v1.Wait
 	0,   // 13: coordd.v1.LockAcquireRequest.mode:type_name -> coordd.v1.Mode
-	212, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
-	212, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
-	212, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
-	200, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
-	212, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
-	212, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
-	212, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
-	201, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
+	213, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
+	213, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
+	213, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
+	201, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
+	213, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
+	213, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
+	213, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
+	202, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
 	4,   // 22: coordd.v1.LockAcquireReply.state:type_name -> coordd.v1.LockAcquireReply.State
-	77,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
+	78,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
 	35,  // 24: coordd.v1.LockAcquireReply.fences:type_name -> coordd.v1.NamedFence
-	212, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
-	212, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
+	213, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
+	213, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
 	0,   // 27: coordd.v1.LockTakeRequest.mode:type_name -> coordd.v1.Mode
-	212, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
-	212, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
-	212, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
-	202, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
-	212, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
-	212, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
-	212, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
+	213, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
+	213, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
+	213, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
+	203, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
+	213, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
+	213, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
+	213, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
 	4,   // 35: coordd.v1.LockTakeReply.state:type_name -> coordd.v1.LockAcquireReply.State
-	77,  // 36: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
+	78,  // 36: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
 	5,   // 37: coordd.v1.LockCancelReply.state:type_name -> coordd.v1.LockCancelReply.State
 	6,   // 38: coordd.v1.LockReleaseReply.state:type_name -> coordd.v1.LockReleaseReply.State
-	213, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
-	212, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
-	212, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
-	212, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
-	213, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
-	212, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
+	214, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
+	213, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
+	213, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
+	213, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
+	214, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
+	213, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
 	43,  // 45: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
-	77,  // 46: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
-	213, // 47: coordd.v1.LockOnceReply.scheduled_at:type_name -> google.protobuf.Timestamp
-	212, // 48: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
+	78,  // 46: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
+	214, // 47: coordd.v1.LockOnceReply.scheduled_at:type_name -> google.protobuf.Timestamp
+	213, // 48: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
 	43,  // 49: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
 	7,   // 50: coordd.v1.JobListRequest.state:type_name -> coordd.v1.Job.State
 	59,  // 51: coordd.v1.JobListReply.jobs:type_name -> coordd.v1.Job
-	212, // 52: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
-	213, // 53: coordd.v1.JobListReply.time:type_name -> google.protobuf.Timestamp
+	213, // 52: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
+	214, // 53: coordd.v1.JobListReply.time:type_name -> google.protobuf.Timestamp
 	59,  // 54: coordd.v1.JobGetReply.job:type_name -> coordd.v1.Job
-	212, // 55: coordd.v1.JobGetReply.age:type_name -> google.protobuf.Duration
-	213, // 56: coordd.v1.JobGetReply.time:type_name -> google.protobuf.Timestamp
+	213, // 55: coordd.v1.JobGetReply.age:type_name -> google.protobuf.Duration
+	214, // 56: coordd.v1.JobGetReply.time:type_name -> google.protobuf.Timestamp
 	43,  // 57: coordd.v1.Job.runs:type_name -> coordd.v1.Mark
-	77,  // 58: coordd.v1.Job.running:type_name -> coordd.v1.Holder
+	78,  // 58: coordd.v1.Job.running:type_name -> coordd.v1.Holder
 	7,   // 59: coordd.v1.Job.state:type_name -> coordd.v1.Job.State
 	60,  // 60: coordd.v1.Job.record:type_name -> coordd.v1.JobRecord
-	61,  // 61: coordd.v1.JobRecord.attempts:type_name -> coordd.v1.JobAttempt
-	61,  // 62: coordd.v1.JobRecord.last_success:type_name -> coordd.v1.JobAttempt
-	213, // 63: coordd.v1.JobRecord.scheduled_at:type_name -> google.protobuf.Timestamp
-	213, // 64: coordd.v1.JobRecord.next_due:type_name -> google.protobuf.Timestamp
-	213, // 65: coordd.v1.JobRecord.overdue_at:type_name -> google.protobuf.Timestamp
-	213, // 66: coordd.v1.JobAttempt.ended_at:type_name -> google.protobuf.Timestamp
-	212, // 67: coordd.v1.JobAttempt.duration:type_name -> google.protobuf.Duration
-	8,   // 68: coordd.v1.JobAttempt.outcome:type_name -> coordd.v1.JobAttempt.Outcome
-	66,  // 69: coordd.v1.ShardListReply.groups:type_name -> coordd.v1.ShardGroup
-	212, // 70: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
-	66,  // 71: coordd.v1.ShardGetReply.group:type_name -> coordd.v1.ShardGroup
-	67,  // 72: coordd.v1.ShardGetReply.workers:type_name -> coordd.v1.ShardWorker
-	212, // 73: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
-	68,  // 74: coordd.v1.ShardGetReply.entries:type_name -> coordd.v1.ShardEntry
-	9,   // 75: coordd.v1.ShardGroup.state:type_name -> coordd.v1.ShardGroup.State
-	203, // 76: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
-	10,  // 77: coordd.v1.ShardEntry.phase:type_name -> coordd.v1.ShardEntry.Phase
-	212, // 78: coordd.v1.ShardEntry.drain:type_name -> google.protobuf.Duration
-	69,  // 79: coordd.v1.ShardEntry.failures:type_name -> coordd.v1.ShardFailure
-	213, // 80: coordd.v1.ShardEntry.crash_time:type_name -> google.protobuf.Timestamp
-	10,  // 81: coordd.v1.ShardReportRequest.phase:type_name -> coordd.v1.ShardEntry.Phase
-	212, // 82: coordd.v1.ShardReportRequest.drain:type_name -> google.protobuf.Duration
-	69,  // 83: coordd.v1.ShardReportRequest.failures:type_name -> coordd.v1.ShardFailure
-	11,  // 84: coordd.v1.ShardReportReply.result:type_name -> coordd.v1.ShardReportReply.Result
-	212, // 85: coordd.v1.ShardReportReply.retry_after:type_name -> google.protobuf.Duration
-	68,  // 86: coordd.v1.ShardReportReply.entries:type_name -> coordd.v1.ShardEntry
-	12,  // 87: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
-	0,   // 88: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
-	212, // 89: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
-	204, // 90: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
-	0,   // 91: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
-	13,  // 92: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
-	77,  // 93: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
-	78,  // 94: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
-	212, // 95: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
-	79,  // 96: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
-	212, // 97: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
-	14,  // 98: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
-	79,  // 99: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
-	212, // 100: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
-	84,  // 101: coordd.v1.LockListReply.shard_locks:type_name -> coordd.v1.ShardLocks
-	205, // 102: coordd.v1.ShardLocks.groups:type_name -> coordd.v1.ShardLocks.Group
-	15,  // 103: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
-	0,   // 104: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
-	85,  // 105: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
-	79,  // 106: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
-	85,  // 107: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
-	212, // 108: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
-	212, // 109: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
-	212, // 110: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
-	212, // 111: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
-	206, // 112: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
-	207, // 113: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
-	92,  // 114: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
-	212, // 115: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
-	212, // 116: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
-	212, // 117: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
-	212, // 118: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
-	208, // 119: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
-	103, // 120: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
-	212, // 121: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
-	103, // 122: coordd.v1.SessionGetReply.session:type_name -> coordd.v1.SessionInfo
-	108, // 123: coordd.v1.SessionGetReply.locks:type_name -> coordd.v1.SessionLock
-	212, // 124: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
-	16,  // 125: coordd.v1.SessionLock.state:type_name -> coordd.v1.SessionLock.State
-	0,   // 126: coordd.v1.SessionLock.mode:type_name -> coordd.v1.Mode
-	212, // 127: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
-	111, // 128: coordd.v1.TotalsReply.jobs:type_name -> coordd.v1.JobTotals
-	112, // 129: coordd.v1.TotalsReply.shards:type_name -> coordd.v1.ShardTotals
-	113, // 130: coordd.v1.NamespaceQuota.usage:type_name -> coordd.v1.QuotaAmounts
-	113, // 131: coordd.v1.NamespaceQuota.limits:type_name -> coordd.v1.QuotaAmounts
-	113, // 132: coordd.v1.NamespaceQuota.own:type_name -> coordd.v1.QuotaAmounts
-	115, // 133: coordd.v1.NamespaceQuota.bytes_by_kind:type_name -> coordd.v1.QuotaBytes
-	114, // 134: coordd.v1.QuotaGetReply.quota:type_name -> coordd.v1.NamespaceQuota
-	114, // 135: coordd.v1.QuotaListReply.quotas:type_name -> coordd.v1.NamespaceQuota
-	124, // 136: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
-	212, // 137: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
-	17,  // 138: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
-	213, // 139: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
-	1,   // 140: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
-	1,   // 141: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
-	2,   // 142: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
-	125, // 143: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
-	18,  // 144: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
-	140, // 145: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
-	141, // 146: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
-	141, // 147: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
-	212, // 148: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	212, // 149: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
-	151, // 150: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
-	150, // 151: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
-	150, // 152: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
-	125, // 153: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
-	212, // 154: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
-	166, // 155: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
-	168, // 156: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
-	21,  // 157: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
-	19,  // 158: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	209, // 159: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
-	172, // 160: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	210, // 161: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	212, // 162: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	212, // 163: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	212, // 164: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
-	172, // 165: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
-	20,  // 166: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
-	172, // 167: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
-	185, // 168: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
-	212, // 169: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	198, // 170: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	197, // 171: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	212, // 172: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
-	172, // 173: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	212, // 174: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	213, // 175: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	213, // 176: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	211, // 177: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	196, // 178: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	194, // 179: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	212, // 180: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
-	212, // 181: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
-	193, // 182: coordd.v1.NodeStatus.tls:type_name -> coordd.v1.TLSStatus
-	188, // 183: coordd.v1.NodeStatus.upgrade:type_name -> coordd.v1.UpgradeStatus
-	192, // 184: coordd.v1.NodeStatus.replica:type_name -> coordd.v1.ReplicaStatus
-	213, // 185: coordd.v1.TLSStatus.external_end:type_name -> google.protobuf.Timestamp
-	212, // 186: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	195, // 187: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	213, // 188: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	212, // 189: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	212, // 190: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	212, // 191: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	192, // [192:192] is the sub-list for method output_type
-	192, // [192:192] is the sub-list for method input_type
-	192, // [192:192] is the sub-list for extension type_name
-	192, // [192:192] is the sub-list for extension extendee
-	0,   // [0:192] is the sub-list for field type_name
+	62,  // 61: coordd.v1.JobRecord.attempts:type_name -> coordd.v1.JobAttempt
+	62,  // 62: coordd.v1.JobRecord.last_success:type_name -> coordd.v1.JobAttempt
+	214, // 63: coordd.v1.JobRecord.scheduled_at:type_name -> google.protobuf.Timestamp
+	214, // 64: coordd.v1.JobRecord.next_due:type_name -> google.protobuf.Timestamp
+	214, // 65: coordd.v1.JobRecord.overdue_at:type_name -> google.protobuf.Timestamp
+	61,  // 66: coordd.v1.JobRecord.missed:type_name -> coordd.v1.MissedRun
+	214, // 67: coordd.v1.MissedRun.scheduled_at:type_name -> google.protobuf.Timestamp
+	214, // 68: coordd.v1.JobAttempt.ended_at:type_name -> google.protobuf.Timestamp
+	213, // 69: coordd.v1.JobAttempt.duration:type_name -> google.protobuf.Duration
+	8,   // 70: coordd.v1.JobAttempt.outcome:type_name -> coordd.v1.JobAttempt.Outcome
+	67,  // 71: coordd.v1.ShardListReply.groups:type_name -> coordd.v1.ShardGroup
+	213, // 72: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
+	67,  // 73: coordd.v1.ShardGetReply.group:type_name -> coordd.v1.ShardGroup
+	68,  // 74: coordd.v1.ShardGetReply.workers:type_name -> coordd.v1.ShardWorker
+	213, // 75: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
+	69,  // 76: coordd.v1.ShardGetReply.entries:type_name -> coordd.v1.ShardEntry
+	9,   // 77: coordd.v1.ShardGroup.state:type_name -> coordd.v1.ShardGroup.State
+	204, // 78: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
+	10,  // 79: coordd.v1.ShardEntry.phase:type_name -> coordd.v1.ShardEntry.Phase
+	213, // 80: coordd.v1.ShardEntry.drain:type_name -> google.protobuf.Duration
+	70,  // 81: coordd.v1.ShardEntry.failures:type_name -> coordd.v1.ShardFailure
+	214, // 82: coordd.v1.ShardEntry.crash_time:type_name -> google.protobuf.Timestamp
+	10,  // 83: coordd.v1.ShardReportRequest.phase:type_name -> coordd.v1.ShardEntry.Phase
+	213, // 84: coordd.v1.ShardReportRequest.drain:type_name -> google.protobuf.Duration
+	70,  // 85: coordd.v1.ShardReportRequest.failures:type_name -> coordd.v1.ShardFailure
+	11,  // 86: coordd.v1.ShardReportReply.result:type_name -> coordd.v1.ShardReportReply.Result
+	213, // 87: coordd.v1.ShardReportReply.retry_after:type_name -> google.protobuf.Duration
+	69,  // 88: coordd.v1.ShardReportReply.entries:type_name -> coordd.v1.ShardEntry
+	12,  // 89: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
+	0,   // 90: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
+	213, // 91: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
+	205, // 92: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
+	0,   // 93: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
+	13,  // 94: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
+	78,  // 95: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
+	79,  // 96: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
+	213, // 97: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
+	80,  // 98: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
+	213, // 99: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
+	14,  // 100: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
+	80,  // 101: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
+	213, // 102: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
+	85,  // 103: coordd.v1.LockListReply.shard_locks:type_name -> coordd.v1.ShardLocks
+	206, // 104: coordd.v1.ShardLocks.groups:type_name -> coordd.v1.ShardLocks.Group
+	15,  // 105: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
+	0,   // 106: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
+	86,  // 107: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
+	80,  // 108: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
+	86,  // 109: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
+	213, // 110: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
+	213, // 111: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
+	213, // 112: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
+	213, // 113: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
+	207, // 114: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
+	208, // 115: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
+	93,  // 116: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
+	213, // 117: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
+	213, // 118: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
+	213, // 119: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
+	213, // 120: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
+	209, // 121: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
+	104, // 122: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
+	213, // 123: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
+	104, // 124: coordd.v1.SessionGetReply.session:type_name -> coordd.v1.SessionInfo
+	109, // 125: coordd.v1.SessionGetReply.locks:type_name -> coordd.v1.SessionLock
+	213, // 126: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
+	16,  // 127: coordd.v1.SessionLock.state:type_name -> coordd.v1.SessionLock.State
+	0,   // 128: coordd.v1.SessionLock.mode:type_name -> coordd.v1.Mode
+	213, // 129: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
+	112, // 130: coordd.v1.TotalsReply.jobs:type_name -> coordd.v1.JobTotals
+	113, // 131: coordd.v1.TotalsReply.shards:type_name -> coordd.v1.ShardTotals
+	114, // 132: coordd.v1.NamespaceQuota.usage:type_name -> coordd.v1.QuotaAmounts
+	114, // 133: coordd.v1.NamespaceQuota.limits:type_name -> coordd.v1.QuotaAmounts
+	114, // 134: coordd.v1.NamespaceQuota.own:type_name -> coordd.v1.QuotaAmounts
+	116, // 135: coordd.v1.NamespaceQuota.bytes_by_kind:type_name -> coordd.v1.QuotaBytes
+	115, // 136: coordd.v1.QuotaGetReply.quota:type_name -> coordd.v1.NamespaceQuota
+	115, // 137: coordd.v1.QuotaListReply.quotas:type_name -> coordd.v1.NamespaceQuota
+	125, // 138: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
+	213, // 139: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
+	17,  // 140: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
+	214, // 141: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
+	1,   // 142: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
+	1,   // 143: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
+	2,   // 144: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
+	126, // 145: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
+	18,  // 146: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
+	141, // 147: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
+	142, // 148: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
+	142, // 149: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
+	213, // 150: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
+	213, // 151: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
+	152, // 152: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
+	151, // 153: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
+	151, // 154: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
+	126, // 155: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
+	213, // 156: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
+	167, // 157: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
+	169, // 158: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
+	21,  // 159: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
+	19,  // 160: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
+	210, // 161: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	173, // 162: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
+	211, // 163: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	213, // 164: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	213, // 165: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	213, // 166: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	173, // 167: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
+	20,  // 168: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
+	173, // 169: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
+	186, // 170: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
+	213, // 171: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	199, // 172: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	198, // 173: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	213, // 174: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	173, // 175: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
+	213, // 176: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	214, // 177: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	214, // 178: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	212, // 179: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	197, // 180: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	195, // 181: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	213, // 182: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
+	213, // 183: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
+	194, // 184: coordd.v1.NodeStatus.tls:type_name -> coordd.v1.TLSStatus
+	189, // 185: coordd.v1.NodeStatus.upgrade:type_name -> coordd.v1.UpgradeStatus
+	193, // 186: coordd.v1.NodeStatus.replica:type_name -> coordd.v1.ReplicaStatus
+	214, // 187: coordd.v1.TLSStatus.external_end:type_name -> google.protobuf.Timestamp
+	213, // 188: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	196, // 189: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	214, // 190: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	213, // 191: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	213, // 192: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	213, // 193: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	194, // [194:194] is the sub-list for method output_type
+	194, // [194:194] is the sub-list for method input_type
+	194, // [194:194] is the sub-list for extension type_name
+	194, // [194:194] is the sub-list for extension extendee
+	0,   // [0:194] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }
@@ -19147,21 +19265,21 @@ func file_coordd_proto_init() {
 	file_coordd_proto_msgTypes[9].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[23].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[27].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[40].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[62].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[92].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[95].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[105].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[168].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[170].OneofWrappers = []any{}
-	file_coordd_proto_msgTypes[175].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[41].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[63].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[93].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[96].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[106].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[169].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[171].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[176].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordd_proto_rawDesc), len(file_coordd_proto_rawDesc)),
 			NumEnums:      21,
-			NumMessages:   191,
+			NumMessages:   192,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -419,6 +419,21 @@ groups:
           summary: "{{ with $labels.job_name }}Job {{ . }}{{ else }}A job{{ end }} on {{ $labels.job }} is overdue"
           description: "{{ with $labels.job_name }}Job {{ . }} in namespace {{ $labels.job_namespace }} missed a scheduled run{{ else }}Jobs that missed a scheduled run: {{ $value }}{{ end }}. Either no host started the run, or an earlier run hangs."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddjoboverdue
+      - alert: CoorddJobRunsIncomplete
+        # The next run ends the states "failed" and "overdue", often before their alerts fire.
+        expr: |
+          max without (instance, pod) (
+            (coordd_job_incomplete or on (cluster, namespace, job, cause) coordd_jobs_incomplete > 0)
+            or (
+              last_over_time(coordd_job_incomplete[5m])
+              or on (cluster, namespace, job, cause) last_over_time(coordd_jobs_incomplete[5m]) > 0
+            ) unless on (cluster, namespace, job) coordd_jobs_incomplete)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ with $labels.job_name }}Job {{ . }}{{ else }}A job{{ end }} on {{ $labels.job }} has {{ $labels.cause }} runs"
+          description: "{{ with $labels.job_name }}Job {{ . }} in namespace {{ $labels.job_namespace }}{{ else }}At least one job{{ end }} continued with a later run within the last 30 minutes, and has not completed a {{ $labels.cause }} run."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddjobrunsincomplete
 
       # Shard groups. The rules select their series like those for jobs.
       - alert: CoorddShardGroupDown

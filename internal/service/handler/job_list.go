@@ -165,8 +165,9 @@ func (q *jobQuery) completed(v machine.Reader) (jobs []job) {
 func jobMessage(op operation, v machine.Reader, j *job, wall int64) *coorddv1.Job {
 	m := &coorddv1.Job{Name: j.name, Completed: j.completed, State: jobState(v, op.ns, j.name, wall)}
 	if record, state := v.Job(op.ns, j.name, wall); state != machine.JobUnknown {
-		m.Record = recordMessage(&record)
+		m.Record = recordMessage(&record, wall)
 	}
+	m.Unknown = v.JobUnknown(op.ns, j.name, wall)
 	for _, k := range slices.Backward(j.latest) {
 		m.Runs = append(m.Runs, markMessage(k, op.now))
 	}

@@ -7,6 +7,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/missed"
 	"github.com/coordd/coordd/internal/verb"
 )
 
@@ -69,36 +70,39 @@ func jobState(v machine.Reader, ns, name string, wall int64) coorddv1.Job_State 
 
 // matchesState reports whether a job passes the filters state and unhealthy.
 func matchesState(r *coorddv1.JobListRequest, v machine.Reader, ns, name string, wall int64) bool {
-	state := jobState(v, ns, name, wall)
-	switch {
-	case r.State != coorddv1.Job_STATE_UNSPECIFIED && state != r.State:
+	if r.State != coorddv1.Job_STATE_UNSPECIFIED && jobState(v, ns, name, wall) != r.State {
 		return false
-	case !r.Unhealthy:
-		return true
-	case state == coorddv1.Job_RUNNING:
-		record, _ := v.JobRecord(ns, name)
-		return record.Failures > 0
 	}
-	return state != coorddv1.Job_OK
+	return !r.Unhealthy || v.JobNeedsAttention(ns, name, wall)
 }
 
-func recordMessage(r *machine.JobRecord) *coorddv1.JobRecord {
+func recordMessage(r *machine.JobRecord, wall int64) *coorddv1.JobRecord {
 	m := &coorddv1.JobRecord{
 		Cron:                r.Cron,
 		Timezone:            r.Zone,
 		ConsecutiveFailures: uint32(min(r.Failures, math.MaxUint32)),
 		FirstKey:            r.FirstKey,
+		MissedRecently:      r.MissedRecently(wall),
+		FailedRecently:      r.FailedRecently(wall),
 	}
 	for i := range r.Attempts {
 		m.Attempts = append(m.Attempts, attemptMessage(&r.Attempts[i]))
 	}
-	if r.LastSuccess != nil {
-		m.LastSuccess = attemptMessage(r.LastSuccess)
+	if success := r.CurrentSuccess(); success != nil {
+		m.LastSuccess = attemptMessage(success)
 	}
-	if r.Latest.Scheduled() {
-		m.ScheduledAt = wallTime(r.Latest.Time)
-		m.NextDue = wallTime(r.Latest.NextDue())
-		m.OverdueAt = wallTime(r.Latest.OverdueAfter())
+	if run := r.Current(); run.Scheduled() {
+		if run.Time != r.Latest.Time {
+			m.FirstKey = runKey(run)
+		}
+		m.ScheduledAt = wallTime(run.Time)
+		m.NextDue = wallTime(r.NextDue())
+		m.OverdueAt = wallTime(r.OverdueAfter())
+	}
+	runs, count := missed.Runs(r.MissedRuns(wall))
+	m.MissedRuns = count
+	for _, run := range runs {
+		m.Missed = append(m.Missed, &coorddv1.MissedRun{Key: runKey(run), ScheduledAt: wallTime(run.Time)})
 	}
 	return m
 }

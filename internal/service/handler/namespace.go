@@ -28,7 +28,7 @@ func Totals(index uint64, t machine.Totals) *coorddv1.TotalsReply {
 func AddHealth(m *coorddv1.TotalsReply, node Node, v machine.Reader, ns string, now int64) {
 	m.Shards = shardTotals(node.ShardGroups(v, ns, now))
 	wall, _ := node.WallClock()
-	if failing, overdue, unhealthy := v.UnhealthyJobs(ns, wall.UnixNano()); unhealthy > 0 {
-		m.Jobs = &coorddv1.JobTotals{Failing: failing, Overdue: overdue, Unhealthy: unhealthy}
+	if p := v.UnhealthyJobs(ns, wall.UnixNano()); p.Any > 0 {
+		m.Jobs = &coorddv1.JobTotals{Failing: p.Failing, Overdue: p.Overdue, Missed: p.MissedRuns, Unhealthy: p.Any}
 	}
 }

@@ -25,7 +25,7 @@ const (
 	// periodLead is how long before its nominal time a period starts. Jobs are typically scheduled
 	// at round times, and hosts with slightly fast or slow clocks must still agree on the period.
 	// The offset keeps period boundaries as far as possible from multiples of five minutes.
-	periodLead = 150 * time.Second
+	periodLead = time.Duration(machine.PeriodLead)
 	// A request triggers a warning if it is within nearBoundary of a period boundary. For short
 	// periods, the threshold is a quarter of the period.
 	nearBoundary = time.Minute
@@ -85,7 +85,16 @@ func cronKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning strin
 		return "", "", bad
 	}
 	due, end := s.Run(startTime(r, clock))
-	return due.Format(time.RFC3339) + "/" + cronKeyPrefix + lengthText(end.Sub(due)), s.Warning(), nil
+	return runKey(machine.ScheduledRun{Time: due.UnixNano(), Length: int64(end.Sub(due)), Cron: true}), s.Warning(), nil
+}
+
+// runKey is the inverse of [machine.ParseRun].
+func runKey(run machine.ScheduledRun) string {
+	length := lengthText(time.Duration(run.Length))
+	if run.Cron {
+		length = cronKeyPrefix + length
+	}
+	return clockText(time.Unix(0, run.Time)) + "/" + length
 }
 
 // startTime returns when the scheduler started the caller.
@@ -126,7 +135,7 @@ func perKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string
 // periodKey identifies the period that contains now by its nominal time and length:
 // 2026-12-22T00:00:00Z/24h. Days are in UTC, and weeks start on Monday.
 func periodKey(now time.Time, per time.Duration) string {
-	return now.Add(leadOf(per)).Truncate(per).UTC().Format(time.RFC3339) + "/" + lengthText(per)
+	return runKey(machine.ScheduledRun{Time: now.Add(leadOf(per)).Truncate(per).UnixNano(), Length: int64(per)})
 }
 
 func leadOf(per time.Duration) time.Duration { return min(periodLead, per/2) }
