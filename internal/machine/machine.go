@@ -253,7 +253,7 @@ func (m *Machine) Apply(e Entry) Result {
 		}
 	}
 	return Result{Replies: replies, Events: m.events, Changes: orNil(m.changes), Deadlocks: m.deadlocks,
-		Missed: m.missed, Waited: orNil(m.waited), Held: orNil(m.held)}
+		Waited: orNil(m.waited), Held: orNil(m.held), Missed: m.missed}
 }
 
 // scratchKept is the maximum capacity, in elements, of a reused scratch slice. The limit prevents

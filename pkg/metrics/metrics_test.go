@@ -32,6 +32,7 @@ var families = strings.Fields(`
 	coordd_locks_held coordd_lock_waiters coordd_lock_wait_seconds coordd_lock_hold_seconds coordd_lock_grants_total
 	coordd_lock_expirations_total coordd_sessions coordd_marks coordd_mark_quota_used_ratio
 	coordd_jobs coordd_jobs_failing coordd_job_attempts_total coordd_job_records_dropped_total
+	coordd_jobs_incomplete coordd_job_runs_missed_total
 	coordd_shard_groups coordd_shards_unhealthy coordd_shard_workers_broken
 	coordd_ids_allocated_total coordd_id_ranges_total coordd_numbers_reserved coordd_worker_pools coordd_sequence_remaining_ratio_min
 	coordd_build_info coordd_peer_messages_total coordd_peer_rejected_total coordd_duplicate_requests_total coordd_quota_refusals_total
@@ -99,7 +100,7 @@ func TestFamiliesExistFromFirstScrape(t *testing.T) {
 
 func TestLabelsAreBounded(t *testing.T) {
 	t.Parallel()
-	allowed := []string{"op", "code", "result", "peer", "transport", "kind", "state", "outcome", "reason", "rollback_release"}
+	allowed := []string{"op", "code", "result", "peer", "transport", "kind", "state", "outcome", "reason", "cause", "rollback_release"}
 	for name, f := range gather(t, New(Build{})) {
 		if !strings.HasPrefix(name, namespace) || name == "coordd_build_info" {
 			continue

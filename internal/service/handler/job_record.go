@@ -93,7 +93,7 @@ func recordMessage(r *machine.JobRecord, wall int64) *coorddv1.JobRecord {
 	}
 	if run := r.Current(); run.Scheduled() {
 		if run.Time != r.Latest.Time {
-			m.FirstKey = runKey(run)
+			m.FirstKey = keyOfRun(run)
 		}
 		m.ScheduledAt = wallTime(run.Time)
 		m.NextDue = wallTime(r.NextDue())
@@ -102,7 +102,7 @@ func recordMessage(r *machine.JobRecord, wall int64) *coorddv1.JobRecord {
 	runs, count := missed.Runs(r.MissedRuns(wall))
 	m.MissedRuns = count
 	for _, run := range runs {
-		m.Missed = append(m.Missed, &coorddv1.MissedRun{Key: runKey(run), ScheduledAt: wallTime(run.Time)})
+		m.Missed = append(m.Missed, &coorddv1.MissedRun{Key: keyOfRun(run), ScheduledAt: wallTime(run.Time)})
 	}
 	return m
 }

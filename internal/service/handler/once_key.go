@@ -85,11 +85,11 @@ func cronKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning strin
 		return "", "", bad
 	}
 	due, end := s.Run(startTime(r, clock))
-	return runKey(machine.ScheduledRun{Time: due.UnixNano(), Length: int64(end.Sub(due)), Cron: true}), s.Warning(), nil
+	return keyOfRun(machine.ScheduledRun{Time: due.UnixNano(), Length: int64(end.Sub(due)), Cron: true}), s.Warning(), nil
 }
 
-// runKey is the inverse of [machine.ParseRun].
-func runKey(run machine.ScheduledRun) string {
+// keyOfRun is the inverse of [machine.ParseRun].
+func keyOfRun(run machine.ScheduledRun) string {
 	length := lengthText(time.Duration(run.Length))
 	if run.Cron {
 		length = cronKeyPrefix + length
@@ -135,7 +135,7 @@ func perKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string
 // periodKey identifies the period that contains now by its nominal time and length:
 // 2026-12-22T00:00:00Z/24h. Days are in UTC, and weeks start on Monday.
 func periodKey(now time.Time, per time.Duration) string {
-	return runKey(machine.ScheduledRun{Time: now.Add(leadOf(per)).Truncate(per).UnixNano(), Length: int64(per)})
+	return keyOfRun(machine.ScheduledRun{Time: now.Add(leadOf(per)).Truncate(per).UnixNano(), Length: int64(per)})
 }
 
 func leadOf(per time.Duration) time.Duration { return min(periodLead, per/2) }

@@ -131,14 +131,9 @@ func rulesFor(shipped map[string]rule, batch []*Timeline) (rules []rule, _ error
 	alerts := map[string]bool{}
 	violations := map[string]rule{}
 	for _, t := range batch {
-		for name := range t.series {
-			kind, _, _ := strings.Cut(name, "{")
-			_, quoted, isExpectation := strings.Cut(name, ",alerts=")
-			if !isExpectation {
-				continue
-			}
-			violations[kind+quoted] = violationRule(kind, quoted)
-			for alert := range strings.SplitSeq(strings.Trim(quoted, `"`), "|") {
+		for e := range t.expectations {
+			violations[e.selector()] = violationRule(e)
+			for alert := range strings.SplitSeq(e.alerts, "|") {
 				alerts[alert] = true
 			}
 		}
@@ -158,17 +153,20 @@ func rulesFor(shipped map[string]rule, batch []*Timeline) (rules []rule, _ error
 	return rules, nil
 }
 
-func violationRule(kind, quotedAlerts string) rule {
+func violationRule(e expectation) rule {
 	operator := "and"
-	if kind == "required" {
+	if e.kind == "required" {
 		operator = "unless"
+	}
+	firing := fmt.Sprintf(`ALERTS{alertstate="firing", alertname=~%q}`, e.alerts)
+	if e.window > 0 {
+		firing = fmt.Sprintf("last_over_time(%s[%ds])", firing, e.window/time.Second)
 	}
 	return rule{
 		Record: "violation",
-		Expr: fmt.Sprintf(`(%s{alerts=%s} %s on (job, subject) `+
-			`label_join(ALERTS{alertstate="firing", alertname=~%[2]s}, "subject", "", "job_name", "group_name")) * time()`,
-			kind, quotedAlerts, operator),
-		Labels: map[string]string{"expected": kind},
+		Expr: fmt.Sprintf(`(%s} %s on (job, subject) label_join(%s, "subject", "", "job_name", "group_name")) * time()`,
+			e.selector(), operator, firing),
+		Labels: map[string]string{"expected": e.kind},
 	}
 }
 

@@ -13,6 +13,9 @@ func TestCheckReportsViolations(t *testing.T) {
 	if !Available() {
 		t.Skip("promtool is not in PATH; run `make test-states`")
 	}
+	recently := func(t *Timeline, subject string, alerts ...string) {
+		t.RequireWithin(2*time.Minute, subject, alerts...)
+	}
 	for _, c := range []struct {
 		name    string
 		at      time.Duration
@@ -23,6 +26,8 @@ func TestCheckReportsViolations(t *testing.T) {
 		{"required while firing", 6 * time.Minute, (*Timeline).Require, "report", true},
 		{"required while pending", 6*time.Minute - Interval, (*Timeline).Require, "report", false},
 		{"required for another job", 6 * time.Minute, (*Timeline).Require, "other", false},
+		{"required soon after the end", 11 * time.Minute, recently, "report", true},
+		{"required long after the end", 13 * time.Minute, recently, "report", false},
 		{"forbidden while firing", 10*time.Minute - Interval, (*Timeline).Forbid, "report", false},
 		{"forbidden after the end", 10 * time.Minute, (*Timeline).Forbid, "report", true},
 	} {

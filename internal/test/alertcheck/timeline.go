@@ -26,6 +26,8 @@ type Timeline struct {
 	series   map[string]*series // by name and labels, without the closing brace
 	registry *prometheus.Registry
 
+	expectations map[expectation]bool
+
 	leader  string
 	state   metrics.State
 	samples map[string]float64 // of leader and state
@@ -34,6 +36,7 @@ type Timeline struct {
 // New returns an empty timeline. The name identifies it in failures, and must be unique.
 func New(name string) *Timeline {
 	t := &Timeline{name: name, series: map[string]*series{}, registry: prometheus.NewRegistry()}
+	t.expectations = map[expectation]bool{}
 	node := metrics.New(metrics.Build{})
 	node.SetSource(func() metrics.State { return t.state })
 	t.registry.MustRegister(node.Collector())
@@ -62,13 +65,32 @@ func (t *Timeline) Scrape(leader string, state metrics.State) error {
 
 // Require states that at least one of the alerts fires for a subject in the current interval. The
 // subject is a job or group, or "" for an alert that names none.
-func (t *Timeline) Require(subject string, alerts ...string) { t.expect("required", subject, alerts) }
+func (t *Timeline) Require(subject string, alerts ...string) { t.RequireWithin(0, subject, alerts...) }
+
+// RequireWithin is like Require, but also accepts an alert that fired within the past window.
+func (t *Timeline) RequireWithin(window time.Duration, subject string, alerts ...string) {
+	t.expect(expectation{"required", strings.Join(alerts, "|"), window}, subject)
+}
 
 // Forbid is like Require, but states that none of the alerts fires.
-func (t *Timeline) Forbid(subject string, alerts ...string) { t.expect("forbidden", subject, alerts) }
+func (t *Timeline) Forbid(subject string, alerts ...string) {
+	t.expect(expectation{"forbidden", strings.Join(alerts, "|"), 0}, subject)
+}
 
-func (t *Timeline) expect(kind, subject string, alerts []string) {
-	t.set(fmt.Sprintf("%s{job=%q,subject=%q,alerts=%q", kind, t.name, subject, strings.Join(alerts, "|")), 1)
+// expectation becomes a series with the value 1 in the intervals to which it applies.
+type expectation struct {
+	kind, alerts string
+	window       time.Duration
+}
+
+// selector lacks the closing brace.
+func (e expectation) selector() string {
+	return fmt.Sprintf("%s{alerts=%q,window=%q", e.kind, e.alerts, e.window)
+}
+
+func (t *Timeline) expect(e expectation, subject string) {
+	t.expectations[e] = true
+	t.set(fmt.Sprintf("%s,job=%q,subject=%q", e.selector(), t.name, subject), 1)
 }
 
 func (t *Timeline) gather() error {
