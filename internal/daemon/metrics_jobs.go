@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 
+	"github.com/coordd/coordd/internal/jobgauges"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/metrics"
 )
@@ -31,25 +32,7 @@ func (s *stateSource) jobs(leading bool) *metrics.Jobs {
 		s.daemon.log.Debug("failed to count jobs for a scrape", "error", err)
 		return s.lastJobs.Load()
 	}
-	jobs := &metrics.Jobs{
-		OK:         counts.ByState[machine.JobOK],
-		Running:    counts.ByState[machine.JobRunning],
-		Failed:     counts.ByState[machine.JobFailed],
-		Overdue:    counts.ByState[machine.JobOverdue],
-		Failing:    counts.Failing,
-		MissedRuns: counts.MissedRuns,
-		FailedRuns: counts.FailedRuns,
-	}
-	for _, job := range counts.Unhealthy {
-		jobs.Named = append(jobs.Named, metrics.NamedJob{
-			Namespace:           job.Namespace,
-			Name:                job.Name,
-			ConsecutiveFailures: job.Failures,
-			Overdue:             job.State == machine.JobOverdue,
-			MissedRun:           job.MissedRun,
-			FailedRun:           job.FailedRun,
-		})
-	}
+	jobs := jobgauges.Of(&counts)
 	s.lastJobs.Store(jobs)
 	return jobs
 }

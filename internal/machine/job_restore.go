@@ -25,14 +25,16 @@ func (m *Machine) ResumeJobs(wall int64, next NextRun) {
 			continue
 		}
 		r.followRuns()
-		if _, held := m.jobs.held.Get(lock); held {
+		_, held := m.jobs.held.Get(lock)
+		if held {
 			m.jobs.held.Set(lock, true) // only the holder's report can tell how the attempt ended
 		}
 		resumes := r.firstRunAfter(wall, next)
 		if resumes <= r.expected() {
 			continue
 		}
-		if spans := r.MissedRuns(m.wall); len(spans) > len(r.missed) {
+		// The runs that were overdue at the backup stay missed. A running attempt may be one of them.
+		if spans := r.MissedRuns(m.wall); !held && len(spans) > len(r.missed) {
 			r.missRuns(spans[len(spans)-1].End, m.wall)
 		}
 		r.resumes = resumes

@@ -19,7 +19,7 @@ var allowedImports = map[string][]string{
 	"internal/cli/supervise":         {},
 	"internal/cli/devcluster":        {"api/coordd/v1", "internal/cli/supervise", "internal/ports", "internal/verb", "pkg/client"},
 	"internal/cli":                   {"internal/health", "internal/audit", "internal/remedy", "internal/compat", "internal/service/schedule", "internal/backup", "internal/certchain", "internal/cli/supervise", "internal/cli/devcluster", "internal/rolling", "internal/memberplan", "internal/shard", "internal/verb", "internal/retry", "internal/versiongate", "internal/document", "internal/latency", "internal/ports", "internal/config", "internal/daemon", "internal/datadir", "pkg/transport/credentials", "pkg/client", "pkg/client/fence", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen", "internal/duration", "internal/files", "internal/flagvalue", "internal/natsconn", "internal/yamlfile", "internal/statehash"},
-	"internal/daemon":                {"internal/fair", "internal/health", "internal/ports", "internal/audit", "internal/certlogin", "internal/remedy", "internal/shard", "internal/verb", "internal/certchain", "internal/dialerr", "api/coordd/v1", "api/coordd/v1/subjects", "internal/config", "internal/console", "internal/datadir", "internal/files", "internal/gateway", "internal/latency", "internal/machine", "internal/natsconn", "internal/natsserver", "internal/service", "internal/usage", "pkg/metrics", "pkg/raft", "pkg/raft/node", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials"},
+	"internal/daemon":                {"internal/fair", "internal/health", "internal/ports", "internal/audit", "internal/certlogin", "internal/remedy", "internal/shard", "internal/verb", "internal/certchain", "internal/dialerr", "api/coordd/v1", "api/coordd/v1/subjects", "internal/config", "internal/console", "internal/datadir", "internal/files", "internal/gateway", "internal/latency", "internal/machine", "internal/natsconn", "internal/natsserver", "internal/service", "internal/usage", "pkg/metrics", "pkg/raft", "pkg/raft/node", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials", "internal/jobgauges"},
 	"internal/config":                {"internal/certchain", "internal/certlogin", "internal/remedy", "internal/dns", "api/coordd/v1/subjects", "internal/files", "internal/flagvalue", "internal/gateway", "internal/natsconn", "internal/natsserver", "pkg/raft", "pkg/raft/node", "pkg/raft/storage", "pkg/transport", "pkg/transport/credentials"},
 	"internal/datadir":               {"internal/service/missed", "internal/dialerr", "internal/dns", "internal/config", "internal/files", "internal/machine", "internal/versiongate", "pkg/raft", "pkg/raft/node", "pkg/raft/storage", "pkg/transport"},
 	"internal/backup":                {"internal/datadir", "internal/files", "internal/machine", "pkg/raft/storage"},
@@ -101,14 +101,16 @@ var allowedImports = map[string][]string{
 	"pkg/transport/internal/wires": {"pkg/raft", "pkg/transport", "pkg/transport/credentials", "pkg/transport/transporttest"},
 	"pkg/transport/transporttest":  {"internal/test/testenv", "pkg/raft", "pkg/transport", "pkg/transport/credentials"},
 
-	"internal/service/handler":  {"internal/service/missed", "internal/fair", "internal/shard", "internal/verb", "internal/document", "internal/machine", "internal/ring", "internal/service/policy", "internal/service/schedule", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
-	"internal/service/schedule": {},
-	"internal/service/missed":   {"internal/machine", "internal/service/schedule"},
-	"internal/service/policy":   {"internal/fair", "internal/fenceset", "internal/machine", "pkg/raft", "pkg/idgen"},
-	"pkg/client/lease":          {},
-	"pkg/client/fence":          {},
-	"examples/locks":            {"pkg/client", "pkg/client/fence", "pkg/client/coorddtest"},
-	"examples/service":          {"pkg/client", "pkg/client/fence"},
+	"internal/service/handler":    {"internal/service/missed", "internal/fair", "internal/shard", "internal/verb", "internal/document", "internal/machine", "internal/ring", "internal/service/policy", "internal/service/schedule", "api/coordd/v1", "api/coordd/v1/subjects", "pkg/idgen"},
+	"internal/service/schedule":   {},
+	"internal/jobgauges":          {"internal/machine", "pkg/metrics"},
+	"internal/test/sim/jobstates": {"api/coordd/v1", "internal/jobgauges", "internal/machine", "internal/service/handler", "internal/service/missed", "internal/test/alertcheck", "internal/verb", "pkg/idgen", "pkg/metrics"},
+	"internal/service/missed":     {"internal/machine", "internal/service/schedule"},
+	"internal/service/policy":     {"internal/fair", "internal/fenceset", "internal/machine", "pkg/raft", "pkg/idgen"},
+	"pkg/client/lease":            {},
+	"pkg/client/fence":            {},
+	"examples/locks":              {"pkg/client", "pkg/client/fence", "pkg/client/coorddtest"},
+	"examples/service":            {"pkg/client", "pkg/client/fence"},
 }
 
 type listedPackage struct {
