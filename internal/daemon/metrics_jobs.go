@@ -3,7 +3,7 @@ package daemon
 import (
 	"context"
 
-	"github.com/coordd/coordd/internal/jobgauges"
+	"github.com/coordd/coordd/internal/daemon/jobgauges"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/metrics"
 )

@@ -180,9 +180,7 @@ func (m *Machine) addAttempt(lock string, a JobAttempt, metadata map[string]stri
 	if m.hasReserves() {
 		record.followRuns()
 	}
-	if missed := record.add(a, metadata, m.now); !missed.IsEmpty() {
-		m.missed = append(m.missed, missed)
-	}
+	m.missed = append(m.missed, record.add(a, metadata, m.now)...)
 	m.storeJob(lock, &record)
 }
 

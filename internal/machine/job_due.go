@@ -66,19 +66,19 @@ func (r *JobRecord) followRuns() {
 
 // begin makes the run of a start the current one, and returns the runs that were missed before it.
 // If the run is older than the current one, begin changes nothing and reports false.
-func (r *JobRecord) begin(s jobStart) (missed RunSpan, isCurrent bool) {
+func (r *JobRecord) begin(s jobStart) (missed []RunSpan, isCurrent bool) {
 	switch {
 	case r.isOlder(s):
-		return RunSpan{}, false
+		return nil, false
 	case !s.run.Scheduled():
 		r.currentKey = s.key
-		return RunSpan{}, true
+		return nil, true
 	case s.run == r.current:
 		// A retry by time has the first attempt's key, which its own expression may contradict.
 		if r.Cron == "" {
 			r.setSchedule(s)
 		}
-		return RunSpan{}, true
+		return nil, true
 	}
 	continues := r.hasSchedule(s)
 	if r.current.Scheduled() && s.run.Time > r.current.Time {

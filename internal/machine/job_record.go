@@ -69,7 +69,7 @@ func (r *JobRecord) CurrentSuccess() *JobAttempt {
 }
 
 // add applies an attempt that ended at cluster time now, and returns the runs missed before it.
-func (r *JobRecord) add(a JobAttempt, metadata map[string]string, now int64) RunSpan {
+func (r *JobRecord) add(a JobAttempt, metadata map[string]string, now int64) []RunSpan {
 	start := newJobStart(a.Key, metadata, a.Wall-a.Duration)
 	missed, isCurrent := r.start(start, metadata, a.Wall)
 	r.Attempts = slices.Insert(r.Attempts[:min(len(r.Attempts), MaxJobAttempts-1)], 0, a)
@@ -97,10 +97,10 @@ func (r *JobRecord) add(a JobAttempt, metadata map[string]string, now int64) Run
 }
 
 // start applies the start of an attempt at a later wall time. See begin for the results.
-func (r *JobRecord) start(s jobStart, metadata map[string]string, wall int64) (missed RunSpan, isCurrent bool) {
+func (r *JobRecord) start(s jobStart, metadata map[string]string, wall int64) (missed []RunSpan, isCurrent bool) {
 	r.advance(s.key, metadata, wall)
 	if !r.followsRuns {
-		return RunSpan{}, true
+		return nil, true
 	}
 	return r.begin(s)
 }

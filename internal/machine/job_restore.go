@@ -1,9 +1,6 @@
 package machine
 
-import (
-	"slices"
-	"time"
-)
+import "time"
 
 // PeriodLead is how long before its time a period begins, at most half its length.
 const PeriodLead = int64(150 * time.Second)
@@ -19,27 +16,31 @@ func (m *Machine) ResumeJobs(wall int64, next NextRun) {
 	if !m.hasReserves() {
 		return
 	}
-	for _, lock := range slices.Clone(m.jobs.records.Keys()) {
-		r, ok := m.jobs.record(lock)
-		if !ok || !r.Current().Scheduled() {
-			continue
+	for _, lock := range m.jobs.records.Keys() {
+		if r, ok := m.jobs.record(lock); ok && r.Current().Scheduled() {
+			m.resumeJob(lock, &r, wall, next)
 		}
-		r.followRuns()
-		_, held := m.jobs.held.Get(lock)
-		if held {
-			m.jobs.held.Set(lock, true) // only the holder's report can tell how the attempt ended
-		}
-		resumes := r.firstRunAfter(wall, next)
-		if resumes <= r.expected() {
-			continue
-		}
-		// The runs that were overdue at the backup stay missed. A running attempt may be one of them.
-		if spans := r.MissedRuns(m.wall); !held && len(spans) > len(r.missed) {
-			r.missRuns(spans[len(spans)-1].End, m.wall)
-		}
-		r.resumes = resumes
-		m.storeJob(lock, &r)
 	}
+	// Only the holder's report can tell how a scheduled attempt ended.
+	for _, lock := range m.jobs.held.Keys() {
+		if h, running := m.runningAttempt(lock); running && ParseRun(h.Metadata[JobKeyMetadata]).Scheduled() {
+			m.jobs.held.Set(lock, true)
+		}
+	}
+}
+
+func (m *Machine) resumeJob(lock string, r *JobRecord, wall int64, next NextRun) {
+	r.followRuns()
+	if h, running := m.runningAttempt(lock); running {
+		r.missed, _ = r.missed.without(newJobStart(h.Metadata[JobKeyMetadata], h.Metadata, wall))
+		r.noteSpans()
+	} else if spans := r.MissedRuns(m.wall); len(spans) > len(r.missed) {
+		r.missRuns(spans[len(spans)-1].End, m.wall) // these runs were overdue at the backup
+	}
+	if first := r.firstRunAfter(wall, next); first > r.expected() {
+		r.resumes = first
+	}
+	m.storeJob(lock, r)
 }
 
 // firstRunAfter returns the time of the first run that cannot have started by wall.

@@ -88,17 +88,19 @@ func (r *JobRecord) MissedRuns(wall int64) []RunSpan {
 }
 
 // missRuns records and returns the runs after the current one and before the time end as missed.
-func (r *JobRecord) missRuns(end, wall int64) RunSpan {
-	span := r.span(r.expected(), end, wall)
-	if span.IsEmpty() {
-		return RunSpan{}
+func (r *JobRecord) missRuns(end, wall int64) (added runSpans) {
+	added = added.with(r.span(r.expected(), end, wall))
+	if len(added) == 0 {
+		return nil
 	}
-	r.missed = r.missed.with(span)
 	for _, a := range r.Attempts { // a run can be attempted ahead of its time
-		r.missed, _ = r.missed.without(newJobStart(a.Key, nil, wall))
+		added, _ = added.without(newJobStart(a.Key, nil, wall))
+	}
+	for _, s := range added {
+		r.missed = r.missed.with(s)
 	}
 	r.noteSpans()
-	return span
+	return added
 }
 
 // leaveFailedRun records the current run as failed, unless it was completed.

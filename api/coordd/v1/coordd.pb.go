@@ -9606,7 +9606,7 @@ type TotalsReply struct {
 	Waiters       uint64                 `protobuf:"varint,4,opt,name=waiters,proto3" json:"waiters,omitempty"`
 	Sessions      uint64                 `protobuf:"varint,5,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	Age           *durationpb.Duration   `protobuf:"bytes,6,opt,name=age,proto3" json:"age,omitempty"`       // as in LockGetReply
-	Jobs          *JobTotals             `protobuf:"bytes,7,opt,name=jobs,proto3" json:"jobs,omitempty"`     // only with health, and if a job is failing or overdue
+	Jobs          *JobTotals             `protobuf:"bytes,7,opt,name=jobs,proto3" json:"jobs,omitempty"`     // only with health, and if a job is unhealthy
 	Shards        *ShardTotals           `protobuf:"bytes,8,opt,name=shards,proto3" json:"shards,omitempty"` // only with health, and if a shard group is not ok
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -20,7 +20,7 @@ tests:
           - exp_labels: {severity: warning, job: coordd-bad}
             exp_annotations:
               summary: A job on coordd-bad is failing
-              description: "Jobs whose last attempt failed: 1."
+              description: "Jobs whose due run failed: 1."
               runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddjobfailing
           - exp_labels: {severity: warning, job: coordd-named, job_namespace: default, job_name: report}
             exp_annotations:

@@ -551,6 +551,20 @@ tests:
       - {expr: 'count by (job) (ALERTS{alertname="CoorddJobOverdue", alertstate="firing", job_name=""})', eval_time: 10m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
       - {expr: 'count by (job) (ALERTS{alertname="CoorddJobOverdue", alertstate="firing"})', eval_time: 12m}
 
+  # No leader is scraped in minutes 7 and 8. Near miss: a missed run is completed after four minutes.
+  - name: CoorddJobRunsIncomplete
+    interval: 1m
+    input_series:
+      - {series: 'coordd_jobs_incomplete{cause="failed", job="coordd-bad", instance="n1"}', values: '1x6 stale _x1 1x2 0x3'}
+      - {series: 'coordd_jobs_incomplete{cause="missed", job="coordd-named", instance="n1"}', values: '1x6 stale _x1 1x2 0x3'}
+      - {series: 'coordd_job_incomplete{cause="missed", job="coordd-named", instance="n1", job_namespace="default", job_name="report"}', values: '1x6 stale _x1 1x2 stale'}
+      - {series: 'coordd_jobs_incomplete{cause="missed", job="coordd-near", instance="n1"}', values: '1x3 0 stale'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobRunsIncomplete", alertstate="firing"})', eval_time: 4m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobRunsIncomplete", alertstate="firing"})', eval_time: 8m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}, {labels: '{job="coordd-named"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobRunsIncomplete", alertstate="firing", job_name="report", cause="missed"})', eval_time: 10m, exp_samples: [{labels: '{job="coordd-named"}', value: 1}]}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddJobRunsIncomplete", alertstate="firing"})', eval_time: 12m}
+
   # No leader is scraped in minutes 7 and 8. Near misses: a group recovers after four minutes, also
   # just before an outage, and a group has another state.
   - name: CoorddShardGroupDown

@@ -19,6 +19,7 @@ import (
 func TestJobHealth(t *testing.T) {
 	runSitesSeparately(t, map[string]func(*site){
 		"warning": jobWarning, "filter": jobFilter, "forget": forgetJob, "home": jobInOtherNamespace,
+		"missed": missedRun,
 	}, map[string][]string{"home": {"away"}})
 }
 
@@ -63,7 +64,25 @@ func jobWarning(s *site) {
 
 	testenv.Must(s.T, retry.Done(s.Context()))
 	b.showsNoJobWarning()
-	b.shows("#view", "No failing or overdue jobs")
+	b.shows("#view", "No unhealthy jobs")
+}
+
+// missedRun checks that a job whose due run succeeded shows the run before it, until a backfill.
+func missedRun(s *site) {
+	base := time.Now().UTC().Add(-time.Minute)
+	key := func(daysAgo int) string { return base.AddDate(0, 0, -daysAgo).Format(time.RFC3339) + "/cron/24h" }
+	s.exits(s.runJob("host-a", "sync", key(2), "true"), 0)
+	s.exits(s.runJob("host-a", "sync", key(0), "true"), 0)
+	b := s.open("jobs")
+	b.shows("#job-alerts", "1 job needs attention: 1 missing runs")
+	b.holds(`document.querySelector('.strip')?.textContent === '✓○✓'`)
+	b.click(".jobs a", "sync")
+	b.shows("dl.job", "missed 1 run")
+	b.shows(".runs.recent", key(1))
+
+	s.exits(s.runJob("host-a", "sync", key(1), "true"), 0)
+	b.holds(`document.querySelector('.strip')?.textContent === '✓✓✓'`)
+	b.showsNoJobWarning()
 }
 
 func jobFilter(s *site) {

@@ -2,7 +2,7 @@
 
 import type { Session } from './types'
 
-export interface JobTotals { failing: number; overdue: number; unhealthy: number }
+export interface JobTotals { failing: number; overdue: number; missed?: number; unhealthy: number }
 export interface ShardTotals { degraded: number; down: number; stopped: number }
 export interface Totals {
   locks: string; holders: string; waiters: string; sessions: string

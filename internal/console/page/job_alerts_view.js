@@ -1,5 +1,5 @@
-// The overview's warning about failing and overdue jobs. An absent warning implies healthy jobs, so
-// the view also reports when their health is unknown.
+// The overview's warning about unhealthy jobs. An absent warning implies healthy jobs, so the view
+// also reports when their health is unknown.
 
 import {
   elsewhere, errorNote, isIncomplete, otherNamespaces, problemsIn, readNamespaces, shownExamples, staleNote, warning,
@@ -55,7 +55,9 @@ export function jobAlertsView(namespace) {
 }
 
 /** @param {{jobs?: JobTotals | null}} totals */
-const countsOf = ({ jobs }) => ({ failing: jobs?.failing ?? 0, overdue: jobs?.overdue ?? 0 })
+const countsOf = ({ jobs }) => ({
+  failing: jobs?.failing ?? 0, overdue: jobs?.overdue ?? 0, 'missing runs': jobs?.missed ?? 0,
+})
 
 /** @param {Job} job */
 const example = job => ({

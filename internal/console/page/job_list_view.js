@@ -16,7 +16,7 @@ import { detail, filterLinks, isUnsupported, moment } from './state_parts.js'
 /** @type {{state: string, label: string, adjective: string, params: Record<string, string>}[]} */
 const filters = [
   { state: '', label: 'All', adjective: '', params: {} },
-  { state: 'unhealthy', label: 'Needs attention', adjective: 'failing or overdue', params: { unhealthy: 'true' } },
+  { state: 'unhealthy', label: 'Needs attention', adjective: 'unhealthy', params: { unhealthy: 'true' } },
   { state: 'failed', label: 'Failed', adjective: 'failed', params: { state: 'failed' } },
   { state: 'overdue', label: 'Overdue', adjective: 'overdue', params: { state: 'overdue' } },
   { state: 'running', label: 'Running', adjective: 'running', params: { state: 'running' } },

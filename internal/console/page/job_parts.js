@@ -27,6 +27,7 @@ const outcomes = {
   OK: { ...states.OK, text: 'Completed' },
   FAILED: states.FAILED,
   LOST: { symbol: '!', text: 'Lost the lock', style: 'lost' },
+  MISSED: { symbol: '○', text: 'Missed', style: 'missed' },
 }
 
 export const notRecording = 'The cluster does not record attempts yet, so failed and overdue jobs are unknown. ' +
@@ -39,11 +40,11 @@ const outcomeOf = a => outcomes[a.outcome] ?? unknown
 export const outcomeBadge = a => badge(outcomeOf(a))
 
 /**
- * stateBadge never shows a job without a record as OK, because its failures are unknown.
+ * stateBadge never shows a job with an unknown state as OK.
  * @param {Job} job
  */
 export function stateBadge(job) {
-  if (job.record) return badge(states[job.state ?? ''] ?? unknown)
+  if (job.record && !(job.unknown && job.state === 'OK')) return badge(states[job.state ?? ''] ?? unknown)
   return badge(job.running_key ? states.RUNNING : { ...unknown, text: 'Not recorded' })
 }
 
@@ -67,10 +68,31 @@ export function problemsOf({ state, record, running_key: running }) {
   }
   if (record?.consecutive_failures) {
     const n = record.consecutive_failures
-    const cause = record.attempts.length > 0 && causeOf(record.attempts[0])
+    const failed = record.attempts.filter(a => a.outcome !== 'OK')
+    const last = failed.find(a => a.key === record.first_key) ?? failed[0]
+    const cause = last && causeOf(last)
     lines.push([n === 1 ? 'last attempt failed' : `last ${count(n)} attempts failed`, cause && `: ${cause}`])
   }
+  if (record?.missed_recently) lines.push([`missed ${plural(Number(record.missed_runs), 'run')}`])
+  if (record?.failed_recently) lines.push(['an earlier run failed and was not completed'])
   return lines
+}
+
+/**
+ * historyOf merges a job's missed runs into its attempts, newest first.
+ * @param {Job} job @returns {Attempt[]}
+ */
+export function historyOf({ record }) {
+  const missed = (record?.missed ?? []).map(m => ({
+    key: m.key, owner: '', fence: '', ended_at: m.scheduled_at, outcome: 'MISSED', reason: '',
+  }))
+  const rows = []
+  for (const a of record?.attempts ?? []) {
+    const time = Date.parse(/^[\d-]{10}T[\d:]{8}Z(?=\/)/.exec(a.key)?.[0] ?? a.ended_at)
+    while (missed.length > 0 && Date.parse(missed[0].ended_at) > time) rows.push(...missed.splice(0, 1))
+    rows.push(a)
+  }
+  return [...rows, ...missed]
 }
 
 /**
@@ -83,12 +105,13 @@ export const holderOf = (place, h, now) => [
 ]
 
 /**
- * strip shows a job's recent attempts, oldest first, and then its current run.
+ * strip shows a job's recent attempts and missed runs, oldest first, and then its current run.
  * @param {Job} job
  */
-export function strip({ record, running_key: running }) {
+export function strip(job) {
+  const { record, running_key: running } = job
   if (!record) return null
-  const cells = [...record.attempts].reverse().map(a => ({
+  const cells = historyOf(job).reverse().map(a => ({
     ...outcomeOf(a), details: [dateAndTime(new Date(a.ended_at)), a.owner, causeOf(a)],
   }))
   if (running) cells.push({ ...states.RUNNING, details: [running] })
@@ -112,7 +135,7 @@ export function attemptsOf({ runs, record }) {
 }
 
 /** @param {Job} job */
-export const lastSuccess = job => attemptsOf(job).find(a => a.outcome === 'OK')
+export const lastSuccess = job => job.record?.last_success ?? attemptsOf(job).find(a => a.outcome === 'OK')
 
 /**
  * scheduleOf shows a job's cron expression and time zone, if its client has reported them.

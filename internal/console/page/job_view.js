@@ -5,7 +5,8 @@ import { el } from './dom.js'
 import { confirmForget } from './forget_dialog.js'
 import { count, plural, quote, seconds, span } from './format.js'
 import {
-  attemptsOf, causeOf, holderOf, lastSuccess, notRecording, outcomeBadge, problemsOf, scheduleOf, stateBadge, strip,
+  attemptsOf, causeOf, historyOf, holderOf, lastSuccess, notRecording, outcomeBadge, problemsOf, scheduleOf, stateBadge,
+  strip,
 } from './job_parts.js'
 import { note, table } from './list_view.js'
 import { fromList, isDots } from './lock_view.js'
@@ -118,7 +119,7 @@ function facts(place, job, { lock, now }, noSuccess) {
  * @param {Place} place @param {Job} job
  */
 function attempts(place, job) {
-  const recent = job.record?.attempts ?? []
+  const recent = historyOf(job)
   const older = attemptsOf(job).filter(a => !recent.includes(a))
   const hidden = Number(job.completed) - job.runs.length
   const section = (/** @type {string} */ key, /** @type {Node} */ heading, /** @type {unknown[]} */ rows) =>
@@ -132,7 +133,7 @@ function attempts(place, job) {
 }
 
 const attemptList = /** @type {Pick<import('./list_view.js').List, 'field' | 'key' | 'columns'>} */ ({
-  field: 'rows', key: a => a.fence,
+  field: 'rows', key: a => a.fence || a.key,
   columns: [
     { label: 'Result', cell: a => [outcomeBadge(a), detail(causeOf(a))] },
     { label: 'Ended', cell: a => moment(a.ended_at) },

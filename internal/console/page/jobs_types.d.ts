@@ -9,10 +9,11 @@ export interface Attempt {
 }
 export interface JobRecord {
   cron: string; timezone: string; attempts: Attempt[]; last_success?: Attempt | null; consecutive_failures: number
-  next_due?: string | null; overdue_at?: string | null
+  first_key?: string; next_due?: string | null; overdue_at?: string | null
+  missed?: { key: string; scheduled_at: string }[]; missed_runs?: string; missed_recently?: boolean; failed_recently?: boolean
 }
 export interface Job {
   name: string; runs: Mark[]; completed: string; running?: Holder | null; running_key: string; waiting: string
-  state?: string; record?: JobRecord | null
+  state?: string; record?: JobRecord | null; unknown?: boolean
 }
 export interface JobList { now: string; recording?: boolean; jobs: Job[]; next_page_token: string }

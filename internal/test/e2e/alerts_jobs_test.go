@@ -23,10 +23,13 @@ const (
 	// cronTimeout covers the two minutes after which a job that runs every minute is overdue.
 	cronTimeout = 2*time.Minute + testenv.Timeout
 
-	firingJobAlerts = `ALERTS{alertname=~"CoorddJob.*", alertstate="firing"}`
+	firingJobAlerts = `ALERTS{alertname=~"CoorddJob(Failing|Overdue)", alertstate="firing"}`
 
 	// jobAlertStarts is the time at which each pending or firing alert became active.
-	jobAlertStarts = `ALERTS_FOR_STATE{alertname=~"CoorddJob.*"}`
+	jobAlertStarts = `ALERTS_FOR_STATE{alertname=~"CoorddJob(Failing|Overdue)"}`
+
+	// failedRunAlerts outlast the test, because no setting shortens the cluster's 30 minutes.
+	failedRunAlerts = `ALERTS{alertname="CoorddJobRunsIncomplete", alertstate="firing", cause="failed"}`
 )
 
 // cronScripts are the jobs, by name. The faults last while the file "fault" exists.
@@ -83,6 +86,8 @@ func TestAlertsCronJobs(t *testing.T) {
 	p.waitForNamedAlerts("with all faults", jobAlertStarts, all...)
 	named.lead(named.others(named.waitLeader(nil))[0])
 	p.waitForNamedAlerts("after a leader transfer", firingJobAlerts, all...)
+	p.waitForNamedAlerts("for failed runs", failedRunAlerts,
+		"CoorddJobRunsIncomplete coordd failing", "CoorddJobRunsIncomplete coordd-unnamed")
 	p.checkQueries(usesJobMetrics)
 
 	// The second crash leaves no leader, so the rules are certain to see a gap in the series.

@@ -77,6 +77,9 @@ func (j *scheduledJobs) call(
 ) ([]string, error) {
 	args := []string{"lock", "run", name, "--once-cron", run.cron, "--owner", caller,
 		"--nats-url", j.u.urls, "--wait", "1m", "--timeout", "1m", "--ttl", upgradeTTL.String()}
+	if run.cron == "" {
+		copy(args[3:], []string{"--once", run.key})
+	}
 	args = append(args, flags...)
 	args = append(args, "--", "sh", "-c", "echo $COORDD_ONCE_KEY; exit "+strconv.Itoa(code))
 	var cmd *exec.Cmd
@@ -209,5 +212,45 @@ func (j *scheduledJobs) checkHistories(run scheduledRun) {
 		if due := j.first.Truncate(time.Second).Add(24 * time.Hour); !info.NextDue.Equal(due) {
 			t.Errorf("JobInfo(%s) returned the next due time %v, want %v", info.Name, info.NextDue, due)
 		}
+	}
+}
+
+// earlierRun returns a daily run before that of round 0. Only the command lines can start it.
+func (j *scheduledJobs) earlierRun(days int) scheduledRun {
+	return scheduledRun{key: j.first.Add(-time.Duration(days)*24*time.Hour).Format(time.RFC3339) + "/cron/24h"}
+}
+
+// checkBackfill lets the callers share a job that misses two runs, fails the due run, and completes
+// one of the missed runs. Only a finished cluster keeps the failure and the other missed run.
+func (j *scheduledJobs) checkBackfill(name string, due scheduledRun, finished bool) {
+	t := j.u.t
+	t.Helper()
+	j.expectExecutions(1, oldCLI, name, j.earlierRun(3))
+	_, err := j.call(t.Context(), oldPython, name, due, failureCode)
+	testenv.Must(t, err)
+	j.expectExecutions(1, newCLI, name, j.earlierRun(1))
+
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+	defer cancel()
+	reader, err := j.u.connectApp(ctx)
+	testenv.Must(t, err)
+	defer reader.Close()
+	info, err := reader.JobInfo(ctx, name)
+	testenv.Must(t, err)
+	got := client.JobInfo{State: info.State, MissedKeys: info.MissedKeys}
+	want := client.JobInfo{State: client.JobOK}
+	if finished {
+		want = client.JobInfo{State: client.JobFailed, MissedKeys: []string{j.earlierRun(2).key}}
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("JobInfo(%s) returned another state (-want +got):\n%s", name, diff)
+	}
+	if !j.u.from.AtLeast("0.4.0") {
+		return
+	}
+	check := exec.CommandContext(ctx, j.u.old, "job", "get", name, "--check", "--nats-url", j.u.urls)
+	out, err := withLogin(check, j.u.profile, j.u.profile.App).CombinedOutput()
+	if (err != nil) != finished || !strings.Contains(string(out), string(want.State)) {
+		t.Errorf("the release's job get --check returned %v and %q, want the state %s", err, out, want.State)
 	}
 }

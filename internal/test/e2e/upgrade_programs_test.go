@@ -79,6 +79,7 @@ func testReleasedPrograms(t *testing.T, from release) {
 		u.expectRollbackRelease(from.Version)
 		if hasRecords {
 			j.failAndRetry(daily)
+			j.checkBackfill("backfill-before", daily, false)
 		}
 		changeAll("rollback", u.old)
 
@@ -97,6 +98,7 @@ func testReleasedPrograms(t *testing.T, from release) {
 		u.serveUnder(u.nodes[1])
 		round("finish")
 	})
+	j.checkBackfill("backfill-after", daily, true)
 	if hasRecords {
 		backUp() // 0.3.0 cannot read a backup of a finished cluster
 	} else {

@@ -73,6 +73,9 @@ var limits = []struct {
 		{"Barrier parties", "internal/machine.MaxParties", number, "`BAD_REQUEST`"},
 		{"Unacknowledged requests per session", "internal/machine.Window", number, "`WINDOW_FULL`"},
 		{"Transitions per lock in `lock why`", "internal/machine.Transitions", number, "the oldest are evicted"},
+		{"Series of missed runs in a job's record", "internal/machine.MaxJobSpans", number, "the oldest are evicted"},
+		{"Consecutive missed runs that are counted one by one", "internal/service/missed.maxCountedRuns", number,
+			"the others are estimated from the average interval"},
 		{"Attempts in a job's record", "internal/machine.MaxJobAttempts", number, "the oldest are evicted"},
 		{"Free locks with a retained history", "internal/machine.MaxFreeTimelines", number, "the oldest are evicted from the namespaces above their share"},
 	}},
@@ -200,7 +203,7 @@ var limits = []struct {
 var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxResumes|minReplyBytes|MaxShown\w+)|` +
 	`internal/service\.(?:max(?:Buckets|Traces|IdleClients|Watched|SnapshotReaders)|min(?:CachedShards|Overdraft)|longest(?:Trace|Header|Pause))|` +
 	`internal/service/handler\.(?:max(?:Explained|ListedOwners|ShownBytes|ShownNames)|minRetention|(?:longest|shortest)Window)|` +
-	`internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/retry\.maxSteps|internal/gateway\.max(?:FailingAddresses|Segments|KeptBody|Verified)|` +
+	`internal/service/missed\.maxPendingSpans|internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/retry\.maxSteps|internal/gateway\.max(?:FailingAddresses|Segments|KeptBody|Verified)|` +
 	`internal/datadir\.(?:longest|shortest)DomainPeriod|internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:longest|shortest)Window|internal/cli\.longestPreview|` +
 	`pkg/client\.(?:max(?:NameBytes|ReasonBytes|Buffered|Window|Flights|UnbatchedFlights|Deferred|Dials|Overdue)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
 

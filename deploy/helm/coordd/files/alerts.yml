@@ -403,7 +403,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ with $labels.job_name }}Job {{ . }}{{ else }}A job{{ end }} on {{ $labels.job }} is failing"
-          description: "{{ with $labels.job_name }}Consecutive failures of job {{ . }} in namespace {{ $labels.job_namespace }}{{ else }}Jobs whose last attempt failed{{ end }}: {{ $value }}."
+          description: "{{ with $labels.job_name }}Consecutive failures of job {{ . }} in namespace {{ $labels.job_namespace }}{{ else }}Jobs whose due run failed{{ end }}: {{ $value }}."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddjobfailing
       - alert: CoorddJobOverdue
         expr: |
