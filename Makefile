@@ -18,6 +18,8 @@ BUILD   := CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=auto -ldflags '$(LDFLAG
 # `make sim`: the first seed and the number of seeds.
 SEED  ?= 1
 SEEDS ?= 2000
+STATE_SEED ?= 0
+STATE_SEEDS ?= 2000
 # Duration of `make sim-long`.
 SIM_MINUTES ?= 30
 # Duration of each target in `make fuzz`, and of the end-to-end run.
@@ -278,6 +280,10 @@ test-long: ## the long forms: race and integration tiers, end to end, 10^9 IDs, 
 
 sim: ## run SEEDS simulated clusters, starting at SEED
 	GOGC=400 $(GO) test -count=1 -timeout 90m -v -run '^TestSeeds$$' ./internal/test/sim -args -sim.seed=$(SEED) -sim.seeds=$(SEEDS)
+
+test-states: ## check the states and alerts of jobs and shards against ground truth in STATE_SEEDS simulations each (needs Prometheus)
+	COORDD_STATE_SEED=$(STATE_SEED) COORDD_STATE_SEEDS=$(STATE_SEEDS) GOGC=400 internal/test/e2e/prometheus.sh $(GO) test -count=1 -timeout 90m -v \
+		-run '^Test(JobStates|ShardStates|CheckReportsViolations)$$' ./internal/test/alertcheck ./internal/test/sim/...
 
 sim-long: ## run long simulations for SIM_MINUTES on one core, starting at a new seed
 	GOMAXPROCS=1 GOGC=400 $(GO) test -count=1 -timeout 24h -v -run '^TestLong$$' ./internal/test/sim -args -sim.minutes=$(SIM_MINUTES) -sim.seed=$$(date +%s)000

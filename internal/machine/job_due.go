@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -26,6 +27,10 @@ func newJobStart(key string, metadata map[string]string, wall int64) jobStart {
 		s.zone = metadata[JobZoneMetadata]
 	}
 	return s
+}
+
+func (s jobStart) hasExpression(cron, zone string) bool {
+	return s.cron == cron && cmp.Or(s.zone, "UTC") == cmp.Or(zone, "UTC")
 }
 
 // Current returns the run that determines the job's state, or the zero value without a schedule.
@@ -127,7 +132,7 @@ func (r *JobRecord) hasSchedule(s jobStart) bool {
 	case !r.current.Scheduled() || s.run.Cron != r.current.Cron:
 		return false
 	case s.cron != "" && r.Cron != "":
-		return s.cron == r.Cron && s.zone == r.Zone
+		return s.hasExpression(r.Cron, r.Zone)
 	case s.run.Cron && s.run.Time == r.current.end():
 		return true
 	}

@@ -67,7 +67,7 @@ func TestJobStateFollowsTheDueRun(t *testing.T) {
 		"slower schedule fails":     {[]string{"+" + h12 + hourly, "-" + daily + "|@daily"}, failed},
 		"longer period":             {[]string{"+T09:00/1h", "+T00:00/24h"}, ok},
 		"later time":                {[]string{"+T09:00/cron/1h|0 * * * *", "+T12:15/cron/1h|15 * * * *"}, ok},
-		"backfill of old schedule":  {[]string{"-" + daily + "|@daily", "-" + h12 + hourly, "+" + daily}, jobReport{State: JobFailed, Failed: true}},
+		"backfill of old schedule":  {[]string{"-" + daily + "|@daily", "-" + h12 + hourly, "+" + daily}, failed},
 		"mistyped year":             {[]string{"+" + h11, "+2062-12-22T11:00:00Z/cron/1h", "-" + h12}, failed},
 		"earlier date succeeds":     {[]string{"-report-2026-12-22", "+report-2026-12-21"}, failed},
 		"earlier date fails":        {[]string{"+20261222", "-20261221"}, ok},

@@ -25,7 +25,7 @@ func (s RunSpan) contains(start jobStart) bool {
 	case s.Cron == "":
 		return run.Length == s.First.Length
 	}
-	return start.cron == "" || start.cron == s.Cron && start.zone == s.Zone
+	return start.cron == "" || start.hasExpression(s.Cron, s.Zone)
 }
 
 // runSpans lists at most MaxJobSpans spans, in the order in which the cluster noticed them.
