@@ -1,8 +1,11 @@
 package schedule
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -33,19 +36,23 @@ func parseExpression(expr string) (walls *cron.SpecSchedule, warning string, err
 		return nil, "", errors.New("interval expressions such as @every are not supported")
 	}
 	// The library's errors name its options, so parseDebian explains a rejection instead.
-	parsed, err := parser.Parse(expr)
-	walls, ok := parsed.(*cron.SpecSchedule)
-	if err == nil && ok && !timesOf(walls).empty() && walls.Dom != 0 && walls.Dow != 0 {
-		walls.Location = time.UTC
+	if walls := parseLibrary(expr); walls != nil {
 		return walls, debianWarning(expr, walls), nil
 	}
 	if strings.HasPrefix(expr, "@") {
 		return nil, "", errors.New("unsupported macro: use @hourly, @daily, @weekly, @monthly or @yearly")
 	}
 	walls, ignored, err := parseDebian(strings.Fields(expr))
+	if err != nil {
+		// Quartz and Spring combine large steps with forms that Debian's cron lacks, as in 30/30.
+		plain := withoutLargeSteps(strings.Fields(expr))
+		if walls := parseLibrary(strings.Join(plain, " ")); walls != nil {
+			return walls, "", nil
+		}
+		_, _, plainErr := parseDebian(plain)
+		return nil, "", cmp.Or(plainErr, err)
+	}
 	switch {
-	case err != nil:
-		return nil, "", err
 	case ignored != "":
 		// Other schedulers give such text a meaning, as in 5#2, so ignoring it could skip runs.
 		return nil, "", fmt.Errorf("unsupported text %.20q: use only values, ranges, lists and steps", ignored)
@@ -53,6 +60,54 @@ func parseExpression(expr string) (walls *cron.SpecSchedule, warning string, err
 		return nil, "", errors.New("the expression never matches")
 	}
 	return walls, "", nil
+}
+
+// parseLibrary returns nil if the library rejects expr, or if expr never matches.
+func parseLibrary(expr string) *cron.SpecSchedule {
+	parsed, err := parser.Parse(expr)
+	walls, ok := parsed.(*cron.SpecSchedule)
+	if err != nil || !ok || timesOf(walls).empty() || walls.Dom == 0 || walls.Dow == 0 {
+		return nil
+	}
+	walls.Location = time.UTC
+	return walls
+}
+
+// withoutLargeSteps replaces each list item whose step reaches or exceeds its range with the
+// range's first value.
+func withoutLargeSteps(texts []string) []string {
+	omitted := len(fields) - len(texts)
+	if omitted != 0 && omitted != 1 {
+		return texts
+	}
+	plain := make([]string, len(texts))
+	for i, text := range texts {
+		items := strings.Split(text, ",")
+		for j, item := range items {
+			items[j] = withoutLargeStep(i+omitted, item)
+		}
+		plain[i] = strings.Join(items, ",")
+	}
+	return plain
+}
+
+func withoutLargeStep(position int, item string) string {
+	accepts := func(item string) bool {
+		texts := slices.Repeat([]string{"*"}, len(fields))
+		texts[position] = item
+		return parseLibrary(strings.Join(texts, " ")) != nil
+	}
+	span, stepText, _ := strings.Cut(item, "/")
+	step, err := strconv.Atoi(stepText)
+	// The size is the library's only reason to reject a positive step of a valid range.
+	if err != nil || step < 1 || accepts(item) || !accepts(span) {
+		return item
+	}
+	first, _, _ := strings.Cut(span, "-")
+	if first == "*" || first == "?" {
+		return strconv.Itoa(fields[position].low)
+	}
+	return first
 }
 
 // debianWarning explains how Debian's cron departs from walls, the library's reading of expr.

@@ -50,6 +50,34 @@ func TestParseFallsBackToDebianRules(t *testing.T) {
 	}
 }
 
+func TestParseSelectsFirstValueOfLargeStep(t *testing.T) {
+	t.Parallel()
+	for expr, plain := range map[string]string{
+		"30/30 * * * * *":        "30 * * * * *",
+		"0 30/30 * * * ?":        "0 30 * * * *",
+		"30/30 * * * *":          "30 * * * *",
+		"59/1 * * * *":           "59 * * * *",
+		"5,45/90,0/20 * * * *":   "0,5,20,40,45 * * * *",
+		"0 0/24 * * *":           "0 0 * * *",
+		"0 12/12 * * *":          "0 12 * * *",
+		"0 0 16/16 * *":          "0 0 16 * *",
+		"0 0 1 JUL/6 *":          "0 0 1 7 *",
+		"0 0 * * 1/7":            "0 0 * * 1",
+		"0 0 0 ? * sat/2":        "0 0 * * 6",
+		"*/60 */60 */24 ? * mon": "0 0 * * 1",
+		"0 0 0 */31 */12 ?":      "0 0 1 1 *",
+		"5/20 */24 * * *":        "5,25,45 0 * * *",
+		"30/30 22-2 */2 * mon":   "30 22-2 */2 * mon",
+	} {
+		got, _, err := parseExpression(expr)
+		if err != nil {
+			t.Errorf("parseExpression(%q) returned %v, want the times of %q", expr, err, plain)
+		} else if timesOf(got) != timesOf(parseLibrary(plain)) {
+			t.Errorf("parseExpression(%q) returned %+v, want the times of %q", expr, got, plain)
+		}
+	}
+}
+
 func TestNextFollowsDaylightSavingRules(t *testing.T) {
 	t.Parallel()
 	const (
@@ -142,7 +170,7 @@ func TestParseErrorsNameFieldAndRemedy(t *testing.T) {
 		"0 0 * * monday":  `day of week field: "monday" is not a number from 0 to 7 or a name such as sun`,
 		"H * * * *":       `minute field: "H" is not a number from 0 to 59`,
 		"*/0 * * * *":     `minute field: step "0" is not a positive number`,
-		"0 0/24 * * *":    "hour field: step 24 has no range: write 0-23/24",
+		"30/30 0 L * *":   `day of month field: "L" is not a number from 1 to 31`,
 		"* * * *":         "expected 5 fields, or 6 with seconds first, but found 4",
 		"*/60 22-2 * * *": "the expression never matches",
 		"@reboot":         "unsupported macro: use @hourly, @daily, @weekly, @monthly or @yearly",
