@@ -110,7 +110,7 @@ func TestOnceByTimeKeepsFirstKey(t *testing.T) {
 	check(&coorddv1.LockOnceRequest{Cron: edited, ByTime: proto.Bool(false)}, status{Key: second})
 }
 
-func TestOnceWarnsAboutSkippedStartOffSchedule(t *testing.T) {
+func TestOnceWarnsAboutStartOffSchedule(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		cron           string
@@ -119,7 +119,8 @@ func TestOnceWarnsAboutSkippedStartOffSchedule(t *testing.T) {
 	}{
 		{"0 2 * * *", 59 * time.Minute, 0, true, false},
 		{"0 2 * * *", time.Hour + time.Millisecond, 0, true, true},
-		{"0 2 * * *", 3 * time.Hour, 0, false, false},
+		{"0 2 * * *", 3 * time.Hour, 0, false, true},
+		{"0 2 * * *", 3 * time.Hour, 3 * time.Hour, false, false},
 		{"0 2 * * *", 3 * time.Hour, 3 * time.Hour, true, false},
 		{"*/10 * * * *", 4 * time.Minute, 0, true, false},
 		{"*/10 * * * *", 6 * time.Minute, 0, true, true},
@@ -130,7 +131,7 @@ func TestOnceWarnsAboutSkippedStartOffSchedule(t *testing.T) {
 		}
 		f.now = int64(tc.delay)
 		m := f.once(&coorddv1.LockOnceRequest{Cron: tc.cron, Elapsed: durationpb.New(tc.elapsed)})
-		if got := strings.Contains(m.Warning, "skipped"); got != tc.want {
+		if got := strings.Contains(m.Warning, "time zone"); got != tc.want {
 			t.Errorf("lock.once %+v returned the warning %q, want a warning: %t", tc, m.Warning, tc.want)
 		}
 		if got := m.ScheduledAt.AsTime(); !got.Equal(twoOClock) {
@@ -145,8 +146,8 @@ func TestOnceWarnsAboutStartOffScheduleDuringRun(t *testing.T) {
 	f := newJobFixture(t)
 	f.now = int64(6 * time.Minute)
 	fence := f.acquire("a", "job", coorddv1.OnceMetadata, f.once(&coorddv1.LockOnceRequest{Cron: cron}).Key)
-	if got := f.once(&coorddv1.LockOnceRequest{Cron: cron}).Warning; !strings.Contains(got, "already running") {
-		t.Errorf("a late start during the run got the warning %q, want one about the running job", got)
+	if got := f.once(&coorddv1.LockOnceRequest{Cron: cron}).Warning; !strings.Contains(got, "time zone") {
+		t.Errorf("a late start during the run got the warning %q, want one about the time zone", got)
 	}
 	if got := f.once(&coorddv1.LockOnceRequest{Cron: cron, Fence: fence}).Warning; got != "" {
 		t.Errorf("the holder got the warning %q, want none", got)

@@ -49,9 +49,9 @@ func readOnce(op operation, v machine.Reader, r *coorddv1.LockOnceRequest) (*coo
 	if run.Scheduled() {
 		m.ScheduledAt = wallTime(run.Time)
 	}
+	m.Warning = joinWarnings(m.Warning, offScheduleWarning(r, run, clock))
 	if status.Done {
 		m.Mark = markMessage(&status.Mark, op.now)
-		m.Warning = joinWarnings(m.Warning, offScheduleWarning(r, run, clock, "is skipped"))
 		return m, nil
 	}
 	if status.OtherKey != "" {
@@ -68,9 +68,6 @@ func readOnce(op operation, v machine.Reader, r *coorddv1.LockOnceRequest) (*coo
 	if l, _ := v.Lock(op.ns, op.name); len(l.Holders) == 1 && !l.Delayed &&
 		machine.SameRun(l.Holders[0].Metadata[coorddv1.OnceMetadata], key, r.GetByTime()) {
 		m.Running = holder(&l.Holders[0], op.now)
-		if m.Running.Fence != r.Fence {
-			m.Warning = joinWarnings(m.Warning, offScheduleWarning(r, run, clock, "is already running"))
-		}
 	}
 	if startsJob(r, m) {
 		if bad := checkLateStart(op, v, r, m, clock.wall.UnixNano(), keep); bad != nil {

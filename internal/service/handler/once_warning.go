@@ -9,14 +9,14 @@ import (
 	"github.com/coordd/coordd/internal/machine"
 )
 
-// offScheduleDelay is how long after its scheduled time a skipped start causes a warning. For a
-// short interval, the threshold is half the interval.
+// offScheduleDelay is how long after its scheduled time a start causes a warning. For a short
+// interval, the threshold is half the interval.
 const offScheduleDelay = time.Hour
 
-// offScheduleWarning returns a warning if a start that found its run completed or running was
-// probably meant to be a different run.
-func offScheduleWarning(r *coorddv1.LockOnceRequest, run machine.ScheduledRun, clock leaderClock, state string) string {
-	if r.Cron == "" || !run.Cron {
+// offScheduleWarning returns a warning if a start was probably meant to be a different run. The
+// time that the start has waited does not count.
+func offScheduleWarning(r *coorddv1.LockOnceRequest, run machine.ScheduledRun, clock leaderClock) string {
+	if r.Cron == "" || r.Fence != 0 { // a holder was warned when it selected the run
 		return ""
 	}
 	scheduled := time.Unix(0, run.Time)
@@ -24,9 +24,9 @@ func offScheduleWarning(r *coorddv1.LockOnceRequest, run machine.ScheduledRun, c
 	if delay <= min(offScheduleDelay, time.Duration(run.Length)/2) {
 		return ""
 	}
-	return fmt.Sprintf("the job %s, but this caller started %v after the last scheduled time (%s) of %q in %s: "+
+	return fmt.Sprintf("this caller started %v after the last scheduled time (%s) of %q in %s: "+
 		"check that the scheduler uses the same time zone and cron dialect",
-		state, delay.Round(time.Second), clockText(scheduled), r.Cron, cmp.Or(r.Timezone, "UTC"))
+		delay.Round(time.Second), clockText(scheduled), r.Cron, cmp.Or(r.Timezone, "UTC"))
 }
 
 // repeatedTimeWarning describes a run whose scheduled time has a mark under another key.
