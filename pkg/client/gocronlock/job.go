@@ -53,10 +53,11 @@ type Job struct {
 // request.
 //
 // When a run is due, one scheduler executes it while the others wait. If the task fails, panics or
-// loses its lock, the next scheduler attempts the run. After a success, the others skip the run and
-// pass a *[client.DoneError] to their gocron.AfterLockError listeners, which also receive all other
-// errors that prevent a run. Runs never overlap; of those that become due during a long run or an
-// outage, at most the latest is executed. For a scheduler with a job limit, see [ErrStandby].
+// loses its lock, the next scheduler attempts the run. Each scheduler makes one attempt, unless RunNow
+// requests another. After a success, the others skip the run and pass a *[client.DoneError] to their
+// gocron.AfterLockError listeners, which also receive all other errors that prevent a run. Runs never
+// overlap; of those that become due during a long run or an outage, at most the latest is executed.
+// For a scheduler with a job limit, see [ErrStandby].
 //
 // NewJob overrides gocron.WithName and the locker options in opts. s must not have an elector.
 func NewJob(s gocron.Scheduler, c *client.Client, job Job, opts ...gocron.JobOption) (gocron.Job, error) {
@@ -71,7 +72,8 @@ func NewJob(s gocron.Scheduler, c *client.Client, job Job, opts ...gocron.JobOpt
 	if err != nil {
 		return nil, fmt.Errorf("invalid job %q: the expression %q: %w", job.Name, job.Cron, err)
 	}
-	l := &locker{client: c, scheduler: s, job: job, timetable: table, active: make(chan struct{}, 1)}
+	l := &locker{client: c, scheduler: s, job: job, timetable: table, starts: newStartLog(table),
+		active: make(chan struct{}, 1)}
 	definition, opts := job.schedule(opts)
 	added, err := s.NewJob(definition, gocron.NewTask(l.task), slices.Concat(opts, []gocron.JobOption{
 		gocron.WithName(job.Name), gocron.WithDistributedJobLocker(l), gocron.WithDisabledDistributedJobLocker(false),
@@ -80,7 +82,7 @@ func NewJob(s gocron.Scheduler, c *client.Client, job Job, opts ...gocron.JobOpt
 		return nil, fmt.Errorf("failed to add job %q: %w", job.Name, err)
 	}
 	l.added.Store(&added)
-	return added, nil
+	return manualJob{added, l.starts}, nil
 }
 
 // validate rejects jobs that gocron would accept but that coordd would reject at every run.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -14,13 +15,8 @@ import (
 	"github.com/coordd/coordd/pkg/client"
 )
 
-const (
-	// outageBackoff is the delay between attempts during an outage.
-	outageBackoff = 250 * time.Millisecond
-	// timerSlack allows for a timer that fires early by the wall clock. coordd tolerates this much
-	// for every schedule.
-	timerSlack = 100 * time.Millisecond
-)
+// outageBackoff is the delay between attempts during an outage.
+const outageBackoff = 250 * time.Millisecond
 
 // locker is the gocron.Locker and gocron.Lock of one job in one scheduler.
 type locker struct {
@@ -28,6 +24,7 @@ type locker struct {
 	scheduler gocron.Scheduler
 	job       Job
 	timetable timetable
+	starts    *startLog
 	added     atomic.Pointer[gocron.Job] // nil until NewJob returns
 
 	// active is full from Lock to Unlock. gocron passes nothing from Lock to the task, so only one
@@ -37,47 +34,35 @@ type locker struct {
 	standby atomic.Pointer[standby]
 }
 
-// pendingRun identifies the run that a scheduler is waiting to execute.
-type pendingRun struct {
-	started   time.Time
-	nextDue   time.Time // when a later run supersedes this one
-	periodKey string    // for an interval job, once resolved
-}
+// skipReason is the recorded reason of an attempt whose task does not start.
+type skipReason string
 
-func (l *locker) currentRun() pendingRun {
-	now := time.Now()
-	return pendingRun{started: now, nextDue: l.timetable.next(now.Add(timerSlack))}
-}
-
-func (p *pendingRun) superseded() bool { return !time.Now().Before(p.nextDue) }
-
-// supersededError ends an attempt whose lock was granted too late.
-type supersededError struct{}
-
-func (supersededError) Error() string           { return "superseded by a later run" }
-func (e supersededError) FailureReason() string { return e.Error() }
+func (r skipReason) Error() string         { return string(r) }
+func (r skipReason) FailureReason() string { return string(r) }
 
 // Lock acquires the lock for the run that is due, unless that run is complete.
 func (l *locker) Lock(ctx context.Context, _ string) (gocron.Lock, error) {
 	acquire := l.acquire
-	if occupiesLimitedSlot() {
+	limited := occupiesLimitedSlot()
+	if limited {
 		acquire = l.acquireOrStandBy
 	}
-	run, err := acquire(ctx)
+	run, err := acquire(ctx, l.starts.begin(limited))
 	if err != nil {
+		l.starts.end()
 		// gocron discards the error unless the job has a listener.
 		if ctx.Err() == nil && !isRoutine(err) {
 			slog.WarnContext(ctx, "coordd: failed to start the job", "lock", l.job.Name, "error", err)
 		}
 		return nil, err
 	}
+	l.starts.setFailed(run.ScheduledTime()) // until the task succeeds
 	l.run.Store(run)
 	return l, nil
 }
 
 // acquire waits for the lock in gocron's goroutine.
-func (l *locker) acquire(ctx context.Context) (*client.Job, error) {
-	pending := l.currentRun()
+func (l *locker) acquire(ctx context.Context, pending pendingRun) (*client.Job, error) {
 	select {
 	case l.active <- struct{}{}:
 	case <-ctx.Done():
@@ -94,7 +79,7 @@ func (l *locker) acquire(ctx context.Context) (*client.Job, error) {
 func (l *locker) beginLatest(ctx context.Context, pending *pendingRun, opts ...client.LockOption) (*client.Job, error) {
 	for {
 		if pending.superseded() {
-			*pending = l.currentRun()
+			*pending = l.starts.current()
 		}
 		// Leave the queue in time, because releasing a granted run records a failure.
 		wait, cancel := context.WithDeadline(ctx, pending.nextDue)
@@ -110,25 +95,44 @@ func (l *locker) beginLatest(ctx context.Context, pending *pendingRun, opts ...c
 			return run, nil
 		}
 		// On failure, the release continues in the background.
-		_ = run.Fail(ctx, supersededError{})
+		_ = run.Fail(ctx, skipReason("superseded by a later run"))
 	}
 }
 
 func (l *locker) begin(ctx context.Context, pending *pendingRun, opts []client.LockOption) (*client.Job, error) {
-	opts = slices.Concat(l.job.LockOptions, opts)
-	if l.job.Every == 0 {
-		opts = append(opts, client.Cron(l.timetable.expr, l.job.Timezone), client.StartedAgo(time.Since(pending.started)))
-		return l.client.BeginJob(ctx, l.job.Name, "", opts...)
-	}
 	// A period starts before its scheduled time, so a second lookup could select the upcoming run.
-	if pending.periodKey == "" {
+	if l.job.Every != 0 && pending.periodKey == "" {
 		key, err := l.client.PeriodKey(ctx, l.job.Name, l.job.Every)
 		if err != nil {
 			return nil, err
 		}
 		pending.periodKey = key
 	}
+	if err := l.rejectSecondAttempt(ctx, pending); err != nil {
+		return nil, err
+	}
+	opts = slices.Concat(l.job.LockOptions, opts)
+	if l.job.Every == 0 {
+		opts = append(opts, client.Cron(l.timetable.expr, l.job.Timezone), client.StartedAgo(time.Since(pending.started)))
+	}
 	return l.client.BeginJob(ctx, l.job.Name, pending.periodKey, opts...)
+}
+
+// rejectSecondAttempt returns errAttempted if this scheduler has failed the pending run. The check
+// precedes the acquire, because every hold is recorded as an attempt.
+func (l *locker) rejectSecondAttempt(ctx context.Context, pending *pendingRun) (err error) {
+	failed := l.starts.recentFailure()
+	if failed.IsZero() || pending.manual {
+		return nil
+	}
+	key := pending.periodKey
+	if key == "" {
+		key, err = l.client.CronKey(ctx, l.job.Name, l.timetable.expr, l.job.Timezone, time.Since(pending.started))
+	}
+	if err == nil && strings.HasPrefix(key, failed.Format(time.RFC3339)) {
+		return fmt.Errorf("job %q, run %s: %w", l.job.Name, key, errAttempted)
+	}
+	return err
 }
 
 // task runs the job's task and records the outcome. gocron calls Unlock afterwards, also after a
@@ -139,18 +143,23 @@ func (l *locker) task(ctx context.Context) error {
 		return fmt.Errorf("job %q did not run: gocron ignores job locks in a scheduler with an elector; "+
 			"remove the elector, or use Elector.Task", l.job.Name)
 	}
-	return run.Run(ctx, func(ctx context.Context, run *client.Job) error {
+	err := run.Run(ctx, func(ctx context.Context, run *client.Job) error {
 		if ctx.Err() != nil {
 			return fmt.Errorf("job %q did not run: %w", l.job.Name, context.Cause(ctx))
 		}
 		return l.job.Task(ctx, run)
 	})
+	if err == nil {
+		l.starts.setFailed(time.Time{})
+	}
+	return err
 }
 
 // Unlock releases the lock, unless the task has run and thereby released it.
 func (l *locker) Unlock(ctx context.Context) error {
 	defer func() { <-l.active }()
-	return l.run.Swap(nil).Unlock(ctx)
+	defer l.starts.end()
+	return l.run.Swap(nil).Fail(ctx, skipReason("gocron did not start the task"))
 }
 
 // retryThroughOutages keeps an outage from dropping a run, even if the job has a Wait option.
@@ -186,5 +195,5 @@ func isLocked(err error) bool {
 // isRoutine reports whether err is a normal result of sharing a job among schedulers.
 func isRoutine(err error) bool {
 	_, done := errors.AsType[*client.DoneError](err)
-	return done || isLocked(err) || errors.Is(err, ErrStandby)
+	return done || isLocked(err) || errors.Is(err, ErrStandby) || errors.Is(err, errAttempted)
 }

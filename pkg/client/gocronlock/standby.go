@@ -53,8 +53,8 @@ func occupiesLimitedSlot() bool {
 
 // acquireOrStandBy acquires the lock if the lock is free. Otherwise the wait continues in the
 // background.
-func (l *locker) acquireOrStandBy(ctx context.Context) (*client.Job, error) {
-	pending := l.currentRun()
+func (l *locker) acquireOrStandBy(ctx context.Context, pending pendingRun) (*client.Job, error) {
+	manual := pending.manual
 	wait := time.Duration(0)
 	previous := l.replaceStandby(nil)
 	if previous != nil && previous.finished.Load() {
@@ -64,6 +64,7 @@ func (l *locker) acquireOrStandBy(ctx context.Context) (*client.Job, error) {
 		pending = previous.pending
 		wait = resumeWait
 	}
+	pending.manual = pending.manual || manual
 	select {
 	case l.active <- struct{}{}:
 	default:

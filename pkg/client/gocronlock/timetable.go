@@ -71,6 +71,16 @@ func (t timetable) next(after time.Time) time.Time {
 	return after.AddDate(5, 0, 0) // the end of the parser's search
 }
 
+// sameOffset reports whether the schedule's zone has the same UTC offset at both times.
+func (t timetable) sameOffset(a, b time.Time) bool {
+	if t.spec == nil {
+		return true
+	}
+	_, first := a.In(t.spec.Location).Zone()
+	_, second := b.In(t.spec.Location).Zone()
+	return first == second
+}
+
 // translate returns an expression to which every coordd release gives the meaning of spec, without
 // a warning about Debian's cron.
 //
