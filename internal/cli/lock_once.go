@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strconv"
@@ -95,9 +96,29 @@ func (o *onceFlags) check(f *pflag.FlagSet, run *lockRunFlags) error {
 	return nil
 }
 
+// jobStarter is a session, or a client with its default session.
+type jobStarter interface {
+	PeriodKey(ctx context.Context, name string, period time.Duration) (string, error)
+	BeginJob(ctx context.Context, name, key string, opts ...client.LockOption) (*client.Job, error)
+}
+
+// reportRejectedSession returns the error of a job whose session a quota has rejected. The client
+// library records that failure, or finds that the run is already done.
+func (o *onceFlags) reportRejectedSession(ctx context.Context, cl *client.Client, name string, rejection error) error {
+	hold, err := o.begin(ctx, cl, name, []client.LockOption{client.Wait(0)})
+	if err == nil { // the quota has room again
+		err = hold.(*client.Job).Fail(ctx, commandFailure{-1, verb.StartRejected(coorddv1.CodeQuota)})
+		return errors.Join(rejection, err)
+	}
+	if _, done := errors.AsType[*client.DoneError](err); done {
+		return err
+	}
+	return rejection
+}
+
 // begin acquires the lock, unless the job is already done.
 func (o *onceFlags) begin(
-	ctx context.Context, s *client.Session, name string, opts []client.LockOption,
+	ctx context.Context, s jobStarter, name string, opts []client.LockOption,
 ) (_ client.Hold, err error) {
 	ctx = verb.WithWarningHandler(ctx, func(warning string) { o.warn(name, warning) })
 	// A retry after an outage keeps the period's key and the schedule's start time.
@@ -150,9 +171,9 @@ func (o *onceFlags) warn(name, warning string) {
 }
 
 // jobSkipped describes why a job was skipped. It does not indicate a failure.
-type jobSkipped string
+type jobSkipped struct{ state, remedy string }
 
-func (l jobSkipped) Error() string { return string(l) }
+func (l jobSkipped) Error() string { return l.state + l.remedy }
 
 // skipped returns a jobSkipped if err means that the job is done or running elsewhere, and nil
 // otherwise.
@@ -163,15 +184,17 @@ func (o *onceFlags) skipped(name string, err error) error {
 		if at.Format(time.DateOnly) != time.Now().Format(time.DateOnly) {
 			layout += " on " + time.DateOnly
 		}
-		return jobSkipped(fmt.Sprintf("%s: already done by %s at %s",
-			job(done.Mark.Key), columnText(cmp.Or(done.Mark.Owner, unnamedOwner)), at.Format(layout)))
+		return jobSkipped{state: fmt.Sprintf("%s: already done by %s at %s",
+			job(done.Mark.Key), columnText(cmp.Or(done.Mark.Owner, unnamedOwner)), at.Format(layout))}
 	}
 	locked, ok := errors.AsType[*client.LockedError](err)
 	running, hasKey := errors.AsType[*verb.JobError](err)
 	if ok && hasKey && errors.Is(err, client.ErrRunning) && !o.exitOnConflict {
-		return jobSkipped(
-			fmt.Sprintf("%s: already being run by %s (fence %d); use --wait to take over if that run fails",
-				job(running.Key), columnText(cmp.Or(locked.Holder, unnamedOwner)), locked.Fence))
+		return jobSkipped{
+			state: fmt.Sprintf("%s: already being run by %s (fence %d)",
+				job(running.Key), columnText(cmp.Or(locked.Holder, unnamedOwner)), locked.Fence),
+			remedy: "; use --wait to take over if that run fails",
+		}
 	}
 	return nil
 }
@@ -202,11 +225,11 @@ func (f commandFailure) FailureReason() string { return f.reason }
 func (f commandFailure) ExitCode() int         { return f.code }
 
 // commandFailureOf explains why a command with the given result did not complete its job.
-func commandFailureOf(end supervise.Result, err error, maxHoldReached bool) commandFailure {
+func commandFailureOf(end supervise.Result, err error, maxHoldReached bool) error {
 	_, signaled := errors.AsType[exitStatus](err)
 	switch {
 	case errors.Is(err, supervise.ErrNotStarted):
-		return commandFailure{exitCode(notStarted("", err)), "command could not be started"}
+		return notStarted("", err)
 	case signaled:
 		return commandFailure{-1, "interrupted before the command started"}
 	case err != nil:
@@ -223,16 +246,53 @@ func commandFailureOf(end supervise.Result, err error, maxHoldReached bool) comm
 	return commandFailure{end.Code, "command failed"}
 }
 
-// failJob reports a failure and releases the lock, unless the job has completed or lost its lock.
-func failJob(j *client.Job, s *client.Session, cause commandFailure, sigs <-chan os.Signal) error {
-	if j.Valid() != nil {
-		return nil
-	}
+// failJob reports a failure and releases the lock, unless the job has completed.
+func failJob(j *client.Job, s *client.Session, cause error, sigs <-chan os.Signal) error {
+	held := j.Valid() == nil
 	wait := newInterruptible(sigs) // only a second signal aborts the request
 	defer wait.stop()
 	ctx, cancel := context.WithTimeout(context.Background(), s.Remaining())
 	defer cancel()
-	return j.Fail(ctx, cause)
+	if err := j.Fail(ctx, cause); held {
+		return err
+	}
+	return nil // the loss or the rejected mark has been reported
+}
+
+// startErrorLimit bounds the time to record a command that cannot start.
+const startErrorLimit = 3 * time.Second
+
+// recordStartError records a failed attempt of a job whose command cannot start. It never waits for
+// the lock or through an outage, so that the exit code reaches the scheduler promptly.
+func (c *clientFlags) recordStartError(name string, o *lockRunFlags, cause startError, errOut io.Writer) {
+	o.waitFor = 0
+	o.waitForever = false
+	ctx, cancel := context.WithTimeout(context.Background(), startErrorLimit)
+	defer cancel()
+	result := make(chan error, 1)
+	go func() { // may run until the process exits
+		h, err := c.acquire(ctx, name, o)
+		if err == nil {
+			err = h.lock.(*client.Job).Fail(ctx, cause)
+			closeWithTimeout(h.client)
+		}
+		result <- err
+	}()
+	var err error
+	select {
+	case err = <-result:
+	case <-time.After(startErrorLimit + time.Second): // a diagnosis or the cleanup has outlasted ctx
+		err = context.DeadlineExceeded
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("the cluster did not respond within %v", startErrorLimit)
+	}
+	if skipped, ok := errors.AsType[jobSkipped](err); ok {
+		err = errors.New(skipped.state)
+	}
+	if err != nil {
+		fmt.Fprintf(errOut, "coordd: the failure was not recorded: %v\n", err)
+	}
 }
 
 func lockMarksCommand(c *clientFlags) *cobra.Command {

@@ -50,7 +50,8 @@ func lockRunCommand(c *clientFlags) *cobra.Command {
 			"be killed. Otherwise the next invocation retries it. coordd exits with 0 if the\n" +
 			"job is done, or if it is running and neither --wait nor --conflict-code is set.\n" +
 			"For a scheduled job, pass the scheduler's expression to --once-cron.\n" +
-			"`coordd job get` shows the recent attempts.\n\n" +
+			"`coordd job get` shows the recent attempts. A COMMAND that cannot be started is\n" +
+			"recorded as a failed attempt if that is possible within 3s, whatever --wait is.\n\n" +
 			"The signals INT, TERM, HUP, QUIT, USR1, USR2, ALRM, WINCH and CONT are forwarded\n" +
 			"to COMMAND. Duplicate stop signals, such as those from timeout(1), are ignored.\n" +
 			"TSTP is forwarded only if there is no terminal. On a terminal, Ctrl-Z suspends\n" +
@@ -101,6 +102,9 @@ func lockRunCommand(c *clientFlags) *cobra.Command {
 			return err
 		}
 		path, err := c.prepareRun(cmd, args, "lock", &o)
+		if cause, ok := errors.AsType[startError](err); ok && o.once.enabled {
+			c.recordStartError(args[0], &o, cause, cmd.ErrOrStderr())
+		}
 		if err != nil {
 			return err
 		}
@@ -173,10 +177,7 @@ func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags,
 	defer o.removeSecretFile()
 
 	run := supervise.NewRunID()
-	watchdog, err := supervise.WatchdogCommand(run)
-	if err != nil {
-		return errors.Join(err, h.client.Close())
-	}
+	watchdog, err := supervise.WatchdogCommand(run) // an error takes the path of a failed command
 	opts := supervise.Options{
 		Path:        path,
 		Argv:        argv,
@@ -196,7 +197,7 @@ func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags,
 	began := time.Now()
 	if stopped != nil { // a signal raced with the grant: do not start the command
 		err = exitStatus(128 + int(stopped.(syscall.Signal)))
-	} else {
+	} else if err == nil {
 		end, err = supervise.Run(h.lock, opts, sigs)
 	}
 	if job, ok := h.lock.(*client.Job); ok {
@@ -421,8 +422,18 @@ func notStarted(command string, err error) error {
 	if strings.Contains(command, " ") {
 		err = fmt.Errorf("%w; pass the command and its arguments as separate words, or use sh -c", err)
 	}
-	return &failure{exit: code, code: "BAD_REQUEST", err: err}
+	return &failure{exit: code, code: "BAD_REQUEST", err: startError{err, code}}
 }
+
+// startError is the failure of a command that could not be started.
+type startError struct {
+	error
+	code int
+}
+
+func (e startError) Unwrap() error         { return e.error }
+func (e startError) FailureReason() string { return "command could not be started" }
+func (e startError) ExitCode() int         { return e.code }
 
 // runEnv returns the environment for a command that runs under a lock.
 func runEnv(name, namespace string, h *heldLock, run string) []string {

@@ -224,7 +224,10 @@ func (o *lockRunFlags) attempt(ctx context.Context, w *outageWait, h *heldLock, 
 			return err
 		}
 	}
-	if h.session, err = h.client.NewSession(openCtx); err != nil {
+	h.session, err = h.client.NewSession(openCtx)
+	if o.once.enabled && codeOf(err) == coorddv1.CodeQuota {
+		return o.once.reportRejectedSession(openCtx, h.client, name, err)
+	} else if err != nil {
 		return err
 	}
 	if err := o.rejectSelfDeadlock(ctx, h.client, name); err != nil {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
@@ -76,5 +77,29 @@ func TestJobsOverHTTP(t *testing.T) {
 
 	for _, bad := range []string{"cron=daily", "cron=@daily&timezone=Mars", "cron=@daily&key=k", "cron=@daily&time=noon", "key=k&timezone=UTC", "", "key=", "key=k&per=1h", "key=k&shared", "key=k&limit=2", "per=day"} {
 		r.Do("POST /jobs/z?"+bad).Want(t, bad, 400, "BAD_REQUEST")
+	}
+}
+
+func TestJobRecordsWhyItDidNotStart(t *testing.T) {
+	t.Parallel()
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
+	token := r.Do("POST /jobs/first?key=k").Text("token")
+	r.Do("POST /jobs/first/done?key=k", tokenHeader, token).Want(t, "done", 200, "")
+	r.Do("POST /quotas/default?marks=1").Want(t, "set the quota", 200, "")
+	for name, test := range map[string]struct {
+		query, code string
+		headers     []string
+	}{
+		"quota":       {query: "key=k", code: "QUOTA"},
+		"quota-keyed": {query: "key=k&wait=1h", code: "QUOTA", headers: []string{keyHeader, "1"}},
+	} {
+		if got := r.Do("POST /jobs/"+name+"?"+test.query, test.headers...); !strings.Contains(got.Body, test.code) {
+			t.Errorf("%s: the start returned %v, want %s", name, got, test.code)
+		}
+		want := `"reason":"start rejected: ` + test.code + `"`
+		testenv.Eventually(t, name+" to have an attempt with "+want, func() bool {
+			return strings.Contains(r.Do("GET /jobs/"+name+"/record").Body, want)
+		})
 	}
 }

@@ -25,7 +25,7 @@ func (r *Request) withdraw(err *coorddv1.Error) {
 		r.reject(err)
 	}
 	if r.session.Session != 0 {
-		r.closeSession(confirm)
+		r.abandonGrant(verb.StartRejected(err.GetCode()), confirm)
 		return
 	}
 	r.findSession(CleanupTimeout, func(err *coorddv1.Error) {

@@ -201,7 +201,43 @@ func (r *Request) confirmJob() {
 // caller may request the next job key immediately.
 func (r *Request) skipJob(job *coorddv1.LockOnceReply) {
 	r.respondBy(jobDone(job))
-	r.closeSession(func(bool) { r.respond(jobDone(job)) })
+	respond := func(bool) { r.respond(jobDone(job)) }
+	if job.GetMark().GetExpiresIn().AsDuration() > 0 { // the cluster records no attempt
+		r.closeSession(respond)
+		return
+	}
+	r.abandonGrant(verb.JobAlreadyCompleted, respond)
+}
+
+// abandonGrant is like closeSession, but first records why a job that holds its lock does not start.
+func (r *Request) abandonGrant(reason string, then func(closed bool)) {
+	if r.Job == nil || r.fence == 0 {
+		r.closeSession(then)
+		return
+	}
+	t := r.session
+	deadline := r.env.Now() + reportTimeout
+	r.probeRecording(deadline, func(recording bool, _ *coorddv1.Error) {
+		if !recording {
+			r.closeSession(then)
+			return
+		}
+		m := &coorddv1.LockFailRequest{Session: t.Session, Secret: t.Secret, Cluster: t.Cluster,
+			Seq: TakeSeq + 1, Ack: TakeSeq, Fence: r.fence, Reason: reason}
+		// The close releases the lock if the report fails.
+		r.call(&exchange{verb: verb.LockFail, name: r.Name, effect: writes, message: m, deadline: deadline,
+			then: func(response) { r.closeSession(then) }})
+	})
+}
+
+// probeRecording reports whether the leader serves lock.fail. An old leader does not subscribe to
+// that verb, which is indistinguishable from an outage. A deadline of 0 selects the default.
+func (r *Request) probeRecording(deadline time.Duration, then func(bool, *coorddv1.Error)) {
+	probe := &coorddv1.LockOnceRequest{Key: verb.ProbeKey, Cluster: r.Token.Cluster}
+	r.call(&exchange{verb: verb.LockOnce, name: r.Name, message: probe, deadline: deadline, then: func(res response) {
+		reply, _ := res.reply.(*coorddv1.LockOnceReply)
+		then(reply.GetRecording(), res.err)
+	}})
 }
 
 // rejectJob responds with err, unless the holder has completed the job in the meantime.
@@ -282,13 +318,11 @@ func (r *Request) failJob() {
 		r.closeAfter = Token{}
 		r.release()
 	}
-	// An old leader does not subscribe to lock.fail, which is indistinguishable from an outage.
-	probe := &coorddv1.LockOnceRequest{Key: verb.ProbeKey, Cluster: t.Cluster}
-	r.call(&exchange{verb: verb.LockOnce, name: r.Name, message: probe, then: func(res response) {
-		if reply, _ := res.reply.(*coorddv1.LockOnceReply); reply.GetRecording() {
+	r.probeRecording(0, func(recording bool, err *coorddv1.Error) {
+		if recording {
 			r.command(verb.LockFail, fail, release)
 			return
 		}
-		release(res.err)
-	}})
+		release(err)
+	})
 }

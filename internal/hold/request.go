@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client/lease"
 )
 
@@ -24,6 +25,8 @@ const (
 	CleanupTimeout = 30 * time.Second
 	// confirmTimeout is how long a response waits for the cleanup to be confirmed.
 	confirmTimeout = time.Second
+	// reportTimeout limits how long the report of a job that does not start delays the release.
+	reportTimeout = time.Second
 
 	never = time.Duration(math.MaxInt64)
 )
@@ -246,7 +249,7 @@ func (r *Request) Granted() bool { return r.fence != 0 }
 // recover the grant, so the request releases the lock.
 func (r *Request) Undelivered() {
 	if r.Op == Acquire && r.Key == nil && r.Done() && r.session.Session != 0 {
-		r.closeSession(func(bool) {})
+		r.abandonGrant(verb.JobStartCanceled, func(bool) {})
 	}
 }
 

@@ -144,6 +144,7 @@ type jobStart struct {
 	options   lockOptions
 	waiter    *waiter  // nil if the call does not wait
 	expired   *Session // a session that expired between the grant and its confirmation
+	recording bool     // a response has shown that the cluster supports lock.fail
 }
 
 func (b *jobStart) validate() error {
@@ -176,15 +177,18 @@ func (b *jobStart) attempt(ctx context.Context, opts []LockOption) (*Job, error)
 	}
 	l, err := b.lock(ctx, opts)
 	if err == nil && l.isInherited() && before.GetRunning().GetFence() != l.Fence() {
-		l.discard() // the session's previous owner acquired the lock for another run
+		b.abandon(l, nil) // the session's previous owner acquired the lock for another run
 		l, err = b.lock(ctx, opts)
+	}
+	if codeOf(err) == coorddv1.CodeQuota {
+		b.reportRejectedSession(ctx)
 	}
 	if err != nil {
 		return nil, b.explainConflict(ctx, err)
 	}
 	r, err := b.confirm(ctx, l)
 	if err != nil {
-		l.discard()
+		b.abandon(l, err)
 		return nil, err
 	}
 	return &Job{Lock: l, key: b.key, firstKey: r.GetFirstKey(), keep: b.options.keep, recording: r.GetRecording()}, nil
@@ -210,6 +214,7 @@ func (b *jobStart) checkMark(ctx context.Context, fence uint64) (*coorddv1.LockO
 			req.Elapsed = nil
 			r, err = b.read(ctx, req)
 		}
+		b.recording = b.recording || r.GetRecording()
 		if r.GetMark() != nil {
 			return r, &DoneError{markOf(r.GetMark())}
 		}

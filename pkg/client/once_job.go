@@ -14,9 +14,6 @@ import (
 	"github.com/coordd/coordd/internal/verb"
 )
 
-// maxReasonBytes is the length at which the cluster truncates a failure's reason.
-const maxReasonBytes = 128
-
 // Job is the lock held while a job runs. Call [Job.Done] on success and [Job.Fail] otherwise, or let
 // [Job.Run] do so. Unlock records a failure with a generic reason.
 type Job struct {
@@ -51,7 +48,7 @@ func JobFromContext(ctx context.Context) *Job {
 	return j
 }
 
-// errJobPanicked is the failure of a function that did not return.
+// errJobPanicked is the failure of a function that did not return, also through runtime.Goexit.
 var errJobPanicked = errors.New("panic")
 
 // Run calls f as [Client.Do] does. If f returns nil, Run calls [Job.Done]. If f fails or panics, Run
@@ -119,95 +116,4 @@ func (j *Job) mark(ctx context.Context) error {
 	case <-ctx.Done():
 		return chain(contextError(ctx), ErrOutcomeUnknown)
 	}
-}
-
-// Fail is like [Lock.Unlock], and also records why the attempt failed. If the cluster does not
-// support or permit the report, Fail only releases the lock.
-//
-// The recorded reason is the type of cause, because messages can contain secrets. An error in cause's
-// chain can supply another reason, of up to 128 bytes, with a method FailureReason() string, and an
-// exit code with a method ExitCode() int, as *exec.ExitError does. cause may be nil.
-func (j *Job) Fail(ctx context.Context, cause error) error {
-	if !j.recording || j.Valid() != nil {
-		return j.Unlock(ctx)
-	}
-	s := j.s
-	req := &coorddv1.LockFailRequest{Fence: j.Fence(), ExitCode: exitCodeOf(cause), Reason: failureReason(cause)}
-	c, err := newCall(verb.LockFail, j.Name(), req)
-	if err != nil {
-		return errors.Join(err, j.Unlock(ctx))
-	}
-	// An external NATS server may not route lock.fail, so an unanswered report becomes a release.
-	// For a reentrant lock, the two commands could release two levels.
-	if !j.hold.Reentrant {
-		timer := s.c.clock.AfterFunc(s.cfg.timeout/2, func() {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			c.abandoned = true
-		})
-		c.onDone = func() { timer.Stop() }
-	}
-	j.releaseWith(c)
-	return j.Unlock(ctx) // waits for the result
-}
-
-// releaseWith ends the hold and submits c, a command that releases the lock. The result is false if
-// the hold had already ended.
-func (l *Lock) releaseWith(c *call) bool {
-	if l.Valid() != nil || !l.end(ErrReleased) {
-		return false
-	}
-	s := l.s
-	cleanup := c.onDone
-	c.onDone = func() {
-		if cleanup != nil {
-			cleanup()
-		}
-		// If lock.fail has released this level, a release would end the level of another holder.
-		mayHaveReleased := c.verb == verb.LockFail && errors.Is(c.err, ErrOutcomeUnknown)
-		s.mu.Lock()
-		reentrant := l.hold.Reentrant
-		s.mu.Unlock()
-		if c.err == nil || reentrant && mayHaveReleased {
-			l.finishRelease(c.err)
-		} else { // a rejected command leaves the lock held
-			s.releaseAfter(c, l.Fence(), reentrant, l.finishRelease)
-		}
-	}
-	s.mu.Lock()
-	l.stopTimerLocked()
-	s.core.Leave(&l.hold)
-	l.release = c
-	s.mu.Unlock()
-	s.submit(c)
-	return true
-}
-
-func exitCodeOf(err error) *int32 {
-	var exit interface{ ExitCode() int }
-	if !errors.As(err, &exit) || exit.ExitCode() < 0 { // os/exec reports a signal as -1
-		return nil
-	}
-	return new(int32(exit.ExitCode()))
-}
-
-// failureReason describes err without the text of its message.
-func failureReason(err error) string {
-	if err == nil {
-		return ""
-	}
-	var custom interface{ FailureReason() string }
-	if errors.As(err, &custom) {
-		reason := custom.FailureReason()
-		return strings.ToValidUTF8(reason[:min(len(reason), maxReasonBytes)], "")
-	}
-	for _, known := range []error{errJobPanicked, context.Canceled, context.DeadlineExceeded} {
-		if errors.Is(err, known) {
-			return known.Error()
-		}
-	}
-	for fmt.Sprintf("%T", err) == "*fmt.wrapError" && errors.Unwrap(err) != nil {
-		err = errors.Unwrap(err)
-	}
-	return fmt.Sprintf("%T", err)
 }

@@ -60,7 +60,7 @@ func (b *jobStart) await(ctx context.Context, opts []LockOption) (j *Job, err er
 		return err
 	})
 	if err == nil && s != nil && s != j.s && s.Err() != nil && s.lostHolds && w.interrupted {
-		j.discard()
+		b.abandon(j.Lock, s.Err())
 		return nil, s.Err()
 	}
 	return j, err

@@ -212,6 +212,7 @@ class Acquisition {
       }
     } catch (err) {
       if (err !== hold.ended) {
+        if (this.#target.key !== undefined) hold.failure = 'start canceled'
         await this.#withinLimit(hold.release())
         throw err
       }

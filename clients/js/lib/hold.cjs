@@ -6,7 +6,7 @@ const { waitAtMost } = require('./abort.cjs')
 const { events, util: { inspect } } = require('./builtins.cjs').builtins
 const { clearTimeout, now, setTimeout } = require('./clock.cjs')
 const { milliseconds } = require('./duration.cjs')
-const { LockLost, hasClass, hasCode, isTemporary, warn } = require('./errors.cjs')
+const { CoorddError, LockLost, hasClass, hasCode, isTemporary, warn } = require('./errors.cjs')
 const { Lease, elapsed } = require('./lease.cjs')
 
 /** @typedef {import('./transport.cjs').Request} Request */
@@ -300,7 +300,10 @@ class Hold {
     const response = Promise.resolve().then(() =>
       transport.request('POST', path, { ...request, ...this.#identity, timeout }))
     this.#released = this.#context.track(response.then(() => {}, err => {
-      const work = this.#sendRelease()
+      const rejected = err instanceof CoorddError && !isTemporary(err) &&
+        !hasClass(err, 'lost', 'other_cluster') && !hasCode(err, 'CLOSED')
+      if (rejected) this.failure = `mark rejected: ${err.code}`
+      const work = rejected ? this.#sendFailure() : this.#sendRelease()
       return isTemporary(err) ? waitAtMost(cleanupWait, { work }) : work
     }))
     this.#endAsReleased()

@@ -159,7 +159,7 @@ class Once {
       const value = await runHeld(hold, this.#terms.signal, signal => fn(signal, job))
       return await this.#finish(hold, value)
     } catch (err) {
-      hold.failure = failureReason(err)
+      hold.failure ??= failureReason(err)
       throw err
     } finally {
       await hold.release()
@@ -278,7 +278,10 @@ class Once {
     const key = this.#key
     const aborted = this.#terms.signal?.aborted
     const unmarked = this.#result(true, value, null)
-    if (!hold.remaining()) throw unmarkedError(name, unmarked, hold.ended, false)
+    if (!hold.remaining()) {
+      hold.failure = 'lock was about to expire'
+      throw unmarkedError(name, unmarked, hold.ended, false)
+    }
     const attempts = { sent: false, uncertain: false }
     const response = await hold.releaseWith(`${this.#path}/done`, {
       params: { key, keep: this.#selector.keep },

@@ -46,6 +46,26 @@ test('job records', { timeout: 300_000 }, async t => {
       ['ReportError', 'AbortError', 'String', 'Object', 'undefined'])
   })
 
+  await t.test('every failure has its reason', async t => {
+    const untilLost = signal => new Promise(resolve => signal.addEventListener('abort', resolve))
+    const rejectMark = request =>
+      request.path.endsWith('/done') ? rejection(429, 'QUOTA') : runnable(request)
+    const shortLease = request => request.path.endsWith('/renew')
+      ? rejection(503, 'NOT_LEADER')
+      : grant('x', { key: daily, state: 'RUN', expires_in: '1s' })
+    for (const [want, respond, fn] of [
+      ['ReportError', runnable, fail],
+      ['mark rejected: QUOTA', rejectMark, succeed],
+      ['lock was about to expire', shortLease, untilLost],
+    ]) {
+      const node = await scriptedNode(t, nodes,
+        request => request.path.endsWith('/fail') ? released('x') : respond(request))
+      await assert.rejects(client(t, node.address).once('x', { key: daily }, fn))
+      const reports = node.sent('POST').filter(request => request.path.endsWith('/fail'))
+      expect('reported reasons', reports.map(request => request.params.reason), [want])
+    }
+  })
+
   await t.test('a failure report falls back to a release', async t => {
     const rejections = [rejection(404, 'NOT_FOUND'), rejection(403, 'DENIED'), [403, 'blocked']]
     for (const response of [...rejections, 'reset']) {

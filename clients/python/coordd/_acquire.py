@@ -154,6 +154,8 @@ class _Acquirer:
             assert call.cluster is not None
             hold = self.hold = Hold(self.core, self.state, call.cluster, path, self.ttl, grant,
                                     key if call.sends == 1 else None)
+            if "key" in params and grant.expires_in > 0:
+                hold.failure = "start canceled"  # until the job's function is called
             if grant.expires_in == 0 and "key" in params:  # the job may have run since
                 hold.lose("its grant had expired on arrival")
             else:

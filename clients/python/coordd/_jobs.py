@@ -16,7 +16,7 @@ from ._args import Duration, format_duration
 from ._attempt import Call
 from ._cancel import cancel_on
 from ._core import Core
-from ._errors import CoorddError, error
+from ._errors import CoorddError, LockLost, error
 from ._hold import Hold, JobNotes
 from ._lock import Lock
 from ._node import Json, expect
@@ -100,6 +100,15 @@ def _failure_reason(err: BaseException) -> str:
     return f"{kind.__module__}.{kind.__name__}"
 
 
+def _unmarked_reason(hold: Hold, err: CoorddError) -> Optional[str]:
+    """Returns why a function's success left no mark, or None if there is nothing to report."""
+    if hold.lost():
+        return None if hold.core.closed else "lock was about to expire"
+    if undecided(err) or isinstance(err, LockLost):
+        return None
+    return f"mark rejected: {err.code}"
+
+
 def _mark(fields: Optional[Json]) -> Optional[Mark]:
     if not fields:
         return None
@@ -158,6 +167,7 @@ class Once:
             return self._result(False, None, job)
         with job:
             try:
+                job._hold.failure = None
                 value = fn(job)
                 _args.finished("once", value)
             except BaseException as err:
@@ -174,6 +184,7 @@ class Once:
             return self._result(False, None, hold)
         job = await AsyncJob(hold, self._stable_key, cancel_on_loss).__aenter__()
         try:
+            hold.failure = None
             value = await _args.awaited("once", fn(job))
         except BaseException as err:
             hold.failure = _failure_reason(err)
@@ -324,6 +335,7 @@ class Once:
                     self._warn(_MARKED_AFTER_CANCEL)
             except CoorddError as err:
                 reraise_interrupt(err)
+                hold.failure = _unmarked_reason(hold, err)
                 raise self._unmarked(err, call) from None
             finally:
                 hold.free(0)

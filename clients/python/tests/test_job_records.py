@@ -6,6 +6,7 @@ import sys
 import time
 import unittest
 import urllib.parse
+from unittest import mock
 
 from cluster import TIMEOUT, ClusterTest, coordd, until
 from faults import Proxy, Request, background, rejection
@@ -45,6 +46,46 @@ class JobRecordTest(RecordTest):
         record = self.record()
         self.assertEqual((record["cron"], record["timezone"]), ("@yearly", "Asia/Tokyo"),
                          "recorded schedule")
+
+    def test_every_failure_has_its_reason(self) -> None:
+        def reject_mark(r: Request) -> object:
+            return rejection(400, "BAD_REQUEST") if r.path.endswith("/done") else r.forward()
+
+        def interrupt(_: object) -> None:
+            raise KeyboardInterrupt
+
+        def outlast(job: coordd.Job) -> None:
+            job.lost.wait(TIMEOUT)
+
+        def cancel_start(name: str) -> None:
+            with mock.patch("coordd._hold.Hold.activate", side_effect=KeyboardInterrupt):
+                self.c.once(name, id, "k")
+
+        async def cancel(_: object) -> None:
+            raise asyncio.CancelledError
+
+        async def cancel_task(name: str) -> None:
+            await self.c.aio.once(name, cancel, "k")
+
+        rejecting = self.connect(Proxy(self, reject_mark).address)
+        base = self.name
+        for i, (start, error, want) in enumerate((
+            (lambda name: self.c.once(name, interrupt, "k"), KeyboardInterrupt,
+             ["KeyboardInterrupt"]),
+            (cancel_start, KeyboardInterrupt, ["start canceled"]),
+            (lambda name: asyncio.run(cancel_task(name)), asyncio.CancelledError,
+             ["asyncio.exceptions.CancelledError"]),
+            (lambda name: rejecting.once(name, id, "k"), coordd.CoorddError,
+             ["mark rejected: BAD_REQUEST"]),
+            # The client's timer races with the cluster's.
+            (lambda name: self.c.once(name, outlast, "k", max_hold=2), coordd.LockLost,
+             ["lock was about to expire", "max_hold"]),
+        )):
+            with self.subTest(want[0]):
+                self.name = f"{base}-{i}"
+                self.assertRaises(error, start, self.name)
+                self.await_free()
+                self.assertIn(self.record()["attempts"][0]["reason"], want, "recorded reason")
 
     def test_rejected_failure_report_falls_back_to_a_release(self) -> None:
         for response in (rejection(404, "NOT_FOUND"), rejection(403, "DENIED"), (403, "blocked")):
