@@ -50,7 +50,7 @@ test('job records', { timeout: 300_000 }, async t => {
     const untilLost = signal => new Promise(resolve => signal.addEventListener('abort', resolve))
     const rejectMark = request =>
       request.path.endsWith('/done') ? rejection(429, 'QUOTA') : runnable(request)
-    const shortLease = request => request.path.endsWith('/renew')
+    const shortLease = request => request.method === 'PUT'
       ? rejection(503, 'NOT_LEADER')
       : grant('x', { key: daily, state: 'RUN', expires_in: '1s' })
     for (const [want, respond, fn] of [

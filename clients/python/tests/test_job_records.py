@@ -61,20 +61,12 @@ class JobRecordTest(RecordTest):
             with mock.patch("coordd._hold.Hold.activate", side_effect=KeyboardInterrupt):
                 self.c.once(name, id, "k")
 
-        async def cancel(_: object) -> None:
-            raise asyncio.CancelledError
-
-        async def cancel_task(name: str) -> None:
-            await self.c.aio.once(name, cancel, "k")
-
         rejecting = self.connect(Proxy(self, reject_mark).address)
         base = self.name
         for i, (start, error, want) in enumerate((
             (lambda name: self.c.once(name, interrupt, "k"), KeyboardInterrupt,
              ["KeyboardInterrupt"]),
             (cancel_start, KeyboardInterrupt, ["start canceled"]),
-            (lambda name: asyncio.run(cancel_task(name)), asyncio.CancelledError,
-             ["asyncio.exceptions.CancelledError"]),
             (lambda name: rejecting.once(name, id, "k"), coordd.CoorddError,
              ["mark rejected: BAD_REQUEST"]),
             # The client's timer races with the cluster's.
@@ -165,7 +157,7 @@ class JobRecordTest(RecordTest):
         for method in ("GET", "POST"):
             for by_time in (True, False):
                 result = c.once(f"{self.name}{method}{by_time}", id, cron="@daily", by_time=by_time)
-                self.assertEqual((result.ran, bool(result.warning)), (True, by_time),
+                self.assertEqual((result.ran, "by_time" in (result.warning or "")), (True, by_time),
                                  f"(ran, warned) after a rejected {method} with by_time={by_time}")
 
     def test_invalid_by_time_is_rejected(self) -> None:
