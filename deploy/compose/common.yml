@@ -23,6 +23,8 @@ services:
       # election.
       COORDD_ELECTION_TIMEOUT_MIN: 1s
       COORDD_ELECTION_TIMEOUT_MAX: 2s
+      # Alerts name their jobs and shard groups.
+      COORDD_METRICS_NAMES: "true"
       # No TLS, because only these containers use the network. For any other network, see
       # docs/deploy.md.
       COORDD_INSECURE: "true"

@@ -159,6 +159,7 @@ END
 image: {repository: $image, tag: current}
 tls: {existingSecret: coordd-tls}
 auth: {existingSecret: coordd-auth}
+config: {metrics-names: true}
 backup: {enabled: true, schedule: "0 0 29 2 *"}
 podAntiAffinity: preferred
 END

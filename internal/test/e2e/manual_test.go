@@ -148,6 +148,8 @@ func (m *manual) deploy() {
 	m.t.Helper()
 	m.follow("deploy: Create the certificates and users")
 	m.follow("deploy: Write the configuration file")
+	// Releases before 0.4.0 lack this setting.
+	m.must("bin/coordd serve --help | grep -e --metrics-names >/dev/null || sed -i /^metrics-names:/d coordd.yaml")
 	m.follow("deploy: Install the systemd service")
 	m.follow("deploy: The data directory")
 	m.follow("deploy: Bootstrap the cluster")
