@@ -126,7 +126,8 @@ inside sh -ec 'cd /run
   cp pki/ca.crt /etc/coordd/tls/
   cp pki/n1.crt /etc/coordd/tls/node.crt
   cp pki/n1.key /etc/coordd/tls/node.key
-  echo "users: [{user: app, password: test-password, namespaces: [default]}]" >/etc/coordd/tls/users.yaml
+  echo "users: [{user: app, password: test-password, namespaces: [default]},
+    {user: billing, password: change-me, namespaces: [billing]}]" >/etc/coordd/tls/users.yaml
   echo "name: n1" >>/etc/coordd/coordd.yaml' >/dev/null
 sed 's/^#\([A-Z]\)/\1/' "$here/tls.conf" | inside tee $unit.d/tls.conf >/dev/null
 inside systemctl daemon-reload
@@ -140,10 +141,15 @@ echo "tls.conf passes the certificates and the users"
 for name in report.timer report.service; do
   sed -n "/^# $name$/,/^\`*$/{/^\`/!p}" "$here/../../docs/jobs.md" | inside tee /etc/systemd/system/$name >/dev/null
 done
-printf '%s\n' 'nats-url: tls://127.0.0.1:4222' 'user: app' 'password: test-password' 'tls-ca: /run/pki/ca.crt' |
+sed -n '/^nats-url: /,/^`/{s#tls://.*#tls://127.0.0.1:4222#; /^`/!p}' "$here/../../docs/jobs.md" |
   inside tee /etc/coordd/client.yaml >/dev/null
 printf '#!/bin/sh\nprintenv COORDD_ONCE_KEY >>/run/reports\n' | inside tee /opt/report >/dev/null
-inside chmod 700 /opt/report /etc/coordd/client.yaml
+inside sh -ec 'useradd --system report
+  install -m 644 /run/pki/ca.crt /etc/coordd/ca.crt
+  install -o report /dev/null /run/reports
+  chown report /etc/coordd/client.yaml
+  chmod 600 /etc/coordd/client.yaml
+  chmod 755 /opt/report'
 inside mkdir -p /var/lib/systemd/timers
 inside touch -d '2 days ago' /var/lib/systemd/timers/stamp-report.timer
 inside systemctl enable --quiet --now report.timer

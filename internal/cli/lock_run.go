@@ -77,9 +77,9 @@ func lockRunCommand(c *clientFlags) *cobra.Command {
 			"  coordd lock run db -- sh -c './migrate --fence $COORDD_FENCE'\n\n" +
 			"  # Run a job once per key\n" +
 			"  coordd lock run nightly --once 2026-12-22 -- ./nightly-report\n\n" +
-			"  # Run a cron job on only one of several hosts\n" +
-			"  coordd lock run nightly --once-cron '0 2 * * *' --timezone Europe/Berlin --once-by-time " +
-			"--wait 1h --quiet -- ./nightly-report",
+			"  # Run a cron job on only one of several hosts; add --timezone unless they use UTC\n" +
+			"  coordd lock run nightly --once-cron '0 2 * * *' --once-by-time " +
+			"--max-hold 1h --wait 2h --quiet -- ./nightly-report",
 		Args:              nameAndCommand,
 		ValidArgsFunction: c.completeNames(lockNames),
 	}

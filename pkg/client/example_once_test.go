@@ -53,7 +53,7 @@ func ExampleCron() {
 	_, err = c.Once(ctx, "nightly", "", func(ctx context.Context, _ *client.Lock) error {
 		job := client.JobFromContext(ctx)
 		return report(ctx, job.ScheduledTime()) // must return ctx.Err() if it stops early
-	}, client.Cron("0 2 * * *", "Europe/Berlin"), client.ByTime(true), client.Wait(2*time.Hour))
+	}, client.Cron("0 2 * * *", "Europe/Berlin"), client.ByTime(true), client.MaxHold(time.Hour), client.Wait(2*time.Hour))
 	fmt.Println("failed:", err != nil)
 
 	info, err := c.JobInfo(ctx, "nightly")

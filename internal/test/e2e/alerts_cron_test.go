@@ -37,13 +37,19 @@ func requireCron(t *testing.T) {
 	}
 }
 
-// startCron starts a cron daemon with one crontab, and returns the path of that file.
+// startCron starts a cron daemon with one crontab of root, and returns the path of that file.
 func startCron(t *testing.T, lines string) (crontab string) {
 	t.Helper()
+	return startCronAs(t, "root", 0, lines)
+}
+
+func startCronAs(t *testing.T, user string, uid int, lines string) (crontab string) {
+	t.Helper()
 	spool := t.TempDir()
-	crontab = filepath.Join(spool, "cron", "crontabs", "root")
+	crontab = filepath.Join(spool, "cron", "crontabs", user)
 	testenv.Must(t, os.MkdirAll(filepath.Dir(crontab), 0o700))
 	testenv.Must(t, os.WriteFile(crontab, []byte("MAILTO=\"\"\n"+lines), 0o600))
+	testenv.Must(t, os.Chown(crontab, uid, -1))
 	testenv.Start(t, exec.Command("unshare", append(cronNamespaces, "sh", "-ec", isolatedCron, "sh", spool)...))
 	return crontab
 }

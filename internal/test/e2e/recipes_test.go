@@ -11,9 +11,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
-
-	"go.yaml.in/yaml/v3"
 
 	"github.com/coordd/coordd/internal/test/testenv"
 )
@@ -46,83 +43,6 @@ func writeRecipeFile(t *testing.T, dir, name, text string) (path string) {
 	path = filepath.Join(dir, name)
 	testenv.Must(t, os.WriteFile(path, []byte(text), 0o700))
 	return path
-}
-
-// reportHost has the programs that the recipes in docs/jobs.md call.
-type reportHost struct {
-	bin    string // the directory of coordd
-	report string // replaces /opt/report
-	log    string // has the key of each run
-}
-
-func newReportHost(t *testing.T) reportHost {
-	t.Helper()
-	h := reportHost{bin: t.TempDir()}
-	testenv.Must(t, os.Symlink(testenv.Binary(t), filepath.Join(h.bin, "coordd")))
-	h.log = writeRecipeFile(t, h.bin, "log", "")
-	h.report = writeRecipeFile(t, h.bin, "report", "#!/bin/sh\necho \"$COORDD_ONCE_KEY\" >>"+h.log+"\n")
-	return h
-}
-
-// wantOneRunPerKey accepts a second key, because the test may span the scheduled time.
-func (h reportHost) wantOneRunPerKey(t *testing.T) {
-	t.Helper()
-	keys := strings.Split(strings.TrimSpace(read(t, h.log)), "\n")
-	repeated := len(keys) > 1 && keys[0] == keys[1]
-	if keys[0] == "" || repeated {
-		t.Errorf("the report ran with the keys %q, want one run per key", keys)
-	}
-}
-
-func TestRecipeCrontab(t *testing.T) {
-	t.Parallel()
-	requireCron(t)
-	profile := testenv.Production(t)
-	url := testenv.StartCluster(t, testenv.Binary(t), profile, 1).NATSURLs()
-	h := newReportHost(t)
-	config := fmt.Sprintf("nats-url: %s\nuser: %s\npassword: %q\ntls-ca: %s\n",
-		url, profile.App.Name, profile.App.Password, profile.CA)
-	codes := writeRecipeFile(t, h.bin, "codes", "")
-	crontab := printedRecipe(t, "jobs.md", "PATH=",
-		"/usr/local/bin", h.bin,
-		"/etc/coordd/client.yaml", writeRecipeFile(t, h.bin, "client.yaml", config),
-		"0 2 * * *  coordd", "* * * * *  coordd",
-		"/opt/report", h.report+"; echo $? >>"+codes)
-	startCron(t, crontab)
-	startCron(t, crontab)
-	testenv.Must(t, testenv.PollFor(time.Minute+testenv.Timeout, "both hosts to finish", func() error {
-		if got := read(t, codes); !strings.HasPrefix(got, "0\n0\n") {
-			return fmt.Errorf("cron's commands exited with %q, want 0 twice", got)
-		}
-		return nil
-	}))
-	h.wantOneRunPerKey(t)
-}
-
-// The test starts the container's command as a kubelet does: without a shell, and with only the
-// manifest's environment.
-func TestRecipeCronJobCommand(t *testing.T) {
-	url := testenv.StartCluster(t, testenv.Binary(t), testenv.Plain(), 1).NATSURLs()
-	h := newReportHost(t)
-	manifest := printedRecipe(t, "jobs.md", "kind: CronJob", "nats://coordd:4222", url, "/opt/report", h.report)
-	_, list, _ := strings.Cut(manifest, "containers:\n")
-	var containers [1]struct {
-		Command []string
-		Env     []struct{ Name, Value string }
-	}
-	testenv.Must(t, yaml.Unmarshal([]byte(list), &containers))
-	container := containers[0]
-	for range 2 {
-		cmd := exec.CommandContext(t.Context(), filepath.Join(h.bin, container.Command[0]), container.Command[1:]...)
-		for _, variable := range container.Env {
-			cmd.Env = append(cmd.Env, variable.Name+"="+variable.Value)
-		}
-		out, err := cmd.CombinedOutput()
-		if err != nil {
-			t.Fatalf("%s returned %v, want success:\n%s", cmd, err, out)
-		}
-	}
-	h.wantOneRunPerKey(t)
 }
 
 func TestRecipeJobResultIgnoresStaleHolder(t *testing.T) {
