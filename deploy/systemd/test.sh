@@ -141,6 +141,7 @@ echo "tls.conf passes the certificates and the users"
 for name in report.timer report.service; do
   sed -n "/^# $name$/,/^\`*$/{/^\`/!p}" "$here/../../docs/jobs.md" | inside tee /etc/systemd/system/$name >/dev/null
 done
+# shellcheck disable=SC2016 # the backquotes end the code block
 sed -n '/^nats-url: /,/^`/{s#tls://.*#tls://127.0.0.1:4222#; /^`/!p}' "$here/../../docs/jobs.md" |
   inside tee /etc/coordd/client.yaml >/dev/null
 printf '#!/bin/sh\nprintenv COORDD_ONCE_KEY >>/run/reports\n' | inside tee /opt/report >/dev/null

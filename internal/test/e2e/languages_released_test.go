@@ -137,12 +137,17 @@ func runClientScripts(t *testing.T, root, python, javaScript string, env ...stri
 
 type testException struct{ file, test, reason, old, new string }
 
-// timingExceptions removes the assertions that fail on a busy machine, whatever the version.
+// timingExceptions removes the assertions that depend on the load or on the time of day.
 var timingExceptions = map[string][]testException{"0.4.0": {
 	{
 		"js/test/network.test.mjs", "the response at the end of a wait is lost",
 		"a late probe moves the wait away from the proxy",
 		"assert(proxy.lost > 0)\n    assert.equal((await c.lockInfo('overdue'))", "assert.equal((await c.lockInfo('overdue'))",
+	},
+	{
+		"python/tests/test_job_records.py", "test_by_time_is_dropped_for_an_old_node",
+		"a daily job that starts after 01:00 gets a warning",
+		"bool(result.warning)), (True, by_time)", `"by_time" in (result.warning or "")), (True, by_time)`,
 	},
 }}
 
