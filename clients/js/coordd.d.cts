@@ -220,7 +220,7 @@ export interface Job extends Lock {
   toJSON(): { name: string, fence: string, mode: Mode, key: string }
 }
 
-/** The completion record of a job. */
+/** States that a job's run is done. */
 export interface Mark {
   owner: string
   fence: bigint

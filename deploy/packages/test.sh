@@ -121,7 +121,7 @@ for format in deb rpm; do
   expect_idle "after the reinstallation"
   start
   [ "$(next_fence)" -gt "$fence" ] || fail "the fencing token did not increase after the purge"
-  inside coordd lock run job --once=first -- false || fail "the purge lost a completion record"
+  inside coordd lock run job --once=first -- false || fail "the purge lost a mark"
   echo "purged and reinstalled with the same data"
 
   inside cp /usr/bin/coordd /usr/local/bin/

@@ -47,7 +47,7 @@ func (o *onceFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&o.timezone, "timezone", "", "time zone for --once-cron, such as Europe/Berlin (default UTC)")
 	f.DurationVar(&o.per, "once-per", 0,
 		"run at most once per interval (such as 1h or 1d), according to the cluster's clock")
-	f.DurationVar(&o.keep, "once-keep", 0, "how long to keep the completion record (default 35 days; "+
+	f.DurationVar(&o.keep, "once-keep", 0, "how long to keep the mark (default 35 days; "+
 		"with --once-cron or --once-per, 10 times the interval, minimum 1h)")
 	f.BoolVar(&o.quiet, "quiet", false, "print only warnings if the job is already done or running")
 	f.BoolVar(&o.byTime, "once-by-time", false, "identify a run of --once-cron by its scheduled time alone, so that "+
@@ -89,7 +89,7 @@ func (o *onceFlags) check(f *pflag.FlagSet, run *lockRunFlags) error {
 		return usagef("--shared and --limit cannot be used for a run-once job, which requires an exclusive lock")
 	case run.holdAtLeast != 0:
 		return usagef(
-			"--hold-at-least cannot be used for a run-once job: the completion record already prevents a second run")
+			"--hold-at-least cannot be used for a run-once job: the mark already prevents a second run")
 	case run.onLost == "ignore":
 		return usagef("--on-lost ignore cannot be used for a run-once job: the next holder could run it concurrently")
 	}
@@ -199,7 +199,7 @@ func (o *onceFlags) skipped(name string, err error) error {
 	return nil
 }
 
-// markJob records the completion of a job whose command exited with 0 while holding the lock.
+// markJob stores the mark of a job whose command exited with 0 while holding the lock.
 func markJob(j *client.Job, end supervise.Result, sigs <-chan os.Signal) error {
 	// Many programs exit with 0 on a stop signal even if their work is unfinished.
 	if end.Interrupted {
@@ -296,10 +296,9 @@ func (c *clientFlags) recordStartError(name string, o *lockRunFlags, cause start
 }
 
 func lockMarksCommand(c *clientFlags) *cobra.Command {
-	cmd := &cobra.Command{Use: "marks [PREFIX]", Short: "List the completion records of run-once jobs", Args: atMost(1),
-		Long: "List the completion records (marks) written by `coordd lock run --once`,\n" +
-			"--once-cron and --once-per, sorted by lock name and key. PREFIX filters by lock\n" +
-			"name.",
+	cmd := &cobra.Command{Use: "marks [PREFIX]", Short: "List the marks of run-once jobs", Args: atMost(1),
+		Long: "List the marks of run-once jobs, sorted by lock name and key. A mark states that\n" +
+			"the run with its key is done. PREFIX filters by lock name.",
 		Example: "  coordd lock marks nightly", ValidArgsFunction: c.completeNames(markedNames)}
 	var p pageFlags
 	p.add(cmd)
@@ -330,7 +329,7 @@ func listMarks(
 		&coorddv1.LockMarksRequest{Prefix: prefix, PageSize: size, PageToken: token}, &coorddv1.LockMarksReply{})
 }
 
-// markedNames lists the locks that have completion records, for shell completion.
+// markedNames lists the locks that have marks, for shell completion.
 func markedNames(ctx context.Context, o *client.Operator, typed string) (names []string, err error) {
 	r, err := listMarks(ctx, o, typed, completionPage, "")
 	for _, k := range r.GetMarks() {
@@ -342,14 +341,14 @@ func markedNames(ctx context.Context, o *client.Operator, typed string) (names [
 func lockUnmarkCommand(c *clientFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "unmark NAME [KEY]",
-		Short:             "Delete a completion record so that a job can run again",
+		Short:             "Delete a mark so that a job can run again",
 		Args:              atMost(2),
 		Example:           "  coordd lock unmark nightly 2026-12-22\n  coordd lock unmark nightly --all",
 		ValidArgsFunction: c.completeNames(markedNames),
 	}
-	all := cmd.Flags().Bool("all", false, "delete all completion records for the lock")
+	all := cmd.Flags().Bool("all", false, "delete all marks for the lock")
 	byTime := cmd.Flags().Bool("by-time", false,
-		"delete the completion records of all cron keys with the scheduled time of KEY")
+		"delete the marks of all cron keys with the scheduled time of KEY")
 	commandLineOnly(cmd.Flags(), "all", "by-time")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 || *all == (len(args) == 2) {
@@ -375,6 +374,7 @@ func lockUnmarkCommand(c *clientFlags) *cobra.Command {
 			r := &coorddv1.LockUnmarkReply{}
 			return r, o.Execute(ctx, verb.LockUnmark.Name, name, req, r)
 		}, func(r *coorddv1.LockUnmarkReply) error {
+			// Scripts match this released text.
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "completion records deleted: %d\n", r.GetDeleted())
 			return err
 		})

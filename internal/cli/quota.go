@@ -29,7 +29,7 @@ var quotaResources = []quotaResource{
 	{"sessions", "maximum number of sessions; each lock held over HTTP has one"},
 	{"holds", "maximum number of holds"},
 	{"waiters", "maximum number of waiters at locks, barriers and latches"},
-	{"marks", "maximum number of job completion records"},
+	{"marks", "maximum number of job marks"},
 	{"takes", "maximum number of retained results of HTTP lock requests"},
 	{"jobs", "maximum number of job records"},
 	{"shard-groups", "maximum number of shard group records"},

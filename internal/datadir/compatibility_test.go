@@ -11,7 +11,7 @@ import (
 )
 
 // TestDataDirWithStoredMarksAndTakesLoads starts a node on a directory from an earlier version.
-// Both the snapshot and the log contain completion records and stored lock.take results. See
+// Both the snapshot and the log contain marks and stored lock.take results. See
 // testdata/README.md.
 func TestDataDirWithStoredMarksAndTakesLoads(t *testing.T) {
 	t.Parallel()

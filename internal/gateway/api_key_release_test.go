@@ -59,9 +59,9 @@ func TestIdempotencyReleaseWithJobCompletion(t *testing.T) {
 	if got := r.As().Retry("POST "+post, "", keyHeader, "a").Want(t, "a duplicate", 200, "").Text("state"); got != "DONE" {
 		t.Errorf("a duplicate of the completed job has state %s, want DONE", got)
 	}
-	// Without the completion record, only the key stops the duplicate. The node closes the session
+	// Without the mark, only the key stops the duplicate. The node closes the session
 	// after its response.
-	r.As().Retry("DELETE /marks/job?key=k", "").Want(t, "delete the completion record", 200, "")
+	r.As().Retry("DELETE /marks/job?key=k", "").Want(t, "delete the mark", 200, "")
 	testenv.Eventually(t, "a duplicate to be rejected", func() bool { return r.Do("POST "+post, keyHeader, "a").Status == 409 })
 	waitFree(r, "job")
 }

@@ -139,7 +139,7 @@ func withJobRecords(serve func(*call) error) func(*call) error {
 	}
 }
 
-// abandonJob releases a job's lock without a completion record, or cancels the queued lock request.
+// abandonJob releases a job's lock without a mark, or cancels the queued lock request.
 func abandonJob(c *call) error { return c.release(c.jobSpec) }
 
 func (c *call) respondJob(r *hold.Result) error {

@@ -251,7 +251,7 @@ func (r *Request) rejectJob(err *coorddv1.Error) {
 	})
 }
 
-// finishJob writes the completion record for the token's job and releases the lock. The operation
+// finishJob writes the mark for the token's job and releases the lock. The operation
 // is idempotent.
 func (r *Request) finishJob() {
 	t := r.Token
@@ -260,7 +260,7 @@ func (r *Request) finishJob() {
 		return &coorddv1.LockDoneRequest{Session: t.Session, Secret: t.Secret, Cluster: t.Cluster, Seq: seq, Ack: ack,
 			Fence: r.fence, Key: r.jobKey, Keep: r.Job.GetKeep()}
 	}
-	// Check for the completion record even on error, because an unanswered attempt or a concurrent
+	// Check for the mark even on error, because an unanswered attempt or a concurrent
 	// retry may have written it.
 	checkCompletion := func(err *coorddv1.Error) {
 		r.readJob(0, func(job *coorddv1.LockOnceReply, readErr *coorddv1.Error) {

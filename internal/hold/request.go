@@ -130,7 +130,7 @@ type Result struct {
 	ScheduledAt *timestamppb.Timestamp // nil unless the leader found a time in the job key
 	JobDone     bool
 	Warning     string         // warning about the job key
-	Mark        *coorddv1.Mark // completion record; nil if the read failed
+	Mark        *coorddv1.Mark // nil if the read failed
 }
 
 // Request is one HTTP request in flight.

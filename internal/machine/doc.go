@@ -49,7 +49,7 @@
 // (recent_nonces.go). A sender that no longer needs the result can reduce it to a spent nonce,
 // which only rejects duplicates (spent_nonces.go).
 //
-// A done command releases an exclusive hold and stores a completion record (mark) for a key. A mark
+// A done command releases an exclusive hold and stores a mark for a key. A mark
 // is never overwritten; it expires or is deleted.
 //
 // After EnableJobs, the end of an exclusive hold with a job key in its metadata adds an attempt to

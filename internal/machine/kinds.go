@@ -10,7 +10,7 @@ import "cmp"
 //  3. gapless sequences, range purposes, worker pools and timestamps
 //  4. resizing a semaphore that is in use
 //  5. lock.take
-//  6. completion records (marks)
+//  6. marks
 //  7. at-most-once lock.take, guest seqs, and short or returned worker windows
 //  8. closing a session and forgetting the result of its lock.take
 //  9. job records, and deleting marks by scheduled time
@@ -103,9 +103,9 @@ const (
 	// KindTimestampWindow reserves timestamps for the leader.
 	KindTimestampWindow Kind = 55
 
-	// KindLockDone releases a lock and stores a completion record.
+	// KindLockDone releases a lock and stores a mark.
 	KindLockDone Kind = 60
-	// KindLockUnmark deletes completion records.
+	// KindLockUnmark deletes marks.
 	KindLockUnmark Kind = 61
 	// KindEnableJobs starts the recording of job attempts. Only the first one has an effect.
 	KindEnableJobs Kind = 62

@@ -36,9 +36,9 @@ const (
 	MinMaxHold = int64(time.Millisecond)
 	// MaxRemember is the maximum retention time of a lock.take result.
 	MaxRemember = int64(10 * time.Minute)
-	// MinKeep is the minimum retention time of a completion record.
+	// MinKeep is the minimum retention time of a mark.
 	MinKeep = int64(time.Second)
-	// MaxKeep is the maximum retention time of a completion record.
+	// MaxKeep is the maximum retention time of a mark.
 	MaxKeep = int64(10 * 365 * 24 * time.Hour)
 
 	// MinTTL is the shortest session TTL.
@@ -85,7 +85,7 @@ const (
 	MaxSpent = 12_000_000
 	// MaxSpentPerNamespace is the corresponding limit for one namespace.
 	MaxSpentPerNamespace = 6_000_000
-	// MaxMarks limits the completion records in the cluster. New jobs are rejected at the limit.
+	// MaxMarks limits the marks in the cluster. New jobs are rejected at the limit.
 	MaxMarks = 1_000_000
 	// MaxMarksPerNamespace is the corresponding limit for one namespace.
 	MaxMarksPerNamespace = 100_000

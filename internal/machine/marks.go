@@ -11,7 +11,7 @@ import (
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 )
 
-// Done is the command to release an exclusive hold and store a completion record for Key, retained
+// Done is the command to release an exclusive hold and store a mark for Key, retained
 // for Keep.
 type Done struct {
 	Fence uint64
@@ -29,7 +29,7 @@ func (b *Done) fields(f fields, _ byte) fields {
 // Size estimates the encoded size of the variable-length fields.
 func (b *Done) Size() int { return len(b.Key) }
 
-// Unmark is the command to delete the completion record for Key, or all records of the lock if Key
+// Unmark is the command to delete the mark for Key, or all marks of the lock if Key
 // is empty.
 type Unmark struct {
 	Key string
@@ -54,7 +54,7 @@ func (b *Unmark) fields(f fields, flags byte) fields {
 // Size estimates the encoded size of the variable-length fields.
 func (b *Unmark) Size() int { return len(b.Key) }
 
-// Mark is a completion record: it states that the job with Key was completed under the lock Name.
+// Mark states that the job with Key was completed under the lock Name.
 // Marks are immutable.
 type Mark struct {
 	Name, Key      string
@@ -82,7 +82,7 @@ func CheckKey(key string) string {
 	return ""
 }
 
-// CheckKeep validates the retention time of a completion record.
+// CheckKeep validates the retention time of a mark.
 func CheckKeep(keep int64) string {
 	if keep < MinKeep || keep > MaxKeep {
 		return fmt.Sprintf("invalid keep %v: must be between %v and %v",
@@ -108,18 +108,18 @@ func (s *state) checkMark(ns, name string, fence uint64) (Code, string) {
 }
 
 const (
-	marksFillBytes = "quota exceeded: completion records fill the byte quota of namespace %s"
-	unmarkRemedy   = "; no job can start until old records are deleted with `coordd lock unmark`"
+	marksFillBytes = "quota exceeded: marks fill the byte quota of namespace %s"
+	unmarkRemedy   = "; no job can start until old marks are deleted with `coordd lock unmark`"
 )
 
 // markQuota returns an error text if the number of marks has reached the namespace's limit or the
 // cluster's, plus spare, and "" otherwise.
 func (s *state) markQuota(ns string, limit, spare int) string {
 	if n, _ := s.marksIn.Get(ns); n >= limit+spare {
-		return fmt.Sprintf("quota exceeded: namespace %s has %d completion records", ns, n)
+		return fmt.Sprintf("quota exceeded: namespace %s has %d marks", ns, n)
 	}
 	if s.clusterLacksMark(ns, spare) {
-		return fmt.Sprintf("quota exceeded: the cluster has %d completion records", s.marks.Len())
+		return fmt.Sprintf("quota exceeded: the cluster has %d marks", s.marks.Len())
 	}
 	return ""
 }
@@ -225,7 +225,7 @@ func addCount(counts *btree.Map[string, int], ns string, more int) {
 	}
 }
 
-// Mark returns the completion record for a lock's key.
+// Mark returns the mark for a lock's key.
 func (v *View) Mark(ns, name, key string) (Mark, bool) {
 	if k, ok := v.s.marks.Get(markID(ns, name, key)); ok {
 		return *k, true
@@ -233,13 +233,13 @@ func (v *View) Mark(ns, name, key string) (Mark, bool) {
 	return Mark{}, false
 }
 
-// Marks returns the completion records of locks whose names have the prefix, starting after the
+// Marks returns the marks of locks whose names have the prefix, starting after the
 // given Place ("" for the beginning). It returns at most limit records, or all if limit ≤ 0.
 func (v *View) Marks(ns, prefix, after string, limit int) []Mark {
 	return listing(ns, prefix, after, limit, v.s.marks.Ascend, func(_ string, k *Mark) Mark { return *k })
 }
 
-// AscendMarks calls f for the completion records of locks whose names have the prefix and sort
+// AscendMarks calls f for the marks of locks whose names have the prefix and sort
 // after the given name, ordered by Place, until f returns false. f must not modify a record.
 func (v *View) AscendMarks(ns, prefix, after string, f func(*Mark) bool) {
 	begin := keyOf(ns, prefix)

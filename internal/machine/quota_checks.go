@@ -25,7 +25,7 @@ const (
 )
 
 var resourceNouns = [NumResources]string{
-	"sessions", "holds", "waiters", "completion records", "retained lock.take results", "job records",
+	"sessions", "holds", "waiters", "marks", "retained lock.take results", "job records",
 	"shard group records", "bytes of state",
 }
 

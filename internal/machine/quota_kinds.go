@@ -28,7 +28,7 @@ var byteKinds = [NumByteKinds]struct{ name, noun string }{
 	BytesOfTakes:       {"takes", "retained lock.take results"},
 	BytesOfResponses:   {"responses", "unacknowledged responses"},
 	BytesOfHistory:     {"history", "histories of locks and waits"},
-	BytesOfMarks:       {"marks", "completion records (marks)"},
+	BytesOfMarks:       {"marks", "marks"},
 	BytesOfJobs:        {"jobs", "job records"},
 	BytesOfShardGroups: {"shard_groups", "shard group records"},
 	BytesOfSequences:   {"sequences", "sequences and worker pools"},

@@ -22,7 +22,7 @@ const (
 	MaxNames         = 256                       // locks in one LockAcquireAll
 	MaxLimit         = 1<<31 - 1                 // semaphore size
 	MaxDelay         = 24 * time.Hour            // lock-delay
-	MaxKeep          = 10 * 365 * 24 * time.Hour // completion record retention
+	MaxKeep          = 10 * 365 * 24 * time.Hour // mark retention
 	MaxTTL           = 24 * time.Hour            // session TTL
 )
 

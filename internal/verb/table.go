@@ -44,7 +44,7 @@ var (
 	})
 )
 
-// Jobs and their completion records (marks).
+// Jobs and their marks.
 var (
 	LockOnce = add(Spec{
 		Name: "lock.once", Access: Read, Named: true, Batchable: true,
@@ -68,19 +68,19 @@ var (
 		Name: "job.forget", Access: Write, Named: true, Session: Temporary, Batchable: true, Audit: true,
 		Request: new(pb.JobForgetRequest), Reply: new(pb.JobForgetReply),
 		Route: "DELETE /jobs/{name}/record",
-		Doc:   "Delete a job's schedule and attempts, and keep its completion records.",
+		Doc:   "Delete a job's schedule and attempts, and keep its marks.",
 	})
 	LockMarks = add(Spec{
 		Name: "lock.marks", Access: Read, Batchable: true,
 		Request: new(pb.LockMarksRequest), Reply: new(pb.LockMarksReply),
 		Route: "GET /marks",
-		Doc:   "List job completion records.",
+		Doc:   "List job marks.",
 	})
 	LockUnmark = add(Spec{
 		Name: "lock.unmark", Access: Write, Named: true, Session: Temporary, Batchable: true, Audit: true,
 		Request: new(pb.LockUnmarkRequest), Reply: new(pb.LockUnmarkReply),
 		Route: "DELETE /marks/{name}",
-		Doc:   "Delete one completion record, or all records for a lock.",
+		Doc:   "Delete one mark, or all marks of a lock.",
 	})
 )
 

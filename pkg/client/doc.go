@@ -34,7 +34,7 @@
 // [API] is the interface common to both.
 //
 // This API uses "fence" for a fencing token, "hold" for one grant of a lock, "mark" for the
-// completion record of a job, and "dense" for gapless.
+// proof that a job's run is done, and "dense" for gapless.
 //
 // # Guarantees
 //

@@ -23,7 +23,7 @@ type lockOptions struct {
 	maxHold   time.Duration
 	metadata  map[string]string
 	reentrant bool
-	keep      *durationpb.Duration // retention of a job's completion record
+	keep      *durationpb.Duration // retention of a job's mark
 	job       *jobOptions
 
 	retryAlways bool  // see ignoreWaitTimeout

@@ -29,13 +29,13 @@ func (e *DoneError) Error() string {
 		e.Mark.Key, e.Mark.Name, e.Mark.Owner, e.Mark.DoneAt.Format(time.RFC3339))
 }
 
-// KeepMark sets how long a job's completion record is retained, from 1 second to 10 years. After
-// the record expires, the job can run again with the same key. A call that has waited for longer
+// KeepMark sets how long a job's mark is retained, from 1 second to 10 years. After
+// the mark expires, the job can run again with the same key. A call that has waited for longer
 // than that never repeats the job: it fails with code REQUEST_STALE unless the job's history shows
 // whether the job was completed.
 //
 // The default is 35 days. For a key from [Client.PeriodKey] or [Client.CronKey], it is ten times
-// the period or interval, and at least one hour. The record of a scheduled run is always retained
+// the period or interval, and at least one hour. The mark of a scheduled run is always retained
 // for longer than its interval.
 func KeepMark(d time.Duration) LockOption {
 	return func(o *lockOptions) { o.keep = durationpb.New(d) }
@@ -90,20 +90,20 @@ func (o *lockOptions) jobOptions() *jobOptions {
 // OnceResult is the result of [Client.Once].
 type OnceResult struct {
 	Ran  bool  // whether this call ran the function
-	Mark *Mark // record of an earlier completion, or nil
+	Mark *Mark // of an earlier call, or nil
 }
 
 // Once runs the job identified by key once among all callers, under the named lock. If the key has
-// no completion record, Once waits for the lock, checks again, and runs f as [Client.Do] does. If f
-// returns nil, Once records the completion and releases the lock atomically. If f fails or panics,
+// no mark, Once waits for the lock, checks again, and runs f as [Client.Do] does. If f
+// returns nil, Once stores the mark and releases the lock atomically. If f fails or panics,
 // Once reports the failure as [Job.Fail] does, and the next caller runs the job. A nil error means
 // that this call or an earlier one completed the job.
 //
 // For a scheduled job, pass an empty key with the [Cron] or [Period] option. f gets the key and the
 // scheduled time from [JobFromContext].
 //
-// A successful job runs again if its holder crashes or loses the lock before the completion is
-// recorded. If that is harmful, f should check the fencing token and store the key together with
+// A successful job runs again if its holder crashes or loses the lock before the mark is
+// stored. If that is harmful, f should check the fencing token and store the key together with
 // its result; see docs/jobs.md.
 func (p *primitives) Once(
 	ctx context.Context, name, key string, f func(context.Context, *Lock) error, opts ...LockOption,

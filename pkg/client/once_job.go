@@ -55,7 +55,7 @@ var errJobPanicked = errors.New("panic")
 // calls [Job.Fail].
 //
 // A function that stops early must return an error, such as its context's. If f returns nil after
-// ctx is done, Run records the completion and logs a warning.
+// ctx is done, Run stores the mark and logs a warning.
 func (j *Job) Run(ctx context.Context, f func(context.Context, *Job) error) error {
 	failure := errJobPanicked
 	work := func(inner context.Context, _ *Lock) error {
@@ -82,21 +82,21 @@ func (j *Job) Run(ctx context.Context, f func(context.Context, *Job) error) erro
 	return j.doAndRelease(context.WithValue(ctx, jobContextKey{}, j), work, release)
 }
 
-// Done cancels the lock's context, then records the job's completion and releases the lock in one
+// Done cancels the lock's context, then stores the job's mark and releases the lock in one
 // log entry. It retries until the session ends or ctx is done. A nil result means that the
-// completion is recorded. After an error the job may run again.
+// mark is stored. After an error the job may run again.
 func (j *Job) Done(ctx context.Context) error {
 	err := j.mark(ctx)
 	if err == nil {
 		return nil
 	}
-	// The record may exist anyway, if Done was called twice or the session ended before the
+	// The mark may exist anyway, if Done was called twice or the session ended before the
 	// response arrived.
 	req := &coorddv1.LockOnceRequest{Key: j.key}
 	if r, _ := j.s.requestOnce(ctx, j.Name(), req); r.GetMark().GetFence() == j.Fence() {
 		return nil
 	}
-	return fmt.Errorf("failed to record completion of job %q of %q: %w", j.key, j.Name(), err)
+	return fmt.Errorf("failed to store the mark of job %q of %q: %w", j.key, j.Name(), err)
 }
 
 func (j *Job) mark(ctx context.Context) error {

@@ -76,7 +76,7 @@ type State struct {
 	NumbersReserved   uint64 // in gapless sequences
 	WorkerPools       uint64
 	SequenceRemaining float64 // lowest remaining fraction across sequences; 1 if there are none
-	MarkQuotaUsed     float64 // highest utilization of any completion record quota
+	MarkQuotaUsed     float64 // highest utilization of any mark quota
 	JobAttemptsOK     uint64
 	JobAttemptsFailed uint64
 	JobAttemptsLost   uint64
@@ -178,10 +178,10 @@ func newStateCollector() *stateCollector {
 			"NATS server.", func(s *State) float64 { return boolToFloat(s.NATSShared) })
 	replicated("locks_held", "Locks that have holders or waiters. All nodes report the same value; aggregate with max().",
 		func(s *State) float64 { return float64(s.LocksHeld) })
-	replicated("marks", "Job completion records. All nodes report the same value; aggregate with max().",
+	replicated("marks", "Job marks. All nodes report the same value; aggregate with max().",
 		func(s *State) float64 { return float64(s.Marks) })
 	replicated("mark_quota_used_ratio",
-		"Highest utilization of any cluster or namespace completion record quota. At 1, jobs are rejected. "+
+		"Highest utilization of any cluster or namespace mark quota. At 1, jobs are rejected. "+
 			"All nodes report the same value; aggregate with max().", func(s *State) float64 { return s.MarkQuotaUsed })
 	total("job_records_dropped_total", "Job records that were evicted or not created for lack of space.",
 		func(s *State) float64 { return float64(s.JobRecordsDropped) })

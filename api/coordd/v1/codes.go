@@ -156,7 +156,7 @@ var codes = []CodeInfo{
 		"Acknowledge the received responses in the ack field, then retry."},
 	{CodeQuota, 429, 1, false, "ErrQuota",
 		"A namespace or cluster quota was exceeded.",
-		"Release unused locks and close unused sessions; `coordd lock unmark` deletes completion records. Results " +
+		"Release unused locks and close unused sessions; `coordd lock unmark` deletes marks. Results " +
 			"retained for idempotency keys expire after two minutes. `coordd quota get` shows the usage and limits."},
 	{CodeInternal, 500, 1, false, "",
 		"An internal error occurred.",

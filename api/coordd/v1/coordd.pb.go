@@ -3417,7 +3417,7 @@ func (x *LockReleaseReply) GetRemaining() uint64 {
 	return 0
 }
 
-// Mark is a completion record: the job with this key was completed under the lock.
+// Mark states that the job with this key was completed under the lock.
 type Mark struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3875,7 +3875,7 @@ func (x *LockDoneRequest) GetKeep() *durationpb.Duration {
 	return nil
 }
 
-// LockDoneReply confirms that the job's completion is recorded.
+// LockDoneReply confirms that the job's mark is stored.
 type LockDoneReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -4182,7 +4182,7 @@ func (x *LockUnmarkRequest) GetByTime() bool {
 	return false
 }
 
-// LockUnmarkReply reports how many completion records were deleted.
+// LockUnmarkReply reports how many marks were deleted.
 type LockUnmarkReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -4235,7 +4235,7 @@ func (x *LockUnmarkReply) GetDeleted() uint64 {
 	return 0
 }
 
-// LockMarksRequest lists a namespace's completion records.
+// LockMarksRequest lists a namespace's marks.
 type LockMarksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Prefix        string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"` // lock name prefix
@@ -4304,7 +4304,7 @@ func (x *LockMarksRequest) GetCluster() string {
 	return ""
 }
 
-// LockMarksReply is one page of completion records.
+// LockMarksReply is one page of marks.
 type LockMarksReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -4858,7 +4858,7 @@ type Job struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Runs       []*Mark                `protobuf:"bytes,2,rep,name=runs,proto3" json:"runs,omitempty"`                               // the latest completed runs, newest first
-	Completed  uint64                 `protobuf:"varint,3,opt,name=completed,proto3" json:"completed,omitempty"`                    // the number of retained completion records
+	Completed  uint64                 `protobuf:"varint,3,opt,name=completed,proto3" json:"completed,omitempty"`                    // the number of retained marks
 	Running    *Holder                `protobuf:"bytes,4,opt,name=running,proto3" json:"running,omitempty"`                         // the holder of the job's lock, if any
 	RunningKey string                 `protobuf:"bytes,5,opt,name=running_key,json=runningKey,proto3" json:"running_key,omitempty"` // the key of the current run; empty if the lock is held for other work
 	Waiting    uint64                 `protobuf:"varint,6,opt,name=waiting,proto3" json:"waiting,omitempty"`
@@ -9834,7 +9834,7 @@ type QuotaAmounts struct {
 	Sessions      *uint64                `protobuf:"varint,1,opt,name=sessions,proto3,oneof" json:"sessions,omitempty"`
 	Holds         *uint64                `protobuf:"varint,2,opt,name=holds,proto3,oneof" json:"holds,omitempty"`                                // including holds in a lock-delay
 	Waiters       *uint64                `protobuf:"varint,3,opt,name=waiters,proto3,oneof" json:"waiters,omitempty"`                            // at locks, barriers and latches
-	Marks         *uint64                `protobuf:"varint,4,opt,name=marks,proto3,oneof" json:"marks,omitempty"`                                // completion records
+	Marks         *uint64                `protobuf:"varint,4,opt,name=marks,proto3,oneof" json:"marks,omitempty"`                                // marks
 	Takes         *uint64                `protobuf:"varint,5,opt,name=takes,proto3,oneof" json:"takes,omitempty"`                                // retained lock.take results
 	Jobs          *uint64                `protobuf:"varint,6,opt,name=jobs,proto3,oneof" json:"jobs,omitempty"`                                  // job records
 	ShardGroups   *uint64                `protobuf:"varint,7,opt,name=shard_groups,json=shardGroups,proto3,oneof" json:"shard_groups,omitempty"` // records of shard groups
@@ -10015,7 +10015,7 @@ type QuotaBytes struct {
 	Takes         uint64                 `protobuf:"varint,4,opt,name=takes,proto3" json:"takes,omitempty"`         // retained lock.take results
 	Responses     uint64                 `protobuf:"varint,5,opt,name=responses,proto3" json:"responses,omitempty"` // unacknowledged responses
 	History       uint64                 `protobuf:"varint,6,opt,name=history,proto3" json:"history,omitempty"`     // transitions of held locks, and waits that have ended
-	Marks         uint64                 `protobuf:"varint,7,opt,name=marks,proto3" json:"marks,omitempty"`         // completion records
+	Marks         uint64                 `protobuf:"varint,7,opt,name=marks,proto3" json:"marks,omitempty"`         // marks
 	Jobs          uint64                 `protobuf:"varint,8,opt,name=jobs,proto3" json:"jobs,omitempty"`           // job records
 	ShardGroups   uint64                 `protobuf:"varint,9,opt,name=shard_groups,json=shardGroups,proto3" json:"shard_groups,omitempty"`
 	Sequences     uint64                 `protobuf:"varint,10,opt,name=sequences,proto3" json:"sequences,omitempty"` // including reserved numbers and worker pools

@@ -47,7 +47,7 @@ class Spec(NamedTuple):
 
 
 class JobDone(Exception):
-    """The job has a completion record, so nothing was acquired."""
+    """The job has a mark, so nothing was acquired."""
 
     def __init__(self, mark: Optional[Json], notes: JobNotes) -> None:
         super().__init__()

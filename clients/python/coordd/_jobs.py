@@ -38,7 +38,7 @@ _MARKED_AFTER_CANCEL = ("the function returned after its task was cancelled, so 
 
 @dataclasses.dataclass(frozen=True)
 class Mark:
-    """The completion record of a job."""
+    """States that a job's run is done."""
 
     name: str
     key: str
@@ -55,7 +55,7 @@ class JobResult(Generic[T]):
     ran: bool  # this call ran the function
     key: str
     value: Optional[T]  # the function's result, if it ran
-    mark: Optional[Mark]  # None only if the record could not be read back after the marking
+    mark: Optional[Mark]  # None only if the mark could not be read back
     warning: Optional[str] = None  # the warnings that the call logged
 
 
@@ -213,7 +213,7 @@ class Once:
             self._warn(_BY_TIME_IGNORED)
 
     def _begin(self, call: Call, wrap: Callable[[Hold], T]) -> Union[T, Mark, None]:
-        """Returns the job's lock, or its record if the job is done."""
+        """Returns the job's lock, or its mark if the job is done."""
         if self._retry is None:
             call.deadline = self._start + self._core.timeout
         with self._core.cancellable(call), cancel_on(self._spec.cancel, call, self._spec.name):
@@ -256,7 +256,7 @@ class Once:
         return f"{int((monotonic() - self._start) * 1000)}ms"
 
     def _age(self) -> Json:
-        """Lets the leader detect that the job's record may have expired during the wait."""
+        """Lets the leader detect that the job's mark may have expired during the wait."""
         return {"elapsed": self._elapsed(), **self._keep}
 
     def _lock_spec(self, attempt_params: Callable[[], Json]) -> Spec:

@@ -49,7 +49,7 @@ func jobRuns(s *site) {
 	b := s.open("jobs")
 	b.shows("#view", "No jobs")
 
-	// The first run has no completion record yet.
+	// The first run has no mark yet.
 	gate := s.TempDir() + "/gate"
 	first := s.runJob("host-a", hostile, "wed", "until [ -e "+gate+" ]; do sleep 0.05; done")
 	b.shows("#view tbody tr", "running on host-a")

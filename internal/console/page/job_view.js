@@ -83,7 +83,7 @@ const forgetJob = place => confirmForget(place, {
   action: 'Forget job',
   effect: 'This deletes the job’s attempts and schedule, and clears its alerts. ' +
     'The cluster cannot report the job as overdue until the job runs again.',
-  hint: 'Completion records remain, so no run is repeated. A running job is not stopped.',
+  hint: 'Marks remain, so no run is repeated. A running job is not stopped.',
 })
 
 /** @param {Place} place */

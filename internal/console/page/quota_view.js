@@ -9,7 +9,7 @@ import { isUnsupported } from './state_parts.js'
 
 /** @type {Record<string, string>} */
 const labels = {
-  bytes: 'Bytes', sessions: 'Sessions', holds: 'Holds', waiters: 'Waiters', marks: 'Completion records',
+  bytes: 'Bytes', sessions: 'Sessions', holds: 'Holds', waiters: 'Waiters', marks: 'Marks',
   takes: 'Retained results', jobs: 'Job records', shard_groups: 'Shard groups',
 }
 

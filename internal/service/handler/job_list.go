@@ -22,7 +22,7 @@ const (
 	maxScannedLocks = 250_000
 )
 
-// job is a lock name with its completion records.
+// job is a lock name with its marks.
 type job struct {
 	name      string
 	latest    []*machine.Mark // oldest first
@@ -140,7 +140,7 @@ func (q *jobQuery) addRecorded(v machine.Reader, completed []job) []job {
 	return q.firstByName(jobs)
 }
 
-// completed returns the jobs that have completion records. The namespace's quota for records bounds
+// completed returns the jobs that have marks. The namespace's quota of marks bounds
 // the scan.
 func (q *jobQuery) completed(v machine.Reader) (jobs []job) {
 	name, selected := "", false

@@ -17,7 +17,7 @@ import (
 const (
 	// defaultKeep is the default retention time, which is long enough for monthly keys.
 	defaultKeep = 35 * 24 * time.Hour
-	// A period's completion record is kept for keptPeriods periods or minRetention, whichever is
+	// A period's mark is kept for keptPeriods periods or minRetention, whichever is
 	// longer. Scaling with the period keeps a job that runs every minute from exhausting the quota.
 	keptPeriods  = 10
 	minRetention = verb.MinScheduledKeep
@@ -173,7 +173,7 @@ func lengthOf(key string) (length time.Duration, scheduled bool) {
 	return 0, false
 }
 
-// keepOf returns the retention time for a key's completion record.
+// keepOf returns the retention time for a key's mark.
 func keepOf(key string, d *durationpb.Duration) (int64, *coorddv1.Error) {
 	length, scheduled := lengthOf(key)
 	usual, period := defaultKeep, min(length, verb.MaxPeriod)

@@ -199,7 +199,7 @@ func (j *mixedJobs) call(w *jobCaller, call jobCall, onStart func()) (r jobResul
 	return r
 }
 
-// checkMarks compares all calls with the cluster's completion records. Completion ends a hold, so
+// checkMarks compares all calls with the cluster's marks. Completion ends a hold, so
 // any higher fencing token was granted afterwards.
 func (j *mixedJobs) checkMarks() {
 	t, marks := j.t, (&onceRun{cluster: j.cluster}).marks()

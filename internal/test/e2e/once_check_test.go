@@ -45,7 +45,7 @@ func (try *jobAttempt) outcome(mark client.Mark) string {
 	return jobLost
 }
 
-// marks returns the cluster's completion records by key.
+// marks returns the cluster's marks by key.
 func (r *onceRun) marks() map[string]client.Mark {
 	c, err := r.connectApp(r.t.Context(), client.WithTimeout(testenv.Timeout))
 	if err != nil {
@@ -62,7 +62,7 @@ func (r *onceRun) marks() map[string]client.Mark {
 	return marks
 }
 
-// check verifies the workers' records against the completion records and the model, and logs how
+// check verifies the workers' records against the marks and the model, and logs how
 // many jobs were rerun and why.
 func (r *onceRun) check(keys int) {
 	t, b, marks := r.t, r.state, r.marks()

@@ -93,7 +93,7 @@ func (r *onceRun) faults(rnd *rand.Rand) []func() {
 	}
 }
 
-// snapshot makes the leader take a snapshot, from which it restores its completion records at the
+// snapshot makes the leader take a snapshot, from which it restores its marks at the
 // next start. The log is too short to trigger one.
 func (r *onceRun) snapshot() {
 	testenv.Eventually(r.t, "a snapshot", func() bool {

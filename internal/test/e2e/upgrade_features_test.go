@@ -189,7 +189,7 @@ func (f *workerLease) verify(_ context.Context, c *cluster) error {
 	return nil
 }
 
-// marks runs one job per key. Each job leaves a completion record.
+// marks runs one job per key. Each job leaves a mark.
 type marks struct {
 	client *client.Client
 	fences map[string]uint64 // fencing token under which each key's job ran
@@ -231,7 +231,7 @@ func (f *marks) runNextJob(ctx context.Context) error {
 	return nil
 }
 
-// verify checks that every job has a completion record with the fencing token under which it ran.
+// verify checks that every job has a mark with the fencing token under which it ran.
 func (f *marks) verify(ctx context.Context, c *cluster) error {
 	reader, err := c.connectApp(ctx)
 	if err != nil {

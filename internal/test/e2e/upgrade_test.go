@@ -59,7 +59,7 @@ type featureLoad struct {
 // TestUpgrade upgrades three nodes of each release under load, one at a time and the leader last.
 // It then checks each rollback path: opening the upgraded directories with the release, restoring a
 // backup, and a rolling downgrade under load. No operation may fail, every lock held at the start
-// must be held at the end with the same fencing token, and no completion record may be lost.
+// must be held at the end with the same fencing token, and no mark may be lost.
 // [TestUpgradeWithReleasedPrograms] covers the finish.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()

@@ -114,7 +114,7 @@ func (h *hold) endJob() {
 	}
 }
 
-// done releases the lock with a completion record, or falls back to a plain release if that is
+// done releases the lock with a mark, or falls back to a plain release if that is
 // rejected.
 func (h *hold) done(what, key string) {
 	h.s.core.Leave(&h.Hold)
@@ -133,7 +133,7 @@ func (h *hold) doneLate() {
 	}
 }
 
-// done requests a completion record. The retention is short so that many records expire during a
+// done requests a mark. The retention is short so that many records expire during a
 // run.
 func (s *clientSession) done(what string, j job, fence uint64, then func(*replicated.Reply)) {
 	keep := replicated.MinKeep + int64(s.c.rnd.between(0, 3*time.Second))

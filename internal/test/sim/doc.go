@@ -24,7 +24,7 @@
 //
 // In some seeds, clients run one-time jobs: they check, lock, check again, and then succeed, fail
 // or crash. They also report completion too late, without checking and under every kind of hold,
-// and they delete completion records. Only a live, exclusive holder may record a completion, in the
+// and they delete marks. Only a live, exclusive holder may record a completion, in the
 // entry that releases its lock. No record is overwritten, no completed job starts, and each state
 // and snapshot contains exactly the unexpired records.
 //

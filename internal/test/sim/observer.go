@@ -29,8 +29,8 @@ type observer struct {
 	maxFence  uint64
 	gates     map[string]*gate
 	takes     map[string]*seenTake // by nonce
-	marks     []*seenMark          // current completion records
-	allMarks  []*seenMark          // all completion records, in creation order
+	marks     []*seenMark          // current marks
+	allMarks  []*seenMark          // all marks, in creation order
 
 	// State for the entry being examined.
 	index    uint64

@@ -8,10 +8,10 @@ import (
 	"github.com/coordd/coordd/pkg/raft"
 )
 
-// marksVersion is the first command version that supports completion records (marks).
+// marksVersion is the first command version that supports marks.
 const marksVersion = 6
 
-// seenMark is a completion record, derived from commands and time independently of the state
+// seenMark is a mark, derived from commands and time independently of the state
 // machine.
 type seenMark struct {
 	job
@@ -22,7 +22,7 @@ type seenMark struct {
 
 func (k *seenMark) existsAt(index uint64) bool { return k.from <= index && (k.to == 0 || index < k.to) }
 
-// markAt returns a job's completion record at an index, or nil.
+// markAt returns a job's mark at an index, or nil.
 func (o *observer) markAt(j job, index uint64) *seenMark {
 	for _, k := range slices.Backward(o.allMarks) {
 		if k.job == j && k.existsAt(index) {
@@ -32,7 +32,7 @@ func (o *observer) markAt(j job, index uint64) *seenMark {
 	return nil
 }
 
-// endMarks ends the matching completion records at the current entry and returns their number.
+// endMarks ends the matching marks at the current entry and returns their number.
 func (o *observer) endMarks(why string, ends func(*seenMark) bool) (n uint64) {
 	for _, k := range o.marks {
 		if ends(k) {
@@ -45,7 +45,7 @@ func (o *observer) endMarks(why string, ends func(*seenMark) bool) (n uint64) {
 	return n
 }
 
-// beforeMarks expires completion records and checks that an entry that affects them has a version
+// beforeMarks expires marks and checks that an entry that affects them has a version
 // that supports them.
 func (o *observer) beforeMarks(e *raft.Entry, cmds []replicated.Command) {
 	o.endMarks("mark expired", func(k *seenMark) bool { return k.until <= o.upTo })
@@ -115,7 +115,7 @@ func (o *observer) unmarked(c *replicated.Command, r *replicated.Reply) {
 	}
 }
 
-// sameMarks checks that a state has exactly the completion records that existed at an index.
+// sameMarks checks that a state has exactly the marks that existed at an index.
 func (o *observer) sameMarks(what string, v replicated.Reader, index uint64) {
 	known, n := o.marks, uint64(0)
 	if index < o.applied {
@@ -149,7 +149,7 @@ func (n *node) readJob(q *query, s *readResult) {
 	}
 }
 
-// checkJobRead checks that a read saw the completion record as of its index, and lets a job start
+// checkJobRead checks that a read saw the mark as of its index, and lets a job start
 // only if it could be completed.
 func (o *observer) checkJobRead(n *node, q *query, s *readResult) {
 	at := n.machine.applied

@@ -288,7 +288,7 @@ func (n *node) commandVersion() uint32 {
 }
 
 // firstVersion returns the command version at the start of a rolling upgrade. A run that started at
-// version 1 would rarely reach completion records.
+// version 1 would rarely reach marks.
 func (w *world) firstVersion() uint32 {
 	if w.http != nil {
 		return replicated.OnceVersion - 1

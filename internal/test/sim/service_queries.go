@@ -24,7 +24,7 @@ type query struct {
 type readResult struct {
 	held     string // see HeldIn
 	digest   fnv    // digest of the lock
-	found    bool   // the sequence or completion record exists
+	found    bool   // the sequence or mark exists
 	mayBegin bool   // the job may start
 	id       uint64
 	next     int64 // the sequence's next number

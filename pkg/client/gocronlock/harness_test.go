@@ -42,7 +42,7 @@ func newCluster(t *testing.T) *cluster {
 func (c *cluster) now() time.Time         { return c.origin.Add(c.Now()) }
 func (c *cluster) advanceTo(at time.Time) { c.Advance(at.Sub(c.now())) }
 
-// marks returns the fencing tokens of the job's completion records, by key.
+// marks returns the fencing tokens of the job's marks, by key.
 func (c *cluster) marks() map[string]uint64 { return marks(c.t, c.Client()) }
 
 func marks(t *testing.T, c *client.Client) map[string]uint64 {

@@ -40,7 +40,7 @@ type Job struct {
 
 	// Task performs one run. run.Key() identifies the run, run.ScheduledTime() is its time, and
 	// run.Fence() is its fencing token. ctx is canceled when the scheduler stops, and before another
-	// scheduler can acquire the lock. The run is recorded as complete only if Task returns nil while
+	// scheduler can acquire the lock. The run gets its mark only if Task returns nil while
 	// the lock is held. Any other result is recorded as a failed attempt.
 	Task func(ctx context.Context, run *client.Job) error
 

@@ -7,7 +7,7 @@ type job struct {
 	mark    Hold
 }
 
-// Once returns the model of a run-once job for one key whose completion record (mark) never expires
+// Once returns the model of a run-once job for one key whose mark never expires
 // and is never deleted. A run starts only if the job is neither running nor complete, and has a
 // higher fencing token than all earlier runs. Only the current run can complete the job, and all
 // readers see that record. A Release ends a run without completing it. The Value of a hold is its

@@ -33,7 +33,7 @@ const (
 	Open                     // Open is a successful wait on a latch.
 	Begin                    // Begin starts a job under Holds[0].
 	Mark                     // Mark releases Holds[0] and records the job's completion.
-	Found                    // Found reads the completion record Holds[0] (fence 0: owner only).
+	Found                    // Found reads the mark Holds[0] (fence 0: owner only).
 )
 
 var kindNames = map[Kind]string{Acquire: "acquire", Enter: "enter", Exit: "exit", Release: "release", Read: "read", Proclaim: "proclaim", HandOver: "hand over",
