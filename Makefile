@@ -506,7 +506,7 @@ test-topologies: ## clients in three languages keep their locks through node fau
 test-alerts: ## a real Prometheus scrapes real nodes: each alert fires on its fault, and rules and dashboards use existing metrics (some need root and strace)
 	internal/test/e2e/prometheus.sh $(GO) test -tags e2e -count=1 -timeout 20m -v -run '^TestAlerts' ./internal/test/e2e -args -alerts.faster=$(ALERTS_FASTER)
 
-test-recipes: ## run the manual's crontab, CronJob command, job upsert and scrape configuration (needs sqlite3, Prometheus, and root for cron)
+test-recipes: ## run the manual's crontab, timer and CronJob commands, job upsert and scrape configuration (needs sqlite3, Prometheus, and root for cron)
 	internal/test/e2e/prometheus.sh $(GO) test -tags e2e -count=1 -v -run '^TestRecipe' ./internal/test/e2e
 
 test-manual: ## run the manual's deploy, join, backup, restore and upgrade procedures as printed, also with faults, in network namespaces (needs root, ip, strace)

@@ -259,8 +259,13 @@ func failJob(j *client.Job, s *client.Session, cause error, sigs <-chan os.Signa
 	return nil // the loss or the rejected mark has been reported
 }
 
-// startErrorLimit bounds the time to record a command that cannot start.
-const startErrorLimit = 3 * time.Second
+const (
+	// startErrorDelay lets the other hosts of a schedule acquire the lock first. A host that does not
+	// wait would skip the run if it met the brief hold of a command that cannot start.
+	startErrorDelay = time.Second
+	// startErrorLimit bounds the time to record a command that cannot start, including the delay.
+	startErrorLimit = 3 * time.Second
+)
 
 // recordStartError records a failed attempt of a job whose command cannot start. It never waits for
 // the lock or through an outage, so that the exit code reaches the scheduler promptly.
@@ -271,6 +276,7 @@ func (c *clientFlags) recordStartError(name string, o *lockRunFlags, cause start
 	defer cancel()
 	result := make(chan error, 1)
 	go func() { // may run until the process exits
+		time.Sleep(startErrorDelay)
 		h, err := c.acquire(ctx, name, o)
 		if err == nil {
 			err = h.lock.(*client.Job).Fail(ctx, cause)

@@ -128,7 +128,7 @@ func TestUnhealthyJobsAppearInTotalsAndMetrics(t *testing.T) {
 			path := " /jobs/" + name + "?namespace=other"
 			c.do("DELETE"+path, tokenHeader, c.do("POST"+path+"&ttl=1h&key="+key).Text("token"))
 		}
-		const totals = `"jobs":{"failing":2,"overdue":1,"unhealthy":2}`
+		const totals = `"jobs":{"failing":2,"overdue":1,"unhealthy":2,"missed":0}`
 		c.expectHealth("other", totals)
 		c.expect("GET /jobs?namespace=other&state=overdue", `"jobs":[{"name":"retired"`)
 		r.ExpectPage("/metrics", 200, `coordd_jobs{state="failed"} 1`, `coordd_jobs{state="overdue"} 1`,

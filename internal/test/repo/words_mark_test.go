@@ -26,7 +26,7 @@ func TestMarkHasOneName(t *testing.T) {
 	if got := markSynonyms("// a completion\n// record, or done marker"); len(got) != 2 {
 		t.Fatalf("markSynonyms returned %q, want both synonyms", got)
 	}
-	extensions := strings.Fields(".md .go .proto .py .js .cjs .mjs .cts .html .json")
+	extensions := strings.Fields(".md .go .proto .py .js .cjs .mjs .cts .html .json .yml")
 	exempt := []string{"CHANGELOG.md", "CONTRIBUTING.md", "internal/test/repo/words_mark_test.go"}
 	for _, name := range sourceTree(t) {
 		if !slices.Contains(extensions, path.Ext(name)) || slices.Contains(exempt, name) {

@@ -376,7 +376,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Completion records on {{ $labels.job }} are near their quota"
+          summary: "Marks on {{ $labels.job }} are near their quota"
           description: "{{ $value | humanizePercentage }} of a quota is used. At 100%, run-once jobs are rejected."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddmarksnearquota
       - alert: CoorddSequenceNearEnd

@@ -302,10 +302,11 @@ func (j *job) backUp() (restore func()) {
 		j.restored = known
 		if known {
 			j.unknownAfter = s.deadline(s.next(before.newest.time))
-			j.blindUntil = s.deadline(s.next(w.now))
+			first := s.next(w.now)
 			if s.kind == periodKeys { // the next period may have begun
-				j.blindUntil = s.deadline(s.next(w.now.Add(150 * time.Second)))
+				first = s.next(w.now.Add(150 * time.Second))
 			}
+			j.blindUntil = s.deadlineAfter(before.newest.time, first)
 		}
 	}
 }

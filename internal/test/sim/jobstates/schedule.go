@@ -80,7 +80,12 @@ func (s *schedule) key(t time.Time) string {
 
 // deadline returns when the run at time t must have started, according to docs/jobs.md.
 func (s *schedule) deadline(t time.Time) time.Time {
-	interval := t.Sub(s.latest(t.Add(-time.Second)))
+	return s.deadlineAfter(s.latest(t.Add(-time.Second)), t)
+}
+
+// deadlineAfter is like deadline, given the last run that the cluster knows.
+func (s *schedule) deadlineAfter(last, t time.Time) time.Time {
+	interval := s.next(last).Sub(last)
 	if s.kind == periodKeys {
 		t = t.Add(s.step)
 	}
