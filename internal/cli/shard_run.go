@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/internal/flagvalue"
 	retries "github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/shard/worker"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -41,7 +42,8 @@ func shardRunCommand(c *clientFlags) *cobra.Command {
 			"with `coordd lock run`, they are terminated before another worker can own the\n" +
 			"shard, even if coordd itself is stopped or killed. If renewals fail, COMMAND has\n" +
 			"only --grace to exit, also during a drain.\n\n" +
-			"If COMMAND exits, with any code, it is restarted with a new fencing token after a\n" +
+			"If COMMAND exits, it is restarted with a new fencing token. Exit code 0 after at\n" +
+			"least a second is a success. Any other exit is a failure, and is followed by a\n" +
 			"backoff of 100 ms to 10 s. After three failures in a row, `coordd shard ls` shows\n" +
 			"the shard's error. COMMAND has no input, and shares coordd's output.\n\n" +
 			"On INT, TERM, HUP or QUIT, the worker stops its commands, hands over its shards\n" +
@@ -221,7 +223,9 @@ func (w *shardWorker) runShard(ctx context.Context, number int, lock *client.Loc
 		fmt.Fprintf(w.errOut, "coordd: shard %d: %s\n", number, fmt.Sprintf(format, args...))
 	}
 	opts := supervise.Options{Noun: "shard", Path: w.path, Argv: w.argv, Grace: w.grace, Drain: w.drain, Warn: warn}
+	var began time.Time // excludes the wait for other commands to start
 	end, err := w.pool.Run(ctx, lock, opts, func(run string) []string {
+		began = time.Now()
 		set := lockVariables(lock.Name(), w.c.namespace, lock)
 		set["COORDD_SHARD"] = strconv.Itoa(number)
 		set["COORDD_SHARD_COUNT"] = strconv.Itoa(w.count)
@@ -240,16 +244,18 @@ func (w *shardWorker) runShard(ctx context.Context, number int, lock *client.Loc
 	case err != nil:
 		return err
 	}
-	return shardCommandError(end, ctx.Err() != nil)
+	return shardCommandError(end, time.Since(began), ctx.Err() != nil)
 }
 
 // shardCommandError returns the shard's error for a command that has ended, or nil if the command
-// stopped cleanly on request.
-func shardCommandError(end supervise.Result, stopRequested bool) error {
+// succeeded or stopped cleanly on request.
+func shardCommandError(end supervise.Result, took time.Duration, stopRequested bool) error {
 	const terminated = 128 + int(syscall.SIGTERM) // the command has no handler for SIGTERM
 	switch {
 	case !stopRequested && end.Lost:
 		return fmt.Errorf("the command exited with code %d after the shard's renewals failed", end.Code)
+	case !stopRequested && end.Code == 0 && took >= worker.MinWork:
+		return nil
 	case !stopRequested:
 		return fmt.Errorf("the command exited with code %d", end.Code)
 	case end.Code != 0 && end.Code != terminated:

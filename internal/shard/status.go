@@ -6,13 +6,9 @@ import (
 	"time"
 )
 
-// A worker counts as crash-looping during the first loopProbation of a phase, if its origin has
-// loopCrashes crashes within loopWindow.
-const (
-	loopCrashes   = 2
-	loopWindow    = 30 * time.Minute
-	loopProbation = time.Minute
-)
+// loopProbation is how long a worker counts as crash-looping in each phase, if its origin is in a
+// crash loop.
+const loopProbation = time.Minute
 
 // Health is the state of a group. The values match the protocol's; 0 is an unknown group.
 type Health uint8
@@ -138,10 +134,10 @@ func membersOf(holds []Hold, count int) map[string]*WorkerStatus {
 }
 
 func (s *Status) addEntries(workers map[string]*WorkerStatus, entries []Entry, now int64) {
-	crashes := map[string]int{}
+	hasCrashed := map[string]bool{} // spares most workers a scan of the entries
 	for _, e := range entries {
-		if e.Crashed && time.Duration(now-e.CrashedAt) < loopWindow {
-			crashes[e.Origin]++
+		if e.crashedRecently(now) {
+			hasCrashed[e.Origin] = true
 			s.Crashes++
 		}
 	}
@@ -151,7 +147,9 @@ func (s *Status) addEntries(workers map[string]*WorkerStatus, entries []Entry, n
 			continue
 		}
 		w.drain = e.Drain
-		w.CrashLooping = crashes[e.Origin] >= loopCrashes && time.Duration(now-e.Since) < loopProbation
+		if hasCrashed[e.Origin] && time.Duration(now-e.Since) < loopProbation {
+			w.CrashLooping = CrashesOf(entries, e.Origin, now).Looping()
+		}
 		if e.Broken {
 			s.Broken++
 		}

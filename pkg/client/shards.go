@@ -83,10 +83,13 @@ func ShardOf(key string, count int) int {
 // the lock is lost; in each case before another worker can own the shard. Run releases the shard
 // after f returns.
 //
-//   - If f panics, or returns while it should still run, Run logs that, releases the shard, and
-//     acquires the shard again after a backoff of 100 ms that doubles up to 10 s. After three such
-//     failures in a row, Run reports the first line of the error to the cluster. An error can supply
-//     another text with a method FailureReason() string.
+//   - If f returns nil after at least a second, Run acquires the shard again and calls f again.
+//   - If f panics, returns an error, or returns nil sooner, the call has failed. Run logs that,
+//     releases the shard, and acquires the shard again after a backoff of 100 ms that doubles up to
+//     10 s. After three failures in a row, Run reports the first line of the error to the cluster. An
+//     error can supply another text with a method FailureReason() string.
+//   - A success clears the failures. So does a call that has run for three times as long as the
+//     longest failed call, and for at least a minute.
 //   - If most of the worker's shards keep failing while another worker is healthy, Run hands over
 //     all shards for 30 s, doubling up to 10 minutes.
 //   - If f returns an error other than its context's after the cancellation, Run logs the error.

@@ -291,6 +291,7 @@ func workerEntries(rep *coorddv1.ShardReportReply) (entries []worker.Entry) {
 			Name:     e.GetWorker(),
 			Origin:   e.GetOrigin(),
 			Phase:    worker.Phase(e.GetPhase()),
+			PhaseAge: time.Duration(rep.GetNow() - e.GetSince()),
 			Broken:   e.GetBroken(),
 			Crashed:  e.GetCrashed(),
 			CrashAge: time.Duration(rep.GetNow() - e.GetCrashedAt()),

@@ -18,9 +18,7 @@ const (
 	firstAbsence   = 30 * time.Second
 	longestAbsence = 10 * time.Minute
 
-	// A worker is on probation after crashLimit crashes of its origin within crashWindow.
-	crashLimit       = 2
-	crashWindow      = 30 * time.Minute
+	// A starting worker is on probation if its origin is in a crash loop.
 	firstProbation   = 30 * time.Second
 	longestProbation = 5 * time.Minute
 )
@@ -73,37 +71,65 @@ func (m *membership) awaitSiblings(siblings, slots []Holder) {
 		return
 	}
 	// Another live entry in the first report may have become a crash while the worker waited.
-	if live, _ := m.originHistory(); live > 1 {
+	if m.hasLiveSibling() {
 		m.refreshRecord(func(bool) { m.startProbation(slots) })
 	} else {
 		m.startProbation(slots)
 	}
 }
 
-// originHistory counts the live entries and the recent crashes of the worker's origin.
-func (m *membership) originHistory() (live, crashes int) {
+// hasLiveSibling reports whether the worker's origin has a live entry besides the worker's own.
+func (m *membership) hasLiveSibling() bool {
 	origin := Origin(m.cfg.Name)
+	live := 0
 	for _, e := range m.record.entries {
-		switch {
-		case e.Origin != origin:
-		case !e.Crashed:
+		if e.Origin == origin && !e.Crashed {
 			live++
-		case e.CrashAge < crashWindow:
-			crashes++
 		}
 	}
-	return live, crashes
+	return live > 1
+}
+
+// originCrashes counts the crashes of the worker's origin. The time of the last report is 0.
+func (m *membership) originCrashes() shard.Crashes {
+	entries := make([]shard.Entry, len(m.record.entries))
+	for i, e := range m.record.entries {
+		entries[i] = shard.Entry{
+			Report:    shard.Report{Origin: e.Origin, Phase: shard.Phase(e.Phase), Broken: e.Broken},
+			Since:     -int64(e.PhaseAge),
+			Crashed:   e.Crashed,
+			CrashedAt: -int64(e.CrashAge),
+		}
+	}
+	return shard.CrashesOf(entries, Origin(m.cfg.Name), 0)
 }
 
 func (m *membership) startProbation(slots []Holder) {
 	m.admitted = true
-	_, crashes := m.originHistory()
-	if crashes >= crashLimit && m.othersSuffice(slots) && !m.isPlannedRestart(slots) {
-		delay := doubled(firstProbation, crashes-crashLimit, longestProbation)
+	crashes := m.originCrashes()
+	if crashes.Looping() && m.othersSuffice(m.withoutRestarted(slots)) && !m.isPlannedRestart(slots) {
+		delay := doubled(firstProbation, crashes.Count-shard.LoopCrashes, longestProbation)
 		m.absence.until = m.now + delay
-		m.warn("shard worker crashed repeatedly; waiting before accepting shards", "crashes", crashes, "delay", delay)
+		m.warn("shard worker crashed repeatedly; waiting before accepting shards",
+			"crashes", crashes.Count, "delay", delay)
 	}
 	m.standBy(slots)
+}
+
+// withoutRestarted removes the slots that workers of this origin occupied after its latest crash.
+// They are no more reliable than this worker, and the first of them would get all shards.
+func (m *membership) withoutRestarted(slots []Holder) []Holder {
+	origin := Origin(m.cfg.Name)
+	crashAge := -time.Duration(m.originCrashes().Latest)
+	survivors := map[string]bool{}
+	for _, e := range m.record.entries {
+		if !e.Crashed && e.Phase == Active && e.PhaseAge > crashAge {
+			survivors[e.Name] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(slots), func(h Holder) bool {
+		return !survivors[h.Owner] && Origin(h.Owner) == origin
+	})
 }
 
 // isPlannedRestart reports whether a slot lingers under the worker's name, and no crash is recent
@@ -135,7 +161,11 @@ func (m *membership) othersSuffice(slots []Holder) bool {
 // standBy occupies a slot once the absence has ended, or the group needs the worker.
 func (m *membership) standBy(slots []Holder) {
 	a := &m.absence
-	if m.now < a.until && !m.record.rejected && m.othersSuffice(slots) {
+	others := slots
+	if m.now < a.until && !a.reason.Broken {
+		others = m.withoutRestarted(slots)
+	}
+	if m.now < a.until && !m.record.rejected && m.othersSuffice(others) {
 		if m.watch == nil {
 			m.follow(m.standBy)
 			m.pollRecord(m.watch)
@@ -164,7 +194,7 @@ func (m *membership) pollRecord(w *watch) {
 // handleFailureChange reports the failures, and starts to check the health of a broken worker.
 func (m *membership) handleFailureChange() {
 	m.record.changed = true
-	if m.tasks.broken() && !m.health.checking {
+	if !m.health.checking && m.stillBroken() {
 		m.health.checking = true
 		m.checkHealth()
 	}
@@ -174,7 +204,7 @@ func (m *membership) handleFailureChange() {
 // checkHealth vacates the slot if two consecutive checks find that other workers are healthier. One
 // check is enough if the others stayed healthy throughout the last absence.
 func (m *membership) checkHealth() {
-	if !m.tasks.broken() {
+	if !m.stillBroken() {
 		m.health = health{}
 		return
 	}

@@ -208,6 +208,7 @@ type Entry struct {
 	Session      uint64
 	Name, Origin string
 	Phase        Phase
+	PhaseAge     time.Duration // time since the phase began
 	Broken       bool
 	Crashed      bool
 	CrashAge     time.Duration // time since the cluster noticed the crash

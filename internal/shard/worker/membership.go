@@ -23,10 +23,11 @@ type membership struct {
 	slotRequest                  ID // the queued request for a predecessor's slot
 	slot                         int
 
-	watch  *watch // nil unless the worker follows the slots
-	tasks  tasks
-	record record
-	health health
+	watch   *watch // nil unless the worker follows the slots
+	tasks   tasks
+	record  record
+	health  health
+	witness witness
 
 	leaving        bool
 	clean          bool // the end of the membership is not a crash
@@ -164,6 +165,7 @@ func (m *membership) noteOutage(r Result) {
 func (m *membership) handleLoss(l Lost) {
 	switch {
 	case slices.Contains(m.sessions, l.ID):
+		m.handleSessionLoss(l.ID)
 		m.leave(l.Err)
 	case l.ID == m.memberLock || l.ID == m.slotLock || l.ID == m.signal:
 		m.leave(fmt.Errorf("%w: %w", errMembershipLost, l.Err))

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/coordd/coordd/internal/shard"
@@ -16,11 +15,6 @@ const (
 
 	firstBackoff   = 100 * time.Millisecond
 	longestBackoff = 10 * time.Second
-
-	// A shard is failing after failureLimit consecutive early returns, until a call runs for
-	// healthyAfter.
-	failureLimit = 3
-	healthyAfter = time.Minute
 
 	// abandonAfter is how long a call may block its shard after a force-release.
 	abandonAfter = 5 * time.Second
@@ -49,6 +43,7 @@ type tasks struct {
 type taskSession struct {
 	id   ID
 	busy int
+	lost bool
 }
 
 type taskState uint8
@@ -71,24 +66,21 @@ type task struct {
 	lock     ID
 	canceled bool  // the worker canceled the request for the lock
 	lost     error // why the lock was lost
+	waiter   ID    // the witness's request for the lock
 	began    time.Duration
-	history
-}
 
-// history holds the failures of a shard since its assignment.
-type history struct {
+	// Since the assignment.
 	retries   int
 	retryAt   time.Duration
-	failures  int
-	lastError string
-	lastRun   time.Duration // the duration of the last failed call
+	hasFailed bool
+
+	*history
+	proofPending bool // the timer of awaitProof is set
 }
 
 func newTasks(count int) tasks { return tasks{byShard: make([]*task, count), byLock: map[ID]*task{}} }
 
 func (ts *tasks) broken() bool { return 2*ts.failing > ts.assigned }
-
-func (t *task) isFailing() bool { return t != nil && t.failures >= failureLimit }
 
 // assign starts and stops tasks to match the occupied slots.
 func (m *membership) assign(seats []shard.Seat) {
@@ -109,12 +101,13 @@ func (m *membership) assign(seats []shard.Seat) {
 			continue
 		}
 		if t == nil {
-			t = &task{shard: number}
+			t = &task{shard: number, history: &m.histories[number]}
 			ts.byShard[number] = t
 		}
 		if !t.assigned {
 			t.assigned = true
 			ts.assigned++
+			m.resumeHistory(t)
 			m.enqueue(t)
 		}
 	}
@@ -135,7 +128,10 @@ func (m *membership) unassign(t *task, cause error) {
 	}
 	t.assigned = false
 	m.tasks.assigned--
-	m.clearFailures(t)
+	m.suspendHistory(t)
+	t.retries = 0
+	t.retryAt = 0
+	t.hasFailed = false
 	switch t.state {
 	case acquiring:
 		t.canceled = true
@@ -228,12 +224,7 @@ func (m *membership) start(t *task) {
 	t.state = running
 	m.tasks.byLock[t.lock] = t
 	m.emit(Start{Lock: t.lock, Shard: t.shard})
-	if t.failures > 0 {
-		m.ifStillCalled(t, healthyAfter, func() {
-			m.clearFailures(t)
-			m.handleFailureChange()
-		})
-	}
+	m.awaitProof(t)
 }
 
 // ifStillCalled calls f after d, unless the task's current call has returned by then.
@@ -251,6 +242,7 @@ func (m *membership) stop(t *task, cause error, stuckAfter time.Duration) {
 	m.emit(Stop{Lock: t.lock, Cause: cause})
 	m.ifStillCalled(t, stuckAfter, func() {
 		m.warn("shard function has not returned since its context was canceled", "shard", t.shard, "after", stuckAfter)
+		m.exposeStuck(t)
 	})
 }
 
@@ -260,6 +252,7 @@ func (m *membership) handleShardLoss(l Lost) {
 		return
 	}
 	t.lost = l.Err
+	m.endExposure(t)
 	if t.state == running {
 		m.stop(t, l.Err, shard.StuckAfter)
 	}
@@ -285,12 +278,18 @@ func (m *membership) handleReturn(r Returned) {
 		delete(m.abandoned, r.Lock)
 		return
 	}
-	if t.state == running && !r.Canceled {
+	switch {
+	case t.state != running || r.Canceled: // an interrupted call has no outcome
+		if r.Err != nil {
+			m.log(severity, "shard function failed while stopping", "shard", t.shard, "error", r.Err)
+		}
+	case r.Err == nil && m.now-t.began >= MinWork:
+		t.retries = 0
+		m.clearFailures(t)
+	default:
 		err := cmp.Or(r.Err, errEarlyReturn)
 		m.backOff(t, err, severity)
 		m.countFailure(t, cmp.Or(r.Reason, err.Error()))
-	} else if r.Err != nil {
-		m.log(severity, "shard function failed while stopping", "shard", t.shard, "error", r.Err)
 	}
 	if t.lost != nil && t.assigned {
 		m.backOff(t, t.lost, Routine)
@@ -299,6 +298,7 @@ func (m *membership) handleReturn(r Returned) {
 }
 
 func (m *membership) releaseShard(t *task) {
+	m.endExposure(t)
 	t.state = releasing
 	delete(m.tasks.byLock, t.lock)
 	m.release(&t.lock, func(r Result) {
@@ -329,54 +329,4 @@ func (m *membership) backOff(t *task, err error, severity Severity) {
 		m.enqueue(t)
 		m.acquireReady()
 	})
-}
-
-func (m *membership) countFailure(t *task, text string) {
-	line, _, _ := strings.Cut(text, "\n")
-	t.lastError = strings.ToValidUTF8(line[:min(len(line), shard.MaxErrorBytes)], "")
-	t.lastRun = m.now - t.began
-	t.failures++
-	if t.failures == failureLimit {
-		m.tasks.failing++
-	}
-	if t.isFailing() {
-		m.handleFailureChange()
-	}
-}
-
-func (m *membership) clearFailures(t *task) {
-	if t.isFailing() {
-		m.tasks.failing--
-	}
-	t.history = history{}
-}
-
-// failures returns a status without a phase.
-func (m *membership) failures() Status {
-	status := Status{Broken: m.tasks.broken(), Failing: m.tasks.failing}
-	for _, t := range m.tasks.byShard {
-		if len(status.Examples) == min(status.Failing, shard.MaxFailures) {
-			break
-		}
-		if t.isFailing() {
-			status.Examples = append(status.Examples, Failure{Shard: t.shard, Error: t.lastError})
-		}
-	}
-	return status
-}
-
-// stillBroken is like tasks.broken, but ignores calls that have far outlasted the last failed call.
-// After a shared outage, the first worker to clear its failures would otherwise get all shards.
-func (m *membership) stillBroken() bool {
-	failing := 0
-	for _, t := range m.tasks.byShard {
-		if !t.isFailing() {
-			continue
-		}
-		recovering := t.state == running && m.now-t.began > 2*t.lastRun+time.Second
-		if !recovering {
-			failing++
-		}
-	}
-	return 2*failing > m.tasks.assigned
 }

@@ -41,6 +41,7 @@ type Worker struct {
 
 	current   *membership // nil before the first step
 	abandoned map[ID]int  // shards of the abandoned calls that have not returned
+	histories []history   // by shard
 	exitCause error       // once set, the current membership is the last one
 	exited    bool
 
@@ -57,7 +58,9 @@ type timer struct {
 }
 
 // New returns a worker that starts to join at its first step.
-func New(cfg Config) *Worker { return &Worker{cfg: cfg, abandoned: map[ID]int{}} }
+func New(cfg Config) *Worker {
+	return &Worker{cfg: cfg, abandoned: map[ID]int{}, histories: make([]history, cfg.Count)}
+}
 
 // Step handles an input and the timers that are due. now is a monotonic time.
 func (w *Worker) Step(now time.Duration, in Input) []Action {

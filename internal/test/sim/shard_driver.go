@@ -211,6 +211,7 @@ func (d *shardDriver) entries() (entries []worker.Entry) {
 			Name:     e.Worker,
 			Origin:   e.Origin,
 			Phase:    worker.Phase(e.Phase),
+			PhaseAge: time.Duration(w.cluster.now() - e.Since),
 			Broken:   e.Broken,
 			Crashed:  e.Crashed,
 			CrashAge: time.Duration(w.cluster.now() - e.CrashedAt),
