@@ -19,7 +19,6 @@ import (
 	"github.com/coordd/coordd/internal/flagvalue"
 	retries "github.com/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/internal/shard"
-	"github.com/coordd/coordd/internal/shard/worker"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -254,7 +253,7 @@ func shardCommandError(end supervise.Result, took time.Duration, stopRequested b
 	switch {
 	case !stopRequested && end.Lost:
 		return fmt.Errorf("the command exited with code %d after the shard's renewals failed", end.Code)
-	case !stopRequested && end.Code == 0 && took >= worker.MinWork:
+	case !stopRequested && end.Code == 0 && took >= shard.MinWork:
 		return nil
 	case !stopRequested:
 		return fmt.Errorf("the command exited with code %d", end.Code)

@@ -17,6 +17,8 @@ const (
 	MaxGroupBytes = 200
 	// StuckAfter is how long a handover may take before it counts as stuck.
 	StuckAfter = 5 * time.Second
+	// MinWork is how long a call must run for a return without an error to be a success.
+	MinWork = time.Second
 	// MaxLinger is the longest time for which a stopped worker keeps its slot.
 	MaxLinger = time.Hour
 

@@ -8,9 +8,6 @@ import (
 )
 
 const (
-	// MinWork is how long a call must run for a return without an error to be a success.
-	MinWork = time.Second
-
 	// A shard is failing after failureLimit failures in a row.
 	failureLimit = 3
 

@@ -16,6 +16,9 @@ const (
 	firstBackoff   = 100 * time.Millisecond
 	longestBackoff = 10 * time.Second
 
+	// restartDelay lets the next request reach the queue before a successful call's lock is released.
+	restartDelay = 100 * time.Millisecond
+
 	// abandonAfter is how long a call may block its shard after a force-release.
 	abandonAfter = 5 * time.Second
 )
@@ -63,6 +66,7 @@ type task struct {
 	assigned bool
 	state    taskState
 	session  *taskSession
+	previous *taskSession // still holds the lock of the last call
 	lock     ID
 	canceled bool  // the worker canceled the request for the lock
 	lost     error // why the lock was lost
@@ -162,7 +166,9 @@ func (m *membership) acquireReady() {
 		if capped && ts.busy >= m.cfg.Cap {
 			return
 		}
-		i := slices.IndexFunc(ts.sessions, func(s *taskSession) bool { return s.busy < ShardsPerSession })
+		i := slices.IndexFunc(ts.sessions, func(s *taskSession) bool {
+			return s.busy < ShardsPerSession && s != t.previous
+		})
 		if i < 0 {
 			m.addTaskSession()
 			return
@@ -283,9 +289,11 @@ func (m *membership) handleReturn(r Returned) {
 		if r.Err != nil {
 			m.log(severity, "shard function failed while stopping", "shard", t.shard, "error", r.Err)
 		}
-	case r.Err == nil && m.now-t.began >= MinWork:
+	case r.Err == nil && m.now-t.began >= shard.MinWork:
 		t.retries = 0
 		m.clearFailures(t)
+		m.restart(t)
+		return
 	default:
 		err := cmp.Or(r.Err, errEarlyReturn)
 		m.backOff(t, err, severity)
@@ -297,21 +305,52 @@ func (m *membership) handleReturn(r Returned) {
 	m.releaseShard(t)
 }
 
+// restart acquires the shard again after a success. Another session queues before the release, so
+// that the next call has a new token, but the shard is never reported as unowned.
+func (m *membership) restart(t *task) {
+	lock := t.lock
+	session := t.session
+	delete(m.tasks.byLock, lock)
+	t.lock = 0
+	t.previous = session
+	m.setTimer(restartDelay, func() {
+		if m.closing {
+			return
+		}
+		m.releaseLock(t, &lock, func() {
+			if t.previous == session {
+				t.previous = nil
+			}
+			session.busy--
+			m.acquireReady()
+		})
+	})
+	m.requeue(t)
+}
+
 func (m *membership) releaseShard(t *task) {
 	m.endExposure(t)
 	t.state = releasing
 	delete(m.tasks.byLock, t.lock)
-	m.release(&t.lock, func(r Result) {
+	m.releaseLock(t, &t.lock, func() { m.finishAttempt(t) })
+}
+
+func (m *membership) releaseLock(t *task, lock *ID, next func()) {
+	m.release(lock, func(r Result) {
 		if r.Code != OK && r.Code != Expired {
 			m.warn("failed to release shard", "shard", t.shard, "error", r.Err)
 		}
-		m.finishAttempt(t)
+		next()
 	})
 }
 
 func (m *membership) finishAttempt(t *task) {
-	t.state = idle
 	t.session.busy--
+	m.requeue(t)
+}
+
+func (m *membership) requeue(t *task) {
+	t.state = idle
 	m.tasks.busy--
 	m.enqueue(t)
 	m.acquireReady()
