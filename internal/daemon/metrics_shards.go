@@ -3,14 +3,9 @@ package daemon
 import (
 	"context"
 
-	"github.com/coordd/coordd/internal/fair"
-	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/shard/gauges"
 	"github.com/coordd/coordd/pkg/metrics"
 )
-
-// maxNamedShardGroups limits the groups that get series of their own with --metrics-names.
-const maxNamedShardGroups = 100
 
 // shards is like jobs, for the gauges of shard groups.
 func (s *stateSource) shards(leading bool) *metrics.Shards {
@@ -25,66 +20,7 @@ func (s *stateSource) shards(leading bool) *metrics.Shards {
 		s.daemon.log.Debug("failed to count shard groups for a scrape", "error", err)
 		return s.lastShards.Load()
 	}
-	shards := countShards(groups)
-	if s.daemon.cfg.MetricsNames {
-		shards.Named = namedShardGroups(groups)
-	}
+	shards := gauges.Count(groups, s.daemon.cfg.MetricsNames)
 	s.lastShards.Store(shards)
 	return shards
-}
-
-func countShards(groups []machine.ShardGroupInfo) *metrics.Shards {
-	m := new(metrics.Shards)
-	for _, g := range groups {
-		switch g.Health {
-		case shard.OK:
-			m.OK++
-		case shard.Degraded:
-			m.Degraded++
-		case shard.Down:
-			m.Down++
-		case shard.Stopped:
-			m.Stopped++
-		}
-		m.BrokenWorkers += g.Broken
-		m.Unhealthy.Unowned += g.Unowned
-		m.Unhealthy.Stuck += g.Stuck
-		m.Unhealthy.Failing += g.Failing
-		m.Unhealthy.Stalled += g.Stalled
-	}
-	return m
-}
-
-// namedShardGroups divides the series among the namespaces. Each namespace keeps a group of each
-// state, because each state has its own alert, and fills the rest of its share by severity.
-func namedShardGroups(groups []machine.ShardGroupInfo) (named []metrics.NamedShardGroup) {
-	var lists [][]*machine.ShardGroupInfo
-	positions := make(map[string]int)
-	for _, health := range []shard.Health{shard.Down, shard.Degraded, shard.Stopped} {
-		for i := range groups {
-			g := &groups[i]
-			if g.Health != health {
-				continue
-			}
-			at, known := positions[g.Namespace]
-			if !known {
-				at = len(lists)
-				positions[g.Namespace] = at
-				lists = append(lists, nil)
-			}
-			lists[at] = append(lists[at], g)
-		}
-	}
-	alerts := func(g *machine.ShardGroupInfo) uint { return 1 << g.Health }
-	for _, g := range fair.Select(lists, alerts, maxNamedShardGroups, maxNamedSeries) {
-		named = append(named, metrics.NamedShardGroup{
-			Namespace: g.Namespace,
-			Name:      string(g.Name),
-			State:     g.Health.String(),
-			Unhealthy: metrics.UnhealthyShards{
-				Unowned: g.Unowned, Stuck: g.Stuck, Failing: g.Failing, Stalled: g.Stalled,
-			},
-		})
-	}
-	return named
 }

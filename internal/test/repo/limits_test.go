@@ -125,7 +125,7 @@ var limits = []struct {
 		{"Crashes recorded per group", "internal/machine.MaxShardCrashes", number, "the earliest is dropped"},
 		{"Examples of failing shards per worker", "internal/shard.MaxFailures", number, "the rest are only counted"},
 		{"Error of a failing shard", "internal/shard.MaxErrorBytes", bytesOf, "the text is truncated"},
-		{"Groups named in metrics (`--metrics-names`)", "internal/daemon.maxNamedShardGroups", number,
+		{"Groups named in metrics (`--metrics-names`)", "internal/shard/gauges.maxNamedShardGroups", number,
 			"the rest are only counted"},
 	}},
 	{"IDs", []limit{

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
@@ -50,6 +51,30 @@ func (c *shardCluster) interrupt(d time.Duration) {
 		c.w.note("the cluster has a leader")
 		c.elect()
 	})
+}
+
+func (c *shardCluster) backUp() []byte {
+	var backup bytes.Buffer
+	if err := c.machine.View().Save(&backup); err != nil {
+		c.w.fail("writing a snapshot failed: %v", err)
+	}
+	return backup.Bytes()
+}
+
+// restore replaces the state with a backup under a new identity, and elects a leader.
+func (c *shardCluster) restore(backup []byte) {
+	m, err := replicated.RestoreReplica(bytes.NewReader(backup))
+	if err == nil {
+		err = m.Renew(replicated.Renewal{Domain: c.machine.Live().Domain() + 1, Second: int64(c.w.now / time.Second)})
+	}
+	if err != nil {
+		c.w.fail("restoring a snapshot failed: %v", err)
+	}
+	c.w.note("the cluster is restored")
+	c.machine = m
+	c.lag = c.w.now - time.Duration(m.Live().Now())
+	c.publish(c.w.group.Numbered(shard.Slot, 0))
+	c.elect()
 }
 
 // apply commits one command and publishes its events.

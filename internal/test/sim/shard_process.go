@@ -17,6 +17,7 @@ type shardHost struct {
 	supervised  bool // the supervisor restarts a process that has ended
 	brokenUntil time.Duration
 	cutUntil    time.Duration // the end of a partition
+	hangs       bool          // a call does not return after its context has ended
 }
 
 type shardSettings struct {
@@ -189,6 +190,9 @@ func (p *shardProcess) call(number int, l *shardLock, done func(error)) *shardCa
 	}
 	p.w.calls = append(p.w.calls, c)
 	c.failIfFaulty()
+	if p.w.work != nil {
+		p.w.work.start(c)
+	}
 	return c
 }
 
@@ -219,7 +223,11 @@ func (c *shardCall) failIfFaulty() {
 
 // cancel ends the call's context. The function drains only while its lock is valid.
 func (c *shardCall) cancel() {
+	if c.p.w.work != nil {
+		c.p.w.work.interrupt(c)
+	}
 	c.canceled = true
+	c.hung = c.hung || c.p.host.hangs
 	delay := c.p.rnd.between(0, 20*time.Millisecond)
 	if c.owns() {
 		delay += c.p.rnd.between(c.p.drain*3/4, c.p.drain)
@@ -232,14 +240,16 @@ func (c *shardCall) cancel() {
 }
 
 func (c *shardCall) returnAfter(d time.Duration, err error) {
-	c.p.after(d, func() {
-		if c.returned || c.hung {
-			return
-		}
-		c.returned = true
-		c.p.w.calls = slices.DeleteFunc(c.p.w.calls, func(other *shardCall) bool { return other == c })
-		c.done(err)
-	})
+	c.p.after(d, func() { c.finish(err) })
+}
+
+func (c *shardCall) finish(err error) {
+	if c.returned || c.hung {
+		return
+	}
+	c.returned = true
+	c.p.w.calls = slices.DeleteFunc(c.p.w.calls, func(other *shardCall) bool { return other == c })
+	c.done(err)
 }
 
 // list reads the held locks under a prefix.

@@ -35,6 +35,7 @@ type shardWorld struct {
 	processes []*shardProcess // live
 	calls     []*shardCall    // not yet returned
 	lastPID   int
+	work      *shardWork // nil unless the run checks the reported states
 
 	poison      shardPoison
 	sharedUntil time.Duration // the end of a failure of all calls
@@ -53,11 +54,19 @@ type shardPoison struct {
 	until time.Duration
 }
 
-// runShardGroup checks one rule in isolation, then injects random faults and checks the recovery.
-func runShardGroup(base *world) {
+func shardGroupName(seed uint64) shard.Group { return shard.Group(fmt.Sprint("group-", seed)) }
+
+func newShardWorld(base *world) *shardWorld {
 	w := &shardWorld{world: base, fences: map[int]uint64{}, assignments: map[string][]int{}}
 	w.oracle = newOracle(nil)
-	w.group = shard.Group(fmt.Sprint("group-", w.opt.Seed))
+	w.group = shardGroupName(w.opt.Seed)
+	w.cluster = shardCluster{w: w, machine: replicated.NewReplica(), reports: true, sessions: map[uint64]*shardSession{}}
+	return w
+}
+
+// runShardGroup checks one rule in isolation, then injects random faults and checks the recovery.
+func runShardGroup(base *world) {
+	w := newShardWorld(base)
 	w.ttl = w.seconds(5, 15)
 	w.failAfter = []time.Duration{time.Millisecond, 200 * time.Millisecond, 2 * time.Second}[w.act.intn(3)]
 	for i := range 2 + w.act.intn(3) {
@@ -66,7 +75,6 @@ func runShardGroup(base *world) {
 		w.hosts = append(w.hosts, h)
 	}
 	w.setCount(2*len(w.hosts) + w.act.intn(6))
-	w.cluster = shardCluster{w: w, machine: replicated.NewReplica(), reports: true, sessions: map[uint64]*shardSession{}}
 
 	scenario := shardScenarios[(w.opt.Seed-FirstShardSeed)%uint64(len(shardScenarios))]
 	w.enter(scenario.name)

@@ -26,6 +26,8 @@ type Options struct {
 	// unproven makes any node serve any read from its applied state and disables the observer's
 	// staleness checks. It is used to test the history checker.
 	unproven bool
+	// scrapeShards, if not nil, receives the scrapes of a run that checks the states of shards.
+	scrapeShards func(shardScrape)
 }
 
 // Report summarizes the coverage of a run.
@@ -208,6 +210,10 @@ func Run(opt Options) (rep Report, err error) {
 	}()
 	if isShardSeed(opt.Seed) {
 		runShardGroup(w)
+		return w.report, nil
+	}
+	if isShardStateSeed(opt.Seed) {
+		runShardStates(w)
 		return w.report, nil
 	}
 	w.build()

@@ -169,6 +169,10 @@ func demandAll(t *testing.T, total *Report, first, count uint64) {
 		demandShardCoverage(t, total)
 		return
 	}
+	if isShardStateSeed(first) {
+		demandShardStateCoverage(t, total)
+		return
+	}
 	if isGraySeed(first) {
 		for _, f := range grayFailureKinds {
 			if total.Faults[f.name] == 0 {

@@ -1,4 +1,4 @@
-package daemon
+package gauges
 
 import (
 	"fmt"
