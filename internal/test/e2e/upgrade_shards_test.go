@@ -78,6 +78,36 @@ func TestUpgradeShardWorkers(t *testing.T) {
 	u.finish()
 }
 
+// TestUpgradeShardHealth runs workers of 0.4.0 and new workers in the same groups, against old nodes,
+// and against new nodes before and after the upgrade is finished.
+func TestUpgradeShardHealth(t *testing.T) {
+	t.Parallel()
+	u := newUpgrade(t, releaseOf("0.4.0"))
+	d := newShardDeployment(u)
+	defer d.checkSingleOwner()
+	u.underLoad(func() {
+		// This group keeps restarting its commands through the whole upgrade.
+		batches := d.addMixedGroup("batches")
+		d.addWorker(batches, "new", shardBatchCommand)
+		checkHealth := func(stage string) {
+			d.expectSuccessfulBatches(batches)
+			d.expectFailingWorkerVacates(stage + "-failing")
+			d.expectHungCallIsStuck(stage + "-hung")
+			d.expectOneCrash(stage + "-crash")
+		}
+		checkHealth("old")
+		for _, nd := range u.nodes {
+			u.restartWith("upgrade", nd, u.new)
+			u.serveUnder(u.waitLeader(nil))
+		}
+		checkHealth("unfinished")
+		u.finishUpgrade()
+		checkHealth("finished")
+	})
+	d.stop()
+	u.finish()
+}
+
 // shardDeployment runs `coordd shard run` workers for several groups.
 type shardDeployment struct {
 	t        *testing.T
@@ -131,9 +161,13 @@ func (d *shardDeployment) newName() string {
 }
 
 func (d *shardDeployment) start(g *deployedGroup, name, bin string) deployedWorker {
+	return d.startCommand(g, name, bin, shardCommand, upgradeTTL)
+}
+
+func (d *shardDeployment) startCommand(g *deployedGroup, name, bin, script string, ttl time.Duration) deployedWorker {
 	cmd := exec.Command(bin, "shard", "run", g.name, "--count", strconv.Itoa(g.count), "--worker", name,
-		"--nats-url", d.u.urls, "--timeout", "1m", "--ttl", upgradeTTL.String(),
-		"--", "sh", "-c", shardCommand, "sh", g.dir, name)
+		"--nats-url", d.u.urls, "--timeout", "1m", "--ttl", ttl.String(),
+		"--", "sh", "-c", script, "sh", g.dir, name)
 	return deployedWorker{testenv.Start(d.t, withLogin(cmd, d.u.profile, d.u.profile.App)), name}
 }
 
