@@ -31,16 +31,16 @@ func shardListCommand(c *clientFlags) *cobra.Command {
 			"one row for each shard instead. JSON and YAML output is not shortened. The exit\n" +
 			"code is 0 in every state, and for an unknown name.\n\n" +
 			"States of a group:\n" +
-			"  OK        every shard has a healthy owner\n" +
-			"  DEGRADED  shards are unowned, stuck, failing, or stalled on an unresponsive or\n" +
-			"            crash-looping worker\n" +
+			"  OK        every shard runs\n" +
+			"  DEGRADED  shards are failing, stuck or unowned\n" +
 			"  DOWN      the last worker crashed\n" +
 			"  STOPPED   the last worker exited cleanly\n\n" +
 			"States of a shard:\n" +
 			"  owned    the shard has an owner, and no worker waits for it\n" +
 			"  unowned  the shard has no owner\n" +
 			"  moving   the assigned worker waits for the owner to release the shard\n" +
-			"  stuck    the assigned worker has waited for 5 s plus the owner's --drain",
+			"  stuck    a worker has waited for 5 s plus the owner's --drain, because the\n" +
+			"           owner's canceled call has not returned",
 		Example: "  coordd shard ls\n  coordd shard ls orders\n\n" +
 			"  # Print the owner and fencing token of shard 7\n" +
 			"  coordd shard ls orders --all | awk '$1 == 7 {print $3, $4}'",

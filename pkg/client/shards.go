@@ -93,9 +93,9 @@ func ShardOf(key string, count int) int {
 //   - If most of the worker's shards keep failing while another worker is healthy, Run hands over
 //     all shards for 30 s, doubling up to 10 minutes.
 //   - If f returns an error other than its context's after the cancellation, Run logs the error.
-//   - If f never returns, the shard does not move, and [ShardInfo] reports it as stuck. 5 s after a
-//     force-release, Run abandons the call, which may then overlap the shard's next call. Run never
-//     returns before all calls of f have returned.
+//   - If f does not return after the cancellation, the shard does not move, and [ShardInfo] reports
+//     it as stuck. 5 s after a force-release, Run abandons the call, which may then overlap the
+//     shard's next call. Run never returns before all calls of f have returned.
 //
 // Run uses its own sessions, and outlasts outages. After losing a session, Run waits for the calls
 // that it has not abandoned, and rejoins. When ctx is done, Run hands over all shards and returns

@@ -55,7 +55,7 @@ type ShardInfo struct {
 	Fence    uint64        // the owner's fencing token
 	Assigned string        // name of the worker that should own the shard; empty if no worker has room
 	Handover time.Duration // how long the next owner has waited for the shard
-	Stuck    bool          // the handover has taken 5 seconds plus the owner's drain time
+	Stuck    bool          // a canceled call has outlasted the owner's drain time by at least 5 seconds
 	Stalled  bool          // the owner is unresponsive or crash-looping; not set by Observe
 }
 

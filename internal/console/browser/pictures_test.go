@@ -323,7 +323,7 @@ func TestPicturesOfFailingShards(t *testing.T) {
 	b.pictures("failing-shards")
 	b.size(laptopWidth, 800) // the map adapts to the width when the view is drawn
 	b.visit("shards/mailboxes")
-	b.shows(".workers", "Broken")
+	b.shows(".workers", "released its shards")
 	b.pictures("failing-group")
 	b.visit("shards/invoices")
 	b.shows(".shards .state", "Down")

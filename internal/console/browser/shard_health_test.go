@@ -164,21 +164,21 @@ func brokenWorker(s *site) {
 	b := s.open("shards/mail")
 	b.shows(".shard-problem", "Failing shards: 0, 2 and 1 more")
 	b.shows(".shard-problem", "does not mark every failing shard")
-	b.showsRow(".workers", "Broken", "shards 0, 2: xxx", "1 more failing shard")
+	b.showsRow(".workers", "Failing", "shards 0, 2: xxx", "1 more failing shard")
 	b.marksShards("failing", 2)
 	b.fitsPhone()
 
 	// The errors of a worker that has vacated its slot do not describe the shards.
 	w.report(fields{"phase": "WAITING", "broken": true, "failing": 3, "failures": examples})
-	b.showsRow(".workers", "waiting for", "Broken", "shards 0, 2: xxx")
+	b.showsRow(".workers", "no, for", "Failing", "released its shards", "shards 0, 2: xxx")
 	b.marksShards("failing", 0)
-	b.shows(".shards .state", "1 broken worker")
+	b.shows(".shards .state", "most shards fail on 1 worker")
 
 	// A replacement has the name of its predecessor, and its own row.
 	w.report(fields{"phase": "LEAVING", "drain": "30s"})
 	s.reporter("host-a", "mail", 4)
-	b.showsRow(".workers", "host-a 4 leaving for", "drains for up to 30 s")
-	b.showsRow(".workers", "host-a 0 waiting for", "not a member")
+	b.showsRow(".workers", "host-a 4 no, for", "will exit or rejoin", "drains for up to 30 s")
+	b.showsRow(".workers", "host-a 0 no, for", "has not joined")
 }
 
 func crashLoop(s *site) {
@@ -190,11 +190,12 @@ func crashLoop(s *site) {
 		w.crash()
 	}
 	s.reporter("host-b", "mail", 4).join(2, 3)
-	b.shows(".shard-problem", "Stalled shards: 2, 3")
-	b.marksShards("stalled", 2)
+	b.shows(".shard-problem", "Stuck shards: 2, 3")
+	b.shows(".shards .summary", "2 stuck")
+	b.marksShards("stuck", 2)
 	b.marksShards("failing", 0)
-	b.showsRow(".workers", "host-b", "Crash loop")
-	b.showsRow(".workers", "host-a", "Healthy")
+	b.showsRow(".workers", "host-b", "Stuck", "crash loop")
+	b.showsRow(".workers", "host-a", "OK")
 	b.shows(".shards .state", "2 crashes in the last 30 min")
 	b.shows(".crashes tbody tr:first-child", "shard 3: second error")
 	b.holds(`Math.abs(Date.parse(document.querySelector('.crashes time').dateTime) - Date.now()) < 300_000`)
@@ -236,7 +237,7 @@ func forgetGroup(s *site) {
 	b.click("dialog button", "Forget group")
 	b.shows("dialog [role=alert]", "worker")
 	b.click("dialog button", "Cancel")
-	b.showsRow(".workers", "host-b", "not a member")
+	b.showsRow(".workers", "host-b", "has not joined")
 	b.holds(`document.querySelector('#view button.danger') === null`)
 
 	w.exit()
@@ -340,7 +341,7 @@ func TestShardViewsWithOldLeader(t *testing.T) {
 	b.click(".filters a", "All")
 	b.showsRow(".groups", "owned", "Unknown")
 	b.click(".groups a", "owned")
-	b.showsRow(".workers", "host-a", "Not reported")
+	b.showsRow(".workers", "host-a", "Unknown")
 	b.shows("#view .note", unknown)
 
 	overloaded.Store(true)

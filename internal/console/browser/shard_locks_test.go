@@ -96,7 +96,7 @@ func groupWithoutCapacity(s *site) {
 	b.shows(".shard-problem.capacity", caps)
 	b.shows(".shard-problem.capacity", "To run the other 4 shards")
 	b.shows(".workers thead", "Cap")
-	b.showsRow(".workers", "host-b 5 5 active")
+	b.showsRow(".workers", "host-b 5 5 yes")
 	b.fitsPhone()
 
 	b.intercept(`u => u.searchParams.get('prefix') === 'shards/mail/n/' &&

@@ -74,7 +74,7 @@ func shardOwners(s *site) {
 	s.shardWorker("<b>slow", hostile, 8, func(ctx context.Context, _ int) { <-ctx.Done(); <-release })
 	b.shows("#view tbody tr", "all shards owned")
 	b.click("#view tbody a", hostile)
-	b.showsRow(".workers", "<b>slow", "8 active for", "Healthy")
+	b.showsRow(".workers", "<b>slow", "8 yes, for", "OK")
 
 	// The first worker does not release the shards that the second worker waits for.
 	s.shardWorker("quick", hostile, 8, untilRevoked)
@@ -82,7 +82,7 @@ func shardOwners(s *site) {
 	b.holds(`document.querySelector('.shard-map .sign.stuck').getAttribute('d').split('M').length === 5`)
 	b.shows(".shard-problem", "Stuck shards: ")
 	unblock()
-	b.showsRow(".workers", "quick", "4 active for")
+	b.showsRow(".workers", "quick", "4 yes, for")
 	b.shows(".shards .summary", "all shards owned")
 	b.holds(`document.querySelector('#view img, .workers b') === null`)
 	b.fitsPhone()
@@ -106,7 +106,7 @@ func largeShardGroup(s *site) {
 	b := s.open("shards/" + url.PathEscape("eu/large"))
 	b.shows(".shards .state", "16,384 shards, 4 workers")
 	b.shows(".shard-problem", "Unowned shard: 9000")
-	b.showsRow(".workers", "w1", "Not reported")
+	b.showsRow(".workers", "w1", "Unknown")
 	b.holds(`document.querySelector('.shard-map .enlarged.unowned').getBoundingClientRect().width >= 8`)
 	if n := eval[int](b, `document.querySelectorAll('#view *').length`); n > 200 {
 		s.Errorf("the view has %d elements", n)

@@ -8,7 +8,7 @@ import { el } from './dom.js'
  */
 
 /** shardStates is ordered by precedence: a cell shows the first state that applies. */
-export const shardStates = /** @type {const} */ (['failing', 'unowned', 'stuck', 'stalled', 'moving'])
+export const shardStates = /** @type {const} */ (['failing', 'unowned', 'stuck', 'moving'])
 
 const tints = 8
 const maxEnlarged = 300 // more symbols would hide the map, and that many cells are visible without them
@@ -41,8 +41,6 @@ const symbols = {
   unowned: (x, y, r) => `M${x - r} ${y - r}l${2 * r} ${2 * r}m0 ${-2 * r}l${-2 * r} ${2 * r}`,
   /** @type {(x: number, y: number, r: number) => string} */
   failing: (x, y, r) => `M${x} ${y - 1.2 * r}v${2.4 * r - 4}m0 4v0.1`,
-  /** @type {(x: number, y: number, r: number) => string} */
-  stalled: (x, y, r) => `M${x - 0.6 * r} ${y - r}v${2 * r}m${1.2 * r} 0v${-2 * r}`,
   /** @type {(x: number, y: number, r: number) => string} */
   stuck: (x, y, r) => `M${x} ${y - r}l${r} ${2 * r}h${-2 * r}z`,
   /** @type {(x: number, y: number, r: number) => string} */

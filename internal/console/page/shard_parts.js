@@ -4,20 +4,13 @@ import { el } from './dom.js'
 import { count, plural } from './format.js'
 import { searchPages } from './list_view.js'
 import { shardStates, stateIcon } from './shard_map.js'
-import { badge, isUnsupported, unknown } from './state_parts.js'
+import { countOf, labelOf } from './shard_words.js'
+import { badge, isUnsupported } from './state_parts.js'
 
 /**
  * @typedef {import('./shards_types').ShardGroup} ShardGroup
  * @typedef {import('./shards_types').ShardList & {partial?: boolean, oldLeader?: boolean}} Page
  */
-
-/** @type {Record<string, import('./state_parts.js').Label>} */
-const states = {
-  OK: { symbol: '✓', text: 'OK', style: 'ok' },
-  DEGRADED: { symbol: '▲', text: 'Degraded', style: 'degraded' },
-  DOWN: { symbol: '✕', text: 'Down', style: 'failed' },
-  STOPPED: { symbol: '■', text: 'Stopped', style: 'stopped' },
-}
 
 /** @type {Record<string, string>} */
 const withoutWorkers = {
@@ -42,7 +35,7 @@ export const hasState = g => g.state !== undefined && g.state !== 'STATE_UNSPECI
 const stateOf = g => !hasState(g) && g.unowned + g.stuck > 0 ? 'DEGRADED' : g.state ?? ''
 
 /** @param {ShardGroup} g */
-export const stateBadge = g => badge(states[stateOf(g)] ?? unknown)
+export const stateBadge = g => badge(labelOf(stateOf(g)))
 
 /** @param {ShardGroup} g */
 export const shardCount = g => g.count || g.recorded_count || 0
@@ -53,10 +46,12 @@ export const shardCount = g => g.count || g.recorded_count || 0
  */
 export function shardSummary(g) {
   if (g.workers === 0) return [withoutWorkers[stateOf(g)]]
-  const present = shardStates.filter(state => g[state])
+  // `broken` counts workers, and two fields of one word can count the same shard.
+  const shardsIn = (/** @type {string} */ state) => Math.min(g.count, countOf({ ...g, broken: 0 }, state))
+  const present = shardStates.filter(shardsIn)
   if (present.length === 0) return ['all shards owned']
   return present.flatMap(state => [
-    el(`span.shard-state.${state}`, null, stateIcon(state), `${count(g[state] ?? 0)} ${state}`), ' ',
+    el(`span.shard-state.${state}`, null, stateIcon(state), `${count(shardsIn(state))} ${state}`), ' ',
   ])
 }
 
@@ -65,7 +60,7 @@ export function shardSummary(g) {
  * @param {ShardGroup} g
  */
 export const workerSummary = g => [
-  g.broken && plural(g.broken, 'broken worker'),
+  g.broken && `most shards fail on ${plural(g.broken, 'worker')}`,
   g.crashes && `${count(g.crashes)} ${g.crashes === 1 ? 'crash' : 'crashes'} in the last 30 min`,
   !g.recorded_count && 'no health reports',
 ].filter(Boolean).join(', ')

@@ -10,7 +10,8 @@ import { link } from './route.js'
 import { readShortage, shortageText } from './shard_capacity.js'
 import { gridFor, shardMap, shardStates, stateIcon } from './shard_map.js'
 import { hasState, notRecording, shardCount, shardSummary, stateBadge, workerSummary } from './shard_parts.js'
-import { crashTable, failingShards, lockOf, workerLink, workerRows, workerTable } from './shard_workers.js'
+import { countOf } from './shard_words.js'
+import { crashTable, failingShards, lockOf, stuckReason, workerLink, workerRows, workerTable } from './shard_workers.js'
 
 /**
  * @typedef {import('./route.js').Place} Place
@@ -113,15 +114,15 @@ const seatsOf = ({ shortage }) => shortage instanceof APIError ? [] : shortage?.
 
 /** @param {Shards} data @returns {States} */
 function statesOf(data) {
-  const { group, owners, workers, stuck, moving } = data
+  const { owners, workers, stuck, moving } = data
   const all = [...owners.keys()]
   const failing = failingShards(data)
-  const stalled = workers.map(w => w.unresponsive || w.crash_looping)
+  const hung = new Set(stuck)
+  const stuckOwners = workers.map(w => countOf(w, 'stuck') > 0)
   return {
     unowned: all.filter(s => owners[s] < 0 && !failing.has(s)), // a failing shard is unowned between attempts
     failing: all.filter(s => failing.has(s)),
-    stalled: group.stalled ? all.filter(s => stalled[owners[s]]) : [],
-    stuck,
+    stuck: all.filter(s => hung.has(s) || stuckOwners[owners[s]]),
     moving,
   }
 }
@@ -181,7 +182,7 @@ function mapParts(place, data, selection, select) {
  * problemsOf takes the number of failing shards from the group, because it can exceed the examples.
  * @param {Place} place @param {States} states @param {Shards} data
  */
-const problemsOf = (place, states, { group: { failing = 0 }, shortage }) => [
+const problemsOf = (place, states, { group: { failing = 0, stalled }, stuck, shortage }) => [
   shortage && capacityProblem(shortage),
   problem(place, 'Unowned', states.unowned, shortage && !(shortage instanceof APIError) ? [] : [
     'If a shard stays unowned, check the log of its assigned worker: ', el('code', null, listCommand(place)),
@@ -191,10 +192,8 @@ const problemsOf = (place, states, { group: { failing = 0 }, shortage }) => [
     failing > states.failing.length && ' Workers report only examples, so the map does not mark every failing shard.',
   ], failing),
   problem(place, 'Stuck', states.stuck, [
-    'The next owner has waited for 5 s beyond the drain time. Stop the current owner, or force-release the shard’s lock.',
-  ]),
-  problem(place, 'Stalled', states.stalled, [
-    'The owner is unresponsive or in a crash loop. Check its host. The shards move when its session expires.',
+    stuck.length > 0 && 'A canceled call has outlasted its drain time. Stop the owner, or force-release the shard’s lock. ',
+    Boolean(stalled) && 'An owner has missed a renewal or keeps crashing. Check its host. Its shards move when its session expires.',
   ]),
 ]
 
@@ -228,10 +227,10 @@ function describe(place, data, states, shard) {
   const error = failingShards(data).get(shard)
   return [
     `Shard ${shard} is `, ...owner ? ['owned by ', workerLink(place, owner)] : [el('strong.bad', null, 'unowned')],
-    states.stuck.includes(shard) && ', and its handover is stuck',
+    data.stuck.includes(shard) && ', and is stuck in a canceled call',
     states.moving.includes(shard) && ', and is moving to another worker',
     '. ',
-    states.stalled.includes(shard) && `The owner is ${owner.unresponsive ? 'unresponsive' : 'in a crash loop'}. `,
+    owner && stuckReason(owner),
     ...error === undefined ? [] : ['The shard is failing: ', el('samp', null, error), '. '],
     el('a', { href: lockOf(place, shard) }, 'Open its lock'),
   ]

@@ -1,4 +1,4 @@
-// The workers of a shard group: their phases, health, errors and crashes.
+// The workers of a shard group: their states, errors and crashes.
 
 import { el } from './dom.js'
 import { between, count, plural, seconds, span } from './format.js'
@@ -6,6 +6,7 @@ import { table } from './list_view.js'
 import { since } from './live_times.js'
 import { link } from './route.js'
 import { tagOf, tintOf } from './shard_map.js'
+import { labelOf, labelsOf } from './shard_words.js'
 import { badge, detail, moment, unknown } from './state_parts.js'
 
 /**
@@ -79,37 +80,42 @@ export function workerTable(place, data, seats, highlighted, highlight) {
       { label: 'Worker', cell: w => el('span.worker', null, tag(w), name(w)) },
       { label: 'Shards', number: true, cell: w => count(w.shards) },
       ...caps.size > 0 ? [capColumn] : [],
-      { label: 'Phase', cell: w => phaseCell(w, data.now) },
-      { label: 'Health', cell: w => healthCell(place, w) },
+      { label: 'Accepts shards', cell: w => acceptsCell(w, data.now) },
+      { label: 'State', cell: w => stateCell(place, w) },
     ],
   }
   return rows.length > 0 && el('div.workers', { key: 'workers' }, el('h3', null, 'Workers'), table(place, list, '', { rows }))
 }
 
 /** @param {Row} w @param {string} now */
-function phaseCell({ entry, leaving, absent }, now = '0') {
-  if (!entry) return absent ? 'not a member' : leaving ? 'leaving' : 'member'
+function acceptsCell({ entry, leaving, absent }, now = '0') {
+  if (!entry) return absent || leaving ? 'no' : 'yes'
   const drain = seconds(entry.drain ?? '0')
   return [
-    `${entry.phase.toLowerCase()} for `, since(between(entry.since, now)),
-    absent && detail('not a member'),
+    entry.phase === 'ACTIVE' ? 'yes, for ' : 'no, for ', since(between(entry.since, now)),
+    entry.phase === 'LEAVING' && detail('will exit or rejoin'),
+    absent && detail('has not joined'),
     drain > 0 && detail(`drains for up to ${span(drain)}`),
   ]
 }
 
+/**
+ * stuckReason returns a sentence and a space, or "" unless the worker is stuck.
+ * @param {import('./shards_types').ShardWorker} w
+ */
+export function stuckReason(w) {
+  if (w.unresponsive) return 'The worker has missed a renewal. '
+  return w.crash_looping ? 'The worker has restarted in a crash loop. ' : ''
+}
+
 /** @param {Place} place @param {Row} w */
-function healthCell(place, { entry, unresponsive, crash_looping: looping }) {
-  const labels = []
-  if (unresponsive) labels.push({ symbol: '▲', text: 'Unresponsive', style: 'degraded' })
-  if (looping) labels.push({ symbol: '▲', text: 'Crash loop', style: 'degraded' })
-  if (entry?.broken) labels.push({ symbol: '✕', text: 'Broken', style: 'failed' })
-  else if (entry?.failing) labels.push({ symbol: '!', text: 'Failing', style: 'failed' })
-  if (labels.length === 0) {
-    labels.push(entry ? { symbol: '✓', text: 'Healthy', style: 'ok' } : { ...unknown, text: 'Not reported' })
-  }
+function stateCell(place, w) {
+  const { entry } = w
+  const labels = labelsOf({ ...w, ...entry })
   const vacated = entry?.phase === 'WAITING' && entry.failing > 0
   return [
-    ...labels.flatMap(label => [badge(label), ' ']),
+    ...(labels.length > 0 ? labels : [entry ? labelOf('OK') : unknown]).flatMap(label => [badge(label), ' ']),
+    stuckReason(w) && detail(stuckReason(w)),
     vacated && detail('The worker released its shards after these errors, and will retry.'),
     ...entry ? errorLines(place, entry) : [],
   ]
@@ -141,7 +147,7 @@ export function crashTable(place, { entries = [] }) {
     columns: [
       { label: 'Worker', cell: e => e.worker },
       { label: 'Session ended', cell: e => e.crash_time && moment(e.crash_time) },
-      { label: 'Last report', cell: e => [e.phase.toLowerCase(), e.broken && ', broken', ...errorLines(place, e)] },
+      { label: 'Last errors', cell: e => e.failing > 0 ? errorLines(place, e) : 'none' },
     ],
   }
   return crashes.length > 0 && el('div.crashes', { key: 'crashes' },
