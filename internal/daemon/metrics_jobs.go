@@ -11,7 +11,7 @@ import (
 // maxNamedJobs limits the jobs that get series of their own with --metrics-names.
 const maxNamedJobs = 100
 
-// maxNamedSeries limits the named jobs, and the named groups, when many namespaces need one each.
+// maxNamedSeries limits the named jobs when many namespaces need one each.
 const maxNamedSeries = machine.NamesOverdraft * maxNamedJobs
 
 // jobs returns the job gauges, or nil unless this node is the leader. If the applier is too busy,

@@ -1,5 +1,5 @@
-// Package gauges counts shard groups for the metrics. The daemon and the simulator both use it.
-package gauges
+// Package shardgauges counts shard groups for the metrics. The daemon and the simulator both use it.
+package shardgauges
 
 import (
 	"github.com/coordd/coordd/internal/fair"
