@@ -220,3 +220,20 @@ func TestShardsWorkersShareTheShardsAfterPowerFailures(t *testing.T) {
 		}
 	})
 }
+
+func TestShardsStayOwnedBetweenSuccessfulCalls(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		g := newShardGroup(t, newWatchRig(t), 4)
+		g.rig.Script(func(Message) Fate { return Fate{Delay: 5 * time.Millisecond} })
+		w := g.start("a", timedCall{time.Second, nil}.run, ShardCap(4))
+		g.settle(1, time.Second)
+		for end := time.Now().Add(5 * time.Second); time.Now().Before(end); {
+			if info := g.info(w.c); info.State != ShardsOK {
+				t.Fatalf("ShardsInfo returned state %s with the shards %+v, want %s", info.State, info.Shards, ShardsOK)
+			}
+		}
+		if got := g.takeGrants(); got < 16 {
+			t.Errorf("the worker started %d calls, want at least 16", got)
+		}
+	})
+}
