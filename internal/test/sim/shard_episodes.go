@@ -68,7 +68,7 @@ func (s *shardStates) runDefect(d *shardDefect, disrupt bool) {
 	s.work.batch = 0
 	s.brokenHost = nil
 	s.brokenSince = 0
-	s.recover(d.longest + 3*(age+length+d.longest))
+	s.awaitHealth(d.longest + 3*(age+length+d.longest))
 }
 
 // disrupt interrupts calls without repairing anything.
@@ -146,7 +146,7 @@ func (s *shardStates) interruptLongService() {
 	s.work.setDefect(&shardDefect{affects: anyCall, oneIn: 1, longest: longest, err: errShardFailed})
 	s.runUntil(s.now + s.between(time.Second, time.Minute))
 	s.work.setDefect(nil)
-	s.recover(3 * s.now)
+	s.awaitHealth(3 * s.now)
 }
 
 // hangCanceledCalls cancels calls that then hang, and leaves no other worker that waits for them.
@@ -177,7 +177,7 @@ func (s *shardStates) hangCanceledCalls() {
 	s.disturb(0) // a stopped group has another alert, whose timer starts now
 	s.runUntil(s.now + s.delay)
 	s.launchHosts()
-	s.recover(0)
+	s.awaitHealth(0)
 }
 
 // failPower crashes all workers of a machine, or of all machines, once or twice.
@@ -199,7 +199,7 @@ func (s *shardStates) failPower() {
 				return !slices.ContainsFunc(hosts, func(h *shardHost) bool { return !s.isServing(h) })
 			})
 		}
-		s.recover(0)
+		s.awaitHealth(0)
 	}
 }
 
@@ -245,7 +245,7 @@ func (s *shardStates) endAllSessions() {
 		s.disturb(d)
 	}
 	s.runUntil(s.now + d)
-	s.recover(0)
+	s.awaitHealth(0)
 }
 
 // restoreBackup restores a backup that may have failing shards. Its workers have been replaced by
@@ -269,7 +269,7 @@ func (s *shardStates) restoreBackup() {
 		s.noteCrash(machine, 0)
 	}
 	s.launchHosts()
-	s.recover(0)
+	s.awaitHealth(0)
 }
 
 // crashMachineRepeatedly checks that counting crashes once does not hide a crash loop.
@@ -293,5 +293,5 @@ func (s *shardStates) crashMachineRepeatedly() {
 			return len(status.Workers) > 0 && status.Workers[0].CrashLooping
 		})
 	}
-	s.recover(0)
+	s.awaitHealth(0)
 }

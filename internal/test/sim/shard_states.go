@@ -209,15 +209,10 @@ func (s *shardStates) disturb(d time.Duration) { s.disturbedUntil = max(s.distur
 
 // awaitHealth waits until every worker has its slot, and the checks have confirmed the recovery.
 func (s *shardStates) awaitHealth(recovery time.Duration) {
+	s.troubledAt = s.now
 	limit := s.now + recovery + 2*shardLongestAbsence
 	for s.now-max(s.troubledAt, s.work.changedAt, s.disturbedUntil, s.unevenAt) < s.delay+2*shardSampleInterval {
 		s.require(s.now < limit, "all workers to do their work again")
 		s.runUntil(s.now + shardSampleInterval)
 	}
-}
-
-// recover waits for the end of an episode's effects.
-func (s *shardStates) recover(recovery time.Duration) {
-	s.troubledAt = s.now
-	s.awaitHealth(recovery)
 }

@@ -11,6 +11,9 @@ import (
 	"github.com/coordd/coordd/pkg/metrics"
 )
 
+// maxShardTimelines bounds the memory of a long run.
+const maxShardTimelines = 400
+
 // TestShardStates compares the state of a shard group, and the shipped alerts, with the work that its
 // shards do. COORDD_STATE_SEED is the offset of the first seed, and COORDD_STATE_SEEDS their number.
 func TestShardStates(t *testing.T) {
@@ -34,19 +37,31 @@ func TestShardStates(t *testing.T) {
 		}
 		total.add(report)
 		timelines = append(timelines, timeline)
+		if len(timelines) == maxShardTimelines {
+			checkShardAlerts(t, timelines)
+			timelines = nil
+		}
 	}
-	t.Logf("%d seeds from %d: %v of virtual time in %v of CPU time\n%v", count, first, total.Virtual, cpu(t)-used, total.Ops)
+	checkShardAlerts(t, timelines)
+	t.Logf("%d seeds from %d: %v of virtual time in %v of CPU time\n%v",
+		count, first, total.Virtual, cpu(t)-used, total.Ops)
 	if count >= 300 {
 		demandShardStateCoverage(t, &total)
 	}
-	t.Run("alerts", func(t *testing.T) {
-		if !alertcheck.Available() {
-			t.Skip("promtool is not in PATH; use internal/test/e2e/prometheus.sh")
-		}
-		if err := alertcheck.Check(t.Context(), t.TempDir(), timelines...); err != nil {
-			t.Error(err)
-		}
-	})
+	if !alertcheck.Available() {
+		t.Log("the alerts were not checked, because promtool is not in PATH; use internal/test/e2e/prometheus.sh")
+	}
+}
+
+// checkShardAlerts evaluates the shipped rules, if promtool is available.
+func checkShardAlerts(t *testing.T, timelines []*alertcheck.Timeline) {
+	t.Helper()
+	if !alertcheck.Available() || len(timelines) == 0 {
+		return
+	}
+	if err := alertcheck.Check(t.Context(), t.TempDir(), timelines...); err != nil {
+		t.Error(err)
+	}
 }
 
 func shardSetting(t *testing.T, name string, fallback uint64) uint64 {

@@ -141,7 +141,7 @@ func (k *shardWork) succeed(c *workCall) {
 		return
 	}
 	k.end(c)
-	k.recover(c.track)
+	k.markRecovered(c.track)
 	k.idleSince[c.shard] = c.ended
 	k.w.report.Ops["shard states: successful calls"]++
 	c.finish(nil)
@@ -166,11 +166,11 @@ func (k *shardWork) end(c *workCall) {
 
 func (k *shardWork) recoverIfDue(c *workCall) {
 	if k.w.now-c.began >= c.track.recovery() {
-		k.recover(c.track)
+		k.markRecovered(c.track)
 	}
 }
 
-func (k *shardWork) recover(t *workTrack) {
+func (k *shardWork) markRecovered(t *workTrack) {
 	if len(t.failed) >= shardFailuresReported {
 		k.changedAt = k.w.now
 	}
