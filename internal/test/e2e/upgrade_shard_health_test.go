@@ -131,7 +131,8 @@ func (d *shardDeployment) expectOneCrash(name string) {
 	defer d.stopGroup(g)
 	boot := func(pids ...int) {
 		for _, pid := range pids {
-			g.workers = append(g.workers, d.startCommand(g, fmt.Sprintf("app[%d]@host", pid), d.u.new, shardCommand, 10*time.Second))
+			name := fmt.Sprintf("app[%d]@host", pid)
+			g.workers = append(g.workers, d.startCommand(g, name, d.u.new, shardCommand, 10*time.Second))
 		}
 		d.awaitGroup(g, "even loads", g.checkSettled)
 	}
