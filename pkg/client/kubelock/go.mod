@@ -4,7 +4,7 @@ go 1.26.0
 
 // Require the oldest supported client-go: Go raises every importer to this version.
 require (
-	github.com/coordd/coordd v0.0.0-20261229212510-a98dd24d0306
+	github.com/coordd/coordd v0.0.0-20261231182426-8c26fff34f3a
 	k8s.io/apimachinery v0.31.0
 	k8s.io/client-go v0.31.0
 )
