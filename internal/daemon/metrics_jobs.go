@@ -4,15 +4,11 @@ import (
 	"context"
 
 	"github.com/coordd/coordd/internal/daemon/jobgauges"
-	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/metrics"
 )
 
 // maxNamedJobs limits the jobs that get series of their own with --metrics-names.
 const maxNamedJobs = 100
-
-// maxNamedSeries limits the named jobs when many namespaces need one each.
-const maxNamedSeries = machine.NamesOverdraft * maxNamedJobs
 
 // jobs returns the job gauges, or nil unless this node is the leader. If the applier is too busy,
 // jobs returns the previous values, because absent series would reset a pending alert.

@@ -2,8 +2,6 @@ package machine
 
 import (
 	"cmp"
-	"slices"
-	"strings"
 	"time"
 )
 
@@ -108,17 +106,22 @@ func (r *JobRecord) setSchedule(s jobStart) {
 	r.Zone = s.zone
 }
 
-// isOlder reports whether a start belongs to an earlier run than the current one, or to a manual
-// run of a scheduled job.
+// isOlder reports whether a start belongs to an earlier run than the current one. A manual run of a
+// scheduled job, and a run that is not due yet, count as earlier.
 func (r *JobRecord) isOlder(s jobStart) bool {
 	future := after(s.wall, earliestStart)
 	switch {
 	case !s.run.Scheduled():
 		return r.current.Scheduled() || r.isOlderKey(s)
-	case !r.current.Scheduled(), s.run.Time >= r.current.Time:
+	case !r.current.Scheduled():
 		return false
-	case r.current.Time > future:
-		return s.run.Time > future // one mistyped key must not hide all runs until its time
+	case r.current.Time > future: // one mistyped key must not hide all runs until its time
+		return s.run.Time > future && s.run.Time < r.current.Time
+	case s.run.Time > future:
+		// The next run can be done ahead of its time, and its scheduled start then makes no attempt.
+		return s.run.Time != r.current.end() || r.Failures > 0
+	case s.run.Time >= r.current.Time:
+		return false
 	}
 	// The present run of a slower schedule has an earlier time than the last run of the old schedule.
 	isPresent := s.wall < s.run.end()
@@ -139,46 +142,3 @@ func (r *JobRecord) hasSchedule(s jobStart) bool {
 	// Explicit keys, periods and clients up to 0.3.0 have no expression.
 	return s.run.Length == r.current.Length && (s.run.Time-r.current.Time)%s.run.Length == 0
 }
-
-// isOlderKey orders keys without a schedule by their dates. Other keys have no order, so only the
-// retry of a failed key is older, and only while the failure of a later key remains.
-func (r *JobRecord) isOlderKey(s jobStart) bool {
-	const longestLead = int64(2 * 24 * time.Hour) // time zones, and jobs that prepare the next day
-	if s.key == r.currentKey {
-		return false
-	}
-	date, pattern := dateOfKey(s.key)
-	currentDate, currentPattern := dateOfKey(r.currentKey)
-	if pattern != "" && pattern == currentPattern {
-		return date < currentDate && currentDate <= after(s.wall, longestLead)
-	}
-	last := slices.IndexFunc(r.Attempts, func(a JobAttempt) bool { return a.Key == s.key })
-	return r.Failures > 0 && last >= 0 && r.Attempts[last].Outcome != OutcomeOK
-}
-
-// keyDateLayouts is part of the replicated behavior. Longer layouts come first.
-var keyDateLayouts = []string{
-	"2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02T15", "2006-01-02", "20060102", "2006-01",
-}
-
-// dateOfKey returns the first date in a key, and the key with the date's layout in place of that
-// date. The pattern is "" if the key has no date.
-func dateOfKey(key string) (date int64, pattern string) {
-	for i := range len(key) {
-		if !strings.HasPrefix(key[i:], "20") || i > 0 && isDigit(key[i-1]) {
-			continue
-		}
-		for _, layout := range keyDateLayouts {
-			end := i + len(layout)
-			if end > len(key) || end < len(key) && isDigit(key[end]) {
-				continue
-			}
-			if at, err := time.Parse(layout, key[i:end]); err == nil {
-				return at.UnixNano(), key[:i] + layout + key[end:]
-			}
-		}
-	}
-	return 0, ""
-}
-
-func isDigit(c byte) bool { return '0' <= c && c <= '9' }

@@ -52,33 +52,42 @@ func TestJobStateFollowsTheDueRun(t *testing.T) {
 		attempts []string
 		want     jobReport
 	}{
-		"backfill succeeds":         {[]string{"-" + h11, "-" + h12, "+" + h11}, failed},
-		"backfill fails":            {[]string{"+" + h12, "-" + h11}, ok},
-		"manual key succeeds":       {[]string{"-" + h12, "+manual"}, failed},
-		"manual key fails":          {[]string{"+" + h12, "-manual"}, ok},
-		"later run succeeds":        {[]string{"-" + h11, "+" + h12}, jobReport{State: JobOK, Failed: true}},
-		"retry succeeds":            {[]string{"-" + h11, "+" + h11, "+" + h12}, ok},
-		"run is missed":             {[]string{"+" + h10, "+" + h12}, jobReport{State: JobOK, Missed: true}},
-		"missed run succeeds":       {[]string{"+" + h10, "+" + h12, "+" + h11}, ok},
-		"missed run fails":          {[]string{"+" + h10, "+" + h12, "-" + h11}, jobReport{State: JobOK, Failed: true}},
-		"period is missed":          {[]string{"+T10:00/1h", "+T12:00/1h"}, jobReport{State: JobOK, Missed: true}},
-		"slower schedule":           {[]string{"+" + h10 + hourly, "+" + daily + "|@daily"}, ok},
-		"slower schedule by key":    {[]string{"+" + h10, "+" + daily}, ok},
-		"slower schedule fails":     {[]string{"+" + h12 + hourly, "-" + daily + "|@daily"}, failed},
-		"longer period":             {[]string{"+T09:00/1h", "+T00:00/24h"}, ok},
-		"later time":                {[]string{"+T09:00/cron/1h|0 * * * *", "+T12:15/cron/1h|15 * * * *"}, ok},
-		"backfill of old schedule":  {[]string{"-" + daily + "|@daily", "-" + h12 + hourly, "+" + daily}, failed},
-		"mistyped year":             {[]string{"+" + h11, "+2062-12-22T11:00:00Z/cron/1h", "-" + h12}, failed},
-		"earlier date succeeds":     {[]string{"-report-2026-12-22", "+report-2026-12-21"}, failed},
-		"earlier date fails":        {[]string{"+20261222", "-20261221"}, ok},
-		"earlier month fails":       {[]string{"+2026-12", "-2026-11"}, ok},
-		"later date succeeds":       {[]string{"-2026-12-21", "+2026-12-22"}, ok},
-		"mistyped date":             {[]string{"+2062-12-22", "-2026-12-22"}, failed},
-		"dates of different tasks":  {[]string{"+a-2026-12-22", "-b-2026-12-21"}, failed},
-		"retry of an earlier key":   {[]string{"-a", "-b", "+a"}, failed},
-		"retry of the last key":     {[]string{"-a", "-b", "-a", "+b"}, ok},
-		"earlier key fails again":   {[]string{"-a", "+b", "-a"}, failed},
-		"unordered key after error": {[]string{"-a", "+b"}, ok},
+		"backfill succeeds":          {[]string{"-" + h11, "-" + h12, "+" + h11}, failed},
+		"backfill fails":             {[]string{"+" + h12, "-" + h11}, ok},
+		"manual key succeeds":        {[]string{"-" + h12, "+manual"}, failed},
+		"manual key fails":           {[]string{"+" + h12, "-manual"}, ok},
+		"later run succeeds":         {[]string{"-" + h11, "+" + h12}, jobReport{State: JobOK, Failed: true}},
+		"retry succeeds":             {[]string{"-" + h11, "+" + h11, "+" + h12}, ok},
+		"run is missed":              {[]string{"+" + h10, "+" + h12}, jobReport{State: JobOK, Missed: true}},
+		"missed run succeeds":        {[]string{"+" + h10, "+" + h12, "+" + h11}, ok},
+		"missed run fails":           {[]string{"+" + h10, "+" + h12, "-" + h11}, jobReport{State: JobOK, Failed: true}},
+		"period is missed":           {[]string{"+T10:00/1h", "+T12:00/1h"}, jobReport{State: JobOK, Missed: true}},
+		"slower schedule":            {[]string{"+" + h10 + hourly, "+" + daily + "|@daily"}, ok},
+		"slower schedule by key":     {[]string{"+" + h10, "+" + daily}, ok},
+		"slower schedule fails":      {[]string{"+" + h12 + hourly, "-" + daily + "|@daily"}, failed},
+		"longer period":              {[]string{"+T09:00/1h", "+T00:00/24h"}, ok},
+		"later time":                 {[]string{"+T09:00/cron/1h|0 * * * *", "+T12:15/cron/1h|15 * * * *"}, ok},
+		"backfill of old schedule":   {[]string{"-" + daily + "|@daily", "-" + h12 + hourly, "+" + daily}, failed},
+		"mistyped year":              {[]string{"+" + h11, "+2062-12-22T11:00:00Z/cron/1h", "-" + h12}, failed},
+		"future key after an error":  {[]string{"-" + h12, "+2027-12-22T12:00:00Z/cron/1h"}, failed},
+		"next run after an error":    {[]string{"-" + h12, "+T13:00/cron/1h"}, failed},
+		"future key of a dead job":   {[]string{"+" + h10, "+2027-12-22T12:00:00Z/cron/1h"}, jobReport{State: JobOverdue}},
+		"next run ahead of time":     {[]string{"+" + h12, "-T13:00/cron/1h"}, failed},
+		"future date after an error": {[]string{"-2026-12-22", "+2062-12-21"}, failed},
+		"mistyped month":             {[]string{"+2027-01-22", "-2026-12-22"}, failed},
+		"job that works ahead":       {[]string{"-2026-12-29", "+2026-12-28"}, failed},
+		"earlier date, other form":   {[]string{"-2026-12-22", "+redo-2026-12-21"}, failed},
+		"date of the last century":   {[]string{"-2026-12-22", "+1999-01-01"}, failed},
+		"earlier date succeeds":      {[]string{"-report-2026-12-22", "+report-2026-12-21"}, failed},
+		"earlier date fails":         {[]string{"+20261222", "-20261221"}, ok},
+		"earlier month fails":        {[]string{"+2026-12", "-2026-11"}, ok},
+		"later date succeeds":        {[]string{"-2026-12-21", "+2026-12-22"}, ok},
+		"mistyped date":              {[]string{"+2062-12-22", "-2026-12-22"}, failed},
+		"dates of different tasks":   {[]string{"+a-2026-12-22", "-b-2026-12-21"}, failed},
+		"retry of an earlier key":    {[]string{"-a", "-b", "+a"}, failed},
+		"retry of the last key":      {[]string{"-a", "-b", "-a", "+b"}, ok},
+		"earlier key fails again":    {[]string{"-a", "+b", "-a"}, failed},
+		"unordered key after error":  {[]string{"-a", "+b"}, ok},
 	} {
 		r, p := newFinishedJobRig(t)
 		p.attemptRuns(c.attempts...)
@@ -86,6 +95,18 @@ func TestJobStateFollowsTheDueRun(t *testing.T) {
 		r.reload(t)
 		wantEqual(t, name+" after a snapshot", r.jobReport(), c.want)
 		restore(t, downgraded(t, save(t, r.m.Live()))) // checks the invariants of 0.4.0
+	}
+}
+
+func TestEveryDateLayoutOrdersKeys(t *testing.T) {
+	t.Parallel()
+	for _, layout := range keyDateLayouts {
+		key := func(months int) string { return "r-" + jobEpoch.AddDate(0, months, 0).Format(layout) + ".csv" }
+		earlier, pattern := dateOfKey(key(-1))
+		later, _ := dateOfKey(key(0))
+		if want := "r-" + layout + ".csv"; pattern != want || earlier >= later {
+			t.Errorf("dateOfKey(%s) returned %d and %q, want less than %d and %q", key(-1), earlier, pattern, later, want)
+		}
 	}
 }
 

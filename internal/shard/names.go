@@ -17,6 +17,9 @@ const (
 	MaxGroupBytes = 200
 	// StuckAfter is how long a handover may take before it counts as stuck.
 	StuckAfter = 5 * time.Second
+	// FailingHandover is how long a failing shard still counts after a move, so that the next owner
+	// can report earlier failures of its own before the group appears to be ok.
+	FailingHandover = 10 * time.Second
 	// MinWork is how long a call must run for a return without an error to be a success.
 	MinWork = time.Second
 	// MaxLinger is the longest time for which a stopped worker keeps its slot.

@@ -141,6 +141,7 @@ func (s *Status) addEntries(workers map[string]*WorkerStatus, entries []Entry, n
 			s.Crashes++
 		}
 	}
+	handedOver := 0
 	for _, e := range entries {
 		w := workers[e.Worker]
 		if w == nil || w.Session != e.Session {
@@ -153,10 +154,13 @@ func (s *Status) addEntries(workers map[string]*WorkerStatus, entries []Entry, n
 		if e.Broken {
 			s.Broken++
 		}
-		if e.Phase != Waiting { // the shards of a vacated slot have moved to other workers
+		if e.Phase != Waiting {
 			s.Failing = min(s.Failing+e.Failing, s.Count)
+		} else if time.Duration(now-e.Since) < FailingHandover { // later, only the new owners count
+			handedOver = max(handedOver, min(e.Failing, s.Count))
 		}
 	}
+	s.Failing = max(s.Failing, handedOver)
 }
 
 func (s *Status) addShards(workers map[string]*WorkerStatus, holds []Hold) {

@@ -70,8 +70,13 @@ func (m *membership) resumeHistory(t *task) {
 // suspendHistory keeps the history of an unassigned shard out of the reports.
 func (m *membership) suspendHistory(t *task) {
 	t.leftAt = m.now
-	if t.isFailing() {
-		m.tasks.failing--
+	if !t.isFailing() {
+		return
+	}
+	m.tasks.failing--
+	if until := m.now + shard.FailingHandover; until > m.tasks.handoverEnd {
+		m.tasks.handoverEnd = until
+		m.after(shard.FailingHandover, m.handleFailureChange)
 	}
 }
 
@@ -126,6 +131,9 @@ func (m *membership) failures() Status {
 		if t != nil && t.assigned && t.isFailing() {
 			status.Examples = append(status.Examples, Failure{Shard: t.shard, Error: t.lastError})
 		}
+	}
+	if m.now < m.tasks.handoverEnd {
+		status.Failing = max(status.Failing, 1)
 	}
 	return status
 }

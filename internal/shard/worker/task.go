@@ -41,6 +41,8 @@ type tasks struct {
 	assigned int
 	failing  int
 	busy     int // shards that are requested, held or being released
+
+	handoverEnd time.Duration // until then, the worker reports a failing shard that has moved away
 }
 
 type taskSession struct {

@@ -33,6 +33,8 @@ type workCall struct {
 	began  time.Duration
 	ended  time.Duration
 	doomed bool // the call does no work, and will fail
+
+	idleSince time.Duration // of the shard, when the call was canceled
 }
 
 type workKey struct {
@@ -82,9 +84,12 @@ func (k *shardWork) start(call *shardCall) {
 			c.p.after(c.p.rnd.between(k.batch/2, k.batch), func() { k.succeed(c) })
 		}
 	}
-	isRetry := previous != nil && previous.p == c.p && !previous.canceled
-	if !isRetry || !c.isHopeless() {
+	switch {
+	case !c.isHopeless():
 		k.idleSince[c.shard] = w.now
+	case previous.idleSince != 0 && previous.isHopeless():
+		// A move between workers on which the shard has failed is no progress.
+		k.idleSince[c.shard] = previous.idleSince
 	}
 }
 
@@ -153,6 +158,7 @@ func (k *shardWork) interrupt(call *shardCall) {
 	if c == nil || c.shardCall != call || c.canceled || c.returned {
 		return
 	}
+	c.idleSince = k.idleSince[c.shard]
 	k.idleSince[c.shard] = k.w.now // the call may drain
 	k.end(c)
 	k.changedAt = c.ended
