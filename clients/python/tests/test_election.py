@@ -63,10 +63,10 @@ class ElectionTest(ClusterTest):
 
     def test_observer_outlasts_an_outage(self):
         proxy = Proxy(self, lambda _: rejection(503, "NOT_LEADER", True))
-        leaders = self.connect(proxy.address, timeout=0.2).election(self.name).observe()
+        leaders = self.connect(proxy.address, timeout=3).election(self.name).observe()
         with self.election.campaign("a"), self.assertLogs("coordd") as logs:
             first = background(next, leaders)
-            until("the observer reports the outage", lambda: logs.output)
+            until("the observer reports the outage", lambda: logs.output or first.done())
             proxy.handle = lambda request: None if "/events" in request.path else request.forward()
             self.assertEqual(first.result(TIMEOUT).text, "a")
 

@@ -262,7 +262,8 @@ for error in (None, TimeoutError("too slow")):
 
     def test_frozen_time(self):
         self.assertEqual(self.output(self.program("""
-import freezegun
+import freezegun, logging
+logging.getLogger("coordd").addFilter(lambda r: "this caller started" not in r.getMessage())
 with c.lock(name + "/before", ttl=4) as before:
     for date in ("2000-01-01", "2100-01-01"):
         with freezegun.freeze_time(date) as frozen, c.lock(name, ttl=4) as lock:

@@ -138,7 +138,13 @@ func runClientScripts(t *testing.T, root, python, javaScript string, env ...stri
 type testException struct{ file, test, reason, old, new string }
 
 // timingExceptions removes the assertions that depend on the load or on the time of day.
-var timingExceptions = map[string][]testException{"0.4.0": {
+var timingExceptions = map[string][]testException{"0.3.0": {frozenTimeWarning}, "0.4.0": {
+	frozenTimeWarning,
+	{
+		"python/tests/test_election.py", "test_observer_outlasts_an_outage",
+		"a busy proxy needs more than 0.2 s for the client's first response",
+		"timeout=0.2).election(self.name).observe()", "timeout=3).election(self.name).observe()",
+	},
 	{
 		"js/test/network.test.mjs", "the response at the end of a wait is lost",
 		"a late probe moves the wait away from the proxy",
@@ -150,6 +156,14 @@ var timingExceptions = map[string][]testException{"0.4.0": {
 		"bool(result.warning)), (True, by_time)", `"by_time" in (result.warning or "")), (True, by_time)`,
 	},
 }}
+
+var frozenTimeWarning = testException{
+	"python/tests/test_hosts.py", "test_frozen_time", "a daily job that starts after 01:00 gets a warning",
+	"import freezegun\nwith c.lock(name + \"/before\"",
+	"import freezegun, logging\n" +
+		"logging.getLogger('coordd').addFilter(lambda r: 'this caller started' not in r.getMessage())\n" +
+		"with c.lock(name + \"/before\"",
+}
 
 // releasedExceptions lists every other change to a release's tests, by version. Each replaces one use of
 // a private name, or one assertion of behavior that has changed on purpose.
