@@ -158,7 +158,7 @@ func TestShardReportAffectsFailingAndStuckShards(t *testing.T) {
 	a := r.silentWorker("a", 2)
 	c := reportCommand("g", "a", 2, shard.Active)
 	report := c.Body.(*ShardReport)
-	report.Drain = 5 * time.Second
+	report.Drain = 6 * time.Second
 	report.Broken = true
 	report.Failing = 2
 	r.want(a.do(c), OK)
@@ -168,8 +168,9 @@ func TestShardReportAffectsFailingAndStuckShards(t *testing.T) {
 	report.Phase = shard.Waiting
 	r.want(a.do(c), OK)
 	r.open("b", time.Hour).queue(testGroup.Numbered(shard.Shard, 0), time.Hour)
+	wantEqual(t, "failing shards early in the handover", r.pass(9*time.Second).groupSummary().Failing, 2)
 	want = shard.Summary{Health: shard.OK, Count: 2, RecordedCount: 2, Members: 1, Broken: 1, Moving: 1}
-	wantEqual(t, "summary during the drain", r.pass(9*time.Second).groupSummary(), want)
+	wantEqual(t, "summary later in the drain", r.pass(time.Second).groupSummary(), want)
 	wantEqual(t, "stuck shards after the drain", r.pass(time.Second).groupSummary().Stuck, 1)
 }
 
