@@ -53,34 +53,46 @@ func (w *worker) readMemory(leader int, r *Result) error {
 	return nil
 }
 
-// idleCPU is the nodes' CPU use in percent of one core. The figures by role are zero if the leader
-// changed.
-type idleCPU struct {
-	AllCPUPct      float64 `json:",omitempty"`
-	LeaderCPUPct   float64 `json:",omitempty"`
-	FollowerCPUPct float64 `json:",omitempty"`
+// idleCost is what the nodes use while their clients only renew. CPU use is in percent of one core.
+// The figures by role are zero if the leader changed.
+type idleCost struct {
+	AllCPUPct       float64 `json:",omitempty"`
+	LeaderCPUPct    float64 `json:",omitempty"`
+	FollowerCPUPct  float64 `json:",omitempty"`
+	FollowerWakeups float64 `json:",omitempty"` // per second
+	DiskGBPerDay    float64 `json:",omitempty"` // of an average node
 }
 
-// measureIdleCPU returns the CPU use over w.Hold, and the leader at the start of that time.
-func (w *worker) measureIdleCPU(ctx context.Context) (idleCPU, int, error) {
+// measureIdleCost returns the cost over w.Hold, and the leader at the start of that time.
+func (w *worker) measureIdleCost(ctx context.Context) (idleCost, int, error) {
 	leader, err := waitLeader(ctx, w.sys)
 	if err != nil {
-		return idleCPU{}, leader, err
+		return idleCost{}, leader, err
 	}
+	pids := w.sys.PIDs()
+	follower := pids[(leader+1)%len(pids)]
+	written, woken := writtenBytes(pids), wakeups(follower)
 	before, began := nodeCPU(w.sys), time.Now()
 	time.Sleep(w.Hold)
 	all, ofLeader, ofFollower := cpuByRole(before, nodeCPU(w.sys), leader)
-	held := time.Since(began)
-	percent := func(d time.Duration) float64 { return 100 * d.Seconds() / held.Seconds() }
-	if now, _ := w.sys.Leader(ctx); now != leader {
-		return idleCPU{AllCPUPct: percent(all)}, leader, nil
+	seconds := time.Since(began).Seconds()
+	percent := func(d time.Duration) float64 { return 100 * d.Seconds() / seconds }
+	cost := idleCost{
+		AllCPUPct:    percent(all),
+		DiskGBPerDay: float64(writtenBytes(pids)-written) / float64(len(pids)) / seconds * 86400 / 1e9,
 	}
-	return idleCPU{percent(all), percent(ofLeader), percent(ofFollower)}, leader, nil
+	woken = wakeups(follower) - woken
+	if now, _ := w.sys.Leader(ctx); now == leader {
+		cost.LeaderCPUPct = percent(ofLeader)
+		cost.FollowerCPUPct = percent(ofFollower)
+		cost.FollowerWakeups = float64(woken) / seconds
+	}
+	return cost, leader, nil
 }
 
-// setIdleCPU adds the figures to a result.
-func (r *Result) setIdleCPU(idle idleCPU) {
-	r.idleCPU = idle
+// setIdleCost adds the figures to a result.
+func (r *Result) setIdleCost(idle idleCost) {
+	r.idleCost = idle
 	if idle.LeaderCPUPct == 0 {
 		r.Note += " the leader changed"
 	}
@@ -122,7 +134,7 @@ func (w *worker) measureIdle(ctx context.Context, c cell) (Result, error) {
 		return Result{}, fmt.Errorf("%d idle clients failed; first error: %v", failed.Load(), firstErr.Load())
 	}
 
-	idle, leader, err := w.measureIdleCPU(ctx)
+	idle, leader, err := w.measureIdleCost(ctx)
 	if err != nil {
 		return Result{}, err
 	}
@@ -131,7 +143,7 @@ func (w *worker) measureIdle(ctx context.Context, c cell) (Result, error) {
 		return r, err
 	}
 	r.ConnectSecs = connected.Seconds()
-	r.setIdleCPU(idle)
+	r.setIdleCost(idle)
 	if n := failed.Load(); n > 0 {
 		r.Errs += n
 		r.Note += fmt.Sprintf(" first error of an idle client: %v", firstErr.Load())

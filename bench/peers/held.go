@@ -31,7 +31,7 @@ func (w *worker) measureHeld(ctx context.Context, c cell) (Result, error) {
 	}
 	filled := time.Since(began)
 	time.Sleep(w.Rest)
-	idle, leader, err := w.measureIdleCPU(ctx)
+	idle, leader, err := w.measureIdleCost(ctx)
 	if err != nil {
 		return Result{}, err
 	}
@@ -44,7 +44,7 @@ func (w *worker) measureHeld(ctx context.Context, c cell) (Result, error) {
 		return r, err
 	}
 	r.ConnectSecs = filled.Seconds()
-	r.setIdleCPU(idle)
+	r.setIdleCost(idle)
 	r.LeaderKiB = memory.LeaderKiB
 	r.LeaderPeakKiB = memory.LeaderPeakKiB
 	r.FollowerKiB = memory.FollowerKiB

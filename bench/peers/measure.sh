@@ -49,7 +49,7 @@ measure() {
 		;;
 	frozen) run frozen "$three" "$(secure frozen-follower/3,frozen-leader/3)" -attempt-timeout 500ms ;;
 	# coordd collects its garbage once, within 20 s after a load. The idle time must start later.
-	held) run held "$three" held/200000 -rest 21s -hold 5s -dur 2s ;;
+	held) run held "$three" held/200000 -rest 21s -hold 10s -dur 2s ;;
 	conditions) run conditions "$three,floor" lock/1+disk=10ms,lock/1+rtt=2ms,run/0,run/2000 -warm 200ms ;;
 	reads)
 		run lease-reads "coordd-nats,coordd-lease@$old,coordd-lease" get/1,get/1+rtt=2ms -warm 200ms -dur 500ms

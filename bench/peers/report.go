@@ -45,7 +45,7 @@ type Result struct {
 	ConnectSecs   float64 `json:",omitempty"`
 	Lost          int64   `json:",omitempty"` // locks that idle clients lost
 
-	idleCPU
+	idleCost
 
 	WaitsMs map[string]float64 `json:",omitempty"` // by frozenCase
 
@@ -275,6 +275,8 @@ var tables = [...][]column{
 		spreadAs("CPU % of all nodes", "%.1f", func(r Result) float64 { return r.AllCPUPct }),
 		optional("leader CPU %", "%.1f", func(r Result) float64 { return r.LeaderCPUPct }),
 		optional("follower CPU %", "%.1f", func(r Result) float64 { return r.FollowerCPUPct }),
+		optional("follower wakeups/s", "%.0f", func(r Result) float64 { return r.FollowerWakeups }),
+		median("disk GB/day/node", "%.2f", func(r Result) float64 { return r.DiskGBPerDay }),
 		median("lock/1 p50 us", "%.0f", func(r Result) float64 { return r.P50us }),
 		median("lock/1 p99 us", "%.0f", func(r Result) float64 { return r.P99us }),
 		total("errors", func(r Result) int64 { return r.Errs }),

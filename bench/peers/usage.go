@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -25,8 +26,29 @@ func procField(path, name string) string {
 	return ""
 }
 
+func procNumber(path, name string) int64 {
+	n, _ := strconv.ParseInt(procField(path, name), 10, 64)
+	return n
+}
+
 func statusKiB(pid int, name string) int64 {
-	n, _ := strconv.ParseInt(procField(fmt.Sprintf("/proc/%d/status", pid), name), 10, 64)
+	return procNumber(fmt.Sprintf("/proc/%d/status", pid), name)
+}
+
+// writtenBytes returns the bytes that processes have sent to the storage layer, in whole pages.
+func writtenBytes(pids map[int]int) (n int64) {
+	for _, pid := range pids {
+		n += procNumber(fmt.Sprintf("/proc/%d/io", pid), "write_bytes")
+	}
+	return n
+}
+
+// wakeups returns how often the threads of a process have slept.
+func wakeups(pid int) (n int64) {
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid)) // the pattern is valid
+	for _, path := range threads {
+		n += procNumber(path, "voluntary_ctxt_switches")
+	}
 	return n
 }
 

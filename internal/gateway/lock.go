@@ -34,8 +34,9 @@ type held struct {
 
 // renewed is the response to a PUT.
 type renewed struct {
-	Fence     string `json:"fence"`
-	ExpiresIn string `json:"expires_in"`
+	Fence       string `json:"fence"`
+	ExpiresIn   string `json:"expires_in"`
+	RenewOffset string `json:"renew_offset,omitempty"`
 }
 
 // isTryLock reports whether the request acquires a lock without waiting.
@@ -104,7 +105,7 @@ func (c *call) encodeHeld(mode coorddv1.Mode, r *hold.Result) []byte {
 	b = append(append(b, `,"mode":"`...), mode.String()...)
 	b = strconv.AppendUint(append(b, `","fence":"`...), r.Fence, 10)
 	b = c.appendToken(append(b, `","token":"`...), r.Token)
-	b = appendExpiresIn(append(b, `","expires_in":"`...), r)
+	b = appendMillis(append(b, `","expires_in":"`...), r.ExpiresIn)
 	return append(b, `"}`...)
 }
 
@@ -128,7 +129,11 @@ func renewHold(c *call) error {
 		}
 	}
 	return c.run(spec, func(r *hold.Result) error {
-		return c.respond(&renewed{Fence: fenceOf(r), ExpiresIn: expiresIn(r)})
+		body := renewed{Fence: fenceOf(r), ExpiresIn: expiresIn(r)}
+		if r.RenewOffset > 0 {
+			body.RenewOffset = string(appendMillis(nil, r.RenewOffset))
+		}
+		return c.respond(&body)
 	})
 }
 
@@ -160,11 +165,11 @@ func (c *call) release(post func() (hold.Spec, error)) error {
 
 func fenceOf(r *hold.Result) string { return strconv.FormatUint(r.Fence, 10) }
 
-// expiresIn formats the remaining time, which is never negative, as seconds with three decimals.
-func expiresIn(r *hold.Result) string { return string(appendExpiresIn(make([]byte, 0, 32), r)) }
+func expiresIn(r *hold.Result) string { return string(appendMillis(make([]byte, 0, 32), r.ExpiresIn)) }
 
-func appendExpiresIn(text []byte, r *hold.Result) []byte {
-	ms := r.ExpiresIn.Milliseconds()
+// appendMillis formats a duration, which must not be negative, as seconds with three decimals.
+func appendMillis(text []byte, d time.Duration) []byte {
+	ms := d.Milliseconds()
 	text = strconv.AppendInt(text, ms/1000, 10)
 	return append(text, '.', '0'+byte(ms/100%10), '0'+byte(ms/10%10), '0'+byte(ms%10), 's')
 }

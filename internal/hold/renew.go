@@ -34,6 +34,9 @@ func (r *Request) keepalive(then func(*coorddv1.SessionReply, *coorddv1.Error)) 
 			}
 		}
 		r.extendSafe(res.sent, reply.GetNow(), reply.GetDeadline(), until)
+		if offset := reply.GetRenewOffset(); offset != nil {
+			r.renewOffset = res.sent + offset.AsDuration()
+		}
 		then(reply, nil)
 	}})
 }

@@ -125,6 +125,7 @@ type Result struct {
 	Token       Token
 	Fence       uint64
 	ExpiresIn   time.Duration
+	RenewOffset time.Duration // of a renewal, from the start of the request; 0 if the leader sent none
 	JobKey      string
 	FirstKey    string                 // see LockOnceReply.first_key
 	ScheduledAt *timestamppb.Timestamp // nil unless the leader found a time in the job key
@@ -161,6 +162,7 @@ type Request struct {
 	omitElapsed   bool                    // an old leader rejected elapsed
 	ttl           time.Duration
 	safe          time.Duration // earliest time at which the session can expire
+	renewOffset   time.Duration // see Result
 	anchor        anchor        // from the latest reply about the session
 	fence         uint64
 
@@ -348,5 +350,6 @@ func (r *Request) extendSafe(sent time.Duration, now, deadline, until int64) {
 func (r *Request) grant() Result {
 	token := r.session
 	token.Cluster = r.env.Cluster()
-	return Result{Token: token, Fence: r.fence, ExpiresIn: max(0, r.safe-r.env.Now()), JobKey: r.jobKey}
+	return Result{Token: token, Fence: r.fence, ExpiresIn: max(0, r.safe-r.env.Now()), RenewOffset: r.renewOffset,
+		JobKey: r.jobKey}
 }

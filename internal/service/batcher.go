@@ -27,6 +27,7 @@ type batcher struct {
 	mu       sync.Mutex
 	gates    gates
 	policy   policy.Batcher[*call]
+	beat     policy.Beat
 	closed   bool
 	renewing map[uint64]int // keepalive calls at or inside the gate, by their first session
 	timer    *time.Timer
@@ -51,9 +52,16 @@ func (b *batcher) put(c *call) bool {
 	}
 	c.gate = b
 	b.addRenewalLocked(c)
+	onBeat := c.Keepalive && policy.HasBeat(b.r.s.cfg.Timing.KeepaliveWindow)
+	if onBeat {
+		c.RenewOffset = b.beat.Invite(now, len(c.Commands))
+	}
 	var overdue []*call
 	if b.gateOf(c).Put(c, now) {
 		b.policy.Put(c, c.Keepalive)
+		if onBeat {
+			b.policy.Gather(now)
+		}
 	} else {
 		_, overdue = b.advanceLocked(c, now)
 	}

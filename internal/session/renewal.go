@@ -49,6 +49,17 @@ func (r Renewal) CanStay(wait time.Duration, servers int) bool {
 // period before the lease ends renews that much earlier, so that a failover has the same time.
 func RenewAfter(ttl, grace time.Duration) time.Duration { return max(ttl/3-grace, ttl/10) }
 
+// OnBeat shortens the delay until a renewal, so that the renewal falls on the leader's beat.
+// untilBeat is the time until any beat, and negative for a past one. Beats are a second apart, so a
+// session with a shorter interval ignores them.
+func OnBeat(delay, interval, untilBeat time.Duration) time.Duration {
+	early := ((delay-untilBeat)%time.Second + time.Second) % time.Second
+	if interval < time.Second || early >= delay {
+		return delay
+	}
+	return delay - early
+}
+
 // BeforeGrace returns the time until a renewal's next deadline: the start of the grace period, and
 // after that the end of the lease.
 func BeforeGrace(left, grace time.Duration) time.Duration {

@@ -28,7 +28,12 @@ func (s *Session) untilDue(began time.Duration) time.Duration {
 	if sent < began { // the renewal did not extend the lease
 		return interval
 	}
-	return max(0, min(interval, sent+session.RenewAfter(s.ttl, s.cfg.grace)-s.c.clock.Now().Mono))
+	now := s.c.clock.Now().Mono
+	delay := max(0, min(interval, sent+session.RenewAfter(s.ttl, s.cfg.grace)-now))
+	if beat := time.Duration(s.beat.Swap(0)); beat != 0 {
+		return session.OnBeat(delay, interval, beat-now)
+	}
+	return delay
 }
 
 // waiting reports whether the session waits for a lock.
@@ -99,6 +104,9 @@ func (s *Session) handleRenewal(sent instant, data []byte) {
 		return
 	}
 	s.truncated.Store(rep.GetIncomplete() && !rep.GetUnchanged())
+	if offset := rep.GetRenewOffset(); offset != nil {
+		s.beat.Store(int64(sent.Mono + offset.AsDuration()))
+	}
 	s.applyRenewal(sent, &rep)
 }
 

@@ -40,9 +40,10 @@ type Session struct {
 	wg     sync.WaitGroup
 	closer closer
 
-	renewal   renewal     // guarded by renewals.mu
-	busy      atomic.Bool // the last renewal failed with a retryable error
-	truncated atomic.Bool // the last renewal response was truncated
+	renewal   renewal      // guarded by renewals.mu
+	busy      atomic.Bool  // the last renewal failed with a retryable error
+	truncated atomic.Bool  // the last renewal response was truncated
+	beat      atomic.Int64 // monotonic time of the last renewal's renew_offset; 0 if unknown
 
 	// arrivals counts the barrier calls that need the session to stay open in the cluster until
 	// their outcome is known.

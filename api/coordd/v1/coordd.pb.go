@@ -1954,7 +1954,11 @@ type SessionReply struct {
 	// unchanged is present only in the response to a keepalive with the NATS header Coordd-Holds. It
 	// reports that the session holds exactly the locks that the header describes, waits for nothing,
 	// and has no event after events_seen. The lists are then omitted, and incomplete is set.
-	Unchanged     *bool `protobuf:"varint,13,opt,name=unchanged,proto3,oneof" json:"unchanged,omitempty"`
+	Unchanged *bool `protobuf:"varint,13,opt,name=unchanged,proto3,oneof" json:"unchanged,omitempty"`
+	// renew_offset is the best time for the next keepalive, plus any whole number of seconds. It counts
+	// from when the request was sent. Keepalives that follow this advice share one log entry per second.
+	// A busy leader omits the field.
+	RenewOffset   *durationpb.Duration `protobuf:"bytes,14,opt,name=renew_offset,json=renewOffset,proto3" json:"renew_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2078,6 +2082,13 @@ func (x *SessionReply) GetUnchanged() bool {
 		return *x.Unchanged
 	}
 	return false
+}
+
+func (x *SessionReply) GetRenewOffset() *durationpb.Duration {
+	if x != nil {
+		return x.RenewOffset
+	}
+	return nil
 }
 
 // SessionCloseRequest closes a session, releasing its locks and cancelling its waits.
@@ -17166,7 +17177,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\aGRANTED\x10\x02\x12\t\n" +
 	"\x05ENDED\x10\x03\x12\r\n" +
 	"\tCANCELLED\x10\x04\x12\r\n" +
-	"\tTIMED_OUT\x10\x05\"\xca\x03\n" +
+	"\tTIMED_OUT\x10\x05\"\x88\x04\n" +
 	"\fSessionReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x10\n" +
@@ -17186,7 +17197,8 @@ const file_coordd_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\f \x01(\bR\n" +
 	"incomplete\x12!\n" +
-	"\tunchanged\x18\r \x01(\bH\x00R\tunchanged\x88\x01\x01B\f\n" +
+	"\tunchanged\x18\r \x01(\bH\x00R\tunchanged\x88\x01\x01\x12<\n" +
+	"\frenew_offset\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\vrenewOffsetB\f\n" +
 	"\n" +
 	"_unchanged\"\xb6\x01\n" +
 	"\x13SessionCloseRequest\x12\x18\n" +
@@ -19068,192 +19080,193 @@ var file_coordd_proto_depIdxs = []int32{
 	213, // 10: coordd.v1.SessionReply.safe_for:type_name -> google.protobuf.Duration
 	28,  // 11: coordd.v1.SessionReply.holds:type_name -> coordd.v1.Hold
 	29,  // 12: coordd.v1.SessionReply.waits:type_name -> coordd.v1.Wait
-	0,   // 13: coordd.v1.LockAcquireRequest.mode:type_name -> coordd.v1.Mode
-	213, // 14: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
-	213, // 15: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
-	213, // 16: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
-	201, // 17: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
-	213, // 18: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
-	213, // 19: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
-	213, // 20: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
-	202, // 21: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
-	4,   // 22: coordd.v1.LockAcquireReply.state:type_name -> coordd.v1.LockAcquireReply.State
-	78,  // 23: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
-	35,  // 24: coordd.v1.LockAcquireReply.fences:type_name -> coordd.v1.NamedFence
-	213, // 25: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
-	213, // 26: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
-	0,   // 27: coordd.v1.LockTakeRequest.mode:type_name -> coordd.v1.Mode
-	213, // 28: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
-	213, // 29: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
-	213, // 30: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
-	203, // 31: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
-	213, // 32: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
-	213, // 33: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
-	213, // 34: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
-	4,   // 35: coordd.v1.LockTakeReply.state:type_name -> coordd.v1.LockAcquireReply.State
-	78,  // 36: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
-	5,   // 37: coordd.v1.LockCancelReply.state:type_name -> coordd.v1.LockCancelReply.State
-	6,   // 38: coordd.v1.LockReleaseReply.state:type_name -> coordd.v1.LockReleaseReply.State
-	214, // 39: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
-	213, // 40: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
-	213, // 41: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
-	213, // 42: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
-	214, // 43: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
-	213, // 44: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
-	43,  // 45: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
-	78,  // 46: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
-	214, // 47: coordd.v1.LockOnceReply.scheduled_at:type_name -> google.protobuf.Timestamp
-	213, // 48: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
-	43,  // 49: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
-	7,   // 50: coordd.v1.JobListRequest.state:type_name -> coordd.v1.Job.State
-	59,  // 51: coordd.v1.JobListReply.jobs:type_name -> coordd.v1.Job
-	213, // 52: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
-	214, // 53: coordd.v1.JobListReply.time:type_name -> google.protobuf.Timestamp
-	59,  // 54: coordd.v1.JobGetReply.job:type_name -> coordd.v1.Job
-	213, // 55: coordd.v1.JobGetReply.age:type_name -> google.protobuf.Duration
-	214, // 56: coordd.v1.JobGetReply.time:type_name -> google.protobuf.Timestamp
-	43,  // 57: coordd.v1.Job.runs:type_name -> coordd.v1.Mark
-	78,  // 58: coordd.v1.Job.running:type_name -> coordd.v1.Holder
-	7,   // 59: coordd.v1.Job.state:type_name -> coordd.v1.Job.State
-	60,  // 60: coordd.v1.Job.record:type_name -> coordd.v1.JobRecord
-	62,  // 61: coordd.v1.JobRecord.attempts:type_name -> coordd.v1.JobAttempt
-	62,  // 62: coordd.v1.JobRecord.last_success:type_name -> coordd.v1.JobAttempt
-	214, // 63: coordd.v1.JobRecord.scheduled_at:type_name -> google.protobuf.Timestamp
-	214, // 64: coordd.v1.JobRecord.next_due:type_name -> google.protobuf.Timestamp
-	214, // 65: coordd.v1.JobRecord.overdue_at:type_name -> google.protobuf.Timestamp
-	61,  // 66: coordd.v1.JobRecord.missed:type_name -> coordd.v1.MissedRun
-	214, // 67: coordd.v1.MissedRun.scheduled_at:type_name -> google.protobuf.Timestamp
-	214, // 68: coordd.v1.JobAttempt.ended_at:type_name -> google.protobuf.Timestamp
-	213, // 69: coordd.v1.JobAttempt.duration:type_name -> google.protobuf.Duration
-	8,   // 70: coordd.v1.JobAttempt.outcome:type_name -> coordd.v1.JobAttempt.Outcome
-	67,  // 71: coordd.v1.ShardListReply.groups:type_name -> coordd.v1.ShardGroup
-	213, // 72: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
-	67,  // 73: coordd.v1.ShardGetReply.group:type_name -> coordd.v1.ShardGroup
-	68,  // 74: coordd.v1.ShardGetReply.workers:type_name -> coordd.v1.ShardWorker
-	213, // 75: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
-	69,  // 76: coordd.v1.ShardGetReply.entries:type_name -> coordd.v1.ShardEntry
-	9,   // 77: coordd.v1.ShardGroup.state:type_name -> coordd.v1.ShardGroup.State
-	204, // 78: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
-	10,  // 79: coordd.v1.ShardEntry.phase:type_name -> coordd.v1.ShardEntry.Phase
-	213, // 80: coordd.v1.ShardEntry.drain:type_name -> google.protobuf.Duration
-	70,  // 81: coordd.v1.ShardEntry.failures:type_name -> coordd.v1.ShardFailure
-	214, // 82: coordd.v1.ShardEntry.crash_time:type_name -> google.protobuf.Timestamp
-	10,  // 83: coordd.v1.ShardReportRequest.phase:type_name -> coordd.v1.ShardEntry.Phase
-	213, // 84: coordd.v1.ShardReportRequest.drain:type_name -> google.protobuf.Duration
-	70,  // 85: coordd.v1.ShardReportRequest.failures:type_name -> coordd.v1.ShardFailure
-	11,  // 86: coordd.v1.ShardReportReply.result:type_name -> coordd.v1.ShardReportReply.Result
-	213, // 87: coordd.v1.ShardReportReply.retry_after:type_name -> google.protobuf.Duration
-	69,  // 88: coordd.v1.ShardReportReply.entries:type_name -> coordd.v1.ShardEntry
-	12,  // 89: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
-	0,   // 90: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
-	213, // 91: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
-	205, // 92: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
-	0,   // 93: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
-	13,  // 94: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
-	78,  // 95: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
-	79,  // 96: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
-	213, // 97: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
-	80,  // 98: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
-	213, // 99: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
-	14,  // 100: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
-	80,  // 101: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
-	213, // 102: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
-	85,  // 103: coordd.v1.LockListReply.shard_locks:type_name -> coordd.v1.ShardLocks
-	206, // 104: coordd.v1.ShardLocks.groups:type_name -> coordd.v1.ShardLocks.Group
-	15,  // 105: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
-	0,   // 106: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
-	86,  // 107: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
-	80,  // 108: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
-	86,  // 109: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
-	213, // 110: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
-	213, // 111: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
-	213, // 112: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
-	213, // 113: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
-	207, // 114: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
-	208, // 115: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
-	93,  // 116: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
-	213, // 117: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
-	213, // 118: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
-	213, // 119: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
-	213, // 120: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
-	209, // 121: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
-	104, // 122: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
-	213, // 123: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
-	104, // 124: coordd.v1.SessionGetReply.session:type_name -> coordd.v1.SessionInfo
-	109, // 125: coordd.v1.SessionGetReply.locks:type_name -> coordd.v1.SessionLock
-	213, // 126: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
-	16,  // 127: coordd.v1.SessionLock.state:type_name -> coordd.v1.SessionLock.State
-	0,   // 128: coordd.v1.SessionLock.mode:type_name -> coordd.v1.Mode
-	213, // 129: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
-	112, // 130: coordd.v1.TotalsReply.jobs:type_name -> coordd.v1.JobTotals
-	113, // 131: coordd.v1.TotalsReply.shards:type_name -> coordd.v1.ShardTotals
-	114, // 132: coordd.v1.NamespaceQuota.usage:type_name -> coordd.v1.QuotaAmounts
-	114, // 133: coordd.v1.NamespaceQuota.limits:type_name -> coordd.v1.QuotaAmounts
-	114, // 134: coordd.v1.NamespaceQuota.own:type_name -> coordd.v1.QuotaAmounts
-	116, // 135: coordd.v1.NamespaceQuota.bytes_by_kind:type_name -> coordd.v1.QuotaBytes
-	115, // 136: coordd.v1.QuotaGetReply.quota:type_name -> coordd.v1.NamespaceQuota
-	115, // 137: coordd.v1.QuotaListReply.quotas:type_name -> coordd.v1.NamespaceQuota
-	125, // 138: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
-	213, // 139: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
-	17,  // 140: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
-	214, // 141: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
-	1,   // 142: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
-	1,   // 143: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
-	2,   // 144: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
-	126, // 145: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
-	18,  // 146: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
-	141, // 147: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
-	142, // 148: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
-	142, // 149: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
-	213, // 150: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	213, // 151: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
-	152, // 152: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
-	151, // 153: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
-	151, // 154: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
-	126, // 155: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
-	213, // 156: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
-	167, // 157: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
-	169, // 158: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
-	21,  // 159: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
-	19,  // 160: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	210, // 161: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
-	173, // 162: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	211, // 163: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	213, // 164: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	213, // 165: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	213, // 166: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
-	173, // 167: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
-	20,  // 168: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
-	173, // 169: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
-	186, // 170: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
-	213, // 171: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	199, // 172: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	198, // 173: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	213, // 174: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
-	173, // 175: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	213, // 176: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	214, // 177: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	214, // 178: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	212, // 179: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	197, // 180: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	195, // 181: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	213, // 182: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
-	213, // 183: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
-	194, // 184: coordd.v1.NodeStatus.tls:type_name -> coordd.v1.TLSStatus
-	189, // 185: coordd.v1.NodeStatus.upgrade:type_name -> coordd.v1.UpgradeStatus
-	193, // 186: coordd.v1.NodeStatus.replica:type_name -> coordd.v1.ReplicaStatus
-	214, // 187: coordd.v1.TLSStatus.external_end:type_name -> google.protobuf.Timestamp
-	213, // 188: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	196, // 189: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	214, // 190: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	213, // 191: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	213, // 192: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	213, // 193: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	194, // [194:194] is the sub-list for method output_type
-	194, // [194:194] is the sub-list for method input_type
-	194, // [194:194] is the sub-list for extension type_name
-	194, // [194:194] is the sub-list for extension extendee
-	0,   // [0:194] is the sub-list for field type_name
+	213, // 13: coordd.v1.SessionReply.renew_offset:type_name -> google.protobuf.Duration
+	0,   // 14: coordd.v1.LockAcquireRequest.mode:type_name -> coordd.v1.Mode
+	213, // 15: coordd.v1.LockAcquireRequest.wait:type_name -> google.protobuf.Duration
+	213, // 16: coordd.v1.LockAcquireRequest.delay:type_name -> google.protobuf.Duration
+	213, // 17: coordd.v1.LockAcquireRequest.max_hold:type_name -> google.protobuf.Duration
+	201, // 18: coordd.v1.LockAcquireRequest.metadata:type_name -> coordd.v1.LockAcquireRequest.MetadataEntry
+	213, // 19: coordd.v1.LockAcquireAllRequest.wait:type_name -> google.protobuf.Duration
+	213, // 20: coordd.v1.LockAcquireAllRequest.delay:type_name -> google.protobuf.Duration
+	213, // 21: coordd.v1.LockAcquireAllRequest.max_hold:type_name -> google.protobuf.Duration
+	202, // 22: coordd.v1.LockAcquireAllRequest.metadata:type_name -> coordd.v1.LockAcquireAllRequest.MetadataEntry
+	4,   // 23: coordd.v1.LockAcquireReply.state:type_name -> coordd.v1.LockAcquireReply.State
+	78,  // 24: coordd.v1.LockAcquireReply.holders:type_name -> coordd.v1.Holder
+	35,  // 25: coordd.v1.LockAcquireReply.fences:type_name -> coordd.v1.NamedFence
+	213, // 26: coordd.v1.LockTakeRequest.ttl:type_name -> google.protobuf.Duration
+	213, // 27: coordd.v1.LockTakeRequest.remember:type_name -> google.protobuf.Duration
+	0,   // 28: coordd.v1.LockTakeRequest.mode:type_name -> coordd.v1.Mode
+	213, // 29: coordd.v1.LockTakeRequest.wait:type_name -> google.protobuf.Duration
+	213, // 30: coordd.v1.LockTakeRequest.delay:type_name -> google.protobuf.Duration
+	213, // 31: coordd.v1.LockTakeRequest.max_hold:type_name -> google.protobuf.Duration
+	203, // 32: coordd.v1.LockTakeRequest.metadata:type_name -> coordd.v1.LockTakeRequest.MetadataEntry
+	213, // 33: coordd.v1.LockTakeRequest.linger:type_name -> google.protobuf.Duration
+	213, // 34: coordd.v1.LockTakeReply.ttl:type_name -> google.protobuf.Duration
+	213, // 35: coordd.v1.LockTakeReply.safe_for:type_name -> google.protobuf.Duration
+	4,   // 36: coordd.v1.LockTakeReply.state:type_name -> coordd.v1.LockAcquireReply.State
+	78,  // 37: coordd.v1.LockTakeReply.holders:type_name -> coordd.v1.Holder
+	5,   // 38: coordd.v1.LockCancelReply.state:type_name -> coordd.v1.LockCancelReply.State
+	6,   // 39: coordd.v1.LockReleaseReply.state:type_name -> coordd.v1.LockReleaseReply.State
+	214, // 40: coordd.v1.Mark.done_at:type_name -> google.protobuf.Timestamp
+	213, // 41: coordd.v1.Mark.expires_in:type_name -> google.protobuf.Duration
+	213, // 42: coordd.v1.LockOnceRequest.per:type_name -> google.protobuf.Duration
+	213, // 43: coordd.v1.LockOnceRequest.keep:type_name -> google.protobuf.Duration
+	214, // 44: coordd.v1.LockOnceRequest.time:type_name -> google.protobuf.Timestamp
+	213, // 45: coordd.v1.LockOnceRequest.elapsed:type_name -> google.protobuf.Duration
+	43,  // 46: coordd.v1.LockOnceReply.mark:type_name -> coordd.v1.Mark
+	78,  // 47: coordd.v1.LockOnceReply.running:type_name -> coordd.v1.Holder
+	214, // 48: coordd.v1.LockOnceReply.scheduled_at:type_name -> google.protobuf.Timestamp
+	213, // 49: coordd.v1.LockDoneRequest.keep:type_name -> google.protobuf.Duration
+	43,  // 50: coordd.v1.LockMarksReply.marks:type_name -> coordd.v1.Mark
+	7,   // 51: coordd.v1.JobListRequest.state:type_name -> coordd.v1.Job.State
+	59,  // 52: coordd.v1.JobListReply.jobs:type_name -> coordd.v1.Job
+	213, // 53: coordd.v1.JobListReply.age:type_name -> google.protobuf.Duration
+	214, // 54: coordd.v1.JobListReply.time:type_name -> google.protobuf.Timestamp
+	59,  // 55: coordd.v1.JobGetReply.job:type_name -> coordd.v1.Job
+	213, // 56: coordd.v1.JobGetReply.age:type_name -> google.protobuf.Duration
+	214, // 57: coordd.v1.JobGetReply.time:type_name -> google.protobuf.Timestamp
+	43,  // 58: coordd.v1.Job.runs:type_name -> coordd.v1.Mark
+	78,  // 59: coordd.v1.Job.running:type_name -> coordd.v1.Holder
+	7,   // 60: coordd.v1.Job.state:type_name -> coordd.v1.Job.State
+	60,  // 61: coordd.v1.Job.record:type_name -> coordd.v1.JobRecord
+	62,  // 62: coordd.v1.JobRecord.attempts:type_name -> coordd.v1.JobAttempt
+	62,  // 63: coordd.v1.JobRecord.last_success:type_name -> coordd.v1.JobAttempt
+	214, // 64: coordd.v1.JobRecord.scheduled_at:type_name -> google.protobuf.Timestamp
+	214, // 65: coordd.v1.JobRecord.next_due:type_name -> google.protobuf.Timestamp
+	214, // 66: coordd.v1.JobRecord.overdue_at:type_name -> google.protobuf.Timestamp
+	61,  // 67: coordd.v1.JobRecord.missed:type_name -> coordd.v1.MissedRun
+	214, // 68: coordd.v1.MissedRun.scheduled_at:type_name -> google.protobuf.Timestamp
+	214, // 69: coordd.v1.JobAttempt.ended_at:type_name -> google.protobuf.Timestamp
+	213, // 70: coordd.v1.JobAttempt.duration:type_name -> google.protobuf.Duration
+	8,   // 71: coordd.v1.JobAttempt.outcome:type_name -> coordd.v1.JobAttempt.Outcome
+	67,  // 72: coordd.v1.ShardListReply.groups:type_name -> coordd.v1.ShardGroup
+	213, // 73: coordd.v1.ShardListReply.age:type_name -> google.protobuf.Duration
+	67,  // 74: coordd.v1.ShardGetReply.group:type_name -> coordd.v1.ShardGroup
+	68,  // 75: coordd.v1.ShardGetReply.workers:type_name -> coordd.v1.ShardWorker
+	213, // 76: coordd.v1.ShardGetReply.age:type_name -> google.protobuf.Duration
+	69,  // 77: coordd.v1.ShardGetReply.entries:type_name -> coordd.v1.ShardEntry
+	9,   // 78: coordd.v1.ShardGroup.state:type_name -> coordd.v1.ShardGroup.State
+	204, // 79: coordd.v1.ShardWorker.metadata:type_name -> coordd.v1.ShardWorker.MetadataEntry
+	10,  // 80: coordd.v1.ShardEntry.phase:type_name -> coordd.v1.ShardEntry.Phase
+	213, // 81: coordd.v1.ShardEntry.drain:type_name -> google.protobuf.Duration
+	70,  // 82: coordd.v1.ShardEntry.failures:type_name -> coordd.v1.ShardFailure
+	214, // 83: coordd.v1.ShardEntry.crash_time:type_name -> google.protobuf.Timestamp
+	10,  // 84: coordd.v1.ShardReportRequest.phase:type_name -> coordd.v1.ShardEntry.Phase
+	213, // 85: coordd.v1.ShardReportRequest.drain:type_name -> google.protobuf.Duration
+	70,  // 86: coordd.v1.ShardReportRequest.failures:type_name -> coordd.v1.ShardFailure
+	11,  // 87: coordd.v1.ShardReportReply.result:type_name -> coordd.v1.ShardReportReply.Result
+	213, // 88: coordd.v1.ShardReportReply.retry_after:type_name -> google.protobuf.Duration
+	69,  // 89: coordd.v1.ShardReportReply.entries:type_name -> coordd.v1.ShardEntry
+	12,  // 90: coordd.v1.LockHandOverReply.state:type_name -> coordd.v1.LockHandOverReply.State
+	0,   // 91: coordd.v1.Holder.mode:type_name -> coordd.v1.Mode
+	213, // 92: coordd.v1.Holder.expires_in:type_name -> google.protobuf.Duration
+	205, // 93: coordd.v1.Holder.metadata:type_name -> coordd.v1.Holder.MetadataEntry
+	0,   // 94: coordd.v1.Waiter.mode:type_name -> coordd.v1.Mode
+	13,  // 95: coordd.v1.Lock.state:type_name -> coordd.v1.Lock.State
+	78,  // 96: coordd.v1.Lock.holders:type_name -> coordd.v1.Holder
+	79,  // 97: coordd.v1.Lock.queue:type_name -> coordd.v1.Waiter
+	213, // 98: coordd.v1.Lock.delayed_for:type_name -> google.protobuf.Duration
+	80,  // 99: coordd.v1.LockGetReply.lock:type_name -> coordd.v1.Lock
+	213, // 100: coordd.v1.LockGetReply.age:type_name -> google.protobuf.Duration
+	14,  // 101: coordd.v1.LockListRequest.order:type_name -> coordd.v1.LockListRequest.Order
+	80,  // 102: coordd.v1.LockListReply.locks:type_name -> coordd.v1.Lock
+	213, // 103: coordd.v1.LockListReply.age:type_name -> google.protobuf.Duration
+	85,  // 104: coordd.v1.LockListReply.shard_locks:type_name -> coordd.v1.ShardLocks
+	206, // 105: coordd.v1.ShardLocks.groups:type_name -> coordd.v1.ShardLocks.Group
+	15,  // 106: coordd.v1.Transition.kind:type_name -> coordd.v1.Transition.Kind
+	0,   // 107: coordd.v1.Transition.mode:type_name -> coordd.v1.Mode
+	86,  // 108: coordd.v1.LockChangesReply.changes:type_name -> coordd.v1.Transition
+	80,  // 109: coordd.v1.LockWhyReply.lock:type_name -> coordd.v1.Lock
+	86,  // 110: coordd.v1.LockWhyReply.timeline:type_name -> coordd.v1.Transition
+	213, // 111: coordd.v1.LockWhyReply.age:type_name -> google.protobuf.Duration
+	213, // 112: coordd.v1.ElectionCampaignRequest.wait:type_name -> google.protobuf.Duration
+	213, // 113: coordd.v1.ElectionCampaignRequest.delay:type_name -> google.protobuf.Duration
+	213, // 114: coordd.v1.ElectionCampaignRequest.max_hold:type_name -> google.protobuf.Duration
+	207, // 115: coordd.v1.ElectionCampaignRequest.metadata:type_name -> coordd.v1.ElectionCampaignRequest.MetadataEntry
+	208, // 116: coordd.v1.ElectionLeader.metadata:type_name -> coordd.v1.ElectionLeader.MetadataEntry
+	93,  // 117: coordd.v1.ElectionObserveReply.leader:type_name -> coordd.v1.ElectionLeader
+	213, // 118: coordd.v1.BarrierWaitRequest.wait:type_name -> google.protobuf.Duration
+	213, // 119: coordd.v1.LatchWaitRequest.wait:type_name -> google.protobuf.Duration
+	213, // 120: coordd.v1.SessionInfo.ttl:type_name -> google.protobuf.Duration
+	213, // 121: coordd.v1.SessionInfo.expires_in:type_name -> google.protobuf.Duration
+	209, // 122: coordd.v1.SessionInfo.metadata:type_name -> coordd.v1.SessionInfo.MetadataEntry
+	104, // 123: coordd.v1.SessionListReply.sessions:type_name -> coordd.v1.SessionInfo
+	213, // 124: coordd.v1.SessionListReply.age:type_name -> google.protobuf.Duration
+	104, // 125: coordd.v1.SessionGetReply.session:type_name -> coordd.v1.SessionInfo
+	109, // 126: coordd.v1.SessionGetReply.locks:type_name -> coordd.v1.SessionLock
+	213, // 127: coordd.v1.SessionGetReply.age:type_name -> google.protobuf.Duration
+	16,  // 128: coordd.v1.SessionLock.state:type_name -> coordd.v1.SessionLock.State
+	0,   // 129: coordd.v1.SessionLock.mode:type_name -> coordd.v1.Mode
+	213, // 130: coordd.v1.TotalsReply.age:type_name -> google.protobuf.Duration
+	112, // 131: coordd.v1.TotalsReply.jobs:type_name -> coordd.v1.JobTotals
+	113, // 132: coordd.v1.TotalsReply.shards:type_name -> coordd.v1.ShardTotals
+	114, // 133: coordd.v1.NamespaceQuota.usage:type_name -> coordd.v1.QuotaAmounts
+	114, // 134: coordd.v1.NamespaceQuota.limits:type_name -> coordd.v1.QuotaAmounts
+	114, // 135: coordd.v1.NamespaceQuota.own:type_name -> coordd.v1.QuotaAmounts
+	116, // 136: coordd.v1.NamespaceQuota.bytes_by_kind:type_name -> coordd.v1.QuotaBytes
+	115, // 137: coordd.v1.QuotaGetReply.quota:type_name -> coordd.v1.NamespaceQuota
+	115, // 138: coordd.v1.QuotaListReply.quotas:type_name -> coordd.v1.NamespaceQuota
+	125, // 139: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
+	213, // 140: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
+	17,  // 141: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
+	214, // 142: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
+	1,   // 143: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
+	1,   // 144: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
+	2,   // 145: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
+	126, // 146: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
+	18,  // 147: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
+	141, // 148: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
+	142, // 149: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
+	142, // 150: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
+	213, // 151: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
+	213, // 152: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
+	152, // 153: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
+	151, // 154: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
+	151, // 155: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
+	126, // 156: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
+	213, // 157: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
+	167, // 158: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
+	169, // 159: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
+	21,  // 160: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
+	19,  // 161: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
+	210, // 162: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	173, // 163: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
+	211, // 164: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	213, // 165: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	213, // 166: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	213, // 167: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	173, // 168: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
+	20,  // 169: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
+	173, // 170: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
+	186, // 171: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
+	213, // 172: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	199, // 173: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	198, // 174: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	213, // 175: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	173, // 176: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
+	213, // 177: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	214, // 178: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	214, // 179: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	212, // 180: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	197, // 181: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	195, // 182: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	213, // 183: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
+	213, // 184: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
+	194, // 185: coordd.v1.NodeStatus.tls:type_name -> coordd.v1.TLSStatus
+	189, // 186: coordd.v1.NodeStatus.upgrade:type_name -> coordd.v1.UpgradeStatus
+	193, // 187: coordd.v1.NodeStatus.replica:type_name -> coordd.v1.ReplicaStatus
+	214, // 188: coordd.v1.TLSStatus.external_end:type_name -> google.protobuf.Timestamp
+	213, // 189: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	196, // 190: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	214, // 191: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	213, // 192: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	213, // 193: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	213, // 194: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	195, // [195:195] is the sub-list for method output_type
+	195, // [195:195] is the sub-list for method input_type
+	195, // [195:195] is the sub-list for extension type_name
+	195, // [195:195] is the sub-list for extension extendee
+	0,   // [0:195] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }

@@ -7,7 +7,7 @@ const { events, util: { inspect } } = require('./builtins.cjs').builtins
 const { clearTimeout, now, setTimeout } = require('./clock.cjs')
 const { milliseconds } = require('./duration.cjs')
 const { CoorddError, LockLost, hasClass, hasCode, isTemporary, warn } = require('./errors.cjs')
-const { Lease, elapsed } = require('./lease.cjs')
+const { Lease, elapsed, renewAfter } = require('./lease.cjs')
 
 /** @typedef {import('./transport.cjs').Request} Request */
 /** @typedef {import('./transport.cjs').Response} Response */
@@ -51,6 +51,7 @@ class Hold {
   #releaseHeaders
   #lease = new Lease()
   #length = 0 // of the lease, according to the last response
+  #renewAfter = 0
   /** @type {AbortController | undefined} created on demand: a signal is expensive */
   #controller
   /** @type {AbortController | undefined} */
@@ -135,6 +136,7 @@ class Hold {
   /** @param {Response} response */
   #extend({ value, sent, received }) {
     this.#length = milliseconds(value.expires_in)
+    this.#renewAfter = renewAfter(this.#length, milliseconds(value.renew_offset ?? ''))
     this.#lease.renew(sent, received, this.#length)
   }
 
@@ -155,11 +157,11 @@ class Hold {
     }
   }
 
-  /** Renews after a third of the lease. Polls every second: timers run late after a suspend. */
+  /** Renews when due. Polls every second, because timers run late after a suspend. */
   #watch() {
     const left = this.remaining()
     if (!left) return
-    const untilRenewal = left - this.#length * 2 / 3
+    const untilRenewal = left - (this.#length - this.#renewAfter)
     if (untilRenewal <= 0 && !this.#renewing) this.#renewInBackground()
     const delay = Math.min(1000, untilRenewal > 0 ? untilRenewal : left)
     this.#timer = setTimeout(() => this.#watch(), delay + 1)

@@ -56,4 +56,15 @@ class Lease {
   end() { this.#expired = true }
 }
 
-module.exports = { Clocks, Lease, elapsed }
+/**
+ * Returns the age at which a lease is renewed: after a third, or less than a second earlier to fall
+ * on the leader's beat.
+ * @param {number} length @param {number} offset the response's renew_offset, or NaN
+ */
+function renewAfter(length, offset) {
+  const interval = length / 3
+  if (interval < 1000 || Number.isNaN(offset)) return interval
+  return interval - ((interval - offset) % 1000 + 1000) % 1000
+}
+
+module.exports = { Clocks, Lease, elapsed, renewAfter }

@@ -300,7 +300,7 @@ class Hold:
         call.only_in = self.cluster
         try:
             # A late duplicate of a proclamation would overwrite a newer value.
-            sent, expires_in = self.core.transport.send(
+            sent, (expires_in, renew_offset) = self.core.transport.send(
                 call, "PUT", self.path, params, self._parse_renewal, headers=self.headers,
                 timeout=timeout, lease=lease, repeatable="value" not in params)
         except CoorddError as err:
@@ -311,11 +311,12 @@ class Hold:
             if self.lost():  # a concurrent release needs its own response to detect the loss
                 self.freed = True
             raise LockLost("NOT_HELD", self._end["why"].message) from None
-        self.lease.extend(sent, now(), expires_in)
+        self.lease.extend(sent, now(), expires_in, renew_offset)
 
-    def _parse_renewal(self, response: Json) -> int:
+    def _parse_renewal(self, response: Json) -> tuple[int, Optional[int]]:
         expect("fence", int(response["fence"]), self.fence)
-        return parse_duration(response["expires_in"])
+        offset = response.get("renew_offset")
+        return parse_duration(response["expires_in"]), parse_duration(offset) if offset else None
 
     def activate(self) -> None:
         """Hands the hold to the watcher, which renews it."""

@@ -61,6 +61,7 @@ class _Budget(NamedTuple):
 
     sent: Instant
     length: int
+    renew_offset: Optional[int] = None  # see Lease.due
 
     def elapsed(self, at: Instant) -> int:
         """Uses the clock that advanced further."""
@@ -83,16 +84,25 @@ class Lease:
             self.lost = True
         return max(0, left)
 
-    def extend(self, sent: Instant, at: Instant, expires_in: int) -> None:
+    def extend(self, sent: Instant, at: Instant, expires_in: int,
+               renew_offset: Optional[int] = None) -> None:
         """Applies a response that arrived at `at` for a request that left at `sent`."""
         old = self._budget
         if old is None or self.left(at) > 0 and sent.mono + expires_in > old.sent.mono + old.length:
-            self._budget = _Budget(sent, expires_in)
+            self._budget = _Budget(sent, expires_in, renew_offset)
 
     def due(self, at: Instant) -> int:
-        """Returns the time until the next renewal, which is due after a third of the lease."""
+        """Returns the time until the next renewal, which is due after a third of the lease.
+
+        The renewal moves up by less than a second to fall on the leader's beat.
+        """
         budget = self._budget
-        return 0 if budget is None else budget.length // 3 - budget.elapsed(at)
+        if budget is None:
+            return 0
+        interval = budget.length // 3
+        if budget.renew_offset is not None and interval >= SECOND:
+            interval -= (interval - budget.renew_offset) % SECOND
+        return interval - budget.elapsed(at)
 
 
 def read_clocks() -> Instant:

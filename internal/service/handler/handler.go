@@ -50,6 +50,8 @@ type operation struct {
 	feed     *Feed          // for namespace.feed
 	totals   machine.Totals // for namespace.totals
 	now      int64          // cluster time of a read
+
+	renewOffset time.Duration // for session.keepalive
 }
 
 // handler translates one verb. Write handlers set build and either reply or compose; read handlers

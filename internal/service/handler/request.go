@@ -37,6 +37,8 @@ type Request struct {
 	Feed     *Feed           // for namespace.feed; valid only on the applier goroutine
 	Now      int64           // cluster time of the read
 	Age      time.Duration   // stale reads: time since the leader's last message
+	// RenewOffset, for keepalives, is the response's renew_offset, or 0 to omit that field.
+	RenewOffset time.Duration
 	// Totals, for namespace.totals, holds the counters that only the live state has.
 	Totals machine.Totals
 
@@ -109,6 +111,8 @@ func (r *Request) operation(node Node, v *verb.Spec, name string) operation {
 		feed:    r.Feed,
 		totals:  r.Totals,
 		now:     r.Now,
+
+		renewOffset: r.RenewOffset,
 	}
 }
 

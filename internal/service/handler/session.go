@@ -106,6 +106,9 @@ func replySession(op operation, r *machine.Reply) *coorddv1.SessionReply {
 		HighestSeq: x.HighestSeq,
 		Domain:     uint32(x.Domain),
 	}
+	if op.renewOffset > 0 {
+		m.RenewOffset = durationpb.New(op.renewOffset)
+	}
 	if x.Unlisted {
 		m.Incomplete = true
 		m.Unchanged = new(true)

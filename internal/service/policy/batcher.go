@@ -37,6 +37,7 @@ type Batcher[C Call] struct {
 	keepalives    []C           // queued keepalives
 	keepaliveSent bool          // whether any keepalives were proposed yet
 	lastKeepalive time.Duration // when keepalives were last proposed
+	gatherUntil   time.Duration // the beat that the queued keepalives wait for; see Gather
 	urgent        bool          // a caller waits for one of the queued keepalives
 	// Command count of each entry in flight, oldest first; 0 for keepalive and split entries.
 	entries  []int
@@ -71,6 +72,14 @@ func (b *Batcher[C]) Put(c C, keepalive bool) bool {
 	return true
 }
 
+// Gather makes the queued keepalives wait for a beat that is about to come. Call it after Put with
+// the arrival time of a keepalive, and only if HasBeat is true. Earlier keepalives keep their time.
+func (b *Batcher[C]) Gather(now time.Duration) {
+	if len(b.keepalives) == 1 {
+		b.gatherUntil = gatherUntil(now)
+	}
+}
+
 // Expedite proposes the queued keepalives without waiting for the end of the window, as soon as few
 // keepalive entries are in flight.
 func (b *Batcher[C]) Expedite() { b.urgent = len(b.keepalives) > 0 }
@@ -103,10 +112,13 @@ func (b *Batcher[C]) Next(now time.Duration, bounds Bounds) (calls []C, retryAft
 	}
 	retryAfter = idle
 	if len(b.keepalives) > 0 {
-		// The first keepalive after an idle period is proposed immediately. At the end of the
+		// The first keepalive after an idle period waits for a beat at most. At the end of the
 		// window, keepalives do not wait for entries in flight.
-		retryAfter = bounds.KeepaliveWindow - (now - b.lastKeepalive)
-		if !b.keepaliveSent || retryAfter <= 0 || b.mayExpedite() {
+		retryAfter = min(b.gatherUntil-now, bounds.KeepaliveWindow)
+		if b.keepaliveSent {
+			retryAfter = max(retryAfter, bounds.KeepaliveWindow-(now-b.lastKeepalive))
+		}
+		if retryAfter <= 0 || b.mayExpedite() {
 			calls, b.keepalives = splitEntry(b.keepalives, bounds)
 			if len(b.keepalives) == 0 {
 				b.lastKeepalive = now

@@ -48,7 +48,8 @@ type loop struct {
 	unreachable    map[raft.MemberID]bool // members not responding to this leader
 	contact        contact
 	watches        []func(now time.Duration) (over bool)
-	refreshed      time.Duration // when Status was last published
+	refreshed      time.Duration // start of the current statusPeriod
+	refreshes      int           // turns in that period; see mayRefresh
 	stale          bool          // true if a turn has run since Status was last published
 
 	timer    *time.Timer

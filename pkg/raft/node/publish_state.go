@@ -74,11 +74,22 @@ func (l *loop) publishState(out *raft.Output, now time.Duration) {
 	if l.soft != old {
 		l.publish(now)
 		l.publishEvents(old)
-	} else if now-l.refreshed >= statusPeriod {
+	} else if l.mayRefresh(now) {
 		l.refreshStatus(now)
 	} else {
 		l.stale = true
 	}
+}
+
+// mayRefresh limits how often a turn publishes the Status. The limit covers a heartbeat round and
+// its responses, so an idle leader needs no timer to publish them.
+func (l *loop) mayRefresh(now time.Duration) bool {
+	if now-l.refreshed >= statusPeriod {
+		l.refreshed = now
+		l.refreshes = 0
+	}
+	l.refreshes++
+	return l.refreshes <= len(l.config.Members)
 }
 
 func (l *loop) stepDownCause() error {

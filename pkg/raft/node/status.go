@@ -108,7 +108,6 @@ type PeerStatus struct {
 // refreshStatus publishes the periodically refreshed parts of Status. The stored value is never
 // modified afterwards.
 func (l *loop) refreshStatus(now time.Duration) {
-	l.refreshed = now
 	l.stale = false
 	core, n := l.core.Status(), l.n
 	leader, _ := l.config.Member(l.soft.Leader)

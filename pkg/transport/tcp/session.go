@@ -68,8 +68,8 @@ func (s *session) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ticker := time.NewTicker(t.cfg.PingInterval)
-	defer ticker.Stop()
+	pingDue := time.NewTimer(t.untilPing())
+	defer pingDue.Stop()
 	if err := s.flush(true); err != nil {
 		return err
 	}
@@ -81,7 +81,8 @@ func (s *session) run(ctx context.Context) error {
 		ping := false
 		select {
 		case <-s.link.ready():
-		case <-ticker.C:
+		case <-pingDue.C:
+			pingDue.Reset(t.untilPing())
 			ping = true
 			if s.idle() {
 				s.closeGracefully(ctx, readDone)
@@ -113,6 +114,12 @@ func (s *session) run(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// untilPing returns the time until the next ping. All links ping together, so that an idle member
+// and each of its peers wake once for them.
+func (t *Transport) untilPing() time.Duration {
+	return t.cfg.PingInterval - time.Since(t.started)%t.cfg.PingInterval
 }
 
 // closeGracefully half-closes the connection and briefly waits for the peer to read the remaining

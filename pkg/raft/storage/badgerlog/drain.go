@@ -13,8 +13,8 @@ import (
 )
 
 // drainDelay is the maximum time that Badger lags behind the WAL, provided that the disk keeps up.
-// Writes within this interval share one transaction.
-const drainDelay = 500 * time.Millisecond
+// Writes within this interval share one transaction, which rewrites several pages however small it is.
+const drainDelay = 5 * time.Minute
 
 // drainer copies WAL writes to Badger in the background. It syncs each transaction before the WAL
 // blocks are reused, because a database-wide sync would cover only Badger's active memtable.
