@@ -57,6 +57,8 @@ func anyNode(t *testing.T, nodes []*nodetest.Node) {
 	}
 	if b := nodes[2].Do("PUT /locks/orders%2F42", tokenHeader, token).Want(t, "renew", 200, ""); b.Text("fence") != a.Text("fence") {
 		t.Errorf("renewed: %v, taken: %v", b, a)
+	} else if offset, err := time.ParseDuration(b.Text("renew_offset")); err != nil || offset <= 0 {
+		t.Errorf("PUT returned %v, want a positive renew_offset", b)
 	}
 	nodes[1].Do("PUT /locks/another", tokenHeader, token).Want(t, "renew another lock", 409, "NOT_HELD")
 	nodes[1].Do("DELETE /locks/another", tokenHeader, token).Want(t, "release another lock", 409, "NOT_HELD")

@@ -79,16 +79,16 @@ type Fate struct {
 // newRig starts a rig without sockets, which can run in [bubble].
 func newRig(t testing.TB) *Rig {
 	t.Helper()
-	return startRig(t, startNATS(t, &server.Options{}), true)
+	return startRig(t, startNATS(t, &server.Options{}), true, 5*time.Millisecond)
 }
 
 // newTCPRig starts a rig that listens on the loopback, for benchmarks and integration tests.
 func newTCPRig(t testing.TB) *Rig {
 	t.Helper()
-	return startRig(t, listenNATS(t, &server.Options{}), false)
+	return startRig(t, listenNATS(t, &server.Options{}), false, 5*time.Millisecond)
 }
 
-func startRig(t testing.TB, front *server.Server, noListen bool) *Rig {
+func startRig(t testing.TB, front *server.Server, noListen bool, keepaliveWindow time.Duration) *Rig {
 	t.Helper()
 	const electionTimeout = 40 * time.Millisecond
 	cluster := inproc.New(t, inproc.Config{
@@ -98,7 +98,7 @@ func startRig(t testing.TB, front *server.Server, noListen bool) *Rig {
 			c.CheckQuorum, c.HeartbeatThreshold, c.DriftBound = false, 0.5, 1.1
 		},
 		Service: func(_ *inproc.Cluster, c *service.Config) {
-			c.ElectionTimeoutMax, c.Timing.KeepaliveWindow = electionTimeout, 5*time.Millisecond
+			c.ElectionTimeoutMax, c.Timing.KeepaliveWindow = electionTimeout, keepaliveWindow
 		},
 	})
 	// Until the leader serves, it rejects operator requests and resends events.

@@ -53,6 +53,17 @@ test('a renewal of another fence does not extend the lease', limit, async t => {
   assert.equal((lock.signal?.reason.cause ?? lock).code, 'NOT_COORDD')
 })
 
+test('a renewal follows renew_offset', limit, async t => {
+  const held = grant('x', { expires_in: '5.97s', renew_offset: '1.000s' })
+  const node = await scriptedNode(t, profile, ({ method }) =>
+    method === 'DELETE' ? released('x') : held)
+  await client(t, node.address).lock('x')
+  await until('a renewal comes well before a third of the lease', () => {
+    const [earlier, later] = node.sent('PUT').slice(-2)
+    return later && later.time - earlier.time < 1500
+  })
+})
+
 test('a renewal reaches a healthy node after an election and two silent nodes', limit, async t => {
   const never = new Promise(() => {})
   const held = grant('x', { expires_in: '12s' })

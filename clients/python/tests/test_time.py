@@ -17,6 +17,15 @@ class TimeTest(unittest.TestCase):
             with self.subTest(case["what"]):
                 self.assertTrue(self.run_case(case["steps"]))
 
+    def test_renew_offset_table_shared_by_all_clients(self):
+        table = json.loads((ROOT / "clients/testdata/renew_offset.json").read_text())
+        self.assertTrue(table["cases"])
+        for case in table["cases"]:
+            with self.subTest(case["what"]):
+                lease, sent = _time.Lease(), _time.Instant(0, 0)
+                lease.extend(sent, sent, 3 * case["interval"] * MS, case["offset"] * MS)
+                self.assertEqual(lease.due(sent), case["after"] * MS)
+
     def test_durations_are_exact(self):
         for ms in range(10_000):
             self.assertEqual(_args.format_duration(ms / 1000), f"{ms}ms")
