@@ -13,7 +13,7 @@ import (
 )
 
 // drainDelay is the maximum time that Badger lags behind the WAL, provided that the disk keeps up.
-// Writes within this interval share one transaction, which rewrites several pages however small it is.
+// Writes within this interval share one transaction, which can write 500 KiB however small it is.
 const drainDelay = 5 * time.Minute
 
 // drainer copies WAL writes to Badger in the background. It syncs each transaction before the WAL
