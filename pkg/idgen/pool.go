@@ -115,6 +115,7 @@ type Rectangle struct {
 type Pools struct {
 	pools *btree.Map[string, *Pool]
 	slots *btree.Map[uint64, *Slot] // keyed by pool number and worker ID
+	order *btree.BTreeG[slotRank]   // derived from the slots; nil in copies
 	marks PoolMarks
 }
 
@@ -127,7 +128,11 @@ type PoolMarks struct {
 
 // NewPools returns an empty set of pools.
 func NewPools() *Pools {
-	return &Pools{pools: btree.NewMap[string, *Pool](0), slots: btree.NewMap[uint64, *Slot](0)}
+	return &Pools{
+		pools: btree.NewMap[string, *Pool](0),
+		slots: btree.NewMap[uint64, *Slot](0),
+		order: btree.NewBTreeGOptions(slotOrder, btree.Options{NoLocks: true}),
+	}
 }
 
 // Copy returns a read-only copy of all pools in O(1) time.
@@ -257,32 +262,9 @@ func (p *Pools) Acquire(key string, a Ask, c *Clock, t Moment) (Rectangle, error
 		q = &changed
 		p.pools.Set(key, q)
 	}
-	p.slots.Set(q.slot(worker), &next)
+	p.setSlot(q, worker, &next)
 	c.observe(t)
 	return next.rectangle(q, worker), nil
-}
-
-// free returns the next worker to lease.
-func (p *Pools) free(q *Pool, now int64) (worker uint32, slot *Slot, err error) {
-	earliest := int64(0)
-	p.scan(q, func(w uint32, s *Slot) bool {
-		switch {
-		case s.Leased(now):
-			if earliest == 0 || s.Until < earliest {
-				earliest = s.Until
-			}
-		case slot == nil || s.Floor < slot.Floor:
-			worker, slot = w, s
-		}
-		return slot == nil || slot.Floor > q.Floor // stop at the lowest possible floor
-	})
-	if q.Used < q.Workers && (slot == nil || q.Floor < slot.Floor) {
-		worker, slot = q.Used, &Slot{Floor: q.Floor}
-	}
-	if slot == nil {
-		return 0, nil, &FullError{Wait: earliest - now, text: fmt.Sprintf("all %d workers are leased", q.Workers)}
-	}
-	return worker, slot, nil
 }
 
 // grant assigns the slot its next time range, which is span nanoseconds long. The range must not
@@ -359,7 +341,7 @@ func (p *Pools) Extend(key string, worker uint32, lease uint64, by Holder, c *Cl
 	}
 	next.Until = plus(max(t.Now, s.Until), next.span())
 	next.Holder = by
-	p.slots.Set(q.slot(worker), &next)
+	p.setSlot(q, worker, &next)
 	c.observe(t)
 	return next.rectangle(q, worker), nil
 }
@@ -388,7 +370,7 @@ func (p *Pools) ReleaseUnused(key string, worker uint32, lease uint64, by Holder
 		next.Floor = max(from, next.Since)
 		next.Lo = min(s.Lo, next.Floor)
 	}
-	p.slots.Set(q.slot(worker), &next)
+	p.setSlot(q, worker, &next)
 	return nil
 }
 
@@ -403,12 +385,12 @@ func (p *Pools) Renew(fence uint64) {
 		next := *q
 		next.Restored = true
 		p.pools.Set(key, &next)
-		return true
-	})
-	p.slots.Copy().Scan(func(at uint64, s *Slot) bool {
-		next := *s
-		next.Until = 0
-		p.slots.Set(at, &next)
+		for worker := range q.Used {
+			s, _ := p.slots.Get(q.slot(worker))
+			revoked := *s
+			revoked.Until = 0
+			p.setSlot(q, worker, &revoked)
+		}
 		return true
 	})
 }
@@ -460,7 +442,7 @@ func (p *Pools) Confirm(key string, floor int64, c *Clock, t Moment) error {
 		raised := *s
 		raised.Floor = floor
 		raised.Until = 0
-		p.slots.Set(q.slot(worker), &raised)
+		p.setSlot(q, worker, &raised)
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func (p *Pools) PutSlot(worker uint32, s Slot) error {
 	q := *last
 	q.Used++
 	p.pools.Set(key, &q)
-	p.slots.Set(q.slot(worker), &s)
+	p.setSlot(&q, worker, &s)
 	return nil
 }
 
