@@ -23,8 +23,8 @@ type entryWork struct {
 	listed   map[uint64]int // the length of each long list in a keepalive reply, by session
 	repeated int
 
-	searcher    uint64 // the session of the last deadlock search
-	searchSteps int
+	searcher uint64 // the session of the last deadlock search
+	searches locks.SearchBudget
 }
 
 // mayList reports whether a reply may list a session's holds and waits. The first reply always may.
@@ -49,12 +49,12 @@ func (w *entryWork) addList(r *SessionReply) {
 }
 
 // searchBudget returns the steps that remain for a session's deadlock searches.
-func (w *entryWork) searchBudget(session uint64) *int {
+func (w *entryWork) searchBudget(session uint64) *locks.SearchBudget {
 	if w.searcher != session {
 		w.searcher = session
-		w.searchSteps = MaxSearchSteps
+		w.searches = locks.SearchBudget{Steps: MaxSearchSteps}
 	}
-	return &w.searchSteps
+	return &w.searches
 }
 
 // describeCycle describes the links of a deadlock. A cycle can have thousands.

@@ -97,7 +97,7 @@ func TestDeadlockIsFoundAfterManyNestedWaits(t *testing.T) {
 	}
 	commands = append(commands, a.fill(want{wait: noLimit, holding: []uint64{contested}}.of("wanted")))
 	r.want(r.entry(commands...).Replies[waiters], CodeDeadlock)
-	if spent := MaxSearchSteps - r.m.entryWork.searchSteps; spent > 4*waiters {
+	if spent := MaxSearchSteps - r.m.entryWork.searches.Steps; spent > 4*waiters {
 		t.Errorf("%d acquires took %d search steps, want at most 4 each", waiters, spent)
 	}
 }

@@ -307,7 +307,7 @@ func (m *Machine) notQueued(o *locks.Outcome, q *locks.Request) Reply {
 	case locks.Upgrade:
 		return m.fail(CodeBadRequest, "cannot upgrade a shared lock; release it first")
 	case locks.Mismatch:
-		l, _ := m.locks.Get(o.Key)
+		l, _ := m.locks.Summary(o.Key)
 		switch {
 		case l.Limit == 0:
 			return m.fail(CodeLimitMismatch, "%q is in use as a lock, not as a semaphore", keyName(o.Key))
@@ -344,23 +344,22 @@ func (m *Machine) describeLink(l *locks.Link) string {
 // locked builds the LOCKED reply, which identifies the blocking holder.
 func (m *Machine) locked(key string, q *locks.Request) Reply {
 	r := m.fail(CodeLocked, TextLockHeld)
-	l, _ := m.locks.Get(key)
+	l, _ := m.locks.Summary(key)
 	r.Detail.Queue = uint64(l.Waiters)
 	switch {
 	case q.Limit > 0:
 		r.Detail.Text = fmt.Sprintf("%d of %d semaphore permits are in use (waiters: %d)", l.InUse, l.Limit, l.Waiters)
-	case len(l.Holds) == 0 || q.Mode == Shared && l.Holds[0].Mode == Shared:
+	case l.Holds == 0 || q.Mode == Shared && l.First.Mode == Shared:
 		r.Detail.Text = "other requests are already queued for the lock"
-	case !l.Holds[0].Live() && l.Holds[0].Delay > 0:
+	case !l.First.Live() && l.First.Delay > 0:
 		r.Detail.Text = "the lock was revoked and its lock-delay is in effect"
-	case !l.Holds[0].Live():
+	case !l.First.Live():
 		r.Detail.Text = "the lock was force-released and its lock-delay is in effect"
 	}
 	if len(q.Keys) > 1 {
 		r.Detail.Text += fmt.Sprintf(": %q", keyName(key))
 	}
-	if len(l.Holds) > 0 {
-		h := l.Holds[0]
+	if h := l.First; h != nil {
 		info := m.holderInfo(h)
 		r.Detail.Holder = info.Owner
 		r.Detail.HolderID = h.Session

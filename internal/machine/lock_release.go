@@ -196,13 +196,7 @@ func (m *Machine) handOverTo(s *session, c *Command) Reply {
 
 // requestHandOver notifies a holder that a waiter wants its lock.
 func (m *Machine) requestHandOver(s *session, key string, h *locks.Hold, to uint64) Reply {
-	waits := false
-	m.ownTickets = m.ticketsOf(s.id, m.ownTickets[:0])
-	for _, t := range m.ownTickets {
-		waits = waits || t.state == TicketQueued && !t.isGate() && t.isFor(key)
-	}
-	m.clearOwnTickets()
-	if !waits {
+	if !m.locks.Waits(key, s.id) {
 		return m.notHeld(s, h.Fence)
 	}
 	if to != 0 && to != s.id {
@@ -350,7 +344,7 @@ func (m *Machine) leave(s *session, t *ticket, reason string) bool {
 // grantUnblocked grants locks to waiters that were unblocked when other tickets left the queue.
 func (m *Machine) grantUnblocked() {
 	for _, key := range m.touched {
-		if _, ok := m.locks.Get(key); !ok {
+		if _, ok := m.locks.Summary(key); !ok {
 			m.freed(key)
 			continue
 		}

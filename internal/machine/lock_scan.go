@@ -11,7 +11,7 @@ import (
 type LockRef struct {
 	Name string
 	s    lockState
-	l    *locks.Lock
+	l    locks.Summary
 }
 
 // lockState hides the type of the state, for the reason given at [Replica].
@@ -25,25 +25,25 @@ type lockState interface {
 // name, until f returns false. Each LockRef is valid only until f returns.
 func (v *View) AscendLocks(ns, prefix, from string, f func(LockRef) bool) {
 	begin := keyOf(ns, prefix)
-	v.s.locks.Scan(max(begin, keyOf(ns, from)), func(l *locks.Lock) bool {
+	v.s.locks.Summaries(max(begin, keyOf(ns, from)), func(l locks.Summary) bool {
 		return strings.HasPrefix(l.Key, begin) && f(LockRef{l.Key[len(ns)+1:], v.s, l})
 	})
 }
 
 // LockRef returns a reference to a lock. It reports false if the lock is free and has no waiters.
 func (v *View) LockRef(ns, name string) (LockRef, bool) {
-	l, ok := v.s.locks.Get(keyOf(ns, name))
+	l, ok := v.s.locks.Summary(keyOf(ns, name))
 	return LockRef{name, v.s, l}, ok
 }
 
-func (r LockRef) held() bool { return len(r.l.Holds) > 0 && r.l.Holds[0].Live() }
+func (r LockRef) held() bool { return r.l.Holds > 0 && r.l.First.Live() }
 
 // Holder returns the lock's first holder, unless that hold was revoked.
 func (r LockRef) Holder() (HolderInfo, bool) {
 	if !r.held() {
 		return HolderInfo{}, false
 	}
-	return r.s.holderInfo(r.l.Holds[0]), true
+	return r.s.holderInfo(r.l.First), true
 }
 
 // Metadata returns one entry of the Holder's metadata, or "".
@@ -51,7 +51,7 @@ func (r LockRef) Metadata(key string) string {
 	if !r.held() {
 		return ""
 	}
-	return r.l.Holds[0].Metadata[key]
+	return r.l.First.Metadata[key]
 }
 
 // Waiting returns the length of the queue.

@@ -49,15 +49,16 @@ type NameWindow struct {
 }
 
 // rank returns the lock's LockPlace.Rank.
-func (o LockOrder) rank(l *locks.Lock) uint64 {
+func (o LockOrder) rank(table *locks.Table, l locks.Summary) uint64 {
 	switch o {
 	case ByWaiting:
 		return math.MaxUint64 - uint64(l.Waiters)
 	case ByAge:
 		oldest := int64(math.MaxInt64) // locks without holders sort last
-		for _, h := range l.Holds {
+		table.HoldsOf(l, func(h *locks.Hold) bool {
 			oldest = min(oldest, h.Since)
-		}
+			return true
+		})
 		return uint64(oldest)
 	}
 	return 0
@@ -86,21 +87,22 @@ func (v *View) Locks(q LockQuery) []LockInfo {
 func (v *View) SearchLocks(q LockQuery) (found []LockInfo, last string) {
 	s := lockScan{
 		LockQuery: q,
+		table:     v.s.locks,
 		begin:     keyOf(q.Namespace, q.Prefix),
 		after:     ranked{q.After.Rank, keyOf(q.Namespace, q.After.Name)},
 	}
 	switch {
 	case q.Order == ByName:
-		last = s.scan(v.s.locks.Scan, max(q.After.Name, q.Window.After), true)
+		last = s.scan(v.s.locks.Summaries, max(q.After.Name, q.Window.After), true)
 	case q.Order == ByWaiting && q.Search == nil:
-		s.byWaiting(v.s.locks)
+		s.byWaiting()
 	default:
-		last = s.scan(v.s.locks.Scan, q.Window.After, false)
+		last = s.scan(v.s.locks.Summaries, q.Window.After, false)
 	}
 	s.trim()
 	found = make([]LockInfo, len(s.best))
 	for i, r := range s.best {
-		l, _ := v.s.locks.Get(r.key)
+		l, _ := v.s.locks.Summary(r.key)
 		found[i] = v.s.lockInfo(l)
 		found[i].Rank = r.rank
 	}
@@ -110,6 +112,7 @@ func (v *View) SearchLocks(q LockQuery) (found []LockInfo, last string) {
 // lockScan collects the results of a LockQuery.
 type lockScan struct {
 	LockQuery
+	table  *locks.Table
 	begin  string // the key of the prefix
 	after  ranked
 	best   []ranked
@@ -118,9 +121,9 @@ type lockScan struct {
 
 // scan considers the locks whose names follow after. If they arrive in the requested order, sorted
 // stops the scan at the limit. The result is as for SearchLocks.
-func (s *lockScan) scan(ascend func(string, func(*locks.Lock) bool), after string, sorted bool) (last string) {
+func (s *lockScan) scan(ascend func(string, func(locks.Summary) bool), after string, sorted bool) (last string) {
 	examined := ""
-	ascend(max(s.begin, keyOf(s.Namespace, after)+"\x00"), func(l *locks.Lock) bool {
+	ascend(max(s.begin, keyOf(s.Namespace, after)+"\x00"), func(l locks.Summary) bool {
 		if !strings.HasPrefix(l.Key, s.begin) {
 			return false
 		}
@@ -143,29 +146,38 @@ func (s *lockScan) scan(ascend func(string, func(*locks.Lock) bool), after strin
 }
 
 // byWaiting sorts only the locks that have waiters. All others follow in the order of their names.
-func (s *lockScan) byWaiting(table *locks.Table) {
+func (s *lockScan) byWaiting() {
 	after := ""
 	if s.After.Rank == math.MaxUint64 { // the previous page ended with a lock without waiters
 		after = s.After.Name
 	} else {
-		s.scan(table.Contended, "", false)
+		s.scan(s.contended, "", false)
 	}
 	if s.full() {
 		return
 	}
-	s.scan(func(from string, f func(*locks.Lock) bool) {
-		table.Scan(from, func(l *locks.Lock) bool { return l.Waiters > 0 && strings.HasPrefix(l.Key, s.begin) || f(l) })
+	s.scan(func(from string, f func(locks.Summary) bool) {
+		s.table.Summaries(from, func(l locks.Summary) bool {
+			return l.Waiters > 0 && strings.HasPrefix(l.Key, s.begin) || f(l)
+		})
 	}, after, true)
 }
 
-func (s *lockScan) consider(l *locks.Lock) {
-	if s.Elections && (len(l.Holds) == 0 || len(l.Holds[0].Value) == 0) {
+func (s *lockScan) contended(from string, f func(locks.Summary) bool) {
+	s.table.Contended(from, func(l *locks.Lock) bool {
+		summary, _ := s.table.Summary(l.Key)
+		return f(summary)
+	})
+}
+
+func (s *lockScan) consider(l locks.Summary) {
+	if s.Elections && (l.Holds == 0 || len(l.First.Value) == 0) {
 		return
 	}
 	if s.Omit != nil && s.Omit(l.Key[len(s.Namespace)+1:]) {
 		return
 	}
-	next := ranked{s.Order.rank(l), l.Key}
+	next := ranked{s.Order.rank(s.table, l), l.Key}
 	if next.compare(s.after) <= 0 || s.cutoff.key != "" && next.compare(s.cutoff) > 0 {
 		return
 	}

@@ -1,10 +1,6 @@
 package machine
 
-import (
-	"fmt"
-
-	"github.com/coordd/coordd/pkg/locks"
-)
+import "fmt"
 
 // LockResize is the command to change the limit of a semaphore that is in use.
 type LockResize struct {
@@ -33,16 +29,14 @@ func (m *Machine) resize(_ *session, c *Command) Reply {
 	if problem := CheckLimit(limit); problem != "" {
 		return m.fail(CodeBadRequest, "%s", problem)
 	}
-	l, ok := m.locks.Get(key)
+	l, ok := m.locks.Summary(key)
 	switch {
 	case !ok:
 		return m.fail(CodeNotFound, "semaphore %q is not in use; the next acquire sets its limit", c.Name)
 	case l.Limit == 0:
 		return m.fail(CodeLimitMismatch, "cannot resize %q: it is a lock, not a semaphore", c.Name)
 	}
-	maxRequested := uint64(0)
-	m.locks.Queue(key, func(w *locks.Waiter) bool { maxRequested = max(maxRequested, w.Permits); return true })
-	if maxRequested > limit {
+	if maxRequested := m.locks.MaxPermits(key); maxRequested > limit {
 		return m.fail(CodeLimitMismatch, "cannot resize semaphore %q to %d: a waiter has requested %d permits",
 			c.Name, limit, maxRequested)
 	}

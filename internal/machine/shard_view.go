@@ -51,7 +51,7 @@ func (v *View) ShardNamespaces() []string {
 	namespaces := v.s.shards.budget.used.Keys()
 	for from, more := "", true; more; {
 		more = false
-		v.s.locks.Scan(from, func(l *locks.Lock) bool {
+		v.s.locks.Summaries(from, func(l locks.Summary) bool {
 			namespaces = append(namespaces, keyNamespace(l.Key))
 			from = keyNamespace(l.Key) + "\x01"
 			more = true
@@ -169,7 +169,7 @@ func (r *ShardReader) status(g shard.Group) shard.Status {
 func (r *ShardReader) addHold(name shard.Lock, l LockRef) {
 	hold := shard.Hold{Lock: name}
 	if l.held() {
-		h := l.l.Holds[0]
+		h := l.l.First
 		hold.Owner, hold.Unresponsive = l.s.holderHealth(h.Session, r.Now)
 		hold.Session = h.Session
 		hold.Fence = h.Fence

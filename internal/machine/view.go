@@ -126,7 +126,7 @@ func (v *View) Counts() Counts {
 // Lock returns a lock. It reports false if the lock is free and has no waiters. For an election,
 // the holder is the leader.
 func (v *View) Lock(ns, name string) (LockInfo, bool) {
-	l, ok := v.s.locks.Get(keyOf(ns, name))
+	l, ok := v.s.locks.Summary(keyOf(ns, name))
 	if !ok {
 		return LockInfo{Namespace: ns, Name: name}, false
 	}
@@ -204,20 +204,17 @@ func (v *View) LowestRemainingRatio() float64 {
 	return lowest
 }
 
-func (s *state) lockInfo(l *locks.Lock) LockInfo {
+func (s *state) lockInfo(l locks.Summary) LockInfo {
 	info := LockInfo{
 		Namespace: keyNamespace(l.Key),
 		Name:      keyName(l.Key),
 		Holders:   s.holderInfos(l),
 		Waiting:   uint64(l.Waiters),
-		Delayed:   len(l.Holds) > 0,
+		Delayed:   l.Holds > 0 && l.Delayed == l.Holds,
+		Until:     l.DelayedUntil,
 		Limit:     l.Limit,
 		InUse:     l.InUse,
-		Holds:     uint64(len(l.Holds)),
-	}
-	for _, h := range l.Holds {
-		info.Delayed = info.Delayed && !h.Live()
-		info.Until = max(info.Until, h.DelayedUntil)
+		Holds:     uint64(l.Holds),
 	}
 	if l.Waiters > 0 {
 		s.locks.Queue(l.Key, func(w *locks.Waiter) bool {
@@ -246,18 +243,19 @@ func (v *View) Holder(ns, name string, fence uint64) (HolderInfo, bool) {
 }
 
 func (s *state) holders(key string) []HolderInfo {
-	l, ok := s.locks.Get(key)
+	l, ok := s.locks.Summary(key)
 	if !ok {
 		return nil
 	}
 	return s.holderInfos(l)
 }
 
-func (s *state) holderInfos(l *locks.Lock) []HolderInfo {
-	infos := make([]HolderInfo, min(len(l.Holds), MaxShownHolders))
-	for i, h := range l.Holds[:len(infos)] {
-		infos[i] = s.holderInfo(h)
-	}
+func (s *state) holderInfos(l locks.Summary) []HolderInfo {
+	infos := make([]HolderInfo, 0, min(l.Holds, MaxShownHolders))
+	s.locks.HoldsOf(l, func(h *locks.Hold) bool {
+		infos = append(infos, s.holderInfo(h))
+		return len(infos) < MaxShownHolders
+	})
 	return infos
 }
 

@@ -30,6 +30,11 @@
 // session. It must then call Settle for each affected queue. Only one goroutine may modify the
 // table.
 //
+// # Cost
+//
+// An operation takes logarithmic time for each hold and ticket that it changes or returns. Only a
+// deadlock search takes longer, and only if a cycle exists or many tickets wait for the caller.
+//
 // # Copies
 //
 // Copy runs in O(1) time, because the tables are copy-on-write B-trees of immutable records. Any

@@ -5,8 +5,15 @@ import (
 	"sort"
 )
 
-// Get returns the lock with the given key if it has holds or waiters.
-func (t *Table) Get(key string) (*Lock, bool) { return t.locks.Get(key) }
+// Get returns the lock with the given key if it has holds or waiters. Get takes O(n) time for a lock
+// with n holds; see Summary.
+func (t *Table) Get(key string) (*Lock, bool) {
+	l, ok := t.locks.Get(key)
+	if !ok {
+		return nil, false
+	}
+	return t.expand(l), true
+}
 
 // Hold returns the hold with the given fencing token.
 func (t *Table) Hold(key string, fence uint64) (Hold, bool) {
@@ -14,8 +21,8 @@ func (t *Table) Hold(key string, fence uint64) (Hold, bool) {
 	if p, plain := r.(*plainLock); plain && p.fence == fence {
 		return p.hold(), true
 	}
-	if l, i := findIn(r, fence); l != nil {
-		return *l.Holds[i], true
+	if _, h := t.findIn(r, fence); h != nil {
+		return *h, true
 	}
 	return Hold{}, false
 }
@@ -39,11 +46,15 @@ func (t *Table) Waiter(key string, arrival uint64) (*Waiter, bool) {
 }
 
 // Locks calls f for each lock with key ≥ from, in key order, until f returns false.
-func (t *Table) Locks(from string, f func(*Lock) bool) { t.locks.Ascend(from, nil, f) }
+func (t *Table) Locks(from string, f func(*Lock) bool) {
+	t.locks.Ascend(from, nil, func(l *Lock) bool { return f(t.expand(l)) })
+}
 
-// Scan is like Locks, but does not allocate for each lock. The Lock and its Holds are valid only
-// until f returns.
-func (t *Table) Scan(from string, f func(*Lock) bool) { t.locks.Ascend(from, new(singleHoldLock), f) }
+// Scan is like Locks, but allocates only for locks with several holds. The Lock and its Holds are
+// valid only until f returns.
+func (t *Table) Scan(from string, f func(*Lock) bool) {
+	t.locks.Ascend(from, new(singleHoldLock), func(l *Lock) bool { return f(t.expand(l)) })
+}
 
 // Count returns the number of locks with from ≤ key < to, and the number of tickets in their
 // queues. It runs in O(log² n) time.
@@ -67,7 +78,7 @@ func (t *Table) Contended(from string, f func(*Lock) bool) {
 			l, _ = t.locks.Get(w.Key)
 			return false
 		})
-		if l == nil || !f(l) {
+		if l == nil || !f(t.expand(l)) {
 			return
 		}
 		pivot.Key = l.Key
@@ -80,7 +91,7 @@ func (t *Table) Queue(key string, f func(*Waiter) bool) {
 	t.queue.Ascend(&Waiter{Key: key}, func(w *Waiter) bool { return w.Key == key && f(w) })
 }
 
-// maxWalkedQueue is the maximum queue length for computing a ticket's position by linear scan.
+// maxWalkedQueue is the number of tickets that a lookup visits one by one.
 const maxWalkedQueue = 32
 
 // Position returns the 1-based position of a ticket in its queue, or 0 if the ticket does not

@@ -16,23 +16,25 @@ func (t *Table) PutLock(key string, limit uint64, holds []Hold) error {
 	if last, _, ok := t.locks.tree.Max(); ok && last >= key {
 		return fmt.Errorf("%w: lock %q is out of order", ErrCorrupt, key)
 	}
+	for i := 1; i < len(holds); i++ {
+		if holds[i].Fence <= holds[i-1].Fence {
+			return fmt.Errorf("%w: fencing token %d of lock %q is out of order after %d",
+				ErrCorrupt, holds[i].Fence, key, holds[i-1].Fence)
+		}
+	}
 	t.holds += len(holds)
 	if limit == 0 && len(holds) == 1 && isPlain(&holds[0]) {
 		t.locks.tree.Load(key, newPlainLock(&holds[0]))
 		return nil
 	}
 	l := &Lock{Key: key, Limit: limit}
-	if len(holds) == 1 {
-		l = lockWith(key, limit, 0, &holds[0], 0)
-	} else {
-		for i := range holds {
-			l.Holds = append(l.Holds, &holds[i])
+	for i := range holds {
+		if i == 0 {
+			l = lockWith(key, limit, 0, &holds[0], 0)
+		} else {
+			t.addLater(key, &holds[i])
 		}
-	}
-	for _, h := range l.Holds {
-		if h.Mode == Semaphore {
-			l.InUse += h.Permits
-		}
+		l.InUse += holds[i].permitsUsed()
 	}
 	t.locks.tree.Load(key, l)
 	return nil
@@ -49,10 +51,7 @@ func (t *Table) PutWaiter(w *Waiter) error {
 		return fmt.Errorf("%w: ticket for lock %q is out of order", ErrCorrupt, w.Key)
 	}
 	w.Key = l.Key
-	t.queue.Set(w)
-	if w.Keys == nil || w.Keys[0] == w.Key {
-		t.declare(w)
-	}
+	t.enqueue(w, l.Waiters+1)
 	next := *l
 	next.Waiters++
 	t.locks.Set(l.Key, &next)
@@ -73,7 +72,7 @@ func (t *Table) Check() error {
 	waiting := 0
 	var buf singleHoldLock
 	t.locks.tree.Scan(func(key string, r record) bool {
-		l := lockOf(key, r, &buf)
+		l := t.expand(lockOf(key, r, &buf))
 		if l.Key != key {
 			bad("lock %q is stored under key %q", l.Key, key)
 		}

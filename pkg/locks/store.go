@@ -6,9 +6,16 @@ import "github.com/tidwall/btree"
 // keeps those as a plainLock, which is a fifth of the size of a Lock with its Hold.
 type store struct {
 	tree *btree.Map[string, record]
+	// keyOfFence has the lock of every hold that a ticket may be waiting for: the first hold of each
+	// lock with waiters, and all later holds. It is nil in copies.
+	keyOfFence map[uint64]string
 }
 
-// record is a *Lock or a *plainLock. It is immutable.
+func newStore() store {
+	return store{tree: btree.NewMap[string, record](0), keyOfFence: map[uint64]string{}}
+}
+
+// record is a *plainLock, or a *Lock that lists only its first hold. It is immutable.
 type record any
 
 // plainLock is a lock without waiters whose only hold is exclusive, live, entered once and has no
@@ -67,11 +74,26 @@ func (s store) Get(key string) (*Lock, bool) {
 
 // Set adds or replaces a lock, in its smallest representation.
 func (s store) Set(key string, l *Lock) {
+	var next record = l
 	if l.Waiters == 0 && l.Limit == 0 && len(l.Holds) == 1 && isPlain(l.Holds[0]) && l.Key == key {
-		s.tree.Set(key, newPlainLock(l.Holds[0]))
-		return
+		next = newPlainLock(l.Holds[0])
 	}
-	s.tree.Set(key, l)
+	old, _ := s.tree.Set(key, next)
+	before, after := awaitedFence(old), awaitedFence(next)
+	if before != after && before != 0 {
+		delete(s.keyOfFence, before)
+	}
+	if before != after && after != 0 {
+		s.keyOfFence[after] = key
+	}
+}
+
+// awaitedFence returns the fencing token of a record's hold if the lock has waiters, and otherwise 0.
+func awaitedFence(r record) uint64 {
+	if l, ok := r.(*Lock); ok && l.Waiters > 0 && len(l.Holds) > 0 {
+		return l.Holds[0].Fence
+	}
+	return 0
 }
 
 // Ascend calls f for each lock with key ≥ from until f returns false. See lockOf for buf.

@@ -153,10 +153,8 @@ type Request struct {
 	Reentrant bool // reenter a lock listed in Holding
 	// Fencing tokens held by the requester; tokens that the session does not hold are ignored.
 	Holding []uint64
-	// SearchBudget, if not nil, is the number of tickets and holds that the deadlock search may
-	// visit. Acquire subtracts the visits, so that several requests can share a budget. Short cycles
-	// are found even if it is spent.
-	SearchBudget *int
+	// SearchBudget, if not nil, limits the deadlock search. Several requests can share a budget.
+	SearchBudget *SearchBudget
 }
 
 // State is the result of a Request.
