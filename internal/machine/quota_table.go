@@ -168,13 +168,17 @@ func (m *Machine) setQuota(c *Command, _ uint64) Reply {
 	case previous == unlimited && t.records.Len() >= MaxQuotas:
 		return m.fail(CodeQuota, "quota exceeded: the cluster has %d quota records; reset an unused one", MaxQuotas)
 	default:
-		t.records.Set(b.Namespace, &quotaRecord{own: limits})
+		t.records.Set(b.Namespace, &quotaRecord{own: limits, resolved: limits.Or(t.own(DefaultQuota))})
 	}
 	t.changed = 0
 	if t.records.Len() > 0 {
 		t.changed = m.now
 	}
-	m.resolveQuotas()
+	if b.Namespace == DefaultQuota {
+		m.resolveQuotas()
+	} else if sp, ok := m.spaces[b.Namespace]; ok {
+		sp.quota = t.of(sp.name)
+	}
 	return m.ok()
 }
 
