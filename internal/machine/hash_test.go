@@ -29,7 +29,7 @@ func TestReplicaHashOmitsOnlyErrorTexts(t *testing.T) {
 	goldenEntries(t, "v11", func(e Entry) { m.Apply(e) })
 	var details []*Detail
 	m.sessions.Scan(func(_ uint64, s *session) bool {
-		for _, stored := range slices.Concat(s.replies, s.guestReplies) {
+		for _, stored := range slices.Concat(s.replies.all(), s.guestReplies.all()) {
 			if stored.reply.Detail != nil {
 				details = append(details, stored.reply.Detail)
 			}

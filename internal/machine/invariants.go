@@ -115,8 +115,8 @@ func (c *checker) sessions() {
 		case subjects.CheckNamespace(s.namespace) != nil || len(s.owner) > MaxOwnerBytes ||
 			CheckMetadata(s.metadata) != "":
 			c.fail("session %d: invalid namespace, owner or metadata", id)
-		case len(s.replies) > Window || len(s.ended) > MaxEndedTickets+Window+int(min(s.guests, Window)):
-			c.fail("session %d: %d replies, %d ended tickets", id, len(s.replies), len(s.ended))
+		case s.replies.len() > Window || s.ended.len() > MaxEndedTickets+Window+int(min(s.guests, Window)):
+			c.fail("session %d: %d replies, %d ended tickets", id, s.replies.len(), s.ended.len())
 		}
 		if s.nonce != (digest{}) {
 			nonces++
@@ -134,19 +134,20 @@ func (c *checker) sessions() {
 }
 
 func (c *checker) replies(s *session) {
-	for i, st := range s.replies {
+	replies, guestReplies := s.replies.all(), s.guestReplies.all()
+	for i, st := range replies {
 		inWindow := st.seq >= s.floor && st.seq-s.floor < Window && st.seq <= s.highest
-		ordered := i == 0 || s.replies[i-1].seq < st.seq
+		ordered := i == 0 || replies[i-1].seq < st.seq
 		if !inWindow || !ordered {
 			c.fail("session %d has an invalid reply for seq %d (floor %d, highest %d)", s.id, st.seq, s.floor, s.highest)
 		}
 	}
-	for i, st := range s.guestReplies {
-		if !s.isGuest(st.seq) || s.stale(st.seq) || i > 0 && s.guestReplies[i-1].seq >= st.seq {
+	for i, st := range guestReplies {
+		if !s.isGuest(st.seq) || s.stale(st.seq) || i > 0 && guestReplies[i-1].seq >= st.seq {
 			c.fail("session %d has an invalid reply for guest seq %d (%d guests)", s.id, st.seq, s.guests)
 		}
 	}
-	for _, st := range slices.Concat(s.replies, s.guestReplies) {
+	for _, st := range slices.Concat(replies, guestReplies) {
 		if _, both := c.m.ticket(s.id, st.seq); both {
 			c.fail("session %d has both a reply and a ticket for seq %d", s.id, st.seq)
 		}
@@ -158,10 +159,11 @@ func (c *checker) replies(s *session) {
 }
 
 func (c *checker) ended(s *session) {
-	for i, e := range s.ended {
+	ended := s.ended.all()
+	for i, e := range ended {
 		t, ok := c.m.ticket(s.id, e.seq)
 		validEnd := (e.bySeq == 0) != (e.byEvent == 0) && e.byEvent <= s.eventSeq
-		ordered := i == 0 || s.ended[i-1].seq < e.seq
+		ordered := i == 0 || ended[i-1].seq < e.seq
 		if !ok || !t.ended() || !validEnd || !ordered {
 			c.fail("session %d: invalid ended ticket %+v", s.id, e)
 		}
@@ -204,10 +206,10 @@ func (c *checker) tickets() {
 		return c.err == nil
 	})
 	m.sessions.Scan(func(id uint64, s *session) bool {
-		if s.holds != holds[id] || s.waits != waits[id] || len(s.ended) != ended[id] ||
+		if s.holds != holds[id] || s.waits != waits[id] || s.ended.len() != ended[id] ||
 			s.quotaUsed() > MaxTicketsPerSession {
 			c.fail("session %d counts %d holds, %d waits and %d ended tickets, but has %d, %d and %d",
-				id, s.holds, s.waits, len(s.ended), holds[id], waits[id], ended[id])
+				id, s.holds, s.waits, s.ended.len(), holds[id], waits[id], ended[id])
 		}
 		if s.fences != fences[id] {
 			c.fail("session %d records the digest %x for its holds, but they have %x", id, s.fences, fences[id])

@@ -104,7 +104,7 @@ func (st *storedReply) charge() int64 {
 }
 
 func (rc replyCache) charge() (n int64) {
-	for _, st := range rc {
+	for _, st := range rc.all() {
 		n += st.charge()
 	}
 	return n
@@ -176,10 +176,7 @@ func (sp *space) countGates(key string, n int) {
 
 // dropReplies removes the replies below floor from one of the session's caches.
 func (s *session) dropReplies(cache *replyCache, floor uint64) {
-	kept := cache.from(floor)
-	dropped := (*cache)[:len(*cache)-len(kept)]
-	s.in.chargeReplies(-dropped.charge())
-	*cache = kept
+	s.in.chargeReplies(-cache.dropBelow(floor))
 }
 
 // deleteTicket removes a ticket that neither holds nor waits.

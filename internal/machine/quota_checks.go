@@ -199,7 +199,7 @@ func (m *Machine) repliesFull(s *session, c *Command) bool {
 	if s.in.replyBytes <= max(s.in.quota[ResourceBytes], minReplyBytes) && !m.onlyCleansUp(s) {
 		return false
 	}
-	full := len(s.replies) >= narrowWindow && c.Seq != s.floor && !s.isGuest(c.Seq)
+	full := s.replies.len() >= narrowWindow && c.Seq != s.floor && !s.isGuest(c.Seq)
 	return full && !m.freesState(s, c) && !m.hasOwnWindow(s, c)
 }
 

@@ -177,12 +177,6 @@ func (m *Machine) hasOwnWindow(s *session, c *Command) bool {
 	if !m.hasReserves() || s.cleanup || c.AddsState() {
 		return false
 	}
-	cached := 0
-	for _, st := range s.replies {
-		// A cancel may also store a tombstone, but has a reply of its own.
-		if st.kind == c.Kind {
-			cached++
-		}
-	}
-	return cached < narrowWindow
+	// A cancel may also store a tombstone, but has a reply of its own.
+	return s.replies.count(c.Kind) < narrowWindow
 }

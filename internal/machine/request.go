@@ -1,10 +1,6 @@
 package machine
 
-import (
-	"sort"
-
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
-)
+import "github.com/coordd/coordd/api/coordd/v1/subjects"
 
 // request executes a command that has a seq, at most once.
 func (m *Machine) request(c *Command, hash uint64) Reply {
@@ -143,54 +139,3 @@ func (m *Machine) badNamespace(c *Command) (Reply, bool) {
 
 // waits reports whether requests of kind k create tickets.
 func waits(k Kind) bool { return kinds[k].wait != nil }
-
-// storedReply is the cached reply to one request. It is immutable.
-type storedReply struct {
-	seq       uint64
-	hash      uint64
-	kind      Kind
-	tombstone bool // the seq was cancelled before its request arrived, so nothing was executed
-	reply     Reply
-}
-
-// replyCache holds a session's cached replies at or above its floor, ordered by seq. Its methods
-// return the updated cache and never modify memory visible to an older version: the from method
-// reslices, and the with method appends or copies. This is safe as long as each version is updated
-// only once.
-type replyCache []*storedReply
-
-// initialReplyCapacity is large enough that a reply cache rarely grows, and small enough to scale
-// to 100,000 sessions.
-const initialReplyCapacity = 4
-
-func (rc replyCache) place(seq uint64) int {
-	if n := len(rc); n == 0 || rc[n-1].seq < seq {
-		return n // common case
-	}
-	return sort.Search(len(rc), func(i int) bool { return rc[i].seq >= seq })
-}
-
-func (rc replyCache) find(seq uint64) *storedReply {
-	if i := rc.place(seq); i < len(rc) && rc[i].seq == seq {
-		return rc[i]
-	}
-	return nil
-}
-
-// from drops the replies below floor.
-func (rc replyCache) from(floor uint64) replyCache {
-	if len(rc) == 0 || rc[0].seq >= floor {
-		return rc
-	}
-	return rc[rc.place(floor):]
-}
-
-// with adds a reply whose seq is not yet in the cache.
-func (rc replyCache) with(st *storedReply) replyCache {
-	i := rc.place(st.seq)
-	if i == len(rc) && len(rc) < cap(rc) {
-		return append(rc, st)
-	}
-	next := make(replyCache, 0, max(initialReplyCapacity, 2*len(rc)))
-	return append(append(append(next, rc[:i]...), st), rc[i:]...)
-}

@@ -266,6 +266,22 @@ func TestBatchContinuesAfterFailedCommand(t *testing.T) {
 	}
 }
 
+func TestReplyCacheCountsKindsInListAndTree(t *testing.T) {
+	t.Parallel()
+	var rc replyCache
+	for seq := uint64(1); seq <= 4*shortList; seq++ {
+		rc.add(&storedReply{seq: seq, kind: []Kind{KindLockRelease, KindLockCancel}[seq%2]})
+		rc.dropBelow(seq / 2)
+		want := 0
+		for _, st := range rc.all() {
+			want += int(st.seq % 2)
+		}
+		if got := rc.count(KindLockCancel); got != want {
+			t.Fatalf("count returned %d after seq %d, want %d", got, seq, want)
+		}
+	}
+}
+
 func TestReplyCacheSharesNoMutableState(t *testing.T) {
 	t.Parallel()
 	// Each version of the cache is updated once, and all older versions must remain unchanged.
@@ -273,30 +289,32 @@ func TestReplyCacheSharesNoMutableState(t *testing.T) {
 	var want []string
 	show := func(rc replyCache) string {
 		s := ""
-		for _, st := range rc {
+		for _, st := range rc.all() {
 			s += fmt.Sprint(st.seq, " ")
 		}
 		return s
 	}
-	rc := replyCache(nil)
+	rc := replyCache{}
 	floor := uint64(0)
 	for i := uint64(1); i < 400; i++ {
 		seq := i*2 + 2*(i%3)*(i%2) // slightly out of order
 		if rc.find(seq) == nil && seq >= floor {
-			rc = rc.with(&storedReply{seq: seq})
+			rc.add(&storedReply{seq: seq})
 		}
 		if i%5 == 0 {
 			floor = i
-			rc = rc.from(floor)
+			rc.dropBelow(floor)
 		}
 		all, want = append(all, rc), append(want, show(rc))
+		rc = rc.copied()
 	}
 	for i := range all {
 		if got := show(all[i]); got != want[i] {
 			t.Fatalf("cache %d was %s and is %s", i, want[i], got)
 		}
-		for j := 1; j < len(all[i]); j++ {
-			if all[i][j-1].seq >= all[i][j].seq {
+		replies := all[i].all()
+		for j := 1; j < len(replies); j++ {
+			if replies[j-1].seq >= replies[j].seq {
 				t.Fatalf("cache %d is out of order: %s", i, want[i])
 			}
 		}

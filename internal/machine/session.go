@@ -42,10 +42,10 @@ type session struct {
 	eventSeq   uint64 // last event emitted
 	eventsSeen uint64 // last event that the client acknowledged
 	replies    replyCache
-	ended      []endedTicket // ordered by seq
-	holds      int           // live holds
-	waits      int           // queue positions, plus tickets at barriers and latches
-	numbers    int           // reserved numbers from gapless sequences
+	ended      endedTickets
+	holds      int // live holds
+	waits      int // queue positions, plus tickets at barriers and latches
+	numbers    int // reserved numbers from gapless sequences
 
 	fences fenceset.Digest // of the live holds; derived from the tickets
 
@@ -68,6 +68,9 @@ func (m *Machine) edit(s *session) *session {
 	}
 	c := *s
 	c.stamp = m.stamp
+	c.replies = s.replies.copied()
+	c.guestReplies = s.guestReplies.copied()
+	c.ended = s.ended.copied()
 	m.sessions.Set(c.id, &c)
 	return &c
 }

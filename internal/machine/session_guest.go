@@ -76,8 +76,7 @@ func (s *session) cacheOf(seq uint64) *replyCache {
 
 // store caches a reply for retries. The record must be writable (see edit).
 func (s *session) store(st *storedReply) {
-	cache := s.cacheOf(st.seq)
-	*cache = cache.with(st)
+	s.cacheOf(st.seq).add(st)
 	s.in.chargeReplies(st.charge())
 }
 
@@ -110,7 +109,7 @@ func (s *state) guestRecords(r *recorder) {
 		r.end(rec)
 	}
 	for _, ss := range hosts {
-		for _, st := range ss.guestReplies {
+		for _, st := range ss.guestReplies.all() {
 			rec := r.begin(recGuestReply)
 			rec.uint(&ss.id)
 			r.reply(&rec, st)
@@ -140,7 +139,7 @@ func (l *loader) putGuests(kind byte, f *fields) {
 	if r.err != nil {
 		return
 	}
-	if s.id < l.replyHost || !s.isGuest(st.seq) || s.guestReplies.place(st.seq) != len(s.guestReplies) {
+	if s.id < l.replyHost || !s.isGuest(st.seq) || s.guestReplies.place(st.seq) != s.guestReplies.len() {
 		r.fail("guest replies are out of order")
 		return
 	}

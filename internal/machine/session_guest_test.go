@@ -53,7 +53,7 @@ func TestSessionGuestCommandsExecuteOnce(t *testing.T) {
 			t.Fatalf("the retry of guest %d got %+v, want %+v", i, again, got[i])
 		}
 	}
-	if n := len(p.session().guestReplies); n != Window {
+	if n := p.session().guestReplies.len(); n != Window {
 		t.Errorf("%d guest replies are stored", n)
 	}
 	p.ack = 1
@@ -68,8 +68,8 @@ func TestSessionGuestsLeaveOwnerWindowUnchanged(t *testing.T) {
 	p.ack = 0 // for an owner's command, ack 0 would acknowledge all lower seqs
 	r.want(r.apply(p.withSeq(p.guestSeq(), releaseCommand("x", fence))), OK)
 	r.want(r.apply(p.withSeq(p.guestSeq(), cancelCommand("x", p.guestSeq()))), OK)
-	if s := p.session(); s.floor != 1 || s.highest != 1 || len(s.replies) != 0 {
-		t.Errorf("floor %d, highest %d, %d replies", s.floor, s.highest, len(s.replies))
+	if s := p.session(); s.floor != 1 || s.highest != 1 || s.replies.len() != 0 {
+		t.Errorf("floor %d, highest %d, %d replies", s.floor, s.highest, s.replies.len())
 	}
 	p.release("y", p.lock("y"))
 	if _, kept := r.m.ticket(p.id, 1); kept {
@@ -113,7 +113,7 @@ func TestSessionGuestsRequireNewFormats(t *testing.T) {
 		t.Fatal(err)
 	}
 	s, _ := restored.sessions.Get(p.id)
-	if r.m.snapshotVersion() != 6 || s.guests != 1 || !reflect.DeepEqual(s.guestReplies, p.session().guestReplies) {
-		t.Errorf("snapshot version %d restores %d guests and %d replies", r.m.snapshotVersion(), s.guests, len(s.guestReplies))
+	if r.m.snapshotVersion() != 6 || s.guests != 1 || !reflect.DeepEqual(s.guestReplies.all(), p.session().guestReplies.all()) {
+		t.Errorf("snapshot version %d restores %d guests and %d replies", r.m.snapshotVersion(), s.guests, s.guestReplies.len())
 	}
 }

@@ -186,12 +186,12 @@ func (s *state) sessionRecords(r *recorder, ss *session) bool {
 	rec := r.begin(recSession)
 	ss.fields(&rec)
 	r.end(rec)
-	for _, st := range ss.replies {
+	for _, st := range ss.replies.all() {
 		rec := r.begin(recReply)
 		r.reply(&rec, st)
 		r.end(rec)
 	}
-	ended := ss.ended
+	ended := ss.ended.all()
 	s.tickets.Ascend(&ticket{session: ss.id}, func(t *ticket) bool {
 		if t.session != ss.id {
 			return false

@@ -183,11 +183,11 @@ func (l *loader) record(kind byte, f *fields) error {
 	case recReply:
 		st := &storedReply{}
 		st.fields(f)
-		if r.err == nil && (l.session == nil || l.session.replies.place(st.seq) != len(l.session.replies)) {
+		if r.err == nil && (l.session == nil || l.session.replies.place(st.seq) != l.session.replies.len()) {
 			r.fail("replies are out of order")
 		}
 		if r.err == nil {
-			l.session.replies = l.session.replies.with(st)
+			l.session.replies.add(st)
 		}
 	case recTicket:
 		l.ticket(r)
@@ -331,7 +331,7 @@ func (l *loader) ticket(r *reader) {
 	}
 	l.m.tickets.Load(t)
 	if t.ended() {
-		s.ended = append(s.ended, e)
+		s.addEnded(e)
 		return
 	}
 	if e.bySeq != 0 || e.byEvent != 0 {

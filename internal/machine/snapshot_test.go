@@ -322,7 +322,7 @@ func TestSnapshotInconsistencyIsRejected(t *testing.T) {
 			a.nonce, b.nonce = digest{1}, digest{1}
 		},
 		"events seen before they are":             func(m *Machine) { s, _ := m.sessions.Get(2); s.eventsSeen = 7 },
-		"an impossible reply":                     func(m *Machine) { s, _ := m.sessions.Get(1); s.replies[0].reply.Code = 200 },
+		"an impossible reply":                     func(m *Machine) { s, _ := m.sessions.Get(1); s.replies.list[0].reply.Code = 200 },
 		"a number reserved by an unknown session": func(m *Machine) { m.seqs.GiveBackAll(2); _, _, _ = m.seqs.Reserve("ns\x00d", 9, 2) },
 		"a number under no fence":                 func(m *Machine) { m.seqs.GiveBackAll(2); _, _, _ = m.seqs.Reserve("ns\x00d", 2, 0) },
 		"a number's fence to come":                func(m *Machine) { m.seqs.GiveBackAll(2); _, _, _ = m.seqs.Reserve("ns\x00d", 2, 99) },

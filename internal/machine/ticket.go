@@ -1,7 +1,6 @@
 package machine
 
 import (
-	"sort"
 	"strings"
 
 	"github.com/coordd/coordd/pkg/locks"
@@ -38,10 +37,6 @@ type lockSet struct {
 	keys   []string // queued: all keys, in request order; granted: those still held
 	fences []uint64 // granted: the fencing token of each hold
 }
-
-// endedTicket records when an ended ticket counts as acknowledged: once the ack exceeds bySeq, or
-// once events_seen reaches byEvent, whichever is set.
-type endedTicket struct{ seq, bySeq, byEvent uint64 }
 
 func ticketOrder(a, b *ticket) bool {
 	if a.session != b.session {
@@ -220,13 +215,7 @@ func (m *Machine) endTicket(s *session, t *ticket, end TicketState, reason strin
 	if s.isGuest(bySeq) && !s.isGuest(t.seq) { // the owner never acknowledges a guest seq
 		bySeq = s.highest + 1
 	}
-	e := endedTicket{t.seq, bySeq, byEvent}
-	if n := len(s.ended); n == 0 || s.ended[n-1].seq < t.seq {
-		s.ended = append(s.ended, e)
-	} else {
-		i := sort.Search(n, func(i int) bool { return s.ended[i].seq >= t.seq })
-		s.ended = append(append(append(make([]endedTicket, 0, n+1), s.ended[:i]...), e), s.ended[i:]...)
-	}
+	s.addEnded(endedTicket{t.seq, bySeq, byEvent})
 	if t.seq == TakeSeq && s.take != (digest{}) {
 		m.linger(s)
 		m.takeEnded(s, t)
@@ -266,38 +255,4 @@ func (m *Machine) endHold(s *session, key string, h *locks.Hold, reason string, 
 	next.fence = rest.fences[0]
 	m.tickets.Set(&next)
 	s.holds--
-}
-
-// forgetEnded drops acknowledged ended tickets. If more than MaxEndedTickets remain, it also drops
-// the tickets with the lowest seqs. It never drops a ticket at or above the floor, because that
-// request could then be executed again.
-func (m *Machine) forgetEnded(s *session) {
-	excess := len(s.ended) - MaxEndedTickets
-	forget := func(i int) bool {
-		e := s.ended[i]
-		return s.stale(e.seq) && (i < excess || (e.bySeq != 0 && s.stale(e.bySeq)) ||
-			(e.byEvent != 0 && e.byEvent <= s.eventsSeen))
-	}
-	front := 0
-	for front < len(s.ended) && forget(front) {
-		m.deleteTicket(s, s.ended[front].seq)
-		front++
-	}
-	rest := s.ended[front:]
-	for i := front; i < len(s.ended); i++ {
-		if !forget(i) {
-			continue
-		}
-		// Removing from the middle requires a copy, because views share this array.
-		kept := append(make([]endedTicket, 0, len(s.ended)-i), s.ended[front:i]...)
-		for ; i < len(s.ended); i++ {
-			if forget(i) {
-				m.deleteTicket(s, s.ended[i].seq)
-			} else {
-				kept = append(kept, s.ended[i])
-			}
-		}
-		rest = kept
-	}
-	s.ended = rest
 }
