@@ -55,6 +55,7 @@ func (m *Machine) check() error {
 	c.marks()
 	c.jobs()
 	c.shards()
+	c.members()
 	c.quotas()
 	m.countBytes(c.space)
 	c.spaces()

@@ -290,6 +290,7 @@ func (m *Machine) granted(s *session, t *ticket, keys []string, holds []*locks.H
 		s.fences.Add(h.Fence)
 		m.scheduleHoldEnd(keys[i], h)
 		m.startAttempt(keys[i], h)
+		m.addMember(keys[i], h)
 		s.in.chargeHolds(keys[i], h, 1)
 		m.totals.grants++
 		m.recordTransition(keys[i], holdTransition(TransitionGranted, s.owner, h, ""), value)

@@ -299,6 +299,7 @@ func (m *Machine) grantTo(grants []locks.Grant) {
 		m.waited = append(m.waited, m.now-w.Since)
 		m.scheduleHoldEnd(g.Key, g.Hold)
 		m.startAttempt(g.Key, g.Hold)
+		m.addMember(g.Key, g.Hold)
 		m.recordTransition(g.Key, holdTransition(TransitionGranted, s.owner, g.Hold, ""), w.Value)
 		m.emit(s, Event{
 			Kind:       EventGranted,

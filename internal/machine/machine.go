@@ -127,7 +127,8 @@ type Machine struct {
 
 	rangeUsage, rectangleUsage fair.Pool // the records of each namespace in the allocation history
 
-	groupOfSession map[uint64]string // key of the shard group in which a session has an entry
+	groupOfSession map[uint64]string         // key of the shard group in which a session has an entry
+	members        *btree.BTreeG[memberHold] // by group and fencing token
 
 	audience  Audience // of the entry being applied
 	entryWork entryWork
@@ -194,6 +195,7 @@ func New() *Machine {
 		spaces: map[string]*space{},
 
 		groupOfSession: map[uint64]string{},
+		members:        btree.NewBTreeGOptions(memberOrder, btree.Options{NoLocks: true}),
 	}
 	m.live = View{s: &m.state, m: m}
 	m.spaceNames.Insert("")

@@ -16,6 +16,7 @@ func (m *Machine) Preview(cs []Command, at idgen.Moment) (replies []Reply, propo
 	scratch := New()
 	scratch.state = *m.View().s
 	scratch.jobs.evictable = m.jobs.evictable.Copy()
+	scratch.members = m.members // no previewed command ends a hold
 	scratch.now = max(m.now, at.Now)
 	scratch.wall = at.Wall
 	for i := range cs {

@@ -123,6 +123,7 @@ type jobReader interface {
 
 type shardReader interface {
 	ShardRecord(ns string, g shard.Group) (shard.Record, bool)
+	RelevantShardEntries(ns string, g shard.Group, session uint64) []shard.Entry
 	ShardStatus(ns string, g shard.Group, now int64) shard.Status
 	ShardGroups(ns string, now int64) []ShardGroupInfo
 	ShardNamespaces() []string

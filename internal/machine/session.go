@@ -386,6 +386,8 @@ func (m *Machine) refence(s *session, t *ticket) {
 		h, _ := m.locks.Refence(key, fence)
 		s.fences.Remove(fence)
 		s.fences.Add(h.Fence)
+		m.members.Delete(memberHold{key, fence})
+		m.addMember(key, &h)
 		if h.Until != 0 {
 			m.due.Delete(due{at: h.Until, kind: dueHold, a: fence})
 			m.scheduleHoldEnd(key, &h)

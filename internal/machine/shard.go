@@ -114,11 +114,10 @@ func (m *Machine) reportShards(s *session, c *Command) Reply {
 		return m.fail(CodeBadName, "%s", bad)
 	}
 	g := m.shards.edit(groupKey(s.namespace, shard.Group(b.Group)))
-	at, exists := g.find(s.id)
+	old := m.shards.liveEntry(g, s.id)
 	if b.Exit {
-		if exists {
-			g.Entries = slices.Delete(g.Entries, at, at+1)
-			delete(m.groupOfSession, s.id)
+		if old != nil {
+			m.removeLive(g, old)
 			m.storeGroup(g)
 		}
 		return m.shardReply(ShardReply{Result: ShardAccepted})
@@ -126,20 +125,21 @@ func (m *Machine) reportShards(s *session, c *Command) Reply {
 	if bad := CheckShardReport(&b.Report); bad != "" {
 		return m.fail(CodeBadRequest, "%s", bad)
 	}
-	if m.groupOfSession[s.id] != "" && (!exists || g.Entries[at].Count != b.Count) {
+	if m.groupOfSession[s.id] != "" && (old == nil || old.Count != b.Count) {
 		return m.fail(CodeBadRequest, "session %d has reported another group or count; use a new session", s.id)
 	}
-	if !exists {
-		if reply := m.admitCount(g, b.Count); reply.Result != ShardAccepted {
-			return m.shardReply(reply)
-		}
-		if g.liveEntries() >= shard.MaxWorkers {
-			return m.fail(CodeQuota, "quota exceeded: shard group %q has %d workers", b.Group, shard.MaxWorkers)
-		}
-		g.Entries = slices.Insert(g.Entries, at, shard.Entry{Session: s.id})
-		g.Count = b.Count
+	if old != nil {
+		g.countLive(old, -1)
+		return m.storeReport(g, *old, b.Report)
 	}
-	return m.storeReport(g, &g.Entries[at], b.Report)
+	if reply := m.admitCount(g, b.Count); reply.Result != ShardAccepted {
+		return m.shardReply(reply)
+	}
+	if g.live >= shard.MaxWorkers {
+		return m.fail(CodeQuota, "quota exceeded: shard group %q has %d workers", b.Group, shard.MaxWorkers)
+	}
+	g.count = b.Count
+	return m.storeReport(g, shard.Entry{Session: s.id}, b.Report)
 }
 
 // admitCount applies the count rule to a session's first report.
@@ -148,7 +148,7 @@ func (m *Machine) admitCount(g *groupRecord, count int) ShardReply {
 	if live != 0 && live != count {
 		return ShardReply{Result: ShardMismatch, Count: live, DecidedBy: strings.Clone(worker)}
 	}
-	if live != 0 || g.Count == count || !g.Crashed {
+	if live != 0 || g.count == count || !g.crashed {
 		return ShardReply{Result: ShardAccepted}
 	}
 	// The wait starts now and not at the crash, because the previous workers could not return
@@ -158,7 +158,7 @@ func (m *Machine) admitCount(g *groupRecord, count int) ShardReply {
 		m.storeGroup(g)
 	}
 	if m.now < g.countLockedUntil {
-		return ShardReply{Result: ShardWait, Count: g.Count, RetryAfter: g.countLockedUntil - m.now}
+		return ShardReply{Result: ShardWait, Count: g.count, RetryAfter: g.countLockedUntil - m.now}
 	}
 	return ShardReply{Result: ShardAccepted}
 }
@@ -166,35 +166,33 @@ func (m *Machine) admitCount(g *groupRecord, count int) ShardReply {
 // liveCount returns the name and count of the oldest member, or else of the oldest live entry. The
 // count is 0 if the group has no workers.
 func (m *Machine) liveCount(g *groupRecord) (worker string, count int) {
-	var oldest uint64
-	reader := ShardReader{View: m.Live(), Namespace: keyNamespace(g.key)}
-	reader.each(g.name(), shard.Member, func(name shard.Lock, l LockRef) {
-		h, _ := l.Holder()
-		if n := shard.Count(h.Metadata); n > 0 && (count == 0 || h.Fence < oldest) {
-			worker = name.Worker
-			count = n
-			oldest = h.Fence
-		}
-	})
-	if i := slices.IndexFunc(g.Entries, isLiveEntry); count == 0 && i >= 0 {
-		return g.Entries[i].Worker, g.Entries[i].Count
+	worker, count = m.oldestMember(g)
+	if count == 0 && g.live > 0 {
+		m.shards.live.Ascend(liveEntry{group: g.key}, func(e liveEntry) bool {
+			worker = e.entry.Worker
+			count = e.entry.Count
+			return false
+		})
 	}
 	return worker, count
 }
 
-// storeReport replaces the report in e, which is an entry of g.
-func (m *Machine) storeReport(g *groupRecord, e *shard.Entry, r shard.Report) Reply {
+// storeReport replaces the report in e, and stores e in g, which must not count the entry yet.
+func (m *Machine) storeReport(g *groupRecord, e shard.Entry, r shard.Report) Reply {
 	if e.Phase != r.Phase {
 		e.Since = m.now
 	}
 	e.Report = cloneReport(r)
 	g.countLockedUntil = 0
 	if r.Phase == shard.Active {
-		g.Count = r.Count
-		g.Crashed = false
+		g.count = r.Count
+		g.crashed = false
 	}
+	g.countLive(&e, 1)
 	if !m.groupFits(g) || m.groupShortage(g) != nil {
+		g.countLive(&e, -1)
 		e.Failures = nil // a full namespace must not freeze the health of existing entries
+		g.countLive(&e, 1)
 	}
 	if !m.groupFits(g) {
 		return m.fail(CodeQuota, "quota exceeded: no space for the record of shard group %q; forget unused groups",
@@ -204,7 +202,7 @@ func (m *Machine) storeReport(g *groupRecord, e *shard.Entry, r shard.Report) Re
 		return m.overQuota(keyNamespace(g.key), short)
 	}
 	reply := ShardReply{Result: ShardAccepted, Count: r.Count, Group: string(g.name()), Session: e.Session}
-	m.groupOfSession[e.Session] = g.key
+	m.putLive(g, &e)
 	m.storeGroup(g)
 	return m.shardReply(reply)
 }
@@ -248,36 +246,33 @@ func (m *Machine) recordCrash(session uint64) {
 	if !ok {
 		return
 	}
-	delete(m.groupOfSession, session)
 	g := m.shards.edit(key)
-	g.makeRoomForCrash()
-	at, _ := g.find(session)
-	e := &g.Entries[at]
+	e := *m.shards.liveEntry(g, session)
+	m.removeLive(g, &e)
 	e.Crashed = true
 	e.CrashedAt = m.now
 	e.CrashWall = m.wall
-	g.Crashed = true
+	g.addCrash(&e)
+	g.crashed = true
 	m.storeGroup(g)
 }
 
 // recordMemberEnd notes how a member lock ended, which keeps a record accurate when the group's
 // workers send no reports.
 func (m *Machine) recordMemberEnd(lock string, h *locks.Hold, lost bool) {
-	if m.shards.records.Len() == 0 {
+	if !isMember(lock, h) {
 		return
 	}
+	m.members.Delete(memberHold{lock, h.Fence})
 	name, _ := shard.Parse(keyName(lock))
-	if name.Kind != shard.Member || shard.Count(h.Metadata) == 0 {
-		return
-	}
 	g := m.shards.edit(groupKey(keyNamespace(lock), name.Group))
-	if g.Count == 0 {
+	if g.count == 0 {
 		return
 	}
-	g.Crashed = lost
+	g.crashed = lost
 	g.countLockedUntil = 0
-	if g.liveEntries() == 0 {
-		g.Count = shard.Count(h.Metadata)
+	if g.live == 0 {
+		g.count = shard.Count(h.Metadata)
 	}
 	m.storeGroup(g)
 }

@@ -14,12 +14,39 @@ import (
 // locks with the group's prefix can exceed the limit. The count rule depends on the value.
 const maxLocksOfKind = 65_536
 
-// ShardRecord returns a group's record, which the caller must not modify.
+// ShardRecord returns a group's record. The caller must not modify the failures of its entries.
 func (v *View) ShardRecord(ns string, g shard.Group) (shard.Record, bool) {
-	if r, ok := v.s.shards.records.Get(groupKey(ns, g)); ok {
-		return r.Record, true
+	r, ok := v.s.shards.records.Get(groupKey(ns, g))
+	if !ok {
+		return shard.Record{}, false
 	}
-	return shard.Record{}, false
+	return shard.Record{Count: r.count, Crashed: r.crashed, Entries: v.s.shards.entries(r)}, true
+}
+
+// RelevantShardEntries returns [shard.Record.RelevantTo] for the worker of a session's entry, without
+// a copy of the whole record. It visits all entries, and must not run on the applier goroutine.
+func (v *View) RelevantShardEntries(ns string, g shard.Group, session uint64) (relevant []shard.Entry) {
+	r, ok := v.s.shards.records.Get(groupKey(ns, g))
+	if !ok {
+		return nil
+	}
+	var own *shard.Entry
+	v.s.shards.ascend(r, func(e *shard.Entry) bool {
+		if e.Session == session {
+			own = e
+		}
+		return own == nil
+	})
+	if own == nil {
+		return nil
+	}
+	one := shard.Record{Entries: make([]shard.Entry, 1)}
+	v.s.shards.ascend(r, func(e *shard.Entry) bool {
+		one.Entries[0] = *e
+		relevant = append(relevant, one.RelevantTo(own.Worker, own.Origin)...)
+		return true
+	})
+	return relevant
 }
 
 // ShardStatus describes a group at a cluster time.

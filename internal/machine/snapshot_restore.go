@@ -371,11 +371,12 @@ func (l *loader) putLock(f *fields) error {
 		}
 	}
 	for i := range holds {
-		switch h := &holds[i]; {
-		case !h.Live():
+		h := &holds[i]
+		if h.Live() {
+			m.scheduleHoldEnd(l.lock, h)
+			m.addMember(l.lock, h)
+		} else {
 			m.due.Set(due{at: h.DelayedUntil, kind: dueDelay, a: h.Fence, key: l.lock})
-		case h.Until != 0:
-			m.due.Set(due{at: h.Until, kind: dueHold, a: h.Fence, key: l.lock})
 		}
 	}
 	m.space(keyNamespace(l.lock)).holds += len(holds)

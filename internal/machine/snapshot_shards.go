@@ -59,13 +59,13 @@ func (r *ShardReply) fields(f *fields) {
 }
 
 // fields codes a record. name is the key of the group's name, without the prefix of its locks.
-func (g *groupRecord) fields(f *fields, name *string) {
+func (g *groupRecord) fields(f *fields, name *string, entries *[]shard.Entry) {
 	f.string(name)
-	f.smallInt(&g.Count)
-	f.bool(&g.Crashed)
+	f.smallInt(&g.count)
+	f.bool(&g.crashed)
 	f.int(&g.until)
 	f.int(&g.countLockedUntil)
-	listFields(f, &g.Entries, func(f *fields, e *shard.Entry) {
+	listFields(f, entries, func(f *fields, e *shard.Entry) {
 		reportFields(f, &e.Report)
 		f.uint(&e.Session)
 		f.int(&e.Since)
@@ -83,7 +83,8 @@ func (s *state) shardRecords(r *recorder) {
 	s.shards.records.Scan(func(key string, g *groupRecord) bool {
 		rec := r.begin(recShardGroup)
 		name := keyOf(keyNamespace(key), string(g.name()))
-		g.fields(&rec, &name)
+		entries := s.shards.entries(g)
+		g.fields(&rec, &name, &entries)
 		return r.end(rec)
 	})
 }
@@ -97,8 +98,9 @@ func (l *loader) enableShards(r *reader) {
 
 func (l *loader) putShardGroup(f *fields) {
 	var name string
+	var entries []shard.Entry
 	g := new(groupRecord)
-	g.fields(f, &name)
+	g.fields(f, &name, &entries)
 	f.r.key(name)
 	if f.r.err != nil {
 		return
@@ -108,10 +110,18 @@ func (l *loader) putShardGroup(f *fields) {
 		f.r.fail("shard groups are out of order")
 		return
 	}
-	l.m.insertGroup(g)
-	for _, e := range g.Entries {
-		if !e.Crashed {
-			l.m.groupOfSession[e.Session] = g.key
+	for i, e := range entries {
+		if i > 0 && e.Session <= entries[i-1].Session {
+			f.r.fail("entries of a shard group are out of order")
+			return
+		}
+		if e.Crashed {
+			g.crashes = append(g.crashes, &e)
+			g.entryBytes += entrySize(&e)
+		} else {
+			g.countLive(&e, 1)
+			l.m.putLive(g, &e)
 		}
 	}
+	l.m.insertGroup(g)
 }

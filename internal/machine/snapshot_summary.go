@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/coordd/coordd/internal/shard"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/locks"
 )
@@ -156,7 +157,7 @@ func skipRecord(kind byte, f *fields) {
 		r.string() // key
 	case recShardsEnabled:
 	case recShardGroup:
-		new(groupRecord).fields(f, new(string))
+		new(groupRecord).fields(f, new(string), new([]shard.Entry))
 	case recQuota:
 		quotaFields(f, new(string), new(Amounts))
 	case recQuotaChange:

@@ -69,13 +69,8 @@ func replyShardReport(op operation, r *machine.Reply) *coorddv1.ShardReportReply
 	if r.Shard.Result == machine.ShardWait {
 		m.RetryAfter = durationOf(r.Shard.RetryAfter)
 	}
-	record, _ := op.view.ShardRecord(op.ns, shard.Group(r.Shard.Group))
-	for _, e := range record.Entries {
-		if e.Session == r.Shard.Session {
-			relevant := record.RelevantTo(e.Worker, e.Origin)
-			m.Entries = entryMessages(relevant, op.node.MaxResponseBytes()-shardEnvelopeBytes)
-		}
-	}
+	relevant := op.view.RelevantShardEntries(op.ns, shard.Group(r.Shard.Group), r.Shard.Session)
+	m.Entries = entryMessages(relevant, op.node.MaxResponseBytes()-shardEnvelopeBytes)
 	return m
 }
 
