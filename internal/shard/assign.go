@@ -38,8 +38,12 @@ func assignRanked(count int, occupied, active []int) []int {
 		slot := active[shard%MaxWorkers]
 		owned[slot] = append(owned[slot], shard)
 	}
+	var isOccupied [MaxWorkers]bool
+	for _, slot := range occupied {
+		isOccupied[slot] = true
+	}
 	for slot := MaxWorkers - 1; slot >= 0; slot-- {
-		if slices.Contains(occupied, slot) {
+		if isOccupied[slot] {
 			continue
 		}
 		rank := slices.Index(active, slot)

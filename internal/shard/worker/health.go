@@ -51,8 +51,9 @@ func (m *membership) admit(slots []Holder) {
 		m.standBy(slots)
 		return
 	}
+	origin := Origin(m.cfg.Name)
 	siblings := slices.DeleteFunc(slices.Clone(slots), func(h Holder) bool {
-		return m.hasOwnName(h) || Origin(h.Owner) != Origin(m.cfg.Name)
+		return m.hasOwnName(h) || Origin(h.Owner) != origin
 	})
 	m.awaitSiblings(siblings, slots)
 }
@@ -60,12 +61,11 @@ func (m *membership) admit(slots []Holder) {
 // awaitSiblings waits until the other slot holders of the worker's origin have renewed or expired.
 func (m *membership) awaitSiblings(siblings, slots []Holder) {
 	silent := slices.DeleteFunc(siblings, func(before Holder) bool {
-		return !slices.ContainsFunc(slots, func(h Holder) bool {
-			return h.Fence == before.Fence && h.Expires <= before.Expires
-		})
+		i, ok := findSlot(slots, before.Number)
+		return !ok || slots[i].Fence != before.Fence || slots[i].Expires > before.Expires
 	})
 	if len(silent) > 0 {
-		m.after(joinPoll, func() {
+		m.after(max(joinPoll, quietTime(m.search.crowd)), func() {
 			m.listSlots(func(slots []Holder) { m.awaitSiblings(silent, slots) })
 		})
 		return

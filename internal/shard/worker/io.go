@@ -175,6 +175,7 @@ type Holder struct {
 	Session  uint64
 	Fence    uint64
 	Metadata map[string]string
+	Since    time.Duration // cluster time of the grant
 	Expires  time.Duration // cluster time at which the session expires; 0 if that time has passed
 }
 

@@ -58,7 +58,8 @@ func (m *membership) acquireName() {
 	m.acquire(Acquire{Session: m.memberSession, Name: name, Metadata: metadata}, func(r Result) {
 		if m.proceed(r) {
 			m.memberLock = r.ID
-			m.agreeOnCount(r.Fence)
+			m.memberFence = r.Fence
+			m.agreeOnCount()
 		}
 	})
 	m.pollPredecessor(predecessor{})
@@ -133,23 +134,40 @@ func (m *membership) rejectDuplicate(h Holder) {
 	})
 }
 
+// roster describes the group's members.
+type roster struct {
+	size   int
+	older  []Holder      // the members that joined before the worker, oldest first
+	joined time.Duration // cluster time at which the worker joined
+}
+
+func (m *membership) listMembers(next func(roster)) {
+	m.list(m.cfg.Group.Name(shard.Member, ""), func(members []Holder) {
+		r := roster{size: len(members)}
+		if i := slices.IndexFunc(members, func(h Holder) bool { return h.Fence == m.memberFence }); i >= 0 {
+			r.joined = members[i].Since
+		}
+		r.older = slices.DeleteFunc(members, func(h Holder) bool {
+			return h.Fence >= m.memberFence || shard.Count(h.Metadata) == 0
+		})
+		slices.SortFunc(r.older, func(a, b Holder) int { return cmp.Compare(a.Fence, b.Fence) })
+		next(r)
+	})
+}
+
 // agreeOnCount continues once every older member has this worker's count. Of any two workers the
 // younger one sees the older one, so two counts are never in use at the same time.
-func (m *membership) agreeOnCount(fence uint64) {
-	m.list(m.cfg.Group.Name(shard.Member, ""), func(members []Holder) {
-		older := slices.DeleteFunc(members, func(h Holder) bool {
-			return h.Fence >= fence || shard.Count(h.Metadata) == 0
-		})
-		slices.SortFunc(older, func(a, b Holder) int { return cmp.Compare(a.Fence, b.Fence) })
-		switch i := slices.IndexFunc(older, func(h Holder) bool { return shard.Count(h.Metadata) != m.cfg.Count }); {
+func (m *membership) agreeOnCount() {
+	m.listMembers(func(r roster) {
+		switch i := slices.IndexFunc(r.older, func(h Holder) bool { return shard.Count(h.Metadata) != m.cfg.Count }); {
 		case i < 0:
 			m.countAgreed = true
 			m.warnOfFailedReport()
-			m.listSlots(m.admit)
+			m.beginSearch(r.wave(), r.size, m.admit)
 		case i == 0:
-			m.handleMismatch(older[0])
+			m.handleMismatch(r.older[0])
 		default: // the member that disagrees is itself being rejected
-			m.after(joinPoll, func() { m.agreeOnCount(fence) })
+			m.after(joinPoll, m.agreeOnCount)
 		}
 	})
 }

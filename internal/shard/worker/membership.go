@@ -22,7 +22,9 @@ type membership struct {
 	memberLock, slotLock, signal ID // 0 unless held
 	slotRequest                  ID // the queued request for a predecessor's slot
 	slot                         int
+	memberFence                  uint64
 
+	search  search
 	watch   *watch // nil unless the worker follows the slots
 	tasks   tasks
 	record  record
@@ -132,8 +134,8 @@ func (m *membership) list(prefix string, next func([]Holder)) {
 			next(slices.Clone(r.Holders))
 		}
 	})
-	// Only a worker without a slot examines deadlines.
-	m.emit(List{ID: id, Prefix: prefix, Poll: m.signal != 0})
+	// Only a joining worker examines deadlines.
+	m.emit(List{ID: id, Prefix: prefix, Poll: m.signal != 0 || m.watch != nil})
 }
 
 func (m *membership) acquire(a Acquire, done func(Result)) ID {

@@ -3,22 +3,9 @@ package worker
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
-	"time"
 
 	"github.com/coordd/coordd/internal/shard"
-)
-
-const (
-	// settleTime is how long the slots must be unchanged before shards move, for at most settleRounds
-	// such periods. Workers that start or stop together then cause one reassignment.
-	settleTime   = 100 * time.Millisecond
-	settleRounds = 4
-
-	// A worker also lists the slots without a signal, and sooner while its subscription is new.
-	firstResync    = time.Second
-	resyncInterval = 3 * time.Second
 )
 
 var errSlotTaken = errors.New("another worker acquired the slot of this worker's predecessor")
@@ -29,6 +16,10 @@ func (m *membership) listSlots(next func([]Holder)) {
 		slices.SortFunc(slots, func(a, b Holder) int { return cmp.Compare(a.Number, b.Number) })
 		next(slots)
 	})
+}
+
+func findSlot(slots []Holder, number int) (int, bool) {
+	return slices.BinarySearchFunc(slots, number, func(h Holder, number int) int { return cmp.Compare(h.Number, number) })
 }
 
 func seatsOf(slots []Holder) []shard.Seat {
@@ -55,7 +46,7 @@ func (m *membership) occupySlot(slots []Holder) {
 	if i := slices.IndexFunc(slots, m.hasOwnName); i >= 0 {
 		m.inheritSlot(slots[i].Number)
 	} else {
-		m.acquireVacantSlot(slots, 0)
+		m.acquireVacantSlot(slots)
 	}
 }
 
@@ -73,26 +64,6 @@ func (m *membership) acquireSlot(slot int, try bool, done func(Result)) ID {
 			m.releaseSlot(func() {})
 		} else {
 			done(r)
-		}
-	})
-}
-
-// acquireVacantSlot acquires the lowest vacant slot, starting at slot.
-func (m *membership) acquireVacantSlot(occupied []Holder, slot int) {
-	for _, h := range occupied {
-		if h.Number == slot {
-			slot++
-		}
-	}
-	if slot == shard.MaxWorkers {
-		m.exit(&Rejection{Full, fmt.Sprintf("the group already has %d workers, which is the limit", shard.MaxWorkers)})
-		return
-	}
-	m.acquireSlot(slot, true, func(r Result) {
-		if r.Code == Locked {
-			m.acquireVacantSlot(occupied, slot+1)
-		} else if m.proceed(r) {
-			m.announceSlot()
 		}
 	})
 }
@@ -146,83 +117,14 @@ func (m *membership) releaseSlot(next func()) {
 
 // serve runs the shards that the occupied slots assign to the worker.
 func (m *membership) serve(slots []Holder) {
-	i := slices.IndexFunc(slots, func(h Holder) bool { return h.Number == m.slot })
+	i, occupied := findSlot(slots, m.slot)
 	switch {
-	case i >= 0 && m.hasOwnName(slots[i]):
+	case occupied && m.hasOwnName(slots[i]):
 		m.assign(seatsOf(slots))
 	case m.slotLock != 0:
 		m.leave(errMembershipLost)
-	case i >= 0: // the inherited slot expired before the worker's request was queued
+	case occupied: // the inherited slot expired before the worker's request was queued
 		m.clean = true
 		m.leave(errSlotTaken)
-	}
-}
-
-// watch is a loop that lets changes settle, lists the slots, and waits for a signal.
-type watch struct {
-	handle   func(slots []Holder)
-	signaled bool
-	idle     bool
-	reads    int // invalidates the timers of earlier waits
-	interval time.Duration
-}
-
-// follow calls handle after each change of the slots, until m.watch is replaced.
-func (m *membership) follow(handle func([]Holder)) {
-	m.watch = &watch{handle: handle, interval: firstResync}
-	m.settle(m.watch, 1)
-}
-
-func (m *membership) settle(w *watch, round int) {
-	w.idle = false
-	w.signaled = false
-	m.after(settleTime, func() {
-		switch {
-		case m.watch != w:
-		case w.signaled && round < settleRounds:
-			m.settle(w, round+1)
-		default:
-			m.readSlots(w)
-		}
-	})
-}
-
-func (m *membership) readSlots(w *watch) {
-	w.signaled = false
-	w.reads++
-	m.listSlots(func(slots []Holder) {
-		if m.watch == w {
-			w.handle(slots)
-			m.awaitSignal(w)
-		}
-	})
-}
-
-func (m *membership) awaitSignal(w *watch) {
-	if w.signaled {
-		m.settle(w, 1)
-		return
-	}
-	w.idle = true
-	reads := w.reads
-	m.after(w.interval, func() {
-		if w.idle && w.reads == reads {
-			w.interval = resyncInterval
-			m.settle(w, 1)
-		}
-	})
-}
-
-func (m *membership) handleSignal(s Signaled) {
-	w := m.watch
-	if w == nil {
-		return
-	}
-	w.signaled = true
-	if s.Reconnected {
-		w.interval = firstResync
-	}
-	if w.idle {
-		m.settle(w, 1)
 	}
 }

@@ -150,6 +150,7 @@ func (c *shardCluster) holders(prefix string) []worker.Holder {
 		}
 		lock, _ := shard.Parse(ref.Name)
 		holder := worker.Holder{Lock: lock, Owner: h.Owner, Session: h.Session, Fence: h.Fence, Metadata: h.Metadata}
+		holder.Since = time.Duration(h.Since)
 		if h.Deadline > c.now() {
 			holder.Expires = time.Duration(h.Deadline)
 		}

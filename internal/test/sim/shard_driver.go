@@ -81,11 +81,15 @@ func (d *shardDriver) perform(action worker.Action) {
 	case worker.Detach:
 		d.sessions[a.Session].finish(replicated.KindSessionKeepalive, d.responder(a.ID))
 	case worker.Acquire:
+		if a.Try {
+			d.p.requests++
+		}
 		d.acquire(a)
 	case worker.Release:
 		d.locks[a.Lock].release(d.responder(a.ID))
 		delete(d.locks, a.Lock)
 	case worker.List:
+		d.p.requests++
 		d.p.list(a.Prefix, func(holders []worker.Holder, code worker.Code) {
 			d.respond(worker.Result{ID: a.ID, Code: code, Holders: holders})
 		})

@@ -53,6 +53,7 @@ type shardProcess struct {
 	hasRun      bool // a call has started
 	hadNamesake bool // another live process had the same name
 	sawReleased bool // a list contained the slot of a 0.3.0 worker
+	requests    int  // for slots and lists
 }
 
 func (p *shardProcess) String() string { return fmt.Sprintf("%s/%d", p.host.name, p.pid) }
