@@ -191,42 +191,37 @@ func (locks shardLocks) of(g shard.Group) shardLocks {
 // listShardLocks reads the locks of all groups below a prefix, and reports whether the cluster
 // supports records.
 func (c *Client) listShardLocks(ctx context.Context, prefix string) (locks shardLocks, recording bool, err error) {
-	locks, rep, err := c.listChangedShardLocks(ctx, prefix, "")
-	return locks, rep.GetShardRecords(), err
-}
-
-// listChangedShardLocks returns no locks if the last reply has the given digest.
-func (c *Client) listChangedShardLocks(
-	ctx context.Context, prefix, digest string,
-) (locks shardLocks, last *coorddv1.LockListReply, err error) {
-	req := &coorddv1.LockListRequest{Prefix: prefix, PageSize: listPage, Cluster: c.clusterID(), UnlessDigest: digest}
+	req := &coorddv1.LockListRequest{Prefix: prefix, PageSize: listPage, Cluster: c.clusterID()}
 	for {
 		var rep coorddv1.LockListReply
 		if _, err := c.request(ctx, c.cfg, verb.LockList, "", req, &rep); err != nil {
-			if digest != "" && codeOf(err) == coorddv1.CodeBadRequest { // the cluster was rolled back
-				return c.listChangedShardLocks(ctx, prefix, "")
-			}
-			return nil, nil, fmt.Errorf("failed to list locks: %w", err)
+			return nil, false, fmt.Errorf("failed to list locks: %w", err)
 		}
-		for _, l := range rep.GetLocks() {
-			name, ok := shard.Parse(l.GetName())
-			if !ok {
-				continue
-			}
-			state := shardLock{Lock: name, readAt: time.Duration(rep.GetNow())}
-			if h := l.GetHolders(); len(h) > 0 && !h[0].GetDelayed() {
-				state.holder = h[0]
-			}
-			if q := l.GetQueue(); len(q) > 0 {
-				state.queued = time.Duration(rep.GetNow() - q[0].GetSince())
-			}
-			locks = append(locks, state)
-		}
+		locks = append(locks, shardLocksOf(&rep)...)
 		req.PageToken = rep.GetNextPageToken()
 		if req.PageToken == "" {
-			return locks, &rep, nil
+			return locks, rep.GetShardRecords(), nil
 		}
 	}
+}
+
+func shardLocksOf(rep *coorddv1.LockListReply) shardLocks {
+	locks := make(shardLocks, 0, len(rep.GetLocks()))
+	for _, l := range rep.GetLocks() {
+		name, ok := shard.Parse(l.GetName())
+		if !ok {
+			continue
+		}
+		state := shardLock{Lock: name, readAt: time.Duration(rep.GetNow())}
+		if h := l.GetHolders(); len(h) > 0 && !h[0].GetDelayed() {
+			state.holder = h[0]
+		}
+		if q := l.GetQueue(); len(q) > 0 {
+			state.queued = time.Duration(rep.GetNow() - q[0].GetSince())
+		}
+		locks = append(locks, state)
+	}
+	return locks
 }
 
 // held yields the held locks of one kind.

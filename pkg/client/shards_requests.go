@@ -176,48 +176,6 @@ func (d *shardDriver) release(a worker.Release) {
 	}, nil)
 }
 
-func (d *shardDriver) list(a worker.List) {
-	var known knownHolders
-	if a.Poll {
-		known = d.lastList
-	}
-	send := func(ctx context.Context, result *worker.Result) error {
-		return d.retryThroughOutages(ctx, func(ctx context.Context) error {
-			locks, rep, err := d.c.listChangedShardLocks(ctx, a.Prefix, known.digest)
-			if err != nil {
-				return err
-			}
-			if known.digest == "" || known.digest != rep.GetDigest() {
-				known = knownHolders{rep.GetDigest(), locks.of(d.group).holders()}
-			}
-			result.Holders = known.holders
-			return nil
-		})
-	}
-	d.request(a.ID, send, func() { d.lastList = known })
-}
-
-// knownHolders is the result of a list request.
-type knownHolders struct {
-	digest  string
-	holders []worker.Holder
-}
-
-func (locks shardLocks) holders() (holders []worker.Holder) {
-	for _, l := range locks {
-		if l.holder == nil {
-			continue
-		}
-		h := worker.Holder{Lock: l.Lock, Owner: l.holder.GetOwner(), Session: l.holder.GetSession(),
-			Fence: l.holder.GetFence(), Metadata: l.holder.GetMetadata()}
-		if left := l.holder.GetExpiresIn().AsDuration(); left > 0 {
-			h.Expires = l.readAt + left
-		}
-		holders = append(holders, h)
-	}
-	return holders
-}
-
 func (d *shardDriver) readTTL(a worker.ReadTTL) {
 	d.request(a.ID, func(ctx context.Context, result *worker.Result) error {
 		for s, err := range d.c.ListSessions(ctx, a.Holder.Owner) {

@@ -36,7 +36,8 @@ type shardDriver struct {
 	waits        loop
 	quotaLogged  bool // since a call last started
 	recording    bool // the cluster supports reports; owned by the report in flight
-	lastList     knownHolders
+	lastList     holderList
+	largeGroup   bool // a list has exceeded shortList
 	shuttingDown bool
 	exitErr      error
 }

@@ -1,0 +1,140 @@
+package client
+
+import (
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/shard/worker"
+)
+
+// longSlotList is a group whose slots exceed shortList, and a worker's list of them.
+type longSlotList struct {
+	t     *testing.T
+	rig   *Rig
+	group *Shards
+	locks map[int]*Lock
+	known holderList
+}
+
+func newLongSlotList(t *testing.T, opts ...Option) *longSlotList {
+	l := &longSlotList{t: t, rig: newRig(t), locks: map[int]*Lock{}}
+	l.group = l.rig.connect(t, opts...).Shards("g", 1)
+	for slot := range shortList + 2*maxListUpdates {
+		l.occupy(slot, 0)
+	}
+	l.known = l.read()
+	return l
+}
+
+func (l *longSlotList) occupy(slot, limit int) {
+	lock, err := l.group.c.Lock(l.t.Context(), l.group.group.Numbered(shard.Slot, slot), Meta(shard.SlotMetadata(limit)))
+	check(l.t, err)
+	l.locks[slot] = lock
+}
+
+func (l *longSlotList) vacate(slot int) { check(l.t, l.locks[slot].Unlock(l.t.Context())) }
+
+func (l *longSlotList) read() holderList {
+	list, err := l.group.refreshList(l.t.Context(), holderList{prefix: l.group.group.Name(shard.Slot, "")}, false)
+	check(l.t, err)
+	return list
+}
+
+// refresh checks that a refresh yields the current slots, with the given number of long lists.
+func (l *longSlotList) refresh(wantLong int) {
+	l.t.Helper()
+	before := l.longLists()
+	var err error
+	l.known, err = l.group.refreshList(l.t.Context(), l.known, true)
+	check(l.t, err)
+	if got := l.longLists() - before; got != wantLong {
+		l.t.Errorf("refreshList requested %d long lists, want %d", got, wantLong)
+	}
+	bySlot := cmpopts.SortSlices(func(a, b worker.Holder) bool { return a.Number < b.Number })
+	withoutExpiry := cmpopts.IgnoreFields(worker.Holder{}, "Expires")
+	if diff := cmp.Diff(l.read().holders, l.known.holders, bySlot, withoutExpiry); diff != "" {
+		l.t.Errorf("refreshList returned other holders than a new list (-want +got):\n%s", diff)
+	}
+}
+
+func (l *longSlotList) longLists() (n int) {
+	for _, m := range l.rig.Seen("lock.list") {
+		var req coorddv1.LockListRequest
+		check(l.t, proto.Unmarshal(m.Body, &req))
+		if req.GetPageSize() > shortList {
+			n++
+		}
+	}
+	return n
+}
+
+func TestShardsListReadsOnlyChangedSlots(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		l := newLongSlotList(t)
+		l.refresh(0)
+		l.vacate(1) // a prefix of other slots
+		l.refresh(0)
+		l.occupy(1, 3)
+		l.vacate(2)
+		l.occupy(2, 5)
+		l.occupy(999, 0)
+		l.refresh(0)
+		for slot := range maxListUpdates + 1 {
+			l.vacate(slot)
+		}
+		l.refresh(1)
+		l.refresh(0)
+	})
+}
+
+func TestShardsListOutlastsGapInHistory(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		l := newLongSlotList(t)
+		l.occupy(999, 0)
+		l.refresh(0)
+		l.rig.Script(func(m Message) Fate {
+			if m.Verb == "lock.changes" {
+				return Fate{Answer: &coorddv1.LockChangesReply{Complete: false}}
+			}
+			return Fate{}
+		})
+		l.vacate(999) // restores the digest of the first list
+		l.refresh(1)
+		l.refresh(1)
+	})
+}
+
+func TestShardsLongListWorksWithFollowerReads(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		l := newLongSlotList(t, WithFollowerReads())
+		if got, want := len(l.known.holders), len(l.locks); got != want {
+			t.Errorf("refreshList returned %d holders, want %d", got, want)
+		}
+	})
+}
+
+// Each retry would add a long list to the backlog that delays the response.
+func TestShardsWorkerAwaitsSlowLongList(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		l := newLongSlotList(t)
+		l.rig.Script(func(m Message) Fate {
+			var req coorddv1.LockListRequest
+			if m.Verb == "lock.list" && proto.Unmarshal(m.Body, &req) == nil && req.GetPageSize() > shortList {
+				return Fate{Delay: 4 * time.Second}
+			}
+			return Fate{}
+		})
+		before := l.longLists()
+		_, err := l.group.refreshList(t.Context(), holderList{prefix: l.known.prefix}, false)
+		check(t, err)
+		if got := l.longLists() - before; got != 1 {
+			t.Errorf("refreshList sent the long list request %d times, want once", got)
+		}
+	})
+}
