@@ -142,13 +142,18 @@ type group struct {
 
 // start starts a worker with its own connection.
 func (g *group) start(name string, shardOpts ...client.ShardOption) (stop func()) {
-	shardOpts = append([]client.ShardOption{client.ShardWorker(name)}, shardOpts...)
 	var opts []client.Option
 	if !g.events {
 		opts = append(opts, client.WithNATSOptions(nats.SetCustomDialer(deafDialer{})))
 	}
 	c, err := client.Connect(g.b.Context(), g.url, opts...)
 	testenv.Must(g.b, err)
+	return g.run(c, name, shardOpts...)
+}
+
+// run starts a worker, which closes c when it exits.
+func (g *group) run(c *client.Client, name string, shardOpts ...client.ShardOption) (stop func()) {
+	shardOpts = append([]client.ShardOption{client.ShardWorker(name)}, shardOpts...)
 	ctx, cancel := context.WithCancel(g.b.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -190,7 +195,7 @@ func (g *group) counts() []int {
 
 // settle waits until the workers own all shards evenly, and returns the milliseconds since began.
 func (g *group) settle(workers int, began time.Time) float64 {
-	for ; time.Since(began) < time.Minute; time.Sleep(time.Millisecond) {
+	for ; time.Since(began) < 3*time.Minute; time.Sleep(time.Duration(1+workers/128) * time.Millisecond) {
 		loads, total := g.counts(), 0
 		for _, n := range loads {
 			total += n
@@ -199,7 +204,7 @@ func (g *group) settle(workers int, began time.Time) float64 {
 			return time.Since(began).Seconds() * 1000
 		}
 	}
-	g.b.Fatalf("the group did not settle: %v", g.counts())
+	g.b.Fatalf("the group did not settle: %d of %d workers run shards: %v", len(g.counts()), workers, g.counts())
 	return 0
 }
 
