@@ -109,6 +109,7 @@ func (c *Client) followPrefix(ctx context.Context, prefix string, handle func([]
 type notifications struct {
 	waiter
 	sub         *nats.Subscription
+	handle      nats.MsgHandler
 	ready       chan struct{}
 	reconnected <-chan struct{}
 	interval    time.Duration
@@ -117,18 +118,31 @@ type notifications struct {
 // notifications subscribes to subject. Calls of relevant do not overlap.
 func (c *Client) notifications(subject string, relevant func(*nats.Msg) bool) (n *notifications, err error) {
 	n = &notifications{waiter: c.newWaiter(0), ready: make(chan struct{}, 1), interval: firstReread}
-	n.sub, err = c.conn.listen(subject, func(m *nats.Msg) {
+	n.handle = func(m *nats.Msg) {
 		if relevant(m) {
 			select {
 			case n.ready <- struct{}{}:
 			default:
 			}
 		}
-	})
+	}
+	n.sub, err = c.conn.listen(subject, n.handle)
 	return n, err
 }
 
 func (n *notifications) stop() { _ = n.sub.Unsubscribe() } // the connection may already be closed
+
+// mute ends or renews the subscription, without waiting for the server.
+func (n *notifications) mute(muted bool) {
+	if muted {
+		n.stop()
+		return
+	}
+	// Subscribe fails only on a closed connection, which the watcher notices by itself.
+	if sub, err := n.c.conn.nc.Subscribe(n.sub.Subject, n.handle); err == nil {
+		n.sub = sub
+	}
+}
 
 // pending reports whether a notification has arrived, and consumes it.
 func (n *notifications) pending() bool {

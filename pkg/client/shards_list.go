@@ -2,9 +2,13 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/shard"
@@ -16,10 +20,14 @@ const (
 	// shortList is the number of locks that all workers of a group can list at once without a backlog.
 	shortList = 100
 
-	// longListTimeout is the attempt timeout for longer lists. The leader executes every attempt, so
+	// patientTimeout is the attempt timeout in a larger group. The leader executes every attempt, so
 	// earlier retries would multiply its backlog until no response arrived in time. The leader rejects
 	// a read that has waited for 5 s.
-	longListTimeout = 6 * time.Second
+	patientTimeout = 6 * time.Second
+	patientLimit   = time.Minute
+
+	// joinPatience is the time after which a joining worker assumes that a crowd delays its list.
+	joinPatience = 600 * time.Millisecond
 
 	// maxListUpdates is the number of transitions above which a new list is cheaper than an update.
 	maxListUpdates = 16
@@ -38,10 +46,10 @@ func (d *shardDriver) list(a worker.List) {
 	if a.Poll && d.lastList.prefix == a.Prefix {
 		list = d.lastList
 	}
-	largeGroup := d.largeGroup
+	reader := &listReader{Shards: d.Shards, joining: !a.Poll, patient: d.largeGroup}
 	send := func(ctx context.Context, result *worker.Result) error {
 		return d.retryThroughOutages(ctx, func(ctx context.Context) error {
-			current, err := d.refreshList(ctx, list, largeGroup)
+			current, err := reader.refresh(ctx, list)
 			if err != nil {
 				return fmt.Errorf("failed to list locks: %w", err)
 			}
@@ -56,25 +64,31 @@ func (d *shardDriver) list(a worker.List) {
 	})
 }
 
-// refreshList reads only the changed locks of a long list, if the leader's history names them.
-// Otherwise each join would make n workers read n slots.
-func (s *Shards) refreshList(ctx context.Context, known holderList, largeGroup bool) (holderList, error) {
+// listReader sends the requests for one worker.List.
+type listReader struct {
+	*Shards
+	joining bool // the size of the group may be unknown
+	patient bool // the requests may wait behind those of many workers
+}
+
+// refresh reads only the changed locks of a long list, if the leader's history names them. Otherwise
+// each join would make n workers read n slots.
+func (r *listReader) refresh(ctx context.Context, known holderList) (holderList, error) {
 	if len(known.holders) <= shortList {
-		return s.readList(ctx, known, largeGroup)
+		return r.readAll(ctx, known)
 	}
 	req := &coorddv1.LockChangesRequest{
 		Prefix:     known.prefix,
 		AfterIndex: known.index,
 		PageSize:   maxListUpdates,
-		Cluster:    s.c.clusterID(),
+		Cluster:    r.c.clusterID(),
 	}
 	var rep coorddv1.LockChangesReply
-	_, err := s.c.request(ctx, s.c.cfg, verb.LockChanges, "", req, &rep)
-	if err != nil && !permissionDenied(err) {
+	if err := r.send(ctx, verb.LockChanges, req, &rep); err != nil && !permissionDenied(err) {
 		return holderList{}, err
 	}
 	if !rep.GetComplete() || rep.GetMore() {
-		return s.readList(ctx, known, largeGroup)
+		return r.readAll(ctx, known)
 	}
 	var names []string
 	for _, t := range rep.GetChanges() {
@@ -82,7 +96,7 @@ func (s *Shards) refreshList(ctx context.Context, known holderList, largeGroup b
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if known, err = s.updateList(ctx, known, name); err != nil {
+		if err := r.update(ctx, &known, name); err != nil {
 			return holderList{}, err
 		}
 	}
@@ -90,37 +104,47 @@ func (s *Shards) refreshList(ctx context.Context, known holderList, largeGroup b
 	return known, nil
 }
 
-// updateList reads one lock of a list again, because a transition lacks the holder's metadata.
-func (s *Shards) updateList(ctx context.Context, known holderList, name string) (holderList, error) {
-	req := &coorddv1.LockListRequest{Prefix: name, PageSize: 1, Cluster: s.c.clusterID()}
+// update reads one lock of a list again, because a transition lacks the holder's metadata.
+func (r *listReader) update(ctx context.Context, list *holderList, name string) error {
+	req := &coorddv1.LockListRequest{Prefix: name, PageSize: 1, Cluster: r.c.clusterID()}
 	var rep coorddv1.LockListReply
-	if _, err := s.c.request(ctx, s.c.cfg, verb.LockList, "", req, &rep); err != nil {
-		return holderList{}, err
+	if err := r.send(ctx, verb.LockList, req, &rep); err != nil {
+		return err
 	}
 	changed, _ := shard.Parse(name)
-	known.digest = ""
-	known.holders = slices.DeleteFunc(slices.Clone(known.holders), func(h worker.Holder) bool { return h.Lock == changed })
-	for _, h := range s.holdersOf(&rep) {
+	list.digest = ""
+	list.holders = slices.DeleteFunc(slices.Clone(list.holders), func(h worker.Holder) bool { return h.Lock == changed })
+	for _, h := range r.holdersOf(&rep) {
 		if h.Lock == changed { // a vacant n/1 yields n/10
-			known.holders = append(known.holders, h)
+			list.holders = append(list.holders, h)
 		}
 	}
-	return known, nil
+	return nil
 }
 
-// readList reads a whole list, unless its digest is unchanged.
-func (s *Shards) readList(ctx context.Context, known holderList, largeGroup bool) (holderList, error) {
-	req := &coorddv1.LockListRequest{Prefix: known.prefix, Cluster: s.c.clusterID(), UnlessDigest: known.digest}
+// readAll reads a whole list, unless its digest is unchanged.
+func (r *listReader) readAll(ctx context.Context, known holderList) (holderList, error) {
+	req := &coorddv1.LockListRequest{
+		Prefix:       known.prefix,
+		PageSize:     shortList,
+		Cluster:      r.c.clusterID(),
+		UnlessDigest: known.digest,
+	}
+	if r.patient {
+		req.PageSize = listPage
+	}
 	list := holderList{prefix: known.prefix}
 	for {
-		rep, err := s.readPage(ctx, req, largeGroup)
+		var rep coorddv1.LockListReply
+		err := r.send(ctx, verb.LockList, req, &rep)
 		switch {
 		case known.digest != "" && codeOf(err) == coorddv1.CodeBadRequest: // the cluster was rolled back
-			return s.readList(ctx, holderList{prefix: known.prefix}, largeGroup)
+			return r.readAll(ctx, holderList{prefix: known.prefix})
+		case !r.patient && (rep.GetNextPageToken() != "" || r.joining && errors.Is(err, ErrTimeout)):
+			r.patient = true
+			return r.readAll(ctx, known) // from the beginning, because the leader rejects a follower's token
 		case err != nil:
 			return holderList{}, err
-		case !largeGroup && rep.GetNextPageToken() != "": // the leader rejects a follower's token
-			return s.readList(ctx, known, true)
 		}
 		if req.PageToken == "" {
 			list.index = rep.GetIndex()
@@ -130,7 +154,7 @@ func (s *Shards) readList(ctx context.Context, known holderList, largeGroup bool
 			list.holders = known.holders
 			return list, nil
 		}
-		list.holders = append(list.holders, s.holdersOf(rep)...)
+		list.holders = append(list.holders, r.holdersOf(&rep)...)
 		req.PageToken = rep.GetNextPageToken()
 		if req.PageToken == "" {
 			return list, nil
@@ -138,28 +162,23 @@ func (s *Shards) readList(ctx context.Context, known holderList, largeGroup bool
 	}
 }
 
-func (s *Shards) readPage(
-	ctx context.Context, req *coorddv1.LockListRequest, largeGroup bool,
-) (*coorddv1.LockListReply, error) {
-	rep := new(coorddv1.LockListReply)
-	if !largeGroup {
-		req.PageSize = shortList
-		_, err := s.c.request(ctx, s.c.cfg, verb.LockList, "", req, rep)
-		return rep, err
+func (r *listReader) send(ctx context.Context, v *verb.Spec, req, rep proto.Message) error {
+	cfg := r.c.cfg
+	if r.patient {
+		options := requestOptions{subject: cfg.subject(v, ""), limit: patientLimit, firstTimeout: patientTimeout}
+		_, err := r.c.roundTrip(ctx, options, req, rep)
+		return err
 	}
-	req.PageSize = listPage
-	options := requestOptions{
-		subject:      s.c.cfg.subject(verb.LockList, ""),
-		limit:        longListTimeout + s.c.cfg.timeout,
-		firstTimeout: longListTimeout,
+	if r.joining {
+		cfg.timeout = min(cfg.timeout, joinPatience)
 	}
-	_, err := s.c.roundTrip(ctx, options, req, rep)
-	return rep, err
+	_, err := r.c.request(ctx, cfg, v, "", req, rep)
+	return err
 }
 
-func (s *Shards) holdersOf(rep *coorddv1.LockListReply) []worker.Holder {
+func (r *listReader) holdersOf(rep *coorddv1.LockListReply) []worker.Holder {
 	holders := make([]worker.Holder, 0, len(rep.GetLocks()))
-	for _, l := range shardLocksOf(rep).of(s.group) {
+	for _, l := range shardLocksOf(rep).of(r.group) {
 		if l.holder == nil {
 			continue
 		}
@@ -167,6 +186,10 @@ func (s *Shards) holdersOf(rep *coorddv1.LockListReply) []worker.Holder {
 			Fence: l.holder.GetFence(), Metadata: l.holder.GetMetadata(), Since: time.Duration(l.holder.GetSince())}
 		if left := l.holder.GetExpiresIn().AsDuration(); left > 0 {
 			h.Expires = l.readAt + left
+		}
+		// Most slots have equal metadata, whose maps would take most of a list's memory.
+		if n := len(holders); n > 0 && maps.Equal(h.Metadata, holders[n-1].Metadata) {
+			h.Metadata = holders[n-1].Metadata
 		}
 		holders = append(holders, h)
 	}

@@ -41,7 +41,8 @@ func (l *longSlotList) occupy(slot, limit int) {
 func (l *longSlotList) vacate(slot int) { check(l.t, l.locks[slot].Unlock(l.t.Context())) }
 
 func (l *longSlotList) read() holderList {
-	list, err := l.group.refreshList(l.t.Context(), holderList{prefix: l.group.group.Name(shard.Slot, "")}, false)
+	reader := &listReader{Shards: l.group, joining: true}
+	list, err := reader.refresh(l.t.Context(), holderList{prefix: l.group.group.Name(shard.Slot, "")})
 	check(l.t, err)
 	return list
 }
@@ -50,16 +51,17 @@ func (l *longSlotList) read() holderList {
 func (l *longSlotList) refresh(wantLong int) {
 	l.t.Helper()
 	before := l.longLists()
+	reader := &listReader{Shards: l.group, patient: true}
 	var err error
-	l.known, err = l.group.refreshList(l.t.Context(), l.known, true)
+	l.known, err = reader.refresh(l.t.Context(), l.known)
 	check(l.t, err)
 	if got := l.longLists() - before; got != wantLong {
-		l.t.Errorf("refreshList requested %d long lists, want %d", got, wantLong)
+		l.t.Errorf("refresh requested %d long lists, want %d", got, wantLong)
 	}
 	bySlot := cmpopts.SortSlices(func(a, b worker.Holder) bool { return a.Number < b.Number })
 	withoutExpiry := cmpopts.IgnoreFields(worker.Holder{}, "Expires")
 	if diff := cmp.Diff(l.read().holders, l.known.holders, bySlot, withoutExpiry); diff != "" {
-		l.t.Errorf("refreshList returned other holders than a new list (-want +got):\n%s", diff)
+		l.t.Errorf("refresh returned other holders than a new list (-want +got):\n%s", diff)
 	}
 }
 
@@ -114,27 +116,48 @@ func TestShardsLongListWorksWithFollowerReads(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		l := newLongSlotList(t, WithFollowerReads())
 		if got, want := len(l.known.holders), len(l.locks); got != want {
-			t.Errorf("refreshList returned %d holders, want %d", got, want)
+			t.Errorf("refresh returned %d holders, want %d", got, want)
 		}
 	})
 }
 
-// Each retry would add a long list to the backlog that delays the response.
-func TestShardsWorkerAwaitsSlowLongList(t *testing.T) {
+// Each retry would add a list to the backlog that delays the response.
+func TestShardsListAwaitsBacklog(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		l := newLongSlotList(t)
 		l.rig.Script(func(m Message) Fate {
-			var req coorddv1.LockListRequest
-			if m.Verb == "lock.list" && proto.Unmarshal(m.Body, &req) == nil && req.GetPageSize() > shortList {
-				return Fate{Delay: 4 * time.Second}
+			if m.Verb == "lock.list" {
+				return Fate{Delay: 5500 * time.Millisecond}
 			}
 			return Fate{}
 		})
-		before := l.longLists()
-		_, err := l.group.refreshList(t.Context(), holderList{prefix: l.known.prefix}, false)
-		check(t, err)
-		if got := l.longLists() - before; got != 1 {
-			t.Errorf("refreshList sent the long list request %d times, want once", got)
+		l.group = l.rig.connect(t).Shards("g", 1)
+		before := len(l.rig.Seen("lock.list"))
+		longBefore := l.longLists()
+		l.read()
+		if got := l.longLists() - longBefore; got != 1 {
+			t.Errorf("refresh requested %d long lists, want 1", got)
+		}
+		if got := len(l.rig.Seen("lock.list")) - before; got > 3 {
+			t.Errorf("refresh sent %d requests, want at most 3", got)
+		}
+	})
+}
+
+func TestShardsWorkerIsNotItsOwnPredecessor(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newWatchRig(t)
+		r.Script(func(m Message) Fate {
+			if m.Verb == "lock.acquire" {
+				return Fate{Delay: time.Second}
+			}
+			return Fate{}
+		})
+		g := newShardGroup(t, r, 1)
+		g.start("a", nil)
+		g.settle(1, 10*time.Second)
+		if got := len(r.Seen("session.list")); got != 0 {
+			t.Errorf("the worker read the TTL of its name's holder %d times, want no read", got)
 		}
 	})
 }

@@ -92,9 +92,12 @@ func (d *shardDriver) open(a worker.Open) {
 		opts = append(opts, WithTTL(a.TTL))
 	}
 	var s *Session
-	send := func(ctx context.Context, _ *worker.Result) error {
+	send := func(ctx context.Context, result *worker.Result) error {
 		return d.retryThroughOutages(ctx, func(ctx context.Context) (err error) {
 			s, err = d.c.NewSession(ctx, opts...)
+			if err == nil {
+				result.Session = s.id
+			}
 			return err
 		})
 	}

@@ -22,11 +22,12 @@ import (
 // the state, and the goroutines of requests and calls send their results to events.
 type shardDriver struct {
 	*Shards
-	ctx    context.Context // the context of Run
-	f      func(context.Context, int, *Lock) error
-	core   *worker.Worker
-	events chan func()
-	done   chan struct{} // closed when events is no longer read
+	ctx     context.Context // the context of Run
+	f       func(context.Context, int, *Lock) error
+	signals *notifications
+	core    *worker.Worker
+	events  chan func()
+	done    chan struct{} // closed when events is no longer read
 
 	sessions map[worker.ID]*Session
 	holds    map[worker.ID]shardHold
@@ -62,6 +63,7 @@ func (s *Shards) run(ctx context.Context, f func(context.Context, int, *Lock) er
 		Shards:   s,
 		ctx:      ctx,
 		f:        f,
+		signals:  signals,
 		core:     worker.New(s.workerConfig()),
 		events:   make(chan func(), 64),
 		done:     make(chan struct{}),
@@ -71,11 +73,11 @@ func (s *Shards) run(ctx context.Context, f func(context.Context, int, *Lock) er
 		calls:    map[worker.ID]context.CancelCauseFunc{},
 	}
 	defer close(d.done)
-	d.loop(signals.ready)
+	d.loop()
 	return d.exitErr
 }
 
-func (d *shardDriver) loop(signals <-chan struct{}) {
+func (d *shardDriver) loop() {
 	timer := d.c.clock.NewTimer(time.Hour) // a test clock treats a timer of Never as a request in flight
 	defer timer.Stop()
 	armed := clock.Never
@@ -99,7 +101,7 @@ func (d *shardDriver) loop(signals <-chan struct{}) {
 			d.step(worker.Tick{})
 		case <-canceled:
 			d.step(worker.Tick{})
-		case <-signals:
+		case <-d.signals.ready:
 			d.step(worker.Signaled{})
 		case <-reconnected: // or closed
 			reconnected = d.c.conn.reconnected()
@@ -158,6 +160,8 @@ func (d *shardDriver) perform(action worker.Action) {
 		if cancel := d.requests[a.Request]; cancel != nil {
 			cancel()
 		}
+	case worker.Mute:
+		d.signals.mute(a.Muted)
 	case worker.Start:
 		d.start(a)
 	case worker.Stop:

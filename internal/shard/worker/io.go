@@ -15,7 +15,8 @@ type ID uint64
 type Action interface{ action() }
 
 type (
-	// Open opens a session whose owner is the worker's name. The driver renews the session.
+	// Open opens a session whose owner is the worker's name. The driver renews the session. The
+	// Result has the cluster's number of the Session.
 	Open struct {
 		ID  ID
 		TTL time.Duration // 0 means the client's TTL
@@ -53,6 +54,8 @@ type (
 	}
 	// Cancel abandons an Open, Acquire, List or ReadTTL. The request may still succeed.
 	Cancel struct{ Request ID }
+	// Mute ends or renews the subscription that causes Signaled. A worker starts with the subscription.
+	Mute struct{ Muted bool }
 	// Start calls the user's function. The driver cancels the call when the lock is lost, and
 	// responds with one Returned.
 	Start struct {
@@ -94,6 +97,7 @@ func (List) action()    {}
 func (ReadTTL) action() {}
 func (Report) action()  {}
 func (Cancel) action()  {}
+func (Mute) action()    {}
 func (Start) action()   {}
 func (Stop) action()    {}
 func (Warn) action()    {}
@@ -114,6 +118,7 @@ type (
 		ID      ID
 		Code    Code
 		Err     error // set unless Code is OK
+		Session uint64
 		Fence   uint64
 		Holders []Holder
 		TTL     time.Duration

@@ -76,7 +76,8 @@ type predecessor struct {
 // pollPredecessor checks whether the holder of the worker's name renews its session.
 func (m *membership) pollPredecessor(p predecessor) {
 	check := func(members []Holder) {
-		i := slices.IndexFunc(members, func(h Holder) bool { return h.Worker == m.cfg.Name })
+		// A list can overtake the response that grants the name to this worker.
+		i := slices.IndexFunc(members, func(h Holder) bool { return h.Worker == m.cfg.Name && h.Session != m.memberNumber })
 		switch {
 		case i < 0 || m.memberLock != 0 || members[i].Expires == 0:
 			m.pollPredecessor(p)
@@ -134,36 +135,41 @@ func (m *membership) rejectDuplicate(h Holder) {
 	})
 }
 
-// roster describes the group's members.
+// roster describes the group's members and slots.
 type roster struct {
-	size   int
+	slots  []Holder
 	older  []Holder      // the members that joined before the worker, oldest first
 	joined time.Duration // cluster time at which the worker joined
+	crowd  int           // members without a slot
 }
 
-func (m *membership) listMembers(next func(roster)) {
-	m.list(m.cfg.Group.Name(shard.Member, ""), func(members []Holder) {
-		r := roster{size: len(members)}
-		if i := slices.IndexFunc(members, func(h Holder) bool { return h.Fence == m.memberFence }); i >= 0 {
-			r.joined = members[i].Since
-		}
-		r.older = slices.DeleteFunc(members, func(h Holder) bool {
-			return h.Fence >= m.memberFence || shard.Count(h.Metadata) == 0
+// readRoster lists the slots first, because few are occupied when a crowd begins to join.
+func (m *membership) readRoster(next func(roster)) {
+	m.listSlots(func(slots []Holder) {
+		m.list(m.cfg.Group.Name(shard.Member, ""), func(members []Holder) {
+			r := roster{slots: slots, crowd: max(0, len(members)-len(slots))}
+			if i := slices.IndexFunc(members, func(h Holder) bool { return h.Fence == m.memberFence }); i >= 0 {
+				r.joined = members[i].Since
+			}
+			r.older = slices.DeleteFunc(members, func(h Holder) bool {
+				return h.Fence >= m.memberFence || shard.Count(h.Metadata) == 0
+			})
+			slices.SortFunc(r.older, func(a, b Holder) int { return cmp.Compare(a.Fence, b.Fence) })
+			next(r)
 		})
-		slices.SortFunc(r.older, func(a, b Holder) int { return cmp.Compare(a.Fence, b.Fence) })
-		next(r)
 	})
 }
 
 // agreeOnCount continues once every older member has this worker's count. Of any two workers the
 // younger one sees the older one, so two counts are never in use at the same time.
 func (m *membership) agreeOnCount() {
-	m.listMembers(func(r roster) {
+	m.readRoster(func(r roster) {
 		switch i := slices.IndexFunc(r.older, func(h Holder) bool { return shard.Count(h.Metadata) != m.cfg.Count }); {
 		case i < 0:
 			m.countAgreed = true
 			m.warnOfFailedReport()
-			m.beginSearch(r.wave(), r.size, m.admit)
+			m.search = newSearch(r)
+			m.admit(r.slots)
 		case i == 0:
 			m.handleMismatch(r.older[0])
 		default: // the member that disagrees is itself being rejected

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -22,7 +23,9 @@ type membership struct {
 	memberLock, slotLock, signal ID // 0 unless held
 	slotRequest                  ID // the queued request for a predecessor's slot
 	slot                         int
-	memberFence                  uint64
+	memberNumber, memberFence    uint64 // the cluster's numbers of memberSession and memberLock
+
+	listTime time.Duration // how long the last list took
 
 	search  search
 	watch   *watch // nil unless the worker follows the slots
@@ -112,6 +115,7 @@ func (m *membership) open(ttl time.Duration, next func(session ID)) {
 	id := m.expectCancelable(func(r Result) {
 		if r.Code == OK {
 			m.sessions = append(m.sessions, r.ID)
+			m.memberNumber = cmp.Or(m.memberNumber, r.Session) // the member's session is the first
 		}
 		switch {
 		case r.Code == Transient:
@@ -127,10 +131,12 @@ func (m *membership) open(ttl time.Duration, next func(session ID)) {
 }
 
 func (m *membership) list(prefix string, next func([]Holder)) {
+	began := m.now
 	id := m.expectCancelable(func(r Result) {
 		if r.Code == Transient {
 			m.after(retrySpacing, func() { m.list(prefix, next) })
 		} else if m.proceed(r) {
+			m.listTime = m.now - began
 			next(slices.Clone(r.Holders))
 		}
 	})

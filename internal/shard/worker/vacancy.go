@@ -21,28 +21,24 @@ const (
 type search struct {
 	ahead    []Holder // older members, each of which gets a lower slot if it has none
 	crowd    int      // members without a slot
+	founders int      // all members, if they started together and most of them have no slot yet
 	rejected []int    // also slots in a lock-delay, which a list shows as vacant
 }
 
-// wave returns the older members that started together with the worker, unless they are few.
-func (r roster) wave() []Holder {
+// newSearch considers only the older members that started together with the worker.
+func newSearch(r roster) search {
 	first := len(r.older)
 	for since := r.joined; first > 0 && since-r.older[first-1].Since <= waveGap; first-- {
 		since = r.older[first-1].Since
 	}
-	if len(r.older)-first < fewContenders {
-		return nil
+	s := search{crowd: r.crowd}
+	if wave := r.older[first:]; len(wave) >= fewContenders {
+		s.ahead = wave
 	}
-	return r.older[first:]
-}
-
-// beginSearch lists the slots, given the current members.
-func (m *membership) beginSearch(ahead []Holder, members int, next func(slots []Holder)) {
-	m.listSlots(func(slots []Holder) {
-		m.search.ahead = ahead
-		m.search.crowd = max(0, members-len(slots))
-		next(slots)
-	})
+	if first == 0 && r.crowd > len(r.slots) {
+		s.founders = r.crowd + len(r.slots)
+	}
+	return s
 }
 
 // acquireVacantSlot acquires the lowest vacant slot that is not due to an older member. Each join
@@ -74,7 +70,11 @@ func (m *membership) retrySearch(slots []Holder) {
 		return
 	}
 	m.after(quietTime(m.search.crowd), func() {
-		m.listMembers(func(r roster) { m.beginSearch(r.older, r.size, m.acquireVacantSlot) })
+		m.readRoster(func(r roster) {
+			m.search.ahead = r.older
+			m.search.crowd = r.crowd
+			m.acquireVacantSlot(r.slots)
+		})
 	})
 }
 

@@ -44,6 +44,7 @@ type Worker struct {
 	histories []history   // by shard
 	exitCause error       // once set, the current membership is the last one
 	exited    bool
+	muted     bool
 
 	countAgreed  bool // the group has accepted the count before
 	admitted     bool // the checks for a crash loop are complete

@@ -131,19 +131,45 @@ func TestShardCrowdWithReleasedWorkersSettles(t *testing.T) {
 	})
 }
 
-func TestShardCrowdSkipsIntermediateAssignments(t *testing.T) {
+func TestShardCrowdMutesSignals(t *testing.T) {
 	inCrowdWorld(t, func(w *shardWorld) {
-		w.addHosts(10)
+		w.addHosts(crowdSize)
 		w.launchHosts()
 		w.awaitBalance(shardHandover)
-		w.starts = 0
+		w.runUntil(w.now + 5*time.Second)
+		observer := w.hosts[0].current
+		observer.signals = 0
 		for _, h := range w.addHosts(2 * crowdSize) {
 			w.launch(h)
-			w.runUntil(w.now + 4*time.Millisecond)
+			w.runUntil(w.now + 3*time.Millisecond)
 		}
 		w.awaitBalance(shardHandover)
-		if want := 3 * w.count / 2; w.starts > want {
-			t.Errorf("the scale-up started %d calls, want at most %d", w.starts, want)
+		if observer.signals > crowdSize {
+			t.Errorf("a worker received %d signals for %d joins, want at most half", observer.signals, 2*crowdSize)
 		}
+
+		// After the crowd, the workers must receive a single change again.
+		w.runUntil(w.now + 5*time.Second)
+		w.hosts[1].stop()
+		w.awaitBalance(500 * time.Millisecond)
+	})
+}
+
+// A pause of the process delays its list, as a backlog of the leader would.
+func TestShardCrowdPausesAfterSlowLists(t *testing.T) {
+	inCrowdWorld(t, func(w *shardWorld) {
+		w.addHosts(crowdSize)
+		w.launchHosts()
+		w.awaitBalance(shardHandover)
+		p := w.hosts[0].current
+		for before := p.requests; p.requests == before; {
+			w.runUntil(w.now + 100*time.Microsecond)
+		}
+		p.pause(4 * time.Second)
+		before := p.requests
+		w.maintain(15*time.Second, "no list after a slow one", func() bool { return p.requests == before })
+		w.await(2*time.Second, "a list after the pause", func() bool { return p.requests > before })
+		w.hosts[0].stop()
+		w.awaitBalance(shardHandover)
 	})
 }

@@ -22,6 +22,7 @@ type shardDriver struct {
 	sessions map[worker.ID]*shardSession
 	locks    map[worker.ID]*shardLock
 	tickAt   time.Duration
+	muted    bool
 }
 
 func newShardDriver(p *shardProcess) *shardDriver {
@@ -35,8 +36,14 @@ func newShardDriver(p *shardProcess) *shardDriver {
 }
 
 func (d *shardDriver) start()    { d.step(worker.Tick{}) }
-func (d *shardDriver) signal()   { d.step(worker.Signaled{}) }
 func (d *shardDriver) shutDown() { d.step(worker.Shutdown{Cause: errTerminated}) }
+
+func (d *shardDriver) signal() {
+	if !d.muted {
+		d.p.signals++
+		d.step(worker.Signaled{})
+	}
+}
 
 func (d *shardDriver) step(in worker.Input) []worker.Action {
 	w := d.p.w
@@ -103,6 +110,8 @@ func (d *shardDriver) perform(action worker.Action) {
 		if l := d.locks[a.Request]; l != nil { // the other requests have a timeout
 			l.cancel()
 		}
+	case worker.Mute:
+		d.muted = a.Muted
 	case worker.Start:
 		d.call(a)
 	case worker.Stop:
@@ -127,7 +136,7 @@ func (d *shardDriver) open(a worker.Open) {
 		}
 		d.sessions[a.ID] = s
 		s.onLost = func() { d.step(worker.Lost{ID: a.ID, Err: errLeaseLost}) }
-		d.respond(worker.Result{ID: a.ID})
+		d.respond(worker.Result{ID: a.ID, Session: s.id})
 	})
 }
 

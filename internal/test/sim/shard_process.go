@@ -54,6 +54,7 @@ type shardProcess struct {
 	hadNamesake bool // another live process had the same name
 	sawReleased bool // a list contained the slot of a 0.3.0 worker
 	requests    int  // for slots and lists
+	signals     int
 }
 
 func (p *shardProcess) String() string { return fmt.Sprintf("%s/%d", p.host.name, p.pid) }
