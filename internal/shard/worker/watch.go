@@ -16,10 +16,10 @@ const (
 	// crowdPatience is the longest wait of such a group, in multiples of its quiet time.
 	crowdPatience = 4
 
-	// A slowList in such a group shows that the leader has a backlog. The worker then pauses, so that
-	// the reads of the slot holders do not starve those of the joining workers.
-	slowList     = 3 * time.Second
-	longestPause = 15 * time.Second
+	// The leader rejects reads that have waited for slowList. A worker of such a group then pauses, so
+	// that the reads of the slot holders do not starve those of the joining workers.
+	slowList     = 5 * time.Second
+	backlogPause = 10 * time.Second
 
 	// A worker also lists the slots without a signal, and sooner while its subscription is new.
 	firstResync    = time.Second
@@ -58,7 +58,7 @@ func (m *membership) follow(handle func([]Holder)) {
 // yieldToBacklog pauses the watch after a slow list, and otherwise calls next.
 func (m *membership) yieldToBacklog(w *watch, next func(*watch)) {
 	if w.size > smallGroup && m.listTime > slowList {
-		m.pause(w, min(3*m.listTime, longestPause), func() { m.settle(w) })
+		m.pause(w, backlogPause, func() { m.settle(w) })
 	} else {
 		next(w)
 	}

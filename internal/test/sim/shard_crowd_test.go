@@ -165,7 +165,7 @@ func TestShardCrowdPausesAfterSlowLists(t *testing.T) {
 		for before := p.requests; p.requests == before; {
 			w.runUntil(w.now + 100*time.Microsecond)
 		}
-		p.pause(4 * time.Second)
+		p.pause(5500 * time.Millisecond)
 		before := p.requests
 		w.maintain(15*time.Second, "no list after a slow one", func() bool { return p.requests == before })
 		w.await(2*time.Second, "a list after the pause", func() bool { return p.requests > before })
