@@ -150,10 +150,13 @@ func (l *Log) commit(t *transaction) error {
 	defer clear(t.entries) // let the values be garbage collected
 	rest := t.entries
 	if slices.ContainsFunc(rest, func(e badger.Entry) bool { return inValueLog(e.Value) }) {
-		// Badger commits even if the sync of its value log fails, and only logs the error. The
-		// record therefore follows separately: without it, Open replays the entries from the WAL.
+		// The pointers become durable before their values. The record therefore follows separately:
+		// without it, Open replays the entries from the WAL.
 		record := len(rest) - 1
 		if err := l.update(rest[:record]); err != nil {
+			return err
+		}
+		if err := l.syncValues(); err != nil {
 			return err
 		}
 		rest = rest[record:]

@@ -44,6 +44,14 @@ func memtablesOf(db *badger.DB) *memtables {
 	return m
 }
 
+// useDB makes a newly opened database the log's.
+func (l *Log) useDB(db *badger.DB) {
+	m := memtablesOf(db)
+	l.db = db
+	l.values = takeOverValueSyncs(db, m)
+	l.badger.memtables.Store(m)
+}
+
 // field returns a settable field of the struct behind pointer, or the zero Value.
 func field(pointer reflect.Value, name string) reflect.Value {
 	f := pointer.Elem().FieldByName(name)

@@ -127,7 +127,6 @@ func (l *Log) replaceDB(without []string) error {
 	if err != nil {
 		return fmt.Errorf("failed to reopen Badger: %w", err)
 	}
-	l.db = db
-	l.badger.memtables.Store(memtablesOf(db))
+	l.useDB(db)
 	return l.syncBadgerDir()
 }

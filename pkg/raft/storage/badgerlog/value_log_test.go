@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/ristretto/v2/z"
 	"golang.org/x/sys/unix"
 
 	"github.com/coordd/coordd/internal/test/testenv/crash"
@@ -22,61 +23,105 @@ import (
 // firstValueLog returns the path of the value log file that a new log writes first.
 func firstValueLog(dir string) string { return filepath.Join(dir, badgerDir, "000001"+valueLogSuffix) }
 
-// Badger commits the pointers to values whose sync failed. The WAL must still replace those values.
+// Badger commits the pointers to values whose sync fails. The WAL must still replace those values.
 func TestValueLogSyncFailureKeepsWAL(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
-	var failing atomic.Pointer[Log]
-	opt.syncDir = func(*os.File) error { // runs right after each transaction
-		if l := failing.Load(); l != nil {
-			l.badger.Errorf("Error while curlf sync: %v\n", unix.EIO)
-		}
-		return nil
+	var syncs atomic.Int64
+	opt.syncValues = func(*z.MmapFile) error {
+		syncs.Add(1)
+		return unix.EIO
 	}
 	l := mustOpen(t, opt)
 	drained(t, l)
-	failing.Store(l)
 	es := storagetest.Entries(1, 5, 1, 1000)
 	storagetest.Append(t, l, hs(1, 1, 0), es...)
-	if err := l.queue.flush(true); err == nil {
-		t.Error("flush after a failed sync = nil, want an error")
+	if err := l.queue.flush(true); !errors.Is(err, unix.EIO) {
+		t.Errorf("flush after a failed sync = %v, want %v", err, unix.EIO)
 	}
-	failing.Store(nil)
 	must(t, l.Close())
+	if got := syncs.Load(); got != 1 {
+		t.Errorf("the log synced the value log %d times, want no retry", got)
+	}
+	opt.syncValues = nil
 	opt.Dir = crash.Image(t, opt.Dir)
 	must(t, os.Truncate(firstValueLog(opt.Dir), valueLogHeaderBytes))
 	wantIntact(t, opt, es, 5)
 }
 
-// Badger syncs values before their pointers, but not the name of a new value log file. A power cut
-// can therefore leave pointers without values, even in place of acknowledged entries. The record is
-// not written yet at that point, so Open replays the entries from the WAL.
+// The record lets the WAL drop its copy, so all values of the newest file must be durable before it.
+func TestValuesAreSyncedBeforeTheirRecord(t *testing.T) {
+	t.Parallel()
+	opt := testOptions(t, t.TempDir())
+	var synced atomic.Pointer[[]byte] // the newest file at its last sync
+	opt.syncValues = func(f *z.MmapFile) error {
+		synced.Store(new(bytes.Clone(f.Data)))
+		return f.Sync()
+	}
+	l := mustOpen(t, opt)
+	var files []string
+	for first := uint64(1); len(files) < 3; first += 20 {
+		storagetest.Append(t, l, hs(1, 1, 0), storagetest.Entries(first, first+19, 1, 20_000)...)
+		drained(t, l)
+		files = globFiles(t, filepath.Join(opt.Dir, badgerDir), "*"+valueLogSuffix)
+		newest, err := os.ReadFile(files[len(files)-1])
+		must(t, err)
+		if last := synced.Load(); last == nil || !bytes.Equal(*last, newest) {
+			t.Fatalf("%s has unsynced values after the drain of entry %d, want none", files[len(files)-1], first)
+		}
+	}
+}
+
+// A power cut can leave pointers without values, even in place of acknowledged entries: the name of a
+// new value log file and any of its new pages can be lost. The record is not written yet at that
+// point, so Open replays the entries from the WAL.
 func TestPowerCutLeavesPointersWithoutValues(t *testing.T) {
 	t.Parallel()
 	before := storagetest.Entries(1, 20, 2, 1000)
+	zero := func(from, to int64) func(string) error {
+		return func(path string) error {
+			f, err := os.OpenFile(path, os.O_WRONLY, 0)
+			if err != nil {
+				return err
+			}
+			_, err = f.WriteAt(make([]byte, to-from), from)
+			return errors.Join(err, f.Close())
+		}
+	}
+	losses := map[string]func(path string) error{
+		"file":       os.Remove,
+		"all values": zero(valueLogHeaderBytes, 16<<10),
+		"first page": zero(valueLogHeaderBytes, 4<<10),
+		"later page": zero(4<<10, 8<<10),
+	}
 	for name, b := range map[string]storage.Batch{
 		"append":    {HardState: hs(3, 1, 0), TruncateAfter: 20, Entries: storagetest.Entries(21, 30, 3, 1000)},
-		"overwrite": {HardState: hs(3, 1, 0), TruncateAfter: 10, Entries: storagetest.Entries(11, 15, 3, 1000)},
+		"overwrite": {HardState: hs(3, 1, 0), TruncateAfter: 10, Entries: storagetest.Entries(11, 19, 3, 1000)},
 		"install": {HardState: hs(3, 1, 0), TruncateAfter: 12, Entries: storagetest.Entries(13, 30, 3, 1000),
 			Base: &raft.Mark{Last: 12, LastTerm: 3, Hash: storage.Hash{1}}},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			opt := made(t, before)
-			images := imagesBeforeDirectorySyncs(t, opt, b)
-			want := &storagetest.Model{Log: before}
-			want.Append(b)
-			// Only the first sync can be the one that persists the name of the new file.
-			files := globFiles(t, filepath.Join(images[0], badgerDir), "*"+valueLogSuffix)
-			must(t, os.Remove(files[len(files)-1]))
-			for i, dir := range images {
-				l := mustOpen(t, opt.in(dir))
-				if target := l.State().Recovering; target != nil {
-					t.Errorf("Open of image %d started a recovery to %+v, want an intact log", i, *target)
+		for lost, lose := range losses {
+			t.Run(name+"/"+lost, func(t *testing.T) {
+				t.Parallel()
+				opt := made(t, before)
+				images := imagesBeforeDirectorySyncs(t, opt, b)
+				want := &storagetest.Model{Log: before}
+				want.Append(b)
+				// Only the first image precedes the syncs of the new file and its name.
+				files := globFiles(t, filepath.Join(images[0], badgerDir), "*"+valueLogSuffix)
+				must(t, lose(files[len(files)-1]))
+				for i, dir := range images {
+					for range 2 { // the second Open finds the replayed values after the damaged file
+						l := mustOpen(t, opt.in(dir))
+						if target := l.State().Recovering; target != nil {
+							t.Errorf("Open of image %d started a recovery to %+v, want an intact log", i, *target)
+						}
+						want.CheckContent(t, l)
+						must(t, l.Close())
+					}
 				}
-				want.CheckContent(t, l)
-			}
-		})
+			})
+		}
 	}
 }
 

@@ -98,3 +98,12 @@ func OpenDirect(path string) (f *os.File, direct bool, err error) {
 	f, err = os.OpenFile(path, os.O_RDWR, 0)
 	return f, false, err
 }
+
+// DropMappedPages removes the pages of a shared file mapping from this process in one step. Their
+// contents stay in the page cache. The call does nothing if the process has locked its memory.
+func DropMappedPages(mapping []byte) error {
+	if err := unix.Madvise(mapping, unix.MADV_DONTNEED); !errors.Is(err, unix.EINVAL) {
+		return os.NewSyscallError("madvise", err)
+	}
+	return nil
+}

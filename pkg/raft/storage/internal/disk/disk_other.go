@@ -34,3 +34,6 @@ func OpenDirect(path string) (f *os.File, direct bool, err error) {
 	f, err = os.OpenFile(path, os.O_RDWR, 0)
 	return f, false, err
 }
+
+// DropMappedPages is a no-op on this platform.
+func DropMappedPages([]byte) error { return nil }
