@@ -106,9 +106,16 @@ func TestLockSearchTokensAreBoundToTheSearch(t *testing.T) {
 			t.Errorf("%s: %v", what, bad)
 		}
 	}
-	op.verb = verb.StaleLockList
-	if next, bad := readLocks(op, v, request("a", first.NextPageToken)); bad != nil || next.Locks[0].Name != "ab2" {
-		t.Errorf("the stale listing does not continue the leader's: %v %v", next, bad)
+	variants := []*verb.Spec{verb.LockList, verb.AnyLockList, verb.StaleLockList}
+	for _, from := range variants {
+		op.verb = from
+		first, _ = readLocks(op, v, request("a", ""))
+		for _, op.verb = range variants {
+			if next, bad := readLocks(op, v, request("a", first.NextPageToken)); bad != nil || next.Locks[0].Name != "ab2" {
+				t.Errorf("%s with a token of %s returned %v and error %v, want the page from ab2",
+					op.verb.Name, from.Name, next, bad)
+			}
+		}
 	}
 }
 

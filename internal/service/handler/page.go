@@ -1,6 +1,7 @@
 package handler
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"strconv"
@@ -41,8 +42,10 @@ func (op *operation) page(prefix string, size uint32, token string) (p page, bad
 	if token != "" {
 		raw, err := base64.RawURLEncoding.Strict().DecodeString(token)
 		after, sameListing := strings.CutPrefix(string(raw), p.listing)
-		if counterpart := counterpartRead(op.verb); !sameListing && counterpart != nil {
-			after, sameListing = strings.CutPrefix(string(raw), op.listingOf(counterpart, prefix))
+		for _, variant := range variantsOf(op.verb) {
+			if !sameListing && variant != nil {
+				after, sameListing = strings.CutPrefix(string(raw), op.listingOf(variant, prefix))
+			}
 		}
 		if err != nil || !sameListing || after == "" {
 			return p, invalidToken()
@@ -85,14 +88,11 @@ func (op *operation) listingOf(v *verb.Spec, prefix string) string {
 	return string(sum[:6])
 }
 
-// counterpartRead returns the stale variant of a leader's read, or the reverse, or nil. The two
-// accept each other's tokens, so that a caller can continue a listing when the quorum is lost or
-// restored.
-func counterpartRead(v *verb.Spec) *verb.Spec {
-	if v.Scope == verb.Stale {
-		return v.Base
-	}
-	return verb.Lookup("stale." + v.Name)
+// variantsOf returns a read at the leader, at any node and from stale state; those that do not exist
+// are nil. They accept each other's tokens, so that a caller can continue a listing elsewhere.
+func variantsOf(v *verb.Spec) [3]*verb.Spec {
+	base := cmp.Or(v.Base, v)
+	return [3]*verb.Spec{base, base.AtAnyNode(), verb.Lookup("stale." + base.Name)}
 }
 
 // token returns the page token that resumes the listing after last.
