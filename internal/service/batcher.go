@@ -222,7 +222,11 @@ func (b *batcher) propose(calls []*call) {
 	data := bytes.Clone(encoded) // the log retains the data, including any spare capacity
 	b.r.s.enableJobsFor(cmds)
 	b.r.s.sm.renewals.add(calls)
-	b.r.s.propose(data, func(res node.Result, err error) { b.done(calls, res, err) })
+	proposed := time.Now()
+	b.r.s.propose(data, func(res node.Result, err error) {
+		b.entryFinished(time.Since(proposed), err)
+		b.done(calls, res, err)
+	})
 }
 
 // handleEncodeError responds to commands that cannot be encoded. This happens during a rolling
@@ -236,7 +240,7 @@ func (b *batcher) handleEncodeError(calls []*call, err error) {
 		b.policy.Split(calls)
 		return
 	}
-	b.entryFinished()
+	b.entryFinished(0, err)
 	c := calls[0]
 	switch known := !errors.Is(err, machine.ErrVersion); {
 	case known:
@@ -258,9 +262,12 @@ func countCommands(calls []*call) (n int) {
 	return n
 }
 
-func (b *batcher) entryFinished() {
+func (b *batcher) entryFinished(took time.Duration, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if err == nil {
+		b.policy.Committed(took)
+	}
 	b.policy.Finished()
 	if b.policy.HasQueued() {
 		notify(b.signal)
@@ -270,7 +277,6 @@ func (b *batcher) entryFinished() {
 // done runs on the applier goroutine right after the entry is applied, or on another goroutine if
 // the proposal failed. It passes the results to the responder without blocking.
 func (b *batcher) done(calls []*call, res node.Result, err error) {
-	b.entryFinished()
 	s := b.r.s
 	s.sm.renewals.remove(calls)
 	if err != nil {

@@ -27,7 +27,8 @@ type Call interface {
 // have in total. A few clients then never wait for each other, while many clients share two large
 // alternating entries. If a commit takes longer than Delay, as it does between distant members,
 // waiting would cost more than it saves, so the next entry is proposed after Delay. The number of
-// entries in flight thus grows with the round-trip time, up to Entries.
+// entries in flight thus grows with the round-trip time, up to Entries. While commits queue up, a
+// small entry also waits for more commands, again for at most Delay; see pace.
 //
 // Keepalives are delayed deliberately so that those of many sessions share an entry, which then
 // takes priority. A keepalive that a caller waits for ends the delay; see Expedite.
@@ -43,7 +44,8 @@ type Batcher[C Call] struct {
 	entries  []int
 	inFlight int           // sum of entries
 	last     time.Duration // when the last non-keepalive entry was proposed
-	split    []C           // calls to propose immediately, one per entry
+	pace     pace
+	split    []C // calls to propose immediately, one per entry
 	closed   bool
 }
 
@@ -133,7 +135,11 @@ func (b *Batcher[C]) Next(now time.Duration, bounds Bounds) (calls []C, retryAft
 	if len(b.queue) == 0 || len(b.entries) >= bounds.Entries {
 		return nil, retryAfter
 	}
-	if wait := b.last + bounds.Delay - now; wait > 0 && b.waiting < b.inFlight {
+	interval := bounds.Delay
+	if b.waiting >= b.inFlight {
+		interval = min(interval, b.pace.interval(b.waiting))
+	}
+	if wait := b.last + interval - now; wait > 0 {
 		return nil, min(retryAfter, wait)
 	}
 	if calls, b.queue = splitEntry(b.queue, bounds); len(b.queue) == 0 {
@@ -147,6 +153,7 @@ func (b *Batcher[C]) Next(now time.Duration, bounds Bounds) (calls []C, retryAft
 	b.inFlight += commands
 	b.entries = append(b.entries, commands)
 	b.last = now
+	b.pace.proposed(commands, b.inFlight+b.waiting)
 	return calls, 0
 }
 
@@ -162,6 +169,9 @@ func (b *Batcher[C]) Finished() {
 	b.inFlight -= b.entries[0]
 	b.entries = b.entries[:copy(b.entries, b.entries[1:])]
 }
+
+// Committed records how long an entry took from its proposal until it was applied.
+func (b *Batcher[C]) Committed(took time.Duration) { b.pace.finished(took) }
 
 // HasQueued reports whether a queued call may become ready after Finished.
 func (b *Batcher[C]) HasQueued() bool { return len(b.queue) > 0 || b.urgent }
