@@ -16,8 +16,9 @@ import (
 // retries a failed compaction, including a failed MANIFEST sync.
 type badgerLogger struct {
 	log       hclog.Logger
-	failed    atomic.Pointer[func(error)] // failure callback; may be nil
-	memtables atomic.Pointer[memtables]   // of the open database; may be nil
+	failed    atomic.Pointer[func(error)]    // failure callback; may be nil
+	memtables atomic.Pointer[memtables]      // of the open database; may be nil
+	pause     atomic.Pointer[compactorPause] // set while a pause begins
 }
 
 func (l *badgerLogger) onError(f func(error)) { l.failed.Store(&f) }
@@ -51,6 +52,9 @@ func (l *badgerLogger) report(err error) {
 }
 
 func (l *badgerLogger) Infof(format string, args ...any) {
+	if p := l.pause.Load(); p != nil && format == flattenBegins {
+		p.wait()
+	}
 	if l.log.IsDebug() {
 		l.log.Debug("badger: " + line(format, args))
 	}

@@ -92,6 +92,7 @@ func (l *Log) reopenWithout(names []string) error {
 	if l.err() != nil {
 		return errStopped // closing is unsafe after a failed sync
 	}
+	l.resumeCompactors()
 	if err := l.replaceDB(names); err != nil {
 		// Fail before unlocking, so that no caller uses the closed database.
 		l.failInBackground(fmt.Errorf("failed to delete old entries: %w", err))

@@ -79,6 +79,9 @@ var errStopped = errors.New("stopped")
 
 func (s *sweeper) run() {
 	defer close(s.done)
+	defer s.log.resumeCompactors()
+	rest := time.NewTicker(s.log.opt.compactorRest)
+	defer rest.Stop()
 	var next uint64 // all keys below this index are deleted
 	removed := 0    // keys deleted since the last flatten
 	ballastDue := time.After(spaceRetry)
@@ -88,6 +91,9 @@ func (s *sweeper) run() {
 			return
 		case <-ballastDue:
 			ballastDue = s.restoreBallast()
+			continue
+		case <-rest.C:
+			s.log.pauseCompactors()
 			continue
 		case <-s.recovered:
 			s.log.deleteRepairCopy()
@@ -135,6 +141,7 @@ func (s *sweeper) flatten() {
 	}
 	err := s.log.space.checkForCopy(size)
 	if err == nil {
+		s.log.resumeCompactors()
 		err = s.log.db.Flatten(1)
 	}
 	if err != nil {
