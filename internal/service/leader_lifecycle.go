@@ -32,6 +32,10 @@ func (r *leadership) run() error {
 		}
 		action, delay := lifecycle.Next(time.Since(s.started), s.cfg.Timing.NATSLost, connected, serving)
 		switch action {
+		case policy.Nothing:
+			if interval := s.cfg.Timing.ProbeInterval; serving && s.prober.healthyFor(interval) {
+				delay = max(delay, interval) // no earlier check could find a fault
+			}
 		case policy.InitDomain:
 			if err := r.initDomain(); err != nil {
 				return fmt.Errorf("failed to initialize the ID domain: %w", err)

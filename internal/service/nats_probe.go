@@ -300,8 +300,11 @@ func (s *Service) CheckLeader(ctx context.Context) error {
 }
 
 // healthy reports whether enough members have responded to a recent probe.
-func (p *prober) healthy() bool {
-	since := time.Now().Add(-p.s.cfg.Timing.NATSLost)
+func (p *prober) healthy() bool { return p.healthyFor(0) }
+
+// healthyFor reports whether the node stays healthy for d even without another response.
+func (p *prober) healthyFor(d time.Duration) bool {
+	since := time.Now().Add(d - p.s.cfg.Timing.NATSLost)
 	names, need := p.targets()
 	p.mu.Lock()
 	defer p.mu.Unlock()
