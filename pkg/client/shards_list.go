@@ -25,6 +25,8 @@ const (
 	// a read that has waited for 5 s.
 	patientTimeout = 6 * time.Second
 	patientLimit   = time.Minute
+	// promptResponse is the time in which a leader without a backlog responds to an attempt.
+	promptResponse = time.Second
 
 	// joinPatience is the time after which a joining worker assumes that a crowd delays its list.
 	joinPatience = 600 * time.Millisecond
@@ -55,6 +57,7 @@ func (d *shardDriver) list(a worker.List) {
 			}
 			list = current
 			result.Holders = current.holders
+			result.Prompt = reader.slowest < promptResponse
 			return nil
 		})
 	}
@@ -69,6 +72,8 @@ type listReader struct {
 	*Shards
 	joining bool // the size of the group may be unknown
 	patient bool // the requests may wait behind those of many workers
+
+	slowest time.Duration // of the patient attempts that succeeded
 }
 
 // refresh reads only the changed locks of a long list, if the leader's history names them. Otherwise
@@ -142,7 +147,7 @@ func (r *listReader) readAll(ctx context.Context, known holderList) (holderList,
 			return r.readAll(ctx, holderList{prefix: known.prefix})
 		case !r.patient && (rep.GetNextPageToken() != "" || r.joining && errors.Is(err, ErrTimeout)):
 			r.patient = true
-			return r.readAll(ctx, known) // from the beginning, because the leader rejects a follower's token
+			return r.readAll(ctx, known) // from the beginning, because a released leader rejects a follower's token
 		case err != nil:
 			return holderList{}, err
 		}
@@ -166,7 +171,10 @@ func (r *listReader) send(ctx context.Context, v *verb.Spec, req, rep proto.Mess
 	cfg := r.c.cfg
 	if r.patient {
 		options := requestOptions{subject: cfg.subject(v, ""), limit: patientLimit, firstTimeout: patientTimeout}
-		_, err := r.c.roundTrip(ctx, options, req, rep)
+		sent, err := r.c.roundTrip(ctx, options, req, rep)
+		if err == nil {
+			r.slowest = max(r.slowest, r.c.clock.Now().Mono-sent.Mono)
+		}
 		return err
 	}
 	if r.joining {

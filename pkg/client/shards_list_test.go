@@ -161,3 +161,27 @@ func TestShardsWorkerIsNotItsOwnPredecessor(t *testing.T) {
 		}
 	})
 }
+
+func TestShardListTellsOutageFromBacklog(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		l := newLongSlotList(t)
+		for name, c := range map[string]struct {
+			fate   Fate
+			prompt bool
+		}{"an outage": {Fate{NoResponders: true}, true}, "a backlog": {Fate{Delay: 5500 * time.Millisecond}, false}} {
+			until := time.Now().Add(5500 * time.Millisecond)
+			l.rig.Script(func(m Message) Fate {
+				if m.Verb == "lock.changes" && time.Now().Before(until) {
+					return c.fate
+				}
+				return Fate{}
+			})
+			reader := &listReader{Shards: l.group, patient: true}
+			_, err := reader.refresh(t.Context(), l.known)
+			check(t, err)
+			if got := reader.slowest < promptResponse; got != c.prompt {
+				t.Errorf("after %s, the slowest attempt took %v, want prompt = %v", name, reader.slowest, c.prompt)
+			}
+		}
+	})
+}

@@ -121,6 +121,7 @@ type (
 		Session uint64
 		Fence   uint64
 		Holders []Holder
+		Prompt  bool // the leader had no backlog; only an outage can have delayed the List
 		TTL     time.Duration
 		Entries []Entry
 	}

@@ -25,7 +25,7 @@ type membership struct {
 	slot                         int
 	memberNumber, memberFence    uint64 // the cluster's numbers of memberSession and memberLock
 
-	listTime time.Duration // how long the last list took
+	listTime time.Duration // how long the last list took, if the leader may have had a backlog
 
 	search  search
 	watch   *watch // nil unless the worker follows the slots
@@ -137,6 +137,9 @@ func (m *membership) list(prefix string, next func([]Holder)) {
 			m.after(retrySpacing, func() { m.list(prefix, next) })
 		} else if m.proceed(r) {
 			m.listTime = m.now - began
+			if r.Prompt {
+				m.listTime = 0
+			}
 			next(slices.Clone(r.Holders))
 		}
 	})
