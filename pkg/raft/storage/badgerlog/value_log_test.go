@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -49,25 +50,27 @@ func TestValueLogSyncFailureKeepsWAL(t *testing.T) {
 	wantIntact(t, opt, es, 5)
 }
 
-// The record lets the WAL drop its copy, so all values of the newest file must be durable before it.
+// The record lets the WAL drop its copy, so all values must be durable before it.
 func TestValuesAreSyncedBeforeTheirRecord(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
-	var synced atomic.Pointer[[]byte] // the newest file at its last sync
+	var synced sync.Map // the contents of each file at its last sync
 	opt.syncValues = func(f *z.MmapFile) error {
-		synced.Store(new(bytes.Clone(f.Data)))
+		synced.Store(f.Fd.Name(), string(f.Data))
 		return f.Sync()
 	}
 	l := mustOpen(t, opt)
 	var files []string
-	for first := uint64(1); len(files) < 3; first += 20 {
-		storagetest.Append(t, l, hs(1, 1, 0), storagetest.Entries(first, first+19, 1, 20_000)...)
+	for first := uint64(1); len(files) < 3; first += 60 {
+		storagetest.Append(t, l, hs(1, 1, 0), storagetest.Entries(first, first+59, 1, 20_000)...)
 		drained(t, l)
 		files = globFiles(t, filepath.Join(opt.Dir, badgerDir), "*"+valueLogSuffix)
-		newest, err := os.ReadFile(files[len(files)-1])
-		must(t, err)
-		if last := synced.Load(); last == nil || !bytes.Equal(*last, newest) {
-			t.Fatalf("%s has unsynced values after the drain of entry %d, want none", files[len(files)-1], first)
+		for _, path := range files {
+			contents, err := os.ReadFile(path)
+			must(t, err)
+			if last, _ := synced.Load(path); last != string(contents) {
+				t.Fatalf("%s has unsynced values after the drain of entry %d, want none", path, first)
+			}
 		}
 	}
 }

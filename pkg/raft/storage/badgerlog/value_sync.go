@@ -11,13 +11,13 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
 )
 
-// valueSyncer syncs the newest value log file in Badger's place. Badger syncs the file while its
-// pages are mapped, which costs a TLB flush for each page (docs/internals/decisions.md, decision
-// 0010). Badger still syncs a full file before it starts the next one.
+// valueSyncer syncs the value log in Badger's place. Badger syncs a file while its pages are mapped,
+// which costs a TLB flush for each page (docs/internals/decisions.md, decision 0010).
 type valueSyncer struct {
 	mu     *sync.RWMutex // protects files and newest
 	files  reflect.Value // map[uint32]*logFile
 	newest reflect.Value // uint32
+	first  uint32        // the oldest file that can have unsynced values
 }
 
 // takeOverValueSyncs must be called before the first transaction. It returns nil, and leaves the
@@ -33,7 +33,8 @@ func takeOverValueSyncs(db *badger.DB, m *memtables) *valueSyncer {
 		return nil
 	}
 	opt.Addr().Interface().(*badger.Options).SyncWrites = false // the memtables have their own copy
-	return &valueSyncer{mu: mu.Addr().Interface().(*sync.RWMutex), files: m.values, newest: newest}
+	return &valueSyncer{mu: mu.Addr().Interface().(*sync.RWMutex), files: m.values, newest: newest,
+		first: uint32(newest.Uint())}
 }
 
 // sync makes the values of the committed transactions durable. No other transaction may write values
@@ -42,17 +43,28 @@ func (s *valueSyncer) sync(syncFile func(*z.MmapFile) error) error {
 	if s == nil {
 		return nil
 	}
-	s.mu.RLock()
-	f := field(s.files.MapIndex(s.newest), "MmapFile").Interface().(*z.MmapFile)
-	s.mu.RUnlock()
-	err := disk.DropMappedPages(f.Data)
-	if err == nil {
-		err = syncFile(f)
-	}
-	if err != nil {
-		return fmt.Errorf("failed to sync value log file %s: %w", f.Fd.Name(), err)
+	for _, f := range s.unsynced() {
+		err := disk.DropMappedPages(f.Data)
+		if err == nil {
+			err = syncFile(f)
+		}
+		if err != nil {
+			return fmt.Errorf("failed to sync value log file %s: %w", f.Fd.Name(), err)
+		}
 	}
 	return nil
+}
+
+// unsynced returns the files that Badger can have written since the last call.
+func (s *valueSyncer) unsynced() (files []*z.MmapFile) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	newest := uint32(s.newest.Uint())
+	for id := s.first; id <= newest; id++ {
+		files = append(files, field(s.files.MapIndex(reflect.ValueOf(id)), "MmapFile").Interface().(*z.MmapFile))
+	}
+	s.first = newest
+	return files
 }
 
 // syncValues persists the values of the last transaction. A failed sync fails the log at once, so
