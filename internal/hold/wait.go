@@ -4,6 +4,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/session"
 	"github.com/coordd/coordd/internal/verb"
 )
 
@@ -80,6 +81,9 @@ func (r *Request) polled(reply *coorddv1.SessionReply) {
 	case coorddv1.Wait_QUEUED:
 		now := r.env.Now()
 		next := min(r.ttl/3, max(r.waitEnd()-now, 0)+pollRetry)
+		if reply.GetRenewOffset() != nil && next == r.ttl/3 {
+			next = session.OnBeat(next, next, r.renewOffset-now)
+		}
 		switch {
 		case r.Key == nil || r.KeepPlace:
 		case r.sessionReused:

@@ -65,3 +65,16 @@ func TestIncompleteListDoesNotEndAHold(t *testing.T) {
 		t.Errorf("the renewal returned %q after %d requests, want TIMEOUT and no session.close", code, len(s.sent))
 	}
 }
+
+func TestWaiterPollsOnLeadersBeat(t *testing.T) {
+	t.Parallel()
+	s := start(t, "upgraded", acquire(time.Hour))
+	ttl := durationpb.New(15 * time.Second)
+	s.reply(1, "lock.take", &coorddv1.LockTakeReply{State: coorddv1.LockAcquireReply_QUEUED, Session: 3, Ttl: ttl})
+	s.now = 50 * time.Millisecond
+	s.reply(2, "session.keepalive", &coorddv1.SessionReply{Ttl: ttl, RenewOffset: durationpb.New(300 * time.Millisecond),
+		Waits: []*coorddv1.Wait{{Seq: TakeSeq, State: coorddv1.Wait_QUEUED}}})
+	if got, want := s.r.Deadline(), 4300*time.Millisecond; got != want {
+		t.Errorf("the next poll is at %v, want %v", got, want)
+	}
+}
