@@ -25,6 +25,7 @@ import (
 	"github.com/coordd/coordd/internal/datadir"
 	"github.com/coordd/coordd/internal/files"
 	"github.com/coordd/coordd/internal/gateway"
+	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/service"
 	"github.com/coordd/coordd/internal/usage"
@@ -218,6 +219,7 @@ func (d *Daemon) start(ctx context.Context) error {
 	id := config.MemberID(d.cfg.Cluster, d.cfg.Name)
 	var err error
 	d.store, err = badgerlog.Open(badgerlog.Options{
+		Deferrable:  machine.OnlyRenews,
 		Dir:         d.cfg.DataDir,
 		ClusterName: d.cfg.Cluster,
 		Member:      id,

@@ -143,6 +143,22 @@ func DecodeCommands(data []byte) ([]Command, error) {
 	return cs, err
 }
 
+// OnlyRenews reports whether the data of an entry consists of keepalives and ticks, as the entries of
+// an idle cluster do.
+func OnlyRenews(data []byte) bool {
+	f := fields{reads: true, r: reader{data: data}}
+	r := &f.r
+	r.version = r.byte()
+	for n := r.uint(); n > 0 && r.err == nil; n-- {
+		if len(r.data) == 0 || Kind(r.data[0]) != KindSessionKeepalive && Kind(r.data[0]) != KindTick {
+			return false
+		}
+		var c Command
+		f.command(&c)
+	}
+	return r.err == nil
+}
+
 // decodeCommands is like DecodeCommands but also returns the version and each command's hash, which
 // is used to recognize retries. It reuses cs and hashes if they have enough capacity, and allocates
 // the most common bodies from pool, which may be nil.

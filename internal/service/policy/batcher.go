@@ -31,7 +31,7 @@ type Call interface {
 // small entry also waits for more commands, again for at most Delay; see pace.
 //
 // Keepalives are delayed deliberately so that those of many sessions share an entry, which then
-// takes priority. A keepalive that a caller waits for ends the delay; see Expedite.
+// takes priority; see also Gather. A keepalive that a caller waits for ends the delay; see Expedite.
 type Batcher[C Call] struct {
 	queue         []C
 	waiting       int           // commands in queue

@@ -56,7 +56,7 @@ const (
 	allThere = slotThere | writeThere
 )
 
-// drainDelay bounds how far the key space lags behind the WAL. It is far below the value in
+// drainDelay bounds how far the key space lags behind the WAL. It is a tenth of the value in
 // package badgerlog, so that WAL blocks are reused often.
 const drainDelay = 50 * time.Millisecond
 

@@ -25,11 +25,11 @@
 // checksum. A readable write therefore proves that all earlier writes were durable, and a torn
 // write is discarded as a whole.
 //
-// The drainer copies WAL writes to Badger in synced background transactions, as soon as they fill a
-// transaction or half of the WAL, and after five minutes at the latest. Entries with 120 bytes of
-// data or more go to Badger's value log, and their record follows in a second transaction. Until the
-// record commits and Badger's directory is synced, the WAL blocks are not reused and reads are served
-// from memory.
+// The drainer copies WAL writes to Badger in synced background transactions, every 500 ms or as
+// soon as they fill a transaction or half of the WAL; see also Options.Deferrable. Entries with 120
+// bytes of data or more go to Badger's value log, and their record follows in a second transaction.
+// Until the record commits and Badger's directory is synced, the WAL blocks are not reused and reads
+// are served from memory.
 //
 // Truncation is logical: the record's last index is authoritative, and keys above it are garbage
 // that later entries overwrite or the next Open deletes. A batch that exceeds Badger's transaction

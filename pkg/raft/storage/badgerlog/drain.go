@@ -12,9 +12,14 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
 
-// drainDelay is the maximum time that Badger lags behind the WAL, provided that the disk keeps up.
-// Writes within this interval share one transaction, which can write 500 KiB however small it is.
-const drainDelay = 5 * time.Minute
+const (
+	// drainDelay is the maximum time that Badger lags behind the WAL, provided that the disk keeps up.
+	// Writes within this interval share one transaction.
+	drainDelay = 500 * time.Millisecond
+	// deferredDelay replaces drainDelay for the entries of Options.Deferrable. Even the smallest
+	// transaction can write 500 KiB.
+	deferredDelay = 5 * time.Minute
+)
 
 // drainer copies WAL writes to Badger in the background. It syncs each transaction before the WAL
 // blocks are reused, because a database-wide sync would cover only Badger's active memtable.
@@ -33,6 +38,8 @@ func startDrainer(l *Log) *drainer {
 
 func (d *drainer) run() {
 	defer close(d.done)
+	deferred := time.NewTicker(deferredDelay)
+	defer deferred.Stop()
 	for last := false; !last; {
 		select {
 		case <-d.stop:
@@ -40,6 +47,9 @@ func (d *drainer) run() {
 			d.log.queue.markAllDue()
 		case <-d.log.queue.filled:
 			last = d.wait(drainDelay)
+		case <-d.log.queue.urgent:
+		case <-deferred.C:
+			d.log.queue.markAllDue()
 		}
 		for err := d.drain(); err != nil; err = d.drain() {
 			if !errors.Is(err, storage.ErrNoSpace) {

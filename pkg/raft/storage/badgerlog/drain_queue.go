@@ -1,6 +1,7 @@
 package badgerlog
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/coordd/coordd/pkg/raft/storage"
@@ -20,12 +21,14 @@ type part struct {
 	bytes   int           // size of values as calculated by Badger
 	inWAL   bool          // set if the part was written to the WAL
 	blocks  int64         // bytes that the part occupies in the WAL; set by the queue
+
+	deferrable bool // see Options.Deferrable
 }
 
 // queue holds the tail of the log that is durable in the WAL but not yet in Badger, and serves
 // reads of that tail. The queue owns its bytes and never modifies them, so readers may retain them.
 type queue struct {
-	filled chan struct{} // capacity 1; signaled when a part is added
+	filled chan struct{} // capacity 1; signaled when a part is added that is not deferrable
 	urgent chan struct{} // capacity 1; signaled when a caller is blocked or a transaction is full
 
 	mu            sync.Mutex
@@ -116,7 +119,9 @@ func (q *queue) add(p part, s ledger.Span, enough int) {
 	q.bytes += p.bytes
 	q.added++
 	q.updateView(&p)
-	signal(q.filled)
+	if !p.deferrable {
+		signal(q.filled)
+	}
 	if q.isDue(enough) {
 		signal(q.urgent)
 	}
@@ -128,14 +133,15 @@ func (q *queue) isDue(enough int) bool {
 	return q.drained < q.flushTarget || q.bytes >= enough || q.blocks >= q.ring.Size/2
 }
 
-// due is like isDue, for the drainer. It keeps filled signaled while parts remain.
+// due is like isDue, for the drainer. It signals filled if it leaves parts that are not deferrable.
 func (q *queue) due(enough int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.parts) > 0 {
+	due := q.isDue(enough)
+	if !due && slices.ContainsFunc(q.parts, func(p part) bool { return !p.deferrable }) {
 		signal(q.filled)
 	}
-	return q.isDue(enough)
+	return due
 }
 
 // markAllDue makes all currently queued parts due.

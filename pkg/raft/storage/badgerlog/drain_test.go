@@ -4,10 +4,14 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
@@ -108,4 +112,54 @@ func TestDrainWaitsForFullTransaction(t *testing.T) {
 		add(1)
 	}
 	want("with half of the WAL", true)
+}
+
+func TestOnlyDeferrableCommandsStayInWAL(t *testing.T) {
+	t.Parallel()
+	const deferrableBytes = 10
+	opt := testOptions(t, t.TempDir())
+	opt.Deferrable = func(command []byte) bool { return len(command) == deferrableBytes }
+	l := mustOpen(t, opt)
+	storagetest.Append(t, l, hs(2, 1, 0), storagetest.Entries(1, 5, 1, 1)...)
+	drained(t, l)
+	noop := storagetest.Entries(10, 10, 2, deferrableBytes)
+	noop[0].Kind = raft.EntryNoOp
+	for _, c := range []struct {
+		what       string
+		state      raft.HardState
+		entries    []raft.Entry
+		deferrable bool
+	}{
+		{"deferrable commands", hs(2, 1, 0), storagetest.Entries(6, 7, 1, deferrableBytes), true},
+		{"a truncation", hs(2, 1, 0), storagetest.Entries(7, 7, 2, deferrableBytes), false},
+		{"a mixed batch", hs(2, 1, 0), append(storagetest.Entries(8, 8, 2, deferrableBytes), storagetest.Entries(9, 9, 2, 1)...), false},
+		{"another kind of entry", hs(2, 1, 0), noop, false},
+		{"a new term", hs(3, 1, 0), storagetest.Entries(11, 11, 3, deferrableBytes), false},
+	} {
+		l.commitMu.RLock() // keeps the part in the queue
+		err := l.Append(storage.Batch{HardState: c.state, TruncateAfter: c.entries[0].Index - 1, Entries: c.entries})
+		got := !slices.ContainsFunc(l.queue.next(l.limits), func(p part) bool { return !p.deferrable })
+		l.commitMu.RUnlock()
+		must(t, err)
+		if got != c.deferrable {
+			t.Errorf("after %s, the queue is deferrable = %v, want %v", c.what, got, c.deferrable)
+		}
+		if !c.deferrable {
+			testenv.Eventually(t, "the drain of "+c.what, func() bool { return len(l.queue.next(l.limits)) == 0 })
+		}
+	}
+}
+
+func TestDeferrablePartsStartNoDrainUntilTheyFillTransaction(t *testing.T) {
+	t.Parallel()
+	const enough = 1000
+	q := newQueue(ledger.Record{}, ledger.Ring{Size: 8 * ledger.BlockBytes})
+	q.add(part{bytes: 1, deferrable: true}, ledger.Span{}, enough)
+	if q.due(enough) || len(q.filled)+len(q.urgent) > 0 {
+		t.Error("a small deferrable part woke the drainer, want it to wait")
+	}
+	q.add(part{bytes: enough, deferrable: true}, ledger.Span{}, enough)
+	if !q.due(enough) || len(q.urgent) == 0 {
+		t.Error("a full transaction of deferrable parts did not wake the drainer, want a drain")
+	}
 }

@@ -111,6 +111,6 @@ func (l *Log) markInWAL() error {
 	}
 	g.Journaled(&p, &w, nil)
 	l.publish()
-	l.queue.add(part{record: g.Record, after: end.Last, inWAL: true}, at, l.limits.drain)
+	l.queue.add(part{record: g.Record, after: end.Last, inWAL: true, deferrable: true}, at, l.limits.drain)
 	return nil
 }
