@@ -6,6 +6,8 @@ const (
 	// pacedCommands is the size of an entry from which the next one may wait. Smaller entries come from
 	// few clients, which would wait for each other.
 	pacedCommands = 4
+	// amortizedCommands is the size from which more commands save too little to be worth a wait.
+	amortizedCommands = 32
 	// paceFactor is the time between entries, in multiples of the queueing delay of a commit.
 	paceFactor = 4
 
@@ -41,7 +43,7 @@ func (p *pace) finished(took time.Duration) {
 // Half of the peak leaves at once, so that clients that await each response form two groups, which
 // keep both the disks and the CPUs busy.
 func (p *pace) interval(commands int) time.Duration {
-	if p.lastCommands < pacedCommands || 2*commands >= p.peak/peakWeight {
+	if p.lastCommands < pacedCommands || 2*commands >= p.peak/peakWeight || commands >= amortizedCommands {
 		return 0
 	}
 	return paceFactor * (p.usual - p.fastest)

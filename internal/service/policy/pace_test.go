@@ -36,7 +36,8 @@ func TestPaceDelaysOnlySmallEntriesWhileCommitsQueue(t *testing.T) {
 		"commits are as fast as they can be": {ms, []int{64, 10}, 1, 0, 0},
 		"commits queue briefly":              {ms * 3 / 2, []int{64, 10}, 1, ms, 2 * ms},
 		"commits queue for long":             {time.Second, []int{64, 10}, 1, entryDelay.Delay, entryDelay.Delay},
-		"half of the clients wait":           {time.Second, []int{64, 10}, 32, 0, 0},
+		"half of the clients wait":           {time.Second, []int{16, 10}, 8, 0, 0},
+		"the entry is large":                 {time.Second, []int{512, 10}, 32, 0, 0},
 		"few clients remain":                 {time.Second, []int{64, 3}, 1, 0, 0},
 	} {
 		b := pacedBatcher(t, c.usual, c.sizes...)
