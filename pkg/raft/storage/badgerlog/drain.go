@@ -17,7 +17,7 @@ const (
 	// Writes within this interval share one transaction.
 	drainDelay = 500 * time.Millisecond
 	// deferredDelay replaces drainDelay for the entries of Options.Deferrable. Even the smallest
-	// transaction can write 500 KiB.
+	// transaction writes several pages.
 	deferredDelay = 5 * time.Minute
 )
 
@@ -158,6 +158,7 @@ func (l *Log) commit(t *transaction) error {
 	l.dbMu.RLock()
 	defer l.dbMu.RUnlock()
 	defer clear(t.entries) // let the values be garbage collected
+	l.adviseReadahead(t.entries)
 	rest := t.entries
 	if slices.ContainsFunc(rest, func(e badger.Entry) bool { return inValueLog(e.Value) }) {
 		// The pointers become durable before their values. The record therefore follows separately:

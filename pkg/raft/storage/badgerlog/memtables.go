@@ -72,10 +72,14 @@ func isLogFile(t reflect.Type) bool {
 	return ok && mapped.Type == reflect.TypeFor[*z.MmapFile]()
 }
 
+func mappedFile(logFile reflect.Value) *z.MmapFile {
+	return field(logFile, "MmapFile").Interface().(*z.MmapFile)
+}
+
 // release closes a log file. Badger's own Close would retry a failed sync, and ignores a released
 // file.
 func release(logFile reflect.Value) error {
-	f := field(logFile, "MmapFile").Interface().(*z.MmapFile)
+	f := mappedFile(logFile)
 	if f.Fd == nil {
 		return nil
 	}

@@ -61,7 +61,7 @@ func (s *valueSyncer) unsynced() (files []*z.MmapFile) {
 	defer s.mu.RUnlock()
 	newest := uint32(s.newest.Uint())
 	for id := s.first; id <= newest; id++ {
-		files = append(files, field(s.files.MapIndex(reflect.ValueOf(id)), "MmapFile").Interface().(*z.MmapFile))
+		files = append(files, mappedFile(s.files.MapIndex(reflect.ValueOf(id))))
 	}
 	s.first = newest
 	return files
