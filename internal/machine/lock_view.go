@@ -48,8 +48,8 @@ type NameWindow struct {
 	Last  string // "" for no upper bound
 }
 
-// rank returns the lock's LockPlace.Rank.
-func (o LockOrder) rank(table *locks.Table, l locks.Summary) uint64 {
+// rankOf returns the lock's LockPlace.Rank.
+func rankOf(o LockOrder, table *locks.Table, l locks.Summary) uint64 {
 	switch o {
 	case ByWaiting:
 		return math.MaxUint64 - uint64(l.Waiters)
@@ -177,7 +177,7 @@ func (s *lockScan) consider(l locks.Summary) {
 	if s.Omit != nil && s.Omit(l.Key[len(s.Namespace)+1:]) {
 		return
 	}
-	next := ranked{s.Order.rank(s.table, l), l.Key}
+	next := ranked{rankOf(s.Order, s.table, l), l.Key}
 	if next.compare(s.after) <= 0 || s.cutoff.key != "" && next.compare(s.cutoff) > 0 {
 		return
 	}

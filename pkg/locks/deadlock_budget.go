@@ -42,7 +42,8 @@ func (b *SearchBudget) charge(steps int) {
 }
 
 // deferSearch charges the search for a request once the budget is needed.
-func (b *SearchBudget) deferSearch(t *Table, r Request) {
+func (t *Table) deferSearch(r Request) {
+	b := r.SearchBudget
 	if b == nil {
 		return
 	}
