@@ -71,7 +71,10 @@ test('a stopped node hides no untrusted certificate', { ...limit, skip: plain },
   const { address } = await scriptedNode(t, profile, () => ids)
   const stopped = profile.url((await freePorts(t, 1))[0])
   await Promise.all([[address, stopped], [stopped, address]].map(async addresses => {
-    const err = await plainClient(t, addresses).tryLock('x').catch(err => err)
+    let err
+    do { // on a busy machine, a handshake can time out before the certificate arrives
+      err = await plainClient(t, addresses).tryLock('x').catch(err => err)
+    } while (/request timed out/.test(err.message) && !t.signal.aborted)
     assert.match(err.message, /certificate/)
     assert.match(err.message, /ECONNREFUSED/)
   }))
