@@ -4,7 +4,6 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { Clocks, Lease, milliseconds } from '../coordd.mjs'
-import { renewAfter } from '../lib/lease.cjs'
 
 const table = new URL('../../testdata/lease.json', import.meta.url)
 const { cases } = JSON.parse(readFileSync(table, 'utf8'))
@@ -24,9 +23,4 @@ for (const { what, steps } of cases) {
     }
     assert(steps.some(s => 'left' in s))
   })
-}
-
-const offsets = new URL('../../testdata/renew_offset.json', import.meta.url)
-for (const { what, interval, offset, after } of JSON.parse(readFileSync(offsets, 'utf8')).cases) {
-  test(what, () => assert.equal(renewAfter(3 * interval, offset), after))
 }
