@@ -42,10 +42,11 @@ func asFaultStep(step scenarioStep) faultStep {
 }
 
 var (
-	secured     = clientScenario{secure: true}
-	readable    = clientScenario{plain: true}
-	threeNodes  = clientScenario{nodes: 3, flags: testenv.ChartTimeouts}
-	rateLimited = clientScenario{flags: []string{"--namespace-rate", fmt.Sprint(namespaceRate)}}
+	secured    = clientScenario{secure: true}
+	threeNodes = clientScenario{nodes: 3, flags: testenv.ChartTimeouts}
+	// A leader sends BUSY only while it has its lease, which must outlast the stalls of a busy machine.
+	readable    = clientScenario{plain: true, flags: testenv.ChartTimeouts}
+	rateLimited = clientScenario{flags: append([]string{"--namespace-rate", fmt.Sprint(namespaceRate)}, testenv.ChartTimeouts...)}
 )
 
 // clientFaults begins with the longest faults, so that the test ends sooner.
