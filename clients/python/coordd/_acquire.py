@@ -15,7 +15,7 @@ from ._cancel import cancel_on, checked_event
 from ._compat import WAIT_TIMEOUT
 from ._core import Core, State
 from ._errors import CoorddError, WaitTimeout
-from ._hold import Grant, Hold, JobNotes
+from ._hold import NO_NOTES, Grant, Hold, JobNotes
 from ._node import BadResponse, Json, expect
 from ._policy import Retry, backoff_after
 from ._runtime import process, reraise_interrupt, sleep
@@ -174,8 +174,9 @@ class _Acquirer:
     def _parse(self, response: Json) -> Union[Grant, JobDone]:
         spec = self.spec
         expect("lock", response["name"], spec.name)
-        notes = JobNotes.of(response)
+        notes = NO_NOTES
         if "key" in spec.params:
+            notes = JobNotes.of(response)
             expect("job key", response["key"], spec.params["key"])
             if response["state"] == "DONE":
                 return JobDone(response.get("mark"), notes)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import atexit
 import contextlib
+import functools
 import os
 import socket
 import sys
@@ -93,6 +94,11 @@ class State:
                 self.pending.pop(work, None)
 
 
+@functools.lru_cache(maxsize=1)
+def _program(path: str) -> str:
+    return os.path.basename(path)[:100].encode(errors="replace").decode() or "python"
+
+
 class Core:
     """The configuration and state behind a Client and its AsyncClient."""
 
@@ -121,8 +127,7 @@ class Core:
         if self._owner is not None:
             return self._owner
         argv = getattr(sys, "argv", None) or [""]  # an embedded interpreter may have none
-        program = os.path.basename(argv[0])[:100].encode(errors="replace").decode() or "python"
-        return f"{program}[{os.getpid()}]@{socket.gethostname()}"
+        return f"{_program(argv[0])}[{os.getpid()}]@{socket.gethostname()}"
 
     def check_open(self) -> None:
         if self.closed:

@@ -36,6 +36,9 @@ class JobNotes(NamedTuple):
         return JobNotes(response.get("first_key") or "", response.get("warning") or "")
 
 
+NO_NOTES = JobNotes()
+
+
 class Grant(NamedTuple):
     """The response to a successful acquire."""
 
@@ -44,7 +47,7 @@ class Grant(NamedTuple):
     fence: int
     token: str
     expires_in: int
-    notes: JobNotes = JobNotes()
+    notes: JobNotes = NO_NOTES
 
 
 class Listener:
@@ -221,20 +224,27 @@ class Hold:
         try:
             with self.state.busy():
                 first = self.end_by_release()
-                self.free(self.core.timeout if first and block else 0)
+                self._free(self.core.timeout if first and block else 0)
             if block and not self.state.holds:
                 join_before_fork(self.core.timeout)
         except BaseException:  # an interrupt must not leave the lock held
             self.end_by_release()
-            self.free(0)
+            self._free(0)
             raise
 
     def free(self, timeout: float) -> None:
         """Tells the cluster that the hold has ended: within `timeout`, then in the background."""
         try:
+            with self.state.busy():
+                self._free(timeout)
+        except BaseException:  # an interrupt must not leave the lock held
+            self._free(0)
+            raise
+
+    def _free(self, timeout: float) -> None:
+        try:
             if timeout > 0:
-                with self.state.busy():
-                    self._delete(timeout)
+                self._delete(timeout)
         finally:
             if not (self.freed or self.inherited or self._retrying_release):
                 self.state.background(lambda: self._delete(self.ttl))

@@ -153,11 +153,11 @@ class Connection:
         return chunk
 
     def _read_until(self, attempt: Attempt, separator: re.Pattern[bytes]) -> bytes:
-        while not separator.search(self._input):
+        while (found := separator.search(self._input)) is None:
             if len(self._input) > _MAX_HEAD:
                 raise HTTPException("the headers of the response are too large")
             self._read_more(attempt)
-        text, self._input = separator.split(self._input, maxsplit=1)
+        text, self._input = self._input[:found.start()], self._input[found.end():]
         return text
 
     def _read_exactly(self, attempt: Attempt, size: int) -> bytes:

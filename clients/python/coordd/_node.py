@@ -91,7 +91,7 @@ class Latency:
 def decode(status: int, data: bytes, parse: Callable[[Json], T]) -> T:
     """Parses a response, and raises it if it is an error."""
     try:
-        response = json.loads(data)
+        response = json.loads(data.decode())
         if status == 200:
             return parse(response)
         failure = error_of(response, status)

@@ -55,13 +55,14 @@ if hasattr(os, "register_at_fork"):  # a child can get an ancestor's ID, as in a
 
 def process() -> object:
     """Identifies this process, also after a fork that ran no Python hooks, as uWSGI's."""
+    return processes.get(os.getpid()) or _new_process()
+
+
+def _new_process() -> object:
     pid = os.getpid()
-    identity = processes.get(pid)
-    if identity is None:
-        for ancestor in processes.copy().keys() - {pid}:  # a descendant can get that ID again
-            processes.pop(ancestor, None)
-        identity = processes.setdefault(pid, object())
-    return identity
+    for ancestor in processes.copy().keys() - {pid}:  # a descendant can get that ID again
+        processes.pop(ancestor, None)
+    return processes.setdefault(pid, object())
 
 
 def running_loop() -> Optional[asyncio.AbstractEventLoop]:
@@ -169,6 +170,8 @@ def reraise_interrupt(err: BaseException) -> None:
 
     Its class does not tell: an alarm handler's TimeoutError is also a socket's timeout.
     """
+    if err.__traceback__ is None or err.__traceback__.tb_next is None:  # a handler adds a frame
+        return
     frames = [frame for frame, _ in traceback.walk_tb(err.__traceback__)]
     if all(frame.f_globals.get("__package__") == __package__ for frame in frames):
         return

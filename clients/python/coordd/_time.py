@@ -55,6 +55,14 @@ class ForwardClock:
             lead = ahead
         return Instant(at.mono, at.mono + lead)
 
+    def now(self) -> Instant:
+        """Reads this machine's clocks, and reads them again with care if they have diverged."""
+        ahead, back = self._offsets
+        mono, wall = monotonic_ns() - _START.mono, wall_ns() - _START.wall + back
+        if abs(wall - mono - ahead) <= self.NOISE:
+            return Instant(mono, wall)
+        return self.read(read_clocks)
+
 
 class _Budget(NamedTuple):
     """A duration that counts from an instant."""
@@ -113,9 +121,5 @@ def read_clocks() -> Instant:
     return Instant(mono - _START.mono, wall - _START.wall)
 
 
-def now() -> Instant:
-    return _clock.read(read_clocks)
-
-
 _START = Instant(monotonic_ns(), wall_ns())
-_clock = ForwardClock()
+now = ForwardClock().now
