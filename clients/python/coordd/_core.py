@@ -95,8 +95,9 @@ class State:
 
 
 @functools.lru_cache(maxsize=1)
-def _program(path: str) -> str:
-    return os.path.basename(path)[:100].encode(errors="replace").decode() or "python"
+def _default_owner(path: str, _process: object) -> str:
+    program = os.path.basename(path)[:100].encode(errors="replace").decode() or "python"
+    return f"{program}[{os.getpid()}]@{socket.gethostname()}"
 
 
 class Core:
@@ -127,7 +128,7 @@ class Core:
         if self._owner is not None:
             return self._owner
         argv = getattr(sys, "argv", None) or [""]  # an embedded interpreter may have none
-        return f"{_program(argv[0])}[{os.getpid()}]@{socket.gethostname()}"
+        return _default_owner(argv[0], process())
 
     def check_open(self) -> None:
         if self.closed:

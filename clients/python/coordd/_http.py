@@ -10,6 +10,7 @@ import os
 import re
 import select
 import socket
+import sys
 from http.client import BadStatusLine, HTTPException, RemoteDisconnected
 from typing import Optional
 
@@ -20,6 +21,7 @@ MAX_RESPONSE = 4 << 20
 _MAX_HEAD = 64 << 10
 _MAX_EXTRAS = 100  # interim responses or trailers
 _READ_SIZE = 16 << 10  # the size of a TLS record
+_ESTABLISHED = b"\x01"  # the first byte of TCP_INFO
 
 _LINE_END = re.compile(rb"\r?\n")
 _HEAD_END = re.compile(rb"\n\r?\n")
@@ -54,6 +56,8 @@ class Connection:
 
     def dropped(self) -> bool:
         """Reports whether the node has closed this idle connection."""
+        if self._established():
+            return False
         if not hasattr(os, "readv"):  # Windows
             return bool(select.select([self.sock], [], [], 0)[0])
         try:
@@ -63,6 +67,15 @@ class Connection:
             reraise_interrupt(err)
             return False
         return True
+
+    def _established(self) -> bool:
+        """Returns False if unsure. Unlike a read, this does not pass the GIL to another thread."""
+        try:
+            return sys.platform == "linux" and self.sock.getsockopt(
+                socket.IPPROTO_TCP, socket.TCP_INFO, 1) == _ESTABLISHED
+        except OSError as err:
+            reraise_interrupt(err)
+            return False
 
     def close(self) -> None:
         self._persistent = False
