@@ -223,32 +223,31 @@ class Hold:
         """Ends the hold and frees the lock. Only the first release of a valid hold blocks."""
         try:
             with self.state.busy():
-                first = self.end_by_release()
-                self._free(self.core.timeout if first and block else 0)
+                try:
+                    if self.end_by_release() and block:
+                        self._delete(self.core.timeout)
+                finally:
+                    self._free_in_background()
             if block and not self.state.holds:
                 join_before_fork(self.core.timeout)
         except BaseException:  # an interrupt must not leave the lock held
             self.end_by_release()
-            self._free(0)
+            self._free_in_background()
             raise
 
     def free(self, timeout: float) -> None:
         """Tells the cluster that the hold has ended: within `timeout`, then in the background."""
         try:
-            with self.state.busy():
-                self._free(timeout)
-        except BaseException:  # an interrupt must not leave the lock held
-            self._free(0)
-            raise
-
-    def _free(self, timeout: float) -> None:
-        try:
             if timeout > 0:
-                self._delete(timeout)
+                with self.state.busy():
+                    self._delete(timeout)
         finally:
-            if not (self.freed or self.inherited or self._retrying_release):
-                self.state.background(lambda: self._delete(self.ttl))
-                self._retrying_release = True
+            self._free_in_background()
+
+    def _free_in_background(self) -> None:
+        if not (self.freed or self.inherited or self._retrying_release):
+            self.state.background(lambda: self._delete(self.ttl))
+            self._retrying_release = True
 
     def _delete(self, timeout: float) -> None:
         call = Call(self.cluster)  # before the check, so that the call notices any later fork
