@@ -139,7 +139,7 @@ comma := ,
 # analyzes all dependencies, so it runs in the medium and large modules only with their test targets.
 # lint-modules vets the source of the medium ones.
 MODULES := bench/ids examples/embedded examples/goose examples/largevalue pkg/client/fencedb pkg/client/gocronlock tools/apicheck tools/sourcevet
-MEDIUM_MODULES := bench/raft examples/http3 internal/console/browser
+MEDIUM_MODULES := bench/raft examples/http3 internal/daemon/console/browser
 LARGE_MODULES := bench/peers deploy/helm/test examples/operator pkg/client/kubelock
 MODULE_TAGS := apiserver,libsqlite3,load,pictures,pods
 
@@ -202,7 +202,7 @@ image-nats: ## build the nats-server image that docker-compose.nats.yml needs
 	docker build -q -t $(IMAGE)-nats:latest -f deploy/compose/nats/Dockerfile bin/image-nats
 
 generate: generate-code ## generate-code, and the generated parts of docs/
-	COORDD_UPDATE_DOCS=1 $(GO) test -count=1 -run '^TestReference' ./api/coordd/v1 ./internal/cli ./internal/gateway ./internal/verb ./internal/test/repo ./pkg/metrics
+	COORDD_UPDATE_DOCS=1 $(GO) test -count=1 -run '^TestReference' ./api/coordd/v1 ./internal/cli ./internal/gateway ./internal/protocol/verb ./internal/test/repo ./pkg/metrics
 
 generate-code: ## regenerate the protobuf code (needs protoc) and the chart's alert rules
 	cp deploy/compose/prometheus/alerts.yml deploy/helm/coordd/files/
@@ -211,7 +211,7 @@ generate-code: ## regenerate the protobuf code (needs protoc) and the chart's al
 
 pictures: ## take the console screenshots for docs/, and more into PICTURES (needs chromium and fonts-inter)
 	@mkdir -p $(PICTURES)
-	cd internal/console/browser && $(GO) test -tags pictures -count=1 -timeout 20m -run '^TestPictures' . -args -pictures='$(abspath $(PICTURES))'
+	cd internal/daemon/console/browser && $(GO) test -tags pictures -count=1 -timeout 20m -run '^TestPictures' . -args -pictures='$(abspath $(PICTURES))'
 
 clean: ## remove build outputs
 	rm -rf bin dist .tools
@@ -321,8 +321,8 @@ lint-platforms: ## vet everything for macOS, and the Go client for Windows
 lint-modules: $(addprefix lint/,$(MODULES)) ## vet and staticcheck in the nested modules, and tsc and eslint on the console (needs gcc, libsqlite3-dev, tsc, eslint)
 	$(GO) build -C tools -o ../.tools/ ./sourcevet
 	for m in $(MEDIUM_MODULES); do (cd $$m && GOFLAGS='$(GOFLAGS) -tags=$(MODULE_TAGS)' '$(CURDIR)/.tools/sourcevet' .) || exit; done
-	tsc -p internal/console/page
-	NODE_PATH=/usr/share/nodejs eslint --format unix internal/console/page
+	tsc -p internal/daemon/console/page
+	NODE_PATH=/usr/share/nodejs eslint --format unix internal/daemon/console/page
 
 # lint/DIR runs vet and staticcheck in the nested module DIR.
 $(addprefix lint/,$(MODULES) $(MEDIUM_MODULES) $(LARGE_MODULES)): lint/%:
@@ -404,9 +404,9 @@ test-kubelock: lint/pkg/client/kubelock lint/examples/operator ## pkg/client/kub
 	cd pkg/client/kubelock && $(HOST_TEST) -count=1 -timeout 15m -parallel 8 .
 	cd examples/operator && $(HOST_TEST) -count=1 -timeout 15m -parallel 8 .
 
-test-console: lint/internal/console/browser ## test the web console in Chromium against real nodes, and type-check its scripts (needs chromium and tsc: Debian's node-typescript)
-	tsc -p internal/console/page
-	cd internal/console/browser && $(GO) test -count=1 -timeout 20m .
+test-console: lint/internal/daemon/console/browser ## test the web console in Chromium against real nodes, and type-check its scripts (needs chromium and tsc: Debian's node-typescript)
+	tsc -p internal/daemon/console/page
+	cd internal/daemon/console/browser && $(GO) test -count=1 -timeout 20m .
 
 test-embedded: lint/examples/embedded lint/examples/largevalue ## the modules examples/embedded and examples/largevalue: failover of an embedded node, and recovery of the Raft library
 	cd examples/embedded && $(GO) test -count=1 .
@@ -534,10 +534,10 @@ bench-footprint: build ## compare size, startup time and idle memory with etcd
 	cd bench/peers && $(GO) run ./cmd/footprint -coordd ../../bin/coordd -etcd ../../bin/etcd
 
 bench-shards: ## measure balance, moves, settling time, idle traffic and rolling restarts of shard groups
-	$(GO) test -tags load -run '^$$' -bench Shards -benchtime 5x -timeout 20m ./internal/shard
+	$(GO) test -tags load -run '^$$' -bench Shards -benchtime 5x -timeout 20m ./internal/protocol/shard
 
 bench-console: ## measure search latency and the cost of an open console with 100,000 locks (needs chromium)
-	cd internal/console/browser && $(GO) test -tags load -count=1 -timeout 20m -v -run '^TestConsoleCost$$' .
+	cd internal/daemon/console/browser && $(GO) test -tags load -count=1 -timeout 20m -v -run '^TestConsoleCost$$' .
 
 bench-ids: ## compare ID generation with google/uuid, xid, ulid and others (medians of IDS_RUNS runs)
 	cd bench/ids && $(GO) run . -runs $(IDS_RUNS)

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/internal/audit"
-	"github.com/coordd/coordd/internal/datadir"
+	"github.com/coordd/coordd/internal/daemon/datadir"
 )
 
 // auditNewCluster writes the audit record of a successful restore or recovery. A failure has no

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/statehash"
+	"github.com/coordd/coordd/internal/raft/statehash"
 )
 
 const (

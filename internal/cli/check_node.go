@@ -17,10 +17,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/internal/config"
-	"github.com/coordd/coordd/internal/flagvalue"
-	"github.com/coordd/coordd/internal/natsconn"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/daemon/flagvalue"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 func checkCommand() *cobra.Command {

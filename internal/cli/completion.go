@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/internal/flagvalue"
+	"github.com/coordd/coordd/internal/daemon/flagvalue"
 	"github.com/coordd/coordd/pkg/client"
 )
 

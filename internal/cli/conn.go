@@ -18,10 +18,10 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/document"
-	"github.com/coordd/coordd/internal/natsconn"
-	"github.com/coordd/coordd/internal/rolling"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/gateway/rolling"
+	"github.com/coordd/coordd/internal/protocol/document"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/compat"
-	"github.com/coordd/coordd/internal/natsconn"
-	retries "github.com/coordd/coordd/internal/retry"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/compat"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
+	retries "github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 

@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"strings"
 
-	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/base/files"
 )
 
 // clientTLS loads the files specified by --tls-ca, --tls-cert and --tls-key. Errors include the

@@ -15,7 +15,7 @@ import (
 
 	"github.com/coordd/coordd/internal/cli/devcluster"
 	"github.com/coordd/coordd/internal/cli/supervise"
-	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/pkg/client"
 )
 

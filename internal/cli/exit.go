@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/base/files"
 )
 
 // Exit codes shared by all commands.

@@ -3,10 +3,10 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/internal/cli/devcluster"
-	"github.com/coordd/coordd/internal/config"
-	"github.com/coordd/coordd/internal/datadir"
-	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/daemon/datadir"
 )
 
 // pathFlags lists the flags that name a file or a directory, other than those of `coordd serve`.

@@ -3,7 +3,7 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/internal/flagvalue"
+	"github.com/coordd/coordd/internal/daemon/flagvalue"
 )
 
 // useStrictFlagValues applies [flagvalue.Strict] to the flags of cmd and its subcommands.

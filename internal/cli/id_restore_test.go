@@ -11,7 +11,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/protocol/document"
 )
 
 // TestDocumentedRestoreRepeatsNoNumber runs the commands of docs/ids.md, "After a restore", with

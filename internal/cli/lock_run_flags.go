@@ -16,11 +16,11 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/document"
-	"github.com/coordd/coordd/internal/flagvalue"
-	"github.com/coordd/coordd/internal/natsconn"
-	retries "github.com/coordd/coordd/internal/retry"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/daemon/flagvalue"
+	"github.com/coordd/coordd/internal/protocol/document"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
+	retries "github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/config"
-	"github.com/coordd/coordd/internal/flagvalue"
+	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/daemon/flagvalue"
 	"github.com/coordd/coordd/pkg/client"
 )
 

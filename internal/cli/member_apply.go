@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/health"
-	"github.com/coordd/coordd/internal/memberplan"
-	retries "github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/internal/protocol/health"
+	retries "github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/raft/memberplan"
 	"github.com/coordd/coordd/pkg/client"
 )
 

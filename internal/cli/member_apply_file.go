@@ -10,10 +10,10 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/coordd/coordd/internal/config"
-	"github.com/coordd/coordd/internal/files"
-	"github.com/coordd/coordd/internal/memberplan"
-	"github.com/coordd/coordd/internal/yamlfile"
+	"github.com/coordd/coordd/internal/base/files"
+	"github.com/coordd/coordd/internal/base/yamlfile"
+	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/raft/memberplan"
 )
 
 // observedKeys are the other keys that `coordd member ls` prints. They are ignored, so that its

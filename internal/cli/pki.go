@@ -16,9 +16,9 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/config"
-	"github.com/coordd/coordd/internal/files"
-	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/base/files"
+	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )
 

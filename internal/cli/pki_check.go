@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/certchain"
-	"github.com/coordd/coordd/internal/remedy"
+	"github.com/coordd/coordd/internal/base/certchain"
+	"github.com/coordd/coordd/internal/raft/remedy"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/certchain"
-	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/base/certchain"
+	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/transport/credentials"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/health"
+	"github.com/coordd/coordd/internal/protocol/health"
 )
 
 func TestPreStopWaitsOnlyIfQuorumNeedsMember(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/flagvalue"
-	"github.com/coordd/coordd/internal/rolling"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/daemon/flagvalue"
+	"github.com/coordd/coordd/internal/gateway/rolling"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 

@@ -45,7 +45,7 @@ var (
 func allowed(t *testing.T) map[string]string {
 	t.Helper()
 	found := make(map[string]string)
-	files, err := filepath.Glob("../config/*.go")
+	files, err := filepath.Glob("../daemon/config/*.go")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%d files, %v", len(files), err)
 	}

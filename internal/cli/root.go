@@ -15,7 +15,7 @@ import (
 
 	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/daemon"
-	"github.com/coordd/coordd/internal/remedy"
+	"github.com/coordd/coordd/internal/raft/remedy"
 )
 
 // Main runs the command given by args and returns the process exit code.

@@ -15,7 +15,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/cli/supervise"
-	retries "github.com/coordd/coordd/internal/retry"
+	retries "github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/pkg/client"
 )
 

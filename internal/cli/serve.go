@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/internal/daemon"
-	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/daemon/config"
 )
 
 func serveCommand() *cobra.Command {

@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/internal/cli/supervise"
-	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/daemon"
-	"github.com/coordd/coordd/internal/flagvalue"
+	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/daemon/flagvalue"
 )
 
 // catchSignals starts buffering the signals that serveSignals handles. It also ignores SIGPIPE, so

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/daemon"
+	"github.com/coordd/coordd/internal/daemon/config"
 )
 
 // runHanging simulates a node that hangs during shutdown.

@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/coordd/coordd/internal/files"
-	"github.com/coordd/coordd/internal/flagvalue"
-	"github.com/coordd/coordd/internal/yamlfile"
+	"github.com/coordd/coordd/internal/base/files"
+	"github.com/coordd/coordd/internal/base/yamlfile"
+	"github.com/coordd/coordd/internal/daemon/flagvalue"
 )
 
 // annotationNoEnv marks flags that can only be set on the command line.

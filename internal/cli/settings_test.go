@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/coordd/coordd/internal/config"
-	"github.com/coordd/coordd/internal/flagvalue"
+	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/daemon/flagvalue"
 )
 
 // asFile encodes the changed flags as a configuration file.

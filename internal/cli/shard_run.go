@@ -16,9 +16,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/internal/cli/supervise"
-	"github.com/coordd/coordd/internal/flagvalue"
-	retries "github.com/coordd/coordd/internal/retry"
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/daemon/flagvalue"
+	retries "github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/shard"
 	"github.com/coordd/coordd/pkg/client"
 )
 

@@ -17,8 +17,8 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/audit"
-	"github.com/coordd/coordd/internal/config"
-	"github.com/coordd/coordd/internal/datadir"
+	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/daemon/datadir"
 	"github.com/coordd/coordd/pkg/client"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/internal/backup"
-	"github.com/coordd/coordd/internal/datadir"
-	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/base/files"
+	"github.com/coordd/coordd/internal/cli/backup"
+	"github.com/coordd/coordd/internal/daemon/datadir"
 )
 
 func snapshotListCommand() *cobra.Command {

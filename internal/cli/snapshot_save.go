@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/backup"
-	"github.com/coordd/coordd/internal/datadir"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/cli/backup"
+	"github.com/coordd/coordd/internal/daemon/datadir"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 

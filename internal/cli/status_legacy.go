@@ -4,8 +4,8 @@ import (
 	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/health"
-	"github.com/coordd/coordd/internal/versiongate"
+	"github.com/coordd/coordd/internal/protocol/health"
+	"github.com/coordd/coordd/internal/raft/versiongate"
 )
 
 // This file holds the matches on status texts that released nodes require. The texts must not change.

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/internal/cli/supervise"
-	"github.com/coordd/coordd/internal/files"
 )
 
 // dash is the file name for standard input or output.

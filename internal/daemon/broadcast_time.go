@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coordd/coordd/internal/latency"
+	"github.com/coordd/coordd/internal/base/latency"
 	"github.com/coordd/coordd/pkg/metrics"
 )
 

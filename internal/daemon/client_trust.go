@@ -6,8 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/coordd/coordd/internal/certlogin"
 	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/internal/natsserver/certlogin"
 )
 
 // clientTrust holds the CAs that the NATS client listener and the HTTP listener trust. Peer

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/coordd/coordd/internal/fair"
-	"github.com/coordd/coordd/internal/usage"
+	"github.com/coordd/coordd/internal/base/fair"
+	"github.com/coordd/coordd/internal/daemon/usage"
 )
 
 const (

@@ -1,5 +1,5 @@
 // Package daemon starts and stops a node, and provides its health checks, metrics and reload. The
-// settings are in internal/config, and offline commands in internal/datadir.
+// settings are in internal/daemon/config, and offline commands in internal/daemon/datadir.
 //
 // A node starts its components in dependency order (log, HTTP probes, NATS, Raft, service, HTTP
 // API), so that clients never reach a partly started node. On shutdown it transfers leadership,

@@ -13,9 +13,9 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
-	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
-	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 )
 

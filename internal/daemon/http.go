@@ -11,9 +11,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/coordd/coordd/internal/config"
-	"github.com/coordd/coordd/internal/console"
-	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/daemon/console"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
 )
 
 // startHTTP starts serving on the bound HTTP listener before the node loads its state, so that

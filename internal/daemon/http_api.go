@@ -8,10 +8,10 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/gateway"
-	"github.com/coordd/coordd/internal/natsconn"
 	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
 )
 
 // startAPI creates the HTTP gateway, which connects to NATS on the first request.

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/daemon/config"
 )
 
 func TestTrustedProxiesResolveTheClientAddress(t *testing.T) {

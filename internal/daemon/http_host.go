@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/gateway"
 )
 

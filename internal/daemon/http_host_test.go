@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/daemon/config"
 )
 
 func TestHTTPMisdirectedRequestAdviceWorks(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/daemon/config"
 )
 
 // requireToken passes only requests with a console token to next. It returns nil if the node has no

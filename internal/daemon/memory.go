@@ -8,7 +8,7 @@ import (
 	"runtime/metrics"
 	"time"
 
-	"github.com/coordd/coordd/internal/usage"
+	"github.com/coordd/coordd/internal/daemon/usage"
 )
 
 // gcPercent keeps the amount of garbage below the live heap size. There is deliberately no fixed

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/internal/health"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/health"
 	"github.com/coordd/coordd/pkg/metrics"
 	"github.com/coordd/coordd/pkg/raft/node"
 )

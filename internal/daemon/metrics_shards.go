@@ -3,7 +3,7 @@ package daemon
 import (
 	"context"
 
-	"github.com/coordd/coordd/internal/shardgauges"
+	"github.com/coordd/coordd/internal/daemon/shardgauges"
 	"github.com/coordd/coordd/pkg/metrics"
 )
 

@@ -6,9 +6,9 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/daemon/usage"
 	"github.com/coordd/coordd/internal/natsserver"
-	"github.com/coordd/coordd/internal/usage"
 )
 
 func (d *Daemon) startNATS(ctx context.Context) error {

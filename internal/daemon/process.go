@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/daemon/config"
 )
 
 // New creates a daemon that owns its process and logs to out. cfg must have passed

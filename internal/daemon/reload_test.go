@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/daemon"
+	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 

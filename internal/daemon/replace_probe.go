@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/internal/dialerr"
-	"github.com/coordd/coordd/internal/remedy"
+	"github.com/coordd/coordd/internal/base/dialerr"
+	"github.com/coordd/coordd/internal/raft/remedy"
 	"github.com/coordd/coordd/pkg/transport"
 )
 

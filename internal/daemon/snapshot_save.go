@@ -7,7 +7,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/coordd/coordd/internal/datadir"
+	"github.com/coordd/coordd/internal/daemon/datadir"
 	"github.com/coordd/coordd/pkg/raft/storage"
 )
 

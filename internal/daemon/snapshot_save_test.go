@@ -11,11 +11,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/internal/datadir"
+	"github.com/coordd/coordd/internal/daemon/datadir"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
-	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )

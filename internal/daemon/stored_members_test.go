@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/pkg/raft"
 )
 

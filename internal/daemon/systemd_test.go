@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/config"
 	"github.com/coordd/coordd/internal/daemon"
+	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/daemon/sdnotify"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"

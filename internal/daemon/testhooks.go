@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/service"
 	"github.com/coordd/coordd/pkg/raft/node"

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/certchain"
-	"github.com/coordd/coordd/internal/config"
-	"github.com/coordd/coordd/internal/remedy"
+	"github.com/coordd/coordd/internal/base/certchain"
+	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/raft/remedy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )

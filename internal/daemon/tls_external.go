@@ -12,9 +12,9 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/coordd/coordd/internal/certchain"
-	"github.com/coordd/coordd/internal/config"
-	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/base/certchain"
+	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
 )
 
 const (

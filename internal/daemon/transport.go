@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	peerhttp "github.com/coordd/coordd/pkg/transport/http"

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/coordd/coordd/internal/datadir"
+	"github.com/coordd/coordd/internal/daemon/datadir"
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"

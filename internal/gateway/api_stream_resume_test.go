@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/test/testenv"

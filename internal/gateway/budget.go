@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/internal/base/fair"
 )
 
 // budget divides a resource that requests return by themselves. A request beyond its tenant's share

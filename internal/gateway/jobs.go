@@ -5,9 +5,9 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/document"
-	"github.com/coordd/coordd/internal/hold"
-	"github.com/coordd/coordd/internal/rolling"
+	"github.com/coordd/coordd/internal/gateway/hold"
+	"github.com/coordd/coordd/internal/gateway/rolling"
+	"github.com/coordd/coordd/internal/protocol/document"
 )
 
 // jobFields are the parameters of a job's lock. jobParams are the remaining job parameters.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/hold"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/gateway/hold"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 const (

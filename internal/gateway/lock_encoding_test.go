@@ -8,7 +8,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/hold"
+	"github.com/coordd/coordd/internal/gateway/hold"
 )
 
 // The OpenAPI description is derived from the response examples, so both encodings must agree.

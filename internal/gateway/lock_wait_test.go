@@ -18,7 +18,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/hold"
+	"github.com/coordd/coordd/internal/gateway/hold"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 

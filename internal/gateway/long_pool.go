@@ -7,7 +7,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/internal/base/fair"
 )
 
 // errDisplaced ends a wait or a stream that exceeds its tenant's share.

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 var errTokenRevoked = reject(coorddv1.CodeDenied, "the token was revoked, or its role was downgraded")

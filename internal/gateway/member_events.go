@@ -6,7 +6,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/memberevent"
+	"github.com/coordd/coordd/internal/protocol/memberevent"
 	"github.com/coordd/coordd/pkg/client"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/document"
-	"github.com/coordd/coordd/internal/rolling"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/gateway/rolling"
+	"github.com/coordd/coordd/internal/protocol/document"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // Replica reads this node's state, which may be stale. It checks no permissions.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // CheckOrigin reports whether origin has the form that browsers send: scheme://host[:port].

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/coordd/coordd/internal/duration"
+	"github.com/coordd/coordd/internal/base/duration"
 )
 
 // intoDirectly decodes the parameters into m without building a JSON document. It handles what a

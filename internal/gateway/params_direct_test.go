@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/protocol/document"
 )
 
 // The direct decoder may decline any input, but must agree with the general decoder on the rest.

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/retry"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // errNoQuorum is the response to a request that was not executed because this node has no quorum.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/test/testenv/refpage"
-	"github.com/coordd/coordd/internal/verb"
 )
 
 // envelope lists the parameters that all session commands share. The page refers to them by one

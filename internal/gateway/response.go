@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/protocol/document"
 )
 
 // respondMessage writes a protobuf message as a JSON response.

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/protocol/document"
 )
 
 func respond(t *testing.T, cluster string, m proto.Message) []byte {

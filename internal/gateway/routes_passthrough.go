@@ -3,8 +3,8 @@ package gateway
 import (
 	"strings"
 
-	"github.com/coordd/coordd/internal/rolling"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/gateway/rolling"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // overrides holds the fields in which a verb's route differs from the defaults of passThrough.

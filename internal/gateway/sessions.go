@@ -11,9 +11,9 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/hold"
-	"github.com/coordd/coordd/internal/retry"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/gateway/hold"
+	"github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // saveSnapshot streams a snapshot from the leader. If the transfer fails midway, the server closes

@@ -8,7 +8,7 @@ import (
 	"encoding/hex"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/hold"
+	"github.com/coordd/coordd/internal/gateway/hold"
 )
 
 const (

@@ -3,7 +3,7 @@ package machine
 import (
 	"github.com/tidwall/btree"
 
-	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/internal/base/fair"
 	"github.com/coordd/coordd/pkg/idgen"
 )
 

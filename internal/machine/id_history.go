@@ -1,8 +1,8 @@
 package machine
 
 import (
-	"github.com/coordd/coordd/internal/fair"
-	"github.com/coordd/coordd/internal/ring"
+	"github.com/coordd/coordd/internal/base/fair"
+	"github.com/coordd/coordd/internal/machine/ring"
 )
 
 // Maximum number of records in the allocation history.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/ring"
+	"github.com/coordd/coordd/internal/machine/ring"
 )
 
 func allocFor(p Purpose, name string, count int64) Command {

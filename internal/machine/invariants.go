@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/fenceset"
+	"github.com/coordd/coordd/internal/protocol/fenceset"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/locks"
 )

@@ -1,7 +1,7 @@
 package machine
 
 import (
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/protocol/shard"
 	"github.com/coordd/coordd/pkg/locks"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/internal/base/fair"
 )
 
 // JobCounts holds the statistics of all jobs that have a record or are running.

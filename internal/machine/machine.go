@@ -7,9 +7,9 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"github.com/coordd/coordd/internal/fair"
-	"github.com/coordd/coordd/internal/fenceset"
-	"github.com/coordd/coordd/internal/ring"
+	"github.com/coordd/coordd/internal/base/fair"
+	"github.com/coordd/coordd/internal/machine/ring"
+	"github.com/coordd/coordd/internal/protocol/fenceset"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/locks"
 )

@@ -3,7 +3,7 @@ package machine
 import (
 	"io"
 
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/protocol/shard"
 	"github.com/coordd/coordd/pkg/idgen"
 )
 

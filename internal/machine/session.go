@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/internal/fenceset"
+	"github.com/coordd/coordd/internal/protocol/fenceset"
 	"github.com/coordd/coordd/pkg/locks"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/fenceset"
+	"github.com/coordd/coordd/internal/protocol/fenceset"
 )
 
 // knowing is an audience that knows the holds with this digest.

@@ -3,7 +3,7 @@ package machine
 import (
 	"math"
 
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/protocol/shard"
 )
 
 // smallInt encodes or decodes an int that fits in 32 bits on every platform.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/protocol/shard"
 )
 
 var crowdSeeds = flag.Int("crowd.seeds", 0, "log the digests of this many crowded workloads, to compare two commits")

@@ -3,7 +3,7 @@ package machine
 import (
 	"time"
 
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/protocol/shard"
 )
 
 // shardVerb reports, exits, acquires a member lock or forgets a group.

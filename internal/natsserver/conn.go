@@ -15,8 +15,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/natsconn"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // Observer receives the events of a node's NATS connection, for metrics. Its methods must not

@@ -16,7 +16,7 @@ import (
 	"github.com/nats-io/nkeys"
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/coordd/coordd/internal/certlogin"
+	"github.com/coordd/coordd/internal/natsserver/certlogin"
 )
 
 // logins authenticates clients. It replaces nats-server's own check, which runs bcrypt for every

@@ -19,10 +19,10 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"github.com/coordd/coordd/internal/certlogin"
-	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/natsserver/certlogin"
 	"github.com/coordd/coordd/internal/ports"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // maxPayloadBytes is the server's limit. The margin lets an oversized request reach the service,

@@ -9,7 +9,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/internal/base/fair"
 )
 
 const (

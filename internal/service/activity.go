@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/latency"
+	"github.com/coordd/coordd/internal/base/latency"
 )
 
 // A node keeps ten minutes of activity statistics.

@@ -3,7 +3,7 @@ package service
 import (
 	"testing"
 
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 func TestAdminVerbsHaveHandlers(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/audit"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/handler"
-	"github.com/coordd/coordd/internal/verb"
 )
 
 // UserSubjects selects how the leader treats requests under verb.UserPrefix.

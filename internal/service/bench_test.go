@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/document"
+	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 

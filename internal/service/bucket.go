@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/internal/base/fair"
 	"github.com/coordd/coordd/internal/service/handler"
 )
 

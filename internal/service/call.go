@@ -5,10 +5,10 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/fenceset"
+	"github.com/coordd/coordd/internal/protocol/fenceset"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
-	"github.com/coordd/coordd/internal/verb"
 )
 
 // call is a request in flight. It is owned by one goroutine at a time, passing from the

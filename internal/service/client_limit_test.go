@@ -7,9 +7,9 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/test/testenv"
-	"github.com/coordd/coordd/internal/verb"
 )
 
 // A client over its in-flight limit is rejected immediately, and other clients are unaffected.

@@ -6,9 +6,9 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/document"
-	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/internal/base/fair"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/service/handler"
 )
 

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coordd/coordd/internal/health"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/health"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )

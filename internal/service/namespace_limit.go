@@ -7,8 +7,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/handler"
-	"github.com/coordd/coordd/internal/verb"
 )
 
 // checkRate charges a decoded call to its client and its namespace, or returns BUSY.

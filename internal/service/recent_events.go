@@ -3,9 +3,9 @@ package service
 import (
 	"time"
 
-	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/internal/base/fair"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/ring"
+	"github.com/coordd/coordd/internal/machine/ring"
 )
 
 const (

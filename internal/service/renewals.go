@@ -4,8 +4,8 @@ import (
 	"iter"
 	"sync"
 
-	"github.com/coordd/coordd/internal/fenceset"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/fenceset"
 	"github.com/coordd/coordd/internal/service/policy"
 )
 

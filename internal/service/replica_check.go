@@ -9,7 +9,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/statehash"
+	"github.com/coordd/coordd/internal/raft/statehash"
 	"github.com/coordd/coordd/pkg/raft"
 )
 

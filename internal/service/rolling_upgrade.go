@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/raft/versiongate"
 	"github.com/coordd/coordd/internal/service/policy"
-	"github.com/coordd/coordd/internal/versiongate"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/raft/node"
 )

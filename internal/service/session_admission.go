@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/policy"
-	"github.com/coordd/coordd/internal/verb"
 )
 
 // sessionAdmission applies policy.Admission, which sheds new sessions while renewals are slow. It

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/protocol/shard"
 )
 
 func TestShardCacheSharesLargeScansUntilExpiry(t *testing.T) {

@@ -3,7 +3,7 @@ package service
 import (
 	"sync"
 
-	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/internal/base/fair"
 )
 
 // sharedPool is a fair.Pool for concurrent use. Its contents drain by themselves, so it evicts

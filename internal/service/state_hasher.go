@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/statehash"
+	"github.com/coordd/coordd/internal/raft/statehash"
 )
 
 // Hashing uses at most a quarter of one CPU, so that it does not exhaust the CPU quota of a

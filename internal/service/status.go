@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/document"
-	"github.com/coordd/coordd/internal/remedy"
+	"github.com/coordd/coordd/internal/protocol/document"
+	"github.com/coordd/coordd/internal/raft/remedy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )

@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/protocol/session"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 

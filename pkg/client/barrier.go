@@ -7,8 +7,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/session"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/session"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // Barrier is a reusable distributed barrier that blocks a fixed number of parties until all of them

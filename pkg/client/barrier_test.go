@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/protocol/session"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/protocol/session"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/test/testenv"
-	"github.com/coordd/coordd/internal/verb"
 )
 
 // together runs n goroutines that each lock and unlock a distinct name.

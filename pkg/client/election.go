@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/session"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/session"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // Election is a leader election, implemented as a lock with a value. The holder is the leader, and

@@ -8,7 +8,7 @@ import (
 	"log/slog"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 

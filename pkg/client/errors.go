@@ -7,8 +7,8 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/retry"
-	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/session"
 )
 
 // Sentinel errors, for use with errors.Is. In most cases the matching error is an *[Error], which

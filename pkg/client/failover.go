@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/protocol/session"
 )
 
 // failover applies the rules of session.Failover to a connection. nats.go holds its lock while it

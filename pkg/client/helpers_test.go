@@ -13,8 +13,8 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/test/testenv"
-	"github.com/coordd/coordd/internal/verb"
 )
 
 // bubble runs f in virtual time, which starts in 2026 because IDs cannot represent synctest's

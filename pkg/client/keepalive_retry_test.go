@@ -13,7 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/internal/protocol/retry"
 )
 
 // renewalsWhile gives every keepalive the fate f while the condition holds.

@@ -16,8 +16,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/natsconn"
-	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
+	"github.com/coordd/coordd/internal/protocol/session"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 

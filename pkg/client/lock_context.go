@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/protocol/session"
 )
 
 // heldLocks is the Lock or LockSet that a context derives from.

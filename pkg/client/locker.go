@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/internal/protocol/retry"
 )
 
 // Locker returns the named lock as a sync.Locker, which goroutines may share like a sync.Mutex.

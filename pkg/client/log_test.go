@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/protocol/shard"
 )
 
 // The tests of this file run in virtual time. They are not parallel, because they redirect the

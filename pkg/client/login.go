@@ -6,7 +6,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/internal/protocol/retry"
 )
 
 // errLoginRejected ends a wait whose login has been rejected for retry.LoginPeriod.

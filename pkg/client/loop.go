@@ -3,7 +3,7 @@ package client
 import (
 	"sync/atomic"
 
-	"github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/internal/protocol/retry"
 )
 
 // loop is the state that the successive waits of an election, a shard worker or a Locker share.

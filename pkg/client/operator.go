@@ -12,8 +12,8 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/health"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/health"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // Operator provides cluster administration and raw protocol requests. It uses the protobuf messages

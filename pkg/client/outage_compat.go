@@ -6,8 +6,8 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/coordd/coordd/internal/compat"
-	"github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/internal/protocol/compat"
+	"github.com/coordd/coordd/internal/protocol/retry"
 )
 
 // outagePolicy selects how a wait reacts to an outage.

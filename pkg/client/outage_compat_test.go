@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/compat"
+	"github.com/coordd/coordd/internal/protocol/compat"
 )
 
 func wantEnded(t *testing.T, call string, result <-chan error, want error) {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/coordd/coordd/internal/natsconn"
-	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
+	"github.com/coordd/coordd/internal/protocol/session"
 )
 
 // reconnector applies the rules of session.Reconnect to a connection. nats.go holds its lock while

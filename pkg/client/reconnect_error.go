@@ -10,7 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/internal/protocol/retry"
 )
 
 // causeRetention is how long the error of one server is reported. It covers a pass over five

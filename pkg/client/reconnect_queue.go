@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/protocol/session"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 

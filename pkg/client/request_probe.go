@@ -3,7 +3,7 @@ package client
 import (
 	"time"
 
-	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/protocol/session"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 

@@ -5,7 +5,7 @@ import (
 	"context"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/protocol/session"
 )
 
 // inheritedHold is a hold that a resumed session took over. The client renews the hold although no

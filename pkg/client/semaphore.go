@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/session"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/session"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // Semaphore is a distributed counting semaphore. The cluster stores its limit while it has holders

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // DenseSequence is a gapless sequence, for example for invoice numbers. Each number is reserved,

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/shard"
-	"github.com/coordd/coordd/internal/shard/worker"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/shard"
+	"github.com/coordd/coordd/internal/protocol/shard/worker"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // Shards is a group of shards that are spread evenly over the workers that call [Shards.Run]. Each

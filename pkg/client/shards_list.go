@@ -11,9 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/shard"
-	"github.com/coordd/coordd/internal/shard/worker"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/shard"
+	"github.com/coordd/coordd/internal/protocol/shard/worker"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/shard/worker"
+	"github.com/coordd/coordd/internal/protocol/shard/worker"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/shard"
-	"github.com/coordd/coordd/internal/shard/worker"
+	"github.com/coordd/coordd/internal/protocol/shard"
+	"github.com/coordd/coordd/internal/protocol/shard/worker"
 )
 
 // The tests of this file run in virtual time.

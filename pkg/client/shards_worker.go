@@ -12,9 +12,9 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/retry"
-	"github.com/coordd/coordd/internal/shard"
-	"github.com/coordd/coordd/internal/shard/worker"
+	"github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/shard"
+	"github.com/coordd/coordd/internal/protocol/shard/worker"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/session"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/session"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // guestAttempts is the maximum number of sequence numbers that ExecuteIn tries for one command.

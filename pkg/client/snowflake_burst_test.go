@@ -7,7 +7,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/compat"
+	"github.com/coordd/coordd/internal/protocol/compat"
 	"github.com/coordd/coordd/pkg/idgen"
 )
 

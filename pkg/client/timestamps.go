@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // Timestamps issues timestamps that are totally ordered across the cluster. Each is greater than

@@ -2,7 +2,7 @@ package metrics
 
 import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/raft/node"
 	"github.com/coordd/coordd/pkg/transport"
 )

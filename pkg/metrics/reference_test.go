@@ -8,10 +8,10 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/coordd/coordd/internal/daemon/usage"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/test/testenv/refpage"
-	"github.com/coordd/coordd/internal/usage"
-	"github.com/coordd/coordd/internal/verb"
 )
 
 // enumLabels are the labels whose values are all present from the first scrape.

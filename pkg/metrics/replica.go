@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/statehash"
+	"github.com/coordd/coordd/internal/raft/statehash"
 )
 
 var replicaComparisonDesc = newDesc("replica_comparison",

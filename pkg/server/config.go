@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/internal/config"
-	"github.com/coordd/coordd/internal/flagvalue"
+	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/daemon/flagvalue"
 	"github.com/coordd/coordd/pkg/transport"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/internal/config"
+	"github.com/coordd/coordd/internal/daemon/config"
 )
 
 // flagOrLiteral matches a flag, or text whose dashes must stay: a quoted value, a command, or the

@@ -2,7 +2,7 @@ package main
 
 import (
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/protocol/shard"
 )
 
 // This file builds the commands that several operations and dimensions use.

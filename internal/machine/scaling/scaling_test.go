@@ -8,7 +8,7 @@ import (
 
 // counted lists the packages whose blocks count as work. The main package must be among them, or the
 // program has no counters. The B-trees are logarithmic, and their scans call counted code.
-const counted = ".,..,../../fair,../../fenceset,../../ring,../../shard,../../../pkg/idgen,../../../pkg/locks"
+const counted = ".,..,../../base/fair,../../protocol/fenceset,../ring,../../protocol/shard,../../../pkg/idgen,../../../pkg/locks"
 
 func TestScaling(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "go", "run", "-covermode=atomic", "-coverpkg="+counted, ".")

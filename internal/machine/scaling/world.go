@@ -5,8 +5,8 @@ import (
 	"log"
 	"time"
 
-	"github.com/coordd/coordd/internal/fenceset"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/fenceset"
 )
 
 const (

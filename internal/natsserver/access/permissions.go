@@ -3,7 +3,7 @@ package access
 import (
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/natsserver"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // discovery is the subject of NATS service discovery, which the nats CLI uses. It reveals no more

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/base/files"
 )
 
 // ReadSecret reads a secret file. The file must pass files.CheckSecretMode, unless it is a systemd

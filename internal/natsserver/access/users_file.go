@@ -17,12 +17,12 @@ import (
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/coordd/coordd/internal/certlogin"
-	"github.com/coordd/coordd/internal/files"
-	"github.com/coordd/coordd/internal/natsconn"
+	"github.com/coordd/coordd/internal/base/files"
+	"github.com/coordd/coordd/internal/base/yamlfile"
 	"github.com/coordd/coordd/internal/natsserver"
-	"github.com/coordd/coordd/internal/verb"
-	"github.com/coordd/coordd/internal/yamlfile"
+	"github.com/coordd/coordd/internal/natsserver/certlogin"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // file is the schema of the users file. It has either users, or an operator with accounts.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // Class is the cost class of a request. Each class has its own queues, so that a backlog in one

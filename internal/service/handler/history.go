@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/internal/base/fair"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/ring"
+	"github.com/coordd/coordd/internal/machine/ring"
 )
 
 // Limits on the number and total size of the transitions that a member retains.

@@ -10,7 +10,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/protocol/shard"
 )
 
 func readLocks(op operation, v machine.Reader, r *coorddv1.LockListRequest) (*coorddv1.LockListReply, *coorddv1.Error) {

@@ -7,7 +7,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/protocol/shard"
 )
 
 // collapsedGroups selects the shard groups whose locks a listing counts instead of returning them.

@@ -8,7 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 func TestLockListCollapsesShardGroups(t *testing.T) {

@@ -3,7 +3,7 @@ package handler
 import (
 	"testing"
 
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 func TestTotalsScanOnlyForHealth(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/policy"
-	"github.com/coordd/coordd/internal/verb"
 )
 
 func init() {

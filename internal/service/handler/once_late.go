@@ -6,9 +6,9 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/internal/service/schedule"
-	"github.com/coordd/coordd/internal/verb"
 )
 
 // startsJob reports whether the caller acts on a response without a mark. Other requests only read

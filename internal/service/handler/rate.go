@@ -2,7 +2,7 @@ package handler
 
 import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // RateCost returns the number of requests that a decoded request counts as in its namespace's rate.

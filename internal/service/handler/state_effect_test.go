@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // The clients select a cleanup session by the verb, and the state machine enforces the same rule by
@@ -17,7 +17,7 @@ func TestVerbsHaveStateEffectOfTheirCommands(t *testing.T) {
 			continue
 		}
 		if v.StateEffect() == 0 {
-			t.Errorf("%s has no state effect, want Adds, Keeps or Frees in internal/verb/state_effect.go", v)
+			t.Errorf("%s has no state effect, want Adds, Keeps or Frees in internal/protocol/verb/state_effect.go", v)
 			continue
 		}
 		command := machine.Command{Kind: handlerOf(v).kind}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/session"
+	"github.com/coordd/coordd/internal/protocol/session"
 )
 
 // renewFor runs sessions against a batcher in steps of a millisecond, and returns the sizes of the

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/internal/base/fair"
 )
 
 const (

@@ -1,6 +1,6 @@
 package policy
 
-import "github.com/coordd/coordd/internal/fenceset"
+import "github.com/coordd/coordd/internal/protocol/fenceset"
 
 // Renewals tracks the keepalives that this node has proposed and not yet completed. The state
 // machine lists a session's locks only for a keepalive that needs the list, so a follower never

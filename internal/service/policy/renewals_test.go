@@ -3,7 +3,7 @@ package policy
 import (
 	"testing"
 
-	"github.com/coordd/coordd/internal/fenceset"
+	"github.com/coordd/coordd/internal/protocol/fenceset"
 )
 
 func TestRenewalsListUnlessEveryClientKnowsTheHolds(t *testing.T) {

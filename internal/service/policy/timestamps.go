@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/internal/fair"
+	"github.com/coordd/coordd/internal/base/fair"
 	"github.com/coordd/coordd/pkg/idgen"
 )
 

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/shard"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/shard"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // floodFixture is state of the flooding tenant at its limits. Most fixtures use about three

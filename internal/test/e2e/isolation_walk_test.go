@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/gateway"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/test/testenv"
-	"github.com/coordd/coordd/internal/verb"
 )
 
 var (

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	httphold "github.com/coordd/coordd/internal/hold"
+	httphold "github.com/coordd/coordd/internal/gateway/hold"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/coordd/coordd/internal/health"
+	"github.com/coordd/coordd/internal/protocol/health"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/protocol/shard"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/natstest"
 	"github.com/coordd/coordd/pkg/client"

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/datadir"
+	"github.com/coordd/coordd/internal/daemon/datadir"
 	"github.com/coordd/coordd/internal/test/e2e/proxy"
 	"github.com/coordd/coordd/internal/test/testenv"
 )

@@ -32,7 +32,7 @@ func shardWords(text, row string) map[string][]string {
 
 func TestShardWordsAreFewAndMatchTheManual(t *testing.T) {
 	t.Parallel()
-	console := shardWords(readShardSource(t, "internal/console/page/shard_words.js"), `text: '(.+?)'.*values: \[(.*)\]`)
+	console := shardWords(readShardSource(t, "internal/daemon/console/page/shard_words.js"), `text: '(.+?)'.*values: \[(.*)\]`)
 	manual := shardWords(readShardSource(t, "docs/shards.md"), "(?m)^\\| \\*\\*(.+?)\\*\\* \\|.*\\| (`.*`) \\|$")
 	if len(console) == 0 || len(console) > maxShardWords {
 		t.Errorf("the console has %d status words for shards, want 1 to %d", len(console), maxShardWords)
@@ -59,7 +59,7 @@ func TestShardTextsUseOnlyTheStatusWords(t *testing.T) {
 			}
 		}
 	}
-	scripts, err := filepath.Glob("../../console/page/shard_*.js")
+	scripts, err := filepath.Glob("../../daemon/console/page/shard_*.js")
 	if err != nil || len(scripts) == 0 {
 		t.Fatalf("Glob returned %v and %v, want the console's scripts", scripts, err)
 	}
@@ -69,7 +69,7 @@ func TestShardTextsUseOnlyTheStatusWords(t *testing.T) {
 		if name == "shard_words.js" {
 			continue
 		}
-		text := readShardSource(t, "internal/console/page/"+name)
+		text := readShardSource(t, "internal/daemon/console/page/"+name)
 		if word := retired.FindString(strings.Join(literal.FindAllString(text, -1), " ")); word != "" {
 			t.Errorf("%s shows %q, want a word of shard_words.js", name, word)
 		}

@@ -36,7 +36,7 @@ var limits = []struct {
 		{"Namespace name", "api/coordd/v1/subjects.MaxNamespaceBytes", bytesOf, "`BAD_NAME`"},
 		{"Session owner", "internal/machine.MaxOwnerBytes", bytesOf, "`BAD_REQUEST`"},
 		{"Session or hold metadata (keys and values)", "internal/machine.MaxMetadataBytes", bytesOf, "`BAD_REQUEST`"},
-		{"Member metadata", "internal/config.MaxMetadataBytes", bytesOf, "the node does not start"},
+		{"Member metadata", "internal/daemon/config.MaxMetadataBytes", bytesOf, "the node does not start"},
 		{"Election value", "internal/machine.MaxValueBytes", bytesOf, "`TOO_LARGE`"},
 		{"Reason for a failed job attempt", "internal/machine.MaxJobReasonBytes", bytesOf, "the reason is truncated"},
 		{"Reason for a forced release", "internal/machine.MaxReasonBytes", bytesOf, "`BAD_REQUEST`"},
@@ -46,7 +46,7 @@ var limits = []struct {
 		{"`sealed` of `lock.take`", "internal/machine.MaxSealedBytes", bytesOf, "`BAD_REQUEST`"},
 		{"Subject prefix", "api/coordd/v1/subjects.maxPrefixBytes", bytesOf, "the node does not start"},
 		{"User name in the Go client", "pkg/client.maxUserBytes", bytesOf, "error"},
-		{"Configuration, users, certificate, key or secret file", "internal/files.MaxBytes", bytesOf, "error"},
+		{"Configuration, users, certificate, key or secret file", "internal/base/files.MaxBytes", bytesOf, "error"},
 	}},
 	{"Sessions and locks", []limit{
 		{"Minimum session TTL", "internal/machine.MinTTL", times, "`BAD_REQUEST`"},
@@ -62,7 +62,7 @@ var limits = []struct {
 		{"Maximum tolerance for a late job", "internal/machine.longestLateness", times, "the job is overdue"},
 		{"Minimum retention of a job's mark", "internal/machine.MinKeep", times, "`BAD_REQUEST`"},
 		{"Maximum retention of a job's mark", "internal/machine.MaxKeep", times, "`BAD_REQUEST`"},
-		{"Maximum job period", "internal/verb.MaxPeriod", times, "`BAD_REQUEST`"},
+		{"Maximum job period", "internal/protocol/verb.MaxPeriod", times, "`BAD_REQUEST`"},
 		{"Clock skew between the leader and a scheduled job's client", "internal/service/handler.maxCallerSkew", times, "`TIME_OVERFLOW`"},
 		{"Jump of the leader's clock when it selects a job period", "internal/service/handler.maxClockJump", times, "`TIME_OVERFLOW`"},
 		{"Locks acquired atomically (`LockAll`)", "internal/machine.MaxNames", number, "`BAD_REQUEST`"},
@@ -110,30 +110,30 @@ var limits = []struct {
 		{"Reserved or returned numbers per cluster", "pkg/idgen.MaxOpenOfCluster", number, "`QUOTA`"},
 	}},
 	{"Shards", []limit{
-		{"Shards per group", "internal/shard.MaxCount", number, "`BAD_REQUEST`"},
-		{"Workers per group", "internal/shard.MaxWorkers", number, "`QUOTA`"},
-		{"Group name", "internal/shard.MaxGroupBytes", bytesOf, "`BAD_NAME`"},
+		{"Shards per group", "internal/protocol/shard.MaxCount", number, "`BAD_REQUEST`"},
+		{"Workers per group", "internal/protocol/shard.MaxWorkers", number, "`QUOTA`"},
+		{"Group name", "internal/protocol/shard.MaxGroupBytes", bytesOf, "`BAD_NAME`"},
 		{"Worker name", "internal/machine.MaxOwnerBytes", bytesOf, "`BAD_NAME`"},
 		{"Locks examined under one prefix of a group, such as `shards/GROUP/s/`", "internal/machine.maxLocksOfKind", number, "`shard.get` and `shard.list` ignore the rest"},
-		{"Drain time", "internal/shard.MaxDrain", times, "`BAD_REQUEST`"},
-		{"Linger time", "internal/shard.MaxLinger", times, "`BAD_REQUEST`"},
+		{"Drain time", "internal/protocol/shard.MaxDrain", times, "`BAD_REQUEST`"},
+		{"Linger time", "internal/protocol/shard.MaxLinger", times, "`BAD_REQUEST`"},
 		{"Group records per cluster", "internal/machine.MaxShardBytes", bytesOf, "as for a namespace"},
 		{"Group records per namespace", "internal/machine.MaxShardBytesPerNamespace", bytesOf,
 			"`QUOTA`; new workers run without reports, and other reports lose their examples"},
 		{"Retention of a crash, and of a group without workers", "internal/machine.ShardRetention", times,
 			"the entry or record expires"},
 		{"Crashes recorded per group", "internal/machine.MaxShardCrashes", number, "the earliest is dropped"},
-		{"Examples of failing shards per worker", "internal/shard.MaxFailures", number, "the rest are only counted"},
-		{"Error of a failing shard", "internal/shard.MaxErrorBytes", bytesOf, "the text is truncated"},
-		{"Groups named in metrics (`--metrics-names`)", "internal/shardgauges.maxNamedShardGroups", number,
+		{"Examples of failing shards per worker", "internal/protocol/shard.MaxFailures", number, "the rest are only counted"},
+		{"Error of a failing shard", "internal/protocol/shard.MaxErrorBytes", bytesOf, "the text is truncated"},
+		{"Groups named in metrics (`--metrics-names`)", "internal/daemon/shardgauges.maxNamedShardGroups", number,
 			"the rest are only counted"},
 	}},
 	{"IDs", []limit{
-		{"IDs per `id.next` request or batch", "internal/verb.MaxIDTexts", number, "`COUNT_TOO_LARGE`"},
+		{"IDs per `id.next` request or batch", "internal/protocol/verb.MaxIDTexts", number, "`COUNT_TOO_LARGE`"},
 		{"IDs per `coordd id next`", "internal/cli.maxIDs", number, "exit code 2"},
 		{"Numbers per range (default `max_range`)", "pkg/idgen.DefaultMaxRange", number, "`COUNT_TOO_LARGE`"},
 		{"Numbers per call in the Go client", "pkg/idgen/alloc.MaxNumbers", number, "error"},
-		{"Timestamps per request", "internal/verb.MaxTimestamps", number, "`COUNT_TOO_LARGE`"},
+		{"Timestamps per request", "internal/protocol/verb.MaxTimestamps", number, "`COUNT_TOO_LARGE`"},
 		{"Sequences created over a cluster's lifetime", "pkg/idgen.MaxSequenceID", number, "`QUOTA`"},
 		{"Workers per pool", "pkg/idgen.MaxWorkers", number, "`BAD_REQUEST`"},
 		{"Minimum worker window", "pkg/idgen.MinWindow", times, "`BAD_REQUEST`"},
@@ -144,8 +144,8 @@ var limits = []struct {
 		{"`worker confirm --floor` ahead of the clock", "pkg/idgen.maxConfirmAhead", times, "`BAD_REQUEST`"},
 	}},
 	{"Requests and connections", []limit{
-		{"Request body", "internal/verb.MaxRequestBytes", bytesOf, "`TOO_LARGE`"},
-		{"Commands per batch", "internal/verb.MaxBatchCommands", number, "`TOO_LARGE`"},
+		{"Request body", "internal/protocol/verb.MaxRequestBytes", bytesOf, "`TOO_LARGE`"},
+		{"Commands per batch", "internal/protocol/verb.MaxBatchCommands", number, "`TOO_LARGE`"},
 		{"Search text (`contains`)", "internal/machine.MaxSearchBytes", bytesOf, "`BAD_REQUEST`"},
 		{"Lock names that one search request examines", "internal/machine.MaxSearchedNames", number, "the search continues on the next page"},
 		{"Total length of those names", "internal/machine.MaxSearchedBytes", bytesOf, "the search continues on the next page"},
@@ -153,8 +153,8 @@ var limits = []struct {
 		{"Entries per list page", "internal/service/handler.maxPage", number, "the rest is on the next page"},
 		{"Locks examined per `job.list` or `shard.list` request", "internal/service/handler.maxScannedLocks", number, "the rest is on the next page"},
 		{"Jobs named in metrics with `--metrics-names`", "internal/daemon.maxNamedJobs", number, "each namespace keeps one job per alert; the others are only counted"},
-		{"Jobs, and groups, named in metrics when many namespaces have one", "internal/shardgauges.maxNamedSeries", number, "the others are only counted"},
-		{"Namespaces named in metrics because of rejections", "internal/usage.maxRejected", number, "the others are summed, and named in the log"},
+		{"Jobs, and groups, named in metrics when many namespaces have one", "internal/daemon/shardgauges.maxNamedSeries", number, "the others are only counted"},
+		{"Namespaces named in metrics because of rejections", "internal/daemon/usage.maxRejected", number, "the others are summed, and named in the log"},
 		{"Completed runs per job in `job.list`", "internal/service/handler.maxJobRuns", number, "`lock.marks` lists all"},
 		{"Events in the feed per namespace, and leader changes", "internal/service/handler.feedLength", number, "the oldest event is evicted"},
 		{"Text in the feed per namespace", "internal/service/handler.feedBytes", bytesOf, "the oldest event is evicted"},
@@ -183,16 +183,16 @@ var limits = []struct {
 		{"Further wrong passwords from that address, for all sessions", "internal/gateway.maxHolderFailures", number, "`BUSY` for holders whose login the node has not verified"},
 		{"Maximum lock wait over HTTP", "internal/gateway.maxWait", times, "`BAD_REQUEST`"},
 		{"`Idempotency-Key` header", "internal/gateway.maxKeyBytes", bytesOf, "`BAD_REQUEST`"},
-		{"Retention of a grant for retries with its `Idempotency-Key` (longer while the lock is held)", "internal/hold.Remember", times, "the retry is a new request"},
-		{"Lifetime of an HTTP hold's session after the wait or hold ends", "internal/hold.Linger", times, "the session expires"},
+		{"Retention of a grant for retries with its `Idempotency-Key` (longer while the lock is held)", "internal/gateway/hold.Remember", times, "the retry is a new request"},
+		{"Lifetime of an HTTP hold's session after the wait or hold ends", "internal/gateway/hold.Linger", times, "the session expires"},
 		{"Snowflake pools per user and namespace over HTTP", "internal/gateway.maxPools", number, "`BUSY`"},
 		{"Maximum wait for a member to become a voter", "internal/service.longestChangeWait", times, "`BAD_REQUEST`"},
 		{"Idle time of a snapshot download", "internal/service.saveRetention", times, "`NOT_FOUND`"},
 	}},
 	{"Nodes", []limit{
 		{"Minimum free disk space for writes", "internal/daemon.reserveBytes", bytesOf, "the node transfers leadership"},
-		{"Minimum free disk space of a healthy member", "internal/health.MinFreeBytes", bytesOf, "the failure tolerance drops"},
-		{"Unapplied log entries on a ready node", "internal/health.MaxLag", number, "`/readyz` returns 503"},
+		{"Minimum free disk space of a healthy member", "internal/protocol/health.MinFreeBytes", bytesOf, "the failure tolerance drops"},
+		{"Unapplied log entries on a ready node", "internal/protocol/health.MaxLag", number, "`/readyz` returns 503"},
 		{"Minimum `--udp-datagram-size`", "pkg/transport/udp.MinDatagramSize", bytesOf, "the node does not start"},
 		{"Maximum `--udp-datagram-size`", "pkg/transport/udp.MaxDatagramSize", bytesOf, "the node does not start"},
 	}},
@@ -203,8 +203,8 @@ var limits = []struct {
 var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxResumes|minReplyBytes|MaxShown\w+)|` +
 	`internal/service\.(?:max(?:Buckets|Traces|IdleClients|Watched|SnapshotReaders)|min(?:CachedShards|Overdraft)|longest(?:Trace|Header|Pause))|` +
 	`internal/service/handler\.(?:max(?:Explained|ListedOwners|ShownBytes|ShownNames)|minRetention|(?:longest|shortest)Window)|` +
-	`internal/service/missed\.maxPendingSpans|internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/retry\.maxSteps|internal/gateway\.max(?:FailingAddresses|Segments|KeptBody|Verified)|` +
-	`internal/datadir\.(?:longest|shortest)DomainPeriod|internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:longest|shortest)Window|internal/cli\.longestPreview|` +
+	`internal/service/missed\.maxPendingSpans|internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/protocol/retry\.maxSteps|internal/gateway\.max(?:FailingAddresses|Segments|KeptBody|Verified)|` +
+	`internal/daemon/datadir\.(?:longest|shortest)DomainPeriod|internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:longest|shortest)Window|internal/cli\.longestPreview|` +
 	`pkg/client\.(?:max(?:NameBytes|ReasonBytes|ListUpdates|Buffered|Window|Flights|UnbatchedFlights|Deferred|Dials|Overdue)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
 
 // constants evaluates the constants in the source code.
@@ -337,8 +337,8 @@ func TestReferenceLimits(t *testing.T) {
 		}
 	}
 	called := regexp.MustCompile(`^(?:[mM]ax|[mM]in|longest|shortest)[A-Z]`)
-	for _, dir := range []string{"internal/machine", "internal/service", "internal/service/handler", "internal/natsserver", "internal/natsserver/access", "internal/config", "internal/daemon", "internal/datadir", "internal/gateway", "internal/cli",
-		"internal/files", "api/coordd/v1/subjects", "pkg/client", "pkg/idgen", "pkg/idgen/alloc"} {
+	for _, dir := range []string{"internal/machine", "internal/service", "internal/service/handler", "internal/natsserver", "internal/natsserver/access", "internal/daemon/config", "internal/daemon", "internal/daemon/datadir", "internal/gateway", "internal/cli",
+		"internal/base/files", "api/coordd/v1/subjects", "pkg/client", "pkg/idgen", "pkg/idgen/alloc"} {
 		for name := range c.in(dir) {
 			if from := dir + "." + name; called.MatchString(name) && !slices.Contains(documented, from) && !noLimits.MatchString(from) {
 				t.Errorf("docs/reference/limits.md lacks %s: add it to the limits in this test, or to noLimits, and run `make generate`", from)

@@ -25,7 +25,7 @@ func TestCronParserAndZoneDataAreLinkedOnlyByServer(t *testing.T) {
 func TestClientLinksNoServerCode(t *testing.T) {
 	t.Parallel()
 	serverCode := []string{module + "/pkg/server", module + "/pkg/raft", module + "/pkg/transport", module + "/pkg/locks", module + "/pkg/metrics",
-		module + "/internal/daemon", module + "/internal/config", module + "/internal/service", module + "/internal/machine",
+		module + "/internal/daemon", module + "/internal/daemon/config", module + "/internal/service", module + "/internal/machine",
 		module + "/internal/gateway", module + "/internal/natsserver", "github.com/nats-io/nats-server", "github.com/dgraph-io/badger",
 		"github.com/prometheus", "net/http/pprof"}
 	for pkg, want := range map[string]bool{"pkg/server": true, "pkg/client": false} {

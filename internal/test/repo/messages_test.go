@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/internal/remedy"
+	"github.com/coordd/coordd/internal/raft/remedy"
 )
 
 var (

@@ -15,8 +15,8 @@ import (
 )
 
 // pure are the folders whose code is a function of its inputs alone.
-var pure = []string{"pkg/raft", "pkg/raft/quorum", "pkg/raft/tracker", "pkg/raft/pipeline", "pkg/raft/storage/ledger", "pkg/locks", "pkg/idgen", "internal/hold", "internal/ring", "internal/fenceset", "internal/latency", "internal/machine", "internal/memberplan", "internal/service/policy", "internal/session", "internal/shard", "internal/shard/worker", "internal/versiongate", "pkg/client/lease", "api/coordd/v1/subjects",
-	"internal/bootstrap", "internal/fair", "internal/statehash", "internal/health", "pkg/transport/udp/flow", "pkg/transport/udp/seal", "pkg/transport/udp/window"}
+var pure = []string{"pkg/raft", "pkg/raft/quorum", "pkg/raft/tracker", "pkg/raft/pipeline", "pkg/raft/storage/ledger", "pkg/locks", "pkg/idgen", "internal/gateway/hold", "internal/machine/ring", "internal/protocol/fenceset", "internal/base/latency", "internal/machine", "internal/raft/memberplan", "internal/service/policy", "internal/protocol/session", "internal/protocol/shard", "internal/protocol/shard/worker", "internal/raft/versiongate", "pkg/client/lease", "api/coordd/v1/subjects",
+	"internal/raft/bootstrap", "internal/base/fair", "internal/raft/statehash", "internal/protocol/health", "pkg/transport/udp/flow", "pkg/transport/udp/seal", "pkg/transport/udp/window"}
 
 // impureImports bring clocks, random numbers, concurrency, I/O or logging with them.
 var impureImports = []string{"math/rand", "math/rand/v2", "crypto/rand", "os", "net", "log", "log/slog", "sync", "sync/atomic",

@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/coordd/coordd/internal/bootstrap"
+	"github.com/coordd/coordd/internal/raft/bootstrap"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"time"
 
-	core "github.com/coordd/coordd/internal/session"
+	core "github.com/coordd/coordd/internal/protocol/session"
 )
 
 // Clients use individual servers in one of every serverCycle seeds, from firstServerSeed of each

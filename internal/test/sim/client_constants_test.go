@@ -5,7 +5,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	replicated "github.com/coordd/coordd/internal/machine"
-	core "github.com/coordd/coordd/internal/session"
+	core "github.com/coordd/coordd/internal/protocol/session"
 )
 
 // The constants that the client and the state machine define separately must match.

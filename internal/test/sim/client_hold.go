@@ -5,7 +5,7 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
-	core "github.com/coordd/coordd/internal/session"
+	core "github.com/coordd/coordd/internal/protocol/session"
 )
 
 // hold is one entry of a lock that a client assumes it holds, until the session ends or the hold's

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
-	core "github.com/coordd/coordd/internal/session"
+	core "github.com/coordd/coordd/internal/protocol/session"
 )
 
 // Names of the primitives that clients use.

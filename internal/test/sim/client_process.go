@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	core "github.com/coordd/coordd/internal/session"
+	core "github.com/coordd/coordd/internal/protocol/session"
 	"github.com/coordd/coordd/pkg/client/lease"
 )
 

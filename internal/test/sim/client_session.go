@@ -5,7 +5,7 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
-	core "github.com/coordd/coordd/internal/session"
+	core "github.com/coordd/coordd/internal/protocol/session"
 	"github.com/coordd/coordd/pkg/client/lease"
 )
 

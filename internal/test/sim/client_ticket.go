@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	replicated "github.com/coordd/coordd/internal/machine"
-	core "github.com/coordd/coordd/internal/session"
+	core "github.com/coordd/coordd/internal/protocol/session"
 	"github.com/coordd/coordd/pkg/client/lease"
 )
 

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	httphold "github.com/coordd/coordd/internal/hold"
+	httphold "github.com/coordd/coordd/internal/gateway/hold"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	httphold "github.com/coordd/coordd/internal/hold"
+	httphold "github.com/coordd/coordd/internal/gateway/hold"
 	replicated "github.com/coordd/coordd/internal/machine"
 )
 

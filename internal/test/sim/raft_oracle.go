@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/internal/statehash"
+	"github.com/coordd/coordd/internal/raft/statehash"
 	"github.com/coordd/coordd/pkg/raft"
 )
 

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/statehash"
+	"github.com/coordd/coordd/internal/raft/statehash"
 )
 
 // replicaHashInterval replaces statehash.Interval, which is longer than a run.

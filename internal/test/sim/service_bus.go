@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
-	"github.com/coordd/coordd/internal/fenceset"
 	replicated "github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/fenceset"
 	"github.com/coordd/coordd/internal/service/policy"
 )
 

@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/protocol/shard"
 )
 
 // shardFault affects a host, or the whole group, for at most d.

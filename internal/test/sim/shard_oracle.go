@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/internal/shard/worker"
+	"github.com/coordd/coordd/internal/protocol/shard/worker"
 )
 
 // The oracles use the documented durations, never the product's constants.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/coordd/coordd/internal/shard/worker"
+	"github.com/coordd/coordd/internal/protocol/shard/worker"
 )
 
 // This file restates the assignment without package shard, so that a change to that package cannot

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/internal/shard/worker"
+	"github.com/coordd/coordd/internal/protocol/shard/worker"
 )
 
 // shardHost is a machine whose supervisor runs one worker. New settings apply to the next process.

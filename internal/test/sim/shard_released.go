@@ -7,8 +7,8 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/shard"
-	"github.com/coordd/coordd/internal/shard/worker"
+	"github.com/coordd/coordd/internal/protocol/shard"
+	"github.com/coordd/coordd/internal/protocol/shard/worker"
 )
 
 // Timing of release 0.3.0.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/protocol/shard"
 )
 
 // shardScenarios holds the oracles of the workers' rules. Random faults would excuse almost any

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/shard/worker"
+	"github.com/coordd/coordd/internal/protocol/shard/worker"
 	"github.com/coordd/coordd/pkg/client/lease"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/protocol/shard"
 )
 
 // FirstShardStateSeed starts the million seeds that compare a shard group's state with its work.

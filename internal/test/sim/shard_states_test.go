@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/coordd/coordd/internal/shardgauges"
+	"github.com/coordd/coordd/internal/daemon/shardgauges"
 	"github.com/coordd/coordd/internal/test/alertcheck"
 	"github.com/coordd/coordd/pkg/metrics"
 )

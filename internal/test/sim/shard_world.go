@@ -6,7 +6,7 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/shard"
+	"github.com/coordd/coordd/internal/protocol/shard"
 )
 
 // FirstShardSeed starts the million seeds that simulate a shard group.

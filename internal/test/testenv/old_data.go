@@ -14,7 +14,7 @@ const OldRelease = "0.2.0"
 // of OldRelease. A node that starts on dir has an unfinished upgrade.
 func CopyOldData(t testing.TB, dir string) {
 	t.Helper()
-	archive, err := zip.OpenReader(filepath.Join(Root(t), "internal/datadir/testdata/marks.zip"))
+	archive, err := zip.OpenReader(filepath.Join(Root(t), "internal/daemon/datadir/testdata/marks.zip"))
 	Must(t, err)
 	defer archive.Close()
 	Must(t, os.CopyFS(dir, archive))

@@ -3,7 +3,7 @@ package coorddtest
 import (
 	"time"
 
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 

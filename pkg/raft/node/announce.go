@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/internal/dns"
-	"github.com/coordd/coordd/internal/remedy"
-	"github.com/coordd/coordd/internal/versiongate"
+	"github.com/coordd/coordd/internal/base/dns"
+	"github.com/coordd/coordd/internal/raft/remedy"
+	"github.com/coordd/coordd/internal/raft/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/internal/remedy"
+	"github.com/coordd/coordd/internal/raft/remedy"
 	"github.com/coordd/coordd/pkg/raft"
 )
 

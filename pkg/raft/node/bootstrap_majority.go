@@ -3,7 +3,7 @@ package node
 import (
 	"fmt"
 
-	"github.com/coordd/coordd/internal/bootstrap"
+	"github.com/coordd/coordd/internal/raft/bootstrap"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 )

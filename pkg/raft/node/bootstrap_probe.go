@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/internal/bootstrap"
-	"github.com/coordd/coordd/internal/dns"
+	"github.com/coordd/coordd/internal/base/dns"
+	"github.com/coordd/coordd/internal/raft/bootstrap"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 )

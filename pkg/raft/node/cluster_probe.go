@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/internal/bootstrap"
-	"github.com/coordd/coordd/internal/clusterprobe"
+	"github.com/coordd/coordd/internal/raft/bootstrap"
+	"github.com/coordd/coordd/internal/raft/clusterprobe"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 )

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coordd/coordd/internal/remedy"
+	"github.com/coordd/coordd/internal/raft/remedy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/internal/memberplan"
+	"github.com/coordd/coordd/internal/raft/memberplan"
 	"github.com/coordd/coordd/pkg/raft"
 )
 

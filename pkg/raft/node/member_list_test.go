@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/coordd/coordd/internal/memberplan"
+	"github.com/coordd/coordd/internal/raft/memberplan"
 	"github.com/coordd/coordd/pkg/raft"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/coordd/coordd/internal/bootstrap"
+	"github.com/coordd/coordd/internal/raft/bootstrap"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 )

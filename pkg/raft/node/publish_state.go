@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/coordd/coordd/internal/versiongate"
+	"github.com/coordd/coordd/internal/raft/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 )
 

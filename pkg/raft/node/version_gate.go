@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coordd/coordd/internal/versiongate"
+	"github.com/coordd/coordd/internal/raft/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 )
 

@@ -16,7 +16,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/base/files"
 )
 
 // backdated is how far a certificate's NotBefore is backdated to tolerate clock skew.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/coordd/coordd/internal/certchain"
-	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/base/certchain"
+	"github.com/coordd/coordd/internal/base/files"
 )
 
 // Reasons for rejecting a remote certificate. Other verification failures are crypto/x509 errors.

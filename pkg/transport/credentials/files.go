@@ -12,8 +12,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/internal/certchain"
-	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/base/certchain"
+	"github.com/coordd/coordd/internal/base/files"
 )
 
 // FileError describes a problem with a credential file and how to fix it.

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/internal/clusterprobe"
+	"github.com/coordd/coordd/internal/raft/clusterprobe"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/internal/exchange"

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/internal/clusterprobe"
-	"github.com/coordd/coordd/internal/dialerr"
+	"github.com/coordd/coordd/internal/base/dialerr"
+	"github.com/coordd/coordd/internal/raft/clusterprobe"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/internal/exchange"

@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/internal/clusterprobe"
-	"github.com/coordd/coordd/internal/dialerr"
-	"github.com/coordd/coordd/internal/remedy"
+	"github.com/coordd/coordd/internal/base/dialerr"
+	"github.com/coordd/coordd/internal/raft/clusterprobe"
+	"github.com/coordd/coordd/internal/raft/remedy"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/internal/exchange"
 	"github.com/coordd/coordd/pkg/transport/wire"

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/internal/remedy"
+	"github.com/coordd/coordd/internal/raft/remedy"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/internal/dns"
+	"github.com/coordd/coordd/internal/base/dns"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/internal/exchange"

@@ -7,8 +7,8 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/daemon/jobgauges"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/test/alertcheck"
-	"github.com/coordd/coordd/internal/verb"
 	"github.com/coordd/coordd/pkg/metrics"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/verb"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // job is the ground truth of one job, and acts as its hosts and its operator.

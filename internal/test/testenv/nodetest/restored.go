@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/coordd/coordd/internal/datadir"
+	"github.com/coordd/coordd/internal/daemon/datadir"
 )
 
 // StartRestored calls [StartIn] and checks that the node serves the cluster that r describes.

@@ -6,7 +6,7 @@ import (
 	"io"
 	"sync"
 
-	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/pkg/raft/storage"
 )
 

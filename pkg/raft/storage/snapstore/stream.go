@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/coordd/coordd/internal/files"
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 )

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coordd/coordd/internal/dns"
+	"github.com/coordd/coordd/internal/base/dns"
 	"github.com/coordd/coordd/pkg/transport"
 	"github.com/coordd/coordd/pkg/transport/wire"
 )

@@ -1,0 +1,170 @@
+// Package flagvalue parses the values of flags. The same rules apply to values from the command
+// line, the environment, the configuration file and an embedding program.
+package flagvalue
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/coordd/coordd/internal/base/duration"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
+)
+
+// Strict replaces pflag's parser of f, so that integers are decimal even with leading zeros, and
+// lists accept any separator.
+func Strict(f *pflag.Flag) {
+	switch f.Value.(type) {
+	case reader, *List:
+		return // already wrapped
+	}
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		f.Value = &List{SliceValue: list, Value: f.Value}
+	} else if read := readers[f.Value.Type()]; read != nil {
+		f.Value = reader{f.Value, read}
+	}
+}
+
+// Trim makes a string flag ignore surrounding whitespace, which editors and Windows line endings
+// leave behind.
+func Trim(f *pflag.Flag) {
+	if f.Value.Type() == "string" {
+		f.Value = reader{f.Value, func(text string) (string, error) { return text, nil }}
+	}
+}
+
+// Enum makes f match the words case-insensitively.
+func Enum(f *pflag.Flag, words []string) { f.Value = enumValue{f.Value, words} }
+
+// IsInteger reports whether text is a decimal integer.
+func IsInteger(text string) bool { return integerPattern.MatchString(text) }
+
+// Cause strips pflag's error prefix, which repeats the flag name and value.
+func Cause(err error) error {
+	var iv *pflag.InvalidValueError
+	if errors.As(err, &iv) {
+		return iv.Unwrap()
+	}
+	return err
+}
+
+// readers maps a flag type to a function that validates a value and normalizes it for pflag.
+var readers = map[string]func(string) (string, error){
+	"int": normalizeInteger, "int32": normalizeInteger, "int64": normalizeInteger,
+	"uint": normalizeUnsigned, "uint16": normalizeUnsigned, "uint32": normalizeUnsigned, "uint64": normalizeUnsigned,
+	"float64": normalizeDecimal, "duration": durationText, "bool": NormalizeBool,
+}
+
+// reader passes a flag's value through read before setting it.
+type reader struct {
+	pflag.Value
+	read func(string) (string, error)
+}
+
+func (r reader) Set(text string) error {
+	text, err := r.read(strings.TrimSpace(text))
+	if err != nil {
+		return err
+	}
+	if r.Value.Set(text) != nil { // the syntax is valid, so the value overflowed
+		return errors.New("value out of range")
+	}
+	return nil
+}
+
+var (
+	integerPattern = regexp.MustCompile(`^[+-]?[0-9]+(_[0-9]+)*$`)
+	decimalPattern = regexp.MustCompile(`^[+-]?([0-9]+(\.[0-9]*)?|\.[0-9]+)([eE][+-]?[0-9]+)?$`)
+)
+
+// normalizeInteger validates an integer and strips leading zeros, which pflag would treat as octal.
+func normalizeInteger(text string) (string, error) {
+	if !integerPattern.MatchString(text) {
+		return "", errors.New("must be a decimal integer, such as 5000")
+	}
+	digits := strings.TrimLeft(strings.ReplaceAll(text, "_", ""), "+-")
+	digits = cmp.Or(strings.TrimLeft(digits, "0"), "0")
+	if text[0] == '-' {
+		return "-" + digits, nil
+	}
+	return digits, nil
+}
+
+// normalizeUnsigned is like normalizeInteger but rejects negative numbers.
+func normalizeUnsigned(text string) (string, error) {
+	text, err := normalizeInteger(text)
+	if err == nil && text[0] == '-' {
+		return "", errors.New("must not be negative")
+	}
+	return text, err
+}
+
+func normalizeDecimal(text string) (string, error) {
+	if !decimalPattern.MatchString(text) {
+		return "", errors.New("must be a number, such as 0.5")
+	}
+	return text, nil
+}
+
+// ParseDuration parses the value of a duration flag.
+func ParseDuration(text string) (time.Duration, error) {
+	d, err := duration.Parse(text)
+	if err != nil && integerPattern.MatchString(text) {
+		return 0, fmt.Errorf("missing unit: use %ss for seconds or %sm for minutes", text, text)
+	}
+	return d, err
+}
+
+// durationText converts a duration to nanoseconds, because pflag does not parse days.
+func durationText(text string) (string, error) {
+	d, err := ParseDuration(text)
+	return fmt.Sprintf("%dns", d.Nanoseconds()), err
+}
+
+// NormalizeBool normalizes common boolean spellings, including the YAML forms.
+func NormalizeBool(text string) (string, error) {
+	switch strings.ToLower(text) {
+	case "true", "t", "1", "yes", "y", "on":
+		return "true", nil
+	case "false", "f", "0", "no", "n", "off":
+		return "false", nil
+	}
+	return "", errors.New("must be true or false")
+}
+
+// enumValue is an enum flag that matches its words case-insensitively.
+type enumValue struct {
+	pflag.Value
+	words []string
+}
+
+func (w enumValue) Set(text string) error {
+	text = strings.TrimSpace(text)
+	if i := slices.IndexFunc(w.words, func(word string) bool { return strings.EqualFold(word, text) }); i >= 0 {
+		text = w.words[i]
+	}
+	return w.Value.Set(text)
+}
+
+// List is a list flag that splits its value with natsconn.SplitList.
+type List struct {
+	pflag.SliceValue
+	pflag.Value
+	changed bool // the first Set replaces the default
+}
+
+// Set implements pflag.Value.
+func (l *List) Set(text string) error {
+	items := natsconn.SplitList(text)
+	if l.changed {
+		items = append(l.GetSlice(), items...)
+	}
+	l.changed = true
+	return l.Replace(items)
+}

@@ -1,0 +1,113 @@
+// Package rolling explains the requests that fail during an upgrade, because the leader still runs an
+// older release or the cluster still uses that release's formats.
+package rolling
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"google.golang.org/protobuf/proto"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/pkg/client"
+)
+
+// newReads are the reads that earlier releases do not subscribe to.
+var newReads = []*verb.Spec{verb.JobList, verb.ShardList, verb.ShardGet, verb.SessionGet,
+	verb.NamespaceTotals, verb.NamespaceFeed, verb.QuotaGet}
+
+// Read is like [client.Operator.Ask], but fails immediately and with a clear error if the leader is
+// too old for the request.
+func Read(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
+	if v == verb.JobGet {
+		if err := RequireJobRecords(ctx, op, v, name); err != nil {
+			return err
+		}
+	}
+	var err error
+	if slices.Contains(newReads, v) {
+		err = readNewVerb(ctx, op, v, name, in, out)
+	} else {
+		err = op.Ask(ctx, v.Name, name, in, out)
+	}
+	if err == nil || !isUnknownField(err) {
+		return err
+	}
+	if _, ok := in.(*coorddv1.JobListRequest); ok {
+		return tooOld("filtering jobs by state")
+	}
+	if _, ok := in.(*coorddv1.ShardListRequest); ok {
+		return tooOld("filtering shard groups by state")
+	}
+	if _, ok := in.(*coorddv1.TotalsRequest); ok {
+		return tooOld("health in totals")
+	}
+	if once, ok := in.(*coorddv1.LockOnceRequest); ok && once.ByTime != nil {
+		return tooOld("by_time")
+	}
+	if list, ok := in.(*coorddv1.LockListRequest); ok && list.CollapseShards {
+		return tooOld("collapse_shards")
+	}
+	if search, ok := in.(interface{ GetContains() string }); ok && search.GetContains() != "" {
+		return tooOld("substring search")
+	}
+	return err
+}
+
+func isUnknownField(err error) bool {
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && verb.IsUnknownField(e.Code, e.Message, e.Details)
+}
+
+// readNewVerb distinguishes an old leader from no leader. NATS reports "no responders" for both,
+// but an old leader serves id.list.
+func readNewVerb(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
+	var noResponders atomic.Bool
+	noRetry := retry.WithFailFast(ctx, func() bool { noResponders.Store(true); return true })
+	read := func() (served bool, err error) {
+		noResponders.Store(false)
+		err = op.Ask(noRetry, v.Name, name, in, out)
+		return !noResponders.Load() || !errors.Is(err, client.ErrNoLeader), err
+	}
+	for range 2 { // the second round rules out a leader that had only just been elected
+		if served, err := read(); served {
+			return err
+		}
+		err := op.Ask(ctx, verb.IDList.Name, "",
+			&coorddv1.SequenceListRequest{PageSize: 1}, new(coorddv1.SequenceListReply))
+		if lacksPermission(err) {
+			return op.Ask(ctx, v.Name, name, in, out)
+		} else if err != nil {
+			return err
+		}
+	}
+	if served, err := read(); served {
+		return err
+	}
+	return tooOld(v.Name)
+}
+
+// tooOld returns the error for a feature that needs only a newer leader.
+func tooOld(feature string) error {
+	return leaderTooOld(fmt.Sprintf("the leader does not support %s: upgrade all nodes first", feature))
+}
+
+func leaderTooOld(message string) error {
+	return clientError(verb.WithReason(coorddv1.NewError(coorddv1.CodeBadRequest, message), verb.ReasonLeaderTooOld))
+}
+
+func clientError(e *coorddv1.Error) error {
+	return &client.Error{
+		Code: e.Code, Number: int(e.Number), Message: e.Message, Retryable: e.Retryable, Details: e.Details,
+	}
+}
+
+// lacksPermission excludes a rejected login, which also matches client.ErrDenied.
+func lacksPermission(err error) bool {
+	return errors.Is(err, client.ErrDenied) && retry.ClassOf(err) != retry.Login
+}
