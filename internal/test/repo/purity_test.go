@@ -15,8 +15,16 @@ import (
 )
 
 // pure are the folders whose code is a function of its inputs alone.
-var pure = []string{"pkg/raft", "pkg/raft/quorum", "pkg/raft/tracker", "pkg/raft/pipeline", "pkg/raft/storage/ledger", "pkg/locks", "pkg/idgen", "internal/gateway/hold", "internal/machine/ring", "internal/protocol/fenceset", "internal/base/latency", "internal/machine", "internal/raft/memberplan", "internal/service/policy", "internal/protocol/session", "internal/protocol/shard", "internal/protocol/shard/worker", "internal/raft/versiongate", "pkg/client/lease", "api/coordd/v1/subjects",
-	"internal/raft/bootstrap", "internal/base/fair", "internal/raft/statehash", "internal/protocol/health", "pkg/transport/udp/flow", "pkg/transport/udp/seal", "pkg/transport/udp/window"}
+var pure = []string{
+	"api/coordd/v1/subjects", "pkg/client/lease", "pkg/idgen", "pkg/locks",
+	"pkg/raft", "pkg/raft/pipeline", "pkg/raft/quorum", "pkg/raft/storage/ledger", "pkg/raft/tracker",
+	"pkg/transport/udp/flow", "pkg/transport/udp/seal", "pkg/transport/udp/window",
+	"internal/gateway/hold", "internal/service/policy", "internal/machine", "internal/machine/ring",
+	"internal/protocol/fenceset", "internal/protocol/health", "internal/protocol/session",
+	"internal/protocol/shard", "internal/protocol/shard/worker",
+	"internal/raft/bootstrap", "internal/raft/memberplan", "internal/raft/statehash", "internal/raft/versiongate",
+	"internal/base/fair", "internal/base/latency",
+}
 
 // impureImports bring clocks, random numbers, concurrency, I/O or logging with them.
 var impureImports = []string{"math/rand", "math/rand/v2", "crypto/rand", "os", "net", "log", "log/slog", "sync", "sync/atomic",
