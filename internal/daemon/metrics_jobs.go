@@ -3,7 +3,7 @@ package daemon
 import (
 	"context"
 
-	"github.com/coordd/coordd/internal/daemon/jobgauges"
+	"github.com/coordd/coordd/internal/daemon/gauges"
 	"github.com/coordd/coordd/pkg/metrics"
 )
 
@@ -28,7 +28,7 @@ func (s *stateSource) jobs(leading bool) *metrics.Jobs {
 		s.daemon.log.Debug("failed to count jobs for a scrape", "error", err)
 		return s.lastJobs.Load()
 	}
-	jobs := jobgauges.Of(&counts)
+	jobs := gauges.Jobs(&counts)
 	s.lastJobs.Store(jobs)
 	return jobs
 }

@@ -3,7 +3,7 @@ package daemon
 import (
 	"context"
 
-	"github.com/coordd/coordd/internal/daemon/shardgauges"
+	"github.com/coordd/coordd/internal/daemon/gauges"
 	"github.com/coordd/coordd/pkg/metrics"
 )
 
@@ -20,7 +20,7 @@ func (s *stateSource) shards(leading bool) *metrics.Shards {
 		s.daemon.log.Debug("failed to count shard groups for a scrape", "error", err)
 		return s.lastShards.Load()
 	}
-	shards := shardgauges.Count(groups, s.daemon.cfg.MetricsNames)
+	shards := gauges.Shards(groups, s.daemon.cfg.MetricsNames)
 	s.lastShards.Store(shards)
 	return shards
 }

@@ -125,7 +125,7 @@ var limits = []struct {
 		{"Crashes recorded per group", "internal/machine.MaxShardCrashes", number, "the earliest is dropped"},
 		{"Examples of failing shards per worker", "internal/protocol/shard.MaxFailures", number, "the rest are only counted"},
 		{"Error of a failing shard", "internal/protocol/shard.MaxErrorBytes", bytesOf, "the text is truncated"},
-		{"Groups named in metrics (`--metrics-names`)", "internal/daemon/shardgauges.maxNamedShardGroups", number,
+		{"Groups named in metrics (`--metrics-names`)", "internal/daemon/gauges.maxNamedShardGroups", number,
 			"the rest are only counted"},
 	}},
 	{"IDs", []limit{
@@ -153,7 +153,7 @@ var limits = []struct {
 		{"Entries per list page", "internal/service/handler.maxPage", number, "the rest is on the next page"},
 		{"Locks examined per `job.list` or `shard.list` request", "internal/service/handler.maxScannedLocks", number, "the rest is on the next page"},
 		{"Jobs named in metrics with `--metrics-names`", "internal/daemon.maxNamedJobs", number, "each namespace keeps one job per alert; the others are only counted"},
-		{"Jobs, and groups, named in metrics when many namespaces have one", "internal/daemon/shardgauges.maxNamedSeries", number, "the others are only counted"},
+		{"Jobs, and groups, named in metrics when many namespaces have one", "internal/daemon/gauges.maxNamedSeries", number, "the others are only counted"},
 		{"Namespaces named in metrics because of rejections", "internal/daemon/usage.maxRejected", number, "the others are summed, and named in the log"},
 		{"Completed runs per job in `job.list`", "internal/service/handler.maxJobRuns", number, "`lock.marks` lists all"},
 		{"Events in the feed per namespace, and leader changes", "internal/service/handler.feedLength", number, "the oldest event is evicted"},

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/coordd/coordd/internal/daemon/shardgauges"
+	"github.com/coordd/coordd/internal/daemon/gauges"
 	"github.com/coordd/coordd/internal/test/alertcheck"
 	"github.com/coordd/coordd/pkg/metrics"
 )
@@ -78,7 +78,7 @@ func shardSetting(t *testing.T, name string, fallback uint64) uint64 {
 
 // addShardScrape adds the daemon's gauges and the model's expectations to a timeline.
 func addShardScrape(timeline *alertcheck.Timeline, s shardScrape, named bool, seed uint64, ops map[string]int) error {
-	if err := timeline.Scrape(s.leader, metrics.State{Shards: shardgauges.Count(s.groups, named)}); err != nil {
+	if err := timeline.Scrape(s.leader, metrics.State{Shards: gauges.Shards(s.groups, named)}); err != nil {
 		return err
 	}
 	expect := func(need alertNeed, subject string, alerts ...string) {

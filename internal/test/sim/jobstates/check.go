@@ -6,7 +6,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/daemon/jobgauges"
+	"github.com/coordd/coordd/internal/daemon/gauges"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/test/alertcheck"
 	"github.com/coordd/coordd/pkg/metrics"
@@ -40,7 +40,7 @@ func (w *world) scrape() {
 		names = 100
 	}
 	counts := w.machine.Live().JobCounts(w.now.UnixNano(), names)
-	w.must("Scrape", w.Timeline.Scrape(fmt.Sprint("n", w.leader%3), metrics.State{Jobs: jobgauges.Of(&counts)}))
+	w.must("Scrape", w.Timeline.Scrape(fmt.Sprint("n", w.leader%3), metrics.State{Jobs: gauges.Jobs(&counts)}))
 	for _, j := range w.jobs {
 		reported := w.read(verb.JobGet, j.name, &coorddv1.JobGetRequest{}).(*coorddv1.JobGetReply).Job
 		j.checkState(reported)

@@ -1,13 +1,12 @@
-// Package jobgauges converts the statistics of jobs into metrics, for the daemon and the simulator.
-package jobgauges
+package gauges
 
 import (
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/metrics"
 )
 
-// Of returns the gauges that the leader exports.
-func Of(counts *machine.JobCounts) *metrics.Jobs {
+// Jobs returns the gauges of the jobs.
+func Jobs(counts *machine.JobCounts) *metrics.Jobs {
 	jobs := &metrics.Jobs{
 		OK:         counts.ByState[machine.JobOK],
 		Running:    counts.ByState[machine.JobRunning],

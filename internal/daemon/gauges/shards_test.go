@@ -1,4 +1,4 @@
-package shardgauges
+package gauges
 
 import (
 	"fmt"

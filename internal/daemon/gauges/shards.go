@@ -1,5 +1,4 @@
-// Package shardgauges counts shard groups for the metrics. The daemon and the simulator both use it.
-package shardgauges
+package gauges
 
 import (
 	"github.com/coordd/coordd/internal/base/fair"
@@ -15,8 +14,8 @@ const (
 	maxNamedSeries = machine.NamesOverdraft * maxNamedShardGroups
 )
 
-// Count returns the gauges of the groups. With names, groups that are not ok get their own series.
-func Count(groups []machine.ShardGroupInfo, names bool) *metrics.Shards {
+// Shards returns the gauges of the groups. With names, groups that are not ok get their own series.
+func Shards(groups []machine.ShardGroupInfo, names bool) *metrics.Shards {
 	m := new(metrics.Shards)
 	for _, g := range groups {
 		switch g.Health {
