@@ -36,4 +36,24 @@
 //
 // The service's local state (queues, each session's event format, recent events) may be lost at any
 // time. Linearizable reads use ReadIndex, section 6.4 of the Raft dissertation.
+//
+// # Planned leader changes
+//
+// A graceful stop, `leader transfer`, and removing the leader or making it a standby share one
+// sequence (leader_transfer.go, leader_drain.go). An idle leader first commits a tick, which
+// preserves cluster time (decision 0023). Then:
+//
+//  1. The leader adds a tap: a subscription to "coord.>" that the other NATS servers do not see.
+//     Without it, NATS would silently discard the requests that are still on a route after step 2.
+//  2. The leader unsubscribes. New requests get "no responders", and clients retry after a short
+//     backoff.
+//  3. The leader probes each member. Routes preserve order, so the response follows that member's
+//     last forwarded request.
+//  4. The leader ends the tap, handles the requests that only the tap received, and waits until no
+//     request is in flight.
+//  5. The leader hands over. If that fails, it subscribes again.
+//
+// Each wait is limited to 500 ms. There is no tap with external NATS, or while a client subscribes
+// to all of "coord.>". A leader that is deposed, or whose disk stalls, skips the sequence. In these
+// cases a request can wait for its attempt timeout.
 package service

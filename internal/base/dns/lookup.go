@@ -1,5 +1,3 @@
-// Package dns resolves the names of members. It distinguishes a name that does not exist from a
-// lookup that failed, and keeps known members reachable while a name server fails.
 package dns
 
 import (

@@ -1,4 +1,3 @@
-// Package retry holds the retry rules that the Go client and the HTTP gateway share.
 package retry
 
 import (

@@ -5,34 +5,74 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// treeLine matches a folder in the source tree of docs/internals/architecture.md, and its indent.
-var treeLine = regexp.MustCompile(`(?m)^( *)([\w/]+)/(?: {2,}\S.*)?$`)
+// maxArchitectureLines is two screens.
+const maxArchitectureLines = 80
+
+var (
+	// treeEntry matches a line that starts an entry of the source tree: its indent and its folder.
+	treeEntry = regexp.MustCompile(`^( {0,4})([\w/]+)/(?: +|$)`)
+	// folderWord matches a folder in an entry's description.
+	folderWord = regexp.MustCompile(`(?:^| )(\w+)/`)
+)
+
+// foldersOfTree returns the folders that a source tree names. A description names the entry's
+// subfolders, or its siblings in the third level.
+func foldersOfTree(tree string) (folders []string) {
+	var parents []string
+	for line := range strings.SplitSeq(tree, "\n") {
+		if entry := treeEntry.FindStringSubmatch(line); entry != nil {
+			parents = append(parents[:len(entry[1])/2], entry[2])
+			folders = append(folders, path.Join(parents...))
+			line = line[len(entry[0]):]
+		}
+		for _, word := range folderWord.FindAllStringSubmatch(line, -1) {
+			folders = append(folders, path.Join(parents[0], parents[1], word[1]))
+		}
+	}
+	return folders
+}
 
 func TestArchitectureMatchesSourceTree(t *testing.T) {
 	t.Parallel()
-	page, err := fromRoot("docs/internals/architecture.md")
+	const name = "docs/internals/architecture.md"
+	page, err := fromRoot(name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	named := make(map[string]bool)
-	var parents []string
-	for _, m := range treeLine.FindAllStringSubmatch(page, -1) {
-		parents = append(parents[:len(m[1])/2], m[2])
-		named[path.Join(parents...)] = true
+	if lines := strings.Count(page, "\n"); lines > maxArchitectureLines {
+		t.Errorf("%s has %d lines, want at most %d: move details to a doc.go", name, lines, maxArchitectureLines)
 	}
-	for name := range named {
-		if _, err := os.Stat(filepath.Join(top, name)); err != nil {
-			t.Errorf("docs/internals/architecture.md names %s, which does not exist", name)
+	named := foldersOfTree(blocks.FindString(page))
+	for _, dir := range named {
+		if _, err := os.Stat(filepath.Join(top, dir)); err != nil {
+			t.Errorf("%s names %s, which does not exist", name, dir)
 		}
 	}
+	depths := map[string]int{"pkg": 2, "internal": 3}
 	for _, p := range packages(t) {
 		parts := strings.Split(strings.TrimPrefix(p.ImportPath, module+"/"), "/")
-		if (parts[0] == "internal" || parts[0] == "pkg") && !named[path.Join(parts[:2]...)] {
-			t.Errorf("docs/internals/architecture.md lacks the folder of %s", p.ImportPath)
+		dir := path.Join(parts[:min(len(parts), depths[parts[0]])]...)
+		if dir != "" && !slices.Contains(named, dir) {
+			t.Errorf("%s lacks the folder %s", name, dir)
+		}
+	}
+}
+
+func TestPackagesHaveDocFile(t *testing.T) {
+	t.Parallel()
+	for _, p := range packages(t) {
+		dir := strings.TrimPrefix(p.ImportPath, module+"/")
+		if !(part{"api", "internal", "pkg"}).contains(dir) {
+			continue
+		}
+		text, err := fromRoot(path.Join(dir, "doc.go"))
+		if err != nil || !strings.Contains("\n"+text, "\n// ") {
+			t.Errorf("%s has no package comment in doc.go (%v), want one that states the package's job", dir, err)
 		}
 	}
 }

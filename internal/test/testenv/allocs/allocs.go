@@ -1,5 +1,3 @@
-// Package allocs lets tests of decoders see that a few bytes from elsewhere can't make them take
-// much memory: lengths that the bytes claim have to be looked at before memory is taken for them.
 package allocs
 
 import (

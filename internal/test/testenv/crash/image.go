@@ -1,4 +1,3 @@
-// Package crash copies the directory of a running program as a crash would leave it.
 package crash
 
 import (

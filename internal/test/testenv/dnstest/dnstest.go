@@ -1,4 +1,3 @@
-// Package dnstest runs a name server for tests.
 package dnstest
 
 import (

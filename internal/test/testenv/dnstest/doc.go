@@ -1,0 +1,2 @@
+// Package dnstest runs a name server for tests.
+package dnstest

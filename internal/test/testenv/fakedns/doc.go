@@ -1,0 +1,2 @@
+// Package fakedns replaces the default resolver with an in-process name server.
+package fakedns

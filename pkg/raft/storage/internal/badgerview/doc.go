@@ -1,0 +1,6 @@
+// Package badgerview reads the files of a closed Badger v4 database without modifying them.
+//
+// Badger repairs a database while opening it: Badger truncates its manifest, memtable files and
+// newest value log file, and deletes tables. Its read-only mode rejects the files of a killed
+// process. A View shows what badger.Open would find, so that the caller can validate that first.
+package badgerview
