@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -72,13 +73,13 @@ func (r *leadership) handleAdmin(v *verb.Spec, admin *adminHandler) receiver {
 		if bad == nil {
 			bad = handler.CheckCluster(s.handlerNode(), m)
 		}
-		if bad == nil && s.admins.Add(1) > adminCalls {
-			s.admins.Add(-1)
-			bad = handler.Errorf(coorddv1.CodeBusy, "leader %s already has %d admin requests in flight",
-				s.cfg.Name, adminCalls)
-		}
 		if bad != nil {
 			s.responder.reject(c, bad)
+			return
+		}
+		if s.admins.Add(1) > adminCalls {
+			s.admins.Add(-1)
+			r.rejectBusy(c, fmt.Sprintf("leader %s already has %d admin requests in flight", s.cfg.Name, adminCalls))
 			return
 		}
 		if r.ctx.Err() != nil { // a deposed leader does not respond

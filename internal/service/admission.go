@@ -12,7 +12,6 @@ import (
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
-	"github.com/coordd/coordd/pkg/raft"
 )
 
 func (s *Service) newCall(v *verb.Spec, msg *nats.Msg) *call {
@@ -253,17 +252,3 @@ func (r *leadership) enqueue(c *call) {
 }
 
 func (s *Service) mayUseLease(c *call) bool { return s.cfg.LeaseRead != nil && c.MayUseLease() }
-
-func (r *leadership) rejectBusy(c *call, reason string) {
-	r.rejectAsLeader(c, handler.Errorf(coorddv1.CodeBusy, "%s", reason))
-}
-
-// rejectAsLeader responds with busy only if this node is certainly still the leader. Otherwise it
-// sends nothing, so that the real leader's response wins.
-func (r *leadership) rejectAsLeader(c *call, busy *coorddv1.Error) {
-	if policy.Reject(raft.ErrBusy, r.s.node.Lease()) == policy.Busy {
-		r.s.responder.reject(c, busy)
-		return
-	}
-	r.s.responder.drop(c)
-}

@@ -12,7 +12,6 @@ import (
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
-	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
@@ -242,17 +241,12 @@ func (b *batcher) handleEncodeError(calls []*call, err error) {
 	}
 	b.entryFinished(0, err)
 	c := calls[0]
-	switch known := !errors.Is(err, machine.ErrVersion); {
-	case known:
-		s.cfg.Logger.Error("failed to encode a validated command", "verb", c.Verb.Name, "error", err)
-		c.failed = handler.Errorf(coorddv1.CodeInternal, "failed to encode command: %s", document.SingleLine(err.Error()))
-	case policy.Reject(raft.ErrBusy, s.node.Lease()) == policy.Busy:
-		c.failed = handler.NeedsUpgrade(c.Verb)
-	default:
-		s.responder.drop(c)
+	if errors.Is(err, machine.ErrVersion) {
+		s.failAll(calls, b.r.upgradeError(c.Verb))
 		return
 	}
-	s.responder.finish(c)
+	s.cfg.Logger.Error("failed to encode a validated command", "verb", c.Verb.Name, "error", err)
+	s.failAll(calls, handler.Errorf(coorddv1.CodeInternal, "failed to encode command: %s", document.SingleLine(err.Error())))
 }
 
 func countCommands(calls []*call) (n int) {
@@ -280,7 +274,7 @@ func (b *batcher) done(calls []*call, res node.Result, err error) {
 	s := b.r.s
 	s.sm.renewals.remove(calls)
 	if err != nil {
-		s.handleProposalError(calls, err)
+		s.failAll(calls, b.r.proposalError(err))
 		return
 	}
 	out := res.Value.(*applied)
@@ -315,29 +309,4 @@ func (b *batcher) done(calls []*call, res node.Result, err error) {
 		return
 	}
 	s.responder.entry(calls, s.sm.drainEvents())
-}
-
-// handleProposalError handles an entry that was rejected or lost. It responds only if the outcome
-// is certain and this node is still the leader. Otherwise it sends nothing, and the client retries.
-func (s *Service) handleProposalError(calls []*call, err error) {
-	var e *coorddv1.Error
-	switch policy.Reject(err, s.node.Lease()) {
-	case policy.Busy:
-		e = handler.Errorf(coorddv1.CodeBusy, "leader %s is overloaded", s.cfg.Name)
-	case policy.TooLarge:
-		e = handler.Errorf(coorddv1.CodeTooLarge, "request too large for a log entry")
-	}
-	s.failAll(calls, e)
-}
-
-// failAll responds to calls with e, or drops them if e is nil.
-func (s *Service) failAll(calls []*call, e *coorddv1.Error) {
-	for _, c := range calls {
-		if e == nil {
-			s.responder.drop(c)
-			continue
-		}
-		c.failed = e
-		s.responder.finish(c)
-	}
 }

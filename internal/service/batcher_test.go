@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/node"
 )
 
 // Requests that arrive while entries are in flight are batched into one entry.
@@ -155,6 +156,28 @@ func TestProposalRejections(t *testing.T) {
 			t.Errorf("%v: %s, want %s", tc.err, got, tc.code)
 		}
 	}
+}
+
+// Another leader may have executed the request between this node's two terms.
+func TestLeaseOfLaterTermAllowsNoRejection(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{}, Timing{})
+	b.node.held.Store(true)
+	before := len(b.node.entries())
+	sub, inbox := b.Inbox()
+	b.send(inbox, "session.open", `{}`)
+	testenv.Eventually(t, "an entry", func() bool { return len(b.node.entries()) == before+1 })
+	b.node.depose(errors.New("another node leads"))
+	testenv.Eventually(t, "the end of the term", func() bool { return b.s.leadership.Load() == nil })
+
+	b.node.in.Lock()
+	proposal := b.node.waiting[len(b.node.waiting)-1]
+	b.node.waiting = nil
+	b.node.in.Unlock()
+	proposal.done(node.Result{}, raft.ErrBusy)
+	testenv.Eventually(t, "the end of the call", func() bool { return b.s.responder.outstanding.total() == 0 })
+	check(t, errors.Join(b.s.nc.FlushTimeout(testenv.Timeout), b.Conn.FlushTimeout(testenv.Timeout)))
+	b.silent(sub, "to a request of an earlier term")
 }
 
 // A deposed leader unsubscribes first and drops the requests that it has not proposed.

@@ -47,15 +47,8 @@ func (s *Service) AwaitSecret(ctx context.Context) {
 // AwaitApplied returns once this node has applied the entry at index.
 func (s *Service) AwaitApplied(ctx context.Context, index uint64) error {
 	for s.Applied() < index {
-		done := make(chan error, 1)
-		s.node.SubmitRead(func(_ uint64, err error) { done <- err })
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case err := <-done:
-			if err == nil {
-				return nil
-			}
+		if s.afterBarrier(ctx, nil) == nil {
+			return nil
 		}
 		if err := backOff(ctx); err != nil { // a read fails during an election
 			return err

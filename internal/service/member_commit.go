@@ -98,15 +98,8 @@ func (s *Service) awaitStatus(ctx context.Context, done func(*node.Status) bool)
 
 // confirmLeader returns nil once a quorum has confirmed that this node still leads in term.
 func (s *Service) confirmLeader(ctx context.Context, term uint64) error {
-	confirmed := make(chan error, 1)
-	s.node.SubmitRead(func(_ uint64, err error) { confirmed <- err })
-	select {
-	case err := <-confirmed:
-		if err != nil {
-			return err
-		}
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := s.afterBarrier(ctx, nil); err != nil {
+		return err
 	}
 	st := s.node.Status()
 	return checkLeads(&st, term) // a read barrier also succeeds on a follower

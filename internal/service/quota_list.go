@@ -19,19 +19,12 @@ func runQuotaList(ctx context.Context, r *leadership, in *coorddv1.QuotaListRequ
 	s := r.s
 	var page proto.Message
 	var failed *coorddv1.Error
-	done := make(chan struct{})
-	s.node.SubmitRead(func(_ uint64, err error) {
-		defer close(done)
-		if err != nil {
-			failed = s.adminError("list quotas", err)
-			return
-		}
-		page, failed = handler.ListQuotas(s.handlerNode(), s.sm.machine.Live(), in)
-	})
-	select {
-	case <-done:
+	err := s.afterBarrier(ctx, func() { page, failed = handler.ListQuotas(s.handlerNode(), s.sm.machine.Live(), in) })
+	switch {
+	case err == nil:
 		return page, failed
-	case <-ctx.Done():
+	case ctx.Err() != nil:
 		return nil, nil
 	}
+	return nil, s.adminError("list quotas", err)
 }

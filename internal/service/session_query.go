@@ -24,22 +24,14 @@ func (s *Service) SessionEvents(ctx context.Context, ns string, session uint64) 
 		recent func(visit func(*machine.Event))
 		index  uint64
 	)
-	done := make(chan error, 1)
-	s.node.SubmitRead(func(_ uint64, err error) {
-		if err == nil {
-			v := s.sm.machine.Live()
-			found.Last, found.Ended = v.LastEvent(ns, session)
-			recent, index = s.sm.recentEvents.of(ns), v.Index()
-		}
-		done <- err
+	err := s.afterBarrier(ctx, func() {
+		v := s.sm.machine.Live()
+		found.Last, found.Ended = v.LastEvent(ns, session)
+		recent = s.sm.recentEvents.of(ns)
+		index = v.Index()
 	})
-	select {
-	case <-ctx.Done():
-		return SessionEvents{}, context.Cause(ctx)
-	case err := <-done:
-		if err != nil {
-			return SessionEvents{}, err
-		}
+	if err != nil {
+		return SessionEvents{}, err
 	}
 	recent(func(e *machine.Event) {
 		if e.Session == session {

@@ -10,7 +10,6 @@ import (
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
-	"github.com/coordd/coordd/pkg/raft"
 )
 
 // shedTick is the granularity of delayed rejections. A timer for each would start thousands of
@@ -87,9 +86,7 @@ func (r *leadership) shedCalls(calls []*call) {
 // the leader.
 func (r *leadership) sendRejections(calls []*call) {
 	for _, c := range calls {
-		// A lease from a later term does not prove that no other leader has executed the request.
-		leased := policy.Reject(raft.ErrBusy, r.s.node.Lease()) == policy.Busy
-		if !leased || r.ctx.Err() != nil {
+		if !r.mayReject() {
 			r.s.responder.drop(c)
 			continue
 		}

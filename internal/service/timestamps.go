@@ -77,13 +77,11 @@ func (t *timestampOracle) propose(hi int64) {
 	s.submit(c, func(res node.Result, err error) {
 		switch {
 		case errors.Is(err, machine.ErrVersion):
-			t.reject(handler.NeedsUpgrade(verb.TSWindow))
+			t.reject(t.r.upgradeError(verb.TSWindow))
 		case err == nil:
 			t.applied(res.Index, res.Value.(*applied))
-		case policy.Reject(err, s.node.Lease()) != policy.Silence:
-			t.reject(handler.Errorf(coorddv1.CodeBusy, "leader %s is overloaded", s.cfg.Name))
 		default:
-			t.reject(nil)
+			t.reject(t.r.proposalError(err))
 		}
 	})
 }
