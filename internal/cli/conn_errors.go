@@ -12,6 +12,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/document"
+	retries "github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -67,11 +68,15 @@ func (c *clientFlags) failureOf(ctx context.Context, cl *client.Client, err erro
 		return &failure{exit: exitDenied, code: coorddv1.CodeDenied, err: err}
 	case errors.Is(err, client.ErrWaitTimeout):
 		return &failure{exit: exitConflict, code: coorddv1.CodeWaitTimeout, err: err}
-	case errors.Is(err, client.ErrNoLeader), errors.Is(err, client.ErrTimeout),
-		errors.Is(err, context.DeadlineExceeded):
+	case noLeaderResponded(err):
 		return c.explainNoResponse(ctx, cl, err)
 	}
 	return err
+}
+
+// noLeaderResponded reports whether err is an outage, or the end of the command's own timeout.
+func noLeaderResponded(err error) bool {
+	return errors.Is(err, retries.Outage) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // codeOf returns the protocol error code of err, or "" if it has none.

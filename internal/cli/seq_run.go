@@ -142,8 +142,7 @@ func (c *clientFlags) confirmNumber(name string, r *heldNumber, o *lockRunFlags)
 	defer cancel()
 	err := r.number.Confirm(ctx)
 	description := fmt.Sprintf("number %d of sequence %q", r.number.Number(), name)
-	unknown := errors.Is(err, client.ErrOutcomeUnknown) || errors.Is(err, client.ErrTimeout) ||
-		errors.Is(err, client.ErrNoLeader) || errors.Is(err, context.DeadlineExceeded)
+	unknown := errors.Is(err, client.ErrOutcomeUnknown) || noLeaderResponded(err)
 	switch {
 	case err == nil:
 		return nil

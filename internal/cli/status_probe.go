@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -28,8 +27,7 @@ func (c *clientFlags) probeLeader(ctx context.Context, cl *client.Client) string
 	if err == nil {
 		return "the cluster has a leader and a quorum"
 	}
-	if !errors.Is(err, client.ErrNoLeader) && !errors.Is(err, client.ErrTimeout) &&
-		!errors.Is(err, context.DeadlineExceeded) {
+	if !noLeaderResponded(err) {
 		return "`coordd check --http-url URL` needs no permission, and shows whether a node has a leader"
 	}
 	timeoutText := fmt.Sprintf("no leader responded within %v", timeout)
