@@ -234,7 +234,7 @@ test-integration: files = $(filter-out $(addsuffix /%,$(INTEGRATION_SKIP)),$(tag
 test-integration: tagged = $(shell grep -rlE --include='*_test.go' '^//go:build (.*[^!])?integration' $(INTEGRATION))
 test-integration: packages = $(sort $(addprefix ./,$(dir $(files))))
 test-integration: tests = $(shell sed -nE 's/^func ((Test|Example|Fuzz)[[:alnum:]_]*).*/\1/p' $(files) </dev/null | paste -sd '|' -)
-test-integration: ## real-time clusters, CLI scripts and transport variants, with the race detector (needs gcc and curl)
+test-integration: ## real-time clusters, CLI scripts and transport variants, with the race detector (needs gcc, curl and strace)
 	$(if $(files),,$(error no integration tests in $(INTEGRATION)))
 	$(GO) build -race=$(INTEGRATION_RACE) ./...
 	@$(GO) test -tags integration -count=1 -timeout 20m -race=$(INTEGRATION_RACE) -p 2 -parallel 8 -run '^($(tests))$$' $(packages)

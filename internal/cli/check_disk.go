@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/internal/daemon"
 )
 
@@ -120,18 +120,18 @@ func orDefault(s, fallback string) string {
 
 // measure records the file system's type and free space, and samples fsync latency for up to d.
 func (r *diskReport) measure(cmd *cobra.Command, dir string, d time.Duration, format outputFormat) error {
-	var fs unix.Statfs_t
-	if err := unix.Statfs(dir, &fs); err != nil {
+	free, err := files.FreeBytes(dir)
+	if err != nil {
 		return fmt.Errorf("failed to get the free space of %s: %w", dir, err)
 	}
 	r.FileSystem = fileSystemOf(dir)
-	r.FreeBytes = fs.Bavail * uint64(fs.Bsize)
+	r.FreeBytes = free
 	if err := checkProbeSpace(dir, r.FreeBytes); err != nil {
 		return err
 	}
 	begin, latencies := time.Now(), make([]time.Duration, 0, daemon.ProbeWrites)
 	bar := newProgress(cmd, format)
-	err := daemon.ProbeDisk(cmd.Context(), dir, d, func(t time.Duration) {
+	err = daemon.ProbeDisk(cmd.Context(), dir, d, func(t time.Duration) {
 		latencies = append(latencies, t)
 		bar.show("writing", max(float64(time.Since(begin))/float64(d), float64(len(latencies))/daemon.ProbeWrites),
 			fmt.Sprintf("%d writes", len(latencies)))

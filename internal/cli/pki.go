@@ -87,7 +87,7 @@ func pkiInitCommand() *cobra.Command {
 		if err != nil {
 			return usagef("--cluster: %w", err)
 		}
-		if err := os.MkdirAll(p.dir, 0o700); err != nil {
+		if err := files.MakeDir(p.dir); err != nil {
 			return err
 		}
 		issued := issuedFiles{Cluster: *cluster, ValidUntil: a.NotAfter()}
@@ -311,25 +311,8 @@ func (p *pkiFlags) write(issued *issuedFiles, name string, pair credentials.Pair
 			}
 		}
 	}
-	if err := replaceFile(issued.Key, pair.Key, 0o600); err != nil {
+	if err := files.WriteFile(issued.Key, pair.Key, 0o600); err != nil {
 		return err
 	}
-	return replaceFile(issued.Certificate, pair.Cert, 0o644)
-}
-
-// replaceFile writes a file atomically.
-func replaceFile(path string, content []byte, mode fs.FileMode) error {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+strings.TrimPrefix(filepath.Base(path), ".")+".*") // mode 0600
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(content)
-	err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, removeIfExists(f.Name()))
-	}
-	return nil
+	return files.WriteFile(issued.Certificate, pair.Cert, 0o644)
 }

@@ -3,10 +3,8 @@ package cli
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net"
 	"os"
 	"strconv"
@@ -46,13 +44,6 @@ func checkReplaceable(path string) error {
 			fmt.Errorf("%s exists and is not a regular file; choose another path, or - for standard output", path))
 	}
 	return nil // other problems surface when the file is written
-}
-
-func removeIfExists(path string) error {
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
 }
 
 func snapshotCompactCommand() *cobra.Command {

@@ -5,18 +5,17 @@ import (
 	"fmt"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 )
 
 // freeBytes returns the available space on the file system that contains dir.
 func freeBytes(dir string) (uint64, error) {
-	var fs unix.Statfs_t
-	if err := unix.Statfs(dir, &fs); err != nil {
+	free, err := files.FreeBytes(dir)
+	if err != nil {
 		return 0, fmt.Errorf("failed to get free space of %s: %w", dir, err)
 	}
-	return fs.Bavail * uint64(fs.Bsize), nil
+	return free, nil
 }
 
 // ProbeWrites is the maximum number of writes that ProbeDisk performs.

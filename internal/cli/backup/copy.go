@@ -66,5 +66,5 @@ func compare(ctx context.Context, path string, from io.Reader, name string) (*da
 	if !bytes.Equal(existing.Sum(nil), incoming.Sum(nil)) {
 		return nil, fmt.Errorf("%s already exists with other contents; choose another name", path)
 	}
-	return summary, datadir.SyncDir(filepath.Dir(path))
+	return summary, files.SyncDir(filepath.Dir(path))
 }

@@ -57,10 +57,7 @@ func commit(f *os.File, path string) error {
 	if err := f.Close(); err != nil {
 		return err
 	}
-	if err := os.Rename(f.Name(), path); err != nil {
-		return err
-	}
-	return datadir.SyncDir(filepath.Dir(path))
+	return files.Rename(f.Name(), path)
 }
 
 // sweep deletes the partial files that killed runs left in dir, if matches accepts the final name.

@@ -8,7 +8,9 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/internal/daemon/datadir"
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
@@ -129,7 +131,8 @@ func (s *Saver) keepOtherCluster(ctx context.Context, path, clusterID string) er
 	return nil
 }
 
-// renameAside renames path to name, or to name.N if that name is taken, and returns the new name.
+// renameAside durably renames path to name, or to name.N if that name is taken, and returns the new
+// name.
 func renameAside(path, name string) (string, error) {
 	target := name
 	for n := 2; ; n++ {
@@ -147,7 +150,7 @@ func renameAside(path, name string) (string, error) {
 		if err != nil {
 			return "", errors.Join(err, os.Remove(target))
 		}
-		return target, nil
+		return target, files.SyncDir(filepath.Dir(target))
 	}
 }
 

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/internal/daemon/datadir"
 )
 
@@ -106,6 +106,6 @@ func (w *orderedWriter) flush(size int64) error {
 
 // hasSpace reports whether the file system of f is known to have size bytes free.
 func hasSpace(f *os.File, size int64) bool {
-	var stat unix.Statfs_t
-	return unix.Fstatfs(int(f.Fd()), &stat) == nil && uint64(stat.Bavail)*uint64(stat.Bsize) >= uint64(size)
+	free, err := files.FreeBytes(filepath.Dir(f.Name()))
+	return err == nil && free >= uint64(size)
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/coordd/coordd/internal/base/files"
 )
 
 const (
@@ -29,7 +31,7 @@ func openDirectory(dataDir string) (dir string, cleanUp func() error, err error)
 		if dir, err = filepath.Abs(dataDir); err != nil {
 			return "", nil, fmt.Errorf("invalid data directory: %w", err)
 		}
-		if err = os.MkdirAll(dir, 0o700); err != nil {
+		if err = files.MakeDir(dir); err != nil {
 			return "", nil, fmt.Errorf("failed to create the data directory: %w", err)
 		}
 	}
@@ -91,13 +93,4 @@ func sweepTemporary() {
 		}
 		_ = f.Close()
 	}
-}
-
-// writeFileAtomically writes a file so that readers never see partial content.
-func writeFileAtomically(path string, b []byte) error {
-	tmp := path + ".tmp"
-	if err := os.WriteFile(tmp, b, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(tmp, path)
 }

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/internal/ports"
 )
 
@@ -91,7 +92,7 @@ func newPlan(o Options, dir string, out io.Writer) (*Plan, error) {
 		if b, err = json.Marshal(p); err != nil {
 			return nil, err
 		}
-		if err := writeFileAtomically(path, b); err != nil {
+		if err := files.WriteFile(path, b, 0o600); err != nil {
 			return nil, err
 		}
 	default:

@@ -18,6 +18,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -341,7 +342,7 @@ func (s *supervisor) writeState() error {
 	if err != nil {
 		return err
 	}
-	return writeFileAtomically(filepath.Join(s.plan.Dir, "dev.json"), append(b, '\n'))
+	return files.WriteFile(filepath.Join(s.plan.Dir, "dev.json"), append(b, '\n'), 0o600)
 }
 
 // addressInUse returns a node's error message if the node exited because an address was in use, and

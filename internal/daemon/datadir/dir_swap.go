@@ -128,8 +128,8 @@ func move(list []string, from, to string) error {
 }
 
 func syncBoth(a, b string) error {
-	if err := SyncDir(a); err != nil {
+	if err := files.SyncDir(a); err != nil {
 		return err
 	}
-	return SyncDir(b)
+	return files.SyncDir(b)
 }

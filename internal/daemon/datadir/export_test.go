@@ -15,7 +15,6 @@ var (
 	BeginRecovery = beginRecovery
 	ChooseDomain  = chooseDomain
 	MoveOut       = moveOut
-	WriteDurably  = writeDurably
 )
 
 func ReadSnapshot(path string) (machine.Replica, error) {

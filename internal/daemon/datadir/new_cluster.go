@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -125,14 +124,4 @@ func (s *seed) create(ctx context.Context, dir string) (*NewCluster, error) {
 		Sequences: counts.Sequences,
 		Pools:     counts.Pools,
 	}, nil
-}
-
-// SyncDir makes a directory's entries durable.
-func SyncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return f.Sync()
 }

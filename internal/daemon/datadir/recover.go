@@ -136,7 +136,7 @@ func beginRecovery(ctx context.Context, o RecoverOptions, dir, work string) (*Ne
 	if err != nil {
 		return nil, err
 	}
-	return r, writeDurably(filepath.Join(work, recoverReady), b)
+	return r, files.WriteFile(filepath.Join(work, recoverReady), b, 0o600)
 }
 
 // endRecovery moves the old files out and the new files in. Each step is idempotent.
@@ -152,7 +152,7 @@ func endRecovery(r *NewCluster, work string) error {
 		if err := moveOut(r.DataDir, r.Backup); err != nil {
 			return err
 		}
-		if err := writeDurably(filepath.Join(work, recoverCleared), nil); err != nil {
+		if err := files.WriteFile(filepath.Join(work, recoverCleared), nil, 0o600); err != nil {
 			return err
 		}
 	}
@@ -163,30 +163,13 @@ func endRecovery(r *NewCluster, work string) error {
 	if err := os.Remove(filepath.Join(work, recoverReady)); err != nil {
 		return err
 	}
-	if err := SyncDir(work); err != nil {
+	if err := files.SyncDir(work); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(work); err != nil {
 		return err
 	}
-	return SyncDir(r.DataDir)
-}
-
-func writeDurably(path string, b []byte) error {
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	if _, err = f.Write(b); err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(path+".new", path)
-	}
-	if err == nil {
-		err = SyncDir(filepath.Dir(path))
-	}
-	return err
+	return files.SyncDir(r.DataDir)
 }
 
 // readMember loads the snapshot and the whole log of a data directory.

@@ -136,7 +136,7 @@ func TestRecoverResumesAfterInterruption(t *testing.T) {
 			}
 			if strings.HasPrefix(at, "all") || strings.HasSuffix(at, "moved in") {
 				must(datadir.MoveOut(dir, first.Backup))
-				must(datadir.WriteDurably(filepath.Join(work, datadir.RecoverCleared), nil))
+				must(os.WriteFile(filepath.Join(work, datadir.RecoverCleared), nil, 0o600))
 			}
 			if strings.HasSuffix(at, "moved in") {
 				must(os.Rename(filepath.Join(work, datadir.RecoverMade, "badger"), filepath.Join(dir, "badger")))

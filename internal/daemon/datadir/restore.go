@@ -62,7 +62,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*NewCluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := files.MakeDir(dir); err != nil {
 		return nil, fmt.Errorf("failed to create the data directory: %w", files.Explain(err))
 	}
 	lock, err := lockDir(dir)
@@ -73,7 +73,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*NewCluster, error) {
 	r, err := o.restore(ctx)
 	if !existed {
 		if err == nil {
-			err = SyncDir(filepath.Dir(dir))
+			err = files.SyncDir(filepath.Dir(dir))
 		} else {
 			err = errors.Join(err, os.Remove(dir))
 		}
@@ -82,7 +82,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*NewCluster, error) {
 		return nil, err
 	}
 	r.DataDir = dir
-	return r, SyncDir(dir)
+	return r, files.SyncDir(dir)
 }
 
 func (o *RestoreOptions) restore(ctx context.Context) (*NewCluster, error) {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
 )
 
@@ -36,11 +37,11 @@ func (l *Log) copyBeforeRepair() error {
 	if err := copyFiles(temp, dir, names); err != nil {
 		return errors.Join(fmt.Errorf("failed to copy the log before its repair: %w", err), os.RemoveAll(temp))
 	}
-	if err := os.Rename(temp, path); err != nil {
+	if err := files.Rename(temp, path); err != nil {
 		return err
 	}
 	l.logger.Warn("copied the damaged log; the copy is deleted when recovery completes", "copy", path)
-	return disk.SyncDir(dir)
+	return nil
 }
 
 // deleteRepairCopy must be called only outside recovery. The next start retries after a failure.
@@ -69,7 +70,7 @@ func logFiles(dir string) (names []string, bytes int64, err error) {
 }
 
 func copyFiles(to, from string, names []string) error {
-	if err := makeDir(filepath.Join(to, badgerDir)); err != nil {
+	if err := files.MakeDir(filepath.Join(to, badgerDir)); err != nil {
 		return err
 	}
 	for _, name := range names {
@@ -77,5 +78,5 @@ func copyFiles(to, from string, names []string) error {
 			return err
 		}
 	}
-	return errors.Join(disk.SyncDir(filepath.Join(to, badgerDir)), disk.SyncDir(to))
+	return errors.Join(files.SyncDir(filepath.Join(to, badgerDir)), files.SyncDir(to))
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
-	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
+	"github.com/coordd/coordd/internal/base/files"
 )
 
 const badgerWALSuffix = ".mem"
@@ -60,7 +60,7 @@ func resync(dir string) error {
 	if ok, err := exists(dir); !ok {
 		return err
 	}
-	return disk.SyncDir(dir)
+	return files.SyncDir(dir)
 }
 
 // rewrite rewrites a file in place and syncs it. Holes are preserved.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
@@ -25,39 +26,21 @@ type sidecar struct {
 // createSidecar atomically creates or replaces the hard-state file with the given slots.
 func createSidecar(dir string, slots [2]ledger.Slot) (*sidecar, error) {
 	sc := &sidecar{page: make([]byte, ledger.SlotBytes), sync: disk.SyncData}
-	_, err := replace(filepath.Join(dir, sidecarName), func(f *os.File) error {
+	path := filepath.Join(dir, sidecarName)
+	err := files.Replace(path, func(f *os.File) error {
 		sc.f = f
 		if err := sc.write(slots[0]); err != nil {
 			return err
 		}
 		return sc.write(slots[1])
 	})
+	if err == nil {
+		sc.f, err = os.OpenFile(path, os.O_RDWR, 0)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("failed to create hard-state file: %w", err)
 	}
 	return sc, nil
-}
-
-// replace atomically creates or replaces the file at path and returns it open.
-func replace(path string, fill func(f *os.File) error) (*os.File, error) {
-	f, err := os.OpenFile(path+".new", os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	if err = fill(f); err == nil {
-		err = f.Sync() // also persists the size
-	}
-	if err == nil {
-		err = os.Rename(path+".new", path)
-	}
-	if err == nil {
-		err = disk.SyncDir(filepath.Dir(path))
-	}
-	if err != nil {
-		_ = os.Remove(path + ".new") // no-op if already renamed
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
 }
 
 // openSidecar opens the hard-state file and reads both slots.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/pkg/raft/storage/internal/badgerview"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
@@ -70,11 +71,11 @@ func (l *Log) sealValueLog(id uint32) error {
 	dir := filepath.Join(l.opt.Dir, badgerDir)
 	l.logger.Warn("value log file has a corrupt value; keeping the values after it",
 		"file", badgerview.ValueLogPath(dir, id))
-	f, err := replace(badgerview.ValueLogPath(dir, id+1), func(f *os.File) error { return zeros(f, valueLogHeaderBytes) })
-	if err != nil {
+	header := func(f *os.File) error { return zeros(f, valueLogHeaderBytes) }
+	if err := files.Replace(badgerview.ValueLogPath(dir, id+1), header); err != nil {
 		return fmt.Errorf("failed to create a value log file: %w", err)
 	}
-	return f.Close()
+	return nil
 }
 
 // isObsolete reports whether all entries in a sealed value log file are at or below base. A file

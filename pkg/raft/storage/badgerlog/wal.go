@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
@@ -27,10 +28,7 @@ type wal struct {
 
 // createWAL atomically creates a zero-filled WAL file.
 func createWAL(dir string, size int64) error {
-	f, err := replace(filepath.Join(dir, walName), func(f *os.File) error { return zeros(f, size) })
-	if err == nil {
-		err = f.Close()
-	}
+	err := files.Replace(filepath.Join(dir, walName), func(f *os.File) error { return zeros(f, size) })
 	if err != nil {
 		return fmt.Errorf("failed to create WAL of %d bytes: %w", size, err)
 	}

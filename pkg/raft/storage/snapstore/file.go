@@ -40,7 +40,6 @@ func (r *spaceCheck) check(n int64) error {
 // fileSink writes to a temporary file and renames it on commit.
 type fileSink struct {
 	f               *os.File
-	temp            string // temporary path
 	path            string // final path
 	space           *spaceCheck
 	at              int64 // current write offset
@@ -86,14 +85,7 @@ func (s *fileSink) advanceWriteback() error {
 
 // commit implements sink.
 func (s *fileSink) commit(info storage.SnapshotInfo) error {
-	err := s.f.Sync()
-	if err := errors.Join(err, s.f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(s.temp, s.path); err != nil {
-		return err
-	}
-	if err := disk.SyncDir(filepath.Dir(s.path)); err != nil {
+	if err := files.Commit(s.f, s.path); err != nil {
 		return err
 	}
 	if s.onCommit != nil {
@@ -108,7 +100,7 @@ func (s *fileSink) keep() error { return s.f.Close() }
 // discard implements sink.
 func (s *fileSink) discard() {
 	s.f.Close()
-	os.Remove(s.temp)
+	os.Remove(s.f.Name())
 }
 
 // openFile opens a complete snapshot file.
@@ -154,7 +146,6 @@ func newFile(path string) (*fileSink, error) {
 	}
 	return &fileSink{
 		f:     f,
-		temp:  f.Name(),
 		path:  path,
 		space: &spaceCheck{dir: filepath.Dir(path), freeBytes: disk.FreeBytes},
 	}, nil

@@ -78,17 +78,18 @@ func Open(opt Options) (*Store, error) {
 }
 
 func (s *Store) load() error {
-	if err := os.MkdirAll(s.opt.Dir, 0o700); err != nil {
+	if err := files.MakeDir(s.opt.Dir); err != nil {
 		return err
 	}
-	if err := disk.SyncDir(filepath.Dir(filepath.Clean(s.opt.Dir))); err != nil {
+	// An earlier process may have been killed between creating the directory and syncing its entry.
+	if err := files.SyncDir(filepath.Dir(filepath.Clean(s.opt.Dir))); err != nil {
 		return err
 	}
-	files, err := os.ReadDir(s.opt.Dir)
+	entries, err := os.ReadDir(s.opt.Dir)
 	if err != nil {
 		return err
 	}
-	for _, f := range files {
+	for _, f := range entries {
 		if err := s.loadFile(f.Name()); err != nil {
 			return err
 		}
@@ -145,7 +146,7 @@ func (s *Store) Create(meta raft.SnapshotMeta) (storage.SnapshotWriter, error) {
 		if err != nil {
 			return nil, fmt.Errorf("failed to create snapshot: %w", err)
 		}
-		return &fileSink{f: f, temp: f.Name(), path: path, space: &s.space, onCommit: s.committed}, nil
+		return &fileSink{f: f, path: path, space: &s.space, onCommit: s.committed}, nil
 	})
 }
 
@@ -196,7 +197,6 @@ func (s *Store) Receive(meta raft.SnapshotMeta, size int64) (storage.SnapshotRec
 		}
 		r.sink = &fileSink{
 			f:               f,
-			temp:            part,
 			path:            s.path(i.fileName()),
 			space:           &s.space,
 			at:              have,

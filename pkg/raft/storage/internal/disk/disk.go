@@ -1,19 +1,6 @@
 package disk
 
-import (
-	"os"
-	"unsafe"
-)
-
-// SyncDir makes the entries of a directory durable.
-func SyncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return f.Sync()
-}
+import "unsafe"
 
 // blockBytes is the file and memory alignment for direct I/O. It is sufficient for any disk.
 const blockBytes = 4096

@@ -6,6 +6,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/coordd/coordd/internal/base/files"
 )
 
 // SyncData makes a file's contents durable without syncing its timestamps.
@@ -19,11 +21,8 @@ func SyncData(f *os.File) error {
 
 // FreeBytes returns the space available to unprivileged processes on the file system of dir.
 func FreeBytes(dir string) (int64, error) {
-	var s unix.Statfs_t
-	if err := unix.Statfs(dir, &s); err != nil {
-		return 0, os.NewSyscallError("statfs", err)
-	}
-	return int64(s.Bavail) * s.Bsize, nil
+	free, err := files.FreeBytes(dir)
+	return int64(free), os.NewSyscallError("statfs", err)
 }
 
 // Allocate preallocates the first n bytes of f. It returns errors.ErrUnsupported if the file system

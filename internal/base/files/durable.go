@@ -1,0 +1,103 @@
+package files
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+)
+
+// SyncDir makes the entries of a directory durable.
+func SyncDir(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return f.Sync()
+}
+
+// MakeDir durably creates dir and its missing parents with mode 0700.
+func MakeDir(dir string) error {
+	if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return checkIsDir(dir)
+	}
+	parent := filepath.Dir(dir)
+	if err := MakeDir(parent); err != nil {
+		return err
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return SyncDir(parent)
+}
+
+func checkIsDir(path string) error {
+	info, err := os.Stat(path)
+	if err == nil && !info.IsDir() {
+		return &fs.PathError{Op: "mkdir", Path: path, Err: syscall.ENOTDIR}
+	}
+	return err
+}
+
+// Rename durably renames a synced file or directory within its directory. After an error, the
+// file may have either name.
+func Rename(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	return SyncDir(filepath.Dir(to))
+}
+
+// Commit syncs and closes a temporary file, and durably renames it to path. Closing precedes the
+// rename, because network file systems may report a failed write only then.
+func Commit(f *os.File, path string) error {
+	if err := errors.Join(f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return Rename(f.Name(), path)
+}
+
+// WriteFile atomically and durably creates or replaces a file. The umask does not apply to mode.
+// The temporary file is hidden and has a unique name, so concurrent writers are safe.
+func WriteFile(path string, content []byte, mode fs.FileMode) error {
+	f, err := os.CreateTemp(filepath.Dir(path), "."+strings.TrimPrefix(filepath.Base(path), ".")+".*")
+	if err != nil {
+		return err
+	}
+	return fillAndCommit(f, path, func(f *os.File) error {
+		if _, err := f.Write(content); err != nil {
+			return err
+		}
+		return f.Chmod(mode)
+	})
+}
+
+// Replace is like WriteFile with mode 0600, for a file that fill writes in a directory that the
+// caller has locked. The temporary file is path.new, so a retry reuses the file that a crash left.
+func Replace(path string, fill func(*os.File) error) error {
+	f, err := os.OpenFile(path+".new", os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	return fillAndCommit(f, path, fill)
+}
+
+// fillAndCommit deletes the temporary file after a failure.
+func fillAndCommit(f *os.File, path string, fill func(*os.File) error) error {
+	err := fill(f)
+	if err != nil {
+		err = errors.Join(err, f.Close())
+	} else {
+		err = Commit(f, path)
+	}
+	if err == nil {
+		return nil
+	}
+	if removeErr := os.Remove(f.Name()); !errors.Is(removeErr, fs.ErrNotExist) {
+		return errors.Join(err, removeErr)
+	}
+	return err
+}
