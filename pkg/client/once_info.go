@@ -124,28 +124,28 @@ func (c *Client) ForgetJob(ctx context.Context, name string) (bool, error) {
 // requireJobRecords validates name, and fails if the leader predates job records. Such a leader does
 // not subscribe to the new verbs, which is indistinguishable from an outage.
 func (c *Client) requireJobRecords(ctx context.Context, name string) error {
-	_, err := c.requestOnce(ctx, name, &coorddv1.LockOnceRequest{Key: verb.ProbeKey, ByTime: new(false)})
+	_, err := c.probeJobRecords(ctx, name)
+	return err
+}
+
+// probeJobRecords is like requireJobRecords, and also reports whether the cluster is known to record
+// no jobs yet.
+func (c *Client) probeJobRecords(ctx context.Context, name string) (disabled bool, err error) {
+	r, err := c.requestOnce(ctx, name, &coorddv1.LockOnceRequest{Key: verb.ProbeKey, ByTime: new(false)})
 	switch {
 	case leaderLacksField(err):
-		return localError(coorddv1.CodeBadRequest,
-			"the leader's release does not support job records; upgrade all nodes first")
+		return false, localError(coorddv1.CodeBadRequest,
+			"the leader's release does not support job records, which are unavailable %s", verb.UntilFinished)
 	case errors.Is(err, ErrDenied), errors.Is(err, ErrQuota): // applies only to the probe
-		return nil
+		return false, nil
 	}
-	return err
+	return err == nil && !r.GetRecording(), err
 }
 
 // requireJobForget is like requireJobRecords, and also fails if the cluster lacks the format of
 // job.forget. The leader would return BUSY, which the client retries until its timeout.
 func (c *Client) requireJobForget(ctx context.Context, name string) error {
-	r, err := c.requestOnce(ctx, name, &coorddv1.LockOnceRequest{Key: verb.ProbeKey, ByTime: new(false)})
-	switch {
-	case leaderLacksField(err):
-		return localError(coorddv1.CodeBadRequest,
-			"the leader's release does not support job records, which are unavailable %s", verb.UntilFinished)
-	case errors.Is(err, ErrDenied), errors.Is(err, ErrQuota): // applies only to the probe
-		return nil
-	case err != nil, r.GetRecording():
+	if disabled, err := c.probeJobRecords(ctx, name); !disabled {
 		return err
 	}
 	// The same release added shard records. After a failed probe, job.forget reports its own error.
