@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/coordd/coordd/internal/base/loglimit"
 )
 
 // Class is a share of the queue. Records of one class cannot displace those of another.
@@ -44,14 +46,12 @@ type Log struct {
 	dropped  func()
 	disabled atomic.Bool
 
-	mu       sync.Mutex
-	queue    []record
-	queued   [classCount]int
-	drained  chan struct{} // closed when the writer exits; nil if no writer is running
-	inFlight map[*Request]struct{}
-
-	windowStart time.Time // of the rate limit for Anonymous
-	windowCount int
+	mu        sync.Mutex
+	queue     []record
+	queued    [classCount]int
+	drained   chan struct{} // closed when the writer exits; nil if no writer is running
+	inFlight  map[*Request]struct{}
+	anonymous loglimit.Limiter
 }
 
 type record struct {
@@ -62,7 +62,12 @@ type record struct {
 
 // New returns a log that writes to out, and calls dropped for each lost record.
 func New(out hclog.Logger, dropped func()) *Log {
-	return &Log{out: out, dropped: dropped, inFlight: make(map[*Request]struct{})}
+	return &Log{
+		out:       out,
+		dropped:   dropped,
+		inFlight:  make(map[*Request]struct{}),
+		anonymous: loglimit.Limiter{Window: time.Second, Lines: anonymousPerSecond},
+	}
 }
 
 // NewLogger returns the logger coordd.audit, which calls failed after each failed write.
@@ -103,7 +108,7 @@ func (l *Log) Record(class Class, message string, fields Fields) {
 	fields = slices.Concat(fields, Fields{"time", now.UTC().Format(timeFormat)})
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.queued[class] >= Capacity || class == Anonymous && !l.admitAnonymousLocked(now) {
+	if l.queued[class] >= Capacity || class == Anonymous && !l.anonymous.Allow(now) {
 		l.dropped()
 		return
 	}
@@ -113,15 +118,6 @@ func (l *Log) Record(class Class, message string, fields Fields) {
 		l.drained = make(chan struct{})
 		go l.write()
 	}
-}
-
-func (l *Log) admitAnonymousLocked(now time.Time) bool {
-	if now.Sub(l.windowStart) >= time.Second {
-		l.windowStart = now
-		l.windowCount = 0
-	}
-	l.windowCount++
-	return l.windowCount <= anonymousPerSecond
 }
 
 // write writes records until the queue is empty.

@@ -4,11 +4,12 @@ import (
 	"errors"
 	"io"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/coordd/coordd/internal/base/loglimit"
 )
 
 // Any client can cause a failed handshake, so the node logs at most handshakeLines different
@@ -23,10 +24,13 @@ type handshakeReporter struct {
 	log   hclog.Logger
 	count func()
 
-	mu         sync.Mutex
-	since      time.Time // start of the window
-	logged     []string  // failures that were logged in the window
-	suppressed int
+	mu    sync.Mutex
+	limit loglimit.Limiter
+}
+
+func newHandshakeReporter(log hclog.Logger, count func()) *handshakeReporter {
+	limit := loglimit.Limiter{Window: handshakeWindow, Keys: handshakeLines}
+	return &handshakeReporter{log: log, count: count, limit: limit}
 }
 
 func (h *handshakeReporter) report(remote net.Addr, err error) {
@@ -35,24 +39,11 @@ func (h *handshakeReporter) report(remote net.Addr, err error) {
 	}
 	h.count()
 	host, _, _ := net.SplitHostPort(remote.String()) // a TCP address always has a port
-	key := host + " " + err.Error()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if time.Since(h.since) >= handshakeWindow {
-		h.since = time.Now()
-		h.logged = nil
+	if h.limit.Allow(time.Now(), host, err.Error()) {
+		h.log.Warn("TLS handshake failed", h.limit.AppendSuppressed("client", host, "error", err)...)
 	}
-	if len(h.logged) >= handshakeLines || slices.Contains(h.logged, key) {
-		h.suppressed++
-		return
-	}
-	h.logged = append(h.logged, key)
-	args := []any{"client", host, "error", err}
-	if h.suppressed > 0 {
-		args = append(args, "suppressed_before", h.suppressed)
-	}
-	h.suppressed = 0
-	h.log.Warn("TLS handshake failed", args...)
 }
 
 // isDisconnect reports whether the client closed the connection or stopped sending, as health

@@ -19,7 +19,7 @@ func TestHandshakeFailuresAreCountedAndRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		count := 0
-		h := handshakeReporter{log: hclog.New(&hclog.LoggerOptions{Output: &log}), count: func() { count++ }}
+		h := newHandshakeReporter(hclog.New(&hclog.LoggerOptions{Output: &log}), func() { count++ })
 		expect := func(after string, wantCount, wantLines int) {
 			t.Helper()
 			if lines := strings.Count(log.String(), "\n"); count != wantCount || lines != wantLines {
@@ -41,7 +41,12 @@ func TestHandshakeFailuresAreCountedAndRateLimited(t *testing.T) {
 		}
 		expect("many clients", 100, handshakeLines)
 		time.Sleep(handshakeWindow)
-		h.report(&net.TCPAddr{}, alert)
-		expect("the window", 101, handshakeLines+1)
+		for host := range byte(50) {
+			h.report(&net.TCPAddr{IP: net.IPv4(192, 0, 2, host)}, alert)
+		}
+		expect("the window", 150, 2*handshakeLines)
+		if want := "client=192.0.2.18 "; !strings.Contains(log.String(), want) {
+			t.Errorf("report logged %q, want %q, which waited for its turn", log.String(), want)
+		}
 	})
 }

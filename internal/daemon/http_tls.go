@@ -18,7 +18,7 @@ type optionalTLSListener struct {
 	net.Listener
 	config   *tls.Config
 	verify   func(tls.ConnectionState) error // succeeds for a certificate of this cluster
-	failures handshakeReporter
+	failures *handshakeReporter
 }
 
 // withOptionalTLS wraps the HTTP listener of a node that has a certificate.
@@ -34,7 +34,7 @@ func (d *Daemon) withOptionalTLS(l net.Listener) net.Listener {
 		Listener: l,
 		config:   &tls.Config{GetConfigForClient: forClient},
 		verify:   creds.Clients(true).VerifyConnection,
-		failures: handshakeReporter{log: d.log.Named("http"), count: func() { d.metrics.HandshakeFailed("http") }},
+		failures: newHandshakeReporter(d.log.Named("http"), func() { d.metrics.HandshakeFailed("http") }),
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/base/certchain"
+	"github.com/coordd/coordd/internal/base/loglimit"
 	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
 )
@@ -35,7 +36,8 @@ type externalTLS struct {
 
 // watchExternalTLS updates d.external until ctx is canceled.
 func (d *Daemon) watchExternalTLS(ctx context.Context) {
-	var probed, warned time.Time
+	var probed time.Time
+	warnings := loglimit.Limiter{Window: 24 * time.Hour}
 	servers := make(map[string]*x509.Certificate)
 	every(ctx, externalPollInterval, func() bool {
 		d.checkExternalCA()
@@ -53,8 +55,7 @@ func (d *Daemon) watchExternalTLS(ctx context.Context) {
 		d.external.expiring.Store(first)
 		d.metrics.CertificateEnds("external", first.NotAfter)
 		notice := min(externalExpiryWarning, first.NotAfter.Sub(first.NotBefore)/5)
-		if time.Until(first.NotAfter) < notice && time.Since(warned) >= 24*time.Hour {
-			warned = time.Now()
+		if time.Until(first.NotAfter) < notice && warnings.Allow(time.Now()) {
 			d.log.Warn("certificate chain of external NATS expires soon",
 				"subject", first.Subject.String(), "valid_until", first.NotAfter)
 		}

@@ -99,7 +99,7 @@ func Dial(ctx context.Context, urls string, o ConnOptions) (*nats.Conn, error) {
 // reportHandshakes counts and logs the TLS failures of conn's reconnect attempts. nats.go passes
 // them to no handler, so the option reads the last error before each backoff.
 func (o ConnOptions) reportHandshakes(conn *atomic.Pointer[nats.Conn]) nats.Option {
-	var logged deduplicator
+	logLimit := newLimitedLog()
 	return nats.CustomReconnectDelay(func(attempts int) time.Duration {
 		err := conn.Load().LastError() // ErrInvalidConnection while conn is nil
 		var op *net.OpError
@@ -109,7 +109,7 @@ func (o ConnOptions) reportHandshakes(conn *atomic.Pointer[nats.Conn]) nats.Opti
 				o.HandshakeFailed()
 			}
 			const msg = "TLS handshake with NATS failed; retrying"
-			if !logged.seenRecently(msg, time.Now()) {
+			if logLimit.allowHandshake(msg) {
 				o.logger().Error(msg, "error", err)
 			}
 		}
@@ -137,7 +137,7 @@ func (o ConnOptions) connected(nc *nats.Conn) {
 
 func (o ConnOptions) natsOptions() []nats.Option {
 	log := o.logger()
-	var logLimit limiter
+	logLimit := newLimitedLog()
 	var unpublished, unverified sync.Once
 	var failed atomic.Value // error text of the last failed attempt
 	return []nats.Option{

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/base/loglimit"
 )
 
 // logBridge writes nats-server's log lines to an hclog.Logger. It logs notices at debug level,
@@ -18,9 +19,8 @@ type logBridge struct {
 	out     hclog.Logger
 	debug   bool
 	fatal   chan string // first fatal message; Start returns it as an error instead of exiting
-	limiter limiter
+	limiter *limitedLog
 
-	lastRouteError  deduplicator      // route handshake errors
 	handshakeFailed func(kind string) // may be nil
 }
 
@@ -31,50 +31,47 @@ const (
 	lineWindow     = 10 * time.Second
 )
 
-// limiter rate-limits log lines and counts the suppressed ones.
-type limiter struct {
+// handshakeWindow is the interval between lines about the same failure of a retried TLS handshake.
+const handshakeWindow = time.Minute
+
+// limitedLog logs the lines that remote clients can trigger. It is safe for concurrent use.
+type limitedLog struct {
 	mu         sync.Mutex
-	since      time.Time
-	lines      int
-	suppressed int
+	lines      loglimit.Limiter
+	handshakes loglimit.Limiter
 }
 
-// allow reports whether a line may be logged now, and how many lines were suppressed since the last
-// logged one.
-func (l *limiter) allow(now time.Time) (ok bool, suppressed int) {
+func newLimitedLog() *limitedLog {
+	return &limitedLog{
+		lines:      loglimit.Limiter{Window: lineWindow, Lines: linesPerWindow},
+		handshakes: loglimit.Limiter{Window: handshakeWindow},
+	}
+}
+
+func (l *limitedLog) log(log func(string, ...any), msg string, args ...any) {
+	l.mu.Lock()
+	allowed := l.lines.Allow(time.Now())
+	if allowed {
+		args = l.lines.AppendSuppressed(args...)
+	}
+	l.mu.Unlock()
+	if allowed {
+		log(msg, args...)
+	}
+}
+
+// allowHandshake reports whether to log a failure of a retried TLS handshake.
+func (l *limitedLog) allowHandshake(cause string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if now.Sub(l.since) >= lineWindow {
-		l.since = now
-		l.lines = 0
-	}
-	if l.lines >= linesPerWindow {
-		l.suppressed++
-		return false, 0
-	}
-	l.lines++
-	suppressed = l.suppressed
-	l.suppressed = 0
-	return true, suppressed
-}
-
-// log logs a line that remote clients can trigger, subject to the rate limit.
-func (l *limiter) log(log func(string, ...any), msg string, args ...any) {
-	ok, suppressed := l.allow(time.Now())
-	if !ok {
-		return
-	}
-	if suppressed > 0 {
-		args = append(args, "suppressed_before", suppressed)
-	}
-	log(msg, args...)
+	return l.handshakes.Allow(time.Now(), cause)
 }
 
 func newLogBridge(out hclog.Logger) *logBridge {
 	if out == nil {
 		out = hclog.NewNullLogger()
 	}
-	return &logBridge{out: out, debug: out.IsTrace(), fatal: make(chan string, 1)}
+	return &logBridge{out: out, debug: out.IsTrace(), fatal: make(chan string, 1), limiter: newLimitedLog()}
 }
 
 func (l *logBridge) Noticef(format string, v ...any) { l.out.Debug(fmt.Sprintf(format, v...)) }
@@ -159,29 +156,10 @@ func (l *logBridge) reportHandshake(msg string, route bool, cause string) {
 	if l.handshakeFailed != nil {
 		l.handshakeFailed(kind)
 	}
-	if route && l.lastRouteError.seenRecently(cause, time.Now()) {
+	if route && !l.limiter.allowHandshake(cause) {
 		return // servers retry a route every second
 	}
 	l.limiter.log(l.out.Error, msg)
-}
-
-// deduplicator remembers the last logged message.
-type deduplicator struct {
-	mu   sync.Mutex
-	text string
-	at   time.Time
-}
-
-// seenRecently reports whether text is the last logged message and is less than a minute old.
-func (l *deduplicator) seenRecently(text string, now time.Time) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if text == l.text && now.Sub(l.at) < time.Minute {
-		return true
-	}
-	l.text = text
-	l.at = now
-	return false
 }
 
 // msgStatusDenied appears in the error for a status request from a user without that permission.

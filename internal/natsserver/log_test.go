@@ -12,34 +12,34 @@ import (
 // TestLogFloodIsLimitedAndCounted checks that a remote client cannot fill the disk with log lines.
 func TestLogFloodIsLimitedAndCounted(t *testing.T) {
 	t.Parallel()
-	var l limiter
-	now := time.Now()
-	logged := 0
-	for range 1000 {
-		if ok, _ := l.allow(now); ok {
-			logged++
-		}
-	}
-	if logged != linesPerWindow {
-		t.Errorf("%d lines of 1000 were logged, want %d", logged, linesPerWindow)
-	}
-	ok, suppressed := l.allow(now.Add(lineWindow))
-	if !ok || suppressed != 1000-linesPerWindow {
-		t.Errorf("in the next window: %v, %d suppressed", ok, suppressed)
-	}
-	if _, suppressed = l.allow(now.Add(lineWindow)); suppressed != 0 {
-		t.Errorf("%d suppressed lines were reported twice", suppressed)
-	}
-
 	var out strings.Builder
-	synctest.Test(t, func(*testing.T) { // all lines fall into one window
+	synctest.Test(t, func(*testing.T) {
 		b := newLogBridge(hclog.New(&hclog.LoggerOptions{Output: &out}))
 		for range 100 {
 			b.Errorf("bad client %d", 1)
 		}
+		time.Sleep(lineWindow)
+		b.Errorf("later client")
 	})
 	if n := strings.Count(out.String(), "bad client"); n != linesPerWindow {
-		t.Errorf("%d lines in the log, want %d", n, linesPerWindow)
+		t.Errorf("Errorf logged %d lines, want %d", n, linesPerWindow)
+	}
+	if want := "later client: suppressed_before=80"; !strings.Contains(out.String(), want) {
+		t.Errorf("Errorf logged %q, want a line with %q", out.String(), want)
+	}
+}
+
+func TestLogLimitsAlternatingRouteErrors(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	synctest.Test(t, func(*testing.T) {
+		b := newLogBridge(hclog.New(&hclog.LoggerOptions{Output: &out}))
+		for i := range 10 {
+			b.Errorf("127.0.0.1:1 - rid:7 - TLS route handshake error: cause %d", i%2)
+		}
+	})
+	if n := strings.Count(out.String(), "\n"); n != 2 {
+		t.Errorf("Errorf logged %d lines for two causes, want 2", n)
 	}
 }
 

@@ -1,5 +1,8 @@
-// Package files reads small files (settings, users, secrets, certificates) and explains file
-// system errors.
+// Package files reads small files (settings, users, secrets, certificates), writes files durably
+// and explains file system errors.
+//
+// [WriteFile], [Replace], [Commit], [Rename] and [MakeDir] return once their result survives a power
+// failure. No other product code syncs a directory or reads free space ([FreeBytes]).
 //
 // Reads are bounded, so that a wrong path such as a backup or a device cannot exhaust memory.
 // Text is accepted as editors and Windows save it. The PEM functions report each block that they

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/coordd/coordd/internal/base/loglimit"
 	"github.com/coordd/coordd/internal/machine"
 )
 
@@ -83,7 +84,7 @@ type Namespaces struct {
 	pending map[string]*counts
 	// rejected holds the time of the last rejection of each namespace that is labeled for that reason.
 	rejected map[string]*time.Time
-	logged   logLimit
+	logged   loglimit.Limiter
 }
 
 // selection divides the namespaces into those with their own series and the rest.
@@ -103,6 +104,7 @@ func NewNamespaces(scan Scan) *Namespaces {
 		totals:   map[string]*counts{others: {}},
 		pending:  map[string]*counts{},
 		rejected: map[string]*time.Time{},
+		logged:   loglimit.Limiter{Window: logWindow, Keys: logLines},
 	}
 }
 

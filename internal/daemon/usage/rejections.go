@@ -39,7 +39,7 @@ func (n *Namespaces) reject(ns string, counter int) {
 	} else if n.totals[ns] != nil && ns != others && len(n.rejected) < maxRejected {
 		n.rejected[strings.Clone(ns)] = new(now) // the series must outlast a drop in usage
 	}
-	report := n.logged.admit(rejection{ns, counter}, now)
+	report := n.logged.Allow(now, ns, causes[counter])
 	n.mu.Unlock()
 	if report {
 		n.Logger.Warn("rejecting requests of a namespace", "namespace", ns, "cause", causes[counter])
@@ -67,41 +67,4 @@ func (n *Namespaces) nameRejectedLocked() {
 			n.rejected[ns] = new(now)
 		}
 	}
-}
-
-type rejection struct {
-	ns      string
-	counter int
-}
-
-// logLimit limits the log lines about rejections.
-type logLimit struct {
-	since      time.Time // start of the window
-	lines      int
-	logged     map[rejection]struct{}
-	suppressed bool
-}
-
-// admit reports whether to log a rejection. After a window with too many namespaces, those that were
-// logged yield to the others.
-func (l *logLimit) admit(r rejection, now time.Time) bool {
-	if now.Sub(l.since) >= logWindow {
-		l.since = now
-		if !l.suppressed || len(l.logged) >= maxPending {
-			l.logged = make(map[rejection]struct{})
-		}
-		l.lines = 0
-		l.suppressed = false
-	}
-	if _, logged := l.logged[r]; logged {
-		return false
-	}
-	if l.lines >= logLines {
-		l.suppressed = true
-		return false
-	}
-	l.lines++
-	r.ns = strings.Clone(r.ns)
-	l.logged[r] = struct{}{}
-	return true
 }

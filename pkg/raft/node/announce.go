@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/base/dns"
+	"github.com/coordd/coordd/internal/base/loglimit"
 	"github.com/coordd/coordd/internal/raft/remedy"
 	"github.com/coordd/coordd/internal/raft/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
@@ -298,14 +299,14 @@ func (h handler) Refused(by raft.MemberID, r *transport.Refusal) {
 // a member, and then sends an update whenever the member record is out of date.
 type announcer struct {
 	n             *Node
-	ready         chan struct{} // signals a possible leader or configuration change
-	joins         bool          // the node started with an empty log and a source of join addresses
-	failed        []string      // join addresses that failed in the current pass
-	moreAddresses bool          // in the current pass
-	reported      joinResult    // the join failure that Status shows
-	next          int           // next member to send an update to
-	lastLogged    string        // last message logged
-	failures      logDedup      // join failures already logged
+	ready         chan struct{}    // signals a possible leader or configuration change
+	joins         bool             // the node started with an empty log and a source of join addresses
+	failed        []string         // join addresses that failed in the current pass
+	moreAddresses bool             // in the current pass
+	reported      joinResult       // the join failure that Status shows
+	next          int              // next member to send an update to
+	lastLogged    string           // last message logged
+	failures      loglimit.Limiter // join failures already logged
 }
 
 const (
@@ -322,9 +323,10 @@ const (
 
 func newAnnouncer(n *Node) *announcer {
 	return &announcer{
-		n:     n,
-		ready: make(chan struct{}, 1),
-		joins: n.startupState.Last == 0 && n.cfg.joins() && n.cfg.Transport != nil,
+		n:        n,
+		ready:    make(chan struct{}, 1),
+		failures: newRetryLog(),
+		joins:    n.startupState.Last == 0 && n.cfg.joins() && n.cfg.Transport != nil,
 	}
 }
 

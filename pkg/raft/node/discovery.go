@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coordd/coordd/internal/base/loglimit"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 )
@@ -134,13 +135,13 @@ func (l *loop) pruneObservedAddresses() {
 // responding node must prove its identity in the handshake.
 type discoverer struct {
 	n        *Node
-	static   []string // addresses of the other members in Config.Members
-	failures logDedup // failed probes already logged
+	static   []string         // addresses of the other members in Config.Members
+	failures loglimit.Limiter // failed probes already logged
 
-	mu           sync.Mutex // other goroutines also call joinAddresses
-	hookFailures logDedup   // failures of Config.Discover already logged
-	loadFailures logDedup   // failures of ConfigurationStore.Load already logged
-	hookTimeouts int        // recent timeouts of Config.Discover, each of which doubles the next
+	mu           sync.Mutex       // other goroutines also call joinAddresses
+	hookFailures loglimit.Limiter // failures of Config.Discover already logged
+	loadFailures loglimit.Limiter // failures of ConfigurationStore.Load already logged
+	hookTimeouts int              // recent timeouts of Config.Discover, each of which doubles the next
 }
 
 // maxHookTimeouts limits how often the timeout of Config.Discover doubles.
@@ -157,7 +158,7 @@ func (s *discoverer) joinAddresses(ctx context.Context) ([]string, error) {
 	if err != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if !errors.Is(ctx.Err(), context.Canceled) && s.loadFailures.shouldLog("", "", time.Now()) {
+		if !errors.Is(ctx.Err(), context.Canceled) && s.loadFailures.Allow(time.Now()) {
 			s.n.cfg.Logger.Warn("failed to discover join addresses; retrying", "reason", err)
 		}
 		return addresses, err
@@ -198,15 +199,15 @@ func (s *discoverer) hookAddresses(parent context.Context) ([]string, error) {
 	}
 	// Deduplicate by time alone: the text of a lookup error may contain an ephemeral port.
 	if err == nil {
-		clear(s.hookFailures)
-	} else if !errors.Is(parent.Err(), context.Canceled) && s.hookFailures.shouldLog("", "", time.Now()) {
+		s.hookFailures.Reset()
+	} else if !errors.Is(parent.Err(), context.Canceled) && s.hookFailures.Allow(time.Now()) {
 		cfg.Logger.Warn("failed to discover join addresses; retrying", "reason", err)
 	}
 	return slices.Concat(cfg.Join, found), err
 }
 
 func newDiscoverer(n *Node) *discoverer {
-	s := &discoverer{n: n, failures: make(logDedup), hookFailures: make(logDedup), loadFailures: make(logDedup)}
+	s := &discoverer{n: n, failures: newRetryLog(), hookFailures: newRetryLog(), loadFailures: newRetryLog()}
 	for _, m := range n.cfg.Members {
 		if m.ID != n.cfg.ID && m.Address != "" {
 			s.static = append(s.static, m.Address)
@@ -278,7 +279,7 @@ func (s *discoverer) logUnreachable(address string, err error) {
 	recorded := func(m raft.Member) bool { return m.Address == address }
 	if errors.Is(err, errJoinSelf) || s.n.ctx.Err() != nil ||
 		slices.ContainsFunc(s.n.view.Load().config.Members, recorded) ||
-		!s.failures.shouldLog(address, rootCause(err), time.Now()) {
+		!s.failures.Allow(time.Now(), address, rootCause(err)) {
 		return
 	}
 	s.n.cfg.Logger.Warn("no leader known and no member found at configured address; retrying",

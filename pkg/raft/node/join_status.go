@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/internal/base/loglimit"
 	"github.com/coordd/coordd/internal/raft/remedy"
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -27,22 +28,8 @@ type joinProgress struct {
 	pending bool
 }
 
-// logDedup records when each message was last logged, so that retries do not flood the log.
-type logDedup map[[2]string]time.Time
-
-// shouldLog reports whether a message about an address should be logged now. Each message is
-// tracked separately, so alternating errors are deduplicated too.
-func (t logDedup) shouldLog(address, what string, now time.Time) bool {
-	key := [2]string{address, what}
-	if at, logged := t[key]; logged && now.Sub(at) < joinLogInterval {
-		return false
-	}
-	if len(t) >= maxUnknownPeers { // bound the map, because peers control some of its keys
-		clear(t)
-	}
-	t[key] = now
-	return true
-}
+// newRetryLog returns a limiter that keeps the failures of retries from flooding the log.
+func newRetryLog() loglimit.Limiter { return loglimit.Limiter{Window: joinLogInterval} }
 
 // reportJoin stores the result of a join request for Status and logs it. known lists all join
 // addresses.
@@ -54,7 +41,7 @@ func (a *announcer) reportJoin(address string, known []string, err error) {
 			a.n.cfg.Logger.Info("cluster admitted this node", "how", what)
 		}
 		a.lastLogged = what
-		a.failures = nil
+		a.failures.Reset()
 		a.reported = joinResult{}
 		return
 	}
@@ -78,13 +65,10 @@ func (a *announcer) reportJoin(address string, known []string, err error) {
 		a.reported = r
 		a.n.joining.Store(&joinProgress{text: what, pending: true})
 	}
-	if a.failures == nil {
-		a.failures = make(logDedup)
-	}
 	switch rejected := isRejection(err); {
-	case rejected && a.failures.shouldLog(address, reason, time.Now()):
+	case rejected && a.failures.Allow(time.Now(), address, reason):
 		a.n.cfg.Logger.Error("cluster rejected this node", "address", address, "reason", reason)
-	case !rejected && a.n.ctx.Err() == nil && a.failures.shouldLog(address, rootCause(err), time.Now()):
+	case !rejected && a.n.ctx.Err() == nil && a.failures.Allow(time.Now(), address, rootCause(err)):
 		a.n.cfg.Logger.Warn("failed to join; retrying", "address", address, "reason", reason)
 	}
 }
@@ -93,11 +77,8 @@ func (a *announcer) reportJoin(address string, known []string, err error) {
 // each key.
 func (a *announcer) reportWait(key, what string) {
 	a.n.joining.Store(&joinProgress{text: what, pending: true})
-	if a.failures == nil {
-		a.failures = make(logDedup)
-	}
 	// Deduplicate by key alone: the text of a lookup error may contain an ephemeral port.
-	if a.failures.shouldLog(key, "", time.Now()) {
+	if a.failures.Allow(time.Now(), key) {
 		a.n.cfg.Logger.Warn("waiting to bootstrap", "reason", what)
 	}
 }

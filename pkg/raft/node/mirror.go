@@ -54,12 +54,12 @@ func (l *loop) mirrorActive() {
 
 // runMirror saves configurations until the node halts, and then makes one last attempt.
 func (n *Node) runMirror() {
-	failures := make(logDedup)
+	failures := newRetryLog()
 	for n.ctx.Err() == nil {
 		changed := n.mirror.changed.wait()
 		var retry <-chan time.Time
 		if err := n.saveMirror(n.ctx, mirrorSaveTimeout); err != nil && n.ctx.Err() == nil {
-			if failures.shouldLog("", "", time.Now()) {
+			if failures.Allow(time.Now()) {
 				n.cfg.Logger.Warn("failed to save to Config.ConfigurationStore; retrying", "error", err)
 			}
 			retry = time.After(mirrorBackoff)

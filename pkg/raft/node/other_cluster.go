@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coordd/coordd/internal/base/loglimit"
 	"github.com/coordd/coordd/internal/raft/bootstrap"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
@@ -40,11 +41,11 @@ type clusterCheck struct {
 	callers    chan transport.Identity // members of other clusters that expect this member
 
 	mu     sync.Mutex
-	logged logDedup
+	logged loglimit.Limiter
 }
 
 func newClusterCheck(n *Node, from *restored) (*clusterCheck, error) {
-	c := &clusterCheck{n: n, callers: make(chan transport.Identity, 1), logged: make(logDedup)}
+	c := &clusterCheck{n: n, callers: make(chan transport.Identity, 1), logged: newRetryLog()}
 	c.ageAtStart = time.Duration(from.at.Time)
 	if last := n.startupState.Last; last > n.startupState.Base.Last {
 		entries, err := n.cfg.Log.Entries(last, last+1, 1)
@@ -268,5 +269,5 @@ func (c *clusterCheck) logFailure(s *sighting) {
 func (c *clusterCheck) shouldLog(address, what string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.logged.shouldLog(address, what, time.Now())
+	return c.logged.Allow(time.Now(), address, what)
 }

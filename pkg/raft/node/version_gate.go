@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coordd/coordd/internal/base/loglimit"
 	"github.com/coordd/coordd/internal/raft/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -29,7 +30,7 @@ type versionGate struct {
 
 	mu       sync.Mutex
 	snapshot snapshotVersion // cached result for the last snapshot read
-	logged   logDedup
+	logged   loglimit.Limiter
 }
 
 // versionHolder is a versiongate.Machine whose cluster keeps its version limit until the machine's
@@ -52,7 +53,7 @@ func (n *Node) openGate() error {
 	}
 	g := &n.gate
 	g.format = m.VersionFormat()
-	g.logged = make(logDedup)
+	g.logged = newRetryLog()
 	if holder, ok := m.(versionHolder); ok {
 		g.holds = true
 		holder.HoldVersion(n.finishUpgrade)
@@ -201,7 +202,7 @@ func (n *Node) readSnapshotVersion() (snapshotVersion, error) {
 func (n *Node) logTooOld(a *announcement, err error) {
 	n.gate.mu.Lock()
 	defer n.gate.mu.Unlock()
-	if n.gate.logged.shouldLog(a.Address, err.Error(), time.Now()) {
+	if n.gate.logged.Allow(time.Now(), a.Address, err.Error()) {
 		n.cfg.Logger.Error("rejected node because its version is too old",
 			"peer", a.Name, "address", a.Address, "reason", err)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/internal/base/certchain"
 	"github.com/coordd/coordd/internal/base/files"
+	"github.com/coordd/coordd/internal/base/loglimit"
 )
 
 // Reasons for rejecting a remote certificate. Other verification failures are crypto/x509 errors.
@@ -58,7 +59,7 @@ type Credentials struct {
 	mu         sync.Mutex // serializes reloads
 	lastFault  string     // identifies the failure of the last reload; empty after a success
 	lastLogged string     // last fault that was logged
-	warned     time.Time  // time of the last expiry warning
+	expiryLog  loglimit.Limiter
 }
 
 // Load reads and validates the files. A *FileError identifies the unusable file and the remedy.
@@ -69,7 +70,7 @@ func Load(cfg Config) (*Credentials, error) {
 	if cfg.Changed == nil {
 		cfg.Changed = func(time.Time) {}
 	}
-	c := &Credentials{cfg: cfg}
+	c := &Credentials{cfg: cfg, expiryLog: loglimit.Limiter{Window: 24 * time.Hour}}
 	if err := c.Reload(); err != nil {
 		return nil, err
 	}

@@ -91,11 +91,13 @@ func (c *Credentials) warnAboutExpiryLocked(now time.Time) {
 	if end.Sub(now) >= min(expiryWarning, end.Sub(cert.NotBefore)/5) {
 		return
 	}
-	justExpired := now.After(end) && !c.warned.After(end)
-	if !justExpired && now.Sub(c.warned) < 24*time.Hour {
+	expiredAt := ""
+	if now.After(end) {
+		expiredAt = end.String()
+	}
+	if !c.expiryLog.Allow(now, expiredAt) {
 		return
 	}
-	c.warned = now
 	log := c.cfg.Logger.With("certificate", c.cfg.Cert, "subject", cert.Subject.String(), "valid_until", end)
 	switch {
 	case now.After(end):

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -120,51 +121,54 @@ func TestOrigin(t *testing.T) {
 	}
 }
 
-// TestLogDedup checks that a text is logged once until it changes.
-func TestLogDedup(t *testing.T) {
+func TestLogDedupLogsOnlyChanges(t *testing.T) {
 	t.Parallel()
 	n := newLogDedup()
-	for i, want := range []bool{true, false, false} {
-		if n.changed("a 1", "x") != want {
-			t.Errorf("call %d", i)
+	rejection := func(key, text string) bool { return n.rejection(key, text, time.Unix(1, 0)) }
+	for name, log := range map[string]func(key, text string) bool{"changed": n.changed, "rejection": rejection} {
+		got := []bool{log("a 1", "x"), log("a 1", "x"), log("a 1", "y"), log("a 1", "x"), log("b 1", "x")}
+		if want := []bool{true, false, true, true, true}; !slices.Equal(got, want) {
+			t.Errorf("%s returned %v, want %v", name, got, want)
 		}
 	}
-	if !n.changed("a 1", "y") || !n.changed("a 2", "x") {
-		t.Error("a changed text was suppressed")
-	}
 	n.forget("a ")
-	if !n.changed("a 1", "y") || !n.changed("a 2", "x") {
-		t.Error("a text was suppressed after forget")
+	if a, b := rejection("a 1", "x"), rejection("b 1", "x"); !a || b {
+		t.Errorf("rejection returned %t for a forgotten key and %t for another, want true and false", a, b)
 	}
 }
 
-// TestLogDedupBoundsCallers checks the logging limits per caller and in total, including for a
-// caller that is admitted between rejections.
+// The callers are admitted between their rejections, and new ones connect in each window.
 func TestLogDedupBoundsCallers(t *testing.T) {
 	t.Parallel()
-	n, now := newLogDedup(), time.Unix(1, 0)
-	lines := func(callers int) (lines int) {
-		for c := range callers {
-			for i := range 3 * maxRejections {
-				if n.rejection(fmt.Sprint(callerKey, c), fmt.Sprint("certificate of c", i), now) {
+	n := newLogDedup()
+	for window := range 2 {
+		now := time.Unix(1, 0).Add(time.Duration(window) * rejectionWindow)
+		lines := 0
+		for c := range 2 * maxCallers {
+			key := fmt.Sprint(callerKey, window, c, ".")
+			for range 2 * maxRejections {
+				if n.rejection(key, "x", now) {
 					lines++
+					n.forget(key)
 				}
-				n.forget(callerKey)
 			}
 		}
-		return lines
+		if want := maxCallers * maxRejections; lines != want {
+			t.Errorf("rejection allowed %d lines in window %d, want %d", lines, window, want)
+		}
+		if !n.rejection("refused 1", fmt.Sprint(window), now) {
+			t.Errorf("rejection suppressed a line about a member in window %d, want it logged", window)
+		}
 	}
-	if got := lines(1); got != maxRejections {
-		t.Errorf("got %d lines for one caller, want %d", got, maxRejections)
+}
+
+func TestLogDedupBoundsRememberedRejections(t *testing.T) {
+	t.Parallel()
+	n := newLogDedup()
+	for i := range 5 * maxCallers {
+		n.rejection(fmt.Sprint(callerKey, i), "x", time.Unix(1, 0).Add(time.Duration(i)*time.Minute))
 	}
-	if got, want := lines(2*maxCallers), (maxCallers-1)*maxRejections; got != want {
-		t.Errorf("got %d lines for many callers, want %d", got, want)
-	}
-	if !n.changed("state 1", "down") || !n.rejection("refused 1", "x", now) {
-		t.Error("the caller limit suppressed log lines about peers")
-	}
-	now = now.Add(rejectionWindow)
-	if !n.rejection(callerKey+"new", "x", now) || n.callers != 1 {
-		t.Errorf("%d callers are still tracked after the window", n.callers)
+	if got, limit := len(n.rejections), 2*maxCallers; got > limit {
+		t.Errorf("rejection remembered %d texts, want at most %d", got, limit)
 	}
 }

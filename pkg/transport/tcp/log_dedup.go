@@ -1,18 +1,19 @@
 package tcp
 
 import (
+	"maps"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/coordd/coordd/internal/base/loglimit"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 )
 
 // Limits on the logging that remote peers can trigger. There can be many unknown peers, and each
 // can cause a different error on every attempt, for example by changing its certificate name.
-// maxRejections limits the lines per key in each window, and maxCallers limits the number of
-// connecting peer keys. The number of peer keys is bounded by the cluster size.
+// maxRejections limits the lines per key in each window, and maxCallers limits the keys.
 const (
 	maxRejections   = 16
 	maxCallers      = 256
@@ -22,30 +23,26 @@ const (
 // callerKey is the prefix of keys derived from remote addresses.
 const callerKey = "caller "
 
-// logDedup remembers the last text logged under each key, to suppress repeated log lines.
+// logDedup remembers the last text logged under each key, so that only changes are logged.
 type logDedup struct {
-	mu      sync.Mutex
-	known   map[string]*logEntry
-	callers int // number of keys with the prefix callerKey
+	mu         sync.Mutex
+	states     map[string]string
+	rejections map[string]string
+	// The limits are separate, so that connecting peers cannot hide the lines about members.
+	callers, members loglimit.Limiter
 }
 
-// logEntry is the logging state of one key.
-type logEntry struct {
-	text       string    // last logged text; empty after forget
-	rejections int       // lines logged in the current window
-	since      time.Time // start of the current window
+func newLogDedup() *logDedup {
+	limit := loglimit.Limiter{Window: rejectionWindow, Lines: maxRejections, Keys: maxCallers}
+	return &logDedup{states: map[string]string{}, rejections: map[string]string{}, callers: limit, members: limit}
 }
 
-func newLogDedup() *logDedup { return &logDedup{known: map[string]*logEntry{}} }
-
-// changed records text and reports whether it differs from the previous text for key. key must not
-// have the callerKey prefix.
+// changed records text and reports whether it differs from the previous text for key.
 func (n *logDedup) changed(key, text string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	e := n.entry(key, time.Time{})
-	changed := e.text != text
-	e.text = text
+	changed := n.states[key] != text
+	n.states[key] = text
 	return changed
 }
 
@@ -53,63 +50,27 @@ func (n *logDedup) changed(key, text string) bool {
 func (n *logDedup) rejection(key, text string, now time.Time) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	e := n.entry(key, now)
-	if e == nil {
+	limit := &n.members
+	if strings.HasPrefix(key, callerKey) {
+		limit = &n.callers
+	}
+	if n.rejections[key] == text || !limit.Allow(now, key) {
 		return false
 	}
-	if now.Sub(e.since) >= rejectionWindow {
-		e.rejections = 0
-		e.since = now
+	if len(n.rejections) >= 2*maxCallers {
+		clear(n.rejections) // each current rejection is logged once more
 	}
-	if e.text == text || e.rejections >= maxRejections {
-		return false
-	}
-	e.text = text
-	e.rejections++
+	n.rejections[key] = text
 	return true
 }
 
-// entry returns the entry for key, creating it if necessary. entry returns nil if the connecting
-// peer limit is reached.
-func (n *logDedup) entry(key string, now time.Time) *logEntry {
-	if e := n.known[key]; e != nil {
-		return e
-	}
-	if strings.HasPrefix(key, callerKey) {
-		if n.callers >= maxCallers {
-			n.expire(now)
-		}
-		if n.callers >= maxCallers {
-			return nil
-		}
-		n.callers++
-	}
-	e := &logEntry{since: now}
-	n.known[key] = e
-	return e
-}
-
-// expire removes the connecting peer entries whose window has elapsed.
-func (n *logDedup) expire(now time.Time) {
-	for key, e := range n.known {
-		if strings.HasPrefix(key, callerKey) && now.Sub(e.since) >= rejectionWindow {
-			delete(n.known, key)
-			n.callers--
-		}
-	}
-}
-
-// forget clears the last text of all keys with the prefix, so that the next text is logged. The
-// rejection count is kept; otherwise a connecting peer that is alternately rejected and admitted
-// could flood the log.
+// forget clears the last rejection of all keys with the prefix, so that the next one is logged. The
+// limits are kept; otherwise a connecting peer that is alternately rejected and admitted could
+// flood the log.
 func (n *logDedup) forget(prefix string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for key, e := range n.known {
-		if strings.HasPrefix(key, prefix) {
-			e.text = ""
-		}
-	}
+	maps.DeleteFunc(n.rejections, func(key, _ string) bool { return strings.HasPrefix(key, prefix) })
 }
 
 // callerLogKey returns the deduplication key for connecting peers from origin. member is 0 unless
