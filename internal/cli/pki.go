@@ -48,6 +48,8 @@ type pkiFlags struct {
 	valid  time.Duration
 	force  bool
 	format *outputFormat
+
+	unsynced error // why the files may not survive a power failure
 }
 
 func (p *pkiFlags) add(cmd *cobra.Command, valid time.Duration) {
@@ -87,7 +89,7 @@ func pkiInitCommand() *cobra.Command {
 		if err != nil {
 			return usagef("--cluster: %w", err)
 		}
-		if err := files.MakeDir(p.dir); err != nil {
+		if err := p.makeDir(); err != nil {
 			return err
 		}
 		issued := issuedFiles{Cluster: *cluster, ValidUntil: a.NotAfter()}
@@ -254,6 +256,9 @@ func (p *pkiFlags) dirFlag() string {
 }
 
 func (p *pkiFlags) print(cmd *cobra.Command, issued issuedFiles, text string) error {
+	if p.unsynced != nil {
+		warningPrinter(cmd)(fmt.Sprintf("the new files may not survive a power failure: %v", p.unsynced))
+	}
 	if *p.format == outputText {
 		_, err := fmt.Fprint(cmd.OutOrStdout(), text)
 		return err
@@ -311,8 +316,25 @@ func (p *pkiFlags) write(issued *issuedFiles, name string, pair credentials.Pair
 			}
 		}
 	}
-	if err := files.WriteFile(issued.Key, pair.Key, 0o600); err != nil {
+	if err := p.unlessUnsynced(files.WriteFile(issued.Key, pair.Key, 0o600)); err != nil {
 		return err
 	}
-	return files.WriteFile(issued.Certificate, pair.Cert, 0o644)
+	return p.unlessUnsynced(files.WriteFile(issued.Certificate, pair.Cert, 0o644))
+}
+
+func (p *pkiFlags) makeDir() error {
+	if err := p.unlessUnsynced(files.MakeDir(p.dir)); err != nil {
+		return err
+	}
+	return os.MkdirAll(p.dir, 0o700) // MakeDir stops at a parent that cannot be synced
+}
+
+// unlessUnsynced turns a directory that cannot be synced into a warning, because a CA is often kept
+// on a shared folder or a removable disk.
+func (p *pkiFlags) unlessUnsynced(err error) error {
+	if !errors.Is(err, files.ErrCannotSync) {
+		return err
+	}
+	p.unsynced = err
+	return nil
 }

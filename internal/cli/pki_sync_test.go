@@ -4,13 +4,16 @@ package cli
 
 import (
 	"io"
+	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/coordd/coordd/internal/base/files/synctrace"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/synctrace"
 )
 
 func TestPKIInitSyncsFilesAndDirectories(t *testing.T) {
@@ -28,5 +31,23 @@ func TestPKIInitSyncsFilesAndDirectories(t *testing.T) {
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("pki init made other system calls (-want +got):\n%s", diff)
+	}
+}
+
+func TestPKIInitFailsOnlyIfASupportedSyncFails(t *testing.T) {
+	t.Parallel()
+	synctrace.RequireStrace(t)
+	for errno, wantWarning := range map[string]bool{"EINVAL": true, "EOPNOTSUPP": true, "EIO": false} {
+		parent, err := filepath.EvalSymlinks(t.TempDir())
+		testenv.Must(t, err)
+		dir := filepath.Join(parent, "a", "pki")
+		out, err := exec.CommandContext(t.Context(), "strace", "-f", "-o", os.DevNull, "-P", parent, "-P", dir,
+			"-e", "inject=fsync:error="+errno, testenv.Binary(t), "pki", "init", "--dir", dir).CombinedOutput()
+		_, missing := os.Stat(filepath.Join(dir, "ca.crt"))
+		warned := strings.Contains(string(out), "may not survive a power failure")
+		if (err == nil) != wantWarning || warned != wantWarning || (missing == nil) != wantWarning {
+			t.Errorf("pki init returned %v after %s (ca.crt: %v), want a CA and a warning: %t\n%s",
+				err, errno, missing, wantWarning, out)
+		}
 	}
 }

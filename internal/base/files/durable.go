@@ -9,14 +9,26 @@ import (
 	"syscall"
 )
 
+// ErrCannotSync matches the error of a directory that never supports a sync, such as an unreadable
+// directory or one on some shared folders. The preceding step has succeeded, but may not be durable.
+var ErrCannotSync = errors.New("the directory cannot be synced")
+
+type cannotSyncError struct{ error }
+
+func (e cannotSyncError) Unwrap() error        { return e.error }
+func (e cannotSyncError) Is(target error) bool { return target == ErrCannotSync }
+
 // SyncDir makes the entries of a directory durable.
 func SyncDir(dir string) error {
 	f, err := os.Open(dir)
-	if err != nil {
-		return err
+	if err == nil {
+		defer f.Close()
+		err = f.Sync()
 	}
-	defer f.Close()
-	return f.Sync()
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
+		return cannotSyncError{err}
+	}
+	return err
 }
 
 // MakeDir durably creates dir and its missing parents with mode 0700.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/coordd/coordd/internal/base/files/synctrace"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/synctrace"
 	"github.com/coordd/coordd/pkg/raft"
 )
 

@@ -8,9 +8,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/coordd/coordd/internal/base/files/synctrace"
 	"github.com/coordd/coordd/internal/daemon/datadir"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/synctrace"
 )
 
 func TestRestoreSyncsNewDirectoriesBeforeStaging(t *testing.T) {

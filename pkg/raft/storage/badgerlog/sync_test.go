@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/coordd/coordd/internal/base/files/synctrace"
+	"github.com/coordd/coordd/internal/test/testenv/synctrace"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/coordd/coordd/internal/base/files/synctrace"
+	"github.com/coordd/coordd/internal/test/testenv/synctrace"
 )
 
 func TestOpenSyncsNewDirectories(t *testing.T) {

@@ -28,9 +28,7 @@ func Run(t *testing.T, work func(dir string)) (calls []string) {
 		work(dir)
 		t.SkipNow() // the parent process checks the calls
 	}
-	if out, err := exec.Command("strace", "-z", "true").CombinedOutput(); err != nil {
-		t.Skipf("the test needs strace: %v\n%s", err, out)
-	}
+	RequireStrace(t)
 	dir, err := filepath.EvalSymlinks(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -52,4 +50,12 @@ func Run(t *testing.T, work func(dir string)) (calls []string) {
 		}
 	}
 	return calls
+}
+
+// RequireStrace skips the test if strace is unusable.
+func RequireStrace(t *testing.T) {
+	t.Helper()
+	if out, err := exec.Command("strace", "-z", "true").CombinedOutput(); err != nil {
+		t.Skipf("the test needs strace: %v\n%s", err, out)
+	}
 }
