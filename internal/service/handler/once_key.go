@@ -1,6 +1,7 @@
 package handler
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -66,6 +67,9 @@ func jobKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string
 // includes the length because lock.done receives only the key.
 func cronKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string, bad *coorddv1.Error) {
 	s, err := schedule.Parse(r.Cron, r.Timezone)
+	if errors.Is(err, schedule.ErrLibrary) {
+		return "", "", Errorf(coorddv1.CodeInternal, "%v", err)
+	}
 	if err != nil {
 		return "", "", BadRequest("%v", err)
 	}

@@ -70,7 +70,41 @@ func parseLibrary(expr string) *cron.SpecSchedule {
 		return nil
 	}
 	walls.Location = time.UTC
+	if texts := strings.Fields(expr); strings.Contains(texts[len(texts)-1], "-") {
+		walls.Dow = weekdaysOf(texts[len(texts)-1])
+	}
 	return walls
+}
+
+// weekdaysOf returns the bit set of a weekday field that the library has accepted.
+func weekdaysOf(text string) (set uint64) {
+	for item := range strings.SplitSeq(text, ",") {
+		if days := wrappedWeekdays(item); days != 0 {
+			set |= days
+		} else if parsed, err := parser.Parse("* * * * " + item); err == nil { // an item may be empty
+			set |= parsed.(*cron.SpecSchedule).Dow
+		}
+	}
+	return set
+}
+
+// wrappedWeekdays returns the bit set of a descending range with a step, such as 5-1/2, and 0 for
+// other items. Released keys count Sunday twice, as 7 and 0, but v0.19.0 of the library does not.
+func wrappedWeekdays(item string) (set uint64) {
+	const cycle = 8
+	weekday := fields[len(fields)-1]
+	span, stepText, _ := strings.Cut(item, "/")
+	firstText, lastText, _ := strings.Cut(span, "-")
+	first, firstErr := weekday.parseValue(firstText)
+	last, lastErr := weekday.parseValue(lastText)
+	step, stepErr := strconv.Atoi(stepText)
+	if cmp.Or(firstErr, lastErr, stepErr) != nil || first <= last || step < 1 {
+		return 0
+	}
+	for value := first; value <= last+cycle; value += step {
+		set |= 1 << (value % cycle % 7)
+	}
+	return set
 }
 
 // withoutLargeSteps replaces each list item whose step reaches or exceeds its range with the

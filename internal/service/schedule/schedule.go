@@ -27,8 +27,11 @@ type Schedule struct {
 }
 
 // Parse parses five fields, six with seconds first, or a macro such as @daily. An empty zone means
-// UTC.
+// UTC. With an incompatible cron library, Parse returns ErrLibrary for every expression.
 func Parse(expr, zone string) (*Schedule, error) {
+	if err := libraryError(); err != nil {
+		return nil, err
+	}
 	walls, warning, err := parseExpression(strings.TrimSpace(expr))
 	if err != nil {
 		return nil, fmt.Errorf("invalid cron expression %.200q: %.200s", expr, err)
