@@ -59,6 +59,9 @@ type Job struct {
 // overlap; of those that become due during a long run or an outage, at most the latest is executed.
 // For a scheduler with a job limit, see [ErrStandby].
 //
+// NewJob returns an error for a job with Cron if the program links a cron library whose results
+// could change the job keys.
+//
 // NewJob overrides gocron.WithName and the locker options in opts. s must not have an elector.
 func NewJob(s gocron.Scheduler, c *client.Client, job Job, opts ...gocron.JobOption) (gocron.Job, error) {
 	if err := job.validate(); err != nil {
@@ -67,6 +70,12 @@ func NewJob(s gocron.Scheduler, c *client.Client, job Job, opts ...gocron.JobOpt
 	if s == nil || c == nil {
 		return nil, fmt.Errorf("failed to add job %q: the scheduler and the client must not be nil", job.Name)
 	}
+	if job.Cron != "" {
+		if err := libraryError(); err != nil {
+			return nil, fmt.Errorf("failed to add job %q: %w", job.Name, err)
+		}
+	}
+	warnIfLimitIsUndetectable()
 	job.LockOptions = slices.Clone(job.LockOptions)
 	table, err := newTimetable(job)
 	if err != nil {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -31,24 +29,6 @@ type standby struct {
 	cancel   context.CancelFunc
 	finished atomic.Bool
 	err      error // the result of the wait, once finished
-}
-
-// occupiesLimitedSlot reports whether the caller runs in a worker of gocron.WithLimitConcurrentJobs.
-// gocron has no API for this. Only an error frees a slot, and the listeners of a scheduler without a
-// limit do not expect that error.
-func occupiesLimitedSlot() bool {
-	var callers [16]uintptr
-	count := runtime.Callers(0, callers[:])
-	frames := runtime.CallersFrames(callers[:count])
-	for {
-		frame, more := frames.Next()
-		if strings.HasSuffix(frame.Function, ".limitModeRunner") {
-			return true
-		}
-		if !more {
-			return false
-		}
-	}
 }
 
 // acquireOrStandBy acquires the lock if the lock is free. Otherwise the wait continues in the
