@@ -1,23 +1,16 @@
 package badgerlog
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"go/ast"
-	"go/parser"
-	"go/token"
 	"io/fs"
-	"maps"
-	"os/exec"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sys/unix"
 
+	"github.com/coordd/coordd/pkg/raft/storage/internal/badgerview"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
 
@@ -64,59 +57,6 @@ func TestCompactionFailureIsFatal(t *testing.T) {
 	}
 }
 
-// A Badger upgrade may add log messages, and each must be reviewed and classified.
-func TestBadgerMessagesAreAllClassified(t *testing.T) {
-	t.Parallel()
-	listed, err := exec.Command("go", "list", "-json=Dir,GoFiles", "github.com/dgraph-io/badger/v4").Output()
-	must(t, err)
-	var pkg struct {
-		Dir     string
-		GoFiles []string
-	}
-	must(t, json.Unmarshal(listed, &pkg))
-	unused := []string{"backup.go", "batch.go", "merge.go", "stream.go", "stream_writer.go"}
-	left := maps.Clone(knownMessages)
-	for _, name := range pkg.GoFiles {
-		if slices.Contains(unused, name) {
-			continue
-		}
-		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(pkg.Dir, name), nil, 0)
-		must(t, err)
-		ast.Inspect(file, func(n ast.Node) bool {
-			call, ok := n.(*ast.CallExpr)
-			if !ok {
-				return true
-			}
-			if f, ok := call.Fun.(*ast.SelectorExpr); !ok || f.Sel.Name != "Errorf" && f.Sel.Name != "Warningf" {
-				return true
-			} else if from, ok := f.X.(*ast.Ident); ok && from.Name != "opt" { // fmt.Errorf
-				return true
-			}
-			format := text(call.Args[0])
-			if _, ok := knownMessages[format]; !ok && format != "" {
-				t.Errorf("%s: message %q is not classified", name, format)
-			}
-			delete(left, format)
-			return true
-		})
-	}
-	for format := range left {
-		t.Errorf("Badger never logs %q", format)
-	}
-}
-
-// text returns the value of a possibly concatenated string literal, or "" for other expressions.
-func text(e ast.Expr) string {
-	switch e := e.(type) {
-	case *ast.BinaryExpr:
-		return text(e.X) + text(e.Y)
-	case *ast.BasicLit:
-		s, _ := strconv.Unquote(e.Value)
-		return s
-	}
-	return ""
-}
-
 // After a failed sync, not even Badger may write. Its flush on close would delete its WAL while
 // relying on a MANIFEST that may not be durable.
 func TestFlushIsSkippedAfterFailure(t *testing.T) {
@@ -128,13 +68,13 @@ func TestFlushIsSkippedAfterFailure(t *testing.T) {
 	settled(t, l)
 	l.failInBackground(unix.EIO)
 	path := filepath.Join(opt.Dir, badgerDir)
-	logs := globFiles(t, path, "*"+badgerWALSuffix)
+	logs := globFiles(t, path, "*"+badgerview.MemtableSuffix)
 	if err := l.Close(); err != nil {
 		t.Error(err)
 	}
 	tables, err := filepath.Glob(filepath.Join(path, "*.sst"))
 	must(t, err)
-	if now := globFiles(t, path, "*"+badgerWALSuffix); len(now) != len(logs) || len(tables) > 0 {
+	if now := globFiles(t, path, "*"+badgerview.MemtableSuffix); len(now) != len(logs) || len(tables) > 0 {
 		t.Errorf("write-ahead logs %v, then %v and tables %v", logs, now, tables)
 	}
 	again := mustOpen(t, opt)

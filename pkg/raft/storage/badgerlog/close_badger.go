@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+
+	"github.com/dgraph-io/ristretto/v2/z"
 )
 
 // flushBytes returns the free space that Badger needs to write its memtables to tables.
@@ -37,8 +39,8 @@ func (l *Log) closeBadger() error {
 // flushAndClose closes Badger. Badger only logs a failed flush, which makes the log fail.
 func (l *Log) flushAndClose() error {
 	err := l.db.Close()
-	if m := l.badger.memtables.Swap(nil); m != nil {
-		err = errors.Join(err, m.closeFiles())
+	if fields := l.badger.fields.Swap(nil); fields != nil {
+		err = errors.Join(err, release(fields.drainSealed()))
 	}
 	return errors.Join(err, l.err())
 }
@@ -46,12 +48,22 @@ func (l *Log) flushAndClose() error {
 // closeWithoutFlush leaves Badger's WAL and value log for the next Open, as a crash would. No data
 // is lost, because each transaction was synced.
 func (l *Log) closeWithoutFlush() error {
-	m := l.badger.memtables.Load()
-	if m == nil {
-		return errors.New("this version of Badger cannot close without a flush; restart the process to release its files")
-	}
-	m.sealActive()
-	releaseErr := m.releaseValueLog()
+	fields := l.badger.fields.Load()
+	fields.sealActive()
+	releaseErr := release(fields.valueFiles())
 	err := l.db.Close()
-	return errors.Join(releaseErr, err, m.closeFiles())
+	return errors.Join(releaseErr, err, release(fields.drainSealed()))
+}
+
+// release closes memtable or value log files. Badger's own Close would retry a failed sync, and
+// ignores a released file. No transaction may run afterwards.
+func release(files []*z.MmapFile) error {
+	var errs []error
+	for _, f := range files {
+		if f.Fd != nil {
+			errs = append(errs, z.Munmap(f.Data), f.Fd.Close())
+			*f = z.MmapFile{}
+		}
+	}
+	return errors.Join(errs...)
 }

@@ -8,12 +8,8 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-const (
-	// compactorRest is how long Badger must have had no transaction before its compactors pause.
-	compactorRest = 5 * time.Second
-	// flattenBegins is the message that DB.Flatten logs before its first compaction.
-	flattenBegins = "\n"
-)
+// compactorRest is how long Badger must have had no transaction before its compactors pause.
+const compactorRest = 5 * time.Second
 
 // compactorPause suspends Badger's compactors, which otherwise wake 40 times per second to look for
 // work. Badger has no API for that. However, DB.Flatten stops the compactors, logs a message, and
@@ -40,7 +36,7 @@ func (l *Log) pauseCompactors() {
 	l.compactorsNeeded = false
 	due := func(level badger.LevelInfo) bool { return level.Score >= 1 }
 	// A version of Badger without the message would really flatten, so that must be safe.
-	if !rested || l.pause != nil || l.err() != nil || slices.ContainsFunc(l.db.Levels(), due) ||
+	if !rested || l.pause != nil || l.cannotPause || l.err() != nil || slices.ContainsFunc(l.db.Levels(), due) ||
 		l.tableBytes() > flattenBytes || l.space.checkForCopy(l.tableBytes()) != nil {
 		return
 	}
@@ -56,6 +52,9 @@ func (l *Log) pauseCompactors() {
 	select {
 	case <-p.paused:
 	case <-p.ended:
+		l.cannotPause = true
+		l.logger.Warn(limitedBadger, "effect", "the compactors use CPU while the log is idle",
+			"cause", "DB.Flatten does not log the expected message", "remedy", badgerRemedy)
 	}
 	l.badger.pause.Store(nil)
 }

@@ -15,7 +15,7 @@ import (
 func compactorsStopped(l *Log) bool {
 	l.commitMu.Lock()
 	defer l.commitMu.Unlock()
-	closer := field(field(reflect.ValueOf(l.db), "closers").Addr(), "compactors").Interface().(*z.Closer)
+	closer := *pointerAt[*z.Closer](reflect.ValueOf(l.db), "closers.compactors")
 	return closer.Ctx().Err() != nil
 }
 

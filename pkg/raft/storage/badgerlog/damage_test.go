@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
+	"github.com/coordd/coordd/pkg/raft/storage/internal/badgerview"
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
@@ -36,7 +37,7 @@ func acknowledged(t testing.TB) (Options, []raft.Entry) {
 	}
 	settled(t, l)
 	path := filepath.Join(opt.Dir, badgerDir)
-	testenv.Eventually(t, "full memtables are tables", func() bool { return len(globFiles(t, path, "*"+badgerWALSuffix)) == 1 })
+	testenv.Eventually(t, "full memtables are tables", func() bool { return len(globFiles(t, path, "*"+badgerview.MemtableSuffix)) == 1 })
 	globFiles(t, path, "*.sst")
 	opt.Dir = crash.Image(t, opt.Dir)
 	l.Close()
@@ -129,7 +130,7 @@ func flipBytes(t *testing.T, nth int) {
 			if outcomes["unharmed"] == 0 {
 				live++
 			}
-		case badgerWALSuffix:
+		case badgerview.MemtableSuffix:
 			// Badger drops the data after the flipped byte, but the log's WAL has the latest
 			// writes.
 			healed = healed || outcomes["unharmed"] > 0
@@ -164,7 +165,7 @@ func TestFilesEmptiedAreNotCorruption(t *testing.T) {
 	t.Parallel()
 	es := storagetest.Entries(1, 20, 2, 40)
 	opt := made(t, es)
-	for _, name := range []string{"00099" + badgerWALSuffix, "000001.vlog", "000099.vlog"} {
+	for _, name := range []string{"00099" + badgerview.MemtableSuffix, "000001.vlog", "000099.vlog"} {
 		must(t, os.WriteFile(filepath.Join(opt.Dir, badgerDir, name), nil, 0o600))
 	}
 	wantIntact(t, opt, es, 20)

@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
+	"github.com/coordd/coordd/pkg/raft/storage/internal/badgerview"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
 
@@ -94,7 +95,7 @@ func TestCloseOnFullDiskDoesNotWriteToBadger(t *testing.T) {
 	storagetest.Write(t, l, storage.Batch{HardState: hs(1, 1, 20), TruncateAfter: 20}) // deferred until Close
 	settled(t, l)
 	drained(t, l)
-	memtable := globFiles(t, filepath.Join(opt.Dir, badgerDir), "*"+badgerWALSuffix)[0]
+	memtable := globFiles(t, filepath.Join(opt.Dir, badgerDir), "*"+badgerview.MemtableSuffix)[0]
 	before, err := os.ReadFile(memtable)
 	must(t, err)
 	free.Store(0)

@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
+	"github.com/coordd/coordd/pkg/raft/storage/internal/badgerview"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
@@ -23,7 +24,7 @@ func TestDrainSyncsNewMemtableFiles(t *testing.T) {
 	opt.MemTableBytes = minMemTableBytes
 	var durable sync.Map
 	opt.syncDir = func(dir *os.File) error {
-		files, err := filesIn(dir.Name(), badgerWALSuffix)
+		files, err := filesIn(dir.Name(), badgerview.MemtableSuffix)
 		for _, f := range files {
 			durable.Store(f.Name(), true)
 		}
@@ -35,7 +36,7 @@ func TestDrainSyncsNewMemtableFiles(t *testing.T) {
 		// Larger entries would fill the value log instead.
 		storagetest.Append(t, l, hs(1, 1, 0), storagetest.Entries(i, i+99, 1, 100)...)
 		drained(t, l)
-		files := globFiles(t, filepath.Join(opt.Dir, badgerDir), "*"+badgerWALSuffix)
+		files := globFiles(t, filepath.Join(opt.Dir, badgerDir), "*"+badgerview.MemtableSuffix)
 		newest := filepath.Base(files[len(files)-1])
 		if _, ok := durable.Load(newest); !ok {
 			t.Fatalf("entry %d was drained to %s, whose directory entry is not synced", i, newest)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"syscall"
 
 	"github.com/dgraph-io/badger/v4"
@@ -168,18 +167,15 @@ func (l *Log) rejectBadger(err error) error {
 	return ledger.Refuse(l.opt.Dir, ErrDamaged, ledger.AdviceReplace, "%v", err)
 }
 
-// manifestVersion matches Badger's untyped error, without the link to Badger's own remedy.
-var manifestVersion = regexp.MustCompile(`manifest has unsupported version: (\d+) \(we support (\d+)\)`)
-
 // rejectView is like rejectBadger for the first read of Badger's files. No checksum covers the
 // version in the manifest, so only the hard-state file can distinguish a newer format from damage.
 func (l *Log) rejectView(err error, slots *ledger.Slots) error {
-	versions := manifestVersion.FindStringSubmatch(err.Error())
-	if versions == nil {
+	stored, supported, ok := manifestVersions(err)
+	if !ok {
 		return l.rejectBadger(err)
 	}
 	found := fmt.Sprintf("%s has format version %s, expected %s",
-		filepath.Join(badgerDir, badger.ManifestFilename), versions[1], versions[2])
+		filepath.Join(badgerDir, badger.ManifestFilename), stored, supported)
 	if slots.Damage == nil {
 		return ledger.Refuse(l.opt.Dir, ErrDamaged, ledger.AdviceReplace,
 			"%s, although the hard-state file has a format of this release", found)

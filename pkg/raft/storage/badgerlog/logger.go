@@ -15,10 +15,10 @@ import (
 // forever, ignores a failed value log sync, can skip a table with a bad checksum, and immediately
 // retries a failed compaction, including a failed MANIFEST sync.
 type badgerLogger struct {
-	log       hclog.Logger
-	failed    atomic.Pointer[func(error)]    // failure callback; may be nil
-	memtables atomic.Pointer[memtables]      // of the open database; may be nil
-	pause     atomic.Pointer[compactorPause] // set while a pause begins
+	log    hclog.Logger
+	failed atomic.Pointer[func(error)]    // failure callback; may be nil
+	fields atomic.Pointer[badgerFields]   // of the open database; may be nil
+	pause  atomic.Pointer[compactorPause] // set while a pause begins
 }
 
 func (l *badgerLogger) onError(f func(error)) { l.failed.Store(&f) }
@@ -26,10 +26,10 @@ func (l *badgerLogger) onError(f func(error)) { l.failed.Store(&f) }
 // Errorf also ends Badger's flush goroutine after a failure. The endless retries would otherwise
 // block DB.Close.
 func (l *badgerLogger) Errorf(format string, args ...any) {
-	m := l.memtables.Load()
+	fields := l.fields.Load()
 	l.emit(l.log.Error, format, args)
-	if m != nil && format == flushFailed {
-		m.skipFlushes()
+	if fields != nil && format == flushFailed {
+		fields.skipFlushes()
 		runtime.Goexit()
 	}
 }

@@ -1,7 +1,6 @@
 package badgerlog
 
 import (
-	"reflect"
 	"slices"
 
 	"github.com/dgraph-io/badger/v4"
@@ -16,8 +15,8 @@ const readaheadBytes = 64 << 10
 func (l *Log) adviseReadahead(entries []badger.Entry) {
 	l.commitMu.RLock() // only a commit replaces the files
 	defer l.commitMu.RUnlock()
-	m := l.badger.memtables.Load()
-	if l.err() != nil || m == nil || l.values == nil || m.active.IsNil() {
+	fields := l.badger.fields.Load()
+	if l.err() != nil || fields == nil || l.values == nil {
 		return
 	}
 	bytes := 0
@@ -25,8 +24,8 @@ func (l *Log) adviseReadahead(entries []badger.Entry) {
 		bytes += costBytes(len(e.Key), len(e.Value))
 		return bytes >= readaheadBytes
 	})
-	for _, file := range []reflect.Value{field(m.active, "wal"), l.values.files.MapIndex(l.values.newest)} {
-		if err := z.Madvise(mappedFile(file).Data, large); err != nil {
+	for _, file := range fields.activeFiles() {
+		if err := z.Madvise(file.Data, large); err != nil {
 			l.logger.Debug("failed to set readahead", "err", err) // only an optimization
 		}
 	}

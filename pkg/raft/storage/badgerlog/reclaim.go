@@ -10,10 +10,6 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
 )
 
-// discardName is the file with the statistics of Badger's garbage collector, which the log never
-// runs. The file would grow with each value log file.
-const discardName = "DISCARD"
-
 // reclaim deletes the value log files that hold only entries up to base, which must be durable
 // (docs/internals/decisions.md, decision 0003).
 func (s *sweeper) reclaim(base uint64) error {
@@ -29,7 +25,8 @@ func (s *sweeper) reclaim(base uint64) error {
 		}
 		err := l.checkReopen()
 		if err == nil {
-			return l.reopenWithout(append(names, discardName))
+			// The log never runs Badger's garbage collector, whose statistics grow with each file.
+			return l.reopenWithout(append(names, badgerview.DiscardName))
 		}
 		if !logged {
 			l.logger.Warn("failed to delete old entries; retrying", "dir", l.opt.Dir, "err", err)

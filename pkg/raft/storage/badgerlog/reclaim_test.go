@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
+	"github.com/coordd/coordd/pkg/raft/storage/internal/badgerview"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
 
@@ -28,7 +29,7 @@ func withValueLogs(t *testing.T, opt *Options) (*Log, []raft.Entry) {
 
 func valueLogs(t *testing.T, dir string) []string {
 	t.Helper()
-	return globFiles(t, filepath.Join(dir, badgerDir), "*"+valueLogSuffix)
+	return globFiles(t, filepath.Join(dir, badgerDir), "*"+badgerview.ValueLogSuffix)
 }
 
 // awaitReclaim waits until the first value log file is deleted and Badger is open again.

@@ -11,9 +11,8 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/coordd/coordd/internal/base/files"
+	"github.com/coordd/coordd/pkg/raft/storage/internal/badgerview"
 )
-
-const badgerWALSuffix = ".mem"
 
 // resync makes the files that Badger is about to read durable. After the process is killed,
 // Badger's WAL files may be complete in the page cache but not on disk. After a failed sync, the
@@ -26,11 +25,11 @@ const badgerWALSuffix = ".mem"
 func resync(dir string) error {
 	// Badger does not validate this file, and recreates it. If the directory is not writable, Badger
 	// reports that next.
-	err := os.Remove(filepath.Join(dir, discardName))
+	err := os.Remove(filepath.Join(dir, badgerview.DiscardName))
 	if err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, os.ErrPermission) {
 		return fmt.Errorf("failed to delete Badger's statistics: %w", err)
 	}
-	for _, ending := range []string{badgerWALSuffix, valueLogSuffix} {
+	for _, ending := range []string{badgerview.MemtableSuffix, badgerview.ValueLogSuffix} {
 		logs, err := filesIn(dir, ending)
 		if err != nil {
 			return err
@@ -44,7 +43,7 @@ func resync(dir string) error {
 			}
 		}
 	}
-	logs, err := filesIn(dir, badgerWALSuffix)
+	logs, err := filesIn(dir, badgerview.MemtableSuffix)
 	if err != nil {
 		return err
 	}

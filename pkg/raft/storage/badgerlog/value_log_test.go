@@ -17,12 +17,15 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/crash"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
+	"github.com/coordd/coordd/pkg/raft/storage/internal/badgerview"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
 
 // firstValueLog returns the path of the value log file that a new log writes first.
-func firstValueLog(dir string) string { return filepath.Join(dir, badgerDir, "000001"+valueLogSuffix) }
+func firstValueLog(dir string) string {
+	return filepath.Join(dir, badgerDir, "000001"+badgerview.ValueLogSuffix)
+}
 
 // Badger commits the pointers to values whose sync fails. The WAL must still replace those values.
 func TestValueLogSyncFailureKeepsWAL(t *testing.T) {
@@ -46,7 +49,7 @@ func TestValueLogSyncFailureKeepsWAL(t *testing.T) {
 	}
 	opt.syncValues = nil
 	opt.Dir = crash.Image(t, opt.Dir)
-	must(t, os.Truncate(firstValueLog(opt.Dir), valueLogHeaderBytes))
+	must(t, os.Truncate(firstValueLog(opt.Dir), badgerview.FileHeaderBytes))
 	wantIntact(t, opt, es, 5)
 }
 
@@ -64,7 +67,7 @@ func TestValuesAreSyncedBeforeTheirRecord(t *testing.T) {
 	for first := uint64(1); len(files) < 3; first += 60 {
 		storagetest.Append(t, l, hs(1, 1, 0), storagetest.Entries(first, first+59, 1, 20_000)...)
 		drained(t, l)
-		files = globFiles(t, filepath.Join(opt.Dir, badgerDir), "*"+valueLogSuffix)
+		files = globFiles(t, filepath.Join(opt.Dir, badgerDir), "*"+badgerview.ValueLogSuffix)
 		for _, path := range files {
 			contents, err := os.ReadFile(path)
 			must(t, err)
@@ -93,8 +96,8 @@ func TestPowerCutLeavesPointersWithoutValues(t *testing.T) {
 	}
 	losses := map[string]func(path string) error{
 		"file":       os.Remove,
-		"all values": zero(valueLogHeaderBytes, 16<<10),
-		"first page": zero(valueLogHeaderBytes, 4<<10),
+		"all values": zero(badgerview.FileHeaderBytes, 16<<10),
+		"first page": zero(badgerview.FileHeaderBytes, 4<<10),
 		"later page": zero(4<<10, 8<<10),
 	}
 	for name, b := range map[string]storage.Batch{
@@ -111,7 +114,7 @@ func TestPowerCutLeavesPointersWithoutValues(t *testing.T) {
 				want := &storagetest.Model{Log: before}
 				want.Append(b)
 				// Only the first image precedes the syncs of the new file and its name.
-				files := globFiles(t, filepath.Join(images[0], badgerDir), "*"+valueLogSuffix)
+				files := globFiles(t, filepath.Join(images[0], badgerDir), "*"+badgerview.ValueLogSuffix)
 				must(t, lose(files[len(files)-1]))
 				for i, dir := range images {
 					for range 2 { // the second Open finds the replayed values after the damaged file
@@ -167,7 +170,7 @@ func TestValueLogCorruptionIsRejected(t *testing.T) {
 	must(t, mustOpen(t, sealed).Close()) // starts another file
 	for file, opt := range map[string]Options{"sealed": sealed, "newest": newest} {
 		for name, harm := range map[string]func(t *testing.T, path string){
-			"flipped length": func(t *testing.T, path string) { flip(t, path, valueLogHeaderBytes+3) },
+			"flipped length": func(t *testing.T, path string) { flip(t, path, badgerview.FileHeaderBytes+3) },
 			"flipped data":   func(t *testing.T, path string) { flip(t, path, 10_000) },
 			"truncated":      func(t *testing.T, path string) { must(t, os.Truncate(path, 10_000)) },
 			"deleted":        func(t *testing.T, path string) { must(t, os.Remove(path)) },
@@ -196,7 +199,7 @@ func TestCorruptCompactedValueKeepsLaterEntries(t *testing.T) {
 	must(t, l.Close())
 	for name, harm := range map[string]func(data []byte){
 		"flipped bit":    func(data []byte) { data[2000] ^= 1 },
-		"invalid header": func(data []byte) { copy(data[valueLogHeaderBytes:], bytes.Repeat([]byte{0xff}, 20)) },
+		"invalid header": func(data []byte) { copy(data[badgerview.FileHeaderBytes:], bytes.Repeat([]byte{0xff}, 20)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			opt := opt.in(crash.Image(t, opt.Dir))
@@ -224,7 +227,7 @@ func TestReclaimKeepsEntriesAfterCorruptValue(t *testing.T) {
 		drained(t, l)
 	}
 	files := valueLogs(t, opt.Dir)
-	flip(t, files[len(files)-1], valueLogHeaderBytes+100)
+	flip(t, files[len(files)-1], badgerview.FileHeaderBytes+100)
 	storagetest.Compact(t, l, 151)
 	awaitReclaim(t, l)
 	storagetest.WantBehind(t, l, 151, es[151:])
@@ -279,7 +282,7 @@ func TestValueBytesIsExact(t *testing.T) {
 				it := newEntryIterator(txn)
 				defer it.Close()
 				it.Seek(key)
-				if got := valueBytes(it.Item()); got != size {
+				if got := badgerview.ValueBytes(it.Item()); got != size {
 					t.Errorf("valueBytes with threshold %d = %d, want %d", threshold, got, size)
 				}
 				return nil

@@ -18,12 +18,12 @@ import (
 // flag bytes, three varints (key length, value length and expiry), a key with a version, the value
 // and a CRC-32C.
 const (
-	memtableName = "%05d.mem"
-	valueLogName = "%06d.vlog"
+	// FileHeaderBytes is the size of an encryption key's ID and an initialization vector. Zeros are a
+	// valid header.
+	FileHeaderBytes = 20
 
-	fileHeaderBytes = 20 // the ID of an encryption key, and an initialization vector
-	flagBytes       = 2
-	maxHeadBytes    = flagBytes + 3*binary.MaxVarintLen64
+	flagBytes    = 2
+	maxHeadBytes = flagBytes + 3*binary.MaxVarintLen64
 )
 
 var (
@@ -91,7 +91,7 @@ func openLogFile(path string) (*os.File, int64, error) {
 	}
 	size, err := f.Seek(0, io.SeekEnd)
 	var keyID [8]byte
-	if err == nil && size >= fileHeaderBytes {
+	if err == nil && size >= FileHeaderBytes {
 		_, err = f.ReadAt(keyID[:], 0)
 	}
 	if err == nil && keyID != [8]byte{} {
@@ -106,7 +106,7 @@ func openLogFile(path string) (*os.File, int64, error) {
 // readRecords calls f for each record, until f returns false or a record is invalid. The record is
 // valid during that call. The result is the offset after the last record that f accepted.
 func readRecords(file *os.File, size int64, f func(record) bool) (int64, error) {
-	offset := int64(fileHeaderBytes)
+	offset := int64(FileHeaderBytes)
 	r := bufio.NewReaderSize(io.NewSectionReader(file, offset, max(size-offset, 0)), 64<<10)
 	var buf []byte
 	for {

@@ -1,14 +1,19 @@
 package badgerview
 
 import (
+	"bufio"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"path/filepath"
+	"io"
 	"runtime/debug"
+
+	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/y"
 )
 
-const pointerBytes = 12
+// PointerBytes is the size of a reference to the value log.
+const PointerBytes = 12
 
 type valueLog struct {
 	data []byte // mapped
@@ -36,7 +41,7 @@ func copyMapped(to, from []byte) (err error) {
 
 // readValueLog returns the value that an encoded pointer refers to.
 func (v *View) readValueLog(pointer []byte) ([]byte, error) {
-	if len(pointer) != pointerBytes {
+	if len(pointer) != PointerBytes {
 		return nil, fmt.Errorf("pointer has %d bytes", len(pointer))
 	}
 	id := binary.NativeEndian.Uint32(pointer)
@@ -98,7 +103,45 @@ func NewestValueLog(dir string) (ValueLog, error) {
 	return newest, err
 }
 
-// ValueLogPath returns the path of a value log file.
-func ValueLogPath(dir string, id uint32) string {
-	return filepath.Join(dir, fmt.Sprintf(valueLogName, id))
+// AllKeys reports whether accept returns true for every key in a closed value log file. AllKeys
+// returns an error at an unreadable value, because other values may follow.
+func AllKeys(path string, accept func(key []byte) bool) (bool, error) {
+	f, size, err := openLogFile(path)
+	if err != nil {
+		return false, err
+	}
+	defer f.Close()
+	if size < FileHeaderBytes {
+		return false, io.ErrUnexpectedEOF
+	}
+	accepted := true
+	end, err := readRecords(f, size, func(r record) bool {
+		accepted = accept(y.ParseKey(r.key))
+		return accepted
+	})
+	if err != nil || !accepted {
+		return false, err
+	}
+	// A power failure can undo the truncation that removes a file's unused space.
+	for rest := bufio.NewReaderSize(io.NewSectionReader(f, end, size-end), 64<<10); ; {
+		switch b, err := rest.ReadByte(); {
+		case errors.Is(err, io.EOF):
+			return true, nil
+		case err != nil:
+			return false, err
+		case b != 0:
+			return false, fmt.Errorf("offset %d: %w", end, errBadRecord)
+		}
+	}
+}
+
+// ValueBytes returns the length of an item's value without reading the value. For the value log,
+// Badger's ValueSize assumes that the length has a varint of two bytes.
+func ValueBytes(item *badger.Item) int {
+	n := item.ValueSize()
+	inTree := item.EstimatedSize() == item.KeySize()+n
+	if !inTree && n > 1<<14 {
+		n--
+	}
+	return int(n)
 }
