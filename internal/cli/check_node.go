@@ -185,15 +185,13 @@ func (n *nodeProbe) explainNoResponse(err error) error {
 		err = u.Err
 	}
 	switch {
-	case isUntrustedServer(err):
+	case natsconn.IsUntrusted(err):
 		return untrustedServerAdvice(n.url, n.tlsCA, err)
 	case errors.Is(err, context.DeadlineExceeded):
 		return unreachablef("request to %s timed out after %v", n.url, n.timeout)
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return unreachablef("the server at %s does not use TLS; use http:// in --http-url", n.url)
-	case strings.Contains(err.Error(), "malformed HTTP"), strings.Contains(err.Error(), "readLoopPeekFail"):
-		// The server sent something other than HTTP, or sent data first, as NATS does. net/http has
-		// no error types for these cases.
+	case isNotHTTP(err):
 		return unreachablef("the server at %s does not speak HTTP; set --http-url to the node's --http-listen address",
 			n.url)
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"strings"
 
 	"github.com/coordd/coordd/internal/base/files"
 )
@@ -73,9 +72,4 @@ func untrustedServerAdvice(server, ca string, err error) error {
 		hint = "it was not signed by the CA in " + ca + " (--tls-ca)"
 	}
 	return unreachablef("certificate of %s is not trusted: %w; %s", server, err, hint)
-}
-
-func isUntrustedServer(err error) bool {
-	// The NATS client does not preserve the error type.
-	return strings.Contains(err.Error(), "unknown authority")
 }

@@ -1,6 +1,10 @@
 package gateway
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/coordd/coordd/internal/protocol/natsconn"
+)
 
 // denial is a request's interest in NATS denying the subject that the request publishes to. Its
 // fields must not change while it is watched.
@@ -37,7 +41,7 @@ func (s *denials) report(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for d := range s.all {
-		if denies(err, `"`+d.subject+`"`) {
+		if natsconn.Denies(err, `"`+d.subject+`"`) {
 			d.notify()
 		}
 	}

@@ -154,7 +154,7 @@ func New(cfg Config) *Gateway {
 	g := &Gateway{cfg: cfg, prefix: subjects.Begin(cfg.SubjectPrefix)}
 	g.ctx, g.cancel = context.WithCancelCause(context.Background())
 	g.drain, g.endDrain = context.WithCancelCause(g.failFast(context.Background()))
-	g.servers = &httpServers{calls: make(map[*http.Server]map[*call]struct{})}
+	g.servers = newHTTPServers(cfg.Logger, shutdownField)
 	g.long.usage.Capacity = cfg.MaxLong
 	g.long.calls = make(map[string]*list.List)
 	g.memory.usage.Capacity = bodyMemory(cfg.MemoryLimit)

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
 )
 
 // pongTimeout is how long the NATS server has to respond to a ping.
@@ -82,7 +83,7 @@ func (b *inbox) subscribe(nc *nats.Conn) error {
 	// Fail early on a denied subscription, so that lock.take is not sent when its response cannot
 	// be received. Other errors are reported by the individual attempts.
 	if nc.IsConnected() && nc.FlushTimeout(pongTimeout) == nil && nc.LastError() != before &&
-		denies(nc.LastError(), b.prefix) {
+		natsconn.Denies(nc.LastError(), b.prefix) {
 		_ = sub.Unsubscribe()
 		return reject(coorddv1.CodeDenied,
 			"permission denied: this NATS user cannot subscribe to the reply subjects %s*", b.prefix)
@@ -127,7 +128,7 @@ func (b *inbox) check(nc *nats.Conn) {
 	}
 	go func() {
 		defer b.checking.Store(false)
-		if denies(nc.LastError(), b.prefix) {
+		if natsconn.Denies(nc.LastError(), b.prefix) {
 			b.close()
 		}
 		received := nc.Stats().InMsgs

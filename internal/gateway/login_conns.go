@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -329,12 +328,6 @@ func (x *loginConn) closeWith(nc *nats.Conn) {
 	} else {
 		x.cancel(errConnClosed)
 	}
-}
-
-// denies reports whether err is a permission violation for subject. The subject matters because all
-// requests of a login share the connection.
-func denies(err error, subject string) bool {
-	return errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), subject)
 }
 
 func (x *loginConn) natsError(nc *nats.Conn, sub *nats.Subscription, err error) {

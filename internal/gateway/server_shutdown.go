@@ -2,17 +2,27 @@ package gateway
 
 import (
 	"net/http"
-	"reflect"
 	"sync"
-	"sync/atomic"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 )
 
 // httpServers ends long requests when their HTTP server shuts down. Server.Shutdown waits for all
 // requests without canceling them, and an embedding program calls it while its node still runs.
 type httpServers struct {
+	field string // see shutdownField
+
 	mu    sync.Mutex
 	calls map[*http.Server]map[*call]struct{}
+}
+
+func newHTTPServers(log hclog.Logger, field string) *httpServers {
+	if shutdownFlag(new(http.Server), field) == nil {
+		log.Warn("this version of Go is not fully supported: a long request that arrives during "+
+			"http.Server.Shutdown can delay the shutdown; upgrade coordd", "missing_field", field)
+	}
+	return &httpServers{field: field, calls: make(map[*http.Server]map[*call]struct{})}
 }
 
 // serverOf returns the server that received c, or nil if the handler was called directly.
@@ -30,7 +40,7 @@ func (s *httpServers) add(c *call) {
 	defer s.mu.Unlock()
 	if s.calls[server] == nil {
 		server.RegisterOnShutdown(func() { s.endAll(server) })
-		if isShuttingDown(server) {
+		if s.isShuttingDown(server) {
 			c.endForShutdown()
 			return
 		}
@@ -62,12 +72,8 @@ func (c *call) endForShutdown() {
 	}
 }
 
-// isShuttingDown reports whether Shutdown has been called. net/http neither exports that state nor
-// calls a function that is registered too late, as by a request that middleware has delayed.
-func isShuttingDown(server *http.Server) bool {
-	flag := reflect.ValueOf(server).Elem().FieldByName("inShutdown")
-	if !flag.IsValid() || flag.Type() != reflect.TypeFor[atomic.Bool]() {
-		return false
-	}
-	return (*atomic.Bool)(flag.Addr().UnsafePointer()).Load()
+// isShuttingDown reports whether Shutdown has been called.
+func (s *httpServers) isShuttingDown(server *http.Server) bool {
+	flag := shutdownFlag(server, s.field)
+	return flag != nil && flag.Load()
 }

@@ -9,6 +9,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
 )
 
 // streamTable holds what the streams of one login share. Logins share nothing, so NATS authorizes
@@ -145,7 +146,7 @@ func (t *streamTable) dropDenied(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for subject, s := range t.subscriptions {
-		if denies(err, `"`+subject+`"`) {
+		if natsconn.Denies(err, `"`+subject+`"`) {
 			delete(t.subscriptions, subject)
 			s.listeners.each(func(l *listener) { l.due.raise() })
 		}
@@ -164,7 +165,7 @@ func (c *call) listen(subject string, handler nats.MsgHandler) (_ *nats.Subscrip
 	flushed := nc.IsConnected() && nc.FlushTimeout(listenTimeout) == nil
 	// The connection is shared and keeps only its last error: another error may hide a denial.
 	last := nc.LastError()
-	if last != before && denies(last, subject) {
+	if last != before && natsconn.Denies(last, subject) {
 		_ = sub.Unsubscribe() // fails only on a closed connection
 		return nil, false, reject(coorddv1.CodeDenied, "permission denied: this NATS user cannot subscribe to %s",
 			subject)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -185,7 +184,7 @@ func (o ConnOptions) natsOptions() []nats.Option {
 			if errors.Is(err, nats.ErrSlowConsumer) && o.Observer != nil {
 				o.Observer.NATSSlowConsumer()
 			}
-			if errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), subjects.Members+`"`) {
+			if natsconn.Denies(err, subjects.Members+`"`) {
 				// This permission is optional, because watchers also poll.
 				unpublished.Do(func() {
 					log.Info("membership events will be delayed by a few seconds: "+
@@ -193,7 +192,7 @@ func (o ConnOptions) natsOptions() []nats.Option {
 				})
 				return
 			}
-			if errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), verb.UserPrefix) {
+			if natsconn.Denies(err, verb.UserPrefix) {
 				// This permission is optional, because clients fall back to the operator subjects.
 				unverified.Do(func() {
 					log.Info("the audit log cannot verify users: "+

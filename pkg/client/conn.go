@@ -16,6 +16,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
 	"github.com/coordd/coordd/internal/protocol/session"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
@@ -300,7 +301,7 @@ func (cn *conn) asyncError(nc *nats.Conn, sub *nats.Subscription, err error) {
 	if errors.Is(err, nats.ErrPermissionViolation) {
 		cn.mu.Lock()
 		defer cn.mu.Unlock()
-		if deniesSubscribe(err, cn.inbox+"*") {
+		if natsconn.DeniesSubscribe(err, cn.inbox+"*") {
 			cn.inboxDenied = cn.inboxDeniedError()
 			cn.inboxDeniedSince = cn.clock.Now().Mono
 		}
@@ -310,11 +311,11 @@ func (cn *conn) asyncError(nc *nats.Conn, sub *nats.Subscription, err error) {
 			}
 		}
 	}
-	if errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), verb.UserPrefix) {
+	if natsconn.Denies(err, verb.UserPrefix) {
 		return // the request falls back to another subject
 	}
 	// NATS denied the client's internal leader probe. There is no caller to notify.
-	if cn.owned && deniesPublish(err, cn.statusSubject) {
+	if cn.owned && natsconn.DeniesPublish(err, cn.statusSubject) {
 		cn.affinity.statusDenied.Store(true)
 		return
 	}
@@ -345,17 +346,12 @@ func (cn *conn) permissionError(err error, subject string) *Error {
 	switch {
 	case !errors.Is(err, nats.ErrPermissionViolation):
 		return nil
-	case deniesSubscribe(err, cn.inbox+"*"):
+	case natsconn.DeniesSubscribe(err, cn.inbox+"*"):
 		return cn.inboxDeniedError()
-	case deniesPublish(err, subject):
+	case natsconn.DeniesPublish(err, subject):
 		return deniedError("publish to", subject)
 	}
 	return nil
-}
-
-func deniesPublish(err error, subject string) bool {
-	return errors.Is(err, nats.ErrPermissionViolation) &&
-		strings.Contains(strings.ToLower(err.Error()), strings.ToLower(`publish to "`+subject+`"`))
 }
 
 // errorSince returns the connection's last error, or nil if that error equals before. nats.go keeps
@@ -372,7 +368,7 @@ func (cn *conn) errorSince(before error) error {
 // may have its own error handler.
 func (cn *conn) denied(subject string, before error) *Error {
 	// Report an inbox denial even if it predates the request, because only a reconnect clears it.
-	if deniesSubscribe(cn.nc.LastError(), cn.inbox+"*") {
+	if natsconn.DeniesSubscribe(cn.nc.LastError(), cn.inbox+"*") {
 		return cn.inboxDeniedError()
 	}
 	return cn.permissionError(cn.errorSince(before), subject)

@@ -186,13 +186,8 @@ func dial(ctx context.Context, url string, cfg config, last nats.Option, handler
 	}
 }
 
-// isSlowAuthentication reports whether err may be caused by slow authentication. After two seconds
-// an external or older server sends a PING ahead of its PONG, which nats.go treats as an error.
-func isSlowAuthentication(err error) bool {
-	text := strings.ToLower(err.Error())
-	return timedOut(err) || strings.Contains(text, "authentication timeout") ||
-		strings.Contains(text, "expected 'pong', got 'ping'")
-}
+// isSlowAuthentication reports whether err may be caused by slow authentication.
+func isSlowAuthentication(err error) bool { return timedOut(err) || natsconn.IsSlowAuthentication(err) }
 
 func timedOut(err error) bool {
 	return errors.Is(err, nats.ErrTimeout) || errors.Is(err, os.ErrDeadlineExceeded)

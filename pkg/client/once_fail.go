@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -228,7 +229,8 @@ func failureReason(err error) string {
 			return known.Error()
 		}
 	}
-	for fmt.Sprintf("%T", err) == "*fmt.wrapError" && errors.Unwrap(err) != nil {
+	wrapper := reflect.TypeOf(fmt.Errorf("%w", context.Canceled))
+	for reflect.TypeOf(err) == wrapper && errors.Unwrap(err) != nil {
 		err = errors.Unwrap(err)
 	}
 	return fmt.Sprintf("%T", err)

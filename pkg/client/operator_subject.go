@@ -10,6 +10,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
@@ -112,7 +113,7 @@ func (a *pendingRequest) publish(ctx context.Context, body []byte) error {
 		return err
 	}
 	_ = cn.nc.FlushWithContext(ctx) // after a failure, handleTimeout checks again
-	if deniesPublish(cn.errorSince(a.priorConnErr), a.r.subject) {
+	if natsconn.DeniesPublish(cn.errorSince(a.priorConnErr), a.r.subject) {
 		return deniedError("publish to", a.r.subject)
 	}
 	return nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
 	"github.com/coordd/coordd/internal/protocol/session"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
@@ -59,16 +59,11 @@ func (cn *conn) listen(subject string, handle nats.MsgHandler) (*nats.Subscripti
 	}
 	// The flush fails while disconnected; nats.go then subscribes on reconnect.
 	err = cn.nc.FlushTimeout(session.LongestHealthTimeout)
-	if err == nil && deniesSubscribe(cn.errorSince(before), subject) {
+	if err == nil && natsconn.DeniesSubscribe(cn.errorSince(before), subject) {
 		_ = sub.Unsubscribe()
 		return nil, deniedError("subscribe to", subject)
 	}
 	return sub, nil
-}
-
-func deniesSubscribe(err error, subject string) bool {
-	return errors.Is(err, nats.ErrPermissionViolation) &&
-		strings.Contains(strings.ToLower(err.Error()), strings.ToLower(`subscription to "`+subject+`"`))
 }
 
 func (x *subscription) stop() { _ = x.sub.Unsubscribe() } // the connection may already be closed

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
@@ -68,19 +67,17 @@ func unknownFieldError(format string, args ...any) *coorddv1.Error {
 
 const invalidJSON = "invalid JSON body: "
 
-var unknownField = regexp.MustCompile(`unknown field "([^"]*)"`)
-
 func decodeJSON(body []byte, m proto.Message) *coorddv1.Error {
 	err := protojson.Unmarshal(body, m)
 	if err == nil {
 		return checkZeroCount(body, m)
 	}
-	if f := unknownField.FindStringSubmatch(err.Error()); f != nil {
-		return unknownFieldError("unknown field %s", Quote(f[1]))
+	if name, ok := unknownFieldOf(err); ok {
+		return unknownFieldError("unknown field %s", Quote(name))
 	}
 	text := invalidField(body, m)
 	if text == "" {
-		text = SingleLine(strings.TrimPrefix(SingleLine(err.Error()), "proto: "))
+		text = withoutLibraryPrefix(err)
 	}
 	return badRequest("%s%s", invalidJSON, text)
 }

@@ -50,7 +50,6 @@ type Fault struct {
 func kindOf(err error) Kind {
 	var dns *net.DNSError
 	var network *net.OpError
-	text := strings.ToLower(err.Error())
 	switch {
 	case errors.Is(err, nats.ErrAuthorization), errors.Is(err, nats.ErrAuthExpired),
 		errors.Is(err, nats.ErrAuthRevoked), errors.Is(err, nats.ErrAccountAuthExpired):
@@ -59,9 +58,9 @@ func kindOf(err error) Kind {
 		return Closed
 	case errors.Is(err, nats.ErrSecureConnWanted):
 		return Plain
-	case strings.Contains(text, "unknown authority"):
+	case IsUntrusted(err):
 		return Untrusted
-	case errors.Is(err, nats.ErrSecureConnRequired), strings.Contains(text, "x509:"), strings.Contains(text, "tls:"):
+	case errors.Is(err, nats.ErrSecureConnRequired), isTLSFailure(err):
 		return Insecure
 	case errors.As(err, &dns) && dns.IsNotFound:
 		return Unknown
@@ -71,8 +70,7 @@ func kindOf(err error) Kind {
 		return NotNATS
 	case errors.Is(err, nats.ErrNoServers), errors.Is(err, syscall.ECONNREFUSED):
 		return Absent
-	case strings.Contains(text, "authentication timeout"), strings.Contains(text, "expected 'pong', got 'ping'"),
-		strings.Contains(text, "maximum connections exceeded"):
+	case IsSlowAuthentication(err), isServerFull(err):
 		return Busy
 	case errors.Is(err, nats.ErrTimeout), errors.Is(err, os.ErrDeadlineExceeded),
 		errors.Is(err, context.DeadlineExceeded):

@@ -86,7 +86,7 @@ func (b sqlDatabase) begin(ctx context.Context, d Dialect, idle time.Duration) (
 			err = ctx.Err()
 		}
 	}
-	if errorContains(err, "within a transaction") { // SQLite
+	if errorContains(err, sqliteInTransaction) {
 		err = ErrForeignTx
 	}
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -162,10 +161,4 @@ func quote(identifier, delimiter string) string {
 func createTable(table, nameType string) string {
 	return "CREATE TABLE IF NOT EXISTS " + table + " (resource " + nameType +
 		" NOT NULL PRIMARY KEY, exclusive_seen BIGINT NOT NULL, newest_seen BIGINT NOT NULL)"
-}
-
-// errorContains matches an error by its text, because reading a driver's error codes would require
-// importing the driver.
-func errorContains(err error, texts ...string) bool {
-	return err != nil && slices.ContainsFunc(texts, func(s string) bool { return strings.Contains(err.Error(), s) })
 }

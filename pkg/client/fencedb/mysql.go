@@ -33,7 +33,7 @@ func (mysql) prepare(ctx context.Context, q querier, idle time.Duration) (string
 		@coordd_wait = @@wait_timeout, @coordd_write = @@net_write_timeout,
 		@@wait_timeout = CAST(LEAST(@@wait_timeout, %[1]d /*M!100300 + @@wait_timeout */) AS UNSIGNED),
 		@@net_write_timeout = CAST(LEAST(@@net_write_timeout, %[1]d) AS UNSIGNED)`, idle/time.Second))
-	if errorContains(err, "Error 1568") {
+	if errorContains(err, mysqlInTransaction) {
 		err = ErrForeignTx
 	}
 	if err != nil {
@@ -63,7 +63,7 @@ func (m mysql) inTransaction(ctx context.Context, q querier) (bool, error) {
 
 func (mysql) release(ctx context.Context, q querier, name string) (txState, error) {
 	err := q.exec(ctx, "RELEASE SAVEPOINT "+name)
-	if errorContains(err, "Error 1305") {
+	if errorContains(err, mysqlNoSavepoint) {
 		return txEnded, nil
 	}
 	return txOpen, err
@@ -138,13 +138,10 @@ func (mysql) read(ctx context.Context, q querier, table, name string) scanner {
 	return q.queryRow(ctx, fmt.Sprintf("SELECT exclusive_seen, newest_seen FROM %s WHERE resource = X'%x'", table, name))
 }
 
-func (mysql) missing(err error) bool { return errorContains(err, "Error 1146") }
+func (mysql) missing(err error) bool { return errorContains(err, mysqlNoTable) }
 
-// contended matches, in order: a row newer than the snapshot, a lock wait timeout, a deadlock, and
-// a table newer than the snapshot.
 func (mysql) contended(err error) bool {
-	return errorContains(err, "Error 1020", "Error 1205", "Error 1213", "Error 1412")
+	return errorContains(err, mysqlRowChanged, mysqlLockTimeout, mysqlDeadlock, mysqlTableChanged)
 }
 
-// rolledBack matches a row newer than the snapshot, and a deadlock.
-func (mysql) rolledBack(err error) bool { return errorContains(err, "Error 1020", "Error 1213") }
+func (mysql) rolledBack(err error) bool { return errorContains(err, mysqlRowChanged, mysqlDeadlock) }

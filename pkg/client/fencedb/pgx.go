@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"reflect"
 	"time"
 )
 
@@ -131,25 +130,4 @@ func (s pgxSession[T, Row, Tag]) close() {
 	// Ignore the error: Rollback always fails after a commit, and on any other failure pgx closes
 	// the connection.
 	_ = s.tx.Rollback(ctx)
-}
-
-// pgxBusy returns conn.Conn().PgConn().IsBusy() for a connection of pgx's database/sql driver, and
-// false for other drivers. A query on a busy connection would make the later commit fail.
-func pgxBusy(conn any) bool {
-	call := func(method reflect.Value) reflect.Value {
-		if !method.IsValid() || method.Type().NumIn() != 0 || method.Type().NumOut() != 1 {
-			return reflect.Value{}
-		}
-		return method.Call(nil)[0]
-	}
-	v := call(reflect.ValueOf(conn).MethodByName("Conn"))
-	if v.Kind() != reflect.Pointer {
-		return false
-	}
-	v = call(v.MethodByName("PgConn"))
-	if !v.IsValid() {
-		return false
-	}
-	pg, ok := v.Interface().(interface{ IsBusy() bool })
-	return ok && pg.IsBusy()
 }

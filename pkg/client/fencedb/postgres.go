@@ -44,7 +44,7 @@ func (postgres) probe(ctx context.Context, q querier, id int64) (txState, error)
 	var current int64
 	err := q.queryRow(ctx, postgresCurrentID).Scan(&current)
 	switch {
-	case errorContains(err, "tx is closed"): // pgx.ErrTxClosed
+	case errorContains(err, pgxTxClosed):
 		return txUnknown, sql.ErrTxDone
 	case current != id:
 		return txEnded, err

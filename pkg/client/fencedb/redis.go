@@ -48,7 +48,7 @@ return reply`
 // returns an error stating that the command was executed. Blocking commands do not block.
 func Redis(ctx context.Context, do RedisFunc, lock Lock, command, key string, args ...any) (any, error) {
 	reply, err := evalFenced(ctx, do, lock, redisCommand, []string{key}, append([]any{command}, args...))
-	if errorContains(err, "too many results to unpack") {
+	if errorContains(err, redisTooManyArguments) {
 		return nil, fmt.Errorf("%s was not executed: Lua limits a command to fewer than 8,000 arguments; "+
 			"split the command, or loop in RedisEval: %w", command, err)
 	}
@@ -120,7 +120,7 @@ func evalFenced(ctx context.Context, do RedisFunc, lock Lock, script string, key
 	}
 	call = append(append(call, number, strings.ToLower(string(lock.Mode()))), args...)
 	reply, err := do(ctx, call...)
-	if errorContains(err, "NOSCRIPT") {
+	if errorContains(err, redisNoScript) {
 		call[0] = "EVAL"
 		call[1] = script
 		reply, err = do(ctx, call...)

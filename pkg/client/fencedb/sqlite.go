@@ -38,7 +38,7 @@ func (sqlite) start(ctx context.Context, q querier, _ time.Duration) (int64, err
 }
 
 func (sqlite) probe(ctx context.Context, q querier, mark int64) (txState, error) {
-	if err := q.exec(ctx, "RELEASE SAVEPOINT "+savepoint); !errorContains(err, "no such savepoint") {
+	if err := q.exec(ctx, "RELEASE SAVEPOINT "+savepoint); !errorContains(err, sqliteNoSavepoint) {
 		return txOpen, err
 	}
 	var stored int64
@@ -51,7 +51,7 @@ func (sqlite) probe(ctx context.Context, q querier, mark int64) (txState, error)
 // inTransaction attempts a BEGIN, the only way to query SQLite's autocommit state in SQL.
 func (sqlite) inTransaction(ctx context.Context, q querier) (bool, error) {
 	err := q.exec(ctx, "BEGIN")
-	if errorContains(err, "within a transaction") {
+	if errorContains(err, sqliteInTransaction) {
 		return true, nil
 	}
 	return false, err // the caller's rollback ends the new transaction
@@ -67,14 +67,14 @@ func (sqlite) read(ctx context.Context, q querier, table, name string) scanner {
 	return q.queryRow(ctx, "SELECT exclusive_seen, newest_seen FROM "+table+" WHERE resource = ?", name)
 }
 
-func (sqlite) missing(err error) bool { return errorContains(err, "no such table") }
+func (sqlite) missing(err error) bool { return errorContains(err, sqliteNoTable) }
 
 func (sqlite) contended(err error) bool {
-	return errorContains(err, "database is locked", "database table is locked", "database schema is locked")
+	return errorContains(err, sqliteLocked, sqliteTableLocked, sqliteSchemaLocked)
 }
 
 // rolledBack matches an interrupted write, after which SQLite rolls back the whole transaction.
 func (sqlite) rolledBack(err error) bool {
 	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
-		errorContains(err, "interrupted")
+		errorContains(err, sqliteInterrupted)
 }
