@@ -2,14 +2,11 @@ package natsserver
 
 import (
 	"fmt"
-	"regexp"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/base/loglimit"
 )
 
@@ -77,71 +74,45 @@ func newLogBridge(out hclog.Logger) *logBridge {
 func (l *logBridge) Noticef(format string, v ...any) { l.out.Debug(fmt.Sprintf(format, v...)) }
 
 func (l *logBridge) Warnf(format string, v ...any) {
-	if strings.HasPrefix(format, msgRouteCertUnverified) || format == msgPlainPasswords {
+	if isIrrelevantWarning(format) {
 		return
 	}
-	if strings.HasPrefix(format, msgSlowRead) {
+	if isSlowRead(format) {
 		l.out.Debug(fmt.Sprintf(format, v...))
 		return
 	}
 	l.limiter.log(l.out.Warn, fmt.Sprintf(format, v...))
 }
 
-// msgRouteCertUnverified is the prefix of nats-server's warning about unverified route
-// certificates. Config.RouteTLS verifies them instead.
-const msgRouteCertUnverified = "TLS certificate chain and hostname of solicited routes will not be verified"
-
-// msgSlowRead is the prefix of the warning that nats-server logs while a client waits for a
-// password check.
-const msgSlowRead = "Readloop processing time"
-
-// msgPlainPasswords is the warning about plaintext passwords, which the node's own password always
-// triggers.
-const msgPlainPasswords = "Plaintext passwords detected, use nkeys or bcrypt"
-
-// msgSystemSubscription is logged for each subscription in the system account of a node that runs
-// 0.3.0 or earlier. This server has no system account.
-const msgSystemSubscription = `Unknown account "$SYS" for remote subject`
-
 func (l *logBridge) Errorf(format string, v ...any) {
 	msg := fmt.Sprintf(format, v...)
-	if strings.Contains(msg, msgRouteRejectedByPeer) ||
-		strings.Contains(msg, " - rid:") && strings.Contains(msg, msgRouteRejected) {
+	if isRouteRejection(msg) {
 		l.limiter.log(l.out.Info,
 			"route rejected: a server does not know its cluster ID yet, or belongs to another cluster; retrying",
 			"nats", msg)
 		return
 	}
-	if m := handshakeError.FindStringSubmatch(msg); m != nil {
-		l.reportHandshake(msg, m[1] != "", m[2])
+	if route, cause, ok := parseHandshakeError(msg); ok {
+		l.reportHandshake(msg, route, cause)
 		return
 	}
-	if strings.Contains(msg, msgSystemSubscription) {
+	if isSystemSubscription(msg) {
 		l.out.Debug("ignored a system subscription of an older node", "nats", msg)
 		return
 	}
-	if strings.Contains(msg, msgStatusDenied) {
+	if isStatusDenial(msg) {
 		l.out.Debug("denied a status request from a client that found no leader", "nats", msg)
 		return
 	}
-	if strings.HasPrefix(msg, "pipe - ") && strings.Contains(msg, "authentication error") {
+	if isInProcessLoginFailure(msg) {
 		return // the gateway records the failed login, with the caller's address
 	}
-	if strings.Contains(msg, " Violation - ") || strings.Contains(msg, "authentication error") {
+	if isAccessFailure(msg) {
 		l.limiter.log(l.out.Warn, "client authentication or authorization failed", "nats", msg)
 		return
 	}
 	l.limiter.log(l.out.Error, msg)
 }
-
-var (
-	// handshakeError matches the log line for a failed TLS handshake, which is nats-server's only
-	// report of one. The groups are "route " and the cause.
-	handshakeError = regexp.MustCompile(`^\S+ - [cr]id:\d+ - TLS (route )?handshake (?:error: )?(.*)`)
-	// disconnected matches the causes for a connection that closes or stays silent after the greeting,
-	// such as a health check or a client that is locating the leader's server.
-	disconnected = regexp.MustCompile(`^(EOF|unexpected EOF|timeout|read tcp|write tcp)`)
-)
 
 // reportHandshake counts and logs a failed TLS handshake.
 func (l *logBridge) reportHandshake(msg string, route bool, cause string) {
@@ -161,18 +132,6 @@ func (l *logBridge) reportHandshake(msg string, route bool, cause string) {
 	}
 	l.limiter.log(l.out.Error, msg)
 }
-
-// msgStatusDenied appears in the error for a status request from a user without that permission.
-// Clients send the request automatically when they get no response, so the error is harmless and
-// would flood the log while the cluster has no leader.
-const msgStatusDenied = `Subject "` + subjects.ClusterStatus + `"`
-
-// msgRouteRejectedByPeer is the error when the peer rejects a route, as happens briefly during
-// every bootstrap.
-const msgRouteRejectedByPeer = "Route Error 'Authorization Violation'"
-
-// msgRouteRejected is the error when this server rejects a route.
-const msgRouteRejected = `authentication error - User "` + routeUser + `"`
 
 func (l *logBridge) Debugf(format string, v ...any) { l.out.Trace(fmt.Sprintf(format, v...)) }
 func (l *logBridge) Tracef(format string, v ...any) { l.out.Trace(fmt.Sprintf(format, v...)) }

@@ -1,0 +1,76 @@
+package natsserver
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
+)
+
+// This file holds the log messages of nats-server that the node interprets. The node logs any other
+// message at its original level.
+
+const (
+	// msgRouteCertUnverified starts the warning about unverified route certificates. Config.RouteTLS
+	// verifies them instead.
+	msgRouteCertUnverified = "TLS certificate chain and hostname of solicited routes will not be verified"
+	// msgPlainPasswords is the warning that the node's own password always triggers.
+	msgPlainPasswords = "Plaintext passwords detected, use nkeys or bcrypt"
+	// msgSlowRead starts the warning that nats-server logs while a client waits for a password check.
+	msgSlowRead = "Readloop processing time"
+
+	msgAuthentication = "authentication error"
+)
+
+func isIrrelevantWarning(format string) bool {
+	return strings.HasPrefix(format, msgRouteCertUnverified) || format == msgPlainPasswords
+}
+
+func isSlowRead(format string) bool { return strings.HasPrefix(format, msgSlowRead) }
+
+// isRouteRejection reports whether either server has rejected a route, as happens briefly during
+// every bootstrap.
+func isRouteRejection(msg string) bool {
+	byPeer := strings.Contains(msg, "Route Error 'Authorization Violation'")
+	byThisServer := strings.Contains(msg, " - rid:") && strings.Contains(msg, msgAuthentication+` - User "`+routeUser+`"`)
+	return byPeer || byThisServer
+}
+
+// isSystemSubscription matches the error for each subscription in the system account of a node that
+// runs 0.3.0 or earlier. This server has no system account.
+func isSystemSubscription(msg string) bool {
+	return strings.Contains(msg, `Unknown account "$SYS" for remote subject`)
+}
+
+// isStatusDenial matches the error for a status request from a user without that permission.
+// Clients send the request automatically when they get no response, so the error is harmless and
+// would flood the log while the cluster has no leader.
+func isStatusDenial(msg string) bool {
+	return strings.Contains(msg, `Subject "`+subjects.ClusterStatus+`"`)
+}
+
+func isInProcessLoginFailure(msg string) bool {
+	return strings.HasPrefix(msg, "pipe - ") && strings.Contains(msg, msgAuthentication)
+}
+
+func isAccessFailure(msg string) bool {
+	return strings.Contains(msg, " Violation - ") || strings.Contains(msg, msgAuthentication)
+}
+
+var (
+	// handshakeError matches the log line for a failed TLS handshake, which is nats-server's only
+	// report of one. The groups are "route " and the cause.
+	handshakeError = regexp.MustCompile(`^\S+ - [cr]id:\d+ - TLS (route )?handshake (?:error: )?(.*)`)
+	// disconnected matches the causes for a connection that closes or stays silent after the greeting,
+	// such as a health check or a client that is locating the leader's server.
+	disconnected = regexp.MustCompile(`^(EOF|unexpected EOF|timeout|read tcp|write tcp)`)
+)
+
+// parseHandshakeError returns false unless msg reports a failed TLS handshake.
+func parseHandshakeError(msg string) (route bool, cause string, ok bool) {
+	match := handshakeError.FindStringSubmatch(msg)
+	if match == nil {
+		return false, "", false
+	}
+	return match[1] != "", match[2], true
+}
