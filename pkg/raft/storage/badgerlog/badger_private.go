@@ -136,7 +136,7 @@ func fieldsOf(db *badger.DB) *badgerFields {
 	}
 	if linkedFields().flushSignal == nil {
 		f.flushed = *pointerAt[*sync.Cond](v, pathFlushSignal)
-	} else { // before v4.9.5, writers poll
+	} else { // the writers of older versions poll
 		f.flushed = sync.NewCond(pointerAt[sync.RWMutex](v, pathLock))
 	}
 	if linkedFields().valueSync == nil {
