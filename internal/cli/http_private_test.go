@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/internal/test/libsource"
+	"github.com/coordd/coordd/internal/test/repo/libsource"
 )
 
 func TestHTTPErrorsForOtherProtocolsAreRecognized(t *testing.T) {

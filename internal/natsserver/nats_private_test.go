@@ -17,7 +17,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/test/libsource"
+	"github.com/coordd/coordd/internal/test/repo/libsource"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 

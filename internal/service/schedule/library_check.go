@@ -33,6 +33,7 @@ type sample struct {
 }
 
 func librarySamples() []sample {
+	macros := strings.Fields("@yearly @annually @monthly @weekly @daily @midnight @hourly")
 	return []sample{
 		{"the second field", fieldSamples(0, 0, 1, 30, 59), describeTimes, 0xa49abe6c},
 		{"the minute field", fieldSamples(1, 0, 1, 30, 59), describeTimes, 0xf3ef6727},
@@ -41,7 +42,7 @@ func librarySamples() []sample {
 		{"the month field", fieldSamples(4, 1, 2, 11, 12), describeTimes, 0x20aa0738},
 		{"the day of week field", fieldSamples(5, 0, 1, 2, 5, 6, 7), describeTimes, 0xb0be9f84},
 		{"combinations of the two day fields", daySamples(), describeTimes, 0xd2ac5dfb},
-		{"macros", strings.Fields("@yearly @annually @monthly @weekly @daily @midnight @hourly"), describeTimes, 0x70c0c85a},
+		{"macros", macros, describeTimes, 0x70c0c85a},
 		{"the next and the previous time", []string{
 			"* * * * * *", "*/20 5,59 * * * *", "30 2 * * *", "0 0 * * 0", "59 23 31 * *", "0 0 1 1 *", "0 0 29 2 *",
 			"0 9 13 * 5", "0 9 */10 * 1", "0 9 ? 3,11 1-5", "0 0 */28 2 */8",

@@ -20,7 +20,7 @@ import (
 	"github.com/dgraph-io/ristretto/v2/z"
 
 	"github.com/coordd/coordd/internal/base/files"
-	"github.com/coordd/coordd/internal/test/libsource"
+	"github.com/coordd/coordd/internal/test/repo/libsource"
 	"github.com/coordd/coordd/pkg/raft/storage/storagetest"
 )
 

@@ -29,7 +29,8 @@ func Files(t testing.TB, importPath string) map[string]*ast.File {
 	}
 	files := map[string]*ast.File{}
 	for _, name := range pkg.GoFiles {
-		files[name], err = parser.ParseFile(token.NewFileSet(), filepath.Join(pkg.Dir, name), nil, parser.SkipObjectResolution)
+		path := filepath.Join(pkg.Dir, name)
+		files[name], err = parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatalf("failed to parse %s: %v", importPath, err)
 		}
