@@ -27,39 +27,37 @@ import (
 // applyCluster is a set of nodes, of which the first few bootstrap a cluster.
 type applyCluster struct {
 	t     *testing.T
-	nodes []testNode
+	nodes testenv.Members
 }
 
 func newApplyCluster(t *testing.T, initial, total int) *applyCluster {
 	c := &applyCluster{t: t}
-	var peers []string
 	for i := range total {
 		n := testenv.NewNode(t, fmt.Sprintf("n%d", i+1))
-		c.nodes, peers = append(c.nodes, testNode{Node: n}), append(peers, n.Name+"="+n.Peer)
+		m, err := testenv.NewMember("coordd", testenv.Plain(), n, filepath.Join(t.TempDir(), "log"))
+		check(t, err)
+		m.Flags = []string{"--election-timeout-min", "1s"} // shorter timeouts cause elections on a busy machine
+		c.nodes = append(c.nodes, m)
 	}
-	for i := range initial {
-		c.start(i, "--peers", strings.Join(peers[:initial], ","))
-	}
-	for _, n := range c.nodes[:initial] {
-		check(t, testenv.WaitReady(n.HTTP, n.Process))
-	}
+	(&testenv.Cluster{Members: c.nodes}).EndWith(t)
+	first := c.nodes[:initial]
+	first.Configure("--peers", first.Peers())
+	check(t, first.Start())
 	return c
 }
 
-func (c *applyCluster) start(i int, flags ...string) {
-	// Shorter timeouts cause elections on a busy machine.
-	c.nodes[i].Process = testenv.Start(c.t, c.nodes[i].Command("coordd", append(flags, "--election-timeout-min", "1s")...))
+func (c *applyCluster) join(i int) {
+	c.nodes[i].JoinAt(c.nodes[0].Peer)
+	check(c.t, c.nodes[i].Launch())
 }
-
-func (c *applyCluster) join(i int) { c.start(i, "--join", c.nodes[0].Peer) }
 
 // env connects commands to the first node only, with a timeout that allows prompt retries.
 func (c *applyCluster) env() []string {
-	return append(clitest.ClientEnv(c.nodes[0].NATSURL()), "COORDD_TIMEOUT=20s")
+	return append(clitest.ClientEnv(c.nodes[0].NATSURL), "COORDD_TIMEOUT=20s")
 }
 
 // file writes a list of the given nodes. roles has one entry for each of the first nodes.
-func (c *applyCluster) file(nodes []testNode, roles ...string) string {
+func (c *applyCluster) file(nodes testenv.Members, roles ...string) string {
 	text := "members:\n"
 	for i, n := range nodes {
 		text += fmt.Sprintf("- name: %s\n  address: %s\n", n.Name, n.Peer)
@@ -100,11 +98,8 @@ func (c *applyCluster) startApply(file, text string) *testenv.Process {
 }
 
 func (c *applyCluster) connect(first int) *client.Client {
-	var urls []string
-	for _, n := range slices.Concat(c.nodes[first:], c.nodes[:first]) {
-		urls = append(urls, n.NATSURL())
-	}
-	cl, err := client.Connect(c.t.Context(), strings.Join(urls, ","), client.WithTimeout(testenv.Timeout/4), client.WithTTL(testenv.Timeout),
+	urls := slices.Concat(c.nodes[first:], c.nodes[:first]).NATSURLs()
+	cl, err := client.Connect(c.t.Context(), urls, client.WithTimeout(testenv.Timeout/4), client.WithTTL(testenv.Timeout),
 		client.WithNATSOptions(nats.DontRandomize()))
 	check(c.t, err)
 	c.t.Cleanup(func() { closeWithTimeout(cl) })
@@ -202,7 +197,7 @@ func TestMemberApplyGrowsAndShrinksUnderLoad(t *testing.T) {
 	c.expectMembers(observer, "n3:voter n4:voter n5:voter")
 	progress()
 	for _, n := range c.nodes[:2] {
-		check(t, n.Stop())
+		check(t, n.Process().Stop())
 	}
 	progress()
 	stop()

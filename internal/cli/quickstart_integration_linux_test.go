@@ -11,7 +11,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/internal/ports"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
@@ -24,24 +23,13 @@ var fenced = regexp.MustCompile("(?ms)^```(\\w+)\n(.*?)^```$")
 // for the default ones.
 func startTolerantNodes(t *testing.T) (urls string, here *strings.Replacer) {
 	t.Helper()
-	const nodes = 3
-	addrs, err := ports.Addresses(4 * nodes)
-	check(t, err)
-	peers, routes, nats, http := addrs[:nodes], addrs[nodes:2*nodes], addrs[2*nodes:3*nodes], addrs[3*nodes:]
-	var processes []*testenv.Process
-	for i := range nodes {
-		n := testenv.Node{Name: fmt.Sprintf("n%d", i+1), DataDir: t.TempDir(), Peer: peers[i], NATS: nats[i], HTTP: http[i]}
-		processes = append(processes, testenv.Start(t, n.Command("coordd", "--cluster", "dev",
-			"--peers", fmt.Sprintf("n1=%s,n2=%s,n3=%s", peers[0], peers[1], peers[2]),
-			"--nats-cluster-listen", routes[i], "--nats-routes", strings.Join(routes, ","),
-			"--election-timeout-min", "1s", "--election-timeout-max", "2s")))
-	}
+	flags := append([]string{"--cluster", "dev"}, testenv.ChartTimeouts...)
+	c := testenv.StartCluster(t, "coordd", testenv.Plain(), 3, flags...)
 	var usual []string
-	for i, addr := range http {
-		check(t, testenv.WaitReady(addr, processes[i]))
-		usual = append(usual, fmt.Sprintf("http://127.0.0.1:%d", 8411+i), "http://"+addr)
+	for i, m := range c.Members {
+		usual = append(usual, fmt.Sprintf("http://127.0.0.1:%d", 8411+i), m.HTTPURL)
 	}
-	urls = "nats://" + strings.Join(nats, ",nats://")
+	urls = c.NATSURLs()
 	return urls, strings.NewReplacer(append(usual, "nats://127.0.0.1:4222", urls)...)
 }
 

@@ -44,10 +44,10 @@ func TestDiagnosisWithoutQuorum(t *testing.T) {
 		expect(testenv.User{}, "check --http-url "+survivor.HTTPURL, exitError, "no known leader", "no quorum")
 		expect(testenv.User{}, "check disk --duration 100ms --election-timeout-min 1m "+survivor.DataDir, 0, "CHECK")
 	}
-	c.Members[1].Process().Kill()
-	c.Members[2].Process().Kill()
+	c.Members[1].Kill()
+	c.Members[2].Kill()
 	diagnose()
-	survivor.Process().Kill()
+	survivor.Kill()
 	testenv.Must(t, survivor.Launch())
 	diagnose()
 }

@@ -98,8 +98,8 @@ func (x *clusterFaults) all(missing map[string]string) {
 	x.leaveToStandby(victim)
 	x.dropTargets(victim)
 	x.w.fault("all nodes are killed", job, func() {
-		for _, nd := range x.c.nodes {
-			nd.kill()
+		for _, nd := range x.c.Members {
+			nd.Kill()
 		}
 	}, "CoorddNoMajority")()
 }
@@ -108,9 +108,9 @@ func (x *clusterFaults) all(missing map[string]string) {
 // because the node has no snapshot yet and replays its log.
 func (x *clusterFaults) diverge() {
 	x.w.fault("a member applies a command differently", job, x.c.sendDivergingCommand, "CoorddReplicaDiverged")()
-	mutant := x.c.nodes[0]
-	mutant.terminate(x.c.t)
-	mutant.env = nil
+	mutant := x.c.Members[0]
+	mutant.Terminate(x.c.t)
+	mutant.Env = nil
 	x.c.start(mutant)
 	x.w.waitInactive(job, "CoorddReplicaDiverged")
 }
@@ -118,9 +118,9 @@ func (x *clusterFaults) diverge() {
 // dropTargets removes scrape targets, as Kubernetes does for pods that are deleted or Pending.
 func (x *clusterFaults) dropTargets(victim *node) {
 	p := x.w.p
-	x.w.fault("service discovery drops one node", job, func() { p.discover(x.c.others(victim)...) }, "CoorddNodeMissing")()
+	x.w.fault("service discovery drops one node", job, func() { p.discover(x.c.Others(victim)...) }, "CoorddNodeMissing")()
 	x.w.fault("service discovery drops all nodes", job, func() { p.discover() }, "CoorddMetricsAbsent")()
-	p.discover(x.c.nodes...)
+	p.discover(x.c.Members...)
 	x.w.waitInactive(job, "CoorddNodeMissing", "CoorddMetricsAbsent")
 }
 
@@ -132,14 +132,14 @@ func (x *clusterFaults) calledNode() (victim *node) {
 	}
 	testenv.Eventually(x.c.t, "the IDs of all nodes", func() bool {
 		out, err := x.c.operate("status", "-o", "json")
-		return err == nil && json.Unmarshal(out, &st) == nil && len(st.Nodes) == len(x.c.nodes)
+		return err == nil && json.Unmarshal(out, &st) == nil && len(st.Nodes) == len(x.c.Members)
 	})
 	highest := slices.MaxFunc(st.Nodes, func(a, b struct{ Name, ID string }) int { return strings.Compare(a.ID, b.ID) }) // IDs have equal length
-	return x.c.nodes[slices.IndexFunc(x.c.nodes, func(nd *node) bool { return nd.name == highest.Name })]
+	return x.c.Members[slices.IndexFunc(x.c.Members, func(nd *node) bool { return nd.Name == highest.Name })]
 }
 
 func (x *clusterFaults) proxyOf(nd *node) *proxy.Proxy {
-	return x.proxies.streams[slices.Index(x.c.nodes, nd)]
+	return x.proxies.streams[slices.Index(x.c.Members, nd)]
 }
 
 // delay raises the round-trip time to a quarter of the minimum election timeout.
@@ -174,30 +174,30 @@ func (x *clusterFaults) cut(victim *node) {
 	fired()
 	x.load.many.Store(false)
 	way.Clear()
-	x.c.waitReady(x.c.nodes...)
+	x.c.waitReady(x.c.Members...)
 }
 
 // forget kills a member and restores an older log with a WAL that lacks the newer entries, while no
 // peer can resend them.
 func (x *clusterFaults) forget(victim *node) {
 	t := x.c.t
-	log, old := filepath.Join(victim.dataDir, "badger"), filepath.Join(t.TempDir(), "badger")
-	wal := filepath.Join(victim.dataDir, "journal")
-	victim.terminate(t)
+	log, old := filepath.Join(victim.DataDir, "badger"), filepath.Join(t.TempDir(), "badger")
+	wal := filepath.Join(victim.DataDir, "journal")
+	victim.Terminate(t)
 	before, err := os.ReadFile(wal)
 	if err := errors.Join(err, os.CopyFS(old, os.DirFS(log))); err != nil {
 		t.Fatal(err)
 	}
 	x.c.start(victim)
-	x.w.fault("a node is killed", job, victim.kill, "CoorddNodeDown")()
+	x.w.fault("a node is killed", job, victim.Kill, "CoorddNodeDown")()
 	x.w.fault("a node's log is an old copy, a WAL block is lost, and its peers are unreachable", job, func() {
 		x.proxyOf(victim).Set(proxy.Fault{Refuse: true})
-		if err := errors.Join(os.RemoveAll(log), os.CopyFS(log, os.DirFS(old)), zeroNewBlock(wal, before), victim.start(x.c.bin)); err != nil {
+		if err := errors.Join(os.RemoveAll(log), os.CopyFS(log, os.DirFS(old)), zeroNewBlock(wal, before), victim.Launch()); err != nil {
 			t.Error(err)
 		}
 	}, "CoorddRecovering")()
 	x.proxyOf(victim).Clear()
-	x.c.waitReady(x.c.nodes...)
+	x.c.waitReady(x.c.Members...)
 }
 
 // zeroNewBlock zeroes the first block of a file that differs from before.
@@ -219,18 +219,18 @@ func zeroNewBlock(path string, before []byte) error {
 // stall blocks the disk writes of both followers, which keep responding to heartbeats.
 func (x *clusterFaults) stall() {
 	var heals []func()
-	followers := x.c.others(x.c.waitLeader(nil))
+	followers := x.c.Others(x.c.waitLeader(nil))
 	x.w.waitInactive(job, "CoorddNoFailureTolerance")
 	x.w.fault("the disk of one follower stalls", job, func() {
-		heals = append(heals, followers[0].slowDisk(x.c.t, 5*time.Minute))
+		heals = append(heals, slowDisk(followers[0], x.c.t, 5*time.Minute))
 	}, "CoorddNoFailureTolerance")()
 	x.w.fault("the disks of both followers stall, while clients write", job, func() {
-		heals = append(heals, followers[1].slowDisk(x.c.t, 5*time.Minute))
+		heals = append(heals, slowDisk(followers[1], x.c.t, 5*time.Minute))
 	}, "CoorddCommitsStalled")()
 	for _, heal := range heals {
 		heal()
 	}
-	x.c.waitReady(x.c.nodes...)
+	x.c.waitReady(x.c.Members...)
 }
 
 // freeze repeatedly pauses both followers for longer than the leader waits for a quorum.
@@ -248,8 +248,8 @@ func (x *clusterFaults) freeze() {
 					continue
 				}
 				for _, s := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGCONT} {
-					for _, nd := range x.c.others(leader) {
-						_ = nd.signal(s) // the process is running; nothing here kills it
+					for _, nd := range x.c.Others(leader) {
+						_ = nd.Signal(s) // the process is running; nothing here kills it
 					}
 					pause(ctx, 2*time.Second)
 				}
@@ -259,32 +259,32 @@ func (x *clusterFaults) freeze() {
 	cancel()
 	done.Wait()
 	x.load.many.Store(false)
-	x.c.waitReady(x.c.nodes...)
+	x.c.waitReady(x.c.Members...)
 }
 
 // leaveToStandby makes a standby the only running member with the newest log, until the other
 // up-to-date member returns.
 func (x *clusterFaults) leaveToStandby(victim *node) {
 	t := x.c.t
-	others := x.c.others(victim)
+	others := x.c.Others(victim)
 	standby, leader := others[0], others[1]
-	if _, err := x.c.operate("member", "standby", standby.name); err != nil {
+	if _, err := x.c.operate("member", "standby", standby.Name); err != nil {
 		t.Fatal(err)
 	}
-	testenv.Eventually(t, leader.name+" to lead", func() bool {
+	testenv.Eventually(t, leader.Name+" to lead", func() bool {
 		if x.c.leader() == leader {
 			return true
 		}
-		_, _ = x.c.operate("leader", "transfer", leader.name) // retried if it fails
+		_, _ = x.c.operate("leader", "transfer", leader.Name) // retried if it fails
 		return false
 	})
 	x.w.fault("a member is cut off, the leader dies, and only a standby has the newest entries", job, func() {
 		x.proxyOf(victim).Set(proxy.Fault{Refuse: true})
-		applied := standby.metric("coordd_applied_index")
-		testenv.Eventually(t, "writes that the member misses", func() bool { return standby.metric("coordd_applied_index") > applied+20 })
-		leader.kill()
+		applied := standby.Metric("coordd_applied_index")
+		testenv.Eventually(t, "writes that the member misses", func() bool { return standby.Metric("coordd_applied_index") > applied+20 })
+		leader.Kill()
 		x.proxyOf(victim).Clear()
 	}, "CoorddNoLeader", "CoorddStandbyHasNewestLog")()
 	x.c.start(leader)
-	x.c.waitReady(x.c.nodes...)
+	x.c.waitReady(x.c.Members...)
 }

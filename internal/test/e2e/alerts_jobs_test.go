@@ -48,15 +48,15 @@ func TestAlertsCronJobs(t *testing.T) {
 	requireCron(t)
 	bin := buildBinary(t)
 	named := newCluster(t, bin, 3)
-	named.configure("--metrics-names")
+	named.Configure("--metrics-names")
 	unnamed := newCluster(t, bin, 1)
-	unnamed.nodes[0].without("--peers", "--nats-routes")
+	unnamed.Members[0].Unset("--peers", "--nats-routes")
 	clusters := []*cluster{named, unnamed}
 	for _, c := range clusters {
-		c.configure(testenv.ChartTimeouts...)
-		c.start(c.nodes...)
+		c.Configure(testenv.ChartTimeouts...)
+		c.start(c.Members...)
 	}
-	p := startPrometheus(t, named.nodes, map[string]string{"coordd-unnamed": unnamed.nodes[0].httpAddr}, jobAlertsFaster)
+	p := startPrometheus(t, named.Members, map[string]string{"coordd-unnamed": unnamed.Members[0].HTTP}, jobAlertsFaster)
 
 	dir := t.TempDir()
 	for _, name := range []string{"fault", "log"} {
@@ -84,7 +84,7 @@ func TestAlertsCronJobs(t *testing.T) {
 		"CoorddJobOverdue coordd-unnamed",
 	}
 	p.waitForNamedAlerts("with all faults", jobAlertStarts, all...)
-	named.lead(named.others(named.waitLeader(nil))[0])
+	named.lead(named.Others(named.waitLeader(nil))[0])
 	p.waitForNamedAlerts("after a leader transfer", firingJobAlerts, all...)
 	p.waitForNamedAlerts("for failed runs", failedRunAlerts,
 		"CoorddJobRunsIncomplete coordd failing", "CoorddJobRunsIncomplete coordd-unnamed")
@@ -92,14 +92,14 @@ func TestAlertsCronJobs(t *testing.T) {
 
 	// The second crash leaves no leader, so the rules are certain to see a gap in the series.
 	leader := named.waitLeader(nil)
-	leader.kill()
+	leader.Kill()
 	successor := named.waitLeader(leader)
-	p.waitForSeries(fmt.Sprintf("coordd_jobs_failing{instance=%q}", successor.httpAddr))
-	successor.kill()
-	unnamed.nodes[0].kill()
+	p.waitForSeries(fmt.Sprintf("coordd_jobs_failing{instance=%q}", successor.HTTP))
+	successor.Kill()
+	unnamed.Members[0].Kill()
 	p.waitForSeries("absent_over_time(coordd_jobs_failing[3s])")
 	named.start(leader, successor)
-	unnamed.start(unnamed.nodes...)
+	unnamed.start(unnamed.Members...)
 	p.waitForSeries("count(coordd_jobs_failing) == 2")
 	p.waitForNamedAlerts("after the leaders crashed", firingJobAlerts, all...)
 
@@ -124,7 +124,7 @@ func TestAlertsCronJobs(t *testing.T) {
 func crontabLines(clusters []*cluster, dir string, jobs ...string) string {
 	var b strings.Builder
 	for _, c := range clusters {
-		for _, variable := range append(c.profile.Env(c.profile.App), "COORDD_NATS_URL="+c.urls()) {
+		for _, variable := range append(c.Profile.Env(c.Profile.App), "COORDD_NATS_URL="+c.NATSURLs()) {
 			fmt.Fprintln(&b, variable)
 		}
 		for _, name := range jobs {

@@ -108,7 +108,7 @@ func (p *prometheus) discover(nodes ...*node) {
 	p.t.Helper()
 	targets := []string{}
 	for _, nd := range nodes {
-		targets = append(targets, nd.httpAddr)
+		targets = append(targets, nd.HTTP)
 	}
 	text, err := json.Marshal([]any{map[string]any{"targets": targets}})
 	testenv.Must(p.t, err)

@@ -75,17 +75,17 @@ func TestAlertsLeakingTenant(t *testing.T) {
 		memoryAlert = `ALERTS{alertname="CoorddMemoryNearLimit", alertstate="firing"}`
 	)
 	c := newCluster(t, buildBinary(t), 3)
-	leaker := c.profile.AddApp(t, "leaky")
-	c.configure(testenv.ChartTimeouts...)
-	for _, nd := range c.nodes {
+	leaker := c.Profile.AddApp(t, "leaky")
+	c.Configure(testenv.ChartTimeouts...)
+	for _, nd := range c.Members {
 		limitMemory(t, nd, memoryLimit)
-		nd.env = []string{"GOGC=", "GOMEMLIMIT="}
+		nd.Env = []string{"GOGC=", "GOMEMLIMIT="}
 	}
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	c.must(c.operate(guideQuota(t)...))
-	p := startPrometheus(t, c.nodes, nil, jobAlertsFaster)
+	p := startPrometheus(t, c.Members, nil, jobAlertsFaster)
 
-	neighbor := c.connectTenant(c.profile.App, testenv.Namespace)
+	neighbor := c.connectTenant(c.Profile.App, testenv.Namespace)
 	var held []*client.Lock
 	acquire := func() {
 		lock, err := neighbor.TryLock(t.Context(), fmt.Sprint("held/", len(held)))
@@ -106,12 +106,12 @@ func TestAlertsLeakingTenant(t *testing.T) {
 		t.Helper()
 		t.Logf("%s after %.0f s: %d locks, %d rejections", phase, time.Since(began).Seconds(),
 			l.granted.Load(), l.rejected.Load())
-		for _, nd := range c.nodes {
-			if nd.pid() == 0 {
-				t.Fatalf("%s exited with %v, want no restart", nd.name, nd.proc.Load().Cmd.ProcessState)
+		for _, nd := range c.Members {
+			if nd.PID() == 0 {
+				t.Fatalf("%s exited with %v, want no restart", nd.Name, nd.Process().Cmd.ProcessState)
 			}
-			peak := regexp.MustCompile(`VmHWM:\s*(.*)`).FindStringSubmatch(read(t, fmt.Sprintf("/proc/%d/status", nd.pid())))
-			t.Logf("%s: live heap %.0f MiB, peak resident %s", nd.name, nd.metric("coordd_memory_live_bytes")/(1<<20), peak[1])
+			peak := regexp.MustCompile(`VmHWM:\s*(.*)`).FindStringSubmatch(read(t, fmt.Sprintf("/proc/%d/status", nd.PID())))
+			t.Logf("%s: live heap %.0f MiB, peak resident %s", nd.Name, nd.Metric("coordd_memory_live_bytes")/(1<<20), peak[1])
 		}
 		for _, lock := range held {
 			if err := errors.Join(lock.Valid(), lock.Verify(t.Context())); err != nil {

@@ -22,20 +22,20 @@ func usesShardMetrics(expr string) bool { return strings.Contains(expr, "coordd_
 func TestAlertsShardGroups(t *testing.T) {
 	bin := buildBinary(t)
 	named := newCluster(t, bin, 3)
-	named.configure("--metrics-names")
+	named.Configure("--metrics-names")
 	unnamed := newCluster(t, bin, 1)
-	unnamed.nodes[0].without("--peers", "--nats-routes")
+	unnamed.Members[0].Unset("--peers", "--nats-routes")
 	for _, c := range []*cluster{named, unnamed} {
-		c.configure(testenv.ChartTimeouts...)
-		c.start(c.nodes...)
+		c.Configure(testenv.ChartTimeouts...)
+		c.start(c.Members...)
 	}
-	p := startPrometheus(t, named.nodes, map[string]string{"coordd-unnamed": unnamed.nodes[0].httpAddr}, jobAlertsFaster)
+	p := startPrometheus(t, named.Members, map[string]string{"coordd-unnamed": unnamed.Members[0].HTTP}, jobAlertsFaster)
 
 	const works = "exec sleep 1000"
 	start := func(c *cluster, group, worker, script string) *testenv.Process {
 		cmd := exec.Command(bin, "shard", "run", group, "--count", "4", "--worker", worker,
-			"--nats-url", c.urls(), "--timeout", "60s", "--", "sh", "-c", "echo started >&2; "+script)
-		w := testenv.Start(t, withLogin(cmd, c.profile, c.profile.App))
+			"--nats-url", c.NATSURLs(), "--timeout", "60s", "--", "sh", "-c", "echo started >&2; "+script)
+		w := testenv.Start(t, withLogin(cmd, c.Profile, c.Profile.App))
 		testenv.Eventually(t, "a command of group "+group, func() bool { return strings.Contains(w.Output(), "started") })
 		return w
 	}
@@ -62,8 +62,8 @@ func TestAlertsShardGroups(t *testing.T) {
 	p.checkQueries(usesShardMetrics)
 
 	leader := named.waitLeader(nil)
-	leader.kill()
-	p.waitForSeries(`coordd_shard_groups{instance="` + named.waitLeader(leader).httpAddr + `"}`)
+	leader.Kill()
+	p.waitForSeries(`coordd_shard_groups{instance="` + named.waitLeader(leader).HTTP + `"}`)
 	p.waitForNamedAlerts("after the leader crashed", firingShardGroupAlerts, all...)
 
 	start(named, "failing", "b", works)

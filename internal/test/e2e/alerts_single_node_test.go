@@ -39,14 +39,14 @@ type singleNodeFault struct {
 // unsupported ones in missing.
 func startSingleNode(t *testing.T, bin string, missing map[string]string) (all []*singleNode) {
 	t.Helper()
-	dir, by := t.TempDir(), &cluster{t: t, bin: bin, profile: testenv.Plain()}
+	dir, by := t.TempDir(), clusterOf(t, testenv.Plain(), bin)
 	add := func(job string, change func(nd *node), faults ...singleNodeFault) *node {
-		nd := newClusterWith(t, testenv.Plain(), bin, 1).nodes[0]
-		nd.without("--peers", "--nats-routes")
+		nd := newClusterWith(t, testenv.Plain(), bin, 1).Members[0]
+		nd.Unset("--peers", "--nats-routes")
 		if change != nil {
 			change(nd)
 		}
-		if err := nd.start(bin); err != nil {
+		if err := nd.Launch(); err != nil {
 			t.Fatal(err)
 		}
 		all = append(all, &singleNode{job, nd, faults})
@@ -67,10 +67,10 @@ func startSingleNode(t *testing.T, bin string, missing map[string]string) (all [
 	by.must(by.coordd("pki", "issue", "--name", "n1", "--dir", pki))
 	var secure *node
 	secure = add("coordd-tls", func(nd *node) {
-		nd.args = append(nd.args, "--node-tls-cert", pki+"/n1.crt", "--node-tls-key", pki+"/n1.key", "--node-tls-ca", pki+"/ca.crt")
+		nd.Configure("--node-tls-cert", pki+"/n1.crt", "--node-tls-key", pki+"/n1.key", "--node-tls-ca", pki+"/ca.crt")
 	}, singleNodeFault{"the node gets a certificate that expires in two days", func(context.Context) {
 		by.must(by.coordd("pki", "issue", "--name", "n1", "--valid-for", "48h", "--force", "--dir", pki))
-		if err := secure.signal(syscall.SIGHUP); err != nil {
+		if err := secure.Signal(syscall.SIGHUP); err != nil {
 			t.Error(err)
 		}
 	}, []string{"CoorddCertificateEnds"}})
@@ -80,7 +80,7 @@ func startSingleNode(t *testing.T, bin string, missing map[string]string) (all [
 	testenv.Must(t, os.Chmod(brokenPKI+"/n1.key", 0o600))
 	broken := &faultyClients{t: t}
 	broken.nd = add("coordd-reload", func(nd *node) {
-		nd.args = append(nd.args, "--node-tls-cert", brokenPKI+"/n1.crt", "--node-tls-key", brokenPKI+"/n1.key", "--node-tls-ca", brokenPKI+"/ca.crt")
+		nd.Configure("--node-tls-cert", brokenPKI+"/n1.crt", "--node-tls-key", brokenPKI+"/n1.key", "--node-tls-ca", brokenPKI+"/ca.crt")
 	}, singleNodeFault{"the certificate file is truncated", func(context.Context) {
 		if err := os.Truncate(brokenPKI+"/n1.crt", 100); err != nil {
 			t.Error(err)
@@ -97,14 +97,14 @@ func startSingleNode(t *testing.T, bin string, missing map[string]string) (all [
 		}
 	}
 	setToken("0123456789abcdef")
-	add("coordd-tokens", func(nd *node) { nd.args = append(nd.args, "--console-token-file", tokens) },
+	add("coordd-tokens", func(nd *node) { nd.Configure("--console-token-file", tokens) },
 		singleNodeFault{"the token file gets a token that is too short", func(context.Context) { setToken("short") }, []string{"CoorddAccessReloadFailed"}})
 
 	var unlogged *node
-	unlogged = add("coordd-audit", func(nd *node) { nd.wrap = []string{"sh", "-c", `exec "$@" 2>/dev/full`, "sh"} },
+	unlogged = add("coordd-audit", func(nd *node) { nd.Wrapper = []string{"sh", "-c", `exec "$@" 2>/dev/full`, "sh"} },
 		singleNodeFault{"an operator saves a backup while the disk of the node's stderr is full", func(context.Context) {
 			by.must(by.coordd("snapshot", "save", filepath.Join(dir, "unlogged.snap"),
-				"--nats-url", unlogged.natsURL, "--timeout", "1m"))
+				"--nats-url", unlogged.NATSURL, "--timeout", "1m"))
 		}, []string{"CoorddAuditRecordsDropped"}})
 
 	outside, err := server.NewServer(&server.Options{ServerName: "outside", Host: "127.0.0.1", Port: freePorts(t, 1)[0], NoLog: true, NoSigs: true})
@@ -114,8 +114,7 @@ func startSingleNode(t *testing.T, bin string, missing map[string]string) (all [
 	outside.Start()
 	t.Cleanup(outside.Shutdown)
 	add("coordd-outside", func(nd *node) {
-		nd.without("--nats-listen", "--nats-cluster-listen")
-		nd.args = append(nd.args, "--nats-external", outside.ClientURL())
+		nd.UseExternalNATS(outside.ClientURL())
 	}, singleNodeFault{"the external NATS server stops", func(context.Context) { outside.Shutdown() }, []string{"CoorddNATSLost", "CoorddLeaderWithoutNATS"}})
 
 	if err := exec.Command("strace", "-qq", "-o", "/dev/null", "true").Run(); err != nil {
@@ -125,10 +124,10 @@ func startSingleNode(t *testing.T, bin string, missing map[string]string) (all [
 	} else {
 		slow := &faultyClients{t: t}
 		patient := func(nd *node) { // otherwise the node treats the slow disk as stalled
-			nd.args = append(nd.args, "--election-timeout-min", "1s", "--election-timeout-max", "2s")
+			nd.Configure("--election-timeout-min", "1s", "--election-timeout-max", "2s")
 		}
 		slow.nd = add("coordd-slow", patient, singleNodeFault{"each durable write takes 0.3 s longer", func(ctx context.Context) {
-			heal := slow.nd.slowDisk(t, 300*time.Millisecond)
+			heal := slowDisk(slow.nd, t, 300*time.Millisecond)
 			var working sync.WaitGroup
 			working.Go(func() { slow.work(ctx) })
 			<-ctx.Done()
@@ -142,15 +141,15 @@ func startSingleNode(t *testing.T, bin string, missing map[string]string) (all [
 	} else {
 		full := &faultyClients{t: t}
 		full.nd = add("coordd-full", func(nd *node) {
-			if err := os.MkdirAll(nd.dataDir, 0o700); err != nil {
+			if err := os.MkdirAll(nd.DataDir, 0o700); err != nil {
 				t.Fatal(err)
 			}
 			// The mount is private to the process and disappears when it exits.
-			nd.wrap = []string{"unshare", "-m", "sh", "-c", "mount -t tmpfs -o size=800m coordd " + nd.dataDir + ` && exec "$@"`, "sh"}
+			nd.Wrapper = []string{"unshare", "-m", "sh", "-c", "mount -t tmpfs -o size=800m coordd " + nd.DataDir + ` && exec "$@"`, "sh"}
 		}, singleNodeFault{"another process fills the disk of the data directory", full.fill, []string{"CoorddDiskNearlyFull", "CoorddDiskStalled"}})
 	}
 	for _, l := range all {
-		if err := testenv.WaitReady(l.nd.httpAddr, l.nd.proc.Load()); err != nil {
+		if err := l.nd.WaitReady(); err != nil {
 			t.Fatal(l.job, err)
 		}
 	}
@@ -165,7 +164,7 @@ func checkBackupAlerts(w *alertMonitor, bin string, nd *node) {
 	t := w.p.t
 	w.expect("no scheduled backup has succeeded", scheduledJob, "CoorddNoBackup")()
 	w.fault("no backup follows the first one", scheduledJob, func() {
-		save := exec.Command(bin, "snapshot", "save", filepath.Join(t.TempDir(), "first.snap"), "--nats-url", nd.natsURL, "--timeout", "1m")
+		save := exec.Command(bin, "snapshot", "save", filepath.Join(t.TempDir(), "first.snap"), "--nats-url", nd.NATSURL, "--timeout", "1m")
 		if out, err := save.CombinedOutput(); err != nil {
 			t.Fatalf("snapshot save: %v\n%s", err, out)
 		}
@@ -181,7 +180,7 @@ type faultyClients struct {
 
 // withClient connects a client and calls do with it.
 func (g *faultyClients) withClient(ctx context.Context, do func(c *client.Client) error, opts ...client.Option) {
-	c, err := client.Connect(ctx, g.nd.natsURL, append(opts, client.WithTimeout(time.Minute))...)
+	c, err := client.Connect(ctx, g.nd.NATSURL, append(opts, client.WithTimeout(time.Minute))...)
 	if err == nil {
 		defer c.Close()
 		err = do(c)
@@ -229,7 +228,7 @@ func (g *faultyClients) draw(ctx context.Context) {
 }
 
 func (g *faultyClients) flood(ctx context.Context) {
-	nc, err := nats.Connect(g.nd.natsURL)
+	nc, err := nats.Connect(g.nd.NATSURL)
 	if err != nil {
 		g.t.Error(err)
 		return
@@ -247,7 +246,7 @@ func (g *faultyClients) flood(ctx context.Context) {
 // connectWithoutCA fails TLS handshakes with the HTTP listener until ctx is done.
 func (g *faultyClients) connectWithoutCA(ctx context.Context) {
 	for ctx.Err() == nil {
-		if code, _ := testenv.Get("https://" + g.nd.httpAddr + "/livez"); code == http.StatusOK {
+		if code, _ := testenv.Get("https://" + g.nd.HTTP + "/livez"); code == http.StatusOK {
 			g.t.Error("GET /livez without the CA succeeded, want a failed handshake")
 			return
 		}
@@ -257,12 +256,12 @@ func (g *faultyClients) connectWithoutCA(ctx context.Context) {
 
 // work allocates IDs until ctx is done, ignoring errors caused by the fault.
 func (g *faultyClients) work(ctx context.Context) {
-	(&backgroundLoad{urls: g.nd.natsURL}).draw(ctx, false)
+	(&backgroundLoad{urls: g.nd.NATSURL}).draw(ctx, false)
 }
 
 // fill fills the node's private file system except for 8 MiB and then generates writes.
 func (g *faultyClients) fill(ctx context.Context) {
-	if _, err := fillUp(fmt.Sprintf("/proc/%d/root%s", g.nd.pid(), g.nd.dataDir), 8); err != nil {
+	if _, err := fillUp(fmt.Sprintf("/proc/%d/root%s", g.nd.PID(), g.nd.DataDir), 8); err != nil {
 		g.t.Error(err)
 	}
 	g.work(ctx)

@@ -131,18 +131,18 @@ func (w *alertMonitor) report(missing map[string]string) {
 func TestAlerts(t *testing.T) {
 	bin := buildBinary(t, "-tags=e2e")
 	c := newClusterWith(t, testenv.Plain(), bin, 3)
-	between := c.interpose(1, nil, c.nodes...)
-	c.configure("--election-timeout-min", "500ms", "--election-timeout-max", "1s") // the host may be busy
-	c.nodes[0].makeDiverge()
-	c.start(c.nodes...)
+	between := c.interpose(1, nil, c.Members...)
+	c.Configure("--election-timeout-min", "500ms", "--election-timeout-max", "1s") // the host may be busy
+	makeDiverge(c.Members[0])
+	c.start(c.Members...)
 	missing := maps.Clone(notCaused)
 	lone := startSingleNode(t, bin, missing)
 	addresses := map[string]string{}
 	for _, l := range lone {
-		addresses[l.job] = l.nd.httpAddr
+		addresses[l.job] = l.nd.HTTP
 	}
-	p := startPrometheus(t, c.nodes, addresses, *flagAlertsFaster)
-	checkExposition(t, c.nodes[0])
+	p := startPrometheus(t, c.Members, addresses, *flagAlertsFaster)
+	checkExposition(t, c.Members[0])
 
 	ctx, cancel := context.WithCancel(t.Context())
 	w := &alertMonitor{p: p}
@@ -150,7 +150,7 @@ func TestAlerts(t *testing.T) {
 	defer running.Wait()
 	defer cancel()
 	running.Go(func() { w.watch(ctx) })
-	load := &backgroundLoad{urls: c.urls()}
+	load := &backgroundLoad{urls: c.NATSURLs()}
 	running.Go(func() { load.run(ctx) })
 
 	testenv.Eventually(t, "scrapes that cover the range of most rules", func() bool {
@@ -191,7 +191,7 @@ func TestAlerts(t *testing.T) {
 func checkExposition(t *testing.T, nd *node) {
 	t.Helper()
 	cmd := exec.Command("promtool", "check", "metrics")
-	_, page := nd.get("/metrics")
+	_, page := nd.Get("/metrics")
 	cmd.Stdin = strings.NewReader(page)
 	if out, err := cmd.CombinedOutput(); err != nil || len(out) > 0 {
 		t.Errorf("promtool check metrics: %v\n%s", err, out)

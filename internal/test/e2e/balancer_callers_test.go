@@ -61,9 +61,9 @@ type rejection struct {
 }
 
 func newProxied(c *cluster, b *balancer) *proxied {
-	transport := newHTTPTransport(c.profile)
+	transport := newHTTPTransport(c.Profile)
 	c.t.Cleanup(transport.CloseIdleConnections)
-	p := &proxied{workload: newWorkload(c, 3), proxy: []*node{{profile: c.profile, httpAddr: b.addr}},
+	p := &proxied{workload: newWorkload(c, 3), proxy: []*node{endpoint(c.Profile, b.addr)},
 		fresh: &http.Client{Transport: b.client.Transport}, reusing: &http.Client{Transport: transport},
 		counts: map[string]int{}, rejected: map[string]rejection{}, lastSeen: map[string]time.Time{}, orphans: map[string]bool{}}
 	p.elections = p.history(models.Election())

@@ -45,12 +45,12 @@ func TestProxyFaults(t *testing.T) {
 func testProxyFaults(t *testing.T, config shippedConfig) {
 	c := newClusterWith(t, testenv.Plain(), buildBinary(t), 3)
 	// A vote takes two delayed writes.
-	c.configure("--election-timeout-min", "2s", "--election-timeout-max", "4s")
+	c.Configure("--election-timeout-min", "2s", "--election-timeout-max", "4s")
 	// Preallocates the WAL, at full speed.
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	disks := slowDisks{cluster: c, dir: t.TempDir()}
-	for _, nd := range c.nodes {
-		nd.kill()
+	for _, nd := range c.Members {
+		nd.Kill()
 	}
 	b := startBalancer(t, config, "", c.httpAddrs())
 	ctx, cancel := context.WithCancel(t.Context())
@@ -59,7 +59,7 @@ func testProxyFaults(t *testing.T, config shippedConfig) {
 	var events atomic.Int64
 	b.expectReconnect(t, "/api/v1/events")
 	background.Go(func() { b.followEvents(ctx, t, &events) })
-	disks.start(c.nodes...)
+	disks.start(c.Members...)
 
 	p := newProxied(c, b)
 	blocker := p.holdBlocked()
@@ -76,12 +76,12 @@ func testProxyFaults(t *testing.T, config shippedConfig) {
 		victim := c.waitLeader(nil)
 		switch i % 4 {
 		case 1:
-			victim = c.others(victim)[0]
-			victim.kill()
+			victim = c.Others(victim)[0]
+			victim.Kill()
 		case 3:
-			victim.terminate(t)
+			victim.Terminate(t)
 		default:
-			victim.kill()
+			victim.Kill()
 		}
 		p.rename() // an acquire without a key may have left a hold
 		p.waitFor(proxiedCallers / 4)
@@ -114,10 +114,10 @@ type slowDisks struct {
 
 func (d *slowDisks) start(nodes ...*node) {
 	for _, nd := range nodes {
-		trace := filepath.Join(d.dir, fmt.Sprintf("%s-%d", nd.name, len(d.traces)))
+		trace := filepath.Join(d.dir, fmt.Sprintf("%s-%d", nd.Name, len(d.traces)))
 		d.traces = append(d.traces, trace)
 		// With -D the node remains the test's child.
-		nd.wrap = []string{"strace", "-D", "-f", "--seccomp-bpf", "-qq", "-y", "-s0", "-T", "-o", trace, "-e", "signal=none",
+		nd.Wrapper = []string{"strace", "-D", "-f", "--seccomp-bpf", "-qq", "-y", "-s0", "-T", "-o", trace, "-e", "signal=none",
 			"-e", "trace=pwrite64", "-e", fmt.Sprintf("inject=pwrite64:delay_enter=%d", diskDelay.Microseconds())}
 	}
 	d.cluster.start(nodes...)

@@ -276,12 +276,12 @@ func TestProxyWithTLS(t *testing.T) {
 	pki := issueCertificates(t, c.bin)
 	users := filepath.Join(t.TempDir(), "users.yaml")
 	testenv.Must(t, os.WriteFile(users, []byte("users:\n- {user: shop, password: secret, namespaces: [shop]}\n"), 0o600))
-	for _, nd := range c.nodes {
-		own := filepath.Join(pki, nd.name)
-		nd.args = append(nd.args, "--node-tls-cert", own+".crt", "--node-tls-key", own+".key", "--node-tls-ca", filepath.Join(pki, "ca.crt"))
+	for _, nd := range c.Members {
+		own := filepath.Join(pki, nd.Name)
+		nd.Configure("--node-tls-cert", own+".crt", "--node-tls-key", own+".key", "--node-tls-ca", filepath.Join(pki, "ca.crt"))
 	}
-	c.configure("--nats-users", users, "--election-timeout-min", "1s", "--election-timeout-max", "2s")
-	c.start(c.nodes...)
+	c.Configure("--nats-users", users, "--election-timeout-min", "1s", "--election-timeout-max", "2s")
+	c.start(c.Members...)
 	const login = "Basic c2hvcDpzZWNyZXQ=" // shop:secret
 	for _, config := range tlsConfigs {
 		t.Run(config.String(), func(t *testing.T) {

@@ -145,8 +145,8 @@ func issueCertificates(t *testing.T, bin string) string {
 
 // httpAddrs returns the HTTP addresses of the nodes.
 func (c *cluster) httpAddrs() (addrs []string) {
-	for _, nd := range c.nodes {
-		addrs = append(addrs, nd.httpAddr)
+	for _, nd := range c.Members {
+		addrs = append(addrs, nd.HTTP)
 	}
 	return addrs
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/natstest"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -194,18 +195,6 @@ func (s *workloadSite) rotate(lifetime time.Duration) {
 	}()
 }
 
-func (s *workloadSite) killLeader() {
-	testenv.Eventually(s.t, "a leader to kill", func() bool {
-		for _, m := range s.Members {
-			if _, body := testenv.Get("http://" + m.HTTP + "/metrics"); strings.Contains(body, "\ncoordd_is_leader 1") {
-				m.Process().Kill()
-				return true
-			}
-		}
-		return false
-	})
-}
-
 // A holder and a waiter of Go, the CLI and curl outlive three certificates and a leader.
 func TestEndToEndCertificateRotation(t *testing.T) {
 	t.Parallel()
@@ -247,7 +236,7 @@ func TestEndToEndCertificateRotation(t *testing.T) {
 			testenv.Must(t, err)
 		}
 		if rotation == 0 {
-			s.killLeader()
+			natstest.WaitLeader(t, s.Members).Kill()
 		}
 	}
 

@@ -55,10 +55,10 @@ func newCgroup(t *testing.T, nd *node, controller string) cgroup {
 		skipWithoutCgroups(t, controller, err)
 	}
 	t.Cleanup(func() {
-		nd.kill()
+		nd.Kill()
 		testenv.Must(t, testenv.Poll("the removal of "+dir, func() error { return os.Remove(dir) }))
 	})
-	nd.wrap = append(nd.wrap, "sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, dir)
+	nd.Wrapper = append(nd.Wrapper, "sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, dir)
 	return cgroup{dir, version}
 }
 

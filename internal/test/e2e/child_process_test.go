@@ -80,7 +80,7 @@ func (k task) connectApp(ctx context.Context, opts ...client.Option) (*client.Cl
 // startChild starts a child process that is a client of c. The process is killed when t ends.
 func startChild(t *testing.T, c *cluster, k task) *child {
 	t.Helper()
-	k.Profile, k.URLs = c.profile, c.urls()
+	k.Profile, k.URLs = c.Profile, c.NATSURLs()
 	text, err := json.Marshal(k)
 	if err != nil {
 		t.Fatal(err)

@@ -7,8 +7,6 @@ import (
 	"errors"
 	"maps"
 	"os"
-	"slices"
-	"strings"
 
 	"github.com/coordd/coordd/internal/test/testenv"
 )
@@ -17,47 +15,34 @@ import (
 // is set, an operator command makes it replace the member with the same name.
 func (c *cluster) join(nd *node, replace bool) {
 	c.t.Helper()
-	c.waitReady(c.others(nd)...)
+	c.waitReady(c.Others(nd)...)
 	var others []string
-	for _, o := range c.others(nd) {
-		others = append(others, o.peerAddress())
+	for _, o := range c.Others(nd) {
+		others = append(others, o.PeerAddress())
 	}
-	given := nd.args
-	nd.joinAt(others...)
-	err := errors.Join(os.RemoveAll(nd.dataDir), nd.start(c.bin))
-	nd.args = given
+	given := nd.Flags
+	nd.JoinAt(others...)
+	err := errors.Join(os.RemoveAll(nd.DataDir), nd.Launch())
+	nd.Flags = given
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	if replace {
 		// The leader may change in the meantime.
-		testenv.Eventually(c.t, nd.name+" to be replaced", func() bool {
-			_, err := c.operate("member", "replace", nd.name)
+		testenv.Eventually(c.t, nd.Name+" to be replaced", func() bool {
+			_, err := c.operate("member", "replace", nd.Name)
 			return err == nil
 		})
 	}
 	c.waitReady(nd) // a learner is never ready
 }
 
-// peerAddress returns the address at which other members reach the node.
-func (nd *node) peerAddress() string { return nd.profile.Address(nd.flag("--peer-listen")) }
-
-// joinAt changes the node's command line from bootstrapping to joining through the given peers.
-func (nd *node) joinAt(peers ...string) {
-	nd.without("--peers")
-	nd.args = append(slices.Clone(nd.args), "--join", strings.Join(peers, ","))
-	if nd.profile.Secure() {
-		nd.without("--peer-advertise")
-		nd.args = append(nd.args, "--peer-advertise", nd.peerAddress())
-	}
-}
-
 // remove removes a member and stops its node.
 func (c *cluster) remove(nd *node, flags ...string) {
 	c.t.Helper()
-	c.must(c.operate(append([]string{"member", "remove", nd.name}, flags...)...))
-	c.nodes = c.others(nd)
-	nd.terminate(c.t)
+	c.must(c.operate(append([]string{"member", "remove", nd.Name}, flags...)...))
+	c.Members = c.Others(nd)
+	nd.Terminate(c.t)
 }
 
 // expectVoters checks that the voters are exactly the given members.

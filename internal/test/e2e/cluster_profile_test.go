@@ -18,14 +18,6 @@ import (
 // certificates that some suites issue contain this name.
 const plainClusterName = "e2e"
 
-// profileFlags returns the flags that put a node in a profile.
-func profileFlags(p *testenv.Profile, n testenv.Node) ([]string, error) {
-	if !p.Secure() {
-		return []string{"--cluster", plainClusterName}, nil
-	}
-	return p.Flags(n)
-}
-
 // connectApp opens a Go client as the profile's ordinary user.
 func connectApp(ctx context.Context, p *testenv.Profile, urls string, opts ...client.Option) (*client.Client, error) {
 	login := client.WithNATSOptions(natstest.Options(p, p.App)...)
@@ -34,7 +26,7 @@ func connectApp(ctx context.Context, p *testenv.Profile, urls string, opts ...cl
 
 // connectApp opens a Go client of all nodes as the ordinary user.
 func (c *cluster) connectApp(ctx context.Context, opts ...client.Option) (*client.Client, error) {
-	return connectApp(ctx, c.profile, c.urls(), opts...)
+	return connectApp(ctx, c.Profile, c.NATSURLs(), opts...)
 }
 
 // connectOperator opens a bare NATS connection for a probe of the harness.

@@ -7,22 +7,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
-	"strings"
-	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
-
-	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/ports"
 	"github.com/coordd/coordd/internal/test/mutation"
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/natstest"
 )
 
 // asShipped describes a build of coordd from the module at dir, with release settings.
@@ -57,29 +51,24 @@ func freePorts(t *testing.T, n int) []int {
 	return free
 }
 
-// node is one `coordd serve` process and the settings needed to restart it.
-type node struct {
-	name     string
-	profile  *testenv.Profile
-	wrap     []string // optional wrapper command
-	args     []string
-	env      []string // added to the test's environment
-	dataDir  string
-	logPath  string
-	natsURL  string
-	httpAddr string // listen address
+// node is a member of the harness.
+type node = testenv.Member
 
-	mayDiverge bool // the test makes this node's state differ
-
-	proc atomic.Pointer[testenv.Process] // latest process; nil before the first start
+// endpoint returns a node that the test queries but does not start.
+func endpoint(p *testenv.Profile, addr string) *node {
+	return &node{Node: testenv.Node{HTTP: addr}, Profile: p, HTTPURL: p.HTTPURL(addr)}
 }
 
-// cluster is a set of nodes under test.
+// cluster is a cluster of the harness, with the test that it fails and the operator's commands.
 type cluster struct {
-	t       *testing.T
-	bin     string
-	profile *testenv.Profile
-	nodes   []*node
+	*testenv.Cluster
+	t   *testing.T
+	bin string // runs the operator's commands and new nodes
+}
+
+// clusterOf returns a cluster of the given nodes, and does not end them with the test.
+func clusterOf(t *testing.T, p *testenv.Profile, bin string, nodes ...*node) *cluster {
+	return &cluster{Cluster: &testenv.Cluster{Profile: p, Members: nodes}, t: t, bin: bin}
 }
 
 // newCluster configures n nodes in the default profile, on loopback, with temporary directories.
@@ -91,126 +80,67 @@ func newCluster(t *testing.T, bin string, n int) *cluster {
 // newClusterWith is like newCluster but uses the given profile.
 func newClusterWith(t *testing.T, p *testenv.Profile, bin string, n int) *cluster {
 	t.Helper()
-	return clusterIn(t, p, bin, below(t.TempDir(), n)...)
-}
-
-// below returns a subdirectory of dir for each of n nodes.
-func below(dir string, n int) (dirs []string) {
-	for i := range n {
-		dirs = append(dirs, filepath.Join(dir, fmt.Sprintf("n%d", i+1)))
-	}
-	return dirs
+	return layOut(t, p, bin, t.TempDir(), testenv.Loopback(t.TempDir(), freePorts(t, testenv.PortsPerNode*n)))
 }
 
 // clusterIn configures one node for each data directory.
 func clusterIn(t *testing.T, p *testenv.Profile, bin string, dataDirs ...string) *cluster {
 	t.Helper()
-	return layOut(t, p, bin, dataDirs, t.TempDir(), freePorts(t, portsOfNode*len(dataDirs)))
+	nodes := testenv.Loopback("", freePorts(t, testenv.PortsPerNode*len(dataDirs)))
+	for i, dir := range dataDirs {
+		nodes[i].DataDir = dir
+	}
+	return layOut(t, p, bin, t.TempDir(), nodes)
 }
 
-// portsOfNode is the number of ports per node.
-const portsOfNode = 4
-
-// layOut is like clusterIn but uses the given log directory and ports.
-func layOut(t *testing.T, p *testenv.Profile, bin string, dataDirs []string, logs string, ports []int) *cluster {
+// layOut configures a cluster of the given nodes, with their logs in the directory logs.
+func layOut(t *testing.T, p *testenv.Profile, bin, logs string, nodes []testenv.Node) *cluster {
 	t.Helper()
-	listen := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", ports[i]) }
-	var peers, routes []string
-	for i := range dataDirs {
-		peers = append(peers, fmt.Sprintf("n%d=%s", i+1, p.Address(listen(4*i))))
-		routes = append(routes, "nats://"+p.Address(listen(4*i+1)))
+	c := clusterOf(t, p, bin)
+	for _, n := range nodes {
+		c.add(p, n, logs).Configure("--log-level", "info")
 	}
-	c := &cluster{t: t, bin: bin, profile: p}
-	for i, dir := range dataDirs {
-		n := testenv.Node{Name: fmt.Sprintf("n%d", i+1), DataDir: dir, Peer: listen(4 * i), NATS: listen(4*i + 2), HTTP: listen(4*i + 3)}
-		nd := &node{
-			name: n.Name, profile: p, dataDir: dir, logPath: filepath.Join(logs, n.Name+".log"),
-			natsURL: p.NATSURL(n.NATS), httpAddr: n.HTTP,
-		}
-		flags, err := profileFlags(p, n)
-		testenv.Must(t, err)
-		nd.args = append([]string{"serve", "--name", n.Name, "--data-dir", dir,
-			"--peer-listen", n.Peer, "--peers", strings.Join(peers, ","),
-			"--nats-listen", n.NATS, "--nats-cluster-listen", listen(4*i + 1),
-			"--nats-routes", strings.Join(routes, ","), "--http-listen", n.HTTP, "--log-level", "info"}, flags...)
-		c.nodes = append(c.nodes, nd)
-	}
-	c.endWithTest()
+	c.link()
+	c.EndWith(t)
 	return c
 }
 
-// divergence begins the warnings of a member whose state differs from another member's.
-const divergence = "this node's state differs from"
-
-// endWithTest kills the nodes when the test ends and prints the tail of their logs if it failed. An
-// unexpected divergence fails the test.
-func (c *cluster) endWithTest() {
-	all := c.nodes
-	c.t.Cleanup(func() {
-		expected := slices.ContainsFunc(all, func(nd *node) bool { return nd.mayDiverge })
-		for _, nd := range all {
-			nd.kill()
-			b, err := os.ReadFile(nd.logPath)
-			if !expected && strings.Contains(string(b), divergence) {
-				c.t.Errorf("%s logged %q, want equal states", nd.name, divergence)
-			}
-			if err == nil && c.t.Failed() {
-				lines := strings.Split(strings.TrimRight(string(b), "\n"), "\n")
-				c.t.Logf("log of %s, last lines:\n%s", nd.name, strings.Join(lines[max(0, len(lines)-40):], "\n"))
-			}
-		}
-	})
+// add configures a further node.
+func (c *cluster) add(p *testenv.Profile, n testenv.Node, logs string) *node {
+	c.t.Helper()
+	nd, err := testenv.NewMember(c.bin, p, n, filepath.Join(logs, n.Name+".log"))
+	testenv.Must(c.t, err)
+	if !p.Secure() {
+		nd.Set("--cluster", plainClusterName)
+	}
+	c.Members = append(c.Members, nd)
+	return nd
 }
 
-// configure adds flags to all nodes.
-func (c *cluster) configure(flags ...string) {
-	for _, nd := range c.nodes {
-		nd.args = append(nd.args, flags...)
-	}
-}
+// link makes the nodes bootstrap one cluster, with static NATS routes.
+func (c *cluster) link() { c.Configure("--peers", c.Peers(), "--nats-routes", c.Routes("nats://")) }
 
-func (c *cluster) urls() string {
-	var u []string
-	for _, nd := range c.nodes {
-		u = append(u, nd.natsURL)
+// use selects the binary for the operator's commands and for each node's next start.
+func (c *cluster) use(bin string) {
+	c.bin = bin
+	for _, nd := range c.Members {
+		nd.Binary = bin
 	}
-	return strings.Join(u, ",")
 }
 
 // start starts the nodes and waits until each is ready.
 func (c *cluster) start(nodes ...*node) {
 	c.t.Helper()
-	for _, nd := range nodes {
-		if err := nd.start(c.bin); err != nil {
-			c.t.Fatal(err)
-		}
-	}
-	c.waitReady(nodes...)
+	testenv.Must(c.t, testenv.Members(nodes).Start())
 }
 
 func (c *cluster) waitReady(nodes ...*node) {
 	c.t.Helper()
-	for _, nd := range nodes {
-		if err := testenv.WaitReady(nd.httpAddr, nd.proc.Load()); err != nil {
-			c.t.Fatal(err)
-		}
-	}
-}
-
-// others returns all nodes except the given one.
-func (c *cluster) others(than *node) []*node {
-	return slices.DeleteFunc(slices.Clone(c.nodes), func(nd *node) bool { return nd == than })
+	testenv.Must(c.t, testenv.Members(nodes).WaitReady())
 }
 
 // leader returns the node whose status reports it as leader, or nil.
-func (c *cluster) leader() *node {
-	for _, nd := range c.nodes {
-		if st, err := nd.status(); err == nil && st.Role == "leader" {
-			return nd
-		}
-	}
-	return nil
-}
+func (c *cluster) leader() *node { return natstest.Leader(c.Members) }
 
 // waitLeader waits for a leader other than not.
 func (c *cluster) waitLeader(not *node) (leader *node) {
@@ -221,7 +151,7 @@ func (c *cluster) waitLeader(not *node) (leader *node) {
 
 // coordd runs a command as the operator; see coorddAs.
 func (c *cluster) coordd(args ...string) ([]byte, error) {
-	return c.coorddAs(c.profile.Operator, args...)
+	return c.coorddAs(c.Profile.Operator, args...)
 }
 
 // coorddAs runs a command as u and returns its stdout. On failure, the error wraps an
@@ -229,7 +159,7 @@ func (c *cluster) coordd(args ...string) ([]byte, error) {
 func (c *cluster) coorddAs(u testenv.User, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), testenv.Timeout)
 	defer cancel()
-	out, err := withLogin(exec.CommandContext(ctx, c.bin, args...), c.profile, u).Output()
+	out, err := withLogin(exec.CommandContext(ctx, c.bin, args...), c.Profile, u).Output()
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
 		err = fmt.Errorf("coordd %q: %w: %s", args, err, exit.Stderr)
 	}
@@ -238,15 +168,15 @@ func (c *cluster) coorddAs(u testenv.User, args ...string) ([]byte, error) {
 
 // operate runs a coordd command against the cluster.
 func (c *cluster) operate(args ...string) ([]byte, error) {
-	return c.coordd(append(args, "--nats-url", c.urls(), "--timeout", "60s")...)
+	return c.coordd(append(args, "--nats-url", c.NATSURLs(), "--timeout", "60s")...)
 }
 
 // lead transfers leadership to a node. It retries because a transfer may time out on a busy host.
 func (c *cluster) lead(nd *node) (tries int) {
 	c.t.Helper()
-	testenv.Eventually(c.t, nd.name+" to lead", func() bool {
+	testenv.Eventually(c.t, nd.Name+" to lead", func() bool {
 		tries++
-		_, err := c.operate("leader", "transfer", nd.name)
+		_, err := c.operate("leader", "transfer", nd.Name)
 		return err == nil
 	})
 	return tries
@@ -264,7 +194,7 @@ func (c *cluster) must(out []byte, err error) []byte {
 // request sends a JSON request over a bare NATS connection, retrying until it succeeds.
 func (c *cluster) request(subject, body string, into any) {
 	c.t.Helper()
-	nc, err := connectOperator(c.profile, c.urls())
+	nc, err := connectOperator(c.Profile, c.NATSURLs())
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -297,122 +227,20 @@ type upgradeStatus struct {
 	RollbackRelease string `json:"rollback_release"`
 }
 
-// status queries a node through its own NATS server.
-func (nd *node) status() (st nodeStatus, err error) {
-	const limit = 500 * time.Millisecond
-	nc, err := connectOperator(nd.profile, nd.natsURL, nats.NoReconnect(), nats.Timeout(limit))
-	if err != nil {
-		return st, err
-	}
-	defer nc.Close()
-	msg, err := nc.Request("coord.node.v1."+nd.name+".status", []byte("{}"), limit)
-	if err != nil {
-		return st, err
-	}
-	return st, json.Unmarshal(msg.Data, &st)
+// queryStatus returns a node's own status.
+func queryStatus(nd *node) (st nodeStatus, err error) {
+	err = natstest.Status(nd, &st)
+	return st, err
 }
 
-func (nd *node) start(bin string) error {
-	line := slices.Concat(nd.wrap, []string{bin}, nd.args)
-	cmd := exec.Command(line[0], line[1:]...)
-	cmd.Env = append(os.Environ(), nd.env...)
-	p, err := testenv.Launch(cmd, nd.logPath)
-	if err != nil {
-		return err
-	}
-	nd.proc.Store(p)
-	return nil
-}
-
-// restart starts a stopped node and waits until it is ready.
-func (nd *node) restart(bin string) error {
-	if err := nd.start(bin); err != nil {
-		return err
-	}
-	return testenv.WaitReady(nd.httpAddr, nd.proc.Load())
-}
-
-// pid returns the process ID while the process runs, 0 otherwise.
-func (nd *node) pid() int {
-	if p := nd.proc.Load(); p != nil && p.Running() {
-		return p.PID()
-	}
-	return 0
-}
-
-// exitCode returns the exit code of the latest process; see [testenv.Process.ExitCode].
-func (nd *node) exitCode() int { return nd.proc.Load().ExitCode() }
-
-// kill sends SIGKILL and waits for the process to exit.
-func (nd *node) kill() {
-	if p := nd.proc.Load(); p != nil {
-		p.Kill()
-	}
-}
-
-// signal sends a signal, such as SIGSTOP or SIGCONT, to the process.
-func (nd *node) signal(s syscall.Signal) error { return nd.proc.Load().Signal(s) }
-
-// terminate sends SIGTERM. The test fails unless the node was running and exits with code 0.
-func (nd *node) terminate(t *testing.T) {
-	t.Helper()
-	p := nd.proc.Load()
-	if !p.Running() {
-		t.Errorf("stop %s: the process has already exited: %v", nd.name, p.Cmd.ProcessState)
-		return
-	}
-	if err := p.Stop(); err != nil {
-		t.Errorf("stop %s: %v", nd.name, err)
-	}
-	if p.Running() {
-		t.FailNow()
-	}
-}
-
-// get sends a GET request to the node; see [testenv.Get].
-func (nd *node) get(path string) (code int, body string) {
-	return testenv.Get("http://" + nd.httpAddr + path)
-}
-
-// metric returns the value of one of the node's metrics, or 0 if it is missing.
-func (nd *node) metric(name string) (v float64) {
-	_, text := nd.get("/metrics")
-	for line := range strings.Lines(text) {
-		if rest, ok := strings.CutPrefix(line, name+" "); ok {
-			_, _ = fmt.Sscan(rest, &v) // the alert tests validate the format
-		}
-	}
-	return v
-}
-
-// resident returns the node's resident memory in MiB.
-func (nd *node) resident() int { return int(nd.metric("process_resident_memory_bytes")) >> 20 }
+// residentMiB returns the node's resident memory.
+func residentMiB(nd *node) int { return int(nd.Metric("process_resident_memory_bytes")) >> 20 }
 
 // logLoss matches the warnings of a node that has lost acknowledged entries, whether the node or a
 // peer detected the loss. The last two alternatives are the wording of releases 0.1.0 and 0.2.0.
 var logLoss = regexp.MustCompile("log is missing previously acknowledged entries|" +
 	"log is missing entries that it once acknowledged|" +
 	"once acknowledged: recovering|has seen more of this log")
-
-// logOutput returns the node's output since its last start.
-func (nd *node) logOutput() string {
-	if p := nd.proc.Load(); p != nil {
-		return p.Output()
-	}
-	return ""
-}
-
-// flag returns the value of a flag on the node's command line.
-func (nd *node) flag(name string) string { return nd.args[slices.Index(nd.args, name)+1] }
-
-// without removes flags and their values from the node's command line.
-func (nd *node) without(flags ...string) {
-	for _, flag := range flags {
-		if i := slices.Index(nd.args, flag); i >= 0 {
-			nd.args = slices.Delete(slices.Clone(nd.args), i, i+2)
-		}
-	}
-}
 
 // system runs an external program.
 func system(name string, args ...string) error {

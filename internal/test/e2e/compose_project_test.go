@@ -30,11 +30,13 @@ func newProject(t *testing.T, file string) *project {
 	if own == "" {
 		t.Fatal("no image to test: run make test-compose")
 	}
-	p := &project{cluster: &cluster{t: t, profile: testenv.Plain()}, file: "../../../deploy/compose/" + file, name: own + strings.ToLower(t.Name())}
+	p := &project{cluster: clusterOf(t, testenv.Plain(), ""), file: "../../../deploy/compose/" + file, name: own + strings.ToLower(t.Name())}
 	ports := freePorts(t, 6)
 	for i := range 3 {
-		p.nodes = append(p.nodes, &node{name: fmt.Sprintf("n%d", i+1), profile: p.profile,
-			natsURL: fmt.Sprintf("nats://127.0.0.1:%d", ports[i]), httpAddr: fmt.Sprintf("127.0.0.1:%d", ports[3+i])})
+		nd := endpoint(p.Profile, fmt.Sprintf("127.0.0.1:%d", ports[3+i]))
+		nd.Name = fmt.Sprintf("n%d", i+1)
+		nd.NATSURL = fmt.Sprintf("nats://127.0.0.1:%d", ports[i])
+		p.Members = append(p.Members, nd)
 		p.env = append(p.env, fmt.Sprintf("N%d_NATS_PORT=%d", i+1, ports[i]), fmt.Sprintf("N%d_HTTP_PORT=%d", i+1, ports[3+i]))
 	}
 	t.Cleanup(func() {
@@ -104,7 +106,7 @@ func (p *project) waitHealthy(nodes ...*node) {
 	p.t.Helper()
 	args := []string{"inspect", "--format", "{{.State.Health.Status}}"}
 	for _, nd := range nodes {
-		args = append(args, p.container(nd.name))
+		args = append(args, p.container(nd.Name))
 	}
 	testenv.Eventually(p.t, "the health checks to pass", func() bool {
 		return !slices.ContainsFunc(p.docker(args...), func(s string) bool { return s != "healthy" })

@@ -38,9 +38,9 @@ func TestCompose(t *testing.T) {
 	begin := time.Now()
 	p.compose("up", "-d")
 	made := time.Since(begin)
-	p.waitHealthy(p.nodes...)
+	p.waitHealthy(p.Members...)
 	took := time.Since(begin)
-	if all := p.docker("ps", "-aq", "--filter", "label=com.docker.compose.project="+p.name); len(all) != len(p.nodes) {
+	if all := p.docker("ps", "-aq", "--filter", "label=com.docker.compose.project="+p.name); len(all) != len(p.Members) {
 		t.Errorf("%d containers were created although the monitoring profile was not enabled", len(all))
 	}
 	t.Logf("three nodes healthy %v after up, including %v for Docker to create and start them", took.Round(10*time.Millisecond), made.Round(10*time.Millisecond))
@@ -67,7 +67,7 @@ func TestCompose(t *testing.T) {
 func (p *project) breakAll(w *workload, d time.Duration) {
 	p.t.Helper()
 	away := func(nd *node, fault, repair func(container string)) {
-		id := p.container(nd.name)
+		id := p.container(nd.Name)
 		fault(id)
 		pause(p.t.Context(), composeHeld)
 		repair(id)
@@ -90,20 +90,20 @@ func (p *project) breakAll(w *workload, d time.Duration) {
 			{"leader paused", func(l *node, _ []*node) { away(l, freeze, thaw) }},
 			{"all replaced, one by one", func(l *node, o []*node) {
 				for _, nd := range append(o, l) {
-					p.compose("up", "-d", "--no-deps", "--force-recreate", nd.name)
+					p.compose("up", "-d", "--no-deps", "--force-recreate", nd.Name)
 					p.waitReady(nd)
 				}
 			}},
 		} {
 			leader := p.waitLeader(nil)
-			w.do(f.what, func() { f.do(leader, p.others(leader)) })
+			w.do(f.what, func() { f.do(leader, p.Others(leader)) })
 		}
 	}
 }
 
 // joinAs reconnects a container to the network under the alias that its peers use.
 func (p *project) joinAs(nd *node) func(string) {
-	return func(id string) { p.docker("network", "connect", "--alias", nd.name, p.network(), id) }
+	return func(id string) { p.docker("network", "connect", "--alias", nd.Name, p.network(), id) }
 }
 
 // downAndUp acquires a lock and an ID, recreates the containers on the same volumes, and checks
@@ -113,7 +113,7 @@ func (p *project) downAndUp() {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.t.Context(), 10*time.Minute)
 	defer cancel()
-	c, err := client.Connect(ctx, p.urls(), client.WithTTL(time.Hour), client.WithTimeout(time.Minute))
+	c, err := client.Connect(ctx, p.NATSURLs(), client.WithTTL(time.Hour), client.WithTimeout(time.Minute))
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -134,7 +134,7 @@ func (p *project) downAndUp() {
 
 	begin := time.Now()
 	p.compose("up", "-d")
-	p.waitHealthy(p.nodes...)
+	p.waitHealthy(p.Members...)
 	took := time.Since(begin)
 	if err := l.Verify(ctx); err != nil {
 		p.t.Errorf("the lock did not survive down and up: %v", err)
@@ -174,7 +174,7 @@ func (p *project) waitForLog(service, text string) {
 // TestComposePortInUse occupies a host port that a node needs.
 func TestComposePortInUse(t *testing.T) {
 	p := newProject(t, "docker-compose.yml")
-	addr := strings.TrimPrefix(p.nodes[0].natsURL, "nats://")
+	addr := strings.TrimPrefix(p.Members[0].NATSURL, "nats://")
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
@@ -192,7 +192,7 @@ func TestComposeExternalNATS(t *testing.T) {
 	p := newProject(t, "docker-compose.nats.yml")
 	begin := time.Now()
 	p.compose("up", "-d")
-	p.waitHealthy(p.nodes...)
+	p.waitHealthy(p.Members...)
 	t.Logf("three nodes and three NATS servers healthy %v after up", time.Since(begin).Round(10*time.Millisecond))
 	first := p.nextNumber()
 	release := newWorkload(p.cluster, 1).holdThrough(1, 1)
@@ -208,12 +208,12 @@ func TestComposeConsoleLinks(t *testing.T) {
 	for _, file := range []string{"docker-compose.yml", "docker-compose.nats.yml"} {
 		p := newProject(t, file)
 		p.compose("up", "-d")
-		p.waitHealthy(p.nodes...)
+		p.waitHealthy(p.Members...)
 		testenv.Must(t, testenv.Poll("the published URLs in the status", func() error {
-			_, status := testenv.Get("http://" + p.nodes[0].httpAddr + "/api/v1/status")
-			for _, nd := range p.nodes {
-				if !strings.Contains(status, `"http://`+nd.httpAddr+`"`) {
-					return fmt.Errorf("%s: %s is missing from %s", file, nd.httpAddr, status)
+			_, status := testenv.Get("http://" + p.Members[0].HTTP + "/api/v1/status")
+			for _, nd := range p.Members {
+				if !strings.Contains(status, `"http://`+nd.HTTP+`"`) {
+					return fmt.Errorf("%s: %s is missing from %s", file, nd.HTTP, status)
 				}
 			}
 			return nil

@@ -82,17 +82,17 @@ func testCorruptions(t *testing.T, seed uint64, n int) {
 			d.settle()
 			d.load(6)
 		}
-		tr.nd = d.nodes[tr.rnd.IntN(len(d.nodes))]
+		tr.nd = d.Members[tr.rnd.IntN(len(d.Members))]
 		v, what, err := d.runTrial(&tr)
 		if err != nil {
-			t.Errorf("corruption %d, %s of %s (%s): %v", tr.number, tr.kind, tr.nd.name, what, err)
+			t.Errorf("corruption %d, %s of %s (%s): %v", tr.number, tr.kind, tr.nd.Name, what, err)
 			d.keep(fmt.Sprintf("corruption-%d", tr.number), d.evidenceDir())
 			if failures++; failures == 5 {
 				t.Fatal("too many failures")
 			}
 			v.outcome = "FAILED"
 		}
-		t.Logf("corruption %d of %d, %s of %s (%s): %s after %v%s", tr.number, n, tr.kind, tr.nd.name, what, v.outcome, v.elapsed.Round(time.Millisecond), finalOutput(&v))
+		t.Logf("corruption %d of %d, %s of %s (%s): %s after %v%s", tr.number, n, tr.kind, tr.nd.Name, what, v.outcome, v.elapsed.Round(time.Millisecond), finalOutput(&v))
 		d.repair(&tr, v.outcome)
 	}
 	d.end()
@@ -113,7 +113,7 @@ func (d *drill) evidenceDir() string { return filepath.Join(os.TempDir(), "aside
 // runTrial stops a node, damages its directory, restarts it and classifies the result. The caller
 // must call repair afterwards.
 func (d *drill) runTrial(tr *trial) (v startResult, what string, err error) {
-	others := d.others(tr.nd)
+	others := d.Others(tr.nd)
 	tr.rnd.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	switch tr.kind {
 	case inUse:
@@ -132,37 +132,37 @@ func (d *drill) runTrial(tr *trial) (v startResult, what string, err error) {
 	}
 	witness, lagging := others[0], others[1]
 	if tr.needed {
-		lagging.kill()
+		lagging.Kill()
 	}
 	d.waitFor(15)
 	if tr.needed {
-		witness.kill()
+		witness.Kill()
 		// Nothing more is acknowledged, so the mark, which lags by 5 ms, catches up. A crash within
 		// those 5 ms combined with damage to the log's tail is the double fault described in
 		// guarantees.md.
 		pause(d.t.Context(), 100*time.Millisecond)
 	}
 	if tr.orderly && !tr.needed {
-		tr.nd.terminate(d.t)
+		tr.nd.Terminate(d.t)
 	} else {
-		tr.nd.kill()
+		tr.nd.Kill()
 	}
 	if !tr.needed {
 		d.waitFor(15) // the others now have everything that this node acknowledged
 	}
-	if what, err = d.damage(tr, witness.dataDir); err != nil {
+	if what, err = d.damage(tr, witness.DataDir); err != nil {
 		return v, what, err
 	}
 	began := time.Now()
-	if err := tr.nd.start(d.bin); err != nil {
+	if err := tr.nd.Launch(); err != nil {
 		return v, what, err
 	}
 	if tr.needed {
-		if err := lagging.start(d.bin); err != nil {
+		if err := lagging.Launch(); err != nil {
 			return v, what, err
 		}
 		d.waitForEither(tr.nd, lagging)
-		if err := witness.start(d.bin); err != nil {
+		if err := witness.Launch(); err != nil {
 			return v, what, err
 		}
 		what += "; needed"
@@ -178,10 +178,10 @@ func (d *drill) runTrial(tr *trial) (v startResult, what string, err error) {
 func (d *drill) waitForEither(a, b *node) {
 	// A timeout is a valid outcome: the two nodes may be unable to elect a leader.
 	_ = testenv.PollFor(1500*time.Millisecond, "an election", func() error {
-		if a.pid() == 0 {
+		if a.PID() == 0 {
 			return nil
 		}
-		if code, body := b.get("/readyz"); code != 200 {
+		if code, body := b.Get("/readyz"); code != 200 {
 			return errors.New(body)
 		}
 		return nil
@@ -191,7 +191,7 @@ func (d *drill) waitForEither(a, b *node) {
 // damage applies the trial's fault. If the directory has no suitable file of the chosen kind, it
 // tries the other kinds.
 func (d *drill) damage(tr *trial, healthy string) (what string, err error) {
-	dir := tr.nd.dataDir
+	dir := tr.nd.DataDir
 	switch tr.kind {
 	case oldCopy:
 		err = errors.Join(os.RemoveAll(dir), system("cp", "-a", "--sparse=always", dir+".old", dir), os.RemoveAll(dir+".old"))
@@ -228,8 +228,8 @@ func (d *drill) saveEvidence(dir string) error {
 
 // copyDirectory copies a node's directory and restarts the node.
 func (d *drill) copyDirectory(tr *trial) error {
-	tr.nd.kill()
-	dir := tr.nd.dataDir
+	tr.nd.Kill()
+	dir := tr.nd.DataDir
 	if err := system("cp", "-a", "--sparse=always", dir, dir+".old"); err != nil {
 		return err
 	}
@@ -240,7 +240,7 @@ func (d *drill) copyDirectory(tr *trial) error {
 
 // giveSnapshot ensures that a node has a snapshot by making it the leader and requesting one.
 func (d *drill) giveSnapshot(nd *node) error {
-	have, err := filepath.Glob(filepath.Join(nd.dataDir, "snapshots", "*.snap"))
+	have, err := filepath.Glob(filepath.Join(nd.DataDir, "snapshots", "*.snap"))
 	if err != nil || len(have) > 0 {
 		return err
 	}
@@ -251,14 +251,17 @@ func (d *drill) giveSnapshot(nd *node) error {
 
 // tryInUse starts a second process on a directory that is in use.
 func (d *drill) tryInUse(tr *trial) (v startResult, what string, err error) {
-	second := &node{name: tr.nd.name, profile: tr.nd.profile, args: tr.nd.args, dataDir: tr.nd.dataDir, logPath: tr.nd.logPath + ".second", httpAddr: "127.0.0.1:0"}
+	second := &node{Node: tr.nd.Node, Profile: tr.nd.Profile, Binary: d.bin, Flags: tr.nd.Flags, Log: tr.nd.Log + ".second"}
+	// The second process gets the same addresses, but its probes must not reach the first one.
+	second.Configure("--http-listen", tr.nd.HTTP)
+	second.HTTP = "127.0.0.1:0"
 	began := time.Now()
-	if err := second.start(d.bin); err != nil {
+	if err := second.Launch(); err != nil {
 		return v, "", err
 	}
-	defer second.kill()
+	defer second.Kill()
 	v, err = d.classifyStart(second, began)
-	if owner := fmt.Sprintf("process ID %d", tr.nd.pid()); err == nil && !strings.Contains(v.message, owner) {
+	if owner := fmt.Sprintf("process ID %d", tr.nd.PID()); err == nil && !strings.Contains(v.message, owner) {
 		err = fmt.Errorf("error does not name the owner (%s): %s", owner, v.message)
 	}
 	if v.outcome != rejectedStart && err == nil {
@@ -269,20 +272,20 @@ func (d *drill) tryInUse(tr *trial) (v startResult, what string, err error) {
 
 // tryReadOnly starts a node on a read-only disk.
 func (d *drill) tryReadOnly(tr *trial) (v startResult, what string, err error) {
-	tr.nd.kill()
-	disk := d.disks[slices.Index(d.nodes, tr.nd)]
+	tr.nd.Kill()
+	disk := d.disks[slices.Index(d.Members, tr.nd)]
 	if err := disk.readOnly(true); err != nil {
 		return v, "", err
 	}
 	began := time.Now()
-	if err := tr.nd.start(d.bin); err != nil {
+	if err := tr.nd.Launch(); err != nil {
 		return v, "", err
 	}
 	v, err = d.classifyStart(tr.nd, began)
 	if v.outcome != rejectedStart && err == nil {
 		err = fmt.Errorf("outcome of a node on a read-only disk: %s, want a failed start", v.outcome)
 	}
-	tr.nd.kill()
+	tr.nd.Kill()
 	return v, "remounted", errors.Join(err, disk.readOnly(false))
 }
 
@@ -296,9 +299,9 @@ func (d *drill) repair(tr *trial, outcome string) {
 	default:
 		d.replace(tr.nd)
 	}
-	d.waitReady(d.nodes...)
-	for _, nd := range d.nodes {
-		if err := checkTrace(nd.logOutput()); err != nil {
+	d.waitReady(d.Members...)
+	for _, nd := range d.Members {
+		if err := checkTrace(nd.Output()); err != nil {
 			d.t.Errorf("after corruption %d, %s: %v", tr.number, tr.kind, err)
 		}
 	}

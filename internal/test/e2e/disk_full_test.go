@@ -17,11 +17,11 @@ import (
 func (d *drill) checkReadsContinue(nd *node) {
 	d.t.Helper()
 	d.waitFor(100)
-	if _, err := nd.status(); err != nil {
-		d.t.Errorf("%s does not respond: %v", nd.name, err)
+	if _, err := queryStatus(nd); err != nil {
+		d.t.Errorf("%s does not respond: %v", nd.Name, err)
 	}
 	var reply json.RawMessage
-	(&cluster{t: d.t, profile: nd.profile, nodes: []*node{nd}}).request("coord.v1.default.id.get.e2e-ids", "{}", &reply)
+	clusterOf(d.t, nd.Profile, d.bin, nd).request("coord.v1.default.id.get.e2e-ids", "{}", &reply)
 }
 
 // testFullDisk fills the leader's disk, first with an unrelated file and then with its own log.
@@ -30,7 +30,7 @@ func (d *drill) checkReadsContinue(nd *node) {
 func testFullDisk(t *testing.T) {
 	d := newDrill(t, 200, 1200, 1200)
 	d.load(8)
-	small, disk := d.nodes[0], d.disks[0]
+	small, disk := d.Members[0], d.disks[0]
 
 	d.lead(small)
 	file, err := fillUp(disk.mount, 12)
@@ -49,7 +49,7 @@ func testFullDisk(t *testing.T) {
 	}
 	d.lead(small)
 	testenv.Eventually(t, "the log to fill the disk", func() bool {
-		return strings.Count(small.logOutput(), "disk is full") > 1
+		return strings.Count(small.Output(), "disk is full") > 1
 	})
 	d.checkLeaderTransferred(small, "log")
 	if err := os.Remove(file); err != nil {
@@ -61,21 +61,21 @@ func testFullDisk(t *testing.T) {
 	if file, err = fillUp(disk.mount, 1); err != nil {
 		t.Fatal(err)
 	}
-	testenv.Eventually(t, small.name+" to report the full disk", func() bool { return strings.Count(small.logOutput(), "disk is full") > 2 })
-	small.kill()
-	if err := small.start(d.bin); err != nil {
+	testenv.Eventually(t, small.Name+" to report the full disk", func() bool { return strings.Count(small.Output(), "disk is full") > 2 })
+	small.Kill()
+	if err := small.Launch(); err != nil {
 		t.Fatal(err)
 	}
-	testenv.Eventually(t, small.name+" to start or exit on the full disk", func() bool {
-		_, err := small.status()
-		return small.pid() == 0 || err == nil
+	testenv.Eventually(t, small.Name+" to start or exit on the full disk", func() bool {
+		_, err := queryStatus(small)
+		return small.PID() == 0 || err == nil
 	})
-	if small.pid() == 0 {
-		if err := checkRejection(small, small.logOutput()); err != nil {
-			_, stack, _ := strings.Cut(small.logOutput(), "[running]:")
+	if small.PID() == 0 {
+		if err := checkRejection(small, small.Output()); err != nil {
+			_, stack, _ := strings.Cut(small.Output(), "[running]:")
 			t.Errorf("%v\n%s", err, stack[:min(len(stack), 3000)])
 		}
-		t.Logf("start with 1 MiB free: %s", finalOutput(&startResult{outcome: rejectedStart, message: small.logOutput()}))
+		t.Logf("start with 1 MiB free: %s", finalOutput(&startResult{outcome: rejectedStart, message: small.Output()}))
 	} else {
 		d.checkReadsContinue(small)
 		t.Log("start with 1 MiB free: the node responds and serves reads")
@@ -83,13 +83,13 @@ func testFullDisk(t *testing.T) {
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	if small.pid() == 0 {
-		if err := small.start(d.bin); err != nil {
+	if small.PID() == 0 {
+		if err := small.Launch(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	d.waitReady(small)
-	if err := checkTrace(small.logOutput()); err != nil {
+	if err := checkTrace(small.Output()); err != nil {
 		t.Error(err)
 	}
 	d.end()
@@ -102,13 +102,13 @@ func (d *drill) checkLeaderTransferred(nd *node, by string) {
 	d.waitLeader(nd)
 	handed := time.Since(began)
 	d.checkReadsContinue(nd)
-	if code, body := nd.get("/readyz?verbose"); code == 200 || !strings.Contains(body, "writes are rejected") && !strings.Contains(body, "waiting for disk space") {
-		d.t.Errorf("readiness of %s with a full disk: %d %s", nd.name, code, body)
+	if code, body := nd.Get("/readyz?verbose"); code == 200 || !strings.Contains(body, "writes are rejected") && !strings.Contains(body, "waiting for disk space") {
+		d.t.Errorf("readiness of %s with a full disk: %d %s", nd.Name, code, body)
 	}
-	output := nd.logOutput()
+	output := nd.Output()
 	for _, never := range []string{"disk stalled", "coordd: data directory"} {
 		if strings.Contains(output, never) {
-			d.t.Errorf("%s logged %q with a full disk", nd.name, never)
+			d.t.Errorf("%s logged %q with a full disk", nd.Name, never)
 		}
 	}
 	if err := checkTrace(output); err != nil {
@@ -122,7 +122,7 @@ func (d *drill) checkCanLead(nd *node) {
 	d.t.Helper()
 	began := time.Now()
 	d.waitReady(nd)
-	d.t.Logf("%s is ready %v after space was freed", nd.name, time.Since(began).Round(time.Millisecond))
+	d.t.Logf("%s is ready %v after space was freed", nd.Name, time.Since(began).Round(time.Millisecond))
 	d.lead(nd)
 	d.waitFor(50)
 }

@@ -51,8 +51,8 @@ func drillOn(t *testing.T, disks ...*disk) *drill {
 	}
 	c := clusterIn(t, testenv.Plain(), buildBinary(t), dirs...)
 	// Double the default, so that a busy host does not cause elections in a test about disks.
-	c.configure("--election-timeout-min", "300ms")
-	c.start(c.nodes...)
+	c.Configure("--election-timeout-min", "300ms")
+	c.start(c.Members...)
 	d := &drill{workload: newWorkload(c, 24), disks: disks, outcomes: map[string]int{}}
 	d.payload = strings.Repeat("payload ", 500)
 	d.options = []client.Option{client.WithTTL(ttl)}
@@ -74,10 +74,10 @@ func (d *drill) load(clients int) {
 // settle stops the load and checks that all acknowledged results hold with each node as leader.
 func (d *drill) settle() {
 	d.t.Helper()
-	d.waitReady(d.nodes...)
+	d.waitReady(d.Members...)
 	d.stopLoad()
 	d.check()
-	for _, nd := range d.nodes {
+	for _, nd := range d.Members {
 		d.lead(nd)
 		d.nothingLost()
 	}
@@ -108,12 +108,12 @@ type startResult struct {
 // classifyStart waits until a node serves, exits or is rejected by its peers. It returns an error
 // for any other outcome or for an inadequate error message.
 func (d *drill) classifyStart(nd *node, began time.Time) (v startResult, err error) {
-	testenv.Eventually(d.t, nd.name+" to serve, exit or be rejected", func() bool {
-		code, body := nd.get("/readyz?verbose")
-		output := nd.logOutput()
+	testenv.Eventually(d.t, nd.Name+" to serve, exit or be rejected", func() bool {
+		code, body := nd.Get("/readyz?verbose")
+		output := nd.Output()
 		v.elapsed = time.Since(began)
 		switch {
-		case nd.pid() == 0:
+		case nd.PID() == 0:
 			v.outcome, v.message, err = rejectedStart, output, checkRejection(nd, output)
 		case code == http.StatusOK:
 			v.outcome, err = intact, checkTrace(output)
@@ -151,7 +151,7 @@ func checkRejection(nd *node, output string) error {
 	if err := checkTrace(output); err != nil {
 		return err
 	}
-	code := nd.exitCode()
+	code := nd.Process().ExitCode()
 	lines := strings.Split(strings.TrimSpace(output), "\n")
 	last := lines[len(lines)-1]
 	switch {
@@ -159,7 +159,7 @@ func checkRejection(nd *node, output string) error {
 		return fmt.Errorf("exit code %d, want 1; last line: %s", code, last)
 	case !strings.HasPrefix(last, "coordd: "):
 		return fmt.Errorf("the last line is not an error: %s", last)
-	case !strings.Contains(last, nd.dataDir):
+	case !strings.Contains(last, nd.DataDir):
 		return fmt.Errorf("error does not name the data directory: %s", last)
 	case !advice.MatchString(last):
 		return fmt.Errorf("error does not suggest a remedy: %s", last)
@@ -171,7 +171,7 @@ func checkRejection(nd *node, output string) error {
 // empty node.
 func (d *drill) replace(nd *node) {
 	d.t.Helper()
-	nd.kill()
+	nd.Kill()
 	d.join(nd, true)
 }
 
@@ -188,8 +188,8 @@ func (d *drill) keep(name, dir string) {
 		return
 	}
 	args := []string{"-a", "--sparse=always", dir}
-	for _, nd := range d.nodes {
-		args = append(args, nd.logPath)
+	for _, nd := range d.Members {
+		args = append(args, nd.Log)
 	}
 	if err := system("cp", append(args, to)...); err != nil {
 		d.t.Error(err)

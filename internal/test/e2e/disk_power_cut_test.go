@@ -33,13 +33,13 @@ func testPowerCuts(t *testing.T, seed uint64, one, majority, all int) {
 	d.load(16)
 	rotations, saved := 0, 0 // value log rotations while serving; cuts during a snapshot save
 	logs := map[*node]int{}
-	for _, nd := range d.nodes {
+	for _, nd := range d.Members {
 		logs[nd] = lastValueLog(t, nd)
 	}
 	// Even a short run must cut the power of a log that spans several files.
-	for first, ops := d.nodes[0], 0; lastValueLog(t, first) == logs[first]; ops += 100 {
+	for first, ops := d.Members[0], 0; lastValueLog(t, first) == logs[first]; ops += 100 {
 		if ops > 20_000 {
-			t.Fatalf("%s kept one value log file for %d operations, want a rotation", first.name, ops)
+			t.Fatalf("%s kept one value log file for %d operations, want a rotation", first.Name, ops)
 		}
 		d.waitFor(100)
 	}
@@ -51,9 +51,9 @@ func testPowerCuts(t *testing.T, seed uint64, one, majority, all int) {
 		d.waitFor(400)
 		saving := d.saving()
 		pause(t.Context(), time.Duration(rnd.IntN(60))*time.Millisecond)
-		victims := rnd.Perm(len(d.nodes))[:kind+1]
+		victims := rnd.Perm(len(d.Members))[:kind+1]
 		for _, k := range victims {
-			rotations += lastValueLog(t, d.nodes[k]) - logs[d.nodes[k]]
+			rotations += lastValueLog(t, d.Members[k]) - logs[d.Members[k]]
 		}
 		began := time.Now()
 		d.cutPower(victims)
@@ -62,24 +62,24 @@ func testPowerCuts(t *testing.T, seed uint64, one, majority, all int) {
 		}
 		text := ""
 		for _, k := range victims {
-			nd := d.nodes[k]
+			nd := d.Members[k]
 			v, err := d.classifyStart(nd, began)
 			if err != nil {
-				t.Errorf("%s after a power cut: %v", nd.name, err)
-				d.keep(fmt.Sprintf("cut-%d", i+1), nd.dataDir)
+				t.Errorf("%s after a power cut: %v", nd.Name, err)
+				d.keep(fmt.Sprintf("cut-%d", i+1), nd.DataDir)
 			}
 			if v.outcome == rejectedStart || err != nil {
 				d.replace(nd)
 			}
-			text += fmt.Sprintf(", %s %s", nd.name, v.outcome)
+			text += fmt.Sprintf(", %s %s", nd.Name, v.outcome)
 		}
-		d.waitReady(d.nodes...)
+		d.waitReady(d.Members...)
 		for _, k := range victims {
-			logs[d.nodes[k]] = lastValueLog(t, d.nodes[k])
+			logs[d.Members[k]] = lastValueLog(t, d.Members[k])
 		}
 		t.Logf("power cut %d of %d, %s: all are ready after %v%s", i+1, len(order), cutKinds[kind], time.Since(began).Round(time.Millisecond), text)
 	}
-	for _, nd := range d.nodes {
+	for _, nd := range d.Members {
 		rotations += lastValueLog(t, nd) - logs[nd]
 	}
 	d.waitFor(400)
@@ -97,10 +97,10 @@ func (d *drill) cutPower(which []int) {
 		}
 	}
 	for _, k := range which {
-		d.nodes[k].kill()
+		d.Members[k].Kill()
 	}
 	for _, k := range which {
-		if err := errors.Join(d.disks[k].down(), d.disks[k].up(), d.nodes[k].start(d.bin)); err != nil {
+		if err := errors.Join(d.disks[k].down(), d.disks[k].up(), d.Members[k].Launch()); err != nil {
 			d.t.Fatal(err)
 		}
 	}
@@ -131,7 +131,7 @@ func (d *drill) saving() func() bool {
 // Badger increments it.
 func lastValueLog(t *testing.T, nd *node) int {
 	t.Helper()
-	logs, err := filepath.Glob(filepath.Join(nd.dataDir, "badger", "*.vlog"))
+	logs, err := filepath.Glob(filepath.Join(nd.DataDir, "badger", "*.vlog"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ func testStalls(t *testing.T) {
 		what string
 		disk *disk
 	}{{"device", outer}, {"file system", d.disks[0]}} {
-		d.stall(d.nodes[0], frozen.disk, frozen.what)
+		d.stall(d.Members[0], frozen.disk, frozen.what)
 	}
 	d.end()
 }
@@ -47,18 +47,18 @@ func (d *drill) stall(nd *node, frozen *disk, what string) {
 	d.waitLeader(nd)
 	took := time.Since(began)
 	d.waitFor(100)
-	stalled := func() bool { return strings.Contains(nd.logOutput(), "disk stalled") }
+	stalled := func() bool { return strings.Contains(nd.Output(), "disk stalled") }
 	if what == "device" { // an unrelated election may have happened first
-		testenv.Eventually(d.t, nd.name+" to report its stalled device", stalled)
+		testenv.Eventually(d.t, nd.Name+" to report its stalled device", stalled)
 	}
-	_, err := nd.status()
+	_, err := queryStatus(nd)
 	noticed := stalled()
 	thaw()
 	back := time.Now()
 	d.waitReady(nd)
 	d.t.Logf("froze the %s of the leader's disk: new leader after %v; stall detected: %v; responsive while frozen: %v; ready %v after the thaw",
 		what, took.Round(time.Millisecond), noticed, err == nil, time.Since(back).Round(time.Millisecond))
-	if err := checkTrace(nd.logOutput()); err != nil {
+	if err := checkTrace(nd.Output()); err != nil {
 		d.t.Error(err)
 	}
 	if what == "device" && err != nil {

@@ -31,44 +31,44 @@ func testSyncErrors(t *testing.T, seed uint64, n int) {
 	d := newDrill(t, 1200, 1200, 1200)
 	d.load(8)
 	for i := range n {
-		nd, call, when := d.nodes[rnd.IntN(3)], syncCalls[i%len(syncCalls)], 1+rnd.IntN(6)
-		nd.terminate(t)
+		nd, call, when := d.Members[rnd.IntN(3)], syncCalls[i%len(syncCalls)], 1+rnd.IntN(6)
+		nd.Terminate(t)
 		record := filepath.Join(os.TempDir(), "strace")
 		// With -D the node remains the test's child, and strace runs as a separate process.
-		nd.wrap = []string{"strace", "-D", "-f", "-qq", "-y", "-o", record, "-e", "trace=" + strings.Join(syncCalls, ","),
+		nd.Wrapper = []string{"strace", "-D", "-f", "-qq", "-y", "-o", record, "-e", "trace=" + strings.Join(syncCalls, ","),
 			"-e", fmt.Sprintf("inject=%s:error=EIO:when=%d", call, when)}
-		err := nd.start(d.bin)
-		nd.wrap = nil
+		err := nd.Launch()
+		nd.Wrapper = nil
 		if err != nil {
 			t.Fatal(err)
 		}
-		testenv.Eventually(d.t, nd.name+" to exit after a failed "+call, func() bool { return nd.pid() == 0 })
-		output := nd.logOutput()
+		testenv.Eventually(d.t, nd.Name+" to exit after a failed "+call, func() bool { return nd.PID() == 0 })
+		output := nd.Output()
 		if err := errors.Join(checkTrace(output), checkSyncError(nd, call, output), checkNoRetry(record)); err != nil {
-			t.Errorf("%s, %d. %s failed: %v", nd.name, when, call, err)
+			t.Errorf("%s, %d. %s failed: %v", nd.Name, when, call, err)
 			d.keep(fmt.Sprintf("sync-%d", i+1), record)
 		}
 		began := time.Now()
-		if err := nd.start(d.bin); err != nil {
+		if err := nd.Launch(); err != nil {
 			t.Fatal(err)
 		}
 		v, err := d.classifyStart(nd, began)
 		if err != nil {
-			t.Errorf("%s after a failed %s: %v", nd.name, call, err)
+			t.Errorf("%s after a failed %s: %v", nd.Name, call, err)
 		}
 		if err != nil || v.outcome == rejectedStart {
 			d.replace(nd)
 		}
-		t.Logf("sync error %d of %d, %d. %s of a thread of %s: ended%s; then %s after %v", i+1, n, when, call, nd.name,
+		t.Logf("sync error %d of %d, %d. %s of a thread of %s: ended%s; then %s after %v", i+1, n, when, call, nd.Name,
 			finalOutput(&startResult{outcome: rejectedStart, message: output}), v.outcome+finalOutput(&v), v.elapsed.Round(time.Millisecond))
-		d.waitReady(d.nodes...)
+		d.waitReady(d.Members...)
 	}
 	d.end()
 }
 
 // checkSyncError checks that a process whose disk failed exited with code 1 and reported the cause.
 func checkSyncError(nd *node, call, output string) error {
-	code := nd.exitCode()
+	code := nd.Process().ExitCode()
 	last := finalOutput(&startResult{outcome: rejectedStart, message: output})
 	// Badger hides the error of a compaction's table, so the node can report only the lost entries.
 	lostTable := call == "msync" && strings.Contains(last, "is missing: log is corrupt")

@@ -17,8 +17,8 @@ import (
 // before that start. If the log is unreadable, every file must be identical. A readable log may have
 // moved from the WAL to Badger's tables before a snapshot or a peer rejected the start.
 func (d *drill) checkUnchanged(nd *node) error {
-	nd.kill()
-	changed := crash.Read(d.t, d.evidenceDir()).Changes(crash.Read(d.t, nd.dataDir))
+	nd.Kill()
+	changed := crash.Read(d.t, d.evidenceDir()).Changes(crash.Read(d.t, nd.DataDir))
 	before, err := readLog(d.evidenceDir())
 	if err == nil {
 		defer before.Close()
@@ -30,7 +30,7 @@ func (d *drill) checkUnchanged(nd *node) error {
 	if err != nil {
 		return nil
 	}
-	after, err := readLog(nd.dataDir)
+	after, err := readLog(nd.DataDir)
 	if err != nil {
 		return fmt.Errorf("the rejected start made the log unreadable: %w", err)
 	}

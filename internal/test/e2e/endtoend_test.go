@@ -8,7 +8,6 @@ import (
 	"flag"
 	"math/rand/v2"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -41,7 +40,7 @@ func TestEndToEnd(t *testing.T) { endToEnd(t, buildBinary(t), defaultTransport(t
 func endToEnd(t *testing.T, bin, transport string, duration time.Duration) {
 	rnd := seeded(t, *flagSeed, "-e2e.seed")
 	c := newClusterOn(t, bin, transport)
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	w := newWorkload(c, locks)
 	ps, hw := newPrimitives(w), newHTTPWork(w)
 	w.during(clients, func(ctx context.Context) {
@@ -78,19 +77,19 @@ func seeded(t *testing.T, seed uint64, flag string) *rand.Rand {
 // breakNode kills a node or pauses the leader, and waits for it to recover so that at most one node
 // is down at a time.
 func (c *cluster) breakNode(rnd *rand.Rand) (what string, err error) {
-	leader, victim := c.leader(), c.nodes[rnd.IntN(len(c.nodes))]
+	leader, victim := c.leader(), c.Members[rnd.IntN(len(c.Members))]
 	lasts := time.Duration(rnd.Int64N(int64(3 * time.Second)))
 	if leader != nil && rnd.IntN(3) == 0 {
-		err = leader.signal(syscall.SIGSTOP)
+		err = leader.Pause()
 		pause(context.Background(), lasts)
-		return leaderStopped, errors.Join(err, leader.signal(syscall.SIGCONT), testenv.WaitReady(leader.httpAddr, leader.proc.Load()))
+		return leaderStopped, errors.Join(err, leader.Resume(), leader.WaitReady())
 	}
 	if what = followerKilled; victim == leader {
 		what = leaderKilled
 	}
-	victim.kill()
+	victim.Kill()
 	pause(context.Background(), lasts/2)
-	return what, victim.restart(c.bin)
+	return what, testenv.Members{victim}.Start()
 }
 
 // changeLeader kills the leader or transfers its leadership, and returns the time until another
@@ -100,9 +99,9 @@ func (c *cluster) changeLeader(kill bool) time.Duration {
 	old := c.waitLeader(nil)
 	begin := time.Now()
 	if kill {
-		old.kill()
+		old.Kill()
 	} else {
-		c.lead(c.others(old)[0])
+		c.lead(c.Others(old)[0])
 	}
 	c.waitLeader(old)
 	took := time.Since(begin).Round(time.Millisecond)
@@ -116,7 +115,7 @@ func (c *cluster) changeLeader(kill bool) time.Duration {
 func TestEndToEndHolders(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	for name, test := range map[string]func(*testing.T, *cluster){"PausedHolder": testPausedHolder, "Fairness": testFairness, "Hammer": testHammer} {
 		t.Run(name, func(t *testing.T) { test(t, c) })
 	}

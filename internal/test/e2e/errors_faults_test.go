@@ -101,7 +101,7 @@ func (r *faultRun) postAsOperator(path, body string) {
 }
 
 func resumeFirstNode(r *faultRun) {
-	testenv.Must(r.t, r.cluster.Members[0].Process().Signal(syscall.SIGCONT))
+	testenv.Must(r.t, r.cluster.Members[0].Resume())
 }
 
 // Logins.
@@ -147,7 +147,7 @@ const (
 
 func (r *faultRun) restart(flags ...string) {
 	node := r.cluster.Members[0]
-	node.Process().Kill()
+	node.Kill()
 	node.Configure(flags...)
 	testenv.Must(r.t, r.cluster.Start())
 }

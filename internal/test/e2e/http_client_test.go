@@ -46,9 +46,6 @@ func newHTTPTransport(p *testenv.Profile) *http.Transport {
 	}
 }
 
-// httpURL returns the URL at which clients reach the node.
-func (nd *node) httpURL() string { return nd.profile.HTTPURL(nd.httpAddr) }
-
 // httpError is the API's error object.
 type httpError struct {
 	Code      string `json:"code"`
@@ -90,13 +87,13 @@ func (c *httpClient) attempt(ctx context.Context, limit time.Duration, method, p
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	nd := c.nodes[c.at]
-	req, err := http.NewRequestWithContext(ctx, method, nd.httpURL()+"/api/v1"+path, nil)
+	req, err := http.NewRequestWithContext(ctx, method, nd.HTTPURL+"/api/v1"+path, nil)
 	if err != nil {
 		return err
 	}
 	maps.Copy(req.Header, header)
-	if nd.profile.Secure() {
-		req.SetBasicAuth(nd.profile.App.Name, nd.profile.App.Password)
+	if nd.Profile.Secure() {
+		req.SetBasicAuth(nd.Profile.App.Name, nd.Profile.App.Password)
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
@@ -179,7 +176,7 @@ func (h *httpHold) renewAtEach(ctx context.Context, nodes []*node) error {
 		c, at := *h.c, *h
 		c.nodes, c.at, at.c = []*node{nd}, 0, &c
 		if err := at.renew(ctx); err != nil {
-			return fmt.Errorf("renew %s at %s: %w", h.path, nd.name, err)
+			return fmt.Errorf("renew %s at %s: %w", h.path, nd.Name, err)
 		}
 	}
 	return nil

@@ -51,12 +51,12 @@ type httpWork struct {
 }
 
 func newHTTPWork(w *workload) *httpWork {
-	return &httpWork{workload: w, transport: newHTTPTransport(w.profile)}
+	return &httpWork{workload: w, transport: newHTTPTransport(w.Profile)}
 }
 
 // client returns a client that starts at a random node.
 func (hw *httpWork) client() *httpClient {
-	return &httpClient{http: &http.Client{Transport: hw.transport}, nodes: hw.nodes, at: rand.IntN(len(hw.nodes)), retries: &hw.retries}
+	return &httpClient{http: &http.Client{Transport: hw.transport}, nodes: hw.Members, at: rand.IntN(len(hw.Members)), retries: &hw.retries}
 }
 
 // run runs all clients until ctx is done. One of them holds a lock throughout.

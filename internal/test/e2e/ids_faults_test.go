@@ -220,6 +220,6 @@ func useClockFile(t *testing.T, nd *node, path string) (ahead *atomic.Int64) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	nd.env = append(slices.Clone(nd.env), "COORDD_E2E_WALL="+path)
+	nd.Env = append(slices.Clone(nd.Env), "COORDD_E2E_WALL="+path)
 	return ahead
 }

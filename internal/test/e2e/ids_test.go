@@ -115,7 +115,7 @@ func newIDRun(t *testing.T, cfg idConfig) *idRun {
 	}
 	r.load()
 	if r.state.Ports == nil {
-		r.state.Ports = freePorts(t, 3*portsOfNode)
+		r.state.Ports = freePorts(t, 3*testenv.PortsPerNode)
 	}
 	if r.state.Seed = cfg.seed; r.state.Seed == 0 {
 		r.state.Seed = rand.Uint64()
@@ -173,16 +173,16 @@ func (r *idRun) layOut() {
 	if err := os.MkdirAll(logs, 0o755); err != nil {
 		r.t.Fatal(err)
 	}
-	r.c = layOut(r.t, testenv.Plain(), r.cfg.bin, below(r.cfg.dir, 3), logs, r.state.Ports)
-	for _, nd := range r.c.nodes {
-		r.walls = append(r.walls, useClockFile(r.t, nd, filepath.Join(r.cfg.dir, nd.name+".wall")))
+	r.c = layOut(r.t, testenv.Plain(), r.cfg.bin, logs, testenv.Loopback(r.cfg.dir, r.state.Ports))
+	for _, nd := range r.c.Members {
+		r.walls = append(r.walls, useClockFile(r.t, nd, filepath.Join(r.cfg.dir, nd.Name+".wall")))
 	}
 }
 
 // run generates the IDs of this run.
 func (r *idRun) run() {
 	r.t.Helper()
-	r.c.start(r.c.nodes...)
+	r.c.start(r.c.Members...)
 	began := time.Now()
 	r.setTargets(began)
 	for i := range idProcesses {

@@ -68,7 +68,7 @@ func httpForm(route, name string, body fields) (method, path string, data []byte
 
 func (c *floodCaller) roundTrip(method, path string, data []byte, header []string) (*http.Response, error) {
 	site := c.run.site
-	request, err := http.NewRequestWithContext(c.run.ctx, method, site.entrance.httpURL()+gateway.Base+path,
+	request, err := http.NewRequestWithContext(c.run.ctx, method, site.entrance.HTTPURL+gateway.Base+path,
 		bytes.NewReader(data))
 	if err != nil {
 		c.abort("failed to create %s %s: %v", method, path, err)

@@ -75,14 +75,14 @@ func newIsolationSite(t *testing.T) *isolationSite {
 	s := &isolationSite{t: t, tenant: p.AddApp(t, floodNamespace)}
 	s.cluster = newClusterWith(t, p, bin, *flagIsolationNodes)
 	if *flagIsolationProfiles != "" {
-		s.cluster.configure("--pprof")
+		s.cluster.Configure("--pprof")
 	}
 	millicores, memory := chartRequests(t)
 	s.millicores = millicores
-	for _, nd := range s.cluster.nodes {
+	for _, nd := range s.cluster.Members {
 		s.cgroups = append(s.cgroups, limitMemoryAndPrepareCPU(t, nd, memory))
 		// The Go runtime derives this value from a pod's limit. Here the limit is lifted at times.
-		nd.env = append(nd.env, fmt.Sprint("GOMAXPROCS=", max(2, (millicores+999)/1000)))
+		nd.Env = append(nd.Env, fmt.Sprint("GOMAXPROCS=", max(2, (millicores+999)/1000)))
 	}
 	t.Cleanup(s.stop)
 	return s
@@ -93,8 +93,8 @@ func (s *isolationSite) stop() {
 	if s.victim != nil {
 		s.victim.kill()
 	}
-	for _, nd := range s.cluster.nodes {
-		nd.kill()
+	for _, nd := range s.cluster.Members {
+		nd.Kill()
 	}
 	for _, nc := range s.conns {
 		nc.Close()
@@ -113,17 +113,17 @@ func (s *isolationSite) prepare(t *testing.T, f *floodFixture) {
 	s.limitCPU(t, 0)
 	c := *s.cluster
 	c.t = t
-	for _, nd := range c.nodes {
-		testenv.Must(t, os.RemoveAll(nd.dataDir))
+	for _, nd := range c.Members {
+		testenv.Must(t, os.RemoveAll(nd.DataDir))
 	}
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	c.must(c.operate("quota", "set", "*", "--bytes", floodQuota))
 	s.entrance = c.waitLeader(nil)
-	if followers := c.others(s.entrance); len(followers) > 0 {
+	if followers := c.Others(s.entrance); len(followers) > 0 {
 		s.entrance = followers[0]
 	}
 	for range floodConnections {
-		nc, err := natstest.Connect(c.profile, s.tenant, s.entrance.natsURL, nats.MaxReconnects(-1),
+		nc, err := natstest.Connect(c.Profile, s.tenant, s.entrance.NATSURL, nats.MaxReconnects(-1),
 			nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.IgnoreDiscoveredServers(),
 			nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
 		testenv.Must(t, err)
@@ -203,7 +203,7 @@ func (s *isolationSite) readUsage(t *testing.T) (bytes int) {
 func (s *isolationSite) httpClient(caller int) *http.Client {
 	c, ok := s.web.Load(caller)
 	if !ok {
-		c = s.cluster.profile.HTTPClient(s.tenant)
+		c = s.cluster.Profile.HTTPClient(s.tenant)
 		s.web.Store(caller, c)
 	}
 	return c.(*http.Client)
@@ -226,13 +226,13 @@ func (s *isolationSite) limitCPU(t *testing.T, millicores int) {
 }
 
 func (s *isolationSite) checkNodes() error {
-	for _, nd := range s.cluster.nodes {
-		switch p := nd.proc.Load(); {
+	for _, nd := range s.cluster.Members {
+		switch p := nd.Process(); {
 		case p.Running():
 		case p.Cmd.ProcessState.Exited():
-			return fmt.Errorf("%s ended with %q, want a running node:\n%s", nd.name, p.Cmd.ProcessState, p.Tail())
+			return fmt.Errorf("%s ended with %q, want a running node:\n%s", nd.Name, p.Cmd.ProcessState, p.Tail())
 		default:
-			return fmt.Errorf("%s ended with %q, as at its memory limit, want a running node", nd.name, p.Cmd.ProcessState)
+			return fmt.Errorf("%s ended with %q, as at its memory limit, want a running node", nd.Name, p.Cmd.ProcessState)
 		}
 	}
 	return nil
@@ -240,10 +240,10 @@ func (s *isolationSite) checkNodes() error {
 
 // cpu returns the CPU time of all running nodes.
 func (s *isolationSite) cpu() (sum time.Duration) {
-	for _, nd := range s.cluster.nodes {
+	for _, nd := range s.cluster.Members {
 		var now unix.Timespec
 		// The clock's ID is that of clock_getcpuclockid(3).
-		if pid := nd.pid(); pid != 0 && unix.ClockGettime(int32(^pid<<3|2), &now) == nil {
+		if pid := nd.PID(); pid != 0 && unix.ClockGettime(int32(^pid<<3|2), &now) == nil {
 			sum += time.Duration(now.Nano())
 		}
 	}
@@ -254,8 +254,8 @@ var peakRSSLine = regexp.MustCompile(`VmHWM:\s*(\d+) kB`)
 
 // peakRSS returns the highest RSS of a running node since the last call, in MiB.
 func (s *isolationSite) peakRSS() (peak int) {
-	for _, nd := range s.cluster.nodes {
-		dir := fmt.Sprint("/proc/", nd.pid())
+	for _, nd := range s.cluster.Members {
+		dir := fmt.Sprint("/proc/", nd.PID())
 		status, _ := os.ReadFile(dir + "/status") // checkNodes reports a missing node
 		if m := peakRSSLine.FindSubmatch(status); m != nil {
 			kibibytes, _ := strconv.Atoi(string(m[1]))
@@ -268,11 +268,11 @@ func (s *isolationSite) peakRSS() (peak int) {
 
 // saveProfile saves a profile of the leader, such as "heap", in the directory of -isolation.profiles.
 func (s *isolationSite) saveProfile(t *testing.T, leader *node, page, file string) {
-	p := s.cluster.profile
+	p := s.cluster.Profile
 	web := p.HTTPClient(p.Operator)
 	web.Timeout = testenv.Timeout
 	defer web.CloseIdleConnections()
-	response, err := web.Get(leader.httpURL() + "/debug/pprof/" + page)
+	response, err := web.Get(leader.HTTPURL + "/debug/pprof/" + page)
 	if err != nil {
 		t.Logf("failed to fetch %s: %v", file, err)
 		return

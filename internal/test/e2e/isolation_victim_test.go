@@ -55,7 +55,7 @@ func (r *victimReport) acquire() time.Duration { return max(r.GoAcquire, r.HTTPA
 
 // startVictim starts a victim that is connected to nd.
 func startVictim(t *testing.T, nd *node) *child {
-	text, err := json.Marshal(victimConfig{nd.profile, nd.natsURL, nd.httpAddr})
+	text, err := json.Marshal(victimConfig{nd.Profile, nd.NATSURL, nd.HTTP})
 	testenv.Must(t, err)
 	cmd := exec.Command("/proc/self/exe", "-test.run=^TestVictimProcess$")
 	cmd.Env = append(os.Environ(), envVictim+"="+string(text))
@@ -138,7 +138,7 @@ func (v *victim) fail(format string, args ...any) {
 func (v *victim) newHTTPClient() *httpClient {
 	return &httpClient{
 		http:    v.cfg.Profile.HTTPClient(v.cfg.Profile.App),
-		nodes:   []*node{{profile: v.cfg.Profile, httpAddr: v.cfg.HTTP}},
+		nodes:   []*node{endpoint(v.cfg.Profile, v.cfg.HTTP)},
 		retries: new(atomic.Int64),
 	}
 }

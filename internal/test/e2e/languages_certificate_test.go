@@ -95,7 +95,7 @@ func TestClientsCertificateRotation(t *testing.T) {
 	s.run(holders, keepsLockFor(lifetime))
 
 	s.listLeaderFirst()
-	s.cluster.Members[0].Process().Kill()
+	s.cluster.Members[0].Kill()
 	s.run(holders, keepsLockFor(2*lifetime))
 	s.run(waiters, keepsTicket)
 

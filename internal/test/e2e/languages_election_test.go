@@ -26,7 +26,7 @@ var errTwoLeaders = errors.New("two leaders")
 func TestClientsElection(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	e := runElection(c)
 
 	// The same check must detect a candidate that keeps leading after its pause.
@@ -49,7 +49,7 @@ func runElection(c *cluster) *mixedElection {
 		}
 	}
 	e.pauseWaiters()
-	c.restartNodes(c.nodes...)
+	c.restartNodes(c.Members...)
 	for _, p := range e.candidates {
 		e.rotateTo(p)
 	}

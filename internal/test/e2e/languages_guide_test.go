@@ -34,10 +34,10 @@ func TestClientsExamples(t *testing.T) {
 	}
 	// The examples address `coordd dev`, which has no TLS and no users.
 	c := newClusterWith(t, testenv.Plain(), buildBinary(t), 3)
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	var usual []string
-	for i, nd := range c.nodes {
-		usual = append(usual, fmt.Sprintf("http://127.0.0.1:%d", 8411+i), "http://"+nd.httpAddr, fmt.Sprintf("nats://127.0.0.1:%d", 4222+i), nd.natsURL)
+	for i, nd := range c.Members {
+		usual = append(usual, fmt.Sprintf("http://127.0.0.1:%d", 8411+i), "http://"+nd.HTTP, fmt.Sprintf("nats://127.0.0.1:%d", 4222+i), nd.NATSURL)
 	}
 	here := strings.NewReplacer(usual...)
 	root := t.TempDir()
@@ -58,7 +58,7 @@ func TestClientsExamples(t *testing.T) {
 	}
 	attempt := func(script string) (string, error) {
 		cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
-		cmd.Dir, cmd.Env = dir, append(os.Environ(), "COORDD_HTTP_URL="+c.httpURLs())
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "COORDD_HTTP_URL="+c.HTTPURLs())
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}

@@ -75,14 +75,14 @@ func (s shell) copyTree(paths ...string) {
 func TestClientsInstall(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, buildBinary(t), 1)
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	repo := shell{t, t.TempDir(), []string{
-		"COORDD_HTTP_URL=" + c.httpURLs(), "PYTHONPATH=", "NODE_PATH=",
+		"COORDD_HTTP_URL=" + c.HTTPURLs(), "PYTHONPATH=", "NODE_PATH=",
 		"PIP_NO_INDEX=1", "PIP_NO_CACHE_DIR=1", "PIP_DISABLE_PIP_VERSION_CHECK=1",
 		"npm_config_offline=true", "npm_config_audit=false", "npm_config_update_notifier=false",
 		"npm_config_cache=" + t.TempDir(), "GIT_CONFIG_GLOBAL=" + os.DevNull,
 	}}
-	repo.env = append(repo.env, c.profile.Env(c.profile.App)...)
+	repo.env = append(repo.env, c.Profile.Env(c.Profile.App)...)
 	repo.copyTree("clients", "package.json", "LICENSE", "README.md", "go.mod")
 	repo.output("git", "init", "-q")
 	repo.output("git", "add", ".")

@@ -28,7 +28,7 @@ const (
 func TestClientsJobs(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	j := runSharedJobs(c)
 	j.checkDerivedKey(jobOptions{Per: 24 * 60 * 60})
 	j.checkDerivedKey(jobOptions{Cron: "30 2 * * *", Timezone: "Asia/Kolkata"})
@@ -87,9 +87,9 @@ func runSharedJobs(c *cluster) *mixedJobs {
 			for _, w := range j.workers[0] {
 				_ = w.process.Load().proc.Signal(syscall.SIGKILL) // the process may have crashed
 			}
-			c.restartNodes(c.others(c.waitLeader(nil))[0])
+			c.restartNodes(c.Others(c.waitLeader(nil))[0])
 		},
-		func() { c.restartNodes(c.nodes...) },
+		func() { c.restartNodes(c.Members...) },
 	}
 	for i, fault := range faults {
 		due := int64(sharedKeys * (i + 1) / (len(faults) + 2))

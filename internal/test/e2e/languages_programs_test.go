@@ -33,26 +33,17 @@ const (
 
 var clientKinds = []clientKind{goClient, pythonClient, asyncioClient, javaScriptClient}
 
-// httpURLs returns the address list that the Python and JavaScript clients accept.
-func (c *cluster) httpURLs() string {
-	var urls []string
-	for _, nd := range c.nodes {
-		urls = append(urls, nd.httpURL())
-	}
-	return strings.Join(urls, ",")
-}
-
 // startProgram starts k, or the program in testdata/clients that is named after k's role.
 func (c *cluster) startProgram(kind clientKind, k task, args ...string) *child {
 	c.t.Helper()
 	program := "testdata/clients/" + strings.TrimPrefix(k.Role, "client-")
-	args = append([]string{c.httpURLs()}, args...)
+	args = append([]string{c.HTTPURLs()}, args...)
 	switch kind {
 	case goClient:
 		return startChild(c.t, c, k)
 	case javaScriptClient:
 		cmd := exec.Command("node", append([]string{program + ".mjs"}, args...)...)
-		return startProcess(c.t, withLogin(cmd, c.profile, c.profile.App))
+		return startProcess(c.t, withLogin(cmd, c.Profile, c.Profile.App))
 	}
 	mode := "sync"
 	if kind == asyncioClient {
@@ -60,14 +51,14 @@ func (c *cluster) startProgram(kind clientKind, k task, args ...string) *child {
 	}
 	cmd := exec.Command("python3", append([]string{"-B", program + ".py", mode}, args...)...)
 	cmd.Env = append(os.Environ(), "PYTHONPATH="+clientsFolder+"/python")
-	return startProcess(c.t, withLogin(cmd, c.profile, c.profile.App))
+	return startProcess(c.t, withLogin(cmd, c.Profile, c.Profile.App))
 }
 
 // restartNodes kills the nodes with SIGKILL and starts them again.
 func (c *cluster) restartNodes(nodes ...*node) {
 	c.t.Helper()
 	for _, nd := range nodes {
-		nd.kill()
+		nd.Kill()
 	}
 	c.start(nodes...)
 }

@@ -3,12 +3,10 @@
 package e2e
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/coordd/coordd/internal/test/released"
@@ -48,8 +46,9 @@ func TestClientsReleasedGoProgram(t *testing.T) {
 				testenv.Must(t, os.CopyFS(filepath.Join(root, source), files))
 			}
 			program := testenv.Program{Package: source, Dir: root, Env: released.BuildEnv()}.Build(t)
-			url, pid := startPlainNode(t)
-			cmd := exec.CommandContext(t.Context(), program, url, fmt.Sprint(pid))
+			n := testenv.NewNode(t, "n1")
+			process := n.Start(t, testenv.Binary(t), "--log-format", "json")
+			cmd := exec.CommandContext(t.Context(), program, n.NATSURL(), fmt.Sprint(process.PID()))
 			cmd.Env = append(os.Environ(), "COORDD_COMPAT="+tc.compat)
 			cmd.Stderr = t.Output()
 			out, err := cmd.Output()
@@ -66,30 +65,4 @@ func TestClientsReleasedGoProgram(t *testing.T) {
 			}
 		})
 	}
-}
-
-// startPlainNode starts a single node of the working tree without TLS or users.
-func startPlainNode(t *testing.T) (natsURL string, pid int) {
-	const anyPort = "127.0.0.1:0"
-	s := shell{t: t, dir: t.TempDir()}
-	log, err := os.Create(filepath.Join(s.dir, "log"))
-	testenv.Must(t, err)
-	defer log.Close()
-	cmd := exec.CommandContext(t.Context(), testenv.Program{Package: testenv.Coordd}.Build(t),
-		"serve", "--name", "n1", "--data-dir", filepath.Join(s.dir, "data"), "--log-format", "json",
-		"--peer-listen", anyPort, "--nats-listen", anyPort, "--http-listen", anyPort)
-	cmd.Stdout = log
-	cmd.Stderr = log
-	testenv.Must(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() }) // the node always ends by a signal
-	var record struct{ NATS string }
-	testenv.Eventually(t, "the node's address", func() bool {
-		for line := range strings.Lines(s.read("log")) {
-			if json.Unmarshal([]byte(line), &record) == nil && record.NATS != "" {
-				return true
-			}
-		}
-		return false
-	})
-	return record.NATS, cmd.Process.Pid
 }

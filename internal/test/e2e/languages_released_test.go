@@ -81,7 +81,7 @@ func TestClientsReleasedServer(t *testing.T) { forEachClientRelease(t, testRelea
 
 func testReleasedServer(t *testing.T, r release) {
 	c := newCluster(t, r.binary(t), 3)
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	t.Run("locks", func(t *testing.T) {
 		g := startTurns(t, c)
 		g.waitForAllTurns("at the start")

@@ -53,7 +53,7 @@ type player struct {
 func TestClients(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	g := startTurns(t, c)
 	g.waitForAllTurns("at the start")
 	pause(t.Context(), *flagHammer/2)
@@ -89,17 +89,17 @@ func startTurns(t *testing.T, c *cluster) *game {
 	}
 	for i, language := range []string{"Go", "Python", "JavaScript", "Go", "Python", "JavaScript", "Go", "Python", "JavaScript", "Python"} {
 		p := &player{language: language, owner: fmt.Sprintf("%s-%d", language, i)}
-		args := []string{c.httpURLs(), name, g.ledger, p.owner}
+		args := []string{c.HTTPURLs(), name, g.ledger, p.owner}
 		switch language {
 		case "Go":
 			p.child = startChild(t, c, task{Role: "turns", Name: name, File: g.ledger, Owner: p.owner})
 		case "Python":
 			cmd := exec.Command("python3", append([]string{"testdata/clients/turns.py"}, args...)...)
 			cmd.Env = append(os.Environ(), "PYTHONPATH="+clientsFolder+"/python", "PYTHONDONTWRITEBYTECODE=1")
-			p.child = startProcess(t, withLogin(cmd, c.profile, c.profile.App))
+			p.child = startProcess(t, withLogin(cmd, c.Profile, c.Profile.App))
 		case "JavaScript":
 			cmd := exec.Command("node", append([]string{"testdata/clients/turns.mjs"}, args...)...)
-			p.child = startProcess(t, withLogin(cmd, c.profile, c.profile.App))
+			p.child = startProcess(t, withLogin(cmd, c.Profile, c.Profile.App))
 		}
 		g.players = append(g.players, p)
 		g.working.Go(func() { g.drive(p) })

@@ -39,7 +39,7 @@ type loadConn struct {
 
 func dialLoad(t *testing.T, c *cluster) *loadConn {
 	t.Helper()
-	nc, err := connectOperator(c.profile, c.urls())
+	nc, err := connectOperator(c.Profile, c.NATSURLs())
 	if err != nil {
 		t.Fatal(err)
 	}

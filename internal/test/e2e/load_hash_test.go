@@ -36,13 +36,13 @@ func TestLoadStateHash(t *testing.T) {
 	// The leader delays a renewal that follows another within 100 ms, which would hide other delays.
 	const renewalInterval = 105 * time.Millisecond
 	c := newCluster(t, buildBinary(t, "-tags=e2e"), 3)
-	c.configure(testenv.ChartTimeouts...)
-	c.configure("--log-level", "debug")
+	c.Configure(testenv.ChartTimeouts...)
+	c.Configure("--log-level", "debug")
 	interval := max(5*time.Second, time.Duration(*flagLocks)*40*time.Microsecond)
-	for _, nd := range c.nodes {
-		nd.env = append(nd.env, "COORDD_E2E_HASH_INTERVAL="+interval.String())
+	for _, nd := range c.Members {
+		nd.Env = append(nd.Env, "COORDD_E2E_HASH_INTERVAL="+interval.String())
 	}
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	holdMany(t, c, *flagLocks)
 	leader := c.waitLeader(nil)
 	term := c.term()
@@ -74,9 +74,9 @@ func TestLoadStateHash(t *testing.T) {
 	if got := c.term(); got != term {
 		t.Errorf("the term is %d after the hashes, want %d", got, term)
 	}
-	for _, nd := range c.nodes {
-		if st, err := nd.status(); err != nil || st.Replica.Result != "agrees" {
-			t.Errorf("the status of %s returned %+v, %v; want agreement", nd.name, st.Replica, err)
+	for _, nd := range c.Members {
+		if st, err := queryStatus(nd); err != nil || st.Replica.Result != "agrees" {
+			t.Errorf("the status of %s returned %+v, %v; want agreement", nd.Name, st.Replica, err)
 		}
 	}
 }
@@ -100,7 +100,7 @@ func holdMany(t *testing.T, c *cluster, n int) {
 }
 
 func hashDurations(t *testing.T, nd *node) (all []time.Duration) {
-	for line := range strings.Lines(nd.logOutput()) {
+	for line := range strings.Lines(nd.Output()) {
 		if m := hashedLine.FindStringSubmatch(line); m != nil && strings.HasSuffix(line, "\n") {
 			took, err := time.ParseDuration(m[1])
 			testenv.Must(t, err)
@@ -115,7 +115,7 @@ func sampleRenewal(l *loadConn, leader *node) renewalSample {
 	l.renew()
 	s.took = time.Since(s.at)
 	// A scrape after each renewal would cost more CPU time than the hash.
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", leader.pid()))
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", leader.PID()))
 	testenv.Must(l.t, err)
 	field := func(number int) int {
 		n, err := strconv.Atoi(strings.Fields(string(stat))[number-1])

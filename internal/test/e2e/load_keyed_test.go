@@ -44,8 +44,8 @@ const (
 // memory must stop growing once the first keys have expired.
 func TestLoadKeyedLocks(t *testing.T) {
 	c := newClusterWith(t, testenv.Plain(), buildBinary(t), *flagKeyedNodes)
-	c.configure("--election-timeout-min", "1s", "--election-timeout-max", "2s")
-	c.start(c.nodes...)
+	c.Configure("--election-timeout-min", "1s", "--election-timeout-max", "2s")
+	c.start(c.Members...)
 	leader := c.waitLeader(nil)
 	probe := dialKeyed(t, leader, "probe")
 	testenv.Must(t, testenv.Poll("the nodes to honor Idempotency-Release", probe.checkDuplicate))
@@ -82,9 +82,9 @@ func TestLoadKeyedLocks(t *testing.T) {
 	for nd, samples := range steady {
 		half := len(samples) / 2
 		before, after := medianOf(samples[:half]), medianOf(samples[half:])
-		t.Logf("%s: median resident memory after the warm-up: %.0f MiB, then %.0f MiB", nd.name, before, after)
+		t.Logf("%s: median resident memory after the warm-up: %.0f MiB, then %.0f MiB", nd.Name, before, after)
 		if after > keyedGrowth*before {
-			t.Errorf("%s: resident memory grew from %.0f to %.0f MiB, want at most %.0f MiB", nd.name, before, after, keyedGrowth*before)
+			t.Errorf("%s: resident memory grew from %.0f to %.0f MiB, want at most %.0f MiB", nd.Name, before, after, keyedGrowth*before)
 		}
 	}
 }
@@ -99,8 +99,8 @@ func sampleKeyed(ctx context.Context, c *cluster, pairs *atomic.Int64) map[*node
 	for second := 1; ctx.Err() == nil; second++ {
 		pause(ctx, time.Second)
 		var resident []float64
-		for _, nd := range c.nodes {
-			mib := float64(nd.resident())
+		for _, nd := range c.Members {
+			mib := float64(residentMiB(nd))
 			resident = append(resident, mib)
 			if time.Since(began) > keyedWarmUp {
 				steady[nd] = append(steady[nd], mib)
@@ -138,7 +138,7 @@ type keyedResponse struct {
 
 func dialKeyed(t *testing.T, nd *node, lock string) *keyedCaller {
 	t.Helper()
-	conn, err := net.Dial("tcp", nd.httpAddr)
+	conn, err := net.Dial("tcp", nd.HTTP)
 	testenv.Must(t, err)
 	t.Cleanup(func() { conn.Close() })
 	return &keyedCaller{conn: conn, in: bufio.NewReader(conn), lock: "/api/v1/locks/" + lock}

@@ -47,11 +47,11 @@ func TestLoadOverload(t *testing.T) {
 		bin = buildBinary(t)
 	}
 	c := newClusterWith(t, testenv.Plain(), bin, 3)
-	c.configure("--election-timeout-min", flagElection.String(), "--election-timeout-max", (2 * *flagElection).String())
-	for _, nd := range c.nodes {
-		nd.wrap = []string{"nice", "-n", fmt.Sprint(*flagNice)}
+	c.Configure("--election-timeout-min", flagElection.String(), "--election-timeout-max", (2 * *flagElection).String())
+	for _, nd := range c.Members {
+		nd.Wrapper = []string{"nice", "-n", fmt.Sprint(*flagNice)}
 	}
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	for range *flagBusyLoops {
 		testenv.Start(t, exec.Command("sh", "-c", "while :; do :; done"))
 	}
@@ -68,8 +68,8 @@ func TestLoadOverload(t *testing.T) {
 	if now := c.leader(); now != nil {
 		leader = now
 	}
-	leader.kill()
-	t.Logf("killed %s", leader.name)
+	leader.Kill()
+	t.Logf("killed %s", leader.Name)
 	o.await("the newcomers have their locks", func(r *crowdReport) bool { return len(r.Acquired) >= holders+*flagNewcomers })
 
 	// A session that the overload has cut off from the leader expires within one TTL.
@@ -95,9 +95,9 @@ func startOverload(t *testing.T, c *cluster) *overload {
 	var readers sync.WaitGroup
 	t.Cleanup(readers.Wait)
 	for i := range (*flagHolders + *flagNewcomers + *flagCrowdSize - 1) / *flagCrowdSize {
-		cfg := crowdConfig{Number: i, URLs: c.urls(), TTL: *flagTTL}
-		for _, nd := range c.nodes {
-			cfg.HTTP = append(cfg.HTTP, nd.httpAddr)
+		cfg := crowdConfig{Number: i, URLs: c.NATSURLs(), TTL: *flagTTL}
+		for _, nd := range c.Members {
+			cfg.HTTP = append(cfg.HTTP, nd.HTTP)
 		}
 		text, err := json.Marshal(cfg)
 		testenv.Must(t, err)
@@ -201,7 +201,7 @@ func (o *overload) checkCluster() {
 	maps.DeleteFunc(missing, func(_ string, fence uint64) bool { return fence == 0 })
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
-	observer, err := client.Connect(ctx, o.c.urls(), client.WithTimeout(testenv.Timeout))
+	observer, err := client.Connect(ctx, o.c.NATSURLs(), client.WithTimeout(testenv.Timeout))
 	testenv.Must(t, err)
 	defer observer.Close()
 	for l, err := range observer.ListLocks(ctx, "") {
@@ -213,9 +213,9 @@ func (o *overload) checkCluster() {
 	for name := range missing {
 		t.Fatalf("the cluster has lost %d locks, such as %s", len(missing), name)
 	}
-	for _, nd := range o.c.nodes {
-		if nd.pid() != 0 {
-			t.Logf("%s: term %.0f, CPU %.1f s, resident %d MiB", nd.name, nd.metric("coordd_term"), nd.metric("process_cpu_seconds_total"), nd.resident())
+	for _, nd := range o.c.Members {
+		if nd.PID() != 0 {
+			t.Logf("%s: term %.0f, CPU %.1f s, resident %d MiB", nd.Name, nd.Metric("coordd_term"), nd.Metric("process_cpu_seconds_total"), residentMiB(nd))
 		}
 	}
 }

@@ -38,8 +38,8 @@ var (
 func startLoadCluster(t *testing.T, election time.Duration) *cluster {
 	t.Helper()
 	c := newClusterWith(t, testenv.Plain(), buildBinary(t), 3)
-	c.configure("--election-timeout-min", election.String(), "--election-timeout-max", (2 * election).String())
-	c.start(c.nodes...)
+	c.Configure("--election-timeout-min", election.String(), "--election-timeout-max", (2 * election).String())
+	c.start(c.Members...)
 	return c
 }
 
@@ -68,8 +68,8 @@ func TestLoadJoinedKeepalives(t *testing.T) {
 		for _, l := range conns {
 			renewed += l.renewed.Load()
 		}
-		for _, nd := range c.nodes {
-			of = append(of, nd.metric("process_cpu_seconds_total"), nd.metric("coordd_applied_index"))
+		for _, nd := range c.Members {
+			of = append(of, nd.Metric("process_cpu_seconds_total"), nd.Metric("coordd_applied_index"))
 		}
 		return renewed, of
 	}
@@ -79,8 +79,8 @@ func TestLoadJoinedKeepalives(t *testing.T) {
 	stop()
 	took := flagKeep.Seconds()
 	t.Logf("%d connections with %d sessions each: %.0f keepalives/s", len(conns), *flagJoined, float64(after-before)/took)
-	for i, nd := range c.nodes {
-		t.Logf("%s: CPU %.0f ms/s, resident %d MiB, %.0f entries/s", nd.name, 1000*(now[2*i]-used[2*i])/took, nd.resident(), (now[2*i+1]-used[2*i+1])/took)
+	for i, nd := range c.Members {
+		t.Logf("%s: CPU %.0f ms/s, resident %d MiB, %.0f entries/s", nd.Name, 1000*(now[2*i]-used[2*i])/took, residentMiB(nd), (now[2*i+1]-used[2*i+1])/took)
 	}
 	if after == before {
 		t.Error("nothing was renewed in the window")
@@ -156,16 +156,16 @@ func TestLoadFlood(t *testing.T) {
 		for _, verb := range []string{"lock.get", "lock.list", "id.next", "lock.acquire"} {
 			leader := c.waitLeader(nil)
 			measure(verb+", leader's server", func(end time.Time) int { return floodRequests(t, leader, verb, end) })
-			measure(verb+", another's", func(end time.Time) int { return floodRequests(t, c.others(leader)[0], verb, end) })
+			measure(verb+", another's", func(end time.Time) int { return floodRequests(t, c.Others(leader)[0], verb, end) })
 		}
 	})
-	t.Logf("the largest node uses %d MiB", max(c.nodes[0].resident(), c.nodes[1].resident(), c.nodes[2].resident()))
+	t.Logf("the largest node uses %d MiB", max(residentMiB(c.Members[0]), residentMiB(c.Members[1]), residentMiB(c.Members[2])))
 }
 
 // term returns the highest term that any node reports.
 func (c *cluster) term() (term uint64) {
-	for _, nd := range c.nodes {
-		term = max(term, uint64(nd.metric("coordd_term")))
+	for _, nd := range c.Members {
+		term = max(term, uint64(nd.Metric("coordd_term")))
 	}
 	return term
 }
@@ -173,7 +173,7 @@ func (c *cluster) term() (term uint64) {
 // floodRequests sends one kind of request to a node's NATS server until end, and returns the number
 // sent.
 func floodRequests(t *testing.T, to *node, verb string, end time.Time) (sent int) {
-	l := dialLoad(t, &cluster{t: t, profile: to.profile, nodes: []*node{to}})
+	l := dialLoad(t, clusterOf(t, to.Profile, to.Binary, to))
 	defer l.nc.Close()
 	l.open(1, loadTTL)
 	subject, body := "coord.v1.default."+verb+".x", []byte("{}")
@@ -204,8 +204,8 @@ func floodRequests(t *testing.T, to *node, verb string, end time.Time) (sent int
 // the cost of a restart and the memory retained after their release.
 func TestLoadManyLocks(t *testing.T) {
 	c := newClusterWith(t, testenv.Plain(), buildBinary(t), 1)
-	c.start(c.nodes...)
-	nd := c.nodes[0]
+	c.start(c.Members...)
+	nd := c.Members[0]
 	const each, joined = 10_000, 1000 // locks per session, commands per message
 	l := dialLoad(t, c)
 	l.open(*flagLocks/each, time.Hour)
@@ -227,7 +227,7 @@ func TestLoadManyLocks(t *testing.T) {
 		if t.Failed() {
 			t.FailNow()
 		}
-		t.Logf("%s of %d locks: %.1f s; the node uses %d MiB", verb, *flagLocks, time.Since(began).Seconds(), nd.resident())
+		t.Logf("%s of %d locks: %.1f s; the node uses %d MiB", verb, *flagLocks, time.Since(began).Seconds(), residentMiB(nd))
 	}
 	all(1, "lock.acquire", func(int, int) proto.Message { return &coorddv1.LockAcquireRequest{} }, func(s int, raw []byte) {
 		var got coorddv1.LockAcquireReply
@@ -238,26 +238,26 @@ func TestLoadManyLocks(t *testing.T) {
 	})
 	for _, format := range []string{"text", "json"} {
 		began, list := time.Now(), nameCounter{}
-		cmd := exec.CommandContext(t.Context(), c.bin, "lock", "ls", "--nats-url", nd.natsURL, "-o", format)
+		cmd := exec.CommandContext(t.Context(), c.bin, "lock", "ls", "--nats-url", nd.NATSURL, "-o", format)
 		cmd.Stdout = &list
 		if err := cmd.Run(); err != nil || list.names != *flagLocks {
 			t.Errorf("%s has %d locks, %v", format, list.names, err)
 		}
 		t.Logf("lock ls -o %s: %.1f s, %d MiB; the node uses %d MiB", format, time.Since(began).Seconds(),
-			cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss>>10, nd.resident())
+			cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss>>10, residentMiB(nd))
 	}
-	nd.kill()
+	nd.Kill()
 	began := time.Now()
-	if err := nd.start(c.bin); err != nil {
+	if err := nd.Launch(); err != nil {
 		t.Fatal(err)
 	}
-	testenv.Eventually(t, "the node to be live", func() bool { code, _ := nd.get("/livez"); return code == 200 })
+	testenv.Eventually(t, "the node to be live", func() bool { code, _ := nd.Get("/livez"); return code == 200 })
 	live := time.Since(began)
 	c.waitReady(nd)
-	t.Logf("killed and restarted: live after %.2f s, ready after %.2f s; %d MiB", live.Seconds(), time.Since(began).Seconds(), nd.resident())
+	t.Logf("killed and restarted: live after %.2f s, ready after %.2f s; %d MiB", live.Seconds(), time.Since(began).Seconds(), residentMiB(nd))
 	all(each+1, "lock.release", func(s, i int) proto.Message { return &coorddv1.LockReleaseRequest{Fence: fences[s][i]} }, func(int, []byte) {})
 	pause(t.Context(), *flagRest)
-	t.Logf("%v later: %d MiB", *flagRest, nd.resident())
+	t.Logf("%v later: %d MiB", *flagRest, residentMiB(nd))
 }
 
 // nameCounter counts the locks in a listing, in which only lock names contain a slash.

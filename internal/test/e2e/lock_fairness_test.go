@@ -24,7 +24,7 @@ func testFairness(t *testing.T, c *cluster) {
 	const name = "fair/lock"
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
-	requests := &requestCounter{profile: c.profile}
+	requests := &requestCounter{profile: c.Profile}
 	connect := func(owner string) *client.Client {
 		g, err := c.connectApp(ctx, client.WithOwner(owner), client.WithTimeout(time.Minute),
 			client.WithNATSOptions(nats.SetCustomDialer(requests)))

@@ -16,20 +16,21 @@ import (
 // whole history must be linearizable.
 func TestEndToEndMembership(t *testing.T) {
 	c := newCluster(t, buildHashing(t), 5)
-	all := c.nodes
+	all := c.Members
 	for i, port := range freePorts(t, len(all)) {
 		// Use the default routes of the embedded NATS servers, which follow the membership.
-		all[i].without("--peers", "--nats-routes", "--nats-cluster-listen", "--peer-listen")
-		all[i].args = append(all[i].args, "--peer-listen", fmt.Sprintf("127.0.0.1:%d", port))
-		all[i].args = append(all[i].args, "--peer-advertise", all[i].peerAddress())
+		all[i].Unset("--peers", "--nats-routes")
+		all[i].Route = ""
+		all[i].Peer = fmt.Sprintf("127.0.0.1:%d", port)
+		all[i].Configure("--peer-advertise", all[i].PeerAddress())
 	}
 	w := newWorkload(c, locks) // clients know all five nodes from the start
-	c.nodes = all[:1]
-	c.start(c.nodes...)
+	c.Members = all[:1]
+	c.start(c.Members...)
 
 	join := func(nd *node) {
 		c.join(nd, false)
-		c.nodes = append(slices.Clone(c.nodes), nd)
+		c.Members = append(slices.Clone(c.Members), nd)
 	}
 	w.during(clients, func(context.Context) {
 		for _, nd := range all[1:] {
@@ -37,7 +38,7 @@ func TestEndToEndMembership(t *testing.T) {
 		}
 		c.expectVoters("n1", "n2", "n3", "n4", "n5")
 		for _, nd := range all {
-			w.do("replacement", func() { nd.terminate(t); c.join(nd, true) })
+			w.do("replacement", func() { nd.Terminate(t); c.join(nd, true) })
 		}
 		c.expectVoters("n1", "n2", "n3", "n4", "n5")
 		for _, nd := range []*node{all[4], all[3]} {
@@ -46,13 +47,13 @@ func TestEndToEndMembership(t *testing.T) {
 		c.expectVoters("n1", "n2", "n3")
 		tries := 0
 		for i := range 20 {
-			w.do("transfer", func() { tries += c.lead(c.nodes[i%3]) })
+			w.do("transfer", func() { tries += c.lead(c.Members[i%3]) })
 		}
 		if tries > 25 {
 			t.Errorf("20 transfers took %d attempts", tries)
 		}
-		for _, nd := range c.nodes {
-			w.do("restart", func() { nd.terminate(t); c.start(nd) })
+		for _, nd := range c.Members {
+			w.do("restart", func() { nd.Terminate(t); c.start(nd) })
 		}
 		leader := c.waitLeader(nil)
 		w.do("removal of the leader", func() { c.remove(leader) })

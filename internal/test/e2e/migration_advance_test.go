@@ -19,11 +19,11 @@ import (
 // postAdvance sends a confirmed fence.advance over HTTP.
 func postAdvance(t *testing.T, nd *node, u testenv.User, above uint64, skew time.Duration) (status int, body string) {
 	t.Helper()
-	web := nd.profile.HTTPClient(u)
+	web := nd.Profile.HTTPClient(u)
 	defer web.CloseIdleConnections()
 	clock := time.Now().Add(skew).UTC().Format(time.RFC3339)
 	request := fmt.Sprintf(`{"above":"%d","clock":%q,"confirm":true}`, above, clock)
-	response, err := web.Post(nd.httpURL()+"/api/v1/fence/advance", "application/json", strings.NewReader(request))
+	response, err := web.Post(nd.HTTPURL+"/api/v1/fence/advance", "application/json", strings.NewReader(request))
 	testenv.Must(t, err)
 	defer response.Body.Close()
 	data, err := io.ReadAll(response.Body)
@@ -34,7 +34,7 @@ func postAdvance(t *testing.T, nd *node, u testenv.User, above uint64, skew time
 // nextToken acquires and releases a lock as the ordinary user.
 func (c *cluster) nextToken() uint64 {
 	c.t.Helper()
-	out := c.must(c.coorddAs(c.profile.App, "lock", "run", "next", "--nats-url", c.urls(), "--timeout", "60s",
+	out := c.must(c.coorddAs(c.Profile.App, "lock", "run", "next", "--nats-url", c.NATSURLs(), "--timeout", "60s",
 		"--", "printenv", "COORDD_FENCE"))
 	token, err := strconv.ParseUint(strings.TrimSpace(string(out)), 10, 64)
 	testenv.Must(c.t, err)
@@ -43,9 +43,9 @@ func (c *cluster) nextToken() uint64 {
 
 func TestMigrationAdvanceRejectionsAndAudit(t *testing.T) {
 	c := coorddService{newClusterWith(t, testenv.Production(t), buildBinary(t), 1)}
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	c.advance(5000)
-	p := c.profile
+	p := c.Profile
 	for _, r := range []struct {
 		name   string
 		user   testenv.User
@@ -60,12 +60,12 @@ func TestMigrationAdvanceRejectionsAndAudit(t *testing.T) {
 		{"a wrong clock", p.Operator, 9000, time.Hour, http.StatusBadRequest, "may differ"},
 		{"an ordinary user", p.App, 9000, 0, http.StatusForbidden, "DENIED"},
 	} {
-		status, body := postAdvance(t, c.nodes[0], r.user, r.above, r.skew)
+		status, body := postAdvance(t, c.Members[0], r.user, r.above, r.skew)
 		if status != r.status || !strings.Contains(body, r.text) {
 			t.Errorf("an advance with %s returned %d %s, want %d with %q", r.name, status, body, r.status, r.text)
 		}
 	}
-	_, err := c.coorddAs(p.App, "fence", "advance", "--above", "9000", "--nats-url", c.urls(), "--timeout", "60s")
+	_, err := c.coorddAs(p.App, "fence", "advance", "--above", "9000", "--nats-url", c.NATSURLs(), "--timeout", "60s")
 	if !strings.Contains(fmt.Sprint(err), "DENIED") {
 		t.Errorf("an ordinary user's advance over NATS returned %v, want DENIED", err)
 	}
@@ -73,7 +73,7 @@ func TestMigrationAdvanceRejectionsAndAudit(t *testing.T) {
 		t.Errorf("the grant after the rejections has token %d, want 5001", got)
 	}
 	testenv.Eventually(t, "an audit record with the verb, the user and the value", func() bool {
-		for line := range strings.Lines(c.nodes[0].logOutput()) {
+		for line := range strings.Lines(c.Members[0].Output()) {
 			if strings.Contains(line, "fence.advance") && strings.Contains(line, "5000") {
 				return strings.Contains(line, p.Operator.Name)
 			}
@@ -116,7 +116,7 @@ func TestMigrationRestoreExceedsCeiling(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "backup.snap")
 	old.must(old.operate("snapshot", "save", file))
 
-	_, body := postAdvance(t, old.nodes[0], old.profile.Operator, 1<<62, 0)
+	_, body := postAdvance(t, old.Members[0], old.Profile.Operator, 1<<62, 0)
 	var rejection struct {
 		Error struct {
 			Details struct {
@@ -133,10 +133,10 @@ func TestMigrationRestoreExceedsCeiling(t *testing.T) {
 	}
 
 	dir := filepath.Join(t.TempDir(), "restored")
-	next := clusterIn(t, old.profile, old.bin, dir)
+	next := clusterIn(t, old.Profile, old.bin, dir)
 	next.must(next.coordd("snapshot", "restore", file, "--name", "n1", "--cluster", testenv.ClusterName,
 		"--data-dir", dir, "--domain", "65535"))
-	next.start(next.nodes...)
+	next.start(next.Members...)
 	if got := next.nextToken(); got <= last {
 		t.Errorf("the restored cluster granted token %d, want more than the old cluster's %d", got, last)
 	}
@@ -145,11 +145,11 @@ func TestMigrationRestoreExceedsCeiling(t *testing.T) {
 // The page's nested commands pass both tokens, and mark the job in both clusters.
 func TestMigrationNestedCommands(t *testing.T) {
 	source := startCoorddService(t, 1)
-	target := coorddService{newClusterWith(t, source.profile, source.bin, 1)}
-	target.start(target.nodes...)
+	target := coorddService{newClusterWith(t, source.Profile, source.bin, 1)}
+	target.start(target.Members...)
 	target.advance(5000)
 	run := func(c coorddService, key string, command ...string) []string {
-		return append([]string{c.bin, "lock", "run", "l", "--once", key, "--nats-url", c.urls(),
+		return append([]string{c.bin, "lock", "run", "l", "--once", key, "--nats-url", c.NATSURLs(),
 			"--wait", "forever", "--timeout", "60s", "--"}, command...)
 	}
 	for _, step := range []struct {
@@ -163,7 +163,7 @@ func TestMigrationNestedCommands(t *testing.T) {
 		{"recreating a mark", run(target, "yesterday", "true"), ""},
 		{"a retry of the recreated job", run(target, "yesterday", "echo", "ran"), ""},
 	} {
-		if got := source.must(source.coorddAs(source.profile.App, step.command[1:]...)); string(got) != step.want {
+		if got := source.must(source.coorddAs(source.Profile.App, step.command[1:]...)); string(got) != step.want {
 			t.Errorf("%s printed %q, want %q", step.name, got, step.want)
 		}
 	}

@@ -46,8 +46,8 @@ type coorddService struct{ *cluster }
 
 func startCoorddService(t *testing.T, nodes int) coorddService {
 	c := newCluster(t, buildBinary(t), nodes)
-	c.configure(testenv.ChartTimeouts...)
-	c.start(c.nodes...)
+	c.Configure(testenv.ChartTimeouts...)
+	c.start(c.Members...)
 	return coorddService{c}
 }
 
@@ -59,9 +59,9 @@ func (s coorddService) connect(t *testing.T) acquireFunc {
 }
 
 func (s coorddService) acquireAndPause(ctx context.Context, name string) (uint64, error) {
-	transport := newHTTPTransport(s.profile)
+	transport := newHTTPTransport(s.Profile)
 	defer transport.CloseIdleConnections()
-	web := &httpClient{http: &http.Client{Transport: transport}, nodes: s.nodes, retries: new(atomic.Int64)}
+	web := &httpClient{http: &http.Client{Transport: transport}, nodes: s.Members, retries: new(atomic.Int64)}
 	hold, err := web.lock(ctx, name, "paused", pausedTTL, 30*time.Second)
 	if err != nil {
 		return 0, err

@@ -44,7 +44,7 @@ func runMigration(t *testing.T, source lockService, target coorddService) {
 	t.Log("step 2: advance the counter, and kill the leader that committed the advance")
 	above := oldToken + 9_000_000_000
 	target.advance(above)
-	target.waitLeader(nil).kill()
+	target.waitLeader(nil).Kill()
 	m.awaitWrites(m.workers...)
 	m.pauseHolder(m.pausedToken(source))
 

@@ -26,8 +26,8 @@ import (
 func (c *cluster) connectTenant(u testenv.User, ns string, opts ...client.Option) *client.Client {
 	c.t.Helper()
 	opts = append(opts, client.WithNamespace(ns), client.WithTimeout(testenv.Timeout),
-		client.WithNATSOptions(natstest.Options(c.profile, u)...))
-	cl, err := client.Connect(c.t.Context(), c.urls(), opts...)
+		client.WithNATSOptions(natstest.Options(c.Profile, u)...))
+	cl, err := client.Connect(c.t.Context(), c.NATSURLs(), opts...)
 	testenv.Must(c.t, err)
 	c.t.Cleanup(func() { _ = cl.Close() }) // a failed test may have lost its cluster
 	return cl
@@ -39,16 +39,16 @@ func TestEndToEndNamespaceAtTenTimesItsRateLosesNoSession(t *testing.T) {
 		ttl  = 15 * time.Second
 	)
 	c := newCluster(t, buildBinary(t), 3)
-	neighbor := c.profile.AddApp(t, "quiet")
-	c.configure(testenv.ChartTimeouts...)
-	c.configure("--namespace-rate", fmt.Sprint(rate))
-	c.start(c.nodes...)
+	neighbor := c.Profile.AddApp(t, "quiet")
+	c.Configure(testenv.ChartTimeouts...)
+	c.Configure("--namespace-rate", fmt.Sprint(rate))
+	c.start(c.Members...)
 
-	web := c.profile.HTTPClient(c.profile.App)
+	web := c.Profile.HTTPClient(c.Profile.App)
 	defer web.CloseIdleConnections()
 	send := func(method, path, token string) string {
 		t.Helper()
-		req, err := http.NewRequestWithContext(t.Context(), method, c.profile.HTTPURL(c.nodes[0].httpAddr)+"/api/v1"+path, nil)
+		req, err := http.NewRequestWithContext(t.Context(), method, c.Profile.HTTPURL(c.Members[0].HTTP)+"/api/v1"+path, nil)
 		testenv.Must(t, err)
 		if token != "" {
 			req.Header.Set("Coordd-Token", token)
@@ -67,7 +67,7 @@ func TestEndToEndNamespaceAtTenTimesItsRateLosesNoSession(t *testing.T) {
 	}
 	var locks []*client.Lock
 	for i := range 8 {
-		holder := c.connectTenant(c.profile.App, testenv.Namespace, client.WithTTL(ttl))
+		holder := c.connectTenant(c.Profile.App, testenv.Namespace, client.WithTTL(ttl))
 		lock, err := holder.TryLock(t.Context(), fmt.Sprint("held/", i))
 		testenv.Must(t, err)
 		locks = append(locks, lock)
@@ -75,7 +75,7 @@ func TestEndToEndNamespaceAtTenTimesItsRateLosesNoSession(t *testing.T) {
 	done := send("POST", "/jobs/done?key=1&ttl=10m", "")
 	failed := send("POST", "/jobs/failed?key=1&ttl=10m", "")
 
-	nc, err := natstest.Connect(c.profile, c.profile.App, c.urls())
+	nc, err := natstest.Connect(c.Profile, c.Profile.App, c.NATSURLs())
 	testenv.Must(t, err)
 	defer nc.Close()
 	var served, busy atomic.Int64
@@ -128,18 +128,18 @@ func TestEndToEndNamespaceAtTenTimesItsRateLosesNoSession(t *testing.T) {
 func TestEndToEndUnlistedNamespacesAddNoSeries(t *testing.T) {
 	const namespaces = 10_000
 	c := newCluster(t, buildBinary(t), 3)
-	c.configure(testenv.ChartTimeouts...)
-	c.start(c.nodes...)
+	c.Configure(testenv.ChartTimeouts...)
+	c.start(c.Members...)
 	c.must(c.operate(guideQuota(t)...))
 	c.must(c.operate("quota", "set", "billing", "--holds", "100"))
 	series := func(nd *node, metric string, value float64) []string {
-		testenv.Eventually(t, fmt.Sprint(metric, " to be ", value), func() bool { return nd.metric(metric) == value })
-		_, page := nd.get("/metrics")
+		testenv.Eventually(t, fmt.Sprint(metric, " to be ", value), func() bool { return nd.Metric(metric) == value })
+		_, page := nd.Get("/metrics")
 		return regexp.MustCompile(`(?m)^coordd_namespace_\S+|tenant-\d+`).FindAllString(page, -1)
 	}
-	before := series(c.nodes[0], `coordd_namespace_quota{namespace="billing",resource="holds"}`, 100)
+	before := series(c.Members[0], `coordd_namespace_quota{namespace="billing",resource="holds"}`, 100)
 
-	nc, err := connectOperator(c.profile, c.urls())
+	nc, err := connectOperator(c.Profile, c.NATSURLs())
 	testenv.Must(t, err)
 	defer nc.Close()
 	var next atomic.Int64
@@ -163,10 +163,10 @@ func TestEndToEndUnlistedNamespacesAddNoSeries(t *testing.T) {
 		})
 	}
 	callers.Wait()
-	for _, nd := range c.nodes {
+	for _, nd := range c.Members {
 		after := series(nd, `coordd_namespace_usage{namespace="*",resource="holds"}`, namespaces)
 		if diff := cmp.Diff(before, after); diff != "" {
-			t.Errorf("the scrape of %s returned other series (-before +after):\n%s", nd.name, diff)
+			t.Errorf("the scrape of %s returned other series (-before +after):\n%s", nd.Name, diff)
 		}
 	}
 }

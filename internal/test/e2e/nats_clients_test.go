@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -28,8 +27,8 @@ import (
 func TestEndToEndOtherLanguages(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
-	c.start(c.nodes...)
-	args := []string{c.nodes[1].natsURL}
+	c.start(c.Members...)
+	args := []string{c.Members[1].NATSURL}
 	for _, name := range []string{"bücher", "注文/42", "заказы", "🔒 & <x>", strings.Repeat("長", 60)} {
 		args = append(args, "~"+base64.RawURLEncoding.EncodeToString([]byte(name)))
 	}
@@ -37,7 +36,7 @@ func TestEndToEndOtherLanguages(t *testing.T) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 		defer cancel()
-		out, err := withLogin(exec.CommandContext(ctx, name, args...), c.profile, c.profile.App).CombinedOutput()
+		out, err := withLogin(exec.CommandContext(ctx, name, args...), c.Profile, c.Profile.App).CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", name, err, out)
 		}
@@ -54,12 +53,12 @@ func TestEndToEndOtherLanguages(t *testing.T) {
 func TestEndToEndStaleReads(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	leader := c.waitLeader(nil)
-	rest := c.others(leader)
-	g, err := connectApp(ctx, c.profile, rest[0].natsURL, client.WithOwner("holder"), client.WithNATSOptions(nats.IgnoreDiscoveredServers()))
+	rest := c.Others(leader)
+	g, err := connectApp(ctx, c.Profile, rest[0].NATSURL, client.WithOwner("holder"), client.WithNATSOptions(nats.IgnoreDiscoveredServers()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,14 +69,14 @@ func TestEndToEndStaleReads(t *testing.T) {
 	// Any node may respond, so each must have applied the grant.
 	granted, err := g.LockInfo(ctx, "x")
 	testenv.Must(t, err)
-	for _, nd := range c.nodes {
-		testenv.Eventually(t, nd.name+" to apply the grant", func() bool {
-			st, err := nd.status()
+	for _, nd := range c.Members {
+		testenv.Eventually(t, nd.Name+" to apply the grant", func() bool {
+			st, err := queryStatus(nd)
 			return err == nil && st.AppliedIndex >= granted.Index
 		})
 	}
 	for _, stopped := range []*node{rest[1], leader} {
-		if err := stopped.signal(syscall.SIGSTOP); err != nil {
+		if err := stopped.Pause(); err != nil {
 			t.Fatal(err)
 		}
 		var longest time.Duration
@@ -85,14 +84,14 @@ func TestEndToEndStaleReads(t *testing.T) {
 			begin := time.Now()
 			info, err := g.StaleLockInfo(ctx, "x")
 			if err != nil {
-				t.Fatalf("read %d while %s is paused: %v", i, stopped.name, err)
+				t.Fatalf("read %d while %s is paused: %v", i, stopped.Name, err)
 			}
 			if len(info.Holders) != 1 || info.Holders[0].Fence != l.Fence() || info.Index == 0 {
 				t.Fatalf("read %d: %+v", i, info)
 			}
 			longest = max(longest, time.Since(begin))
 		}
-		t.Logf("while %s is paused: the slowest of 20 reads took %v", stopped.name, longest)
+		t.Logf("while %s is paused: the slowest of 20 reads took %v", stopped.Name, longest)
 	}
 }
 
@@ -123,11 +122,11 @@ func TestEndToEndManyLogins(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := newCluster(t, buildBinary(t), 3)
-	for _, nd := range c.nodes {
-		nd.without("--nats-users")
+	for _, nd := range c.Members {
+		nd.Unset("--nats-users")
 	}
-	c.configure("--nats-users", path)
-	c.start(c.nodes...)
+	c.Configure("--nats-users", path)
+	c.start(c.Members...)
 	ctx, cancel := context.WithCancel(t.Context())
 	all := make([]*client.Client, clients)
 	defer func() {
@@ -172,12 +171,12 @@ func TestEndToEndManyLogins(t *testing.T) {
 		}
 		return err
 	})
-	for _, nd := range c.nodes {
-		nd.kill()
-		if err := nd.start(c.bin); err != nil {
+	for _, nd := range c.Members {
+		nd.Kill()
+		if err := nd.Launch(); err != nil {
 			t.Fatal(err)
 		}
-		each(nd.name+" was killed and restarted", func(i int) error { return locks[i].Verify(ctx) })
+		each(nd.Name+" was killed and restarted", func(i int) error { return locks[i].Verify(ctx) })
 		c.waitReady(nd)
 	}
 }

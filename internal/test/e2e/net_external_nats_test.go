@@ -103,7 +103,7 @@ func externalNATSShapes(servers []*natsHost) []shape {
 	fromNATS := func(x *activeFault, nodes ...*node) (cs []cut) {
 		for _, nd := range nodes {
 			for _, s := range servers {
-				cs = append(cs, both(nd.name, s.host)...)
+				cs = append(cs, both(nd.Name, s.host)...)
 			}
 		}
 		return cs
@@ -117,7 +117,7 @@ func externalNATSShapes(servers []*natsHost) []shape {
 	return []shape{
 		{"external NATS: one server killed and restarted", held, true, func(x *activeFault) { restart(x, servers[x.rnd.IntN(3)]) }},
 		{"external NATS: all servers killed and restarted", 2 * held, false, func(x *activeFault) { restart(x, servers...) }},
-		{"external NATS: a server frozen (SIGSTOP)", held, true, func(x *activeFault) { x.freeze(servers[x.rnd.IntN(3)].proc.PID()) }},
+		{"external NATS: a server frozen (SIGSTOP)", held, true, func(x *activeFault) { x.freeze(servers[x.rnd.IntN(3)].proc) }},
 		{"external NATS: a server is black-holed", held, true, func(x *activeFault) {
 			s := servers[x.rnd.IntN(3)].host
 			cs := both(clientsHost, s)
@@ -133,12 +133,12 @@ func externalNATSShapes(servers []*natsHost) []shape {
 		}},
 		{"external NATS: leader cut from NATS only", 2 * held, true, func(x *activeFault) { x.f.cuts(fromNATS(x, x.leader)...) }},
 		{"external NATS: a follower cut from NATS only", held, true, func(x *activeFault) { x.f.cuts(fromNATS(x, x.rest[0])...) }},
-		{"external NATS: all nodes cut from NATS", 2 * held, false, func(x *activeFault) { x.f.cuts(fromNATS(x, x.nodes...)...) }},
+		{"external NATS: all nodes cut from NATS", 2 * held, false, func(x *activeFault) { x.f.cuts(fromNATS(x, x.Members...)...) }},
 		{"external NATS: leader cut from the other nodes, not from NATS", held, true, func(x *activeFault) { x.f.cuts(partition(x.a(), x.rest)...) }},
 		{"external NATS: one way, leader to NATS", 2 * held, true, func(x *activeFault) {
 			var cs []cut
 			for _, s := range servers {
-				cs = append(cs, cut{from: x.leader.name, to: s.host})
+				cs = append(cs, cut{from: x.leader.Name, to: s.host})
 			}
 			x.f.cuts(cs...)
 		}},

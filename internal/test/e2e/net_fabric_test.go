@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // All hosts use the same ports, because each has its own network namespace.
@@ -67,6 +69,17 @@ func (f *fabric) gateway(host string) string { return fmt.Sprintf("10.77.%d.254"
 
 // at returns a host's address with a port.
 func (f *fabric) at(host string, port int) string { return fmt.Sprintf("%s:%d", f.addr(host), port) }
+
+// addNode adds a node on one of the fabric's hosts to c. Others reach the node at the host of p.
+func (f *fabric) addNode(c *cluster, p *testenv.Profile, host, dataDir string) *node {
+	c.t.Helper()
+	nd := c.add(p, testenv.Node{
+		Name: host, DataDir: dataDir,
+		Peer: f.at(host, portPeer), NATS: f.at(host, portNATS), HTTP: f.at(host, portHTTP), Route: f.at(host, portRoutes),
+	}, c.t.TempDir())
+	nd.Wrapper = []string{"ip", "netns", "exec", host}
+	return nd
+}
 
 // cut describes the packets to drop from one host to another.
 type cut struct {

@@ -45,7 +45,7 @@ type holdFunc func(ctx context.Context, name string, held func()) error
 
 // startHolders starts holders of each kind, and two writers for each node.
 func startHolders(c *cluster) *holders {
-	h := &holders{c: c, writes: make([][]time.Time, 2*len(c.nodes))}
+	h := &holders{c: c, writes: make([][]time.Time, 2*len(c.Members))}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	c.t.Cleanup(func() {
@@ -107,15 +107,15 @@ func (h *holders) holdInGo(ctx context.Context, name string, held func()) error 
 }
 
 func (h *holders) holdOverHTTP(ctx context.Context, name string, held func()) error {
-	transport := newHTTPTransport(h.c.profile)
+	transport := newHTTPTransport(h.c.Profile)
 	defer transport.CloseIdleConnections()
 	// net/http does not remember addresses, so a failing name server would cut off this client.
 	dial := transport.DialContext
 	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
-		i := slices.IndexFunc(h.c.nodes, func(nd *node) bool { return strings.HasSuffix(nd.httpURL(), "/"+address) })
-		return dial(ctx, network, h.c.nodes[i].httpAddr)
+		i := slices.IndexFunc(h.c.Members, func(nd *node) bool { return strings.HasSuffix(nd.HTTPURL, "/"+address) })
+		return dial(ctx, network, h.c.Members[i].HTTP)
 	}
-	c := &httpClient{http: &http.Client{Transport: transport, Timeout: httpRenewalTimeout}, nodes: h.c.nodes, retries: new(atomic.Int64)}
+	c := &httpClient{http: &http.Client{Transport: transport, Timeout: httpRenewalTimeout}, nodes: h.c.Members, retries: new(atomic.Int64)}
 	c.at = int(name[len(name)-1]) % len(c.nodes)
 	hold, err := c.lock(ctx, name, url.PathEscape(name), defaultTTL, 0)
 	if err != nil {
@@ -132,11 +132,11 @@ func (h *holders) holdOverHTTP(ctx context.Context, name string, held func()) er
 }
 
 func (h *holders) holdWithLockRun(ctx context.Context, name string, held func()) error {
-	cmd := exec.CommandContext(ctx, h.c.bin, "lock", "run", name, "--nats-url", h.c.urls(), "--", "sh", "-c", "echo; exec sleep 86400")
+	cmd := exec.CommandContext(ctx, h.c.bin, "lock", "run", name, "--nats-url", h.c.NATSURLs(), "--", "sh", "-c", "echo; exec sleep 86400")
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
-	stdout, err := withLogin(cmd, h.c.profile, h.c.profile.App).StdoutPipe()
+	stdout, err := withLogin(cmd, h.c.Profile, h.c.Profile.App).StdoutPipe()
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -36,23 +35,23 @@ type grayFailure struct {
 var grayFailures = []grayFailure{
 	{"the leader's links drop large packets", func(g *grayCluster, leader *node, followers []*node) {
 		g.cutEach(followers, func(to string) []cut {
-			return []cut{{from: leader.name, to: to, above: 1400}, {from: to, to: leader.name, above: 1400}}
+			return []cut{{from: leader.Name, to: to, above: 1400}, {from: to, to: leader.Name, above: 1400}}
 		})
 	}},
 	{"the leader cannot send to members", func(g *grayCluster, leader *node, followers []*node) {
-		g.cutEach(followers, func(to string) []cut { return []cut{{from: leader.name, to: to}} })
+		g.cutEach(followers, func(to string) []cut { return []cut{{from: leader.Name, to: to}} })
 	}},
 	{"the leader cannot receive from members", func(g *grayCluster, leader *node, followers []*node) {
-		g.cutEach(followers, func(from string) []cut { return []cut{{from: from, to: leader.name}} })
+		g.cutEach(followers, func(from string) []cut { return []cut{{from: from, to: leader.Name}} })
 	}},
 	{"the leader's routes are cut", func(g *grayCluster, leader *node, followers []*node) {
-		g.cutEach(followers, func(to string) []cut { return both(leader.name, to, portRoutes) })
+		g.cutEach(followers, func(to string) []cut { return both(leader.Name, to, portRoutes) })
 	}},
 	{"the leader's peer connections are cut", func(g *grayCluster, leader *node, followers []*node) {
-		g.cutEach(followers, func(to string) []cut { return both(leader.name, to, portPeer) })
+		g.cutEach(followers, func(to string) []cut { return both(leader.Name, to, portPeer) })
 	}},
 	{"a follower is isolated from the members", func(g *grayCluster, _ *node, followers []*node) {
-		g.cutEach(g.others(followers[0]), func(to string) []cut { return both(followers[0].name, to) })
+		g.cutEach(g.Others(followers[0]), func(to string) []cut { return both(followers[0].Name, to) })
 	}},
 	{"the leader's disk is full", func(g *grayCluster, leader *node, _ []*node) { g.fill(leader) }},
 	{"the leader dies while all disks are slow", func(g *grayCluster, leader *node, followers []*node) {
@@ -68,19 +67,19 @@ var grayFailures = []grayFailure{
 	}},
 	{"a transfer to a frozen follower fails", func(g *grayCluster, leader *node, followers []*node) {
 		g.freeze(followers[0])
-		out, err := g.coordd("leader", "transfer", followers[0].name, "--nats-url", leader.natsURL)
+		out, err := g.coordd("leader", "transfer", followers[0].Name, "--nats-url", leader.NATSURL)
 		if err == nil {
-			g.t.Errorf("the transfer to frozen %s returned %q; want an error", followers[0].name, out)
+			g.t.Errorf("the transfer to frozen %s returned %q; want an error", followers[0].Name, out)
 		}
 	}},
 	{"the leader's host fails after the followers have paused", func(g *grayCluster, leader *node, followers []*node) {
 		for _, nd := range followers {
-			testenv.Must(g.t, nd.signal(syscall.SIGSTOP))
+			testenv.Must(g.t, nd.Pause())
 			pause(g.t.Context(), 2*time.Second)
-			testenv.Must(g.t, nd.signal(syscall.SIGCONT))
+			testenv.Must(g.t, nd.Resume())
 			g.waitReady(nd)
 		}
-		g.f.unplug(leader.name)
+		g.f.unplug(leader.Name)
 	}},
 }
 
@@ -140,7 +139,7 @@ type grayResult struct {
 func (g *grayCluster) inject(failure grayFailure, h *holders, rnd *rand.Rand) grayResult {
 	h.awaitHealthy()
 	leader := g.waitLeader(nil)
-	followers := g.others(leader)
+	followers := g.Others(leader)
 	rnd.Shuffle(len(followers), func(i, j int) { followers[i], followers[j] = followers[j], followers[i] })
 	began := time.Now()
 	failure.begin(g, leader, followers)
@@ -159,7 +158,7 @@ func TestNetStalledCommits(t *testing.T) {
 	c, err := g.connectApp(t.Context())
 	testenv.Must(t, err)
 	defer c.Close()
-	for _, nd := range g.others(leader) {
+	for _, nd := range g.Others(leader) {
 		g.slowDisk(nd, time.Minute)
 	}
 	write := make(chan error, 1)
@@ -168,20 +167,20 @@ func TestNetStalledCommits(t *testing.T) {
 		write <- err
 	}()
 	testenv.Eventually(t, "/readyz to report the stall", func() bool {
-		code, body := g.get(leader, "/readyz?verbose")
+		code, body := leader.Get("/readyz?verbose")
 		return code == http.StatusServiceUnavailable && strings.Contains(body, "no entry has been committed")
 	})
-	if _, body := g.get(leader, "/api/v1/health"); !strings.Contains(body, `"STALLED"`) {
+	if _, body := leader.Get("/api/v1/health"); !strings.Contains(body, `"STALLED"`) {
 		t.Errorf("GET /health returned %s; want STALLED", body)
 	}
-	if _, body := g.get(leader, "/metrics"); !strings.Contains(body, "\ncoordd_commits_stalled 1\n") {
+	if _, body := leader.Get("/metrics"); !strings.Contains(body, "\ncoordd_commits_stalled 1\n") {
 		t.Error("GET /metrics lacks coordd_commits_stalled 1")
 	}
-	if out, err := g.operate("check", "cluster"); err == nil || !strings.Contains(string(out), leader.name+" has seen no commit") {
+	if out, err := g.operate("check", "cluster"); err == nil || !strings.Contains(string(out), leader.Name+" has seen no commit") {
 		t.Errorf("check cluster returned %v and %s; want a failure that names the stall", err, out)
 	}
-	if log := leader.logOutput(); strings.Contains(log, "stepping down") {
-		t.Errorf("%s stepped down, although no member could do better:\n%s", leader.name, log)
+	if log := leader.Output(); strings.Contains(log, "stepping down") {
+		t.Errorf("%s stepped down, although no member could do better:\n%s", leader.Name, log)
 	}
 	g.heal()
 	if err := <-write; err != nil {
@@ -193,21 +192,21 @@ func TestNetStalledCommits(t *testing.T) {
 func (g *grayCluster) cutEach(nodes []*node, cutsOf func(host string) []cut) {
 	var all []cut
 	for _, nd := range nodes {
-		all = append(all, cutsOf(nd.name)...)
+		all = append(all, cutsOf(nd.Name)...)
 	}
 	g.f.cuts(all...)
 }
 
 func (g *grayCluster) crash(nd *node) {
-	nd.kill()
-	g.undo = append(g.undo, func() { testenv.Must(g.t, nd.start(g.bin)) })
+	nd.Kill()
+	g.undo = append(g.undo, func() { testenv.Must(g.t, nd.Launch()) })
 }
 
 func (g *grayCluster) freeze(nd *node) {
-	testenv.Must(g.t, nd.signal(syscall.SIGSTOP))
-	g.undo = append(g.undo, func() { testenv.Must(g.t, nd.signal(syscall.SIGCONT)) })
+	testenv.Must(g.t, nd.Pause())
+	g.undo = append(g.undo, func() { testenv.Must(g.t, nd.Resume()) })
 }
 
 func (g *grayCluster) slowDisk(nd *node, delay time.Duration) {
-	g.undo = append(g.undo, g.disks.begin(nd.pid(), delay))
+	g.undo = append(g.undo, g.disks.begin(nd.PID(), delay))
 }

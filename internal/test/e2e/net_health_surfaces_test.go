@@ -50,12 +50,12 @@ func (e *healthExperiment) surfaces() []func() error {
 	}
 	for _, nd := range e.healthy {
 		queries = append(queries, func() error { // the console displays this response
-			_, body := e.get(nd, "/api/v1/status")
-			return e.compareDocument("GET /status on "+nd.name, []byte(body))
+			_, body := nd.Get("/api/v1/status")
+			return e.compareDocument("GET /status on "+nd.Name, []byte(body))
 		}, func() error { return e.metricSurface(nd, nd == leader) })
 	}
 	spare := e.tolerance() > 0
-	for name, allowed := range map[string]bool{leader.name: spare, follower.name: spare, e.faulty: true} {
+	for name, allowed := range map[string]bool{leader.Name: spare, follower.Name: spare, e.faulty: true} {
 		list := e.listWithout(name)
 		queries = append(queries, func() error {
 			_, err := e.command("member", "can-stop", name)
@@ -102,7 +102,7 @@ func (e *healthExperiment) compareDocument(surface string, body []byte) error {
 	}
 	unhealthy := []string{e.faulty}
 	for _, nd := range e.stopped {
-		unhealthy = append(unhealthy, nd.name)
+		unhealthy = append(unhealthy, nd.Name)
 	}
 	slices.Sort(unhealthy)
 	got := status.Health
@@ -119,14 +119,14 @@ func (e *healthExperiment) compareDocument(surface string, body []byte) error {
 
 // metricSurface checks the series that CoorddNoFailureTolerance reads.
 func (e *healthExperiment) metricSurface(nd *node, leads bool) error {
-	want := []string{fmt.Sprint("coordd_failure_tolerance ", e.tolerance()), fmt.Sprint("coordd_voters ", len(e.nodes))}
+	want := []string{fmt.Sprint("coordd_failure_tolerance ", e.tolerance()), fmt.Sprint("coordd_voters ", len(e.Members))}
 	if leads {
 		want = append(want, "coordd_is_leader 1")
 	}
-	_, body := e.get(nd, "/metrics")
+	_, body := nd.Get("/metrics")
 	for _, line := range want {
 		if !strings.Contains(body, "\n"+line+"\n") {
-			return fmt.Errorf("GET /metrics on %s lacks %q", nd.name, line)
+			return fmt.Errorf("GET /metrics on %s lacks %q", nd.Name, line)
 		}
 	}
 	return nil
@@ -135,9 +135,9 @@ func (e *healthExperiment) metricSurface(nd *node, leads bool) error {
 // listWithout writes a member list that omits one member, and returns its path.
 func (e *healthExperiment) listWithout(name string) string {
 	list := "members:\n"
-	for _, nd := range e.nodes {
-		if nd.name != name {
-			list += fmt.Sprintf("- {name: %s, address: '%s.test:%d'}\n", nd.name, nd.name, portPeer)
+	for _, nd := range e.Members {
+		if nd.Name != name {
+			list += fmt.Sprintf("- {name: %s, address: '%s.test:%d'}\n", nd.Name, nd.Name, portPeer)
 		}
 	}
 	path := filepath.Join(e.t.TempDir(), "members.yaml")
@@ -152,7 +152,7 @@ func (e *healthExperiment) command(args ...string) ([]byte, error) {
 
 func (e *healthExperiment) commandWith(env []string, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(e.t.Context(), e.bin, append(args, "--nats-url", e.healthyURLs())...)
-	withLogin(cmd, e.profile, e.profile.Operator)
+	withLogin(cmd, e.Profile, e.Profile.Operator)
 	cmd.Env = append(cmd.Env, env...)
 	out, err := cmd.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {

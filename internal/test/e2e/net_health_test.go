@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/natstest"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -31,7 +32,7 @@ type memberFault struct {
 func onVoter(inject func(g *grayCluster, victim *node)) func(*grayCluster, *node) string {
 	return func(g *grayCluster, victim *node) string {
 		inject(g, victim)
-		return victim.name
+		return victim.Name
 	}
 }
 
@@ -40,27 +41,27 @@ var memberFaults = []memberFault{
 	{"frozen", []string{"unreachable"}, onVoter((*grayCluster).freeze)},
 	{"full disk", []string{"disk_full"}, onVoter((*grayCluster).fill)},
 	{"stalled disk", []string{"disk_stalled"}, onVoter(func(g *grayCluster, victim *node) {
-		g.t.Cleanup(g.disks.begin(victim.pid(), time.Hour))
+		g.t.Cleanup(g.disks.begin(victim.PID(), time.Hour))
 	})},
 	{"no NATS routes", []string{"no_nats"}, onVoter(func(g *grayCluster, victim *node) {
-		g.cutEach(g.others(victim), func(to string) []cut { return both(victim.name, to, portRoutes) })
+		g.cutEach(g.Others(victim), func(to string) []cut { return both(victim.Name, to, portRoutes) })
 	})},
 	{"cannot send", []string{"unreachable", "no_leader_contact"}, onVoter(func(g *grayCluster, victim *node) {
-		g.cutEach(g.others(victim), func(to string) []cut { return []cut{{from: victim.name, to: to}} })
+		g.cutEach(g.Others(victim), func(to string) []cut { return []cut{{from: victim.Name, to: to}} })
 	})},
 	{"cannot receive", []string{"unreachable", "no_leader_contact"}, onVoter(func(g *grayCluster, victim *node) {
-		g.cutEach(g.others(victim), func(from string) []cut { return []cut{{from: from, to: victim.name}} })
+		g.cutEach(g.Others(victim), func(from string) []cut { return []cut{{from: from, to: victim.Name}} })
 	})},
 	{"catching up", []string{"behind"}, onVoter((*grayCluster).leaveBehind)},
 	{"stopping", []string{"stopping"}, onVoter(func(g *grayCluster, victim *node) {
-		victim.kill()
-		victim.args = append(victim.args, "--shutdown-delay", "1h")
-		testenv.Must(g.t, victim.start(g.bin))
-		g.waitReady(g.nodes...)
-		testenv.Must(g.t, victim.signal(syscall.SIGTERM))
+		victim.Kill()
+		victim.Configure("--shutdown-delay", "1h")
+		testenv.Must(g.t, victim.Launch())
+		g.waitReady(g.Members...)
+		testenv.Must(g.t, victim.Signal(syscall.SIGTERM))
 	})},
 	{"unreachable learner", []string{"unreachable"}, func(g *grayCluster, victim *node) string {
-		g.must(g.operate("member", "add", "archive", "--address", g.f.at(victim.name, portPeer+50), "--learner"))
+		g.must(g.operate("member", "add", "archive", "--address", g.f.at(victim.Name, portPeer+50), "--learner"))
 		return "archive"
 	}},
 }
@@ -89,7 +90,7 @@ type healthExperiment struct {
 	*grayCluster
 	fault   memberFault
 	faulty  string
-	healthy []*node // the running voters without a fault
+	healthy testenv.Members // the running voters without a fault
 	stopped []*node
 }
 
@@ -98,32 +99,32 @@ func runHealthExperiment(t *testing.T, size int, fault memberFault, onLeader boo
 	g := newGrayCluster(t, size, "--leave-on-stop")
 	victim := g.waitLeader(nil)
 	if !onLeader {
-		victim = g.others(victim)[0]
+		victim = g.Others(victim)[0]
 	}
-	t.Logf("the fault begins on %s; leader: %v", victim.name, onLeader)
+	t.Logf("the fault begins on %s; leader: %v", victim.Name, onLeader)
 	e := &healthExperiment{grayCluster: g, fault: fault, faulty: fault.inject(g, victim)}
-	e.healthy = slices.DeleteFunc(slices.Clone(g.nodes), func(nd *node) bool { return nd.name == e.faulty })
+	e.healthy = slices.DeleteFunc(slices.Clone(g.Members), func(nd *node) bool { return nd.Name == e.faulty })
 
 	// Each promised failure hits the leader, which is the hardest one to survive.
 	for e.awaitAgreement(); e.tolerance() > 0; e.awaitAgreement() {
 		leader := e.healthyLeader()
-		leader.kill()
+		leader.Kill()
 		e.noteStopped(leader)
 		if err := e.writeLater(testenv.Timeout); err != nil {
-			t.Fatalf("a write without %s returned %v, although the cluster promised to tolerate that failure", leader.name, err)
+			t.Fatalf("a write without %s returned %v, although the cluster promised to tolerate that failure", leader.Name, err)
 		}
 	}
 
 	other := e.healthyFollower()
-	if out, err := e.command("member", "remove", other.name); !strings.Contains(fmt.Sprint(err), "LAST_VOTER") {
-		t.Fatalf("member remove %s returned %q, %v; want LAST_VOTER", other.name, out, err)
+	if out, err := e.command("member", "remove", other.Name); !strings.Contains(fmt.Sprint(err), "LAST_VOTER") {
+		t.Fatalf("member remove %s returned %q, %v; want LAST_VOTER", other.Name, out, err)
 	}
-	other.terminate(t)
+	other.Terminate(t)
 	e.noteStopped(other)
 	// A stopping member votes until it has left too.
-	left := strings.Contains(other.logOutput(), "left the cluster")
+	left := strings.Contains(other.Output(), "left the cluster")
 	if want := fault.name == "stopping"; left != want {
-		t.Fatalf("%s left the cluster as it stopped: %v, want %v", other.name, left, want)
+		t.Fatalf("%s left the cluster as it stopped: %v, want %v", other.Name, left, want)
 	}
 	careful = e.writeLater(writesResume) == nil
 	if left {
@@ -131,7 +132,7 @@ func runHealthExperiment(t *testing.T, size int, fault memberFault, onLeader boo
 	}
 
 	// The healthy voters do not need the faulty member.
-	testenv.Must(t, other.start(g.bin))
+	testenv.Must(t, other.Launch())
 	e.healthy = append(e.healthy, other)
 	testenv.Must(t, testenv.Poll("the removal of "+e.faulty, func() error {
 		_, err := e.command("member", "remove", e.faulty)
@@ -144,7 +145,7 @@ func runHealthExperiment(t *testing.T, size int, fault memberFault, onLeader boo
 }
 
 // tolerance is the failure tolerance that the experiment expects.
-func (e *healthExperiment) tolerance() int { return len(e.healthy) - (len(e.nodes)/2 + 1) }
+func (e *healthExperiment) tolerance() int { return len(e.healthy) - (len(e.Members)/2 + 1) }
 
 func (e *healthExperiment) noteStopped(nd *node) {
 	e.healthy = slices.DeleteFunc(e.healthy, func(h *node) bool { return h == nd })
@@ -154,7 +155,7 @@ func (e *healthExperiment) noteStopped(nd *node) {
 func (e *healthExperiment) healthyLeader() *node {
 	var leader *node
 	testenv.Must(e.t, testenv.Poll("a healthy leader", func() (err error) {
-		if leader = (&cluster{nodes: e.healthy}).leader(); leader != nil {
+		if leader = natstest.Leader(e.healthy); leader != nil {
 			return nil
 		}
 		if e.fault.name == "stopping" { // such a member may lead until its delay ends
@@ -166,10 +167,10 @@ func (e *healthExperiment) healthyLeader() *node {
 }
 
 func (e *healthExperiment) healthyFollower() *node {
-	return (&cluster{nodes: e.healthy}).others(e.healthyLeader())[0]
+	return e.healthy.Others(e.healthyLeader())[0]
 }
 
-func (e *healthExperiment) healthyURLs() string { return (&cluster{nodes: e.healthy}).urls() }
+func (e *healthExperiment) healthyURLs() string { return e.healthy.NATSURLs() }
 
 // writeLater acquires and releases a lock through the healthy nodes. It first lets the failure take
 // effect, because a leader keeps serving for 2 s after it has lost its NATS routes.
@@ -177,7 +178,7 @@ func (e *healthExperiment) writeLater(limit time.Duration) error {
 	pause(e.t.Context(), 3*time.Second)
 	ctx, cancel := context.WithTimeout(e.t.Context(), limit)
 	defer cancel()
-	c, err := connectApp(ctx, e.profile, e.healthyURLs())
+	c, err := connectApp(ctx, e.Profile, e.healthyURLs())
 	if err != nil {
 		return err
 	}
@@ -191,10 +192,9 @@ func (e *healthExperiment) writeLater(limit time.Duration) error {
 
 // leaveBehind restarts a node with a backlog, which then grows faster than its link can carry it.
 func (g *grayCluster) leaveBehind(victim *node) {
-	victim.kill()
-	running := &cluster{nodes: g.others(victim)}
+	victim.Kill()
 	ctx := g.t.Context()
-	c, err := connectApp(ctx, g.profile, running.urls(), client.WithTimeout(testenv.Timeout))
+	c, err := connectApp(ctx, g.Profile, g.Others(victim).NATSURLs(), client.WithTimeout(testenv.Timeout))
 	testenv.Must(g.t, err)
 	padding := client.Meta(map[string]string{"padding": strings.Repeat("x", 4000)})
 	write := func(i int) error {
@@ -219,8 +219,8 @@ func (g *grayCluster) leaveBehind(victim *node) {
 			pause(ctx, 10*time.Millisecond)
 		}
 	})
-	g.f.slow(victim.name, 2000)
-	testenv.Must(g.t, victim.start(g.bin))
+	g.f.slow(victim.Name, 2000)
+	testenv.Must(g.t, victim.Launch())
 }
 
 // TestNetHealthOfLinkBetweenFollowers cuts a link that no traffic uses until the leader is gone. The
@@ -230,20 +230,20 @@ func TestNetHealthOfLinkBetweenFollowers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			g := newGrayCluster(t, 3, testenv.ChartTimeouts...)
 			leader := g.waitLeader(nil)
-			followers := g.others(leader)
-			g.f.cuts(both(followers[0].name, followers[1].name, port)...)
+			followers := g.Others(leader)
+			g.f.cuts(both(followers[0].Name, followers[1].Name, port)...)
 			if port == portRoutes {
 				pause(t.Context(), 3*time.Second) // the documented time to detect this fault
 			}
-			e := &healthExperiment{grayCluster: g, healthy: g.nodes}
-			_, err := e.command("member", "remove", leader.name)
+			e := &healthExperiment{grayCluster: g, healthy: g.Members}
+			_, err := e.command("member", "remove", leader.Name)
 			if !strings.Contains(fmt.Sprint(err), "is not connected with") {
-				t.Fatalf("member remove %s returned %v, want a rejection that names the link", leader.name, err)
+				t.Fatalf("member remove %s returned %v, want a rejection that names the link", leader.Name, err)
 			}
-			g.must(e.command("member", "can-stop", followers[0].name))
+			g.must(e.command("member", "can-stop", followers[0].Name))
 			g.heal()
 			testenv.Must(t, testenv.Poll("the leader to be able to stop", func() error {
-				_, err := e.command("member", "can-stop", leader.name)
+				_, err := e.command("member", "can-stop", leader.Name)
 				return err
 			}))
 		})

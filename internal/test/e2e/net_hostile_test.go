@@ -43,15 +43,15 @@ func hostileShapes() (shapes []shape) {
 	}
 	for _, p := range ports {
 		shapes = append(shapes, shape{"hostile: garbage to the " + p.name + " port", held / 2, true, func(x *activeFault) {
-			for _, nd := range x.nodes {
+			for _, nd := range x.Members {
 				for _, g := range garbage {
 					for range 5 {
-						x.sendBytes(x.f.at(nd.name, p.port), g.bytes(x.rnd))
+						x.sendBytes(x.f.at(nd.Name, p.port), g.bytes(x.rnd))
 					}
 				}
 			}
 		}}, shape{fmt.Sprintf("hostile: %d connections to the %s port", flood, p.name), held, true, func(x *activeFault) {
-			x.flood(x.f.at(x.nodes[x.rnd.IntN(len(x.nodes))].name, p.port))
+			x.flood(x.f.at(x.Members[x.rnd.IntN(len(x.Members))].Name, p.port))
 		}})
 	}
 	return shapes

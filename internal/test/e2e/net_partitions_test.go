@@ -3,10 +3,11 @@
 package e2e
 
 import (
-	"fmt"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // held is the duration of most faults.
@@ -30,7 +31,7 @@ func TestNetFive(t *testing.T) {
 func partition(a, b []*node, ports ...int) (cs []cut) {
 	for _, x := range a {
 		for _, y := range b {
-			cs = append(cs, both(x.name, y.name, ports...)...)
+			cs = append(cs, both(x.Name, y.Name, ports...)...)
 		}
 	}
 	return cs
@@ -40,7 +41,7 @@ func partition(a, b []*node, ports ...int) (cs []cut) {
 func oneWay(a, b []*node) (cs []cut) {
 	for _, x := range a {
 		for _, y := range b {
-			cs = append(cs, cut{from: x.name, to: y.name})
+			cs = append(cs, cut{from: x.Name, to: y.Name})
 		}
 	}
 	return cs
@@ -48,10 +49,10 @@ func oneWay(a, b []*node) (cs []cut) {
 
 // isolate cuts a node off from all other nodes and from the clients.
 func (x *activeFault) isolate(nd *node, ports ...int) []cut {
-	cs := both(clientsHost, nd.name, ports...)
-	for _, other := range x.nodes {
+	cs := both(clientsHost, nd.Name, ports...)
+	for _, other := range x.Members {
 		if other != nd {
-			cs = append(cs, both(nd.name, other.name, ports...)...)
+			cs = append(cs, both(nd.Name, other.Name, ports...)...)
 		}
 	}
 	return cs
@@ -95,28 +96,28 @@ func threeShapes() []shape {
 		}},
 		{"3 nodes: leader has no route to the others (blackhole)", held, true, func(x *activeFault) {
 			for _, o := range x.rest {
-				x.f.blackhole(x.leader.name, o.name)
+				x.f.blackhole(x.leader.Name, o.Name)
 			}
 		}},
-		{"3 nodes: leader's link down", held, true, func(x *activeFault) { x.f.unplug(x.leader.name) }},
-		{"3 nodes: a follower's link down", held, true, func(x *activeFault) { x.f.unplug(x.rest[0].name) }},
+		{"3 nodes: leader's link down", held, true, func(x *activeFault) { x.f.unplug(x.leader.Name) }},
+		{"3 nodes: a follower's link down", held, true, func(x *activeFault) { x.f.unplug(x.rest[0].Name) }},
 		{"3 nodes: leader's link flaps", 2 * held, false, func(x *activeFault) { x.flap(x.leader) }},
 		{"3 nodes: a follower's link flaps", 2 * held, true, func(x *activeFault) { x.flap(x.rest[0]) }},
 		{"3 nodes: leader's connections are reset", 300 * time.Millisecond, false, func(x *activeFault) { x.f.cuts(rejected(x.isolate(x.leader))...) }},
 		{"3 nodes: all connections are reset", 300 * time.Millisecond, false, func(x *activeFault) {
 			var cs []cut
-			for _, nd := range x.nodes {
+			for _, nd := range x.Members {
 				cs = append(cs, x.isolate(nd)...)
 			}
 			x.f.cuts(rejected(cs)...)
 		}},
 		{"3 nodes: leader killed with its NATS and restarted", held, true, func(x *activeFault) { x.kill(x.leader) }},
 		{"3 nodes: leader shut down with its NATS and restarted", held, true, func(x *activeFault) {
-			x.leader.terminate(x.t)
+			x.leader.Terminate(x.t)
 			x.restartAfter(x.leader)
 		}},
 		{"3 nodes: leader frozen (SIGSTOP) with its NATS", held, true, func(x *activeFault) {
-			x.freeze(x.leader.pid())
+			x.freeze(x.leader.Process())
 		}},
 	}
 }
@@ -124,9 +125,9 @@ func threeShapes() []shape {
 // gentleShapes degrade links without disconnecting anything.
 func gentleShapes() []shape {
 	return []shape{
-		{"3 nodes: a slow follower, 200 kbit/s inbound", 2 * held, true, func(x *activeFault) { x.f.slow(x.rest[0].name, 200) }},
-		{"3 nodes: a slow leader, 500 kbit/s inbound", 2 * held, true, func(x *activeFault) { x.f.slow(x.leader.name, 500) }},
-		{"3 nodes: MTU of one lowered to 576", 2 * held, true, func(x *activeFault) { x.f.mtu(x.rest[0].name, 576) }},
+		{"3 nodes: a slow follower, 200 kbit/s inbound", 2 * held, true, func(x *activeFault) { x.f.slow(x.rest[0].Name, 200) }},
+		{"3 nodes: a slow leader, 500 kbit/s inbound", 2 * held, true, func(x *activeFault) { x.f.slow(x.leader.Name, 500) }},
+		{"3 nodes: MTU of one lowered to 576", 2 * held, true, func(x *activeFault) { x.f.mtu(x.rest[0].Name, 576) }},
 		{"3 nodes: long packets to a follower are lost (MTU black hole)", 2 * held, true, func(x *activeFault) {
 			var cs []cut
 			for _, c := range oneWay(append(x.a(), x.rest[1]), x.rest[:1]) {
@@ -155,7 +156,7 @@ func fiveShapes() []shape {
 			var cs []cut
 			for i := range ring {
 				for j := i + 2; j < len(ring) && (i > 0 || j < len(ring)-1); j++ {
-					cs = append(cs, both(ring[i].name, ring[j].name)...)
+					cs = append(cs, both(ring[i].Name, ring[j].Name)...)
 				}
 			}
 			x.f.cuts(cs...)
@@ -171,8 +172,8 @@ func fiveShapes() []shape {
 		}},
 		{"5 nodes: leader cut from NATS only", 2 * held, true, func(x *activeFault) { x.f.cuts(x.isolate(x.leader, portNATS, portRoutes)...) }},
 		{"5 nodes: leader's and one follower's link down", held, true, func(x *activeFault) {
-			x.f.unplug(x.leader.name)
-			x.f.unplug(x.rest[0].name)
+			x.f.unplug(x.leader.Name)
+			x.f.unplug(x.rest[0].Name)
 		}},
 		{"5 nodes: leader killed while one follower is cut off", held, true, func(x *activeFault) {
 			x.f.cuts(partition(x.rest[:1], append(x.a(), x.rest[1:]...))...)
@@ -183,9 +184,9 @@ func fiveShapes() []shape {
 
 // lossy drops a percentage of the packets between all nodes.
 func (x *activeFault) lossy(percent int) (cs []cut) {
-	for i, a := range x.nodes {
-		for _, b := range x.nodes[i+1:] {
-			for _, c := range both(a.name, b.name) {
+	for i, a := range x.Members {
+		for _, b := range x.Members[i+1:] {
+			for _, c := range both(a.Name, b.Name) {
 				c.odds = percent
 				cs = append(cs, c)
 			}
@@ -203,11 +204,11 @@ func rejected(cs []cut) []cut {
 
 // flap toggles a node's link until the fault ends.
 func (x *activeFault) flap(nd *node) {
-	x.f.unplug(nd.name)
+	x.f.unplug(nd.Name)
 	x.during.Go(func() {
 		for up := true; x.ctx.Err() == nil; up = !up {
 			pause(x.ctx, 250*time.Millisecond)
-			if err := system("ip", "link", "set", "v-"+nd.name, map[bool]string{true: "up", false: "down"}[up]); err != nil {
+			if err := system("ip", "link", "set", "v-"+nd.Name, map[bool]string{true: "up", false: "down"}[up]); err != nil {
 				x.t.Error(err)
 			}
 		}
@@ -216,23 +217,23 @@ func (x *activeFault) flap(nd *node) {
 
 // kill kills a node and restarts it when the fault ends.
 func (x *activeFault) kill(nd *node) {
-	nd.kill()
+	nd.Kill()
 	x.restartAfter(nd)
 }
 
 func (x *activeFault) restartAfter(nd *node) {
 	x.undo = append(x.undo, func() {
-		if err := nd.start(x.bin); err != nil {
+		if err := nd.Launch(); err != nil {
 			x.t.Error(err)
 		}
 	})
 }
 
 // freeze pauses a process and resumes it when the fault ends.
-func (x *activeFault) freeze(pid int) {
+func (x *activeFault) freeze(p *testenv.Process) {
 	signal := func(s syscall.Signal) {
-		if err := syscall.Kill(pid, s); err != nil {
-			x.t.Error(fmt.Errorf("signal %s to %d: %w", s, pid, err))
+		if err := p.Signal(s); err != nil {
+			x.t.Errorf("signal %s to %d: %v", s, p.PID(), err)
 		}
 	}
 	signal(syscall.SIGSTOP)

@@ -84,10 +84,10 @@ func (px *proxies) set(port int, f proxy.Fault) {
 // side dialed.
 func (px *proxies) around(nd *node, port int, f proxy.Fault) {
 	for _, h := range px.f.hosts {
-		if h == nd.name {
+		if h == nd.Name {
 			px.all[px.at(h, port)].Set(f)
 		} else {
-			px.all[px.at(h, port)].Set(f, px.f.addr(nd.name))
+			px.all[px.at(h, port)].Set(f, px.f.addr(nd.Name))
 		}
 	}
 }
@@ -113,8 +113,8 @@ func TestNetProxy(t *testing.T) {
 // rejectedFrames returns the total number of frames that the nodes have rejected. A restart resets
 // a node's count.
 func (r *netRun) rejectedFrames() (sum float64) {
-	for _, nd := range r.nodes {
-		sum += nd.metric(`coordd_peer_rejected_total{kind="frame"}`)
+	for _, nd := range r.Members {
+		sum += nd.Metric(`coordd_peer_rejected_total{kind="frame"}`)
 	}
 	return sum
 }
@@ -176,7 +176,7 @@ func proxyShapes() (shapes []shape) {
 							nd = x.rest[0]
 						}
 						if k.port == portNATS {
-							x.px.all[x.px.at(nd.name, k.port)].Set(e.f)
+							x.px.all[x.px.at(nd.Name, k.port)].Set(e.f)
 						} else {
 							x.px.around(nd, k.port, e.f)
 						}

@@ -17,7 +17,7 @@ import (
 // pollReadsAt reads from one node, leader or follower. Unlike pkg/client, it never falls back to
 // the leader, so it keeps querying an impaired node.
 func (r *netRun) pollReadsAt(ctx context.Context, nd *node, id int) {
-	nc, err := nats.Connect(nd.natsURL, nats.IgnoreDiscoveredServers(), nats.MaxReconnects(-1), nats.ReconnectWait(netPace), nats.RetryOnFailedConnect(true))
+	nc, err := nats.Connect(nd.NATSURL, nats.IgnoreDiscoveredServers(), nats.MaxReconnects(-1), nats.ReconnectWait(netPace), nats.RetryOnFailedConnect(true))
 	if err != nil {
 		r.t.Error(err)
 		return
@@ -46,8 +46,8 @@ func (r *netRun) pollReadsAt(ctx context.Context, nd *node, id int) {
 		r.hist.Add(name, id, op, call, r.hist.Now())
 		served++
 	}
-	r.t.Logf("local reads through %s: %d served, %d rejected", nd.name, served, rejected)
+	r.t.Logf("local reads through %s: %d served, %d rejected", nd.Name, served, rejected)
 	if served == 0 {
-		r.t.Errorf("no reads were served at %s", nd.name)
+		r.t.Errorf("no reads were served at %s", nd.Name)
 	}
 }

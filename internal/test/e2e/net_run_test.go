@@ -78,33 +78,26 @@ type activeFault struct {
 // newNodes configures a cluster on the fabric's hosts n1, n2 and so on.
 func newNodes(t *testing.T, f *fabric, n int, outside bool, px *proxies) *cluster {
 	t.Helper()
-	c := &cluster{t: t, bin: buildBinary(t), profile: testenv.Plain()}
-	dir := t.TempDir()
-	var peers, routes, external []string
-	for _, h := range f.hosts[:n] {
-		peer, route := f.at(h, portPeer), f.at(h, portRoutes)
-		if px != nil {
-			peer, route = px.at(h, portPeer), px.at(h, portRoutes)
-		}
-		peers, routes = append(peers, h+"="+peer), append(routes, "nats://"+route)
-	}
+	c := clusterOf(t, testenv.Plain(), buildBinary(t))
+	var external []string
 	for _, h := range f.hosts[n:] {
 		external = append(external, "nats://"+f.at(h, portNATS))
 	}
 	for _, h := range f.hosts[:n] {
-		nd := &node{name: h, profile: c.profile, wrap: []string{"ip", "netns", "exec", h}, dataDir: filepath.Join(dir, h), logPath: filepath.Join(dir, h+".log"),
-			natsURL: "nats://" + f.at(h, portNATS), httpAddr: f.at(h, portHTTP)}
-		nd.args = []string{"serve", "--name", h, "--cluster", "net", "--data-dir", nd.dataDir, "--insecure",
-			"--peer-listen", f.at(h, portPeer), "--peers", strings.Join(peers, ","), "--http-listen", nd.httpAddr, "--log-level", "info"}
-		if outside {
-			nd.natsURL = strings.Join(external, ",")
-			nd.args = append(nd.args, "--nats-external", nd.natsURL)
-		} else {
-			nd.args = append(nd.args, "--nats-listen", f.at(h, portNATS), "--nats-cluster-listen", f.at(h, portRoutes), "--nats-routes", strings.Join(routes, ","))
+		nd := f.addNode(c, c.Profile.At(f.addr(h)), h, filepath.Join(t.TempDir(), h))
+		nd.Set("--cluster", "net")
+		if px != nil {
+			nd.Profile = c.Profile.At(px.addr(h)) // for the other members; the URLs stay direct
 		}
-		c.nodes = append(c.nodes, nd)
 	}
-	c.endWithTest()
+	c.Configure("--insecure", "--log-level", "info")
+	c.link()
+	if outside {
+		for _, nd := range c.Members {
+			nd.UseExternalNATS(strings.Join(external, ","))
+		}
+	}
+	c.EndWith(t)
 	return c
 }
 
@@ -113,7 +106,7 @@ func newRun(t *testing.T, f *fabric, n int, outside bool, px *proxies, salt uint
 	t.Helper()
 	t.Logf("seed %d (-net.seed)", netSeed())
 	c := newNodes(t, f, n, outside, px)
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	r := &netRun{workload: newWorkload(c, netLocks), f: f, px: px, rnd: rand.New(rand.NewPCG(netSeed(), salt))}
 	r.pace = netPace
 	if px != nil {
@@ -129,7 +122,7 @@ func newRun(t *testing.T, f *fabric, n int, outside bool, px *proxies, salt uint
 	wg.Go(func() { r.run(ctx, netClients) })
 	wg.Go(func() { r.ps.run(ctx) })
 	wg.Go(func() { r.mark(ctx) })
-	for i, nd := range r.nodes {
+	for i, nd := range r.Members {
 		wg.Go(func() { r.readAt(ctx, nd, netClients+3*i) })
 		wg.Go(func() { r.readAt(ctx, nd, netClients+3*i+1, client.WithFollowerReads()) })
 		wg.Go(func() { r.pollReadsAt(ctx, nd, netClients+3*i+2) })
@@ -142,7 +135,7 @@ func newRun(t *testing.T, f *fabric, n int, outside bool, px *proxies, salt uint
 // readAt reads locks only through one node's NATS server. A partitioned node is queried too, and
 // must respond correctly or not at all.
 func (r *netRun) readAt(ctx context.Context, nd *node, id int, opts ...client.Option) {
-	c, err := client.Connect(ctx, nd.natsURL, append(opts, client.WithTimeout(time.Second), client.WithNATSOptions(nats.IgnoreDiscoveredServers()))...)
+	c, err := client.Connect(ctx, nd.NATSURL, append(opts, client.WithTimeout(time.Second), client.WithNATSOptions(nats.IgnoreDiscoveredServers()))...)
 	if err != nil {
 		r.t.Error(err)
 		return
@@ -208,7 +201,7 @@ func (r *netRun) finish() {
 // settled waits until every node is ready and every client makes progress, and returns the leader.
 func (r *netRun) settled() *node {
 	r.t.Helper()
-	r.waitReady(r.nodes...)
+	r.waitReady(r.Members...)
 	from := time.Now()
 	testenv.Eventually(r.t, "every client to acquire a lock", func() bool { return r.servedSince(from) == netClients })
 	return r.waitLeader(nil)
@@ -221,7 +214,7 @@ func (r *netRun) injectFault(s shape) {
 	leader := r.settled()
 	r.injected++
 	r.rename()
-	rest := r.others(leader)
+	rest := r.Others(leader)
 	r.rnd.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -229,7 +222,7 @@ func (r *netRun) injectFault(s shape) {
 	s.do(x)
 	began := time.Now() // earlier requests may have got through
 	if s.serves {
-		testenv.Eventually(r.t, fmt.Sprintf("service during %q (leader %s)", s.name, leader.name), func() bool { return r.servedSince(began) > 0 })
+		testenv.Eventually(r.t, fmt.Sprintf("service during %q (leader %s)", s.name, leader.Name), func() bool { return r.servedSince(began) > 0 })
 	}
 	served := time.Since(began)
 	pause(ctx, s.hold+r.longer()-served)
@@ -240,7 +233,7 @@ func (r *netRun) injectFault(s shape) {
 		undo()
 	}
 	r.f.heal()
-	r.waitReady(r.nodes...)
+	r.waitReady(r.Members...)
 	healthy := time.Since(healed)
 	r.settled()
 	r.t.Logf("%-60s first success %8v, longest pause %8v; healthy %8v after the end", s.name, served.Round(time.Millisecond),

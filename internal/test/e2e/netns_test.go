@@ -59,8 +59,8 @@ func inNetns(t *testing.T) bool {
 func (c *cluster) dropPackets(percent int) {
 	c.t.Helper()
 	var ports []string
-	for _, nd := range c.nodes {
-		at := nd.flag("--peer-listen")
+	for _, nd := range c.Members {
+		at := nd.Peer
 		ports = append(ports, at[strings.LastIndex(at, ":")+1:])
 	}
 	rules := "add table ip lossy; add chain ip lossy in { type filter hook input priority 0; }"

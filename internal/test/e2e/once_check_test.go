@@ -70,8 +70,8 @@ func (r *onceRun) check(keys int) {
 		t.Errorf("%d keys have %d marks", keys, len(marks))
 	}
 	r.agree()
-	for _, nd := range r.nodes { // the list reflects only the leader
-		testenv.Eventually(t, nd.name+" to report all marks", func() bool { return int(nd.metric("coordd_marks")) == len(marks) })
+	for _, nd := range r.Members { // the list reflects only the leader
+		testenv.Eventually(t, nd.Name+" to report all marks", func() bool { return int(nd.Metric("coordd_marks")) == len(marks) })
 	}
 	byKey := make([][]*jobAttempt, keys)
 	for i := range b.used.Load() {

@@ -49,10 +49,10 @@ func TestOnce(t *testing.T) {
 	}
 	rnd := seeded(t, *flagSeed, "-e2e.seed")
 	c := newCluster(t, buildBinary(t), 3)
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	r := &onceRun{cluster: c, task: task{Role: "jobs", Binary: c.bin, File: filepath.Join(t.TempDir(), "book")}}
-	for _, nd := range c.nodes {
-		r.task.HTTP = append(r.task.HTTP, nd.httpAddr)
+	for _, nd := range c.Members {
+		r.task.HTTP = append(r.task.HTTP, nd.HTTP)
 	}
 	var err error
 	if r.state, err = share[sharedJobState](r.task.File); err != nil {
@@ -74,22 +74,22 @@ func TestOnce(t *testing.T) {
 	r.workUntil(keys)
 	t.Logf("%d processes, %d locks, %d keys in %v; killed (-9): %d workers, and %d times each the leader, a follower, all nodes, and all nodes with all workers",
 		len(r.workers), lanes, keys, time.Since(began).Round(time.Second), r.killed, rounds)
-	r.crash(r.workers, c.nodes...) // so that the checked records come from disk
+	r.crash(r.workers, c.Members...) // so that the checked records come from disk
 	r.check(keys)
 }
 
 func (r *onceRun) faults(rnd *rand.Rand) []func() {
 	return []func(){
 		func() { r.crash(nil, r.waitLeader(nil)) },
-		func() { r.snapshot(); r.crash(nil, r.nodes...) },
+		func() { r.snapshot(); r.crash(nil, r.Members...) },
 		func() {
 			var some []*jobProcess
 			for _, i := range rnd.Perm(len(r.workers))[:len(r.workers)/5] {
 				some = append(some, r.workers[i])
 			}
-			r.crash(some, r.others(r.waitLeader(nil))[rnd.IntN(2)])
+			r.crash(some, r.Others(r.waitLeader(nil))[rnd.IntN(2)])
 		},
-		func() { r.crash(r.workers, r.nodes...) },
+		func() { r.crash(r.workers, r.Members...) },
 	}
 }
 
@@ -106,7 +106,7 @@ func (r *onceRun) snapshot() {
 func (r *onceRun) crash(workers []*jobProcess, nodes ...*node) {
 	var wg sync.WaitGroup
 	for _, nd := range nodes {
-		wg.Go(nd.kill)
+		wg.Go(nd.Kill)
 	}
 	for _, p := range workers {
 		_ = p.proc.Signal(syscall.SIGKILL) // it may have killed itself

@@ -98,7 +98,7 @@ func (k task) doJobs(t *testing.T) {
 	w := &jobWorker{task: k, sharedJobState: b, t: t, owner: fmt.Sprint(owner),
 		web: &httpClient{http: &http.Client{Transport: newHTTPTransport(k.Profile)}, at: rand.IntN(len(k.HTTP)), retries: new(atomic.Int64)}}
 	for _, addr := range k.HTTP {
-		w.web.nodes = append(w.web.nodes, &node{profile: k.Profile, httpAddr: addr})
+		w.web.nodes = append(w.web.nodes, endpoint(k.Profile, addr))
 	}
 	callJob := [...]func(context.Context, *jobAttempt, string, string){w.callGo, w.callCommand, w.callHTTP}[way]
 	for ; ; pause(t.Context(), rand.N(20*time.Millisecond)) {

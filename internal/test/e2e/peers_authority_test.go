@@ -17,11 +17,11 @@ import (
 func (c *cluster) useTransport(kind string) {
 	c.t.Helper()
 	name, secure := parseTransport(c.t, kind)
-	for _, nd := range c.nodes {
-		nd.args = append(nd.args, "--peer-transport", name)
+	for _, nd := range c.Members {
+		nd.Configure("--peer-transport", name)
 		if secure {
-			files := authority(c.t).Files(c.t, c.t.TempDir(), nd.name)
-			nd.args = append(nd.args, "--node-tls-cert", files.Cert, "--node-tls-key", files.Key, "--node-tls-ca", files.Authority)
+			files := authority(c.t).Files(c.t, c.t.TempDir(), nd.Name)
+			nd.Configure("--node-tls-cert", files.Cert, "--node-tls-key", files.Key, "--node-tls-ca", files.Authority)
 		}
 	}
 }

@@ -49,12 +49,12 @@ func hostile(t *testing.T, bin, kind string) {
 	c.useTransport(kind)
 	received := &recording{}
 	// n3 has the highest ID of the remaining nodes, so both others dial it for the key exchange.
-	c.interpose(1, received, c.nodes[2])
-	c.start(c.nodes...)
-	former := c.removeAndKeepCredentials(c.nodes[3])
+	c.interpose(1, received, c.Members[2])
+	c.start(c.Members...)
+	former := c.removeAndKeepCredentials(c.Members[3])
 	a := &attacker{t: t, recorded: received, rnd: rand.New(rand.NewPCG(1, 1))}
 	for _, i := range []int{2, 0, 1} {
-		a.ports = append(a.ports, c.nodes[i].flag("--peer-listen"))
+		a.ports = append(a.ports, c.Members[i].Peer)
 	}
 	w := newWorkload(c, 4*locks)
 	w.during(clients, func(ctx context.Context) {
@@ -65,10 +65,10 @@ func hostile(t *testing.T, bin, kind string) {
 		attacked := c.memory(func() { rate = a.runAll(former) })
 		t.Logf("%d datagrams at %.0f per second, %d connections", *flagHostileDatagrams, rate, a.opened.Load())
 		a.checkCounted(c, strings.HasPrefix(kind, "udp"), before)
-		for i, nd := range c.nodes {
-			t.Logf("memory of %s: %d MiB without an attack, %d MiB under attack", nd.name, calm[i], attacked[i])
+		for i, nd := range c.Members {
+			t.Logf("memory of %s: %d MiB without an attack, %d MiB under attack", nd.Name, calm[i], attacked[i])
 			if attacked[i]-calm[i] > maxGrowth {
-				t.Errorf("%s grew by more than %d MiB under attack", nd.name, maxGrowth)
+				t.Errorf("%s grew by more than %d MiB under attack", nd.Name, maxGrowth)
 			}
 		}
 	})
@@ -79,13 +79,13 @@ func hostile(t *testing.T, bin, kind string) {
 
 // memory returns each node's peak resident memory, in MiB, while do runs.
 func (c *cluster) memory(do func()) []int {
-	most := make([]int, len(c.nodes))
+	most := make([]int, len(c.Members))
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var looking sync.WaitGroup
 	looking.Go(func() {
 		for ; ctx.Err() == nil; pause(ctx, 200*time.Millisecond) {
-			for i, nd := range c.nodes {
-				most[i] = max(most[i], nd.resident())
+			for i, nd := range c.Members {
+				most[i] = max(most[i], residentMiB(nd))
 			}
 		}
 	})
@@ -98,18 +98,18 @@ func (c *cluster) memory(do func()) []int {
 // removeAndKeepCredentials removes a member and returns the credentials that it retains.
 func (c *cluster) removeAndKeepCredentials(nd *node) (f removedMember) {
 	c.t.Helper()
-	c.remove(nd, "--tls-ca", nd.flag("--node-tls-ca"))
+	c.remove(nd, "--tls-ca", nd.Flag("--node-tls-ca"))
 	for file, into := range map[string]*[]byte{"--node-tls-cert": &f.certificate.Cert, "--node-tls-key": &f.certificate.Key} {
-		b, err := os.ReadFile(nd.flag(file))
+		b, err := os.ReadFile(nd.Flag(file))
 		if err != nil {
 			c.t.Fatal(err)
 		}
 		*into = b
 	}
 	var cluster []byte
-	f.self = transport.Identity{Member: 1, Name: nd.name, NameHash: transport.NameHash("e2e"), Transport: nd.flag("--peer-transport")}
+	f.self = transport.Identity{Member: 1, Name: nd.Name, NameHash: transport.NameHash("e2e"), Transport: nd.Flag("--peer-transport")}
 	for _, other := range []int{2, 0, 1} {
-		st, err := c.nodes[other].status()
+		st, err := queryStatus(c.Members[other])
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -132,8 +132,8 @@ var (
 func (c *cluster) rejections() map[transport.Rejection]int {
 	all := map[transport.Rejection]int{}
 	for _, kind := range slices.Concat(ofConnections, ofDatagrams) {
-		for _, nd := range c.nodes {
-			all[kind] += int(nd.metric(fmt.Sprintf(`coordd_peer_rejected_total{kind=%q}`, kind)))
+		for _, nd := range c.Members {
+			all[kind] += int(nd.Metric(fmt.Sprintf(`coordd_peer_rejected_total{kind=%q}`, kind)))
 		}
 	}
 	return all

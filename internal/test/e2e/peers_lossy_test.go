@@ -70,17 +70,17 @@ func (r peerPath) run(t *testing.T, bin string) {
 	c := newClusterWith(t, testenv.Plain(), bin, 3)
 	c.useTransport(r.transport)
 	if r.timeouts[0] != "" {
-		c.configure("--election-timeout-min", r.timeouts[0], "--election-timeout-max", r.timeouts[1])
+		c.Configure("--election-timeout-min", r.timeouts[0], "--election-timeout-max", r.timeouts[1])
 	}
 	if r.loss > 0 {
 		c.dropPackets(r.loss)
 	}
 	var b *peerProxies
 	if r.through {
-		b = c.interpose(1, nil, c.nodes...)
+		b = c.interpose(1, nil, c.Members...)
 		b.disturb(r.stream, r.datagrams)
 	}
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	w := newWorkload(c, locks)
 	// High latency causes occasional split votes, each of which costs another timeout.
 	if r.timeouts[0] != "" {
@@ -113,8 +113,8 @@ func (c *cluster) appends() appends {
 	all := appends{}
 	for _, kind := range []string{transport.KindSmallAppend, transport.KindLargeAppend} {
 		for _, by := range []string{"udp", "tcp"} {
-			for _, nd := range c.nodes {
-				all[[2]string{kind, by}] += nd.metric(fmt.Sprintf(`coordd_peer_messages_total{kind=%q,transport=%q}`, kind, by))
+			for _, nd := range c.Members {
+				all[[2]string{kind, by}] += nd.Metric(fmt.Sprintf(`coordd_peer_messages_total{kind=%q,transport=%q}`, kind, by))
 			}
 		}
 	}

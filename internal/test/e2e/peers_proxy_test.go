@@ -24,9 +24,9 @@ type peerProxies struct {
 func (c *cluster) interpose(seed uint64, received *recording, nodes ...*node) *peerProxies {
 	c.t.Helper()
 	b := &peerProxies{}
-	peers := c.nodes[0].flag("--peers")
+	peers := c.Members[0].Flag("--peers")
 	for i, port := range freePorts(c.t, len(nodes)) {
-		real := nodes[i].flag("--peer-listen")
+		real := nodes[i].Peer
 		cfg := proxy.Config{Listen: fmt.Sprintf("127.0.0.1:%d", port), Target: real, Seed: seed + uint64(i)}
 		if received != nil {
 			cfg.Tap = received.chunk
@@ -47,9 +47,8 @@ func (c *cluster) interpose(seed uint64, received *recording, nodes ...*node) *p
 		b.streams, b.datagrams = append(b.streams, stream), append(b.datagrams, datagram)
 		peers = strings.Replace(peers, "="+real, "="+cfg.Listen, 1)
 	}
-	for _, nd := range c.nodes {
-		nd.without("--peers")
-		nd.args = append(nd.args, "--peers", peers)
+	for _, nd := range c.Members {
+		nd.Set("--peers", peers)
 	}
 	return b
 }

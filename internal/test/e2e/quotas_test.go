@@ -31,7 +31,7 @@ type quotaSession struct {
 
 func openQuotaSession(c *cluster, u testenv.User, namespace string) *quotaSession {
 	c.t.Helper()
-	nc, err := natstest.Connect(c.profile, u, c.urls(), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond))
+	nc, err := natstest.Connect(c.Profile, u, c.NATSURLs(), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond))
 	testenv.Must(c.t, err)
 	c.t.Cleanup(nc.Close)
 	s := &quotaSession{t: c.t, nc: nc, namespace: namespace}
@@ -68,11 +68,11 @@ func TestEndToEndQuotas(t *testing.T) {
 	p := testenv.Production(t)
 	neighbor := p.AddApp(t, "other", "empty")
 	c := newClusterWith(t, p, buildBinary(t), 3)
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	c.must(c.operate("quota", "set", "default", "--holds", "100"))
 	for u, want := range map[*testenv.User]int{&neighbor: http.StatusForbidden, &p.Operator: http.StatusOK} {
 		testenv.Eventually(t, fmt.Sprintf("POST /quotas as %s to return %d", u.Name, want), func() bool {
-			response, err := p.HTTPClient(*u).Post(c.nodes[0].httpURL()+"/api/v1/quotas/empty?holds=0", "", nil)
+			response, err := p.HTTPClient(*u).Post(c.Members[0].HTTPURL+"/api/v1/quotas/empty?holds=0", "", nil)
 			return err == nil && response.Body.Close() == nil && response.StatusCode == want
 		})
 	}
@@ -95,7 +95,7 @@ func TestEndToEndQuotas(t *testing.T) {
 	holder.request("batch", holder.envelope+commands, rejected)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	web := &httpClient{http: p.HTTPClient(p.App), nodes: c.nodes, retries: new(atomic.Int64)}
+	web := &httpClient{http: p.HTTPClient(p.App), nodes: c.Members, retries: new(atomic.Int64)}
 	_, err := web.lock(ctx, "extra", "web", time.Minute, 0)
 	if e, ok := errors.AsType[*httpError](err); !ok || e.Code != coorddv1.CodeQuota {
 		t.Errorf("acquire over HTTP returned %v, want QUOTA", err)
@@ -105,7 +105,7 @@ func TestEndToEndQuotas(t *testing.T) {
 
 	holder.request("lock.acquire.last", last, lastFence)
 	leader := c.waitLeader(nil)
-	leader.kill()
+	leader.Kill()
 	holder.request("lock.acquire.last", last, lastFence)
 	c.start(leader)
 
@@ -119,15 +119,15 @@ func TestEndToEndQuotas(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "backup.snap")
 	c.must(c.operate("snapshot", "save", file))
 	c.request("coord.admin.v1.snapshot.compact", "{}", new(struct{}))
-	for _, nd := range c.nodes {
-		nd.kill()
+	for _, nd := range c.Members {
+		nd.Kill()
 	}
 	dir := filepath.Join(t.TempDir(), "restored")
 	restored := clusterIn(t, p, c.bin, dir)
-	c.must(c.coordd("snapshot", "restore", file, "--name", "n1", "--cluster", restored.nodes[0].flag("--cluster"),
+	c.must(c.coordd("snapshot", "restore", file, "--name", "n1", "--cluster", restored.Members[0].Flag("--cluster"),
 		"--data-dir", dir, "--domain", "40000"))
 	for _, next := range []*cluster{c, restored} {
-		next.start(next.nodes...)
+		next.start(next.Members...)
 		s := openQuotaSession(next, neighbor, "empty")
 		s.request("lock.acquire.x", s.next(), rejected)
 	}

@@ -21,14 +21,14 @@ func buildHashing(t *testing.T) string {
 }
 
 // makeDiverge takes effect at the node's next start.
-func (nd *node) makeDiverge() {
-	nd.env = append(nd.env, "COORDD_E2E_DIVERGE="+divergingName)
-	nd.mayDiverge = true
+func makeDiverge(nd *node) {
+	nd.Env = append(nd.Env, "COORDD_E2E_DIVERGE="+divergingName)
+	nd.MayDiverge = true
 }
 
 func (c *cluster) sendDivergingCommand() {
 	c.t.Helper()
-	c.must(c.coordd("lock", "run", "x", "--owner", divergingName, "--nats-url", c.urls(), "--timeout", "60s", "--", "true"))
+	c.must(c.coordd("lock", "run", "x", "--owner", divergingName, "--nats-url", c.NATSURLs(), "--timeout", "60s", "--", "true"))
 }
 
 // expectReplicas waits until each node has compared a state that is newer than the current one.
@@ -37,12 +37,12 @@ func (c *cluster) expectReplicas(want string, nodes ...*node) {
 	c.t.Helper()
 	var since uint64
 	for _, nd := range nodes {
-		testenv.Must(c.t, testenv.Poll("the comparison on "+nd.name, func() error {
+		testenv.Must(c.t, testenv.Poll("the comparison on "+nd.Name, func() error {
 			// An idle cluster appends an entry only once a minute.
 			if _, err := c.operate("id", "next", "--format", "uuid"); err != nil {
 				return err
 			}
-			st, err := nd.status()
+			st, err := queryStatus(nd)
 			if since == 0 {
 				since = st.AppliedIndex
 			}
@@ -57,24 +57,24 @@ func (c *cluster) expectReplicas(want string, nodes ...*node) {
 func TestEndToEndRestartDoesNotHideDivergedReplica(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, buildHashing(t), 3)
-	c.configure(testenv.ChartTimeouts...)
-	for _, nd := range c.nodes {
-		nd.env = append(nd.env, "COORDD_E2E_HASH_INTERVAL=15s") // members keep three hashes
+	c.Configure(testenv.ChartTimeouts...)
+	for _, nd := range c.Members {
+		nd.Env = append(nd.Env, "COORDD_E2E_HASH_INTERVAL=15s") // members keep three hashes
 	}
-	mutant := c.nodes[0]
-	mutant.makeDiverge()
-	c.start(c.nodes...)
-	c.lead(c.nodes[1])
+	mutant := c.Members[0]
+	makeDiverge(mutant)
+	c.start(c.Members...)
+	c.lead(c.Members[1])
 	c.sendDivergingCommand()
 	c.expectReplicas("differs", mutant)
-	c.expectReplicas("agrees", c.others(mutant)...)
+	c.expectReplicas("agrees", c.Others(mutant)...)
 
 	// The restarted member computes no hash, as if its snapshot were newer than the last one.
-	mutant.terminate(t)
-	mutant.env = append(mutant.env, "COORDD_E2E_HASH_INTERVAL=1000h")
+	mutant.Terminate(t)
+	mutant.Env = append(mutant.Env, "COORDD_E2E_HASH_INTERVAL=1000h")
 	c.start(mutant)
 	testenv.Must(t, testenv.Poll("the comparison after the restart", func() error {
-		st, err := mutant.status()
+		st, err := queryStatus(mutant)
 		if err == nil && st.Replica.Result != "differs" {
 			return fmt.Errorf("status returned %+v, want \"differs\"", st.Replica)
 		}
@@ -90,12 +90,12 @@ func TestEndToEndDivergedReplicaIsReported(t *testing.T) {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, buildHashing(t), 3)
-			c.configure(testenv.ChartTimeouts...)
-			mutant := c.nodes[0]
-			intact := c.others(mutant)
-			mutant.makeDiverge()
-			c.start(c.nodes...)
-			c.expectReplicas("agrees", c.nodes...)
+			c.Configure(testenv.ChartTimeouts...)
+			mutant := c.Members[0]
+			intact := c.Others(mutant)
+			makeDiverge(mutant)
+			c.start(c.Members...)
+			c.expectReplicas("agrees", c.Members...)
 			c.lead(map[string]*node{"leader": mutant, "follower": intact[0]}[role])
 
 			c.sendDivergingCommand()
@@ -107,25 +107,25 @@ func TestEndToEndDivergedReplicaIsReported(t *testing.T) {
 			if err == nil || !want.Match(out) {
 				t.Errorf("check cluster returned %v and printed\n%s\nwant a failure that matches %s", err, out, want)
 			}
-			if got := mutant.metric(`coordd_replica_comparison{result="differs"}`); got != 1 {
+			if got := mutant.Metric(`coordd_replica_comparison{result="differs"}`); got != 1 {
 				t.Errorf("the metric of the diverged member is %v, want 1", got)
 			}
 
 			// The member keeps voting, and hands over whenever it becomes the leader.
 			const handover = "transferring leadership to a member with the majority's state"
-			before := strings.Count(mutant.logOutput(), handover)
+			before := strings.Count(mutant.Output(), handover)
 			c.lead(mutant)
-			testenv.Eventually(t, "another handover", func() bool { return strings.Count(mutant.logOutput(), handover) > before })
+			testenv.Eventually(t, "another handover", func() bool { return strings.Count(mutant.Output(), handover) > before })
 			c.waitLeader(mutant)
-			if log := mutant.logOutput(); strings.Contains(log, "leadership transfer failed") && strings.Contains(log, "context canceled") {
+			if log := mutant.Output(); strings.Contains(log, "leadership transfer failed") && strings.Contains(log, "context canceled") {
 				t.Errorf("the handover logged a failure, want none:\n%s", log)
 			}
 
 			// The remedy of `check cluster` works.
-			mutant.terminate(t)
-			mutant.env = nil
+			mutant.Terminate(t)
+			mutant.Env = nil
 			c.join(mutant, true)
-			c.expectReplicas("agrees", c.nodes...)
+			c.expectReplicas("agrees", c.Members...)
 			c.must(c.operate("check", "cluster"))
 		})
 	}

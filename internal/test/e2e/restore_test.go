@@ -39,7 +39,7 @@ func TestEndToEndRestoreWhileOldClusterRuns(t *testing.T) {
 	defer cancel()
 	dir, bin := t.TempDir(), buildHashing(t)
 	old := newCluster(t, bin, 3)
-	old.start(old.nodes...)
+	old.start(old.Members...)
 	a := newDomainless(ctx, t, old, "the old cluster")
 	a.drawAll(ctx)
 	a.drawWithDomain(ctx, 1000) // these ranges are in the backup
@@ -54,28 +54,28 @@ func TestEndToEndRestoreWhileOldClusterRuns(t *testing.T) {
 	a.drawAll(ctx) // these are not in the backup
 
 	restored := filepath.Join(dir, "restored")
-	next := clusterIn(t, old.profile, bin, restored)
-	next.must(next.coordd("snapshot", "restore", file, "--name", "n1", "--cluster", next.nodes[0].flag("--cluster"), "--data-dir", restored, "--domain", fmt.Sprint(backup.Domain+1)))
-	next.start(next.nodes...)
+	next := clusterIn(t, old.Profile, bin, restored)
+	next.must(next.coordd("snapshot", "restore", file, "--name", "n1", "--cluster", next.Members[0].Flag("--cluster"), "--data-dir", restored, "--domain", fmt.Sprint(backup.Domain+1)))
+	next.start(next.Members...)
 	b := newDomainless(ctx, t, next, "the restored cluster")
 	b.later = true
 	drawConcurrently(ctx, t, a, b)
 	b.expectAllRejected(ctx)
-	next.nodes[0].kill()
-	next.start(next.nodes...)
+	next.Members[0].Kill()
+	next.start(next.Members...)
 	b = newDomainless(ctx, t, next, "the restored cluster after a kill")
 	b.later = true
 	b.expectAllRejected(ctx)
 
 	a.close()
 	marks := a.marks()
-	for _, nd := range old.nodes {
-		nd.terminate(t)
+	for _, nd := range old.Members {
+		nd.Terminate(t)
 	}
 	b.setFloors(marks)
 	b.close()
-	next.nodes[0].kill()
-	next.start(next.nodes...)
+	next.Members[0].Kill()
+	next.start(next.Members...)
 	b = newDomainless(ctx, t, next, "the restored cluster with its floors set")
 	b.later = true
 	b.drawAll(ctx)
@@ -83,12 +83,11 @@ func TestEndToEndRestoreWhileOldClusterRuns(t *testing.T) {
 	b.isAbove(a)
 
 	// A member that joins the restored cluster has the same state.
-	joiner := clusterIn(t, old.profile, bin, below(t.TempDir(), 2)...).nodes[1]
-	joiner.without("--nats-routes")
-	joiner.args = append(joiner.args, "--nats-routes", next.nodes[0].flag("--nats-routes"))
-	next.nodes = append(next.nodes, joiner)
+	joiner := newClusterWith(t, old.Profile, bin, 2).Members[1]
+	joiner.Set("--nats-routes", next.Members[0].Flag("--nats-routes"))
+	next.Members = append(next.Members, joiner)
 	next.join(joiner, false)
-	next.expectReplicas("agrees", next.nodes...)
+	next.expectReplicas("agrees", next.Members...)
 }
 
 // drawConcurrently generates IDs and fencing tokens on both clusters concurrently.
@@ -196,7 +195,7 @@ func (d *domainless) kinds() map[string]func(context.Context) (int64, error) {
 		},
 		"timestamps": d.cl.Timestamps().Next,
 		"base62": func(context.Context) (int64, error) {
-			out, err := d.c.coorddAs(d.c.profile.App, "id", "next", "--format", "base62", "--nats-url", d.c.urls(), "--timeout", "60s")
+			out, err := d.c.coorddAs(d.c.Profile.App, "id", "next", "--format", "base62", "--nats-url", d.c.NATSURLs(), "--timeout", "60s")
 			if err != nil {
 				return 0, err
 			}

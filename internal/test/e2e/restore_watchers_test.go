@@ -39,26 +39,26 @@ type replacement struct {
 	externalNATS bool // the clients stay connected, so they miss no message of the new cluster
 }
 
-func wipeData(c *cluster, _ string) { testenv.Must(c.t, os.RemoveAll(c.nodes[0].dataDir)) }
+func wipeData(c *cluster, _ string) { testenv.Must(c.t, os.RemoveAll(c.Members[0].DataDir)) }
 
 func restoreData(c *cluster, backup string) {
 	wipeData(c, backup)
-	nd := c.nodes[0]
-	c.must(c.coordd("snapshot", "restore", backup, "--name", nd.name, "--cluster", nd.flag("--cluster"), "--data-dir", nd.dataDir))
+	nd := c.Members[0]
+	c.must(c.coordd("snapshot", "restore", backup, "--name", nd.Name, "--cluster", nd.Flag("--cluster"), "--data-dir", nd.DataDir))
 }
 
 func recoverData(c *cluster, _ string) {
-	c.must(c.coordd("member", "recover", "--data-dir", c.nodes[0].dataDir, "--accept-loss"))
+	c.must(c.coordd("member", "recover", "--data-dir", c.Members[0].DataDir, "--accept-loss"))
 }
 
 // restoreLongerLog lets the restored log grow at other addresses, so that every position in the old
 // log also exists in the new one.
 func restoreLongerLog(c *cluster, backup string) {
 	restoreData(c, backup)
-	elsewhere := clusterIn(c.t, c.profile, c.bin, c.nodes[0].dataDir)
-	elsewhere.start(elsewhere.nodes...)
+	elsewhere := clusterIn(c.t, c.Profile, c.bin, c.Members[0].DataDir)
+	elsewhere.start(elsewhere.Members...)
 	elsewhere.growLog(1000)
-	elsewhere.nodes[0].terminate(c.t)
+	elsewhere.Members[0].Terminate(c.t)
 }
 
 // watcherCase describes one way to watch a cluster.
@@ -132,15 +132,13 @@ func TestClientsWatchersReportReplacedCluster(t *testing.T) {
 
 func testWatchers(t *testing.T, bin string, r replacement) {
 	c := newClusterWith(t, testenv.Plain(), bin, 1)
-	nd := c.nodes[0]
+	nd := c.Members[0]
 	if r.externalNATS {
 		external, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: freePorts(t, 1)[0], NoLog: true, NoSigs: true})
 		testenv.Must(t, err)
 		external.Start()
 		t.Cleanup(external.Shutdown)
-		nd.natsURL = external.ClientURL()
-		nd.without("--nats-listen", "--nats-cluster-listen", "--nats-routes")
-		c.configure("--nats-external", nd.natsURL)
+		nd.UseExternalNATS(external.ClientURL())
 	}
 	c.start(nd)
 	backup := filepath.Join(t.TempDir(), "backup.snap")
@@ -164,7 +162,7 @@ func testWatchers(t *testing.T, bin string, r replacement) {
 		})
 	}
 	testenv.Must(t, cl.Close())
-	nd.terminate(t)
+	nd.Terminate(t)
 	before := make([]int, len(cases))
 	for i := range cases {
 		before[i] = len(outputs[i]())
@@ -192,7 +190,7 @@ func testWatchers(t *testing.T, bin string, r replacement) {
 // campaign returns a new client that leads the watched election.
 func (c *cluster) campaign(owner string) (*client.Client, *client.Leadership) {
 	c.t.Helper()
-	cl := c.connectTenant(c.profile.App, "default", client.WithOwner(owner))
+	cl := c.connectTenant(c.Profile.App, "default", client.WithOwner(owner))
 	l, err := cl.Election(watchedElection).Campaign(c.t.Context(), nil)
 	testenv.Must(c.t, err)
 	return cl, l
@@ -201,7 +199,7 @@ func (c *cluster) campaign(owner string) (*client.Client, *client.Leadership) {
 // growLog raises the log index and the fencing counter, and adds an event to the feed.
 func (c *cluster) growLog(grants int) {
 	c.t.Helper()
-	cl := c.connectTenant(c.profile.App, "default")
+	cl := c.connectTenant(c.Profile.App, "default")
 	for range grants {
 		l, err := cl.Lock(c.t.Context(), "other")
 		testenv.Must(c.t, err)
@@ -243,7 +241,7 @@ func record(t *testing.T, watch func(ctx context.Context, out *transcript)) func
 // goWatcher uses a client without a session, which would otherwise bind the client to its cluster.
 func goWatcher[T any](watch func(context.Context, *client.Client) iter.Seq2[T, error]) func(*cluster) func() string {
 	return func(c *cluster) func() string {
-		cl := c.connectTenant(c.profile.App, "default")
+		cl := c.connectTenant(c.Profile.App, "default")
 		return record(c.t, func(ctx context.Context, out *transcript) {
 			for item, err := range watch(ctx, cl) {
 				var rejection *client.Error
@@ -258,7 +256,7 @@ func goWatcher[T any](watch func(context.Context, *client.Client) iter.Seq2[T, e
 }
 
 func sessionEventsWatcher(c *cluster) func() string {
-	cl := c.connectTenant(c.profile.App, "default", client.WithTTL(15*time.Second))
+	cl := c.connectTenant(c.Profile.App, "default", client.WithTTL(15*time.Second))
 	s, err := cl.NewSession(c.t.Context())
 	testenv.Must(c.t, err)
 	return record(c.t, func(ctx context.Context, out *transcript) {
@@ -272,7 +270,7 @@ func sessionEventsWatcher(c *cluster) func() string {
 
 func commandWatcher(args ...string) func(*cluster) func() string {
 	return func(c *cluster) func() string {
-		cmd := exec.Command(c.bin, append(args, "--nats-url", c.urls())...)
+		cmd := exec.Command(c.bin, append(args, "--nats-url", c.NATSURLs())...)
 		return testenv.Start(c.t, cmd).Output
 	}
 }
@@ -294,7 +292,7 @@ func programWatcher(kind clientKind) func(*cluster) func() string {
 func (c *cluster) pollAPI(ctx context.Context, next func() (path, lastID string), read func(io.Reader)) {
 	for ; ctx.Err() == nil; pause(ctx, 100*time.Millisecond) {
 		path, lastID := next()
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.nodes[0].httpURL()+"/api/v1"+path, nil)
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.Members[0].HTTPURL+"/api/v1"+path, nil)
 		if err != nil {
 			c.t.Error(err)
 			return
@@ -329,7 +327,7 @@ func streamWatcher(path string) func(*cluster) func() string {
 
 func pinnedStreamWatcher(path string) func(*cluster) func() string {
 	return func(c *cluster) func() string {
-		st, err := c.nodes[0].status()
+		st, err := queryStatus(c.Members[0])
 		testenv.Must(c.t, err)
 		return streamWatcher(path + "?cluster=" + st.Cluster.ID)(c)
 	}

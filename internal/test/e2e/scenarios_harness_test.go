@@ -16,7 +16,6 @@ import (
 	"testing"
 	"time"
 
-	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/shard"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/natstest"
@@ -114,17 +113,8 @@ func (s *scenarioRun) run(actors []*actor, steps ...scenarioStep) {
 // clients move to the leader.
 func (s *scenarioRun) listLeaderFirst() {
 	members := s.cluster.Members
-	testenv.Eventually(s.t, "a leader", func() bool {
-		list, err := s.operator.Operator().Members(s.t.Context())
-		leader := slices.IndexFunc(list.GetMembers(), (*coorddv1.Member).GetLeader)
-		if err != nil || leader < 0 {
-			return false
-		}
-		name := list.GetMembers()[leader].GetName()
-		i := slices.IndexFunc(members, func(m *testenv.Member) bool { return m.Name == name })
-		members[0], members[i] = members[i], members[0]
-		return true
-	})
+	i := slices.Index(members, natstest.WaitLeader(s.t, members))
+	members[0], members[i] = members[i], members[0]
 }
 
 func (s *scenarioRun) lockInfo(a *actor) (info client.LockInfo) {

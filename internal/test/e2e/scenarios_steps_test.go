@@ -93,14 +93,14 @@ var (
 
 func killAllNodes(s *scenarioRun, _ []*actor) {
 	for _, m := range s.cluster.Members {
-		m.Process().Kill()
+		m.Kill()
 	}
 }
 
 func startAllNodes(s *scenarioRun, _ []*actor) { testenv.Must(s.t, s.cluster.Start()) }
 
 func freezeFirstNode(s *scenarioRun, _ []*actor) {
-	testenv.Must(s.t, s.cluster.Members[0].Process().Signal(syscall.SIGSTOP))
+	testenv.Must(s.t, s.cluster.Members[0].Pause())
 }
 
 func revokePassword(s *scenarioRun, _ []*actor) {
@@ -120,7 +120,7 @@ func (s *scenarioRun) replacePassword(from, to string) {
 	rotated := strings.Replace(string(users), from, to, 1)
 	testenv.Must(s.t, os.WriteFile(p.UsersFile, []byte(rotated), 0o600))
 	for _, m := range s.cluster.Members {
-		testenv.Must(s.t, m.Process().Signal(syscall.SIGHUP))
+		testenv.Must(s.t, m.Signal(syscall.SIGHUP))
 	}
 }
 

@@ -66,8 +66,8 @@ func newFlakes(t *testing.T, bin string) *flakes {
 	t.Helper()
 	f := &flakes{t: t, dir: t.TempDir()}
 	f.c = newCluster(t, bin, 3)
-	for _, nd := range f.c.nodes {
-		f.walls = append(f.walls, useClockFile(t, nd, filepath.Join(f.dir, nd.name+".wall")))
+	for _, nd := range f.c.Members {
+		f.walls = append(f.walls, useClockFile(t, nd, filepath.Join(f.dir, nd.Name+".wall")))
 	}
 	var err error
 	if f.g, err = share[idSharedState](filepath.Join(f.dir, idSharedStateFile)); err != nil {
@@ -94,7 +94,7 @@ func (f *flakes) clocks(ahead time.Duration) {
 // because the clock has gone back.
 func (f *flakes) takeOver(floors bool) (drawn, twice int64) {
 	t := f.t
-	f.c.start(f.c.nodes...)
+	f.c.start(f.c.Members...)
 	first := f.start(0)
 	testenv.Eventually(t, "the first process to generate IDs for most of its window", func() bool { return f.span() > flakeWindow*3/4 })
 	f.clocks(flakeAhead)

@@ -22,13 +22,13 @@ var flagOutage = flag.Duration("standby.outage", 5*time.Second, "how long the wh
 func TestEndToEndStandbys(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
-	c.start(c.nodes...)
+	c.start(c.Members...)
 	// The sessions must expire during the outage. A long outage uses the default TTL and timeout.
 	ttl, timeout := min(*flagOutage*4/5, 15*time.Second), min(*flagOutage/5, 5*time.Second)
 	start := func(owner string, args ...string) *testenv.Process {
-		flags := []string{"--owner", owner, "--nats-url", c.urls(), "--ttl", ttl.String(), "--timeout", timeout.String()}
+		flags := []string{"--owner", owner, "--nats-url", c.NATSURLs(), "--ttl", ttl.String(), "--timeout", timeout.String()}
 		cmd := exec.Command(c.bin, slices.Concat(args[:3], flags, args[3:])...)
-		return testenv.Start(t, withLogin(cmd, c.profile, c.profile.App))
+		return testenv.Start(t, withLogin(cmd, c.Profile, c.Profile.App))
 	}
 	cl, err := c.connectApp(t.Context())
 	testenv.Must(t, err)
@@ -60,8 +60,8 @@ func TestEndToEndStandbys(t *testing.T) {
 	standbys["b"] = start("b", append([]string{"lock", "run", "scheduler", "--wait", "forever"}, work...)...)
 	settled(2, isFirst)
 
-	for _, nd := range c.nodes {
-		nd.kill()
+	for _, nd := range c.Members {
+		nd.Kill()
 	}
 	standbys["c"] = start("c", append([]string{"lock", "run", "scheduler", "--wait", "1h"}, work...)...)
 	pause(t.Context(), *flagOutage)
@@ -69,7 +69,7 @@ func TestEndToEndStandbys(t *testing.T) {
 	if code := first.ExitCode(); code != 4 {
 		t.Errorf("the old leader exited with %d, want 4: %s", code, first.Output())
 	}
-	c.start(c.nodes...)
+	c.start(c.Members...)
 
 	leads := func(owner string) bool {
 		return standbys[owner] != nil && strings.Contains(standbys[owner].Output(), "leading")

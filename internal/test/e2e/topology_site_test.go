@@ -61,58 +61,46 @@ func newTopologySite(t *testing.T, binary string) *topologySite {
 	s := &topologySite{
 		t:       t,
 		network: newFabric(t, append(hosts, outsideHost)...),
-		cluster: &cluster{t: t, bin: binary, profile: testenv.Production(t)},
+		cluster: clusterOf(t, testenv.Production(t), binary),
 		records: map[string][]string{"nginx": {nginxIP}, "haproxy": {haproxyIP}, "service": {serviceIP}},
 	}
 	for _, host := range hosts {
 		s.records[host] = []string{s.network.addr(host)}
 		s.network.base = append(s.network.base, cut{from: outsideHost, to: host})
-		s.cluster.nodes = append(s.cluster.nodes, s.newNode(host))
+		s.addNode(host)
 	}
 	s.network.cuts()
 	s.serveNames()
-	s.cluster.endWithTest()
-	s.spares = s.cluster.nodes[3:]
-	s.cluster.nodes = slices.Clone(s.cluster.nodes[:3])
+	s.cluster.EndWith(t)
+	s.spares = s.cluster.Members[3:]
+	s.cluster.Members = slices.Clone(s.cluster.Members[:3])
 
-	var peers []string
-	for _, nd := range s.cluster.nodes {
-		peers = append(peers, nd.name+"="+siteAddress(nd.name, portPeer))
-	}
-	s.cluster.configure("--peers", strings.Join(peers, ","))
-	s.service = startSimulatedService(t, serviceIP, s.cluster.profile)
-	s.start(s.cluster.nodes...)
+	s.cluster.Configure("--peers", s.cluster.Peers())
+	s.service = startSimulatedService(t, serviceIP, s.cluster.Profile)
+	s.start(s.cluster.Members...)
 	pki := s.issueProxyCertificate()
 	s.proxies = []*siteProxy{newSiteProxy(t, tlsConfigs[0], nginxIP, pki), newSiteProxy(t, tlsConfigs[1], haproxyIP, pki)}
-	s.publish(s.cluster.nodes)
+	s.publish(s.cluster.Members)
 	return s
 }
 
 func siteAddress(name string, port int) string { return fmt.Sprintf("%s%s:%d", name, siteDomain, port) }
 
-func (s *topologySite) newNode(name string) *node {
-	p := s.cluster.profile
-	dir := s.t.TempDir()
-	cert, key, err := p.Issue(name, "*"+siteDomain, name+siteDomain, "coordd.internal")
+func (s *topologySite) addNode(name string) {
+	p := s.cluster.Profile.At(name + siteDomain)
+	cert, key, err := p.Issue(name, "*"+siteDomain, p.Host, "coordd.internal")
 	testenv.Must(s.t, err)
-	nd := &node{
-		name: name, profile: p, dataDir: filepath.Join(dir, "data"), logPath: filepath.Join(dir, "log"),
-		wrap:    []string{"ip", "netns", "exec", name},
-		natsURL: "tls://" + siteAddress(name, portNATS), httpAddr: s.network.at(name, portHTTP),
-	}
-	nd.args = append([]string{
-		"serve", "--name", name, "--cluster", testenv.ClusterName, "--data-dir", nd.dataDir,
-		"--peer-listen", s.network.at(name, portPeer), "--peer-advertise", siteAddress(name, portPeer),
-		"--nats-listen", s.network.at(name, portNATS), "--nats-advertise", siteAddress(name, portNATS),
-		"--http-listen", nd.httpAddr, "--http-advertise", siteAddress(name, portHTTP),
-		"--node-tls-cert", cert, "--node-tls-key", key, "--node-tls-ca", p.CA, "--nats-users", p.UsersFile,
-	}, testenv.ChartTimeouts...)
-	return nd
+	nd := s.network.addNode(s.cluster, p, name, filepath.Join(s.t.TempDir(), "data"))
+	nd.Route = "" // the default routes follow the membership
+	nd.Set("--node-tls-cert", cert)
+	nd.Set("--node-tls-key", key)
+	nd.Set("--peer-advertise", nd.PeerAddress())
+	nd.Configure(testenv.ChartTimeouts...)
 }
 
 // issueProxyCertificate returns a directory with the files that the shipped configurations name.
 func (s *topologySite) issueProxyCertificate() string {
-	p := s.cluster.profile
+	p := s.cluster.Profile
 	cert, key, err := p.Issue("proxy", "*"+siteDomain)
 	testenv.Must(s.t, err)
 	dir := s.t.TempDir()
@@ -148,7 +136,7 @@ func (s *topologySite) serveNames() {
 func (s *topologySite) publish(nodes []*node) {
 	var ips []string
 	for _, nd := range nodes {
-		ips = append(ips, s.network.addr(nd.name))
+		ips = append(ips, s.network.addr(nd.Name))
 	}
 	s.mu.Lock()
 	s.records["all"] = ips
@@ -189,16 +177,16 @@ func (s *topologySite) operatorURLs() string { return s.topologies()[0].natsURLs
 // start starts nodes as pods of the Service, and waits until they are ready.
 func (s *topologySite) start(nodes ...*node) {
 	for _, nd := range nodes {
-		testenv.Must(s.t, nd.start(s.cluster.bin))
-		s.service.addPod(s.network.addr(nd.name))
+		testenv.Must(s.t, nd.Launch())
+		s.service.addPod(s.network.addr(nd.Name))
 	}
 	s.waitReady(nodes...)
 }
 
 func (s *topologySite) waitReady(nodes ...*node) {
 	for _, nd := range nodes {
-		ip := s.network.addr(nd.name)
-		testenv.Eventually(s.t, nd.name+" to be a ready endpoint", func() bool {
+		ip := s.network.addr(nd.Name)
+		testenv.Eventually(s.t, nd.Name+" to be a ready endpoint", func() bool {
 			return s.service.isEndpoint(ip) && s.service.podIsReady(s.t.Context(), ip)
 		})
 	}
@@ -207,8 +195,8 @@ func (s *topologySite) waitReady(nodes ...*node) {
 // isolate cuts a node off from the other members. Clients and proxies still reach the node.
 func (s *topologySite) isolate(nd *node) {
 	var cuts []cut
-	for _, other := range s.cluster.others(nd) {
-		cuts = append(cuts, both(nd.name, other.name)...)
+	for _, other := range s.cluster.Others(nd) {
+		cuts = append(cuts, both(nd.Name, other.Name)...)
 	}
 	s.network.cuts(cuts...)
 }
@@ -219,17 +207,17 @@ func (s *topologySite) replace(old *node) {
 	spare := s.spares[0]
 	s.spares = s.spares[1:]
 	var peers []string
-	for _, nd := range c.nodes {
-		peers = append(peers, siteAddress(nd.name, portPeer))
+	for _, nd := range c.Members {
+		peers = append(peers, nd.PeerAddress())
 	}
-	spare.args = append(spare.args, "--join", strings.Join(peers, ","))
+	spare.JoinAt(peers...)
 	s.start(spare)
-	c.nodes[slices.Index(c.nodes, old)] = spare
-	s.publish(c.nodes)
+	c.Members[slices.Index(c.Members, old)] = spare
+	s.publish(c.Members)
 
-	c.must(c.operate("member", "remove", old.name))
+	c.must(c.operate("member", "remove", old.Name))
 	pause(s.t.Context(), removedNodeRuns)
-	s.service.deletePod(s.network.addr(old.name))
-	old.terminate(s.t)
-	s.network.unplug(old.name)
+	s.service.deletePod(s.network.addr(old.Name))
+	old.Terminate(s.t)
+	s.network.unplug(old.Name)
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"syscall"
 	"testing"
 	"time"
 
@@ -74,26 +73,26 @@ func TestTopologies(t *testing.T) {
 
 	leader := c.waitLeader(nil)
 	r.during("leader kill", func() {
-		leader.kill()
+		leader.Kill()
 		pause(t.Context(), topologyFault)
 		r.site.start(leader)
 	})
 	for _, nd := range r.leaderFirst() {
-		r.during("freeze of "+nd.name, func() {
-			testenv.Must(t, nd.signal(syscall.SIGSTOP))
+		r.during("freeze of "+nd.Name, func() {
+			testenv.Must(t, nd.Pause())
 			pause(t.Context(), topologyFault)
-			testenv.Must(t, nd.signal(syscall.SIGCONT))
+			testenv.Must(t, nd.Resume())
 		})
 	}
 	for _, nd := range r.leaderFirst() {
-		r.during("isolation of "+nd.name, func() {
+		r.during("isolation of "+nd.Name, func() {
 			r.site.isolate(nd)
 			pause(t.Context(), topologyFault)
 			r.site.network.cuts()
 		})
 	}
 	for _, nd := range r.leaderFirst() {
-		r.during("replacement of "+nd.name, func() { r.site.replace(nd) })
+		r.during("replacement of "+nd.Name, func() { r.site.replace(nd) })
 	}
 	r.during("operation on the new members", func() { pause(t.Context(), topologyFault) })
 	r.handOver()
@@ -101,7 +100,7 @@ func TestTopologies(t *testing.T) {
 
 func newTopologyRun(t *testing.T, binary string) *topologyRun {
 	site := newTopologySite(t, binary)
-	profile := site.cluster.profile
+	profile := site.cluster.Profile
 	s := &scenarioRun{
 		clientScenario: clientScenario{ttl: topologyTTL, wait: time.Hour, timeout: topologyTimeout},
 		t:              t, login: *profile, python: cachingPython(t),
@@ -151,7 +150,7 @@ func (r *topologyRun) startContenders(via topology, kind clientKind) *contenders
 
 func (r *topologyRun) leaderFirst() []*node {
 	leader := r.site.cluster.waitLeader(nil)
-	return append([]*node{leader}, r.site.cluster.others(leader)...)
+	return append([]*node{leader}, r.site.cluster.Others(leader)...)
 }
 
 // eachGroup runs a check. A group that fails skips the later checks, and the others continue.
@@ -184,7 +183,7 @@ func (r *topologyRun) during(phase string, fault func()) {
 		defer func() { <-done }()
 		defer cancel()
 		fault()
-		r.site.waitReady(r.site.cluster.nodes...)
+		r.site.waitReady(r.site.cluster.Members...)
 	}()
 	r.eachGroup(r.checkHolder)
 	r.t.Logf("%s: %v, with stalls of %v", phase,

@@ -65,6 +65,6 @@ func newClusterOn(t *testing.T, bin, kind string) *cluster {
 		p = testenv.Production(t)
 	}
 	c := newClusterWith(t, p, bin, 3)
-	c.configure("--peer-transport", name)
+	c.Configure("--peer-transport", name)
 	return c
 }

@@ -73,9 +73,9 @@ type httpRenewals struct {
 const renewedLock = "kept/http"
 
 func newHTTPRenewals(ctx context.Context, u *upgrade) feature {
-	transport := newHTTPTransport(u.profile)
+	transport := newHTTPTransport(u.Profile)
 	u.t.Cleanup(transport.CloseIdleConnections)
-	web := &httpClient{http: &http.Client{Transport: transport}, nodes: u.nodes, retries: new(atomic.Int64)}
+	web := &httpClient{http: &http.Client{Transport: transport}, nodes: u.Members, retries: new(atomic.Int64)}
 	hold, err := web.lock(ctx, renewedLock, "http-holder", time.Hour, 0)
 	testenv.Must(u.t, err)
 	return &httpRenewals{hold, u.cluster}
@@ -89,7 +89,7 @@ func (f *httpRenewals) operate(ctx context.Context) error {
 // verify checks that the token renews the hold at every node. A restored cluster has a new ID, so
 // that cluster must have the hold but reject a token that names the issuer.
 func (f *httpRenewals) verify(ctx context.Context, c *cluster) error {
-	err := f.hold.renewAtEach(ctx, c.nodes)
+	err := f.hold.renewAtEach(ctx, c.Members)
 	if c == f.issuer || tokenForm(f.hold.token) == oldTokenForm {
 		return err
 	}
@@ -97,7 +97,7 @@ func (f *httpRenewals) verify(ctx context.Context, c *cluster) error {
 		return fmt.Errorf("a renewal with the old cluster's token returned %v, want %s", err, coorddv1.CodeWrongCluster)
 	}
 	web := *f.hold.c
-	web.nodes, web.at = c.nodes, 0
+	web.nodes, web.at = c.Members, 0
 	l, err := web.getLock(ctx, renewedLock)
 	if err != nil {
 		return err
@@ -115,9 +115,9 @@ type httpAcquires struct {
 }
 
 func newHTTPAcquires(_ context.Context, u *upgrade) feature {
-	transport := newHTTPTransport(u.profile)
+	transport := newHTTPTransport(u.Profile)
 	u.t.Cleanup(transport.CloseIdleConnections)
-	return &httpAcquires{web: &httpClient{http: &http.Client{Transport: transport}, nodes: u.nodes, retries: new(atomic.Int64)}}
+	return &httpAcquires{web: &httpClient{http: &http.Client{Transport: transport}, nodes: u.Members, retries: new(atomic.Int64)}}
 }
 
 func (f *httpAcquires) operate(ctx context.Context) (err error) {
@@ -140,11 +140,11 @@ func (f *httpAcquires) acquireAndRelease(ctx context.Context, web *httpClient) (
 
 // verify checks that every node grants the lock, which the load has released.
 func (f *httpAcquires) verify(ctx context.Context, c *cluster) error {
-	for _, nd := range c.nodes {
+	for _, nd := range c.Members {
 		web := *f.web
 		web.nodes, web.at = []*node{nd}, 0
 		if _, err := f.acquireAndRelease(ctx, &web); err != nil {
-			return fmt.Errorf("%s: %w", nd.name, err)
+			return fmt.Errorf("%s: %w", nd.Name, err)
 		}
 	}
 	return nil

@@ -34,9 +34,9 @@ func TestUpgradeGatesNewFormats(t *testing.T) {
 			}))
 		}
 	}
-	u.bin = u.new
+	u.use(u.new)
 	expectRejections()
-	for _, nd := range u.nodes {
+	for _, nd := range u.Members {
 		u.restartWith("upgrade", nd, u.new)
 	}
 	expectRejections()
@@ -56,9 +56,9 @@ func TestUpgradeGatesNewFormats(t *testing.T) {
 func (u *upgrade) expectRollbackRelease(version string) {
 	u.t.Helper()
 	want := upgradeStatus{Finished: version == "", RollbackRelease: version}
-	for _, nd := range u.nodes {
-		testenv.Must(u.t, testenv.Poll("the upgrade status of "+nd.name, func() error {
-			st, err := nd.status()
+	for _, nd := range u.Members {
+		testenv.Must(u.t, testenv.Poll("the upgrade status of "+nd.Name, func() error {
+			st, err := queryStatus(nd)
 			if err == nil && st.Upgrade != want {
 				return fmt.Errorf("status returned the upgrade %+v, want %+v", st.Upgrade, want)
 			}
@@ -70,7 +70,7 @@ func (u *upgrade) expectRollbackRelease(version string) {
 // requestFinish runs `coordd upgrade finish`.
 func (u *upgrade) requestFinish() (output string, err error) {
 	cmd := exec.CommandContext(u.t.Context(), u.new, "upgrade", "finish", "--nats-url", u.urls, "--timeout", "1m")
-	out, err := withLogin(cmd, u.profile, u.profile.Operator).CombinedOutput()
+	out, err := withLogin(cmd, u.Profile, u.Profile.Operator).CombinedOutput()
 	return string(out), err
 }
 
@@ -91,17 +91,17 @@ func (u *upgrade) finishUpgrade() {
 		u.t.Errorf("upgrade finish printed %q, want a warning about the backup hosts", out)
 	}
 	u.expectRollbackRelease("")
-	u.expectReplicas("agrees", u.nodes...)
+	u.expectReplicas("agrees", u.Members...)
 }
 
 // expectFinishRejected checks that an old member prevents the finish. The leader must be new.
 func (u *upgrade) expectFinishRejected(old *node) {
 	u.t.Helper()
-	want := "member " + old.name + " runs an earlier release"
+	want := "member " + old.Name + " runs an earlier release"
 	testenv.Must(u.t, testenv.Poll("a rejected finish", func() error {
 		out, err := u.requestFinish()
 		if err == nil {
-			u.t.Fatalf("upgrade finish succeeded while %s is old, want a rejection: %s", old.name, out)
+			u.t.Fatalf("upgrade finish succeeded while %s is old, want a rejection: %s", old.Name, out)
 		}
 		if !strings.Contains(out, want) {
 			return fmt.Errorf("upgrade finish printed %q, want %q", out, want)
@@ -115,11 +115,11 @@ func (u *upgrade) expectFinishRejected(old *node) {
 func (u *upgrade) expectRollbackEnded(message string) {
 	u.t.Helper()
 	u.stopAll()
-	for _, nd := range u.nodes {
+	for _, nd := range u.Members {
 		u.expectRejection(nd, message, storedLog)
 	}
-	u.bin = u.new
-	u.start(u.nodes...)
+	u.use(u.new)
+	u.start(u.Members...)
 	u.expectRollbackRelease("")
 }
 

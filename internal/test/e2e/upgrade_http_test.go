@@ -50,7 +50,7 @@ type keptHold struct {
 func TestUpgradeUnderHTTPLoad(t *testing.T) {
 	t.Parallel()
 	u := &httpUpgrade{upgrade: newUpgrade(t, releaseOf("0.2.0"))}
-	u.http = &http.Client{Transport: newHTTPTransport(u.profile)}
+	u.http = &http.Client{Transport: newHTTPTransport(u.Profile)}
 	defer u.http.CloseIdleConnections()
 	u.form.Store(oldTokenForm)
 	for id := range 4 {
@@ -97,32 +97,28 @@ func storedLog(t *testing.T, dir string) map[string]string {
 
 func (u *httpUpgrade) forward() {
 	last := u.waitLeader(nil)
-	first := u.others(last)
-	restart := func(what string, nd *node, bin string) {
-		u.bin = bin
-		u.do(what, func() { nd.terminate(u.t); u.start(nd) })
-	}
+	first := u.Others(last)
 	u.keepOnePerNode()
-	restart("upgrade", first[0], u.new)
+	u.restartWith("upgrade", first[0], u.new)
 	u.stage(last)
-	restart("upgrade", first[1], u.new)
+	u.restartWith("upgrade", first[1], u.new)
 	u.stage(first[0])
-	restart("downgrade in place", first[0], u.old)
+	u.restartWith("downgrade in place", first[0], u.old)
 	u.stage(first[1])
-	restart("upgrade", first[0], u.new)
+	u.restartWith("upgrade", first[0], u.new)
 	u.stage(first[1])
 
-	restart("upgrade", last, u.new)
+	u.restartWith("upgrade", last, u.new)
 	u.serveUnder(first[1])
 	u.form.Store(anyTokenForm)
 	u.finishUpgrade()
-	for _, nd := range u.nodes {
-		testenv.Eventually(u.t, nd.name+" to issue tokens of the new form", func() bool {
+	for _, nd := range u.Members {
+		testenv.Eventually(u.t, nd.Name+" to issue tokens of the new form", func() bool {
 			ctx, cancel := bounded()
 			defer cancel()
 			h, err := u.client(nd).lock(ctx, u.newName("probe"), "probe", upgradeTTL, 0)
 			testenv.Must(u.t, err)
-			testenv.Must(u.t, errors.Join(h.renewAtEach(ctx, u.nodes), h.Unlock(ctx)))
+			testenv.Must(u.t, errors.Join(h.renewAtEach(ctx, u.Members), h.Unlock(ctx)))
 			return tokenForm(h.token) == newTokenForm
 		})
 	}
@@ -179,7 +175,7 @@ func (u *httpUpgrade) acquireKept(ctx context.Context, nd *node, name string) (*
 func (u *httpUpgrade) keepOnePerNode() {
 	ctx, cancel := context.WithTimeout(u.t.Context(), testenv.Timeout)
 	defer cancel()
-	for _, nd := range u.nodes {
+	for _, nd := range u.Members {
 		name := u.newName("kept")
 		h, err := u.acquireKept(ctx, nd, name)
 		testenv.Must(u.t, err)
@@ -196,16 +192,16 @@ func (u *httpUpgrade) checkKept() {
 	var wg sync.WaitGroup
 	for _, h := range u.kept {
 		wg.Go(func() {
-			if err := h.renewAtEach(ctx, u.nodes); err != nil {
+			if err := h.renewAtEach(ctx, u.Members); err != nil {
 				u.t.Error(err)
 			}
-			for _, nd := range u.nodes {
+			for _, nd := range u.Members {
 				again, err := u.acquireKept(ctx, nd, h.name)
 				if err == nil {
 					err = again.renew(ctx)
 				}
 				if err != nil || again.fence != h.fence {
-					u.t.Errorf("a retry for %s at %s returned fence %d, want %d: %v", h.name, nd.name, again.fence, h.fence, err)
+					u.t.Errorf("a retry for %s at %s returned fence %d, want %d: %v", h.name, nd.Name, again.fence, h.fence, err)
 				}
 			}
 		})
@@ -223,7 +219,7 @@ type httpCaller struct {
 
 func (f *httpCaller) operate(ctx context.Context) error {
 	u := f.u
-	c, form, call := u.client(u.nodes...), u.form.Load(), u.hist.Now()
+	c, form, call := u.client(u.Members...), u.form.Load(), u.hist.Now()
 	name, h, err := f.acquire(ctx, c)
 	if err != nil {
 		return fmt.Errorf("acquire over HTTP: %w", err)

@@ -90,12 +90,12 @@ func (j *scheduledJobs) call(
 		cmd = exec.CommandContext(ctx, j.u.new, args...)
 	default:
 		cmd = exec.CommandContext(ctx, "python3", "-B", "testdata/clients/cron_job.py",
-			j.u.httpURLs(), caller, name, run.cron, strconv.Itoa(code))
+			j.u.HTTPURLs(), caller, name, run.cron, strconv.Itoa(code))
 		cmd.Env = append(cmd.Environ(), "PYTHONPATH="+j.python)
 	}
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
-	out, err := withLogin(cmd, j.u.profile, j.u.profile.App).Output()
+	out, err := withLogin(cmd, j.u.Profile, j.u.Profile.App).Output()
 	keys := strings.Fields(string(out))
 	if got := cmd.ProcessState.ExitCode(); got != code {
 		return keys, fmt.Errorf("%s, job %s %s: exit code %d (%v), want %d: %s", caller, name, run.key, got, err, code, &stderr)
@@ -249,7 +249,7 @@ func (j *scheduledJobs) checkBackfill(name string, due scheduledRun, finished bo
 		return
 	}
 	check := exec.CommandContext(ctx, j.u.old, "job", "get", name, "--check", "--nats-url", j.u.urls)
-	out, err := withLogin(check, j.u.profile, j.u.profile.App).CombinedOutput()
+	out, err := withLogin(check, j.u.Profile, j.u.Profile.App).CombinedOutput()
 	if (err != nil) != finished || !strings.Contains(string(out), string(want.State)) {
 		t.Errorf("the release's job get --check returned %v and %q, want the state %s", err, out, want.State)
 	}

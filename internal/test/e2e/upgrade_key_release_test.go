@@ -22,9 +22,9 @@ type keyReleases struct {
 }
 
 func newKeyReleases(_ context.Context, u *upgrade) feature {
-	transport := newHTTPTransport(u.profile)
+	transport := newHTTPTransport(u.Profile)
 	u.t.Cleanup(transport.CloseIdleConnections)
-	return &keyReleases{web: &httpClient{http: &http.Client{Transport: transport}, nodes: u.nodes, retries: new(atomic.Int64)}}
+	return &keyReleases{web: &httpClient{http: &http.Client{Transport: transport}, nodes: u.Members, retries: new(atomic.Int64)}}
 }
 
 func (f *keyReleases) operate(ctx context.Context) error {
@@ -62,12 +62,12 @@ func (f *keyReleases) releaseAndDuplicate(ctx context.Context, web *httpClient) 
 
 // verify checks that every node honors the header.
 func (f *keyReleases) verify(ctx context.Context, c *cluster) error {
-	for _, nd := range c.nodes {
+	for _, nd := range c.Members {
 		web := *f.web
 		web.nodes, web.at = []*node{nd}, 0
 		for before := f.rejected.Load(); f.rejected.Load() == before; {
 			if err := f.releaseAndDuplicate(ctx, &web); err != nil {
-				return fmt.Errorf("wait for %s to honor Idempotency-Release: %w", nd.name, err)
+				return fmt.Errorf("wait for %s to honor Idempotency-Release: %w", nd.Name, err)
 			}
 		}
 	}

@@ -49,22 +49,22 @@ func testReleasedPrograms(t *testing.T, from release) {
 	}
 	// Released programs meet a new leader, and then new programs meet a released leader.
 	changeAll := func(what, bin string) {
-		for i, nd := range u.nodes {
+		for i, nd := range u.Members {
 			u.restartWith(what, nd, bin)
-			u.serveUnder(u.nodes[0])
+			u.serveUnder(u.Members[0])
 			if i == 0 && hasRecords {
 				d.replace(what, i, bin)
 				d.expectReports(deployedWorkers)
 			}
 			if i != 1 {
-				round(what + " of " + nd.name)
+				round(what + " of " + nd.Name)
 			}
 		}
 	}
 	replace := func(nd *node) {
-		u.bin = u.new
+		u.use(u.new)
 		u.do("replacement", func() {
-			nd.terminate(t)
+			nd.Terminate(t)
 			u.join(nd, true)
 		})
 	}
@@ -84,18 +84,18 @@ func testReleasedPrograms(t *testing.T, from release) {
 		changeAll("rollback", u.old)
 
 		// New members inherit the version limit, first from an old leader and then from a new one.
-		replace(u.nodes[0])
-		u.restartWith("upgrade", u.nodes[1], u.new)
-		u.serveUnder(u.nodes[0])
-		u.expectFinishRejected(u.nodes[2])
-		replace(u.nodes[2])
-		replace(u.nodes[1])
+		replace(u.Members[0])
+		u.restartWith("upgrade", u.Members[1], u.new)
+		u.serveUnder(u.Members[0])
+		u.expectFinishRejected(u.Members[2])
+		replace(u.Members[2])
+		replace(u.Members[1])
 		if n := releases.rejected.Load(); n > 0 && !hasRecords {
 			t.Errorf("%d duplicates were rejected before the finish, want the same grant for all", n)
 		}
 		backUp()
 		u.finishUpgrade()
-		u.serveUnder(u.nodes[1])
+		u.serveUnder(u.Members[1])
 		round("finish")
 	})
 	j.checkBackfill("backfill-after", daily, true)
@@ -126,7 +126,7 @@ func testReleasedPrograms(t *testing.T, from release) {
 		restored := u.restoreWith(bin, backup)
 		testenv.Must(t, p.verify(t.Context(), restored))
 		testenv.Must(t, backedUp.verify(t.Context(), restored))
-		restored.nodes[0].terminate(t)
+		restored.Members[0].Terminate(t)
 	}
 }
 
@@ -150,7 +150,7 @@ func newReleasedPrograms(u *upgrade) *releasedPrograms {
 		"kept-election":  {"election", "campaign", "kept-election", "--value", "v"},
 	} {
 		args = append(args, "--ttl", upgradeTTL.String(), "--", "sleep", "3600")
-		p.holders = append(p.holders, testenv.Start(u.t, p.command(u.profile.App, args...)))
+		p.holders = append(p.holders, testenv.Start(u.t, p.command(u.Profile.App, args...)))
 		testenv.Eventually(u.t, name+" to be held", func() bool {
 			info, err := observer.LockInfo(u.t.Context(), name)
 			if err != nil || len(info.Holders) == 0 {
@@ -160,13 +160,13 @@ func newReleasedPrograms(u *upgrade) *releasedPrograms {
 			return true
 		})
 	}
-	p.run(u.profile.App, "seq", "create", "invoices", "--dense")
+	p.run(u.Profile.App, "seq", "create", "invoices", "--dense")
 	u.features = append(u.features, p)
 	return p
 }
 
 func (p *releasedPrograms) command(user testenv.User, args ...string) *exec.Cmd {
-	cmd := withLogin(exec.Command(p.u.old, args...), p.u.profile, user)
+	cmd := withLogin(exec.Command(p.u.old, args...), p.u.Profile, user)
 	cmd.Env = append(cmd.Env, "COORDD_NATS_URL="+p.u.urls, "COORDD_TIMEOUT=1m")
 	return cmd
 }
@@ -186,7 +186,7 @@ func (p *releasedPrograms) run(user testenv.User, args ...string) string {
 
 // useFeatures uses each feature that neither the holders, the jobs nor the shard workers cover.
 func (p *releasedPrograms) useFeatures() {
-	t, app, operator := p.u.t, p.u.profile.App, p.u.profile.Operator
+	t, app, operator := p.u.t, p.u.Profile.App, p.u.Profile.Operator
 	t.Helper()
 	p.rounds++
 	round := strconv.Itoa(p.rounds)
@@ -215,7 +215,7 @@ func (p *releasedPrograms) useFeatures() {
 // backUp saves a backup with the released client.
 func (p *releasedPrograms) backUp() (file string) {
 	file = filepath.Join(p.u.t.TempDir(), "backup.snap")
-	p.run(p.u.profile.Operator, "snapshot", "save", file)
+	p.run(p.u.Profile.Operator, "snapshot", "save", file)
 	return file
 }
 

@@ -44,7 +44,7 @@ func TestUpgradeShardWorkers(t *testing.T) {
 	defer d.checkSingleOwner() // also explains a group that fails to settle
 
 	last := u.waitLeader(nil)
-	first := u.others(last)
+	first := u.Others(last)
 	u.underLoad(func() {
 		d.deploy("new workers, old nodes", u.new)
 		d.deploy("old workers, old nodes", u.old)
@@ -96,7 +96,7 @@ func TestUpgradeShardHealth(t *testing.T) {
 			d.expectOneCrash(stage + "-crash")
 		}
 		checkHealth("old")
-		for _, nd := range u.nodes {
+		for _, nd := range u.Members {
 			u.restartWith("upgrade", nd, u.new)
 			u.serveUnder(u.waitLeader(nil))
 		}
@@ -168,7 +168,7 @@ func (d *shardDeployment) startCommand(g *deployedGroup, name, bin, script strin
 	cmd := exec.Command(bin, "shard", "run", g.name, "--count", strconv.Itoa(g.count), "--worker", name,
 		"--nats-url", d.u.urls, "--timeout", "1m", "--ttl", ttl.String(),
 		"--", "sh", "-c", script, "sh", g.dir, name)
-	return deployedWorker{testenv.Start(d.t, withLogin(cmd, d.u.profile, d.u.profile.App)), name}
+	return deployedWorker{testenv.Start(d.t, withLogin(cmd, d.u.Profile, d.u.Profile.App)), name}
 }
 
 // stop stops all workers.

@@ -40,33 +40,33 @@ func TestUpgradeResumesSnapshotTransfer(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			c := newCluster(t, current, 3)
-			c.configure(testenv.ChartTimeouts...)
-			oldSender := c.nodes[0]
-			newSender := c.nodes[1]
-			receiver := c.nodes[2]
+			c.Configure(testenv.ChartTimeouts...)
+			oldSender := c.Members[0]
+			newSender := c.Members[1]
+			receiver := c.Members[2]
 			c.killOnPartialSnapshot(receiver)
-			testenv.Must(t, errors.Join(oldSender.start(released), newSender.start(current), receiver.start(tc.receiver)))
-			c.waitReady(c.nodes...)
+			testenv.Must(t, errors.Join(oldSender.LaunchBinary(released), newSender.LaunchBinary(current), receiver.LaunchBinary(tc.receiver)))
+			c.waitReady(c.Members...)
 
 			// A leader retains entries for a follower that recently responded. The next leader does not.
-			receiver.terminate(t)
+			receiver.Terminate(t)
 			c.lead(newSender)
 			c.lead(oldSender)
 			c.fillReplyCache()
 			name := c.compactAtSameIndex(oldSender, newSender)
-			oldBytes := c.must(os.ReadFile(oldSender.snapshotPath(name)))
-			newBytes := c.must(os.ReadFile(newSender.snapshotPath(name)))
+			oldBytes := c.must(os.ReadFile(snapshotPath(oldSender, name)))
+			newBytes := c.must(os.ReadFile(snapshotPath(newSender, name)))
 			if len(oldBytes) == len(newBytes) {
 				t.Fatalf("both snapshots have %d bytes, want different sizes", len(oldBytes))
 			}
 
 			// One sender runs at a time, and the receiver's log is too short to win an election.
-			newSender.kill()
-			testenv.Must(t, receiver.start(tc.receiver))
-			testenv.Eventually(t, "the transfer to be interrupted", func() bool { return receiver.pid() == 0 })
-			oldSender.kill()
+			newSender.Kill()
+			testenv.Must(t, receiver.LaunchBinary(tc.receiver))
+			testenv.Eventually(t, "the transfer to be interrupted", func() bool { return receiver.PID() == 0 })
+			oldSender.Kill()
 			partPath := func(size int) string {
-				return receiver.snapshotPath(fmt.Sprintf("%s-%d.part", strings.TrimSuffix(name, ".snap"), size))
+				return snapshotPath(receiver, fmt.Sprintf("%s-%d.part", strings.TrimSuffix(name, ".snap"), size))
 			}
 			part := c.must(os.ReadFile(partPath(len(oldBytes))))
 			if len(part) >= len(oldBytes) || !bytes.HasPrefix(oldBytes, part) || bytes.HasPrefix(newBytes, part) {
@@ -78,17 +78,17 @@ func TestUpgradeResumesSnapshotTransfer(t *testing.T) {
 				testenv.Must(t, os.Rename(partPath(len(oldBytes)), partPath(len(newBytes))))
 			}
 
-			testenv.Must(t, errors.Join(newSender.start(current), receiver.start(tc.receiver)))
+			testenv.Must(t, errors.Join(newSender.LaunchBinary(current), receiver.LaunchBinary(tc.receiver)))
 			c.waitReady(newSender, receiver)
-			if got := c.must(os.ReadFile(receiver.snapshotPath(name))); !bytes.Equal(got, newBytes) {
+			if got := c.must(os.ReadFile(snapshotPath(receiver, name))); !bytes.Equal(got, newBytes) {
 				t.Errorf("received snapshot (%d bytes) differs from the new leader's (%d bytes)", len(got), len(newBytes))
 			}
-			if size := receiver.partialSnapshotBytes(); size > 0 {
+			if size := partialSnapshotBytes(receiver); size > 0 {
 				t.Errorf("completed transfer left %d bytes in partial files, want 0", size)
 			}
 			c.lead(receiver)
 			restarts := 0
-			for line := range strings.Lines(receiver.logOutput() + newSender.logOutput()) {
+			for line := range strings.Lines(receiver.Output() + newSender.Output()) {
 				if tc.equalSize && strings.Contains(line, tc.restartLog) {
 					restarts++
 				} else if strings.Contains(line, "corrupt") {
@@ -101,10 +101,10 @@ func TestUpgradeResumesSnapshotTransfer(t *testing.T) {
 			if tc.receiver == current && tc.equalSize {
 				// The error texts in the snapshot of 0.3.0 are no divergence.
 				c.start(oldSender)
-				c.expectReplicas("agrees", c.nodes...)
+				c.expectReplicas("agrees", c.Members...)
 			}
-			newSender.terminate(t)
-			receiver.terminate(t)
+			newSender.Terminate(t)
+			receiver.Terminate(t)
 		})
 	}
 }
@@ -113,21 +113,21 @@ func TestUpgradeResumesSnapshotTransfer(t *testing.T) {
 // time that it has stored two blocks of a snapshot. The proxies check before they forward any
 // data, so the transfer cannot outrun the check.
 func (c *cluster) killOnPartialSnapshot(receiver *node) {
-	kill := sync.OnceFunc(receiver.kill)
+	kill := sync.OnceFunc(receiver.Kill)
 	tap := func(string, bool, []byte) {
-		if receiver.pid() != 0 && receiver.partialSnapshotBytes() > 128<<10 {
+		if receiver.PID() != 0 && partialSnapshotBytes(receiver) > 128<<10 {
 			kill()
 		}
 	}
 	var peers []string
-	for i, listen := range testenv.Addresses(c.t, len(c.nodes)) {
-		p, err := proxy.Start(proxy.Config{Listen: listen, Target: c.nodes[i].flag("--peer-listen"), Tap: tap})
+	for i, listen := range testenv.Addresses(c.t, len(c.Members)) {
+		p, err := proxy.Start(proxy.Config{Listen: listen, Target: c.Members[i].Peer, Tap: tap})
 		testenv.Must(c.t, err)
 		c.t.Cleanup(func() { closed(c.t, p.Close) })
-		peers = append(peers, c.nodes[i].name+"="+c.profile.Address(listen))
-		c.nodes[i].without("--peers")
+		peers = append(peers, c.Members[i].Name+"="+c.Profile.Address(listen))
+		c.Members[i].Unset("--peers")
 	}
-	c.configure("--peers", strings.Join(peers, ","))
+	c.Configure("--peers", strings.Join(peers, ","))
 }
 
 // fillReplyCache stores unacknowledged errors in the reply cache. The requests write more than the
@@ -135,7 +135,7 @@ func (c *cluster) killOnPartialSnapshot(receiver *node) {
 func (c *cluster) fillReplyCache() {
 	const sessions, requests = 64, 170
 	value := strings.Repeat("A", 2800)
-	nc, err := connectOperator(c.profile, c.urls())
+	nc, err := connectOperator(c.Profile, c.NATSURLs())
 	testenv.Must(c.t, err)
 	defer nc.Close()
 	errs := make([]error, sessions)
@@ -179,7 +179,7 @@ func (c *cluster) compactAtSameIndex(a, b *node) (name string) {
 				Index string `json:"snapshot_index"`
 			}
 		}
-		c.request("coord.admin.v1.snapshot.compact", fmt.Sprintf(`{"member":%q}`, nd.name), &reply)
+		c.request("coord.admin.v1.snapshot.compact", fmt.Sprintf(`{"member":%q}`, nd.Name), &reply)
 		return reply.Logs[0].Index
 	}
 	var index string
@@ -187,20 +187,20 @@ func (c *cluster) compactAtSameIndex(a, b *node) (name string) {
 		index = compact(a)
 		return compact(b) == index
 	})
-	files, err := filepath.Glob(a.snapshotPath("*-" + index + ".snap"))
+	files, err := filepath.Glob(snapshotPath(a, "*-"+index+".snap"))
 	if err != nil || len(files) != 1 {
 		c.t.Fatalf("list snapshots at index %s: got %q and error %v, want one file", index, files, err)
 	}
 	return filepath.Base(files[0])
 }
 
-func (nd *node) snapshotPath(name string) string {
-	return filepath.Join(nd.dataDir, datadir.SnapshotsDir, name)
+func snapshotPath(nd *node, name string) string {
+	return filepath.Join(nd.DataDir, datadir.SnapshotsDir, name)
 }
 
 // partialSnapshotBytes returns the total size of the node's partially received snapshots.
-func (nd *node) partialSnapshotBytes() (size int64) {
-	files, _ := filepath.Glob(nd.snapshotPath("*.part")) // the pattern is valid
+func partialSnapshotBytes(nd *node) (size int64) {
+	files, _ := filepath.Glob(snapshotPath(nd, "*.part")) // the pattern is valid
 	for _, file := range files {
 		if info, err := os.Stat(file); err == nil {
 			size += info.Size()

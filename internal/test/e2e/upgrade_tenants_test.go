@@ -34,19 +34,19 @@ const certificateUser = "workload"
 func newTenantSettings(c *cluster) tenantSettings {
 	t := c.t
 	s := tenantSettings{flags: []string{"--namespace-rate", "100000", "--metrics-names"}}
-	if !c.profile.Secure() {
+	if !c.Profile.Secure() {
 		return s
 	}
 	ca := testenv.NewWorkloadCA(t)
 	caFile, _ := ca.Write(t, t.TempDir())
 	s.flags = append(s.flags, "--client-tls-ca", caFile)
-	name := c.profile.AddWorkload(t, certificateUser, testenv.Namespace)
+	name := c.Profile.AddWorkload(t, certificateUser, testenv.Namespace)
 	s.cert, s.key = ca.Issue(t, 24*time.Hour, name).Write(t, t.TempDir())
 
 	s.auditor = testenv.User{Name: "auditor", Password: rand.Text()}
-	users := fmt.Appendf(c.must(os.ReadFile(c.profile.UsersFile)),
+	users := fmt.Appendf(c.must(os.ReadFile(c.Profile.UsersFile)),
 		"  - {user: %s, password: %q, admin: true, audited: true, namespaces: [\"*\"]}\n", s.auditor.Name, s.auditor.Password)
-	testenv.Must(t, os.WriteFile(c.profile.UsersFile, users, 0o600))
+	testenv.Must(t, os.WriteFile(c.Profile.UsersFile, users, 0o600))
 	return s
 }
 
@@ -66,20 +66,20 @@ func (l otherLogin) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // auditorClient returns an HTTP client of the audited admin.
 func (u *upgrade) auditorClient() *httpClient {
-	transport := newHTTPTransport(u.profile)
+	transport := newHTTPTransport(u.Profile)
 	u.t.Cleanup(transport.CloseIdleConnections)
 	login := otherLogin{transport, u.tenants.auditor}
 	// A node of 0.4.0 can deny an audited user's request during a leader change.
 	excuses := func(nd *node, e *httpError) bool {
-		return e.Code == coorddv1.CodeDenied && u.from.Version == "0.4.0" && nd.proc.Load().Cmd.Path == u.old
+		return e.Code == coorddv1.CodeDenied && u.from.Version == "0.4.0" && nd.Process().Cmd.Path == u.old
 	}
-	return &httpClient{http: &http.Client{Transport: login}, nodes: u.nodes, retries: new(atomic.Int64), excuses: excuses}
+	return &httpClient{http: &http.Client{Transport: login}, nodes: u.Members, retries: new(atomic.Int64), excuses: excuses}
 }
 
 // of returns a copy of the client for the nodes of a cluster.
 func (c *httpClient) of(other *cluster) *httpClient {
 	web := *c
-	web.nodes = other.nodes
+	web.nodes = other.Members
 	web.at = 0
 	return &web
 }
@@ -148,8 +148,8 @@ func (f *quotas) verify(ctx context.Context, c *cluster) error {
 // checkAudited sets the same quota again, and waits for an audit record that names the admin.
 func (f *quotas) checkAudited(ctx context.Context, c *cluster) error {
 	records := func() (n int) {
-		for _, nd := range c.nodes {
-			for line := range strings.Lines(nd.logOutput()) {
+		for _, nd := range c.Members {
+			for line := range strings.Lines(nd.Output()) {
 				audited := strings.Contains(line, "coordd.audit") && strings.Contains(line, "verb=quota.set")
 				if audited && strings.Contains(line, f.auditor) {
 					n++
@@ -223,8 +223,8 @@ type certificateLogins struct {
 
 func newCertificateLogins(ctx context.Context, u *upgrade) feature {
 	f := &certificateLogins{options: []client.Option{client.WithTTL(upgradeTTL), client.WithTimeout(testenv.Timeout)}}
-	if u.profile.Secure() {
-		f.options = append(f.options, client.WithNATSOptions(nats.RootCAs(u.profile.CA),
+	if u.Profile.Secure() {
+		f.options = append(f.options, client.WithNATSOptions(nats.RootCAs(u.Profile.CA),
 			nats.UserInfo(certificateUser, ""), nats.ClientCert(u.tenants.cert, u.tenants.key)))
 	}
 	var err error
@@ -248,13 +248,13 @@ func cycleCertifiedLock(ctx context.Context, c *client.Client) error {
 
 // verify checks that every node accepts the certificate.
 func (f *certificateLogins) verify(ctx context.Context, c *cluster) error {
-	for _, nd := range c.nodes {
-		workload, err := client.Connect(ctx, nd.natsURL, f.options...)
+	for _, nd := range c.Members {
+		workload, err := client.Connect(ctx, nd.NATSURL, f.options...)
 		if err == nil {
 			err = errors.Join(cycleCertifiedLock(ctx, workload), workload.Close())
 		}
 		if err != nil {
-			return fmt.Errorf("log in at %s with a certificate: %w", nd.name, err)
+			return fmt.Errorf("log in at %s with a certificate: %w", nd.Name, err)
 		}
 	}
 	return nil

@@ -73,13 +73,13 @@ func TestUpgrade(t *testing.T) {
 func newUpgrade(t *testing.T, from release) *upgrade {
 	u := &upgrade{from: from, old: from.binary(t), new: buildHashing(t)}
 	c := newCluster(t, u.old, 3)
-	c.configure(testenv.ChartTimeouts...)
+	c.Configure(testenv.ChartTimeouts...)
 	if from.AtLeast("0.4.0") {
 		u.tenants = newTenantSettings(c)
 	}
-	c.configure(u.tenants.flags...)
-	from.adapt(c.nodes...)
-	c.start(c.nodes...)
+	c.Configure(u.tenants.flags...)
+	from.adapt(c.Members...)
+	c.start(c.Members...)
 	u.workload = newWorkload(c, locks)
 	u.pace = *flagUpgradePace
 	u.options = []client.Option{client.WithTTL(upgradeTTL)}
@@ -89,7 +89,7 @@ func newUpgrade(t *testing.T, from release) *upgrade {
 // adapt removes the flags that the release does not have from the nodes' command lines.
 func (r release) adapt(nodes ...*node) {
 	for _, nd := range nodes {
-		nd.without(r.unknownFlags...)
+		nd.Unset(r.unknownFlags...)
 	}
 }
 
@@ -103,7 +103,7 @@ func testUpgrade(t *testing.T, from release) {
 
 	u.underLoad(u.forward)
 	u.verify(c, "after the upgrade")
-	u.expectReplicas("agrees", u.nodes...)
+	u.expectReplicas("agrees", u.Members...)
 	u.expectRollbackRelease(from.Version)
 	u.reopen()
 	u.restore(t.TempDir())
@@ -123,7 +123,7 @@ func (u *upgrade) finish() {
 	if len(u.errs) > 0 {
 		u.t.Errorf("operations failed: %v", u.errs)
 	}
-	for _, nd := range u.nodes {
+	for _, nd := range u.Members {
 		u.checkNoLogLoss(nd)
 	}
 }
@@ -133,13 +133,13 @@ func (u *upgrade) finish() {
 func (u *upgrade) forward() {
 	// The backup makes the leader take a snapshot, which the new version later starts from.
 	u.backUp(u.t.TempDir())
-	u.bin = u.new
+	u.use(u.new)
 	last := u.waitLeader(nil)
-	first := u.others(last)
-	upgrade := func(nd *node) { u.do("upgrade", func() { nd.terminate(u.t); u.start(nd) }) }
+	first := u.Others(last)
+	upgrade := func(nd *node) { u.do("upgrade", func() { nd.Terminate(u.t); u.start(nd) }) }
 	upgrade(first[0])
 	u.serveUnder(last)
-	u.do("kill", func() { first[0].kill(); u.start(first[0]) })
+	u.do("kill", func() { first[0].Kill(); u.start(first[0]) })
 	u.serveUnder(first[0])
 	u.serveUnder(last)
 	upgrade(first[1])
@@ -150,9 +150,9 @@ func (u *upgrade) forward() {
 
 // restartWith restarts a node with another binary.
 func (u *upgrade) restartWith(what string, nd *node, bin string) {
-	u.bin = bin
+	u.use(bin)
 	u.do(what, func() {
-		nd.terminate(u.t)
+		nd.Terminate(u.t)
 		u.start(nd)
 	})
 }
@@ -174,28 +174,28 @@ func (u *upgrade) verify(c *cluster, when string) {
 func (u *upgrade) reopen() {
 	u.stopAll()
 	if u.from.rejection != "" {
-		for _, nd := range u.nodes {
-			u.expectRejection(nd, "data directory "+nd.dataDir+": "+u.from.rejection, contents)
+		for _, nd := range u.Members {
+			u.expectRejection(nd, "data directory "+nd.DataDir+": "+u.from.rejection, contents)
 		}
 	} else {
-		u.bin = u.old
-		u.start(u.nodes...)
+		u.use(u.old)
+		u.start(u.Members...)
 		u.verify(u.cluster, "after the release opened the upgraded directories")
 		u.stopAll()
 	}
-	u.bin = u.new
-	u.start(u.nodes...)
+	u.use(u.new)
+	u.start(u.Members...)
 	u.verify(u.cluster, "after a restart of all nodes")
 	u.expectRollbackRelease(u.from.Version)
 }
 
 // stopAll shuts down one node and kills the others, to leave both kinds of directory.
 func (u *upgrade) stopAll() {
-	for i, nd := range u.nodes {
+	for i, nd := range u.Members {
 		if i == 0 {
-			nd.terminate(u.t)
+			nd.Terminate(u.t)
 		} else {
-			nd.kill()
+			nd.Kill()
 		}
 	}
 }
@@ -203,14 +203,14 @@ func (u *upgrade) stopAll() {
 // expectRejection checks that the release rejects the node's directory with the message want, and
 // changes nothing that read returns.
 func (u *upgrade) expectRejection(nd *node, want string, read func(t *testing.T, dir string) map[string]string) {
-	before := read(u.t, nd.dataDir)
-	testenv.Must(u.t, nd.start(u.old))
-	testenv.Eventually(u.t, "the release to reject the directory", func() bool { return nd.pid() == 0 })
-	if code, out := nd.exitCode(), nd.logOutput(); code != 1 || !strings.Contains(out, want) {
-		u.t.Errorf("%s: want exit code 1 and %q, got exit code %d and\n%s", nd.name, want, code, out)
+	before := read(u.t, nd.DataDir)
+	testenv.Must(u.t, nd.LaunchBinary(u.old))
+	testenv.Eventually(u.t, "the release to reject the directory", func() bool { return nd.PID() == 0 })
+	if code, out := nd.Process().ExitCode(), nd.Output(); code != 1 || !strings.Contains(out, want) {
+		u.t.Errorf("%s: want exit code 1 and %q, got exit code %d and\n%s", nd.Name, want, code, out)
 	}
-	if after := read(u.t, nd.dataDir); !maps.Equal(before, after) {
-		u.t.Errorf("the release changed the directory of %s from\n%v to\n%v", nd.name, before, after)
+	if after := read(u.t, nd.DataDir); !maps.Equal(before, after) {
+		u.t.Errorf("the release changed the directory of %s from\n%v to\n%v", nd.Name, before, after)
 	}
 }
 
@@ -227,11 +227,11 @@ func (u *upgrade) backUp(dir string) (file string) {
 // restoreWith starts a cluster of one node from a backup.
 func (u *upgrade) restoreWith(bin, file string) *cluster {
 	data := filepath.Join(u.t.TempDir(), "restored")
-	next := clusterIn(u.t, u.profile, bin, data)
-	next.configure(u.tenants.flags...)
-	u.from.adapt(next.nodes...)
-	next.must(next.coordd("snapshot", "restore", file, "--name", "n1", "--cluster", next.nodes[0].flag("--cluster"), "--data-dir", data, "--domain", "40001"))
-	next.start(next.nodes...)
+	next := clusterIn(u.t, u.Profile, bin, data)
+	next.Configure(u.tenants.flags...)
+	u.from.adapt(next.Members...)
+	next.must(next.coordd("snapshot", "restore", file, "--name", "n1", "--cluster", next.Members[0].Flag("--cluster"), "--data-dir", data, "--domain", "40001"))
+	next.start(next.Members...)
 	return next
 }
 
@@ -254,19 +254,19 @@ func (u *upgrade) restore(dir string) {
 		u.t.Errorf("%d locks are held in the restored cluster, want %d", held, upgradeHolders*upgradeHeld)
 	}
 	u.verify(next, "in the restored cluster")
-	next.nodes[0].terminate(u.t)
+	next.Members[0].Terminate(u.t)
 }
 
 // downgrade downgrades one node at a time. A release that rejects upgraded directories replaces
 // each member with an empty one. Any other release replaces one member and restarts the others in
 // place.
 func (u *upgrade) downgrade() {
-	u.bin = u.old
-	for i, nd := range u.nodes {
+	u.use(u.old)
+	for i, nd := range u.Members {
 		if u.from.rejection != "" || i == 0 {
-			u.do("replacement", func() { nd.terminate(u.t); u.join(nd, true) })
+			u.do("replacement", func() { nd.Terminate(u.t); u.join(nd, true) })
 		} else {
-			u.do("downgrade in place", func() { nd.terminate(u.t); u.start(nd) })
+			u.do("downgrade in place", func() { nd.Terminate(u.t); u.start(nd) })
 		}
 		u.serveUnder(u.waitLeader(nil))
 	}
@@ -312,7 +312,7 @@ func (u *upgrade) serveUnder(nd *node) {
 	u.t.Helper()
 	// A status request needs a new connection, so the term shows whether the node led in between.
 	for served := false; !served; {
-		term := nd.leaderTerm()
+		term := termAsLeader(nd)
 		if term == 0 {
 			u.lead(nd)
 			continue
@@ -320,7 +320,7 @@ func (u *upgrade) serveUnder(nd *node) {
 		for goal := u.ops.Load() + *flagUpgradePairs; u.ops.Load() < goal; {
 			u.waitFor(1)
 		}
-		served = nd.leaderTerm() == term
+		served = termAsLeader(nd) == term
 	}
 	for _, f := range u.loads {
 		goal := f.ops.Load() + 2 // one may have started under the previous leader
@@ -328,9 +328,9 @@ func (u *upgrade) serveUnder(nd *node) {
 	}
 }
 
-// leaderTerm returns the term in which the node leads, or 0 if the node does not report that role.
-func (nd *node) leaderTerm() uint64 {
-	if st, err := nd.status(); err == nil && st.Role == "leader" {
+// termAsLeader returns the term in which the node leads, or 0 if the node does not report that role.
+func termAsLeader(nd *node) uint64 {
+	if st, err := queryStatus(nd); err == nil && st.Role == "leader" {
 		return st.Term
 	}
 	return 0
@@ -339,13 +339,13 @@ func (nd *node) leaderTerm() uint64 {
 // checkNoLogLoss checks that a node never logged a loss of entries, whether detected locally or by
 // a peer.
 func (u *upgrade) checkNoLogLoss(nd *node) {
-	b, err := os.ReadFile(nd.logPath)
+	b, err := os.ReadFile(nd.Log)
 	if err != nil {
 		u.t.Error(err)
 	}
 	for line := range strings.Lines(string(b)) {
 		if logLoss.MatchString(line) {
-			u.t.Errorf("%s: %s", nd.name, line)
+			u.t.Errorf("%s: %s", nd.Name, line)
 		}
 	}
 }

@@ -16,22 +16,22 @@ func TestUpgradeStopsTriedNode(t *testing.T) {
 	for _, release := range released.All() {
 		t.Run(release.Version, func(t *testing.T) {
 			c := newClusterWith(t, testenv.Plain(), release.Binary(t), 2)
-			production, tried := c.nodes[0], c.nodes[1]
-			for _, nd := range c.nodes {
-				nd.without("--peers", "--nats-routes")
+			production, tried := c.Members[0], c.Members[1]
+			for _, nd := range c.Members {
+				nd.Unset("--peers", "--nats-routes")
 				c.start(nd)
 			}
-			tried.terminate(t)
+			tried.Terminate(t)
 
-			tried.joinAt(production.peerAddress())
-			testenv.Must(t, tried.start(current))
-			testenv.Eventually(t, "the tried node to exit", func() bool { return tried.pid() == 0 })
+			tried.JoinAt(production.PeerAddress())
+			testenv.Must(t, tried.LaunchBinary(current))
+			testenv.Eventually(t, "the tried node to exit", func() bool { return tried.PID() == 0 })
 			const want = "this node is the only member of cluster"
-			if code, log := tried.exitCode(), tried.logOutput(); code != 1 || !strings.Contains(log, want) {
+			if code, log := tried.Process().ExitCode(), tried.Output(); code != 1 || !strings.Contains(log, want) {
 				t.Errorf("serve --join exited with %d, want 1 and a log with %q", code, want)
 			}
 			c.waitReady(production)
-			if log := production.logOutput(); strings.Contains(log, "n2") {
+			if log := production.Output(); strings.Contains(log, "n2") {
 				t.Errorf("the probed node logged the tried node, want no trace of a join request")
 			}
 		})

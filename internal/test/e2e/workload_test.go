@@ -52,7 +52,7 @@ type grant struct {
 }
 
 func newWorkload(c *cluster, locks int) *workload {
-	w := &workload{cluster: c, urls: c.urls(), locks: locks, errs: map[string]int{}, fences: map[uint64]string{}, ids: map[string]bool{}}
+	w := &workload{cluster: c, urls: c.NATSURLs(), locks: locks, errs: map[string]int{}, fences: map[uint64]string{}, ids: map[string]bool{}}
 	w.hist = w.history(models.Lock())
 	return w
 }
@@ -76,7 +76,7 @@ func (w *workload) pick() string {
 
 // connect opens a client with its own session. This may be slow while a node is down.
 func (w *workload) connect(ctx context.Context, owner string, opts ...client.Option) (*client.Client, error) {
-	return connectApp(ctx, w.profile, w.urls, slices.Concat([]client.Option{client.WithOwner(owner), client.WithTimeout(15 * time.Second)}, w.options, opts)...)
+	return connectApp(ctx, w.Profile, w.urls, slices.Concat([]client.Option{client.WithOwner(owner), client.WithTimeout(15 * time.Second)}, w.options, opts)...)
 }
 
 // bounded returns the context for one operation. It is independent of the run's context, so that
@@ -275,7 +275,7 @@ func (w *workload) during(clients int, do func(ctx context.Context)) {
 	do(ctx)
 	cancel()
 	working.Wait()
-	w.waitReady(w.nodes...)
+	w.waitReady(w.Members...)
 	release()
 	w.check()
 }
@@ -331,8 +331,8 @@ func (c *cluster) agree() {
 	c.t.Helper()
 	testenv.Eventually(c.t, "all nodes to reach the same applied index", func() bool {
 		applied := map[uint64]bool{}
-		for _, nd := range c.nodes {
-			st, err := nd.status()
+		for _, nd := range c.Members {
+			st, err := queryStatus(nd)
 			if err != nil {
 				return false
 			}

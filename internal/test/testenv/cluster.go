@@ -3,8 +3,10 @@
 package testenv
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,184 +17,191 @@ import (
 	"github.com/coordd/coordd/internal/ports"
 )
 
+// PortsPerNode is the number of ports that [Loopback] assigns to each node.
+const PortsPerNode = 4
+
 // restartDelay is how long [Cluster.Supervise] leaves a node down, as `coordd dev` does.
 const restartDelay = 2 * time.Second
+
+// divergence begins the warnings of a member whose state differs from another member's.
+const divergence = "this node's state differs from"
 
 // Cluster is a set of `coordd serve` processes in one profile.
 type Cluster struct {
 	Profile *Profile
-	Members []*Member
+	Members
 
-	stopping    chan struct{}
-	supervisors sync.WaitGroup
-	mu          sync.Mutex
-	failures    []error // of the supervisors
+	endSupervision func() error // nil without supervision
 }
 
-// Member is a node of a [Cluster].
-type Member struct {
-	Node
-	NATSURL, HTTPURL string // for clients
-
-	binary string
-	flags  []string
-	log    string
-
-	mu      sync.Mutex
-	process *Process
-}
-
-// StartCluster runs size nodes until the test ends, and waits until they are ready. A failed test
-// shows the end of their output.
+// StartCluster runs size nodes until the test ends, and waits until they are ready.
 func StartCluster(t testing.TB, binary string, p *Profile, size int, flags ...string) *Cluster {
 	t.Helper()
 	c, err := NewCluster(binary, p, t.TempDir(), size, flags...)
 	Must(t, err)
-	t.Cleanup(func() {
-		if err := c.Kill(); err != nil {
-			t.Error(err)
-		}
-		for _, m := range c.Members {
-			if p := m.Process(); p != nil && t.Failed() {
-				t.Logf("output of %s:\n%s", m.Name, p.Tail())
-			}
-		}
-	})
+	c.EndWith(t)
 	Must(t, c.Start())
 	return c
 }
 
 // NewCluster configures size nodes with their data and logs in dir. The caller must call
-// [Cluster.Kill] after [Cluster.Start].
+// [Cluster.Kill] or [Cluster.EndWith].
 func NewCluster(binary string, p *Profile, dir string, size int, flags ...string) (*Cluster, error) {
-	c := &Cluster{Profile: p, stopping: make(chan struct{})}
-	var peers, routes []string
-	for i := range size {
-		addrs, err := ports.Addresses(4)
+	free, err := ports.Free(PortsPerNode * size)
+	if err != nil {
+		return nil, err
+	}
+	c := &Cluster{Profile: p}
+	for _, n := range Loopback(dir, free) {
+		m, err := NewMember(binary, p, n, filepath.Join(dir, n.Name+".log"))
 		if err != nil {
 			return nil, err
 		}
-		name := fmt.Sprint("n", i+1)
-		n := Node{Name: name, DataDir: filepath.Join(dir, name), Peer: addrs[0], NATS: addrs[1], HTTP: addrs[2]}
-		own, err := p.Flags(n)
-		if err != nil {
-			return nil, err
-		}
-		c.Members = append(c.Members, &Member{
-			Node:    n,
-			NATSURL: p.NATSURL(n.NATS),
-			HTTPURL: p.HTTPURL(n.HTTP),
-			binary:  binary,
-			flags:   append(own, "--nats-cluster-listen", addrs[3]),
-			log:     filepath.Join(dir, name+".log"),
-		})
-		peers = append(peers, name+"="+p.Address(n.Peer))
-		routes = append(routes, p.Address(addrs[3]))
+		c.Members = append(c.Members, m)
 	}
-	common := []string{"--peers", strings.Join(peers, ","), "--nats-routes", strings.Join(routes, ",")}
-	for _, m := range c.Members {
-		m.flags = slices.Concat(m.flags, common, flags)
-	}
+	c.Configure("--peers", c.Peers(), "--nats-routes", c.Routes(""))
+	c.Configure(flags...)
 	return c, nil
 }
 
-// NATSURLs returns the NATS URLs of all members, separated by commas.
-func (c *Cluster) NATSURLs() string {
-	var urls []string
-	for _, m := range c.Members {
-		urls = append(urls, m.NATSURL)
-	}
-	return strings.Join(urls, ",")
-}
-
-// Start launches the members that are not running, and waits until all are ready.
-func (c *Cluster) Start() error {
-	for _, m := range c.Members {
-		if err := m.Launch(); err != nil {
-			return err
-		}
-	}
-	return c.WaitReady()
-}
-
-// WaitReady waits until all members are ready.
-func (c *Cluster) WaitReady() error {
-	for _, m := range c.Members {
-		if err := WaitReady(m.HTTP, m.Process()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// Supervise restarts each member that exits, as a service manager does. Call it after
-// [Cluster.Start].
-func (c *Cluster) Supervise() {
-	for _, m := range c.Members {
-		c.supervisors.Go(func() {
-			err := c.supervise(m)
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			c.failures = append(c.failures, err)
+// Loopback returns the nodes n1, n2 and so on, which listen on the given ports and have their data
+// below dir.
+func Loopback(dir string, ports []int) (nodes []Node) {
+	for own := range slices.Chunk(ports, PortsPerNode) {
+		name := fmt.Sprint("n", len(nodes)+1)
+		at := func(i int) string { return fmt.Sprint("127.0.0.1:", own[i]) }
+		nodes = append(nodes, Node{
+			Name: name, DataDir: filepath.Join(dir, name), Peer: at(0), Route: at(1), NATS: at(2), HTTP: at(3),
 		})
 	}
+	return nodes
 }
 
-func (c *Cluster) supervise(m *Member) error {
+// EndWith kills the members when the test ends, including those that the test removes from c. A
+// divergence fails the test unless a member has MayDiverge set. A failed test shows the end of each log.
+func (c *Cluster) EndWith(t testing.TB) {
+	all := slices.Clone(c.Members)
+	t.Cleanup(func() {
+		if err := c.Kill(); err != nil {
+			t.Error(err)
+		}
+		expected := slices.ContainsFunc(all, func(m *Member) bool { return m.MayDiverge })
+		for _, m := range all {
+			m.Kill()
+			log, err := os.ReadFile(m.Log)
+			if err != nil && !errors.Is(err, os.ErrNotExist) { // a member that never started has no log
+				t.Error(err)
+			}
+			if !expected && strings.Contains(string(log), divergence) {
+				t.Errorf("%s logged %q, want equal states", m.Name, divergence)
+			}
+			if err == nil && t.Failed() {
+				t.Logf("log of %s, last lines:\n%s", m.Name, tail(string(log)))
+			}
+		}
+	})
+}
+
+// Supervise restarts each member that exits, as a service manager does. Call it once, after
+// [Members.Start].
+func (c *Cluster) Supervise() {
+	ctx, cancel := context.WithCancel(context.Background())
+	var supervisors sync.WaitGroup
+	failures := make([]error, len(c.Members))
+	for i, m := range c.Members {
+		supervisors.Go(func() { failures[i] = m.supervise(ctx) })
+	}
+	c.endSupervision = func() error {
+		cancel()
+		supervisors.Wait()
+		return errors.Join(failures...)
+	}
+}
+
+func (m *Member) supervise(ctx context.Context) error {
 	for {
 		select {
-		case <-c.stopping:
+		case <-ctx.Done():
 			return nil
 		case <-m.Process().Done():
 		}
 		select {
-		case <-c.stopping:
+		case <-ctx.Done():
 			return nil
 		case <-time.After(restartDelay):
 		}
 		if err := m.Launch(); err != nil {
-			return fmt.Errorf("restart %s: %w", m.Name, err)
+			return err
 		}
 	}
 }
 
 // Kill ends the supervision and kills all members. It returns the errors of failed restarts.
-func (c *Cluster) Kill() error {
-	close(c.stopping)
-	c.supervisors.Wait()
-	for _, m := range c.Members {
-		if p := m.Process(); p != nil {
-			p.Kill()
-		}
+func (c *Cluster) Kill() (err error) {
+	if c.endSupervision != nil {
+		err = c.endSupervision()
 	}
-	return errors.Join(c.failures...)
+	for _, m := range c.Members {
+		m.Kill()
+	}
+	return err
 }
 
-// Launch starts the member unless it is running.
-func (m *Member) Launch() error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.process != nil && m.process.Running() {
-		return nil
+// Members is all or some of a cluster's members.
+type Members []*Member
+
+// Configure adds flags to each member; see [Member.Configure].
+func (ms Members) Configure(flags ...string) {
+	for _, m := range ms {
+		m.Configure(flags...)
 	}
-	p, err := Launch(m.Command(m.binary, m.flags...), m.log)
-	if err != nil {
-		return err
+}
+
+// Start launches the members that are not running, and waits until all are ready.
+func (ms Members) Start() error {
+	for _, m := range ms {
+		if err := m.Launch(); err != nil {
+			return err
+		}
 	}
-	m.process = p
+	return ms.WaitReady()
+}
+
+// WaitReady waits until all members are ready.
+func (ms Members) WaitReady() error {
+	for _, m := range ms {
+		if err := m.WaitReady(); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
-// Configure adds flags for the member's next starts. A later flag overrides an earlier one.
-func (m *Member) Configure(flags ...string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.flags = slices.Concat(m.flags, flags)
+// Others returns all members except the given one.
+func (ms Members) Others(than *Member) Members {
+	return slices.DeleteFunc(slices.Clone(ms), func(m *Member) bool { return m == than })
 }
 
-// Process returns the member's latest process, or nil before its first start.
-func (m *Member) Process() *Process {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.process
+// Peers returns the value of --peers with which the members bootstrap a cluster.
+func (ms Members) Peers() string {
+	return ms.list(func(m *Member) string { return m.Name + "=" + m.PeerAddress() })
+}
+
+// Routes returns the value of --nats-routes, with prefix before each address.
+func (ms Members) Routes(prefix string) string {
+	return ms.list(func(m *Member) string { return prefix + m.Profile.Address(m.Route) })
+}
+
+// NATSURLs returns the members' NATS URLs, separated by commas.
+func (ms Members) NATSURLs() string { return ms.list(func(m *Member) string { return m.NATSURL }) }
+
+// HTTPURLs returns the members' HTTP URLs, separated by commas.
+func (ms Members) HTTPURLs() string { return ms.list(func(m *Member) string { return m.HTTPURL }) }
+
+func (ms Members) list(item func(*Member) string) string {
+	var items []string
+	for _, m := range ms {
+		items = append(items, item(m))
+	}
+	return strings.Join(items, ",")
 }

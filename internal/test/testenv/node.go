@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"github.com/coordd/coordd/internal/ports"
@@ -19,7 +18,8 @@ type Node struct {
 	Name    string
 	DataDir string
 
-	Peer, NATS, HTTP string // listen addresses, host:port
+	// Listen addresses, host:port. An empty address omits its flag.
+	Peer, NATS, HTTP, Route string
 }
 
 // NewNode returns a node with free loopback ports and a temporary data directory.
@@ -43,8 +43,17 @@ func (n Node) NATSURL() string { return "nats://" + n.NATS }
 
 // Command returns the command that runs the node with the given coordd binary and extra flags.
 func (n Node) Command(binary string, flags ...string) *exec.Cmd {
-	return exec.Command(binary, slices.Concat([]string{"serve", "--name", n.Name, "--data-dir", n.DataDir,
-		"--peer-listen", n.Peer, "--nats-listen", n.NATS, "--http-listen", n.HTTP}, flags)...)
+	args := []string{"serve", "--name", n.Name, "--data-dir", n.DataDir}
+	listen := func(flag, addr string) {
+		if addr != "" {
+			args = append(args, flag, addr)
+		}
+	}
+	listen("--peer-listen", n.Peer)
+	listen("--nats-listen", n.NATS)
+	listen("--http-listen", n.HTTP)
+	listen("--nats-cluster-listen", n.Route)
+	return exec.Command(binary, append(args, flags...)...)
 }
 
 // Start runs the node until the test ends, and waits until it is ready.
@@ -58,12 +67,16 @@ func (n Node) Start(t testing.TB, binary string, flags ...string) *Process {
 // WaitReady waits until /readyz at addr returns 200. If p is not nil, WaitReady fails as soon as p
 // exits, and its error includes the end of p's output.
 func WaitReady(addr string, p *Process) error {
+	return waitReady(addr, p, func(path string) (int, string) { return Get("http://" + addr + path) })
+}
+
+func waitReady(addr string, p *Process, get func(path string) (code int, body string)) error {
 	exited := false
 	err := Poll(addr+" to be ready", func() error {
 		if exited = p != nil && !p.Running(); exited {
 			return nil
 		}
-		if code, body := Get("http://" + addr + "/readyz?verbose"); code != http.StatusOK {
+		if code, body := get("/readyz?verbose"); code != http.StatusOK {
 			return fmt.Errorf("status %d: %s", code, body)
 		}
 		return nil
@@ -82,8 +95,17 @@ var httpClient = &http.Client{Timeout: Timeout / 4, Transport: &http.Transport{D
 
 // Get returns the status code and body of a GET request. Code 0 means that the request failed, and
 // body then holds the error.
-func Get(url string) (code int, body string) {
-	resp, err := httpClient.Get(url)
+func Get(url string) (code int, body string) { return get(httpClient, url, "") }
+
+func get(c *http.Client, url, token string) (code int, body string) {
+	req, err := http.NewRequest(http.MethodGet, url, nil)
+	if err != nil {
+		return 0, err.Error()
+	}
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
+	resp, err := c.Do(req)
 	if err != nil {
 		return 0, err.Error()
 	}

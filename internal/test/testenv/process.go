@@ -155,7 +155,9 @@ func (p *Process) Output() string {
 }
 
 // Tail returns the last lines of [Process.Output].
-func (p *Process) Tail() string {
-	lines := strings.Split(strings.TrimRight(p.Output(), "\n"), "\n")
+func (p *Process) Tail() string { return tail(p.Output()) }
+
+func tail(text string) string {
+	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
 	return strings.Join(lines[max(0, len(lines)-logTail):], "\n")
 }

@@ -160,10 +160,17 @@ func (p *Profile) AddApp(t testing.TB, namespaces ...string) User {
 	return u
 }
 
+// At returns the profile of a node that others reach at host.
+func (p *Profile) At(host string) *Profile {
+	at := *p
+	at.Host = host
+	return &at
+}
+
 // Secure reports whether the profile has TLS and users.
 func (p *Profile) Secure() bool { return p.CA != "" }
 
-// Address returns the address at which others reach a loopback listener.
+// Address returns the address at which others reach a listener.
 func (p *Profile) Address(listen string) string {
 	_, port, err := net.SplitHostPort(listen)
 	if err != nil {

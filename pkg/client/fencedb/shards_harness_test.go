@@ -3,7 +3,6 @@
 package fencedb
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -14,38 +13,17 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/test/testenv"
-	"github.com/coordd/coordd/pkg/client"
+	"github.com/coordd/coordd/internal/test/testenv/natstest"
 )
 
 // waitLeader returns the leader, and the start of the first round of polls that found it.
 func (r *shardRun) waitLeader() (leader *testenv.Member, since time.Duration) {
 	testenv.Eventually(r.t, "a leader", func() bool {
 		since = machineTime()
-		i := slices.IndexFunc(r.cluster.Members, r.leads)
-		if i >= 0 {
-			leader = r.cluster.Members[i]
-		}
-		return i >= 0
+		leader = natstest.Leader(r.cluster.Members)
+		return leader != nil
 	})
 	return leader, since
-}
-
-// leads queries the node through its own NATS server, which needs no route to another node.
-func (r *shardRun) leads(m *testenv.Member) bool {
-	// Connect would retry until its timeout, and delay the poll of the next node.
-	if !m.Process().Running() {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
-	defer cancel()
-	p := r.cluster.Profile
-	c, err := client.Connect(ctx, m.NATSURL, login(p, p.Operator))
-	if err != nil {
-		return false
-	}
-	defer c.Close()
-	status, err := c.Operator().Node(ctx, m.Name)
-	return err == nil && status.GetRole() == "leader"
 }
 
 // startStopped starts the nodes that are not running, and does not wait until they are ready.

@@ -61,7 +61,7 @@ var shardFaults = []struct {
 		leader, _ := r.waitLeader()
 		w := r.add()
 		testenv.Eventually(r.t, "the first shard of "+w.name, func() bool { return len(w.shards()) > 0 })
-		leader.Process().Kill()
+		leader.Kill()
 		r.failOver()
 	}},
 	{"lose the quorum for 1.2 TTL", func(r *shardRun) { r.outage(shardTTL * 6 / 5) }},
@@ -204,7 +204,7 @@ func (r *shardRun) pause(meanwhile func()) {
 
 func (r *shardRun) killLeader(also func()) {
 	leader, _ := r.waitLeader()
-	leader.Process().Kill()
+	leader.Kill()
 	also()
 	r.failOver()
 }
@@ -223,8 +223,8 @@ func (r *shardRun) recordRecovery() {
 func (r *shardRun) outage(d time.Duration) {
 	leader, _ := r.waitLeader()
 	follower := r.cluster.Members[(slices.Index(r.cluster.Members, leader)+1+r.rand.IntN(2))%3]
-	leader.Process().Kill()
-	follower.Process().Kill()
+	leader.Kill()
+	follower.Kill()
 	over := time.After(d)
 	for _, w := range r.active {
 		testenv.Eventually(r.t, w.name+" to lose its shards", func() bool { return len(w.shards()) == 0 })

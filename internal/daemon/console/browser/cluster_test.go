@@ -138,20 +138,13 @@ func (c *cluster) resume(nodes ...node) {
 	c.t.Helper()
 	for _, n := range nodes {
 		testenv.Must(c.t, n.Launch())
-		testenv.Must(c.t, n.Process().Signal(syscall.SIGCONT))
+		testenv.Must(c.t, n.Resume())
 	}
 }
 
 // leaderFirst returns the nodes, starting with the leader.
 func (c *cluster) leaderFirst() []node {
 	c.t.Helper()
-	operator := c.operator()
-	i := -1
-	testenv.Eventually(c.t, "a leader", func() bool {
-		leader, _ := roles(c.t, operator)
-		i = slices.IndexFunc(c.Members, func(n node) bool { return n.Name == leader })
-		return i >= 0
-	})
-	testenv.Must(c.t, operator.Close())
+	i := slices.Index(c.Members, natstest.WaitLeader(c.t, c.Members))
 	return slices.Concat(c.Members[i:], c.Members[:i])
 }

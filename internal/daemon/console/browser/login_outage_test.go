@@ -67,10 +67,10 @@ func TestConsoleOnNodeWithoutData(t *testing.T) {
 	p := testenv.Production(t)
 	addresses := testenv.Addresses(t, 5)
 	n := testenv.Node{Name: "n2", DataDir: t.TempDir(), Peer: addresses[0], NATS: addresses[1], HTTP: addresses[2]}
+	n.Route = addresses[3]
 	flags, err := p.Flags(n)
 	testenv.Must(t, err)
-	flags = append(flags, "--nats-cluster-listen", addresses[3], "--join", addresses[4])
-	testenv.Start(t, n.Command(testenv.Binary(t), flags...))
+	testenv.Start(t, n.Command(testenv.Binary(t), append(flags, "--join", addresses[4])...))
 	awaitAPI(t, n)
 
 	b := openAs(t, p.Operator, p.HTTPURL(n.HTTP))
