@@ -269,21 +269,18 @@ func (st *clusterStatus) printProblems(out io.Writer) error {
 // printTimeoutAdvice recommends election timeouts if the leader's timeout is too short for the
 // broadcast time or the longest round trip.
 func (st *clusterStatus) printTimeoutAdvice(out io.Writer) error {
-	i := slices.IndexFunc(st.Nodes, func(n *coorddv1.NodeStatus) bool { return n.GetRole() == "leader" })
-	if i < 0 {
-		return nil
-	}
+	leader := st.Health.LeaderStatus()
 	longest, to := time.Duration(0), ""
-	for _, p := range st.Nodes[i].GetPeers() {
+	for _, p := range leader.GetPeers() {
 		if rtt := p.GetRoundTrip().AsDuration(); rtt > longest && p.GetConnected() {
 			longest, to = rtt, p.GetName()
 		}
 	}
-	if p99, problem := slowBroadcast(st.Nodes[i]); problem != "" && p99 > longest {
+	if p99, problem := slowBroadcast(leader); problem != "" && p99 > longest {
 		_, err := fmt.Fprintf(out, "\n%s; if this persists, %s\n", problem, timeoutAdvice(p99))
 		return err
 	}
-	timeout, _ := time.ParseDuration(st.Nodes[i].GetSettings()["election-timeout-min"]) // 0 if not reported
+	timeout, _ := time.ParseDuration(leader.GetSettings()["election-timeout-min"]) // 0 if not reported
 	if timeout == 0 || longest <= timeout/rttWarnDivisor {
 		return nil
 	}

@@ -70,6 +70,19 @@ func TestStatusRecommendsElectionTimeoutForBroadcastTime(t *testing.T) {
 	}
 }
 
+func TestStatusIgnoresRoundTripsOfDeposedLeader(t *testing.T) {
+	t.Parallel()
+	nodes := healthy(time.Now())
+	nodes[0].Peers[1].RoundTrip = durationpb.New(time.Second)
+	nodes[1].Role = "leader"
+	nodes[1].Term++
+	var out strings.Builder
+	check(t, assembled(nodes).printTimeoutAdvice(&out))
+	if out.Len() > 0 {
+		t.Errorf("printTimeoutAdvice wrote %q, want no advice", out.String())
+	}
+}
+
 func TestStatusOmitsRoundTripOfDownMember(t *testing.T) {
 	t.Parallel()
 	nodes := healthy(time.Now())
