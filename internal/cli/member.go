@@ -15,6 +15,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/daemon/flagvalue"
+	"github.com/coordd/coordd/internal/protocol/health"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -77,6 +78,16 @@ func memberNamed(list *coorddv1.MemberListReply, name string) *coorddv1.Member {
 	return nil
 }
 
+// leaderName returns the name of the leader, or "" if the list has none.
+func leaderName(list *coorddv1.MemberListReply) string {
+	for _, m := range list.GetMembers() {
+		if m.GetLeader() {
+			return m.GetName()
+		}
+	}
+	return ""
+}
+
 // completeMember completes member names.
 func completeMember(c *clientFlags) cobra.CompletionFunc {
 	return c.completeNames(func(ctx context.Context, o *client.Operator, _ string) ([]string, error) {
@@ -127,29 +138,26 @@ func (c *clientFlags) awaitVoter(
 func learnerProgress(
 	ctx context.Context, o *client.Operator, list *coorddv1.MemberListReply, name string,
 ) (fraction float64, detail string) {
+	const unknown = "(waiting for the node to connect)"
+	leader := leaderName(list)
+	if leader == "" {
+		return -1, unknown
+	}
 	ctx, cancel := context.WithTimeout(ctx, progressPeriod)
 	defer cancel()
-	for _, m := range list.GetMembers() {
-		if !m.GetLeader() {
-			continue
-		}
-		st, err := o.Node(ctx, m.GetName())
-		if err != nil {
-			break
-		}
-		for _, p := range st.GetPeers() {
-			switch {
-			case p.GetName() != name:
-			case p.GetSnapshotSize() > 0:
-				return float64(p.GetSnapshotSent()) / float64(p.GetSnapshotSize()), "of snapshot, total " +
-					bytesText(p.GetSnapshotSize())
-			case p.GetMatch() > 0:
-				return float64(p.GetMatch()) / float64(max(st.GetLastIndex(), 1)), fmt.Sprintf("entry %d of %d",
-					p.GetMatch(), st.GetLastIndex())
-			}
-		}
+	st, err := o.Node(ctx, leader)
+	if err != nil {
+		return -1, unknown
 	}
-	return -1, "(waiting for the node to connect)"
+	switch p := health.PeerOf(st, name); {
+	case p.GetSnapshotSize() > 0:
+		return float64(p.GetSnapshotSent()) / float64(p.GetSnapshotSize()), "of snapshot, total " +
+			bytesText(p.GetSnapshotSize())
+	case p.GetMatch() > 0:
+		return float64(p.GetMatch()) / float64(max(st.GetLastIndex(), 1)), fmt.Sprintf("entry %d of %d",
+			p.GetMatch(), st.GetLastIndex())
+	}
+	return -1, unknown
 }
 
 // printChange returns a function that prints a member's new role and, if votesLater is set, a note

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/health"
@@ -28,11 +27,8 @@ func observeMembership(ctx context.Context, o *client.Operator) (*membership, er
 	if err != nil {
 		return nil, err
 	}
-	for _, m := range list.GetMembers() {
-		if !m.GetLeader() {
-			continue
-		}
-		if _, err := requestTestWrite(ctx, o, m.GetName()); err != nil {
+	if leader := leaderName(list); leader != "" {
+		if _, err := requestTestWrite(ctx, o, leader); err != nil {
 			return nil, err
 		}
 	}
@@ -92,10 +88,10 @@ func checkRemovalForOldLeader(ctx context.Context, o *client.Operator, operation
 // hasOldLeader reports whether the leader is known to run a release up to 0.4.0.
 func hasOldLeader(ctx context.Context, o *client.Operator) bool {
 	list, err := o.Members(ctx)
-	i := slices.IndexFunc(list.GetMembers(), (*coorddv1.Member).GetLeader)
-	if err != nil || i < 0 {
+	leader := leaderName(list)
+	if err != nil || leader == "" {
 		return false
 	}
-	status, err := o.Node(ctx, list.GetMembers()[i].GetName())
+	status, err := o.Node(ctx, leader)
 	return err == nil && status.GetUpgrade() == nil
 }

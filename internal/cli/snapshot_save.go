@@ -101,8 +101,7 @@ func saveSnapshot(
 func confirmBackup(ctx context.Context, o *client.Operator, saved *datadir.SnapshotSummary) error {
 	request := &coorddv1.SnapshotSaveRequest{Stored: true, Cluster: saved.ClusterID}
 	err := o.Do(ctx, verb.SnapshotSave.Name, "", request, new(coorddv1.SnapshotSaveReply))
-	var rejected *client.Error
-	if errors.As(err, &rejected) && rejected.Code == coorddv1.CodeBadRequest {
+	if codeOf(err) == coorddv1.CodeBadRequest {
 		return nil // releases up to 0.3.0 have neither the field nor the metric
 	}
 	return err

@@ -39,7 +39,6 @@ type renewal struct {
 	due, last    time.Duration // monotonic times of the next renewal and of the start of the last one
 	early        time.Duration // how long before due the session may be renewed
 	heapPosition int           // heap index plus 1; 0 if not in the heap
-	inFlight     bool          // a renewal is in flight
 	requested    bool          // another renewal was requested while one was in flight
 	unbatched    bool          // the session's locks and pending requests do not fit in a batch response
 	removed      bool
@@ -96,7 +95,6 @@ func (r *renewals) popDue() (groups [][]*Session, next time.Duration) {
 	byNamespace := map[string][]*Session{}
 	for len(r.due) > 0 && r.due[0].renewal.due-r.due[0].renewal.early <= now {
 		s := heap.Pop(&r.due).(*Session)
-		s.renewal.inFlight = true
 		s.renewal.last = now
 		if s.renewal.unbatched {
 			groups = append(groups, []*Session{s})
@@ -140,7 +138,6 @@ func (r *renewals) complete(s *Session, after time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	x := &s.renewal
-	x.inFlight = false
 	if x.removed || x.heapPosition > 0 {
 		return
 	}

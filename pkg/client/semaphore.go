@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -110,8 +109,7 @@ func (m *Semaphore) Resize(ctx context.Context, limit int) error {
 	}
 	req := &coorddv1.LockResizeRequest{Limit: uint64(limit)}
 	err := m.provider.command(ctx, m.name, verb.LockResize, req, new(coorddv1.LockResizeReply))
-	var e *Error
-	if err == nil || errors.As(err, &e) && e.Code == coorddv1.CodeNotFound {
+	if err == nil || codeOf(err) == coorddv1.CodeNotFound {
 		m.limit.Store(int64(limit))
 		return nil
 	}

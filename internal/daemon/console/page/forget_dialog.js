@@ -34,7 +34,7 @@ export function confirmForget(place, { path, action, effect, hint }) {
       location.hash = link({ ...place, name: '' })
     } catch (err) {
       if (!(err instanceof APIError)) throw err
-      const uncertain = err.code === 'CUT_OFF' || err.code === 'TIMEOUT' || err.status >= 500
+      const uncertain = err.code === 'CUT_OFF' || err.status >= 500
       show(errorBox, err.message, '. ', uncertain && 'The record may have been deleted. A retry is safe.',
         loginRemedy(err, 'Log in with write access', errorBox))
     }

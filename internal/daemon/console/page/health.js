@@ -30,6 +30,9 @@ export const isLearner = (n, st) => n.role === 'learner' || (st.learners ?? []).
  */
 export const isSilent = (n, st) => st.health.problems.some(p => p.member === n.name && p.code === 'no_status')
 
+/** @param {Status | null} st */
+export const leaderOf = st => st?.nodes.find(n => n.role === 'leader')
+
 const outage = 'Locks cannot be acquired or renewed. Holders stop when their TTL ends.'
 
 /**
@@ -43,7 +46,7 @@ export function assess(state, st) {
   /** @type {(level: Assessment['level'], label: string, detail: string, impact?: string) => Assessment} */
   const result = (level, label, detail, impact) => ({ level, label, headline: detail ? `${label}: ${detail}` : label, impact, troubles })
   const assessed = st?.health.state
-  const leader = st?.nodes.find(n => n.role === 'leader')
+  const leader = leaderOf(st)
 
   const bootstrap = !leader && st?.nodes.find(n => n.first_start)
   if (bootstrap) {
@@ -162,7 +165,7 @@ export function roleOf(n, st) {
  * peerOf returns the leader's view of a member.
  * @param {Member} n @param {Status} st
  */
-export const peerOf = (n, st) => st.nodes.find(l => l.role === 'leader')?.peers.find(p => p.name === n.name)
+export const peerOf = (n, st) => leaderOf(st)?.peers.find(p => p.name === n.name)
 
 /**
  * roundTrip returns the leader's round-trip time to a member in seconds, or 0 if unknown.

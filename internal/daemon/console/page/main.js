@@ -8,7 +8,7 @@ import { login, logOut } from './credentials.js'
 import { el, show } from './dom.js'
 import { feedView, recentView } from './feed_view.js'
 import { timeOfDay } from './format.js'
-import { siteOf } from './health.js'
+import { leaderOf, siteOf } from './health.js'
 import { jobListView } from './job_list_view.js'
 import { jobView } from './job_view.js'
 import { listView } from './list_view.js'
@@ -145,7 +145,7 @@ function start() {
 
 /** @param {import('./types').Status | null} st */
 function seen(st) {
-  const now = st?.nodes.find(n => n.role === 'leader')?.name ?? ''
+  const now = leaderOf(st)?.name ?? ''
   const is = health().headline
   const news = [headline && is !== headline && `${summary().cluster}.`, leader && now && now !== leader && `${now} is now the leader.`].filter(Boolean)
   if (news.length > 0 && detailed === (st !== null)) announce(news.join(' ')) // a login changes only the wording

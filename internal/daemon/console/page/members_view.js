@@ -5,7 +5,7 @@ import { attention } from './attention.js'
 import { checks } from './checks.js'
 import { el } from './dom.js'
 import { bytes, count, dateAndTime, plural, quick, seconds, span } from './format.js'
-import { assess, isLearner, isSilent, roleOf, roundTrip, siteOf } from './health.js'
+import { assess, isLearner, isSilent, leaderOf, roleOf, roundTrip, siteOf } from './health.js'
 import { since } from './live_times.js'
 import { leaderless, quorum } from './quorum.js'
 
@@ -124,7 +124,7 @@ function upgradeReminder({ upgrade }) {
 
 /** @param {Status} st @param {number} at */
 function members(st, at) {
-  const leader = st.nodes.find(n => n.role === 'leader')
+  const leader = leaderOf(st)
   const versions = [...new Set(st.nodes.map(n => n.version).filter(Boolean))]
   const facts = [plural(st.nodes.length, 'node'), leader && `leader ${leader.name}`, `${versions.length > 1 ? 'mixed versions' : 'version'} ${versions.join(', ')}`]
   const toggle = (/** @type {Event} */ event) => {
