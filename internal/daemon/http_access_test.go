@@ -80,16 +80,12 @@ func TestHTTPLocalAccessRequiresLoopbackAtBothEnds(t *testing.T) {
 	r := startProtected(t, credentialstest.New(t, "prod"), true)
 	for name, wrap := range map[string]func(net.Listener) net.Listener{
 		"sidecar": func(l net.Listener) net.Listener { return sidecarListener{l} },
-		"remote":  func(l net.Listener) net.Listener { return remoteListener{l} },
+		"remote":  asRemote,
 	} {
 		t.Run(name, func(t *testing.T) {
-			listener, err := net.Listen("tcp", "127.0.0.1:0")
-			testenv.Must(t, err)
-			done := make(chan error, 1)
-			go func() { done <- r.ServeOn(wrap(listener)) }()
-			defer func() { listener.Close(); <-done }()
-			expectRemoteRules(t, &tls.Config{InsecureSkipVerify: true}, listener.Addr().String())
-			expectGet(t, nil, "http://"+listener.Addr().String()+"/livez", 400)
+			address := serveThrough(t, r, wrap)
+			expectRemoteRules(t, &tls.Config{InsecureSkipVerify: true}, address)
+			expectGet(t, nil, "http://"+address+"/livez", 400)
 		})
 	}
 	expectGet(t, nil, "http://"+r.Config().HTTPListen+"/metrics", 200)

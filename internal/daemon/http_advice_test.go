@@ -3,7 +3,6 @@ package daemon_test
 import (
 	"crypto/tls"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -65,18 +64,11 @@ func TestUnauthorizedResponseNamesWorkingCredentials(t *testing.T) {
 			}
 			r := nodetest.Start(t, cfg)
 			r.WaitReady()
-			listener, err := net.Listen("tcp", "127.0.0.1:0")
-			testenv.Must(t, err)
-			done := make(chan error, 1)
-			go func() { done <- r.ServeOn(remoteListener{listener}) }()
-			defer func() {
-				testenv.Must(t, listener.Close())
-				<-done
-			}()
+			address := serveThrough(t, r, asRemote)
 			transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 
 			for _, test := range tc.rejections {
-				url := "https://" + listener.Addr().String() + test.path
+				url := "https://" + address + test.path
 				request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 				testenv.Must(t, err)
 				request.Header.Set("Authorization", test.authorization)

@@ -25,6 +25,22 @@ func (l remoteListener) Accept() (net.Conn, error) {
 
 func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 7), Port: 1} }
 
+func asRemote(l net.Listener) net.Listener { return remoteListener{l} }
+
+// serveThrough serves the node's HTTP handler on a wrapped loopback listener, and returns its address.
+func serveThrough(t *testing.T, r *nodetest.Node, wrap func(net.Listener) net.Listener) string {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	testenv.Must(t, err)
+	done := make(chan error, 1)
+	go func() { done <- r.ServeOn(wrap(listener)) }()
+	t.Cleanup(func() {
+		testenv.Must(t, listener.Close())
+		<-done
+	})
+	return listener.Addr().String()
+}
+
 func TestMetricsAcceptTokenOverTLS(t *testing.T) {
 	t.Parallel()
 	const token = "0123456789abcdef"
@@ -33,11 +49,7 @@ func TestMetricsAcceptTokenOverTLS(t *testing.T) {
 	cfg.NATSUsers, cfg.ConsoleTokenFile = nodetest.UsersFile(t, threeUsers), nodetest.UsersFile(t, token)
 	r := nodetest.Start(t, cfg)
 	r.WaitReady()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	testenv.Must(t, err)
-	done := make(chan error, 1)
-	go func() { done <- r.ServeOn(remoteListener{listener}) }()
-	defer func() { listener.Close(); <-done }()
+	address := serveThrough(t, r, asRemote)
 
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	for _, test := range []struct {
@@ -51,7 +63,7 @@ func TestMetricsAcceptTokenOverTLS(t *testing.T) {
 		{"https", "/debug/pprof/", "Bearer " + token, 403},
 		{"http", "/metrics", "Bearer " + token, 400},
 	} {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, test.scheme+"://"+listener.Addr().String()+test.path, nil)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, test.scheme+"://"+address+test.path, nil)
 		testenv.Must(t, err)
 		req.Header.Set("Authorization", test.authorization)
 		resp, err := client.Do(req)

@@ -2,8 +2,6 @@ package gateway_test
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -49,21 +47,12 @@ func checkNoSecretLogged(t *testing.T, r *nodetest.Node, more ...string) {
 	})
 }
 
-// tokenFile writes a token file and returns its path.
-func tokenFile(t *testing.T, text string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "tokens")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
 // withUsers enables authentication on a node.
 func withUsers(t *testing.T, cfg config.Config) config.Config {
 	t.Helper()
 	cfg.NATSUsers = nodetest.UsersFile(t, apiUsers)
-	cfg.ConsoleTokenFile, cfg.ConsoleOperatorTokenFile = tokenFile(t, "# of the console\n"+readerToken+"\n"), tokenFile(t, operatorToken)
+	cfg.ConsoleTokenFile = nodetest.UsersFile(t, "# of the console\n"+readerToken+"\n")
+	cfg.ConsoleOperatorTokenFile = nodetest.UsersFile(t, operatorToken)
 	cfg.HTTPOrigins, cfg.LogLevel = []string{allowedOrigin}, "trace"
 	return cfg
 }

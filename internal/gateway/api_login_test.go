@@ -179,7 +179,8 @@ func TestAPIOnExternalNATS(t *testing.T) {
 	may := &server.Permissions{Publish: &server.SubjectPermission{Allow: []string{"team.coord.v1.a.>"}}, Subscribe: &server.SubjectPermission{Allow: []string{"team.coord.v1.a.>", "_INBOX.a.>"}}}
 	url := nodetest.StartExternalNATS(t, nodetest.FreeAddr(t), server.Options{Users: []*server.User{{Username: "node", Password: "password-of-node"}, {Username: "a", Password: "password-of-a", Permissions: may}}}).ClientURL()
 	cfg := nodetest.ExternalConfig(t, "n1", strings.Replace(url, "nats://", "nats://node:password-of-node@", 1), "team")
-	cfg.ConsoleTokenFile, cfg.ConsoleOperatorTokenFile = tokenFile(t, readerToken), tokenFile(t, operatorToken)
+	cfg.ConsoleTokenFile = nodetest.UsersFile(t, readerToken)
+	cfg.ConsoleOperatorTokenFile = nodetest.UsersFile(t, operatorToken)
 	cfg.LogLevel = "trace"
 	r := nodetest.Start(t, cfg)
 	r.WaitReady()

@@ -240,7 +240,8 @@ func TestLoginRevocationEndsStreamsAndWaits(t *testing.T) {
 	t.Parallel()
 	const stays, demoted = "staying-token-0123456789", "demoted-token-0123456789"
 	cfg := withTenants(t, nodetest.SingleConfig(t, "n1"))
-	cfg.ConsoleTokenFile, cfg.ConsoleOperatorTokenFile = tokenFile(t, readerToken+"\n"+stays), tokenFile(t, operatorToken+"\n"+demoted)
+	cfg.ConsoleTokenFile = nodetest.UsersFile(t, readerToken+"\n"+stays)
+	cfg.ConsoleOperatorTokenFile = nodetest.UsersFile(t, operatorToken+"\n"+demoted)
 	r := nodetest.Start(t, cfg)
 	nodetest.WaitLeader([]*nodetest.Node{r})
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)

@@ -8,10 +8,9 @@ import (
 	"time"
 )
 
-// newFinishedJobRig is like newJobRig after a finished upgrade, at 12:30 on the day of jobEpoch.
+// newFinishedJobRig is like newFinishedRig, at 12:30 on the day of jobEpoch.
 func newFinishedJobRig(t *testing.T) (*rig, *peer) {
-	r, p := newJobRig(t)
-	r.entry(Command{Kind: KindFinishUpgrade}, secretCommand(1))
+	r, p := newFinishedRig(t)
 	r.pass(12*time.Hour + 30*time.Minute)
 	return r, p
 }

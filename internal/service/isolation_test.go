@@ -139,14 +139,6 @@ func TestFullLimitsRejectOnlyTheirOwner(t *testing.T) {
 	}
 }
 
-func TestSlowRenewalsShedOnlyTheirNamespace(t *testing.T) {
-	t.Parallel()
-	b := newBench(t, Limits{}, Timing{})
-	b.overload()
-	b.request("session.open", `{}`).Coded(t, "BUSY")
-	b.Once("coord.v1.other.session.open", `{}`).Coded(t, "")
-}
-
 func TestIntakeTakesTurnsAndBoundsBytes(t *testing.T) {
 	t.Parallel()
 	s := new(Service)

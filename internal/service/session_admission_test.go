@@ -26,6 +26,7 @@ func TestOverloadedLeaderRejectsOnlyNewSessions(t *testing.T) {
 	b.overload()
 	b.request("session.open", `{}`).Coded(t, "BUSY")
 	b.request("lock.take.a", `{}`).Coded(t, "BUSY")
+	b.Once("coord.v1.other.session.open", `{}`).Coded(t, "") // only the slow namespace is shed
 	b.request("session.keepalive", "{"+s+"}").Coded(t, "")
 	b.request("lock.acquire.a", `{`+s+`,"seq":1}`).Coded(t, "")
 	b.request("lock.get.a", `{}`).Coded(t, "")

@@ -195,21 +195,3 @@ func TestElectionRunLogsDiscardedErrorWithoutLogger(t *testing.T) {
 		fallback.expectCount(t, "coordd: ", 1)
 	})
 }
-
-func TestLockerLogsRejectedLoginOnceWithoutLogger(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		fallback := captureDefaultLog(t)
-		c, restore := newRig(t).connectFailing(t, rejectLogin)
-		const message = "coordd: wait interrupted; retrying"
-		locker := c.Locker("a")
-		locked := inBackground(func() error {
-			locker.Lock()
-			return nil
-		})
-		fallback.await(t, message)
-		time.Sleep(time.Minute) // virtual time, for further attempts
-		restore()
-		check(t, <-locked)
-		fallback.expectCount(t, message, 1)
-	})
-}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log"
 	"strings"
 	"testing"
 	"time"
@@ -259,9 +258,7 @@ func TestJobWarnsIfMarkedAfterCancellation(t *testing.T) {
 
 // The test is not parallel, because it redirects the process's default logger.
 func TestJobWarningUsesDefaultLoggerUnlessConfigured(t *testing.T) {
-	var out strings.Builder
-	defer log.SetOutput(log.Writer())
-	log.SetOutput(&out)
+	out := captureDefaultLog(t)
 	for warning, opts := range map[string][]Option{"visible": nil, "hidden": {WithLogger(nil)}} {
 		cfg, err := newConfig(opts)
 		check(t, err)

@@ -16,7 +16,6 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 // shortTimeout makes the outages of these tests long in comparison.
@@ -363,31 +362,6 @@ func TestWaitBeginsBeforeAnyServerIsReachable(t *testing.T) {
 		address.Store(r.front)
 		check(t, <-result)
 	})
-}
-
-func TestWaitEndsOnRejectedCredentials(t *testing.T) {
-	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
-	defer cancel()
-	opts := &server.Options{Username: "u", Password: "old"}
-	s := listenNATS(t, opts)
-	connect := func(extra ...nats.Option) *Client {
-		extra = append(extra, nats.UserInfo("u", "old"), nats.Timeout(testenv.Timeout))
-		c, err := Connect(ctx, s.ClientURL(), WithNATSOptions(extra...), WithTimeout(time.Second))
-		check(t, err)
-		t.Cleanup(func() { _ = c.Close() })
-		return c
-	}
-	clients := map[string]*Client{"reconnect": connect()}
-	opts = opts.Clone()
-	opts.Password = "new"
-	check(t, s.ReloadOptions(opts))
-	clients["first connection"] = connect(nats.RetryOnFailedConnect(true))
-	for name, c := range clients {
-		if _, err := c.Lock(ctx, "x"); !errors.Is(err, ErrDenied) {
-			t.Errorf("%s: got %v, want ErrDenied", name, err)
-		}
-	}
 }
 
 func TestWatchOutlastsAnOutageAtItsStart(t *testing.T) {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/protocol/retry"
 )
 
 type dialFunc func() (net.Conn, error)
@@ -47,6 +49,7 @@ func rejectLogin() (net.Conn, error) {
 
 func TestLockerOutlastsRejectedReconnects(t *testing.T) {
 	bubble(t, func(t *testing.T) {
+		fallback := captureDefaultLog(t)
 		c, restore := newRig(t).connectFailing(t, rejectLogin)
 		var results []<-chan error
 		for _, lock := range []func(){c.Locker("a").Lock, c.RWLocker("b").RLock} {
@@ -60,10 +63,13 @@ func TestLockerOutlastsRejectedReconnects(t *testing.T) {
 		}
 		_, err := c.LockInfo(t.Context(), "a")
 		wantMatch(t, "LockInfo", err, nats.ErrAuthorization)
-		time.Sleep(3 * time.Second)
+		time.Sleep(2 * retry.LoginPeriod) // virtual time; any other wait has ended by then
 		restore()
 		for _, result := range results {
 			check(t, <-result)
+		}
+		for _, name := range []string{"a", "b"} {
+			fallback.expectCount(t, `coordd: wait interrupted; retrying error="lock \"`+name, 1)
 		}
 	})
 }

@@ -41,6 +41,7 @@ func TestStartRejectsInvalidConfig(t *testing.T) {
 	}
 	for want, change := range map[string]func(*Config){
 		"Config.DataDir is required":         func(c *Config) { c.DataDir = "" },
+		"only a shell expands":               func(c *Config) { c.DataDir += "/$NAME" },
 		`invalid member name "a b"`:          func(c *Config) { c.Name = "a b" },
 		`"n1" is not listed in Config.Peers`: func(c *Config) { c.Peers = []string{"n2=127.0.0.1:1"} },
 		`member "n1" is listed twice`:        func(c *Config) { c.Peers = []string{"n1=127.0.0.1:1", "n1=127.0.0.1:2"} },

@@ -30,16 +30,3 @@ func TestTriedNodeDoesNotStartBesideAnotherCluster(t *testing.T) {
 	}
 	startReady(t, tried) // the directory is intact, and no longer in use
 }
-
-func TestStartRejectsShellSyntaxInDataDir(t *testing.T) {
-	t.Parallel()
-	cfg := single(t)
-	cfg.DataDir += "/$NAME"
-	s, err := Start(bounded(t), cfg)
-	if err == nil {
-		testenv.Must(t, s.Stop(bounded(t)))
-	}
-	if want := "only a shell expands"; err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("Start returned %v, want an error with %q", err, want)
-	}
-}

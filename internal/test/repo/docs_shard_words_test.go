@@ -1,7 +1,6 @@
 package repo
 
 import (
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -14,11 +13,11 @@ const maxShardWords = 8
 
 func readShardSource(t *testing.T, path string) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("../../..", path))
+	text, err := fromRoot(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return string(text)
+	return text
 }
 
 // shardWords maps the first group of each match of row to the values that its second group quotes.
