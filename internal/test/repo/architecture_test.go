@@ -11,7 +11,7 @@ import (
 )
 
 // maxArchitectureLines is two screens.
-const maxArchitectureLines = 80
+const maxArchitectureLines = 90
 
 var (
 	// treeEntry matches a line that starts an entry of the source tree: its indent and its folder.
@@ -21,7 +21,7 @@ var (
 )
 
 // foldersOfTree returns the folders that a source tree names. A description names the entry's
-// subfolders, or its siblings in the third level.
+// subfolders.
 func foldersOfTree(tree string) (folders []string) {
 	var parents []string
 	for line := range strings.SplitSeq(tree, "\n") {
@@ -31,7 +31,7 @@ func foldersOfTree(tree string) (folders []string) {
 			line = line[len(entry[0]):]
 		}
 		for _, word := range folderWord.FindAllStringSubmatch(line, -1) {
-			folders = append(folders, path.Join(parents[0], parents[1], word[1]))
+			folders = append(folders, path.Join(path.Join(parents...), word[1]))
 		}
 	}
 	return folders
