@@ -46,9 +46,7 @@ func startSingleNode(t *testing.T, bin string, missing map[string]string) (all [
 		if change != nil {
 			change(nd)
 		}
-		if err := nd.Launch(); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, nd.Launch())
 		all = append(all, &singleNode{job, nd, faults})
 		return nd
 	}

@@ -63,9 +63,7 @@ func testFullDisk(t *testing.T) {
 	}
 	testenv.Eventually(t, small.Name+" to report the full disk", func() bool { return strings.Count(small.Output(), "disk is full") > 2 })
 	small.Kill()
-	if err := small.Launch(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, small.Launch())
 	testenv.Eventually(t, small.Name+" to start or exit on the full disk", func() bool {
 		_, err := queryStatus(small)
 		return small.PID() == 0 || err == nil
@@ -84,9 +82,7 @@ func testFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	if small.PID() == 0 {
-		if err := small.Launch(); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, small.Launch())
 	}
 	d.waitReady(small)
 	if err := checkTrace(small.Output()); err != nil {

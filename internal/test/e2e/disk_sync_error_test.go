@@ -49,9 +49,7 @@ func testSyncErrors(t *testing.T, seed uint64, n int) {
 			d.keep(fmt.Sprintf("sync-%d", i+1), record)
 		}
 		began := time.Now()
-		if err := nd.Launch(); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, nd.Launch())
 		v, err := d.classifyStart(nd, began)
 		if err != nil {
 			t.Errorf("%s after a failed %s: %v", nd.Name, call, err)

@@ -210,7 +210,7 @@ func (r *faultRun) countRejections() { r.rejected = r.scrapeRejections() }
 
 func (r *faultRun) scrapeRejections() map[string]float64 {
 	counts := map[string]float64{}
-	_, text := testenv.Get("http://" + r.cluster.Members[0].HTTP + "/metrics")
+	_, text := r.cluster.Members[0].Get("/metrics")
 	for line := range strings.Lines(text) {
 		var namespace string
 		var count float64

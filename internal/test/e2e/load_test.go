@@ -248,9 +248,7 @@ func TestLoadManyLocks(t *testing.T) {
 	}
 	nd.Kill()
 	began := time.Now()
-	if err := nd.Launch(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, nd.Launch())
 	testenv.Eventually(t, "the node to be live", func() bool { code, _ := nd.Get("/livez"); return code == 200 })
 	live := time.Since(began)
 	c.waitReady(nd)

@@ -76,9 +76,7 @@ func TestEndToEndStaleReads(t *testing.T) {
 		})
 	}
 	for _, stopped := range []*node{rest[1], leader} {
-		if err := stopped.Pause(); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, stopped.Pause())
 		var longest time.Duration
 		for i := range 20 {
 			begin := time.Now()
@@ -173,9 +171,7 @@ func TestEndToEndManyLogins(t *testing.T) {
 	})
 	for _, nd := range c.Members {
 		nd.Kill()
-		if err := nd.Launch(); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, nd.Launch())
 		each(nd.Name+" was killed and restarted", func(i int) error { return locks[i].Verify(ctx) })
 		c.waitReady(nd)
 	}
