@@ -3,10 +3,10 @@
 // others) because they take minutes, and the disk and network suites need root. The files of a
 // suite share a prefix, such as disk_, net_, ids_ or upgrade_.
 //
-// All suites share one harness: cluster starts and queries nodes and injects faults; workload runs
-// clients and checks their observations. The history of each lock must be linearizable (porcupine),
-// each fencing token and ID must be unique, locks held throughout the run must stay held, and no
-// acknowledged write may be lost.
+// cluster adds the operator's commands to testenv's cluster. workload runs clients and checks their
+// observations: the history of each lock must be linearizable (porcupine), each fencing token and
+// ID must be unique, locks held throughout the run must stay held, and no acknowledged write may be
+// lost.
 //
 // Clusters run in testenv's default profile unless a test selects the plain one. The workload logs
 // in as the ordinary user; only operator commands and the harness's probes log in as the operator.
