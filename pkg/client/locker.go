@@ -58,7 +58,7 @@ func (k *locker) acquire() *Lock {
 			k.loop.recordSuccess()
 			return l
 		}
-		w := k.handleFailure(err)
+		w := k.handleFailure(err, false)
 		w.pace(context.Background(), began, err)
 	}
 }
@@ -86,19 +86,20 @@ func (k *locker) tryAcquire() *Lock {
 	if _, locked := errors.AsType[*LockedError](err); err == nil || locked {
 		k.loop.recordSuccess()
 	} else {
-		k.handleFailure(err)
+		k.handleFailure(err, true)
 	}
 	return l
 }
 
 // handleFailure logs an error that the methods of a Locker cannot return, or panics if no retry can
 // succeed. It returns a waiter for the pause.
-func (k *locker) handleFailure(err error) waiter {
+func (k *locker) handleFailure(err error, tryLock bool) waiter {
 	if k.isPermanent(err) {
 		panic(fmt.Sprintf("coordd: failed to acquire lock %q: %v", k.name, err))
 	}
 	c, _ := k.provider.clientConfig()
 	w := k.loop.newWaiter(c)
+	w.tryLock = tryLock
 	w.report(context.Background(), err)
 	return w
 }

@@ -37,7 +37,10 @@ func (c *Client) newCompatWaiter(limit time.Duration) waiter {
 // logInterruption logs that the wait continues. A program that set WithTimeout may expect an error
 // instead, so that program gets one warning even without a logger.
 func (w *waiter) logInterruption(ctx context.Context, cause error) {
-	const message = "wait interrupted; retrying"
+	message := "wait interrupted; retrying"
+	if w.tryLock {
+		message = "TryLock failed; returning false"
+	}
 	cfg := &w.c.cfg
 	switch class := retry.ClassOf(cause); {
 	case retry.HasNotice(ctx): // the caller prints its own message

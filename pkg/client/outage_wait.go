@@ -33,6 +33,7 @@ type waiter struct {
 	began       time.Duration // monotonic start time
 	interrupted bool          // an outage or session expiry was reported
 	needsHint   bool          // see withHint
+	tryLock     bool          // the call returns false instead of retrying
 	policy      outagePolicy
 	causes      *retry.Causes // nil until the first report, unless a loop shares its own
 }

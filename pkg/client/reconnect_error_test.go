@@ -71,6 +71,7 @@ func TestLockerOutlastsRejectedReconnects(t *testing.T) {
 		for _, name := range []string{"a", "b"} {
 			fallback.expectCount(t, `coordd: wait interrupted; retrying error="lock \"`+name, 1)
 		}
+		fallback.expectCount(t, `coordd: TryLock failed; returning false error="lock \"c`, 1)
 	})
 }
 
