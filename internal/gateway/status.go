@@ -35,7 +35,7 @@ func clusterStatus(c *call) error {
 
 // healthExample describes health.Document for OpenAPI.
 var healthExample = object{
-	"state": "", "summary": "", "voters": 0, "usable_voters": 0, "quorum": 0,
+	"state": "", "summary": "", "leader": "", "voters": 0, "usable_voters": 0, "quorum": 0,
 	"failure_tolerance": nullable{0},
 	"unhealthy":         []any{""},
 	"problems":          []any{object{"member": "", "code": "", "text": "", "advice": "", "command": ""}},

@@ -4,6 +4,7 @@ package health
 type Document struct {
 	State   State  `json:"state"`
 	Summary string `json:"summary"`
+	Leader  string `json:"leader"`
 	Voters  int    `json:"voters"`
 	// UsableVoters is Cluster.UsableVoters.
 	UsableVoters     int  `json:"usable_voters"`
@@ -19,6 +20,7 @@ func (c *Cluster) Document() Document {
 	d := Document{
 		State:        c.State,
 		Summary:      c.Summary(),
+		Leader:       c.Leader,
 		Voters:       c.Voters,
 		UsableVoters: c.UsableVoters(),
 		Quorum:       c.Quorum,

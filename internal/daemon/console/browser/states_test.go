@@ -45,6 +45,7 @@ func TestConsoleShowsFailureStates(t *testing.T) {
 		"five":          {[]string{member("n1", "leader", ""), member("n2", "follower", ""), member("n3", "follower", ""), member("n4", "follower", ""), member("n5", "learner", "")}, []string{"Healthy: 4/4 nodes up, tolerates 1 failure"}, "SERVING"},
 		"election":      {[]string{member("n1", "candidate", ""), member("n2", "follower", ""), silent("n3")}, []string{"Electing a leader"}, "ELECTING"},
 		"partitioned":   {[]string{member("n1", "candidate", ""), member("n2", "leader", ""), member("n3", "follower", "")}, []string{"Node partitioned: n2 is the leader"}, "NO_QUORUM"},
+		"deposed":       {[]string{member("n1", "leader", ""), member("n2", "leader", `,"term":"4"`), member("n3", "follower", `,"term":"4"`)}, []string{"leader n2"}, "SERVING"},
 		"bound":         {[]string{member("n1", "leader", `,"version":"2"`), member("n2", "follower", ""), silent("n3")}, []string{"down since at least", "mixed versions 2, 1"}, "SERVING"},
 		"alone":         {[]string{member("n1", "leader", "")}, []string{"Healthy: 1/1 nodes up, tolerates no failures"}, "SERVING"},
 		"bootstrap":     {[]string{member("n1", "follower", `,"first_start":"bootstrap requires all members in --peers: n2 is missing"`), silent("n2")}, []string{"n2 is missing."}, "NO_QUORUM"},

@@ -31,7 +31,7 @@ export const isLearner = (n, st) => n.role === 'learner' || (st.learners ?? []).
 export const isSilent = (n, st) => st.health.problems.some(p => p.member === n.name && p.code === 'no_status')
 
 /** @param {Status | null} st */
-export const leaderOf = st => st?.nodes.find(n => n.role === 'leader')
+export const leaderOf = st => st?.nodes.find(n => n.role === 'leader' && n.name === st.health.leader)
 
 const outage = 'Locks cannot be acquired or renewed. Holders stop when their TTL ends.'
 

@@ -53,7 +53,7 @@ export interface Problem { member: string; code: string; text: string; advice?: 
 export interface Status {
   health: {
     state: 'healthy' | 'degraded' | 'failing' | 'stalled' | 'no_leader' | 'no_quorum' | 'unknown'
-    voters: number; usable_voters: number; quorum: number; failure_tolerance: number | null; problems: Problem[]
+    leader: string; voters: number; usable_voters: number; quorum: number; failure_tolerance: number | null; problems: Problem[]
   }
   cluster: { id: string; name: string; leader: string; term: string; fence: string }
   nodes: Node[]; active: string[]; proposed: string[] | null; learners?: string[]
