@@ -316,10 +316,19 @@ func (p *pkiFlags) write(issued *issuedFiles, name string, pair credentials.Pair
 			}
 		}
 	}
-	if err := p.unlessUnsynced(files.WriteFile(issued.Key, pair.Key, 0o600)); err != nil {
+	err := p.unlessUnsynced(files.WriteFile(issued.Key, pair.Key, 0o600))
+	if err == nil {
+		err = p.unlessUnsynced(files.WriteFile(issued.Certificate, pair.Cert, 0o644))
+	}
+	if err == nil || p.force {
 		return err
 	}
-	return p.unlessUnsynced(files.WriteFile(issued.Certificate, pair.Cert, 0o644))
+	for _, path := range []string{issued.Key, issued.Certificate} { // a retry must not need --force
+		if removeErr := os.Remove(path); !errors.Is(removeErr, fs.ErrNotExist) {
+			err = errors.Join(err, removeErr)
+		}
+	}
+	return err
 }
 
 func (p *pkiFlags) makeDir() error {

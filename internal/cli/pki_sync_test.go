@@ -51,3 +51,20 @@ func TestPKIInitFailsOnlyIfASupportedSyncFails(t *testing.T) {
 		}
 	}
 }
+
+// A retry skips the steps whose results exist, so a failed sync must leave none.
+func TestPKIInitLeavesNothingUnsynced(t *testing.T) {
+	t.Parallel()
+	synctrace.RequireStrace(t)
+	for _, below := range []string{".", "a/pki"} {
+		parent, err := filepath.EvalSymlinks(t.TempDir())
+		testenv.Must(t, err)
+		out, err := exec.CommandContext(t.Context(), "strace", "-f", "-o", os.DevNull, "-P", parent, "-e",
+			"inject=fsync:error=EIO", testenv.Binary(t), "pki", "init", "--dir", filepath.Join(parent, below)).CombinedOutput()
+		left, readErr := os.ReadDir(parent)
+		testenv.Must(t, readErr)
+		if err == nil || len(left) > 0 {
+			t.Errorf("pki init in %s returned %v and left %v, want an error and no file\n%s", below, err, left, out)
+		}
+	}
+}

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrCannotSync matches the error of a directory that never supports a sync, such as an unreadable
-// directory or one on some shared folders. The preceding step has succeeded, but may not be durable.
+// directory or one on some shared folders. A preceding rename has succeeded, but may not be durable.
 var ErrCannotSync = errors.New("the directory cannot be synced")
 
 type cannotSyncError struct{ error }
@@ -31,7 +31,8 @@ func SyncDir(dir string) error {
 	return err
 }
 
-// MakeDir durably creates dir and its missing parents with mode 0700.
+// MakeDir durably creates dir and its missing parents with mode 0700. It removes a directory that
+// it could not sync, because a retry would take that directory as durable.
 func MakeDir(dir string) error {
 	if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return checkIsDir(dir)
@@ -43,7 +44,14 @@ func MakeDir(dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return SyncDir(parent)
+	err := SyncDir(parent)
+	if errors.Is(err, fs.ErrPermission) { // journaling file systems also commit the entry in this way
+		err = SyncDir(dir)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(dir))
+	}
+	return nil
 }
 
 func checkIsDir(path string) error {

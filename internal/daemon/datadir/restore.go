@@ -71,12 +71,8 @@ func Restore(ctx context.Context, o RestoreOptions) (*NewCluster, error) {
 	}
 	defer lock.Close()
 	r, err := o.restore(ctx)
-	if !existed {
-		if err == nil {
-			err = files.SyncDir(filepath.Dir(dir))
-		} else {
-			err = errors.Join(err, os.Remove(dir))
-		}
+	if err != nil && !existed {
+		err = errors.Join(err, os.Remove(dir))
 	}
 	if err != nil {
 		return nil, err
