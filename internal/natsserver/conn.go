@@ -201,12 +201,12 @@ func (o ConnOptions) natsOptions() []nats.Option {
 				return
 			}
 			if errors.Is(err, nats.ErrPermissionViolation) {
-				logLimit.log(log.Error,
+				logLimit.log("permission", log.Error,
 					"NATS permission denied: grant the node's user the permissions listed in docs/security.md",
 					"error", err)
 				return
 			}
-			logLimit.log(log.Warn, "NATS error", "subject", subject, "error", err)
+			logLimit.log("error", log.Warn, "NATS error", "subject", subject, "error", err)
 		}),
 	}
 }

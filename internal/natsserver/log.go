@@ -21,7 +21,7 @@ type logBridge struct {
 	handshakeFailed func(kind string) // may be nil
 }
 
-// At most linesPerWindow warnings and errors are logged per lineWindow, because any client that can
+// At most linesPerWindow lines of each kind are logged per lineWindow, because any client that can
 // reach a port can trigger one per connection.
 const (
 	linesPerWindow = 20
@@ -45,9 +45,9 @@ func newLimitedLog() *limitedLog {
 	}
 }
 
-func (l *limitedLog) log(log func(string, ...any), msg string, args ...any) {
+func (l *limitedLog) log(kind string, log func(string, ...any), msg string, args ...any) {
 	l.mu.Lock()
-	allowed := l.lines.Allow(time.Now())
+	allowed := l.lines.Allow(time.Now(), kind)
 	if allowed {
 		args = l.lines.AppendSuppressed(args...)
 	}
@@ -81,13 +81,13 @@ func (l *logBridge) Warnf(format string, v ...any) {
 		l.out.Debug(fmt.Sprintf(format, v...))
 		return
 	}
-	l.limiter.log(l.out.Warn, fmt.Sprintf(format, v...))
+	l.limiter.log("warning", l.out.Warn, fmt.Sprintf(format, v...))
 }
 
 func (l *logBridge) Errorf(format string, v ...any) {
 	msg := fmt.Sprintf(format, v...)
 	if isRouteRejection(msg) {
-		l.limiter.log(l.out.Info,
+		l.limiter.log("route rejection", l.out.Info,
 			"route rejected: a server does not know its cluster ID yet, or belongs to another cluster; retrying",
 			"nats", msg)
 		return
@@ -108,10 +108,10 @@ func (l *logBridge) Errorf(format string, v ...any) {
 		return // the gateway records the failed login, with the caller's address
 	}
 	if isAccessFailure(msg) {
-		l.limiter.log(l.out.Warn, "client authentication or authorization failed", "nats", msg)
+		l.limiter.log("access", l.out.Warn, "client authentication or authorization failed", "nats", msg)
 		return
 	}
-	l.limiter.log(l.out.Error, msg)
+	l.limiter.log("error", l.out.Error, msg)
 }
 
 // reportHandshake counts and logs a failed TLS handshake.
@@ -130,7 +130,7 @@ func (l *logBridge) reportHandshake(msg string, route bool, cause string) {
 	if route && !l.limiter.allowHandshake(cause) {
 		return // servers retry a route every second
 	}
-	l.limiter.log(l.out.Error, msg)
+	l.limiter.log(kind, l.out.Error, msg)
 }
 
 func (l *logBridge) Debugf(format string, v ...any) { l.out.Trace(fmt.Sprintf(format, v...)) }

@@ -29,6 +29,22 @@ func TestLogFloodIsLimitedAndCounted(t *testing.T) {
 	}
 }
 
+func TestLogFloodHidesNoOtherKindOfLine(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	synctest.Test(t, func(*testing.T) {
+		b := newLogBridge(hclog.New(&hclog.LoggerOptions{Output: &out}))
+		for _, line := range []string{"authentication error", "TLS handshake error: bad certificate", "other error"} {
+			for range 100 {
+				b.Errorf("127.0.0.1:1 - cid:7 - %s", line)
+			}
+			if got := strings.Count(out.String(), line); got != linesPerWindow {
+				t.Errorf("Errorf logged %q %d times, want %d", line, got, linesPerWindow)
+			}
+		}
+	})
+}
+
 func TestLogLimitsAlternatingRouteErrors(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder

@@ -120,7 +120,7 @@ func (l *logins) Check(c server.ClientAuthentication) bool {
 		return false
 	case u.certificate && !inProcess: // in process, the password is the process secret
 		if err := l.checkCertificate(c, &u.User); err != nil {
-			l.log.limiter.log(l.log.out.Warn, "certificate login failed", "user", name, "error", err)
+			l.log.limiter.log("certificate", l.log.out.Warn, "certificate login failed", "user", name, "error", err)
 			return false
 		}
 	case u.nkey != "":
