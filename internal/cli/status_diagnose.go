@@ -222,9 +222,9 @@ func linkAdvice(down []*coorddv1.PeerLink, blocked string) string {
 	for _, l := range down {
 		remedy := blocked
 		switch reason := l.GetError(); {
-		case strings.Contains(reason, "no such host"):
+		case isUnknownHost(reason):
 			remedy = "create the missing DNS records, or correct the host names of the members"
-		case strings.Contains(reason, "lookup "):
+		case isFailedLookup(reason):
 			remedy = "check the name servers of the members"
 		}
 		if !slices.Contains(remedies, remedy) {

@@ -53,6 +53,9 @@ func isInProcessLoginFailure(msg string) bool {
 	return strings.HasPrefix(msg, "pipe - ") && strings.Contains(msg, msgAuthentication)
 }
 
+// isPortInUse matches the fatal message for a listener, which includes the system's error.
+func isPortInUse(msg string) bool { return strings.Contains(msg, "in use") }
+
 func isAccessFailure(msg string) bool {
 	return strings.Contains(msg, " Violation - ") || strings.Contains(msg, msgAuthentication)
 }

@@ -220,7 +220,7 @@ func (s *Server) waitListening() error {
 		}
 		select {
 		case msg := <-s.log.fatal:
-			if strings.Contains(msg, "in use") {
+			if isPortInUse(msg) {
 				return fmt.Errorf("nats server: %s: %w", msg, ErrPortInUse)
 			}
 			return fmt.Errorf("nats server: %s", msg)

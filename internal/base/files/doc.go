@@ -11,7 +11,5 @@
 // [Explain] adds the cause and the remedy to errors such as wrong ownership, a full disk or a
 // missing mount. It inspects only the file system and does not look up user names.
 //
-// [MemberFiles] distinguishes a new data directory from one that has lost its hard-state file.
-//
 // Raft storage and the transports import this package, so it must not depend on NATS.
 package files

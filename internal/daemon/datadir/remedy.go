@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/internal/base/files"
+	"github.com/coordd/coordd/internal/raft/memberfiles"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
@@ -82,7 +82,7 @@ func explainUnrecoverable(dir string, err error) error {
 		explained.Advice = before + adviceUnrecoverable(dir, owner)
 		return &explained
 	case errors.Is(err, badgerlog.ErrNoDirectory):
-		if names, listErr := files.MemberFiles(dir); len(names) == 0 {
+		if names, listErr := memberfiles.List(dir); len(names) == 0 {
 			return errors.Join(err, listErr)
 		}
 		fallthrough

@@ -47,7 +47,7 @@ func TestArchitectureMatchesSourceTree(t *testing.T) {
 	if lines := strings.Count(page, "\n"); lines > maxArchitectureLines {
 		t.Errorf("%s has %d lines, want at most %d: move details to a doc.go", name, lines, maxArchitectureLines)
 	}
-	named := foldersOfTree(blocks.FindString(page))
+	named := foldersOfTree(blocks.FindString(page[strings.Index(page, "## Source tree"):]))
 	for _, dir := range named {
 		if _, err := os.Stat(filepath.Join(top, dir)); err != nil {
 			t.Errorf("%s names %s, which does not exist", name, dir)

@@ -91,11 +91,12 @@ func placeOf(dir string) (layer int, found part) {
 type listedPackage struct {
 	ImportPath, Dir  string
 	GoFiles, Imports []string
+	IgnoredGoFiles   []string // those of other platforms and build tags
 }
 
 func packages(t *testing.T) []listedPackage {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-json=ImportPath,Dir,GoFiles,Imports", module+"/...")
+	cmd := exec.Command("go", "list", "-json=ImportPath,Dir,GoFiles,Imports,IgnoredGoFiles", module+"/...")
 	out, err := cmd.Output()
 	if err != nil {
 		var ee *exec.ExitError
@@ -145,6 +146,16 @@ func TestImportsFollowLayers(t *testing.T) {
 	pkgs := packages(t)
 	if len(pkgs) < 15 {
 		t.Fatalf("go list returned %d packages, want at least 15", len(pkgs))
+	}
+	for i, p := range pkgs {
+		for _, name := range p.IgnoredGoFiles {
+			if !notTests(name) {
+				continue
+			}
+			for _, spec := range parse(t, filepath.Join(p.Dir, name), nil).Imports {
+				pkgs[i].Imports = append(pkgs[i].Imports, strings.Trim(spec.Path.Value, `"`))
+			}
+		}
 	}
 	for _, violation := range forbiddenImports(pkgs) {
 		t.Error(violation)

@@ -2,6 +2,8 @@ package repo
 
 import (
 	"go/ast"
+	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -19,16 +21,29 @@ var byName = []string{
 
 // privateAccesses returns the uses of byName, and the comparisons of an error's text with a literal.
 func privateAccesses(f *ast.File) (found []string) {
-	for n := range ast.Preorder(f) {
-		call, ok := n.(*ast.CallExpr)
-		if !ok {
-			continue
+	for _, decl := range f.Decls {
+		texts := make(map[string]bool) // the variables that hold an error's text
+		matches := func(text, other ast.Expr) bool {
+			name, isName := text.(*ast.Ident)
+			return (readsErrorText(text) || isName && texts[name.Name]) && isLiteral(other)
 		}
-		name := calledName(call)
-		matchesText := slices.Contains([]string{"Contains", "HasPrefix", "HasSuffix"}, name) && len(call.Args) == 2 &&
-			readsErrorText(call.Args[0]) && isLiteral(call.Args[1])
-		if matchesText || slices.Contains(byName, name) {
-			found = append(found, name)
+		for n := range ast.Preorder(decl) {
+			switch n := n.(type) {
+			case *ast.AssignStmt:
+				if call, ok := n.Rhs[0].(*ast.CallExpr); ok && calledName(call) == "Error" {
+					texts[types.ExprString(n.Lhs[0])] = true
+				}
+			case *ast.BinaryExpr:
+				if (n.Op == token.EQL || n.Op == token.NEQ) && matches(n.X, n.Y) {
+					found = append(found, n.Op.String())
+				}
+			case *ast.CallExpr:
+				name := calledName(n)
+				searches := slices.Contains([]string{"Contains", "HasPrefix", "HasSuffix"}, name) && len(n.Args) == 2
+				if searches && matches(n.Args[0], n.Args[1]) || slices.Contains(byName, name) {
+					found = append(found, name)
+				}
+			}
 		}
 	}
 	return found
@@ -51,8 +66,8 @@ func readsErrorText(e ast.Expr) bool {
 }
 
 func isLiteral(e ast.Expr) bool {
-	_, ok := e.(*ast.BasicLit)
-	return ok
+	literal, ok := e.(*ast.BasicLit)
+	return ok && literal.Kind == token.STRING && literal.Value != `""`
 }
 
 func TestPrivateDetailsStayInNamedFiles(t *testing.T) {
@@ -95,8 +110,10 @@ func f() {
 	strings.Contains(strings.ToLower(err.Error()), "text")
 	strings.HasPrefix(err.Error(), ErrOwn.Error())
 	strings.HasSuffix(name, "text")
+	text := err.Error()
+	_ = text == "text"
 }`
-	if got := strings.Join(privateAccesses(parse(t, "p.go", source)), " "); got != "FieldByName Contains" {
-		t.Errorf("privateAccesses returned %q, want FieldByName and Contains", got)
+	if got := strings.Join(privateAccesses(parse(t, "p.go", source)), " "); got != "FieldByName Contains ==" {
+		t.Errorf("privateAccesses returned %q, want FieldByName, Contains and ==", got)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
 
-	"github.com/coordd/coordd/internal/base/files"
+	"github.com/coordd/coordd/internal/raft/memberfiles"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
@@ -56,8 +56,8 @@ func TestBadgerUsesKnownFileNames(t *testing.T) {
 			keyFiles = append(keyFiles, entry.Name())
 		}
 		if entry.Name() != PIDName && !marksUsedDirectory(t, entry.Name()) {
-			t.Errorf("MemberFiles ignores Badger's file %s, want a match; update files.go and "+
-				"internal/base/files/member_files.go", entry.Name())
+			t.Errorf("memberfiles.List ignores Badger's file %s, want a match; update files.go and "+
+				"internal/raft/memberfiles/list.go", entry.Name())
 		}
 	}
 	if len(keyFiles) != 2 {
@@ -76,7 +76,7 @@ func marksUsedDirectory(t *testing.T, name string) bool {
 	dir := t.TempDir()
 	testenv.Must(t, os.Mkdir(filepath.Join(dir, "badger"), 0o700))
 	testenv.Must(t, os.WriteFile(filepath.Join(dir, "badger", name), nil, 0o600))
-	names, err := files.MemberFiles(dir)
+	names, err := memberfiles.List(dir)
 	testenv.Must(t, err)
 	return len(names) > 0
 }

@@ -1,4 +1,4 @@
-package files
+package memberfiles
 
 import (
 	"errors"
@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"syscall"
+
+	"github.com/coordd/coordd/internal/base/files"
 )
 
 // memberFiles lists the names that a data directory has only after its hard-state file was created.
@@ -22,9 +24,9 @@ var memberFiles = []struct{ name, entry *regexp.Regexp }{
 	},
 }
 
-// MemberFiles returns the names in a data directory that show that a member has used it, other than
+// List returns the names in a data directory that show that a member has used it, other than
 // the hard-state file. A directory with such files is never new.
-func MemberFiles(dir string) (names []string, err error) {
+func List(dir string) (names []string, err error) {
 	entries, err := entriesOf(dir)
 	if err != nil {
 		return nil, err
@@ -60,7 +62,7 @@ func isMemberFile(dir string, e fs.DirEntry) (bool, error) {
 // because its target may be on a disk that is not mounted yet.
 func entriesOf(dir string) ([]fs.DirEntry, error) {
 	entries, err := os.ReadDir(dir)
-	missing := errors.Is(err, fs.ErrNotExist) && ExplainIn("", err) == nil
+	missing := errors.Is(err, fs.ErrNotExist) && files.ExplainIn("", err) == nil
 	if missing || errors.Is(err, syscall.ENOTDIR) {
 		return nil, nil
 	}

@@ -1,0 +1,2 @@
+// Package memberfiles distinguishes a new data directory from one that has lost its hard-state file.
+package memberfiles
