@@ -18,7 +18,7 @@ check_files() {
   shift
   for file in usr/bin/coordd $config usr/lib/systemd/system/coordd.service usr/share/man/man1/coordd{,-lock-run}.1.gz \
     usr/share/bash-completion/completions/coordd usr/share/fish/vendor_completions.d/coordd.fish \
-    usr/share/doc/coordd/{THIRD-PARTY-LICENSES,systemd/tls.conf} "$@"; do
+    usr/share/doc/coordd/{THIRD-PARTY-LICENSES,systemd/{tls.conf,install-node.sh}} "$@"; do
     [ -s "$root/$file" ] || fail "the package lacks $file"
   done
   cmp "$root/usr/bin/coordd" "$new/coordd-linux-$(go env GOARCH)" || fail "the package contains another binary"
@@ -133,7 +133,7 @@ for format in deb rpm; do
   expect MainPID "$pid" "after a purge beside a manual installation"
   echo "a manual installation keeps running"
 
-  # The steps of docs/install.md for a switch to the package.
+  # The steps of deploy/systemd/README.md for a switch to the package.
   inside mkdir -p /etc/coordd
   printf 'data-dir: /var/lib/coordd\nlog-level: error\n' | inside tee $config >/dev/null
   install_$format new

@@ -21,7 +21,10 @@ var packed = []string{
 	"docs=docs", "systemd/README.md=deploy/systemd/README.md",
 	"systemd/coordd.service=deploy/systemd/coordd.service",
 	"systemd/coordd.yaml=deploy/systemd/coordd.yaml", "systemd/tls.conf=deploy/systemd/tls.conf",
-	"systemd/setup.sh=deploy/systemd/setup.sh",
+	"systemd/setup.sh=deploy/systemd/setup.sh", "systemd/clear-node.sh=deploy/systemd/clear-node.sh",
+	"systemd/install-node.sh=deploy/systemd/install-node.sh",
+	"systemd/install-users.sh=deploy/systemd/install-users.sh",
+	"systemd/install-certificates.sh=deploy/systemd/install-certificates.sh",
 }
 
 func main() {
