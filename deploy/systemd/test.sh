@@ -137,9 +137,9 @@ inside env COORDD_USER=app COORDD_PASSWORD=test-password coordd lock run demo --
   --tls-ca /run/pki/ca.crt -- true || fail "with tls.conf: no lock over TLS"
 echo "tls.conf passes the certificates and the users"
 
-# The timer of docs/jobs.md, as printed. An old stamp file makes Persistent= start the missed run.
+# The timer of docs/recipes.md, as printed. An old stamp file makes Persistent= start the missed run.
 for name in report.timer report.service; do
-  sed -n "/^# $name$/,/^\`*$/{/^\`/!p}" "$here/../../docs/jobs.md" | inside tee /etc/systemd/system/$name >/dev/null
+  sed -n "/^# $name$/,/^\`*$/{/^\`/!p}" "$here/../../docs/recipes.md" | inside tee /etc/systemd/system/$name >/dev/null
 done
 # shellcheck disable=SC2016 # the backquotes end the code block
 sed -n '/^nats-url: /,/^`/{s#tls://.*#tls://127.0.0.1:4222#; /^`/!p}' "$here/../../docs/jobs.md" |
@@ -203,7 +203,7 @@ for location in "a dedicated disk" "the root disk"; do
   restart "$what"
   expect_record "$what"
 
-  # The steps of docs/upgrade.md for leaving /var/lib/private.
+  # The steps of docs/reference/versions.md for leaving /var/lib/private.
   inside systemctl stop coordd
   inside rm $unit.d/00-private-data.conf
   inside systemctl daemon-reload

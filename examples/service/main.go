@@ -4,8 +4,6 @@
 //	go run ./cmd/coordd dev           # in another terminal
 //	go run ./examples/service
 //	curl -X POST 'http://127.0.0.1:8080/accounts/7?amount=10'
-//
-// docs/go-client.md walks through the code.
 package main
 
 import (

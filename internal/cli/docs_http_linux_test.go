@@ -7,17 +7,21 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// TestHTTPGuideCommandsMatchOutput runs the commands of docs/http.md in one shell and compares
-// their output with the documented output. Standalone requests run last; some of them are endless
-// streams.
+// TestHTTPGuideCommandsMatchOutput runs the commands of the HTTP guide and reference in one shell,
+// and compares their output with the documented output. Standalone requests run last; some of them
+// are endless streams.
 func TestHTTPGuideCommandsMatchOutput(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/http.md")
+	guide, err := os.ReadFile("../../docs/http.md")
 	check(t, err)
+	reference, err := os.ReadFile("../../docs/reference/http.md")
+	check(t, err)
+	text := slices.Concat(guide, reference)
 	const mark = "--- end of block"
 	script, reported := new(strings.Builder), []string(nil)
 	for _, b := range fenced.FindAllStringSubmatch(string(text), -1) {

@@ -14,17 +14,17 @@ import (
 	"github.com/coordd/coordd/internal/protocol/document"
 )
 
-// TestDocumentedRestoreRepeatsNoNumber runs the commands of docs/ids.md, "After a restore", with
+// TestDocumentedRestoreRepeatsNoNumber runs the commands of docs/reference/ids.md, "After a restore", with
 // several step sizes.
 func TestDocumentedRestoreRepeatsNoNumber(t *testing.T) {
 	t.Parallel()
-	doc, err := os.ReadFile("../../docs/ids.md")
+	doc, err := os.ReadFile("../../docs/reference/ids.md")
 	check(t, err)
 	_, section, _ := strings.Cut(string(doc), "\n## After a restore\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	procedure := regexp.MustCompile("(?s)```sh\n(.*?)```").FindStringSubmatch(section)
 	if procedure == nil {
-		t.Fatal(`docs/ids.md has no shell commands in "After a restore"`)
+		t.Fatal(`docs/reference/ids.md has no shell commands in "After a restore"`)
 	}
 	var before, after, resumed strings.Builder
 	for i, step := range []int{1, 10, -3} {

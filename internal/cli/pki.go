@@ -32,8 +32,8 @@ func pkiCommand() *cobra.Command {
 		Long: "Create a certificate authority (CA) for a cluster, and issue certificates for\n" +
 			"its members and clients. Members authenticate each other with these\n" +
 			"certificates. `pki init` and `pki issue` need no running node.\n\n" +
-			"You can use an existing CA instead; docs/security.md lists the certificate\n" +
-			"requirements.",
+			"You can use an existing CA instead; docs/reference/access.md lists the\n" +
+			"certificate requirements.",
 		Example: "  coordd pki init --cluster prod\n  coordd pki issue --name n1 --host 10.0.0.1,n1.example.org\n" +
 			"  coordd pki issue --client prometheus",
 	}

@@ -64,7 +64,7 @@ func TestReferenceRoutes(t *testing.T) {
 		"how to use them. `GET "+Base+"/openapi.json` returns the OpenAPI specification, with all",
 		"parameter types and responses, and requires no authentication.")
 	p.Text("The tables omit the `"+namespaceParam+"` parameter and the",
-		"[`"+clusterHeader+"` header](../http.md#stay-with-one-cluster). *session* stands for the",
+		"[`"+clusterHeader+"` header](http.md#stay-with-one-cluster). *session* stands for the",
 		"[fields of a session request](../protocol.md#session-requests-and-retries):",
 		"`"+strings.Join(envelope, "`, `")+"`.")
 	rest := slices.Clone(routes)

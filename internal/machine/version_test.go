@@ -27,13 +27,13 @@ func TestSnapshotNeedsTheVersionOfItsSample(t *testing.T) {
 // The list of releases decides to which one `coordd status` says that a cluster can return.
 func TestEarliestReleaseKnowsEveryRelease(t *testing.T) {
 	t.Parallel()
-	guide, err := os.ReadFile("../../docs/upgrade.md")
+	guide, err := os.ReadFile("../../docs/reference/versions.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	rows := regexp.MustCompile("(?m)^\\| ([0-9.]+) \\| `[0-9a-f]+` \\| ([0-9]+) \\|").FindAllSubmatch(guide, -1)
 	if len(rows) != len(releases) {
-		t.Fatalf("the upgrade guide lists %d releases, want %d", len(rows), len(releases))
+		t.Fatalf("the manual lists %d releases, want %d", len(rows), len(releases))
 	}
 	for _, row := range rows {
 		version, err := strconv.ParseUint(string(row[2]), 10, 32)

@@ -188,7 +188,7 @@ func (o ConnOptions) natsOptions() []nats.Option {
 				// This permission is optional, because watchers also poll.
 				unpublished.Do(func() {
 					log.Info("membership events will be delayed by a few seconds: "+
-						"the node's NATS user lacks permission to publish them; see docs/security.md", "error", err)
+						"the node's NATS user lacks permission to publish them; see docs/reference/access.md", "error", err)
 				})
 				return
 			}
@@ -196,13 +196,13 @@ func (o ConnOptions) natsOptions() []nats.Option {
 				// This permission is optional, because clients fall back to the operator subjects.
 				unverified.Do(func() {
 					log.Info("the audit log cannot verify users: "+
-						"the node's NATS user may not subscribe to the user subjects; see docs/audit.md", "error", err)
+						"the node's NATS user may not subscribe to the user subjects; see docs/reference/access.md", "error", err)
 				})
 				return
 			}
 			if errors.Is(err, nats.ErrPermissionViolation) {
 				logLimit.log("permission", log.Error,
-					"NATS permission denied: grant the node's user the permissions listed in docs/security.md",
+					"NATS permission denied: grant the node's user the permissions listed in docs/reference/access.md",
 					"error", err)
 				return
 			}

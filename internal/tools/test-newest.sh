@@ -4,7 +4,7 @@
 set -euo pipefail
 go=${GO:-go}
 
-# The newest releases that build with the project's Go version. docs/adapters.md lists them too.
+# The newest releases that build with the project's Go version. docs/reference/adapters.md lists them too.
 newest=(
   github.com/go-co-op/gocron/v2@v2.23.2
   github.com/go-sql-driver/mysql@v1.11.0

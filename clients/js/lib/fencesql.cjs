@@ -165,7 +165,7 @@ const mysql = {
   },
 
   // InnoDB writes to a row that is newer than the snapshot without an error. Each transaction
-  // therefore changes the name's row or its counter row: see docs/fences.md.
+  // therefore changes the name's row or its counter row: see docs/reference/fences.md.
   async record(run, table, name, exclusive, newest, fresh) {
     const key = `X'${hex(name)}'`
     const digest = crypto.createHash('sha256').update(name).digest('hex').slice(0, 16)

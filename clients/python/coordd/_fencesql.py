@@ -230,7 +230,7 @@ class MySQL(Dialect):
     async def record(self, db: Connection, table: str, name: str, exclusive: int,
                      newest: int, fresh: bool) -> str | None:
         # InnoDB writes to a row that is newer than the snapshot without an error. Each transaction
-        # therefore changes the name's row or its counter row: see docs/fences.md.
+        # therefore changes the name's row or its counter row: see docs/reference/fences.md.
         key = f"X'{name.encode().hex()}'"
         digest = hashlib.sha256(name.encode()).hexdigest()[:16]
         counter = f"X'7e00{digest.encode().hex()}'"

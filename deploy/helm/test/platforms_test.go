@@ -14,7 +14,7 @@ import (
 // renderDocumented renders the chart with the nth YAML block after a heading of the manual.
 func renderDocumented(t *testing.T, heading string, n int, set string) *manifest {
 	t.Helper()
-	text, err := os.ReadFile("../../../docs/kubernetes.md")
+	text, err := os.ReadFile("../coordd/README.md")
 	if err != nil {
 		t.Fatalf("read the manual: %v", err)
 	}

@@ -105,7 +105,7 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 			"all clients have full access")
 	f.BoolVar(&cfg.NATSVerifiedUsers, "nats-verified-users", false,
 		"with external NATS or JWTs, accept admin requests on coord.as.v1.<user> and audit that user as verified; "+
-			"first restrict these subjects (see docs/audit.md)")
+			"first restrict these subjects (see docs/reference/access.md)")
 	f.StringSliceVar(&flags.external, "nats-external", nil,
 		"URLs of an external NATS cluster to use instead of the embedded server")
 	f.StringVar(&cfg.SubjectPrefix, "subject-prefix", "", "prefix for all subjects, "+

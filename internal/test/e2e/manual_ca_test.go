@@ -9,10 +9,13 @@ import "testing"
 func TestManualRotateCA(t *testing.T) {
 	m := newManual(newSite(t, buildBinary(t), "n1", "n2", "n3"), "deploy", "security")
 	m.deploy()
+	m.must("cp pki/n2.crt expiring.crt")
+	m.follow("security: Certificate rotation")
+	m.expectRejected("ssh n2 cat /etc/coordd/n2.crt | cmp - expiring.crt", "differ")
+
 	blocks := m.blocks("security: Rotate the CA")
-	m.run(blocks[0])
 	for i, file := range []string{"trust.sh", "issue.sh", "finish.sh"} {
-		m.write(adminHost+"/root/"+file, blocks[i+1].text, 0o644)
+		m.write(adminHost+"/root/"+file, blocks[i].text, 0o644)
 	}
 	const trust, issue, finish = "sh trust.sh", "sh issue.sh", "sh finish.sh"
 	m.must("cp pki/ca.crt old.crt")
@@ -46,7 +49,7 @@ func TestManualRotateCA(t *testing.T) {
 	interruptAndCrash(issue, "n1")
 	expectNoChange(finish, "n2 still uses a certificate whose CA is not in new/ca.crt")
 	// An interruption between two files leaves a certificate without its key.
-	m.must("ssh n2 'cp certificates/n2.crt /etc/coordd/ && systemctl reload coordd'")
+	m.must("ssh n2 'cp coordd-certificates/n2.crt /etc/coordd/ && systemctl reload coordd'")
 	m.eventually("coordd status | grep 'n2 failed to reload its certificates'")
 	m.must(issue)
 
@@ -62,7 +65,7 @@ func TestManualRotateCA(t *testing.T) {
 
 	// The next rotation starts from the result of this one.
 	m.must("cp pki/ca.crt old.crt")
-	m.run(blocks[1:]...)
+	m.run(blocks...)
 	m.expectRejected("coordd status --tls-ca old.crt", "not trusted")
 	expectHeld()
 }

@@ -155,7 +155,7 @@ func TestManualScaleWithFaults(t *testing.T) {
 	expectHeld()
 	m.must(remove)
 	expectHeld()
-	m.must("ssh n1 systemctl start coordd\nsh clear-node.sh n4 removed")
+	m.must("ssh n1 systemctl start coordd\ndeploy/systemd/clear-node.sh n4 removed")
 	m.expectVoters("n1", "n2", "n3")
 
 	m.interruptBefore(add, "n4 sh")

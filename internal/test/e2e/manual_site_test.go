@@ -96,9 +96,12 @@ func newSite(t *testing.T, binary string, nodes ...string) *site {
 	}
 	s.serveSystemctl()
 
-	for _, file := range []string{"deploy/systemd/coordd.service", "deploy/systemd/setup.sh"} {
-		s.write(adminHost+"/root/"+file, readRepoFile(t, file), 0o644)
-	}
+	// The hosts lack /etc/alternatives, through which Debian links awk.
+	awk, err := filepath.EvalSymlinks("/usr/bin/awk")
+	testenv.Must(t, err)
+	testenv.Must(t, os.Symlink(awk, filepath.Join(dir, "bin/awk")))
+	shipped := os.DirFS(filepath.Join(testenv.Root(t), "deploy/systemd"))
+	testenv.Must(t, os.CopyFS(filepath.Join(dir, adminHost, "root/deploy/systemd"), shipped))
 	s.write(adminHost+"/root/.environment", "export PATH=$HOME/bin:$PATH\n", 0o600)
 	s.setBinary(binary)
 	return s
@@ -185,8 +188,10 @@ func (u *systemdUnit) systemctl(command string) error {
 		steps = append(steps, u.start)
 	case "start coordd":
 		steps = append(steps, u.start, u.waitReady)
+	case "is-active --quiet coordd":
+		steps = append(steps, u.checkActive)
 	case "reload coordd":
-		steps = append(steps, u.reload)
+		steps = append(steps, u.checkActive, u.reload)
 	case "restart coordd":
 		steps = append(steps, u.stop, u.start, u.waitReady)
 	case "stop coordd", "disable --now coordd":
@@ -269,12 +274,14 @@ func (u *systemdUnit) waitReady() error {
 	}
 }
 
-func (u *systemdUnit) reload() error {
+func (u *systemdUnit) checkActive() error {
 	if u.proc == nil || !u.proc.Running() {
 		return errors.New("the unit is not active")
 	}
-	return u.proc.Signal(syscall.SIGHUP)
+	return nil
 }
+
+func (u *systemdUnit) reload() error { return u.proc.Signal(syscall.SIGHUP) }
 
 func (u *systemdUnit) stop() error {
 	if u.proc == nil || !u.proc.Running() {

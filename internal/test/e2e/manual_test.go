@@ -2,8 +2,8 @@
 
 package e2e
 
-// The TestManual tests run the code blocks of the deploy, membership, backup and upgrade pages as
-// printed, with TLS and users, on hosts in network and mount namespaces.
+// The TestManual tests run the code blocks of the deploy, quotas, membership, backup and upgrade
+// pages as printed, with TLS and users, on hosts in network and mount namespaces.
 //
 // These parts differ from a real site:
 //   - ssh, scp and systemctl are stand-ins (manual_site_test.go). `make test-systemd` covers the
@@ -150,8 +150,6 @@ func (m *manual) deploy() {
 	m.follow("deploy: Write the configuration file")
 	// Releases before 0.4.0 lack this setting.
 	m.must("bin/coordd serve --help | grep -e --metrics-names >/dev/null || sed -i /^metrics-names:/d coordd.yaml")
-	m.follow("deploy: Install the systemd service")
-	m.follow("deploy: The data directory")
 	m.follow("deploy: Bootstrap the cluster")
 	for _, b := range m.blocks("deploy: Verify the cluster") {
 		m.eventually(b.text)
@@ -225,13 +223,16 @@ func (m *manual) expectRejected(script, want string) {
 // TestManualOperations deploys a cluster, changes its members, restores it from a backup, and
 // recovers it from quorum loss.
 func TestManualOperations(t *testing.T) {
-	m := newManual(newSite(t, buildBinary(t), "n1", "n2", "n3", "n4"), "deploy", "membership", "backup")
+	m := newManual(newSite(t, buildBinary(t), "n1", "n2", "n3", "n4"), "deploy", "quotas", "membership", "backup")
 	m.deploy()
 	m.follow("deploy: Set a default quota")
 	client := m.blocks("deploy: Connect a client")
 	fence := m.acquire(client, 0)
 	m.expectRejected("curl -fsS --cacert pki/ca.crt -X POST https://10.0.0.1:8411/api/v1/locks/a", "401")
 	expectHeld := m.holdLock()
+	if out := m.run(m.blocks("quotas: Add a team")...); !strings.Contains(out, "namespace billing\n") {
+		t.Errorf("the new team's lock printed %q, want the namespace billing", out)
+	}
 	m.must("coordd seq create orders\ncoordd id next --format snowflake")
 
 	m.follow("membership: Add a node")

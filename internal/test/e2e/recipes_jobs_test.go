@@ -21,8 +21,8 @@ import (
 // nobodyID is the account that runs the recipes if the test runs as root.
 const nobodyID = 65534
 
-// reportHost has the files and the cluster of the recipes in docs/jobs.md. The cluster uses TLS, and
-// the recipes' user has only the namespace billing.
+// reportHost has the files and the cluster of the job recipes in the manual. The cluster uses TLS,
+// and the recipes' user has only the namespace billing.
 type reportHost struct {
 	dir    string // replaces /usr/local/bin, /opt and /etc/coordd
 	url    string
@@ -112,7 +112,7 @@ func (h *reportHost) crontabStart(t *testing.T) recipeStart {
 
 // timerStart splits the command as a shell does. deploy/systemd/test.sh runs the units in systemd.
 func (h *reportHost) timerStart(t *testing.T) recipeStart {
-	units := printedRecipe(t, "jobs.md", "OnCalendar=*-*-* 02:00 UTC", "/etc/coordd/client.yaml", h.config, "/opt/report", h.report)
+	units := printedRecipe(t, "recipes.md", "OnCalendar=*-*-* 02:00 UTC", "/etc/coordd/client.yaml", h.config, "/opt/report", h.report)
 	settings := map[string]string{}
 	for line := range strings.Lines(units) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
@@ -133,7 +133,7 @@ func (h *reportHost) cronJobStart(t *testing.T) recipeStart {
 	if !strings.Contains(read(t, "../../../docs/kubernetes.md"), service) {
 		t.Errorf("the Helm guide lacks the URL %s of the CronJob", service)
 	}
-	manifest := printedRecipe(t, "jobs.md", "kind: CronJob", service, h.url, "/etc/coordd", h.dir, "/opt/report", h.report)
+	manifest := printedRecipe(t, "recipes.md", "kind: CronJob", service, h.url, "/etc/coordd", h.dir, "/opt/report", h.report)
 	_, jobSpec, _ := strings.Cut(manifest, "jobTemplate:\n    spec:\n")
 	var job struct {
 		Deadline int `yaml:"activeDeadlineSeconds"`
@@ -154,7 +154,7 @@ func (h *reportHost) cronJobStart(t *testing.T) recipeStart {
 	start := recipeStart{argv: container.Command, timeout: time.Duration(job.Deadline) * time.Second}
 	for _, variable := range container.Env {
 		if ref, ok := variable.From["secretKeyRef"]; ok {
-			create := printedRecipe(t, "jobs.md", "create secret generic "+ref.Name+" ")
+			create := printedRecipe(t, "recipes.md", "create secret generic "+ref.Name+" ")
 			_, value, _ := strings.Cut(create, "--from-literal="+ref.Key+"=")
 			variable.Value = strings.TrimSpace(value)
 		}

@@ -27,15 +27,15 @@ func versions(releases []Release) (all []string) {
 	return all
 }
 
-func TestListMatchesUpgradeGuide(t *testing.T) {
+func TestListMatchesManual(t *testing.T) {
 	t.Parallel()
 	row := regexp.MustCompile("(?m)^\\| ([0-9.]+) \\| `([0-9a-f]+)` \\|")
 	var documented []Release
-	for _, match := range row.FindAllStringSubmatch(readDocument(t, "docs/upgrade.md"), -1) {
+	for _, match := range row.FindAllStringSubmatch(readDocument(t, "docs/reference/versions.md"), -1) {
 		documented = append(documented, Release{Version: match[1], Commit: match[2]})
 	}
 	if diff := cmp.Diff(All(), documented); diff != "" {
-		t.Errorf("the table of versions differs (-releases.txt +docs/upgrade.md):\n%s", diff)
+		t.Errorf("the table of versions differs (-releases.txt +docs/reference/versions.md):\n%s", diff)
 	}
 }
 

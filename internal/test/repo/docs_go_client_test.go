@@ -8,6 +8,7 @@ import (
 func TestDocsGoClientExcerptsAreCompiled(t *testing.T) {
 	t.Parallel()
 	checkExcerpts(t, "docs/go-client.md")
+	checkExcerpts(t, "docs/reference/fences.md")
 }
 
 // TestGuideCoversEveryClientError looks for what package client exports as an error in the table of

@@ -46,12 +46,15 @@ func TestShardTextsUseOnlyTheStatusWords(t *testing.T) {
 	t.Parallel()
 	retired := regexp.MustCompile(`(?i)\b(stalled|unresponsive|crash-looping|broken|healthy worker)s?\b`)
 	code := regexp.MustCompile("`[^`]*`")
-	for _, page := range []string{"shards", "cli", "console", "alerts", "monitoring", "troubleshooting", "guarantees"} {
+	for _, page := range []string{
+		"shards", "cli", "console", "alerts", "monitoring", "troubleshooting", "guarantees",
+		"reference/shards", "reference/monitoring", "reference/failures",
+	} {
 		aboutShards := false
 		for line := range strings.Lines(readShardSource(t, "docs/"+page+".md")) {
 			mentionsShards := strings.Contains(strings.ToLower(line), "shard")
 			if strings.HasPrefix(line, "#") {
-				aboutShards = page == "shards" || mentionsShards
+				aboutShards = strings.HasSuffix(page, "shards") || mentionsShards
 			}
 			if word := retired.FindString(code.ReplaceAllString(line, "")); word != "" && (aboutShards || mentionsShards) {
 				t.Errorf("docs/%s.md uses %q, want a status word of docs/shards.md: %s", page, word, line)

@@ -12,7 +12,7 @@ import (
 // A routine `go get -u` in an adapter would force the newest host library on every importer.
 func TestAdaptersRequireDocumentedHostVersions(t *testing.T) {
 	t.Parallel()
-	manual, err := fromRoot("docs/adapters.md")
+	manual, err := fromRoot("docs/reference/adapters.md")
 	testenv.Must(t, err)
 	versionIn := func(file, host string) string {
 		text, err := fromRoot(file)
@@ -36,7 +36,7 @@ func TestAdaptersRequireDocumentedHostVersions(t *testing.T) {
 		oldest := versionIn(module+"/go.mod", host)
 		newest := versionIn("internal/tools/test-newest.sh", host)
 		if !strings.Contains(manual, fmt.Sprintf("| %s | %s |\n", oldest, newest)) {
-			t.Errorf("%s requires %s %s and is also tested with %s, want the versions in docs/adapters.md",
+			t.Errorf("%s requires %s %s and is also tested with %s, want the versions in docs/reference/adapters.md",
 				module, host, oldest, newest)
 		}
 	}

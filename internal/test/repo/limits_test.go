@@ -322,7 +322,7 @@ func TestReferenceLimits(t *testing.T) {
 	p.Text("[Quotas](../quotas.md) can lower some limits; [Server settings](settings.md) lists the other options.",
 		"A rejected request changes nothing, and coordd never evicts a lock or session to make room.",
 		"[Error codes](errors.md) gives the remedy for each code.",
-		"Quotas on state that expires also limit [sustained rates](../http.md#sustained-rates).")
+		"Quotas on state that expires also limit [sustained rates](http.md#sustained-rates).")
 	var documented []string
 	for _, part := range limits {
 		p.Text("##", part.heading)

@@ -160,3 +160,21 @@ func TestSourcesCiteExistingPages(t *testing.T) {
 		t.Error("found no citations")
 	}
 }
+
+// Released messages, alerts, charts and client READMEs cite these pages, and cannot be corrected.
+func TestPagesThatReleasesCiteExist(t *testing.T) {
+	t.Parallel()
+	for _, citation := range strings.Fields(`
+		adapters.md alerts.md audit.md benchmarks.md clients.md deploy.md embedding.md fences.md
+		go-client.md guarantees.md ids.md install.md jobs.md kubernetes.md locks.md migrate.md
+		protocol.md proxies.md quickstart.md testing-your-code.md upgrade.md reference/settings.md
+		kubernetes-backup.md#load-an-off-site-copy kubernetes-backup.md#volume-snapshots
+		python-javascript.md#apscheduler python-javascript.md#elections-and-jobs
+		python-javascript.md#vendor-one-file security.md#users-of-the-embedded-server`) {
+		name, anchor, _ := strings.Cut(citation, "#")
+		page, err := fromRoot("docs/" + name)
+		if err != nil || !anchors(page)[anchor] {
+			t.Errorf("docs/%s does not exist (error: %v), want it, because a release cites it", citation, err)
+		}
+	}
+}

@@ -26,7 +26,7 @@ var sourceRoots = []string{
 
 // readerFiles lists the files that the manual instructs its reader to create.
 var readerFiles = []string{
-	"clear-node.sh", "coordd.py", "hello.go", "hello.py", "install-certificates.sh", "install-node.sh", "mine.go",
+	"coordd.py", "first.mjs", "first.py", "hello.go", "hello.py", "mine.go",
 }
 
 // missingPaths returns the repository paths in a document's code spans and code blocks that match

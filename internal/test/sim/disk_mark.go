@@ -7,7 +7,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
 
-// The windows of docs/guarantees.md, within which a damaged WAL tail looks like a torn write.
+// The windows of docs/reference/failures.md, within which a damaged WAL tail looks like a torn write.
 const (
 	tailWindow = 5 * time.Millisecond
 	walWindow  = 50 * time.Millisecond

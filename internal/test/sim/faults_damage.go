@@ -96,7 +96,7 @@ func hasStale(w *world, d *disk) bool { return d.stale(w) != nil }
 
 // damage stops a node, damages its directory and restarts it. The last mark is durable by then.
 // Damage within the 5 ms before that is a double fault, which coordd does not protect against
-// (docs/guarantees.md).
+// (docs/reference/failures.md).
 func (w *world) damage(n *node, kind string, do damageKind, costs bool) bool {
 	d := &n.disk
 	if n.gone || n.openErr != nil || d.mark != nil || d.damage != nil || !d.recorded || d.segment.last() == 0 || costs && !w.mayLose(n) {

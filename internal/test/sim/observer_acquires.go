@@ -325,7 +325,7 @@ func (o *observer) released(s *seenSession, c *replicated.Command, f uint64, r *
 			o.w.fail("entry %d frees %s of session %d, which has entered it %d times", o.index, c.Name, s.id, n)
 		}
 		// Until the upgrade is finished, a single release frees all entries of a revoked hold
-		// (docs/guarantees.md). The holder may not have been notified yet.
+		// (docs/reference/failures.md). The holder may not have been notified yet.
 		g.exempt = true
 	}
 	o.gone(g, f)

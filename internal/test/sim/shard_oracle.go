@@ -18,7 +18,7 @@ const (
 	shardLongestAbsence = 10 * time.Minute
 	// shardHandover bounds a handover without a drain while no message is lost.
 	shardHandover = 2 * time.Second
-	// shardRecovery is the constant part of the bound in docs/guarantees.md.
+	// shardRecovery is the constant part of the bound in docs/reference/shards.md.
 	shardRecovery = 20 * time.Second
 
 	shardCheckInterval = 250 * time.Millisecond
@@ -193,7 +193,7 @@ func (w *shardWorld) describe() string {
 	return b.String()
 }
 
-// checkRecovery checks the bound of docs/guarantees.md, starting at the end of the last fault.
+// checkRecovery checks the bound of docs/reference/shards.md, starting at the end of the last fault.
 // After that bound, only a handover to a returning worker may interrupt a shard.
 func (w *shardWorld) checkRecovery() {
 	var drain, linger time.Duration

@@ -50,7 +50,7 @@ type workTrack struct {
 	lastEnded time.Duration
 }
 
-// The bounds of docs/shards.md.
+// The bounds of docs/reference/shards.md.
 const (
 	shardFailuresReported = 3
 	shardShortestRecovery = time.Minute

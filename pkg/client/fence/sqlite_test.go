@@ -102,7 +102,7 @@ func TestDocumentedSQLite(t *testing.T) {
 	}
 }
 
-// Run the single-row statements from the package documentation and docs/go-client.md. A stale
+// Run the single-row statements from the package documentation and docs/reference/fences.md. A stale
 // holder cannot write once the next holder has read.
 func TestDocumentedRow(t *testing.T) {
 	t.Parallel()
@@ -111,7 +111,7 @@ func TestDocumentedRow(t *testing.T) {
 		t.Fatal(err)
 	}
 	documented := regexp.MustCompile(`UPDATE accounts [^;]*;`).FindAllString(strings.ReplaceAll(string(source), "//\t", ""), -1)
-	guide, err := os.ReadFile("../../../docs/go-client.md")
+	guide, err := os.ReadFile("../../../docs/reference/fences.md")
 	if err != nil {
 		t.Fatal(err)
 	}

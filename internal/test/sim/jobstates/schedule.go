@@ -78,7 +78,7 @@ func (s *schedule) key(t time.Time) string {
 	return "report-" + t.Format("2006-01-02T15:04")
 }
 
-// deadline returns when the run at time t must have started, according to docs/jobs.md.
+// deadline returns when the run at time t must have started, according to docs/reference/jobs.md.
 func (s *schedule) deadline(t time.Time) time.Time {
 	return s.deadlineAfter(s.latest(t.Add(-time.Second)), t)
 }
