@@ -19,8 +19,8 @@ import (
 //   - If f returns while the caller is leader, Run resigns and returns the result of f, which may be
 //     nil. If f panics, Run resigns and the panic continues.
 //   - If the leadership ends first, by a loss or by [Leadership.HandOver] or [Leadership.Resign], Run
-//     waits for f, logs its result, and campaigns again. If only the resignation reveals the loss,
-//     Run logs an error of f even without [WithLogger].
+//     waits for f, logs its result, and campaigns again. Even without [WithLogger], Run logs an
+//     error of f, unless that error only reports the end of the leadership.
 //   - If ctx is done, Run waits for f, resigns, and returns the error of ctx. An error from f takes
 //     precedence unless it matches context.Canceled. If the leadership was lost before f returned,
 //     the error also matches the cause.
@@ -38,7 +38,8 @@ func (e *Election) Run(
 	if f == nil {
 		return localError(coorddv1.CodeBadRequest, "election %q: the function must not be nil", e.name)
 	}
-	c, _ := e.provider.clientConfig()
+	c, cfg := e.provider.clientConfig()
+	failures := newFailureLog(&cfg, slog.LevelWarn)
 	_, fixedSession := e.provider.(*Session)
 	var campaigns loop
 	opts = append([]LockOption{ignoreWaitTimeout, campaigns.option}, opts...)
@@ -54,7 +55,7 @@ func (e *Election) Run(
 		switch class := retry.ClassOf(err); {
 		case err == nil:
 			campaigns.recordSuccess()
-			if campaignAgain, err := l.serve(ctx, f); !campaignAgain {
+			if campaignAgain, err := l.serve(ctx, f, failures); !campaignAgain {
 				return err
 			}
 			w.began = c.clock.Now().Mono
@@ -75,9 +76,10 @@ func (e *Election) Run(
 
 // serve runs f for one term and resigns. Unless campaignAgain is set, err is the result of Run.
 func (l *Leadership) serve(
-	ctx context.Context, f func(context.Context, *Leadership) error,
+	ctx context.Context, f func(context.Context, *Leadership) error, failures *failureLog,
 ) (campaignAgain bool, err error) {
 	var ended, lost error
+	failed := false // f has an error of its own
 	func() {
 		inner, cancel := l.bind(ctx)
 		defer func() {
@@ -94,6 +96,8 @@ func (l *Leadership) serve(
 		if inner.Err() == nil {
 			err = f(inner, l)
 		}
+		onlyCanceled := err != nil && inner.Err() != nil && isOnlyCancellation(inner, err)
+		failed = err != nil && !onlyCanceled
 		err = stopResult(ctx, l.Name(), err)
 	}()
 	switch cause := cmp.Or(lost, ended); {
@@ -101,10 +105,10 @@ func (l *Leadership) serve(
 		return false, err
 	case ctx.Err() == nil:
 		args := []any{"election", l.Name(), "fence", l.Fence(), "cause", cause, "result", err}
-		l.s.cfg.log.Warn("leadership ended", args...)
-		// If only the resignation revealed the loss, the loss did not cancel f and cause its error.
-		if err != nil && ended == nil {
-			l.s.cfg.logFallback(ctx, slog.LevelWarn, "leadership ended", args...)
+		if failed {
+			failures.log(ctx, "leadership ended", args...)
+		} else {
+			l.s.cfg.log.Warn("leadership ended", args...)
 		}
 		return true, nil
 	case lost != nil:
@@ -131,7 +135,7 @@ func (l *Leadership) warnIfStuck(ctx context.Context) (returned func()) {
 			clock.Sleep(l.s.c.clock, l.s.ttl, running.Done())
 		}
 		if running.Err() == nil {
-			l.s.cfg.log.Warn("leader function has not returned after its context was canceled",
+			l.s.cfg.warnAlways(ctx, "leader function has not returned after its context was canceled",
 				"election", l.Name(), "fence", l.Fence(), "cause", context.Cause(ctx), "waited", l.s.ttl)
 		}
 	})

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log"
 	"runtime"
@@ -73,7 +74,6 @@ func TestShardsLogPanicOnce(t *testing.T) {
 		"Goexit":   {func(context.Context) error { runtime.Goexit(); return nil }, 1},
 		"stopping": {func(ctx context.Context) error { <-ctx.Done(); panic("boom") }, 1},
 		"method":   {func(context.Context) error { return (*fs.PathError)(nil) }, 1},
-		"error":    {func(context.Context) error { return errors.New("disk is full") }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -105,6 +105,53 @@ func TestShardsLogPanicOnce(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestShardsLogFailureWithoutLogger(t *testing.T) {
+	diskFull := errors.New("disk is full")
+	for name, tc := range map[string]struct {
+		f    func(context.Context) error
+		want string // empty if the default logger must stay silent
+	}{
+		"error":        {func(context.Context) error { return diskFull }, `error="disk is full"`},
+		"panic":        {func(context.Context) error { panic("boom") }, "boom"},
+		"early return": {func(context.Context) error { return nil }, "function returned before its context was done"},
+		"stopping":     {func(ctx context.Context) error { <-ctx.Done(); return diskFull }, "disk is full"},
+		"stuck":        {func(ctx context.Context) error { <-ctx.Done(); time.Sleep(time.Minute); return nil }, "has not returned"},
+		"canceled":     {func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				fallback := captureDefaultLog(t)
+				g := newShardGroup(t, newWatchRig(t), 1)
+				w := g.startOn(g.rig.connect(t), "a", 1, func(ctx context.Context, _ int, _ *Lock) error { return tc.f(ctx) })
+				time.Sleep(failureLogWindow / 2) // virtual time, for several attempts
+				_ = w.stop()
+				if tc.want == "" {
+					fallback.expectCount(t, "coordd: ", 0)
+					return
+				}
+				fallback.expectCount(t, tc.want, 1)
+			})
+		})
+	}
+}
+
+func TestShardsLimitRepeatedErrorsOfDefaultLogger(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const shards = 8
+		fallback := captureDefaultLog(t)
+		g := newShardGroup(t, newWatchRig(t), shards)
+		g.startOn(g.rig.connect(t), "a", shards, func(_ context.Context, number int, _ *Lock) error {
+			return fmt.Errorf("database %d is down", number%2)
+		})
+		time.Sleep(failureLogWindow / 2) // virtual time
+		fallback.expectCount(t, "database 0 is down", 1)
+		fallback.expectCount(t, "database 1 is down", 1)
+		time.Sleep(failureLogWindow)
+		fallback.expectCount(t, "database 0 is down", 2)
+		fallback.await(t, "suppressed_before=")
+	})
 }
 
 func TestShardsLogPanicOfAbandonedCallWithoutLogger(t *testing.T) {
@@ -188,10 +235,18 @@ func TestElectionRunLogsDiscardedErrorWithoutLogger(t *testing.T) {
 			case 2:
 				check(t, l.Resign(t.Context()))
 				return ctx.Err()
+			case 3, 4:
+				check(t, l.Resign(t.Context()))
+				return errors.Join(ctx.Err(), errors.New("flush failed"))
+			case 5:
+				check(t, l.Resign(t.Context()))
+				time.Sleep(time.Minute) // virtual time
 			}
 			return nil
 		}))
 		fallback.expectCount(t, "disk is full", 1)
-		fallback.expectCount(t, "coordd: ", 1)
+		fallback.expectCount(t, "flush failed", 1)
+		fallback.expectCount(t, "has not returned", 1)
+		fallback.expectCount(t, "coordd: ", 3)
 	})
 }

@@ -84,12 +84,19 @@ func WithTimeout(d time.Duration) Option {
 func WithClockDrift(ratio float64) Option { return func(c *config) { c.drift = ratio } }
 
 // WithLogger sets the logger for the client's background activity. By default, that activity is not
-// logged, and only these messages go to the default logger of log/slog:
+// logged. Only problems that the program must act on, and that no call returns, go to the default
+// logger of log/slog:
 //
+//   - an error or a panic of the function, if [Shards.Run] or [Election.Run] does not return it
+//   - such a function that ignores its context, and a worker that runs no shards because it keeps
+//     failing or crashing
+//   - a quota, rejected credentials, a shard count, a worker name or an inherited lock that keeps a
+//     call waiting
 //   - warnings about jobs, and about the first wait that outlasts [WithTimeout]
-//   - a panic in a function of [Shards.Run], and a quota, count or name that keeps a worker waiting
-//   - an error that [Election.Run] discards because the resignation revealed a loss
-//   - rejected credentials that block a [Client.Locker] or [Client.RWLocker]
+//
+// Each Run logs the same error there once per minute, and counts the repeats in the field
+// suppressed_before of its next message. The logger l receives every repeat. To log nothing, pass
+// hclog.NewNullLogger().
 func WithLogger(l hclog.Logger) Option {
 	return func(c *config) {
 		c.log = l

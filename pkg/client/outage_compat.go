@@ -45,8 +45,7 @@ func (w *waiter) logInterruption(ctx context.Context, cause error) {
 	switch class := retry.ClassOf(cause); {
 	case retry.HasNotice(ctx): // the caller prints its own message
 	case class == retry.Quota || class == retry.Login: // an operator may have to act
-		cfg.log.Warn(message, "error", cause)
-		cfg.logFallback(ctx, slog.LevelWarn, message, "error", cause)
+		cfg.warnAlways(ctx, message, "error", cause)
 	case w.policy != retryByDefault:
 		cfg.log.Warn(message, "error", cause)
 	case cfg.hasLogger:

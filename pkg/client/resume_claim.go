@@ -96,7 +96,7 @@ func (s *Session) findInheritedLocked(name string, spec *acquireSpec) (match *in
 		case h.claimed || l.ended.Load() != nil:
 		case h.listed:
 			if mode == Exclusive && !spec.Reentrant {
-				s.cfg.log.Warn("the request conflicts with an inherited lock that Session.Locks returned; "+
+				s.cfg.warnAlways(s.ctx, "the request conflicts with an inherited lock that Session.Locks returned; "+
 					"use or release that lock", "lock", name, "fence", l.Fence())
 			}
 		case l.mode != mode:

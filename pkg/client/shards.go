@@ -108,9 +108,7 @@ func ShardOf(key string, count int) int {
 //
 // A starting worker fails with [ErrQuota] in a full namespace. A worker that has joined retries.
 //
-// Run logs to the logger of [WithLogger]. Without that option, Run logs only panics, with their
-// stacks, and a quota, count or name that keeps the worker waiting. These messages go to the
-// default logger of log/slog.
+// Run logs the errors and panics of f, even without [WithLogger].
 func (s *Shards) Run(ctx context.Context, f func(ctx context.Context, shard int, lock *Lock) error) error {
 	if err := s.checkWorker(); err != nil {
 		return err

@@ -34,6 +34,9 @@ type shardDriver struct {
 	requests map[worker.ID]context.CancelFunc
 	calls    map[worker.ID]context.CancelCauseFunc
 
+	failures *failureLog
+	panics   *failureLog // separate, so that a flood of errors hides no panic
+
 	waits        loop
 	quotaLogged  bool // since a call last started
 	recording    bool // the cluster supports reports; owned by the report in flight
@@ -71,6 +74,8 @@ func (s *Shards) run(ctx context.Context, f func(context.Context, int, *Lock) er
 		holds:    map[worker.ID]shardHold{},
 		requests: map[worker.ID]context.CancelFunc{},
 		calls:    map[worker.ID]context.CancelCauseFunc{},
+		failures: newFailureLog(&s.c.cfg, slog.LevelWarn),
+		panics:   newFailureLog(&s.c.cfg, slog.LevelError),
 	}
 	defer close(d.done)
 	d.loop()
@@ -183,13 +188,15 @@ func (d *shardDriver) warn(a worker.Warn) {
 		d.quotaLogged = true
 	}
 	args := append([]any{"group", d.group}, a.Args...)
-	cfg := &d.c.cfg
-	cfg.log.Warn(a.Message, args...)
 	switch a.Severity {
+	case worker.Routine:
+		d.c.cfg.log.Warn(a.Message, args...)
 	case worker.Blocked:
-		cfg.logFallback(d.ctx, slog.LevelWarn, a.Message, args...)
+		d.c.cfg.warnAlways(d.ctx, a.Message, args...)
+	case worker.Faulty:
+		d.failures.log(d.ctx, a.Message, args...)
 	case worker.Panic:
-		cfg.logFallback(d.ctx, slog.LevelError, a.Message, args...)
+		d.panics.log(d.ctx, a.Message, args...)
 	}
 }
 

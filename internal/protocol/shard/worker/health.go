@@ -110,7 +110,7 @@ func (m *membership) startProbation(slots []Holder) {
 	if crashes.Looping() && m.othersSuffice(m.withoutRestarted(slots)) && !m.isPlannedRestart(slots) {
 		delay := doubled(firstProbation, crashes.Count-shard.LoopCrashes, longestProbation)
 		m.absence.until = m.now + delay
-		m.warn("shard worker crashed repeatedly; waiting before accepting shards",
+		m.log(Blocked, "shard worker crashed repeatedly; waiting before accepting shards",
 			"crashes", crashes.Count, "delay", delay)
 	}
 	m.standBy(slots)
@@ -227,7 +227,7 @@ func (m *membership) checkHealth() {
 
 func (m *membership) vacate() {
 	delay := doubled(firstAbsence, m.absence.completed, longestAbsence)
-	m.warn("most shards of this worker are failing; handing over all shards",
+	m.log(Blocked, "most shards of this worker are failing; handing over all shards",
 		"failing", m.tasks.failing, "shards", m.tasks.assigned, "delay", delay)
 	m.absence.until = m.now + delay
 	m.absence.reason = m.failures()

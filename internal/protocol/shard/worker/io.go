@@ -84,7 +84,8 @@ type Severity uint8
 // The severities of warnings.
 const (
 	Routine Severity = iota
-	Blocked          // a quota, a count or a name keeps the worker waiting
+	Blocked          // a quota, a count, a name or its own failures keep the worker waiting
+	Faulty           // a call failed or ignores its context
 	Panic            // a call panicked
 )
 

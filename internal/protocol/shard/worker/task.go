@@ -249,7 +249,8 @@ func (m *membership) stop(t *task, cause error, stuckAfter time.Duration) {
 	t.state = stopping
 	m.emit(Stop{Lock: t.lock, Cause: cause})
 	m.ifStillCalled(t, stuckAfter, func() {
-		m.warn("shard function has not returned since its context was canceled", "shard", t.shard, "after", stuckAfter)
+		m.log(Faulty, "shard function has not returned since its context was canceled",
+			"shard", t.shard, "after", stuckAfter)
 		m.exposeStuck(t)
 	})
 }
@@ -266,7 +267,7 @@ func (m *membership) handleShardLoss(l Lost) {
 	}
 	if l.Forced {
 		m.ifStillCalled(t, max(abandonAfter, m.cfg.Grace+time.Second), func() {
-			m.warn("abandoning the function of a force-released shard", "shard", t.shard)
+			m.log(Faulty, "abandoning the function of a force-released shard", "shard", t.shard)
 			m.abandoned[t.lock] = t.shard
 			m.releaseShard(t)
 		})
@@ -274,7 +275,7 @@ func (m *membership) handleShardLoss(l Lost) {
 }
 
 func (m *membership) handleReturn(r Returned) {
-	severity := Routine
+	severity := Faulty
 	if r.Panicked {
 		severity = Panic
 	}
