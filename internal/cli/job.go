@@ -28,6 +28,7 @@ func jobCommand() *cobra.Command {
 			"  OVERDUE  the run has not started in time\n" +
 			"  RUNNING  an attempt holds the lock\n" +
 			"  FAILED   the last attempt failed or lost its lock\n" +
+			"  UNKNOWN  the cluster has no record of the run; JSON has OK, and unknown: true\n" +
 			"  OK       none of the above"}
 	parentCommand(cmd)
 	c := addClientFlags(cmd)
@@ -106,7 +107,10 @@ var jobHeader = []string{"NAME", "STATE", "FAILURES", "SUCCEEDED", "DUE", "ZONE"
 func jobRow(j *coorddv1.Job) []string {
 	record := j.GetRecord()
 	var state, failures, zone string
-	if j.GetState() != coorddv1.Job_STATE_UNSPECIFIED {
+	switch {
+	case j.GetState() == coorddv1.Job_OK && unknownState(j) != "":
+		state = "UNKNOWN"
+	case j.GetState() != coorddv1.Job_STATE_UNSPECIFIED:
 		state = j.GetState().String()
 	}
 	if record != nil {

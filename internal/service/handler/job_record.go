@@ -73,6 +73,9 @@ func matchesState(r *coorddv1.JobListRequest, v machine.Reader, ns, name string,
 	if r.State != coorddv1.Job_STATE_UNSPECIFIED && jobState(v, ns, name, wall) != r.State {
 		return false
 	}
+	if r.State == coorddv1.Job_OK && v.JobUnknown(ns, name, wall) {
+		return false
+	}
 	return !r.Unhealthy || v.JobNeedsAttention(ns, name, wall)
 }
 

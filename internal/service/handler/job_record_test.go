@@ -53,7 +53,7 @@ func TestJobListFiltersAcrossPages(t *testing.T) {
 	f.failRun("g-failed", "1")
 	for want, request := range map[string]*coorddv1.JobListRequest{
 		"abcdefg": {},
-		"bf":      {State: coorddv1.Job_OK},
+		"b":       {State: coorddv1.Job_OK},
 		"ce":      {State: coorddv1.Job_RUNNING},
 		"ag":      {State: coorddv1.Job_FAILED},
 		"d":       {State: coorddv1.Job_OVERDUE},
