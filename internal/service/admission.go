@@ -215,7 +215,7 @@ func (r *leadership) admit(c *call) {
 			}
 			return nil
 		})
-	case s.raisesFormat(c.Commands):
+	case s.needsPreview(c.Commands):
 		r.preview(c)
 	case len(c.Commands) > 0:
 		r.enqueue(c)

@@ -33,6 +33,15 @@ func (s *Service) versionFor(cmds []machine.Command) uint32 {
 	return s.node.LowestVersion()
 }
 
+// needsPreview reports whether cmds must stay out of the log unless they have an effect. The CLI
+// sends a fence advance before it prompts, to learn whether the advance needs confirmation.
+func (s *Service) needsPreview(cmds []machine.Command) bool {
+	if len(cmds) == 1 && cmds[0].Kind == machine.KindFenceAdvance {
+		return cmds[0].Version() <= s.node.LowestVersion()
+	}
+	return s.raisesFormat(cmds)
+}
+
 // raisesFormat reports whether cmds would be the first use of a format that the version limit allows.
 // Until then, a release even older than the limit can read the data.
 func (s *Service) raisesFormat(cmds []machine.Command) bool {

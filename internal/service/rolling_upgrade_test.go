@@ -1,8 +1,10 @@
 package service
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/pkg/raft"
@@ -63,5 +65,25 @@ func TestFirstJobAfterUpgradeEnablesRecords(t *testing.T) {
 			session := `"session":"` + opened.Str("session") + `","secret":"` + opened.Str("secret") + `"`
 			send(subject, strings.Replace(body, "SESSION", session, 1), true)
 		})
+	}
+}
+
+func TestFenceAdvanceWithoutEffectWritesNoEntry(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{}, Timing{})
+	advance := func(fields string) object {
+		clock := b.s.cfg.WallClock().Format(time.RFC3339Nano)
+		return b.admin("fence.advance", fmt.Sprintf(`{%s,"clock":%q}`, fields, clock))
+	}
+	first := advance(`"above":"100"`) // the log now has the format of the command
+	first.Coded(t, "")
+	advance(`"above":"9000000000"`).Coded(t, "BAD_REQUEST")
+	advance(`"above":"9000000000000000000","confirm":true`).Coded(t, "BAD_REQUEST")
+	last := advance(`"above":"7"`)
+	if got, want := last.Str("index"), first.Str("index"); got != want {
+		t.Errorf("after three advances without an effect, the index is %s, want %s", got, want)
+	}
+	if got := last.Str("fence"); got != "100" {
+		t.Errorf("an advance below the counter returned the fence %q, want 100", got)
 	}
 }
