@@ -36,6 +36,11 @@ func (d *Daemon) warnOfOtherMembers(logged, static []raft.Member, restored bool)
 		d.log.Info("data directory is already initialized; --join is used only to discover peers",
 			"members", memberList(logged, true))
 	case len(d.cfg.Peers) == 0 && len(logged) > 1: // bootstrapped as a single node, and other members joined
+	case len(logged) == 1 && len(static) > 1:
+		d.log.Warn("--peers differs from the members in the log; using the log, in which this node is the only "+
+			"member: to keep this cluster, run `coordd member add NAME --address HOST:PORT` for each other node; "+
+			"to bootstrap a new one, stop this node, and move its data directory aside",
+			"log", inLog, "peers", memberList(static, withAddress), "data_dir", d.cfg.DataDir)
 	case memberList(logged, false) != memberList(static, false):
 		d.log.Warn("--peers differs from the members in the log; using the log",
 			"log", inLog, "peers", memberList(static, withAddress))

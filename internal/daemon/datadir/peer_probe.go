@@ -178,7 +178,7 @@ func ExplainOpenError(ctx context.Context, cfg *config.Config, err error) error 
 	if !errors.As(err, &rejection) {
 		return err
 	}
-	if errors.Is(err, badgerlog.ErrForeign) && len(cfg.Peers) > 1 {
+	if errors.Is(err, badgerlog.ErrForeign) && (len(cfg.Peers) > 1 || len(cfg.Join) > 0) {
 		return explainForeignDir(ctx, cfg, rejection)
 	}
 	before, advisesReplace := strings.CutSuffix(rejection.Advice, badgerlog.AdviceReplace)
@@ -221,10 +221,13 @@ func ExplainOpenError(ctx context.Context, cfg *config.Config, err error) error 
 func explainForeignDir(ctx context.Context, cfg *config.Config, rejection *badgerlog.RefusedError) error {
 	owner, err := badgerlog.Identify(cfg.DataDir)
 	other := cfg.Peer(owner.MemberName)
-	if err != nil || owner.ClusterName != cfg.Cluster || other == nil || other.Name == cfg.Name {
-		return rejection
-	}
 	explained := *rejection
+	if err != nil || owner.ClusterName != cfg.Cluster || other == nil || other.Name == cfg.Name {
+		// A service that starts before it is configured stores the host name and the default cluster.
+		explained.Advice += "; if the node created the directory before --peers or --join was set, " +
+			"and that single-node cluster is not needed, move the directory's contents aside"
+		return &explained
+	}
 	member := raft.Member{ID: owner.Member, Name: other.Name, Address: other.Address}
 	if len(reachableMembers(ctx, raft.ClusterID{}, []raft.Member{member})) > 0 {
 		explained.Advice = fmt.Sprintf("%s is running at %s, so this directory is a copy or a misplaced disk: "+

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/daemon/datadir"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
@@ -71,4 +72,26 @@ func TestDataDirOfAnotherMemberIsRejected(t *testing.T) {
 	nodes[1] = nodetest.Start(t, cfgs[1])
 	nodes[1].WaitReady()
 	start("n2 is running at " + cfgs[1].Peers[1].Address)
+}
+
+func TestDataDirOfUnconfiguredStartNamesRemedy(t *testing.T) {
+	t.Parallel()
+	unconfigured := nodetest.SingleConfig(t, "host")
+	n := nodetest.Start(t, unconfigured)
+	n.WaitReady()
+	n.Stop()
+	withPeers := nodetest.ClusterConfigs(t, 3)[0]
+	withJoin := nodetest.SingleConfig(t, "n4")
+	withJoin.Join = []string{nodetest.FreeAddr(t)}
+	otherCluster := nodetest.SingleConfig(t, "host")
+	otherCluster.Cluster = "prod"
+	otherCluster.Join = withJoin.Join
+	for name, cfg := range map[string]config.Config{"peers": withPeers, "join": withJoin, "cluster": otherCluster} {
+		cfg.DataDir = unconfigured.DataDir
+		const want = "move the directory's contents aside"
+		err := nodetest.Start(t, cfg).Wait()
+		if !errors.Is(err, badgerlog.ErrForeign) || !strings.Contains(err.Error(), want) {
+			t.Errorf("a start with another %s returned %v, want ErrForeign with %q", name, err, want)
+		}
+	}
 }
