@@ -4,6 +4,9 @@
 # Unedited, this file runs a single node that listens only on loopback. `systemctl reload coordd`
 # reloads log-level, metadata, phi-threshold, certificates, users and tokens; other changes need a
 # restart.
+#
+# The first start stores name, cluster and the members in data-dir. To form or join another cluster
+# afterwards, stop the node and move the contents of data-dir aside.
 
 data-dir: /var/lib/coordd
 #name: n1                        # default: the name in data-dir, or the hostname
@@ -23,5 +26,9 @@ data-dir: /var/lib/coordd
 # For shared, overloaded or distant hosts. Use the same values on all members.
 #election-timeout-min: 1s
 #election-timeout-max: 2s
+
+# Alerts name their job or shard group. Set false if readers of /metrics must not see the names of
+# all namespaces.
+metrics-names: true
 
 log-level: info

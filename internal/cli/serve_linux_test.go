@@ -13,6 +13,19 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/clitest"
 )
 
+func TestSampleConfigurationNamesJobsInMetrics(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "--config", filepath.Join(testenv.Root(t), "deploy", "systemd", "coordd.yaml"))
+	_, stderr, code := clitest.Coordd(t, clitest.ClientEnv(n.NATSURL()), "lock", "run", "j", "--once", "k", "--", "false")
+	if code != 1 {
+		t.Fatalf("lock run exited with %d and %q, want 1", code, stderr)
+	}
+	testenv.Eventually(t, "a metric that names the job", func() bool {
+		_, page := testenv.Get("http://" + n.HTTP + "/metrics")
+		return strings.Contains(page, `job_name="j"`)
+	})
+}
+
 func TestServeSIGHUPReloadsConfig(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
