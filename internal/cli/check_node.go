@@ -17,8 +17,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/internal/base/scalar"
 	"github.com/coordd/coordd/internal/daemon/config"
-	"github.com/coordd/coordd/internal/daemon/flagvalue"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
@@ -110,8 +110,7 @@ func (n *nodeProbe) findNode(path string) error {
 	}
 	host, port, _ := net.SplitHostPort(listen) // validated above
 	ip, _ := netip.ParseAddr(host)
-	truth, _ := flagvalue.NormalizeBool(given("insecure")) // an invalid value counts as false
-	insecure := truth == "true"
+	insecure, _ := scalar.Bool(given("insecure")) // an invalid value counts as false
 	switch {
 	case host == "", ip.IsUnspecified():
 		host = "127.0.0.1"

@@ -77,11 +77,11 @@ func quotaSetCommand(c *clientFlags) *cobra.Command {
 			"  coordd quota set billing --reset",
 	}
 	f := cmd.Flags()
-	var bytes flagvalue.ByteSize
+	var bytes int64
 	limits := make([]uint64, len(quotaResources))
 	for i, r := range quotaResources {
 		if r.isBytes() {
-			f.Var(&bytes, r.flag, r.usage)
+			flagvalue.SizeVar(f, &bytes, r.flag, r.usage)
 		} else {
 			f.Uint64Var(&limits[i], r.flag, 0, r.usage)
 		}

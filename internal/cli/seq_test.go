@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/base/scalar"
 )
 
 // Only explicit flags are sent, so that the server applies its defaults.
@@ -79,12 +80,12 @@ func TestParseMillis(t *testing.T) {
 		"1969-12-31T23:59:59.999999999Z":      0,
 		"1969-12-31T23:59:59.998999999+00:00": -1,
 	} {
-		if got, err := parseMillis(text); err != nil || got != want {
+		if got, err := scalar.UnixMillis(text); err != nil || got != want {
 			t.Errorf("%q: %d, %v; want %d", text, got, err, want)
 		}
 	}
 	for _, text := range []string{"", "soon", "2025-01-01", "2025-01-01 00:00:00", "9223372036854775808", "12:00"} {
-		if ms, err := parseMillis(text); err == nil {
+		if ms, err := scalar.UnixMillis(text); err == nil {
 			t.Errorf("%q: %d", text, ms)
 		}
 	}

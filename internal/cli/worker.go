@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/base/scalar"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -127,24 +128,8 @@ func printPool(cmd *cobra.Command, p *coorddv1.WorkerPool) error {
 	return table(out, []string{"WORKER", "LEASE", "FLOOR", "LEASED", "SESSION", "OWNER", "UNTIL"}, rows)
 }
 
-// milliText formats Unix milliseconds as RFC 3339 in UTC. parseMillis accepts the result.
+// milliText formats Unix milliseconds as RFC 3339 in UTC. scalar.UnixMillis accepts the result.
 func milliText(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
-
-// parseMillis parses a time in RFC 3339 format or as Unix milliseconds.
-func parseMillis(s string) (int64, error) {
-	if ms, err := strconv.ParseInt(s, 10, 64); err == nil {
-		return ms, nil
-	}
-	t, err := time.Parse(time.RFC3339Nano, s)
-	if err != nil {
-		return 0, fmt.Errorf("%q must be an RFC 3339 time, such as 2026-01-31T12:00:00Z, or Unix milliseconds", s)
-	}
-	ms := t.UnixMilli()
-	if t.Nanosecond()%int(time.Millisecond) != 0 {
-		ms++ // round up, so that a floor is never lowered
-	}
-	return ms, nil
-}
 
 func workerAcceptClockCommand(c *clientFlags) *cobra.Command {
 	return &cobra.Command{
@@ -208,9 +193,9 @@ func workerConfirmCommand(c *clientFlags) *cobra.Command {
 		if floor == "" {
 			return usagef("confirm requires --floor, a time after the end of the old cluster's last leased window")
 		}
-		ms, err := parseMillis(floor)
+		ms, err := scalar.UnixMillis(floor)
 		if err != nil {
-			return usagef("invalid --floor: %w", err)
+			return usagef("invalid --floor: %q %w", floor, err)
 		}
 		if !stopped {
 			return usagef("confirm requires --old-cluster-stopped: if the old cluster is still running, " +

@@ -103,7 +103,9 @@ func (p params) addJSON(body []byte, at *route) error {
 		if p[name] != nil {
 			return errSetTwice(name)
 		}
-		p[name] = f.normalize(value)
+		if p[name], err = f.normalize(name, value); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -156,6 +158,7 @@ func (p params) addForm(form url.Values, at *route) error {
 // kind describes the syntax of a parameter.
 type kind struct {
 	flag, mapping, list, duration, timestamp, bytes bool
+	integer, size, unixMillis                       bool
 
 	enumValues []string                     // allowed enum values; nil allows any string
 	field      protoreflect.FieldDescriptor // corresponding message field, or nil
@@ -168,6 +171,19 @@ func kindOf(f protoreflect.FieldDescriptor) (k kind) {
 	k.mapping = f.IsMap()
 	k.list = f.IsList()
 	k.bytes = f.Kind() == protoreflect.BytesKind
+	switch f.Kind() {
+	case protoreflect.Int32Kind, protoreflect.Int64Kind, protoreflect.Uint32Kind, protoreflect.Uint64Kind:
+		k.integer = !k.list
+	}
+	// The protobuf type does not show the meaning of these fields.
+	switch f.Name() {
+	case "bytes":
+		k.size = k.integer
+	case "floor":
+		k.unixMillis = f.Parent().Name() == "WorkerConfirmRequest"
+	case "clock":
+		k.timestamp = f.Kind() == protoreflect.StringKind
+	}
 	if m := f.Message(); m != nil {
 		k.duration = isDuration(f)
 		k.timestamp = m.FullName() == "google.protobuf.Timestamp"
@@ -182,13 +198,13 @@ func kindOf(f protoreflect.FieldDescriptor) (k kind) {
 	return k
 }
 
-// normalize rewrites a JSON value in the notation of protobuf JSON. A malformed value stays
-// unchanged, so that decoding reports the error.
-func (k kind) normalize(value json.RawMessage) json.RawMessage {
+// normalize rewrites a JSON value in the notation of protobuf JSON. A string has the same syntax as
+// in a query. A value of another type stays unchanged, so that decoding validates the value.
+func (k kind) normalize(name string, value json.RawMessage) (json.RawMessage, error) {
 	switch {
-	case k.duration:
-		if text := ""; json.Unmarshal(value, &text) == nil {
-			value = durationJSON(text)
+	case k.isScalar():
+		if text := ""; bytes.HasPrefix(value, []byte(`"`)) && json.Unmarshal(value, &text) == nil {
+			return k.scalarJSON(name, text)
 		}
 	case k.mapping && bytes.Contains(value, []byte("null")):
 		if entries, err := document.SplitObject(value); err == nil {
@@ -196,11 +212,10 @@ func (k kind) normalize(value json.RawMessage) json.RawMessage {
 			value, _ = json.Marshal(entries) // cannot fail for JSON that was just parsed
 		}
 	}
-	return value
+	return value, nil
 }
 
-// json converts query or form values to JSON. The service parses numbers, durations and bytes from
-// strings.
+// json converts query or form values to JSON.
 func (k kind) json(name string, texts []string) (json.RawMessage, error) {
 	for _, text := range texts {
 		if !utf8.ValidString(text) { // json.Marshal would silently replace the bytes
@@ -225,21 +240,10 @@ func (k kind) json(name string, texts []string) (json.RawMessage, error) {
 		value = texts
 	case len(texts) != 1:
 		return nil, badRequest("%s is set %d times", name, len(texts))
-	case k.flag:
-		switch strings.ToLower(texts[0]) {
-		case "", "1", "true", "t", "yes", "y", "on":
-			value = true
-		case "0", "false", "f", "no", "n", "off":
-			value = false
-		default:
-			return nil, badRequest("%s must be true or false, got %.100q", name, texts[0])
-		}
-	case k.enumValues != nil:
-		value = strings.ToUpper(texts[0])
-	case k.duration:
-		return durationJSON(texts[0]), nil
-	case k.timestamp:
-		value = strings.ReplaceAll(texts[0], " ", "+") // an unescaped + in the zone offset
+	case k.flag && texts[0] == "": // as in ?shared
+		value = true
+	case k.isScalar():
+		return k.scalarJSON(name, texts[0])
 	case k.bytes:
 		b, err := base64.RawStdEncoding.DecodeString(asBase64.Replace(texts[0]))
 		if err != nil && name == valueParam {

@@ -69,7 +69,10 @@ func (p params) normalizeBody(fields protoreflect.FieldDescriptors) error {
 		case isNull(value):
 			delete(p, name)
 		default:
-			p[name] = kindOf(f).normalize(value)
+			var err error
+			if p[name], err = kindOf(f).normalize(name, value); err != nil {
+				return err
+			}
 		}
 	}
 	if fields.ByName(valueParam) == nil {

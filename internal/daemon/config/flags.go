@@ -27,11 +27,17 @@ type Flags struct {
 	set             *pflag.FlagSet
 	peers, external []string
 	trustLocal      bool
+	compactionBytes *flagvalue.Size[int64]
 }
 
 // NewFlags defines all settings in f, with their defaults.
 func NewFlags(f *pflag.FlagSet) *Flags {
-	cfg := &Config{JournalMemory: 10 << 20, CompactionBytes: DefaultCompactionBytes}
+	cfg := &Config{
+		JournalMemory:   10 << 20,
+		CompactionBytes: DefaultCompactionBytes,
+		TCPBlockSize:    65535,
+		UDPDatagramSize: 1200,
+	}
 	flags := &Flags{Config: cfg, set: f}
 	f.StringVar(&cfg.Name, "name", "", "member name (default the name stored in --data-dir, or the host name)")
 	f.StringVar(&cfg.Cluster, "cluster", "coordd", "cluster name; must be the same on all members")
@@ -53,11 +59,11 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 	f.Float64Var(&cfg.PhiThreshold, "phi-threshold", 16,
 		"suspicion level at which the phi failure detector declares a member failed")
 	f.StringVar(&cfg.Compaction, "compaction", "background", "log compaction mode: background, foreground or sequential")
-	f.Var((*flagvalue.ByteSize)(&cfg.CompactionBytes), "compaction-bytes",
+	flags.compactionBytes = flagvalue.SizeVar(f, &cfg.CompactionBytes, "compaction-bytes",
 		"take a snapshot and compact the log after it has grown by this size")
 	f.IntVar(&cfg.CompactionEntries, "compaction-entries", DefaultCompactionEntries,
 		"take a snapshot and compact the log after it has grown by this many entries")
-	f.Var((*flagvalue.ByteSize)(&cfg.JournalMemory), "journal-memory",
+	flagvalue.SizeVar(f, &cfg.JournalMemory, "journal-memory",
 		"memory limit of the deduplication cache for peer requests")
 	f.DurationVar(&cfg.JournalExpiry, "journal-expiry", 10e9,
 		"how long the deduplication cache keeps a response to a peer")
@@ -86,7 +92,7 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 		"timeout for a peer to accept a message (default half of --election-timeout-min, at least --connect-timeout)")
 	f.Var((*flagvalue.OffDuration)(&cfg.TCPLinger), "tcp-linger",
 		"how long to wait for unsent data when closing a peer connection")
-	f.IntVar(&cfg.TCPBlockSize, "tcp-block-size", 65535, "maximum bytes per write to a peer connection")
+	flagvalue.SizeVar(f, &cfg.TCPBlockSize, "tcp-block-size", "maximum bytes per write to a peer connection")
 	f.IntVar(&cfg.PeerBacklog, "peer-backlog", 0, "maximum concurrent peer handshakes (default the number of members)")
 	f.IntVar(&cfg.PeerIPTTL, "peer-ip-ttl", 64, "IP time-to-live of packets sent to peers")
 	f.DurationVar(&cfg.GracefulStopTimeout, "graceful-stop-timeout", 0,
@@ -160,11 +166,12 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 func addPeerTransportFlags(f *pflag.FlagSet, cfg *Config) {
 	f.StringVar(&cfg.PeerTransport, "peer-transport", "tcp",
 		"peer transport: tcp, udp (for nodes in the same rack) or http; must be the same on all members")
-	f.IntVar(&cfg.UDPDatagramSize, "udp-datagram-size", 1200,
+	flagvalue.SizeVar(f, &cfg.UDPDatagramSize, "udp-datagram-size",
 		"base datagram size in bytes; must fit every network path; larger sizes are probed automatically")
 	f.BoolVar(&cfg.UDPDontFragment, "udp-dont-fragment", true, "prevent IP fragmentation of datagrams")
 	f.IntVar(&cfg.UDPClientBacklog, "udp-client-backlog", 0,
 		"maximum MiB of appends to buffer per peer (default the number of CPUs)")
+	flagvalue.Mebibytes(f.Lookup("udp-client-backlog"))
 	f.StringVar(&cfg.UDPLocal, "udp-local", "0.0.0.0:0",
 		"local UDP address; port 0 uses the --peer-listen port, and an empty host uses the --peer-listen host")
 	f.StringVar(&cfg.HTTPVersion, "http-version", "auto",

@@ -1,17 +1,18 @@
 package flagvalue
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/internal/base/duration"
+	"github.com/coordd/coordd/internal/base/scalar"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
 )
 
@@ -41,7 +42,10 @@ func Trim(f *pflag.Flag) {
 func Enum(f *pflag.Flag, words []string) { f.Value = enumValue{f.Value, words} }
 
 // IsInteger reports whether text is a decimal integer.
-func IsInteger(text string) bool { return integerPattern.MatchString(text) }
+func IsInteger(text string) bool {
+	_, err := scalar.Integer(text)
+	return err == nil
+}
 
 // Cause strips pflag's error prefix, which repeats the flag name and value.
 func Cause(err error) error {
@@ -54,9 +58,9 @@ func Cause(err error) error {
 
 // readers maps a flag type to a function that validates a value and normalizes it for pflag.
 var readers = map[string]func(string) (string, error){
-	"int": normalizeInteger, "int32": normalizeInteger, "int64": normalizeInteger,
+	"int": scalar.Integer, "int32": scalar.Integer, "int64": scalar.Integer,
 	"uint": normalizeUnsigned, "uint16": normalizeUnsigned, "uint32": normalizeUnsigned, "uint64": normalizeUnsigned,
-	"float64": normalizeDecimal, "duration": durationText, "bool": NormalizeBool,
+	"float64": normalizeDecimal, "duration": durationText, "bool": normalizeBool,
 }
 
 // reader passes a flag's value through read before setting it.
@@ -71,32 +75,18 @@ func (r reader) Set(text string) error {
 		return err
 	}
 	if r.Value.Set(text) != nil { // the syntax is valid, so the value overflowed
-		return errors.New("value out of range")
+		return errRange
 	}
 	return nil
 }
 
-var (
-	integerPattern = regexp.MustCompile(`^[+-]?[0-9]+(_[0-9]+)*$`)
-	decimalPattern = regexp.MustCompile(`^[+-]?([0-9]+(\.[0-9]*)?|\.[0-9]+)([eE][+-]?[0-9]+)?$`)
-)
+var errRange = errors.New("value out of range")
 
-// normalizeInteger validates an integer and strips leading zeros, which pflag would treat as octal.
-func normalizeInteger(text string) (string, error) {
-	if !integerPattern.MatchString(text) {
-		return "", errors.New("must be a decimal integer, such as 5000")
-	}
-	digits := strings.TrimLeft(strings.ReplaceAll(text, "_", ""), "+-")
-	digits = cmp.Or(strings.TrimLeft(digits, "0"), "0")
-	if text[0] == '-' {
-		return "-" + digits, nil
-	}
-	return digits, nil
-}
+var decimalPattern = regexp.MustCompile(`^[+-]?([0-9]+(\.[0-9]*)?|\.[0-9]+)([eE][+-]?[0-9]+)?$`)
 
-// normalizeUnsigned is like normalizeInteger but rejects negative numbers.
+// normalizeUnsigned is like scalar.Integer but rejects negative numbers.
 func normalizeUnsigned(text string) (string, error) {
-	text, err := normalizeInteger(text)
+	text, err := scalar.Integer(text)
 	if err == nil && text[0] == '-' {
 		return "", errors.New("must not be negative")
 	}
@@ -112,8 +102,9 @@ func normalizeDecimal(text string) (string, error) {
 
 // ParseDuration parses the value of a duration flag.
 func ParseDuration(text string) (time.Duration, error) {
+	text = strings.TrimSpace(text)
 	d, err := duration.Parse(text)
-	if err != nil && integerPattern.MatchString(text) {
+	if err != nil && IsInteger(text) {
 		return 0, fmt.Errorf("missing unit: use %ss for seconds or %sm for minutes", text, text)
 	}
 	return d, err
@@ -125,15 +116,9 @@ func durationText(text string) (string, error) {
 	return fmt.Sprintf("%dns", d.Nanoseconds()), err
 }
 
-// NormalizeBool normalizes common boolean spellings, including the YAML forms.
-func NormalizeBool(text string) (string, error) {
-	switch strings.ToLower(text) {
-	case "true", "t", "1", "yes", "y", "on":
-		return "true", nil
-	case "false", "f", "0", "no", "n", "off":
-		return "false", nil
-	}
-	return "", errors.New("must be true or false")
+func normalizeBool(text string) (string, error) {
+	value, err := scalar.Bool(text)
+	return strconv.FormatBool(value), err
 }
 
 // enumValue is an enum flag that matches its words case-insensitively.

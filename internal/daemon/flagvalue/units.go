@@ -3,43 +3,63 @@ package flagvalue
 import (
 	"errors"
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/coordd/coordd/internal/base/scalar"
 )
 
-// ByteSize is a size in bytes, with an optional KiB, MiB or GiB suffix.
-type ByteSize int64
-
-// Type implements pflag.Value.
-func (b *ByteSize) Type() string { return "bytes" }
-
-// String implements pflag.Value.
-func (b *ByteSize) String() string {
-	for i, unit := range []string{"GiB", "MiB", "KiB"} {
-		if n := int64(1) << (30 - 10*i); int64(*b) >= n && int64(*b)%n == 0 {
-			return strconv.FormatInt(int64(*b)/n, 10) + unit
-		}
-	}
-	return strconv.FormatInt(int64(*b), 10)
+// Size is a flag with the syntax of [scalar.Size].
+type Size[T int | int64] struct {
+	bytes   *T
+	hasUnit bool
 }
 
+// SizeVar defines a size flag, whose default is the current value of bytes.
+func SizeVar[T int | int64](f *pflag.FlagSet, bytes *T, name, usage string) *Size[T] {
+	size := &Size[T]{bytes: bytes}
+	f.Var(size, name, usage)
+	return size
+}
+
+// Type implements pflag.Value.
+func (s *Size[T]) Type() string { return "bytes" }
+
+// String implements pflag.Value.
+func (s *Size[T]) String() string { return scalar.SizeText(int64(*s.bytes)) }
+
 // Set implements pflag.Value.
-func (b *ByteSize) Set(s string) error {
-	s = strings.ToLower(strings.ReplaceAll(s, " ", ""))
-	shift := 0
-	for unit, by := range map[string]int{"kib": 10, "mib": 20, "gib": 30} {
-		if rest, ok := strings.CutSuffix(s, unit); ok {
-			s, shift = rest, by
-		}
+func (s *Size[T]) Set(text string) error {
+	bytes, err := scalar.Size(text)
+	if err != nil {
+		return err
 	}
-	n, err := strconv.ParseInt(s, 10, 64)
-	if err != nil || n < 0 || n > math.MaxInt64>>shift {
-		return errors.New("must be a size, such as 65536, 64KiB, 10MiB or 1GiB")
+	if int64(T(bytes)) != bytes {
+		return errRange
 	}
-	*b = ByteSize(n << shift)
+	*s.bytes = T(bytes)
+	s.hasUnit = !IsInteger(text)
 	return nil
+}
+
+// HasUnit reports whether the flag was set to more than a plain number.
+func (s *Size[T]) HasUnit() bool { return s.hasUnit }
+
+// Mebibytes makes an integer flag that counts MiB also accept a size with a unit, which rounds up.
+func Mebibytes(f *pflag.Flag) {
+	f.Value = reader{f.Value, func(text string) (string, error) {
+		if count, err := scalar.Integer(text); err == nil {
+			return count, nil
+		}
+		if _, err := normalizeDecimal(text); err == nil { // 1e3 would otherwise count bytes
+			return "", errors.New("must be a whole number of MiB, or a size with a unit, such as 8MiB")
+		}
+		bytes, err := scalar.Size(text)
+		return strconv.FormatUint((uint64(bytes)+1<<20-1)>>20, 10), err
+	}}
 }
 
 // OffDuration is a duration flag that also accepts "off".
