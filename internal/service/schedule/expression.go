@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -37,7 +38,7 @@ func parseExpression(expr string) (walls *cron.SpecSchedule, warning string, err
 	}
 	// The library's errors name its options, so parseDebian explains a rejection instead.
 	if walls := parseLibrary(expr); walls != nil {
-		return walls, debianWarning(expr, walls), nil
+		return walls, cmp.Or(commaWarning(expr), debianWarning(expr, walls)), nil
 	}
 	if strings.HasPrefix(expr, "@") {
 		return nil, "", errors.New("unsupported macro: use @hourly, @daily, @weekly, @monthly or @yearly")
@@ -47,10 +48,10 @@ func parseExpression(expr string) (walls *cron.SpecSchedule, warning string, err
 		// Quartz and Spring combine large steps with forms that Debian's cron lacks, as in 30/30.
 		plain := withoutLargeSteps(strings.Fields(expr))
 		if walls := parseLibrary(strings.Join(plain, " ")); walls != nil {
-			return walls, "", nil
+			return walls, commaWarning(expr), nil
 		}
 		_, _, plainErr := parseDebian(plain)
-		return nil, "", cmp.Or(plainErr, err)
+		return nil, "", cmp.Or(checkSpaces(expr), plainErr, err)
 	}
 	switch {
 	case ignored != "":
@@ -143,6 +144,35 @@ func withoutLargeStep(position int, item string) string {
 	}
 	return first
 }
+
+// spaceInField matches a space next to the separator of a list, a range or a step.
+var spaceInField = regexp.MustCompile(`\S*[-,/]\s+\S+|\S+\s+[-,/]\S*`)
+
+// checkSpaces names the likely cause of an invalid expression, or returns nil.
+func checkSpaces(expr string) error {
+	if text := spaceInField.FindString(expr); text != "" {
+		return fmt.Errorf("the space in %.40q starts a new field: write lists, ranges and steps without spaces", text)
+	}
+	return nil
+}
+
+// commaWarning describes a field that starts or ends with a comma. The library ignores that comma,
+// so a space in a list turns five fields into six valid ones.
+func commaWarning(expr string) string {
+	texts := strings.Fields(expr)
+	if !slices.ContainsFunc(texts, func(text string) bool { return strings.Trim(text, ",") != text }) {
+		return ""
+	}
+	joined := spaceAtComma.ReplaceAllString(expr, ",")
+	if len(texts) == len(fields) && len(strings.Fields(joined)) == len(fields)-1 {
+		return fmt.Sprintf("expression %.200q has six fields, with seconds first, because a space next to a comma "+
+			"starts a new field: write %.200q for a list", expr, joined)
+	}
+	return fmt.Sprintf("expression %.200q has a comma without a value next to it: "+
+		"add the missing value, or remove the comma", expr)
+}
+
+var spaceAtComma = regexp.MustCompile(`\b\s*,\s*\b`)
 
 // debianWarning explains how Debian's cron departs from walls, the library's reading of expr.
 func debianWarning(expr string, walls *cron.SpecSchedule) string {

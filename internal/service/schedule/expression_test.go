@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -98,6 +99,35 @@ func TestNextFollowsDaylightSavingRules(t *testing.T) {
 		{"0 */24 * * *", "America/Santiago", "2027-09-04T12:00:00Z", "05T01:00-03 06T00:00-03"},
 	} {
 		checkNext(t, c.expr, c.zone, c.after, "02T15:04-07", c.want)
+	}
+}
+
+func TestSpaceInFieldIsReported(t *testing.T) {
+	t.Parallel()
+	for expr, want := range map[string]string{
+		"0 9, 17 * * *":      `write "0 9,17 * * *"`,
+		"0 9 ,17 * * *":      `write "0 9,17 * * *"`,
+		"0,\t15 9 * * *":     `write "0,15 9 * * *"`,
+		"0 9 * * 1, 5":       `write "0 9 * * 1,5"`,
+		"30/30 9, 17 * * *":  `write "30/30 9,17 * * *"`,
+		"0 9, * * *":         "a comma without a value",
+		"0 9 * * 1,":         "a comma without a value",
+		"0 0 9 * * ,1":       "a comma without a value",
+		"0 9, 12, 17 * * *":  `the space in "9, 12," starts a new field`,
+		"0 9 , 17 * * *":     "starts a new field",
+		"0 9 * * mon, fri":   `the space in "mon, fri"`,
+		"0 9 - 17 * * *":     "starts a new field",
+		"*/ 5 * * * *":       `the space in "*/ 5"`,
+		"0 0 9, 17 * * 1 -5": "starts a new field",
+	} {
+		s, err := Parse(expr, "")
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = s.Warning()
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("Parse(%q) reported %q, want %q", expr, got, want)
+		}
 	}
 }
 

@@ -43,8 +43,8 @@ func Parse(expr, zone string) (*Schedule, error) {
 	return &Schedule{wallSchedule: walls, zone: location, hourly: walls.Hour&allHours == allHours, warning: warning}, nil
 }
 
-// Warning returns a message if Debian's cron accepts the expression but matches other wall times.
-// Otherwise Warning returns "".
+// Warning returns a message if a field has a stray comma, or if Debian's cron accepts the expression
+// but matches other wall times. Otherwise Warning returns "".
 func (s *Schedule) Warning() string { return s.warning }
 
 // zoneName excludes files such as localtime, whose meaning depends on the host.
