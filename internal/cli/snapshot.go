@@ -15,6 +15,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/audit"
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/daemon/datadir"
 	"github.com/coordd/coordd/pkg/client"
@@ -35,13 +36,16 @@ func snapshotCommand() *cobra.Command {
 	return cmd
 }
 
-// checkReplaceable returns an error if path exists and is not a regular file. A directory or a
-// device such as /dev/stdout must not be replaced by a file.
+// checkReplaceable returns an error if path exists and is not a regular file, or if its directory is
+// missing. A directory or a device such as /dev/stdout must not be replaced by a file.
 func checkReplaceable(path string) error {
 	info, err := os.Stat(path)
 	if err == nil && !info.Mode().IsRegular() {
 		return localFailure(
 			fmt.Errorf("%s exists and is not a regular file; choose another path, or - for standard output", path))
+	}
+	if err := files.CheckDirectoryOf(path); err != nil {
+		return localFailure(fmt.Errorf("cannot write %s: %w", path, err))
 	}
 	return nil // other problems surface when the file is written
 }

@@ -1,6 +1,7 @@
 package files
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -112,6 +113,31 @@ func ExplainIn(dir string, err error) *Error {
 		return nil
 	}
 	return e
+}
+
+// CheckDirectoryOf returns an error with the cause and the remedy if the directory of a new file is
+// missing.
+func CheckDirectoryOf(path string) error {
+	dir, _ := filepath.Split(path) // Dir would resolve .. without regard to symlinks
+	if dir == "" {
+		return nil
+	}
+	_, err := os.Stat(dir) // the trailing separator requires a directory
+	dir = filepath.Clean(dir)
+	if errors.Is(err, syscall.ENOTDIR) {
+		return &Error{Err: err, Cause: dir + " is not a directory", Remedy: "choose another path"}
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if e := ExplainIn("", &fs.PathError{Op: "stat", Path: dir, Err: syscall.ENOENT}); e != nil {
+		return e
+	}
+	e := &Error{Err: err, Cause: "the directory " + dir + " does not exist", Remedy: "create it, or choose another path"}
+	if found, _ := FindShellSyntax(dir); found != nil {
+		e.Remedy = "the path contains " + found.Describe() + ": write the full path"
+	}
+	return cmp.Or[error](NotMounted(dir), e)
 }
 
 // knownErrnos lists the errors that are also matched by message. No message may be a substring of a

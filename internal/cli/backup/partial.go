@@ -38,7 +38,7 @@ var tryLock = datadir.TryLock
 func withPartial(path string, use func(*os.File) error) error {
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+"~*"+partialSuffix)
 	if err != nil {
-		return err
+		return files.Explain(err)
 	}
 	_, _ = tryLock(f) // without a lock, the modification time protects the file
 	err = use(f)
