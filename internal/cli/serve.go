@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/internal/base/files"
+	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/daemon"
 	"github.com/coordd/coordd/internal/daemon/config"
 )
@@ -42,7 +43,8 @@ func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) 
 			"finds an older or larger cluster at those addresses.\n\n" +
 			"Each node embeds a NATS server. The servers connect to each other on the peer\n" +
 			"port + 2000, unless --nats-cluster-listen and --nats-routes are set.\n\n" +
-			"The node reloads changed certificates, users and tokens within 10 seconds.\n\n" +
+			"The node reloads changed certificates, users and tokens within 10 seconds. It\n" +
+			"reads a pipe, such as --config <(envsubst < coordd.tmpl), only at the start.\n\n" +
 			"Signals:\n" +
 			"  SIGTERM, SIGINT  Transfer leadership, drain NATS and exit with code 0.\n" +
 			"                   Another signal, at least a second later, exits immediately.\n" +
@@ -105,7 +107,13 @@ func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) 
 		signals, stopSignals := catchSignals()
 		defer stopSignals()
 		settings := newReloader(f)
-		if err := complete(); err != nil {
+		stopExiting := func() {}
+		if len(cfg.PipedSettings()) > 0 { // complete waits for each pipe's writer
+			stopExiting = supervise.ExitOnSignal()
+		}
+		err := complete()
+		stopExiting()
+		if err != nil {
 			return err
 		}
 		releaseStartupMemory(cmd, cfg.Pprof)
@@ -119,7 +127,7 @@ func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) 
 				return err
 			}
 		}
-		err := d.Run(ctx)
+		err = d.Run(ctx)
 		if errors.Is(err, config.ErrGivenEmpty) {
 			return usagef("%w", err)
 		}

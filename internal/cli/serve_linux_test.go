@@ -106,7 +106,7 @@ func TestServeSIGHUPReloadsConfig(t *testing.T) {
 	// Opening a FIFO would block this reload and all later ones.
 	check(t, errors.Join(os.Remove(file), syscall.Mkfifo(file, 0o600)))
 	hup()
-	testenv.Eventually(t, "the FIFO to be rejected", func() bool { return strings.Contains(log(), "coordd.yaml: not a regular file") })
+	testenv.Eventually(t, "the FIFO to be rejected", func() bool { return strings.Contains(log(), "coordd.yaml: must be a regular file") })
 	check(t, n.Stop())
 }
 
@@ -155,7 +155,7 @@ func TestServeSIGHUPReloadsCertificatesAndUsers(t *testing.T) {
 	for _, path := range []string{users, cert} {
 		old := read(path)
 		check(t, errors.Join(os.Remove(path), syscall.Mkfifo(path, 0o600)))
-		hup(filepath.Base(path) + map[string]string{users: " ", cert: ": "}[path] + "must be a regular file")
+		hup(filepath.Base(path) + ": must be a regular file")
 		check(t, os.Remove(path))
 		write(path, old)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/daemon"
 	"github.com/coordd/coordd/internal/daemon/config"
@@ -78,14 +79,17 @@ func serveSignals(
 
 // reload applies the reloadable settings atomically, and warns about other changed settings.
 func reload(d *daemon.Daemon, settings *reloader) {
-	var changed []string
+	var changed, warnings []string
 	err := d.Reload(func() (t config.Tunables, err error) {
-		t, changed, err = settings.read()
+		t, changed, warnings, err = settings.read()
 		return t, err
 	})
 	if err != nil {
 		d.Logger().Error("failed to reload configuration; keeping the current settings", "error", err)
 		return
+	}
+	for _, warning := range warnings {
+		d.Logger().Warn(warning)
 	}
 	for _, r := range append(persistedSettings, persistedSetting{warning: "changed settings take effect after a restart"}) {
 		var names []string
@@ -137,9 +141,9 @@ func newReloader(given *pflag.FlagSet) *reloader {
 	return r
 }
 
-// read returns the current values of the reloadable settings, and the names of other settings that
-// have changed. It returns an error if the node could not start with the new settings.
-func (r *reloader) read() (t config.Tunables, changed []string, err error) {
+// read returns the current values of the reloadable settings, the names of other settings that have
+// changed, and warnings. It returns an error if the node could not start with the new settings.
+func (r *reloader) read() (t config.Tunables, changed, warnings []string, err error) {
 	cmd, cfg, complete := newServe()
 	fresh := cmd.Flags()
 	fresh.String("config", "", "")
@@ -159,15 +163,10 @@ func (r *reloader) read() (t config.Tunables, changed []string, err error) {
 		}
 	})
 	if err != nil {
-		return t, nil, fmt.Errorf("failed to reapply command-line flags: %w", err)
-	}
-	if path := configPath(fresh, os.Getenv); path != "" {
-		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-			return t, nil, fmt.Errorf("cannot reread %s: not a regular file", path)
-		}
+		return t, nil, nil, fmt.Errorf("failed to reapply command-line flags: %w", err)
 	}
 	if err := resolveSettings(fresh, os.Getenv); err != nil {
-		return t, nil, err
+		return t, nil, nil, err
 	}
 	fresh.VisitAll(func(f *pflag.Flag) {
 		previous, ok := r.startupValues[f.Name]
@@ -175,8 +174,14 @@ func (r *reloader) read() (t config.Tunables, changed []string, err error) {
 			changed = append(changed, f.Name)
 		}
 	})
+	// complete would wait for the writer of a pipe that the file now names.
+	for _, name := range cfg.PipedSettings() {
+		if path := fresh.Lookup(name).Value.String(); files.MayBlock(path) {
+			return t, nil, nil, config.Errorf(name, "%w", files.CheckRegular(path))
+		}
+	}
 	if err := complete(); err != nil {
-		return t, nil, err
+		return t, nil, nil, err
 	}
 	t = config.Tunables{LogLevel: cfg.LogLevel, PhiThreshold: cfg.PhiThreshold}
 	if fresh.Changed("metadata") || r.metadata {
@@ -186,5 +191,13 @@ func (r *reloader) read() (t config.Tunables, changed []string, err error) {
 			t.Metadata = make(map[string]string) // clear the removed metadata
 		}
 	}
-	return t, changed, nil
+	warnings = cfg.Warnings
+	piped := cfg.PipedSettings()
+	if path := configPath(fresh, os.Getenv); path == dash || files.IsPipe(path) {
+		piped = append(piped, "config")
+	}
+	if len(piped) > 0 {
+		warnings = append(warnings, "a pipe is read only at the start; keeping the contents of --"+strings.Join(piped, ", --"))
+	}
+	return t, changed, warnings, nil
 }

@@ -25,10 +25,14 @@ var standardInput = sync.OnceValues(func() ([]byte, error) {
 	return files.ReadAll(os.Stdin, "standard input")
 })
 
-// readInput reads a file, or standard input if path is "-". Standard input is read once and cached.
+// readInput reads a file, or standard input if path is "-". Standard input and pipes are read
+// once and cached.
 func readInput(path string) ([]byte, error) {
 	if path == dash {
 		return standardInput()
+	}
+	if files.MayBlock(path) { // the writer may never appear
+		defer supervise.ExitOnSignal()()
 	}
 	return files.Read(path)
 }

@@ -5,6 +5,7 @@
 // failure. No other product code syncs a directory or reads free space ([FreeBytes]).
 //
 // Reads are bounded, so that a wrong path such as a backup or a device cannot exhaust memory.
+// [Read] consumes a pipe once and keeps its contents, so that a caller may read any input again.
 // Text is accepted as editors and Windows save it. The PEM functions report each block that they
 // cannot parse, which crypto/tls and crypto/x509 skip silently.
 //

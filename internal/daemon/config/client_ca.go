@@ -2,7 +2,6 @@ package config
 
 import (
 	"crypto/x509"
-	"os"
 	"slices"
 
 	"github.com/coordd/coordd/internal/base/certchain"
@@ -48,10 +47,6 @@ func (c *Config) LoadClientCAs(member *credentials.Credentials) ([]*x509.Certifi
 	path := c.ClientTLSCA
 	if path == "" {
 		return nil, nil
-	}
-	// Reading a pipe would block.
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return nil, Errorf("client-tls-ca", "%s must be a regular file, because the node rereads it while running", path)
 	}
 	text, err := files.Read(path)
 	if err != nil {

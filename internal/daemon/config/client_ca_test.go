@@ -39,7 +39,7 @@ func TestCertificateLoginSettings(t *testing.T) {
 		{`["dns:a"]`, withCA(keyFile), "no certificate in the file"},
 		{`["dns:a"]`, withCA(node.Authority), "is also a member CA"},
 		{`["dns:a"]`, withCA(leafFile), "not a CA certificate"},
-		{`["dns:a"]`, withCA(t.TempDir()), "must be a regular file"},
+		{`["dns:a"]`, withCA(t.TempDir()), "is a directory"},
 		{`["dns:a"]`, withoutTLS(caFile), "requires TLS"},
 		{`["coordd://coordd/client/a"]`, withoutTLS(""), "requires TLS"},
 		{`["dns:a"]`, func(c *Config) { c.NATSUsers = "" }, "requires --nats-users"},

@@ -192,8 +192,7 @@ func (flags *Flags) Resolve() (err error) {
 		"node-tls-key", "node-tls-ca", "client-tls-ca",
 	} {
 		if f.Lookup(name).Value.String() == "-" {
-			return Errorf("",
-				"invalid --%s: must be a file, not - (standard input), because the node rereads it while running", name)
+			return Errorf("", "invalid --%s: must be a file, not - (standard input): use /dev/stdin", name)
 		}
 	}
 	if err := cfg.checkShellSyntax(); err != nil {

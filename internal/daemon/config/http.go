@@ -2,7 +2,6 @@ package config
 
 import (
 	"net/netip"
-	"os"
 	"strings"
 
 	"github.com/coordd/coordd/internal/base/files"
@@ -33,10 +32,6 @@ func (c *Config) LoadTokens() (*gateway.Tokens, error) {
 func readTokens(setting, path string) (tokens []string, err error) {
 	if path == "" {
 		return nil, nil
-	}
-	// Reading a pipe would block.
-	if info, err := os.Stat(path); err == nil && info.Mode()&os.ModeNamedPipe != 0 {
-		return nil, Errorf(setting, "%s must be a regular file, because the node rereads it", path)
 	}
 	text, err := access.ReadSecret(path)
 	if err != nil {

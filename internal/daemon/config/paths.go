@@ -34,6 +34,16 @@ func (c *Config) inputPaths() []pathSetting {
 	}
 }
 
+// PipedSettings returns the settings whose file is a pipe, and therefore cannot change.
+func (c *Config) PipedSettings() (names []string) {
+	for _, path := range c.inputPaths() {
+		if files.IsPipe(*path.value) {
+			names = append(names, path.name)
+		}
+	}
+	return names
+}
+
 // ResolvePaths makes all paths absolute, so that the process may change its working directory.
 // DataDir must be set.
 func (c *Config) ResolvePaths() error {

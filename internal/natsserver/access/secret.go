@@ -11,7 +11,7 @@ import (
 // ReadSecret reads a secret file. The file must pass files.CheckSecretMode, unless it is a systemd
 // credential.
 func ReadSecret(path string) ([]byte, error) {
-	info, err := os.Stat(path)
+	info, err := files.Stat(path)
 	if err != nil {
 		return nil, err
 	}

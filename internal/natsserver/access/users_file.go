@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -86,10 +85,6 @@ const maxUserNameBytes = 512
 
 // Load reads a users file. Relative paths in the file are resolved against its directory.
 func Load(path string) (*natsserver.Access, error) {
-	// Reading a pipe would block.
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s must be a regular file, because the node rereads it on reload", path)
-	}
 	text, err := ReadSecret(path)
 	if err != nil {
 		return nil, err
@@ -286,6 +281,9 @@ func (f *file) operator(a *natsserver.Access, dir string) (err error) {
 		return errors.New("missing node_credentials: the node needs a user in the same account as its clients")
 	}
 	a.NodeCredentials = in(f.NodeCredentials)
+	if err := files.CheckRegular(a.NodeCredentials); err != nil {
+		return fmt.Errorf("node_credentials: %w", err)
+	}
 	creds, err := ReadSecret(a.NodeCredentials)
 	if err != nil {
 		return fmt.Errorf("node_credentials: %w", err)
@@ -308,7 +306,7 @@ func (f *file) operator(a *natsserver.Access, dir string) (err error) {
 }
 
 func readJWT(path string) (string, error) {
-	text, err := files.Read(path)
+	text, err := files.ReadRegular(path)
 	if err != nil {
 		return "", err
 	}

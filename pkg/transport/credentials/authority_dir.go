@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/coordd/coordd/internal/base/files"
 )
 
 // readAuthorityDir reads the *.crt files in dir. Missing and empty files are not errors, because a
@@ -23,7 +25,7 @@ func readAuthorityDir(dir string) (found []authorityFile, err error) {
 			continue
 		}
 		path := filepath.Join(dir, entry.Name())
-		text, err := readFile(path)
+		text, err := files.ReadRegular(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, &FileError{Authorities, path, stripPath(err)}
 		}

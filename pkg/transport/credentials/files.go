@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"slices"
 	"time"
 
@@ -62,10 +61,10 @@ func (r fileContents) digest() string {
 
 // readFiles reads the files and checks the permissions of the key file.
 func readFiles(cfg *Config) (r fileContents, err error) {
-	if r.cert, err = readFile(cfg.Cert); err != nil {
+	if r.cert, err = files.Read(cfg.Cert); err != nil {
 		return r, &FileError{Certificate, cfg.Cert, stripPath(err)}
 	}
-	bundle, err := readFile(cfg.Authority)
+	bundle, err := files.Read(cfg.Authority)
 	if err != nil {
 		return r, &FileError{Authorities, cfg.Authority, stripPath(err)}
 	}
@@ -74,11 +73,11 @@ func readFiles(cfg *Config) (r fileContents, err error) {
 		return r, err
 	}
 	r.authorities = append([]authorityFile{{cfg.Authority, bundle}}, more...)
-	info, err := os.Stat(cfg.Key)
+	info, err := files.Stat(cfg.Key)
 	if err != nil {
 		return r, &FileError{Key, cfg.Key, stripPath(err)}
 	}
-	if r.key, err = readFile(cfg.Key); err != nil {
+	if r.key, err = files.Read(cfg.Key); err != nil {
 		return r, &FileError{Key, cfg.Key, stripPath(err)}
 	}
 	// Report swapped files first, because the permission error would be misleading.
@@ -93,19 +92,6 @@ func readFiles(cfg *Config) (r fileContents, err error) {
 			"and replace the key if other users have accounts on this host", mode, cfg.Key)}
 	}
 	return r, nil
-}
-
-// readFile reads a regular file. Other file types are rejected because the file is reread later,
-// and reading a pipe would block.
-func readFile(path string) ([]byte, error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return nil, err
-	}
-	if !info.Mode().IsRegular() {
-		return nil, errors.New("must be a regular file, because the node rereads it while running")
-	}
-	return files.Read(path)
 }
 
 const certificateBegins = "-----BEGIN CERTIFICATE-----"
