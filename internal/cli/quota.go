@@ -3,8 +3,10 @@ package cli
 import (
 	"context"
 	"fmt"
+	"os/signal"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
@@ -13,6 +15,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/daemon/flagvalue"
+	"github.com/coordd/coordd/internal/gateway/quota"
 	"github.com/coordd/coordd/internal/gateway/rolling"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
@@ -71,7 +74,10 @@ func quotaSetCommand(c *clientFlags) *cobra.Command {
 			"inherits its unset limits from the default quota, which has the name '*'.\n\n" +
 			"A request that would exceed a limit fails with QUOTA. A limit below the current\n" +
 			"usage evicts nothing, and 0 allows no new objects. No limit may exceed the\n" +
-			"built-in limit.",
+			"built-in limit.\n\n" +
+			"A size without a unit counts bytes. 32MB is 32,000,000 bytes, and 32MiB or 32Mi\n" +
+			"is 33,554,432. The command prints the new limits to stderr, and warns about a\n" +
+			"limit that is below the usage or too small for locks.",
 		Example: "  coordd quota set '*' --bytes 32MiB\n" +
 			"  coordd quota set billing --sessions 2000 --holds 20000 --bytes 64MiB\n" +
 			"  coordd quota set billing --reset",
@@ -108,26 +114,43 @@ func quotaSetCommand(c *clientFlags) *cobra.Command {
 			return usagef("set requires a limit, such as --bytes 32MiB, or --reset")
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.QuotaSetReply, error) {
-			return quotaRequest(ctx, o, verb.QuotaSet, request, new(coorddv1.QuotaSetReply))
-		}, func(*coorddv1.QuotaSetReply) error {
+			return quota.Set(ctx, o, request)
+		}, func(reply *coorddv1.QuotaSetReply) error {
 			result := "reset"
 			if hasLimit {
 				result = "set"
 			}
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "quota of %q %s\n", args[0], result)
+			// Scripts parse stdout, so the details go to stderr. A reader that exits after the first
+			// line must not make the completed change fail.
+			signal.Ignore(syscall.SIGPIPE)
+			if hasLimit {
+				fmt.Fprintf(cmd.ErrOrStderr(), "coordd: new limits: %s\n", limitsText(request))
+			}
+			if warning := reply.GetWarning(); warning != "" {
+				warningPrinter(cmd)(warning)
+			}
 			return err
 		})
 	}
 	return cmd
 }
 
-func quotaRequest[R proto.Message](
-	ctx context.Context, o *client.Operator, v *verb.Spec, request proto.Message, response R,
-) (R, error) {
-	if err := rolling.RequireQuotas(ctx, o, v); err != nil {
-		return response, err
+// limitsText formats the limits that a request sets.
+func limitsText(request *coorddv1.QuotaSetRequest) string {
+	var texts []string
+	for _, r := range quotaResources {
+		if !request.ProtoReflect().Has(r.field(request)) {
+			continue
+		}
+		n := request.ProtoReflect().Get(r.field(request)).Uint()
+		text := fmt.Sprintf("%s %d", r.flag, n)
+		if r.isBytes() {
+			text += " (" + bytesText(n) + ")"
+		}
+		texts = append(texts, text)
 	}
-	return response, o.Do(ctx, v.Name, "", request, response)
+	return strings.Join(texts, ", ")
 }
 
 func quotaGetCommand(c *clientFlags) *cobra.Command {
@@ -238,8 +261,12 @@ func (m *quotaMemory) String() string {
 func listQuotas(
 	ctx context.Context, o *client.Operator, _ string, size uint32, token string,
 ) (*coorddv1.QuotaListReply, error) {
+	if err := rolling.RequireQuotas(ctx, o, verb.QuotaList); err != nil {
+		return nil, err
+	}
 	request := &coorddv1.QuotaListRequest{PageSize: size, PageToken: token}
-	return quotaRequest(ctx, o, verb.QuotaList, request, new(coorddv1.QuotaListReply))
+	reply := new(coorddv1.QuotaListReply)
+	return reply, o.Do(ctx, verb.QuotaList.Name, "", request, reply)
 }
 
 // quotaNames lists namespaces for shell completion.

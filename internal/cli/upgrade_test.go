@@ -61,7 +61,7 @@ func TestUpgradeFinishEndsTheReminder(t *testing.T) {
 	}
 	expect("status -o json", `"upgrade":{"finished":true,"rollback_release":""},"nodes":`, "")
 	expectMetric(`coordd_upgrade_state{rollback_release="",state="finished"}`)
-	expect("quota set a --holds 5", "set", "")
+	expect("quota set a --holds 5", "set", "new limits: holds 5")
 }
 
 func TestUnavailableFeaturesNameUpgradeFinish(t *testing.T) {

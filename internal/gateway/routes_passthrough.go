@@ -1,10 +1,14 @@
 package gateway
 
 import (
+	"context"
 	"strings"
 
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/gateway/quota"
 	"github.com/coordd/coordd/internal/gateway/rolling"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/pkg/client"
 )
 
 // overrides holds the fields in which a verb's route differs from the defaults of passThrough.
@@ -22,7 +26,7 @@ var overrides = map[*verb.Spec]*route{
 	verb.ShardReport: {serve: withShardRecords(inSession)},
 
 	verb.QuotaList: {serve: quotaRequest},
-	verb.QuotaSet:  {serve: quotaRequest},
+	verb.QuotaSet:  {serve: operate(setQuota)},
 
 	verb.FenceAdvance: {serve: quotaRequest}, // has the same command version as quotas
 
@@ -57,6 +61,12 @@ func quotaRequest(c *call) error {
 		return err
 	}
 	return operatorRequest(c)
+}
+
+func setQuota(
+	op *client.Operator, ctx context.Context, _ string, in *coorddv1.QuotaSetRequest,
+) (*coorddv1.QuotaSetReply, error) {
+	return quota.Set(ctx, op, in)
 }
 
 // passThrough returns the route that forwards a request to one verb.

@@ -10269,8 +10269,12 @@ func (x *QuotaSetRequest) GetBytes() uint64 {
 
 // QuotaSetReply confirms the change.
 type QuotaSetReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// The HTTP API and the command line add the following fields from quota.list. The leader leaves
+	// them unset.
+	Quota         *NamespaceQuota `protobuf:"bytes,2,opt,name=quota,proto3" json:"quota,omitempty"`           // after the change; unset if the namespace has no quota and no state
+	Warning       *string         `protobuf:"bytes,3,opt,name=warning,proto3,oneof" json:"warning,omitempty"` // describes a limit that is probably a mistake
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10310,6 +10314,20 @@ func (x *QuotaSetReply) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *QuotaSetReply) GetQuota() *NamespaceQuota {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
+func (x *QuotaSetReply) GetWarning() string {
+	if x != nil && x.Warning != nil {
+		return *x.Warning
+	}
+	return ""
 }
 
 // QuotaGetRequest reads the usage and the limits of the subject's namespace.
@@ -18135,9 +18153,13 @@ const file_coordd_proto_rawDesc = "" +
 	"\x06_takesB\a\n" +
 	"\x05_jobsB\x0f\n" +
 	"\r_shard_groupsB\b\n" +
-	"\x06_bytes\"%\n" +
+	"\x06_bytes\"\x81\x01\n" +
 	"\rQuotaSetReply\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"+\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12/\n" +
+	"\x05quota\x18\x02 \x01(\v2\x19.coordd.v1.NamespaceQuotaR\x05quota\x12\x1d\n" +
+	"\awarning\x18\x03 \x01(\tH\x00R\awarning\x88\x01\x01B\n" +
+	"\n" +
+	"\b_warning\"+\n" +
 	"\x0fQuotaGetRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\"V\n" +
 	"\rQuotaGetReply\x12\x14\n" +
@@ -19204,69 +19226,70 @@ var file_coordd_proto_depIdxs = []int32{
 	114, // 134: coordd.v1.NamespaceQuota.limits:type_name -> coordd.v1.QuotaAmounts
 	114, // 135: coordd.v1.NamespaceQuota.own:type_name -> coordd.v1.QuotaAmounts
 	116, // 136: coordd.v1.NamespaceQuota.bytes_by_kind:type_name -> coordd.v1.QuotaBytes
-	115, // 137: coordd.v1.QuotaGetReply.quota:type_name -> coordd.v1.NamespaceQuota
-	115, // 138: coordd.v1.QuotaListReply.quotas:type_name -> coordd.v1.NamespaceQuota
-	125, // 139: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
-	213, // 140: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
-	17,  // 141: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
-	214, // 142: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
-	1,   // 143: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
-	1,   // 144: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
-	2,   // 145: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
-	126, // 146: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
-	18,  // 147: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
-	141, // 148: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
-	142, // 149: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
-	142, // 150: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
-	213, // 151: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
-	213, // 152: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
-	152, // 153: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
-	151, // 154: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
-	151, // 155: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
-	126, // 156: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
-	213, // 157: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
-	167, // 158: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
-	169, // 159: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
-	21,  // 160: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
-	19,  // 161: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
-	210, // 162: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
-	173, // 163: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
-	211, // 164: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
-	213, // 165: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
-	213, // 166: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
-	213, // 167: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
-	173, // 168: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
-	20,  // 169: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
-	173, // 170: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
-	186, // 171: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
-	213, // 172: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	199, // 173: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
-	198, // 174: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
-	213, // 175: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
-	173, // 176: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
-	213, // 177: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
-	214, // 178: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
-	214, // 179: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
-	212, // 180: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
-	197, // 181: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
-	195, // 182: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
-	213, // 183: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
-	213, // 184: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
-	194, // 185: coordd.v1.NodeStatus.tls:type_name -> coordd.v1.TLSStatus
-	189, // 186: coordd.v1.NodeStatus.upgrade:type_name -> coordd.v1.UpgradeStatus
-	193, // 187: coordd.v1.NodeStatus.replica:type_name -> coordd.v1.ReplicaStatus
-	214, // 188: coordd.v1.TLSStatus.external_end:type_name -> google.protobuf.Timestamp
-	213, // 189: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
-	196, // 190: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
-	214, // 191: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
-	213, // 192: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
-	213, // 193: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
-	213, // 194: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
-	195, // [195:195] is the sub-list for method output_type
-	195, // [195:195] is the sub-list for method input_type
-	195, // [195:195] is the sub-list for extension type_name
-	195, // [195:195] is the sub-list for extension extendee
-	0,   // [0:195] is the sub-list for field type_name
+	115, // 137: coordd.v1.QuotaSetReply.quota:type_name -> coordd.v1.NamespaceQuota
+	115, // 138: coordd.v1.QuotaGetReply.quota:type_name -> coordd.v1.NamespaceQuota
+	115, // 139: coordd.v1.QuotaListReply.quotas:type_name -> coordd.v1.NamespaceQuota
+	125, // 140: coordd.v1.FeedReply.events:type_name -> coordd.v1.FeedEvent
+	213, // 141: coordd.v1.FeedReply.age:type_name -> google.protobuf.Duration
+	17,  // 142: coordd.v1.FeedEvent.kind:type_name -> coordd.v1.FeedEvent.Kind
+	214, // 143: coordd.v1.FeedEvent.time:type_name -> google.protobuf.Timestamp
+	1,   // 144: coordd.v1.Sequence.order:type_name -> coordd.v1.Order
+	1,   // 145: coordd.v1.SequenceCreateRequest.order:type_name -> coordd.v1.Order
+	2,   // 146: coordd.v1.SequenceAllocRequest.purpose:type_name -> coordd.v1.Purpose
+	126, // 147: coordd.v1.SequenceReply.sequence:type_name -> coordd.v1.Sequence
+	18,  // 148: coordd.v1.SequenceConfirmReply.state:type_name -> coordd.v1.SequenceConfirmReply.State
+	141, // 149: coordd.v1.IdInspectReply.parts:type_name -> coordd.v1.IdParts
+	142, // 150: coordd.v1.IdInspectReply.origin:type_name -> coordd.v1.IdOrigin
+	142, // 151: coordd.v1.IdWhoseReply.origin:type_name -> coordd.v1.IdOrigin
+	213, // 152: coordd.v1.WorkerAcquireRequest.window:type_name -> google.protobuf.Duration
+	213, // 153: coordd.v1.WorkerAcquireRequest.first_window:type_name -> google.protobuf.Duration
+	152, // 154: coordd.v1.WorkerPool.slots:type_name -> coordd.v1.WorkerSlot
+	151, // 155: coordd.v1.WorkerPoolReply.pool:type_name -> coordd.v1.WorkerPool
+	151, // 156: coordd.v1.WorkerPoolListReply.pools:type_name -> coordd.v1.WorkerPool
+	126, // 157: coordd.v1.SequenceListReply.sequences:type_name -> coordd.v1.Sequence
+	213, // 158: coordd.v1.SequenceListReply.age:type_name -> google.protobuf.Duration
+	167, // 159: coordd.v1.BatchRequest.commands:type_name -> coordd.v1.BatchCommand
+	169, // 160: coordd.v1.BatchReply.results:type_name -> coordd.v1.BatchResult
+	21,  // 161: coordd.v1.BatchResult.error:type_name -> coordd.v1.Error
+	19,  // 162: coordd.v1.Event.kind:type_name -> coordd.v1.Event.Kind
+	210, // 163: coordd.v1.Member.metadata:type_name -> coordd.v1.Member.MetadataEntry
+	173, // 164: coordd.v1.MemberListReply.members:type_name -> coordd.v1.Member
+	211, // 165: coordd.v1.MemberAddRequest.metadata:type_name -> coordd.v1.MemberAddRequest.MetadataEntry
+	213, // 166: coordd.v1.MemberAddRequest.wait:type_name -> google.protobuf.Duration
+	213, // 167: coordd.v1.MemberRequest.wait:type_name -> google.protobuf.Duration
+	213, // 168: coordd.v1.MemberReplaceRequest.wait:type_name -> google.protobuf.Duration
+	173, // 169: coordd.v1.MemberReply.member:type_name -> coordd.v1.Member
+	20,  // 170: coordd.v1.MemberEvent.kind:type_name -> coordd.v1.MemberEvent.Kind
+	173, // 171: coordd.v1.MemberEvent.members:type_name -> coordd.v1.Member
+	186, // 172: coordd.v1.SnapshotCompactReply.logs:type_name -> coordd.v1.CompactedLog
+	213, // 173: coordd.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	199, // 174: coordd.v1.NodeStatus.cluster:type_name -> coordd.v1.ClusterInfo
+	198, // 175: coordd.v1.NodeStatus.peers:type_name -> coordd.v1.PeerStatus
+	213, // 176: coordd.v1.NodeStatus.leader_contact:type_name -> google.protobuf.Duration
+	173, // 177: coordd.v1.NodeStatus.members:type_name -> coordd.v1.Member
+	213, // 178: coordd.v1.NodeStatus.snapshot_age:type_name -> google.protobuf.Duration
+	214, // 179: coordd.v1.NodeStatus.wall_clock:type_name -> google.protobuf.Timestamp
+	214, // 180: coordd.v1.NodeStatus.certificate_end:type_name -> google.protobuf.Timestamp
+	212, // 181: coordd.v1.NodeStatus.settings:type_name -> coordd.v1.NodeStatus.SettingsEntry
+	197, // 182: coordd.v1.NodeStatus.links:type_name -> coordd.v1.PeerLink
+	195, // 183: coordd.v1.NodeStatus.activity:type_name -> coordd.v1.Activity
+	213, // 184: coordd.v1.NodeStatus.broadcast_p99:type_name -> google.protobuf.Duration
+	213, // 185: coordd.v1.NodeStatus.commit_stall:type_name -> google.protobuf.Duration
+	194, // 186: coordd.v1.NodeStatus.tls:type_name -> coordd.v1.TLSStatus
+	189, // 187: coordd.v1.NodeStatus.upgrade:type_name -> coordd.v1.UpgradeStatus
+	193, // 188: coordd.v1.NodeStatus.replica:type_name -> coordd.v1.ReplicaStatus
+	214, // 189: coordd.v1.TLSStatus.external_end:type_name -> google.protobuf.Timestamp
+	213, // 190: coordd.v1.Activity.step:type_name -> google.protobuf.Duration
+	196, // 191: coordd.v1.Activity.samples:type_name -> coordd.v1.ActivitySample
+	214, // 192: coordd.v1.ActivitySample.at:type_name -> google.protobuf.Timestamp
+	213, // 193: coordd.v1.ActivitySample.commit_p50:type_name -> google.protobuf.Duration
+	213, // 194: coordd.v1.ActivitySample.commit_p99:type_name -> google.protobuf.Duration
+	213, // 195: coordd.v1.PeerStatus.round_trip:type_name -> google.protobuf.Duration
+	196, // [196:196] is the sub-list for method output_type
+	196, // [196:196] is the sub-list for method input_type
+	196, // [196:196] is the sub-list for extension type_name
+	196, // [196:196] is the sub-list for extension extendee
+	0,   // [0:196] is the sub-list for field type_name
 }
 
 func init() { file_coordd_proto_init() }
@@ -19282,6 +19305,7 @@ func file_coordd_proto_init() {
 	file_coordd_proto_msgTypes[63].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[93].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[96].OneofWrappers = []any{}
+	file_coordd_proto_msgTypes[97].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[106].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[169].OneofWrappers = []any{}
 	file_coordd_proto_msgTypes[171].OneofWrappers = []any{}
