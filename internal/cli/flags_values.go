@@ -1,8 +1,13 @@
 package cli
 
 import (
-	"github.com/spf13/cobra"
+	"os"
+	"slices"
 
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/coordd/coordd/internal/base/scalar"
 	"github.com/coordd/coordd/internal/daemon/flagvalue"
 )
 
@@ -13,4 +18,29 @@ func useStrictFlagValues(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
 		useStrictFlagValues(c)
 	}
+}
+
+// warnOfVariables reports settings whose value has an unexpanded variable. A variable on the command
+// line was quoted on purpose, so only a password is checked there. Paths have their own check, and
+// package config checks the settings of a node.
+func warnOfVariables(cmd *cobra.Command) {
+	if cmd.Name() == "serve" {
+		return
+	}
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		source := "--" + f.Name
+		hasVariable := scalar.HasVariable
+		switch filled := f.Annotations[annotationFilled]; {
+		case slices.Contains(pathFlags, f.Name), filled == nil && f.Name != "password":
+			return
+		case filled != nil:
+			source = filled[0]
+			if os.Getenv(envName(f.Name)) == "" {
+				hasVariable = scalar.MayHaveVariable
+			}
+		}
+		if slices.ContainsFunc(flagvalue.Texts(f), hasVariable) {
+			warningPrinter(cmd)(scalar.VariableWarning("the value of " + source))
+		}
+	})
 }

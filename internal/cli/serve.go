@@ -114,6 +114,9 @@ func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) 
 		err := complete()
 		stopExiting()
 		if err != nil {
+			for _, warning := range cfg.Warnings { // may explain the error
+				warningPrinter(cmd)(warning)
+			}
 			return err
 		}
 		releaseStartupMemory(cmd, cfg.Pprof)

@@ -75,9 +75,10 @@ func (d *Daemon) pollAccess() {
 		})
 	}
 	if d.cfg.HasTokens() {
-		tokens, err := d.cfg.LoadTokens()
+		tokens, warnings, err := d.cfg.LoadTokens()
 		d.reloadIfChanged("console tokens", &w.tokens, tokensFingerprint(tokens), err, func() error {
 			d.api.Load().SetTokens(tokens)
+			d.logWarnings(warnings)
 			return nil
 		})
 	}

@@ -66,6 +66,7 @@ func (d *Daemon) setAccess(after *natsserver.Access) error {
 	if err := d.nats.SetAccess(after); err != nil {
 		return err
 	}
+	d.logWarnings(after.Warnings)
 	audit.RecordChanges(d.audit, "users reloaded", usersByName(before), usersByName(after))
 	audit.RecordChanges(d.audit, "accounts reloaded", before.Accounts, after.Accounts)
 	return nil

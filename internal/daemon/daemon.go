@@ -278,13 +278,17 @@ func (d *Daemon) rejectEmptySettings() error {
 	return fmt.Errorf("%s: %w", strings.Join(d.cfg.GivenEmpty, ", "), config.ErrGivenEmpty)
 }
 
+func (d *Daemon) logWarnings(warnings []string) {
+	for _, warning := range warnings {
+		d.log.Warn(warning)
+	}
+}
+
 // checkMemberSettings logs warnings about the settings, and rejects empty settings at bootstrap.
 // --peers and --join are optional if the data directory already lists the members.
 func (d *Daemon) checkMemberSettings() error {
 	_, known := d.storedConfig()
-	for _, warning := range d.cfg.Warnings {
-		d.log.Warn(warning)
-	}
+	d.logWarnings(d.cfg.Warnings)
 	if d.cfg.AdoptedOnHost != "" {
 		d.log.Info("--name not set; using the member name from the data directory",
 			"host", d.cfg.AdoptedOnHost, "data_dir", d.cfg.DataDir)

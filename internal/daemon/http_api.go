@@ -18,10 +18,11 @@ import (
 func (d *Daemon) startAPI() error {
 	d.access.mu.Lock()
 	defer d.access.mu.Unlock()
-	tokens, err := d.cfg.LoadTokens()
+	tokens, warnings, err := d.cfg.LoadTokens()
 	if err != nil {
 		return err
 	}
+	d.logWarnings(warnings)
 	api := gateway.New(gateway.Config{
 		Connect:          d.ConnectAs,
 		CertificateLogin: d.certificateLogin,

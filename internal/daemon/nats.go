@@ -57,6 +57,9 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if access != nil {
+		d.logWarnings(access.Warnings)
+	}
 	d.access.mu.Lock()
 	d.access.users.setApplied(usersFingerprint(access))
 	d.access.mu.Unlock()

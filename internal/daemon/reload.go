@@ -30,7 +30,7 @@ func (d *Daemon) Tune(t config.Tunables) error {
 		d.trust.reloadErr.Store(new(err))
 		return err
 	}
-	tokens, err := d.cfg.LoadTokens()
+	tokens, tokenWarnings, err := d.cfg.LoadTokens()
 	if err != nil {
 		return err
 	}
@@ -55,6 +55,7 @@ func (d *Daemon) Tune(t config.Tunables) error {
 	}
 	if api := d.api.Load(); api != nil { // otherwise startup loads the tokens
 		api.SetTokens(tokens)
+		d.logWarnings(tokenWarnings)
 		d.access.tokens.setApplied(tokensFingerprint(tokens))
 	}
 	if t.Metadata != nil && d.service.Load() != nil { // the Raft node has started

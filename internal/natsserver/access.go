@@ -44,6 +44,8 @@ type Access struct {
 	// signed them. Clients connect to coordd through this account.
 	NodeCredentials string
 	NodeAccount     string
+
+	Warnings []string // likely mistakes in the users file, to be logged
 }
 
 // User is a client of the embedded server.

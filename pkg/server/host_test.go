@@ -116,7 +116,7 @@ func TestNodeIgnoresLaterWorkingDirectory(t *testing.T) {
 	cfg.Settings["compaction-entries"] = "100"
 	s := startReady(t, cfg)
 	t.Chdir(t.TempDir())
-	if _, err := s.node.Config().LoadTokens(); err != nil {
+	if _, _, err := s.node.Config().LoadTokens(); err != nil {
 		t.Errorf("reloading the tokens returned %v, want nil", err)
 	}
 	c := connect(t, s)

@@ -187,6 +187,7 @@ func (flags *Flags) Resolve() (err error) {
 	if err := rejectZeros(f); err != nil {
 		return err
 	}
+	cfg.Warnings = flags.likelyMistakes()
 	for _, name := range []string{
 		"nats-users", "nats-password-file", "nats-nkey", "nats-creds", "nats-ca", "node-tls-cert",
 		"node-tls-key", "node-tls-ca", "client-tls-ca",

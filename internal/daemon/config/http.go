@@ -2,9 +2,11 @@ package config
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/coordd/coordd/internal/base/files"
+	"github.com/coordd/coordd/internal/base/scalar"
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/natsserver/access"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
@@ -19,14 +21,21 @@ func (c *Config) HasTokens() bool {
 	return c.ConsoleTokenFile != "" || c.ConsoleOperatorTokenFile != ""
 }
 
-// LoadTokens reads the token files. A # starts a comment.
-func (c *Config) LoadTokens() (*gateway.Tokens, error) {
-	readers, err := readTokens("console-token-file", c.ConsoleTokenFile)
-	if err != nil {
-		return nil, err
+// LoadTokens reads the token files, and returns warnings about their contents. A # starts a comment.
+func (c *Config) LoadTokens() (tokens *gateway.Tokens, warnings []string, err error) {
+	read := func(setting, path string) ([]string, error) {
+		list, err := readTokens(setting, path)
+		if slices.ContainsFunc(list, scalar.MayHaveVariable) {
+			warnings = append(warnings, scalar.VariableWarning("a token in --"+setting))
+		}
+		return list, err
 	}
-	operators, err := readTokens("console-operator-token-file", c.ConsoleOperatorTokenFile)
-	return gateway.NewTokens(readers, operators), err
+	readers, err := read("console-token-file", c.ConsoleTokenFile)
+	if err != nil {
+		return nil, nil, err
+	}
+	operators, err := read("console-operator-token-file", c.ConsoleOperatorTokenFile)
+	return gateway.NewTokens(readers, operators), warnings, err
 }
 
 func readTokens(setting, path string) (tokens []string, err error) {
@@ -40,6 +49,9 @@ func readTokens(setting, path string) (tokens []string, err error) {
 	for line := range strings.Lines(string(files.DecodeText(text))) {
 		line, _, _ = strings.Cut(line, "#")
 		for _, token := range natsconn.SplitList(line) {
+			if len(token) < requiredTokenLength && scalar.HasVariable(line) {
+				return nil, Errorf(setting, "%s", scalar.VariableWarning("a token in "+path))
+			}
 			if len(token) < requiredTokenLength {
 				return nil, Errorf(setting,
 					"%s contains a token of %d characters: use at least %d, for example from `openssl rand -hex 16`",
@@ -67,7 +79,7 @@ func (c *Config) completeAPI() error {
 	if _, err := ParseTrustedProxies(c.HTTPTrustedProxies); err != nil {
 		return err
 	}
-	_, err := c.LoadTokens()
+	_, _, err := c.LoadTokens()
 	return err
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/base/files"
+	"github.com/coordd/coordd/internal/base/scalar"
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/natsserver/access"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
@@ -67,7 +68,13 @@ func (c *Config) completeExternal() error {
 	if err := subjects.CheckPrefix(c.SubjectPrefix); err != nil {
 		return Errorf("subject-prefix", "%w", err)
 	}
-	return c.NATSLogin.check()
+	if err := c.NATSLogin.check(); err != nil {
+		return err
+	}
+	if login := &c.NATSLogin; login.User != "" && scalar.MayHaveVariable(login.password()) {
+		c.Warnings = append(c.Warnings, scalar.VariableWarning("the password of --nats-user"))
+	}
+	return nil
 }
 
 // check validates the credentials without connecting.

@@ -3,6 +3,7 @@ package flagvalue
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -47,13 +48,29 @@ func IsInteger(text string) bool {
 	return err == nil
 }
 
-// Cause strips pflag's error prefix, which repeats the flag name and value.
-func Cause(err error) error {
-	var iv *pflag.InvalidValueError
-	if errors.As(err, &iv) {
-		return iv.Unwrap()
+// Texts returns the values of a flag: the items of a list, the keys and values of a map, or else
+// the single value.
+func Texts(f *pflag.Flag) []string {
+	switch v := f.Value.(type) {
+	case pflag.SliceValue:
+		return v.GetSlice()
+	case *Metadata:
+		return slices.AppendSeq(slices.Collect(maps.Keys(*v.pairs)), maps.Values(*v.pairs))
 	}
-	return err
+	return []string{f.Value.String()}
+}
+
+// Cause strips pflag's error prefix, which repeats the flag name and value. It points out a variable
+// in the value.
+func Cause(err error) error {
+	var invalid *pflag.InvalidValueError
+	switch {
+	case !errors.As(err, &invalid):
+		return err
+	case scalar.MayHaveVariable(invalid.GetValue()):
+		return fmt.Errorf("%w; %s", invalid.Unwrap(), scalar.VariableWarning("the value"))
+	}
+	return invalid.Unwrap()
 }
 
 // readers maps a flag type to a function that validates a value and normalizes it for pflag.

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/nats-io/jwt/v2"
@@ -16,6 +17,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/coordd/coordd/internal/base/files"
+	"github.com/coordd/coordd/internal/base/scalar"
 	"github.com/coordd/coordd/internal/base/yamlfile"
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/natsserver/certlogin"
@@ -57,6 +59,41 @@ func (w *stringList) UnmarshalYAML(n *yaml.Node) error {
 		return nil
 	}
 	return n.Decode((*[]string)(w))
+}
+
+// userFields is a user without its UnmarshalYAML method.
+type userFields user
+
+// UnmarshalYAML gives the booleans the syntax of a boolean flag. Only this form of the method keeps
+// the decoder's check for unknown keys.
+func (u *user) UnmarshalYAML(decode func(any) error) error {
+	var entry mapping
+	if err := decode(&entry); err != nil {
+		return err
+	}
+	for pair := range slices.Chunk(entry, 2) {
+		key, value := pair[0], pair[1]
+		if value.Kind != yaml.ScalarNode || !slices.Contains([]string{"read_only", "status", "admin", "audited"}, key.Value) {
+			continue
+		}
+		isSet, err := scalar.Bool(value.Value)
+		if err != nil { // the value is omitted, because it may be a misplaced secret
+			return fmt.Errorf("line %d: %s %w", key.Line, key.Value, err)
+		}
+		*value = yaml.Node{Kind: yaml.ScalarNode, Value: strconv.FormatBool(isSet)}
+	}
+	return decode((*userFields)(u))
+}
+
+// mapping holds the alternating keys and values of a YAML mapping.
+type mapping []*yaml.Node
+
+// UnmarshalYAML ignores other kinds of nodes.
+func (m *mapping) UnmarshalYAML(n *yaml.Node) error {
+	if n.Kind == yaml.MappingNode {
+		*m = n.Content
+	}
+	return nil
 }
 
 // textForList returns the first key under n that has a scalar value but requires a sequence,
@@ -105,7 +142,7 @@ func Load(path string) (*natsserver.Access, error) {
 	if err := dec.Decode(&f); err != nil && !errors.Is(err, io.EOF) {
 		return nil, describeError(path, err)
 	}
-	a := &natsserver.Access{}
+	a := &natsserver.Access{Warnings: append(variableWarnings(path, "", &doc), ignoredDocuments(path, dec)...)}
 	switch {
 	case f.Operator != "" && len(f.Users) > 0:
 		err = errors.New(

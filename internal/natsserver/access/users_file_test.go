@@ -54,7 +54,7 @@ func TestUserFileValidation(t *testing.T) {
 		"users: [{user: a, password: hush, namespaces: ' , '}]":                                           "set namespaces",
 		"users: [{user: a, password: hush, namespaces: *}]":                                               "line 1 has an unquoted *",
 		"{operator: a.jwt, accounts: b.jwt}":                                                              "accounts must be a list",
-		"users: [{user: a, password: hush, namespaces: [a], read_only: 'true'}]":                          "expected true or false (unquoted), got a string",
+		"users: [{user: a, password: hush, namespaces: [a], read_only: hush}]":                            "line 1: read_only must be true or false",
 		"users: [{user: a, password: hush, namespaces: {a: b}}]":                                          "expected a list like [x, y], got a mapping",
 		"users: [{user: [a], password: hush}]":                                                            "expected a string, got a list",
 		"- {user: a, password: hush}":                                                                     "expected a mapping with the key users, got a list",

@@ -22,11 +22,11 @@ var (
 		"bool":  "a boolean",
 	}
 	forms = map[string]string{
-		"bool":              "true or false (unquoted)",
+		"bool":              "true or false",
 		"string":            "a string",
 		"[]string":          "a list like [x, y]",
 		"access.stringList": "a list like [x, y]",
-		"access.user":       "a mapping like {user: NAME, password: …}",
+		"access.userFields": "a mapping like {user: NAME, password: …}",
 		"access.file":       "a mapping with the key users",
 	}
 )

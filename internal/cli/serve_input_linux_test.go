@@ -1,0 +1,120 @@
+package cli
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/internal/test/testenv/clitest"
+)
+
+// fifoWith returns a FIFO that yields text once. With thenDelete, the writer deletes the FIFO.
+func fifoWith(t *testing.T, text string, thenDelete bool) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "fifo")
+	check(t, syscall.Mkfifo(path, 0o600))
+	script := `printf %s "$2" > "$1"`
+	if thenDelete {
+		script += `; rm "$1"`
+	}
+	testenv.Start(t, exec.Command("sh", "-c", script, "sh", path, text))
+	return path
+}
+
+func awaitLog(t *testing.T, n testNode, text string, count int) {
+	t.Helper()
+	testenv.Eventually(t, "the log line "+text, func() bool { return strings.Count(n.Output(), text) >= count })
+}
+
+func TestEveryInputMayBeAPipe(t *testing.T) {
+	t.Parallel()
+	pki := t.TempDir()
+	workloads := t.TempDir()
+	for _, args := range [][]string{
+		{"pki", "init", "--dir", pki}, {"pki", "issue", "--dir", pki, "--name", "n1"}, {"pki", "init", "--dir", workloads},
+	} {
+		if _, errOut, code := clitest.Coordd(t, os.Environ(), args...); code != exitOK {
+			t.Fatalf("%v exited with code %d, want 0: %s", args, code, errOut)
+		}
+	}
+	piped := func(dir, name string) string {
+		text, err := os.ReadFile(filepath.Join(dir, name))
+		check(t, err)
+		return fifoWith(t, string(text), name == "n1.key")
+	}
+	n := startNode(t,
+		"--config", fifoWith(t, "log-level: debug\n", false),
+		"--nats-users", fifoWith(t, "users: [{user: a, password: pa, namespaces: [default]}]", true),
+		"--console-token-file", fifoWith(t, "0123456789abcdef", false),
+		"--console-operator-token-file", fifoWith(t, "fedcba9876543210", true),
+		"--node-tls-cert", piped(pki, "n1.crt"), "--node-tls-key", piped(pki, "n1.key"),
+		"--node-tls-ca", piped(pki, "ca.crt"), "--client-tls-ca", piped(workloads, "ca.crt"))
+	check(t, n.Signal(syscall.SIGHUP))
+	awaitLog(t, n, "reloaded settings: node=n1 log_level=debug", 1)
+	awaitLog(t, n, "a pipe is read only at the start; keeping the contents of --nats-users, ", 1)
+
+	_, errOut, code := clitest.Coordd(t, clitest.ClientEnv(n.NATSURL()), "lock", "get", "x",
+		"--config", fifoWith(t, "user: a\npassword: pa\n", false), "--tls-ca", piped(pki, "ca.crt"),
+		"--tls-cert", piped(pki, "n1.crt"), "--tls-key", piped(pki, "n1.key"))
+	if code != exitOK {
+		t.Errorf("lock get with piped files exited with code %d, want 0: %s", code, errOut)
+	}
+	check(t, n.Stop())
+}
+
+func TestReloadRejectsNewPipe(t *testing.T) {
+	t.Parallel()
+	file := writeTemp(t, "log-level: info\n")
+	n := startNode(t, "--config", file)
+	fifo := filepath.Join(t.TempDir(), "fifo")
+	check(t, syscall.Mkfifo(fifo, 0o600))
+	check(t, os.WriteFile(file, []byte("nats-users: "+fifo), 0o600))
+	check(t, n.Signal(syscall.SIGHUP))
+	awaitLog(t, n, "fifo: must be a regular file", 1)
+	check(t, n.Stop())
+}
+
+func TestSignalEndsWaitForPipe(t *testing.T) {
+	t.Parallel()
+	for _, flag := range []string{"--config", "--nats-users"} {
+		fifo := filepath.Join(t.TempDir(), "fifo")
+		check(t, syscall.Mkfifo(fifo, 0o600))
+		p := testenv.Start(t, testenv.NewNode(t, "n1").Command("coordd", flag, fifo))
+		writer, err := os.OpenFile(fifo, os.O_WRONLY, 0) // returns once the node has opened the FIFO
+		check(t, err)
+		check(t, p.Signal(syscall.SIGTERM))
+		clitest.ExitCode(t, p)
+		check(t, writer.Close())
+	}
+}
+
+func TestNodeLogsLikelyMistakes(t *testing.T) {
+	t.Parallel()
+	users := writeTemp(t, "users:\n- {user: a, password: $hush, namespaces: a, names: ['${HUSH}/*']}\n---\nusers: []\n")
+	n := startNode(t,
+		"--config", writeTemp(t, "compaction-bytes: 6400\nmetadata: {zone: $HUSH}\n"),
+		"--nats-users", users, "--console-token-file", writeTemp(t, "$HUSH_CONSOLE_TOKEN\n"))
+	warnings := []string{
+		"--compaction-bytes is only 6400 bytes",
+		"the value of --metadata looks like a variable",
+		users + ":2: the value of password looks like a variable",
+		users + ":2: the value of names looks like a variable",
+		users + ": ignoring the text after the first YAML document",
+		"a token in --console-token-file looks like a variable",
+	}
+	for _, warning := range warnings {
+		awaitLog(t, n, warning, 1)
+	}
+	check(t, n.Signal(syscall.SIGHUP))
+	for _, warning := range warnings {
+		awaitLog(t, n, warning, 2)
+	}
+	if log := n.Output(); strings.Contains(log, "$hush") || strings.Contains(log, "HUSH_CONSOLE_TOKEN") {
+		t.Errorf("the log contains a secret, want only its location:\n%s", log)
+	}
+	check(t, n.Stop())
+}
