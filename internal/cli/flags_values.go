@@ -20,12 +20,15 @@ func useStrictFlagValues(cmd *cobra.Command) {
 	}
 }
 
-// warnOfVariables reports settings whose value has an unexpanded variable. A variable on the command
-// line was quoted on purpose, so only a password is checked there. Paths have their own check, and
-// package config checks the settings of a node.
+// warnOfVariables reports settings whose value has an unexpanded variable or a YAML tag. A variable
+// on the command line was quoted on purpose, so only a password is checked there. Paths have their
+// own check, and `serve` logs its warnings.
 func warnOfVariables(cmd *cobra.Command) {
 	if cmd.Name() == "serve" {
 		return
+	}
+	for _, warning := range fileWarnings(cmd.Flags()) {
+		warningPrinter(cmd)(warning)
 	}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		source := "--" + f.Name

@@ -84,6 +84,7 @@ func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) 
 		if err := flags.Resolve(); err != nil {
 			return configFailure(err)
 		}
+		cfg.Warnings = append(cfg.Warnings, fileWarnings(f)...)
 		names, empty := nonEmptySettings, describeEmptySettings(f, perStartSettings)
 		if len(cfg.Peers)+len(cfg.Join) > 0 { // --peers may be empty if --join is set, and vice versa
 			names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {

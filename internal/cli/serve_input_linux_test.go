@@ -94,15 +94,20 @@ func TestSignalEndsWaitForPipe(t *testing.T) {
 
 func TestNodeLogsLikelyMistakes(t *testing.T) {
 	t.Parallel()
-	users := writeTemp(t, "users:\n- {user: a, password: $hush, namespaces: a, names: ['${HUSH}/*']}\n---\nusers: []\n")
+	users := writeTemp(t, "users:\n- {user: a, password: $hush, namespaces: a, names: ['${HUSH}', 'jobs/*']}\n"+
+		"- {user: b, password: !hush word, admin: true}\n- {user: c, password: 'hush ', admin: true}\n---\nusers: []\n")
 	n := startNode(t,
-		"--config", writeTemp(t, "compaction-bytes: 6400\nmetadata: {zone: $HUSH}\n"),
+		"--config", writeTemp(t, "compaction-bytes: 6400\nmetadata: {zone: $HUSH, rack: !env RACK}\n"),
 		"--nats-users", users, "--console-token-file", writeTemp(t, "$HUSH_CONSOLE_TOKEN\n"))
 	warnings := []string{
 		"--compaction-bytes is only 6400 bytes",
 		"the value of --metadata looks like a variable",
 		users + ":2: the value of password looks like a variable",
 		users + ":2: the value of names looks like a variable",
+		users + ":2: the value of names contains *",
+		users + ":3: the value of password starts with !",
+		users + ":4: the value of password starts or ends with a space",
+		":2: the value of metadata starts with !",
 		users + ": ignoring the text after the first YAML document",
 		"a token in --console-token-file looks like a variable",
 	}
@@ -113,7 +118,7 @@ func TestNodeLogsLikelyMistakes(t *testing.T) {
 	for _, warning := range warnings {
 		awaitLog(t, n, warning, 2)
 	}
-	if log := n.Output(); strings.Contains(log, "$hush") || strings.Contains(log, "HUSH_CONSOLE_TOKEN") {
+	if log := n.Output(); strings.Contains(log, "hush") || strings.Contains(log, "HUSH_CONSOLE_TOKEN") {
 		t.Errorf("the log contains a secret, want only its location:\n%s", log)
 	}
 	check(t, n.Stop())

@@ -121,6 +121,9 @@ func fillSettings(flags *pflag.FlagSet, path string, getenv func(string) string)
 		}
 		if s, ok := file[f.Name]; ok {
 			markFilled(f, f.Name+" in the --config file")
+			if s.warning != "" {
+				f.Annotations[annotationWarning] = []string{s.warning}
+			}
 			if err := setFromFile(flags, f, s); err != nil {
 				errs = append(errs,
 					usagef("%s:%d: invalid value for %s: %w", path, s.line, s.key, flagvalue.Cause(err)))
@@ -136,6 +139,15 @@ func fillSettings(flags *pflag.FlagSet, path string, getenv func(string) string)
 // annotationFilled records the source of a flag value that came from the environment or the file.
 const annotationFilled = "coordd_filled"
 
+// annotationWarning holds a warning about the YAML syntax of a flag's value in the file.
+const annotationWarning = "coordd_warning"
+
+// fileWarnings returns the warnings about the values that came from the file.
+func fileWarnings(flags *pflag.FlagSet) (warnings []string) {
+	flags.VisitAll(func(f *pflag.Flag) { warnings = append(warnings, f.Annotations[annotationWarning]...) })
+	return warnings
+}
+
 func markFilled(f *pflag.Flag, from string) {
 	if f.Annotations == nil {
 		f.Annotations = make(map[string][]string)
@@ -148,11 +160,12 @@ func onCommandLine(f *pflag.Flag) bool { return f.Changed && f.Annotations[annot
 
 // setting is one key in a configuration file.
 type setting struct {
-	key    string
-	line   int
-	values []string // a scalar, the items of a list, or the key=value pairs of a mapping
-	list   bool
-	isNull bool // the key has no value
+	key     string
+	line    int
+	values  []string // a scalar, the items of a list, or the key=value pairs of a mapping
+	list    bool
+	isNull  bool // the key has no value
+	warning string
 }
 
 func setFromFile(flags *pflag.FlagSet, f *pflag.Flag, s setting) error {
@@ -209,6 +222,7 @@ func readSettings(path string) (map[string]setting, error) {
 			return nil, fmt.Errorf("%s:%d: duplicate key %q, first set on line %d", path, k.Line, k.Value, old.line)
 		}
 		s := setting{key: k.Value, line: k.Line, isNull: v.Kind == yaml.ScalarNode && v.Tag == "!!null"}
+		s.warning = yamlfile.TagWarning(fmt.Sprintf("%s:%d: the value of %s", path, k.Line, k.Value), v)
 		if s.values, s.list, err = scalars(v); err != nil {
 			return nil, fmt.Errorf("%s:%d: %s: %w", path, v.Line, k.Value, err)
 		}

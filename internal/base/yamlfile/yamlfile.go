@@ -3,6 +3,7 @@ package yamlfile
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -31,6 +32,16 @@ func Explain(text []byte, err error) error {
 		return fmt.Errorf("%w: line %d %s", err, i+1, detail)
 	}
 	return err
+}
+
+// TagWarning returns a warning if a value, or an item of that value, starts with a tag such as !env.
+// The decoder drops such a tag. The warning omits the tag, which may be the start of a password.
+func TagWarning(setting string, n *yaml.Node) string {
+	hasTag := func(n *yaml.Node) bool { return strings.HasPrefix(n.Tag, "!") && !strings.HasPrefix(n.Tag, "!!") }
+	if !hasTag(n) && !slices.ContainsFunc(n.Content, hasTag) {
+		return ""
+	}
+	return setting + " starts with !, so YAML drops the first word as a tag: write the value itself, in quotes"
 }
 
 // FirstWithoutValue returns the first key under n that has no value, and its line number, or "" if

@@ -4,25 +4,42 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/coordd/coordd/internal/base/scalar"
+	"github.com/coordd/coordd/internal/base/yamlfile"
 )
 
-// variableWarnings describes each value under n that has an unexpanded variable. key is the key of n.
-func variableWarnings(path, key string, n *yaml.Node) (warnings []string) {
-	if n.Kind == yaml.ScalarNode && scalar.MayHaveVariable(n.Value) {
-		return []string{scalar.VariableWarning(fmt.Sprintf("%s:%d: the value of %s", path, n.Line, key))}
+// valueWarnings describes each value under n that is probably a mistake. key is the key of n.
+func valueWarnings(path, key string, n *yaml.Node) (warnings []string) {
+	if n.Kind == yaml.ScalarNode {
+		if warning := valueWarning(fmt.Sprintf("%s:%d: the value of %s", path, n.Line, key), key, n); warning != "" {
+			return []string{warning}
+		}
 	}
 	for i, child := range n.Content {
 		if n.Kind == yaml.MappingNode && i%2 == 0 {
 			key = child.Value
 			continue
 		}
-		warnings = append(warnings, variableWarnings(path, key, child)...)
+		warnings = append(warnings, valueWarnings(path, key, child)...)
 	}
 	return warnings
+}
+
+// valueWarning never includes the value, which may be a secret.
+func valueWarning(setting, key string, n *yaml.Node) string {
+	switch {
+	case scalar.MayHaveVariable(n.Value):
+		return scalar.VariableWarning(setting)
+	case key == "names" && strings.Contains(n.Value, "*"):
+		return setting + " contains *, which matches only itself: list each name, or omit names to allow all"
+	case key == "password" && strings.TrimSpace(n.Value) != n.Value:
+		return setting + " starts or ends with a space or a line break, which clients must send too: remove it"
+	}
+	return yamlfile.TagWarning(setting, n)
 }
 
 // ignoredDocuments returns a warning if dec has another document with contents.

@@ -142,7 +142,7 @@ func Load(path string) (*natsserver.Access, error) {
 	if err := dec.Decode(&f); err != nil && !errors.Is(err, io.EOF) {
 		return nil, describeError(path, err)
 	}
-	a := &natsserver.Access{Warnings: append(variableWarnings(path, "", &doc), ignoredDocuments(path, dec)...)}
+	a := &natsserver.Access{Warnings: append(valueWarnings(path, "", &doc), ignoredDocuments(path, dec)...)}
 	switch {
 	case f.Operator != "" && len(f.Users) > 0:
 		err = errors.New(
