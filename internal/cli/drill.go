@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"time"
 
@@ -132,8 +131,7 @@ func (d *drill) check(cmd *cobra.Command, argv []string) (err error) {
 		return usagef("--no-check cannot be combined with a command: it applies only to the built-in file")
 	}
 	for _, flag := range []string{"creds", "nkey", "tls-ca", "tls-cert", "tls-key"} {
-		path := cmd.Flag(flag).Value.String()
-		if info, err := os.Stat(path); path == dash || err == nil && info.Mode()&os.ModeNamedPipe != 0 {
+		if isStream(cmd.Flag(flag).Value.String()) {
 			return usagef("invalid --%s: must be a file, not a pipe, because two drill processes read it", flag)
 		}
 	}

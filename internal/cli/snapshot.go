@@ -103,8 +103,8 @@ func snapshotInspectCommand() *cobra.Command {
 }
 
 func inspectSnapshot(cmd *cobra.Command, file string, format outputFormat) (*datadir.SnapshotSummary, error) {
-	if file == dash {
-		in := cancelableInput(cmd)
+	if isStream(file) {
+		in := cancelableInput(cmd, file)
 		defer in.Close()
 		return datadir.InspectStream(in, file)
 	}
@@ -241,8 +241,8 @@ func snapshotRestoreCommand() *cobra.Command {
 			return usagef("--cluster: %w", config.ErrGivenEmpty)
 		}
 		o.File = args[0]
-		if o.File == dash {
-			in := cancelableInput(cmd)
+		if isStream(o.File) {
+			in := cancelableInput(cmd, o.File)
 			defer in.Close()
 			o.Input = in
 		}

@@ -116,8 +116,8 @@ func snapshotCopyCommand() *cobra.Command {
 
 func copySnapshot(cmd *cobra.Command, source, target string) (*datadir.SnapshotSummary, error) {
 	ctx := cmd.Context()
-	if source == dash {
-		in := cancelableInput(cmd)
+	if isStream(source) {
+		in := cancelableInput(cmd, source)
 		defer in.Close()
 		if target == dash {
 			return datadir.Verify(ctx, io.TeeReader(in, cmd.OutOrStdout()), source)

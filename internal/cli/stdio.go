@@ -37,18 +37,37 @@ func readInput(path string) ([]byte, error) {
 	return files.Read(path)
 }
 
-// cancelableInput returns standard input as a reader that fails when the command is canceled. A
-// direct read from a terminal or pipe cannot be interrupted.
-func cancelableInput(cmd *cobra.Command) io.ReadCloser {
-	ctx, in := cmd.Context(), cmd.InOrStdin()
+// isStream reports whether path is standard input or a pipe.
+func isStream(path string) bool {
+	info, err := os.Stat(path)
+	return path == dash || err == nil && info.Mode()&os.ModeNamedPipe != 0
+}
+
+// cancelableInput returns standard input or a pipe as a reader that fails when the command is
+// canceled. Opening a FIFO, and a direct read from a terminal or pipe, cannot be interrupted.
+func cancelableInput(cmd *cobra.Command, path string) io.ReadCloser {
+	ctx := cmd.Context()
 	r, w := io.Pipe()
 	stop := context.AfterFunc(ctx, func() { w.CloseWithError(context.Cause(ctx)) })
 	go func() { // may run until the process exits
 		defer stop()
-		_, err := io.Copy(w, in)
-		w.CloseWithError(err)
+		w.CloseWithError(copyStream(w, cmd, path))
 	}()
 	return r
+}
+
+func copyStream(w io.Writer, cmd *cobra.Command, path string) error {
+	in := cmd.InOrStdin()
+	if path != dash {
+		f, err := os.Open(path)
+		if err != nil {
+			return files.Explain(err)
+		}
+		defer f.Close()
+		in = f
+	}
+	_, err := io.Copy(w, in)
+	return err
 }
 
 // unlinkedTempFile returns an unlinked temporary file, which cannot be left behind even after a
