@@ -204,7 +204,7 @@ func lockPair(ctx context.Context, b *benchClient, name string) error {
 func (c *clientFlags) bench(ctx context.Context, cl *client.Client, o benchFlags, bar *progress) (*benchResult, error) {
 	st, err := c.clusterStatus(ctx, cl)
 	if err != nil {
-		return nil, err
+		return nil, needing(verb.StatusKey+" and its namespace in `namespaces`", err)
 	}
 	w := benchWorkloads[o.workload]
 	clients, err := c.benchClients(ctx, o, w)

@@ -30,13 +30,14 @@ const defaultNATSURL = "nats://127.0.0.1:4222"
 
 // clientFlags are the flags shared by all commands that connect to a cluster.
 type clientFlags struct {
-	urls        []string
-	prefix      string      // subject prefix, without the trailing dot
-	urlFlag     *pflag.Flag // nil if urls was set explicitly
-	namespace   string
-	timeout     time.Duration
-	timeoutFlag *pflag.Flag // if nil, connect sets no deadline
-	format      *outputFormat
+	urls          []string
+	prefix        string      // subject prefix, without the trailing dot
+	urlFlag       *pflag.Flag // nil if urls was set explicitly
+	namespace     string      // "" selects the user's namespace
+	namespaceFlag *pflag.Flag // nil if namespace was set explicitly
+	timeout       time.Duration
+	timeoutFlag   *pflag.Flag // if nil, connect sets no deadline
+	format        *outputFormat
 
 	user, password, creds, nkey string
 	tlsCA, tlsCert, tlsKey      string
@@ -50,7 +51,9 @@ func addClientFlags(cmd *cobra.Command) *clientFlags {
 		"NATS URLs of the cluster; if unset, ports 4223 and 4224 are also tried")
 	c.urlFlag = f.Lookup("nats-url")
 	f.StringVar(&c.prefix, "subject-prefix", "", "NATS subject prefix; must match the cluster's --subject-prefix")
-	f.StringVar(&c.namespace, "namespace", "default", "namespace for locks, sessions and sequences")
+	f.StringVar(&c.namespace, "namespace", "",
+		`namespace for locks, sessions and sequences (default: the user's only namespace, or "default")`)
+	c.namespaceFlag = f.Lookup("namespace")
 	f.DurationVar(&c.timeout, "timeout", 5*time.Second,
 		"timeout for connecting and for each request, including leader elections")
 	c.timeoutFlag = f.Lookup("timeout")
@@ -106,7 +109,8 @@ func (c *clientFlags) check() error {
 	if err := subjects.CheckPrefix(c.prefix); err != nil {
 		return usagef("invalid --subject-prefix %q: %w", c.prefix, err)
 	}
-	if err := subjects.CheckNamespace(c.namespace); err != nil {
+	hasNamespace := c.namespace != "" || c.namespaceFlag != nil && c.namespaceFlag.Changed
+	if err := subjects.CheckNamespace(c.namespace); hasNamespace && err != nil {
 		return usagef("invalid --namespace: %v", err)
 	}
 	if len(c.user) > 1024 { // NATS silently closes a connection whose CONNECT line is too long
@@ -177,7 +181,10 @@ func (c *clientFlags) connect(ctx context.Context, opts ...client.Option) (*clie
 	if err != nil {
 		return nil, err
 	}
-	opts = append([]client.Option{client.WithNamespace(c.namespace), client.WithSubjectPrefix(c.prefix),
+	if c.namespace != "" {
+		opts = append([]client.Option{client.WithNamespace(c.namespace)}, opts...)
+	}
+	opts = append([]client.Option{client.WithSubjectPrefix(c.prefix),
 		client.WithTimeout(c.timeout), client.WithNATSOptions(append(credentials, c.orderOptions()...)...)}, opts...)
 	defer c.showConnecting()()
 	parent := ctx

@@ -13,6 +13,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/document"
 	retries "github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -56,6 +57,10 @@ func (c *clientFlags) failureOf(ctx context.Context, cl *client.Client, err erro
 		f := rejection(err, e)
 		if errors.As(err, &locked) {
 			f.message = lockedText(locked)
+		}
+		if missing, ok := errors.AsType[missingSequence](err); ok {
+			namespace, _ := cl.Namespace(ctx) // known, because the cluster has responded
+			f.message = missing.text(namespace)
 		}
 		if f.exit == exitUnreachable {
 			return c.explainNoResponse(ctx, cl, err)
@@ -117,8 +122,7 @@ func rejection(err error, e *client.Error) *failure {
 		f.body.Details, _ = document.Options.Marshal(e.Details) // always encodable
 	}
 	text := strings.TrimSuffix(err.Error(), codeSuffix(e.Code))
-	text = strings.Replace(text, "or use different credentials",
-		"or use different credentials (--user, --creds, --nkey)", 1)
+	text = strings.Replace(text, verb.SetNamespace, "set --namespace", 1)
 	if codesWithAdvice[e.Code] && !strings.Contains(text, "coordd ") {
 		text += "; " + strings.ToLower(info.Action[:1]) + strings.TrimSuffix(info.Action[1:], ".")
 	}
@@ -130,6 +134,15 @@ func rejection(err error, e *client.Error) *failure {
 	}
 	f.message = text
 	return f
+}
+
+// needing adds the keys that a whole command needs to the denial of a preliminary request, which needs
+// less.
+func needing(keys string, err error) error {
+	if codeOf(err) != coorddv1.CodeDenied {
+		return err
+	}
+	return fmt.Errorf("this command needs a user with %s: %w", keys, err)
 }
 
 // explainNoResponse diagnoses a request that got no response: a lost connection, a missing
@@ -160,8 +173,8 @@ func (c *clientFlags) explainNoStatus(err, cause error) error {
 	case errors.As(cause, &denied) && denied.Code == coorddv1.CodeDenied:
 		return rejection(cause, denied)
 	case errors.Is(err, client.ErrDenied):
-		return unreachablef("no response from %s within %v, and this user lacks permission to read node status: %w",
-			c.server(), c.timeout, cause)
+		return unreachablef("no response from %s within %v, and this user lacks permission to read node status (%s): %w",
+			c.server(), c.timeout, verb.StatusKey, cause)
 	case errors.Is(err, nats.ErrDisconnected):
 		return unreachablef("lost the connection to %s and failed to reconnect", c.server())
 	case errors.Is(err, nats.ErrNoResponders):

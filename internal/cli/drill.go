@@ -161,7 +161,7 @@ func (d *drill) run(ctx context.Context, cl *client.Client) error {
 		}
 		defer d.resource.file.Close()
 	}
-	a, err := startDrillHolder(ctx, d.plan())
+	a, err := startDrillHolder(ctx, d.plan(s.Token().Namespace))
 	if err != nil {
 		return err
 	}
@@ -207,7 +207,7 @@ func (d *drill) writeInTime(ctx context.Context, s *client.Session, holder, reas
 		return false, err
 	}
 	d.reportStep(holder, "locked", l.Fence(), "acquired the lock with fencing token %d: %s", l.Fence(), reason)
-	w, err := d.resource.write(ctx, holder, d.flags.namespace, &heldLock{session: s, lock: l})
+	w, err := d.resource.write(ctx, holder, &heldLock{session: s, lock: l})
 	if err != nil {
 		return false, err
 	}

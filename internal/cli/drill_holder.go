@@ -39,13 +39,13 @@ type drillResponse struct {
 	Exit  int // set if Error is set
 }
 
-func (d *drill) plan() drillPlan {
+func (d *drill) plan(namespace string) drillPlan {
 	c := d.flags
 	return drillPlan{
 		URLs:        c.urls,
 		DefaultURLs: c.isDefault(),
 		Prefix:      c.prefix,
-		Namespace:   c.namespace,
+		Namespace:   namespace,
 		Timeout:     c.timeout,
 		User:        c.user,
 		Password:    c.password,
@@ -202,7 +202,7 @@ func holdAndWriteLate(ctx context.Context, orders *gob.Decoder, responses *gob.E
 		return nil
 	case <-turn:
 	}
-	w, err := p.Resource.write(ctx, "a", p.Namespace, h)
+	w, err := p.Resource.write(ctx, "a", h)
 	if err != nil {
 		return err
 	}

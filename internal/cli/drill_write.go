@@ -45,11 +45,11 @@ type drillWrite struct{ Outcome, Detail string }
 
 // write performs one write. An error means that the drill failed, not that the resource rejected
 // the write.
-func (r *drillResource) write(ctx context.Context, holder, namespace string, h *heldLock) (drillWrite, error) {
+func (r *drillResource) write(ctx context.Context, holder string, h *heldLock) (drillWrite, error) {
 	if r.Path == "" {
 		return r.writeFile(holder+"'s work", h.lock.Fence())
 	}
-	return r.runCommand(ctx, namespace, h)
+	return r.runCommand(ctx, h)
 }
 
 // writeFile stores the value in the file, together with a fence.Gate. File locking is unnecessary
@@ -82,13 +82,13 @@ func (r *drillResource) writeFile(value string, number uint64) (drillWrite, erro
 
 // runCommand runs the command and kills any processes that it leaves behind. Unlike `lock run`, it
 // ignores the loss of the lock.
-func (r *drillResource) runCommand(ctx context.Context, namespace string, h *heldLock) (drillWrite, error) {
+func (r *drillResource) runCommand(ctx context.Context, h *heldLock) (drillWrite, error) {
 	limited, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
 	run := supervise.NewRunID()
 	cmd := exec.CommandContext(limited, r.Path)
 	cmd.Args = r.Argv
-	cmd.Env = runEnv(h.lock.Name(), namespace, h, run)
+	cmd.Env = runEnv(h.lock.Name(), h, run)
 	cmd.Stdout = os.Stderr
 	cmd.Stderr = os.Stderr // stdout is reserved for the drill's report
 	watchdog, err := supervise.StartWatched(cmd, run)

@@ -148,7 +148,7 @@ func idNextCommand(c *clientFlags) *cobra.Command {
 			return err
 		}
 		return c.withClient(cmd, func(cl *client.Client) error {
-			ranges, err := c.allocateAll(cmd.Context(), cl.Operator(), seq, count, idFormats[i].purpose, create)
+			ranges, err := allocateAll(cmd.Context(), cl.Operator(), seq, count, idFormats[i].purpose, create)
 			if err != nil {
 				return err
 			}
@@ -218,12 +218,12 @@ func idFailure(err error) error {
 
 // allocateAll allocates exactly count numbers in as few ranges as possible. Allocating up front
 // prevents partial output on failure.
-func (c *clientFlags) allocateAll(
+func allocateAll(
 	ctx context.Context, o *client.Operator, seq string, count int64, purpose coorddv1.Purpose, create bool,
 ) ([]*coorddv1.SequenceAllocReply, error) {
 	var ranges []*coorddv1.SequenceAllocReply
 	for count > 0 {
-		r, err := c.allocateRange(ctx, o, seq, count, purpose, create)
+		r, err := allocateRange(ctx, o, seq, count, purpose, create)
 		if err != nil {
 			return nil, err
 		}
@@ -243,7 +243,7 @@ func (c *clientFlags) allocateAll(
 
 // allocateRange allocates up to count numbers. The request has no session, so a retry after a lost
 // response allocates another range. That leaves a gap but never causes duplicates.
-func (c *clientFlags) allocateRange(
+func allocateRange(
 	ctx context.Context, o *client.Operator, seq string, count int64, purpose coorddv1.Purpose, create bool,
 ) (*coorddv1.SequenceAllocReply, error) {
 	r := &coorddv1.SequenceAllocReply{}
@@ -265,7 +265,7 @@ func (c *clientFlags) allocateRange(
 	case purpose == coorddv1.Purpose_UUID7:
 		return nil, uuid7UnsupportedError()
 	case !create:
-		return nil, c.explainSequence(err, seq, "")
+		return nil, explainSequence(err, seq, "")
 	}
 	if err := o.Execute(ctx, verb.IDCreate.Name, seq, &coorddv1.SequenceCreateRequest{},
 		&coorddv1.SequenceReply{}); err != nil {

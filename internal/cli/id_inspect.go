@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -181,7 +180,7 @@ func (c *clientFlags) inspect(ctx context.Context, q *idQuery, r *coorddv1.IdIns
 	cl, err := c.connect(ctx)
 	if err == nil {
 		defer closeWithTimeout(cl)
-		err = c.clientFailure(ctx, cl, c.explainSequence(request(ctx, cl.Operator()), q.seq, ""))
+		err = c.clientFailure(ctx, cl, explainSequence(request(ctx, cl.Operator()), q.seq, ""))
 	}
 	if code := exitCode(err); code == exitUnreachable || code == exitDenied {
 		return err.Error(), nil
@@ -304,13 +303,23 @@ func originRows(p *coorddv1.IdParts, o *coorddv1.IdOrigin) [][]string {
 	return rows
 }
 
-// explainSequence adds a remedy to a SEQ_NOT_FOUND error.
-func (c *clientFlags) explainSequence(err error, name, flags string) error {
-	if e := (*client.Error)(nil); errors.As(err, &e) && e.Code == coorddv1.CodeSeqNotFound {
-		f := rejection(err, e)
-		f.message = fmt.Sprintf("sequence %q not found in namespace %q; create it with `coordd seq create %s%s`",
-			name, c.namespace, shellQuote(name), flags)
-		return f
+// missingSequence is a SEQ_NOT_FOUND error for a sequence that the user can create.
+type missingSequence struct {
+	error
+	name, flags string
+}
+
+func (m missingSequence) Unwrap() error { return m.error }
+
+func (m missingSequence) text(namespace string) string {
+	return fmt.Sprintf("sequence %q not found in namespace %q; create it with `coordd seq create %s%s`",
+		m.name, namespace, shellQuote(m.name), m.flags)
+}
+
+// explainSequence marks a SEQ_NOT_FOUND error, so that clientFailure adds the remedy.
+func explainSequence(err error, name, flags string) error {
+	if codeOf(err) == coorddv1.CodeSeqNotFound {
+		return missingSequence{err, name, flags}
 	}
 	return err
 }

@@ -249,7 +249,7 @@ func lockReleaseCommand(c *clientFlags) *cobra.Command {
 				fence := h.fence
 				if fence == 0 {
 					if fence, err = soleHolderFence(ctx, o, name); err != nil {
-						return nil, err
+						return nil, needing(verb.AdminKey, err)
 					}
 				}
 				return o.ForceRelease(ctx, name,

@@ -191,7 +191,7 @@ func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags,
 			return o.maxHold > 0 && h.session.Remaining()-h.lock.Remaining() > 10*time.Millisecond
 		},
 		LossReason: h.lossReason,
-		Env:        runEnv(name, c.namespace, h, run),
+		Env:        runEnv(name, h, run),
 	}
 	var end supervise.Result
 	began := time.Now()
@@ -436,8 +436,8 @@ func (e startError) FailureReason() string { return "command could not be starte
 func (e startError) ExitCode() int         { return e.code }
 
 // runEnv returns the environment for a command that runs under a lock.
-func runEnv(name, namespace string, h *heldLock, run string) []string {
-	set := lockVariables(name, namespace, h.lock)
+func runEnv(name string, h *heldLock, run string) []string {
+	set := lockVariables(name, h.session.Token().Namespace, h.lock)
 	set["COORDD_SESSION"] = strconv.FormatUint(h.session.ID(), 10)
 	if job, ok := h.lock.(*client.Job); ok {
 		set["COORDD_ONCE_KEY"] = job.Key()

@@ -46,7 +46,7 @@ func seqReserveCommand(c *clientFlags) *cobra.Command {
 		return runRequest(c,
 			cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.SequenceReserveReply, error) {
 				r, err := o.ReserveIn(ctx, session, args[0])
-				return r, c.explainSequence(err, args[0], " --dense")
+				return r, explainSequence(err, args[0], " --dense")
 			}, func(r *coorddv1.SequenceReserveReply) error {
 				_, err := fmt.Fprintf(cmd.OutOrStdout(), "%d %d\n", r.GetNumber(), r.GetFence())
 				return err

@@ -105,7 +105,7 @@ func (c *clientFlags) seqRun(name, path string, argv []string, o *lockRunFlags, 
 			"COORDD_FENCE":     strconv.FormatUint(r.number.Fence(), 10),
 			"COORDD_SEQUENCE":  name,
 			"COORDD_SESSION":   strconv.FormatUint(r.session.ID(), 10),
-			"COORDD_NAMESPACE": c.namespace,
+			"COORDD_NAMESPACE": r.session.Token().Namespace,
 			"COORDD_DEADLINE":  deadlineText(l),
 		}),
 	}, sigs)
@@ -176,7 +176,7 @@ func (c *clientFlags) reserveNumber(ctx context.Context, name string, o *lockRun
 		return nil, err
 	}
 	n := &heldNumber{client: cl}
-	if err = c.requireSequence(ctx, cl.Operator(), name); err == nil {
+	if err = requireSequence(ctx, cl.Operator(), name); err == nil {
 		n.session, err = cl.NewSession(ctx)
 	}
 	if err == nil {
@@ -193,14 +193,14 @@ func (c *clientFlags) reserveNumber(ctx context.Context, name string, o *lockRun
 
 // requireSequence returns an error unless name is an existing gapless sequence. The client library
 // creates missing sequences, so a mistyped name would otherwise silently yield number 1.
-func (c *clientFlags) requireSequence(ctx context.Context, o *client.Operator, name string) error {
+func requireSequence(ctx context.Context, o *client.Operator, name string) error {
 	r, err := getSequence(ctx, o, name)
 	if err == nil && !r.GetSequence().GetDense() {
 		err = &failure{exit: exitError, code: coorddv1.CodeBadRequest,
 			err: fmt.Errorf("sequence %q is not gapless; use `coordd id next --seq %s`, "+
 				"or create a gapless sequence with `coordd seq create --dense`", name, shellQuote(name))}
 	}
-	return c.explainSequence(err, name, " --dense")
+	return explainSequence(err, name, " --dense")
 }
 
 // sessionHold is a reservation that lasts as long as its session.

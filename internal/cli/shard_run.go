@@ -208,7 +208,13 @@ func (w *shardWorker) work(ctx context.Context) error {
 	reporting := retries.WithNotice(ctx, func(cause error) {
 		fmt.Fprintf(w.errOut, "coordd: still waiting; retrying after error: %v\n", cause)
 	})
-	err = cl.Shards(w.group, w.count, opts...).Run(reporting, w.runShard)
+	err = cl.Shards(w.group, w.count, opts...).Run(reporting, func(ctx context.Context, n int, l *client.Lock) error {
+		namespace, err := cl.Namespace(ctx)
+		if err != nil {
+			return err
+		}
+		return w.runShard(ctx, namespace, n, l)
+	})
 	if ctx.Err() != nil { // do not diagnose an interrupt
 		return err
 	}
@@ -217,7 +223,7 @@ func (w *shardWorker) work(ctx context.Context) error {
 
 // runShard runs the command for one shard, and returns once its processes have ended. The client
 // logs the error, and restarts the shard after a backoff unless ctx has ended.
-func (w *shardWorker) runShard(ctx context.Context, number int, lock *client.Lock) error {
+func (w *shardWorker) runShard(ctx context.Context, namespace string, number int, lock *client.Lock) error {
 	warn := func(format string, args ...any) {
 		fmt.Fprintf(w.errOut, "coordd: shard %d: %s\n", number, fmt.Sprintf(format, args...))
 	}
@@ -225,7 +231,7 @@ func (w *shardWorker) runShard(ctx context.Context, number int, lock *client.Loc
 	var began time.Time // excludes the wait for other commands to start
 	end, err := w.pool.Run(ctx, lock, opts, func(run string) []string {
 		began = time.Now()
-		set := lockVariables(lock.Name(), w.c.namespace, lock)
+		set := lockVariables(lock.Name(), namespace, lock)
 		set["COORDD_SHARD"] = strconv.Itoa(number)
 		set["COORDD_SHARD_COUNT"] = strconv.Itoa(w.count)
 		set["COORDD_SHARD_GROUP"] = w.group

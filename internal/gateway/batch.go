@@ -128,7 +128,7 @@ func (c *call) attemptBatch(ctx context.Context, subject string, body []byte, ti
 	case errors.Is(err, nats.ErrMaxPayload):
 		return nil, reject(coorddv1.CodeTooLarge, "batch of %d bytes exceeds the NATS server's payload limit", len(body))
 	case err != nil && context.Cause(ctx) == nats.ErrPermissionViolation:
-		return nil, reject(coorddv1.CodeDenied, "permission denied: this NATS user cannot publish to %s", subject)
+		return nil, errDenied(verb.Publish, subject)
 	case err != nil:
 		return nil, reject(coorddv1.CodeTimeout, "request timed out: %v", err)
 	case msg.Header.Get(coorddv1.ErrorCodeHeader) == "":

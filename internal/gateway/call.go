@@ -116,8 +116,7 @@ func (c *call) serve() (err error) {
 		}
 		defer c.g.callers.done(c.x)
 		if !c.route.allows(c.login.Role) {
-			return reject(coorddv1.CodeDenied,
-				"permission denied for this token: log in with the name and password of an authorized NATS user")
+			return c.route.tokenDenial()
 		}
 	}
 	defer c.g.requests.Add(-1)
@@ -156,6 +155,9 @@ func (c *call) serve() (err error) {
 	err = c.route.serve(c)
 	if err == nil && c.tenant == unverified && c.route.mediaType != eventStream && c.route.provesAccess() {
 		c.verifyTenant()
+	}
+	if c.wrote {
+		return err
 	}
 	return c.rewordForHTTP(err)
 }

@@ -135,6 +135,8 @@ func (p *callers) callerOf(conn *loginConn, key callerKey) (*caller, error) {
 
 // newClient returns a client of the cluster on a login's connection.
 func (g *Gateway) newClient(nc *nats.Conn, opts ...client.Option) (*client.Client, error) {
+	// The gateway selects the namespace of each request, so the client needs no lookup.
+	opts = append([]client.Option{client.WithNamespace(defaultNamespace)}, opts...)
 	opts = append(opts, client.WithSubjectPrefix(g.cfg.SubjectPrefix))
 	if g.cfg.Timeout != 0 {
 		opts = append(opts, client.WithTimeout(g.cfg.Timeout))

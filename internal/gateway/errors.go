@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -42,6 +44,11 @@ func reject(code, format string, args ...any) *rejection {
 
 func badRequest(format string, args ...any) *rejection {
 	return reject(coorddv1.CodeBadRequest, format, args...)
+}
+
+// errDenied reports an action that NATS has denied, in the same words as the Go client.
+func errDenied(action, subject string) *rejection {
+	return reject(coorddv1.CodeDenied, "%s", verb.Denial(action, subject, nil))
 }
 
 // asError wraps an API error as a Go error. It returns nil for nil.
@@ -101,13 +108,16 @@ func errorOf(err error) *coorddv1.Error {
 // rewordForHTTP rewrites an error message in terms of the HTTP request. The service does not know
 // about idempotency keys, and uses different names for some parameters.
 func (c *call) rewordForHTTP(err error) error {
-	if err == nil || c.wrote {
-		return err
+	if err == nil {
+		return nil
 	}
 	e := errorOf(err)
 	message := e.GetMessage()
 	for field, name := range c.route.renamed {
 		message = strings.ReplaceAll(message, field, name)
+	}
+	if e.GetCode() == coorddv1.CodeDenied {
+		message = c.rewordDenial(message)
 	}
 	if e.GetCode() == coorddv1.CodeRequestReused && c.r.Header.Get(keyHeader) != "" && c.params["session"] == nil {
 		message = "this " + keyHeader + " was already used for a different request"
@@ -118,6 +128,15 @@ func (c *call) rewordForHTTP(err error) error {
 	e = proto.CloneOf(e)
 	e.Message = message
 	return &rejection{reason: e}
+}
+
+// rewordDenial names the HTTP parameter instead of the Go option, and lists the user's namespaces.
+func (c *call) rewordDenial(message string) string {
+	access, _ := c.readAccess() // empty if unknown
+	// "*" also stands for the reads of an admin, which were not denied.
+	permitted := slices.DeleteFunc(slices.Clone(access.Namespaces), func(ns string) bool { return ns == "*" })
+	return strings.Replace(message, verb.NamespaceHint(c.ns, verb.SetNamespace, nil),
+		verb.NamespaceHint(c.ns, "set the "+namespaceParam+" parameter", permitted), 1)
 }
 
 // codeOf returns the API error code of err, or "" for nil.

@@ -261,7 +261,7 @@ func (d *driver) close() {
 }
 
 func (d *driver) deliverDenial() {
-	denied := reject(coorddv1.CodeDenied, "permission denied: this NATS user cannot publish to %s", d.denial.subject)
+	denied := errDenied(verb.Publish, d.denial.subject)
 	deliver(d.inputs, input{attempt: d.attempt, err: denied.reason})
 }
 

@@ -21,6 +21,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/protocol/document"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
@@ -29,7 +30,7 @@ type params map[string]json.RawMessage
 
 const (
 	namespaceParam   = "namespace"
-	defaultNamespace = "default"
+	defaultNamespace = natsconn.DefaultNamespace
 	clusterParam     = "cluster"
 	// An election's value is given either in base64 or as plain text.
 	valueParam, textParam = "value", "text"

@@ -52,6 +52,15 @@ func (r *route) allows(role Role) bool {
 	return r.method == get
 }
 
+// tokenDenial returns the error for a token that the route does not allow.
+func (r *route) tokenDenial() error {
+	remedy := "log in as a user that has the namespace under `namespaces`, and no `read_only`, in the users file"
+	if r.verb != nil && r.verb.ForOperators() {
+		remedy = "use an operator token, or log in as a user that has " + verb.AdminKey + " in the users file"
+	}
+	return reject(coorddv1.CodeDenied, "permission denied for this token: %s", remedy)
+}
+
 // String returns the route's name in metrics and documentation.
 func (r *route) String() string { return r.method + " " + Base + r.path }
 

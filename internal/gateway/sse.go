@@ -87,7 +87,7 @@ func (s *sse) end(err error) error {
 		return err
 	}
 	if !transient(err) {
-		s.event("ERROR", "", &coorddv1.ErrorReply{Error: errorOf(err)})
+		s.event("ERROR", "", &coorddv1.ErrorReply{Error: errorOf(s.c.rewordForHTTP(err))})
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // streamTable holds what the streams of one login share. Logins share nothing, so NATS authorizes
@@ -167,8 +168,7 @@ func (c *call) listen(subject string, handler nats.MsgHandler) (_ *nats.Subscrip
 	last := nc.LastError()
 	if last != before && natsconn.Denies(last, subject) {
 		_ = sub.Unsubscribe() // fails only on a closed connection
-		return nil, false, reject(coorddv1.CodeDenied, "permission denied: this NATS user cannot subscribe to %s",
-			subject)
+		return nil, false, errDenied(verb.Subscribe, subject)
 	}
 	return sub, flushed && last == before && nc.IsConnected() && nc.Stats().Reconnects == reconnects, nil
 }

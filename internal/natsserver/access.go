@@ -1,14 +1,18 @@
 package natsserver
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/protocol/natsconn"
 )
 
 // NodeUser is the reserved user name with which a node connects to its embedded server. It is valid
@@ -58,6 +62,7 @@ type User struct {
 
 	Publish, Subscribe []string // allowed subjects, with wildcards; Subscribe must not be empty
 
+	Namespaces       []string   // as in the users file
 	DefaultNamespace string     // empty means "default"
 	InProcessOnly    bool       // Password is not used
 	Reads            ReadAccess // a summary of Publish
@@ -91,6 +96,7 @@ func (a *Access) apply(opts *server.Options, secret string) error {
 	inside := map[string]struct{}{jwt.ConnectionTypeInProcess: {}}
 	opts.Users = []*server.User{{Username: NodeUser, Password: secret, AllowedConnectionTypes: inside}}
 	opts.Nkeys = nil
+	opts.JetStreamDomain = natsconn.LookupDomain
 	opts.AlwaysEnableNonce = true // a reload may add NKey users
 	opts.AuthTimeout = authTimeout.Seconds()
 	// By default, the server pings a client 2 s after it has sent its login, even if the login still
@@ -102,7 +108,8 @@ func (a *Access) apply(opts *server.Options, secret string) error {
 				"nats server: user %s%s has no subscribe permissions, which NATS would treat as unrestricted",
 				u.Name, u.NKey)
 		}
-		permissions := &server.Permissions{Publish: &server.SubjectPermission{Allow: append([]string{}, u.Publish...)},
+		publish := append(slices.Clone(u.Publish), natsconn.NamespacesSubject(cmp.Or(u.Name, u.NKey)))
+		permissions := &server.Permissions{Publish: &server.SubjectPermission{Allow: publish},
 			Subscribe: &server.SubjectPermission{Allow: u.Subscribe}}
 		// logins.Check also admits a certificate user from the network, but never by password.
 		if u.InProcessOnly || len(u.CertificateNames) > 0 {

@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
 )
 
 // KeepLocal hides subscriptions to root+".>" from the other servers until undo is called. Such a
@@ -39,9 +40,10 @@ func (s *Server) setRoutePermissions(local ...string) error {
 }
 
 // routePermissions hides subscriptions to the given subjects from the other servers. It always
-// hides those for any-node reads, so that the client's own node serves them.
+// hides those for any-node reads and namespace lookups, so that the client's own node serves
+// them.
 func routePermissions(local ...string) *server.RoutePermissions {
-	deny := append(slices.Clone(local), subjects.Client("*", subjects.AnyNode+">", ""))
+	deny := append(slices.Clone(local), subjects.Client("*", subjects.AnyNode+">", ""), natsconn.NamespacesSubject("*"))
 	return &server.RoutePermissions{Import: &server.SubjectPermission{Deny: deny}}
 }
 

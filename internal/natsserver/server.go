@@ -116,6 +116,7 @@ type Server struct {
 	secret      string // password of NodeUser
 	logins      *logins
 	nodeAccount *server.Account
+	lookups     *nats.Conn // serves namespace lookups; nil without a users file
 
 	mu   sync.Mutex
 	opts *server.Options // last options passed to the server; cloned before each change
@@ -201,6 +202,13 @@ func Start(cfg Config) (*Server, error) {
 	}
 	if a := srv.ClusterAddr(); a != nil {
 		s.opts.Cluster.Port = a.Port
+	}
+	if cfg.Access != nil && cfg.Access.Operator == nil {
+		if err := s.serveNamespaces(); err != nil {
+			srv.Shutdown()
+			srv.WaitForShutdown()
+			return nil, err
+		}
 	}
 	if cfg.MemoryLimit > 0 {
 		go s.limitUnreadOutput(cfg.MemoryLimit)
@@ -476,6 +484,9 @@ func (c *Config) stopTimeout() time.Duration {
 func (s *Server) Stop(ctx context.Context) error {
 	var err error
 	s.stopOnce.Do(func() {
+		if s.lookups != nil {
+			s.lookups.Close()
+		}
 		go func() {
 			defer close(s.stopped)
 			s.srv.LameDuckShutdown()

@@ -96,6 +96,9 @@ func (c *Client) start(nc *nats.Conn, a *leaderAffinity) error {
 	}
 	c.conn = newConn(nc, a, c.cfg.log, c.clock, c.cfg.prefix+subjects.ClusterStatus)
 	c.conn.onReconnect = c.renewAll
+	if !c.cfg.hasNamespace {
+		c.conn.presumeNamespace()
+	}
 	if err := c.conn.start(); err != nil {
 		return err
 	}
@@ -293,6 +296,9 @@ func (c *Client) openDefault(o *openAttempt) {
 func (c *Client) request(
 	ctx context.Context, cfg config, v *verb.Spec, name string, req, rep proto.Message,
 ) (instant, error) {
+	if err := c.resolve(ctx, &cfg); err != nil {
+		return instant{}, err
+	}
 	if watched := watchedClusterOf(ctx); watched != nil {
 		watched.address(req)
 	}

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
 	"github.com/coordd/coordd/internal/protocol/session"
 	"github.com/coordd/coordd/internal/protocol/verb"
@@ -69,6 +68,9 @@ type conn struct {
 	// serverResponded is the gate's record of the current server; nil without a gate.
 	serverResponded atomic.Pointer[atomic.Int64]
 	leaveQueue      atomic.Pointer[func()] // frees the reconnect queue's slot
+
+	// namespaces is set at most once, and is nil while the user's namespace is unknown.
+	namespaces atomic.Pointer[natsconn.Namespaces]
 
 	login      loginState
 	leaderless atomic.Bool // the last attempt reached no leader
@@ -349,7 +351,7 @@ func (cn *conn) permissionError(err error, subject string) *Error {
 	case natsconn.DeniesSubscribe(err, cn.inbox+"*"):
 		return cn.inboxDeniedError()
 	case natsconn.DeniesPublish(err, subject):
-		return deniedError("publish to", subject)
+		return cn.deniedError(verb.Publish, subject)
 	}
 	return nil
 }
@@ -374,20 +376,17 @@ func (cn *conn) denied(subject string, before error) *Error {
 	return cn.permissionError(cn.errorSince(before), subject)
 }
 
-// deniedError reports a denied action on subject. The usual cause is a namespace that the caller
-// did not set.
-func deniedError(action, subject string) *Error {
-	remedy := "grant that permission or use different credentials"
-	if _, rest, ok := strings.Cut(subject, subjects.ClientPrefix); ok {
-		namespace, _, _ := strings.Cut(rest, ".")
-		remedy = fmt.Sprintf("check that %q is the intended namespace, %s", namespace, remedy)
-	}
-	return localError(coorddv1.CodeDenied, "NATS user is not permitted to %s %s; %s", action, subject, remedy)
+func (cn *conn) isInboxDenied() bool {
+	last := cn.nc.LastError()
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	return cn.inboxDenied != nil || natsconn.DeniesSubscribe(last, cn.inbox+"*")
 }
 
 func (cn *conn) inboxDeniedError() *Error {
 	return localError(coorddv1.CodeDenied,
-		"NATS user is not permitted to subscribe to its reply inbox %s*; grant that permission "+
+		"NATS user is not permitted to subscribe to its reply inbox %s*; with a users file, connect with "+
+			"client.PrivateInbox and no other inbox prefix; on an external NATS server, grant that permission "+
 			"or set a permitted prefix with nats.CustomInboxPrefix", cn.inbox)
 }
 

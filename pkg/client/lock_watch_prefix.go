@@ -57,8 +57,12 @@ func (c *Client) followPrefix(ctx context.Context, prefix string, handle func([]
 			return err
 		}
 	}
+	cfg := c.cfg
+	if err := c.newWaiter(0).resolve(ctx, &cfg); err != nil {
+		return fmt.Errorf("failed to watch prefix %q: %w", prefix, err)
+	}
 	// A name is one token of its subject, so NATS cannot filter by prefix.
-	all := c.cfg.prefix + subjects.Watch(c.cfg.namespace, "") + "."
+	all := cfg.prefix + subjects.Watch(cfg.namespace, "") + "."
 	foreign := 0
 	n, err := c.notifications(all+">", func(m *nats.Msg) bool {
 		if name, _ := subjects.DecodeName(strings.TrimPrefix(m.Subject, all)); strings.HasPrefix(name, prefix) {

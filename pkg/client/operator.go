@@ -57,6 +57,16 @@ func (o *Operator) In(namespace string) (*Operator, error) {
 	return &in, nil
 }
 
+// resolved returns o, or a copy that has the client's default namespace.
+func (o *Operator) resolved(ctx context.Context) (*Operator, error) {
+	if o.cfg.namespace != "" {
+		return o, nil
+	}
+	in := *o
+	err := o.c.resolve(ctx, &in.cfg)
+	return &in, err
+}
+
 // Ask sends a request that needs no session, in the Operator's namespace, and decodes the response
 // into reply. Use it for reads and for allocating IDs. verb is a verb from docs/protocol.md, such
 // as lock.get, and name is "" if the verb takes none.
@@ -65,6 +75,10 @@ func (o *Operator) In(namespace string) (*Operator, error) {
 // requests are slow and a duplicate allocation leaves a gap. A follower read, such as
 // "any.lock.get", falls back to the leader if the node cannot serve it.
 func (o *Operator) Ask(ctx context.Context, verb, name string, req, reply proto.Message) error {
+	o, err := o.resolved(ctx)
+	if err != nil {
+		return err
+	}
 	v := lookupVerb(verb)
 	if v := o.cfg.atAnyNode(v); v != nil {
 		_, err := o.c.readAnywhere(ctx, &o.cfg, v, name, req, reply)
@@ -81,6 +95,10 @@ func isStale(v *verb.Spec) bool { return v.Scope == verb.Stale }
 // session and sequence number, or a nonce. Use it when you manage a session yourself, as a gateway
 // does. Repeat sends req unchanged.
 func (o *Operator) Repeat(ctx context.Context, verb, name string, req, reply proto.Message) error {
+	o, err := o.resolved(ctx)
+	if err != nil {
+		return err
+	}
 	v := lookupVerb(verb)
 	q := requestOptions{
 		subject: o.cfg.subject(v, name),
@@ -88,7 +106,7 @@ func (o *Operator) Repeat(ctx context.Context, verb, name string, req, reply pro
 		anyNode: isStale(v),
 		effect:  effectOf(v, req),
 	}
-	_, err := o.c.roundTrip(ctx, q, req, reply)
+	_, err = o.c.roundTrip(ctx, q, req, reply)
 	return err
 }
 
@@ -112,8 +130,14 @@ func (o *Operator) Do(ctx context.Context, verb, name string, req, reply proto.M
 // namespace.
 func (o *Operator) Execute(ctx context.Context, verb, name string, req, reply proto.Message) error {
 	if o.cfg.namespace != o.c.cfg.namespace {
-		return localError(coorddv1.CodeBadRequest, "the client's session belongs to namespace %s, not %s",
-			o.c.cfg.namespace, o.cfg.namespace)
+		own, err := o.c.Namespace(ctx)
+		if err != nil {
+			return err
+		}
+		if o.cfg.namespace != own {
+			return localError(coorddv1.CodeBadRequest, "the client's session belongs to namespace %s, not %s",
+				own, o.cfg.namespace)
+		}
 	}
 	return o.c.sequences.execute(ctx, name, lookupVerb(verb), req, reply)
 }
@@ -139,6 +163,12 @@ func (o *Operator) admin(ctx context.Context, v *verb.Spec, req, reply proto.Mes
 
 // adminForName sends an administrative request for a name in the Operator's namespace.
 func (o *Operator) adminForName(ctx context.Context, v *verb.Spec, name string, req, reply proto.Message) error {
+	if name != "" {
+		var err error
+		if o, err = o.resolved(ctx); err != nil {
+			return err
+		}
+	}
 	return o.sendAdmin(ctx, o.route(v, name), requestOptions{effect: effectOf(v, req)}, req, reply)
 }
 

@@ -114,7 +114,7 @@ func (a *pendingRequest) publish(ctx context.Context, body []byte) error {
 	}
 	_ = cn.nc.FlushWithContext(ctx) // after a failure, handleTimeout checks again
 	if natsconn.DeniesPublish(cn.errorSince(a.priorConnErr), a.r.subject) {
-		return deniedError("publish to", a.r.subject)
+		return cn.deniedError(verb.Publish, a.r.subject)
 	}
 	return nil
 }

@@ -19,27 +19,27 @@ import (
 )
 
 const (
-	defaultNamespace = "default"
-	defaultTTL       = 15 * time.Second
-	defaultTimeout   = 5 * time.Second
+	defaultTTL     = 15 * time.Second
+	defaultTimeout = 5 * time.Second
 )
 
 // Option configures [Connect], [New] or [Client.NewSession].
 type Option func(*config)
 
 type config struct {
-	namespace string
-	owner     string
-	ttl       time.Duration
-	metadata  map[string]string
-	timeout   time.Duration
-	drift     float64
-	grace     time.Duration // see retry.WithGrace
-	log       hclog.Logger
-	hasLogger bool // the program passed WithLogger
-	nats      []nats.Option
-	prefix    string // subject prefix, including the trailing dot
-	clock     clock.Clock
+	namespace    string // "" until Client.resolve has run, unless the program passed WithNamespace
+	hasNamespace bool   // the program passed WithNamespace
+	owner        string
+	ttl          time.Duration
+	metadata     map[string]string
+	timeout      time.Duration
+	drift        float64
+	grace        time.Duration // see retry.WithGrace
+	log          hclog.Logger
+	hasLogger    bool // the program passed WithLogger
+	nats         []nats.Option
+	prefix       string // subject prefix, including the trailing dot
+	clock        clock.Clock
 
 	waitTimeout    bool       // compat.WaitTimeout is set
 	timeoutWarning *sync.Once // nil unless the program passed WithTimeout
@@ -48,8 +48,15 @@ type config struct {
 	minIndex      uint64 // set for a Reader
 }
 
-// WithNamespace sets the namespace for all names. The default is "default".
-func WithNamespace(ns string) Option { return func(c *config) { c.namespace = ns } }
+// WithNamespace sets the namespace for all names. The default is the user's namespace if the
+// nodes' users file gives the user exactly one and the user is no admin, and otherwise "default".
+// Nodes of release 0.4.0 or earlier always select "default". See also [Client.Namespace].
+func WithNamespace(ns string) Option {
+	return func(c *config) {
+		c.namespace = ns
+		c.hasNamespace = true
+	}
+}
 
 // WithSubjectPrefix sets the prefix of all NATS subjects. It must match the cluster's
 // --subject-prefix, which lets several clusters share an external NATS server. The default is no
@@ -116,7 +123,7 @@ func init() {
 }
 
 func newConfig(opts []Option) (config, error) {
-	return config{namespace: defaultNamespace, owner: defaultOwner(), ttl: defaultTTL, timeout: defaultTimeout,
+	return config{owner: defaultOwner(), ttl: defaultTTL, timeout: defaultTimeout,
 		drift: terms.Drift, log: hclog.NewNullLogger(), clock: clock.System(),
 		waitTimeout: compat.WaitTimeout.Enabled()}.with(opts)
 }
@@ -136,7 +143,7 @@ func (c config) with(opts []Option) (config, error) {
 	if c.log == nil {
 		c.log = hclog.NewNullLogger()
 	}
-	if err := subjects.CheckNamespace(c.namespace); err != nil {
+	if err := subjects.CheckNamespace(c.namespace); c.hasNamespace && err != nil {
 		return c, localError(coorddv1.CodeBadName, "namespace %v", err)
 	}
 	switch {

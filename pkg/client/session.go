@@ -85,6 +85,9 @@ func (c *Client) NewSession(ctx context.Context, opts ...Option) (*Session, erro
 }
 
 func (c *Client) open(ctx context.Context, cfg config) (*Session, error) {
+	if err := c.resolve(ctx, &cfg); err != nil {
+		return nil, fmt.Errorf("failed to open session: %w", err)
+	}
 	secret, nonce := make([]byte, 16), make([]byte, 16)
 	rand.Read(secret)
 	rand.Read(nonce)

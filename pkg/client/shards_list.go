@@ -169,6 +169,9 @@ func (r *listReader) readAll(ctx context.Context, known holderList) (holderList,
 
 func (r *listReader) send(ctx context.Context, v *verb.Spec, req, rep proto.Message) error {
 	cfg := r.c.cfg
+	if err := r.c.resolve(ctx, &cfg); err != nil {
+		return err
+	}
 	if r.patient {
 		options := requestOptions{subject: cfg.subject(v, ""), limit: patientLimit, firstTimeout: patientTimeout}
 		sent, err := r.c.roundTrip(ctx, options, req, rep)

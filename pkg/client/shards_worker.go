@@ -55,8 +55,12 @@ type shardHold struct {
 
 // run drives a worker until the worker has exited and all calls have returned. The error is never nil.
 func (s *Shards) run(ctx context.Context, f func(context.Context, int, *Lock) error) error {
+	cfg := s.c.cfg
+	if err := s.c.newWaiter(0).resolve(ctx, &cfg); err != nil {
+		return err
+	}
 	// A prefix watch would deliver every transition of the namespace to every worker.
-	subject := s.c.cfg.prefix + subjects.Watch(s.c.cfg.namespace, s.group.Numbered(shard.Signal, 0))
+	subject := cfg.prefix + subjects.Watch(cfg.namespace, s.group.Numbered(shard.Signal, 0))
 	signals, err := s.c.notifications(subject, func(*nats.Msg) bool { return true })
 	if err != nil {
 		return err

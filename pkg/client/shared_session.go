@@ -53,6 +53,10 @@ func (o *Operator) ReserveIn(
 // command uses one of the owner's sequence numbers instead, and a session accepts only a few hundred
 // such commands.
 func (o *Operator) ExecuteIn(ctx context.Context, in SessionRef, verb, name string, req, reply proto.Message) error {
+	o, err := o.resolved(ctx)
+	if err != nil {
+		return err
+	}
 	g := &guest{o: o, in: in, verb: lookupVerb(verb), name: name, req: req, reply: reply}
 	for range guestAttempts {
 		err := g.send(ctx, session.GuestSeq, noEffect, g.verb, req, reply) // always rejected

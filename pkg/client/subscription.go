@@ -61,7 +61,7 @@ func (cn *conn) listen(subject string, handle nats.MsgHandler) (*nats.Subscripti
 	err = cn.nc.FlushTimeout(session.LongestHealthTimeout)
 	if err == nil && natsconn.DeniesSubscribe(cn.errorSince(before), subject) {
 		_ = sub.Unsubscribe()
-		return nil, deniedError("subscribe to", subject)
+		return nil, cn.deniedError(verb.Subscribe, subject)
 	}
 	return sub, nil
 }
@@ -134,6 +134,9 @@ type view interface {
 // subscribes before the first read to avoid missing transitions, and rereads whenever it may have
 // missed one.
 func (c *Client) follow(ctx context.Context, cfg config, name string, v view) error {
+	if err := c.newCompatWaiter(0).resolve(ctx, &cfg); err != nil {
+		return err
+	}
 	x, err := c.conn.subscribe(cfg.prefix + subjects.Watch(cfg.namespace, name))
 	if err != nil {
 		return err

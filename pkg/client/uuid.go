@@ -75,8 +75,12 @@ func (x *sequenceSet) uuidSlowPath(ctx context.Context, u *idgen.UUID) error {
 	case err != nil:
 		return fmt.Errorf("failed to generate UUID: %w", err)
 	case q.cycle:
+		cfg := x.cfg
+		if err := x.c.resolve(ctx, &cfg); err != nil {
+			return fmt.Errorf("failed to generate UUID: %w", err)
+		}
 		return fmt.Errorf("failed to generate UUID: %w", localError(coorddv1.CodeBadRequest,
-			"sequence %q in namespace %q cycles, so its numbers are not unique", uuidSequence, x.cfg.namespace))
+			"sequence %q in namespace %q cycles, so its numbers are not unique", uuidSequence, cfg.namespace))
 	case q.ranges != nil:
 		x.uuids.Store(q)
 		if err := q.ranges.TakeV8(ctx, u); err != nil {

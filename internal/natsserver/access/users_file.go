@@ -189,6 +189,7 @@ func (f *file) users() (list []natsserver.User, err error) {
 			CertificateNames: u.Certificate,
 			Publish:          publish,
 			Subscribe:        subscribe,
+			Namespaces:       u.Namespaces,
 			DefaultNamespace: u.defaultNamespace(),
 			Reads:            u.reads(),
 		})

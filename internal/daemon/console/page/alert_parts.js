@@ -108,6 +108,7 @@ export const staleNote = ({ noun }) =>
 /** @param {Subject} subject @param {APIError} err */
 export function errorNote({ noun, title }, err) {
   if (err.status === 401) return null // the main view requests a login
-  const cause = err.status === 403 ? `this user may not list the namespace’s ${noun}s` : err.message
+  const cause = err.status !== 403 ? err.message
+    : `this user may not list the namespace’s ${noun}s, which needs the namespace in “namespaces”, and no “names”, in the users file`
   return note(`${title} health is unknown: ${cause}.`)
 }

@@ -18,7 +18,7 @@ import { detail, isUnsupported, moment } from './state_parts.js'
  * @typedef {import('./view_loader.js').View} View
  * @typedef {import('./types').Why} Why
  * @typedef {import('./jobs_types').Job} Job
- * @typedef {{job?: Job | null, recording?: boolean, denied?: boolean}} Result
+ * @typedef {{job?: Job | null, recording?: boolean, denied?: string}} Result
  */
 
 const shownRuns = 50
@@ -40,7 +40,7 @@ export function jobView(place) {
     draw(/** @type {[Result, Why]} */ [{ job: found, recording, denied }, why]) {
       const job = found ?? { name: place.name, runs: [], completed: '0', running_key: '', waiting: '0' }
       const history = el('a', { href: link({ ...params, view: 'locks', name: place.name }) }, 'lock’s history')
-      const missing = denied ? 'This user may not read the job’s records.' : !recording && notRecording
+      const missing = denied ? `This user may not read the job’s records: ${denied}.` : !recording && notRecording
       return [
         el('p.back', null, el('a', { href: link({ ...place, name: '' }) }, 'All jobs')),
         el('div.title-row', { key: 'title' }, el('h2.name', null, place.name), job.record && forgetButton(place)),
@@ -73,7 +73,7 @@ async function readJob(request, { namespace, name }) {
     return { job: jobs.find((/** @type {Job} */ j) => j.name === name), recording }
   } catch (err) {
     if (!hasStatus(err, 403)) throw err
-    return { denied: true }
+    return { denied: /** @type {APIError} */ (err).message }
   }
 }
 
