@@ -75,9 +75,11 @@ func connect(ctx context.Context) (*client.Client, error) {
 	if authority := os.Getenv("COORDD_TLS_CA"); authority != "" {
 		options = append(options, nats.RootCAs(authority)) // also makes TLS mandatory
 	}
-	return client.Connect(ctx, cmp.Or(os.Getenv("COORDD_NATS_URL"), "nats://127.0.0.1:4222"),
-		client.WithNamespace(cmp.Or(os.Getenv("COORDD_NAMESPACE"), "default")),
-		client.WithNATSOptions(options...))
+	settings := []client.Option{client.WithNATSOptions(options...)}
+	if namespace := os.Getenv("COORDD_NAMESPACE"); namespace != "" { // a user of one namespace needs none
+		settings = append(settings, client.WithNamespace(namespace))
+	}
+	return client.Connect(ctx, cmp.Or(os.Getenv("COORDD_NATS_URL"), "nats://127.0.0.1:4222"), settings...)
 }
 
 // handler serves POST /accounts/ID?amount=N.
