@@ -10,7 +10,7 @@
 //   - all fencing tokens come from the same cluster;
 //   - the database never loses a committed transaction.
 //
-// See docs/fences.md for what happens when a holder stalls at each point of a transaction.
+// See docs/reference/fences.md for what happens when a holder stalls at each point of a transaction.
 //
 // The check is based on Chubby's sequencers (Burrows, OSDI 2006, section 2.4).
 package fencedb
