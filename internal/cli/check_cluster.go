@@ -46,6 +46,7 @@ func checkClusterCommand() *cobra.Command {
 			"  nats          all nodes are connected to NATS, and all routes are up\n" +
 			"  disk          disks have free space and are not stalled\n" +
 			"  certificates  the files load, and all chains are trusted and last 30 more days\n" +
+			"  access        no node reports an unusable users or token file\n" +
 			"  round-trips   round-trip times are well below the election timeout\n" +
 			"  broadcast     a quorum responds to heartbeats well within the election timeout\n" +
 			"  id-domain     the cluster's UUIDs are compatible with MariaDB's UUID type\n" +
@@ -194,6 +195,7 @@ func checkCluster(st *clusterStatus, clocks map[string]time.Duration, now time.T
 	j.nats()
 	j.disk()
 	j.certificates(now)
+	j.access()
 	j.noteUnchecked(j.Checks[firstPerNode:])
 	j.roundTrips()
 	j.broadcast()

@@ -42,7 +42,7 @@ func TestCheckClusterFindings(t *testing.T) {
 		want  string        // semicolon-separated list of "check result message-substring"
 	}{
 		"healthy": {want: "members ok n1, n2, n3;leader ok n1, term 3;tolerance ok 3/3 voters up, tolerates 1 failure;versions ok v1;settings ok identical on all nodes;" +
-			"clocks ok maximum skew;lag ok at most 0 entries;nats ok all connected;disk ok 10.0GiB or more free;certificates ok valid until 2026-07-30;round-trips ok 1ms or less"},
+			"clocks ok maximum skew;lag ok at most 0 entries;nats ok all connected;disk ok 10.0GiB or more free;certificates ok valid until 2026-07-30;access ok no node reports;round-trips ok 1ms or less"},
 		"one is down": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			n[0].Peers[1].Connected = false
 			return n[:2]
@@ -148,6 +148,10 @@ func TestCheckClusterFindings(t *testing.T) {
 			n[1].Tls = &coorddv1.TLSStatus{ReloadError: "file is empty"}
 			return n
 		}, 0, "certificates fail n2 failed to reload its certificates: file is empty"},
+		"the users and tokens are unusable": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[1].UnusableFiles = []string{"users", "tokens"}
+			return n
+		}, 0, "access fail n2 could not start again with its users file and token files"},
 		"a member lacks a CA": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			n[0].Tls = &coorddv1.TLSStatus{IssuingCas: []string{"old"}, TrustedCas: []string{"old"}}
 			n[1].Tls = &coorddv1.TLSStatus{IssuingCas: []string{"new"}, TrustedCas: []string{"new", "old"}}

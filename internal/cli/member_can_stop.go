@@ -18,11 +18,13 @@ func memberCanStopCommand() *cobra.Command {
 		Long: "Check that the other voters form a healthy quorum and can elect a leader. Run\n" +
 			"this command before you stop or restart a node. The command waits up to\n" +
 			"--timeout for the other voters to become healthy.\n\n" +
+			"The command also fails if the node reports that it could not start again with\n" +
+			"its certificate, users or token files.\n\n" +
 			"The command reserves nothing, so stop one node at a time. A cluster of one or\n" +
 			"two voters needs every voter.\n\n" +
 			"Exit codes:\n" +
 			"  0  the node can stop\n" +
-			"  1  the node is needed, has unusable certificate files, or is not a member\n" +
+			"  1  the node is needed, could not start again, or is not a member\n" +
 			"  5  the cluster is unreachable or has no leader",
 		Example: "  coordd member can-stop n2 && ssh n2 systemctl restart coordd",
 	}
@@ -71,8 +73,10 @@ func checkStop(c *health.Cluster, name string) error {
 	case errors.Is(err, health.ErrTooFew):
 		code = coorddv1.CodeLastVoter
 	case err != nil:
-	case c.Member(name).Has(health.BadCertificates):
-		err = errors.New(escapeControls(c.Member(name).Find(health.BadCertificates).Text))
+	case c.Member(name).StartProblem() != nil:
+		p := c.Member(name).StartProblem()
+		err = fmt.Errorf("%s. %s To replace or remove the member instead, stop its node; the quorum does not need it",
+			escapeControls(p.Text), p.Advice)
 	default:
 		return nil
 	}

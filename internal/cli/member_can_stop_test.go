@@ -21,7 +21,9 @@ func TestMemberCanStopErrorCodes(t *testing.T) {
 		{"n9", func(nodes) {}, coorddv1.CodeNotFound, "the members are n1, n2, n3"},
 		{"n1", func(n nodes) { standby(n, "n2", "n3") }, coorddv1.CodeLastVoter, "cannot elect a leader"},
 		{"n1", func(n nodes) { n[2].DiskFreeBytes = 0 }, coorddv1.CodeBusy, "n3 has a full disk"},
-		{"n1", func(n nodes) { n[0].Tls = &coorddv1.TLSStatus{ReloadError: "wrong key"} }, coorddv1.CodeBusy, "wrong key"},
+		{"n1", func(n nodes) { n[0].Tls = &coorddv1.TLSStatus{ReloadError: "wrong key"} }, coorddv1.CodeBusy, "wrong key. Correct the files"},
+		{"n1", func(n nodes) { n[0].UnusableFiles = []string{health.UsersFile} }, coorddv1.CodeBusy,
+			"n1 could not start again with its users file. The previous credentials remain in force"},
 	} {
 		all := healthy(time.Now())
 		c.change(all)
@@ -29,5 +31,20 @@ func TestMemberCanStopErrorCodes(t *testing.T) {
 		if f, ok := errors.AsType[*failure](err); !ok || f.code != c.code || !strings.Contains(err.Error(), c.text) {
 			t.Errorf("checkStop(%s) returned %v, want the code %s and %q", c.stop, err, c.code, c.text)
 		}
+	}
+}
+
+// Unusable files must block neither the restart of another member, nor the chart's hook for a pod
+// that is already being deleted.
+func TestUnusableFilesLeaveQuorumHealthy(t *testing.T) {
+	t.Parallel()
+	all := healthy(time.Now())
+	all[0].UnusableFiles = []string{health.UsersFile}
+	c := health.Assess(all)
+	if err := checkStop(c, "n2"); err != nil {
+		t.Errorf("checkStop(n2) returned %v, want no error", err)
+	}
+	if err := c.CheckStop("n1"); err != nil {
+		t.Errorf("CheckStop(n1) returned %v, want no error", err)
 	}
 }

@@ -263,6 +263,11 @@ func (st *clusterStatus) printProblems(out io.Writer) error {
 	if err := st.printTLSProblems(out); err != nil {
 		return err
 	}
+	if problems, advice := st.accessProblems(); len(problems) > 0 {
+		if _, err := fmt.Fprintf(out, "\n%s. %s\n", strings.Join(problems, "; "), advice); err != nil {
+			return err
+		}
+	}
 	return st.printTimeoutAdvice(out)
 }
 

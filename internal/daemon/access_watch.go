@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/internal/protocol/health"
 )
 
 // accessPollInterval is how often the node reads the users file and the token files. A change takes
@@ -35,10 +36,41 @@ type watchedFile struct {
 	applied fingerprint // in force
 	seen    fingerprint // result of the previous poll
 	failure string      // the error that was logged last; empty if the file is valid
+	// unusable is set while the file fails to load. A change that only requires a restart is a
+	// failure too, but the node can start with it.
+	unusable atomic.Bool
 }
 
 // setApplied records that the contents with the given fingerprint are in force.
-func (f *watchedFile) setApplied(sum fingerprint) { *f = watchedFile{applied: sum, seen: sum} }
+func (f *watchedFile) setApplied(sum fingerprint) {
+	f.applied = sum
+	f.seen = sum
+	f.failure = ""
+	f.unusable.Store(false)
+}
+
+// unusableFiles returns the kinds of files with which the node could not start again.
+func (w *accessWatch) unusableFiles() (kinds []string) {
+	if w.users.unusable.Load() {
+		kinds = append(kinds, health.UsersFile)
+	}
+	if w.tokens.unusable.Load() {
+		kinds = append(kinds, health.TokenFiles)
+	}
+	return kinds
+}
+
+// checkAccessFiles records whether the users file and the token files load, so that the status
+// shows the result of a failed reload before the next polls.
+func (d *Daemon) checkAccessFiles() {
+	w := &d.access
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	_, err := d.cfg.LoadAccess()
+	w.users.unusable.Store(err != nil)
+	_, _, err = d.cfg.LoadTokens()
+	w.tokens.unusable.Store(err != nil)
+}
 
 func usersFingerprint(a *natsserver.Access) fingerprint {
 	b, _ := json.Marshal(a) // plain data, which always encodes
@@ -96,6 +128,7 @@ func (d *Daemon) reloadIfChanged(label string, f *watchedFile, sum fingerprint, 
 		f.seen = sum
 		return
 	}
+	f.unusable.Store(err != nil)
 	changed := sum != f.applied
 	if err == nil && changed {
 		err = apply()

@@ -3,15 +3,18 @@ package daemon_test
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"io"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
@@ -109,6 +112,7 @@ func TestAccessReloadKeepsPreviousUsersIfInvalid(t *testing.T) {
 	}
 	writeSecret(t, dir, "users: [", newToken)
 	poll()
+	expectUnusableFiles(t, r, "users")
 	expectStatus(t, r, basic("a:pa"), 200)
 	expectStatus(t, r, "Bearer "+oldToken, 401) // tokens do not depend on the users file
 	r.ExpectPage("/metrics", 200, "coordd_access_reload_failed 1")
@@ -118,10 +122,40 @@ func TestAccessReloadKeepsPreviousUsersIfInvalid(t *testing.T) {
 
 	writeSecret(t, dir, threeUsers, "short")
 	poll()
+	expectUnusableFiles(t, r, "tokens")
 	expectStatus(t, r, "Bearer "+newToken, 200)
 	r.ExpectPage("/metrics", 200, "coordd_access_reload_failed 1")
 
 	writeSecret(t, dir, threeUsers, newToken)
 	poll()
 	r.ExpectPage("/metrics", 200, "coordd_access_reload_failed 0")
+	expectUnusableFiles(t, r)
+}
+
+func TestReloadReportsUnusableFilesWithoutContents(t *testing.T) {
+	t.Parallel()
+	r, dir := startWithSecret(t, threeUsers)
+	settings := config.Tunables{LogLevel: "info", PhiThreshold: 8}
+	for name, readErr := range map[string]error{"invalid files": nil, "invalid configuration": errors.New("invalid")} {
+		writeSecret(t, dir, "users: [{user: a, misplaced-secret: x}]", "short")
+		if err := r.Reload(func() (config.Tunables, error) { return settings, readErr }); err == nil {
+			t.Fatalf("Reload with %s succeeded, want an error", name)
+		}
+		expectUnusableFiles(t, r, "users", "tokens")
+		r.ExpectPage("/metrics", 200, "coordd_access_reload_failed 1")
+		if status := r.Service().Status().String(); strings.Contains(status, "misplaced-secret") {
+			t.Errorf("Status returned %s, want no text of the users file", status)
+		}
+
+		writeSecret(t, dir, threeUsers, oldToken)
+		testenv.Must(t, r.Tune(settings))
+		expectUnusableFiles(t, r)
+	}
+}
+
+func expectUnusableFiles(t *testing.T, r *nodetest.Node, want ...string) {
+	t.Helper()
+	if got := r.Service().Status().GetUnusableFiles(); !slices.Equal(got, want) {
+		t.Errorf("Status returned the unusable files %q, want %q", got, want)
+	}
 }

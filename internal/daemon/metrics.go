@@ -64,7 +64,7 @@ func (s *stateSource) read() metrics.State {
 		DiskFreeUnknown:          freeErr != nil,
 		DiskStalled:              st.Stalled,
 		CommitsStalled:           st.CommitStall > 0,
-		AccessReloadFailed:       d.access.failed.Load(),
+		AccessReloadFailed:       d.access.failed.Load() || len(d.access.unusableFiles()) > 0,
 		TLSReloadFailed:          d.tlsReloadError() != nil,
 		NATSConnected:            d.conn.IsConnected() && d.svc.NATSHealthy(),
 		NATSShared:               d.svc.NATSShared() != nil,

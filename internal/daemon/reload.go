@@ -13,6 +13,14 @@ import (
 // an error that names it. It announces new metadata to the leader. It also reloads the users of the
 // embedded NATS server; clients that are still authorized stay connected.
 func (d *Daemon) Tune(t config.Tunables) error {
+	err := d.tune(t)
+	if err != nil {
+		d.checkAccessFiles()
+	}
+	return err
+}
+
+func (d *Daemon) tune(t config.Tunables) error {
 	if err := t.Validate(); err != nil {
 		return err
 	}

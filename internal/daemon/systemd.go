@@ -159,6 +159,7 @@ func (d *Daemon) Reload(read func() (config.Tunables, error)) error {
 	t, err := read()
 	if err != nil {
 		_ = d.checkCertificateFiles() // read validates the same files, and has returned the first error
+		d.checkAccessFiles()
 		return err
 	}
 	return d.Tune(t)

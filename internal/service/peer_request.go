@@ -66,6 +66,7 @@ func (s *Service) HandlePeerRequest(ctx context.Context, from raft.MemberID, bod
 		st.Replica = nil
 		st.Behind = nil
 		st.DiskFreeUnknown = nil
+		st.UnusableFiles = nil
 		// The leader compares this clock with the one that stamps its entries.
 		st.WallClock = timestamppb.New(s.cfg.WallClock())
 		return document.Encode(st, false)

@@ -37,3 +37,18 @@ func TestPeerStatusOmitsTLS(t *testing.T) {
 		t.Errorf("status for a peer has tls %v, want none because released nodes reject the field", st.Tls)
 	}
 }
+
+func TestPeerStatusOmitsUnusableFiles(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
+		c.Describe = func(st *coorddv1.NodeStatus) { st.UnusableFiles = []string{"users"} }
+	})
+	body, err := b.s.HandlePeerRequest(t.Context(), 2, statusRequest)
+	check(t, err)
+	st := new(coorddv1.NodeStatus)
+	check(t, proto.Unmarshal(body, st))
+	if len(st.UnusableFiles) > 0 {
+		t.Errorf("status for a peer has unusable_files %q, want none because released nodes reject the field",
+			st.UnusableFiles)
+	}
+}

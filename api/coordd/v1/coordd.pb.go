@@ -16093,8 +16093,12 @@ type NodeStatus struct {
 	Behind []string `protobuf:"bytes,54,rep,name=behind,proto3" json:"behind,omitempty"`
 	// disk_free_unknown is present only if the node failed to determine disk_free_bytes.
 	DiskFreeUnknown *bool `protobuf:"varint,55,opt,name=disk_free_unknown,json=diskFreeUnknown,proto3,oneof" json:"disk_free_unknown,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// unusable_files contains "users" or "tokens" while the node could not start again with its users
+	// file or a token file. Only the node's log has the error, which may quote the file. Releases up
+	// to 0.4.0 do not report this.
+	UnusableFiles []string `protobuf:"bytes,56,rep,name=unusable_files,json=unusableFiles,proto3" json:"unusable_files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
@@ -16510,6 +16514,13 @@ func (x *NodeStatus) GetDiskFreeUnknown() bool {
 		return *x.DiskFreeUnknown
 	}
 	return false
+}
+
+func (x *NodeStatus) GetUnusableFiles() []string {
+	if x != nil {
+		return x.UnusableFiles
+	}
+	return nil
 }
 
 // ReplicaStatus is the result of comparing a node's state with that of the other members.
@@ -18717,7 +18728,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\rStatusRequest\x12\x1a\n" +
 	"\bactivity\x18\x01 \x01(\bR\bactivity\x12\x1d\n" +
 	"\n" +
-	"test_write\x18\x02 \x01(\bR\ttestWrite\"\xb8\x10\n" +
+	"test_write\x18\x02 \x01(\bR\ttestWrite\"\xdf\x10\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -18783,7 +18794,8 @@ const file_coordd_proto_rawDesc = "" +
 	"\aupgrade\x184 \x01(\v2\x18.coordd.v1.UpgradeStatusR\aupgrade\x122\n" +
 	"\areplica\x185 \x01(\v2\x18.coordd.v1.ReplicaStatusR\areplica\x12\x16\n" +
 	"\x06behind\x186 \x03(\tR\x06behind\x12/\n" +
-	"\x11disk_free_unknown\x187 \x01(\bH\x00R\x0fdiskFreeUnknown\x88\x01\x01\x1a;\n" +
+	"\x11disk_free_unknown\x187 \x01(\bH\x00R\x0fdiskFreeUnknown\x88\x01\x01\x12%\n" +
+	"\x0eunusable_files\x188 \x03(\tR\runusableFiles\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x14\n" +

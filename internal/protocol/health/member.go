@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -46,6 +47,9 @@ func (m *Member) Find(codes ...Code) *Problem {
 // Has reports whether the member has a problem with one of the codes.
 func (m *Member) Has(codes ...Code) bool { return m.Find(codes...) != nil }
 
+// StartProblem returns the first problem with which the node could not start again, or nil.
+func (m *Member) StartProblem() *Problem { return m.Find(BadCertificates, BadAccessFiles) }
+
 // CanVote reports whether the member takes part in elections.
 func (m *Member) CanVote() bool {
 	return m.Votes() && m.Status != nil && !m.Has(Uninitialized, Removed)
@@ -82,6 +86,7 @@ func (c *Cluster) examine(m *Member) {
 		m.report(NoNATS, "is not connected to NATS, or not to a quorum of members")
 	}
 	m.examineState()
+	m.examineFiles()
 }
 
 // isRemoved reports whether a running node was removed from the cluster. A node that was down
@@ -166,7 +171,26 @@ func (m *Member) examineState() {
 		m.report(Disputed, "has a state that differs from another member's at index %d, and no state has a majority",
 			replica.GetIndex())
 	}
+}
+
+// The values of NodeStatus.UnusableFiles.
+const (
+	UsersFile  = "users"
+	TokenFiles = "tokens"
+)
+
+var fileDescriptions = map[string]string{UsersFile: "users file", TokenFiles: "token files"}
+
+// examineFiles reports the files that the node has failed to reload.
+func (m *Member) examineFiles() {
 	if reason := m.Status.GetTls().GetReloadError(); reason != "" {
 		m.report(BadCertificates, "could not start again with its certificate files: %s", reason)
+	}
+	var files []string
+	for _, kind := range m.Status.GetUnusableFiles() {
+		files = append(files, cmp.Or(fileDescriptions[kind], "other files")) // a later release may add a kind
+	}
+	if len(files) > 0 {
+		m.report(BadAccessFiles, "could not start again with its %s", Join(files, "and"))
 	}
 }

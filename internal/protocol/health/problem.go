@@ -34,11 +34,13 @@ const (
 	Diverged        Code = "diverged"
 	Disputed        Code = "disputed"
 	BadCertificates Code = "bad_certificates"
+	BadAccessFiles  Code = "bad_access_files" // the users file or a token file
 )
 
 // disqualifies reports whether a quorum cannot rely on a member with this problem.
 func (c Code) disqualifies() bool {
-	return !slices.Contains([]Code{PartlyRejected, NoLink, CommitsStalled, Diverged, Disputed, BadCertificates}, c)
+	tolerated := []Code{PartlyRejected, NoLink, CommitsStalled, Diverged, Disputed, BadCertificates, BadAccessFiles}
+	return !slices.Contains(tolerated, c)
 }
 
 // Problem is one finding about a node.
@@ -71,6 +73,9 @@ var remedies = map[Code]remedy{
 	CommitsStalled:  {"Check the disks and the network:", checkCluster},
 	Diverged:        {"Replace this member. For the steps, run:", checkCluster},
 	Disputed:        {"For details, run:", checkCluster},
+	BadCertificates: {"Correct the files before the node restarts.", ""},
+	BadAccessFiles: {"The previous credentials remain in force. " +
+		"Find the error in the node's log, and correct the file before the node restarts.", ""},
 }
 
 // report adds a problem. The text follows the member's name.

@@ -51,6 +51,7 @@ func TestConsoleShowsFailureStates(t *testing.T) {
 		"bootstrap":     {[]string{member("n1", "follower", `,"first_start":"bootstrap requires all members in --peers: n2 is missing"`), silent("n2")}, []string{"n2 is missing."}, "NO_QUORUM"},
 		"handshake":     {[]string{member("n1", "candidate", `,"links":[{"name":"n2","address":"b:1","error":"TLS handshake with b:1: expired"}]`), silent("n2")}, []string{"n1 cannot reach n2 at b:1: expired"}, "NO_QUORUM"},
 		"reload":        {[]string{member("n1", "leader", `,"tls":{"reload_error":"bad key"}`)}, []string{"Warning", "could not start again with its certificate files: bad key"}, "SERVING"},
+		"users file":    {[]string{member("n1", "leader", `,"unusable_files":["users"]`)}, []string{"Warning", "n1 could not start again with its users file"}, "SERVING"},
 		"expired CA":    {[]string{member("n1", "leader", `,"certificate_end":"2020-01-02T03:04:05Z","tls":{"expiring_ca":"CN=root"}`)}, []string{"(CN=root) that has expired"}, "SERVING"},
 		"no NATS":       {[]string{member("n1", "leader", ""), member("n2", "follower", `,"nats_connected":false`), member("n3", "follower", "")}, []string{"tolerates no failures", "n2 is not connected to NATS"}, "SERVING"},
 		"failing":       {[]string{member("n1", "leader", ""), member("n2", "follower", `,"disk_stalled":true`), silent("n3")}, []string{"No healthy quorum: 1/3 voters healthy, 2 needed"}, "SERVING"},
