@@ -26,7 +26,7 @@ import (
 func checkCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
-		Short: "Check the health of the local node, a disk or the cluster",
+		Short: "Check the local node, a disk, a users file or the cluster",
 		Long: "Check whether the node on this host is ready to serve requests. Use this as the\n" +
 			"health check of a container or systemd unit.\n\n" +
 			"Without --http-url, the node's address is read from the http-listen setting in\n" +
@@ -51,7 +51,7 @@ func checkCommand() *cobra.Command {
 	f.StringVar(&n.tlsCert, "tls-cert", "", "client certificate file")
 	f.StringVar(&n.tlsKey, "tls-key", "", "client private key file")
 	format := outputFlag(cmd, f)
-	cmd.AddCommand(checkDiskCommand(), checkClusterCommand())
+	cmd.AddCommand(checkDiskCommand(), checkClusterCommand(), checkUsersCommand())
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if n.timeout <= 0 {
 			return usagef("invalid --timeout %v: must be positive", n.timeout)
