@@ -148,6 +148,9 @@ func newRoot() *cobra.Command {
 			if err := fillSettings(cmd.Flags(), path, os.Getenv); err != nil {
 				return err
 			}
+			if err := rejectEmptyPipe(cmd, path); err != nil {
+				return err
+			}
 			warnOfVariables(cmd)
 			return checkPathFlags(cmd)
 		},

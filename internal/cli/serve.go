@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -13,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/daemon"
 	"github.com/coordd/coordd/internal/daemon/config"
@@ -194,7 +192,7 @@ func describeEmptyConfig(f *pflag.FlagSet) (descriptions []string) {
 	if path == "" {
 		return nil
 	}
-	if text, err := readInput(path); err == nil && len(bytes.TrimSpace(files.DecodeText(text))) == 0 {
+	if isEmptyConfig(path) {
 		descriptions = append(descriptions, "the configuration file "+path)
 	}
 	return descriptions

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 
@@ -134,6 +135,31 @@ func fillSettings(flags *pflag.FlagSet, path string, getenv func(string) string)
 		return errs[0]
 	}
 	return nil
+}
+
+// rejectEmptyPipe fails if the configuration of a client command is an empty pipe, because the command
+// would use the default cluster. `serve` has its own rule for an empty configuration.
+func rejectEmptyPipe(cmd *cobra.Command, path string) error {
+	if path == "" || cmd.Flag("nats-url") == nil || !isEmptyConfig(path) {
+		return nil
+	}
+	info, err := files.Stat(path)
+	if path == dash {
+		path = "on standard input"
+		info, err = os.Stdin.Stat()
+	}
+	// Some runtimes connect a child with a socket instead of a pipe.
+	if err != nil || info.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) == 0 {
+		return nil
+	}
+	return usagef("the configuration pipe %s is empty: its producer failed, or an outer command has consumed it; "+
+		"check the producer, or use a regular file for nested commands", path)
+}
+
+// isEmptyConfig reports whether the configuration at path contains only white space.
+func isEmptyConfig(path string) bool {
+	text, err := readInput(path)
+	return err == nil && len(bytes.TrimSpace(files.DecodeText(text))) == 0
 }
 
 // annotationFilled records the source of a flag value that came from the environment or the file.
