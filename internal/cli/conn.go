@@ -9,6 +9,7 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -38,6 +39,7 @@ type clientFlags struct {
 	timeout       time.Duration
 	timeoutFlag   *pflag.Flag // if nil, connect sets no deadline
 	format        *outputFormat
+	foundNothing  bool // the request succeeded, but its object does not exist
 
 	user, password, creds, nkey string
 	tlsCA, tlsCert, tlsKey      string
@@ -223,7 +225,8 @@ func (c *clientFlags) withClientFrom(
 		return err
 	}
 	ctx := cmd.Context()
-	cl, err := connect(ctx)
+	var lookedUp atomic.Pointer[natsconn.Namespaces]
+	cl, err := connect(natsconn.WithLookupHandler(ctx, lookedUp.Store))
 	if err != nil {
 		return err
 	}
@@ -231,7 +234,7 @@ func (c *clientFlags) withClientFrom(
 	if err = do(cl); err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return c.clientFailure(ctx, cl, err)
+	return c.noteNamespace(cmd, lookedUp.Load(), c.clientFailure(ctx, cl, err))
 }
 
 // runRequest connects, calls request, and prints the response. Text output is formatted by the text
@@ -245,6 +248,7 @@ func runRequest[R proto.Message](
 		if err != nil {
 			return err
 		}
+		c.foundNothing = describesNothing(m)
 		if *c.format == outputText {
 			return text(m)
 		}

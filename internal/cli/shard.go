@@ -99,6 +99,7 @@ func shardForgetCommand(c *clientFlags) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			c.foundNothing = !deleted
 			if *c.format != outputText {
 				return writeDocument(cmd.OutOrStdout(), *c.format, fmt.Appendf(nil, `{"deleted":%t}`, deleted))
 			}

@@ -60,6 +60,7 @@ func (s *Server) respondNamespaces(m *nats.Msg) {
 		}
 		response.Default = users[i].NATSNamespace()
 		response.Permitted = users[i].Namespaces
+		response.ReadsAll = slices.Contains(users[i].Reads.Namespaces, "*")
 	}
 	body, _ := json.Marshal(response) // strings are always encodable
 	if err := m.Respond(body); err != nil {

@@ -51,6 +51,7 @@ type conn struct {
 	done             chan struct{}    // closed by stop
 	inboxDenied      *Error           // set if NATS denied the inbox subscription
 	inboxDeniedSince time.Duration    // on the client's clock
+	listenDenials    []string         // subjects whose denial listen returns, so that asyncError need not log it
 	reconnectCauses  []reconnectCause // since the last connection; replaced, never modified
 
 	requestPool      sync.Pool     // of *pendingRequest
@@ -311,6 +312,9 @@ func (cn *conn) asyncError(nc *nats.Conn, sub *nats.Subscription, err error) {
 			if e := cn.permissionError(err, x.subject); e != nil {
 				cn.deliverLocked(x, response{denied: e})
 			}
+		}
+		if cn.removeListenDenialLocked(func(s string) bool { return natsconn.DeniesSubscribe(err, s) }) {
+			return
 		}
 	}
 	if natsconn.Denies(err, verb.UserPrefix) {

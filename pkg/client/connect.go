@@ -65,6 +65,7 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 		return nil, err
 	}
 	cfg.grace = retry.Grace(ctx)
+	cfg.onLookup = natsconn.LookupHandler(ctx)
 	servers, err := natsconn.ParseURLs(url)
 	if err != nil {
 		return nil, localError(coorddv1.CodeBadRequest, "failed to parse NATS URL: %v", err)

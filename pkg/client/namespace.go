@@ -33,6 +33,9 @@ func (c *Client) resolve(ctx context.Context, cfg *config) error {
 			return fmt.Errorf("failed to look up the user's namespace: %w", err)
 		}
 		c.conn.namespaces.CompareAndSwap(nil, found) // concurrent calls all use the first result
+		if c.cfg.onLookup != nil {
+			c.cfg.onLookup(c.conn.namespaces.Load())
+		}
 	}
 	cfg.namespace = c.conn.namespaces.Load().Default
 	return nil
@@ -103,7 +106,7 @@ func (cn *conn) deniedError(action, subject string) *Error {
 		own = withoutUsersFile
 	}
 	message := verb.Denial(action, subject, own.Permitted)
-	if own.Default != natsconn.DefaultNamespace && verb.Keys(subject) == verb.AdminKey {
+	if own.Default != natsconn.DefaultNamespace && verb.IsAdminInNamespace(subject) {
 		message += fmt.Sprintf("; an admin must %s to use %q", verb.SetNamespace, own.Default)
 	}
 	return localError(coorddv1.CodeDenied, "%s", message)

@@ -13,6 +13,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/protocol/compat"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 	terms "github.com/coordd/coordd/pkg/client/lease"
@@ -35,11 +36,14 @@ type config struct {
 	timeout      time.Duration
 	drift        float64
 	grace        time.Duration // see retry.WithGrace
-	log          hclog.Logger
-	hasLogger    bool // the program passed WithLogger
-	nats         []nats.Option
-	prefix       string // subject prefix, including the trailing dot
-	clock        clock.Clock
+
+	onLookup func(*natsconn.Namespaces) // see natsconn.WithLookupHandler; may be nil
+
+	log       hclog.Logger
+	hasLogger bool // the program passed WithLogger
+	nats      []nats.Option
+	prefix    string // subject prefix, including the trailing dot
+	clock     clock.Clock
 
 	waitTimeout    bool       // compat.WaitTimeout is set
 	timeoutWarning *sync.Once // nil unless the program passed WithTimeout

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -53,17 +54,49 @@ func (cn *conn) subscribe(subject string) (x *subscription, err error) {
 // listen subscribes to a subject, and waits for the NATS server to register the subscription.
 func (cn *conn) listen(subject string, handle nats.MsgHandler) (*nats.Subscription, error) {
 	before := cn.nc.LastError()
+	cn.expectListenDenial(subject)
 	sub, err := cn.nc.Subscribe(subject, handle)
 	if err != nil {
+		cn.withdrawListenDenial(subject)
 		return nil, fmt.Errorf("failed to subscribe to %s: %w", subject, err)
 	}
 	// The flush fails while disconnected; nats.go then subscribes on reconnect.
 	err = cn.nc.FlushTimeout(session.LongestHealthTimeout)
-	if err == nil && natsconn.DeniesSubscribe(cn.errorSince(before), subject) {
+	denied := err == nil && natsconn.DeniesSubscribe(cn.errorSince(before), subject)
+	if !denied {
+		denied = cn.withdrawListenDenial(subject)
+	}
+	if denied {
 		_ = sub.Unsubscribe()
 		return nil, cn.deniedError(verb.Subscribe, subject)
 	}
 	return sub, nil
+}
+
+// expectListenDenial keeps one denial of subject out of the log. A caller's connection may never
+// call asyncError, which would leave the entry behind.
+func (cn *conn) expectListenDenial(subject string) {
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	if cn.owned {
+		cn.listenDenials = append(cn.listenDenials, subject)
+	}
+}
+
+// withdrawListenDenial undoes expectListenDenial, and reports whether the denial has already arrived.
+func (cn *conn) withdrawListenDenial(subject string) (arrived bool) {
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	return cn.owned && !cn.removeListenDenialLocked(func(s string) bool { return s == subject })
+}
+
+// removeListenDenialLocked removes the first entry that matches, and reports whether there was one.
+func (cn *conn) removeListenDenialLocked(matches func(subject string) bool) bool {
+	i := slices.IndexFunc(cn.listenDenials, matches)
+	if i >= 0 {
+		cn.listenDenials = slices.Delete(cn.listenDenials, i, i+1)
+	}
+	return i >= 0
 }
 
 func (x *subscription) stop() { _ = x.sub.Unsubscribe() } // the connection may already be closed

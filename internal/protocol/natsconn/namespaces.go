@@ -1,6 +1,7 @@
 package natsconn
 
 import (
+	"context"
 	"strings"
 
 	"github.com/nats-io/nats.go"
@@ -30,6 +31,24 @@ func UserOfLookup(subject string) (token string) {
 type Namespaces struct {
 	Default   string   `json:"default"`              // for a client that selects no namespace
 	Permitted []string `json:"namespaces,omitempty"` // as in the users file
+	ReadsAll  bool     `json:"reads_all,omitempty"`  // an admin, or a user of "*"
+}
+
+// Several reports whether the user can read more than one namespace.
+func (n *Namespaces) Several() bool { return n.ReadsAll || len(n.Permitted) > 1 }
+
+type lookupKey struct{}
+
+// WithLookupHandler returns a context for client.Connect. The client calls handle when it has looked
+// up its namespace, which it does only for a request that needs one.
+func WithLookupHandler(ctx context.Context, handle func(*Namespaces)) context.Context {
+	return context.WithValue(ctx, lookupKey{}, handle)
+}
+
+// LookupHandler returns the handler of [WithLookupHandler], or nil.
+func LookupHandler(ctx context.Context) func(*Namespaces) {
+	handle, _ := ctx.Value(lookupKey{}).(func(*Namespaces))
+	return handle
 }
 
 // LacksLookup reports whether nc is connected to a server that does not serve [NamespacesSubject]. It

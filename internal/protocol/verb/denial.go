@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/shard"
 )
 
 // The keys of the users file that grant cluster-wide permissions, as messages quote them.
@@ -63,26 +64,37 @@ var subjectRows = sync.OnceValue(Subjects)
 // Keys describes the least that an entry of the users file needs for a subject. It returns "" if no
 // entry allows the subject.
 func Keys(subject string) string {
-	_, subject = SplitUserSubject(subject)
-	if subject == MemberState.Subject("", "") { // a watch of the members starts with this request
+	s, namespace, name := rowOf(subject)
+	if s.Verb == MemberState { // a watch of the members starts with this request
 		return StatusKey
 	}
-	for _, s := range subjectRows() {
-		namespace, name, ok := s.match(subject)
-		if !ok {
-			continue
-		}
-		switch s.Kind {
-		case SubjectOperator:
-			return AdminKey
-		case SubjectStatus, SubjectMembers:
-			return StatusKey
-		case SubjectCommand, SubjectRead, SubjectEvents, SubjectWatch:
-			return s.namespaceKeys(namespace, name)
-		case SubjectNode:
-		}
+	switch s.Kind {
+	case SubjectOperator:
+		return AdminKey
+	case SubjectStatus, SubjectMembers:
+		return StatusKey
+	case SubjectCommand, SubjectRead, SubjectEvents, SubjectWatch:
+		return s.namespaceKeys(namespace, name)
+	case SubjectNode:
 	}
 	return ""
+}
+
+// IsAdminInNamespace reports whether subject belongs to an administrative verb that takes a namespace.
+func IsAdminInNamespace(subject string) bool {
+	s, namespace, _ := rowOf(subject)
+	return s.Kind == SubjectOperator && namespace != ""
+}
+
+// rowOf returns the row of a subject and the tokens in its placeholders, or zero values.
+func rowOf(subject string) (row Subject, namespace, name string) {
+	_, subject = SplitUserSubject(subject)
+	for _, s := range subjectRows() {
+		if namespace, name, ok := s.match(subject); ok {
+			return s, namespace, name
+		}
+	}
+	return Subject{}, "", ""
 }
 
 // namespaceKeys also names the keys that would take the permission away. token is the name in the
@@ -93,8 +105,9 @@ func (s Subject) namespaceKeys(namespace, token string) string {
 		limits = append(limits, "no `read_only`")
 	}
 	name, err := subjects.DecodeName(token)
+	_, inShardGroup := shard.Parse(name) // workers and observers also list the locks of their group
 	switch {
-	case s.Whole, token == ">", token == "*":
+	case s.Whole, token == ">", token == "*", inShardGroup:
 		limits = append(limits, "no `names`")
 	case s.Kind != SubjectEvents && token != "" && err == nil:
 		limits = append(limits, fmt.Sprintf("%q in any `names`", name))

@@ -3,6 +3,8 @@ package verb
 import (
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
 )
 
 func TestDenialNamesRemedy(t *testing.T) {
@@ -13,6 +15,9 @@ func TestDenialNamesRemedy(t *testing.T) {
 		want, not string
 	}{
 		{"coord.v1.a.lock.acquire.~YSBi", nil, "`namespaces: [a]` (with no `read_only` and \"a b\" in any `names`) in", ""},
+		{subjects.Client("a", "lock.acquire", "shards/g/m/w.1"), nil, "no `read_only` and no `names`", "any `names`"},
+		{subjects.Client("a", "watch", "shards/g/g/0"), nil, "(with no `names`)", "any `names`"},
+		{subjects.Client("a", "watch", "shards/plain"), nil, "in any `names`", "no `names`"},
 		{"coord.v1.a.watch.>", nil, "`namespaces: [a]` (with no `names`) in", ""},
 		{"coord.v1.a.lock.list", nil, `if "a" is not the intended namespace, set WithNamespace; to`, ""},
 		{"coord.v1.a.lock.list", []string{"b", "c"}, "set WithNamespace (the user has b, c); to", ""},
