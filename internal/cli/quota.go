@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os/signal"
@@ -77,7 +78,7 @@ func quotaSetCommand(c *clientFlags) *cobra.Command {
 			"built-in limit.\n\n" +
 			"A size without a unit counts bytes. 32MB is 32,000,000 bytes, and 32MiB or 32Mi\n" +
 			"is 33,554,432. The command prints the new limits to stderr, and warns about a\n" +
-			"limit that is below the usage or too small for locks.",
+			"limit that is 0, below the usage or too small for locks.",
 		Example: "  coordd quota set '*' --bytes 32MiB\n" +
 			"  coordd quota set billing --sessions 2000 --holds 20000 --bytes 64MiB\n" +
 			"  coordd quota set billing --reset",
@@ -113,8 +114,13 @@ func quotaSetCommand(c *clientFlags) *cobra.Command {
 		if !hasLimit && !*reset {
 			return usagef("set requires a limit, such as --bytes 32MiB, or --reset")
 		}
+		newLimits := limitsText(request)
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.QuotaSetReply, error) {
-			return quota.Set(ctx, o, request)
+			reply, err := quota.Set(ctx, o, request)
+			if err == nil && *reset && *c.format == outputText {
+				newLimits = cmp.Or(newLimits, "none of its own") + "; inherited: " + inheritedText(ctx, o, request, reply)
+			}
+			return reply, err
 		}, func(reply *coorddv1.QuotaSetReply) error {
 			result := "reset"
 			if hasLimit {
@@ -124,9 +130,7 @@ func quotaSetCommand(c *clientFlags) *cobra.Command {
 			// Scripts parse stdout, so the details go to stderr. A reader that exits after the first
 			// line must not make the completed change fail.
 			signal.Ignore(syscall.SIGPIPE)
-			if hasLimit {
-				fmt.Fprintf(cmd.ErrOrStderr(), "coordd: new limits: %s\n", limitsText(request))
-			}
+			fmt.Fprintf(cmd.ErrOrStderr(), "coordd: new limits: %s\n", newLimits)
 			if warning := reply.GetWarning(); warning != "" {
 				warningPrinter(cmd)(warning)
 			}
@@ -140,17 +144,55 @@ func quotaSetCommand(c *clientFlags) *cobra.Command {
 func limitsText(request *coorddv1.QuotaSetRequest) string {
 	var texts []string
 	for _, r := range quotaResources {
-		if !request.ProtoReflect().Has(r.field(request)) {
-			continue
+		if request.ProtoReflect().Has(r.field(request)) {
+			texts = append(texts, r.limitText(request))
 		}
-		n := request.ProtoReflect().Get(r.field(request)).Uint()
-		text := fmt.Sprintf("%s %d", r.flag, n)
-		if r.isBytes() {
-			text += " (" + bytesText(n) + ")"
-		}
-		texts = append(texts, text)
 	}
 	return strings.Join(texts, ", ")
+}
+
+// limitText formats the resource's name and its exact limit in m.
+func (r quotaResource) limitText(m proto.Message) string {
+	n := m.ProtoReflect().Get(r.field(m)).Uint()
+	switch {
+	case !m.ProtoReflect().Has(r.field(m)):
+		return r.flag + " unlimited"
+	case r.isBytes():
+		return fmt.Sprintf("%s %d (%s)", r.flag, n, bytesText(n))
+	}
+	return fmt.Sprintf("%s %d", r.flag, n)
+}
+
+// inheritedText formats the limits that a reset has left to the default quota and the built-in limits.
+func inheritedText(
+	ctx context.Context, o *client.Operator, request *coorddv1.QuotaSetRequest, reply *coorddv1.QuotaSetReply,
+) string {
+	q := reply.GetQuota()
+	if q == nil && request.GetNamespace() == defaultQuota {
+		return "the built-in limits"
+	}
+	if q == nil { // quota.list omits a namespace without a quota and without state
+		var err error
+		if q, err = getQuota(ctx, o, request.GetNamespace()); err != nil {
+			return fmt.Sprintf("unknown (%v)", err) // the change has succeeded
+		}
+	}
+	var texts []string
+	for _, r := range quotaResources {
+		if !request.ProtoReflect().Has(r.field(request)) {
+			texts = append(texts, r.limitText(q.GetLimits()))
+		}
+	}
+	return cmp.Or(strings.Join(texts, ", "), "none")
+}
+
+func getQuota(ctx context.Context, o *client.Operator, namespace string) (*coorddv1.NamespaceQuota, error) {
+	o, err := o.In(namespace)
+	if err != nil {
+		return nil, err
+	}
+	reply, err := read(ctx, o, verb.QuotaGet, "", new(coorddv1.QuotaGetRequest), new(coorddv1.QuotaGetReply))
+	return reply.GetQuota(), err
 }
 
 func quotaGetCommand(c *clientFlags) *cobra.Command {

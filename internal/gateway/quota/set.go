@@ -34,6 +34,10 @@ func Set(ctx context.Context, op *client.Operator, request *coorddv1.QuotaSetReq
 		warnings = append(warnings, fmt.Sprintf("a quota of %d bytes is too small for normal use, because one lock "+
 			"with its session needs about 2KiB: a number without a unit counts bytes, so write a size such as 32MiB", n))
 	}
+	if zeros := zeroLimits(request); len(zeros) > 0 {
+		warnings = append(warnings, fmt.Sprintf("a limit of 0 allows nothing and does not mean unlimited (%s): "+
+			"to remove a limit, reset the quota", strings.Join(zeros, ", ")))
+	}
 	var exceeded excess
 	err := scan(ctx, op, request, func(q *coorddv1.NamespaceQuota) {
 		if q.GetNamespace() == request.GetNamespace() {
@@ -51,6 +55,19 @@ func Set(ctx context.Context, op *client.Operator, request *coorddv1.QuotaSetReq
 		reply.Warning = new(strings.Join(warnings, "; "))
 	}
 	return reply, nil
+}
+
+// zeroLimits returns the names of the limits that a request sets to 0.
+func zeroLimits(request *coorddv1.QuotaSetRequest) (names []string) {
+	m := request.ProtoReflect()
+	fields := m.Descriptor().Fields()
+	for i := range fields.Len() {
+		f := fields.Get(i)
+		if f.Kind() == protoreflect.Uint64Kind && m.Has(f) && m.Get(f).Uint() == 0 {
+			names = append(names, string(f.Name()))
+		}
+	}
+	return names
 }
 
 // scan visits the namespaces that a request affects. quota.get would need a permission for each
