@@ -20,9 +20,9 @@ func useStrictFlagValues(cmd *cobra.Command) {
 	}
 }
 
-// warnOfVariables reports settings whose value has an unexpanded variable or a YAML tag. A variable
-// on the command line was quoted on purpose, so only a password is checked there. Paths have their
-// own check, and `serve` logs its warnings.
+// warnOfVariables reports settings whose value has an unexpanded variable or a YAML tag, and a
+// padded password. A variable on the command line was quoted on purpose, so only a password is checked
+// there. Paths have their own check, and `serve` logs its warnings.
 func warnOfVariables(cmd *cobra.Command) {
 	if cmd.Name() == "serve" {
 		return
@@ -44,6 +44,9 @@ func warnOfVariables(cmd *cobra.Command) {
 		}
 		if slices.ContainsFunc(flagvalue.Texts(f), hasVariable) {
 			warningPrinter(cmd)(scalar.VariableWarning("the value of " + source))
+		}
+		if f.Name == "password" && scalar.IsPadded(f.Value.String()) {
+			warningPrinter(cmd)(scalar.PaddingWarning("the value of " + source))
 		}
 	})
 }

@@ -129,6 +129,7 @@ func TestEverySurfaceParsesValuesAlike(t *testing.T) {
 		}},
 		{"warmup-rounds", httpSurfaces(t, n, "max", unique("/sequences/s"), jsonField("max")), map[string]string{
 			"12": "12", "010": "10", "+7": "7", "1_000": "1000", " 5 ": "5",
+			"1e+06": "1000000", "1.048576e+06": "1048576", "02E3": "2000", "1.5e0": rejected, "1e99": rejected,
 			"0x10": rejected, "1,000": rejected, "1.5": rejected, "5k": rejected, "99999999999999999999": rejected,
 		}},
 		{"journal-expiry", httpSurfaces(t, n, "ttl", func() string { return "/sessions" }, jsonField("ttl")), map[string]string{

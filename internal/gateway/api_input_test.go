@@ -57,7 +57,7 @@ func TestAPIRejectsInvalidRequests(t *testing.T) {
 			"limit is no number":        {"POST /locks/z?limit=many", "", nil, 400, "BAD_REQUEST", `limit must be a non-negative integer, got "many"`},
 			"limit of a page":           {"GET /locks?limit=many", "", nil, 400, "BAD_REQUEST", `limit must be a non-negative integer, got "many"`},
 			"page that is none":         {"GET /locks?page=2", "", nil, 400, "BAD_REQUEST", "invalid page: a token is valid only with"},
-			"wait is no time":           {"POST /locks/z?wait=forever", "", nil, 400, "BAD_REQUEST", `wait must be a duration such as "15s"`},
+			"wait is no time":           {"POST /locks/z?wait=soon", "", nil, 400, "BAD_REQUEST", `wait must be a duration such as "15s"`},
 			"JSON cut":                  {"POST /locks/z", `{"ttl":"15s"`, nil, 400, "BAD_REQUEST", "JSON"},
 			"JSON twice":                {"POST /locks/z", `{"ttl":"15s"}{}`, nil, 400, "BAD_REQUEST", "JSON"},
 			"JSON list":                 {"POST /locks/z", `["ttl"]`, nil, 400, "BAD_REQUEST", "JSON"},

@@ -207,6 +207,9 @@ func (k kind) normalize(name string, value json.RawMessage) (json.RawMessage, er
 		if text := ""; bytes.HasPrefix(value, []byte(`"`)) && json.Unmarshal(value, &text) == nil {
 			return k.scalarJSON(name, text)
 		}
+		if number := json.Number(""); k.size && json.Unmarshal(value, &number) == nil {
+			return k.scalarJSON(name, number.String())
+		}
 	case k.mapping && bytes.Contains(value, []byte("null")):
 		if entries, err := document.SplitObject(value); err == nil {
 			maps.DeleteFunc(entries, func(_ string, v json.RawMessage) bool { return isNull(v) })

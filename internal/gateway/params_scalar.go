@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"encoding/json"
+	"math"
 	"strconv"
 	"strings"
 
@@ -27,6 +28,8 @@ func (k kind) scalarJSON(name, text string) (json.RawMessage, error) {
 			return nil, badRequest("%s %v, got %.100q", name, err, text)
 		}
 		return json.Marshal(value)
+	case k.duration && name == "wait" && text == "forever": // valid on the command line
+		return nil, badRequest("wait must be at most %v over HTTP, not forever: retry the request to wait longer", maxWait)
 	case k.duration:
 		return durationJSON(text), nil
 	case k.size:
@@ -50,7 +53,7 @@ func numberJSON(name, text string, parse func(string) (int64, error)) (json.RawM
 	if parseErr == nil {
 		return json.Marshal(strconv.FormatInt(n, 10))
 	}
-	if _, err := strconv.ParseFloat(text, 64); err == nil {
+	if f, err := strconv.ParseFloat(text, 64); err == nil && math.Mod(f, 1) == 0 {
 		return json.Marshal(text)
 	}
 	return nil, badRequest("invalid %s %.100q: %v", name, text, parseErr)

@@ -3,6 +3,7 @@ package scalar
 import (
 	"cmp"
 	"errors"
+	"math/big"
 	"regexp"
 	"strconv"
 	"strings"
@@ -11,12 +12,22 @@ import (
 
 const digitGroups = `[0-9]+(?:_[0-9]+)*`
 
-var integerPattern = regexp.MustCompile(`^[+-]?` + digitGroups + `$`)
+var (
+	integerPattern = regexp.MustCompile(`^[+-]?` + digitGroups + `$`)
+	// The bounds keep the arithmetic cheap for any input.
+	exponentPattern = regexp.MustCompile(`^[+-]?[0-9]{1,32}(\.[0-9]{0,32})?[eE][+-]?[0-9]{1,2}$`)
+)
 
 // Integer validates a decimal integer of any magnitude, and returns the integer without a plus sign,
 // underscores or leading zeros. Other parsers would reject a leading zero or treat it as octal.
+// Integer also expands an exponent that gives a whole number, because Helm and jq print 1e+06.
 func Integer(text string) (string, error) {
 	text = strings.TrimSpace(text)
+	if exponentPattern.MatchString(text) {
+		if n, ok := new(big.Rat).SetString(text); ok && n.IsInt() {
+			return n.Num().String(), nil
+		}
+	}
 	if !integerPattern.MatchString(text) {
 		return "", errors.New("must be a decimal integer, such as 5000")
 	}

@@ -36,3 +36,11 @@ func VariableWarning(setting string) string {
 	return setting + " looks like a variable or command, such as $NAME, but coordd expands nothing " +
 		"and uses the text as written: write the value itself"
 }
+
+// IsPadded reports whether text starts or ends with white space.
+func IsPadded(text string) bool { return strings.TrimSpace(text) != text }
+
+// PaddingWarning returns the warning for a password that [IsPadded].
+func PaddingWarning(setting string) string {
+	return setting + " starts or ends with a space or a line break, which counts as part of the password: remove it"
+}

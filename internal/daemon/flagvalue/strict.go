@@ -26,6 +26,8 @@ func Strict(f *pflag.Flag) {
 	}
 	if list, ok := f.Value.(pflag.SliceValue); ok {
 		f.Value = &List{SliceValue: list, Value: f.Value}
+	} else if f.Value.Type() == "duration" {
+		f.Value = reader{f.Value, durationReader(f.DefValue)}
 	} else if read := readers[f.Value.Type()]; read != nil {
 		f.Value = reader{f.Value, read}
 	}
@@ -77,7 +79,7 @@ func Cause(err error) error {
 var readers = map[string]func(string) (string, error){
 	"int": scalar.Integer, "int32": scalar.Integer, "int64": scalar.Integer,
 	"uint": normalizeUnsigned, "uint16": normalizeUnsigned, "uint32": normalizeUnsigned, "uint64": normalizeUnsigned,
-	"float64": normalizeDecimal, "duration": durationText, "bool": normalizeBool,
+	"float64": normalizeDecimal, "bool": normalizeBool,
 }
 
 // reader passes a flag's value through read before setting it.
@@ -118,19 +120,30 @@ func normalizeDecimal(text string) (string, error) {
 }
 
 // ParseDuration parses the value of a duration flag.
-func ParseDuration(text string) (time.Duration, error) {
-	text = strings.TrimSpace(text)
-	d, err := duration.Parse(text)
-	if err != nil && IsInteger(text) {
-		return 0, fmt.Errorf("missing unit: use %ss for seconds or %sm for minutes", text, text)
+func ParseDuration(text string) (time.Duration, error) { return parseDuration(text, false) }
+
+// parseDuration suggests milliseconds for a number without a unit if the setting is usually short, or
+// if the number is too large to mean minutes.
+func parseDuration(text string, isShort bool) (time.Duration, error) {
+	d, err := duration.Parse(strings.TrimSpace(text))
+	digits, integerErr := scalar.Integer(text)
+	switch {
+	case err == nil || integerErr != nil:
+		return d, err
+	case isShort || len(digits) >= len("1000"):
+		return 0, fmt.Errorf("missing unit: use %sms for milliseconds or %ss for seconds", digits, digits)
 	}
-	return d, err
+	return 0, fmt.Errorf("missing unit: use %ss for seconds or %sm for minutes", digits, digits)
 }
 
-// durationText converts a duration to nanoseconds, because pflag does not parse days.
-func durationText(text string) (string, error) {
-	d, err := ParseDuration(text)
-	return fmt.Sprintf("%dns", d.Nanoseconds()), err
+// durationReader converts a duration to nanoseconds, because pflag does not parse days.
+func durationReader(defaultText string) func(string) (string, error) {
+	usual, err := duration.Parse(defaultText)
+	isShort := err == nil && usual > 0 && usual < time.Second
+	return func(text string) (string, error) {
+		d, err := parseDuration(text, isShort)
+		return fmt.Sprintf("%dns", d.Nanoseconds()), err
+	}
 }
 
 func normalizeBool(text string) (string, error) {

@@ -54,7 +54,7 @@ func Mebibytes(f *pflag.Flag) {
 		if count, err := scalar.Integer(text); err == nil {
 			return count, nil
 		}
-		if _, err := normalizeDecimal(text); err == nil { // 1e3 would otherwise count bytes
+		if _, err := normalizeDecimal(text); err == nil { // 1.5e0 would otherwise count bytes
 			return "", errors.New("must be a whole number of MiB, or a size with a unit, such as 8MiB")
 		}
 		bytes, err := scalar.Size(text)

@@ -36,8 +36,8 @@ func valueWarning(setting, key string, n *yaml.Node) string {
 		return scalar.VariableWarning(setting)
 	case key == "names" && strings.Contains(n.Value, "*"):
 		return setting + " contains *, which matches only itself: list each name, or omit names to allow all"
-	case key == "password" && strings.TrimSpace(n.Value) != n.Value:
-		return setting + " starts or ends with a space or a line break, which clients must send too: remove it"
+	case key == "password" && scalar.IsPadded(n.Value):
+		return scalar.PaddingWarning(setting)
 	}
 	return yamlfile.TagWarning(setting, n)
 }

@@ -48,7 +48,7 @@ func parseExpression(expr string) (walls *cron.SpecSchedule, warning string, err
 		// Quartz and Spring combine large steps with forms that Debian's cron lacks, as in 30/30.
 		plain := withoutLargeSteps(strings.Fields(expr))
 		if walls := parseLibrary(strings.Join(plain, " ")); walls != nil {
-			return walls, commaWarning(expr), nil
+			return walls, cmp.Or(commaWarning(expr), stepWarning(expr)), nil
 		}
 		_, _, plainErr := parseDebian(plain)
 		return nil, "", cmp.Or(checkSpaces(expr), plainErr, err)
@@ -60,7 +60,7 @@ func parseExpression(expr string) (walls *cron.SpecSchedule, warning string, err
 	case timesOf(walls).empty():
 		return nil, "", errors.New("the expression never matches")
 	}
-	return walls, "", nil
+	return walls, stepWarning(expr), nil
 }
 
 // parseLibrary returns nil if the library rejects expr, or if expr never matches.
@@ -173,6 +173,21 @@ func commaWarning(expr string) string {
 }
 
 var spaceAtComma = regexp.MustCompile(`\b\s*,\s*\b`)
+
+// stepWarning describes a step that exceeds the number of values in its field, as in */90. A step that
+// equals that number gives the expected interval, and a step in a list is an idiom: */100,1-7.
+func stepWarning(expr string) string {
+	texts := strings.Fields(expr)
+	for i, f := range fields[len(fields)-len(texts):] {
+		_, stepText, _ := strings.Cut(texts[i], "/")
+		step, err := strconv.Atoi(stepText)
+		if err == nil && step > f.high-f.low+1 && !strings.Contains(texts[i], ",") {
+			return fmt.Sprintf("expression %.200q: the step %d exceeds the range of the %s field (%d to %d), "+
+				"so it selects only the first value; write that value, or use a smaller step", expr, step, f.name, f.low, f.high)
+		}
+	}
+	return ""
+}
 
 // debianWarning explains how Debian's cron departs from walls, the library's reading of expr.
 func debianWarning(expr string, walls *cron.SpecSchedule) string {

@@ -45,8 +45,9 @@ func TestParseFallsBackToDebianRules(t *testing.T) {
 		"0 0 29 feb */8":      "2032-02-29T00:00 2060-02-29T00:00 2088-02-29T00:00 2128-02-29T00:00",
 	} {
 		checkNext(t, expr, "", "2027-01-01T00:00:00Z", "2006-01-02T15:04", want)
-		if warning := mustParse(t, expr, "").Warning(); warning != "" {
-			t.Errorf("%q: Warning returned %q, want none", expr, warning)
+		wantWarning := expr == "*/90 * * * *"
+		if warning := mustParse(t, expr, "").Warning(); (warning != "") != wantWarning {
+			t.Errorf("%q: Warning returned %q, want a warning: %t", expr, warning, wantWarning)
 		}
 	}
 }
@@ -207,6 +208,20 @@ func TestParseErrorsNameFieldAndRemedy(t *testing.T) {
 	} {
 		if _, err := Parse(expr, ""); err == nil || !strings.HasSuffix(err.Error(), `": `+want) {
 			t.Errorf("Parse(%q) returned %v, want %q", expr, err, want)
+		}
+	}
+}
+
+func TestStepBeyondFieldCausesWarning(t *testing.T) {
+	t.Parallel()
+	for expr, want := range map[string]string{
+		"*/90 * * * *": "minute field", "0 */36 * * *": "hour field", "*/61 * * * * *": "second field",
+		"5/90 * * * *": "minute field", "0 0 */45 * *": "day of month field", "0 0 * * */14": "day of week field",
+		"*/60 * * * *": "", "0 */24 * * *": "", "30/30 * * * *": "", "0 9 */100,1-7 * mon": "", "0 0 1 */12 *": "",
+	} {
+		got := mustParse(t, expr, "").Warning()
+		if !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("Warning of %q returned %q, want %q", expr, got, want)
 		}
 	}
 }
