@@ -143,17 +143,24 @@ func rejectEmptyPipe(cmd *cobra.Command, path string) error {
 	if path == "" || cmd.Flag("nats-url") == nil || !isEmptyConfig(path) {
 		return nil
 	}
+	text, err := readInput(path)
+	if err != nil {
+		return err
+	}
 	info, err := files.Stat(path)
 	if path == dash {
 		path = "on standard input"
 		info, err = os.Stdin.Stat()
 	}
 	// Some runtimes connect a child with a socket instead of a pipe.
-	if err != nil || info.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) == 0 {
+	piped := err == nil && info.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0
+	// Nested commands share the offset of a file on standard input.
+	consumed := err == nil && len(text) == 0 && info.Size() > 0
+	if !piped && !consumed {
 		return nil
 	}
 	return usagef("the configuration pipe %s is empty: its producer failed, or an outer command has consumed it; "+
-		"check the producer, or use a regular file for nested commands", path)
+		"check the producer, or give nested commands the path of a regular file", path)
 }
 
 // isEmptyConfig reports whether the configuration at path contains only white space.
