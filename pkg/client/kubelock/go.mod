@@ -4,7 +4,7 @@ go 1.26.0
 
 // Require the oldest supported client-go: Go raises every importer to this version.
 require (
-	github.com/coordd/coordd v0.0.0-20270101070331-070a59b5949d
+	github.com/coordd/coordd v0.0.0-20270101072503-60c9de75e65a
 	k8s.io/apimachinery v0.31.0
 	k8s.io/client-go v0.31.0
 )
