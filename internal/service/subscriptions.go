@@ -3,6 +3,7 @@ package service
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -136,7 +137,9 @@ func (r *leadership) subscribe() error {
 			}
 		}
 	}
-	for _, v := range verb.In(verb.Client) {
+	// Callers conclude that the leader lacks a read if it serves only id.list, so that verb is last.
+	others := slices.DeleteFunc(slices.Clone(verb.In(verb.Client)), func(v *verb.Spec) bool { return v == verb.IDList })
+	for _, v := range append(others, verb.IDList) {
 		on := []string{subjects.Client("*", v.Name, "")}
 		if v.Named {
 			// Also match missing names and names with dots, so that they get a proper error instead
@@ -195,7 +198,8 @@ func (r *leadership) endSubscriptionsLocked(end func(*nats.Subscription) error, 
 	if r.subs == nil {
 		return
 	}
-	for _, sub := range r.subs {
+	// The reverse order preserves what a caller concludes from one verb about another.
+	for _, sub := range slices.Backward(r.subs) {
 		_ = end(sub) // fails only on a closed connection, which has no subscriptions
 	}
 	r.subs = nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -14,6 +15,9 @@ import (
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
+
+// subscriptionTime allows for a new leader of release 0.4.0, which subscribes to id.list first.
+const subscriptionTime = 200 * time.Millisecond
 
 // newReads are the reads that earlier releases do not subscribe to.
 var newReads = []*verb.Spec{verb.JobList, verb.ShardList, verb.ShardGet, verb.SessionGet,
@@ -83,6 +87,10 @@ func readNewVerb(ctx context.Context, op *client.Operator, v *verb.Spec, name st
 		} else if err != nil {
 			return err
 		}
+	}
+	select {
+	case <-time.After(subscriptionTime):
+	case <-ctx.Done(): // read reports the cause
 	}
 	if served, err := read(); served {
 		return err

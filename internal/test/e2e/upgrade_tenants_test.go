@@ -102,7 +102,13 @@ func newQuotas(ctx context.Context, u *upgrade) feature {
 
 func (f *quotas) set(ctx context.Context, web *httpClient) error {
 	limits := url.Values{"holds": {"0"}, "sessions": {fmt.Sprint(f.sessions)}}
-	if _, err := web.request(ctx, 0, http.MethodPost, "/quotas/"+limitedNamespace, limits, nil, new(struct{})); err != nil {
+	_, err := web.request(ctx, 0, http.MethodPost, "/quotas/"+limitedNamespace, limits, nil, new(struct{}))
+	// A node of 0.4.0 can mistake a leader of 0.4.0 that is still subscribing for an older one. Only
+	// that release has this message.
+	if e, ok := errors.AsType[*httpError](err); ok && strings.HasSuffix(e.Message, "finish upgrading the cluster") {
+		_, err = web.request(ctx, 0, http.MethodPost, "/quotas/"+limitedNamespace, limits, nil, new(struct{}))
+	}
+	if err != nil {
 		return fmt.Errorf("set a quota: %w", err)
 	}
 	return nil
