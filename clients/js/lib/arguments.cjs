@@ -59,6 +59,13 @@ function checkFunction(method, value) {
   }
 }
 
+/** Hides what may be a password, even one with unescaped delimiters. @param {string} address */
+function redact(address) {
+  return address.replace(/^(\s*\w+:\/\/)?.*@/s, '$1***@')
+    // A comma in a password ends the address before its @.
+    .replace(/^(\s*\w+:\/\/[^:/@[]*:)(?!\d+(?:[/?#\s]|$)).+/s, '$1***')
+}
+
 /** @param {unknown} address @returns {URL} */
 function parseAddress(address) {
   try {
@@ -69,9 +76,7 @@ function parseAddress(address) {
     // Reported below.
   }
   const text = address instanceof URL ? String(address) : address
-  const shown = typeof text === 'string'
-    ? inspect(text.replace(/^(\s*\w+:\/\/)?.*@/, '$1***@')) // hides the password
-    : inspect(text, { depth: -1 })
+  const shown = typeof text === 'string' ? inspect(redact(text)) : inspect(text, { depth: -1 })
   throw new TypeError(`${shown} is not the address of a node; use a URL such as ${defaultAddress}`)
 }
 

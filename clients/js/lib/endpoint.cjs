@@ -100,7 +100,8 @@ class Endpoint {
     this.#sender = sender
     this.origin = url.origin
     if (ca && url.protocol !== 'https:') {
-      throw new TypeError(`an authority is for addresses with https://, not for ${url.origin}`)
+      throw new TypeError(`an authority is for addresses with https://, not for ${url.origin}; ` +
+        'set an HTTPS address or COORDD_HTTP_URL, or omit ca')
     }
     if (certificate && url.protocol !== 'https:') {
       throw new TypeError(`invalid address ${url.origin}: must begin with https:// if cert is set`)

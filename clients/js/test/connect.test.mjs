@@ -76,3 +76,10 @@ test('a user, a password and a CA', { timeout: 180_000 }, async t => {
   assert.throws(() => connect(`http://127.0.0.1:${port}`, valid), /for addresses with https/)
   assert.throws(() => connect(address, { ca: `${cwd}/none` }), /ENOENT/)
 })
+
+test('address errors hide the password', () => {
+  for (const separator of ['#', '/', '?', ',', '\n/']) {
+    const address = `https://ann:Secret${separator}Secret@127.0.0.1:8411`
+    assert.throws(() => connect(address), { name: 'TypeError', message: /^(?!.*Secret)/s })
+  }
+})

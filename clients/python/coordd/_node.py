@@ -8,12 +8,12 @@ import functools
 import http.client
 import itertools
 import json
+import re
 import socket
 import ssl
 import urllib.parse
 from typing import Any, Callable, NamedTuple, Optional, Protocol, TypeVar
 
-from . import _args
 from ._attempt import Attempt, Call, SocketAddress, reraise_foreign
 from ._cluster import Binding, Cluster, OtherCluster, read_body
 from ._errors import CoorddError, closed_error, error
@@ -111,22 +111,42 @@ def error_of(response: Json, status: int) -> CoorddError:
     return err
 
 
+def _redact(address: str) -> str:
+    """Hides what may be a password, even one with unescaped delimiters."""
+    address = re.sub(r"(?s)^(\s*\w+://)?.*@", r"\1***@", address)
+    # A comma in a password ends the address before its @.
+    return re.sub(r"(?s)^(\s*\w+://[^:/@[]*:)(?!\d+(?:[/?#\s]|$)).+", r"\1***", address)
+
+
+def _parse_address(address: str) -> urllib.parse.SplitResult:
+    if not isinstance(address, str):
+        raise TypeError(f"invalid address {_redact(repr(address))}: must be a string")
+    try:
+        url = urllib.parse.urlsplit(address.strip())
+        url.port  # validates the port
+        is_http = url.scheme in ("http", "https")
+        valid = is_http and bool(url.hostname) and not url.query and not url.fragment
+    except ValueError:  # its text can quote a part of a password
+        valid = False
+    if not valid:
+        raise ValueError(f"invalid address {_redact(address)!r}: must be the URL of a node's HTTP "
+                         "API without credentials, such as http://127.0.0.1:8411")
+    if url.username is not None:
+        raise ValueError("the address contains credentials: pass them as user= and password=")
+    return url
+
+
 class Node:
     """The address of a node, and its idle connections."""
 
     sender: Sender
 
     def __init__(self, address: str, tls: TLS) -> None:
-        url = urllib.parse.urlsplit(_args.text("address", address).strip())
-        if url.username is not None:
-            raise ValueError("the address contains credentials: pass them as user= and password=")
-        if url.scheme not in ("http", "https") or not url.hostname or url.query or url.fragment:
-            raise ValueError(f"invalid address {address!r}: must be the URL of a node's HTTP API, "
-                             "such as http://127.0.0.1:8411")
+        url = _parse_address(address)
         if url.scheme == "https":
             tls.load()
         elif tls.required_by:
-            raise ValueError(f"invalid address {address!r}: must begin with https:// if "
+            raise ValueError(f"invalid address {_redact(address)!r}: must begin with https:// if "
                              f"{tls.required_by} is set")
         self.url = f"{url.scheme}://{url.netloc}"
         self.latency = Latency()  # of probes

@@ -100,6 +100,15 @@ class LockTest(ClusterTest):
         with self.connect().lock(self.name):
             self.assertTrue(lost.is_set())
 
+    def test_address_errors_hide_the_password(self):
+        for separator in ["", *"#/?@[], \n\u2100"]:
+            for scheme in ("https://", "nats://"):
+                address = f"{scheme}ann:Secret{separator}Secret@127.0.0.1:8411"
+                with self.subTest(address):
+                    with self.assertRaises(ValueError) as caught:
+                        coordd.connect(address)
+                    self.assertNotIn("Secret", f"{caught.exception} {caught.exception.__context__}")
+
     def test_suspend_loses_the_lock(self):
         with self.assertRaises(coordd.LockLost), self.c.lock(self.name) as lock:
             real = coordd._time.wall_ns
