@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strings"
 	"syscall"
@@ -105,8 +106,35 @@ func (p *Process) Running() bool {
 	}
 }
 
-// Signal sends a signal to the process, not to its group.
-func (p *Process) Signal(s os.Signal) error { return p.Cmd.Process.Signal(s) }
+// Signal sends a signal to the process, not to its group. On Linux, Signal waits until a SIGSTOP has
+// taken effect: the other threads keep running until the thread that handles the signal gets a CPU.
+func (p *Process) Signal(s os.Signal) error {
+	if err := p.Cmd.Process.Signal(s); err != nil || s != syscall.SIGSTOP {
+		return err
+	}
+	return Poll(fmt.Sprintf("%q to stop", p.Cmd.Args), p.checkStopped)
+}
+
+// checkStopped fails if /proc lists a thread that is runnable or that waits for an event.
+func (p *Process) checkStopped() error {
+	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", p.PID()))
+	if err != nil {
+		return err
+	}
+	for _, path := range threads {
+		status, err := os.ReadFile(path)
+		switch {
+		case errors.Is(err, os.ErrNotExist), errors.Is(err, syscall.ESRCH): // the thread has exited
+		case err != nil:
+			return err
+		case activeThread.Match(status):
+			return fmt.Errorf("%s reports an active thread", path)
+		}
+	}
+	return nil
+}
+
+var activeThread = regexp.MustCompile(`(?m)^State:\s[RS]`)
 
 // Wait waits for the process to exit and returns the error of cmd.Wait. A process that is still
 // running after [Timeout] is an error too; to wait longer, receive from [Process.Done] first.

@@ -3,6 +3,7 @@ package testenv
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"syscall"
@@ -32,5 +33,17 @@ func TestProcessOutlivesCallersThread(t *testing.T) {
 	Eventually(t, "the child's output or exit", func() bool { return p.Output() != "" || !p.Running() })
 	if err := p.Stop(); err != nil {
 		t.Errorf("Stop returned %v, want a clean exit", err)
+	}
+}
+
+func TestProcessSignalWaitsForStop(t *testing.T) {
+	p := Start(t, exec.Command("sh", "-c", "echo ready; while :; do :; done"))
+	Eventually(t, "the shell's start", func() bool { return p.Output() != "" })
+	for range 100 {
+		Must(t, p.Signal(syscall.SIGSTOP))
+		if err := p.checkStopped(); err != nil {
+			t.Fatalf("Signal(SIGSTOP) returned while %v, want a stopped process", err)
+		}
+		Must(t, p.Signal(syscall.SIGCONT))
 	}
 }
