@@ -18,6 +18,7 @@ for name; do
   # The files are renamed into place, so that the node never reads a partial one.
   ssh "$name" 'install -d -m 700 /etc/coordd/staged &&
     install -m 600 -o coordd coordd-certificates/* /etc/coordd/staged/ &&
+    chmod 644 /etc/coordd/staged/ca.crt &&
     mv /etc/coordd/staged/* /etc/coordd/ && rm -r coordd-certificates && systemctl reload coordd'
 done
 coordd pki check --ca "$ca" --dir "$dir" --installed

@@ -56,7 +56,9 @@ if ! [ -e "$2" ]; then
   install -m 644 coordd-setup/coordd.service /etc/systemd/system/
 fi
 install -m 644 "coordd-setup/$1.yaml" /etc/coordd/coordd.yaml
-install -m 600 -o coordd coordd-setup/*.crt coordd-setup/*.key coordd-setup/users.yaml /etc/coordd/
+# Local clients, such as cron jobs, read the CA certificate.
+install -m 644 -o coordd coordd-setup/ca.crt /etc/coordd/
+install -m 600 -o coordd "coordd-setup/$1.crt" coordd-setup/*.key coordd-setup/users.yaml /etc/coordd/
 rm -r coordd-setup
 systemctl daemon-reload
 systemctl enable coordd

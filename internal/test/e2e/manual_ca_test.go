@@ -10,7 +10,10 @@ func TestManualRotateCA(t *testing.T) {
 	m := newManual(newSite(t, buildBinary(t), "n1", "n2", "n3"), "deploy", "security")
 	m.deploy()
 	m.must("cp pki/n2.crt expiring.crt")
+	const onlyCAIsPublic = `test "$(ssh n2 stat -c %a /etc/coordd/ca.crt /etc/coordd/n2.key | xargs)" = '644 600'`
+	m.must(onlyCAIsPublic)
 	m.follow("security: Certificate rotation")
+	m.must(onlyCAIsPublic)
 	m.expectRejected("ssh n2 cat /etc/coordd/n2.crt | cmp - expiring.crt", "differ")
 
 	blocks := m.blocks("security: Rotate the CA")
