@@ -195,9 +195,13 @@ var releasedExceptions = map[string][]testException{"0.2.0": {
 	{
 		"python/tests/test_client.py", "test_a_machine_that_slept", "private names moved",
 		`coordd._clock, coordd._clock.read
-        clock.read = lambda: coordd._Instant(real().mono, real().wall`,
-		`coordd._time._clock, coordd._time._clock.read
-        clock.read = lambda source: coordd._time.Instant(real(source).mono, real(source).wall`,
+        clock.read = lambda: coordd._Instant(real().mono, real().wall + 13_000_000_000)`,
+		`coordd._time, coordd._time.wall_ns
+        clock.wall_ns = lambda: real() + 13_000_000_000`,
+	},
+	{
+		"python/tests/test_client.py", "test_a_machine_that_slept", "a private name moved",
+		"clock.read = real", "clock.wall_ns = real",
 	},
 	{
 		"python/tests/test_time.py", "test_the_table_of_all_clients",
