@@ -142,6 +142,23 @@ func testManualUpgradeWithFaults(t *testing.T, from release) {
 	m.expectBinary(current)
 	m.expectVoters("n1", "n2", "n3")
 	expectHeld()
+
+	m.follow("upgrade: Finish the upgrade")
+	m.expectStops(rollback, "the upgrade is finished")
+	expectHeld()
+
+	// The steps of "Roll back after the finish".
+	m.must(`cp "$(ls before-upgrade*.snap | head -n 1)" backup.snap`)
+	m.setBinary(old)
+	if !from.AtLeast("0.4.0") {
+		m.must("ssh n1 rmdir /var/lib/coordd/lost+found")
+	}
+	restore := m.blocks("backup: Restore from a backup")
+	restore[0].text = strings.Replace(restore[0].text, "snapshot restore", "snapshot restore --domain 40000", 1)
+	m.run(restore...)
+	m.follow("backup: Rejoin the other nodes")
+	m.expectBinary(old)
+	m.expectVoters("n1", "n2", "n3")
 }
 
 func TestManualScaleWithFaults(t *testing.T) {
