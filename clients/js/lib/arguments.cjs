@@ -59,7 +59,10 @@ function checkFunction(method, value) {
   }
 }
 
-/** Hides what may be a password, even one with unescaped delimiters. @param {string} address */
+/**
+ * Hides what may be a password, even one with unescaped delimiters.
+ * @param {string} address
+ */
 function redact(address) {
   return address.replace(/^(\s*\w+:\/\/)?.*@/s, '$1***@')
     // A comma in a password ends the address before its @.

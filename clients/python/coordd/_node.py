@@ -150,7 +150,9 @@ class Node:
                              f"{tls.required_by} is set")
         self.url = f"{url.scheme}://{url.netloc}"
         self.latency = Latency()  # of probes
-        self._host, self._base = url.hostname, urllib.parse.quote(url.path.rstrip("/"), _PATH_SAFE)
+        assert url.hostname is not None  # checked by _parse_address
+        self._host = url.hostname
+        self._base = urllib.parse.quote(url.path.rstrip("/"), _PATH_SAFE)
         default_port = 443 if url.scheme == "https" else 80
         self._port = default_port if url.port is None else url.port
         self._host_header = _host_header(self._host, self._port, default_port)
