@@ -13,6 +13,7 @@ func TestFeedIsRebuiltFromLogAfterRestart(t *testing.T) {
 	cfg := nodetest.SingleConfig(t, "n1")
 	r := nodetest.Start(t, cfg)
 	nodetest.WaitLeader([]*nodetest.Node{r})
+	testenv.Eventually(t, "the final format of cursors", r.Service().FormatsSettled)
 	fence := r.Do("POST /locks/x?ttl=1h&owner=ann").Want(t, "the acquire", 200, "").Text("fence")
 	r.Do("POST /locks/x/force-release?reason=stuck&fence="+fence).Want(t, "the forced release", 200, "")
 	before := r.Do("GET /feed?limit=1").Want(t, "the feed", 200, "")

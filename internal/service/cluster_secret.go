@@ -7,7 +7,6 @@ import (
 
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/handler"
-	"github.com/coordd/coordd/internal/service/policy"
 )
 
 const (
@@ -37,8 +36,7 @@ func (s *Service) Secret() (secret []byte, lastEarlierSession uint64) {
 // to a new cluster are protected too.
 func (s *Service) AwaitSecret(ctx context.Context) {
 	for deadline := time.Now().Add(secretWait); time.Now().Before(deadline); {
-		state, _ := s.upgradeState()
-		if state != policy.UpgradeUnknown && state != policy.UpgradeRaised || backOff(ctx) != nil {
+		if s.FormatsSettled() || backOff(ctx) != nil {
 			return
 		}
 	}

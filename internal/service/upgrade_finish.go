@@ -46,6 +46,13 @@ func (s *Service) upgradeState() (state policy.UpgradeState, limit uint32) {
 	return policy.Upgrade(limit, s.sm.version.Load()), limit
 }
 
+// FormatsSettled reports whether only an operator can change the formats in use. A new cluster serves
+// requests shortly before that.
+func (s *Service) FormatsSettled() bool {
+	state, _ := s.upgradeState()
+	return state != policy.UpgradeUnknown && state != policy.UpgradeRaised
+}
+
 // UpgradeStatus returns this node's view of the upgrade, or nil while the version limit is unknown.
 func (s *Service) UpgradeStatus() *coorddv1.UpgradeStatus {
 	switch state, limit := s.upgradeState(); state {

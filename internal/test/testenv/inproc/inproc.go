@@ -216,11 +216,12 @@ func (c *Cluster) ConnectRoutes() error {
 	return nil
 }
 
-// Leader waits until a member serves every kind of request, and returns that member.
+// Leader waits until a member serves every kind of request in its final formats, and returns that member.
 func (c *Cluster) Leader() (leader *Member, err error) {
 	err = testenv.Poll("a leader", func() error {
 		for _, m := range c.Members {
-			if !m.Stopped() && m.Service.Serving() && m.Node.ClusterVersion() >= machine.CommandVersion {
+			if !m.Stopped() && m.Service.Serving() && m.Node.ClusterVersion() >= machine.CommandVersion &&
+				m.Service.FormatsSettled() {
 				leader = m
 				return nil
 			}
