@@ -20,6 +20,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/base/scalar"
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
 	"github.com/coordd/coordd/internal/protocol/verb"
@@ -231,13 +232,11 @@ func (k kind) json(name string, texts []string) (json.RawMessage, error) {
 	case k.mapping:
 		m := make(map[string]string)
 		for _, text := range texts {
-			for pair := range strings.SplitSeq(text, ",") {
-				key, v, ok := strings.Cut(pair, "=")
-				if !ok {
-					return nil, badRequest("invalid %s: must be %s=key=value,…", name, name)
-				}
-				m[key] = v
+			pairs, err := scalar.LiteralPairs(text)
+			if err != nil {
+				return nil, badRequest("invalid %s: %.200v", name, err)
 			}
+			maps.Copy(m, pairs)
 		}
 		value = m
 	case k.list:

@@ -85,8 +85,10 @@ function parseAddress(address) {
 
 /** @param {unknown} addresses @returns {URL[]} */
 function parseAddresses(addresses = process.env.COORDD_HTTP_URL?.trim() || defaultAddress) {
-  if (typeof addresses === 'string') return addresses.split(',').map(parseAddress)
-  return (Array.isArray(addresses) && addresses.length ? addresses : [addresses]).map(parseAddress)
+  const list = typeof addresses === 'string'
+    ? addresses.split(/,|\s(?=https?:\/\/)/i).filter(address => address.trim())
+    : addresses
+  return (Array.isArray(list) && list.length ? list : [addresses]).map(parseAddress)
 }
 
 module.exports = {

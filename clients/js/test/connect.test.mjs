@@ -83,3 +83,11 @@ test('address errors hide the password', () => {
     assert.throws(() => connect(address), { name: 'TypeError', message: /^(?!.*Secret)/s })
   }
 })
+
+test('address lists accept the separators of the command line', () => {
+  for (const separator of [',', ' ', '\n', ', ,']) {
+    const list = `http://127.0.0.1:1${separator}http://127.0.0.1:2${separator}`
+    assert.equal(inspect(connect(list)), 'Client { http://127.0.0.1:1, http://127.0.0.1:2 }')
+    assert.throws(() => connect(separator), TypeError)
+  }
+})

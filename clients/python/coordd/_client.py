@@ -21,7 +21,7 @@ from ._jobs import AsyncJob, Job, JobResult, Once, selector
 from ._lock import ASYNC_REMEDY, Lock
 from ._mutex import AsyncMutex, Mutex
 from ._namespace import check_namespace
-from ._node import Node
+from ._node import Node, split_addresses
 from ._runtime import caller
 from ._tls import TLS, Authority, FilePath
 from ._transport import Transport
@@ -70,7 +70,7 @@ class Client:
                  key: Optional[FilePath] = None) -> None:
         if addresses is None:
             addresses = os.environ.get("COORDD_HTTP_URL", "").strip() or _DEFAULT_ADDRESS
-        urls = addresses.split(",") if isinstance(addresses, str) else addresses
+        urls = split_addresses(addresses) if isinstance(addresses, str) else addresses
         if cert is not None and user is not None and not password:
             raise TypeError("invalid credentials: omit user, because cert identifies the user")
         tls = TLS(ca, cert, key)

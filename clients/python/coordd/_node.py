@@ -118,6 +118,11 @@ def _redact(address: str) -> str:
     return re.sub(r"(?s)^(\s*\w+://[^:/@[]*:)(?!\d+(?:[/?#\s]|$)).+", r"\1***", address)
 
 
+def split_addresses(text: str) -> list[str]:
+    """Splits at commas, and at white space before a URL, because a proxy's path may have spaces."""
+    return [item for item in re.split(r"(?i),|\s(?=https?://)", text) if item.strip()]
+
+
 def _parse_address(address: str) -> urllib.parse.SplitResult:
     if not isinstance(address, str):
         raise TypeError(f"invalid address {_redact(repr(address))}: must be a string")

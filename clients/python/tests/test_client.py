@@ -100,6 +100,14 @@ class LockTest(ClusterTest):
         with self.connect().lock(self.name):
             self.assertTrue(lost.is_set())
 
+    def test_address_lists_accept_the_separators_of_the_command_line(self):
+        for separator in (",", " ", "\n", ", ,"):
+            with self.subTest(separator):
+                client = self.connect(separator.join(self.cluster.addresses) + separator)
+                with client.lock(self.name) as lock:
+                    self.assertEqual(self.fences(), [lock.fence])
+                self.assertRaises(ValueError, coordd.connect, separator)
+
     def test_address_errors_hide_the_password(self):
         for separator in ["", *"#/?@[], \n\u2100"]:
             for scheme in ("https://", "nats://"):

@@ -1,5 +1,5 @@
 // Package scalar has the only parser for each kind of single value that people type: sizes,
-// integers, booleans and times. Package duration parses durations. Flags, the environment,
+// integers, booleans, times and k=v pairs. Package duration parses durations. Flags, the environment,
 // configuration files, the users file and the HTTP API all use these parsers, so that a text means
 // the same everywhere.
 //

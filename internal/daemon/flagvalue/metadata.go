@@ -2,13 +2,13 @@ package flagvalue
 
 import (
 	"encoding/csv"
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
+
+	"github.com/coordd/coordd/internal/base/scalar"
 )
 
 // Metadata is a flag of the form k=v,... It preserves commas within values, and trims spaces
@@ -45,7 +45,7 @@ func (m *Metadata) String() string {
 
 // Set implements pflag.Value.
 func (m *Metadata) Set(text string) error {
-	items, err := splitPairs(text)
+	items, err := scalar.SplitPairs(text)
 	if err != nil {
 		return err
 	}
@@ -57,17 +57,9 @@ func (m *Metadata) Pairs() *map[string]string { return m.pairs }
 
 // Add parses each item as a single k=v pair, even if it contains commas.
 func (m *Metadata) Add(items []string) error {
-	pairs := make(map[string]string)
-	for _, item := range items {
-		k, v, ok := strings.Cut(item, "=")
-		if !ok {
-			return fmt.Errorf("%q must have the form key=value", item)
-		}
-		k = strings.TrimSpace(k)
-		if _, duplicate := pairs[k]; duplicate {
-			return fmt.Errorf("duplicate key %q", k)
-		}
-		pairs[k] = strings.TrimSpace(v)
+	pairs, err := scalar.Pairs(items)
+	if err != nil {
+		return err
 	}
 	if m.changed {
 		maps.Copy(*m.pairs, pairs)
@@ -76,41 +68,4 @@ func (m *Metadata) Add(items []string) error {
 	*m.pairs = pairs
 	m.changed = true
 	return nil
-}
-
-// splitPairs splits a list into k=v pairs. A field without = is appended to the previous value,
-// along with its separator, so "note=one, two,zone=a" yields two pairs. A pair enclosed in double
-// quotes is not split.
-func splitPairs(text string) (items []string, err error) {
-	r := csv.NewReader(strings.NewReader(strings.TrimPrefix(text, "\uFEFF")))
-	r.FieldsPerRecord = -1
-	r.LazyQuotes = true
-	lines, err := r.ReadAll()
-	if err != nil {
-		return nil, fmt.Errorf("must be k=v,...: %w", err)
-	}
-	// Separators skipped since the last item; restored if the next field belongs to that item.
-	between := ""
-	for _, line := range lines {
-		for _, field := range line {
-			switch {
-			case strings.Contains(field, "="):
-				items, between = append(items, field), ","
-			case strings.TrimSpace(field) == "":
-				between += field + ","
-			case len(items) == 0:
-				return nil, fmt.Errorf("%q must have the form key=value", strings.TrimSpace(field))
-			default:
-				items[len(items)-1] += between + field
-				between = ","
-			}
-		}
-		between = strings.TrimSuffix(between, ",") + "\n"
-	}
-	for _, item := range items {
-		if _, v, _ := strings.Cut(item, "="); strings.HasPrefix(v, `"`) && !strings.HasSuffix(v, `"`) {
-			return nil, errors.New(`double quotes must enclose the whole pair, as in "note=a,b=c",zone=d`)
-		}
-	}
-	return items, nil
 }
