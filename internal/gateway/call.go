@@ -45,6 +45,7 @@ type call struct {
 	slot         longSlot
 	memory, turn lease
 	place        lease // in the crowd
+	payload      lease // see reservePayload
 
 	// For the audit log.
 	request       proto.Message // the forwarded request, or nil
@@ -137,6 +138,9 @@ func (c *call) serve() (err error) {
 		return err
 	}
 	if err := c.requireQuorum(); err != nil {
+		return err
+	}
+	if err := c.reservePayload(); err != nil {
 		return err
 	}
 	// A short request is not canceled on disconnect, because net/http cannot distinguish a closed

@@ -104,20 +104,21 @@ type Observer interface {
 
 // Gateway serves the HTTP API. Call Close to release its resources.
 type Gateway struct {
-	cfg     Config
-	prefix  string // subject prefix, including the dot
-	callers callers
-	tokens  atomic.Pointer[Tokens]
-	bearers bearers
-	reloads atomic.Uint64 // of the users
-	long    longPool
-	memory  budget    // bytes of large bodies
-	reads   budget    // concurrent reads of streams
-	crowd   budget    // only counts; see call.joinCrowd
-	paced   budget    // see call.pace
-	turns   budget    // concurrent decodings and encodings of large bodies
-	drivers sync.Pool // of *driver
-	waits   sync.Pool // of *waitContext
+	cfg      Config
+	prefix   string // subject prefix, including the dot
+	callers  callers
+	tokens   atomic.Pointer[Tokens]
+	bearers  bearers
+	reloads  atomic.Uint64 // of the users
+	long     longPool
+	memory   budget    // bytes of large bodies
+	payloads budget    // bytes of the metadata and values of acquires
+	reads    budget    // concurrent reads of streams
+	crowd    budget    // only counts; see call.joinCrowd
+	paced    budget    // see call.pace
+	turns    budget    // concurrent decodings and encodings of large bodies
+	drivers  sync.Pool // of *driver
+	waits    sync.Pool // of *waitContext
 
 	description func() ([]byte, error) // of the API; anyone may request it
 	requests    atomic.Int64           // in flight
@@ -159,6 +160,8 @@ func New(cfg Config) *Gateway {
 	g.long.calls = make(map[string]*list.List)
 	g.memory.usage.Capacity = bodyMemory(cfg.MemoryLimit)
 	g.memory.ceiling = 4 * g.memory.usage.Capacity
+	g.payloads.usage.Capacity = g.memory.usage.Capacity
+	g.payloads.ceiling = g.memory.ceiling
 	g.turns.usage.Capacity = max(1, runtime.GOMAXPROCS(0)/2)
 	g.reads.usage.Capacity = streamReadsPerCPU * runtime.GOMAXPROCS(0)
 	g.paced.usage.Capacity = runtime.GOMAXPROCS(0)

@@ -44,13 +44,14 @@ type driverState struct {
 	events  *nats.Subscription
 	watched bool // the request has subscribed to events
 	plain   plainTakes
+	payload lease
 
 	result    hold.Result
 	responded bool
 	canceled  bool // the leader has confirmed that the request left the queue
 }
 
-// maxKeptBody is the largest encoding buffer that an idle driver keeps.
+// maxKeptBody is the largest encoding buffer that an idle or waiting driver keeps.
 const maxKeptBody = 1024
 
 // newDriver returns a driver for c. Call close after use.
@@ -80,11 +81,14 @@ func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 	if err != nil {
 		return err
 	}
+	d.payload = c.payload // the cleanup can outlast the call
+	c.payload = lease{}
 	key, _ := spec.Key.(*idempotencyKey)
 	if err := d.plain.begin(c, key); err != nil {
 		d.close()
 		return err
 	}
+	c.params = nil // spec has the decoded values, and a wait must not keep a second copy
 	spec.Name = c.name()
 	spec.Timeout = cmp.Or(c.g.cfg.Timeout, commandTimeout)
 	c.relay.Wait = min(spec.Take.GetWait().AsDuration(), spec.Timeout)
@@ -220,6 +224,9 @@ func (d *driver) receive(in input) {
 	} else if retry.ClassOfResponse(in.err) == retry.Throttled {
 		d.c.relay.Prioritize()
 	}
+	if r, ok := reply.(*coorddv1.LockTakeReply); ok {
+		r.Holders = nil // the request may keep the reply, and has no use for the holders' metadata
+	}
 	if r, ok := reply.(*coorddv1.LockCancelReply); ok && in.err == nil {
 		d.canceled = r.GetState() == coorddv1.LockCancelReply_CANCELLED
 	}
@@ -244,12 +251,13 @@ func decodeResponse(m *nats.Msg, reply proto.Message) *coorddv1.Error {
 // close ends all deliveries to the driver, and makes it available to another request.
 func (d *driver) close() {
 	g, x := d.c.g, d.c.x
+	g.payloads.resize(&d.payload, 0)
 	d.timer.Stop()
 	x.denials.unwatch(&d.denial)
 	d.Watch(0)
 	x.inbox.forget(d.id)
 	// An event handler can still run after Unsubscribe, and must not reach another request.
-	if d.watched || cap(d.body) > maxKeptBody {
+	if d.watched {
 		return
 	}
 	for len(d.inputs) > 0 {
@@ -274,7 +282,9 @@ func (d *driver) Send(attempt uint64, verb, name string, urgent bool, request, r
 	if err != nil {
 		return badRequest("failed to encode request: %v", err).reason
 	}
-	d.body = body // PublishMsg copies the bytes
+	if cap(body) <= maxKeptBody {
+		d.body = body // PublishMsg copies the bytes
+	}
 	x, subject := d.c.x, d.c.g.prefix+subjects.Client(d.c.ns, verb, name)
 	x.denials.unwatch(&d.denial)
 	d.attempt = attempt

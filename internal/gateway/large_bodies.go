@@ -191,7 +191,7 @@ func (c *call) shrinkParams() {
 		size += len(c.params[name])
 	}
 	c.r.Body = http.NoBody
-	// Valid parameters are smaller, and the limit on waits bounds their total.
+	// Valid parameters are smaller, and reservePayload bounds their total.
 	if size <= 2*smallBody {
 		size = 0
 	}
@@ -202,4 +202,5 @@ func (c *call) releaseBudgets() {
 	c.endTurn()
 	c.retainBytes(0)
 	c.g.crowd.resize(&c.place, 0)
+	c.g.payloads.resize(&c.payload, 0)
 }

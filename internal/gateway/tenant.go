@@ -180,7 +180,7 @@ func (g *Gateway) overloaded(tenant string) {
 const rejectionDelay = time.Second
 
 func (c *call) delayRejection(err error) {
-	if errors.Is(err, errDisplaced) {
+	if errors.Is(err, errDisplaced) || errors.Is(err, errPayloads) {
 		c.sleep(c.g.ctx, rejectionDelay)
 	}
 }

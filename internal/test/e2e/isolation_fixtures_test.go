@@ -69,14 +69,17 @@ var (
 	longOwner = padded(256, "", 0)
 	longValue = encode(make([]byte, 4096))
 	// fullMetadata has 4 KiB in many keys, each of which the node allocates and sorts.
-	fullMetadata = func() encoded {
-		md := map[string]string{}
-		for i := range 1024 {
-			md[fmt.Sprintf("%03x", i)] = "v"
-		}
-		return encode(md)
-	}()
+	fullMetadata = metadataOf(1024, "v")
 )
+
+// metadataOf returns metadata whose keys have three bytes.
+func metadataOf(keys int, value string) encoded {
+	md := map[string]string{}
+	for i := range keys {
+		md[fmt.Sprintf("%03x", i)] = value
+	}
+	return encode(md)
+}
 
 // acquireMany acquires n locks in the caller's session.
 func (c *floodCaller) acquireMany(n int, name func(i int) string) {

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"slices"
+	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/verb"
@@ -160,8 +161,8 @@ func routeEntries() []floodEntry {
 	holds := func(round func(*floodCaller), routes ...string) []floodEntry {
 		return forRoutes(floodEntry{fixture: emptyFixture, round: round}, routes...)
 	}
-	waits := func(path string, request fields) []floodEntry {
-		e := floodEntry{fixture: emptyFixture, label: "waits", callers: longFloodCallers, heavy: true,
+	waits := func(path, label string, request fields) []floodEntry {
+		e := floodEntry{fixture: emptyFixture, label: label, callers: longFloodCallers, heavy: true,
 			round: waitRound(path, request)}
 		return forRoutes(e, "POST "+path)
 	}
@@ -177,9 +178,13 @@ func routeEntries() []floodEntry {
 		holds(holdRound(job, scheduled, nil, "DELETE "+job, nil), "POST "+job, "PUT "+job, "DELETE "+job),
 		holds(holdRound(job, keyed, nil, "POST "+job+"/done", keyed), "POST "+job+"/done"),
 		holds(holdRound(job, keyed, nil, "POST "+job+"/fail", failure), "POST "+job+"/fail"),
-		waits(lock, nil),
-		waits(election, value),
-		waits(job, scheduled),
+		waits(lock, "waits", nil),
+		waits(lock, "large-waits", large),
+		waits(lock, "small-body-waits", fields{"metadata": metadataOf(700, "v")}),
+		waits(election, "few-keys-waits", value.with(fields{"metadata": metadataOf(32, strings.Repeat("v", 125))})),
+		waits(election, "waits", value),
+		waits(election, "large-waits", large.with(value)),
+		waits(job, "waits", scheduled),
 		streamEntries(),
 
 		constant(holdsFixture, "", "", fullSearch, "GET /elections"),
