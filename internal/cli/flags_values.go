@@ -20,14 +20,14 @@ func useStrictFlagValues(cmd *cobra.Command) {
 	}
 }
 
-// warnOfVariables reports settings whose value has an unexpanded variable or a YAML tag, and a
-// padded password. A variable on the command line was quoted on purpose, so only a password is checked
-// there. Paths have their own check, and `serve` logs its warnings.
+// warnOfVariables reports settings whose value has an unexpanded variable or a YAML tag, a padded
+// password, and misspelled variables. A variable on the command line was quoted on purpose, so only a
+// password is checked there. Paths have their own check, and `serve` logs its warnings.
 func warnOfVariables(cmd *cobra.Command) {
 	if cmd.Name() == "serve" {
 		return
 	}
-	for _, warning := range fileWarnings(cmd.Flags()) {
+	for _, warning := range slices.Concat(fileWarnings(cmd.Flags()), misspelledVariables(cmd)) {
 		warningPrinter(cmd)(warning)
 	}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {

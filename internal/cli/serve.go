@@ -112,6 +112,7 @@ func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) 
 		}
 		err := complete()
 		stopExiting()
+		cfg.Warnings = append(cfg.Warnings, misspelledVariables(cmd)...)
 		if err != nil {
 			for _, warning := range cfg.Warnings { // may explain the error
 				warningPrinter(cmd)(warning)

@@ -17,8 +17,8 @@ func ParsePeers(list []string) ([]Peer, error) {
 		name, addr, ok := strings.Cut(strings.TrimSpace(s), "=")
 		addr = lowerHost(addr)
 		switch {
-		case !ok:
-			return nil, Errorf("peers", "invalid entry %q: must be name=host:port", s)
+		case !ok, addr == "":
+			return nil, Errorf("peers", "invalid entry %q: must be name=host:port, without spaces", s)
 		case !validName.MatchString(name):
 			return nil, Errorf("peers", "invalid member name %q: must be 1 to 64 characters from A-Z a-z 0-9 _ -", name)
 		case slices.ContainsFunc(peers, func(p Peer) bool { return p.Name == name }):
