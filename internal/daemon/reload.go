@@ -53,7 +53,7 @@ func (d *Daemon) tune(t config.Tunables) error {
 		}
 		d.access.users.setApplied(sum)
 		d.recheckHTTPCertificates()
-		d.log.Info("reloaded NATS users", "file", d.cfg.NATSUsers, "users", len(access.Users))
+		d.log.Info("reloaded NATS users", "file", d.cfg.NATSUsers, "users", countFileUsers(access))
 	}
 	d.setClientCAs(clientCAs)
 	if creds := d.creds.Load(); creds != nil {
@@ -90,4 +90,14 @@ func (d *Daemon) readAccess() (*natsserver.Access, error) {
 		return nil, nil
 	}
 	return d.cfg.LoadAccess()
+}
+
+// countFileUsers omits the internal users of console tokens.
+func countFileUsers(a *natsserver.Access) (n int) {
+	for _, u := range a.Users {
+		if !u.InProcessOnly {
+			n++
+		}
+	}
+	return n
 }
