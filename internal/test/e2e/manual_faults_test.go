@@ -131,13 +131,18 @@ func testManualUpgradeWithFaults(t *testing.T, from release) {
 	m.expectBinary(current)
 	expectHeld()
 
+	m.must("ssh n2 mv coordd.old elsewhere")
+	m.expectStops(rollback, "coordd.old")
+	m.must("ssh n2 mv elsewhere coordd.old")
+
 	// The second run has kept the old binaries.
 	m.interruptBefore(rollback, "n2 *restart")
 	m.must(rollback)
 	m.expectBinary(old)
 
 	// The upgrade completes if it starts with the node that is down.
-	m.crash("n1")
+	m.crash("n3")
+	m.must("sed -i 's/n1 n2 n3/n3 n1 n2/' " + strings.TrimPrefix(upgrade, "sh "))
 	m.must(upgrade)
 	m.expectBinary(current)
 	m.expectVoters("n1", "n2", "n3")
