@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -110,9 +111,25 @@ func (c *httpClient) attempt(ctx context.Context, limit time.Duration, method, p
 			return fmt.Errorf("status %d with %q: %w", resp.StatusCode, body, err)
 		}
 		reported.Error.status = resp.StatusCode
+		if resp.StatusCode == http.StatusUnauthorized && hasUnreliableLogins(nd.Process()) {
+			reported.Error.status = http.StatusServiceUnavailable
+			reported.Error.Retryable = true
+		}
 		return &reported.Error
 	}
 	return json.Unmarshal(body, into)
+}
+
+// unreliableLogins has the paths of the released binaries that can reject a correct password while
+// they start. The client treats such a rejection as an unavailable node.
+var unreliableLogins sync.Map
+
+func hasUnreliableLogins(p *testenv.Process) bool {
+	if p == nil {
+		return false
+	}
+	_, found := unreliableLogins.Load(p.Cmd.Path)
+	return found
 }
 
 // httpHold is a lock acquired over HTTP.

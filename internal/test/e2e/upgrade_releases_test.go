@@ -75,8 +75,12 @@ func init() {
 // binary returns the release's coordd.
 func (r release) binary(t *testing.T) string {
 	t.Helper()
-	if path := prebuilt[r.Version]; path != "" {
-		return path
+	path := prebuilt[r.Version]
+	if path == "" {
+		path = r.Binary(t)
 	}
-	return r.Binary(t)
+	if !r.AtLeast("0.4.0") {
+		unreliableLogins.Store(path, true)
+	}
+	return path
 }
