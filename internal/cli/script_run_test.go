@@ -82,12 +82,16 @@ func scriptSend(ts *testscript.TestScript, _ bool, args []string) {
 		args = args[1:]
 	}
 	r := runningIn(ts, args[0])
-	for _, name := range args[1:] {
+	for i, name := range args[1:] {
 		sig := unix.SignalNum("SIG" + name)
 		if sig == 0 {
 			ts.Fatalf("no signal %s", name)
 		}
-		ts.Check(r.Signal(sig))
+		err := r.Signal(sig)
+		if i > 0 && errors.Is(err, os.ErrProcessDone) {
+			return // an earlier signal has ended the command, and `ended` checks its exit code
+		}
+		ts.Check(err)
 		if again {
 			ts.Check(testenv.Poll(args[0]+" to exit", func() error {
 				// Signals within SignalWindow count as one. A signal that arrives after the command
