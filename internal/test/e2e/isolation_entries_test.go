@@ -103,6 +103,10 @@ func forVerbs(e floodEntry, verbs ...*verb.Spec) (all []floodEntry) {
 // ownName returns a longest name that no other caller uses.
 func (c *floodCaller) ownName() string { return longName("own/", c.id) }
 
+// unusedPrefix is for callers that together fill the quota with holds. A hold is charged for its
+// lock's history too, so reused names would exceed the quota after a few rounds.
+func (c *floodCaller) unusedPrefix() string { return fmt.Sprint(c.state().prefixes.Add(1), "/") }
+
 var (
 	fullPage   = fields{"page_size": maxPage}
 	fullSearch = fullPage.with(fields{"contains": nearMiss})
@@ -220,13 +224,15 @@ func batchEntries() []floodEntry {
 					if list == lists {
 						return batchCommand(verb.SessionClose, "", nil)
 					}
-					names := nameList(maxAcquireAll, func(i int) string { return fmt.Sprintf("%d/%d/%d", c.id, list, i) })
+					prefix := c.unusedPrefix()
+					names := nameList(maxAcquireAll, func(i int) string { return fmt.Sprint(prefix, i) })
 					return batchCommand(verb.LockAcquireAll, "", fields{"names": names})
 				}))
 				c.forgetSession()
 			}},
 		{verb: verb.Batch, fixture: emptyFixture, label: "releases", callers: 20, round: func(c *floodCaller) {
-			name := func(i int) string { return fmt.Sprintf("%d/%d", c.id, i) }
+			prefix := c.unusedPrefix()
+			name := func(i int) string { return fmt.Sprint(prefix, i) }
 			holds := c.callAll(maxBatch, maxBatch,
 				func(i int) fields { return batchCommand(verb.LockAcquire, name(i), nil) })
 			c.hit("", c.batchOf(maxBatch, func(i int) fields {

@@ -29,6 +29,7 @@ type fixtureState struct {
 	watched  *floodSession   // has streams
 	lease    fields          // identifies a lease of the first pool
 	advanced atomic.Int64    // the highest target of id.advance
+	prefixes atomic.Int64    // the number of calls of unusedPrefix
 	uuid     string          // from the oldest retained range
 }
 

@@ -95,7 +95,8 @@ func lockEntries() []floodEntry {
 			c.hit("", c.state().huge.credentials().with(fields{"nonce": []byte(fmt.Sprint(c.run.solo, c.id, c.round))}))
 		}}, verb.SessionResume),
 		forVerbs(floodEntry{fixture: emptyFixture, callers: 3, round: func(c *floodCaller) {
-			c.acquireMany(maxSessionHolds, func(i int) string { return fmt.Sprintf("%d/%d", c.id, i) })
+			prefix := c.unusedPrefix()
+			c.acquireMany(maxSessionHolds, func(i int) string { return fmt.Sprint(prefix, i) })
 			c.hit("", nil)
 			c.session = nil
 		}}, verb.SessionClose),
@@ -126,10 +127,8 @@ func lockEntries() []floodEntry {
 			c.call(verb.LockCancel, chainLink(0), fields{"ticket": c.session.seq})
 		}}, verb.LockAcquireAll),
 		forVerbs(floodEntry{fixture: emptyFixture, label: "granted", callers: 64, round: func(c *floodCaller) {
-			c.hit("", c.once(func() fields {
-				return fields{"names": nameList(maxAcquireAll,
-					func(i int) string { return longName(fmt.Sprint(c.id, "/"), i) })}
-			}))
+			prefix := c.unusedPrefix()
+			c.hit("", fields{"names": nameList(maxAcquireAll, func(i int) string { return longName(prefix, i) })})
 			c.closeSession()
 		}}, verb.LockAcquireAll),
 		forVerbs(floodEntry{fixture: holdsFixture, label: "locked", want: coorddv1.CodeLocked,
