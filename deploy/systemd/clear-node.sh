@@ -15,7 +15,7 @@ esac
 
 ssh "$1" sh -es "$1" "/var/lib/coordd.$2" <<'END'
 if [ -e "$2" ]; then
-  echo "$1 was already cleared: $2 exists"
+  echo "$1 was already cleared: $2 exists; to clear $1 again, rename that directory"
   exit
 fi
 if systemctl cat coordd >/dev/null 2>&1; then systemctl disable --now coordd; fi

@@ -12,6 +12,18 @@ here=$(dirname "$0")
 binary=bin/coordd
 if ! [ -e $binary ]; then binary=$here/../coordd; fi # as in a release archive
 
+# Windows tools start a file with a byte order mark, which the server accepts but awk does not.
+decode() {
+  case $(od -An -tx1 -N3 "$1" | tr -d ' \n') in
+  efbbbf) tail -c +4 "$1" ;;
+  fffe* | feff*) iconv -f UTF-16 -t UTF-8 "$1" ;;
+  *) cat "$1" ;;
+  esac
+}
+template=$name.yaml.in
+trap 'rm -f "$template"' EXIT
+decode coordd.yaml >"$template"
+
 # coordd.yaml is the configuration of any one node. The new node gets its own name, key pair and
 # address in place of that node's. The first pass over the file finds those values.
 ADDRESS=$2 NAME=$name LINE=${3-} awk '
@@ -38,7 +50,7 @@ ADDRESS=$2 NAME=$name LINE=${3-} awk '
   key ~ /-(listen|advertise):/ { replace(address ":", ENVIRON["ADDRESS"] ":") }
   { print }
   END { if (ENVIRON["LINE"] != "") print ENVIRON["LINE"] }
-' coordd.yaml coordd.yaml >"$name.yaml"
+' "$template" "$template" >"$name.yaml"
 
 ssh "$name" mkdir -p -m 700 coordd-setup
 scp "$name.yaml" users.yaml pki/ca.crt "pki/$name.crt" "pki/$name.key" "$name:coordd-setup/"
