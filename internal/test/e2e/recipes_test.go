@@ -64,13 +64,28 @@ func TestRecipeJobResultIgnoresStaleHolder(t *testing.T) {
 
 func TestRecipePrometheusScrape(t *testing.T) {
 	t.Parallel()
+	t.Run("certificate", func(t *testing.T) { testRecipePrometheusScrape(t, false) })
+	t.Run("token", func(t *testing.T) { testRecipePrometheusScrape(t, true) })
+}
+
+func testRecipePrometheusScrape(t *testing.T, withToken bool) {
+	t.Parallel()
 	dir := t.TempDir()
 	profile := testenv.Production(t)
 	writeRecipeFile(t, dir, "ca.crt", read(t, profile.CA))
-	token := writeRecipeFile(t, dir, "reader.token", rand.Text()+rand.Text()+"\n")
-	member := testenv.StartCluster(t, testenv.Binary(t), profile, 1, "--console-token-file", token).Members[0]
-	config := "global: {scrape_interval: 5s}\n" + printedRecipe(t, "monitoring.md", "scrape_configs:",
-		"10.0.0.1:8411', '10.0.0.2:8411', '10.0.0.3:8411", profile.Address(member.HTTP))
+	var flags, edits []string
+	if withToken {
+		flags = []string{"--console-token-file", writeRecipeFile(t, dir, "reader.token", rand.Text()+rand.Text()+"\n")}
+		edits = []string{"# authorization", "authorization", ", cert_file: prometheus.client.crt, key_file: prometheus.client.key", ""}
+	} else {
+		pair, err := profile.IssueClient("prometheus")
+		testenv.Must(t, err)
+		writeRecipeFile(t, dir, "prometheus.client.crt", string(pair.Cert))
+		writeRecipeFile(t, dir, "prometheus.client.key", string(pair.Key))
+	}
+	member := testenv.StartCluster(t, testenv.Binary(t), profile, 1, flags...).Members[0]
+	edits = append(edits, "10.0.0.1:8411', '10.0.0.2:8411', '10.0.0.3:8411", profile.Address(member.HTTP))
+	config := "global: {scrape_interval: 5s}\n" + printedRecipe(t, "monitoring.md", "scrape_configs:", edits...)
 	for line := range strings.Lines(printedRecipe(t, "monitoring.md", "metric_relabel_configs:")) {
 		config += "    " + line
 	}

@@ -232,6 +232,11 @@ func (p *Profile) Issue(member string, hosts ...string) (cert, key string, err e
 	return cert, key, errors.Join(os.WriteFile(cert, pair.Cert, 0o600), os.WriteFile(key, pair.Key, 0o600))
 }
 
+// IssueClient returns a client's certificate and its key.
+func (p *Profile) IssueClient(client string) (credentials.Pair, error) {
+	return p.authority.Issue(credentials.Name{Cluster: ClusterName, Client: client}, nil, time.Now(), certificateLifetime)
+}
+
 // Flags is [Profile.Settings] as a command line.
 func (p *Profile) Flags(n Node) ([]string, error) {
 	settings, err := p.Settings(n)
