@@ -150,6 +150,9 @@ func contextError(ctx context.Context) error {
 	if err == nil || cause == err {
 		return err
 	}
+	if cause == errRetryTimeout {
+		return ErrTimeout
+	}
 	return chain(err, cause)
 }
 

@@ -228,7 +228,7 @@ func (e *Election) AskHandOver(ctx context.Context) error {
 	if leader.Fence == 0 {
 		return fmt.Errorf("%v: %w", spec, localError(coorddv1.CodeNotFound, "no leader is elected"))
 	}
-	return e.provider.withSession(ctx, spec, func(s *Session) (bool, error) {
+	return e.provider.withSession(ctx, spec, func(ctx context.Context, s *Session) (bool, error) {
 		req := &coorddv1.LockHandOverRequest{Fence: leader.Fence, To: s.id}
 		err := s.execute(ctx, verb.ElectionHandOver, e.name, req, &coorddv1.LockHandOverReply{})
 		if err != nil {

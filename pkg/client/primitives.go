@@ -21,14 +21,17 @@ type primitives struct {
 // sessionProvider supplies the session for a call. It is either a Session, or a Client with its
 // default session.
 type sessionProvider interface {
-	// withSession runs f in a session. f reports whether its request was queued.
-	withSession(ctx context.Context, spec *acquireSpec, f func(*Session) (wasQueued bool, err error)) error
+	// withSession runs f in a session.
+	withSession(ctx context.Context, spec *acquireSpec, f sessionFunc) error
 	// await implements obtainTicket for a blocking call.
 	await(ctx context.Context, spec *acquireSpec) (*ticket, error)
 	clientConfig() (*Client, config)
 	// command runs a command that never queues.
 	command(ctx context.Context, name string, v *verb.Spec, req, rep proto.Message) error
 }
+
+// sessionFunc sends a request in a session, and reports whether the request was queued.
+type sessionFunc func(context.Context, *Session) (wasQueued bool, err error)
 
 func (s *Session) command(ctx context.Context, name string, v *verb.Spec, req, rep proto.Message) error {
 	return s.execute(ctx, v, name, req, rep)
@@ -38,8 +41,8 @@ func (c *Client) command(ctx context.Context, name string, v *verb.Spec, req, re
 	return c.sequences.execute(ctx, name, v, req, rep)
 }
 
-func (s *Session) withSession(_ context.Context, _ *acquireSpec, f func(*Session) (bool, error)) error {
-	_, err := f(s)
+func (s *Session) withSession(ctx context.Context, _ *acquireSpec, f sessionFunc) error {
+	_, err := f(ctx, s)
 	return err
 }
 
@@ -47,18 +50,15 @@ func (s *Session) clientConfig() (*Client, config) { return s.c, s.cfg }
 
 // withSession runs f in the default session. If that session expired before the request was queued
 // or executed, withSession retries once in a new session.
-func (c *Client) withSession(ctx context.Context, spec *acquireSpec, f func(*Session) (bool, error)) error {
-	for retried := false; ; retried = true {
+func (c *Client) withSession(ctx context.Context, spec *acquireSpec, f sessionFunc) error {
+	return c.retryAfterExpiry(ctx, c.cfg.timeout, func(ctx context.Context) (repeatable bool, err error) {
 		s, err := c.session(ctx)
 		if err != nil {
-			return fmt.Errorf("%v: %w", spec, err)
+			return false, fmt.Errorf("%v: %w", spec, err)
 		}
-		wasQueued, err := f(s)
-		if errors.Is(err, ErrSessionExpired) && !wasQueued && !retried {
-			continue
-		}
-		return err
-	}
+		wasQueued, err := f(ctx, s)
+		return !wasQueued, err
+	})
 }
 
 func (c *Client) clientConfig() (*Client, config) { return c, c.cfg }
@@ -66,7 +66,7 @@ func (c *Client) clientConfig() (*Client, config) { return c, c.cfg }
 // obtainTicket sends a request that may have to queue, and returns its granted ticket.
 func obtainTicket(ctx context.Context, provider sessionProvider, spec *acquireSpec) (t *ticket, err error) {
 	if spec.tryOnce() {
-		err = provider.withSession(ctx, spec, func(s *Session) (wasQueued bool, err error) {
+		err = provider.withSession(ctx, spec, func(ctx context.Context, s *Session) (wasQueued bool, err error) {
 			t, wasQueued, err = s.acquireTicket(ctx, spec)
 			return wasQueued, err
 		})

@@ -67,20 +67,19 @@ func (q *DenseSequence) Reserve(ctx context.Context) (*Reservation, error) {
 	if ctx.Err() != nil {
 		return nil, q.wrap("reserve", contextError(ctx))
 	}
-	for retried := false; ; retried = true {
+	var r *Reservation
+	err := q.set.c.retryAfterExpiry(ctx, q.set.cfg.timeout, func(ctx context.Context) (repeatable bool, err error) {
 		s, err := q.set.session(ctx)
 		if err != nil {
-			return nil, q.wrap("reserve", err)
+			return false, err
 		}
-		r, err := q.reserve(ctx, s)
-		if errors.Is(err, ErrSessionExpired) && !errors.Is(err, ErrOutcomeUnknown) && !retried {
-			continue
-		}
-		if err != nil {
-			return nil, q.wrap("reserve", err)
-		}
-		return r, nil
+		r, err = q.reserve(ctx, s)
+		return !errors.Is(err, ErrOutcomeUnknown), err
+	})
+	if err != nil {
+		return nil, q.wrap("reserve", err)
 	}
+	return r, nil
 }
 
 func (q *DenseSequence) wrap(operation string, err error) error {

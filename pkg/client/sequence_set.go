@@ -81,10 +81,11 @@ func (x *sequenceSet) get(
 		return known, nil
 	}
 	q := &Sequence{name: name, purpose: purpose, cycle: info.GetCycle(), set: x}
+	lease := x.c.limitWaiters(x.cfg.timeout, q.lease)
 	if info.GetOrder() == coorddv1.Order_STRICT {
-		q.strict = &strictQueue{lease: q.lease, maxCount: info.GetMaxRange()}
+		q.strict = &strictQueue{lease: lease, maxCount: info.GetMaxRange()}
 	} else {
-		q.ranges = alloc.New(alloc.Config{Fetch: q.lease, MaxRange: info.GetMaxRange()})
+		q.ranges = alloc.New(alloc.Config{Fetch: lease, MaxRange: info.GetMaxRange()})
 	}
 	x.all[key] = q
 	return q, nil
@@ -121,18 +122,15 @@ func (x *sequenceSet) describe(
 // execute runs a command in the set's session. If that session had already expired, execute retries
 // once in a new session.
 func (x *sequenceSet) execute(ctx context.Context, name string, v *verb.Spec, req, rep proto.Message) error {
-	for retried := false; ; retried = true {
+	return x.c.retryAfterExpiry(ctx, x.cfg.timeout, func(ctx context.Context) (repeatable bool, err error) {
 		s, done, err := x.sessionFor(ctx, v, req)
 		if err != nil {
-			return err
+			return false, err
 		}
 		err = s.execute(ctx, v, name, req, rep)
 		done()
-		if errors.Is(err, ErrSessionExpired) && !errors.Is(err, ErrOutcomeUnknown) && !retried {
-			continue
-		}
-		return err
-	}
+		return !errors.Is(err, ErrOutcomeUnknown), err
+	})
 }
 
 // close stops all generators and cancels their pending refills.

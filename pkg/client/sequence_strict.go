@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
+	"github.com/coordd/coordd/internal/base/stall"
 	"github.com/coordd/coordd/pkg/idgen/alloc"
 )
 
@@ -22,14 +24,15 @@ type strictQueue struct {
 	wg      sync.WaitGroup
 	running bool
 	closed  bool
+	lastErr error // of the last request
 }
 
 type strictCall struct {
 	n         int
 	got       []int64
 	err       error
-	abandoned bool // guarded by the queue's mutex
-	done      chan struct{}
+	abandoned bool          // guarded by the queue's mutex
+	done      chan struct{} // closed at the end; receives a value when the request of earlier calls fails
 }
 
 // allocate returns n numbers.
@@ -37,7 +40,7 @@ func (q *strictQueue) allocate(ctx context.Context, n int) ([]int64, error) {
 	if n == 0 {
 		return nil, nil
 	}
-	c := &strictCall{n: n, done: make(chan struct{})}
+	c := &strictCall{n: n, done: make(chan struct{}, 1)}
 	q.mu.Lock()
 	if q.closed {
 		q.mu.Unlock()
@@ -52,15 +55,41 @@ func (q *strictQueue) allocate(ctx context.Context, n int) ([]int64, error) {
 		q.wg.Go(q.run)
 	}
 	q.mu.Unlock()
-	select {
-	case <-c.done:
-		return c.got, c.err
-	case <-ctx.Done():
+	if err := q.wait(ctx, c); err != nil {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		c.abandoned = true
-		return nil, fmt.Errorf("waiting for numbers: %w", contextError(ctx))
+		return nil, fmt.Errorf("waiting for numbers: %w", err)
 	}
+	return c.got, c.err
+}
+
+// wait blocks until c ends. The time behind a failed request counts toward the timeout. While
+// requests succeed, the timeout applies to each of them, because a large call needs many.
+func (q *strictQueue) wait(ctx context.Context, c *strictCall) error {
+	began := time.Now()
+	var limit stall.Limit
+	for {
+		select {
+		case _, delayed := <-c.done:
+			if !delayed {
+				return nil
+			}
+			limit = stall.Behind(q.lastError(), began)
+		case <-limit.Expired:
+			if q.lastError() != nil {
+				return limit.Err
+			}
+		case <-ctx.Done():
+			return contextError(ctx)
+		}
+	}
+}
+
+func (q *strictQueue) lastError() error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.lastErr
 }
 
 // run serves the queue until it is empty.
@@ -123,6 +152,16 @@ func (q *strictQueue) serve(calls []*strictCall, r Range, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting = append(incomplete, q.waiting...)
+	q.lastErr = err
+	if err == nil {
+		return
+	}
+	for _, c := range q.waiting {
+		select {
+		case c.done <- struct{}{}:
+		default:
+		}
+	}
 }
 
 func (q *strictQueue) close() {

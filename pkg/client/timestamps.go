@@ -28,7 +28,7 @@ func (p *primitives) Timestamps() *Timestamps { return &p.sequences.timestamps }
 func (t *Timestamps) init(c *Client, cfg config) {
 	t.c = c
 	t.cfg = cfg
-	t.queue.lease = t.window
+	t.queue.lease = c.limitWaiters(cfg.timeout, t.window)
 	t.queue.maxCount = verb.MaxTimestamps
 }
 

@@ -103,14 +103,15 @@ type v7Source struct {
 }
 
 func (v *v7Source) init(x *sequenceSet) {
-	v.ranges = alloc.New(alloc.Config{Fetch: func(ctx context.Context, count, minCount int64) (Range, error) {
+	lease := func(ctx context.Context, count, minCount int64) (Range, error) {
 		r, err := x.lease(ctx, v7Sequence, coorddv1.Purpose_UUID7, count, minCount)
 		outOfRange := r.Lo < 1 || r.Count < 1 || r.Lo > idgen.MaxV7Number-r.Count+1
 		if err == nil && (r.SequenceID != 0 || r.Step != 1 || outOfRange) {
 			err = localError(coorddv1.CodeSeqNotFound, "the cluster does not support version 7 UUIDs; upgrade its members")
 		}
 		return r, err
-	}})
+	}
+	v.ranges = alloc.New(alloc.Config{Fetch: x.c.limitWaiters(x.cfg.timeout, lease)})
 	v.millis.Init(x.c.clock, x.c.spawn, v.ranges.Given)
 }
 

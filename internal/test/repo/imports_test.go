@@ -33,7 +33,7 @@ var layers = [][]part{
 	{{"internal/daemon"}},
 	{{"internal/gateway"}, {"internal/service"}, {"pkg/metrics"}},
 	{{"pkg/client"}, {"internal/natsserver"}, {"internal/machine"}, {"internal/audit"}, {"pkg/raft/node"}},
-	{{"internal/protocol"}, raftCore},
+	{{"internal/protocol"}, {"pkg/idgen/alloc"}, raftCore},
 	{{"api"}, {"pkg/client/lease"}, {"pkg/locks"}, {"pkg/idgen"}, base},
 }
 

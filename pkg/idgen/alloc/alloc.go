@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coordd/coordd/internal/base/stall"
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
@@ -232,9 +233,12 @@ func (a *Allocator) swapLocked(s *segment) bool {
 }
 
 // advance blocks until another segment replaces s, which must be exhausted, and starts a refill if
-// necessary. It returns only the errors of refills that started after the call.
+// necessary. It returns only the errors of refills that started after the call, unless an
+// earlier refill sets a stall.Limit.
 func (a *Allocator) advance(ctx context.Context, s *segment, want int64) error {
 	var before uint64
+	var limit stall.Limit
+	began := time.Now()
 	for first := true; ; first = false {
 		a.mu.Lock()
 		if first {
@@ -253,12 +257,17 @@ func (a *Allocator) advance(ctx context.Context, s *segment, want int64) error {
 			a.mu.Unlock()
 			return err
 		}
+		if !first {
+			limit = stall.Behind(a.err, began)
+		}
 		a.need = max(a.need, want)
 		changed := a.changed
 		a.mu.Unlock()
 		a.start(want)
 		select {
 		case <-changed:
+		case <-limit.Expired:
+			return limit.Err
 		case <-ctx.Done():
 			return fmt.Errorf("failed to wait for numbers: %w", context.Cause(ctx))
 		}
