@@ -31,7 +31,7 @@ from ._mutex import AsyncMutex, Mutex
 from ._observe import Leader
 from ._tls import Authority
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 
 __all__ = [
     "connect", "Client", "AsyncClient", "Addresses", "Authority",
