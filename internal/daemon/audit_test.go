@@ -20,6 +20,7 @@ import (
 	"github.com/coordd/coordd/internal/audit"
 	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/client"
@@ -205,7 +206,7 @@ func checkAuditedDownload(t *testing.T, minBytes int) {
 	id := auditRecords(t, n.Log, "completed", "user=alice")[0]["snapshot"]
 	operator := n.dial(n.profile.Operator).nc
 	for _, offset := range []int64{size + 1, 7, 8} {
-		request := fmt.Sprintf(`{"snapshot":%q,"offset":%d,"format":%d}`, id, offset, verb.SnapshotFormat)
+		request := fmt.Sprintf(`{"snapshot":%q,"offset":%d,"format":%d}`, id, offset, version.CurrentSnapshot)
 		nodetest.Request(t, operator, "coord.admin.v1.snapshot.save", request)
 	}
 	awaitRecord(t, n.Log, "completed", "user=operator offset=7 result=OK")

@@ -13,19 +13,12 @@ import (
 
 	"github.com/coordd/coordd/internal/daemon/datadir"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/client"
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
-
-func TestClientStatesTheMachinesSnapshotVersion(t *testing.T) {
-	t.Parallel()
-	if verb.SnapshotFormat != machine.SnapshotVersion {
-		t.Errorf("verb.SnapshotFormat is %d, want machine.SnapshotVersion (%d)", verb.SnapshotFormat, machine.SnapshotVersion)
-	}
-}
 
 func TestSnapshotHasNativeFormatOnlyIfCallerStatesOne(t *testing.T) {
 	t.Parallel()
@@ -61,9 +54,9 @@ func TestSnapshotHasNativeFormatOnlyIfCallerStatesOne(t *testing.T) {
 		native     bool
 	}{
 		{"NATS without a format", overNATS(`{"snapshot":"a"}`), false},
-		{"NATS with a format", overNATS(fmt.Sprintf(`{"snapshot":"a","format":%d}`, verb.SnapshotFormat)), true},
+		{"NATS with a format", overNATS(fmt.Sprintf(`{"snapshot":"a","format":%d}`, version.CurrentSnapshot)), true},
 		{"HTTP without a format", overHTTP(""), false},
-		{"HTTP with a format", overHTTP(fmt.Sprint("?format=", verb.SnapshotFormat)), true},
+		{"HTTP with a format", overHTTP(fmt.Sprint("?format=", version.CurrentSnapshot)), true},
 		{"Go client", withClient(), true},
 	} {
 		summary, err := datadir.InspectStream(strings.NewReader(c.file), c.name)

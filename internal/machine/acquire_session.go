@@ -258,7 +258,7 @@ func (m *Machine) abandon(c *Command, id digest, hash uint64) Reply {
 	t, ok := m.takes.find(id)
 	if !ok {
 		in := m.space(c.Namespace)
-		if m.hasReserves() && m.spentIDs.contains(id) && m.lacksBlockedKey(in) {
+		if m.finished050() && m.spentIDs.contains(id) && m.lacksBlockedKey(in) {
 			return m.blockedTake() // the spent nonce already blocks the key
 		}
 		if r, withinQuota := m.rememberQuota(&session{namespace: c.Namespace, in: in}, body); !withinQuota {

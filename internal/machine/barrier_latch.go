@@ -52,7 +52,7 @@ func (m *Machine) barrierWait(s *session, c *Command, hash uint64) (Reply, bool)
 		return r, false
 	}
 	mustWait := arrived+1 < w.Parties && (!ok || b.Parties == w.Parties)
-	if mustWait || !m.hasReserves() { // the last party frees all the others
+	if mustWait || !m.finished050() { // the last party frees all the others
 		if r, ok := m.ticketQuota(s, 1); !ok {
 			return r, false
 		}

@@ -80,6 +80,3 @@ func (m *Machine) stopServing(*Command, uint64) Reply {
 
 // tick does nothing, because Apply has already advanced the time.
 func (m *Machine) tick(*Command, uint64) Reply { return m.ok() }
-
-// finishUpgrade does nothing, because Apply has already raised the state's version to the entry's.
-func (m *Machine) finishUpgrade(*Command, uint64) Reply { return m.ok() }

@@ -15,7 +15,7 @@ func overdrawn(limit int) int { return fair.Overdraft * limit }
 
 // clusterRoom returns how much a namespace may add under a limit of the cluster.
 func (s *state) clusterRoom(limit, total, used, namespaces int) int {
-	if !s.hasReserves() {
+	if !s.finished050() {
 		return max(limit-total, 0)
 	}
 	return fair.Room(limit, total, used, namespaces)
@@ -78,7 +78,7 @@ func (s *state) clusterLacksMark(ns string, spare int) bool {
 	switch {
 	case spare == 0:
 		return s.countedRoom(ns, MaxMarks, s.marks.Len(), s.marksIn) == 0
-	case s.hasReserves():
+	case s.finished050():
 		return s.marks.Len() >= overdrawn(MaxMarks)+spare
 	}
 	return s.marks.Len() >= MaxMarks+spare

@@ -6,8 +6,9 @@
 //
 // The table in kinds.go has one row per command kind: version, body, quota label and apply
 // function. A new command needs a Kind and a row there, plus a body type with a fields method (its
-// codec) and an apply function in its primitive's file. A new kind or a changed result needs
-// FinishedVersion (version.go), and new state needs snapshot records (snapshot.go).
+// codec) and an apply function in its primitive's file. A new kind or a changed result depends on
+// the constant of the next release in package version. New state needs snapshot records
+// (snapshot.go), and a row in lastKinds.
 //
 // Event reasons and the links of a deadlock cycle are data and must never change. Error texts may
 // change, apart from the exceptions listed at [Detail].

@@ -3,6 +3,7 @@ package machine
 import (
 	"fmt"
 
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/locks"
 )
 
@@ -61,7 +62,7 @@ func (w *entryWork) searchBudget(session uint64) *locks.SearchBudget {
 func (m *Machine) describeCycle(cycle []locks.Link) (links []string) {
 	bytes := 0
 	for i := range cycle {
-		if bytes > MaxCycleBytes && m.version >= FinishedVersion {
+		if bytes > MaxCycleBytes && m.version >= version.V050 {
 			return append(links, fmt.Sprintf("and %d more", len(cycle)-i))
 		}
 		links = append(links, m.describeLink(&cycle[i]))

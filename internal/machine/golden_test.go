@@ -6,12 +6,17 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
-// For each command version, 1 to 12, testdata holds output from the last binary with that version:
+// For each command version, testdata holds output from the last binary with that version:
 // log entries, a hash of the resulting replies and events (and, from version 2 on, transitions),
 // and an intermediate snapshot. The version 4 snapshot has a semaphore over its limit. Version 5
 // has takes of both live and ended sessions, version 6 has marks, and version 7 has recent takes
@@ -19,9 +24,17 @@ import (
 // spent nonces. Version 9 has job records and a canceled grant. Version 10 has shard groups.
 // Version 11 has quotas, and rejections that depend on the byte charges.
 // v11b has fence advances, which need no snapshot format. Version 12 has a finished upgrade.
-// v12b adds the cluster secret, and a take that predates it.
+// v12b adds the cluster secret, and a take that predates it. Each later version has the finishes
+// of all releases up to its own; see TestWriteSample.
 //
 // The results-*.sha256 hashes omit Detail.Text, which may differ between releases.
+
+// The command formats between releases 0.3.0 and 0.4.0.
+const (
+	forgetFormat = 8
+	jobsFormat   = 9
+	shardsFormat = 10
+)
 
 // withoutText returns a copy of r without the error text.
 func withoutText(r Reply) Reply {
@@ -64,30 +77,46 @@ func goldenEntries(t *testing.T, version string, f func(Entry)) {
 	}
 }
 
+// sampleNames returns the name of each sample log, such as v7b.
+func sampleNames(t *testing.T) (names []string) {
+	files, err := filepath.Glob("testdata/entries-v*.jsonl")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("Glob returned %d sample logs and %v, want some", len(files), err)
+	}
+	for _, file := range files {
+		names = append(names, strings.TrimSuffix(strings.TrimPrefix(filepath.Base(file), "entries-"), ".jsonl"))
+	}
+	return names
+}
+
+// goldenResults applies a sample log, and returns the hash of its results.
+func goldenResults(t *testing.T, name string) (m *Machine, hash string) {
+	m = New()
+	sum := sha256.New()
+	enc := json.NewEncoder(sum)
+	goldenEntries(t, name, func(e Entry) {
+		r := applyWithoutText(m, e)
+		if err := errors.Join(r.Err, m.check()); err != nil {
+			t.Fatalf("%s: Apply of entry %d returned %v, want a consistent state", name, e.Index, err)
+		}
+		_, _ = enc.Encode(r.Replies), enc.Encode(r.Events)
+		if name != "v1" {
+			_ = enc.Encode(r.Changes)
+		}
+	})
+	return m, hex.EncodeToString(sum.Sum(nil))
+}
+
 // Upgraded and not yet upgraded members apply the same log, so they must produce the same replies.
 func TestGoldenEntriesApplyUnchanged(t *testing.T) {
 	t.Parallel()
-	for _, version := range []string{"v1", "v2", "v3", "v4", "v5", "v6", "v7", "v7b", "v8", "v9", "v10", "v11", "v11b", "v12", "v12b"} {
-		m, sum := New(), sha256.New()
-		enc := json.NewEncoder(sum)
-		goldenEntries(t, version, func(e Entry) {
-			r := applyWithoutText(m, e)
-			if r.Err != nil {
-				t.Fatal(r.Err)
-			}
-			if err := m.check(); err != nil {
-				t.Fatal(err)
-			}
-			_, _ = enc.Encode(r.Replies), enc.Encode(r.Events)
-			if version != "v1" {
-				_ = enc.Encode(r.Changes)
-			}
-		})
+	for _, version := range sampleNames(t) {
+		m, got := goldenResults(t, version)
 		want, err := os.ReadFile("testdata/results-" + version + ".sha256")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := hex.EncodeToString(sum.Sum(nil)); got != strings.TrimSpace(string(want)) {
+		if got != strings.TrimSpace(string(want)) {
 			t.Errorf("%s: got reply hash %s, want %s", version, got, want)
 		}
 		if n := m.timelines.all.Len(); version == "v1" && n != 0 {
@@ -105,6 +134,9 @@ func TestSnapshotOfOldVersionIsRestored(t *testing.T) {
 		"v12": 11, "v12b": 11,
 	} {
 		testOldSnapshot(t, version, name)
+	}
+	for v := uint32(version.V060); v <= version.Current; v++ {
+		testOldSnapshot(t, byte(version.Earliest(v).Snapshot), fmt.Sprint("v", v))
 	}
 }
 

@@ -14,7 +14,7 @@ const (
 // addOrigin appends a record to a history, whose records usage counts. A full history drops its
 // oldest record, unless that record's namespace has few.
 func (m *Machine) addOrigin(history *ring.Buffer[Origin], usage *fair.Pool, o *Origin) {
-	if history.Len() == usage.Capacity && m.hasReserves() && hasFew(usage, history.At(0).Namespace) {
+	if history.Len() == usage.Capacity && m.finished050() && hasFew(usage, history.At(0).Namespace) {
 		*history = thinned(history, usage)
 	}
 	if history.Len() == usage.Capacity {

@@ -70,7 +70,7 @@ func (c *checker) jobRecord(lock string, r *JobRecord) {
 // jobRuns checks the current run and the spans, whose lengths the readers divide by.
 func (c *checker) jobRuns(lock string, r *JobRecord) {
 	isValid := func(run ScheduledRun) bool { return run.Length >= int64(time.Second) && run.Length <= MaxKeep }
-	if !c.m.hasReserves() || r.current.Scheduled() != r.Latest.Scheduled() || r.current.Scheduled() && !isValid(r.current) {
+	if !c.m.finished050() || r.current.Scheduled() != r.Latest.Scheduled() || r.current.Scheduled() && !isValid(r.current) {
 		c.fail("job %q has an invalid current run, or has one before the upgrade is finished: %+v", lock, r)
 	}
 	for _, s := range slices.Concat(r.missed, r.failed) {

@@ -32,7 +32,7 @@ func hasJobKey(mode Mode, metadata map[string]string) bool {
 func runsByTime(h *locks.Hold) bool { return h.Metadata[JobByTimeMetadata] == "true" }
 
 // StartsJob reports whether the command acquires a lock for a job. The leader proposes
-// KindEnableJobs before the first such command once the version limit allows JobsVersion.
+// KindEnableJobs before the first such command once the version limit allows version.V040.
 func (c *Command) StartsJob() bool {
 	switch b := c.Body.(type) {
 	case *Acquire:
@@ -164,7 +164,7 @@ func (m *Machine) recordAttempt(s *session, lock string, h *locks.Hold, end hold
 		}
 		// Released clients do not report that CheckJobStart rejected them.
 		ns := keyNamespace(lock)
-		if a.Outcome == OutcomeFailed && m.hasReserves() && m.markQuota(ns, m.markLimit(ns), 0) != "" {
+		if a.Outcome == OutcomeFailed && m.finished050() && m.markQuota(ns, m.markLimit(ns), 0) != "" {
 			a.Reason += " at the quota of marks"
 		}
 	}
@@ -177,7 +177,7 @@ func (m *Machine) recordAttempt(s *session, lock string, h *locks.Hold, end hold
 func (m *Machine) addAttempt(lock string, a JobAttempt, metadata map[string]string) {
 	m.jobs.totals.count(a.Outcome)
 	record, _ := m.jobs.record(lock)
-	if m.hasReserves() {
+	if m.finished050() {
 		record.followRuns()
 	}
 	m.missed = append(m.missed, record.add(a, metadata, m.now)...)
@@ -190,7 +190,7 @@ const reasonQuota = "start rejected: QUOTA"
 // recordRejection adds a failed attempt if a quota rejected the acquire of a job, and returns the
 // reply. The caller has no hold whose release could report the cause.
 func (m *Machine) recordRejection(c *Command, owner string, a *Acquire, r Reply) Reply {
-	if r.Code != CodeQuota || !m.hasReserves() || !m.jobs.enabled || !hasJobKey(a.Mode, a.Metadata) {
+	if r.Code != CodeQuota || !m.finished050() || !m.jobs.enabled || !hasJobKey(a.Mode, a.Metadata) {
 		return r
 	}
 	lock := keyOf(c.Namespace, c.Name)

@@ -13,7 +13,7 @@ type NextRun func(cron, zone string, after int64) (int64, bool)
 // may have completed any run since the backup, so those runs become unknown instead of overdue or
 // missed. The result depends on next, so only the member that creates the new cluster may call it.
 func (m *Machine) ResumeJobs(wall int64, next NextRun) {
-	if !m.hasReserves() {
+	if !m.finished050() {
 		return
 	}
 	for _, lock := range m.jobs.records.Keys() {

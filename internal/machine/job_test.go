@@ -182,7 +182,7 @@ func TestJobCommandsRequireJobsVersion(t *testing.T) {
 	t.Parallel()
 	for _, c := range []Command{{Kind: KindEnableJobs}, {Kind: KindJobForget}, failCommand("x", 1, ""),
 		{Kind: KindLockUnmark, Body: &Unmark{Key: dailyKey, ByTime: true}}} {
-		if _, err := EncodeCommandsAs(JobsVersion-1, []Command{c}); !errors.Is(err, ErrVersion) {
+		if _, err := EncodeCommandsAs(jobsFormat-1, []Command{c}); !errors.Is(err, ErrVersion) {
 			t.Errorf("EncodeCommandsAs returned %v for kind %d and old members, want ErrVersion", err, c.Kind)
 		}
 	}

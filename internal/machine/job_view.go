@@ -55,7 +55,7 @@ func (s *state) job(lock string, wall int64) (JobRecord, JobState) {
 	r, _ := s.jobs.record(lock)
 	h, running := s.runningAttempt(lock)
 	if running {
-		if s.hasReserves() {
+		if s.finished050() {
 			r.followRuns()
 		}
 		start := newJobStart(h.Metadata[JobKeyMetadata], h.Metadata, s.wall-(s.now-h.Since))

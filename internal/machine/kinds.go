@@ -1,6 +1,10 @@
 package machine
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/coordd/coordd/internal/protocol/version"
+)
 
 // CommandVersion is the highest version of log entry data that this binary reads and writes. It
 // also reads all lower versions. Each version adds:
@@ -17,7 +21,8 @@ import "cmp"
 //  10. records of shard groups
 //  11. namespace quotas, and advancing the fencing counter
 //  12. finishing the upgrade to 0.5.0, and the cluster secret
-const CommandVersion = 12
+//  13. finishing the upgrade to 0.6.0 or a later release
+const CommandVersion = version.Current
 
 // Kind identifies the operation of a command.
 type Kind uint8
@@ -32,7 +37,7 @@ const (
 	KindServing Kind = 3
 	// KindNotServing suspends expiry after the leader has lost NATS.
 	KindNotServing Kind = 4
-	// KindFinishUpgrade records that the cluster has left the releases up to 0.4.0.
+	// KindFinishUpgrade records that the cluster has left the earlier releases.
 	KindFinishUpgrade Kind = 5
 	// KindSetSecret sets the cluster secret. Only the first one has an effect.
 	KindSetSecret Kind = 6
@@ -158,8 +163,9 @@ func init() {
 		KindServing:    {version: 1, body: bodyOf[Serving](), direct: (*Machine).serve},
 		KindNotServing: {version: 1, body: noBody, direct: (*Machine).stopServing},
 
-		KindFinishUpgrade: {version: FinishedVersion, body: noBody, direct: (*Machine).finishUpgrade},
-		KindSetSecret:     {version: FinishedVersion, body: bodyOf[SetSecret](), direct: (*Machine).setSecret},
+		KindFinishUpgrade: {version: version.V050, extension: version.V060, body: optionalBody[FinishUpgrade](),
+			direct: (*Machine).finishUpgrade},
+		KindSetSecret: {version: version.V050, body: bodyOf[SetSecret](), direct: (*Machine).setSecret},
 
 		KindSessionOpen:      {version: 1, body: bodyOf[Open](), direct: (*Machine).open, quota: "sessions"},
 		KindSessionKeepalive: {version: 1, body: noBody, direct: (*Machine).keepalive},

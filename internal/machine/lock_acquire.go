@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/locks"
 )
 
@@ -235,7 +236,7 @@ func (m *Machine) acquireKeys(s *session, t *ticket, a *Acquire, keys []string) 
 	q.Now = m.now
 	q.Try = a.Wait == 0 || toWait != nil // a full queue must not block free locks
 	q.Until = until
-	if len(q.Holding) > 0 && m.version >= FinishedVersion {
+	if len(q.Holding) > 0 && m.version >= version.V050 {
 		q.SearchBudget = m.entryWork.searchBudget(s.id)
 	}
 	o := m.locks.Acquire(q)

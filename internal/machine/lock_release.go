@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/locks"
 )
 
@@ -31,7 +32,7 @@ func (m *Machine) release(s *session, c *Command) Reply {
 	}
 	released := Reply{Index: m.index, Lock: &LockReply{State: StateReleased}}
 	// The other levels of a revoked hold may not have noticed the loss yet.
-	if h.Entries > 1 && (h.Live() || m.version >= FinishedVersion) {
+	if h.Entries > 1 && (h.Live() || m.version >= version.V050) {
 		released.Lock.Entries, _ = m.locks.ExitAny(key, h.Fence)
 		return released
 	}
@@ -172,7 +173,7 @@ func (m *Machine) handOverTo(s *session, c *Command) Reply {
 	if h.Session != s.id {
 		return m.requestHandOver(s, key, &h, to)
 	}
-	if h.Entries > 1 && m.version >= FinishedVersion {
+	if h.Entries > 1 && m.version >= version.V050 {
 		return m.fail(CodeBadRequest,
 			"cannot hand over a lock that was acquired reentrantly; release the other levels first")
 	}

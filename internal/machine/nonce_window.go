@@ -61,7 +61,7 @@ func (t nonceWindows) copied() nonceWindows {
 // the namespace has no window, windowClears opens one for the next attempt.
 func (m *Machine) windowClears(ns string, id, index uint64) bool {
 	r := &m.recent
-	if !m.hasReserves() || r.horizon <= index || r.old.Len() == 0 {
+	if !m.finished050() || r.horizon <= index || r.old.Len() == 0 {
 		return false
 	}
 	t := &r.windows
@@ -193,7 +193,7 @@ func downgradeWindowNonce(from *fields) []byte {
 func (c *checker) windows() {
 	m := c.m
 	t := &m.recent.windows
-	if n := t.byNamespace.Len(); n > recentWindows || n > 0 && (m.recent.until == 0 || !m.hasReserves()) {
+	if n := t.byNamespace.Len(); n > recentWindows || n > 0 && (m.recent.until == 0 || !m.finished050()) {
 		c.fail("the state cannot have %d nonce windows", n)
 	}
 	t.byNamespace.Scan(func(ns string, w nonceWindow) bool {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
@@ -30,24 +31,24 @@ func TestPreviewRespondsOnlyToCommandsWithoutEffect(t *testing.T) {
 	}{
 		"unconfirmed advance":   {advance(3_000_000_000), 0},
 		"advance below counter": {advance(1), 0},
-		"advance":               {advance(1000), QuotasVersion},
+		"advance":               {advance(1000), version.V040},
 		"reset of no quota": {direct(Command{Kind: KindQuotaSet,
 			Body: &QuotaSet{Namespace: "a", Limits: NoQuotas(), Reset: true}}), 0},
-		"quota":              {direct(Command{Kind: KindQuotaSet, Body: &QuotaSet{Namespace: "a", Limits: quota}}), QuotasVersion},
+		"quota":              {direct(Command{Kind: KindQuotaSet, Body: &QuotaSet{Namespace: "a", Limits: quota}}), version.V040},
 		"forget of no job":   {inSession(Command{Kind: KindJobForget, Name: "job"}), 0},
 		"forget of no group": {inSession(forgetGroupCommand("g")), 0},
 		"forget of a job": {func(p *peer) Command {
 			p.r.want(p.r.apply(Command{Kind: KindEnableJobs}), OK)
 			p.completeJob("recorded", "key")
 			return p.fill(Command{Kind: KindJobForget, Name: "recorded"})
-		}, JobsVersion},
+		}, jobsFormat},
 		"forget of a group": {func(p *peer) Command {
 			p.r.reportingWorker("w", 2).exitWorker()
 			return p.fill(forgetGroupCommand("g"))
-		}, ShardsVersion},
+		}, shardsFormat},
 		"unknown session":      {direct(Command{Kind: KindLockFail, Session: 99, Seq: 1, Body: &Fail{}}), 0},
 		"unmark of no time":    {unmark("2027-01-01T00:00:00Z/cron/12h"), 6},
-		"unmark of other keys": {unmark(run + "12h"), JobsVersion},
+		"unmark of other keys": {unmark(run + "12h"), jobsFormat},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := atAdvanceSecond(newRig(t))

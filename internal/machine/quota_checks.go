@@ -79,7 +79,7 @@ func (m *Machine) sessionShortage(c *Command) *shortage {
 	}
 	o := c.Body.(*Open)
 	bytes := sessionCharge(o.Owner, o.Metadata)
-	fewSessions := m.hasReserves() && sp.sessionBytes+bytes <= spareSessionBytes
+	fewSessions := m.finished050() && sp.sessionBytes+bytes <= spareSessionBytes
 	if fewSessions || sp.bytes+bytes-spareSessionBytes <= sp.quota[ResourceBytes] {
 		bytes = 0
 	}

@@ -34,10 +34,6 @@ func (c *Command) AddsState() bool {
 	return addsState[c.Kind]
 }
 
-// hasReserves reports whether the upgrade is finished. The cluster secret completes the finish, and a
-// log of FinishedVersion without the secret keeps its results.
-func (s *state) hasReserves() bool { return s.version >= FinishedVersion && s.secret != nil }
-
 func isCleanup(metadata map[string]string) bool {
 	return len(metadata) == 1 && metadata[CleanupMetadata] == "true"
 }
@@ -64,7 +60,7 @@ func (n *cleanupCounts) hasRoom(ttl int64) bool {
 // reservesSession reports whether c opens a cleanup session for which the reserve has room.
 func (m *Machine) reservesSession(c *Command) bool {
 	o := As[*Open](c.Body)
-	if o == nil || !isCleanup(o.Metadata) || !m.hasReserves() {
+	if o == nil || !isCleanup(o.Metadata) || !m.finished050() {
 		return false
 	}
 	return m.peekSpace(c.Namespace).cleanups.hasRoom(o.TTL) && m.sessions.Len() < reserveCeiling(MaxSessions)
@@ -74,7 +70,7 @@ func (m *Machine) reservesSession(c *Command) bool {
 func reserveCeiling(limit int) int { return overdrawn(limit) + limit/8 }
 
 // onlyCleansUp reports whether a session is barred from adding state.
-func (m *Machine) onlyCleansUp(s *session) bool { return s.cleanup && m.hasReserves() }
+func (m *Machine) onlyCleansUp(s *session) bool { return s.cleanup && m.finished050() }
 
 func (m *Machine) rejectInCleanup(s *session) Reply {
 	return m.fail(CodeQuota, "session %d is a cleanup session, which can only free or keep state; "+
@@ -90,7 +86,7 @@ func withinReserve(reserve, own, used, quota, added int64) bool {
 
 // reservesValue reports whether a leader's value may grow in a full namespace.
 func (m *Machine) reservesValue(sp *space, growth int64) bool {
-	return m.hasReserves() && withinReserve(SpareValueBytes, sp.valueBytes, sp.bytes, sp.quota[ResourceBytes], growth)
+	return m.finished050() && withinReserve(SpareValueBytes, sp.valueBytes, sp.bytes, sp.quota[ResourceBytes], growth)
 }
 
 // cancelsEarly reports whether a record blocks a key that had no pending request.
@@ -104,7 +100,7 @@ func (m *Machine) lacksBlockedKey(sp *space) bool {
 
 // reservesBlockedKey reports whether the reserve has room to block a key without a pending request.
 func (m *Machine) reservesBlockedKey(sp *space) bool {
-	if !m.hasReserves() || m.remembered() >= reserveCeiling(MaxRemembered) {
+	if !m.finished050() || m.remembered() >= reserveCeiling(MaxRemembered) {
 		return false
 	}
 	countLimit := min(sp.quota[ResourceTakes], MaxRememberedPerNamespace)
@@ -119,7 +115,7 @@ func (m *Machine) reservesBlockedKey(sp *space) bool {
 // room before the key is blocked. cancelInPlace reports false if it changed nothing.
 func (m *Machine) cancelInPlace(c *Command, t *takeRecord, until int64) bool {
 	// With linger, the sender has agreed that the session ends with its only request.
-	if !m.hasReserves() || t.until == 0 || t.terms.linger == 0 || t.fence != 0 {
+	if !m.finished050() || t.until == 0 || t.terms.linger == 0 || t.fence != 0 {
 		return false
 	}
 	s, live := m.sessions.Get(t.session)
@@ -149,7 +145,7 @@ func (m *Machine) unlessReserved(sp *space, short *shortage) *shortage {
 // unlessDisplaced is like unlessReserved, given the bytes of the records that displace the request.
 func (m *Machine) unlessDisplaced(sp *space, short *shortage, records int64) *shortage {
 	reserve := lockReserve(short.limit)
-	if short.resource != ResourceBytes || !m.hasReserves() || records <= reserve {
+	if short.resource != ResourceBytes || !m.finished050() || records <= reserve {
 		return short
 	}
 	// The sessions of rejected jobs must not use up the reserve.
@@ -164,7 +160,7 @@ func (m *Machine) unlessDisplaced(sp *space, short *shortage, records int64) *sh
 // of its namespace exceed the byte quota by more than slack. A hold without a job key is not known
 // to be a job, and could otherwise add marks without regard to the byte quota.
 func (s *state) marksOutgrow(ns string, h *locks.Hold, slack int64) bool {
-	if !s.hasReserves() || isJob(h) || h.Since <= s.quotas.changed {
+	if !s.finished050() || isJob(h) || h.Since <= s.quotas.changed {
 		return false
 	}
 	used, _ := s.markBytes.Get(ns)
@@ -174,7 +170,7 @@ func (s *state) marksOutgrow(ns string, h *locks.Hold, slack int64) bool {
 // hasOwnWindow reports whether a request that adds no state may pass the narrowed window. Each such
 // kind has a narrow window of its own, which the replies to other kinds cannot fill.
 func (m *Machine) hasOwnWindow(s *session, c *Command) bool {
-	if !m.hasReserves() || s.cleanup || c.AddsState() {
+	if !m.finished050() || s.cleanup || c.AddsState() {
 		return false
 	}
 	// A cancel may also store a tombstone, but has a reply of its own.

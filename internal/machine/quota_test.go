@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/protocol/shard"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 func (r *rig) setQuota(ns string, resource Resource, limit int64) {
@@ -210,7 +211,7 @@ func TestQuotaSurvivesSnapshotsUntilReset(t *testing.T) {
 	r.want(r.open("a", time.Hour).do(Command{Kind: KindSessionClose}), OK)
 	view := r.m.View()
 	r.want(r.apply(resetQuotaCommand("ns")), OK)
-	wantVersion(QuotasVersion)
+	wantVersion(version.V040)
 	r.want(r.apply(resetQuotaCommand(DefaultQuota)), OK)
 	wantVersion(defaultCommandVersion)
 

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
@@ -215,7 +216,7 @@ func (m *Machine) alloc(s *session, c *Command) Reply {
 
 // rangeSize shortens a request to the sequence's largest range, if its MinCount allows that.
 func (m *Machine) rangeSize(a *SeqAlloc, maxRange int64) int64 {
-	if m.version >= FinishedVersion && a.MinCount > 0 && a.MinCount <= maxRange {
+	if m.version >= version.V050 && a.MinCount > 0 && a.MinCount <= maxRange {
 		return min(a.Count, maxRange)
 	}
 	return a.Count

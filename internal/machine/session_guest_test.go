@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 // guestSeq allocates a guest seq in the peer's session.
@@ -100,7 +102,7 @@ func TestSessionGuestsRequireNewFormats(t *testing.T) {
 	if text := r.want(r.apply(c), CodeWindowFull).Detail.Text; !c.RequestsGuestSeq() || !strings.HasSuffix(text, " 1") || r.m.snapshotVersion() != defaultSnapshotVersion {
 		t.Errorf("in an old entry: %q, snapshot version %d", text, r.m.snapshotVersion())
 	}
-	if _, err := EncodeCommandsAs(OnceVersion-1, []Command{c.GuestRequest()}); !errors.Is(err, ErrVersion) {
+	if _, err := EncodeCommandsAs(version.V020, []Command{c.GuestRequest()}); !errors.Is(err, ErrVersion) {
 		t.Errorf("encoded for old members: %v", err)
 	}
 	r.want(r.apply(p.withSeq(p.guestSeq(), releaseCommand("x", 1))), CodeNotHeld)

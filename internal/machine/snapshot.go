@@ -3,6 +3,7 @@ package machine
 import (
 	"io"
 
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/locks"
 )
@@ -88,8 +89,8 @@ func (v *View) Save(w io.Writer) error {
 // snapshotVersion returns the lowest snapshot version that can represent the state.
 func (s *state) snapshotVersion() uint16 {
 	switch {
-	case s.version >= FinishedVersion:
-		return 11
+	case s.version >= version.V050:
+		return version.Earliest(uint32(s.version)).Snapshot
 	case s.quotas.records.Len() > 0:
 		return 10
 	case s.shards.enabled:

@@ -3,6 +3,8 @@ package machine
 import (
 	"fmt"
 	"io"
+
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 // A backup job of release 0.4.0 rejects a snapshot that it cannot decode, so the leader converts
@@ -29,7 +31,7 @@ var downgrades = map[byte]func(from *fields) []byte{
 func downgradeHeader(from *fields) []byte {
 	m := New()
 	m.headerFields(from)
-	m.version = min(m.version, QuotasVersion)
+	m.version = min(m.version, version.V040)
 	to := fields{b: []byte{recHeader}}
 	m.headerFields(&to)
 	return to.b
@@ -79,10 +81,10 @@ func lowestVersion(open func() (io.Reader, error)) (byte, error) {
 	var discarded Summary
 	err := downgradeRecords(open, func(rec []byte) error {
 		kind := rec[0]
-		if kind > lastKind[downgradeVersion] {
+		if kind > lastKind(downgradeVersion) {
 			return fmt.Errorf("record kind %d has no conversion for release 0.4.0", kind)
 		}
-		for kind > lastKind[version] {
+		for kind > lastKind(version) {
 			version++
 		}
 		f.r = reader{data: rec[1:], version: downgradeVersion}

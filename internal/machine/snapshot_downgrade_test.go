@@ -16,6 +16,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/locks"
 )
@@ -70,14 +71,14 @@ func TestDowngradeKeepsAllStateOfRelease040(t *testing.T) {
 		}
 		m := restore(t, data)
 		needs, err := NeedsDowngrade(bytes.NewReader(data))
-		if want := m.version > QuotasVersion; err != nil || needs != want {
+		if want := m.version > version.V040; err != nil || needs != want {
 			t.Errorf("NeedsDowngrade of %s returned %t, %v, want %t", sample, needs, err, want)
 		}
 		if needs {
 			continue
 		}
-		got := downgraded(t, saveAs(t, m, FinishedVersion))
-		if want := saveAs(t, m, QuotasVersion); !bytes.Equal(got, want) {
+		got := downgraded(t, saveAs(t, m, version.V050))
+		if want := saveAs(t, m, version.V040); !bytes.Equal(got, want) {
 			t.Errorf("Downgrade of the finished %s wrote %d bytes that differ from the %d bytes of the unfinished state",
 				sample, len(got), len(want))
 		}
@@ -92,16 +93,16 @@ func TestDowngradeOfEveryRecordKindIsRestored(t *testing.T) {
 	t.Parallel()
 	missing := recordKinds()
 	verify := func(m *Machine) {
-		native := saveAs(t, m, max(m.version, FinishedVersion))
+		native := saveAs(t, m, max(m.version, version.V050))
 		m.records(func(rec []byte) bool {
 			missing = slices.DeleteFunc(missing, func(kind byte) bool { return kind == rec[0] })
 			return true
 		})
 		data := downgraded(t, native)
 		old := restore(t, data)
-		if old.version != QuotasVersion || old.Live().Summary() != m.Live().Summary() {
+		if old.version != version.V040 || old.Live().Summary() != m.Live().Summary() {
 			t.Fatalf("Restore after Downgrade returned version %d and %+v, want version %d and %+v",
-				old.version, old.Live().Summary(), QuotasVersion, m.Live().Summary())
+				old.version, old.Live().Summary(), version.V040, m.Live().Summary())
 		}
 		if again := save(t, old.Live()); !bytes.Equal(again, data) {
 			t.Fatalf("Save of the restored state wrote %d bytes that differ from the %d bytes of Downgrade",
@@ -149,11 +150,11 @@ func TestDowngradeOfEveryRecordKindIsRestored(t *testing.T) {
 
 func TestDowngradeHandlesEveryLaterRecordKind(t *testing.T) {
 	t.Parallel()
-	if lastKind[downgradeVersion] != 35 {
-		t.Errorf("lastKind[%d] is %d, want 35 as in release 0.4.0", downgradeVersion, lastKind[downgradeVersion])
+	if lastKind(downgradeVersion) != 35 {
+		t.Errorf("lastKind(%d) is %d, want 35 as in release 0.4.0", downgradeVersion, lastKind(downgradeVersion))
 	}
 	for _, kind := range recordKinds() {
-		if kind > lastKind[downgradeVersion] && downgrades[kind] == nil {
+		if kind > lastKind(downgradeVersion) && downgrades[kind] == nil {
 			t.Errorf("downgrades has no entry for record kind %d, want one that drops or converts the record", kind)
 		}
 	}
@@ -222,7 +223,7 @@ func TestDowngradeAppliesAndChecksConversions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	native := saveAs(t, restore(t, data), FinishedVersion)
+	native := saveAs(t, restore(t, data), version.V050)
 	original := downgrades
 	defer func() { downgrades = original }()
 	convertQuotas := func(result []byte) {
@@ -259,7 +260,7 @@ func (w *heapWriter) Write(p []byte) (int, error) {
 }
 
 func TestDowngradeRetainsNoState(t *testing.T) {
-	native := saveAs(t, big(t, 20000).m, FinishedVersion)
+	native := saveAs(t, big(t, 20000).m, version.V050)
 	var heap heapWriter
 	_, _ = heap.Write(nil)
 	before := heap.peak

@@ -34,8 +34,8 @@ func Restore(r io.Reader) (*Machine, error) {
 	if version == 10 && l.m.quotas.records.Len() == 0 {
 		return nil, fmt.Errorf("%w: version 10 without quotas", ErrSnapshot)
 	}
-	if finished := l.m.version >= FinishedVersion; finished != (version >= 11) {
-		return nil, fmt.Errorf("%w: version %d with a state of command version %d", ErrSnapshot, version, l.m.version)
+	if err := l.m.checkFinished(version); err != nil {
+		return nil, err
 	}
 	l.m.resolveQuotas()
 	l.m.recountBytes()
@@ -64,11 +64,14 @@ type loader struct {
 	canceledJob     string // lock key of the last canceled grant
 }
 
-// lastKind maps each earlier snapshot version to its highest record kind.
-var lastKind = [SnapshotVersion]byte{
+// lastKinds has the highest record kind of each snapshot version that added a kind.
+var lastKinds = [...]byte{
 	1: recEnd, 2: recTimeline, 3: recRectangle, 4: recTake, 5: recMark, 6: recSlotSince, 7: recSpent, 8: recCanceledJob,
-	9: recShardGroup, 10: recQuotaChange,
+	9: recShardGroup, 10: recQuotaChange, 11: recWindowNonce,
 }
+
+// lastKind returns the highest record kind of a snapshot version.
+func lastKind(version byte) byte { return slices.Max(lastKinds[:min(int(version)+1, len(lastKinds))]) }
 
 // readRecords calls decode for each record of a snapshot except the end record, and returns the
 // snapshot's version. decode must consume the record.
@@ -107,13 +110,14 @@ type recordScanner struct {
 func (s *recordScanner) block(data []byte) error {
 	f := &fields{reads: true, r: reader{data: data, version: s.version}}
 	r := &f.r
+	highest := lastKind(s.version)
 	for len(r.data) > 0 && r.err == nil {
 		kind := r.byte()
 		place := kind
 		if kind == recSlotSince {
 			place = recSlot
 		}
-		if s.version < SnapshotVersion && kind > lastKind[s.version] || !mayFollow(s.last, place) {
+		if kind > highest || !mayFollow(s.last, place) {
 			return fmt.Errorf("%w: unexpected record kind %d after kind %d", errWire, kind, s.last)
 		}
 		s.last = place

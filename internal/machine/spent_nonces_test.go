@@ -154,7 +154,7 @@ func TestSpentNoncesInSnapshots(t *testing.T) {
 			t.Errorf("SnapshotNeeds returned %d, %v; want %d", got, err, want)
 		}
 	}
-	wantNeeds(ForgetVersion)
+	wantNeeds(forgetFormat)
 	r.pass(time.Minute).tick()
 	wantNeeds(defaultCommandVersion)
 }
@@ -203,7 +203,7 @@ func TestForgetNonceIsOmittedUntilAllMembersSupportIt(t *testing.T) {
 	t.Parallel()
 	hinted := []Command{forgetCommand([]byte("n"))}
 	var hashes []uint64
-	for members, want := range map[uint32][]Command{ForgetVersion - 1: {{Kind: KindSessionClose}}, ForgetVersion: hinted} {
+	for members, want := range map[uint32][]Command{forgetFormat - 1: {{Kind: KindSessionClose}}, forgetFormat: hinted} {
 		data, err := EncodeCommandsAs(members, hinted)
 		if err != nil {
 			t.Fatalf("encode for version %d: %v", members, err)

@@ -98,7 +98,7 @@ func (t *freeShares) dropIfEmpty(share *freeShare) {
 func (m *Machine) nextEviction() *freeSlot {
 	l := &m.freeTimelines
 	fairShare := MaxFreeTimelines / l.shares.used
-	if !m.hasReserves() || l.first.share.n > fairShare {
+	if !m.finished050() || l.first.share.n > fairShare {
 		return l.first
 	}
 	var oldest *freeSlot
@@ -114,5 +114,5 @@ func (m *Machine) nextEviction() *freeSlot {
 func (m *Machine) evictsInOrder() bool {
 	first, _, _ := m.timelines.all.Min()
 	last, _, _ := m.timelines.all.Max()
-	return !m.hasReserves() || keyNamespace(first) == keyNamespace(last)
+	return !m.finished050() || keyNamespace(first) == keyNamespace(last)
 }

@@ -2,46 +2,43 @@ package machine
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/locks"
 )
 
-// OnceVersion is the first command version after release 0.2.0.
-const OnceVersion = 7
-
-// ForgetVersion is the first command version after release 0.3.0.
-const ForgetVersion = 8
-
-// JobsVersion is the first command version with job records.
-const JobsVersion = 9
-
-// ShardsVersion is the first command version with records of shard groups.
-const ShardsVersion = 10
-
-// QuotasVersion is the first command version with namespace quotas and fence advances.
-const QuotasVersion = 11
-
-// FinishedVersion is the command version of a cluster that has finished its upgrade to this
-// release. A result that differs from 0.4.0 must depend on the state having this version.
-const FinishedVersion = 12
-
-// releases lists the highest command version of each earlier release.
-var releases = []struct {
-	name    string
-	version uint32
-}{{"0.1.0", 3}, {"0.2.0", 6}, {"0.3.0", OnceVersion}, {"0.4.0", QuotasVersion}}
-
-// EarliestRelease returns the first release that supports a command version, or "" if no release
-// before this one does.
-func EarliestRelease(version uint32) string {
-	for _, r := range releases {
-		if r.version >= version {
-			return r.name
-		}
-	}
-	return ""
+// FinishUpgrade is the optional body of KindFinishUpgrade. A command without a body finishes the
+// upgrade to 0.5.0.
+type FinishUpgrade struct {
+	Version byte // of a later release
 }
+
+func (b *FinishUpgrade) extended() bool { return true }
+
+func (b *FinishUpgrade) fields(f fields, _ byte) fields {
+	enum(&f, &b.Version)
+	if b.Version < version.V060 {
+		f.r.fail("the finish names a version before 0.6.0")
+	}
+	return f
+}
+
+// FinishCommand returns the command that finishes the upgrade to a release from 0.5.0 on.
+func FinishCommand(to uint32) Command {
+	if to == version.V050 {
+		return Command{Kind: KindFinishUpgrade}
+	}
+	return Command{Kind: KindFinishUpgrade, Body: &FinishUpgrade{Version: byte(to)}}
+}
+
+// finishUpgrade does nothing, because Apply has already raised the state's version to the entry's.
+func (m *Machine) finishUpgrade(*Command, uint64) Reply { return m.ok() }
+
+// finished050 reports whether the upgrade to 0.5.0 is finished. The cluster secret completes that
+// finish, and a log of version.V050 without the secret keeps its results.
+func (s *state) finished050() bool { return s.version >= version.V050 && s.secret != nil }
 
 // Version returns the highest version of an applied entry.
 func (v *View) Version() uint32 { return uint32(v.s.version) }
@@ -64,7 +61,8 @@ const defaultCommandVersion = 3
 //  9. records of shard groups
 //  10. namespace quotas
 //  11. a finished upgrade to 0.5.0, and the cluster secret
-const SnapshotVersion = 11
+//  12. a finished upgrade to 0.6.0
+const SnapshotVersion = version.CurrentSnapshot
 
 // defaultSnapshotVersion is the default snapshot version, used unless the state requires a later
 // one. Like defaultCommandVersion, it allows rollbacks.
@@ -74,6 +72,9 @@ const defaultSnapshotVersion = 3
 func versionOf(c *Command) byte {
 	k := &kinds[c.Kind]
 	if c.extended() {
+		if finish := As[*FinishUpgrade](c.Body); finish != nil {
+			return max(k.extension, finish.Version)
+		}
 		return k.extension
 	}
 	// Version 1 has the mode field, but only exclusive locks.
@@ -97,11 +98,24 @@ func EntryVersion(data []byte) uint32 {
 	return uint32(data[0])
 }
 
-// snapshotNeeds maps a snapshot version to the command version that a binary must support to read
-// it.
-var snapshotNeeds = [SnapshotVersion + 1]uint32{
-	1: 1, 2: 2, 3: 3, 4: 5, 5: 6, 6: OnceVersion, 7: ForgetVersion, 8: JobsVersion, 9: ShardsVersion,
-	10: QuotasVersion, 11: FinishedVersion,
+// snapshotNeeds returns the command version that a binary must support to read a snapshot version.
+func snapshotNeeds(snapshot byte) uint32 {
+	// Up to 0.4.0, a release added several formats.
+	early := [...]uint32{1: 1, 2: 2, 3: 3, 4: 5, 5: 6, 6: 7, 7: 8, 8: 9, 9: 10}
+	if int(snapshot) < len(early) {
+		return early[snapshot]
+	}
+	return version.EarliestForSnapshot(uint16(snapshot)).Version
+}
+
+// checkFinished verifies that a finished state has the snapshot version of its release, and that no
+// other state has such a version.
+func (s *state) checkFinished(snapshot byte) error {
+	needs := snapshotNeeds(snapshot)
+	if has := uint32(s.version); has != needs && max(has, needs) >= version.V050 {
+		return fmt.Errorf("%w: version %d with a state of command version %d", ErrSnapshot, snapshot, has)
+	}
+	return nil
 }
 
 // SnapshotNeeds returns the command version that a binary must support to restore a snapshot.
@@ -111,7 +125,7 @@ func SnapshotNeeds(r io.Reader) (uint32, error) {
 	if err != nil {
 		return 0, err
 	}
-	needs := snapshotNeeds[blocks.version]
+	needs := snapshotNeeds(blocks.version)
 	if blocks.version != defaultSnapshotVersion {
 		return needs, nil
 	}

@@ -2,11 +2,12 @@ package machine
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
-	"regexp"
-	"strconv"
 	"testing"
+
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 // Each sample uses the newest feature of its command version. The version 4 sample has a semaphore
@@ -24,21 +25,25 @@ func TestSnapshotNeedsTheVersionOfItsSample(t *testing.T) {
 	}
 }
 
-// The list of releases decides to which one `coordd status` says that a cluster can return.
-func TestEarliestReleaseKnowsEveryRelease(t *testing.T) {
+func TestEachFinishKeepsTheFormatsOfItsRelease(t *testing.T) {
 	t.Parallel()
-	guide, err := os.ReadFile("../../docs/reference/versions.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	rows := regexp.MustCompile("(?m)^\\| ([0-9.]+) \\| `[0-9a-f]+` \\| ([0-9]+) \\|").FindAllSubmatch(guide, -1)
-	if len(rows) != len(releases) {
-		t.Fatalf("the manual lists %d releases, want %d", len(rows), len(releases))
-	}
-	for _, row := range rows {
-		version, err := strconv.ParseUint(string(row[2]), 10, 32)
-		if got := EarliestRelease(uint32(version)); err != nil || got != string(row[1]) {
-			t.Errorf("EarliestRelease(%s) returned %q, want %s: %v", row[2], got, row[1], err)
+	r := newRig(t)
+	for to := uint32(version.V050); to <= version.Current; to++ {
+		finish := FinishCommand(to)
+		if _, err := EncodeCommandsAs(to-1, []Command{finish}); !errors.Is(err, ErrVersion) {
+			t.Errorf("encoding the finish of version %d below that limit returned %v, want ErrVersion", to, err)
+		}
+		r.entry(finish, secretCommand(1))
+		data := save(t, r.m.Live())
+		format := &data[len(snapshotMagic)+1]
+		if got, want := restore(t, data).Live().Version(), version.Earliest(to); got != to || uint16(*format) != want.Snapshot {
+			t.Errorf("the finish wrote version %d and snapshot format %d, want %+v", got, *format, want)
+		}
+		// No checksum covers the format.
+		for _, *format = range []byte{*format - 1, *format + 1} {
+			if _, err := Restore(bytes.NewReader(data)); !errors.Is(err, ErrSnapshot) {
+				t.Errorf("Restore of version %d in snapshot format %d returned %v, want ErrSnapshot", to, *format, err)
+			}
 		}
 	}
 }

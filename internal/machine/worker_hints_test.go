@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
@@ -17,7 +18,7 @@ func TestWorkerHintsAreDroppedForOldMembers(t *testing.T) {
 		return cs
 	}
 	var hashes [][]uint64
-	for members, want := range map[uint32][]Command{OnceVersion - 1: commands(0), OnceVersion: commands(5)} {
+	for members, want := range map[uint32][]Command{version.V020: commands(0), version.V030: commands(5)} {
 		cs := commands(5)
 		data, err := EncodeCommandsAs(members, cs)
 		if err != nil {

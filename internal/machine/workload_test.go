@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/locks"
 )
 
@@ -26,7 +27,7 @@ type workload struct {
 }
 
 func newWorkload(m *Machine, pick func(int) int) *workload {
-	return &workload{pick: pick, m: m, term: 1, version: uint32(1 + pick(CommandVersion)), now: 1, seq: map[uint64]uint64{}, takes: map[string]Command{}}
+	return &workload{pick: pick, m: m, term: 1, version: uint32(1 + pick(version.V050)), now: 1, seq: map[uint64]uint64{}, takes: map[string]Command{}}
 }
 
 // randomPick picks from a seeded generator. bytesPick picks from a fuzzer's bytes, then always
@@ -106,10 +107,10 @@ func (w *workload) command() Command {
 }
 
 func (w *workload) fresh() Command {
-	if w.version >= JobsVersion && !w.m.jobs.enabled && w.pick(20) == 0 {
+	if w.version >= jobsFormat && !w.m.jobs.enabled && w.pick(20) == 0 {
 		return Command{Kind: KindEnableJobs}
 	}
-	if w.version >= QuotasVersion && w.pick(60) == 0 {
+	if w.version >= version.V040 && w.pick(60) == 0 {
 		return w.quotaVerb()
 	}
 	if w.version >= 3 && w.pick(16) == 0 {
@@ -161,7 +162,7 @@ func (w *workload) fresh() Command {
 			return c
 		}
 	}
-	if w.version >= OnceVersion && w.pick(5) == 0 {
+	if w.version >= version.V030 && w.pick(5) == 0 {
 		return w.guest(c, s)
 	}
 	w.seq[id] += uint64(1 + w.pick(8)/7) // occasionally skip a seq
@@ -206,7 +207,7 @@ func (w *workload) lockTake() Command {
 	if len(c.Body.(*Take).Nonce) > 0 {
 		c.Body.(*Take).Remember = int64(w.pick(3)) * int64(20*time.Second)
 	}
-	if w.version >= OnceVersion && len(c.Body.(*Take).Nonce) > 0 && w.pick(4) > 0 {
+	if w.version >= version.V030 && len(c.Body.(*Take).Nonce) > 0 && w.pick(4) > 0 {
 		c.Body.(*Take).AfterIndex, c.Body.(*Take).Fingerprint = w.index-min(w.index-1, uint64(1+w.pick(8))), uint64(w.pick(3))
 		c.Body.(*Take).Abandon = w.pick(8) == 0
 		c.Body.(*Take).Linger = int64(w.pick(3)) * int64(2*time.Second)
@@ -233,15 +234,15 @@ func (w *workload) forgetVerb(c *Command, s *session) {
 
 func (w *workload) verb(c *Command, s *session) {
 	c.Name = w.name()
-	if w.version >= ForgetVersion && s != nil && s.take != (digest{}) && w.pick(6) == 0 {
+	if w.version >= forgetFormat && s != nil && s.take != (digest{}) && w.pick(6) == 0 {
 		w.forgetVerb(c, s)
 		return
 	}
-	if w.version >= ShardsVersion && s != nil && w.pick(10) == 0 {
+	if w.version >= shardsFormat && s != nil && w.pick(10) == 0 {
 		w.shardVerb(c, s)
 		return
 	}
-	if w.version >= JobsVersion && s != nil && w.pick(4) == 0 {
+	if w.version >= jobsFormat && s != nil && w.pick(4) == 0 {
 		w.jobVerb(c, s)
 		return
 	}

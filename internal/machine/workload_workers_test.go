@@ -3,6 +3,7 @@ package machine
 import (
 	"time"
 
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/idgen"
 )
 
@@ -26,11 +27,11 @@ func (w *workload) workerVerb(c *Command, s *session) {
 	switch w.pick(8) {
 	case 0, 1, 2:
 		c.Kind, c.Body = KindWorkerAcquire, &WorkerAcquire{Workers: uint32(w.pick(3) * 2), Window: []int64{0, int64(time.Second), int64(time.Minute), 7}[w.pick(4)]}
-		if w.version >= OnceVersion {
+		if w.version >= version.V030 {
 			c.Body.(*WorkerAcquire).First = int64(w.pick(2)) * int64(250*time.Millisecond)
 		}
 	case 3:
-		if c.Kind, c.Body = KindWorkerRelease, w.lease(c, s); w.version >= OnceVersion {
+		if c.Kind, c.Body = KindWorkerRelease, w.lease(c, s); w.version >= version.V030 {
 			c.Body.(*WorkerLease).UnusedFrom = int64(w.pick(2)) * (noon + w.now) / 1e6
 		}
 	default:

@@ -40,8 +40,8 @@ func (r *leadership) run() error {
 			if err := r.initDomain(); err != nil {
 				return fmt.Errorf("failed to initialize the ID domain: %w", err)
 			}
-			if state, _ := s.upgradeState(); state == policy.UpgradeRaised { // before the first client request
-				if err := r.finishUpgrade(r.ctx); err != nil && r.stopCause() == nil {
+			if state, reached := s.upgradeState(); state == policy.UpgradeRaised { // before the first client request
+				if err := r.finishUpgrade(r.ctx, reached); err != nil && r.stopCause() == nil {
 					s.cfg.Logger.Warn("failed to finish the upgrade; retrying", "error", err)
 				}
 			}

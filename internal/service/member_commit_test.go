@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -136,10 +137,10 @@ func TestMemberChangeHasNoOutcomeUntilItCommits(t *testing.T) {
 func TestUpgradeFinishHasNoOutcomeUntilItCommits(t *testing.T) {
 	t.Parallel()
 	b, _ := newHeldBench(t, machine.CommandVersion)
-	testenv.Eventually(t, "the finish", b.s.sm.finished)
+	testenv.Eventually(t, "the finish", b.s.sm.finished050)
 	raised := b.node.config.Load()
 	lowered := raised.Clone()
-	lowered.Members[1].Version = machine.QuotasVersion
+	lowered.Members[1].Version = version.V040
 	b.node.proposed.Store(raised)
 	b.node.config.Store(&lowered)
 	if response, bad := b.runBriefly(verb.UpgradeFinish, `{}`); bad.GetCode() != coorddv1.CodeTimeout {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/raft/versiongate"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/idgen"
@@ -45,7 +46,7 @@ func (s *Service) needsPreview(cmds []machine.Command) bool {
 // raisesFormat reports whether cmds would be the first use of a format that the version limit allows.
 // Until then, a release even older than the limit can read the data.
 func (s *Service) raisesFormat(cmds []machine.Command) bool {
-	if s.sm.finished() {
+	if s.sm.finished050() {
 		return false
 	}
 	used := s.sm.version.Load()
@@ -81,12 +82,12 @@ func (r *leadership) preview(c *call) {
 }
 
 // ForgetsResults reports whether the version limit allows the forget_nonce field of session.close.
-func (s *Service) ForgetsResults() bool { return s.node.LowestVersion() >= machine.ForgetVersion }
+func (s *Service) ForgetsResults() bool { return s.node.LowestVersion() >= version.V040 }
 
 // enableJobsFor proposes EnableJobs ahead of the first commands that start a job in a finished
 // cluster. EnableJobs is idempotent, and the next job repeats a failed proposal.
 func (s *Service) enableJobsFor(cmds []machine.Command) {
-	if s.sm.finished() && policy.EnablesJobs(s.sm.jobsEnabled.Load(), cmds, s.node.LowestVersion) {
+	if s.sm.finished050() && policy.EnablesJobs(s.sm.jobsEnabled.Load(), cmds, s.node.LowestVersion) {
 		s.enableJobs(func() {})
 	}
 }
@@ -95,7 +96,7 @@ func (s *Service) enableJobsFor(cmds []machine.Command) {
 // Until the upgrade is finished, a rejected acquire must not enable them, because 0.3.0 could no
 // longer read the data.
 func (s *Service) startedFirstJob(calls []*call) bool {
-	if s.sm.finished() || s.sm.jobsEnabled.Load() {
+	if s.sm.finished050() || s.sm.jobsEnabled.Load() {
 		return false
 	}
 	for _, c := range calls {
@@ -118,15 +119,15 @@ func (s *Service) enableJobs(then func()) {
 	})
 }
 
-// finished reports whether the applied state is that of a finished upgrade.
-func (sm *StateMachine) finished() bool { return sm.version.Load() >= machine.FinishedVersion }
+// finished050 reports whether the applied state has finished the upgrade to 0.5.0 or a later release.
+func (sm *StateMachine) finished050() bool { return sm.version.Load() >= version.V050 }
 
 // withGuests replaces each guest seq request with the command that allocates a guest seq. Until all
 // members support that command, the request is left unchanged and is rejected because its seq is
 // outside the window.
 func (s *Service) withGuests(cmds []machine.Command) {
 	for i := range cmds {
-		if c := &cmds[i]; c.RequestsGuestSeq() && s.node.LowestVersion() >= machine.OnceVersion {
+		if c := &cmds[i]; c.RequestsGuestSeq() && s.node.LowestVersion() >= version.V030 {
 			*c = c.GuestRequest()
 		}
 	}

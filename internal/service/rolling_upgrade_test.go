@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -57,9 +58,9 @@ func TestFirstJobAfterUpgradeEnablesRecords(t *testing.T) {
 					t.Fatalf("after %s, job records are enabled: %t, want %t", subject, got, want)
 				}
 			}
-			b.node.version.Store(machine.JobsVersion - 1)
+			b.node.version.Store(version.V030)
 			send("lock.take.early", `{`+job+`}`, false)
-			b.node.version.Store(machine.JobsVersion)
+			b.node.version.Store(version.V040)
 			send("lock.take.plain", `{}`, false)
 			opened := b.request("session.open", `{}`)
 			session := `"session":"` + opened.Str("session") + `","secret":"` + opened.Str("secret") + `"`

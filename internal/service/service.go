@@ -9,8 +9,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -217,7 +217,7 @@ func (s *Service) now(stateTime int64) int64 {
 // Cluster returns the cluster's ID, which is empty while unknown, and reports whether the version
 // limit is above that of 0.2.0.
 func (s *Service) Cluster() (id string, upgraded bool) {
-	return s.clusterID(), s.node.LowestVersion() >= machine.OnceVersion
+	return s.clusterID(), s.node.LowestVersion() >= version.V030
 }
 
 // Applied returns the index of the last entry that this node has applied.

@@ -15,6 +15,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/raft/versiongate"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
@@ -36,14 +37,15 @@ const (
 )
 
 // limitRaiser commits the result of versiongate.Finish.
-type limitRaiser = func(ctx context.Context, confirmed *raft.Configuration) error
+type limitRaiser = func(ctx context.Context, confirmed *raft.Configuration, to uint32) error
 
 // HoldVersion is called by the Raft node, which then raises the version limit only through raise.
 func (sm *StateMachine) HoldVersion(raise limitRaiser) { sm.raiseLimit = raise }
 
-func (s *Service) upgradeState() (state policy.UpgradeState, limit uint32) {
-	limit = s.node.LowestVersion()
-	return policy.Upgrade(limit, s.sm.version.Load()), limit
+func (s *Service) upgradeState() (state policy.UpgradeState, reached uint32) {
+	// The limit rises first, so this order cannot mistake a finish for a lowered limit.
+	applied := s.sm.version.Load()
+	return policy.Upgrade(s.node.LowestVersion(), applied)
 }
 
 // FormatsSettled reports whether only an operator can change the formats in use. A new cluster serves
@@ -55,11 +57,11 @@ func (s *Service) FormatsSettled() bool {
 
 // UpgradeStatus returns this node's view of the upgrade, or nil while the version limit is unknown.
 func (s *Service) UpgradeStatus() *coorddv1.UpgradeStatus {
-	switch state, limit := s.upgradeState(); state {
-	case policy.UpgradeUnknown:
+	switch state, reached := s.upgradeState(); {
+	case state == policy.UpgradeUnknown:
 		return nil
-	case policy.UpgradeHeld:
-		return &coorddv1.UpgradeStatus{RollbackRelease: machine.EarliestRelease(limit)}
+	case reached < version.Current:
+		return &coorddv1.UpgradeStatus{RollbackRelease: version.Earliest(reached).Name}
 	}
 	return &coorddv1.UpgradeStatus{Finished: true}
 }
@@ -76,21 +78,20 @@ func runUpgradeFinish(
 // finishReply finishes the upgrade and builds the response.
 func (r *leadership) finishReply(ctx context.Context) (proto.Message, *coorddv1.Error) {
 	s := r.s
-	state, limit := s.upgradeState()
+	previous := s.UpgradeStatus().GetRollbackRelease()
 	// Without job records, 0.3.0 may have read the backups so far. A retry must repeat the warning.
-	if state == policy.UpgradeHeld {
-		s.oldBackupHosts.Store(!s.sm.jobsEnabled.Load())
+	if previous != "" {
+		s.oldBackupHosts.Store(!s.sm.finished050() && !s.sm.jobsEnabled.Load())
 	}
 	var unconfirmed unconfirmedError
-	switch err := r.finishUpgrade(ctx); {
+	switch err := r.finishUpgrade(ctx, version.Current); {
 	case errors.As(err, &unconfirmed):
 		return nil, handler.Errorf(coorddv1.CodeChangeInProgress, "cannot finish the upgrade: %v", err)
 	case err != nil:
 		return nil, s.adminError("finish the upgrade", err)
 	}
-	reply := &coorddv1.UpgradeFinishReply{Index: s.Applied()}
-	if state == policy.UpgradeHeld {
-		reply.PreviousRelease = machine.EarliestRelease(limit)
+	reply := &coorddv1.UpgradeFinishReply{Index: s.Applied(), PreviousRelease: previous}
+	if previous != "" {
 		s.cfg.Logger.Info("finished the upgrade", "previous_release", reply.PreviousRelease)
 	}
 	if s.oldBackupHosts.Load() {
@@ -99,26 +100,22 @@ func (r *leadership) finishReply(ctx context.Context) (proto.Message, *coorddv1.
 	return reply, nil
 }
 
-// finishUpgrade performs the missing steps of policy.UpgradeState.
-func (r *leadership) finishUpgrade(ctx context.Context) error {
+// finishUpgrade performs the missing steps of the upgrade to a version; see policy.UpgradeState.
+func (r *leadership) finishUpgrade(ctx context.Context, to uint32) error {
 	s := r.s
-	state, _ := s.upgradeState()
-	if state == policy.UpgradeFinished {
-		return nil
-	}
-	if state != policy.UpgradeRaised {
-		if err := s.raiseLimit(ctx); err != nil {
+	if s.node.LowestVersion() < to {
+		if err := s.raiseLimit(ctx, to); err != nil {
 			return err
 		}
 	}
-	if state == policy.UpgradeLowered {
+	if s.sm.version.Load() >= to {
 		return nil
 	}
-	return r.controlWithin(ctx, machine.Command{Kind: machine.KindFinishUpgrade}, newSecretCommand())
+	return r.controlWithin(ctx, machine.FinishCommand(to), newSecretCommand())
 }
 
-// raiseLimit raises the version limit if every member confirms that it runs this release.
-func (s *Service) raiseLimit(ctx context.Context) error {
+// raiseLimit raises the version limit if every member confirms that it supports the version.
+func (s *Service) raiseLimit(ctx context.Context, to uint32) error {
 	if s.sm.raiseLimit == nil {
 		return errors.New("the node does not hold a version limit")
 	}
@@ -128,7 +125,7 @@ func (s *Service) raiseLimit(ctx context.Context) error {
 	var wg sync.WaitGroup
 	for i := range conf.Members {
 		if m := &conf.Members[i]; m.ID != st.ID && versiongate.MustConfirm(m) {
-			wg.Go(func() { problems[i] = s.confirmVersion(ctx, m) })
+			wg.Go(func() { problems[i] = s.confirmVersion(ctx, m, to) })
 		}
 	}
 	wg.Wait()
@@ -137,7 +134,7 @@ func (s *Service) raiseLimit(ctx context.Context) error {
 		slices.Sort(problems)
 		return unconfirmedError(problems)
 	}
-	return s.sm.raiseLimit(ctx, conf)
+	return s.sm.raiseLimit(ctx, conf, to)
 }
 
 // unconfirmedError lists the members that prevent an upgrade from finishing.
@@ -145,9 +142,9 @@ type unconfirmedError []string
 
 func (e unconfirmedError) Error() string { return strings.Join(e, "; ") }
 
-// confirmVersion returns "" if a member runs this release, and otherwise the problem and its remedy.
+// confirmVersion returns "" if a member supports a version, and otherwise the problem and its remedy.
 // The member's record cannot show that, because it keeps the previous version.
-func (s *Service) confirmVersion(ctx context.Context, m *raft.Member) (problem string) {
+func (s *Service) confirmVersion(ctx context.Context, m *raft.Member, to uint32) (problem string) {
 	silent := fmt.Sprintf("member %s did not report its release, so start or remove that member", m.Name)
 	if s.cfg.RequestPeer == nil {
 		return silent
@@ -155,10 +152,10 @@ func (s *Service) confirmVersion(ctx context.Context, m *raft.Member) (problem s
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	body, err := s.cfg.RequestPeer(ctx, m.ID, versionRequest)
-	if supported, _ := binary.Uvarint(body); err == nil && supported >= machine.FinishedVersion {
+	if supported, _ := binary.Uvarint(body); err == nil && supported >= uint64(to) {
 		return ""
 	}
-	// Earlier releases reject that request, and name their release in the status.
+	// Releases up to 0.4.0 reject that request. The status names the release.
 	status := new(coorddv1.NodeStatus)
 	if !s.requestPeer(ctx, m.ID, statusRequest, status) {
 		return silent
@@ -179,13 +176,13 @@ func (r *leadership) watchUpgrade() {
 	})
 	logged := ""
 	for delay := changePollInterval; ; delay = min(2*delay, upgradePollMax) {
-		switch state, _ := s.upgradeState(); {
+		switch state, reached := s.upgradeState(); {
 		case state == policy.UpgradeFinished:
 			return
 		case state == policy.UpgradeHeld:
 			remind()
 		case state.LeaderCompletes():
-			if err := r.finishUpgrade(ctx); err != nil && ctx.Err() == nil && err.Error() != logged {
+			if err := r.finishUpgrade(ctx, reached); err != nil && ctx.Err() == nil && err.Error() != logged {
 				logged = err.Error()
 				s.cfg.Logger.Warn("failed to finish the upgrade; retrying", "error", err)
 			}

@@ -14,6 +14,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/document"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/raft/versiongate"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
@@ -35,17 +36,19 @@ func newHeldBench(t *testing.T, limit uint32) (*bench, *atomic.Value) {
 	release.Store("")
 	return newBench(t, Limits{}, Timing{}, func(f *fakeNode, cfg *Config) {
 		f.setLimit(limit)
-		cfg.StateMachine.HoldVersion(func(_ context.Context, confirmed *raft.Configuration) error {
-			next, err := versiongate.Finish(*f.config.Load(), confirmed, machine.CommandVersion)
+		cfg.StateMachine.HoldVersion(func(_ context.Context, confirmed *raft.Configuration, to uint32) error {
+			next, err := versiongate.Finish(*f.config.Load(), confirmed, to)
 			f.setLimit(next.Version)
 			return err
 		})
 		cfg.RequestPeer = func(_ context.Context, _ raft.MemberID, body []byte) ([]byte, error) {
-			switch version := release.Load().(string); {
-			case version == "dev" && string(body) == string(versionRequest):
+			switch name := release.Load().(string); {
+			case name == "0.5.0" && string(body) == string(versionRequest):
+				return binary.AppendUvarint(nil, version.V050), nil
+			case name == "dev" && string(body) == string(versionRequest):
 				return binary.AppendUvarint(nil, machine.CommandVersion), nil
-			case version != "" && string(body) == string(statusRequest):
-				return document.Encode(&coorddv1.NodeStatus{Version: version}, false)
+			case name != "" && string(body) == string(statusRequest):
+				return document.Encode(&coorddv1.NodeStatus{Version: name}, false)
 			}
 			return nil, errors.New("no response")
 		}
@@ -62,7 +65,7 @@ func (b *bench) wantUpgrade(want *coorddv1.UpgradeStatus) {
 
 func TestUpgradeFinishRequiresEveryMember(t *testing.T) {
 	t.Parallel()
-	for previous, limit := range map[string]uint32{"0.3.0": machine.OnceVersion, "0.4.0": machine.QuotasVersion} {
+	for previous, limit := range map[string]uint32{"0.3.0": version.V030, "0.4.0": version.V040, "0.5.0": version.V050} {
 		b, release := newHeldBench(t, limit)
 		for version, want := range map[string]string{"": "n2 did not report", previous: "n2 runs an earlier release"} {
 			release.Store(version)
@@ -80,8 +83,8 @@ func TestUpgradeFinishRequiresEveryMember(t *testing.T) {
 			t.Errorf("upgrade.finish returned %v, want release %s and a warning only after 0.3.0", got, previous)
 		}
 		b.wantUpgrade(&coorddv1.UpgradeStatus{Finished: true})
-		if version := b.s.sm.version.Load(); version != machine.FinishedVersion {
-			t.Errorf("the state has version %d after the finish, want %d", version, machine.FinishedVersion)
+		if got := b.s.sm.version.Load(); got != version.Current {
+			t.Errorf("the state has version %d after the finish, want %d", got, version.Current)
 		}
 
 		release.Store("")
@@ -93,16 +96,43 @@ func TestUpgradeFinishRequiresEveryMember(t *testing.T) {
 
 func TestLeaderCompletesAnInterruptedFinish(t *testing.T) {
 	t.Parallel()
-	b, _ := newHeldBench(t, machine.OnceVersion)
+	b, _ := newHeldBench(t, version.V030)
 	b.node.setLimit(machine.CommandVersion)
 	testenv.Eventually(t, "the state to have the finished version", func() bool {
-		return b.s.sm.version.Load() == machine.FinishedVersion
+		return b.s.sm.version.Load() == version.Current
 	})
+}
+
+func TestLeaderCompletesOnlyTheFinishOfAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	b, release := newHeldBench(t, version.V040)
+	release.Store("dev")
+	// The first limit lacks the second step of the finish. A leader of 0.4.0 has recorded the other.
+	for _, limit := range []uint32{version.V050, version.V040} {
+		b.node.setLimit(limit)
+		testenv.Eventually(t, "both steps of the finish", func() bool {
+			secret, _ := b.s.Secret()
+			return secret != nil && b.s.sm.finished050() && b.node.LowestVersion() >= version.V050
+		})
+		if got := max(b.s.sm.version.Load(), b.node.LowestVersion()); got != version.V050 {
+			t.Errorf("the leader continued from limit %d to version %d, want %d", limit, got, version.V050)
+		}
+		b.wantUpgrade(&coorddv1.UpgradeStatus{RollbackRelease: "0.5.0"})
+	}
+}
+
+func TestFinishAfter050HasNoBackupWarning(t *testing.T) {
+	t.Parallel()
+	b, release := newHeldBench(t, version.V050)
+	release.Store("dev")
+	if got := b.Once(finishSubject, `{}`); got.Str("previous_release") != "0.5.0" || got.Str("warning") != "" {
+		t.Errorf("upgrade.finish without job records returned %v, want release 0.5.0 and no warning", got)
+	}
 }
 
 func TestRequestAboveTheLimitNamesTheCommand(t *testing.T) {
 	t.Parallel()
-	b, _ := newHeldBench(t, machine.OnceVersion)
+	b, _ := newHeldBench(t, version.V030)
 	got := b.Once("coord.admin.v1.quota.set", `{"namespace":"a","holds":"1"}`)
 	if got.Code() != coorddv1.CodeBusy || !strings.Contains(got.Object("error").Str("message"), "coordd upgrade finish") {
 		t.Errorf("quota.set returned %v, want BUSY with the command", got)
@@ -112,7 +142,7 @@ func TestRequestAboveTheLimitNamesTheCommand(t *testing.T) {
 // A cluster of 0.4.0 that has used no format of that release is still readable by 0.3.0.
 func TestRequestWithoutEffectKeepsTheFormat(t *testing.T) {
 	t.Parallel()
-	b, _ := newHeldBench(t, machine.QuotasVersion)
+	b, _ := newHeldBench(t, version.V040)
 	opened := b.request("session.open", `{}`)
 	session := `"session":"` + opened.Str("session") + `","secret":"` + opened.Str("secret") + `"`
 	clock := `"clock":"` + time.Now().UTC().Format(time.RFC3339) + `"`
@@ -127,8 +157,8 @@ func TestRequestWithoutEffectKeepsTheFormat(t *testing.T) {
 		{base + "batch", `{` + session + `,"commands":[{"seq":4,"verb":"job.forget","name":"x"}]}`},
 	} {
 		b.Once(request[0], request[1]).Coded(t, request[2])
-		if version := b.s.sm.version.Load(); version > machine.OnceVersion {
-			t.Fatalf("%s wrote an entry of version %d, want at most %d", request[0], version, machine.OnceVersion)
+		if got := b.s.sm.version.Load(); got > version.V030 {
+			t.Fatalf("%s wrote an entry of version %d, want at most %d", request[0], got, version.V030)
 		}
 	}
 	b.request("lock.take.job", `{"metadata":{"once":"k"}}`).Coded(t, "")

@@ -13,6 +13,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 // snapshotLeader serves its content as a snapshot, two bytes at a time.
@@ -36,7 +37,7 @@ func (l *snapshotLeader) serve(req *coorddv1.SnapshotSaveRequest) (*coorddv1.Sna
 }
 
 func TestSaveSnapshotStatesFormatUnlessLeaderRejectsIt(t *testing.T) {
-	const own = verb.SnapshotFormat
+	const own = version.CurrentSnapshot
 	rejection := func() *coorddv1.Error {
 		return coorddv1.NewError(coorddv1.CodeBadRequest, "unknown field number 5 in SnapshotSaveRequest")
 	}

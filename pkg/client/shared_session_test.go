@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/session"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/inproc"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -40,9 +41,9 @@ func TestExecuteInRunsEqualCommandsOnceEach(t *testing.T) {
 	}
 	const guests = 8
 	// Without guest seqs, the owner must stay below the half of its window that the guests borrow.
-	for version, each := range map[uint32]uint64{machine.OnceVersion: 160, machine.OnceVersion - 1: 12} {
+	for limit, each := range map[uint32]uint64{version.V030: 160, version.V020: 12} {
 		bubble(t, func(t *testing.T) {
-			o, s, in := hostAt(t, version)
+			o, s, in := hostAt(t, limit)
 			total := (guests + 1) * each
 			check(t, s.execute(t.Context(), verb.LatchSet, "l", &coorddv1.LatchSetRequest{Count: total + 2}, new(coorddv1.LatchReply)))
 			var wg sync.WaitGroup
@@ -50,7 +51,7 @@ func TestExecuteInRunsEqualCommandsOnceEach(t *testing.T) {
 				wg.Go(func() {
 					for range each {
 						if _, err := countDownIn(t, o, in); err != nil {
-							t.Errorf("version %d, guest: %v", version, err)
+							t.Errorf("version %d, guest: %v", limit, err)
 							return
 						}
 					}
@@ -58,34 +59,34 @@ func TestExecuteInRunsEqualCommandsOnceEach(t *testing.T) {
 			}
 			for range each {
 				if err := s.execute(t.Context(), verb.LatchCountDown, "l", &coorddv1.LatchCountDownRequest{}, new(coorddv1.LatchReply)); err != nil {
-					t.Errorf("version %d, owner: %v", version, err)
+					t.Errorf("version %d, owner: %v", limit, err)
 				}
 			}
 			wg.Wait()
 			if left, err := countDownIn(t, o, in); err != nil || left != 1 {
-				t.Errorf("version %d: the count is %d, want 1: %v", version, left, err)
+				t.Errorf("version %d: the count is %d, want 1: %v", limit, left, err)
 			}
 		})
 	}
 }
 
 func TestExecuteInNeverLosesAProclamation(t *testing.T) {
-	for _, version := range []uint32{machine.OnceVersion, machine.OnceVersion - 1} {
+	for _, limit := range []uint32{version.V030, version.V020} {
 		bubble(t, func(t *testing.T) {
-			o, s, in := hostAt(t, version)
+			o, s, in := hostAt(t, limit)
 			l, err := s.TryLock(t.Context(), "e")
 			check(t, err)
 			for i := range 600 {
 				value := fmt.Sprint(i % 2)
 				err := o.ExecuteIn(t.Context(), in, "election.proclaim", "e", &coorddv1.ElectionProclaimRequest{Fence: l.Fence(), Value: []byte(value)}, new(coorddv1.ElectionProclaimReply))
-				if version < machine.OnceVersion && i > 400 && errors.Is(err, ErrBusy) {
+				if limit < version.V030 && i > 400 && errors.Is(err, ErrBusy) {
 					return // the borrowed seqs are exhausted
 				}
 				check(t, err)
 				var r coorddv1.ElectionObserveReply
 				check(t, o.Ask(t.Context(), "election.observe", "e", &coorddv1.ElectionObserveRequest{}, &r))
 				if got := string(r.GetLeader().GetValue()); got != value {
-					t.Fatalf("version %d: after proclamation %d the value is %q", version, i, got)
+					t.Fatalf("version %d: after proclamation %d the value is %q", limit, i, got)
 				}
 			}
 		})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/fenceset"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 const (
@@ -49,7 +50,7 @@ func newWorld() *world {
 	w := &world{m: machine.NewReplica(), now: second}
 	w.do(command(machine.KindInit, "", &machine.Init{Domain: 1}))
 	w.do(command(machine.KindServing, "", &machine.Serving{}))
-	w.do(command(machine.KindFinishUpgrade, "", nil))
+	w.do(machine.FinishCommand(version.Current))
 	w.do(command(machine.KindSetSecret, "", clusterSecret))
 	w.do(command(machine.KindEnableJobs, "", nil))
 	w.main = w.open(day)

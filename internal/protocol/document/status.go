@@ -10,6 +10,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/health"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 // Status is the combined status of all nodes in a cluster. Its JSON form is part of the public API.
@@ -54,6 +55,7 @@ func NewStatus(nodes []*coorddv1.NodeStatus) *Status {
 	st.Nodes = nodes
 	st.measureLag()
 	st.completeCluster()
+	st.alignUpgrades()
 	return st
 }
 
@@ -87,6 +89,24 @@ func (st *Status) completeCluster() {
 		if other := n.GetCluster(); other.GetId() == st.Cluster.GetId() && other.GetDomain() != 0 {
 			st.Cluster.Domain = other.GetDomain()
 			st.Cluster.Fence = max(st.Cluster.GetFence(), other.GetFence())
+		}
+	}
+}
+
+// alignUpgrades corrects the reports of the earlier release during an upgrade. Such a node reports
+// the finish of its own upgrade, which does not end the rollback from a later release. A member that
+// reports nothing may have failed to start with the later release.
+func (st *Status) alignUpgrades() {
+	for _, n := range st.Nodes {
+		finished := n.GetClusterVersion()
+		if !n.GetUpgrade().GetFinished() || finished < version.V050 || finished >= version.Current {
+			continue
+		}
+		mayBeLater := func(other *coorddv1.NodeStatus) bool {
+			return slices.Contains(st.Active, other.GetName()) && !other.GetUpgrade().GetFinished()
+		}
+		if slices.ContainsFunc(st.Nodes, mayBeLater) {
+			n.Upgrade = &coorddv1.UpgradeStatus{RollbackRelease: version.Earliest(finished).Name}
 		}
 	}
 }

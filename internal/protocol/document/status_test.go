@@ -6,7 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 // TestStatusLagIsRelativeToCluster checks a node that has applied up to its own commit index while
@@ -51,6 +54,40 @@ func TestStatusMatchesContract(t *testing.T) {
 	for _, twice := range []string{`"members"`, `"leader":""`} {
 		if strings.Contains(string(got), twice) {
 			t.Errorf("%s is in %s", twice, got)
+		}
+	}
+}
+
+// The rollback procedure of the manual searches the whole document for "finished":true.
+func TestStatusSeparatesTheFinishesOfTwoReleases(t *testing.T) {
+	t.Parallel()
+	old := &coorddv1.NodeStatus{ClusterVersion: version.V050, Upgrade: &coorddv1.UpgradeStatus{Finished: true}}
+	held := &coorddv1.NodeStatus{ClusterVersion: version.V050, Upgrade: &coorddv1.UpgradeStatus{RollbackRelease: "0.5.0"}}
+	finished := &coorddv1.NodeStatus{ClusterVersion: version.Current, Upgrade: old.Upgrade}
+	for name, test := range map[string]struct {
+		nodes    []*coorddv1.NodeStatus
+		rollback string
+	}{
+		"no upgrade":                {[]*coorddv1.NodeStatus{old, old, old}, ""},
+		"first node fails to start": {[]*coorddv1.NodeStatus{old, old}, "0.5.0"},
+		"one node upgraded":         {[]*coorddv1.NodeStatus{old, held, old}, "0.5.0"},
+		"all nodes upgraded":        {[]*coorddv1.NodeStatus{held, held, held}, "0.5.0"},
+		"finished, others lag":      {[]*coorddv1.NodeStatus{old, held, finished}, ""},
+		"finished, one is down":     {[]*coorddv1.NodeStatus{finished, finished}, ""},
+	} {
+		for i, template := range test.nodes {
+			n := proto.CloneOf(template)
+			n.Active = []string{"n1", "n2", "n3"}
+			n.Name = n.Active[i]
+			test.nodes[i] = n
+		}
+		st := NewStatus(test.nodes)
+		if got := st.Upgrade().GetRollbackRelease(); got != test.rollback {
+			t.Errorf("%s: Upgrade returned the release %q, want %q", name, got, test.rollback)
+		}
+		doc, err := st.MarshalJSON()
+		if want := test.rollback == ""; err != nil || strings.Contains(string(doc), `"finished":true`) != want {
+			t.Errorf("%s: MarshalJSON returned %s and %v, want a report of the finish: %t", name, doc, err, want)
 		}
 	}
 }

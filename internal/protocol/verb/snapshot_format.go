@@ -1,10 +1,10 @@
 package verb
 
-import "context"
+import (
+	"context"
 
-// SnapshotFormat is the format that a client of this release states in snapshot.save. A test ties
-// the value to machine.SnapshotVersion, which a client must not link.
-const SnapshotFormat = 11
+	"github.com/coordd/coordd/internal/protocol/version"
+)
 
 type snapshotFormatKey struct{}
 
@@ -14,10 +14,10 @@ func WithSnapshotFormat(ctx context.Context, format uint32) context.Context {
 	return context.WithValue(ctx, snapshotFormatKey{}, format)
 }
 
-// SnapshotFormatOf returns the context's format, which defaults to [SnapshotFormat].
+// SnapshotFormatOf returns the context's format, which defaults to that of this release.
 func SnapshotFormatOf(ctx context.Context) uint32 {
 	if format, ok := ctx.Value(snapshotFormatKey{}).(uint32); ok {
 		return format
 	}
-	return SnapshotFormat
+	return version.CurrentSnapshot
 }

@@ -13,6 +13,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 func init() {
@@ -209,7 +210,7 @@ func readFeed(op operation, v machine.Reader, r *coorddv1.FeedRequest) (*coorddv
 	}
 	tag := cursorTag(op.node.ClusterID())
 	now := feedCursor{index: v.Index()}
-	if v.Version() >= machine.FinishedVersion { // nodes of earlier releases reject a tag
+	if v.Version() >= version.V050 { // nodes of earlier releases reject a tag
 		now.tag = tag
 	}
 	cursor, missed := cursor.resume(tag, now, op.verb.Scope == verb.Stale)

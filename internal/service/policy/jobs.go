@@ -1,6 +1,9 @@
 package policy
 
-import "github.com/coordd/coordd/internal/machine"
+import (
+	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/version"
+)
 
 // RunQuery identifies the run of a job that a lock.once request checks.
 type RunQuery struct {
@@ -51,7 +54,7 @@ func EnablesJobs(enabled bool, cmds []machine.Command, lowestVersion func() uint
 	}
 	for i := range cmds {
 		if cmds[i].StartsJob() {
-			return lowestVersion() >= machine.JobsVersion
+			return lowestVersion() >= version.V040
 		}
 	}
 	return false

@@ -1,10 +1,13 @@
 package policy
 
-import "github.com/coordd/coordd/internal/machine"
+import "github.com/coordd/coordd/internal/protocol/version"
 
 // UpgradeState is the progress of the upgrade to this release. Finishing has two steps. A
 // configuration change raises the version limit. KindFinishUpgrade then raises the version of the
 // state, after which earlier releases reject the data.
+//
+// The missing step of UpgradeRaised and UpgradeLowered may belong to the finish of an earlier release.
+// The leader then completes only that finish, and the state becomes UpgradeHeld.
 type UpgradeState uint8
 
 const (
@@ -24,21 +27,21 @@ const (
 )
 
 // Upgrade returns the state of the upgrade, given the version limit and the version of the state.
-func Upgrade(limit, applied uint32) UpgradeState {
-	raised := limit >= machine.FinishedVersion
-	recorded := applied >= machine.FinishedVersion
+// reached is the version of the earliest release to which the cluster can return.
+func Upgrade(limit, applied uint32) (state UpgradeState, reached uint32) {
+	limit = min(limit, version.Current)
 	switch {
-	case raised && recorded:
-		return UpgradeFinished
-	case raised:
-		return UpgradeRaised
-	case recorded:
-		return UpgradeLowered
-	case limit == 0:
-		return UpgradeUnknown
+	case limit == 0 && applied < version.Current:
+		return UpgradeUnknown, 0
+	case limit >= version.V050 && applied < limit:
+		return UpgradeRaised, limit
+	case applied >= version.V050 && limit < applied:
+		return UpgradeLowered, applied
+	case limit == version.Current:
+		return UpgradeFinished, limit
 	}
-	return UpgradeHeld
+	return UpgradeHeld, limit
 }
 
-// LeaderCompletes reports whether the leader must finish the upgrade without an operator.
+// LeaderCompletes reports whether the leader must perform a step without an operator.
 func (s UpgradeState) LeaderCompletes() bool { return s == UpgradeRaised || s == UpgradeLowered }

@@ -21,7 +21,7 @@ var pure = []string{
 	"pkg/transport/udp/flow", "pkg/transport/udp/seal", "pkg/transport/udp/window",
 	"internal/gateway/hold", "internal/service/policy", "internal/machine", "internal/machine/ring",
 	"internal/protocol/fenceset", "internal/protocol/health", "internal/protocol/session",
-	"internal/protocol/shard", "internal/protocol/shard/worker",
+	"internal/protocol/shard", "internal/protocol/shard/worker", "internal/protocol/version",
 	"internal/raft/bootstrap", "internal/raft/memberplan", "internal/raft/statehash", "internal/raft/versiongate",
 	"internal/base/fair", "internal/base/latency",
 }

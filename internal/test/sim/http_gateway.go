@@ -10,6 +10,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	httphold "github.com/coordd/coordd/internal/gateway/hold"
 	replicated "github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 // Timeouts of a simulated gateway, as in the product.
@@ -229,7 +230,7 @@ func (r *httpRequest) Secret() []byte {
 }
 
 func (r *httpRequest) Cluster() string {
-	if r.n.commandVersion() < replicated.OnceVersion {
+	if r.n.commandVersion() < version.V030 {
 		return ""
 	}
 	return "sim"

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/raft/versiongate"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
@@ -291,7 +292,7 @@ func (n *node) commandVersion() uint32 {
 // version 1 would rarely reach marks.
 func (w *world) firstVersion() uint32 {
 	if w.http != nil {
-		return replicated.OnceVersion - 1
+		return version.V020
 	}
 	if w.jobs {
 		return marksVersion - 1

@@ -7,6 +7,7 @@ import (
 	replicated "github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/shard"
 	"github.com/coordd/coordd/internal/protocol/shard/worker"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 const shardNamespace = "default"
@@ -81,11 +82,11 @@ func (c *shardCluster) restore(backup []byte) {
 func (c *shardCluster) apply(command replicated.Command) replicated.Reply {
 	w := c.w
 	command.Namespace = shardNamespace
-	version := uint32(replicated.ShardsVersion - 1)
+	limit := uint32(version.V030)
 	if c.reports {
-		version = replicated.CommandVersion
+		limit = replicated.CommandVersion
 	}
-	data, err := replicated.EncodeCommandsAs(version, []replicated.Command{command})
+	data, err := replicated.EncodeCommandsAs(limit, []replicated.Command{command})
 	if err != nil {
 		w.fail("encoding a command of kind %v failed: %v", command.Kind, err)
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/raft/versiongate"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
@@ -25,6 +26,7 @@ var upgradeOps = []string{
 	"finish rejected: old member", "finish rejected: silent member", "finish rejected: member changed",
 	"limit raised", "finish completed by another leader", "old release rejected finished data",
 	"old leader lowered a finished limit", "old node rejected", "run ended unfinished", "run ended finished",
+	"finish of an earlier release completed",
 }
 
 // upgradeRun is the operator's view of an upgrade.
@@ -42,7 +44,10 @@ type upgradeRun struct {
 
 func newUpgradeRun(w *world) *upgradeRun {
 	u := &upgradeRun{w: w, rnd: newStream(w.opt.Seed, "upgrade", 0)}
-	u.from = []uint32{3, marksVersion, replicated.OnceVersion, replicated.QuotasVersion}[u.rnd.intn(4)]
+	u.from = []uint32{3, marksVersion, version.V030, version.V040}[u.rnd.intn(4)]
+	if w.opt.Seed%5 == 4 { // without a draw, so that the recorded seeds keep their runs
+		u.from = version.V050
+	}
 	u.finishFrom = u.rnd.between(w.opt.For/4, w.opt.For)
 	w.after(0, u.operate)
 	return u
@@ -79,8 +84,8 @@ func (u *upgradeRun) operate() {
 	case k < 9:
 		u.restartAll("all members upgraded", replicated.CommandVersion)
 	case finishes:
-		if l := w.leader(); l != nil && l.leadership != nil && l.holdsLimit() {
-			l.leadership.raiseLimit()
+		if l := w.leader(); l != nil && l.leadership != nil && l.program.version > u.from {
+			l.leadership.raiseLimit(version.Current)
 			u.disturbFinish(l)
 		}
 	}
@@ -96,8 +101,12 @@ func (u *upgradeRun) insist() {
 		return
 	}
 	w.after(200*time.Millisecond, u.insist)
-	if l := w.leader(); l != nil && l.leadership != nil && l.upgradeState() == policy.UpgradeHeld {
-		l.leadership.raiseLimit()
+	l := w.leader()
+	if l == nil || l.leadership == nil {
+		return
+	}
+	if state, _ := l.upgradeState(); state == policy.UpgradeHeld {
+		l.leadership.raiseLimit(version.Current)
 	}
 }
 
@@ -159,7 +168,7 @@ func (u *upgradeRun) rejectData(n *node) {
 
 // holdsLimit reports whether the node runs a release that holds the version limit.
 func (n *node) holdsLimit() bool {
-	return n.w.upgrade != nil && n.program.version == replicated.CommandVersion
+	return n.w.upgrade != nil && n.program.version >= version.V050
 }
 
 // keepingLimit amends a configuration change as the node's release does.
@@ -167,10 +176,10 @@ func (n *node) keepingLimit(next raft.Configuration) raft.Configuration {
 	if !n.holdsLimit() {
 		return next
 	}
-	return versiongate.Keep(n.conf(), next, replicated.CommandVersion)
+	return versiongate.Keep(n.conf(), next, n.program.version)
 }
 
-func (n *node) upgradeState() policy.UpgradeState {
+func (n *node) upgradeState() (state policy.UpgradeState, reached uint32) {
 	limit := versiongate.Lowest(n.machine.config.Version, n.conf().Members)
 	return policy.Upgrade(limit, n.machine.service.Live().Version())
 }
@@ -179,25 +188,29 @@ func (n *node) upgradeState() policy.UpgradeState {
 func (r *leadership) watchUpgrade() {
 	n := r.n
 	r.later(n.program.rnd.between(5*time.Millisecond, 100*time.Millisecond), r.watchUpgrade)
-	state := n.upgradeState()
-	if !n.holdsLimit() || !state.LeaderCompletes() {
+	state, reached := n.upgradeState()
+	if reached > n.program.version || !n.holdsLimit() || !state.LeaderCompletes() {
 		return
 	}
 	if state == policy.UpgradeLowered {
 		n.w.operated("old leader lowered a finished limit")
-		r.raiseLimit()
+		r.raiseLimit(reached)
 		return
 	}
 	secret := &replicated.SetSecret{Secret: make([]byte, replicated.ClusterSecretBytes)}
-	finish := []replicated.Command{{Kind: replicated.KindFinishUpgrade}, {Kind: replicated.KindSetSecret, Body: secret}}
+	finish := []replicated.Command{replicated.FinishCommand(reached), {Kind: replicated.KindSetSecret, Body: secret}}
 	err := r.propose(finish, nil, nil)
-	if err == nil && n.w.upgrade.raisedIn != r.term {
+	switch {
+	case err != nil:
+	case reached < version.Current:
+		n.w.operated("finish of an earlier release completed")
+	case n.w.upgrade.raisedIn != r.term:
 		n.w.operated("finish completed by another leader")
 	}
 }
 
 // raiseLimit confirms the release of each member, and then proposes the higher limit.
-func (r *leadership) raiseLimit() {
+func (r *leadership) raiseLimit(to uint32) {
 	n, w := r.n, r.n.w
 	confirmed := n.conf().Clone()
 	var responded [maxID + 1]raft.Incarnation
@@ -207,7 +220,7 @@ func (r *leadership) raiseLimit() {
 		case peer == nil || !peer.awake() || !m.Incarnation.IsZero() && m.Incarnation != peer.incarnation:
 			w.operated("finish rejected: silent member")
 			return
-		case !peer.holdsLimit():
+		case peer.program.version < to:
 			w.operated("finish rejected: old member")
 			return
 		default:
@@ -216,7 +229,7 @@ func (r *leadership) raiseLimit() {
 	}
 	r.later(n.program.rnd.between(0, 80*time.Millisecond), func() {
 		current, _ := n.core.Config()
-		next, err := versiongate.Finish(current, &confirmed, replicated.CommandVersion)
+		next, err := versiongate.Finish(current, &confirmed, to)
 		if err != nil {
 			w.operated("finish rejected: member changed")
 			return
@@ -266,7 +279,7 @@ func (u *upgradeRun) checkSettled(leader *node) {
 	if u == nil || !u.established {
 		return
 	}
-	switch state := leader.upgradeState(); {
+	switch state, _ := leader.upgradeState(); {
 	case state == policy.UpgradeHeld && !u.insists():
 		u.w.operated("run ended unfinished")
 	case state == policy.UpgradeFinished && !u.holds():

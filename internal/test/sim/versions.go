@@ -6,6 +6,7 @@ import (
 	"time"
 
 	replicated "github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/raft/versiongate"
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -45,15 +46,15 @@ func (n *node) install(which uint64) {
 	}
 	if w.schedules {
 		if w.gated && w.faulty && (w.now == 0 || p.rnd.chance(3)) {
-			p.version = replicated.OnceVersion
+			p.version = version.V030
 			w.after(p.rnd.between(time.Second, 4*time.Second), n.upgrade)
 		}
 		return
 	}
 	if w.gated && w.faulty && w.now > 0 && !p.rnd.chance(3) {
-		p.version = uint32(3 + p.rnd.intn(replicated.OnceVersion-3))
+		p.version = uint32(3 + p.rnd.intn(version.V030-3))
 		if w.http.forgets() && p.rnd.chance(2) {
-			p.version = replicated.ForgetVersion - 1
+			p.version = version.V030
 		}
 	}
 }

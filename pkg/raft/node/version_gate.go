@@ -36,7 +36,7 @@ type versionGate struct {
 // versionHolder is a versiongate.Machine whose cluster keeps its version limit until the machine's
 // owner calls finish. The node calls HoldVersion once, before it starts.
 type versionHolder interface {
-	HoldVersion(finish func(ctx context.Context, confirmed *raft.Configuration) error)
+	HoldVersion(finish func(ctx context.Context, confirmed *raft.Configuration, to uint32) error)
 }
 
 // snapshotVersion is the command version required by the snapshot at an index.
@@ -139,9 +139,9 @@ func (n *Node) gated(a *announcement, record edit) (edit, error) {
 }
 
 // finishUpgrade commits the result of versiongate.Finish. This member must be the leader.
-func (n *Node) finishUpgrade(ctx context.Context, confirmed *raft.Configuration) error {
+func (n *Node) finishUpgrade(ctx context.Context, confirmed *raft.Configuration, to uint32) error {
 	_, err := n.change(ctx, false, func(c raft.Configuration) (raft.Configuration, error) {
-		return versiongate.Finish(c, confirmed, n.cfg.Version)
+		return versiongate.Finish(c, confirmed, to)
 	})
 	return err
 }

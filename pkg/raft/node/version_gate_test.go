@@ -214,7 +214,7 @@ func TestLowestVersionChecksLatestConfiguration(t *testing.T) {
 // holdingFakeMachine is a gatedFakeMachine whose cluster holds the version limit.
 type holdingFakeMachine struct{ gatedFakeMachine }
 
-func (holdingFakeMachine) HoldVersion(func(context.Context, *raft.Configuration) error) {}
+func (holdingFakeMachine) HoldVersion(func(context.Context, *raft.Configuration, uint32) error) {}
 
 // holds is like runs, for nodes of newVersion that hold the version limit.
 func (c *cluster) holds(join ...string) {
@@ -248,7 +248,7 @@ func TestVersionLimitSurvivesUpgradeAndNewMembers(t *testing.T) {
 		if _, err := l.Propose(c.ctx(), []byte(newCommand)); !errors.Is(err, raft.ErrBusy) {
 			t.Errorf("Propose of a newer command before the finish returned %v, want %v", err, raft.ErrBusy)
 		}
-		must(t, l.finishUpgrade(c.ctx(), &conf))
+		must(t, l.finishUpgrade(c.ctx(), &conf, newVersion))
 		c.propose(l, newCommand)
 	})
 }

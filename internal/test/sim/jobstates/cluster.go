@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/missed"
 	"github.com/coordd/coordd/pkg/idgen"
@@ -61,7 +62,7 @@ func (c *cluster) elect() {
 }
 
 func (c *cluster) finishUpgrade() {
-	c.mustApply(machine.Command{Kind: machine.KindFinishUpgrade})
+	c.mustApply(machine.FinishCommand(version.Current))
 	secret := bytes.Repeat([]byte{1}, machine.ClusterSecretBytes)
 	c.mustApply(machine.Command{Kind: machine.KindSetSecret, Body: &machine.SetSecret{Secret: secret}})
 }

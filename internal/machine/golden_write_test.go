@@ -1,0 +1,76 @@
+package machine
+
+import (
+	"bytes"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/coordd/coordd/internal/protocol/version"
+)
+
+var writeSample = flag.Bool("machine.write-sample", false, "write the missing sample of the current version")
+
+// TestWriteSample is a step of a release. It never replaces a sample.
+func TestWriteSample(t *testing.T) {
+	if !*writeSample {
+		t.Skip("requires -machine.write-sample")
+	}
+	name := fmt.Sprint("v", version.Current)
+	write := func(file string, data []byte) {
+		path := "testdata/" + file
+		if _, err := os.Stat(path); err == nil {
+			t.Fatalf("%s exists, want a version without a sample", path)
+		}
+		if err := os.WriteFile(path, data, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for seed := range uint64(1000) {
+		if log, snapshot := recordSample(t, seed); snapshot != nil {
+			write("entries-"+name+".jsonl", log)
+			write("snapshot-"+name, snapshot)
+			_, hash := goldenResults(t, name)
+			write("results-"+name+".sha256", []byte(hash+"\n"))
+			return
+		}
+	}
+	t.Fatal("no seed produced a varied state, want one")
+}
+
+// recordSample runs a workload through the finish of each release. The snapshot is nil if the state
+// lacks a kind of object that testOldSnapshot requires.
+func recordSample(t *testing.T, seed uint64) (log, snapshot []byte) {
+	m := New()
+	w := newWorkload(m, randomPick(seed))
+	w.version = version.Current
+	var entries bytes.Buffer
+	apply := func(e Entry) {
+		m.Apply(e) // goldenResults checks the result
+		if err := json.NewEncoder(&entries).Encode(e); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for to := uint32(version.V050); to <= version.Current; to++ {
+		for range 80 {
+			apply(w.entry())
+		}
+		data, err := EncodeCommandsAs(to, []Command{FinishCommand(to), secretCommand(byte(to))})
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.index++
+		apply(Entry{Index: w.index, Term: w.term, Time: w.now, Wall: w.wall(), Command: true, Data: data})
+	}
+	for range 240 {
+		c := m.Live().Counts()
+		varied := c.LocksHeld >= 2 && c.Sessions >= 5 && min(c.Sequences, c.LockWaiters, c.Latches, c.Barriers) > 0
+		if varied && snapshot == nil {
+			snapshot = save(t, m.Live())
+		}
+		apply(w.entry())
+	}
+	return entries.Bytes(), snapshot
+}
