@@ -48,8 +48,7 @@ func fenceAdvanceCommand(c *clientFlags) *cobra.Command {
 			return usagef("advance requires --above, with a value that exceeds the tokens of the old lock service")
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.FenceAdvanceReply, error) {
-			// The verb has the same command version as quotas.
-			if err := rolling.RequireQuotas(ctx, o, verb.FenceAdvance); err != nil {
+			if err := rolling.Require(ctx, o, verb.FenceAdvance, ""); err != nil {
 				return nil, err
 			}
 			reply, err := advanceFence(ctx, o, *above, *yes)

@@ -306,7 +306,7 @@ func jobForgetCommand(c *clientFlags) *cobra.Command {
 			return err
 		}
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.JobForgetReply, error) {
-			if err := rolling.RequireJobRecords(ctx, o, verb.JobForget, name); err != nil {
+			if err := rolling.Require(ctx, o, verb.JobForget, name); err != nil {
 				return nil, err
 			}
 			r := &coorddv1.JobForgetReply{}

@@ -116,6 +116,9 @@ func quotaSetCommand(c *clientFlags) *cobra.Command {
 		}
 		newLimits := limitsText(request)
 		return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.QuotaSetReply, error) {
+			if err := rolling.Require(ctx, o, verb.QuotaSet, ""); err != nil {
+				return nil, err
+			}
 			reply, err := quota.Set(ctx, o, request)
 			if err == nil && *reset && *c.format == outputText {
 				newLimits = cmp.Or(newLimits, "none of its own") + "; inherited: " + inheritedText(ctx, o, request, reply)
@@ -303,7 +306,7 @@ func (m *quotaMemory) String() string {
 func listQuotas(
 	ctx context.Context, o *client.Operator, _ string, size uint32, token string,
 ) (*coorddv1.QuotaListReply, error) {
-	if err := rolling.RequireQuotas(ctx, o, verb.QuotaList); err != nil {
+	if err := rolling.Require(ctx, o, verb.QuotaList, ""); err != nil {
 		return nil, err
 	}
 	request := &coorddv1.QuotaListRequest{PageSize: size, PageToken: token}

@@ -37,7 +37,7 @@ func (d *Daemon) startAPI() error {
 		Overloaded:       d.usage.Overloaded,
 		CutOff:           d.svc.CutOff,
 		Cluster:          d.svc.Cluster,
-		ForgetsResults:   d.svc.ForgetsResults,
+		VersionLimit:     d.svc.VersionLimit,
 		Applied:          d.svc.Applied,
 		Secrets:          d.svc,
 		Health:           d.nodeHealth,

@@ -42,7 +42,7 @@ func TestClusterHeaderIsCheckedFirstOnEveryRoute(t *testing.T) {
 	t.Parallel()
 	pathParam := regexp.MustCompile(`\{\w+\}`)
 	for own, want := range map[string]string{"b": "WRONG_CLUSTER", "": "NOT_LEADER"} {
-		g := gateway.New(gateway.Config{Cluster: func() (string, bool) { return own, true }})
+		g := gateway.New(gateway.Config{Cluster: func() string { return own }})
 		t.Cleanup(g.Close)
 		for _, route := range gateway.Routes() {
 			method, path, _ := strings.Cut(pathParam.ReplaceAllString(route, "1"), " ")

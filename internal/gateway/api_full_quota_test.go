@@ -70,7 +70,7 @@ func TestFullQuotaAdmitsCleanupRoutes(t *testing.T) {
 		setQuota(t, r, limits)
 		responses := map[string]string{}
 		for _, v := range verb.All() {
-			if v.Session != verb.Temporary || v.StateEffect() == verb.Adds {
+			if v.Session != verb.Temporary || v.Effect == verb.Adds {
 				continue
 			}
 			// A lease must be extended before its release, and a sequence advanced before its deletion.

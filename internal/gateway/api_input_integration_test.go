@@ -16,7 +16,7 @@ func TestFollowersRejectAnotherClustersIndex(t *testing.T) {
 	written := nodetest.WaitLeader(nodes).As().Retry("POST /sequences/s", "", keyHeader, "create")
 	for _, r := range nodes {
 		err := testenv.Poll("the cluster ID", func() error {
-			if id, _ := r.Service().Cluster(); id == "" {
+			if id := r.Service().Cluster(); id == "" {
 				return errors.New("unknown")
 			}
 			return nil

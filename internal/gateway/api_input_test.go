@@ -234,7 +234,7 @@ func TestBatchCommandsFollowParameterRules(t *testing.T) {
 // checkIndexCluster reads from one node with an index and either the right or a wrong cluster ID.
 func checkIndexCluster(t *testing.T, r *nodetest.Node, written nodetest.Response) {
 	t.Helper()
-	cluster, _ := r.Service().Cluster()
+	cluster := r.Service().Cluster()
 	if cluster == "" || written.Text("cluster") != cluster {
 		t.Fatalf("%v does not name cluster %q", written, cluster)
 	}

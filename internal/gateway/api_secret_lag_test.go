@@ -39,17 +39,22 @@ func (l *laggingReplica) AwaitApplied(ctx context.Context, index uint64) error {
 	return l.Service.AwaitApplied(ctx, index)
 }
 
-// sendThrough sends one request with a key through a new gateway, which must return status 200.
+// sendThrough sends one request through a new gateway, which must return status 200.
 func sendThrough(t *testing.T, r *nodetest.Node, cfg gateway.Config, what, key string) nodetest.Response {
 	t.Helper()
 	cfg.Connect = r.ConnectAs
 	cfg.Cluster = r.Service().Cluster
+	if cfg.VersionLimit == nil {
+		cfg.VersionLimit = r.Service().VersionLimit
+	}
 	cfg.Timeout = nodetest.RequestTimeout
 	g := gateway.New(cfg)
 	defer g.Close()
 	method, path, _ := strings.Cut(what, " ")
 	request := httptest.NewRequest(method, gateway.Base+path, nil)
-	request.Header.Set(keyHeader, key)
+	if key != "" {
+		request.Header.Set(keyHeader, key)
+	}
 	w := httptest.NewRecorder()
 	g.ServeHTTP(w, request)
 	response := nodetest.Response{Status: w.Code, Body: w.Body.String()}

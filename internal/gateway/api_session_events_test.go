@@ -40,7 +40,7 @@ func TestSessionStreamResumes(t *testing.T) {
 func TestStreamsCheckTheClusterParameter(t *testing.T) {
 	t.Parallel()
 	r := runReady(t, nodetest.SingleConfig(t, "n1"))
-	cluster, _ := r.Service().Cluster()
+	cluster := r.Service().Cluster()
 	for _, path := range []string{"/locks/a/events", "/elections/a/events", "/events", "/sessions/1/events", "/members/events"} {
 		if got := r.Do("GET " + path + "?cluster=c0ffee"); got.Text("code") != "WRONG_CLUSTER" {
 			t.Errorf("%s: %v", path, got)

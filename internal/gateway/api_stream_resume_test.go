@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
@@ -96,8 +97,7 @@ func runReady(t *testing.T, cfg config.Config) *nodetest.Node {
 	r := nodetest.Start(t, cfg)
 	r.WaitReady()
 	testenv.Eventually(t, "the cluster to be upgraded", func() bool {
-		_, upgraded := nodetest.WaitLeader([]*nodetest.Node{r}).Service().Cluster()
-		return upgraded
+		return nodetest.WaitLeader([]*nodetest.Node{r}).Service().VersionLimit() >= version.V030
 	})
 	return r
 }
@@ -110,7 +110,7 @@ func cycle(t *testing.T, r *nodetest.Node, name string) {
 func TestStreamsReportAnotherCluster(t *testing.T) {
 	t.Parallel()
 	old, fresh := runReady(t, nodetest.SingleConfig(t, "n1")), runReady(t, nodetest.SingleConfig(t, "n1"))
-	oldID, _ := old.Service().Cluster()
+	oldID := old.Service().Cluster()
 	// Only the cluster ID distinguishes these positions from valid ones, because the new log is
 	// longer.
 	var streams []*eventSource
@@ -189,8 +189,8 @@ func TestStreamsResumeAfterARestartWithoutGap(t *testing.T) {
 func TestEventIDsBeforeTheUpgrade(t *testing.T) {
 	t.Parallel()
 	r := runReady(t, nodetest.SingleConfig(t, "n1"))
-	cluster, _ := r.Service().Cluster()
-	g := gateway.New(gateway.Config{Connect: r.ConnectAs, Timeout: nodetest.RequestTimeout, Cluster: func() (string, bool) { return cluster, false }})
+	cluster := r.Service().Cluster()
+	g := gateway.New(gateway.Config{Connect: r.ConnectAs, Timeout: nodetest.RequestTimeout, Cluster: func() string { return cluster }})
 	server := httptest.NewServer(g)
 	defer server.Close()
 	defer g.Close()

@@ -156,7 +156,10 @@ func (c *call) serve() (err error) {
 	if err := c.beginRelay(); err != nil {
 		return err
 	}
-	err = c.route.serve(c)
+	err = c.requireVerb()
+	if err == nil {
+		err = c.route.serve(c)
+	}
 	if err == nil && c.tenant == unverified && c.route.mediaType != eventStream && c.route.provesAccess() {
 		c.verifyTenant()
 	}

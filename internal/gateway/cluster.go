@@ -14,7 +14,7 @@ var errClusterUnknown = reject(coorddv1.CodeNotLeader, "this node has not joined
 
 // ReportCluster adds the cluster ID, if known, to the headers of a response.
 func (g *Gateway) ReportCluster(h http.Header) {
-	id, _ := g.cfg.Cluster()
+	id := g.cfg.Cluster()
 	if id == "" {
 		return
 	}
@@ -28,7 +28,7 @@ func (g *Gateway) ReportCluster(h http.Header) {
 
 // checkClusterHeader rejects a request that is meant for another cluster.
 func (c *call) checkClusterHeader() error {
-	own, _ := c.g.cfg.Cluster()
+	own := c.g.cfg.Cluster()
 	for _, named := range c.r.Header[clusterHeader] {
 		if named == "" { // the caller expects a check
 			return badRequest("%s must not be empty", clusterHeader)

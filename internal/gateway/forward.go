@@ -78,6 +78,9 @@ func (c *call) forward(send sender) error {
 
 // read forwards a request that needs no session.
 func read(c *call) error {
+	if c.g.hasVerb(c.route.verb) {
+		return c.forward(rolling.Send)
+	}
 	return c.forward(rolling.Read)
 }
 

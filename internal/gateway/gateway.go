@@ -48,12 +48,10 @@ type Config struct {
 	// LastSeen returns when a member was last seen running, or the zero time if that is unknown. If
 	// exact is false, the member has been down since at least that time. May be nil.
 	LastSeen func(member string) (at time.Time, exact bool)
-	// Cluster returns the cluster ID, which is empty while unknown, and whether all members run a
-	// release later than 0.2.0. If Cluster is nil, the ID is unknown and upgraded is false.
-	Cluster func() (id string, upgraded bool)
-	// ForgetsResults reports whether the version limit is above that of 0.3.0. If it is nil, the
-	// gateway ignores the Idempotency-Release header.
-	ForgetsResults func() bool
+	// Cluster returns the cluster ID, which is empty while unknown. May be nil.
+	Cluster func() string
+	// VersionLimit returns the cluster's version limit, which is 0 while unknown. May be nil.
+	VersionLimit func() uint32
 	// Secrets protects the idempotency keys of logins without a password. If it is nil, the gateway
 	// behaves as before the upgrade is finished.
 	Secrets SecretSource
@@ -148,7 +146,10 @@ func New(cfg Config) *Gateway {
 		cfg.Applied = func() uint64 { return 0 }
 	}
 	if cfg.Cluster == nil {
-		cfg.Cluster = func() (string, bool) { return "", false }
+		cfg.Cluster = func() string { return "" }
+	}
+	if cfg.VersionLimit == nil {
+		cfg.VersionLimit = func() uint32 { return 0 }
 	}
 	cfg.MaxLong = cmp.Or(cfg.MaxLong, 4096)
 	cfg.KeepCaller = cmp.Or(cfg.KeepCaller, time.Minute)

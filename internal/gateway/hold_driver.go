@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/internal/gateway/hold"
 	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 // commandTimeout limits one command of a lock request, including resends, unless Config.Timeout is
@@ -336,11 +337,13 @@ func (d *driver) Secret() (secret []byte) {
 }
 
 func (d *driver) Cluster() string {
-	if id, upgraded := d.c.g.cfg.Cluster(); upgraded {
-		return id
+	if d.VersionLimit() < version.V030 {
+		return ""
 	}
-	return ""
+	return d.c.g.cfg.Cluster()
 }
+
+func (d *driver) VersionLimit() uint32 { return d.c.g.cfg.VersionLimit() }
 
 func (d *driver) Respond(r hold.Result) {
 	d.result = r

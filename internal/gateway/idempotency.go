@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 // Every node derives the same nonce, session secret and sealing key from an Idempotency-Key. Other
@@ -142,7 +143,7 @@ func (k *idempotencyKey) protect() bool {
 // an earlier request, whose result must remain to identify its retries.
 func (c *call) releasedNonce() []byte {
 	key := c.r.Header.Get(releaseHeader)
-	if key == "" || len(key) > maxKeyBytes || c.g.cfg.ForgetsResults == nil || !c.g.cfg.ForgetsResults() {
+	if key == "" || len(key) > maxKeyBytes || c.g.cfg.VersionLimit() < version.V040 {
 		return nil
 	}
 	scope := c.appendKeyScope(make([]byte, 0, usualScopeBytes), key)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
@@ -17,7 +18,7 @@ func TestKeyValuesMatchThoseOfReleases(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"k", "a \"quoted\" \\ é \xff key", strings.Repeat("k", maxKeyBytes)} {
 		c := &call{
-			g:     &Gateway{cfg: Config{ForgetsResults: func() bool { return true }}},
+			g:     &Gateway{cfg: Config{VersionLimit: func() uint32 { return version.V040 }}},
 			r:     &http.Request{Header: http.Header{keyHeader: {text}, releaseHeader: {text}}},
 			login: Login{Role: 1, User: "ann", Password: "pass word"},
 			ns:    "orders",

@@ -8,6 +8,7 @@ import (
 	"github.com/coordd/coordd/internal/gateway/hold"
 	"github.com/coordd/coordd/internal/gateway/rolling"
 	"github.com/coordd/coordd/internal/protocol/document"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 // jobFields are the parameters of a job's lock. jobParams are the remaining job parameters.
@@ -121,22 +122,12 @@ func unmark(c *call) error {
 	if err != nil {
 		return err
 	}
-	if in.(*coorddv1.LockUnmarkRequest).GetByTime() {
+	if in.(*coorddv1.LockUnmarkRequest).GetByTime() && c.g.cfg.VersionLimit() < version.V040 {
 		if err := rolling.RequireUnmarkByTime(c.ctx, c.operator(), name); err != nil {
 			return err
 		}
 	}
 	return command(c)
-}
-
-// withJobRecords rejects a request that would time out, because the cluster lacks the verb.
-func withJobRecords(serve func(*call) error) func(*call) error {
-	return func(c *call) error {
-		if err := rolling.RequireJobRecords(c.ctx, c.operator(), c.route.verb, c.name()); err != nil {
-			return err
-		}
-		return serve(c)
-	}
 }
 
 // abandonJob releases a job's lock without a mark, or cancels the queued lock request.

@@ -30,7 +30,7 @@ func (c *call) respondMessage(m proto.Message) error {
 func (c *call) respondEncoded(body []byte, m proto.Message) error {
 	body = withText(body)
 	if needsCluster(m.ProtoReflect().Descriptor()) {
-		id, _ := c.g.cfg.Cluster()
+		id := c.g.cfg.Cluster()
 		body = withCluster(body, id)
 	}
 	c.endTurn()

@@ -17,7 +17,7 @@ import (
 func respond(t *testing.T, cluster string, m proto.Message) []byte {
 	t.Helper()
 	w := httptest.NewRecorder()
-	c := &call{w: w, g: &Gateway{cfg: Config{Cluster: func() (string, bool) { return cluster, true }}}}
+	c := &call{w: w, g: &Gateway{cfg: Config{Cluster: func() string { return cluster }}}}
 	if err := c.respondMessage(m); err != nil || !json.Valid(w.Body.Bytes()) {
 		t.Fatalf("%v: %s", err, w.Body)
 	}

@@ -30,6 +30,8 @@ type route struct {
 	example     any               // example of a response that is not a protobuf message
 	serve       func(*call) error
 
+	passesThrough bool // the route has no fallback for a cluster without its verb
+
 	name    string   // cached result of String
 	pattern []string // path segments
 	once    sync.Once

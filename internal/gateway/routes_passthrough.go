@@ -18,17 +18,8 @@ var overrides = map[*verb.Spec]*route{
 	verb.TSWindow: {serve: read}, // ignores an Idempotency-Key: a retry only skips timestamps
 	verb.Batch:    {serve: batch},
 
-	verb.JobForget:  {serve: withJobRecords(command), headers: []string{keyHeader}},
 	verb.LockUnmark: {serve: unmark, headers: []string{keyHeader}},
-	verb.LockFail:   {serve: withJobRecords(inSession)},
-
-	verb.ShardForget: {serve: withShardRecords(command), headers: []string{keyHeader}},
-	verb.ShardReport: {serve: withShardRecords(inSession)},
-
-	verb.QuotaList: {serve: quotaRequest},
-	verb.QuotaSet:  {serve: operate(setQuota)},
-
-	verb.FenceAdvance: {serve: quotaRequest}, // has the same command version as quotas
+	verb.QuotaSet:   {serve: operate(setQuota)},
 
 	verb.SessionOpen:   {serve: openSession, headers: []string{keyHeader}},
 	verb.SessionClose:  {paramFields: []string{"session", "secret", "generation", "seq", clusterParam}},
@@ -45,22 +36,21 @@ var overrides = map[*verb.Spec]*route{
 	verb.SnapshotCompact: {serve: operate(compact), long: true},
 }
 
-// withShardRecords rejects a request that would time out, because the cluster lacks the verb.
-func withShardRecords(serve func(*call) error) func(*call) error {
-	return func(c *call) error {
-		if err := rolling.RequireShardRecords(c.ctx, c.operator(), c.route.verb); err != nil {
-			return err
-		}
-		return serve(c)
-	}
-}
+// hasVerb reports whether the cluster is known to have a verb.
+func (g *Gateway) hasVerb(v *verb.Spec) bool { return g.cfg.VersionLimit() >= v.Since }
 
-// quotaRequest is like operatorRequest, but rejects a request that the cluster does not support yet.
-func quotaRequest(c *call) error {
-	if err := rolling.RequireQuotas(c.g.failFast(c.ctx), c.operator(), c.route.verb); err != nil {
-		return err
+// requireVerb rejects a request that would time out, because the cluster lacks the route's verb. This
+// node may lag, so only the leader's response shows that.
+func (c *call) requireVerb() error {
+	v := c.route.verb
+	if !c.route.passesThrough || c.g.hasVerb(v) {
+		return nil
 	}
-	return operatorRequest(c)
+	ctx := c.ctx
+	if v.ForOperators() {
+		ctx = c.g.failFast(ctx)
+	}
+	return rolling.Require(ctx, c.operator(), v, c.name())
 }
 
 func setQuota(
@@ -78,6 +68,7 @@ func passThrough(v *verb.Spec) *route {
 	r.method, r.path, _ = strings.Cut(v.Route, " ")
 	r.summary = v.Doc
 	r.verb = v
+	r.passesThrough = true
 	r.in = v.Request
 	r.out = v.Reply
 	if field(v.Request, "page_token") != nil {

@@ -60,7 +60,7 @@ func (s *sse) event(kind, id string, data proto.Message) {
 		if encoded, err := document.From(data); err != nil {
 			kind = gapEvent
 		} else if body = withText(encoded); needsCluster(data.ProtoReflect().Descriptor()) {
-			cluster, _ := s.c.g.cfg.Cluster()
+			cluster := s.c.g.cfg.Cluster()
 			body = withCluster(body, cluster)
 		}
 	}

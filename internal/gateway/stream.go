@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 const (
@@ -166,7 +167,7 @@ func (f *streamSender) retry(limit time.Duration) (update, error) {
 
 // advance reads the next update and moves the cursor past it.
 func (f *streamSender) advance(ctx context.Context) (got update, err error) {
-	own, _ := f.c.g.cfg.Cluster()
+	own := f.c.g.cfg.Cluster()
 	if err := checkCluster(f.pinned, own); err != nil {
 		return got, err
 	}
@@ -219,7 +220,7 @@ func (f *streamSender) advance(ctx context.Context) (got update, err error) {
 
 // id returns the event ID for a position. Release 0.2.0 rejects an ID that names a cluster.
 func (f *streamSender) id(at position) string {
-	if _, upgraded := f.c.g.cfg.Cluster(); upgraded {
+	if f.c.g.cfg.VersionLimit() >= version.V030 {
 		return eventID(at, f.indexed, f.cluster)
 	}
 	return eventID(at, f.indexed, "")

@@ -70,7 +70,7 @@ func (c *call) readToken() (hold.Token, error) {
 // clusterText returns a cluster ID in hexadecimal. This cluster's own ID needs no allocation.
 func (g *Gateway) clusterText(id []byte) string {
 	text := hex.AppendEncode(make([]byte, 0, 2*clusterBytes), id)
-	if own, _ := g.cfg.Cluster(); own == string(text) {
+	if own := g.cfg.Cluster(); own == string(text) {
 		return own
 	}
 	return string(text)

@@ -137,6 +137,11 @@ type kindSpec struct {
 	extension byte
 	body      bodyType
 	quota     string // metric label for QUOTA rejections; defaults to "locks"
+	adds      bool   // the usual purpose is new state; see Command.AddsState
+
+	// preview applies a command to a scratch machine, and reports whether it has no effect. It must
+	// leave sessions unchanged. A kind after 0.4.0 needs none, because only the finish enables it.
+	preview func(m *Machine, s *session, c *Command) (r Reply, idle bool)
 
 	// Each row sets one apply function, except that a kind with an optional session sets two:
 	// direct for commands without a session, and request for the others.
@@ -167,42 +172,43 @@ func init() {
 			direct: (*Machine).finishUpgrade},
 		KindSetSecret: {version: version.V050, body: bodyOf[SetSecret](), direct: (*Machine).setSecret},
 
-		KindSessionOpen:      {version: 1, body: bodyOf[Open](), direct: (*Machine).open, quota: "sessions"},
+		KindSessionOpen: {version: 1, body: bodyOf[Open](), direct: (*Machine).open, quota: "sessions",
+			adds: true},
 		KindSessionKeepalive: {version: 1, body: noBody, direct: (*Machine).keepalive},
 		KindSessionResume:    {version: 1, body: bodyOf[Resume](), direct: (*Machine).resume},
 		KindSessionClose:     {version: 1, extension: 8, body: optionalBody[Close](), request: (*Machine).close},
 		KindSessionGuest:     {version: 7, body: noBody, direct: (*Machine).allocateGuest},
 
 		KindLockAcquire: {version: 1, extension: 2, body: pooledBody[Acquire]((*bodyPool).acquire),
-			wait: (*Machine).acquire},
+			wait: (*Machine).acquire, adds: true},
 		KindLockCancel: {version: 1, body: bodyOf[Cancel](), request: (*Machine).cancel},
 		KindLockRelease: {version: 1, body: pooledBody[Release]((*bodyPool).release),
 			request: (*Machine).release},
 		KindLockForceRelease: {version: 1, body: bodyOf[Force](), direct: (*Machine).forceRelease},
-		KindLockAcquireAll:   {version: 2, body: bodyOf[AcquireAll](), wait: (*Machine).acquireAll},
+		KindLockAcquireAll:   {version: 2, body: bodyOf[AcquireAll](), wait: (*Machine).acquireAll, adds: true},
 		KindLockHandOver:     {version: 2, body: bodyOf[HandOver](), request: (*Machine).handOverTo},
 		KindElectionProclaim: {version: 2, body: bodyOf[Proclaim](), request: (*Machine).proclaim},
 		KindLockResize:       {version: 4, body: bodyOf[LockResize](), request: (*Machine).resize},
 		KindLockTake: {version: 5, extension: 7, body: pooledBody[Take]((*bodyPool).take),
-			direct: (*Machine).take, quota: "sessions"},
+			direct: (*Machine).take, quota: "sessions", adds: true},
 
 		KindSeqCreate: {version: 1, extension: 3, body: bodyOf[SeqCreate](),
-			request: (*Machine).create, quota: "sequences"},
+			request: (*Machine).create, quota: "sequences", adds: true},
 		KindSeqAlloc: {version: 1, extension: 3, body: bodyOf[SeqAlloc](),
-			request: (*Machine).alloc, direct: (*Machine).allocWithoutSession, quota: "sequences"},
+			request: (*Machine).alloc, direct: (*Machine).allocWithoutSession, quota: "sequences", adds: true},
 		KindSeqAdvance: {version: 1, body: bodyOf[SeqAdvance](), request: (*Machine).advance},
 		KindSeqDelete:  {version: 1, body: noBody, request: (*Machine).deleteSequence},
-		KindSeqReserve: {version: 3, body: noBody, request: (*Machine).reserve, quota: "sequences"},
+		KindSeqReserve: {version: 3, body: noBody, request: (*Machine).reserve, quota: "sequences", adds: true},
 		KindSeqConfirm: {version: 3, body: bodyOf[SeqConfirm](), request: (*Machine).confirm},
 
-		KindBarrierWait: {version: 2, body: bodyOf[BarrierWait](), wait: (*Machine).barrierWait},
-		KindLatchSet:    {version: 2, body: bodyOf[LatchSet](), request: (*Machine).latchSet},
+		KindBarrierWait: {version: 2, body: bodyOf[BarrierWait](), wait: (*Machine).barrierWait, adds: true},
+		KindLatchSet:    {version: 2, body: bodyOf[LatchSet](), request: (*Machine).latchSet, adds: true},
 		KindLatchCountDown: {version: 2, body: bodyOf[LatchCountDown](),
 			request: (*Machine).latchCountDown},
-		KindLatchWait: {version: 2, body: bodyOf[LatchWait](), wait: (*Machine).latchWait},
+		KindLatchWait: {version: 2, body: bodyOf[LatchWait](), wait: (*Machine).latchWait, adds: true},
 
 		KindWorkerAcquire: {version: 3, extension: 7, body: bodyOf[WorkerAcquire](),
-			request: (*Machine).acquireWorker, quota: "pools"},
+			request: (*Machine).acquireWorker, quota: "pools", adds: true},
 		KindWorkerExtend: {version: 3, body: bodyOf[WorkerLease](), request: (*Machine).extendWorker},
 		KindWorkerRelease: {version: 3, extension: 7, body: bodyOf[WorkerLease](),
 			request: (*Machine).releaseWorker},
@@ -211,18 +217,24 @@ func init() {
 		KindTimestampWindow: {version: 3, body: bodyOf[TimestampWindow](),
 			direct: (*Machine).reserveTimestamps},
 
-		KindLockDone:   {version: 6, body: bodyOf[Done](), request: (*Machine).done, quota: "marks"},
-		KindLockUnmark: {version: 6, extension: 9, body: bodyOf[Unmark](), request: (*Machine).unmark},
+		KindLockDone: {version: 6, body: bodyOf[Done](), request: (*Machine).done, quota: "marks"},
+		KindLockUnmark: {version: 6, extension: 9, body: bodyOf[Unmark](), request: (*Machine).unmark,
+			preview: (*Machine).previewDeletion},
 		KindEnableJobs: {version: 9, body: noBody, direct: (*Machine).enableJobs},
 		KindLockFail:   {version: 9, body: bodyOf[Fail](), request: (*Machine).failJob},
-		KindJobForget:  {version: 9, body: noBody, request: (*Machine).forgetJob},
+		KindJobForget: {version: 9, body: noBody, request: (*Machine).forgetJob,
+			preview: (*Machine).previewDeletion},
 
-		KindShardReport: {version: 10, body: bodyOf[ShardReport](), request: (*Machine).reportShards, quota: "shards"},
-		KindShardForget: {version: 10, body: bodyOf[ShardForget](), request: (*Machine).forgetShards},
+		KindShardReport: {version: 10, body: bodyOf[ShardReport](), request: (*Machine).reportShards, quota: "shards",
+			adds: true},
+		KindShardForget: {version: 10, body: bodyOf[ShardForget](), request: (*Machine).forgetShards,
+			preview: (*Machine).previewDeletion},
 
-		KindQuotaSet: {version: 11, body: bodyOf[QuotaSet](), direct: (*Machine).setQuota, quota: "quotas"},
+		KindQuotaSet: {version: 11, body: bodyOf[QuotaSet](), direct: (*Machine).setQuota, quota: "quotas",
+			preview: (*Machine).previewQuota},
 
-		KindFenceAdvance: {version: 11, body: bodyOf[FenceAdvance](), direct: (*Machine).advanceFence},
+		KindFenceAdvance: {version: 11, body: bodyOf[FenceAdvance](), direct: (*Machine).advanceFence,
+			preview: (*Machine).previewFence},
 	}
 }
 

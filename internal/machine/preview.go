@@ -41,8 +41,7 @@ func (m *Machine) Preview(cs []Command, at idgen.Moment) (replies []Reply, propo
 
 func isUnmark(c Command) bool { return c.Kind == KindLockUnmark }
 
-// preview reports whether a command has no effect. It applies only kinds that leave sessions
-// unchanged.
+// preview reports whether a command has no effect.
 func (m *Machine) preview(c *Command) (reply Reply, idle bool) {
 	var s *session
 	if c.Session != 0 || kinds[c.Kind].direct == nil {
@@ -53,19 +52,26 @@ func (m *Machine) preview(c *Command) (reply Reply, idle bool) {
 			return Reply{}, false // the reply depends on the session's history
 		}
 	}
-	switch c.Kind {
-	case KindFenceAdvance:
-		before := m.locks.Fence()
-		reply = m.advanceFence(c, 0)
-		return reply, m.locks.Fence() == before
-	case KindQuotaSet:
-		ns := c.Body.(*QuotaSet).Namespace
-		before := m.quotas.own(ns)
-		reply = m.setQuota(c, 0)
-		return reply, m.quotas.own(ns) == before
-	case KindJobForget, KindShardForget, KindLockUnmark:
-		reply, _ = m.applyRequest(s, c, 0)
-		return reply, reply.Code != OK || reply.Lock.Entries == 0
+	if preview := kinds[c.Kind].preview; preview != nil {
+		return preview(m, s, c)
 	}
 	return Reply{}, false
+}
+
+func (m *Machine) previewFence(_ *session, c *Command) (reply Reply, idle bool) {
+	before := m.locks.Fence()
+	reply = m.advanceFence(c, 0)
+	return reply, m.locks.Fence() == before
+}
+
+func (m *Machine) previewQuota(_ *session, c *Command) (reply Reply, idle bool) {
+	ns := c.Body.(*QuotaSet).Namespace
+	before := m.quotas.own(ns)
+	reply = m.setQuota(c, 0)
+	return reply, m.quotas.own(ns) == before
+}
+
+func (m *Machine) previewDeletion(s *session, c *Command) (reply Reply, idle bool) {
+	reply, _ = m.applyRequest(s, c, 0)
+	return reply, reply.Code != OK || reply.Lock.Entries == 0
 }

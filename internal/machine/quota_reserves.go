@@ -10,14 +10,6 @@ import "github.com/coordd/coordd/pkg/locks"
 // has no other metadata. A cleanup session opens in a full namespace, but cannot add state.
 const CleanupMetadata = "coordd.cleanup"
 
-// addsState lists the kinds of requests that a cleanup session cannot execute.
-var addsState = [256]bool{
-	KindSessionOpen: true, KindLockTake: true, KindLockAcquire: true, KindLockAcquireAll: true,
-	KindSeqCreate: true, KindSeqAlloc: true, KindSeqReserve: true,
-	KindBarrierWait: true, KindLatchSet: true, KindLatchWait: true,
-	KindWorkerAcquire: true, KindShardReport: true,
-}
-
 // AddsState reports whether the purpose of a namespace's command is new state. Only such a command
 // is subject to the quota.
 func (c *Command) AddsState() bool {
@@ -31,7 +23,7 @@ func (c *Command) AddsState() bool {
 	case *ShardReport:
 		return !b.Exit
 	}
-	return addsState[c.Kind]
+	return kinds[c.Kind].adds
 }
 
 func isCleanup(metadata map[string]string) bool {

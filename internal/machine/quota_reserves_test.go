@@ -168,8 +168,8 @@ func TestFullNamespaceFreesAndKeepsState(t *testing.T) {
 			}
 			succeed(resumeCommand(a.id, "a", "nonce"))
 			for _, kind := range Kinds() {
-				if kinds[kind].request != nil && !addsState[kind] && !succeeded[kind] {
-					t.Errorf("command kind %d was not tried in a full namespace, want it here or in addsState", kind)
+				if kinds[kind].request != nil && !kinds[kind].adds && !succeeded[kind] {
+					t.Errorf("command kind %d was not tried in a full namespace, want it here or with adds in its row", kind)
 				}
 			}
 		})

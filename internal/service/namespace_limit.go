@@ -47,11 +47,7 @@ func throttled(sender string, perSecond float64, pause time.Duration) *coorddv1.
 }
 
 func rateCost(c *call) int {
-	switch c.Verb {
-	case verb.QuotaGet, verb.NamespaceTotals, verb.StaleNamespaceTotals:
-		return 0 // the usage of a throttled namespace stays visible
-	}
-	if c.isRenewalStep() {
+	if c.Verb.Unmetered || c.isRenewalStep() {
 		return 0
 	}
 	return c.RateCost()

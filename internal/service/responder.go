@@ -311,10 +311,13 @@ func (a *responder) send(c *call, body []byte, e *coorddv1.Error) {
 		return
 	}
 	msg := &nats.Msg{Subject: c.inbox, Data: body}
-	if e != nil {
+	switch {
+	case e != nil:
 		msg.Header = errorHeader(e)
-	} else if c.Verb.NamesCluster() {
+	case c.Verb.NamesCluster:
 		msg.Header = a.s.clusterHeader()
+	case c.Verb.NamesVersion:
+		msg.Header = a.s.versionHeader()
 	}
 	if c.locate && c.atLeader() && !a.s.cfg.ExternalNATS {
 		if msg.Header == nil {

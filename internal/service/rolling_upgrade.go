@@ -3,8 +3,12 @@ package service
 import (
 	"io"
 	"slices"
+	"strconv"
+
+	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/raft/versiongate"
 	"github.com/coordd/coordd/internal/service/policy"
@@ -81,8 +85,12 @@ func (r *leadership) preview(c *call) {
 	})
 }
 
-// ForgetsResults reports whether the version limit allows the forget_nonce field of session.close.
-func (s *Service) ForgetsResults() bool { return s.node.LowestVersion() >= version.V040 }
+// VersionLimit returns the highest version that the cluster may write, or 0 while that is unknown.
+func (s *Service) VersionLimit() uint32 { return s.node.LowestVersion() }
+
+func (s *Service) versionHeader() nats.Header {
+	return nats.Header{verb.VersionHeader: {strconv.FormatUint(uint64(s.VersionLimit()), 10)}}
+}
 
 // enableJobsFor proposes EnableJobs ahead of the first commands that start a job in a finished
 // cluster. EnableJobs is idempotent, and the next job repeats a failed proposal.

@@ -21,7 +21,7 @@ func TestVersionIgnoresUnreportedMember(t *testing.T) {
 	}{{0, true, ""}, {3, false, "BUSY"}} {
 		b.node.config.Store(&raft.Configuration{Members: []raft.Member{
 			{ID: 1, Name: "n1", Version: machine.CommandVersion}, {ID: 2, Name: "n2", Learner: true, Version: c.version}}})
-		if _, upgraded := b.s.Cluster(); upgraded != c.upgraded {
+		if upgraded := b.s.VersionLimit() >= version.V030; upgraded != c.upgraded {
 			t.Errorf("with a member of version %d, upgraded is %v", c.version, upgraded)
 		}
 		if known := b.s.handlerNode().Supports(machine.KindLockDone); known != c.upgraded {

@@ -10,7 +10,6 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/protocol/verb"
-	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -214,11 +213,8 @@ func (s *Service) now(stateTime int64) int64 {
 	return stateTime
 }
 
-// Cluster returns the cluster's ID, which is empty while unknown, and reports whether the version
-// limit is above that of 0.2.0.
-func (s *Service) Cluster() (id string, upgraded bool) {
-	return s.clusterID(), s.node.LowestVersion() >= version.V030
-}
+// Cluster returns the cluster's ID, which is empty while unknown.
+func (s *Service) Cluster() string { return s.clusterID() }
 
 // Applied returns the index of the last entry that this node has applied.
 func (s *Service) Applied() uint64 { return s.sm.index.Load() }

@@ -58,6 +58,7 @@ type conn struct {
 	connected        atomic.Bool   // true while connected, when publishing cannot block on a dial
 	responded        atomic.Bool   // a coordd node has responded on this connection
 	index            atomic.Uint64 // highest log index seen
+	versionLimit     atomic.Uint32 // from verb.VersionHeader; 0 while unknown
 	leaderReadsUntil atomic.Int64  // follower reads go to the leader until this time on the client's clock
 	failover         failover
 	move             plannedMove
@@ -183,6 +184,7 @@ func (cn *conn) watchStatus() {
 
 // resendAll wakes all pending requests, whose attempts are lost.
 func (cn *conn) resendAll() {
+	cn.versionLimit.Store(0) // the node may have restarted with another release
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
 	if !cn.stopped {
@@ -276,6 +278,7 @@ func (cn *conn) receive(m *nats.Msg) {
 	if cn.owned {
 		cn.affinity.recordLeader(m.Header.Get(verb.LeaderServerHeader))
 	}
+	cn.recordVersion(m)
 	stream := coorddv1.CapturedBy(m.Data)
 	cn.mu.Lock()
 	defer cn.mu.Unlock()

@@ -131,6 +131,9 @@ func (c *Client) requireJobRecords(ctx context.Context, name string) error {
 // probeJobRecords is like requireJobRecords, and also reports whether the cluster is known to record
 // no jobs yet.
 func (c *Client) probeJobRecords(ctx context.Context, name string) (disabled bool, err error) {
+	if c.hasVerb(verb.JobGet) {
+		return false, checkName("lock", name)
+	}
 	r, err := c.requestOnce(ctx, name, &coorddv1.LockOnceRequest{Key: verb.ProbeKey, ByTime: new(false)})
 	switch {
 	case leaderLacksField(err):

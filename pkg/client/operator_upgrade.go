@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
+	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
 // longestVersionCheck exceeds the time for which the leader waits for a silent member. An earlier
@@ -19,6 +22,9 @@ const longestVersionCheck = 3 * time.Second
 // finishUpgrade sends upgrade.finish. The NATS server of an old node denies that verb even to an admin.
 func (o *Operator) finishUpgrade(ctx context.Context, req, reply proto.Message) error {
 	err := o.sendFinish(ctx, req, reply)
+	if r, ok := reply.(*coorddv1.UpgradeFinishReply); ok && err == nil && r.GetPreviousRelease() == "" {
+		return o.confirmFinished(ctx)
+	}
 	if !permissionDenied(err) {
 		return err
 	}
@@ -29,6 +35,31 @@ func (o *Operator) finishUpgrade(ctx context.Context, req, reply proto.Message) 
 		"node of release 0.4.0 or earlier does; upgrade all members first, or grant that permission in external NATS")
 }
 
+// confirmFinished checks a response that reports nothing to finish. A leader of an earlier release
+// means the upgrade to its own release, although other members may already run a later one.
+func (o *Operator) confirmFinished(ctx context.Context) error {
+	if o.c.conn.versionLimit.Load() >= version.Current {
+		return nil
+	}
+	ctx, cancel := clock.WithTimeout(ctx, o.c.clock, o.cfg.timeout, errCallTimeout)
+	defer cancel()
+	nodes, err := o.c.conn.gather(ctx)
+	if permissionDenied(err) || errors.Is(err, nats.ErrNoResponders) { // the finish requires no access to the status
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("failed to confirm that the upgrade is finished: %w", err)
+	}
+	best := mostCurrent(nodes)
+	finished := version.Earliest(best.GetClusterVersion()).Name
+	for _, n := range nodes {
+		if release := n.GetUpgrade().GetRollbackRelease(); release != "" && release == finished {
+			return oldLeaderError(best.GetMembers(), release)
+		}
+	}
+	return nil
+}
+
 // sendFinish detects an old leader. NATS reports "no responders" both for an old leader and for no
 // leader, but an old leader serves member.list.
 func (o *Operator) sendFinish(ctx context.Context, req, reply proto.Message) error {
@@ -37,6 +68,9 @@ func (o *Operator) sendFinish(ctx context.Context, req, reply proto.Message) err
 		effect:       unsequenced,
 		finalCode:    coorddv1.CodeChangeInProgress, // only an operator can upgrade or start the member
 		firstTimeout: longestVersionCheck,
+	}
+	if o.c.hasVerb(verb.UpgradeFinish) {
+		return o.sendAdmin(ctx, route, q, req, reply)
 	}
 	var members *coorddv1.MemberListReply
 	for range 2 { // the second round rules out a leader that had only just been elected
@@ -55,7 +89,7 @@ func (o *Operator) sendFinish(ctx context.Context, req, reply proto.Message) err
 	if err := o.sendIfServed(ctx, route, q, req, reply); !errors.Is(err, errNoResponders) {
 		return err
 	}
-	return oldLeaderError(members)
+	return oldLeaderError(members.GetMembers(), "0.4.0 or earlier")
 }
 
 // sendIfServed is like sendAdmin, but returns errNoResponders instead of waiting for a leader.
@@ -81,15 +115,14 @@ func (o *Operator) sendIfServed(
 
 // oldLeaderError has the code with which a new leader reports an old member, so that callers need
 // not care which member leads.
-func oldLeaderError(members *coorddv1.MemberListReply) error {
+func oldLeaderError(members []*coorddv1.Member, release string) error {
 	leader := "the leader"
-	for _, m := range members.GetMembers() {
+	for _, m := range members {
 		if m.GetLeader() {
 			leader += " " + m.GetName()
 		}
 	}
-	message := fmt.Sprintf("cannot finish the upgrade: %s runs release 0.4.0 or earlier, "+
-		"so upgrade all members first", leader)
+	message := fmt.Sprintf("cannot finish the upgrade: %s runs release %s, so upgrade all members first", leader, release)
 	e := coorddv1.NewError(coorddv1.CodeChangeInProgress, message)
 	return errorOf(verb.WithReason(e, verb.ReasonLeaderTooOld), "")
 }

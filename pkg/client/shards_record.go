@@ -155,6 +155,9 @@ func (c *Client) ForgetShards(ctx context.Context, name string) (bool, error) {
 // supportsShardRecords reports whether all members support shard.report and shard.forget. An older
 // leader does not subscribe to these verbs, which is indistinguishable from an outage.
 func (c *Client) supportsShardRecords(ctx context.Context, g shard.Group) (bool, error) {
+	if c.hasVerb(verb.ShardReport) {
+		return true, nil
+	}
 	var rep coorddv1.LockListReply
 	req := &coorddv1.LockListRequest{Prefix: g.Name(shard.Slot, ""), PageSize: 1, Cluster: c.clusterID()}
 	_, err := c.request(ctx, c.cfg, verb.LockList, "", req, &rep)

@@ -44,6 +44,7 @@ func (s *script) Watch(uint64)                         {}
 func (s *script) Respond(r Result)                     { s.result = &r }
 func (s *script) Secret() []byte                       { s.secrets++; return bytes.Repeat([]byte{s.secrets}, SecretBytes) }
 func (s *script) Jitter(d time.Duration) time.Duration { return d }
+func (s *script) VersionLimit() uint32                 { return 0 }
 func (s *script) Cluster() string                      { return s.cluster }
 func (s *script) Index() uint64                        { return 7 }
 func (s *script) Disconnected() bool                   { return s.disconnected }

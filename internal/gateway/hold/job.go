@@ -233,6 +233,10 @@ func (r *Request) abandonGrant(reason string, then func(closed bool)) {
 // probeRecording reports whether the leader serves lock.fail. An old leader does not subscribe to
 // that verb, which is indistinguishable from an outage. A deadline of 0 selects the default.
 func (r *Request) probeRecording(deadline time.Duration, then func(bool, *coorddv1.Error)) {
+	if r.env.VersionLimit() >= verb.LockFail.Since {
+		then(true, nil)
+		return
+	}
 	probe := &coorddv1.LockOnceRequest{Key: verb.ProbeKey, Cluster: r.Token.Cluster}
 	r.call(&exchange{verb: verb.LockOnce, name: r.Name, message: probe, deadline: deadline, then: func(res response) {
 		reply, _ := res.reply.(*coorddv1.LockOnceReply)

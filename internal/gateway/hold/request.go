@@ -54,6 +54,8 @@ type Env interface {
 	// Cluster returns the cluster ID if all members support command version 7. Otherwise it returns
 	// "".
 	Cluster() string
+	// VersionLimit returns the cluster's version limit, or 0 while that is unknown.
+	VersionLimit() uint32
 	// Index returns the latest known committed log index, or 0 if none is known.
 	Index() uint64
 	// Disconnected reports whether the caller has closed its side of the connection. The caller may

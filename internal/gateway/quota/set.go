@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/gateway/rolling"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -22,9 +21,6 @@ const (
 
 // Set changes a quota, and adds the resulting quota and any warning to the reply.
 func Set(ctx context.Context, op *client.Operator, request *coorddv1.QuotaSetRequest) (*coorddv1.QuotaSetReply, error) {
-	if err := rolling.RequireQuotas(ctx, op, verb.QuotaSet); err != nil {
-		return nil, err
-	}
 	reply := new(coorddv1.QuotaSetReply)
 	if err := op.Do(ctx, verb.QuotaSet.Name, "", request, reply); err != nil {
 		return nil, err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -13,30 +12,35 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/client"
 )
 
 // subscriptionTime allows for a new leader of release 0.4.0, which subscribes to id.list first.
 const subscriptionTime = 200 * time.Millisecond
 
-// newReads are the reads that earlier releases do not subscribe to.
-var newReads = []*verb.Spec{verb.JobList, verb.ShardList, verb.ShardGet, verb.SessionGet,
-	verb.NamespaceTotals, verb.NamespaceFeed, verb.QuotaGet}
-
 // Read is like [client.Operator.Ask], but fails immediately and with a clear error if the leader is
-// too old for the request.
+// too old for the request. Read sends a probe only after the request has failed.
 func Read(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
-	if v == verb.JobGet {
-		if err := RequireJobRecords(ctx, op, v, name); err != nil {
-			return err
-		}
+	if v.Scope != verb.Client || v.Since < version.V030 || announced(op, v.Since) {
+		return Send(ctx, op, v, name, in, out)
 	}
-	var err error
-	if slices.Contains(newReads, v) {
-		err = readNewVerb(ctx, op, v, name, in, out)
-	} else {
-		err = op.Ask(ctx, v.Name, name, in, out)
+	if v != verb.JobGet {
+		return readNewVerb(ctx, op, v, name, in, out)
 	}
+	// The NATS server of an old node denies job.get, and a user with `names` may not send id.list.
+	if served, err := sendIfServed(ctx, op, v, name, in, out); served && !lacksPermission(err) {
+		return err
+	}
+	if err := requireJobRecords(ctx, op, v, name); err != nil {
+		return err
+	}
+	return Send(ctx, op, v, name, in, out)
+}
+
+// Send is like [Read] for a verb that the cluster is known to have. The leader may still lack a field.
+func Send(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
+	err := op.Ask(ctx, v.Name, name, in, out)
 	if err == nil || !isUnknownField(err) {
 		return err
 	}
@@ -66,33 +70,36 @@ func isUnknownField(err error) bool {
 	return ok && verb.IsUnknownField(e.Code, e.Message, e.Details)
 }
 
+// sendIfServed is like Send, but does not wait for a leader.
+func sendIfServed(
+	ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message,
+) (served bool, err error) {
+	var noResponders atomic.Bool
+	noRetry := retry.WithFailFast(ctx, func() bool { noResponders.Store(true); return true })
+	err = Send(noRetry, op, v, name, in, out)
+	return !noResponders.Load() || !errors.Is(err, client.ErrNoLeader), err
+}
+
 // readNewVerb distinguishes an old leader from no leader. NATS reports "no responders" for both,
 // but an old leader serves id.list.
 func readNewVerb(ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message) error {
-	var noResponders atomic.Bool
-	noRetry := retry.WithFailFast(ctx, func() bool { noResponders.Store(true); return true })
-	read := func() (served bool, err error) {
-		noResponders.Store(false)
-		err = op.Ask(noRetry, v.Name, name, in, out)
-		return !noResponders.Load() || !errors.Is(err, client.ErrNoLeader), err
-	}
 	for range 2 { // the second round rules out a leader that had only just been elected
-		if served, err := read(); served {
+		if served, err := sendIfServed(ctx, op, v, name, in, out); served {
 			return err
 		}
 		err := op.Ask(ctx, verb.IDList.Name, "",
 			&coorddv1.SequenceListRequest{PageSize: 1}, new(coorddv1.SequenceListReply))
 		if lacksPermission(err) {
-			return op.Ask(ctx, v.Name, name, in, out)
+			return Send(ctx, op, v, name, in, out)
 		} else if err != nil {
 			return err
 		}
 	}
 	select {
 	case <-time.After(subscriptionTime):
-	case <-ctx.Done(): // read reports the cause
+	case <-ctx.Done(): // the next request reports the cause
 	}
-	if served, err := read(); served {
+	if served, err := sendIfServed(ctx, op, v, name, in, out); served {
 		return err
 	}
 	return tooOld(v.Name)

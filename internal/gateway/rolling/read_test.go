@@ -72,9 +72,9 @@ func TestReadDistinguishesAnOldLeaderFromNone(t *testing.T) {
 	c, err := client.New(nc, client.WithNamespace("old"), client.WithTimeout(testenv.Timeout))
 	testenv.Must(t, err)
 	defer c.Close()
-	err = RequireShardRecords(t.Context(), c.Operator(), verb.ShardForget)
+	err = Require(t.Context(), c.Operator(), verb.ShardForget, "")
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Details.GetReason() != "leader_too_old" {
-		t.Errorf("RequireShardRecords with an old leader returned %v, want reason leader_too_old", err)
+		t.Errorf("Require of shard.forget with an old leader returned %v, want reason leader_too_old", err)
 	}
 
 	op, err := c.Operator().In("default")
@@ -83,10 +83,10 @@ func TestReadDistinguishesAnOldLeaderFromNone(t *testing.T) {
 		err         error
 		needsFormat bool
 	}{
-		"quota.set":   {RequireQuotas(t.Context(), op, verb.QuotaSet), true},
-		"quota.list":  {RequireQuotas(t.Context(), op, verb.QuotaList), false},
-		"job.forget":  {RequireJobRecords(t.Context(), op, verb.JobForget, "x"), true},
-		"job.get":     {RequireJobRecords(t.Context(), op, verb.JobGet, "x"), false},
+		"quota.set":   {Require(t.Context(), op, verb.QuotaSet, ""), true},
+		"quota.list":  {Require(t.Context(), op, verb.QuotaList, ""), false},
+		"job.forget":  {Require(t.Context(), op, verb.JobForget, "x"), true},
+		"job.get":     {read(testenv.Timeout, verb.JobGet, new(coorddv1.JobGetRequest)), false},
 		"lock.unmark": {RequireUnmarkByTime(t.Context(), op, "x"), true},
 	} {
 		if test.err == nil || strings.Contains(test.err.Error(), "finish") != test.needsFormat {

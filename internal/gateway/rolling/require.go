@@ -8,14 +8,53 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/internal/protocol/shard"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/client"
 )
 
-// RequireJobRecords fails if the cluster cannot serve v, which is a verb for job records.
-func RequireJobRecords(ctx context.Context, op *client.Operator, v *verb.Spec, name string) error {
-	recording, err := probeJobRecords(ctx, op, name)
+// Require fails if the cluster cannot serve v, a request for which would otherwise time out. [Read]
+// checks the reads of a namespace instead. name is the name in the request's subject.
+func Require(ctx context.Context, op *client.Operator, v *verb.Spec, name string) error {
+	if announced(op, v.Since) || v.Access == verb.Read && !v.ForOperators() {
+		return nil
+	}
+	if v.Since >= version.V060 {
+		return requireAnnouncement(ctx, op, v)
+	}
+	// Leaders up to 0.5.0 announce no version. This list is complete, and needs no later verb.
+	switch v {
+	case verb.JobForget, verb.LockFail:
+		return requireJobRecords(ctx, op, v, name)
+	case verb.ShardReport, verb.ShardForget:
+		return requireShardRecords(ctx, op, v)
+	case verb.QuotaList, verb.QuotaSet, verb.FenceAdvance:
+		return requireQuotas(ctx, op, v)
+	}
+	return nil
+}
+
+// announced reports whether the leader has announced a version limit of at least since.
+func announced(op *client.Operator, since uint32) bool { return verb.AnnouncedTo(op) >= since }
+
+// requireAnnouncement requests the version limit with quota.get, which no rate limit rejects.
+func requireAnnouncement(ctx context.Context, op *client.Operator, v *verb.Spec) error {
+	served, err := probeQuotas(ctx, op, v)
+	if served && !announced(op, v.Since) {
+		return clientError(coorddv1.NewError(coorddv1.CodeBusy, unavailable(v.Name)))
+	}
+	return err
+}
+
+// requireJobRecords fails if the cluster cannot serve v, which is a verb for job records.
+func requireJobRecords(ctx context.Context, op *client.Operator, v *verb.Spec, name string) error {
+	probeCtx := ctx
+	if v.Upkeep { // the rate limit must not reject a release through its probe
+		probeCtx = retry.WithUpkeep(ctx)
+	}
+	recording, err := probeJobRecords(probeCtx, op, name)
 	switch {
 	case isUnknownField(err):
 		return lacksVerb(v)
@@ -59,8 +98,8 @@ func probeJobRecords(ctx context.Context, op *client.Operator, name string) (rec
 	return reply.GetRecording(), err
 }
 
-// RequireShardRecords fails unless all members support v, which is a command for shard records.
-func RequireShardRecords(ctx context.Context, op *client.Operator, v *verb.Spec) error {
+// requireShardRecords fails unless all members support v, which is a command for shard records.
+func requireShardRecords(ctx context.Context, op *client.Operator, v *verb.Spec) error {
 	lacks, err := lacksRecordFormats(ctx, op)
 	if lacks {
 		return leaderTooOld(unavailable(v.Name))
@@ -68,19 +107,24 @@ func RequireShardRecords(ctx context.Context, op *client.Operator, v *verb.Spec)
 	return err
 }
 
-// RequireQuotas fails if the cluster cannot serve v, which is an operator verb for quotas.
-func RequireQuotas(ctx context.Context, op *client.Operator, v *verb.Spec) error {
-	err := Read(ctx, op, verb.QuotaGet, "", new(coorddv1.QuotaGetRequest), new(coorddv1.QuotaGetReply))
-	if e, ok := errors.AsType[*client.Error](err); ok && e.Details.GetReason() == verb.ReasonLeaderTooOld {
-		return lacksVerb(v)
-	}
-	if err != nil && !lacksPermission(err) { // a denied user may still be permitted to send v
+// requireQuotas fails if the cluster cannot serve v, which is an operator verb for quotas.
+func requireQuotas(ctx context.Context, op *client.Operator, v *verb.Spec) error {
+	if _, err := probeQuotas(ctx, op, v); err != nil || v.Access == verb.Read {
 		return err
 	}
-	if v.Access == verb.Read {
-		return nil
-	}
 	return RequireRecordFormats(ctx, op, v.Name)
+}
+
+// probeQuotas sends quota.get before a request for v.
+func probeQuotas(ctx context.Context, op *client.Operator, v *verb.Spec) (served bool, err error) {
+	err = Read(ctx, op, verb.QuotaGet, "", new(coorddv1.QuotaGetRequest), new(coorddv1.QuotaGetReply))
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Details.GetReason() == verb.ReasonLeaderTooOld {
+		return false, lacksVerb(v)
+	}
+	if lacksPermission(err) { // the user may still be permitted to send v
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // RequireRecordFormats fails with BUSY if the cluster lacks the formats of release 0.4.0. The leader
@@ -96,6 +140,9 @@ func RequireRecordFormats(ctx context.Context, op *client.Operator, feature stri
 // lacksRecordFormats reports whether the cluster is known to lack the formats of release 0.4.0. That
 // release added job records, shard records and quotas, so a probe for one of them covers all.
 func lacksRecordFormats(ctx context.Context, op *client.Operator) (bool, error) {
+	if announced(op, version.V040) {
+		return false, nil
+	}
 	var reply coorddv1.LockListReply
 	err := op.Ask(ctx, verb.LockList.Name, "", &coorddv1.LockListRequest{Prefix: shard.Root, PageSize: 1}, &reply)
 	if rejectsOnlyProbe(err) {

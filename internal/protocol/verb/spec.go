@@ -54,6 +54,16 @@ type Spec struct {
 	Upkeep    bool // renews or releases; exempt from the namespace rate, and limited separately by the gateway
 	Audit     bool // the leader and the gateway record each request in the audit log
 
+	// Since is the version of the first release with the verb. A cluster whose version limit is at
+	// least Since has the verb, whichever member leads.
+	Since uint32
+	// Effect is the usual effect of a verb that writes in a namespace. A batch has those of its items.
+	Effect StateEffect
+
+	Unmetered    bool // exempt from the rate limits, so that the usage of a throttled namespace stays visible
+	NamesCluster bool // the response has ClusterHeader, because a watcher continues from its position
+	NamesVersion bool // the response has VersionHeader
+
 	// Base is the leader read that an AnyNode or Stale verb mirrors. Such a row inherits Access,
 	// Named, Request and Reply.
 	Base *Spec

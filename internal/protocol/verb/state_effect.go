@@ -19,32 +19,13 @@ const (
 	Frees
 )
 
-// stateEffects has an entry for each verb that writes in a namespace. A batch has the effects of its
-// items.
-var stateEffects = map[*Spec]StateEffect{
-	SessionOpen: Adds, LockTake: Adds, LockAcquire: Adds, LockAcquireAll: Adds, ElectionCampaign: Adds,
-	BarrierWait: Adds, LatchWait: Adds, LatchSet: Adds, ShardReport: Adds, WorkerAcquire: Adds,
-	IDCreate: Adds, IDAlloc: Adds, IDNext: Adds, IDReserve: Adds,
-
-	SessionKeepalive: Keeps, SessionResume: Keeps, ElectionProclaim: Keeps, WorkerExtend: Keeps,
-	LockResize: Keeps, IDAdvance: Keeps, TSWindow: Keeps,
-
-	SessionClose: Frees, LockCancel: Frees, LockRelease: Frees, LockDone: Frees, LockFail: Frees,
-	LockHandOver: Frees, ElectionResign: Frees, ElectionHandOver: Frees, LatchCountDown: Frees,
-	LockUnmark: Frees, JobForget: Frees, ShardForget: Frees, IDDelete: Frees, IDConfirm: Frees,
-	WorkerRelease: Frees,
-}
-
-// StateEffect returns the verb's usual effect, or 0 if the verb does not write in a namespace.
-func (v *Spec) StateEffect() StateEffect { return stateEffects[v] }
-
 // CleansUp reports whether a request frees or keeps state. If a quota rejects the session for such a
 // request, the sender opens a cleanup session instead.
 func (v *Spec) CleansUp(request proto.Message) bool {
 	if set, ok := request.(*pb.LatchSetRequest); ok {
 		return set.GetCount() == 0 // deletes the latch
 	}
-	return v.StateEffect() == Keeps || v.StateEffect() == Frees
+	return v.Effect == Keeps || v.Effect == Frees
 }
 
 // CleanupTTL is the TTL of a cleanup session that its owner closes after one command.

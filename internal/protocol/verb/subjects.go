@@ -96,8 +96,9 @@ const HoldsHeader = "Coordd-Holds"
 // for which [Spec.NamesCluster] is true. A watcher has no session from which to learn the ID.
 const ClusterHeader = "Coordd-Cluster"
 
-// NamesCluster reports whether the verb returns a position from which a watcher continues.
-func (v *Spec) NamesCluster() bool { return v == LockWhy || v == LockChanges || v == ElectionObserve }
+// VersionHeader holds the cluster's version limit in the successful responses of the verbs for which
+// [Spec.NamesVersion] is true. A header on every response would slow down all requests.
+const VersionHeader = "Coordd-Version"
 
 // A request with LocateHeader gets a response with LeaderServerHeader, the name of the leader's
 // embedded NATS server, if the leader responds.

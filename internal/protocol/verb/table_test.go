@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 func TestRowsAreComplete(t *testing.T) {
@@ -21,6 +22,9 @@ func TestRowsAreComplete(t *testing.T) {
 		}
 		if v.Access == 0 || v.Request == nil || v.Reply == nil {
 			t.Errorf("%s: Access, Request and Reply are required", v)
+		}
+		if version.Earliest(v.Since).Version != v.Since {
+			t.Errorf("%s: Since is %d, want the version of a release", v, v.Since)
 		}
 		if !strings.HasSuffix(v.Doc, ".") {
 			t.Errorf("%s: Doc is %q, want a sentence", v, v.Doc)
@@ -42,6 +46,9 @@ func TestRowsAreConsistent(t *testing.T) {
 		}
 		if v.NeedsSession() && !has("session") || v.Sequenced() && !has("seq") {
 			t.Errorf("%s: the request lacks the fields that Session requires", v)
+		}
+		if v.NamesCluster && v.NamesVersion {
+			t.Errorf("%s: has NamesCluster and NamesVersion, want at most one, because a response has one header", v)
 		}
 		if v.Batchable && v.Scope != Client {
 			t.Errorf("%s: only client verbs can be in a batch", v)

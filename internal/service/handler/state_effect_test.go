@@ -6,6 +6,7 @@ import (
 
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 // The clients select a cleanup session by the verb, and the state machine enforces the same rule by
@@ -16,13 +17,26 @@ func TestVerbsHaveStateEffectOfTheirCommands(t *testing.T) {
 		if v.Access != verb.Write || v == verb.Batch {
 			continue
 		}
-		if v.StateEffect() == 0 {
-			t.Errorf("%s has no state effect, want Adds, Keeps or Frees in internal/protocol/verb/state_effect.go", v)
+		if v.Effect == 0 {
+			t.Errorf("%s has no state effect, want Adds, Keeps or Frees in internal/protocol/verb/table.go", v)
 			continue
 		}
 		command := machine.Command{Kind: handlerOf(v).kind}
-		if got, want := command.AddsState(), v.StateEffect() == verb.Adds; got != want {
+		if got, want := command.AddsState(), v.Effect == verb.Adds; got != want {
 			t.Errorf("AddsState of the command of %s returned %t, want %t", v, got, want)
+		}
+	}
+}
+
+func TestVerbsExistSinceTheReleaseOfTheirCommands(t *testing.T) {
+	t.Parallel()
+	for _, v := range verb.In(verb.Client, verb.Operator) {
+		if v.Access != verb.Write || v == verb.Batch {
+			continue
+		}
+		command := machine.Command{Kind: handlerOf(v).kind}
+		if want := version.Earliest(command.Version()).Version; v.Since < want {
+			t.Errorf("%s has Since %d, want at least %d, which its command requires", v, v.Since, want)
 		}
 	}
 }

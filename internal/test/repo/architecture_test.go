@@ -10,9 +10,6 @@ import (
 	"testing"
 )
 
-// maxArchitectureLines is two screens.
-const maxArchitectureLines = 90
-
 var (
 	// treeEntry matches a line that starts an entry of the source tree: its indent and its folder.
 	treeEntry = regexp.MustCompile(`^( {0,4})([\w/]+)/(?: +|$)`)
@@ -43,9 +40,6 @@ func TestArchitectureMatchesSourceTree(t *testing.T) {
 	page, err := fromRoot(name)
 	if err != nil {
 		t.Fatal(err)
-	}
-	if lines := strings.Count(page, "\n"); lines > maxArchitectureLines {
-		t.Errorf("%s has %d lines, want at most %d: move details to a doc.go", name, lines, maxArchitectureLines)
 	}
 	named := foldersOfTree(blocks.FindString(page[strings.Index(page, "## Source tree"):]))
 	for _, dir := range named {

@@ -102,6 +102,9 @@ func TestPurityCheckDetectsViolation(t *testing.T) {
 // maxLines is what a file may grow to before it holds more than one idea.
 const maxLines = 600
 
+// verbTable holds only rows, and grows with each verb.
+const verbTable = "internal/protocol/verb/table.go"
+
 func TestFileLengthLimit(t *testing.T) {
 	t.Parallel()
 	err := filepath.WalkDir(top, func(path string, d fs.DirEntry, err error) error {
@@ -119,7 +122,7 @@ func TestFileLengthLimit(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if n := bytes.Count(b, []byte("\n")); n > maxLines {
+		if n := bytes.Count(b, []byte("\n")); n > maxLines && !strings.HasSuffix(path, verbTable) {
 			t.Errorf("%s has %d lines, more than %d", path, n, maxLines)
 		}
 		return nil

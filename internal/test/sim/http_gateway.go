@@ -229,6 +229,14 @@ func (r *httpRequest) Secret() []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, r.rnd.next()|1), r.rnd.next())
 }
 
+// VersionLimit is unknown in most seeds, whose gateways therefore probe the leader.
+func (r *httpRequest) VersionLimit() uint32 {
+	if r.h.w.opt.Seed%100 < 70 {
+		return 0
+	}
+	return r.n.commandVersion()
+}
+
 func (r *httpRequest) Cluster() string {
 	if r.n.commandVersion() < version.V030 {
 		return ""

@@ -41,6 +41,11 @@ func httpCommand(name string, request proto.Message) replicated.Command {
 		c.Kind, c.Seq, c.Ack, c.Body = replicated.KindLockCancel, m.Seq, m.Ack, &replicated.Cancel{Ticket: m.Ticket}
 	case *coorddv1.ElectionProclaimRequest:
 		c.Kind, c.Seq, c.Ack, c.Body = replicated.KindElectionProclaim, m.Seq, m.Ack, &replicated.Proclaim{Fence: m.Fence, Value: m.Value}
+	case *coorddv1.LockFailRequest:
+		c.Kind = replicated.KindLockFail
+		c.Seq = m.Seq
+		c.Ack = m.Ack
+		c.Body = &replicated.Fail{Fence: m.Fence, Reason: m.Reason}
 	case *coorddv1.LockDoneRequest:
 		c.Kind, c.Seq, c.Ack, c.Body = replicated.KindLockDone, m.Seq, m.Ack, &replicated.Done{Fence: m.Fence, Key: m.Key, Keep: int64(24 * time.Hour)}
 	}
