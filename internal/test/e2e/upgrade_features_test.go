@@ -39,6 +39,7 @@ var releaseFeatures = []struct {
 	{"0.4.0", []newFeature{
 		newQuotas, newFenceAdvances, newKeyReleases, newJobRecords, newShardRecords, newCertificateLogins,
 	}},
+	{"0.5.0", []newFeature{newFeedCursor, newSecretKeys}},
 }
 
 // addFeatures adds all features of the release to the load.

@@ -110,6 +110,19 @@ func (u *upgrade) expectFinishRejected(old *node) {
 	}))
 }
 
+// expectUnfinishedUnderOldLeader checks that no command mistakes the finish of the leader's own
+// release for that of this upgrade.
+func (u *upgrade) expectUnfinishedUnderOldLeader() {
+	u.t.Helper()
+	status := string(u.must(u.operate("status", "-o", "json")))
+	if strings.Contains(status, `"finished":true`) {
+		u.t.Errorf("status printed %s, want no report of a finish", status)
+	}
+	if out, err := u.requestFinish(); err == nil || !strings.Contains(out, "cannot finish the upgrade") {
+		u.t.Errorf("upgrade finish returned %v and %q, want a rejection", err, out)
+	}
+}
+
 // expectRollbackEnded checks that the release rejects every directory without changing its log, and
 // starts the new version again.
 func (u *upgrade) expectRollbackEnded(message string) {
@@ -123,6 +136,6 @@ func (u *upgrade) expectRollbackEnded(message string) {
 	u.expectRollbackRelease("")
 }
 
-// finishedRejection is in the errors of 0.3.0 and 0.4.0 for the log or the snapshot of a finished
+// finishedRejection is in the errors of 0.3.0 and later for the log or the snapshot of a finished
 // upgrade.
 const finishedRejection = "this binary supports up to"

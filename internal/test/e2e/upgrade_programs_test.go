@@ -79,7 +79,7 @@ func testReleasedPrograms(t *testing.T, from release) {
 		u.expectRollbackRelease(from.Version)
 		if hasRecords {
 			j.failAndRetry(daily)
-			j.checkBackfill("backfill-before", daily, false)
+			j.checkBackfill("backfill-before", daily, from.AtLeast("0.5.0"))
 		}
 		changeAll("rollback", u.old)
 
@@ -98,6 +98,8 @@ func testReleasedPrograms(t *testing.T, from release) {
 		u.serveUnder(u.Members[1])
 		round("finish")
 	})
+	earlier := backup
+	earlierJobs := backedUp
 	j.checkBackfill("backfill-after", daily, true)
 	if hasRecords {
 		backUp() // 0.3.0 cannot read a backup of a finished cluster
@@ -123,6 +125,10 @@ func testReleasedPrograms(t *testing.T, from release) {
 	u.finish()
 
 	for _, bin := range []string{u.new, u.old} {
+		if bin == u.old && from.AtLeast("0.5.0") { // such a release saves a later format, but cannot restore it
+			backup = earlier
+			backedUp = earlierJobs
+		}
 		restored := u.restoreWith(bin, backup)
 		testenv.Must(t, p.verify(t.Context(), restored))
 		testenv.Must(t, backedUp.verify(t.Context(), restored))

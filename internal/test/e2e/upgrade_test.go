@@ -83,6 +83,9 @@ func newUpgrade(t *testing.T, from release) *upgrade {
 	u.workload = newWorkload(c, locks)
 	u.pace = *flagUpgradePace
 	u.options = []client.Option{client.WithTTL(upgradeTTL)}
+	if from.AtLeast("0.5.0") {
+		u.expectRollbackRelease("") // a new cluster finishes by itself
+	}
 	return u
 }
 
@@ -139,6 +142,9 @@ func (u *upgrade) forward() {
 	upgrade := func(nd *node) { u.do("upgrade", func() { nd.Terminate(u.t); u.start(nd) }) }
 	upgrade(first[0])
 	u.serveUnder(last)
+	if u.from.AtLeast("0.5.0") {
+		u.expectUnfinishedUnderOldLeader()
+	}
 	u.do("kill", func() { first[0].Kill(); u.start(first[0]) })
 	u.serveUnder(first[0])
 	u.serveUnder(last)
