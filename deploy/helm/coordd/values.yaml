@@ -110,7 +110,7 @@ rollout:
   quorumWaitSeconds: 600
 
 upgrade:
-  # The image tag whose upgrade to finish, such as "0.5.0". Finishing enables the new formats and ends
+  # The image tag whose upgrade to finish, such as "0.6.0". Finishing enables the new formats and ends
   # the rollback. Set this value once all pods run that tag. Any other tag ignores the value.
   finish: ""
 
