@@ -78,10 +78,35 @@ func (r *Request) onceRequest(fence uint64) *coorddv1.LockOnceRequest {
 
 // reportsElapsed reports whether a read of a resolved key states how long the start has waited.
 func (r *Request) reportsElapsed(waited time.Duration) bool {
-	// A caller that retries with a scheduled key may have waited far longer than this request.
-	unknown := r.Job.GetElapsed() == nil && verb.HasScheduledTime(r.Job.GetKey())
+	unknown := r.mayHaveWaitedBefore() && !r.reportOwnWait
 	return r.Op == Acquire && !r.omitElapsed && !unknown &&
 		verb.ReportsElapsed(waited, r.Job.GetKeep() != nil, r.Job.GetKey())
+}
+
+// mayHaveWaitedBefore reports whether the caller sent a scheduled key without elapsed. If the request
+// is a retry, that caller may have waited far longer than this request.
+func (r *Request) mayHaveWaitedBefore() bool {
+	return r.Job.GetElapsed() == nil && verb.HasScheduledTime(r.Job.GetKey())
+}
+
+// readJobAsHolder reads the job's state under its lock. If this request has waited and its caller may
+// have waited before, one read cannot cover both waits. The leader rejects a start only with elapsed,
+// and counts a mark that expired before this request only without elapsed.
+func (r *Request) readJobAsHolder(then func(*coorddv1.LockOnceReply, *coorddv1.Error)) {
+	const shortestKeep = time.Second
+	if !r.mayHaveWaitedBefore() || r.env.Now()-r.startedAt < shortestKeep {
+		r.readJob(r.fence, then)
+		return
+	}
+	r.reportOwnWait = true
+	r.readJob(r.fence, func(job *coorddv1.LockOnceReply, err *coorddv1.Error) {
+		r.reportOwnWait = false
+		if err != nil || job.GetMark() != nil {
+			then(job, err)
+			return
+		}
+		r.readJob(r.fence, then)
+	})
 }
 
 // addWarning adds a warning about a job's start to the result, unless an earlier read returned the
@@ -175,7 +200,7 @@ func (r *Request) resumeJob(clockErr *coorddv1.Error) {
 
 // confirmJob verifies, while holding the lock, that the job has not completed.
 func (r *Request) confirmJob() {
-	r.readJob(r.fence, func(job *coorddv1.LockOnceReply, err *coorddv1.Error) {
+	r.readJobAsHolder(func(job *coorddv1.LockOnceReply, err *coorddv1.Error) {
 		switch {
 		case err == nil && job.GetMark() == nil:
 			r.respond(r.grant())

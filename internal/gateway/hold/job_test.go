@@ -215,6 +215,59 @@ func TestJobReportsHowLongItsStartWaited(t *testing.T) {
 	}
 }
 
+func TestJobWithoutElapsedIsAlsoCheckedWithMeasuredWait(t *testing.T) {
+	t.Parallel()
+	const key = "2026-12-22T01:00:00Z/cron/24h"
+	incomplete := &coorddv1.LockOnceReply{Key: key}
+	warning := &coorddv1.LockOnceReply{Key: key, Warning: "may be complete"}
+	done := &coorddv1.LockOnceReply{Key: key, Mark: &coorddv1.Mark{Key: key}}
+	stale := coorddv1.NewError(coorddv1.CodeRequestStale, "")
+	type result struct {
+		Done          bool
+		Code, Warning string
+	}
+	for name, tc := range map[string]struct {
+		wait                        time.Duration
+		withElapsed, withoutElapsed proto.Message // the leader's responses; nil if no read is expected
+		want                        result
+	}{
+		"backfill":                  {0, nil, warning, result{Warning: warning.Warning}},
+		"backfill after a wait":     {time.Minute, incomplete, warning, result{Warning: warning.Warning}},
+		"completed during the wait": {time.Minute, done, nil, result{Done: true}},
+		"completed before the wait": {time.Minute, incomplete, done, result{Done: true}},
+		"wait outlasts the record":  {time.Minute, stale, nil, result{Code: stale.Code}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			spec := acquire(time.Hour)
+			spec.Job = &coorddv1.LockOnceRequest{Key: key}
+			s := start(t, "upgraded", spec)
+			s.outage("lock.once", tc.wait)
+			s.replyToLast("lock.once", incomplete)
+			s.replyToLast("lock.take", granted)
+			respond := func(want *durationpb.Duration, reply proto.Message) {
+				if reply == nil {
+					return
+				}
+				if got := s.lastRequest().(*coorddv1.LockOnceRequest).Elapsed; !proto.Equal(got, want) {
+					t.Fatalf("lock.once has elapsed %v, want %v", got, want)
+				}
+				s.replyToLast("lock.once", reply)
+			}
+			respond(durationpb.New(s.now), tc.withElapsed)
+			respond(nil, tc.withoutElapsed)
+			if s.result == nil { // the gateway releases the lock first
+				s.replyToLast("lock.once", new(coorddv1.LockOnceReply))
+				s.replyToLast("session.close", &coorddv1.SessionCloseReply{Released: 1})
+			}
+			s.want(tc.want.Code)
+			got := result{s.result.JobDone, s.result.Err.GetCode(), s.result.Warning}
+			if got != tc.want {
+				t.Errorf("the start returned %+v, want %+v", got, tc.want)
+			}
+		})
+	}
+}
+
 func TestJobOmitsElapsedForOldLeader(t *testing.T) {
 	t.Parallel()
 	spec := acquire(0)

@@ -162,6 +162,7 @@ type Request struct {
 	jobStatus     *coorddv1.LockOnceReply // from the latest read
 	omitByTime    bool                    // an old leader rejected by_time
 	omitElapsed   bool                    // an old leader rejected elapsed
+	reportOwnWait bool                    // see readJobAsHolder
 	ttl           time.Duration
 	safe          time.Duration // earliest time at which the session can expire
 	renewOffset   time.Duration // see Result
