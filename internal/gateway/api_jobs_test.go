@@ -103,3 +103,24 @@ func TestJobRecordsWhyItDidNotStart(t *testing.T) {
 		})
 	}
 }
+
+// The Python and JavaScript clients up to 0.4.0 send these requests.
+func TestJobWithoutElapsedRunsOldKeyWithWarning(t *testing.T) {
+	t.Parallel()
+	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
+	nodetest.WaitLeader([]*nodetest.Node{r})
+	run := func(what string, day int) {
+		t.Helper()
+		key := time.Date(2020, 1, day, 0, 0, 0, 0, time.UTC).Format(time.RFC3339) + "/cron/24h"
+		job := r.Do("POST /jobs/x?ttl=1h&key=" + key)
+		if job.Text("state") != "RUN" || !strings.Contains(job.Text("warning"), "may repeat a completed run") {
+			t.Fatalf("%s returned %v, want RUN with a warning", what, job)
+		}
+		r.Do("POST /jobs/x/done?key="+key, tokenHeader, job.Text("token")).Want(t, "done", 200, "")
+	}
+	for day := 11; day >= 1; day-- { // the last start finds a full history of later runs
+		run("the backfill", day)
+	}
+	r.Do("DELETE /marks/x?all=true").Want(t, "unmark", 200, "")
+	run("the start after unmark", 1)
+}

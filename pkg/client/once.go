@@ -232,8 +232,8 @@ func (b *jobStart) elapsed(waited time.Duration) *durationpb.Duration {
 	if b.options.keep != nil {
 		keep = b.options.keep.AsDuration()
 	}
-	// A call with StartedAgo may retry an earlier call. Without a report, the leader assumes a wait
-	// since the scheduled time, but rejects the start only if the job's history has moved on.
+	// A call with StartedAgo may retry an earlier call, or catch up on an old run. Without a report,
+	// the leader skips a run that the job's history shows as completed, and rejects no start.
 	mayBeRetry := b.startedAgo > 0 && b.chosenKey == "" && waited < keep
 	if mayBeRetry || !verb.ReportsElapsed(waited, b.options.keep != nil, b.chosenKey) {
 		return nil

@@ -19,7 +19,9 @@ func startsJob(r *coorddv1.LockOnceRequest, reply *coorddv1.LockOnceReply) bool 
 }
 
 // checkLateStart keeps a start from repeating a run whose mark has expired. It adds that mark to the
-// reply, or returns an error if the job's record cannot show whether the run was completed.
+// reply, or returns an error if the job's record cannot show whether the run was completed. A start
+// without elapsed gets a warning instead of that error, because clients up to 0.4.0 send the same
+// request for a backfill.
 func checkLateStart(
 	op operation, v machine.Reader, r *coorddv1.LockOnceRequest, reply *coorddv1.LockOnceReply, wall, keep int64,
 ) *coorddv1.Error {
@@ -42,13 +44,16 @@ func checkLateStart(
 		Earliest:  earliestStart(run),
 	}
 	completion, known := start.Recall(&record)
-	if !known {
+	switch {
+	case !known && !start.HasWaited:
+		reply.Warning = joinWarnings(reply.Warning,
+			"the job runs, but may repeat a completed run whose mark has expired or was deleted")
+	case !known:
 		return verb.WithReason(Errorf(coorddv1.CodeRequestStale,
 			"job %q was not started: the start is later than marks are kept (%v), so the run may be complete; "+
 				"to run it anyway, start it again with its key and a retention (keep, --once-keep) above its age",
 			reply.Key, time.Duration(keep).Round(time.Second)), verb.ReasonMarkMayHaveExpired)
-	}
-	if completion != nil {
+	case completion != nil:
 		reply.Mark = markMessage(&machine.Mark{
 			Name:  op.name,
 			Key:   reply.Key,
@@ -59,7 +64,8 @@ func checkLateStart(
 		reply.Running = nil
 		reply.Warning = joinWarnings(reply.Warning,
 			fmt.Sprintf("the run was completed at %s, and its mark has expired since; keep marks for longer than a "+
-				"start waits (keep, --once-keep)", clockText(time.Unix(0, completion.Wall))))
+				"start waits (keep, --once-keep), or repeat the run with its key and a retention above its age",
+				clockText(time.Unix(0, completion.Wall))))
 	}
 	return nil
 }

@@ -29,6 +29,10 @@ func (f lateFixture) succeed(key string, keep time.Duration) {
 	f.command("a", machine.KindLockDone, "job", &machine.Done{Fence: fence, Key: key, Keep: int64(keep)})
 }
 
+func (f lateFixture) unmark() {
+	f.command("a", machine.KindLockUnmark, "job", &machine.Unmark{})
+}
+
 // runKey returns the key of the nth run of a job that runs every five minutes from two o'clock.
 func runKey(n int) string {
 	return twoOClock.Add(time.Duration(n)*5*time.Minute).UTC().Format(time.RFC3339) + "/cron/5m"
@@ -41,17 +45,19 @@ func (f lateFixture) succeedRuns(first, last int, keep time.Duration) {
 	}
 }
 
-// confirm returns the result of the check under the lock: run, done or an error code.
-func (f lateFixture) confirm(key string, elapsed, keep *durationpb.Duration) string {
+// confirm returns the result of the check under the lock: run, warn (run with a warning), done or an
+// error code.
+func (f lateFixture) confirm(r *coorddv1.LockOnceRequest) string {
 	op := f.op(verb.LockOnce)
 	op.name = "job"
-	fence := f.acquire("b", "job", coorddv1.OnceMetadata, key)
-	r := &coorddv1.LockOnceRequest{Key: key, Fence: fence, Elapsed: elapsed, Keep: keep}
+	r.Fence = f.acquire("b", "job", coorddv1.OnceMetadata, r.Key)
 	switch reply, bad := readOnce(op, f.m.Live(), r); {
 	case bad != nil:
 		return bad.Code
 	case reply.Mark != nil:
 		return "done"
+	case reply.Warning != "":
+		return "warn"
 	}
 	return "run"
 }
@@ -65,7 +71,7 @@ func TestLateStartRepeatsNoRun(t *testing.T) {
 	plainRun := func(f lateFixture) { f.at(0).succeed("k", hour) }
 	unmarked := func(f lateFixture) {
 		oneRun(f)
-		f.command("a", machine.KindLockUnmark, "job", &machine.Unmark{})
+		f.unmark()
 	}
 	for name, tc := range map[string]struct {
 		history       func(lateFixture)
@@ -78,7 +84,7 @@ func TestLateStartRepeatsNoRun(t *testing.T) {
 		"completed run, released client":    {oneRun, 2 * hour, runKey(0), nil, nil, "done"},
 		"completed before a late start":     {oneRun, 61 * time.Minute, runKey(0), d(57 * time.Minute), nil, "done"},
 		"displaced run":                     {manyRuns, 2 * hour, runKey(0), d(2 * hour), nil, stale},
-		"displaced run, released client":    {manyRuns, 2 * hour, runKey(0), nil, nil, stale},
+		"displaced run, released client":    {manyRuns, 2 * hour, runKey(0), nil, nil, "warn"},
 		"no record":                         {func(lateFixture) {}, 2 * hour, runKey(0), d(2 * hour), nil, stale},
 		"run missed in an outage":           {oneRun, 2 * hour, runKey(1), d(115 * time.Minute), nil, "run"},
 		"period selected after an outage":   {oneRun, 2 * hour, "2027-01-04T04:00:00Z/5m", d(2 * hour), nil, "run"},
@@ -103,10 +109,70 @@ func TestLateStartRepeatsNoRun(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := lateFixture{newJobFixture(t)}
 			tc.history(f)
-			if got := f.at(tc.now).confirm(tc.key, tc.elapsed, tc.keep); got != tc.want {
+			request := &coorddv1.LockOnceRequest{Key: tc.key, Elapsed: tc.elapsed, Keep: tc.keep}
+			if got := f.at(tc.now).confirm(request); got != tc.want {
 				t.Errorf("lock.once returned %s, want %s", got, tc.want)
 			}
 		})
+	}
+}
+
+// Clients up to 0.4.0 send no elapsed, so their backfills look like starts that have waited for long.
+func TestStartWithoutElapsedSkipsOnlyExpiredCompletion(t *testing.T) {
+	t.Parallel()
+	const minute, hour, day = time.Minute, time.Hour, 24 * time.Hour
+	type history func(f lateFixture, key string)
+	completed := func(f lateFixture, key string) { f.at(day).succeed(key, hour) }
+	unmarked := func(f lateFixture, key string) {
+		completed(f, key)
+		f.unmark()
+	}
+	thenFailed := func(first history, after time.Duration, reason string) history {
+		return func(f lateFixture, key string) {
+			first(f, key)
+			fence := f.at(day+after).acquire("a", "job", coorddv1.OnceMetadata, key)
+			f.command("a", machine.KindLockFail, "job", &machine.Fail{Fence: fence, Reason: reason})
+		}
+	}
+	shortMark := func(f lateFixture, key string) { f.at(day).succeed(key, 10*minute) }
+	cases := map[string]struct {
+		history history
+		after   time.Duration // the start is this much more than a day late
+		keep    *durationpb.Duration
+		want    string
+	}{
+		"no record":               {history: func(lateFixture, string) {}, want: "warn"},
+		"backfill":                {history: func(f lateFixture, _ string) { f.succeedRuns(1, 23, hour) }, want: "warn"},
+		"unmarked":                {unmarked, minute, nil, "warn"},
+		"unmarked, short keep":    {unmarked, minute, durationpb.New(5 * minute), "warn"},
+		"unmarked, long keep":     {unmarked, minute, durationpb.New(2 * day), "warn"},
+		"unmarked, rerun failed":  {thenFailed(unmarked, minute, ""), 2 * hour, nil, "warn"},
+		"expired":                 {completed, hour, nil, "done"},
+		"expired, keep above age": {completed, hour, durationpb.New(2 * hour), "warn"},
+		"expired, lock released":  {thenFailed(completed, hour, ""), 2 * hour, nil, "done"},
+		"expired early, skipped":  {thenFailed(shortMark, 20*minute, verb.JobAlreadyCompleted), hour, nil, "done"},
+		"expired, repeated, unmarked": {func(f lateFixture, key string) {
+			f.at(0).succeed(key, hour)
+			unmarked(f, key)
+		}, minute, nil, "warn"},
+	}
+	scheduled := twoOClock.UTC().Format(time.RFC3339)
+	for kind, keys := range map[string]struct{ recorded, started string }{
+		"cron":    {"/cron/5m", "/cron/5m"},
+		"period":  {"/5m", "/5m"},
+		"by time": {"/cron/5m", "/cron/1m"},
+	} {
+		for name, tc := range cases {
+			t.Run(kind+"/"+name, func(t *testing.T) {
+				f := lateFixture{newJobFixture(t)}
+				tc.history(f, scheduled+keys.recorded)
+				byTime := keys.started != keys.recorded
+				request := &coorddv1.LockOnceRequest{Key: scheduled + keys.started, Keep: tc.keep, ByTime: &byTime}
+				if got := f.at(day + tc.after).confirm(request); got != tc.want {
+					t.Errorf("lock.once returned %s, want %s", got, tc.want)
+				}
+			})
+		}
 	}
 }
 

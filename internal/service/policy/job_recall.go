@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // LateStart describes the start of a run that has no mark. The mark may have expired while the
@@ -23,22 +24,22 @@ type LateStart struct {
 
 // Recall uses a job's record, which outlasts its marks, to decide whether the start would repeat a
 // run. The result is the attempt that completed the run, or nil. known is false if the run may have
-// been completed by an attempt that the record lacks.
+// been completed although the result is nil.
 //
-// A mark that expired before the start began does not count, because its key may run again.
+// A mark that expired before a reported wait began does not count, because its key may run again.
 func (s LateStart) Recall(record *machine.JobRecord) (completion *machine.JobAttempt, known bool) {
+	if !s.HasWaited {
+		return s.recallWithoutWait(record)
+	}
 	began := s.Now - s.Waited
 	from := began - s.Keep // earlier completions do not count
-	waitedTooLong := s.HasWaited && s.Waited >= s.Keep
+	waitedTooLong := s.Waited >= s.Keep
 	late := waitedTooLong
 	witnessBy := began + s.Keep/2 // callers of one run start at slightly different times
-	switch scheduled := s.Earliest != 0 && s.Earliest <= s.Now; {
-	case scheduled && (!s.HasWaited || from <= s.Earliest):
+	if s.isDue() && from <= s.Earliest {
 		from = s.Earliest
 		witnessBy = from + s.Keep
 		late = s.Now >= witnessBy
-	case !s.HasWaited:
-		return nil, true
 	}
 	run := machine.ParseRun(s.Key)
 	// Another caller may have stored its mark with the shortest retention.
@@ -58,6 +59,39 @@ func (s LateStart) Recall(record *machine.JobRecord) (completion *machine.JobAtt
 	return nil, !waitedTooLong && !displaced
 }
 
+// isDue reports whether a schedule or period can have selected the key by now.
+func (s LateStart) isDue() bool { return s.Earliest != 0 && s.Earliest <= s.Now }
+
+// recallWithoutWait is Recall for a start that may be a deliberate backfill or rerun. The age of its
+// key does not show that a mark has expired; only the age of the run's latest completion does.
+func (s LateStart) recallWithoutWait(record *machine.JobRecord) (completion *machine.JobAttempt, known bool) {
+	if !s.isDue() {
+		return nil, true
+	}
+	for _, a := range successes(record) {
+		if a.Wall < s.Earliest || !machine.SameRun(s.Key, a.Key, s.ByTime) {
+			continue
+		}
+		if s.wasUnmarked(record, &a) {
+			return nil, false
+		}
+		return &a, true
+	}
+	firstExpiry := s.Earliest + s.Keep
+	return nil, s.Now < firstExpiry || s.hasAllSuccesses(record, s.Earliest, firstExpiry)
+}
+
+// wasUnmarked reports whether this start or an earlier attempt found the mark of a completion missing
+// before its expiry. The record has no entry for lock.unmark itself.
+func (s LateStart) wasUnmarked(record *machine.JobRecord, completion *machine.JobAttempt) bool {
+	expiry := completion.Wall + s.Keep
+	return s.Now < expiry || slices.ContainsFunc(record.Attempts, func(a machine.JobAttempt) bool {
+		isRerun := a.Key == completion.Key && a.Fence > completion.Fence && a.Reason != verb.JobAlreadyCompleted
+		return isRerun && a.Wall < expiry
+	})
+}
+
+// successes returns the record's completions, newest first.
 func successes(record *machine.JobRecord) (all []machine.JobAttempt) {
 	if record.LastSuccess != nil {
 		all = append(all, *record.LastSuccess)
