@@ -33,16 +33,22 @@ func TestLongScripts(t *testing.T) {
 // TestScripts runs the scripts that depend on real time or need several nodes, and those that are
 // too costly under the race detector.
 func TestScripts(t *testing.T) {
-	params := scriptParams(t, "testdata/script")
+	params := timedScriptParams(t, "testdata/script")
+	t.Parallel()
+	testscript.Run(t, params)
+}
+
+// timedScriptParams is scriptParams with the commands of the integration tier. Call it before
+// t.Parallel: a concurrent fork would keep the new executable open for writing.
+func timedScriptParams(t *testing.T, scripts string) testscript.Params {
+	params := scriptParams(t, scripts)
 	if raceBuild() {
-		// Before t.Parallel: a concurrent fork would keep the new executable open for writing.
 		dir, setup := plainCoordd(t), params.Setup
 		params.Setup = func(e *testscript.Env) error {
 			e.Setenv("PATH", dir+string(filepath.ListSeparator)+e.Getenv("PATH"))
 			return setup(e)
 		}
 	}
-	t.Parallel()
 	maps.Copy(params.Cmds, map[string]func(*testscript.TestScript, bool, []string){
 		"within":    scriptWithin,
 		"addresses": scriptAddresses,
@@ -52,7 +58,7 @@ func TestScripts(t *testing.T) {
 		"cable":     scriptCable,
 		"cut":       scriptCut,
 	})
-	testscript.Run(t, params)
+	return params
 }
 
 // plainCoordd returns a directory whose coordd runs without the race detector, which slows the
