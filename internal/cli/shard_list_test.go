@@ -69,6 +69,7 @@ func TestShardSummaryFitsOneScreen(t *testing.T) {
 	}
 }
 
+// Released in 0.5.0 and frozen: scripts parse this layout, whose first line begins with the state.
 func TestShardSummaryShowsHealth(t *testing.T) {
 	t.Parallel()
 	crash := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
@@ -116,6 +117,29 @@ SHARD  WORKER  ERROR
 	}
 }
 
+// Released in 0.5.0 and frozen, like the layout of a group with workers.
+func TestShardSummaryShowsGroupWithoutWorkers(t *testing.T) {
+	t.Parallel()
+	info := client.ShardsInfo{
+		Name:          "orders",
+		State:         client.ShardsDown,
+		RecordedCount: 2,
+		Reports:       []client.ShardReport{{Worker: "a", Crashed: true}},
+	}
+	const want = `state: DOWN - group "orders" has no workers
+recorded count: 2
+
+CRASHED  WORKER
+-        a
+`
+	var b strings.Builder
+	check(t, printShardSummary(&b, io.Discard, info))
+	if diff := cmp.Diff(want, b.String()); diff != "" {
+		t.Errorf("printShardSummary wrote other text (-want +got):\n%s", diff)
+	}
+}
+
+// Released in 0.5.0 and frozen: the past crashes of a healthy group go to stderr.
 func TestShardSummaryEndsWithWorkersOfHealthyGroup(t *testing.T) {
 	t.Parallel()
 	const summary = `state: OK - group "orders" has 1 shard and 1 worker: 0 unowned, 0 moving, 0 stuck

@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 )
 
+// Released in 0.5.0 and frozen: operators rely on the token to protect what a listed proxy forwards.
 func TestForwardedMetricsAndProfilesRequireToken(t *testing.T) {
 	t.Parallel()
 	const token = "0123456789abcdef"

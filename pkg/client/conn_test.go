@@ -1,6 +1,7 @@
 package client
 
 import (
+	"crypto/tls"
 	"errors"
 	"net"
 	"strings"
@@ -124,5 +125,23 @@ func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// Released in 0.5.0 and frozen: a TLSConfig requires TLS, even without nats.Secure. The rule comes
+// from nats.go, so an upgrade of that library could change it.
+func TestConnectWithTLSConfigRejectsPlainServer(t *testing.T) {
+	t.Parallel()
+	s := runNATS(t, &server.Options{Host: "127.0.0.1", Port: freePort(t)})
+	setConfig := func(o *nats.Options) error {
+		o.TLSConfig = &tls.Config{MinVersion: tls.VersionTLS12}
+		return nil
+	}
+	c, err := Connect(t.Context(), s.ClientURL(), WithTimeout(testenv.Timeout), WithNATSOptions(setConfig))
+	if err == nil {
+		defer c.Close()
+	}
+	if !errors.Is(err, nats.ErrSecureConnWanted) {
+		t.Errorf("Connect returned %v, want %v", err, nats.ErrSecureConnWanted)
 	}
 }

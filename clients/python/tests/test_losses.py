@@ -112,11 +112,15 @@ class StopTest(ClusterTest):
             return self.election.run(lead, stop=self.stop)
 
     def test_checks_fail_immediately_in_a_thread_that_never_read_lost(self) -> None:
+        # Released in 0.5.0 and frozen, with the exceptions that the next four tests describe.
         def lead(leadership: coordd.Leadership) -> None:
             leadership.check()
             self.stop.set()
             self.assertTrue(background(leadership.lost.is_set).result(TIMEOUT))
             self.assertEqual((leadership.valid(), leadership.remaining()), (False, 0))
+            with self.assertRaises(coordd.LockLost) as raised:
+                leadership.check()
+            self.assertEqual(raised.exception.code, "NOT_HELD")
             self.assertEqual(self.election.leader().fence, leadership.fence)
             leadership.check()
             self.fail("check returned after the stop, want LockLost")
