@@ -28,7 +28,7 @@ func TestWriteSample(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for seed := range uint64(1000) {
+	for seed := range uint64(10000) {
 		if log, snapshot := recordSample(t, seed); snapshot != nil {
 			write("entries-"+name+".jsonl", log)
 			write("snapshot-"+name, snapshot)
@@ -41,7 +41,7 @@ func TestWriteSample(t *testing.T) {
 }
 
 // recordSample runs a workload through the finish of each release. The snapshot is nil if the state
-// lacks a kind of object that testOldSnapshot requires.
+// lacks a kind of object that testOldSnapshot requires, or an unmarked attempt.
 func recordSample(t *testing.T, seed uint64) (log, snapshot []byte) {
 	m := New()
 	w := newWorkload(m, randomPick(seed))
@@ -67,10 +67,18 @@ func recordSample(t *testing.T, seed uint64) (log, snapshot []byte) {
 	for range 240 {
 		c := m.Live().Counts()
 		varied := c.LocksHeld >= 2 && c.Sessions >= 5 && min(c.Sequences, c.LockWaiters, c.Latches, c.Barriers) > 0
-		if varied && snapshot == nil {
+		if varied && snapshot == nil && hasUnmarkedAttempt(m) {
 			snapshot = save(t, m.Live())
 		}
 		apply(w.entry())
 	}
 	return entries.Bytes(), snapshot
+}
+
+func hasUnmarkedAttempt(m *Machine) (found bool) {
+	for _, e := range m.jobs.records.Values() {
+		r := e.decode()
+		r.eachAttempt(func(a *JobAttempt) { found = found || a.Unmarked })
+	}
+	return found
 }

@@ -1,8 +1,10 @@
 package machine
 
 import (
+	"slices"
 	"strings"
 
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/pkg/locks"
 )
 
@@ -88,6 +90,22 @@ func (m *Machine) forgetJob(_ *session, c *Command) Reply {
 		reply.Entries = 1
 	}
 	return Reply{Index: m.index, Lock: reply}
+}
+
+// recordUnmark flags the completions that an unmark names, even if their marks have expired. A later
+// start could otherwise mistake the missing mark for an expired one, and skip the run.
+func (m *Machine) recordUnmark(lock string, u *Unmark) {
+	r, exists := m.jobs.record(lock)
+	if !exists || m.version < version.V060 {
+		return
+	}
+	r.eachAttempt(func(a *JobAttempt) {
+		if a.Outcome == OutcomeOK && (u.Key == "" || SameRun(u.Key, a.Key, u.ByTime)) {
+			a.Unmarked = true
+		}
+	})
+	m.jobBuf = r.encode(m.jobBuf)
+	m.jobs.records.Set(lock, slices.Clone(m.jobBuf)) // the size and the index entries are unchanged
 }
 
 // startAttempt must be called for every new hold.

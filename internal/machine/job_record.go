@@ -1,6 +1,10 @@
 package machine
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/coordd/coordd/internal/protocol/version"
+)
 
 // JobOutcome is the result of an attempt. Values are stored in snapshots.
 type JobOutcome uint8
@@ -22,6 +26,7 @@ type JobAttempt struct {
 	Wall        int64 // end time, in Unix nanoseconds
 	Duration    int64 // nanoseconds of cluster time
 	Outcome     JobOutcome
+	Unmarked    bool // lock.unmark has named this completion since the upgrade to 0.6.0 was finished
 	HasExitCode bool
 	ExitCode    int64
 	Reason      string
@@ -66,6 +71,18 @@ func (r *JobRecord) CurrentSuccess() *JobAttempt {
 		return r.currentSuccess
 	}
 	return r.LastSuccess
+}
+
+// eachAttempt calls f for every stored copy of an attempt.
+func (r *JobRecord) eachAttempt(f func(*JobAttempt)) {
+	for i := range r.Attempts {
+		f(&r.Attempts[i])
+	}
+	for _, a := range []*JobAttempt{r.LastSuccess, r.currentSuccess} {
+		if a != nil {
+			f(a)
+		}
+	}
 }
 
 // add applies an attempt that ended at cluster time now, and returns the runs missed before it.
@@ -221,11 +238,34 @@ func (a *JobAttempt) fields(f *fields) {
 	f.int(&a.Wall)
 	f.int(&a.Duration)
 	enum(f, &a.Outcome)
-	f.bool(&a.HasExitCode)
+	a.flags(f)
 	if a.HasExitCode {
 		f.int(&a.ExitCode)
 	}
 	f.string(&a.Reason)
+}
+
+// Flags of an encoded attempt. Releases up to 0.5.0 store only attemptHasExitCode.
+const (
+	attemptHasExitCode byte = 1 << iota
+	attemptUnmarked
+)
+
+func (a *JobAttempt) flags(f *fields) {
+	var flags byte
+	if a.HasExitCode {
+		flags |= attemptHasExitCode
+	}
+	if a.Unmarked {
+		flags |= attemptUnmarked
+	}
+	enum(f, &flags)
+	a.HasExitCode = flags&attemptHasExitCode != 0
+	a.Unmarked = flags&attemptUnmarked != 0
+	tooNew := a.Unmarked && f.reads && snapshotNeeds(f.r.version) < version.V060
+	if flags&^(attemptHasExitCode|attemptUnmarked) != 0 || tooNew {
+		f.r.fail("unknown flags in a job attempt")
+	}
 }
 
 // encodedJob is a stored JobRecord. The encoded form takes less than half the memory, and its size

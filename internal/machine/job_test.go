@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 // jobEpoch is the wall time at which a job rig starts, and the scheduled time of the keys below.
@@ -265,6 +267,32 @@ func TestJobForgetKeepsMarks(t *testing.T) {
 	wantEqual(t, "records deleted by a second request", p.mustDo(forget).Entries, 0)
 	wantEqual(t, "JobCounts", r.m.Live().JobCounts(jobWall(5*time.Hour), 1), JobCounts{Totals: JobTotals{OK: 1}})
 	r.wantMarks("x:" + hourlyKey)
+}
+
+func TestJobRecordShowsUnmarkOnlyAfterTheFinish(t *testing.T) {
+	t.Parallel()
+	r, p := newJobRig(t)
+	p.completeJob("x", "other")
+	p.completeJob("x", hourlyKey)
+	unmarked := func(m *Machine) (keys []string) {
+		record, _ := m.Live().JobRecord("ns", "x")
+		record.eachAttempt(func(a *JobAttempt) {
+			if a.Unmarked {
+				keys = append(keys, a.Key)
+			}
+		})
+		return keys
+	}
+	unmark := Command{Kind: KindLockUnmark, Name: "x", Body: &Unmark{Key: hourlyKey}}
+	r.entry(FinishCommand(version.V050), secretCommand(1))
+	p.mustDo(unmark)
+	wantEqual(t, "unmarked attempts before the finish", unmarked(r.m), nil)
+
+	r.entry(FinishCommand(version.V060))
+	p.mustDo(unmark)
+	snapshot := save(t, r.m.Live())
+	wantEqual(t, "unmarked attempt and last success", unmarked(restore(t, snapshot)), []string{hourlyKey, hourlyKey})
+	wantEqual(t, "unmarked attempts in a backup for 0.4.0", unmarked(restore(t, downgraded(t, snapshot))), nil)
 }
 
 func TestJobRecordsSurviveRestoreFromBackup(t *testing.T) {

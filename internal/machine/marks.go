@@ -195,6 +195,7 @@ func (m *Machine) unmark(_ *session, c *Command) Reply {
 	for _, id := range ids {
 		m.forgetMark(id)
 	}
+	m.recordUnmark(keyOf(c.Namespace, c.Name), u)
 	return Reply{Index: m.index, Lock: &LockReply{State: StateUnmarked, Entries: uint64(len(ids))}}
 }
 

@@ -62,6 +62,7 @@ func downgradeJob(from *fields) []byte {
 	from.string(&lock)
 	r.fields(from)
 	r.followsRuns = false
+	r.eachAttempt(func(a *JobAttempt) { a.Unmarked = false })
 	if success := slices.IndexFunc(r.Attempts, func(a JobAttempt) bool { return a.Outcome == OutcomeOK }); success >= 0 {
 		r.Failures = uint64(success)
 	} else {

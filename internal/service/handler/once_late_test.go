@@ -9,6 +9,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 // lateFixture runs the lock "job" at given times after two o'clock.
@@ -134,6 +135,13 @@ func TestStartWithoutElapsedSkipsOnlyExpiredCompletion(t *testing.T) {
 			f.command("a", machine.KindLockFail, "job", &machine.Fail{Fence: fence, Reason: reason})
 		}
 	}
+	thenUnmarked := func(after time.Duration) history {
+		return func(f lateFixture, key string) {
+			completed(f, key)
+			f.apply(machine.FinishCommand(version.V060))
+			f.at(day + after).unmark()
+		}
+	}
 	shortMark := func(f lateFixture, key string) { f.at(day).succeed(key, 10*minute) }
 	cases := map[string]struct {
 		history history
@@ -141,12 +149,18 @@ func TestStartWithoutElapsedSkipsOnlyExpiredCompletion(t *testing.T) {
 		keep    *durationpb.Duration
 		want    string
 	}{
-		"no record":               {history: func(lateFixture, string) {}, want: "warn"},
-		"backfill":                {history: func(f lateFixture, _ string) { f.succeedRuns(1, 23, hour) }, want: "warn"},
-		"unmarked":                {unmarked, minute, nil, "warn"},
-		"unmarked, short keep":    {unmarked, minute, durationpb.New(5 * minute), "warn"},
-		"unmarked, long keep":     {unmarked, minute, durationpb.New(2 * day), "warn"},
-		"unmarked, rerun failed":  {thenFailed(unmarked, minute, ""), 2 * hour, nil, "warn"},
+		"no record":              {history: func(lateFixture, string) {}, want: "warn"},
+		"backfill":               {history: func(f lateFixture, _ string) { f.succeedRuns(1, 23, hour) }, want: "warn"},
+		"unmarked":               {unmarked, minute, nil, "warn"},
+		"unmarked, short keep":   {unmarked, minute, durationpb.New(5 * minute), "warn"},
+		"unmarked, long keep":    {unmarked, minute, durationpb.New(2 * day), "warn"},
+		"unmarked, rerun failed": {thenFailed(unmarked, minute, ""), 2 * hour, nil, "warn"},
+		"unmarked long ago":      {thenUnmarked(minute), 2 * hour, nil, "warn"},
+		"unmarked after expiry":  {thenUnmarked(2 * hour), 3 * hour, nil, "warn"},
+		"unmarked, repeated, expired": {func(f lateFixture, key string) {
+			thenUnmarked(minute)(f, key)
+			f.succeed(key, hour)
+		}, 2 * hour, nil, "done"},
 		"expired":                 {completed, hour, nil, "done"},
 		"expired, keep above age": {completed, hour, durationpb.New(2 * hour), "warn"},
 		"expired, lock released":  {thenFailed(completed, hour, ""), 2 * hour, nil, "done"},

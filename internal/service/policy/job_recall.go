@@ -72,7 +72,7 @@ func (s LateStart) recallWithoutWait(record *machine.JobRecord) (completion *mac
 		if a.Wall < s.Earliest || !machine.SameRun(s.Key, a.Key, s.ByTime) {
 			continue
 		}
-		if s.wasUnmarked(record, &a) {
+		if a.Unmarked || s.wasUnmarked(record, &a) {
 			return nil, false
 		}
 		return &a, true
@@ -82,7 +82,7 @@ func (s LateStart) recallWithoutWait(record *machine.JobRecord) (completion *mac
 }
 
 // wasUnmarked reports whether this start or an earlier attempt found the mark of a completion missing
-// before its expiry. The record has no entry for lock.unmark itself.
+// before its expiry. Until the upgrade to 0.6.0 is finished, the record does not show an unmark.
 func (s LateStart) wasUnmarked(record *machine.JobRecord, completion *machine.JobAttempt) bool {
 	expiry := completion.Wall + s.Keep
 	return s.Now < expiry || slices.ContainsFunc(record.Attempts, func(a machine.JobAttempt) bool {
