@@ -116,6 +116,8 @@ PYTHON ?= /usr/bin/python3
 TEST_JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
 # These start first, so that they do not run alone at the end.
 SLOW_PACKAGES := ./pkg/client ./pkg/raft/storage/badgerlog ./pkg/raft/node
+# The measurements and long simulations of the default tier, which `make test` leaves to `make test-slow`.
+SLOW_TESTS := Test(Scaling|SeedsWith|SeedsThat|SeedIsDeterministic|ShrinkMinimizes|ShardCrowd|ShardStates|JobStates|ClusterLimitOf|ShardsHealthFollows)
 # The packages of `make test-race`, and a pattern of tests to skip.
 RACE ?= ./...
 RACE_SKIP ?=
@@ -176,12 +178,12 @@ LOAD_KEYED ?= 5m
 
 # With fewer garbage collections, the compiler, the linker and the linters need less CPU time. The
 # end-to-end suites and the benchmarks keep the default, as deployed nodes do.
-test test-integration test-mutation: export GOGC = 400
+test test-slow test-integration test-mutation: export GOGC = 400
 lint-%: export GOGC = 400
 lint/%: export GOGC = 400
 check-%: export GOGC = 400
 # The tests reuse large buffers, which Linux would otherwise have to map again.
-test: export GODEBUG = madvdontneed=0
+test test-slow: export GODEBUG = madvdontneed=0
 
 ##@ Build
 
@@ -218,9 +220,14 @@ clean: ## remove build outputs
 
 ##@ Test tiers
 
-test: ## go vet, and the default tier: unit tests, virtual-time clusters, single nodes, a few dozen simulator seeds (needs only Go)
+test: ## go vet, and the default tier without test-slow: unit tests, virtual-time clusters, single nodes, some simulator seeds (needs only Go)
 	$(GO) vet ./...
-	$(GO) test -p $(TEST_JOBS) $(SLOW_PACKAGES) ./...
+	$(GO) test -p $(TEST_JOBS) -skip '^$(SLOW_TESTS)' $(SLOW_PACKAGES) ./...
+
+# Linking the tests of all other packages would take longer than these tests.
+test-slow: packages = $(sort $(dir $(shell grep -rlE --include='*_test.go' '^func $(SLOW_TESTS)' ./api ./cmd ./examples ./internal ./pkg)))
+test-slow: ## the rest of the default tier: the scaling of commands, full clusters, and the seeds of each kind of simulation (needs only Go)
+	$(GO) test -p $(TEST_JOBS) -run '^$(SLOW_TESTS)' $(packages)
 
 # Without this setting each process that has the race detector sleeps for a second before it exits.
 test-race test-integration: export GORACE += atexit_sleep_ms=0
@@ -234,7 +241,7 @@ test-integration: files = $(filter-out $(addsuffix /%,$(INTEGRATION_SKIP)),$(tag
 test-integration: tagged = $(shell grep -rlE --include='*_test.go' '^//go:build (.*[^!])?integration' $(INTEGRATION))
 test-integration: packages = $(sort $(addprefix ./,$(dir $(files))))
 test-integration: tests = $(shell sed -nE 's/^func ((Test|Example|Fuzz)[[:alnum:]_]*).*/\1/p' $(files) </dev/null | paste -sd '|' -)
-test-integration: ## real-time clusters, CLI scripts and transport variants, with the race detector (needs gcc, curl and strace)
+test-integration: ## real-time clusters, CLI scripts and transport variants, with the race detector (needs gcc, curl, strace and full git history)
 	$(if $(files),,$(error no integration tests in $(INTEGRATION)))
 	$(GO) build -race=$(INTEGRATION_RACE) ./...
 	@$(GO) test -tags integration -count=1 -timeout 20m -race=$(INTEGRATION_RACE) -p 2 -parallel 8 -run '^($(tests))$$' $(packages)
@@ -246,7 +253,7 @@ canaries: ## test-mutation with a new search for the seeds that kill the mutants
 	$(GO) run ./internal/test/mutation/run -search -record -limit $(CANARY_LIMIT)
 
 # Older names for parts of the tiers.
-test-plain: test
+test-plain: test test-slow
 test-raced: test-race
 test-clusters: test-integration
 test-simulated: test-mutation

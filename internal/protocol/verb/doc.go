@@ -24,7 +24,7 @@
 //     for an unknown name, add its reply to describesNothing, so that the command names its namespace.
 //
 // Then describe the fields in docs/protocol.md and the release in docs/reference/versions.md, run
-// `make generate` again for the reference tables, and run `make test test-scaling`. Tests fail if a
+// `make generate` again for the reference tables, and run `make test test-slow`. Tests fail if a
 // verb lacks a handler, if a row is incomplete, or if a verb and its kind disagree. Other tests name
 // the lists of test cases that lack the verb, such as the floods of `make test-isolation`.
 package verb
