@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
@@ -248,21 +249,46 @@ func (c *Client) session(ctx context.Context) (*Session, error) {
 		if s != nil && s.Err() == nil {
 			return s, nil
 		}
+		s, err := c.awaitOpening(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if s.Err() == nil {
+			return s, nil
+		}
+	}
+}
+
+// awaitOpening waits for a new default session. If an earlier call's attempt ends at the rate limit,
+// this call continues until its own timeout.
+func (c *Client) awaitOpening(ctx context.Context) (*Session, error) {
+	began := c.clock.Now().Mono
+	var rejection error
+	expired := make(chan struct{})
+	for {
 		o := c.startOpening()
 		if o == nil {
-			continue // the client was just closed
+			return nil, fmt.Errorf("client is %w", ErrClosed)
 		}
 		select {
 		case <-o.done:
-			if o.err != nil {
-				return nil, o.err
-			}
-			if o.s.Err() == nil {
-				return o.s, nil
-			}
+		case <-expired:
+			return nil, rejection
 		case <-ctx.Done():
 			return nil, fmt.Errorf("failed to open session: %w", c.conn.explainStall(contextError(ctx), o.began))
 		}
+		left := c.cfg.timeout - (c.clock.Now().Mono - began)
+		if o.err == nil || left <= 0 || retry.ClassOf(o.err) != retry.Throttled {
+			return o.s, o.err
+		}
+		if s := c.liveSession(); s != nil { // another waiting call was faster
+			return s, nil
+		}
+		if rejection == nil {
+			timer := c.clock.AfterFunc(left, func() { close(expired) })
+			defer timer.Stop()
+		}
+		rejection = o.err
 	}
 }
 

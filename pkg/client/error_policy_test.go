@@ -31,30 +31,6 @@ func (r *Rig) throttle(verbs ...string) {
 	})
 }
 
-func TestThrottledCallSendsFewRequests(t *testing.T) {
-	for v, call := range map[string]func(context.Context, *Client) error{
-		"lock.acquire": func(ctx context.Context, c *Client) error { _, err := c.TryLock(ctx, "a"); return err },
-		"lock.get":     func(ctx context.Context, c *Client) error { _, err := c.LockInfo(ctx, "a"); return err },
-		"session.open": func(ctx context.Context, c *Client) error { _, err := c.NewSession(ctx); return err },
-	} {
-		t.Run(v, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r := newRig(t)
-				c := r.connect(t, WithTimeout(time.Minute))
-				r.throttle(v)
-				err := call(t.Context(), c)
-				if !errors.Is(err, ErrBusy) || errors.Is(err, ErrNoLeader) || isUnknown(err) {
-					t.Errorf("the call returned %v, want ErrBusy with a known outcome", err)
-				}
-				time.Sleep(time.Minute)
-				if n := len(r.Seen(v)); n != retry.ThrottledRequests {
-					t.Errorf("the call sent %d requests, want %d", n, retry.ThrottledRequests)
-				}
-			})
-		})
-	}
-}
-
 func TestThrottledWaitsContinueSlowly(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)

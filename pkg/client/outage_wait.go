@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
@@ -161,6 +162,9 @@ func (w *waiter) attempt(ctx context.Context, f func(context.Context) error) err
 	case cn.unreachable():
 		return cn.explainDisconnect(chain(cn.explainTimeout(ErrTimeout), cn.explainNoLeader(ErrNoLeader)))
 	}
+	if e, ok := errors.AsType[*Error](err); ok && e.Code == coorddv1.CodeBusy {
+		return chain(ErrTimeout, e) // the rejection of a shared request can precede this wait
+	}
 	return cn.explainStall(ErrTimeout, w.began)
 }
 
@@ -184,7 +188,7 @@ func (w *waiter) pace(ctx context.Context, attemptBegan time.Duration, err error
 	pause := attemptSpacing - took
 	switch retry.ClassOf(err) {
 	case retry.Throttled:
-		pause = throttlePause(retry.ThrottledRequests, err)
+		pause = throttlePause(math.MaxInt, err) // the attempt has used the short pauses
 	case retry.Quota, retry.Login:
 		pause = jitter(rejectedSpacing) - took
 	}

@@ -17,7 +17,8 @@ func throttlePause(n int, rejection error) time.Duration {
 }
 
 // handleThrottling handles a rejection by the rate limit, and reports whether the request ends with
-// it. A session parks its commands instead, so that they occupy no flight.
+// it. A session parks its commands, so that they occupy no flight, and the gateway can leave the
+// retry to its caller. Any other request retries until its context is done.
 func (a *pendingRequest) handleThrottling(rejection error, relay *retry.Relay) (final bool) {
 	a.throttled++
 	a.r.priority = true
@@ -28,16 +29,15 @@ func (a *pendingRequest) handleThrottling(rejection error, relay *retry.Relay) (
 	case relay != nil:
 		e, _ := errors.AsType[*Error](rejection)
 		final = !relay.Retries(e.response())
-	default:
-		final = a.throttled >= retry.ThrottledRequests
 	}
 	a.sleeping = true
 	a.timer.Reset(throttlePause(a.throttled, rejection))
 	return final
 }
 
-// park returns a throttled call to the queue until its turn, or fails it. A call that was certainly
-// not executed also returns its sequence number, which would otherwise close the window for releases.
+// park returns a throttled call to the queue until its turn, unless its caller has left. A call that
+// was certainly not executed also returns its sequence number, which would otherwise close the window
+// for releases.
 func (s *Session) park(c *call, rejection error) {
 	s.mu.Lock()
 	if cause := s.err; cause != nil {
@@ -52,8 +52,7 @@ func (s *Session) park(c *call, rejection error) {
 	c.throttled++
 	c.lastErr = rejection
 	if c.delivered == 0 && !c.resent {
-		waits := t != nil && !t.spec.tryOnce()
-		if c.abandoned || !waits && c.throttled >= retry.ThrottledRequests {
+		if c.abandoned {
 			s.mu.Unlock()
 			c.finish(nil, rejection)
 			return

@@ -2,6 +2,7 @@
 
 'use strict'
 
+const { waitAtMost } = require('./abort.cjs')
 const { checkCount } = require('./arguments.cjs')
 const { crypto, util: { inspect } } = require('./builtins.cjs').builtins
 const { monotonic } = require('./clock.cjs')
@@ -32,6 +33,7 @@ class Source {
   #binding
   #cluster // of the items that are ready
   #draw
+  #sleep
   #timeout
   #drawing = false
   /** @type {T[]} */
@@ -46,6 +48,8 @@ class Source {
     this.#timeout = context.transport.timeout
     /** @type {typeof draw} */
     this.#draw = (needed, policy) => draw(needed, policy).catch(context.fail)
+    /** @param {number} ms */
+    this.#sleep = ms => waitAtMost(ms, { signals: context.signals() }).catch(context.fail)
   }
 
   /** @returns {Promise<T>} */
@@ -63,9 +67,7 @@ class Source {
       try {
         if (!this.#ready.length || this.#cluster.successor) {
           this.#ready = []
-          this.#cluster = this.#binding.current
-          const policy = new CallPolicy(this.#waiting[0].began + this.#timeout)
-          this.#ready = await this.#draw(Math.min(this.#waiting.length, maxBatch), policy)
+          this.#ready = await this.#drawAtTurn()
         }
         const items = this.#ready.splice(0, this.#waiting.length)
         this.#waiting.splice(0, items.length).forEach(({ resolve }, i) => resolve(items[i]))
@@ -74,6 +76,26 @@ class Source {
       }
     }
     this.#drawing = false
+  }
+
+  /** At a rate limit, fails only the calls whose timeout ends before the next turn. */
+  async #drawAtTurn() {
+    let throttled = 0
+    for (;;) {
+      this.#cluster = this.#binding.current
+      const policy = new CallPolicy(this.#waiting[0].began + this.#timeout)
+      policy.throttled = throttled
+      try {
+        return await this.#draw(Math.min(this.#waiting.length, maxBatch), policy)
+      } catch (err) {
+        const retryAt = Math.max(policy.retryAt, policy.limit)
+        const expired = this.#waiting.findIndex(({ began }) => began + this.#timeout > retryAt)
+        if (classify(err) !== 'throttled' || expired < 0) throw err
+        for (const { reject } of this.#waiting.splice(0, expired)) reject(err)
+        throttled = policy.throttled
+        await this.#sleep(retryAt - monotonic())
+      }
+    }
   }
 }
 

@@ -20,7 +20,6 @@ const { classify, warn } = require('./errors.cjs')
  * @property {boolean} [started] an earlier round of the loop has succeeded
  */
 
-const throttledRequests = 4 // of one call
 const leastPauses = [50, 250, 1250] // after the first, the second and each later throttled request
 const loginRetry = 30_000 // a renewed certificate can arrive late
 const waitOverrun = 1700 // leaves a margin to the 2 s by which a wait may exceed its limit
@@ -31,6 +30,8 @@ const restartPause = 500
 class CallPolicy {
   /** How often the rate limit has rejected the call. */
   throttled = 0
+  /** The monotonic time of the retry after the latest of these rejections. */
+  retryAt = 0
   /** How long an outage may last before `outlasts` decides. */
   patience = Infinity
 
@@ -57,7 +58,7 @@ class CallPolicy {
     case 'busy':
       return backoff
     case 'throttled':
-      return this.throttled + 1 < throttledRequests ? this.pauseForTurn(err) : Infinity
+      return this.pauseForTurn(err)
     default:
       return Infinity
     }
@@ -69,7 +70,8 @@ class CallPolicy {
     const least = leastPauses[Math.min(this.throttled, leastPauses.length) - 1]
     const turn = milliseconds(err.details?.expires_in ?? '') || 0
     const pause = Math.max(turn, least) * (1 + Math.random() / 10)
-    return monotonic() + pause < this.limit ? pause : Infinity
+    this.retryAt = monotonic() + pause
+    return this.retryAt < this.limit ? pause : Infinity
   }
 
   /**
@@ -196,4 +198,4 @@ function warnOfRetry(subject, err, hint = '') {
   warn(code, `${subject} was interrupted; retrying: ${err.message}${hint}`)
 }
 
-module.exports = { CallPolicy, WaitPolicy, leastPauses, loginRetry, throttledRequests, warnOfRetry }
+module.exports = { CallPolicy, WaitPolicy, leastPauses, loginRetry, warnOfRetry }

@@ -9,7 +9,7 @@ import { aborted, defer, emptyProfile, until, warnings } from './cluster.mjs'
 import { grant, rejection, released, scriptedNode } from './servers.mjs'
 
 // This module needs the built-in modules, which the entry point loads.
-const { leastPauses, loginRetry, throttledRequests } = await import('../lib/policy.cjs')
+const { leastPauses, loginRetry } = await import('../lib/policy.cjs')
 const table = JSON.parse(readFileSync(new URL('../../testdata/errors.json', import.meta.url)))
 
 const profile = emptyProfile()
@@ -66,9 +66,7 @@ test('each error has the class of the shared table', () => {
 })
 
 test('the constants are those of the shared table', () => {
-  assert.deepEqual(
-    { requests_per_call: throttledRequests, least_pauses: leastPauses.map(ms => ms / 1000) },
-    table.throttled)
+  assert.deepEqual({ least_pauses: leastPauses.map(ms => ms / 1000) }, table.throttled)
   assert.equal(loginRetry / 1000, table.login_retry_seconds)
 })
 
@@ -99,28 +97,54 @@ test('BUSY is retried until the limit, and then reported', limit, async t => {
   }))
 })
 
-test('a throttled call pauses, stays at its node, and sends four requests', limit, async t => {
+test('a throttled call retries at one node while its turn is in time', limit, async t => {
   await Promise.all(calls.map(async call => {
-    const node = await scriptedNode(t, profile, () => throttled('0.100s'))
+    const turns = Array(5).fill(throttled('0.100s'))
+    const node = await scriptedNode(t, profile, first(...turns, throttled('9000s')))
     const other = await scriptedNode(t, profile, healthy)
     const c = profile.client(t, [node.address, other.address])
     await assert.rejects(call(c), { code: 'BUSY' })
     await c.close()
     const requests = [...node.sent('POST'), ...node.sent('DELETE')]
-    assert.deepEqual(requests.map(request => request.throttled), ['0', '1', '2', '3'],
+    assert.deepEqual(requests.map(request => request.throttled), [...'012345'],
       `Coordd-Throttled of each request of ${call}`)
-    for (const [i, least] of [100, 250, 1250].entries()) {
+    for (const [i, least] of [100, 250, 1250, 1250, 1250].entries()) {
       const pause = requests[i + 1].time - requests[i].time
       assert(pause > least - 20, `${call} paused for ${pause} ms, want at least ${least} ms`)
     }
   }))
 })
 
-test('the steps of a call share its four throttled requests', limit, async t => {
+test('a call succeeds after rejections of each step', limit, async t => {
   const turn = throttled('0.001s')
-  const { c, posts } = await connected(t, first(turn, turn, undefined, turn, turn))
-  await assert.rejects(c.sequence('x').next(), { code: 'BUSY' })
-  assert.equal(posts().length, 5, 'requests of the call')
+  const { c } = await connected(t, first(turn, turn, undefined, turn, turn))
+  assert.equal(await c.sequence('x').next(), 1n)
+})
+
+test('a throttled call reports BUSY at its timeout', limit, async t => {
+  await Promise.all(calls.map(async call => {
+    const { c } = await connected(t, () => throttled('0.100s'), { timeout: 4 })
+    await assert.rejects(call(c), { code: 'BUSY' }, String(call))
+  }))
+})
+
+test('a call that shares a throttled draw has its own timeout', limit, async t => {
+  let limited = true
+  const { c, posts } = await connected(t,
+    request => limited ? throttled('1.5s') : healthy(request), { timeout: 8 })
+  const ids = c.snowflake()
+  let failed = false
+  const early = assert.rejects(ids.next(), { code: 'BUSY' }).finally(() => {
+    failed = true
+    limited = false
+  })
+  await until('the first call has used half of its time', () => posts().length >= 4 || failed)
+  const joined = !failed
+  const [id] = await Promise.all([ids.next(), early])
+  assert.equal(id, 7n, 'the ID of the later call')
+  const [rejected, admitted] = posts().slice(-2)
+  const pause = admitted.time - rejected.time
+  assert(!joined || pause > 1480, `the later call paused for ${pause} ms, want at least 1500 ms`)
 })
 
 test('a turn after the limit is reported at once', limit, async t => {
@@ -145,7 +169,7 @@ test('a throttled wait delays no release, and ends with its signal', limit, asyn
 
 test('a wait reports each cause once, and keeps its key', limit, async t => {
   const messages = warnings(t, 'COORDD_RETRY')
-  const turns = Array(throttledRequests).fill(throttled('0.001s'))
+  const turns = Array(4).fill(throttled('0.001s'))
   for (const wait of waits) {
     const { c, posts } = await connected(t, first(busy, login, busy, login, ...turns))
     await wait(c)

@@ -15,7 +15,6 @@ from ._errors import CoorddError
 from ._runtime import log
 from ._time import monotonic
 
-REQUESTS_PER_CALL = 4  # a call reports the rate limit after this many rejections
 LEAST_PAUSES = (0.05, 0.25, 1.25)  # after each rejection by the rate limit
 LOGIN_RETRY = 30.0  # a renewed certificate can arrive late
 

@@ -15,8 +15,7 @@ from ._errors import CoorddError, error
 from ._failures import Failures
 from ._monitor import Monitor
 from ._node import CONNECT_TIMEOUT, FAILURES, Json, Latency, Message, Node, NoResponse
-from ._policy import (REQUESTS_PER_CALL, Contact, ErrorClass, Retry, backoff_after, classify,
-                      throttle_pause)
+from ._policy import Contact, ErrorClass, Retry, backoff_after, classify, throttle_pause
 from ._runtime import process, scheduler
 from ._time import Instant, monotonic, now
 
@@ -307,15 +306,19 @@ class _Request:
         failures.add(node, attempt, failure, truncated)
         return failures
 
+    def _maybe_executed(self) -> bool:
+        return self.method != "GET" and self.call.unresolved > self.unresolved
+
     def _after_throttling(self, node: Node, attempt: Attempt, err: CoorddError) -> None:
         """Stays at the node: the limit is the leader's."""
         call = self.call
         call.throttled += 1
         call.cause = err
-        self._record(node, attempt, err)
+        failures = self._record(node, attempt, err)
         pause = throttle_pause(call.throttled, err)
-        exhausted = call.throttled >= REQUESTS_PER_CALL or monotonic() + pause >= self.end
-        if self.retry is None and exhausted:
+        if self.retry is None and monotonic() + pause >= self.end:
+            if self._maybe_executed():
+                raise failures.error(reached=True, maybe_executed=True)
             raise err
         self._pause(err, pause)
 
@@ -361,8 +364,7 @@ class _Request:
             self.outage_at = time + self.timeout  # a node had the request until now
         reached = contact.reached and not self.optional
         if time >= min(self.retries_end, self.outage_at) or failures.permanent(reached):
-            maybe_executed = self.method != "GET" and call.unresolved > self.unresolved
-            err = call.cause = failures.error(reached, maybe_executed)
+            err = call.cause = failures.error(reached, self._maybe_executed())
             if self.retry is None or time >= self.due or not self.retry.continues(err):
                 raise err
         self._back_off()

@@ -24,6 +24,10 @@ async def lock_async(c: coordd.Client) -> None:
         pass
 
 
+async def try_lock_async(c: coordd.Client) -> None:
+    await coordd.AsyncClient(c).try_lock("x")
+
+
 async def run_async(c: coordd.Client) -> None:
     await coordd.AsyncClient(c).election("x").run(lambda _: asyncio.sleep(0))
 
@@ -57,8 +61,7 @@ class TableTest(unittest.TestCase):
                 self.assertEqual(_policy.classify(_node.error_of(body, status)).value, row["class"])
 
     def test_constants_match(self) -> None:
-        self.assertEqual({"requests_per_call": _policy.REQUESTS_PER_CALL,
-                          "least_pauses": list(_policy.LEAST_PAUSES)}, TABLE["throttled"])
+        self.assertEqual({"least_pauses": list(_policy.LEAST_PAUSES)}, TABLE["throttled"])
         self.assertEqual(_policy.LOGIN_RETRY, TABLE["login_retry_seconds"])
 
     def test_pause_is_the_longer_one_with_little_jitter(self) -> None:
@@ -159,22 +162,33 @@ class PolicyTest(ScriptedTest):
         self.node.handle = lambda _: BUSY if self.node.requests[1:] else None
         self.assert_code("BUSY", c.try_lock, "x")
 
-    def test_throttled_call_sends_four_requests_to_one_node(self) -> None:
-        self.node.reject(throttled("0.1s"))
-        for name, call in CALLS.items():
-            with self.subTest(name):
+    def test_throttled_call_retries_at_one_node_while_its_turn_is_in_time(self) -> None:
+        for name, call in {**CALLS, "asyncio": lambda c: asyncio.run(try_lock_async(c))}.items():
+            with self.subTest(name), mock.patch.object(_policy, "LEAST_PAUSES", (0.01, 0.05)):
                 self.node.requests.clear()
+                self.node.script(*[throttled("0.03s")] * 6, throttled("9000s"))
                 err = self.assert_code("BUSY", call, self.connect())
                 self.assertEqual(err.details["reason"], "rate_limit")
                 requests = self.node.requests
-                self.assertEqual([r.headers["Coordd-Throttled"] for r in requests], list("0123"))
+                self.assertEqual([r.headers["Coordd-Throttled"] for r in requests], list("0123456"))
                 self.assertEqual(len({r.connection for r in requests}), 1, "connections")
-                for before, after, least in zip(requests, requests[1:], (0.1, 0.25, 1.25)):
+                for before, after, least in zip(requests, requests[1:], [0.03] + [0.05] * 5):
                     self.assertGreaterEqual(after.arrived - before.arrived, least, "pause")
 
-    def test_steps_of_a_call_share_the_count_of_rejections(self) -> None:
-        self.node.script(*[throttled("0s"), serve] * 2, *[throttled("0s")] * 2)
-        self.assert_code("BUSY", self.connect().sequence("x").next)
+    def test_call_succeeds_after_rejections_of_each_step(self) -> None:
+        self.node.script(*[throttled("0s"), serve] * 2, *[throttled("0s")] * 5)
+        with mock.patch.object(_policy, "LEAST_PAUSES", (0.01,)):
+            self.connect().sequence("x").next()
+
+    def test_throttled_call_reports_busy_at_its_timeout(self) -> None:
+        self.node.reject(throttled("0.1s"))
+        self.assert_code("BUSY", background(self.connect(timeout=4).try_lock, "x").result, TIMEOUT)
+
+    def test_throttled_call_reports_a_lost_attempt(self) -> None:
+        self.node.script(failure(504, "TIMEOUT", True), throttled("9000s"))
+        err = self.assert_code("BUSY", self.connect().try_lock, "x")
+        self.assertIn("may have been executed", err.message)
+        until("the client withdraws the request", lambda: self.node.sent("DELETE"))
 
     def test_call_does_not_pause_beyond_its_timeout(self) -> None:
         self.node.reject(throttled("9000s"))

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"testing"
-	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 )
@@ -24,7 +23,6 @@ func TestClassesMatchPolicyOfAllClients(t *testing.T) {
 			Retryable    bool
 		}
 		Throttled struct {
-			Requests    int        `json:"requests_per_call"`
 			LeastPauses [3]float64 `json:"least_pauses"`
 		}
 		LoginSeconds float64 `json:"login_retry_seconds"`
@@ -46,9 +44,8 @@ func TestClassesMatchPolicyOfAllClients(t *testing.T) {
 			t.Errorf("Pause(%d) returned %v, want %v s", i+1, got, want)
 		}
 	}
-	if policy.Throttled.Requests != ThrottledRequests || policy.LoginSeconds != LoginPeriod.Seconds() {
-		t.Errorf("the policy has %d requests and %v, want %d and %v",
-			policy.Throttled.Requests, time.Duration(policy.LoginSeconds)*time.Second, ThrottledRequests, LoginPeriod)
+	if policy.LoginSeconds != LoginPeriod.Seconds() {
+		t.Errorf("the policy retries a login for %v s, want %v", policy.LoginSeconds, LoginPeriod)
 	}
 }
 

@@ -9,9 +9,6 @@ import (
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
-// ThrottledRequests is how many requests a call sends before it reports the rate limit.
-const ThrottledRequests = 4
-
 // leastPauses spread a call's requests if the limiter's own pauses are short.
 var leastPauses = [...]time.Duration{50 * time.Millisecond, 250 * time.Millisecond, 1250 * time.Millisecond}
 
