@@ -91,7 +91,7 @@ func NewJob(s gocron.Scheduler, c *client.Client, job Job, opts ...gocron.JobOpt
 		return nil, fmt.Errorf("failed to add job %q: %w", job.Name, err)
 	}
 	l.added.Store(&added)
-	return manualJob{added, l.starts}, nil
+	return added, nil
 }
 
 // validate rejects jobs that gocron would accept but that coordd would reject at every run.

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,6 +27,7 @@ type locker struct {
 	timetable timetable
 	starts    *startLog
 	added     atomic.Pointer[gocron.Job] // nil until NewJob returns
+	warnOnce  sync.Once
 
 	// active is full from Lock to Unlock. gocron passes nothing from Lock to the task, so only one
 	// run may be in that state, even after its lock is lost.
@@ -43,22 +45,41 @@ func (r skipReason) FailureReason() string { return string(r) }
 // Lock acquires the lock for the run that is due, unless that run is complete.
 func (l *locker) Lock(ctx context.Context, _ string) (gocron.Lock, error) {
 	acquire := l.acquire
-	limited := occupiesLimitedSlot()
-	if limited {
+	if occupiesLimitedSlot() {
 		acquire = l.acquireOrStandBy
 	}
-	run, err := acquire(ctx, l.starts.begin(limited))
+	l.starts.forgetIfRestarted(ctx)
+	queue := l.queue(ctx)
+	l.recordTimers(ctx, queue)
+	run, err := acquire(ctx, l.starts.begin(queue))
+	l.recordTimers(ctx, queue)
 	if err != nil {
-		l.starts.end()
 		// gocron discards the error unless the job has a listener.
 		if ctx.Err() == nil && !isRoutine(err) {
 			slog.WarnContext(ctx, "coordd: failed to start the job", "lock", l.job.Name, "error", err)
 		}
 		return nil, err
 	}
+	l.starts.forgetDiscarded(time.Now(), l.queue(ctx))
 	l.starts.setFailed(run.ScheduledTime()) // until the task succeeds
 	l.run.Store(run)
 	return l, nil
+}
+
+// queue returns the state of gocron's queue for this job. Only gocron's goroutines may call it.
+func (l *locker) queue(ctx context.Context) startQueue {
+	job := l.added.Load()
+	if job == nil || ctx.Err() != nil { // a restart replaces the queues
+		return startQueue{}
+	}
+	queue, err := readQueue(l.scheduler, (*job).ID())
+	if err != nil {
+		l.warnOnce.Do(func() {
+			slog.Warn("coordd: a start from gocron's queue may repeat a failed run; pass the result of "+
+				"gocron.NewScheduler to NewJob, and build with gocron v2.23.2", "lock", l.job.Name, "error", err)
+		})
+	}
+	return queue
 }
 
 // acquire waits for the lock in gocron's goroutine.
@@ -79,7 +100,9 @@ func (l *locker) acquire(ctx context.Context, pending pendingRun) (*client.Job, 
 func (l *locker) beginLatest(ctx context.Context, pending *pendingRun, opts ...client.LockOption) (*client.Job, error) {
 	for {
 		if pending.superseded() {
+			manual := pending.manual
 			*pending = l.starts.current()
+			pending.manual = manual
 		}
 		// Leave the queue in time, because releasing a granted run records a failure.
 		wait, cancel := context.WithDeadline(ctx, pending.nextDue)
@@ -100,15 +123,7 @@ func (l *locker) beginLatest(ctx context.Context, pending *pendingRun, opts ...c
 }
 
 func (l *locker) begin(ctx context.Context, pending *pendingRun, opts []client.LockOption) (*client.Job, error) {
-	// A period starts before its scheduled time, so a second lookup could select the upcoming run.
-	if l.job.Every != 0 && pending.periodKey == "" {
-		key, err := l.client.PeriodKey(ctx, l.job.Name, l.job.Every)
-		if err != nil {
-			return nil, err
-		}
-		pending.periodKey = key
-	}
-	if err := l.rejectSecondAttempt(ctx, pending); err != nil {
+	if err := l.resolveRun(ctx, pending); err != nil {
 		return nil, err
 	}
 	opts = slices.Concat(l.job.LockOptions, opts)
@@ -118,9 +133,16 @@ func (l *locker) begin(ctx context.Context, pending *pendingRun, opts []client.L
 	return l.client.BeginJob(ctx, l.job.Name, pending.periodKey, opts...)
 }
 
-// rejectSecondAttempt returns errAttempted if this scheduler has failed the pending run. The check
-// precedes the acquire, because every hold is recorded as an attempt.
-func (l *locker) rejectSecondAttempt(ctx context.Context, pending *pendingRun) (err error) {
+// resolveRun sets the key of an interval job's pending run, and returns errAttempted if this scheduler
+// has failed the run. The check precedes the acquire, because every hold is recorded as an attempt.
+func (l *locker) resolveRun(ctx context.Context, pending *pendingRun) (err error) {
+	// A period starts before its scheduled time, so a second lookup could select the upcoming run.
+	if l.job.Every != 0 && pending.periodKey == "" {
+		pending.periodKey, err = l.client.PeriodKey(ctx, l.job.Name, l.job.Every)
+		if err != nil {
+			return err
+		}
+	}
 	failed := l.starts.recentFailure()
 	if failed.IsZero() || pending.manual {
 		return nil
@@ -143,6 +165,10 @@ func (l *locker) task(ctx context.Context) error {
 		return fmt.Errorf("job %q did not run: gocron ignores job locks in a scheduler with an elector; "+
 			"remove the elector, or use Elector.Task", l.job.Name)
 	}
+	defer func() { // the timer of an upcoming run can fire during its attempt
+		l.recordTimers(ctx, l.queue(ctx))
+		l.starts.forgetDiscarded(run.ScheduledTime(), l.queue(ctx))
+	}()
 	err := run.Run(ctx, func(ctx context.Context, run *client.Job) error {
 		if ctx.Err() != nil {
 			return fmt.Errorf("job %q did not run: %w", l.job.Name, context.Cause(ctx))
@@ -158,7 +184,6 @@ func (l *locker) task(ctx context.Context) error {
 // Unlock releases the lock, unless the task has run and thereby released it.
 func (l *locker) Unlock(ctx context.Context) error {
 	defer func() { <-l.active }()
-	defer l.starts.end()
 	return l.run.Swap(nil).Fail(ctx, skipReason("gocron did not start the task"))
 }
 

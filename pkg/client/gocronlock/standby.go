@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -34,9 +35,9 @@ type standby struct {
 // acquireOrStandBy acquires the lock if the lock is free. Otherwise the wait continues in the
 // background.
 func (l *locker) acquireOrStandBy(ctx context.Context, pending pendingRun) (*client.Job, error) {
-	manual := pending.manual
 	wait := time.Duration(0)
 	previous := l.replaceStandby(nil)
+	manual := pending.manual || previous != nil && previous.pending.manual
 	if previous != nil && previous.finished.Load() {
 		if previous.err != nil && !previous.pending.superseded() {
 			return nil, previous.err
@@ -44,7 +45,7 @@ func (l *locker) acquireOrStandBy(ctx context.Context, pending pendingRun) (*cli
 		pending = previous.pending
 		wait = resumeWait
 	}
-	pending.manual = pending.manual || manual
+	pending.manual = manual
 	select {
 	case l.active <- struct{}{}:
 	default:
@@ -79,14 +80,27 @@ func (l *locker) standBy(ctx context.Context, pending pendingRun) {
 	s := &standby{pending: pending, cancel: cancel}
 	l.replaceStandby(s)
 	go func() {
+		defer cancel()
+		defer l.standby.CompareAndSwap(s, nil)
 		s.err = l.awaitFreeLock(ctx)
-		if ctx.Err() != nil {
+		if ctx.Err() != nil || l.hasAttempted(ctx, pending) {
 			return
 		}
 		s.finished.Store(true)
 		l.resume(ctx)
-		l.standby.CompareAndSwap(s, nil)
 	}()
+}
+
+// hasAttempted reports whether Lock would reject a resumed start. If gocron discarded such a start,
+// Lock would reject a RunNow in its place.
+func (l *locker) hasAttempted(ctx context.Context, pending pendingRun) bool {
+	if pending.manual || l.starts.recentFailure().IsZero() {
+		return false
+	}
+	if pending.superseded() {
+		pending = l.starts.current()
+	}
+	return errors.Is(l.resolveRun(ctx, &pending), errAttempted)
 }
 
 // awaitFreeLock acquires and releases the lock without a job key, which records no attempt. Keeping
@@ -112,10 +126,12 @@ func (l *locker) awaitFreeLock(ctx context.Context) error {
 // resume starts the job until Lock cancels ctx. LimitModeReschedule drops a start while all slots
 // are busy. LimitModeWait queues the start, and a second one would cause another attempt.
 func (l *locker) resume(ctx context.Context) {
+	expect := sync.OnceFunc(l.starts.expectResume)
 	for submitted := false; ctx.Err() == nil; sleep(ctx, resumeBackoff) {
 		job := l.added.Load()
 		queued := submitted && l.scheduler.JobsWaitingInQueue() > 0
 		if job != nil && !queued {
+			expect()
 			submitted = (*job).RunNow() == nil
 		}
 	}

@@ -1,7 +1,9 @@
 package gocronlock
 
 import (
+	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,8 +14,10 @@ const (
 	// timerSlack allows for a timer that fires early by the wall clock. coordd tolerates this much
 	// for every schedule.
 	timerSlack = 100 * time.Millisecond
-	// queueGap exceeds the time that gocron needs to pass from one queued start to the next.
-	queueGap = time.Second
+	// dispatchLimit is how long the start of a timer is expected if gocron has no queue for it.
+	dispatchLimit = time.Second
+	// maxTimers exceeds the capacity of gocron's queues.
+	maxTimers = 1024
 )
 
 var errAttempted = errors.New("this scheduler has already attempted the run")
@@ -23,52 +27,111 @@ type pendingRun struct {
 	started   time.Time
 	nextDue   time.Time // when a later run supersedes this one
 	periodKey string    // for an interval job, once resolved
-	manual    bool      // RunNow requested the start, which may therefore retry a failed run
+	manual    bool      // from RunNow or WithStartImmediately, so the start may retry a failed run
 }
 
 func (p *pendingRun) superseded() bool { return !time.Now().Before(p.nextDue) }
 
 // startLog follows the starts of one job in one scheduler. gocron does not tell a locker why or for
 // which time it starts a job, and a start can wait in gocron's queue for many runs.
+//
+// The log therefore expects one start for each timer and each resumed standby. Every other start
+// comes from RunNow. The log stops expecting a start that gocron may have discarded, because a
+// RunNow would be rejected in its place.
 type startLog struct {
 	timetable timetable
 
 	mu        sync.Mutex
 	due       time.Time // the latest scheduled time since the job was added, or zero
 	nextDue   time.Time
-	requested int       // calls of RunNow whose start has not arrived
-	active    int       // starts that have not ended
-	lastEnd   time.Time // of the latest start
-	failed    time.Time // scheduled time of the latest attempt, unless that attempt succeeded
+	expected  []time.Time // in ascending order: a timer's time, or zero for a standby
+	lastTimer time.Time
+	stopped   <-chan struct{} // closed when the scheduler stops, which can discard its queue
+	failed    time.Time       // scheduled time of the latest attempt, unless that attempt succeeded
 }
 
 func newStartLog(table timetable) *startLog {
 	return &startLog{timetable: table, nextDue: table.next(time.Now())}
 }
 
-// begin returns the run of a new start. The caller must call end.
-func (s *startLog) begin(limited bool) pendingRun {
+// recordTimers expects a start for each timer that has fired. NextRuns includes these timers until
+// Lock returns. Unlike the timetable, it omits the times at which the scheduler was stopped or paused.
+func (l *locker) recordTimers(ctx context.Context, queue startQueue) {
+	job := l.added.Load()
+	horizon := time.Now().Add(timerSlack)
+	for count := 1; job != nil && ctx.Err() == nil && count <= maxTimers; count *= 4 {
+		times, _ := (*job).NextRuns(count) // on failure, a scheduled start passes for RunNow
+		for _, at := range times {
+			if at.After(horizon) {
+				return
+			}
+			l.starts.expectTimer(at)
+		}
+		if queue.mode == noQueue || len(times) < count {
+			return
+		}
+	}
+}
+
+// forgetIfRestarted stops expecting the starts from before a restart of the scheduler.
+func (s *startLog) forgetIfRestarted(ctx context.Context) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	select {
+	case <-s.stopped:
+		s.expected = nil
+	default:
+	}
+	s.stopped = ctx.Done()
+}
+
+func (s *startLog) expectTimer(at time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if at.After(s.lastTimer) {
+		s.lastTimer = at
+		s.expected = append(s.expected, at)
+	}
+}
+
+func (s *startLog) expectResume() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.expected = slices.Insert(s.expected, 0, time.Time{})
+}
+
+// forgetDiscarded stops expecting the starts until the given time that cannot be in the queue.
+func (s *startLog) forgetDiscarded(until time.Time, queue startQueue) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for len(s.expected) > queue.atMost {
+		at := s.expected[queue.atMost]
+		if at.After(until) || at.After(time.Now()) {
+			return
+		}
+		s.expected = s.expected[1:]
+	}
+}
+
+// begin returns the run of a new start.
+func (s *startLog) begin(queue startQueue) pendingRun {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	// The jobs of Scheduler.Jobs bypass manualJob, but neither a timer nor a queue explains their start.
-	idle := !limited && s.active == 0 && now.Sub(s.lastEnd) > queueGap
-	manual := s.requested > 0 || idle && now.Add(timerSlack).Before(s.nextDue)
-	s.requested = max(s.requested-1, 0)
-	s.active++
 	run := s.currentLocked(now)
-	if manual {
+	if len(s.expected) == 0 {
 		run.started = now
 		run.manual = true
+		return run
+	}
+	at := s.expected[0]
+	s.expected = s.expected[1:]
+	if !at.IsZero() && !s.failed.IsZero() {
+		immediate := !s.timetable.next(at.Add(-time.Nanosecond)).Equal(at)
+		discarded := queue.mode == gocron.LimitModeReschedule && now.Sub(at) > dispatchLimit
+		run.manual = immediate || discarded
 	}
 	return run
-}
-
-func (s *startLog) end() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.active--
-	s.lastEnd = time.Now()
 }
 
 // current returns the run that is due, for a start that has waited until now.
@@ -107,26 +170,4 @@ func (s *startLog) recentFailure() time.Time {
 		return time.Time{}
 	}
 	return s.failed
-}
-
-func (s *startLog) addRequests(n int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.requested = max(s.requested+n, 0)
-}
-
-// manualJob is a gocron.Job that reports the calls of RunNow.
-type manualJob struct {
-	gocron.Job
-	starts *startLog
-}
-
-// RunNow starts the current run, even if the scheduler's attempt at that run has failed.
-func (j manualJob) RunNow() error {
-	j.starts.addRequests(1)
-	err := j.Job.RunNow()
-	if err != nil {
-		j.starts.addRequests(-1)
-	}
-	return err
 }

@@ -19,20 +19,33 @@ import (
 
 var errTask = errors.New("dependency is down")
 
+func limit(slots uint, mode gocron.LimitMode) []gocron.SchedulerOption {
+	return []gocron.SchedulerOption{gocron.WithLimitConcurrentJobs(slots, mode)}
+}
+
+func singleton(mode gocron.LimitMode) []gocron.JobOption {
+	return []gocron.JobOption{gocron.WithSingletonMode(mode)}
+}
+
+// modes are the configurations in which gocron dispatches, queues or discards a start.
+var modes = map[string]struct {
+	scheduler []gocron.SchedulerOption
+	job       []gocron.JobOption
+	discards  bool // gocron discards a start while the job runs
+}{
+	"plain":           {},
+	"singleton":       {job: singleton(gocron.LimitModeWait)},
+	"dropping":        {job: singleton(gocron.LimitModeReschedule), discards: true},
+	"limit":           {scheduler: limit(1, gocron.LimitModeWait)},
+	"slots":           {scheduler: limit(2, gocron.LimitModeWait)},
+	"reschedule":      {scheduler: limit(2, gocron.LimitModeReschedule), discards: true},
+	"limit-singleton": {scheduler: limit(1, gocron.LimitModeWait), job: singleton(gocron.LimitModeWait)},
+	"slots-singleton": {scheduler: limit(2, gocron.LimitModeWait), job: singleton(gocron.LimitModeWait), discards: true},
+}
+
 // Starts accumulate behind the first attempt, and all of them then select the current run.
 func TestSchedulerAttemptsEachRunOnce(t *testing.T) {
 	t.Parallel()
-	modes := map[string]struct {
-		scheduler []gocron.SchedulerOption
-		job       []gocron.JobOption
-	}{
-		"plain":      {},
-		"singleton":  {job: []gocron.JobOption{gocron.WithSingletonMode(gocron.LimitModeWait)}},
-		"dropping":   {job: []gocron.JobOption{gocron.WithSingletonMode(gocron.LimitModeReschedule)}},
-		"limit":      {scheduler: []gocron.SchedulerOption{gocron.WithLimitConcurrentJobs(1, gocron.LimitModeWait)}},
-		"slots":      {scheduler: []gocron.SchedulerOption{gocron.WithLimitConcurrentJobs(2, gocron.LimitModeWait)}},
-		"reschedule": {scheduler: []gocron.SchedulerOption{gocron.WithLimitConcurrentJobs(2, gocron.LimitModeReschedule)}},
-	}
 	c := connect(t, startNode(t, "app")["app"])
 	var wg sync.WaitGroup
 	for mode, opts := range modes {
