@@ -2,13 +2,17 @@ package gateway_test
 
 import (
 	"fmt"
+	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
 
@@ -127,5 +131,26 @@ func TestAdmittedRequestCompletesAllSteps(t *testing.T) {
 	}
 	if admitted != 2 { // the second job begins with two of the five tokens, and needs three
 		t.Errorf("the rate limit admitted %d jobs, want 2", admitted)
+	}
+}
+
+func TestSnowflakeCallerGetsItsTurn(t *testing.T) {
+	t.Parallel()
+	r := startThrottled(t, 1e-6)
+	r.Do("GET /locks/x").Want(t, "the first request", 200, "")
+	// The generator would retry for the whole timeout of this gateway.
+	g := gateway.New(gateway.Config{Connect: r.ConnectAs, Timeout: 2 * testenv.Timeout})
+	defer g.Close()
+	request := httptest.NewRequest("POST", gateway.Base+"/ids?format=snowflake", nil)
+	request.Header.Set(verb.ThrottledHeader, "0")
+	w := httptest.NewRecorder()
+	var responded atomic.Bool
+	go func() {
+		g.ServeHTTP(w, request)
+		responded.Store(true)
+	}()
+	testenv.Eventually(t, "the response", responded.Load)
+	if w.Code != 429 || !strings.Contains(w.Body.String(), verb.ReasonRateLimit) {
+		t.Errorf("POST /ids returned %d %s, want 429 with a turn", w.Code, w.Body)
 	}
 }

@@ -1,11 +1,14 @@
 package gateway
 
 import (
+	"context"
 	"strconv"
 	"sync"
+	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -16,6 +19,8 @@ const (
 	formatUUID7     = "uuid7"
 
 	maxPools = 16 // worker pools per login connection and namespace
+
+	slowLease = 500 * time.Millisecond // well below the clients' timeout for one attempt
 )
 
 // idsResponse is the response to POST /ids.
@@ -63,8 +68,13 @@ func generateIDs(c *call) error {
 		if key != nil {
 			return badRequest("%s is not supported for snowflake IDs: a retry returns new IDs", keyHeader)
 		}
-		ids, err := c.snowflakes(pool, int(m.GetCount()))
+		ctx, stop := c.untilThrottled(pool)
+		defer stop()
+		ids, err := c.snowflakes(ctx, pool, int(m.GetCount()))
 		if err != nil {
+			if cause := context.Cause(ctx); cause != nil && retry.ClassOf(cause) == retry.Throttled {
+				return cause
+			}
 			return err
 		}
 		return c.respond(&idsResponse{ids})
@@ -81,6 +91,28 @@ func generateIDs(c *call) error {
 	return c.respond(&idsResponse{out.GetIds()})
 }
 
+// untilThrottled returns a context that ends with the rate limit's rejection, for a caller that retries
+// at its turn. A generator serves many calls and retries by itself, so a slow call needs a read of its
+// own to get a turn.
+func (c *call) untilThrottled(pool string) (_ context.Context, stop func()) {
+	if !c.relay.CallerRetries {
+		return c.ctx, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(c.ctx)
+	op := c.operator()
+	timer := time.AfterFunc(slowLease, func() {
+		// The generator reports any other failure.
+		err := op.Ask(ctx, verb.WorkerGet.Name, pool, new(coorddv1.WorkerPoolRequest), new(coorddv1.WorkerPoolReply))
+		if err != nil && retry.ClassOf(err) == retry.Throttled {
+			cancel(err)
+		}
+	})
+	return ctx, func() {
+		timer.Stop()
+		cancel(nil)
+	}
+}
+
 // snowflakeSources holds the snowflake generators that a login has used.
 type snowflakeSources struct {
 	mu     sync.Mutex
@@ -92,19 +124,19 @@ type snowflakeSources struct {
 
 // snowflakes generates n IDs from a pool. The worker stays leased while the login's connection is
 // open and the generator is in use.
-func (c *call) snowflakes(pool string, n int) ([]string, error) {
+func (c *call) snowflakes(ctx context.Context, pool string, n int) ([]string, error) {
 	n = max(n, 1)
 	if n > verb.MaxIDTexts {
 		return nil, reject(coorddv1.CodeCountTooLarge, "requested %d IDs; the limit is %d per request",
 			n, verb.MaxIDTexts)
 	}
-	source, err := c.source(pool)
+	source, err := c.source(ctx, pool)
 	if err != nil {
 		return nil, err
 	}
 	ids := make([]string, n)
 	for i := range ids {
-		id, err := source.Next(c.ctx)
+		id, err := source.Next(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -115,7 +147,7 @@ func (c *call) snowflakes(pool string, n int) ([]string, error) {
 
 // source returns the generator for a pool. Each generator has its own client, because a client is
 // bound to one namespace.
-func (c *call) source(pool string) (*client.Snowflake, error) {
+func (c *call) source(ctx context.Context, pool string) (*client.Snowflake, error) {
 	f, key := &c.x.snowflakes, c.ns+"."+pool
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -130,7 +162,7 @@ func (c *call) source(pool string) (*client.Snowflake, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := cl.Snowflake(c.ctx, pool)
+	s, err := cl.Snowflake(ctx, pool)
 	if err != nil {
 		_ = cl.Close() // the client holds no lease
 		return nil, err
