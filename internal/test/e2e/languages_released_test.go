@@ -213,4 +213,33 @@ var releasedExceptions = map[string][]testException{"0.2.0": {
 		"js/test/servers.mjs", "a node is silent", "the client probes a silent node, which adds lost responses",
 		"proxy.lost++", "if (!request.startsWith('HEAD ')) proxy.lost++",
 	},
+}, "0.5.0": {
+	{"testdata/errors.json", "the constants", noRequestLimit, `"requests_per_call": 4, `, ""},
+	{
+		"python/tests/test_policy.py", "test_constants_match", noRequestLimit,
+		`"requests_per_call": _policy.REQUESTS_PER_CALL,`, "",
+	},
+	{
+		"python/tests/test_policy.py", "test_throttled_call_sends_four_requests_to_one_node", noRequestLimit,
+		`err = self.assert_code("BUSY", call, self.connect())
+                self.assertEqual(err.details`, `self.node.script(*[throttled("0.1s")] * 3, throttled("9000s"))
+                err = self.assert_code("BUSY", call, self.connect())
+                self.assertEqual(err.details`,
+	},
+	{
+		"python/tests/test_policy.py", "test_steps_of_a_call_share_the_count_of_rejections", noRequestLimit,
+		`*[throttled("0s")] * 2)`, `throttled("0s"), throttled("9000s"))`,
+	},
+	{"js/test/policy.test.mjs", "the constants", noRequestLimit, "requests_per_call: throttledRequests, ", ""},
+	{"js/test/policy.test.mjs", "a wait reports each cause once", noRequestLimit, "Array(throttledRequests)", "Array(4)"},
+	{
+		"js/test/policy.test.mjs", "a throttled call pauses", noRequestLimit,
+		"profile, () => throttled('0.100s'))", "profile, first(...Array(3).fill(throttled('0.100s')), throttled('9000s')))",
+	},
+	{
+		"js/test/policy.test.mjs", "the steps of a call share its four throttled requests", noRequestLimit,
+		"undefined, turn, turn)", "undefined, turn, throttled('9000s'))",
+	},
 }}
+
+const noRequestLimit = "only its timeout ends a throttled call, not its fourth request"
