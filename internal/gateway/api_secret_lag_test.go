@@ -96,3 +96,23 @@ func TestPlainValuesDoNotClaimKeyAfterUpgrade(t *testing.T) {
 	sendThrough(t, r, plain, "DELETE /locks/y?ttl=1h", "blocked")
 	acquire(t, r, "/locks/y?ttl=1h", keyHeader, "blocked")
 }
+
+// A restarted or replaced node can reach the leader before it has applied a configuration.
+func TestNodeWithoutVersionLimitSharesRetriesWithOtherNodes(t *testing.T) {
+	t.Parallel()
+	r := readyNode(t)
+	const what, key = "POST /locks/x?ttl=1h", "retried"
+	first := r.Do(what, keyHeader, key).Want(t, what, 200, "")
+	var reads atomic.Int32
+	limit := func() uint32 {
+		if reads.Add(1) < 10 {
+			return 0
+		}
+		return r.Service().VersionLimit()
+	}
+	replica := &laggingReplica{Service: r.Service()}
+	again := sendThrough(t, r, gateway.Config{Secrets: replica, Applied: replica.Applied, VersionLimit: limit}, what, key)
+	if again.Text("token") != first.Text("token") {
+		t.Errorf("the retry returned %v, want the token of %v", again, first)
+	}
+}

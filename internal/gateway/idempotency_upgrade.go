@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -116,10 +117,25 @@ func (p *plainTakes) begin(c *call, k *idempotencyKey) error {
 		return nil
 	}
 	p.key = k
+	if err := c.awaitVersionLimit(); err != nil {
+		return err
+	}
 	if !c.hasSecret(k) {
 		return nil
 	}
 	return c.selectTakeValues(k)
+}
+
+// awaitVersionLimit delays a lock.take while this node does not know the cluster's formats. The oldest
+// format has no AfterIndex, so the state machine would execute a plain attempt as a new request.
+func (c *call) awaitVersionLimit() error {
+	deadline := c.arrived.Add(cmp.Or(c.g.cfg.Timeout, commandTimeout))
+	for c.g.cfg.VersionLimit() == 0 {
+		if time.Now().After(deadline) || !c.sleep(c.g.ctx, 10*time.Millisecond) {
+			return errStateUnavailable
+		}
+	}
+	return nil
 }
 
 // sending keeps a plain attempt from opening a session after the secret. The state machine rejects

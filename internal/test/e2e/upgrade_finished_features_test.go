@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"sync/atomic"
 
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
@@ -43,6 +44,10 @@ func newSecretKeys(ctx context.Context, u *upgrade) feature {
 		transport.TLSClientConfig.Certificates = []tls.Certificate{cert}
 	}
 	web := &httpClient{http: &http.Client{Transport: noPassword{transport}}, nodes: u.Members, retries: new(atomic.Int64)}
+	// A node of 0.5.0 does not recognize a retry until that node has applied a configuration.
+	web.excuses = func(nd *node, e *httpError) bool {
+		return e.Code == coorddv1.CodeLocked && u.from.Version == "0.5.0" && nd.Process().Cmd.Path == u.old
+	}
 	f := &secretKeys{web: web, issuer: u.cluster}
 	testenv.Must(u.t, f.acquire(ctx, &f.first))
 	return f
