@@ -31,4 +31,4 @@ jobs:
         with:
           go-version: "1.26"
           check-latest: true
-      - run: make test
+      - run: make test test-slow
