@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -22,8 +24,8 @@ const longestVersionCheck = 3 * time.Second
 // finishUpgrade sends upgrade.finish. The NATS server of an old node denies that verb even to an admin.
 func (o *Operator) finishUpgrade(ctx context.Context, req, reply proto.Message) error {
 	err := o.sendFinish(ctx, req, reply)
-	if r, ok := reply.(*coorddv1.UpgradeFinishReply); ok && err == nil && r.GetPreviousRelease() == "" {
-		return o.confirmFinished(ctx)
+	if r, ok := reply.(*coorddv1.UpgradeFinishReply); ok && err == nil {
+		return o.confirmFinished(ctx, r)
 	}
 	if !permissionDenied(err) {
 		return err
@@ -35,10 +37,16 @@ func (o *Operator) finishUpgrade(ctx context.Context, req, reply proto.Message) 
 		"node of release 0.4.0 or earlier does; upgrade all members first, or grant that permission in external NATS")
 }
 
-// confirmFinished checks a response that reports nothing to finish. A leader of an earlier release
-// means the upgrade to its own release, although other members may already run a later one.
-func (o *Operator) confirmFinished(ctx context.Context) error {
+// confirmFinished checks a successful response. A leader of an earlier release reports the upgrade to
+// its own release, although other members may already run a later one.
+func (o *Operator) confirmFinished(ctx context.Context, reply *coorddv1.UpgradeFinishReply) error {
 	if o.c.conn.versionLimit.Load() >= version.Current {
+		return nil
+	}
+	if reply.GetPreviousRelease() != "" { // an error would hide the effect
+		const partial = "the leader finished only the upgrade to its own release, which precedes that of this " +
+			"program: finish again once all members are upgraded"
+		reply.Warning = strings.TrimPrefix(reply.Warning+"; "+partial, "; ")
 		return nil
 	}
 	ctx, cancel := clock.WithTimeout(ctx, o.c.clock, o.cfg.timeout, errCallTimeout)
@@ -52,10 +60,10 @@ func (o *Operator) confirmFinished(ctx context.Context) error {
 	}
 	best := mostCurrent(nodes)
 	finished := version.Earliest(best.GetClusterVersion()).Name
-	for _, n := range nodes {
-		if release := n.GetUpgrade().GetRollbackRelease(); release != "" && release == finished {
-			return oldLeaderError(best.GetMembers(), release)
-		}
+	runsLater := func(n *coorddv1.NodeStatus) bool { return n.GetUpgrade().GetRollbackRelease() == finished }
+	mayBeMixed := !allResponded(nodes) || slices.ContainsFunc(nodes, runsLater)
+	if best.GetClusterVersion() < version.Current && mayBeMixed {
+		return oldLeaderError(best.GetMembers(), finished)
 	}
 	return nil
 }

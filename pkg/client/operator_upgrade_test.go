@@ -12,6 +12,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
@@ -85,6 +87,49 @@ func TestOperatorFinishesUpgrade(t *testing.T) {
 			}
 			if got := requests.Load(); got != test.wantRequests {
 				t.Errorf("the leader received %d requests, want %d", got, test.wantRequests)
+			}
+		})
+	}
+}
+
+func TestOperatorChecksTheFinishOfAnEarlierLeader(t *testing.T) {
+	finished := &coorddv1.UpgradeStatus{Finished: true}
+	for name, test := range map[string]struct {
+		follower           *coorddv1.UpgradeStatus // nil if the follower is down
+		previous, wantCode string
+	}{
+		"no upgrade":        {follower: finished},
+		"upgraded follower": {follower: &coorddv1.UpgradeStatus{RollbackRelease: "0.5.0"}, wantCode: coorddv1.CodeChangeInProgress},
+		"silent follower":   {wantCode: coorddv1.CodeChangeInProgress},
+		"earlier upgrade":   {follower: finished, previous: "0.4.0"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			srv := startNATS(t, new(server.Options))
+			nodes := dialNATS(t, srv)
+			serve := func(subject string, response proto.Message) {
+				data, err := proto.Marshal(response)
+				check(t, err)
+				_, err = nodes.Subscribe(subject, func(m *nats.Msg) { _ = m.Respond(data) })
+				check(t, err)
+			}
+			serve("coord.admin.v1.upgrade.finish", &coorddv1.UpgradeFinishReply{PreviousRelease: test.previous})
+			active := []string{"n1", "n2"}
+			for i, upgrade := range []*coorddv1.UpgradeStatus{finished, test.follower} {
+				if upgrade != nil {
+					serve(subjects.ClusterStatus,
+						&coorddv1.NodeStatus{Name: active[i], Active: active, ClusterVersion: version.V050, Upgrade: upgrade})
+				}
+			}
+			check(t, nodes.Flush())
+
+			reply := new(coorddv1.UpgradeFinishReply)
+			op := connectTo(t, srv, WithTimeout(testenv.Timeout)).Operator()
+			err := op.Do(t.Context(), "upgrade.finish", "", new(coorddv1.UpgradeFinishRequest), reply)
+			if codeOf(err) != test.wantCode || (err == nil) != (test.wantCode == "") {
+				t.Errorf("Do returned %v, want the code %q", err, test.wantCode)
+			}
+			if want := test.previous != ""; (reply.Warning != "") != want {
+				t.Errorf("Do returned the warning %q, want a warning: %t", reply.Warning, want)
 			}
 		})
 	}
