@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"maps"
 	"strconv"
 	"sync"
 	"time"
@@ -115,9 +116,10 @@ func (c *call) untilThrottled(pool string) (_ context.Context, stop func()) {
 
 // snowflakeSources holds the snowflake generators that a login has used.
 type snowflakeSources struct {
-	mu     sync.Mutex
-	pools  map[string]*client.Snowflake // by namespace and name
-	counts map[string]int               // by namespace
+	mu      sync.Mutex
+	pools   map[string]*client.Snowflake // by namespace and name
+	leasing map[string]chan struct{}     // closed when the creation of a generator ends
+	counts  map[string]int               // by namespace
 
 	clients []*client.Client
 }
@@ -151,10 +153,21 @@ func (c *call) source(ctx context.Context, pool string) (*client.Snowflake, erro
 	f, key := &c.x.snowflakes, c.ns+"."+pool
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	for done := f.leasing[key]; done != nil; done = f.leasing[key] {
+		f.mu.Unlock()
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+		f.mu.Lock()
+		if ctx.Err() != nil {
+			return nil, context.Cause(ctx)
+		}
+	}
 	if s := f.pools[key]; s != nil {
 		return s, nil
 	}
-	if f.counts[c.ns] >= maxPools || len(f.pools) >= maxPools*maxPools && f.counts[c.ns] > 0 {
+	if f.counts[c.ns] >= maxPools || len(f.pools)+len(f.leasing) >= maxPools*maxPools && f.counts[c.ns] > 0 {
 		c.g.overloaded(c.tenant)
 		return nil, reject(coorddv1.CodeBusy, "too many worker pools in use (limit %d): retry in a minute", maxPools)
 	}
@@ -162,17 +175,27 @@ func (c *call) source(ctx context.Context, pool string) (*client.Snowflake, erro
 	if err != nil {
 		return nil, err
 	}
+	if f.pools == nil {
+		f.pools = make(map[string]*client.Snowflake)
+		f.leasing = make(map[string]chan struct{})
+		f.counts = make(map[string]int)
+	}
+	f.leasing[key] = make(chan struct{})
+	f.counts[c.ns]++
+	f.mu.Unlock() // a throttled lease must not delay the login's other pools
 	s, err := cl.Snowflake(ctx, pool)
 	if err != nil {
 		_ = cl.Close() // the client holds no lease
+	}
+	f.mu.Lock()
+	close(f.leasing[key])
+	delete(f.leasing, key)
+	if err != nil {
+		f.counts[c.ns]--
+		maps.DeleteFunc(f.counts, func(_ string, n int) bool { return n == 0 })
 		return nil, err
 	}
-	if f.pools == nil {
-		f.pools = make(map[string]*client.Snowflake)
-		f.counts = make(map[string]int)
-	}
 	f.pools[key] = s
-	f.counts[c.ns]++
 	f.clients = append(f.clients, cl)
 	return s, nil
 }
