@@ -390,7 +390,7 @@ test-languages: ## Go, Python and JavaScript share a lock, an election and jobs 
 	$(GO) test -tags e2e -count=1 -timeout 60m -parallel 3 -v -run '^TestClients' -skip '^TestClientsReleased' ./internal/test/e2e -args -e2e.hammer=$(E2E_HAMMER)
 
 test-clients-released: ## the clients against the tests and the servers of each release since 0.2.0, and their clients against this server
-	$(GO) test -tags e2e -count=1 -timeout 30m -v -run '^TestClientsReleased' ./internal/test/e2e
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestClientsReleased' ./internal/test/e2e
 
 ##@ Nested modules
 

@@ -137,7 +137,7 @@ func runClientScripts(t *testing.T, root, python, javaScript string, env ...stri
 
 type testException struct{ file, test, reason, old, new string }
 
-// timingExceptions removes the assertions that depend on the load or on the time of day.
+// timingExceptions removes the assertions that depend on the load, the date or the time of day.
 var timingExceptions = map[string][]testException{"0.3.0": {frozenTimeWarning}, "0.4.0": {
 	frozenTimeWarning,
 	{
@@ -155,7 +155,27 @@ var timingExceptions = map[string][]testException{"0.3.0": {frozenTimeWarning}, 
 		"a daily job that starts after 01:00 gets a warning",
 		"bool(result.warning)), (True, by_time)", `"by_time" in (result.warning or "")), (True, by_time)`,
 	},
+	{
+		"python/tests/test_apscheduler.py", "both tests", backfillWarning,
+		"return self.output(self.start(HOST_PYTHON, driver, source, str(self.monday)))",
+		"return [line for line in self.output(self.start(HOST_PYTHON, driver, source, str(self.monday)))" +
+			` if "': the job runs, but may" not in line]`,
+	},
+	{
+		"python/tests/test_job_records.py", "test_by_time_decides_whether_an_edit_repeats_a_run", backfillWarning,
+		"bool(result.warning)), want,", `"by_time" in (result.warning or "")), want,`,
+	},
+	{
+		"js/test/job_records.test.mjs", "byTime decides whether an edit repeats a run", backfillWarning,
+		"Boolean(result.warning)], want)", "/by_time/.test(result.warning)], want)",
+	},
+	{
+		"js/test/job_records.test.mjs", "a warning is printed once by default", backfillWarning,
+		"output.match(/COORDD_JOB/g)", "output.match(/COORDD_JOB(?!.*the job runs, but may)/g)",
+	},
 }}
+
+const backfillWarning = "a start without elapsed gets a warning if its key is older than the retention"
 
 var frozenTimeWarning = testException{
 	"python/tests/test_hosts.py", "test_frozen_time", "a daily job that starts after 01:00 gets a warning",
