@@ -11,20 +11,16 @@ import (
 	"github.com/coordd/coordd/internal/protocol/version"
 )
 
-var writeSample = flag.Bool("machine.write-sample", false, "write the missing sample of the current version")
+var writeSample = flag.Bool("machine.write-sample", false, "write the sample of the current version")
 
-// TestWriteSample is a step of a release. It never replaces a sample.
+// TestWriteSample writes only the sample of the current version, which changes until its release.
 func TestWriteSample(t *testing.T) {
 	if !*writeSample {
 		t.Skip("requires -machine.write-sample")
 	}
 	name := fmt.Sprint("v", version.Current)
 	write := func(file string, data []byte) {
-		path := "testdata/" + file
-		if _, err := os.Stat(path); err == nil {
-			t.Fatalf("%s exists, want a version without a sample", path)
-		}
-		if err := os.WriteFile(path, data, 0o644); err != nil {
+		if err := os.WriteFile("testdata/"+file, data, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
