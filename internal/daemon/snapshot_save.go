@@ -30,7 +30,7 @@ func (d *Daemon) scratch() (*os.File, error) {
 
 // saveSnapshot writes a current snapshot for an operator, and fails if that would use disk space
 // that the log needs. The read barrier ensures that no newer leader has acknowledged later writes.
-func (d *Daemon) saveSnapshot(ctx context.Context, w io.Writer, downgrade bool) (index uint64, err error) {
+func (d *Daemon) saveSnapshot(ctx context.Context, w io.Writer, downgrade uint32) (index uint64, err error) {
 	if _, err := d.node.ReadBarrier(ctx); err != nil {
 		return 0, err
 	}
@@ -38,7 +38,7 @@ func (d *Daemon) saveSnapshot(ctx context.Context, w io.Writer, downgrade bool) 
 		w:    w,
 		free: func() (uint64, error) { return freeBytes(d.cfg.DataDir) },
 	}
-	if !downgrade {
+	if downgrade == 0 {
 		info, err := d.node.SaveSnapshot(ctx, w)
 		return info.Meta.Index, err
 	}
@@ -47,7 +47,7 @@ func (d *Daemon) saveSnapshot(ctx context.Context, w io.Writer, downgrade bool) 
 		return 0, err
 	}
 	defer snapshot.Close()
-	return snapshot.Info().Meta.Index, datadir.Downgrade(ctx, w, snapshot)
+	return snapshot.Info().Meta.Index, datadir.Downgrade(ctx, w, snapshot, downgrade)
 }
 
 // openCurrentSnapshot takes a snapshot and opens the stored file. A downgrade reads its source

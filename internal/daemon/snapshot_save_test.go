@@ -57,6 +57,7 @@ func TestSnapshotHasNativeFormatOnlyIfCallerStatesOne(t *testing.T) {
 		{"NATS with a format", overNATS(fmt.Sprintf(`{"snapshot":"a","format":%d}`, version.CurrentSnapshot)), true},
 		{"HTTP without a format", overHTTP(""), false},
 		{"HTTP with a format", overHTTP(fmt.Sprint("?format=", version.CurrentSnapshot)), true},
+		{"HTTP with the format of 0.5.0", overHTTP("?format=11"), false},
 		{"Go client", withClient(), true},
 	} {
 		summary, err := datadir.InspectStream(strings.NewReader(c.file), c.name)

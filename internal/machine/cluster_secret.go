@@ -129,9 +129,3 @@ func (l *loader) putSecret(f *fields) {
 		m.secret = secret
 	}
 }
-
-// downgradeSecret drops the secret, which release 0.4.0 does not have.
-func downgradeSecret(from *fields) []byte {
-	new(ClusterSecret).fields(from)
-	return nil
-}

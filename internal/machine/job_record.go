@@ -179,7 +179,7 @@ func (h *jobHeader) fields(f *fields) {
 		flags |= jobFollowsRuns
 	}
 	enum(f, &flags)
-	if flags&^(jobIsCron|jobFollowsRuns) != 0 || flags&jobFollowsRuns != 0 && !f.has(downgradeVersion+1) {
+	if flags&^(jobIsCron|jobFollowsRuns) != 0 || flags&jobFollowsRuns != 0 && f.predates(version.V050) {
 		f.r.fail("unknown flags in a job record")
 	}
 	h.Latest.Cron = flags&jobIsCron != 0
@@ -262,8 +262,7 @@ func (a *JobAttempt) flags(f *fields) {
 	enum(f, &flags)
 	a.HasExitCode = flags&attemptHasExitCode != 0
 	a.Unmarked = flags&attemptUnmarked != 0
-	tooNew := a.Unmarked && f.reads && snapshotNeeds(f.r.version) < version.V060
-	if flags&^(attemptHasExitCode|attemptUnmarked) != 0 || tooNew {
+	if flags&^(attemptHasExitCode|attemptUnmarked) != 0 || a.Unmarked && f.predates(version.V060) {
 		f.r.fail("unknown flags in a job attempt")
 	}
 }

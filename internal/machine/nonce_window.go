@@ -178,18 +178,6 @@ func (l *loader) putWindowNonce(f *fields) {
 	t.nonces.Set(n)
 }
 
-// downgradeWindow drops a window, as downgradeWindowNonce drops its nonces. The shared table is
-// complete without them.
-func downgradeWindow(from *fields) []byte {
-	new(nonceWindow).fields(from, new(string))
-	return nil
-}
-
-func downgradeWindowNonce(from *fields) []byte {
-	new(windowNonce).fields(from)
-	return nil
-}
-
 func (c *checker) windows() {
 	m := c.m
 	t := &m.recent.windows

@@ -21,6 +21,9 @@ import (
 	"github.com/coordd/coordd/pkg/locks"
 )
 
+// downgradeVersion is the highest snapshot version of release 0.4.0.
+const downgradeVersion = 10
+
 // opener returns the argument of Downgrade for a snapshot in memory.
 func opener(data []byte) func() (io.Reader, error) {
 	return func() (io.Reader, error) { return bytes.NewReader(data), nil }
@@ -29,7 +32,7 @@ func opener(data []byte) func() (io.Reader, error) {
 func downgraded(t *testing.T, data []byte) []byte {
 	t.Helper()
 	var out bytes.Buffer
-	if err := Downgrade(&out, opener(data)); err != nil {
+	if err := Downgrade(&out, opener(data), version.V040); err != nil {
 		t.Fatalf("Downgrade returned %v, want nil; see downgrades in snapshot_downgrade.go", err)
 	}
 	return out.Bytes()
@@ -70,7 +73,7 @@ func TestDowngradeKeepsAllStateOfRelease040(t *testing.T) {
 			t.Fatal(err)
 		}
 		m := restore(t, data)
-		needs, err := NeedsDowngrade(bytes.NewReader(data))
+		needs, err := NeedsDowngrade(bytes.NewReader(data), version.V040)
 		if want := m.version > version.V040; err != nil || needs != want {
 			t.Errorf("NeedsDowngrade of %s returned %t, %v, want %t", sample, needs, err, want)
 		}
@@ -86,6 +89,34 @@ func TestDowngradeKeepsAllStateOfRelease040(t *testing.T) {
 	}
 	if diff := cmp.Diff([]byte{3, 4, 5, 6, 7, 8, 9, 10}, slices.Sorted(maps.Keys(versions))); diff != "" {
 		t.Errorf("Downgrade wrote other versions (-want +got):\n%s", diff)
+	}
+}
+
+// A state that a release can hold must return to that release unchanged, also with its secret.
+func TestDowngradeKeepsAllStateOfLaterReleases(t *testing.T) {
+	t.Parallel()
+	samples, err := filepath.Glob("testdata/snapshot-v*")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, sample := range samples {
+		data, err := os.ReadFile(sample)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m := restore(t, data)
+		for target := byte(version.V050); target < version.Current; target++ {
+			var out bytes.Buffer
+			if err := Downgrade(&out, opener(saveAs(t, m, version.Current)), uint32(target)); err != nil {
+				t.Fatalf("Downgrade of %s to version %d returned %v, want nil", sample, target, err)
+			}
+			if got := restore(t, out.Bytes()).version; got != target {
+				t.Errorf("Downgrade of %s wrote version %d, want %d", sample, got, target)
+			}
+			if m.version <= target && !bytes.Equal(out.Bytes(), saveAs(t, m, target)) {
+				t.Errorf("Downgrade of %s to version %d changed the state, want the same records", sample, target)
+			}
+		}
 	}
 }
 
@@ -229,7 +260,7 @@ func TestDowngradeAppliesAndChecksConversions(t *testing.T) {
 	convertQuotas := func(result []byte) {
 		downgrades = maps.Clone(original)
 		for _, kind := range []byte{recQuota, recQuotaChange} {
-			downgrades[kind] = func(from *fields) []byte {
+			downgrades[kind] = func(from *fields, _ uint32) []byte {
 				skipRecord(kind, from)
 				return result
 			}
@@ -242,7 +273,7 @@ func TestDowngradeAppliesAndChecksConversions(t *testing.T) {
 	for name, result := range map[string][]byte{"later kind": {200}, "later field": {recQuotaChange, 2, 1}} {
 		convertQuotas(result)
 		var out bytes.Buffer
-		if err := Downgrade(&out, opener(native)); !errors.Is(err, ErrSnapshot) || out.Len() > 0 {
+		if err := Downgrade(&out, opener(native), version.V040); !errors.Is(err, ErrSnapshot) || out.Len() > 0 {
 			t.Errorf("Downgrade with a %s returned %v after %d bytes, want ErrSnapshot and no output", name, err, out.Len())
 		}
 	}
@@ -264,7 +295,7 @@ func TestDowngradeRetainsNoState(t *testing.T) {
 	var heap heapWriter
 	_, _ = heap.Write(nil)
 	before := heap.peak
-	if err := Downgrade(&heap, opener(native)); err != nil {
+	if err := Downgrade(&heap, opener(native), version.V040); err != nil {
 		t.Fatalf("Downgrade returned %v, want nil", err)
 	}
 	if used := heap.peak - before; used > 512<<10 {

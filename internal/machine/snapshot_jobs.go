@@ -1,6 +1,10 @@
 package machine
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/coordd/coordd/internal/protocol/version"
+)
 
 func (t *JobTotals) fields(f *fields) {
 	f.uint(&t.OK)
@@ -55,18 +59,22 @@ func (l *loader) putJob(f *fields) {
 	}
 }
 
-// downgradeJob lets the last attempt determine the state again, as release 0.4.0 requires.
-func downgradeJob(from *fields) []byte {
+// downgradeJob removes what a release does not store. In 0.4.0, the last attempt determines the state.
+func downgradeJob(from *fields, target uint32) []byte {
 	var lock string
 	var r JobRecord
 	from.string(&lock)
 	r.fields(from)
-	r.followsRuns = false
-	r.eachAttempt(func(a *JobAttempt) { a.Unmarked = false })
-	if success := slices.IndexFunc(r.Attempts, func(a JobAttempt) bool { return a.Outcome == OutcomeOK }); success >= 0 {
-		r.Failures = uint64(success)
-	} else {
-		r.Failures = max(r.Failures, uint64(len(r.Attempts)))
+	if target < version.V060 {
+		r.eachAttempt(func(a *JobAttempt) { a.Unmarked = false })
+	}
+	if target < version.V050 {
+		r.followsRuns = false
+		if success := slices.IndexFunc(r.Attempts, func(a JobAttempt) bool { return a.Outcome == OutcomeOK }); success >= 0 {
+			r.Failures = uint64(success)
+		} else {
+			r.Failures = max(r.Failures, uint64(len(r.Attempts)))
+		}
 	}
 	to := fields{b: []byte{recJob}}
 	to.string(&lock)

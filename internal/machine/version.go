@@ -108,6 +108,11 @@ func snapshotNeeds(snapshot byte) uint32 {
 	return version.EarliestForSnapshot(uint16(snapshot)).Version
 }
 
+// predates reports whether f reads a snapshot from before the release with a version.
+func (f *fields) predates(release uint32) bool {
+	return f.reads && snapshotNeeds(f.r.version) < release
+}
+
 // checkFinished verifies that a finished state has the snapshot version of its release, and that no
 // other state has such a version.
 func (s *state) checkFinished(snapshot byte) error {

@@ -75,7 +75,7 @@ func TestAuditIgnoresRetriesDuringSlowSnapshot(t *testing.T) {
 	b := newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
 		c.Audit = log
 		c.Scratch = func() (*os.File, error) { return os.CreateTemp(dir, "") }
-		c.SaveSnapshot = func(_ context.Context, w io.Writer, _ bool) (uint64, error) {
+		c.SaveSnapshot = func(_ context.Context, w io.Writer, _ uint32) (uint64, error) {
 			<-written.Done()
 			_, err := io.WriteString(w, "state")
 			return 7, err

@@ -99,10 +99,10 @@ type Config struct {
 	// BackupStored, if set, is called on each member when a client confirms a stored backup.
 	BackupStored func()
 	// SaveSnapshot writes a complete, current snapshot file on the leader and returns the index of
-	// its last entry. If downgrade is set, release 0.4.0 must be able to restore the file. Scratch
-	// creates the unnamed temporary file that holds the snapshot during the download. If
+	// its last entry. Unless downgrade is 0, the release with that version must be able to restore the
+	// file. Scratch creates the unnamed temporary file that holds the snapshot during the download. If
 	// SaveSnapshot is nil, snapshot.save is disabled.
-	SaveSnapshot func(ctx context.Context, w io.Writer, downgrade bool) (index uint64, err error)
+	SaveSnapshot func(ctx context.Context, w io.Writer, downgrade uint32) (index uint64, err error)
 	Scratch      func() (*os.File, error)
 	// Compact takes a snapshot on this node and compacts its log (node.Compact). If Compact is nil,
 	// snapshot.compact is disabled.

@@ -17,6 +17,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/service/handler"
 )
 
@@ -37,7 +38,7 @@ const (
 // disappears when the process exits. NATS messages are small, so the client requests chunks by
 // offset, which lets it set the pace and retry lost chunks.
 type snapshotSaver struct {
-	write func(ctx context.Context, w io.Writer, downgrade bool) (index uint64, err error)
+	write func(ctx context.Context, w io.Writer, downgrade uint32) (index uint64, err error)
 	open  func() (*os.File, error)
 
 	downloads sync.Map // see lockDownload
@@ -52,7 +53,7 @@ type savedSnapshot struct {
 	readers map[sender]bool // senders with an audit record; guarded by snapshotSaver.mu
 
 	id        string
-	downgrade bool // the caller stated no format
+	downgrade uint32 // see downgradeFor
 
 	done  chan struct{}
 	file  *os.File
@@ -65,10 +66,22 @@ type savedSnapshot struct {
 	closed  atomic.Bool // the file can no longer be read
 }
 
-// serves reports whether a request reads this snapshot. The same ID with and without a format
+// downgradeFor returns the version of the earlier release that states a format, or 0 if there is none.
+func downgradeFor(format uint32) uint32 {
+	if format == 0 {
+		return version.V040
+	}
+	caller := version.EarliestForSnapshot(uint16(format)).Version
+	if format >= version.CurrentSnapshot || caller < version.V050 {
+		return 0
+	}
+	return caller
+}
+
+// serves reports whether a request reads this snapshot. The same ID with the formats of two releases
 // identifies two snapshots, because their bytes differ.
 func (s *savedSnapshot) serves(m *coorddv1.SnapshotSaveRequest) bool {
-	return s.id == m.Snapshot && s.downgrade == (m.Format == 0) && !s.closed.Load()
+	return s.id == m.Snapshot && s.downgrade == downgradeFor(m.Format) && !s.closed.Load()
 }
 
 // errSaving reports that another client is downloading a snapshot.
@@ -98,7 +111,7 @@ func (v *snapshotSaver) begin(ctx context.Context, m *coorddv1.SnapshotSaveReque
 	}
 	next := &savedSnapshot{
 		id:        m.Snapshot,
-		downgrade: m.Format == 0,
+		downgrade: downgradeFor(m.Format),
 		readers:   make(map[sender]bool),
 		done:      make(chan struct{}),
 	}

@@ -15,6 +15,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/version"
 )
 
 // saveBench returns a service whose snapshots contain content. takes receives a value for each
@@ -23,7 +24,7 @@ func saveBench(t *testing.T, content []byte, taking func() error) (b *bench, tak
 	takes = make(chan struct{}, 64)
 	dir := t.TempDir()
 	b = newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
-		c.SaveSnapshot = func(_ context.Context, w io.Writer, _ bool) (uint64, error) {
+		c.SaveSnapshot = func(_ context.Context, w io.Writer, _ uint32) (uint64, error) {
 			takes <- struct{}{}
 			if taking != nil {
 				if err := taking(); err != nil {
@@ -112,7 +113,8 @@ func TestSnapshotChunksNeverMixFormats(t *testing.T) {
 	dir := t.TempDir()
 	b := newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
 		c.Scratch = func() (*os.File, error) { return os.CreateTemp(dir, "") }
-		c.SaveSnapshot = func(_ context.Context, w io.Writer, downgrade bool) (uint64, error) {
+		c.SaveSnapshot = func(_ context.Context, w io.Writer, target uint32) (uint64, error) {
+			downgrade := target != 0
 			fill := []byte("n")
 			if downgrade {
 				fill = []byte("d")
@@ -136,7 +138,7 @@ func TestSnapshotChunksNeverMixFormats(t *testing.T) {
 	for _, c := range []struct {
 		format, other int
 		want          byte
-	}{{0, 11, 'd'}, {11, 0, 'n'}, {0, 99, 'd'}, {99, 0, 'n'}} {
+	}{{0, 11, 'd'}, {11, 0, 'd'}, {version.CurrentSnapshot, 11, 'n'}, {0, 99, 'd'}, {99, 0, 'n'}} {
 		wantChunk(request(c.format, 0), c.want)
 		b.wantCode("snapshot.save", request(c.other, 0), coorddv1.CodeBusy)
 		b.wantCode("snapshot.save", request(c.other, savePartBytes), coorddv1.CodeNotFound)

@@ -15,10 +15,10 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
 
-// Downgrade writes a snapshot file that release 0.4.0 can restore, with bounded memory. A file that
-// the release can already restore is copied. The metadata never changes, because a restore derives
-// the version limit from its configuration.
-func Downgrade(ctx context.Context, w io.Writer, snapshot storage.SnapshotReader) error {
+// Downgrade writes a snapshot file for the release with the version target, with bounded memory. A
+// file that the release can already restore is copied. The metadata never changes, because a restore
+// derives the version limit from its configuration.
+func Downgrade(ctx context.Context, w io.Writer, snapshot storage.SnapshotReader, target uint32) error {
 	info := snapshot.Info()
 	file := func() io.Reader { return cancelableReader{ctx, io.NewSectionReader(snapshot, 0, info.Size)} }
 	var state io.Reader
@@ -29,7 +29,7 @@ func Downgrade(ctx context.Context, w io.Writer, snapshot storage.SnapshotReader
 	if _, err := openState(); err != nil {
 		return err
 	}
-	needed, err := machine.NeedsDowngrade(state)
+	needed, err := machine.NeedsDowngrade(state, target)
 	if err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func Downgrade(ctx context.Context, w io.Writer, snapshot storage.SnapshotReader
 		return err
 	}
 	out := newFileWriter(w, &info.Meta)
-	if err := machine.Downgrade(out, openState); err != nil {
+	if err := machine.Downgrade(out, openState, target); err != nil {
 		return err
 	}
 	// The new checksums must not hide damage that only the source's trailer reveals.

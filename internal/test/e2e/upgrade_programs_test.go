@@ -98,8 +98,6 @@ func testReleasedPrograms(t *testing.T, from release) {
 		u.serveUnder(u.Members[1])
 		round("finish")
 	})
-	earlier := backup
-	earlierJobs := backedUp
 	j.checkBackfill("backfill-after", daily, true)
 	if hasRecords {
 		backUp() // 0.3.0 cannot read a backup of a finished cluster
@@ -125,10 +123,6 @@ func testReleasedPrograms(t *testing.T, from release) {
 	u.finish()
 
 	for _, bin := range []string{u.new, u.old} {
-		if bin == u.old && from.AtLeast("0.5.0") { // such a release saves a later format, but cannot restore it
-			backup = earlier
-			backedUp = earlierJobs
-		}
 		restored := u.restoreWith(bin, backup)
 		testenv.Must(t, p.verify(t.Context(), restored))
 		testenv.Must(t, backedUp.verify(t.Context(), restored))

@@ -14,7 +14,7 @@ import (
 var currentVersionUsers = []string{
 	// These files state what the binary supports.
 	"internal/daemon/datadir/new_cluster.go", "internal/daemon/raft.go", "internal/protocol/verb/snapshot_format.go",
-	"internal/service/peer_request.go",
+	"internal/service/peer_request.go", "internal/service/snapshot_save.go",
 	// These files bound a codec.
 	"internal/machine/command_codec.go", "internal/machine/job_record.go", "internal/machine/snapshot_blocks.go",
 	// These files finish an upgrade, or report the finish.
