@@ -113,9 +113,13 @@ func runClientSuites(t *testing.T, r release, root string) {
 
 func runClientScripts(t *testing.T, root, python, javaScript string, env ...string) {
 	binary := buildBinary(t)
+	// Beside such a suite, the JavaScript tests exceed their short timeouts.
+	usesAllCPUs := strings.Contains(python, "parallel.py")
 	for name, script := range map[string]string{"Python": python, "JavaScript": javaScript} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			if !usesAllCPUs {
+				t.Parallel()
+			}
 			cmd := exec.CommandContext(t.Context(), "sh", "-c", script)
 			cmd.Dir = root
 			cmd.Env = slices.Concat(os.Environ(), env, []string{"COORDD=" + binary})
