@@ -90,6 +90,9 @@ func (u *upgrade) finishUpgrade() {
 	if !u.from.AtLeast("0.4.0") && !strings.Contains(out, "snapshot save") {
 		u.t.Errorf("upgrade finish printed %q, want a warning about the backup hosts", out)
 	}
+	if strings.Contains(out, "finish again") {
+		u.t.Errorf("upgrade finish printed %q, want no warning about an earlier leader", out)
+	}
 	u.expectRollbackRelease("")
 	u.expectReplicas("agrees", u.Members...)
 }
