@@ -328,7 +328,8 @@ const longestSave = 2 * time.Minute
 // if not nil, receives the bytes written so far and the total size. Use `coordd snapshot inspect`
 // to verify the snapshot's checksums.
 //
-// The snapshot has the leader's format, so restoring it may require the leader's release.
+// A leader of a later release converts the snapshot for this client's release, and omits the state
+// that only later releases store.
 func (o *Operator) SaveSnapshot(
 	ctx context.Context, w io.WriterAt, progress func(got, size int64),
 ) (size int64, err error) {
