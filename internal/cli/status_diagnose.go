@@ -326,7 +326,7 @@ func (st *clusterStatus) diskAdvice(nodes []*coorddv1.NodeStatus) string {
 	}
 	if len(low) > 0 {
 		advice = append(advice,
-			"free up space outside the data directory on "+joinNames(low, "and")+", or enlarge the volume")
+			"free up space or inodes outside the data directory on "+joinNames(low, "and")+", or enlarge the volume")
 	}
 	if len(slow) > 0 {
 		advice = append(advice, "measure disk latency with `coordd check disk` on "+joinNames(slow, "and"))

@@ -176,7 +176,7 @@ func TestDiagnoseMissingLeader(t *testing.T) {
 				x.DiskStalled, x.DiskFreeBytes = true, 0
 			}
 			return n
-		}, "none of its members can become leader: n1 has a full disk", "free up space outside the data directory on n1, n2 and n3", false},
+		}, "none of its members can become leader: n1 has a full disk", "free up space or inodes outside the data directory on n1, n2 and n3", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -9,9 +9,9 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 )
 
-// freeBytes returns the available space on the file system that contains dir.
+// freeBytes returns the available space on the file system that contains dir, or 0 without inodes.
 func freeBytes(dir string) (uint64, error) {
-	free, err := files.FreeBytes(dir)
+	free, err := files.UsableBytes(dir)
 	if err != nil {
 		return 0, fmt.Errorf("failed to get free space of %s: %w", dir, err)
 	}

@@ -11,5 +11,7 @@ func FreeBytes(dir string) (uint64, error) {
 	if err := unix.Statfs(dir, &stat); err != nil {
 		return 0, err
 	}
-	return uint64(stat.Bavail) * uint64(stat.Bsize), nil
+	return availableBytes(&stat), nil
 }
+
+func availableBytes(stat *unix.Statfs_t) uint64 { return uint64(stat.Bavail) * uint64(stat.Bsize) }

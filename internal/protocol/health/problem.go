@@ -62,7 +62,7 @@ var remedies = map[Code]remedy{
 	Unreachable:     {"Start any stopped node. If a node is running, run this on its host:", "coordd check"},
 	NoStatus:        {"If this persists, run this on its host:", "coordd check"},
 	Removed:         {"The node can rejoin with an empty data directory and --join.", ""},
-	DiskFull:        {"Free up space outside the data directory, or enlarge the volume.", ""},
+	DiskFull:        {"Free up space or inodes outside the data directory, or enlarge the volume.", ""},
 	DiskStalled:     {"To measure the disk, run this on its host:", "coordd check disk"},
 	DiskUnreadable:  {"Run this on its host:", "coordd check"},
 	NoLeaderContact: {"Check its peer connections in both directions:", checkCluster},

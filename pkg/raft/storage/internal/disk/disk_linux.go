@@ -19,9 +19,9 @@ func SyncData(f *os.File) error {
 	}
 }
 
-// FreeBytes returns the space available to unprivileged processes on the file system of dir.
+// FreeBytes returns the space for new files in dir, which is 0 without free inodes.
 func FreeBytes(dir string) (int64, error) {
-	free, err := files.FreeBytes(dir)
+	free, err := files.UsableBytes(dir)
 	return int64(free), os.NewSyscallError("statfs", err)
 }
 
