@@ -104,9 +104,6 @@ func TestDiskFull(t *testing.T) {
 	if _, err := os.Stat(ballast); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("ballast file was not deleted (%v)", err)
 	}
-	if n := l.db.Opts().NumLevelZeroTables; n <= levelZeroTables {
-		t.Errorf("compaction starts at %d tables, want it deferred on a full disk", n)
-	}
 	storagetest.Want(t, l, es[:2]) // reads still work
 	l.Close()
 	free.Store(1000)

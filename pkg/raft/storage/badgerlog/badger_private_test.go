@@ -88,37 +88,25 @@ func TestBadgerPassesProbe(t *testing.T) {
 	}
 }
 
-func TestBadgerLogsBeforeFlatten(t *testing.T) {
+// Any other message fails the log, so a reworded harmless one would stop healthy nodes.
+func TestBadgerHasKnownMessages(t *testing.T) {
 	t.Parallel()
-	l := mustOpen(t, testOptions(t, t.TempDir()))
-	l.pauseCompactors()
-	l.pauseCompactors() // the first call may only note the start's transactions
-	l.commitMu.Lock()
-	defer l.commitMu.Unlock()
-	if l.pause == nil || l.cannotPause {
-		t.Errorf("DB.Flatten did not wait in the logger, want the message flattenBegins; %s", updatePrivate)
-	}
-}
-
-// A Badger upgrade may add log messages, and each must be reviewed and classified.
-func TestBadgerMessagesAreAllClassified(t *testing.T) {
-	t.Parallel()
-	unused := []string{"backup.go", "batch.go", "merge.go", "stream.go", "stream_writer.go"}
-	left := maps.Clone(knownMessages)
-	for name, file := range libsource.Files(t, badgerModule) {
-		if slices.Contains(unused, name) {
-			continue
-		}
+	logged := map[string]bool{}
+	for _, file := range libsource.Files(t, badgerModule) {
 		for n := range ast.Preorder(file) {
-			format := loggedFormat(n)
-			if _, ok := knownMessages[format]; !ok && format != "" {
-				t.Errorf("Badger's %s logs %q, want only knownMessages; %s", name, format, updatePrivate)
-			}
-			delete(left, format)
+			logged[loggedFormat(n)] = true
 		}
 	}
-	for format := range left {
-		t.Errorf("Badger never logs %q, want each of knownMessages; %s", format, updatePrivate)
+	for _, format := range append([]string{flushFailed}, harmlessMessages...) {
+		if !logged[format] {
+			t.Errorf("Badger never logs %q, want that message; %s", format, updatePrivate)
+		}
+	}
+	delete(logged, "")
+	const reviewed = 32
+	if len(logged) != reviewed {
+		t.Errorf("Badger has %d errors and warnings, want %d; add the harmless ones of %q to harmlessMessages",
+			len(logged), reviewed, slices.Sorted(maps.Keys(logged)))
 	}
 }
 
@@ -138,17 +126,12 @@ func loggedFormat(n ast.Node) string {
 	return libsource.Text(call.Args[0])
 }
 
-func TestBadgerHasBenignCompactionErrors(t *testing.T) {
-	t.Parallel()
-	libsource.WantPrefixes(t, badgerModule, "badger_private.go", benignCompactionErrors...)
-}
-
 func TestBadgerKeepsTextOfWrappedErrors(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	err := errors.New(y.Wrapf(&os.PathError{Op: "write", Path: "000001.sst", Err: syscall.ENOSPC}, "table").Error())
-	if !isBenignCompactionError(err.Error()) || files.ExplainIn(dir, err) == nil {
-		t.Errorf("y.Wrapf returned %q, want the text of ENOSPC; %s and errnoOf in internal/base/files", err, updatePrivate)
+	if files.ExplainIn(dir, err) == nil {
+		t.Errorf("y.Wrapf returned %q, want the text of ENOSPC; update errnoOf in internal/base/files", err)
 	}
 }
 

@@ -169,7 +169,7 @@ func diskUse(b testing.TB, l *Log) int64 {
 // atRest returns the directory's disk usage once it has been stable for a few seconds.
 func atRest(b testing.TB, l *Log) int64 {
 	size, since := diskUse(b, l), time.Now()
-	for time.Since(since) < 2*flattenIdle {
+	for time.Since(since) < 4*time.Second {
 		time.Sleep(100 * time.Millisecond)
 		if n := diskUse(b, l); n != size {
 			size, since = n, time.Now()

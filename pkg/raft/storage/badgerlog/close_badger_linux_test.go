@@ -1,7 +1,6 @@
 package badgerlog
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -110,30 +109,31 @@ func TestLogReopensAfterBadgerFailsToCreateFile(t *testing.T) {
 	}
 }
 
-// Badger v4.9.6 ignores a failure to create a compaction's table, and deletes the input tables.
-func TestLostCompactionTableIsDetected(t *testing.T) {
+// badger.Open starts to flush the memtables of a crash before the log can reach Badger's fields.
+func TestFailedFlushDuringOpenKeepsLog(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
-	es := storagetest.Entries(1, 4, 1, 100)
-	var l *Log
-	for i := range es { // leaves tables in two levels, and the last entry in the memtable
-		if l != nil {
-			must(t, l.Close())
-		}
-		l = mustOpen(t, opt)
-		testenv.Eventually(t, "Badger to compact level 0", func() bool { return l.db.Levels()[0].NumTables < levelZeroTables })
-		storagetest.Append(t, l, hs(1, 1, 0), es[i])
-	}
+	opt.MemTableBytes = minMemTableBytes
+	l := mustOpen(t, opt)
+	es := storagetest.Entries(1, 20, 1, 100)
+	storagetest.Append(t, l, hs(1, 1, 0), es...)
 	drained(t, l)
 	repair := obstruct(t, l, "%06d.sst")
-	l.sweeper.flatten()
+	if l.Close() == nil {
+		t.Fatal("Close returned nil, want a failed flush")
+	}
+	memtable := func(id int) string { return filepath.Join(opt.Dir, badgerDir, fmt.Sprintf("%05d.mem", id)) }
+	for id := 2; id <= 5; id++ { // more than Badger's queue usually holds
+		must(t, copyFile(memtable(id), memtable(1)))
+	}
+	if l, err := Open(opt); err == nil {
+		testenv.Eventually(t, "the flush to fail", func() bool { return l.err() != nil })
+		must(t, l.Close())
+	}
+	if got := globFiles(t, filepath.Join(opt.Dir, badgerDir), "*.mem"); len(got) < 5 {
+		t.Errorf("Open left the memtables %v, want all five, without a retry of the flush", got)
+	}
+	wantNoOpenFiles(t, opt.Dir)
 	repair()
-	if got, err := l.Entries(2, 5, 1<<20); !errors.Is(err, ErrDamaged) {
-		t.Errorf("Entries returned %v and %v, want ErrDamaged", got, err)
-	}
-	if got, err := l.Position(2); !errors.Is(err, ErrDamaged) {
-		t.Errorf("Position returned %v and %v, want ErrDamaged", got, err)
-	}
-	must(t, l.Close())
-	wantRejected(t, opt, ErrLogLost)
+	wantIntact(t, opt, es, 20)
 }

@@ -1,8 +1,6 @@
 package badgerlog
 
 import (
-	"math"
-
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
@@ -28,7 +26,7 @@ func (l *Log) iterate(txn *badger.Txn) (*badger.Iterator, error) {
 // The space for startup covers only the first transaction.
 func (l *Log) deleteFrom(lo uint64) (int, error) {
 	for swept := 0; ; {
-		n, next, err := l.sweepBatch(lo, math.MaxUint64, l.limits.entries/2)
+		n, next, err := l.deleteBatch(lo)
 		if err != nil || n == 0 {
 			return swept, err
 		}
@@ -39,10 +37,9 @@ func (l *Log) deleteFrom(lo uint64) (int, error) {
 	}
 }
 
-// sweepBatch deletes entries from the start of [lo, hi] in one transaction, limited by the most
-// parameter. It returns the number deleted and the next index to delete, so that the next iteration
-// can skip the tombstones.
-func (l *Log) sweepBatch(lo, hi uint64, most int) (n int, next uint64, err error) {
+// deleteBatch deletes one transaction of entries from index lo. It returns the number deleted and
+// the next index to delete, so that the next iteration can skip the tombstones.
+func (l *Log) deleteBatch(lo uint64) (n int, next uint64, err error) {
 	next = lo
 	var keys [][]byte
 	err = l.db.View(func(txn *badger.Txn) error {
@@ -51,13 +48,9 @@ func (l *Log) sweepBatch(lo, hi uint64, most int) (n int, next uint64, err error
 			return err
 		}
 		defer it.Close()
-		for it.Seek(ledger.AppendEntryKey(nil, lo)); it.Valid() && len(keys) < most; it.Next() {
-			index, ok := ledger.EntryKeyIndex(it.Item().Key())
-			if ok && index > hi {
-				break
-			}
+		for it.Seek(ledger.AppendEntryKey(nil, lo)); it.Valid() && len(keys) < l.limits.entries/2; it.Next() {
 			keys = append(keys, it.Item().KeyCopy(nil))
-			if ok {
+			if index, ok := ledger.EntryKeyIndex(it.Item().Key()); ok {
 				next = index + 1
 			}
 		}

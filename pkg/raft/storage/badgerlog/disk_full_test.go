@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -166,32 +165,6 @@ func TestBallastOfEarlierReleaseGrows(t *testing.T) {
 	must(t, err)
 	if want := 3 * opt.MemTableBytes; info.Size() != want {
 		t.Errorf("Open left a ballast of %d bytes, want %d", info.Size(), want)
-	}
-}
-
-func TestFlattenRequiresDiskSpace(t *testing.T) {
-	t.Parallel()
-	opt := testOptions(t, t.TempDir())
-	free := opt.room()
-	es := storagetest.Entries(1, 3, 1, 100)
-	// The first two tables are compacted into the last level, and the third stays in level 0.
-	for i := range es {
-		l := mustOpen(t, opt)
-		testenv.Eventually(t, "Badger to compact level 0", func() bool { return l.db.Levels()[0].NumTables < levelZeroTables })
-		storagetest.Append(t, l, hs(1, 1, 0), es[i])
-		must(t, l.Close())
-	}
-	l := mustOpen(t, opt)
-	before := tables(t, opt.Dir)
-	free.Store(opt.ReserveBytes / 2)
-	l.sweeper.flatten()
-	if got := tables(t, opt.Dir); !slices.Equal(got, before) {
-		t.Errorf("flatten on a full disk left the tables %v, want %v", got, before)
-	}
-	free.Store(ample)
-	l.sweeper.flatten()
-	if got := tables(t, opt.Dir); slices.Equal(got, before) {
-		t.Errorf("flatten with free space left the tables %v, want new tables", got)
 	}
 }
 

@@ -16,7 +16,7 @@ const ballastName = "ballast"
 
 // space monitors free disk space. Badger writes through memory-mapped files, so a full disk causes
 // SIGBUS, including on every restart. Batches are therefore rejected early enough to leave a
-// reserve for flushes and compactions.
+// reserve for flushes.
 type space struct {
 	dir       string
 	reserve   int64
@@ -24,6 +24,26 @@ type space struct {
 
 	recheckAfter time.Duration // how long check caches its result when space is plentiful
 	cachedUntil  time.Duration // expiry of the cached result, as measured by clock
+}
+
+// usableBytes returns the space for new files of the log in dir. Badger's directory can be on
+// another file system.
+func usableBytes(dir string) (int64, error) {
+	free, err := disk.FreeBytes(dir)
+	if err != nil {
+		return 0, err
+	}
+	inBadger, err := disk.FreeBytes(filepath.Join(dir, badgerDir))
+	if errors.Is(err, os.ErrNotExist) {
+		return free, nil
+	}
+	return min(free, inBadger), err
+}
+
+// fullError returns ErrNoSpace. rest continues the sentence.
+func (s *space) fullError(free, need int64, rest string) error {
+	return fmt.Errorf("%w: %d bytes available in %s, need %d%s (`df` and `df -i` show the space and the inodes, also of %s/)",
+		storage.ErrNoSpace, free, s.dir, need, rest, badgerDir)
 }
 
 // check returns ErrNoSpace if writing n bytes would use the reserve. A batch counts twice, because
@@ -38,7 +58,7 @@ func (s *space) check(n int) error {
 		return fmt.Errorf("failed to get free disk space: %w", err)
 	}
 	if need := s.reserve + 2*int64(n); free < need {
-		return fmt.Errorf("%w: %d bytes available in %s, need %d", storage.ErrNoSpace, free, s.dir, need)
+		return s.fullError(free, need, "")
 	}
 	if free > 16*s.reserve {
 		s.cachedUntil = now + s.recheckAfter
@@ -57,13 +77,12 @@ func (s *space) checkForCopy(n int64) error {
 		return fmt.Errorf("failed to get free disk space: %w", err)
 	}
 	if need := s.reserve/2 + n; free < need {
-		return fmt.Errorf("%w: %d bytes available in %s, need %d to update the log; free disk space",
-			storage.ErrNoSpace, free, s.dir, need)
+		return s.fullError(free, need, " to update the log; free disk space")
 	}
 	return nil
 }
 
-// isLow reports whether free space may be too low for a Badger compaction.
+// isLow reports whether free space is close to the reserve.
 func (s *space) isLow() bool {
 	free, err := s.freeBytes(s.dir)
 	return err == nil && free < 2*s.reserve
@@ -92,8 +111,7 @@ func (s *space) prepare(openBytes int64, warn func(msg string, args ...any)) err
 		}
 	}
 	if free < openBytes {
-		return fmt.Errorf("%w: %d bytes available in %s, need %d to open the log; free disk space and restart",
-			storage.ErrNoSpace, free, s.dir, openBytes)
+		return s.fullError(free, openBytes, " to open the log; free disk space and restart")
 	}
 	return nil
 }

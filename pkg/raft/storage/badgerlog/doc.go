@@ -60,10 +60,10 @@
 // hard-state file. The record stores the cluster ID as of the base, because the configuration entry
 // may have been compacted.
 //
-// A background sweeper deletes the value log files that hold no entry after the base, for which it
-// briefly closes Badger. It then deletes the keys up to the base, a few thousand per transaction.
-// When the log is idle, the sweeper makes Badger compact its tables (docs/internals/decisions.md,
-// decision 0003). Correctness does not depend on the sweeper's progress.
+// Badger runs without table compactions, so it deletes no entry. A background sweeper deletes the
+// tables and value log files that hold nothing within the record's bounds, for which it briefly
+// closes Badger (docs/internals/decisions.md, decision 0003). Correctness does not depend on the
+// sweeper's progress.
 //
 // A batch that changes only the commit index is kept in memory and persisted with the next batch or
 // on Close.
@@ -93,6 +93,8 @@
 //     returns ErrDiverged. Otherwise, a base at or beyond the mark satisfies the mark.
 //   - A corrupt value that the log does not need is ignored. If needed values follow it in the newest
 //     value log file, Open adds an empty file, which Badger truncates instead.
+//   - After a failed flush, the manifest may list a table that Badger has deleted. Open removes it
+//     from the manifest if the log is complete without it.
 //   - Open adds a WAL to a directory that predates the WAL. Versions without WAL support then
 //     reject the directory.
 //   - Open returns a RefusedError with a remedy for a directory of another member or cluster, a log

@@ -28,6 +28,9 @@ type inspection struct {
 	scan        *ledger.Scan
 	ledger      *ledger.Ledger
 	seal        uint32 // a value log file that Badger must not truncate, or 0
+
+	unflushedTable uint64 // a table to remove from the manifest, or 0
+	smallTables    []uint64
 }
 
 // inspect validates the directory and plans its recovery. visit, if not nil, receives the encoded
@@ -57,9 +60,16 @@ func (l *Log) inspect(slots *ledger.Slots, visit func(value []byte) error) (_ *i
 			err = errors.Join(err, closeErr)
 		}
 	}()
-	if err := l.inspectLog(in, view.Ascend, slots, visit); err != nil {
+	err = l.inspectLog(in, view.Ascend, slots, visit)
+	// Only a complete log proves that a memtable still has the contents of the missing table.
+	if view.Unflushed != 0 && (err != nil || in.ledger.Recovering != nil || in.scan.Broken != nil) {
+		return nil, l.rejectBadger(view.UnflushedErr)
+	}
+	if err != nil {
 		return nil, err
 	}
+	in.unflushedTable = view.Unflushed
+	in.smallTables = view.TablesBelow(smallTableBytes)
 	newest, err := badgerview.NewestValueLog(path)
 	if err != nil {
 		return nil, l.rejectBadger(err)

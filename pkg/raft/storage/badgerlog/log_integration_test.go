@@ -110,7 +110,7 @@ func page(b []byte, offset int) []byte {
 func TestCompactionReclaimsSpace(t *testing.T) {
 	t.Parallel()
 	l := mustOpen(t, testOptions(t, t.TempDir()))
-	const n = flattenKeys + 10_000
+	const n = 60_000
 	storagetest.Append(t, l, hs(1, 1, n), storagetest.Entries(1, n, 1, 150)...)
 	full := diskUse(t, l)
 	storagetest.Compact(t, l, n-10)

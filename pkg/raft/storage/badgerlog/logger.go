@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -11,27 +12,27 @@ import (
 )
 
 // badgerLogger forwards Badger's log messages and fails the log if a message indicates possible
-// data loss (see losesData). Badger only logs many such errors: it retries a failed memtable flush
-// forever, ignores a failed value log sync, can skip a table with a bad checksum, and immediately
-// retries a failed compaction, including a failed MANIFEST sync.
+// data loss (see harmlessMessages). Badger only logs many such errors: it retries a failed memtable flush
+// forever, ignores a failed value log sync, and can skip a table with a bad checksum.
 type badgerLogger struct {
 	log    hclog.Logger
-	failed atomic.Pointer[func(error)]    // failure callback; may be nil
-	fields atomic.Pointer[badgerFields]   // of the open database; may be nil
-	pause  atomic.Pointer[compactorPause] // set while a pause begins
+	failed atomic.Pointer[func(error)]  // failure callback; may be nil
+	fields atomic.Pointer[badgerFields] // of the open database; may be nil
 }
 
 func (l *badgerLogger) onError(f func(error)) { l.failed.Store(&f) }
 
 // Errorf also ends Badger's flush goroutine after a failure. The endless retries would otherwise
-// block DB.Close.
+// repeat a failed sync, and block DB.Close or a failing badger.Open.
 func (l *badgerLogger) Errorf(format string, args ...any) {
-	fields := l.fields.Load()
 	l.emit(l.log.Error, format, args)
-	if fields != nil && format == flushFailed {
-		fields.skipFlushes()
-		runtime.Goexit()
+	if format != flushFailed {
+		return
 	}
+	if fields := l.fields.Load(); fields != nil { // otherwise Open fails before the first write
+		fields.skipFlushes()
+	}
+	runtime.Goexit()
 }
 
 func (l *badgerLogger) Warningf(format string, args ...any) { l.emit(l.log.Warn, format, args) }
@@ -39,7 +40,7 @@ func (l *badgerLogger) Warningf(format string, args ...any) { l.emit(l.log.Warn,
 func (l *badgerLogger) emit(log func(string, ...any), format string, args []any) {
 	text := "badger: " + line(format, args)
 	log(text)
-	if losesData(format, args) {
+	if !slices.Contains(harmlessMessages, format) {
 		l.report(errors.New(text))
 	}
 }
@@ -52,9 +53,6 @@ func (l *badgerLogger) report(err error) {
 }
 
 func (l *badgerLogger) Infof(format string, args ...any) {
-	if p := l.pause.Load(); p != nil && format == flattenBegins {
-		p.wait()
-	}
 	if l.log.IsDebug() {
 		l.log.Debug("badger: " + line(format, args))
 	}

@@ -23,6 +23,9 @@ func TestBadgerOptions(t *testing.T) {
 		if !b.SyncWrites || b.ChecksumVerificationMode != options.OnTableRead {
 			t.Errorf("synced %v, checksums %v", b.SyncWrites, b.ChecksumVerificationMode)
 		}
+		if b.NumCompactors != 0 || b.CompactL0OnClose {
+			t.Errorf("%d compactors, compaction on close %v, want neither", b.NumCompactors, b.CompactL0OnClose)
+		}
 		if b.ValueThreshold <= ledger.EncodedRecordBytes || !b.VerifyValueChecksum {
 			t.Errorf("value threshold %d, value checksums %v, want the record in the tree and checksums", b.ValueThreshold, b.VerifyValueChecksum)
 		}

@@ -96,16 +96,13 @@ func TestReclaimResumesAfterCrash(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l, es := withValueLogs(t, &opt)
-	l.sweeper.end()
-	l.sweeper = &sweeper{log: l, signal: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
-	close(l.sweeper.done) // this sweeper never runs
+	stopSweeper(l)
 	storagetest.Compact(t, l, 100)
 	opt.Dir = crash.Image(t, opt.Dir)
 	must(t, os.Remove(valueLogs(t, opt.Dir)[1]))
 	l = mustOpen(t, opt)
 	awaitReclaim(t, l)
 	storagetest.WantBehind(t, l, 100, es[100:])
-	wantKeys(t, l, 101, 150)
 }
 
 // Closing Badger writes a table through a memory map, which would cause SIGBUS on a full disk.
@@ -128,7 +125,7 @@ func TestReclaimFailureFailsLog(t *testing.T) {
 	t.Parallel()
 	opt := testOptions(t, t.TempDir())
 	l, _ := withValueLogs(t, &opt)
-	if err := l.reopenWithout([]string{""}); !errors.Is(err, errStopped) { // cannot delete the directory
+	if err := l.reopenWithout(&obsoleteFiles{valueLogs: []string{""}}); !errors.Is(err, errStopped) { // cannot delete the directory
 		t.Fatalf("reopenWithout = %v, want errStopped", err)
 	}
 	if _, err := l.openView(1); err == nil {
@@ -139,36 +136,17 @@ func TestReclaimFailureFailsLog(t *testing.T) {
 	}
 }
 
-// Each reclaim adds a table, and Badger defers its compactions after a start on a nearly full disk.
 func TestReclaimContinuesOnNearlyFullDisk(t *testing.T) {
 	t.Parallel()
-	opt := testOptions(t, t.TempDir())
-	opt.MemTableBytes = minMemTableBytes
-	opt.ReserveBytes = 16 << 20
-	opt.room().Store(2*opt.ReserveBytes - 1)
+	opt := eagerOptions(t)
 	l := mustOpen(t, opt)
-	for round := range uint64(2 * levelZeroStall) {
+	for round := range uint64(8) {
 		last := 50 * (round + 1)
 		storagetest.Append(t, l, hs(1, 1, last), storagetest.Entries(last-49, last, 1, 30_000)...)
 		drained(t, l)
 		oldest := valueLogs(t, opt.Dir)[0]
 		storagetest.Compact(t, l, last-1)
 		awaitDeletion(t, l, oldest)
-	}
-}
-
-func TestReclaimDefersCompactionsWithoutSpace(t *testing.T) {
-	t.Parallel()
-	opt := testOptions(t, t.TempDir())
-	free := opt.room()
-	l, _ := withValueLogs(t, &opt)
-	must(t, l.reopenWithout(nil)) // writes a table
-	for _, bytes := range []int64{l.space.reserve / 2, ample} {
-		free.Store(bytes)
-		must(t, l.reopenWithout(nil))
-		if got, want := l.db.Opts().NumLevelZeroTables > levelZeroTables, bytes != ample; got != want {
-			t.Errorf("reopen with %d free bytes: compactions deferred = %v, want %v", bytes, got, want)
-		}
 	}
 }
 
@@ -180,7 +158,7 @@ func TestReclaimEndsWhenFlushFails(t *testing.T) {
 	must(t, os.Rename(dir, dir+".moved")) // Badger cannot create its table
 	defer func() { must(t, os.Rename(dir+".moved", dir)) }()
 	result := make(chan error, 1)
-	go func() { result <- l.reopenWithout(nil) }()
+	go func() { result <- l.reopenWithout(&obsoleteFiles{}) }()
 	testenv.Eventually(t, "the reopen to end after a failed flush", func() bool { return len(result) > 0 })
 	if err := <-result; !errors.Is(err, errStopped) || l.err() == nil {
 		t.Errorf("reopenWithout = %v with the log's failure %v, want errStopped and a failure", err, l.err())

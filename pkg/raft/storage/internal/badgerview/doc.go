@@ -1,4 +1,5 @@
-// Package badgerview reads the files of a closed Badger v4 database without modifying them.
+// Package badgerview reads the files of a closed Badger v4 database. Only [DeleteTables] and
+// [MergeTables] modify them.
 //
 // Badger repairs a database while opening it: Badger truncates its manifest, memtable files and
 // newest value log file, and deletes tables. Its read-only mode rejects the files of a killed

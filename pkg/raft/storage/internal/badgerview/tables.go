@@ -14,30 +14,60 @@ import (
 	"github.com/dgraph-io/badger/v4/y"
 )
 
+// manifest is the list of a database's tables.
+type manifest struct {
+	header [8]byte // magic text and versions
+	tables map[uint64]badger.TableManifest
+}
+
+func readManifest(opt badger.Options) (*manifest, error) {
+	f, err := os.Open(filepath.Join(opt.Dir, badger.ManifestFilename))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	replayed, _, err := badger.ReplayManifestFile(f, opt.ExternalMagicVersion, opt)
+	if err != nil {
+		return nil, fmt.Errorf("failed to read %s: %w", badger.ManifestFilename, err)
+	}
+	m := &manifest{tables: replayed.Tables}
+	_, err = f.ReadAt(m.header[:], 0)
+	return m, err
+}
+
+// newest returns the highest ID. The manifest must list a table.
+func (m *manifest) newest() uint64 { return slices.Max(slices.Collect(maps.Keys(m.tables))) }
+
+var errEmptyTable = errors.New("file is empty")
+
 // loadTables verifies and maps the tables that the manifest lists.
 func (v *View) loadTables(opt badger.Options) error {
-	f, err := os.Open(filepath.Join(v.dir, badger.ManifestFilename))
+	m, err := readManifest(opt)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	manifest, _, err := badger.ReplayManifestFile(f, opt.ExternalMagicVersion, opt)
-	if err != nil {
-		return fmt.Errorf("failed to read %s: %w", badger.ManifestFilename, err)
-	}
 	levels := map[uint8][]*table.Table{}
-	for _, id := range slices.Sorted(maps.Keys(manifest.Tables)) {
+	for _, id := range slices.Sorted(maps.Keys(m.tables)) {
 		t, err := v.openTable(id)
 		if err != nil {
-			return fmt.Errorf("table %s: %w", table.IDToFilename(id), err)
+			err = fmt.Errorf("table %s: %w", table.IDToFilename(id), err)
+			// Badger truncates a file before deleting it.
+			deleted := errors.Is(err, os.ErrNotExist) || errors.Is(err, errEmptyTable)
+			if !deleted || id != m.newest() {
+				return err
+			}
+			v.Unflushed = id
+			v.UnflushedErr = err
+			continue
 		}
-		level := manifest.Tables[id].Level
+		level := m.tables[id].Level
 		levels[level] = append(levels[level], t)
 		v.sources = append(v.sources, func() y.Iterator { return t.NewIterator(0) })
 	}
+	v.levelZero = levels[0]
 	delete(levels, 0) // its tables may overlap
 	for _, tables := range levels {
 		if err := checkDisjoint(tables); err != nil {
@@ -45,6 +75,16 @@ func (v *View) loadTables(opt badger.Options) error {
 		}
 	}
 	return nil
+}
+
+// TablesBelow returns the IDs of the level 0 tables that are smaller than the given size.
+func (v *View) TablesBelow(bytes int64) (ids []uint64) {
+	for _, t := range v.levelZero {
+		if t.Size() < bytes {
+			ids = append(ids, t.ID())
+		}
+	}
+	return ids
 }
 
 // openTable maps the file itself, because Badger's OpenTable silently unmaps an invalid file, and
@@ -61,7 +101,7 @@ func (v *View) openTable(id uint64) (_ *table.Table, err error) {
 		return nil, err
 	}
 	if size == 0 {
-		return nil, errors.New("file is empty")
+		return nil, errEmptyTable
 	}
 	data, err := v.mapFile(f, size)
 	if err != nil {

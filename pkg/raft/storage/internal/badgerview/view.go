@@ -26,7 +26,15 @@ const (
 
 // View is a read-only database. It is not safe for concurrent use.
 type View struct {
+	// Unflushed is the ID of the newest table if the View lacks it, and otherwise 0. Badger deletes
+	// a new table after a failed sync of the manifest, which may still list the table. badger.Open
+	// rejects such a database, although the memtable remains.
+	Unflushed uint64
+	// UnflushedErr is the error from opening that table.
+	UnflushedErr error
+
 	dir       string
+	levelZero []*table.Table
 	sources   []func() y.Iterator // one for each table and memtable
 	mappings  [][]byte
 	valueLogs map[uint32]*valueLog
@@ -50,8 +58,12 @@ func (v *View) load(opt badger.Options) error {
 	if err := checkKeyRegistry(v.dir); err != nil {
 		return fmt.Errorf("failed to read %s: %w", badger.KeyRegistryFileName, err)
 	}
+	tables := len(v.sources)
 	if err := eachLogFile(v.dir, memtableName, v.loadMemtable); err != nil {
 		return err
+	}
+	if v.Unflushed != 0 && len(v.sources) == tables {
+		return v.UnflushedErr
 	}
 	return eachLogFile(v.dir, valueLogName, v.openValueLog)
 }
