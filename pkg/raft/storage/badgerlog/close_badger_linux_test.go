@@ -92,7 +92,7 @@ func TestLogReopensAfterBadgerFailsToCreateFile(t *testing.T) {
 					break
 				}
 			}
-			if _, err := l.iterate(view); err == nil {
+			if _, err := l.iterate(view, allEntries); err == nil {
 				t.Fatal("iterate succeeded, want the log's failure")
 			}
 			view.Discard()

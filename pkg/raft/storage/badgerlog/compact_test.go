@@ -21,7 +21,7 @@ func keysOf(t testing.TB, l *Log) (keys []uint64) {
 	l.dbMu.RLock()
 	defer l.dbMu.RUnlock()
 	err := l.db.View(func(txn *badger.Txn) error {
-		it := newEntryIterator(txn)
+		it := txn.NewIterator(allEntries)
 		defer it.Close()
 		for it.Rewind(); it.Valid(); it.Next() {
 			index, ok := ledger.EntryKeyIndex(it.Item().Key())

@@ -6,22 +6,6 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
 
-// newEntryIterator returns an iterator over the entries. It disables Badger's prefetching, which
-// would start a goroutine per value, and read values whose files the sweeper has deleted.
-func newEntryIterator(txn *badger.Txn) *badger.Iterator {
-	return txn.NewIterator(badger.IteratorOptions{Prefix: []byte{ledger.EntryPrefix}})
-}
-
-// iterate returns an iterator over the entries, unless the log has failed.
-func (l *Log) iterate(txn *badger.Txn) (*badger.Iterator, error) {
-	l.commitMu.RLock()
-	defer l.commitMu.RUnlock()
-	if err := l.err(); err != nil {
-		return nil, err
-	}
-	return newEntryIterator(txn), nil
-}
-
 // deleteFrom deletes the entries from index lo during startup, and returns the number deleted.
 // The space for startup covers only the first transaction.
 func (l *Log) deleteFrom(lo uint64) (int, error) {
@@ -43,7 +27,7 @@ func (l *Log) deleteBatch(lo uint64) (n int, next uint64, err error) {
 	next = lo
 	var keys [][]byte
 	err = l.db.View(func(txn *badger.Txn) error {
-		it, err := l.iterate(txn)
+		it, err := l.iterate(txn, allEntries)
 		if err != nil {
 			return err
 		}

@@ -66,23 +66,12 @@ func (l *Log) storedRecord(txn *badger.Txn) (record ledger.Record, version uint6
 
 // oldestVersion returns the version of the first transaction that wrote an entry in [lo, hi].
 func (l *Log) oldestVersion(txn *badger.Txn, lo, hi uint64) (uint64, error) {
-	it, err := l.iterate(txn)
-	if err != nil {
-		return 0, err
-	}
-	defer it.Close()
 	oldest := uint64(math.MaxUint64)
-	for it.Seek(ledger.AppendEntryKey(nil, lo)); it.Valid() && lo <= hi; it.Next() {
-		if index, _ := ledger.EntryKeyIndex(it.Item().Key()); index != lo {
-			break
-		}
-		oldest = min(oldest, it.Item().Version())
-		lo++
-	}
-	if lo <= hi { // Badger skips a table that it cannot read
-		return 0, fmt.Errorf("entry %d is missing: %w", lo, ErrDamaged)
-	}
-	return oldest, nil
+	err := l.eachItem(txn, lo, hi+1, func(_ uint64, item *badger.Item) bool {
+		oldest = min(oldest, item.Version())
+		return true
+	})
+	return oldest, err
 }
 
 // tablesBefore returns the tables that hold only earlier versions, their size, and the size of the

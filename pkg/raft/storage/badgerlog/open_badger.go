@@ -78,6 +78,7 @@ func (l *Log) openBadger(path string, in *inspection) (err error) {
 func (l *Log) useDB(db *badger.DB) {
 	fields := fieldsOf(db)
 	l.db = db
+	l.versionHints.Clear() // forgets the compacted ranges
 	l.values = takeOverValueSyncs(fields)
 	l.badger.fields.Store(fields)
 }

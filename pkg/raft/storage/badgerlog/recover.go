@@ -142,7 +142,7 @@ func (l *Log) replaceSidecar() error {
 // ascend is the ascender of the entries in the open database.
 func (l *Log) ascend(from []byte, f func(key []byte, value func() ([]byte, error)) bool) error {
 	return l.db.View(func(txn *badger.Txn) error {
-		it := newEntryIterator(txn)
+		it := txn.NewIterator(allEntries)
 		defer it.Close()
 		var buf []byte
 		value := func() (_ []byte, err error) {

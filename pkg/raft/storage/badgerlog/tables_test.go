@@ -2,6 +2,7 @@ package badgerlog
 
 import (
 	"errors"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -209,4 +210,26 @@ func TestOpenRepeatsFailedFlush(t *testing.T) {
 	// No memtable has the entries of this table.
 	must(t, os.Remove(slices.Max(tables(t, lost))))
 	wantRejected(t, opt.in(lost), ErrDamaged)
+}
+
+func TestReadsCrossTablesAndKeyRanges(t *testing.T) {
+	t.Parallel()
+	l := mustOpen(t, testOptions(t, t.TempDir()))
+	base := raft.Mark{Last: 1<<keyRangeBits - 4, LastTerm: 1}
+	storagetest.Write(t, l, storage.Batch{HardState: hs(1, 1, 0), TruncateAfter: base.Last, Base: &base})
+	stopSweeper(l)
+	var es []raft.Entry
+	for i := range uint64(6) { // each table replaces the last entry of the previous one
+		last := base.Last + i
+		es = append(es[:i], storagetest.Entries(last+1, last+2, i+1, 10)...)
+		storagetest.Write(t, l, storage.Batch{HardState: hs(i+1, 1, last), TruncateAfter: last, Entries: es[i:]})
+		flushTable(t, l)
+	}
+	for i, e := range slices.Backward(es) {
+		l.versionHints.Store(uint64(0), versionHint{version: l.db.MaxVersion()}) // hides the entries
+		got, err := l.Entries(e.Index, math.MaxUint64, 1<<20)
+		if err := errors.Join(err, storagetest.Equal(es[i:], got)); err != nil {
+			t.Errorf("Entries from index %d: %v, want the rest of the log", e.Index, err)
+		}
+	}
 }

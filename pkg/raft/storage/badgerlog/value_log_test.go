@@ -279,7 +279,7 @@ func TestValueBytesIsExact(t *testing.T) {
 			key := ledger.AppendEntryKey(nil, uint64(i))
 			must(t, db.Update(func(txn *badger.Txn) error { return txn.Set(key, make([]byte, size)) }))
 			must(t, db.View(func(txn *badger.Txn) error {
-				it := newEntryIterator(txn)
+				it := txn.NewIterator(allEntries)
 				defer it.Close()
 				it.Seek(key)
 				if got := badgerview.ValueBytes(it.Item()); got != size {
