@@ -2,6 +2,7 @@ package files
 
 import (
 	"errors"
+	"os"
 
 	"golang.org/x/sys/unix"
 )
@@ -27,9 +28,12 @@ func lacksInodes(dir string, stat *unix.Statfs_t) bool {
 		return true
 	}
 	// A network file system can report 0 for an unknown number.
-	fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
-	if err == nil {
-		err = unix.Close(fd)
+	for range reservedInodes {
+		f, err := os.OpenFile(dir, unix.O_TMPFILE|os.O_WRONLY, 0o600)
+		if err != nil {
+			return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)
+		}
+		defer f.Close()
 	}
-	return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)
+	return false
 }

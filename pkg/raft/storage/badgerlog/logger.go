@@ -39,6 +39,9 @@ func (l *badgerLogger) Warningf(format string, args ...any) { l.emit(l.log.Warn,
 
 func (l *badgerLogger) emit(log func(string, ...any), format string, args []any) {
 	text := "badger: " + line(format, args)
+	if format == flushFailed { // Badger's text announces a retry
+		text = line("failed to flush Badger's memtable: %v", args)
+	}
 	log(text)
 	if !slices.Contains(harmlessMessages, format) {
 		l.report(errors.New(text))
@@ -65,5 +68,5 @@ func (l *badgerLogger) Debugf(format string, args ...any) {
 }
 
 func line(format string, args []any) string {
-	return strings.TrimSpace(fmt.Sprintf(format, args...))
+	return strings.ReplaceAll(strings.TrimSpace(fmt.Sprintf(format, args...)), "\n", "; ")
 }

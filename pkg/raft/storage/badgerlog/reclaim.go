@@ -78,6 +78,9 @@ func (l *Log) replaceDB(obsolete *obsoleteFiles) error {
 			return err
 		}
 	}
+	if err := deleteEmptyLogs(opt.Dir); err != nil {
+		return err
+	}
 	newest, err := badgerview.NewestValueLog(opt.Dir)
 	if err == nil && newest.Kept < newest.Bytes { // a closed file has no torn tail
 		err = l.sealValueLog(newest.ID)

@@ -19,29 +19,12 @@ import (
 // kernel even marks those pages clean, so another sync writes nothing (Rebello et al., 2020). The
 // member will acknowledge the entries that Open finds, so each file is first rewritten in place. A
 // clean shutdown leaves no such files.
-//
-// Badger truncates a log file before deleting it, and creates one before setting its size. A crash
-// in between leaves an empty file that Badger cannot open, so resync deletes empty files.
 func resync(dir string) error {
-	// Badger does not validate this file, and recreates it. If the directory is not writable, Badger
-	// reports that next.
-	err := os.Remove(filepath.Join(dir, badgerview.DiscardName))
-	if err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, os.ErrPermission) {
-		return fmt.Errorf("failed to delete Badger's statistics: %w", err)
+	if err := resetStatistics(dir); err != nil {
+		return fmt.Errorf("failed to reset Badger's statistics: %w", err)
 	}
-	for _, ending := range []string{badgerview.MemtableSuffix, badgerview.ValueLogSuffix} {
-		logs, err := filesIn(dir, ending)
-		if err != nil {
-			return err
-		}
-		for _, info := range logs {
-			if info.Size() > 0 {
-				continue
-			}
-			if err := os.Remove(filepath.Join(dir, info.Name())); err != nil {
-				return fmt.Errorf("failed to delete empty file: %w", err)
-			}
-		}
+	if err := deleteEmptyLogs(dir); err != nil {
+		return err
 	}
 	logs, err := filesIn(dir, badgerview.MemtableSuffix)
 	if err != nil {
@@ -60,6 +43,40 @@ func resync(dir string) error {
 		return err
 	}
 	return files.SyncDir(dir)
+}
+
+// resetStatistics zeroes a file that Badger does not validate. The file keeps its inode, because
+// Badger ends the process if it cannot create the file.
+func resetStatistics(dir string) error {
+	path := filepath.Join(dir, badgerview.DiscardName)
+	err := os.Truncate(path, 0)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return os.Truncate(path, badgerview.DiscardBytes)
+}
+
+// deleteEmptyLogs deletes files that Badger cannot open. Badger truncates a log file before deleting
+// it, and creates one before setting its size. A crash or an error in between leaves it empty.
+func deleteEmptyLogs(dir string) error {
+	for _, ending := range []string{badgerview.MemtableSuffix, badgerview.ValueLogSuffix} {
+		logs, err := filesIn(dir, ending)
+		if err != nil {
+			return err
+		}
+		for _, info := range logs {
+			if info.Size() > 0 {
+				continue
+			}
+			if err := os.Remove(filepath.Join(dir, info.Name())); err != nil {
+				return fmt.Errorf("failed to delete empty file: %w", err)
+			}
+		}
+	}
+	return nil
 }
 
 // rewrite rewrites a file in place and syncs it. Holes are preserved.

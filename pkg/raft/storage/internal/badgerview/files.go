@@ -15,6 +15,8 @@ const (
 	ValueLogSuffix = ".vlog"
 	// DiscardName is the file with the statistics of Badger's garbage collector.
 	DiscardName = "DISCARD"
+	// DiscardBytes is the size of that file.
+	DiscardBytes = 1 << 20
 	// PIDName is the file with the ID of the process that has opened the database.
 	PIDName = "LOCK"
 
