@@ -197,7 +197,7 @@ func TestMemberInRecovery(t *testing.T) {
 	for _, tc := range []struct {
 		index, logTerm uint64
 		grant          bool
-	}{{2, 1, false}, {9, 2, false}, {5, 3, false}, {6, 3, true}, {1, 4, true}} {
+	}{{2, 1, false}, {9, 2, false}, {5, 3, false}, {6, 3, true}, {3, 4, true}} {
 		for _, typ := range []MessageType{MsgPreVote, MsgVote} {
 			term++
 			y.step(Message{Type: typ, From: 2, Term: term, Index: tc.index, LogTerm: tc.logTerm})

@@ -49,6 +49,8 @@
 //     Message.Incarnation on receipt.
 //   - Do not modify the returned entries or any data passed to the core. Both are shared.
 //   - Treat a failed write as fatal: discard the core and exit the process.
+//   - If Step raises Stats.CommitConflicts, the cluster has two histories. Discard the core, keep its
+//     storage, and do not restart the member.
 //
 // # Source layout
 //
@@ -65,7 +67,7 @@
 //   - Membership: config_change.go builds the next configuration. learner_catchup.go promotes
 //     learners and makes the leader's other automatic changes.
 //   - Data loss: bootstrap.go and log_recovery.go restrict voting by a member that may have lost
-//     data.
+//     data. history.go detects a leader that lacks committed entries.
 //
 // # References
 //

@@ -52,7 +52,7 @@ func onAppend(c *Core, p *peer, m *Message) {
 // accept appends the leader's new entries, replacing any conflicting ones.
 func (c *Core) accept(es []Entry) bool {
 	if es[0].Index <= c.log.commit {
-		c.Stats.CommitConflicts++
+		c.Stats.StaleTerm++ // the sender may be deposed; see conflicts
 		return false
 	}
 	// Validate first, so that an invalid configuration does not leave the message partially

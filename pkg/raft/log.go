@@ -26,6 +26,8 @@ type raftLog struct {
 	last     uint64
 	lastTerm uint64
 	runs     []TermRun // terms of the entries after base; ascending by First and Term
+	// compactedRuns holds the terms of the entries that this process has compacted.
+	compactedRuns []TermRun
 
 	tail      []Entry
 	tailFirst uint64 // index of tail[0], or last + 1 if tail is empty
@@ -39,6 +41,8 @@ type raftLog struct {
 	commit   uint64
 	applying uint64 // last index returned in Output.Apply
 	applied  uint64
+	// inferredCommit is the commit index at startup if only the restored state proved it, or 0.
+	inferredCommit uint64
 }
 
 // restoreLog builds the log from the state loaded from storage.
@@ -69,6 +73,9 @@ func restoreLog(r *Restored) (raftLog, error) {
 	l.commit = max(min(r.HardState.Commit, r.Last), applied)
 	l.applied = applied
 	l.applying = applied
+	if applied > max(r.HardState.Commit, l.base) {
+		l.inferredCommit = applied
+	}
 	return l, nil
 }
 
@@ -242,6 +249,7 @@ func (l *raftLog) compact(to uint64) {
 	for n+1 < len(l.runs) && l.runs[n+1].First <= to+1 {
 		n++
 	}
+	l.keepTerms(l.runs[:n+1])
 	l.runs = slices.Clone(l.runs[n:])
 	l.runs[0].First = to + 1
 	if l.tailFirst <= to {

@@ -25,6 +25,7 @@ type reads struct {
 	unsent    []uint64 // follower: waiting for the next request
 	forwarded []uint64 // follower: waiting for the response to request
 	request   uint64
+	minIndex  uint64 // commit index when request was first sent
 	resendAt  time.Duration
 	// nextRequest starts at a random value, so that a delayed response from before a restart does
 	// not match a new request.
@@ -160,6 +161,7 @@ func (c *Core) forwardReads() {
 	c.reads.unsent = nil
 	c.reads.nextRequest++
 	c.reads.request = c.reads.nextRequest
+	c.reads.minIndex = c.log.commit
 	c.sendForwarded()
 }
 
@@ -187,6 +189,11 @@ func onReadIndexResp(c *Core, p *peer, m *Message) {
 		return
 	}
 	if m.Reject {
+		c.endForwarded(ErrNotLeader)
+		return
+	}
+	if m.Index < c.reads.minIndex {
+		c.Stats.CommitConflicts++ // a confirmed leader lacks committed entries (rule 28)
 		c.endForwarded(ErrNotLeader)
 		return
 	}

@@ -60,11 +60,14 @@ func (c *Core) sendSnapshot(p *peer) {
 	p.sendEmptyAppend = false
 	meta := *c.snapshot
 	p.pr.ToSnapshot(meta.Index)
+	shared := min(p.pr.Commit, c.log.last)
 	c.send = append(c.send, Message{
 		Type:     MsgSnapshot,
 		From:     c.id,
 		To:       p.id,
 		Term:     c.hard.Term,
+		Index:    shared,
+		LogTerm:  c.log.recalledTerm(shared),
 		Session:  p.pr.Session,
 		Snapshot: &meta,
 	})

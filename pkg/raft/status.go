@@ -68,7 +68,7 @@ type Stats struct {
 	WrongIncarnation uint64
 	StaleTerm        uint64 // stale-term messages that were dropped without a response
 	Unexpected       uint64 // messages for another role, a stale session or an old round
-	CommitConflicts  uint64 // appends that conflict with a committed entry
+	CommitConflicts  uint64 // leader's messages that prove two histories; the caller must stop
 	StaleCompletions uint64 // AppendDone calls that match no batch in flight
 	StaleFetches     uint64
 	MatchLowered     uint64 // number of times that a peer lost acknowledged entries

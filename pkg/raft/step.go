@@ -54,7 +54,7 @@ func campaignHandlers(response MessageType, h handler) [numMessageTypes]handler 
 // Step processes one message. It never fails: an invalid message is dropped and counted in Stats.
 func (c *Core) Step(m Message, now time.Duration) {
 	c.beginInput(now)
-	if p, ok := c.admit(&m); ok {
+	if p, ok := c.admit(&m); ok && c.admitHistory(&m) {
 		if h := handlers[c.role][m.Type]; h != nil {
 			h(c, p, &m)
 		} else {

@@ -249,10 +249,11 @@ type Message struct {
 	//   - vote, pre-vote: the candidate's last index
 	//   - heartbeat: the leader's match index for the receiver
 	//   - read-index-resp: the read index
+	//   - snapshot: an index that the receiver has committed, at which it compares the logs
 	Index uint64
-	// LogTerm is the term of the entry at Index in an append, vote, pre-vote or heartbeat. In a
-	// heartbeat, 0 means that the leader has compacted that entry. In a rejection, LogTerm is the
-	// term of the entry at Hint.
+	// LogTerm is the term of the entry at Index in an append, vote, pre-vote, heartbeat or snapshot.
+	// In the last two, 0 means that the leader has compacted that entry. In a rejection, LogTerm is
+	// the term of the entry at Hint.
 	LogTerm uint64
 	// Commit is the sender's commit index in an append, a heartbeat and their responses. In a
 	// heartbeat it is capped at the receiver's match index.

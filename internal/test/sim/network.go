@@ -208,6 +208,9 @@ func (n *node) step(m raft.Message) {
 	}
 	term, conf := n.soft.Term, n.conf()
 	n.core.Step(m, n.clock())
+	if n.core.Stats.CommitConflicts > 0 {
+		n.w.fail("node %d: %s from node %d in term %d proved two histories, want one", n.id, m.Type, m.From, m.Term)
+	}
 	n.turn()
 	n.recordLeaderMessage(&m)
 	n.recordPromise(&m)
