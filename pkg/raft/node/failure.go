@@ -56,12 +56,12 @@ func runCallback[T any](n *Node, done func(T, error), result T, err error) {
 // withCore runs f, which uses the core. A panic, such as a violated invariant, halts the node. Later
 // calls do nothing, so that no output of the broken core is sent, stored or applied.
 func (l *loop) withCore(f func()) {
-	if l.panicked {
+	if l.coreFailed {
 		return
 	}
 	defer func() {
 		if value := recover(); value != nil {
-			l.panicked = true
+			l.coreFailed = true
 			l.n.haltAfterPanic(value)
 		}
 	}()

@@ -19,7 +19,8 @@ type loop struct {
 	core *raft.Core
 	in   inputs // inputs of the current turn
 
-	panicked bool // see withCore
+	coreFailed   bool   // see withCore
+	conflictTerm uint64 // see warnOfLongerHistory
 
 	pending  pipeline.Proposals[func(Result, error)] // proposals that the core has appended
 	groups   map[uint64]*readGroup                   // reads waiting for a read index
@@ -235,8 +236,12 @@ func (l *loop) step(m *raft.Message) {
 	}
 	if m.Type == raft.MsgHeartbeatResp {
 		l.recordHeartbeat(m, now)
+		l.warnOfLongerHistory(m)
 	}
 	l.core.Step(*m, now)
+	if l.core.Stats.CommitConflicts > 0 {
+		l.haltOnConflict(m.From)
+	}
 }
 
 // read requests one read index for all queued reads. This is safe because all of them arrived
@@ -367,6 +372,9 @@ func (l *loop) processOutput(now time.Duration) {
 func (l *loop) startSnapshots(ms []raft.Message) []raft.Message {
 	return slices.DeleteFunc(ms, func(m raft.Message) bool {
 		if m.Type == raft.MsgSnapshot {
+			if m.LogTerm != 0 { // a chunk has no field for this position
+				l.n.send([]raft.Message{historyProbe(&m, m.Index, m.LogTerm)})
+			}
 			l.n.snapshotSender.start(m)
 		}
 		return m.Type == raft.MsgSnapshot

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coordd/coordd/internal/raft/fork"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/pipeline"
 	"github.com/coordd/coordd/pkg/raft/storage"
@@ -43,6 +44,7 @@ type Node struct {
 	metadata   atomic.Pointer[map[string]string] // set by SetMetadata; if nil, cfg.Metadata applies
 	gate       versionGate
 	witness    witness
+	markSeen   chan struct{} // signals a new mark of a peer, or a new leader
 	rejections rejectionLog
 	freshness  freshness
 	observed   atomic.Pointer[observedAddresses] // written only by the loop; may be nil
@@ -104,6 +106,9 @@ func (v *view) leaderName() string {
 //
 // A node with an empty log does not bootstrap if Config.Snapshots holds a snapshot. The node waits
 // for a leader, or Start returns [ErrNotEmpty] if the node has no other member or join address.
+//
+// A node stops if the leader's log conflicts with its committed entries, and Start then rejects its
+// log. Both errors match badgerlog.ErrDiverged, with any implementation of storage.Log.
 func Start(cfg Config) (*Node, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -116,6 +121,7 @@ func Start(cfg Config) (*Node, error) {
 		clock:        clock{origin: time.Now(), wall: cfg.WallClock},
 		waiters:      sync.Pool{New: newWaiter},
 		ready:        make(chan struct{}),
+		markSeen:     make(chan struct{}, 1),
 		halted:       make(chan struct{}),
 		done:         make(chan struct{}),
 		leadership:   newConditionContext(raft.ErrNotLeader),
@@ -133,6 +139,9 @@ func Start(cfg Config) (*Node, error) {
 
 // open restores the node's state and starts the transport.
 func (n *Node) open() error {
+	if err := fork.Check(n.startupState.HardState.Term, n.startupState.HardState.Vote); err != nil {
+		return err
+	}
 	if err := checkNewLog(&n.cfg, &n.startupState); err != nil {
 		return err
 	}

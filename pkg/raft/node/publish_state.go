@@ -74,6 +74,7 @@ func (l *loop) publishState(out *raft.Output, now time.Duration) {
 	if l.soft != old {
 		l.publish(now)
 		l.publishEvents(old)
+		notify(l.n.markSeen)
 	} else if l.mayRefresh(now) {
 		l.refreshStatus(now)
 	} else {

@@ -46,6 +46,12 @@ func (in *snapshotReceiver) handleChunk(from raft.MemberID, body []byte) ([]byte
 		return nil, fmt.Errorf("rejected snapshot from stale term %d", c.term)
 	}
 	in.term = c.term
+	// The first chunk is empty, and the last one makes the snapshot durable.
+	if len(c.data) == 0 || c.offset+int64(len(c.data)) >= c.size {
+		if err := in.n.checkOffer(in.message(from, &c, c.meta)); err != nil {
+			return nil, err
+		}
+	}
 	response, err := in.add(from, &c)
 	switch {
 	case err == nil:
@@ -131,7 +137,12 @@ func (in *snapshotReceiver) has(m *raft.SnapshotMeta) bool {
 
 // deliver passes the leader's MsgSnapshot to the local core.
 func (in *snapshotReceiver) deliver(from raft.MemberID, c *chunk, meta raft.SnapshotMeta) {
-	m := raft.Message{
+	m := in.message(from, c, meta)
+	in.n.in.call(func(time.Duration) { in.n.loop.step(m) })
+}
+
+func (in *snapshotReceiver) message(from raft.MemberID, c *chunk, meta raft.SnapshotMeta) *raft.Message {
+	return &raft.Message{
 		Type:        raft.MsgSnapshot,
 		From:        from,
 		To:          in.n.cfg.ID,
@@ -140,7 +151,6 @@ func (in *snapshotReceiver) deliver(from raft.MemberID, c *chunk, meta raft.Snap
 		Snapshot:    &meta,
 		Incarnation: c.incarnation,
 	}
-	in.n.in.call(func(time.Duration) { in.n.loop.step(&m) })
 }
 
 // suspend closes the transfer in progress. The data received so far is kept, so that a retry can

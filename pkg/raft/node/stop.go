@@ -30,6 +30,7 @@ func (n *Node) run(l *loop) {
 	start(n.discovery.run)
 	start(n.clusterCheck.run)
 	start(n.runMirror)
+	start(n.compareLeaderMarks)
 	l.run()
 	n.snapshotSender.close()
 	n.storeCommit()

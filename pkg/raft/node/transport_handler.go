@@ -43,6 +43,7 @@ func (h handler) Seen(peer transport.Identity, ours transport.Witnessed) {
 		return
 	}
 	h.n.witness.record(peer)
+	notify(h.n.markSeen)
 	h.n.observeAddress(&peer)
 	if peer.Address != "" && transport.IsAhead(h.Identity(), peer) {
 		h.n.in.call(func(now time.Duration) { h.n.loop.addUnknownPeer(peer, now) })

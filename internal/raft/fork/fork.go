@@ -1,0 +1,38 @@
+package fork
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/storage/ledger"
+)
+
+// Vote flags a log that conflicts with a leader's. Every storage.Log can store a vote, and releases
+// up to 0.5.0 read this one as a vote for an unknown member. The value must not change.
+const Vote raft.MemberID = math.MaxUint64 - 0xf04c
+
+// Check returns an error if a stored term and vote flag the log.
+func Check(term uint64, vote raft.MemberID) error {
+	if term == 0 || vote != Vote {
+		return nil
+	}
+	return Error("this member stopped earlier, because its log conflicts with a leader's")
+}
+
+// Error returns an error with the evidence and the remedy. It matches ledger.ErrDiverged.
+func Error(evidence string) error { return forkError(evidence) }
+
+type forkError string
+
+func (e forkError) Unwrap() error { return ledger.ErrDiverged }
+
+func (e forkError) Error() string {
+	return fmt.Sprintf("the cluster has two histories: %s; "+
+		"keep this data directory, which may hold the only copy of acknowledged writes. "+
+		"A member may have started from an old copy of its disk. "+
+		"If the other members have a quorum, move the directory aside, call `Node.ReplaceMember`, "+
+		"and start this member with an empty directory and node.Config.Join. "+
+		"To continue with this member's history instead, stop all members, "+
+		"and call `node.LoadSurvivor` with badgerlog.Options.AcceptLoss on this directory", string(e))
+}

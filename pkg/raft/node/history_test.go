@@ -1,0 +1,138 @@
+package node
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/coordd/coordd/pkg/raft"
+	"github.com/coordd/coordd/pkg/raft/storage"
+	"github.com/coordd/coordd/pkg/raft/storage/ledger"
+	"github.com/coordd/coordd/pkg/transport"
+)
+
+// lostWrites is the number of commands that only the survivor of forkedCluster has.
+const lostWrites = 5
+
+// forkedCluster returns a running quorum that has lost acknowledged writes, and the stopped member
+// that has them.
+func forkedCluster(t *testing.T) (*cluster, *member) {
+	t.Helper()
+	c, _ := newClusterWithLeader(t, 3)
+	c.ready()
+	c.caughtUp()
+	c.stop()
+	oldCopy := c.nodes[1].log.(*storage.Memory).Reopen()
+	c.restart(c.nodes[1])
+	survivor := c.restart(c.nodes[2])
+	leader := c.leader()
+	time.Sleep(10 * time.Second) // virtual; the lost history reaches a later cluster time
+	c.load(leader, lostWrites)
+	c.caughtUp()
+	c.stop()
+	c.startOn(1, oldCopy)
+	c.restart(c.nodes[3])
+	for c.leader().Status().Term < survivor.Status().Term {
+		c.restartRunning()
+	}
+	return c, survivor
+}
+
+func (c *cluster) restartRunning() {
+	running := c.running()
+	c.stop()
+	for _, m := range running {
+		c.restart(m)
+	}
+}
+
+func (c *cluster) compactRunning() {
+	c.load(c.leader(), 50)
+	c.caughtUp()
+	for _, m := range c.running() {
+		must(c.t, m.Compact(c.ctx()))
+	}
+}
+
+func (c *cluster) expectConflict(m *member) {
+	c.t.Helper()
+	select {
+	case <-m.Done():
+	case <-c.ctx().Done():
+	}
+	if err := m.Err(); !errors.Is(err, ledger.ErrDiverged) || !strings.Contains(err.Error(), "keep this data directory") {
+		c.t.Fatalf("Err returned %v, want ErrDiverged with the advice to keep the directory", err)
+	}
+}
+
+func TestNodeWithAnotherHistoryStopsAndKeepsItsData(t *testing.T) {
+	t.Parallel()
+	for name, proceed := range map[string]func(*cluster){
+		"same term":   func(*cluster) {},
+		"shorter log": (*cluster).restartRunning,
+		"longer log": func(c *cluster) {
+			c.restartRunning()
+			c.load(c.leader(), 50)
+		},
+		"snapshot": func(c *cluster) {
+			c.restartRunning()
+			time.Sleep(20 * time.Second) // virtual; the cluster time proves nothing
+			c.compactRunning()
+		},
+		"snapshot of a restarted leader": func(c *cluster) {
+			c.compactRunning()
+			c.restartRunning()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtual(t, func(t *testing.T) {
+				c, survivor := forkedCluster(t)
+				proceed(c)
+				leader := c.leader()
+				survivor = c.restart(survivor)
+				c.expectConflict(survivor)
+				c.propose(leader, "the quorum continues")
+
+				log := survivor.log.(*storage.Memory).Reopen()
+				_, err := Start(Config{ID: survivor.id, Members: c.members, Log: log, StateMachine: &fakeMachine{}})
+				if !errors.Is(err, ledger.ErrDiverged) {
+					t.Fatalf("Start returned %v, want ErrDiverged", err)
+				}
+				recovered := &fakeMachine{}
+				_, err = LoadSurvivor(c.ctx(), log, c.stores[survivor.id].Reopen(), recovered)
+				must(t, err)
+				if _, commands := recovered.state(); len(commands) != lostWrites {
+					t.Errorf("LoadSurvivor loaded %d commands, want %d", len(commands), lostWrites)
+				}
+			})
+		})
+	}
+}
+
+func TestNodeComparesHashOfLeadersMark(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c, leader := newClusterWithLeader(t, 3)
+		c.ready()
+		index := c.propose(leader, "x").Index
+		c.caughtUp()
+		synctest.Wait() // a follower can apply an entry before its own write ends
+		mark, err := leader.log.Position(index)
+		must(t, err)
+		report := func(from, to *member, mark raft.Mark) {
+			identity := handler{from.Node}.Identity()
+			identity.MarkSlot = 1
+			identity.Mark = mark
+			handler{to.Node}.Seen(identity, transport.Witnessed{})
+		}
+		followers := c.others(leader)
+		report(leader, followers[0], mark)
+		mark.Hash[0]++
+		report(followers[1], followers[0], mark)
+		report(followers[1], leader, mark)
+		report(leader, followers[1], mark)
+		c.expectConflict(followers[1])
+		c.propose(leader, "the quorum continues")
+	})
+}
