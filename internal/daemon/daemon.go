@@ -208,6 +208,9 @@ func (d *Daemon) start(ctx context.Context) error {
 	if err := datadir.CheckFinished(d.cfg.DataDir); err != nil {
 		return err
 	}
+	if err := datadir.CheckHistory(d.cfg.DataDir); err != nil {
+		return err
+	}
 	if _, err := badgerlog.Identify(d.cfg.DataDir); errors.Is(err, badgerlog.ErrNoDirectory) {
 		if err := d.rejectEmptySettings(); err != nil { // before creating any files
 			return err
