@@ -43,6 +43,7 @@ func (d *Daemon) startAPI() error {
 		Health:           d.nodeHealth,
 		LastSeen:         d.svc.LastSeen,
 		Replica:          d.svc,
+		WithholdsReads:   d.svc.WithholdsReads,
 		ReadAccess:       d.readableNamespaces,
 		NoQuorum:         d.watchQuorum(),
 		CheckSession:     d.svc.CheckSession,

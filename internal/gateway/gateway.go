@@ -36,7 +36,10 @@ type Config struct {
 	// ReadAccess returns the namespaces that an authenticated user may read, and false if only NATS
 	// knows them. If ReadAccess or Replica is nil, a request lists only its own namespace.
 	ReadAccess func(user string) (ReadAccess, bool)
-	Replica    Replica
+	// WithholdsReads reports whether Replica and SessionEvents must not be used, because this node's
+	// state differs from the majority's. May be nil.
+	WithholdsReads func() bool
+	Replica        Replica
 	// CutOff reports whether this node has detected that it cannot reach a quorum over NATS. May be
 	// nil.
 	CutOff func() bool
@@ -144,6 +147,9 @@ func New(cfg Config) *Gateway {
 	}
 	if cfg.Applied == nil {
 		cfg.Applied = func() uint64 { return 0 }
+	}
+	if cfg.WithholdsReads == nil {
+		cfg.WithholdsReads = func() bool { return false }
 	}
 	if cfg.Cluster == nil {
 		cfg.Cluster = func() string { return "" }

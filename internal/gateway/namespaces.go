@@ -34,8 +34,8 @@ const defaultNamespacePage, maxNamespacePage = 100, 1000
 type namespaceList struct {
 	Namespaces []namespaceEntry `json:"namespaces"`
 	Current    string           `json:"current"` // the namespace of the request
-	// Complete is false if this node does not know the user's permissions, so that the user may be
-	// able to read more namespaces.
+	// Complete is false if this node does not know the user's permissions or withholds reads, so that
+	// the user may be able to read more namespaces.
 	Complete      bool   `json:"complete"`
 	NextPageToken string `json:"next_page_token"`
 }
@@ -73,7 +73,7 @@ func listNamespaces(c *call) error {
 		return badRequest("invalid page_token: not issued by this listing")
 	}
 	access, known := c.readAccess()
-	if !known {
+	if !known || c.g.cfg.WithholdsReads() {
 		return c.listOwnNamespace(after, health)
 	}
 	names := slices.Clone(access.Namespaces)

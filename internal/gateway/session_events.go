@@ -29,6 +29,8 @@ const eventOverhead = 512
 
 var errUnconfirmed = reject(coorddv1.CodeNotLeader, "NATS has not confirmed the subscription")
 
+var errDiverged = reject(coorddv1.CodeNotLeader, "this node's state differs from the majority's: retry on another node")
+
 // sessionFeed delivers the events that the leader pushes to a session, and fills gaps from this
 // node's replica. A position's number is the event_seq of the last event.
 type sessionFeed struct {
@@ -48,6 +50,10 @@ func sessionEvents(c *call) error {
 	subject := c.g.prefix + subjects.Events(c.ns, session)
 	f := &sessionFeed{pushed: make(chan *coorddv1.Event, pushedEvents)}
 	f.replica = func(ctx context.Context) (none SessionEvents, err error) {
+		if c.g.cfg.WithholdsReads() {
+			c.cancel(errDiverged) // the stream could never fill a gap
+			return none, errDiverged
+		}
 		c.retainBytes(0)
 		if err := c.reserve(ctx, listingReserve, maxBodyWait); err != nil {
 			return none, err

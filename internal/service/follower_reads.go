@@ -93,9 +93,12 @@ func (r *followerReader) start() (stop func()) {
 	}
 }
 
-// newCall returns nil if it has rejected the message, because the client is over its limit.
+// newCall returns nil if it has dropped the message, or rejected it because of the client's limit.
 func (r *followerReader) newCall(v *verb.Spec, msg *nats.Msg, behind int) *call {
 	s := r.s
+	if v.Scope == verb.Stale && s.WithholdsReads() {
+		return nil // an error could overtake the responses of the other members
+	}
 	x, ok := s.clients.acquire(msg.Reply)
 	ok = ok && !(behind > backlogThreshold && x.recordBacklog(time.Now()))
 	if !ok && !s.shouldReportLimit(x, msg) {
@@ -180,6 +183,10 @@ func (r *followerReader) startRead(c *call) {
 	if c.Verb.Scope == verb.Stale {
 		c.Age = s.staleReadAge()
 		r.serve(c)
+		return
+	}
+	if s.WithholdsReads() {
+		r.reject(c, coorddv1.CodeNotLeader, "has a state that differs from the majority's")
 		return
 	}
 	st := s.node.Status()

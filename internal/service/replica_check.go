@@ -21,7 +21,7 @@ const (
 )
 
 // replicaChecker compares this member's state hashes with those of the other members. The status,
-// the metric and the handover all use its result.
+// the metric, the reads and the handover all use its result.
 type replicaChecker struct {
 	s       *Service
 	elected chan struct{} // signals that this member has become the leader
@@ -43,6 +43,12 @@ func (s *Service) ReplicaStatus() *coorddv1.ReplicaStatus {
 		return nil
 	}
 	return &coorddv1.ReplicaStatus{Result: string(c.Result), Index: c.Own.Index, Hash: hex.EncodeToString(c.Own.Sum[:8])}
+}
+
+// WithholdsReads reports whether this member leaves reads to the others, because its state differs
+// from the majority's. A leader serves until it has handed over, because no other member can.
+func (s *Service) WithholdsReads() bool {
+	return s.replicas.latest.Load().Result == statehash.Differs && s.node.Status().Role != raft.Leader
 }
 
 func (c *replicaChecker) run() {
