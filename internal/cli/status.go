@@ -132,6 +132,11 @@ func (st *clusterStatus) print(cmd *cobra.Command) error {
 	if c := st.Health; c.State != health.Healthy && c.Leader != "" {
 		fmt.Fprintln(cmd.ErrOrStderr(), "coordd:", escapeControls(withReason(c.Summary(), strings.Join(c.Causes(), "; "))))
 	}
+	for _, n := range st.Nodes {
+		if p := st.Health.Node(n).Find(health.Diverged); p != nil {
+			fmt.Fprintln(cmd.ErrOrStderr(), "coordd:", escapeControls(p.Text+"; "+differsAdvice))
+		}
+	}
 	if release := st.Upgrade().GetRollbackRelease(); release != "" {
 		fmt.Fprintln(cmd.ErrOrStderr(), "coordd:", upgradeReminder(release))
 	}
@@ -161,6 +166,9 @@ func (st *clusterStatus) role(n *coorddv1.NodeStatus) string {
 	}
 	if st.isRemoved(n) {
 		role += ",removed"
+	}
+	if st.Health.Node(n).Has(health.Diverged) {
+		role += ",diverged"
 	}
 	if n.GetStopping() {
 		role += ",stopping"

@@ -31,6 +31,24 @@ func TestStatusExplainsUnadmittedNode(t *testing.T) {
 	}
 }
 
+func TestStatusNamesDivergedMember(t *testing.T) {
+	t.Parallel()
+	nodes := healthy(time.Now())
+	nodes[1].Replica = &coorddv1.ReplicaStatus{Result: "differs", Index: 7}
+	nodes[2].Replica = &coorddv1.ReplicaStatus{Result: "disputed", Index: 7}
+	var stdout, stderr strings.Builder
+	cmd := statusCommand()
+	cmd.SetOut(&stdout)
+	cmd.SetErr(&stderr)
+	check(t, assembled(nodes).print(cmd))
+	if strings.Count(stdout.String(), "follower,diverged") != 1 {
+		t.Errorf("status printed %q, want one diverged follower", &stdout)
+	}
+	if want := "n2 has a state that differs from the majority's at index 7"; !strings.Contains(stderr.String(), want) {
+		t.Errorf("status printed the notes %q, want %q", &stderr, want)
+	}
+}
+
 func TestStatusReportsUnresponsiveLeader(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder

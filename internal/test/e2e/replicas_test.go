@@ -54,6 +54,26 @@ func (c *cluster) expectReplicas(want string, nodes ...*node) {
 	}
 }
 
+// expectMajorityReads verifies that reads through a diverged follower return the majority's state.
+func (c *cluster) expectMajorityReads(mutant *node) {
+	c.t.Helper()
+	read := func(args ...string) string {
+		out, err := c.coordd(append(args, "--nats-url", mutant.NATSURL, "--timeout", "60s")...)
+		c.must(out, err)
+		return string(out)
+	}
+	if out := read("status"); !strings.Contains(out, "follower,diverged") {
+		c.t.Errorf("status printed\n%s\nwant a diverged follower", out)
+	}
+	// The diverged member knows this lock under another name.
+	for _, flag := range []string{"--stale", "--any-node"} {
+		out := read("lock", "run", divergingName, "--nats-url", c.NATSURLs(), "--", mutant.Binary, "lock", "list", flag)
+		if strings.Contains(out, strings.ToUpper(divergingName)) {
+			c.t.Errorf("lock list %s printed\n%s\nwant the majority's state", flag, out)
+		}
+	}
+}
+
 func TestEndToEndRestartDoesNotHideDivergedReplica(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, buildHashing(t), 3)
@@ -110,6 +130,8 @@ func TestEndToEndDivergedReplicaIsReported(t *testing.T) {
 			if got := mutant.Metric(`coordd_replica_comparison{result="differs"}`); got != 1 {
 				t.Errorf("the metric of the diverged member is %v, want 1", got)
 			}
+
+			c.expectMajorityReads(mutant)
 
 			// The member keeps voting, and hands over whenever it becomes the leader.
 			const handover = "transferring leadership to a member with the majority's state"
