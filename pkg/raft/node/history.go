@@ -17,16 +17,20 @@ func (l *loop) haltOnConflict(leader raft.MemberID) {
 		return
 	}
 	l.coreFailed = true
+	queued := l.soft                                  // the log after the appender's last batch
+	if start := &l.n.startupState; queued.Term == 0 { // no turn has ended yet
+		queued = raft.SoftState{Term: start.HardState.Term, Commit: start.HardState.Commit, Last: start.Last}
+	}
 	flagged := raft.HardState{
-		Term:    l.soft.Term + 1, // the current term may already have a vote
+		Term:    queued.Term + 1, // the current term may already have a vote
 		Vote:    fork.Vote,
-		Commit:  l.soft.Commit,
+		Commit:  queued.Commit,
 		Promise: max(l.n.startupState.HardState.Promise, l.n.cfg.ElectionTimeoutMin),
 	}
-	batch := raft.AppendBatch{HardState: flagged, TruncateAfter: l.soft.Last, Last: l.soft.Last, MustWrite: true}
+	batch := raft.AppendBatch{HardState: flagged, TruncateAfter: queued.Last, Last: queued.Last, MustWrite: true}
 	l.n.append.queue.push(pipeline.Item{Batch: batch})
 	l.n.halt(fork.Error(fmt.Sprintf("the log of leader %s conflicts with this member's, which is committed up to index %d",
-		l.memberLabel(leader), l.soft.Commit)))
+		l.memberLabel(leader), queued.Commit)))
 }
 
 // warnOfLongerHistory logs, once per term, a follower that has committed more entries than this

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/coordd/coordd/internal/raft/fork"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
@@ -109,6 +110,27 @@ func TestNodeWithAnotherHistoryStopsAndKeepsItsData(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestConflictInFirstTurnIsRecorded(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c, leader := newClusterWithLeader(t, 3)
+		c.ready()
+		index := c.propose(leader, "x").Index
+		c.caughtUp()
+		follower := c.others(leader)[0]
+		c.stop()
+		c.change = func(cfg *Config) {
+			cfg.OnStart = func(n *Node, _ map[string]string) {
+				n.in.call(func(time.Duration) { n.loop.haltOnConflict(leader.id) })
+			}
+		}
+		follower = c.restart(follower)
+		c.expectConflict(follower)
+		if s := follower.log.(*storage.Memory).Reopen().State(); s.HardState.Vote != fork.Vote || s.Last < index {
+			t.Errorf("the log has the vote %v and ends at index %d, want the flag and index %d", s.HardState.Vote, s.Last, index)
+		}
+	})
 }
 
 func TestNodeComparesHashOfLeadersMark(t *testing.T) {
