@@ -28,7 +28,7 @@ func (d *drill) checkReadsContinue(nd *node) {
 // Each time, the leader must transfer leadership, report the cause, keep serving reads and rejoin
 // when space is available.
 func testFullDisk(t *testing.T) {
-	d := newDrill(t, 200, 1200, 1200)
+	d := newDrill(t, smallDiskMiB, 1200, 1200)
 	d.load(8)
 	small, disk := d.Members[0], d.disks[0]
 

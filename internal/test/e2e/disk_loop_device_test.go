@@ -14,7 +14,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// disk is an ext4 file system in a file, mounted over a loop device.
+// mkfsOptions has a row for each file system. The options limit the inodes, so that a test can
+// exhaust them quickly.
+var mkfsOptions = map[string][]string{
+	"ext4": {"-F", "-m", "0", "-b", "4096", "-N", "2048"},
+	"xfs":  {"-i", "maxpct=1"},
+}
+
+// smallDiskMiB is the smallest size that mkfs.xfs accepts.
+const smallDiskMiB = 300
+
+// disk is a file system of the type -disk.fs in a file, mounted over a loop device.
 type disk struct {
 	image, mount string
 	mounted      bool
@@ -35,7 +45,7 @@ func newDisk(t *testing.T, dir, name string, mib int64) *disk {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := system("mkfs.ext4", "-q", "-F", "-m", "0", d.image); err != nil {
+	if err := system("mkfs."+*flagFS, append(mkfsOptions[*flagFS], "-q", d.image)...); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.up(); err != nil {
@@ -80,12 +90,12 @@ func (d *disk) readOnly(on bool) error {
 	return system("mount", "-o", "remount,"+mode, d.mount)
 }
 
-// ext4 and generic file system ioctls that x/sys/unix does not define.
+// File system ioctls that x/sys/unix does not define.
 const (
-	ext4Shutdown = 0x8004587d // EXT4_IOC_SHUTDOWN, _IOR('X', 125, __u32)
-	noFlush      = 2          // do not even flush the ext4 journal
-	fiFreeze     = 0xc0045877 // FIFREEZE, _IOWR('X', 119, int)
-	fiThaw       = 0xc0045878 // FITHAW, _IOWR('X', 120, int)
+	fsShutdown = 0x8004587d // EXT4_IOC_SHUTDOWN and XFS_IOC_GOINGDOWN, _IOR('X', 125, __u32)
+	noFlush    = 2          // do not even flush the file system's journal
+	fiFreeze   = 0xc0045877 // FIFREEZE, _IOWR('X', 119, int)
+	fiThaw     = 0xc0045878 // FITHAW, _IOWR('X', 120, int)
 )
 
 func (d *disk) ioctl(what string, request uintptr, arg uint32) error {
@@ -101,7 +111,7 @@ func (d *disk) ioctl(what string, request uintptr, arg uint32) error {
 }
 
 // cut simulates a power cut: unsynced data is lost.
-func (d *disk) cut() error { return d.ioctl("power cut", ext4Shutdown, noFlush) }
+func (d *disk) cut() error { return d.ioctl("power cut", fsShutdown, noFlush) }
 
 // freeze blocks all writes to the file system until thaw.
 func (d *disk) freeze() error { return d.ioctl("freeze", fiFreeze, 0) }

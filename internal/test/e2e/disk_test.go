@@ -9,6 +9,7 @@ import (
 )
 
 var (
+	flagFS           = flag.String("disk.fs", "ext4", "file system: ext4 or xfs")
 	flagCuts         = flag.Int("disk.cuts", 3, "power cuts of one node")
 	flagCutsMajority = flag.Int("disk.cuts-majority", 1, "simultaneous power cuts of two of three nodes")
 	flagCutsAll      = flag.Int("disk.cuts-all", 1, "simultaneous power cuts of all nodes")
@@ -22,6 +23,9 @@ var (
 // TestDisk injects disk faults into real nodes under load. After each fault, a node must be intact,
 // recover from its peers, or fail to start with a remedy. No acknowledged write may be lost.
 func TestDisk(t *testing.T) {
+	if mkfsOptions[*flagFS] == nil {
+		t.Fatalf("-disk.fs is %q, want ext4 or xfs", *flagFS)
+	}
 	seed := *flagDiskSeed
 	if seed == 0 {
 		seed = rand.Uint64()
@@ -32,6 +36,7 @@ func TestDisk(t *testing.T) {
 		wanted bool
 		run    func(*testing.T)
 	}{
+		{"CutLosesUnsyncedData", true, testCutLosesUnsyncedData},
 		{"PowerCuts", *flagCuts+*flagCutsMajority+*flagCutsAll > 0, func(t *testing.T) { testPowerCuts(t, seed, *flagCuts, *flagCutsMajority, *flagCutsAll) }},
 		{"Corruptions", *flagCorruptions > 0, func(t *testing.T) { testCorruptions(t, seed, *flagCorruptions) }},
 		{"Full", *flagFull, testFullDisk},
