@@ -40,6 +40,7 @@ func TestDisk(t *testing.T) {
 		{"PowerCuts", *flagCuts+*flagCutsMajority+*flagCutsAll > 0, func(t *testing.T) { testPowerCuts(t, seed, *flagCuts, *flagCutsMajority, *flagCutsAll) }},
 		{"Corruptions", *flagCorruptions > 0, func(t *testing.T) { testCorruptions(t, seed, *flagCorruptions) }},
 		{"Full", *flagFull, testFullDisk},
+		{"Exhausted", *flagFull, testExhausted},
 		{"SyncErrors", *flagSyncErrors > 0, func(t *testing.T) { testSyncErrors(t, seed, *flagSyncErrors) }},
 		{"Stalls", *flagStall, testStalls},
 	} {
