@@ -24,12 +24,19 @@ var syncCalls = []string{"pwrite64", "fdatasync", "fsync", "msync"}
 
 // testSyncErrors makes one of a thread's first syncs fail with EIO, n times. The process must exit
 // with that error and must not retry a sync of the same file. On the next start the node must be
-// intact or recovering. It may fail to start only if Badger removed tables listed in a MANIFEST
-// whose sync failed, or lost the table of a compaction (docs/internals/decisions.md, decision 0010).
+// intact.
 func testSyncErrors(t *testing.T, seed uint64, n int) {
 	rnd := rand.New(rand.NewPCG(seed, 3))
 	d := newDrill(t, 1200, 1200, 1200)
 	d.load(8)
+	for _, nd := range d.Members {
+		for ops := 0; firstIndexInWAL(t, nd) < 100; ops += 200 {
+			if ops > 10*walBlocks {
+				t.Fatalf("the WAL of %s holds the first entries after %d operations, want a wrapped WAL", nd.Name, ops)
+			}
+			d.waitFor(200)
+		}
+	}
 	for i := range n {
 		nd, call, when := d.Members[rnd.IntN(3)], syncCalls[i%len(syncCalls)], 1+rnd.IntN(6)
 		nd.Terminate(t)
@@ -44,34 +51,33 @@ func testSyncErrors(t *testing.T, seed uint64, n int) {
 		}
 		testenv.Eventually(d.t, nd.Name+" to exit after a failed "+call, func() bool { return nd.PID() == 0 })
 		output := nd.Output()
-		if err := errors.Join(checkTrace(output), checkSyncError(nd, call, output), checkNoRetry(record)); err != nil {
+		if err := errors.Join(checkSyncError(nd), checkNoRetry(record)); err != nil {
 			t.Errorf("%s, %d. %s failed: %v", nd.Name, when, call, err)
 			d.keep(fmt.Sprintf("sync-%d", i+1), record)
 		}
 		began := time.Now()
 		testenv.Must(t, nd.Launch())
 		v, err := d.classifyStart(nd, began)
-		if err != nil {
-			t.Errorf("%s after a failed %s: %v", nd.Name, call, err)
-		}
-		if err != nil || v.outcome == rejectedStart {
-			d.replace(nd)
+		if err != nil || v.outcome != intact {
+			d.keep(fmt.Sprintf("sync-%d", i+1), nd.DataDir)
+			t.Fatalf("start of %s after a failed %s: %s%s (%v), want an intact start", nd.Name, call, v.outcome, finalOutput(&v), err)
 		}
 		t.Logf("sync error %d of %d, %d. %s of a thread of %s: ended%s; then %s after %v", i+1, n, when, call, nd.Name,
-			finalOutput(&startResult{outcome: rejectedStart, message: output}), v.outcome+finalOutput(&v), v.elapsed.Round(time.Millisecond))
+			finalOutput(&startResult{outcome: rejectedStart, message: output}), v.outcome, v.elapsed.Round(time.Millisecond))
 		d.waitReady(d.Members...)
 	}
 	d.end()
 }
 
 // checkSyncError checks that a process whose disk failed exited with code 1 and reported the cause.
-func checkSyncError(nd *node, call, output string) error {
+func checkSyncError(nd *node) error {
+	if err := checkTrace(nd.Output()); err != nil {
+		return err
+	}
 	code := nd.Process().ExitCode()
-	last := finalOutput(&startResult{outcome: rejectedStart, message: output})
-	// Badger hides the error of a compaction's table, so the node can report only the lost entries.
-	lostTable := call == "msync" && strings.Contains(last, "is missing: log is corrupt")
-	if code != 1 || !strings.Contains(last, "coordd: ") || !strings.Contains(last, syscall.EIO.Error()) && !lostTable {
-		return fmt.Errorf("the process exited with code %d%s", code, last)
+	last := lastOutputLine(nd)
+	if code != 1 || !strings.Contains(last, "coordd: ") || !strings.Contains(last, syscall.EIO.Error()) {
+		return fmt.Errorf("the process exited with code %d and %q, want code 1 and the I/O error", code, last)
 	}
 	return nil
 }
