@@ -69,6 +69,8 @@ DISK_SYNC_ERRORS ?= 6
 DISK_SEED ?= 0
 DISK_FULL ?= true
 DISK_STALL ?= true
+# Whether to inject faults at each step of a flush and of reclaiming space.
+DISK_STEPS ?= true
 # The file systems, which run in parallel, and a pattern that selects subtests of TestDisk.
 DISK_FS ?= ext4 xfs
 DISK_RUN ?=
@@ -436,13 +438,13 @@ test-bench-raft: lint/bench/raft ## bench/raft: each Raft library replicates a s
 
 ##@ Fault injection
 
-test-disk: ## power failures, corruption, and full, failing and stalled disks under real nodes, on ext4 and XFS (needs root, mkfs.ext4, mkfs.xfs, strace)
+test-disk: ## power failures, corruption, and full, failing and stalled disks under real nodes, on ext4 and XFS (needs root, mkfs.ext4, mkfs.xfs, strace, Linux 5.19, full git history)
 	$(MAKE) --no-print-directory -k -j $(addprefix disk/,$(DISK_FS))
 
 disk/%:
 	internal/test/e2e/disk.sh $* $(GO) test -tags disk -count=1 -timeout 180m -v -run '^TestDisk$$/$(DISK_RUN)' ./internal/test/e2e \
 	  -args -disk.fs=$* -disk.seed=$(DISK_SEED) -disk.cuts=$(DISK_CUTS) -disk.cuts-majority=$(DISK_CUTS_MAJORITY) -disk.cuts-all=$(DISK_CUTS_ALL) \
-	  -disk.corruptions=$(DISK_CORRUPTIONS) -disk.sync-errors=$(DISK_SYNC_ERRORS) -disk.full=$(DISK_FULL) -disk.stall=$(DISK_STALL)
+	  -disk.corruptions=$(DISK_CORRUPTIONS) -disk.sync-errors=$(DISK_SYNC_ERRORS) -disk.full=$(DISK_FULL) -disk.stall=$(DISK_STALL) -disk.steps=$(DISK_STEPS)
 
 test-net: ## partitions and gray failures in network namespaces, and a proxy that corrupts traffic (needs root, ip, nft, Linux 5.7)
 	$(GO) test -tags net -c -o bin/net.test ./internal/test/e2e

@@ -48,6 +48,24 @@ func newDisk(t *testing.T, dir, name string, mib int64) *disk {
 	if err := system("mkfs."+*flagFS, append(mkfsOptions[*flagFS], "-q", d.image)...); err != nil {
 		t.Fatal(err)
 	}
+	d.mountFor(t)
+	return d
+}
+
+// clone mounts a copy of an unmounted disk.
+func (d *disk) clone(t *testing.T) *disk {
+	t.Helper()
+	clone := &disk{image: d.image + ".clone", mount: t.TempDir()}
+	if err := system("cp", d.image, clone.image); err != nil {
+		t.Fatal(err)
+	}
+	clone.mountFor(t)
+	return clone
+}
+
+// mountFor mounts the disk, and deletes it when the test ends.
+func (d *disk) mountFor(t *testing.T) {
+	t.Helper()
 	if err := d.up(); err != nil {
 		t.Fatal(err)
 	}
@@ -59,11 +77,14 @@ func newDisk(t *testing.T, dir, name string, mib int64) *disk {
 			t.Error(err)
 		}
 	})
-	return d
 }
 
 func (d *disk) up() error {
-	if err := system("mount", "-o", "loop", d.image, d.mount); err != nil {
+	options := "loop"
+	if *flagFS == "ext4" {
+		options += ",commit=30" // as on XFS; a periodic commit can hide a missing sync
+	}
+	if err := system("mount", "-o", options, d.image, d.mount); err != nil {
 		return err
 	}
 	d.mounted = true

@@ -16,6 +16,7 @@ var (
 	flagCorruptions  = flag.Int("disk.corruptions", 12, "corruptions of a stopped node's directory")
 	flagSyncErrors   = flag.Int("disk.sync-errors", 3, "failed syncs")
 	flagFull         = flag.Bool("disk.full", true, "fill a disk")
+	flagSteps        = flag.Bool("disk.steps", true, "inject faults at each step of a flush and of reclaiming space")
 	flagStall        = flag.Bool("disk.stall", true, "stall a disk")
 	flagDiskSeed     = flag.Uint64("disk.seed", 0, "seed for the disk faults; 0 picks a random seed")
 )
@@ -41,6 +42,7 @@ func TestDisk(t *testing.T) {
 		{"Corruptions", *flagCorruptions > 0, func(t *testing.T) { testCorruptions(t, seed, *flagCorruptions) }},
 		{"Full", *flagFull, testFullDisk},
 		{"Exhausted", *flagFull, testExhausted},
+		{"Steps", *flagSteps, testSteps},
 		{"SyncErrors", *flagSyncErrors > 0, func(t *testing.T) { testSyncErrors(t, seed, *flagSyncErrors) }},
 		{"Stalls", *flagStall, testStalls},
 	} {
