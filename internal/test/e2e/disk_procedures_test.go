@@ -42,6 +42,7 @@ type fileProcedure struct {
 	from  longLog
 	steps []string
 	only  string // if set, only the steps with this prefix receive a fault
+	stops bool   // the procedure is part of a shutdown
 	// trigger makes a ready node begin. If trigger is nil, the procedure is part of the start.
 	trigger func(*longLogCluster) (stop func())
 }
@@ -128,7 +129,7 @@ func prepareFlushes(t *testing.T) []fileProcedure {
 	flushed := clean.save()
 	return []fileProcedure{
 		{name: "flush at start", from: saved, steps: flushSteps},
-		{name: "flush at stop", from: flushed, steps: flushSteps, trigger: terminate},
+		{name: "flush at stop", from: flushed, steps: flushSteps, stops: true, trigger: terminate},
 		// Filling the memtable is slow, so only the step after which Badger deletes the table fails.
 		{name: "flush under load", from: flushed, steps: flushSteps, only: "sync MANIFEST", trigger: fillMemtable},
 	}

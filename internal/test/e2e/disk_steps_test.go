@@ -121,16 +121,21 @@ func (c *longLogCluster) checkResumes() {
 	c.checkLogs()
 }
 
-// testIOError makes one step fail. The node must exit with that error, unless it only failed to delete
-// a memtable that it had flushed.
+// testIOError makes one step fail. The node must exit with that error. It only logs the error if it
+// is already stopping, or if it failed to delete a memtable that it had flushed.
 func (p fileProcedure) testIOError(t *testing.T, step int) {
 	c := p.from.copyToDisk(t)
 	nd := c.Members[0]
 	p.runUntil(c, step, func() unix.Errno { return unix.EIO })
-	if slices.Contains(p.steps[step:min(step+2, len(p.steps))], "delete *.mem") { // Badger resizes the file first
-		testenv.Eventually(t, "the node to log the I/O error", func() bool { return strings.Contains(nd.Output(), unix.EIO.Error()) })
+	testenv.Eventually(t, "the node to log the I/O error", func() bool { return strings.Contains(nd.Output(), unix.EIO.Error()) })
+	switch {
+	case p.stops:
+		if err := nd.Process().Wait(); err != nil {
+			t.Errorf("the stop ended with %v, want exit code 0", err)
+		}
+	case slices.Contains(p.steps[step:min(step+2, len(p.steps))], "delete *.mem"): // Badger resizes the file first
 		nd.Kill()
-	} else {
+	default:
 		testenv.Eventually(t, "the node to exit after the I/O error", func() bool { return nd.PID() == 0 })
 		if err := checkSyncError(nd); err != nil {
 			t.Error(err)
