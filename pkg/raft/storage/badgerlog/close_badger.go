@@ -38,7 +38,7 @@ func (l *Log) closeBadger() error {
 
 // flushAndClose closes Badger. Badger only logs a failed flush, which makes the log fail.
 func (l *Log) flushAndClose() error {
-	err := l.db.Close()
+	err := inOneLine(l.db.Close())
 	if fields := l.badger.fields.Swap(nil); fields != nil {
 		err = errors.Join(err, release(fields.drainSealed()))
 	}
@@ -51,7 +51,7 @@ func (l *Log) closeWithoutFlush() error {
 	fields := l.badger.fields.Load()
 	fields.sealActive()
 	releaseErr := release(fields.valueFiles())
-	err := l.db.Close()
+	err := inOneLine(l.db.Close())
 	return errors.Join(releaseErr, err, release(fields.drainSealed()))
 }
 

@@ -200,7 +200,7 @@ func (l *Log) commitTxn(txn *badger.Txn) error {
 	if err := l.err(); err != nil {
 		return err
 	}
-	err := txn.Commit()
+	err := inOneLine(txn.Commit())
 	if err != nil { // Badger may log the error only after Commit has returned
 		l.badger.report(fmt.Errorf("failed to commit Badger transaction: %w", err))
 	}

@@ -70,3 +70,11 @@ func (l *badgerLogger) Debugf(format string, args ...any) {
 func line(format string, args []any) string {
 	return strings.ReplaceAll(strings.TrimSpace(fmt.Sprintf(format, args...)), "\n", "; ")
 }
+
+// inOneLine removes the line breaks from an error of Badger, which has already discarded the cause.
+func inOneLine(err error) error {
+	if err == nil || !strings.Contains(err.Error(), "\n") {
+		return err
+	}
+	return errors.New(line("%v", []any{err}))
+}

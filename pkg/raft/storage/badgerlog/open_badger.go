@@ -150,5 +150,6 @@ func openUnlocked(opt badger.Options) (*badger.DB, error) {
 	if err := awaitBadgerLock(opt.Dir); err != nil {
 		return nil, err
 	}
-	return badger.Open(opt)
+	db, err := badger.Open(opt)
+	return db, inOneLine(err)
 }
