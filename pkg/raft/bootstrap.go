@@ -50,9 +50,11 @@ func (c *Core) trusted() bool {
 
 // keepVoteStored makes a member vote for itself in a term that it entered without voting, while
 // the stored vote is the only evidence that the directory was not wiped. Otherwise a restart could
-// leave a bootstrapped majority without a quorum. The member does not campaign with this vote.
+// leave the first leader without a quorum. The member does not campaign with this vote.
 func (c *Core) keepVoteStored() {
-	if !c.bootstrap.voted || c.hard.Vote != 0 {
+	// A vote in term 0 is reserved for an explicit bootstrap.
+	initialized := c.bootstrap.voted || (c.bootstrap.passed && c.hard.Term > 0)
+	if !initialized || c.hard.Vote != 0 {
 		return
 	}
 	if m, listed := c.current().conf.Member(c.id); listed && m.Incarnation.IsZero() && m.Former.IsZero() {

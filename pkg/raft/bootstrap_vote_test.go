@@ -28,3 +28,39 @@ func TestBootstrapVoteSurvivesNewTerm(t *testing.T) {
 		}
 	}
 }
+
+// Only the first leader has a log, so its voter cannot pass the bootstrap check a second time.
+func TestBootstrapResumesAfterVoterEntersNewTermAndRestarts(t *testing.T) {
+	t.Parallel()
+	nw := newNetwork(t, 3)
+	nw.drop = func(m Message) bool {
+		isHello := m.Type == MsgHello || m.Type == MsgHelloResp
+		return m.Type == MsgAppend || !isHello && (m.To == 3 || m.From == 3)
+	}
+	if !nw.advanceUntil(5*time.Second, func() bool { return nw.leader() != nil }) {
+		t.Fatal("members 1 and 2 elected no leader within 5s")
+	}
+	leader := nw.leader()
+	voter := nw.host(3 - leader.id)
+	voter.c.Step(Message{Type: MsgPreVoteResp, From: leader.id, To: voter.id, Term: leader.hard.Term + 1,
+		Reject: true, Incarnation: leader.inc}, nw.now)
+	nw.settle()
+	for _, h := range nw.hosts {
+		nw.start(h)
+	}
+	nw.heal()
+	if !nw.advanceUntil(5*time.Second, leader.c.ready) {
+		t.Errorf("the first leader committed nothing within 5s after the restart; its voter has status %+v",
+			voter.c.Status())
+	}
+}
+
+// Package node reads a vote in term 0 as the mark of an explicit bootstrap.
+func TestBootstrapCheckStoresNoVoteInTermZero(t *testing.T) {
+	t.Parallel()
+	nw := newNetwork(t, 3)
+	nw.settle()
+	if h := nw.host(1); !h.c.bootstrap.passed || h.hard != (HardState{}) {
+		t.Errorf("the bootstrap check returned %v and stored %+v, want true and nothing", h.c.bootstrap.passed, h.hard)
+	}
+}
