@@ -130,6 +130,17 @@ func checkChange(from, to Configuration) error {
 	return nil
 }
 
+// hasRecordedQuorum reports whether conf records the incarnations of a majority of its voters.
+func hasRecordedQuorum(conf Configuration) bool {
+	recorded := 0
+	for i := range conf.Members {
+		if m := &conf.Members[i]; !m.Learner && !m.Incarnation.IsZero() {
+			recorded++
+		}
+	}
+	return recorded > len(conf.Voters())/2
+}
+
 // recordListed records whether a committed configuration lists this data directory. Uncommitted
 // configurations do not count: they can be truncated, and a member that is still joining must not
 // consider itself removed. The static members count only until the log has a configuration, and

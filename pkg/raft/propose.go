@@ -76,7 +76,8 @@ func (c *Core) appendOwn(kind EntryKind, data []byte) {
 // ProposeConfChange appends a configuration, which takes effect immediately. A change may add or
 // remove at most one voter. It is allowed only after the previous configuration and an entry from
 // the current term are committed. Otherwise two leaders could commit with disjoint majorities
-// (Ongaro, raft-dev mailing list, 2015).
+// (Ongaro, raft-dev mailing list, 2015). A change also returns ErrChangePending while its quorum
+// needs a voter whose incarnation the leader has not recorded yet.
 func (c *Core) ProposeConfChange(next Configuration, now time.Duration) (index uint64, err error) {
 	p := []Proposal{{Kind: EntryConfig, Data: next.Encode()}}
 	index, _, err = c.Propose(p, now)
@@ -94,7 +95,15 @@ func (c *Core) checkConfigProposal(ps []Proposal, i int) error {
 	if err != nil {
 		return err
 	}
-	return checkChange(c.current().conf, next)
+	if err := checkChange(c.current().conf, next); err != nil {
+		return err
+	}
+	// An unrecorded voter cannot acknowledge the change, and the pending change would keep the
+	// leader from recording that voter.
+	if hasRecordedQuorum(c.current().conf) && !hasRecordedQuorum(next) {
+		return fmt.Errorf("%w: the new quorum needs a voter that has not contacted the leader yet", ErrChangePending)
+	}
+	return nil
 }
 
 // firstConfiguration returns the configuration that the first leader of a new cluster appends. It

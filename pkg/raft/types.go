@@ -395,7 +395,7 @@ var (
 	// it.
 	ErrNotMember = errors.New("raft: not a member of the configuration")
 	// ErrChangePending is returned when a configuration change must wait for the previous change,
-	// or for the first entry of the term, to commit.
+	// or for the first entry of the term, to commit, or for first contact with a voter that it needs.
 	ErrChangePending = errors.New("raft: a configuration change is in progress")
 	// ErrMemberExists is returned when the ID, name or address of a member is already in use.
 	ErrMemberExists = errors.New("raft: member already exists")
