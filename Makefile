@@ -15,7 +15,7 @@ LDFLAGS := -s -w -X github.com/coordd/coordd/internal/daemon.Version=$(VERSION)
 # Stamp the commit into the binary, regardless of GOFLAGS.
 BUILD   := CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=auto -ldflags '$(LDFLAGS)'
 
-# `make sim`: the first seed and the number of seeds.
+# `make sim` and `make test-schedules`: the first seed and the number of seeds.
 SEED  ?= 1
 SEEDS ?= 2000
 STATE_SEED ?= 0
@@ -86,7 +86,7 @@ ALERTS_FASTER ?= 60
 MODEL_COMMANDS ?= 1000000
 # `make test-long`: random IDs of each layout to encode and decode.
 ROUND_TRIPS ?= 10000000
-# How long the simulator searches for a seed that kills one mutant in `make canaries`.
+# How long the simulator and the explorer each search for a seed that kills one mutant in `make canaries`.
 CANARY_LIMIT ?= 10m
 # `make image`: the image name, tagged VERSION and latest. `make image-nats` appends -nats.
 IMAGE ?= coordd
@@ -251,7 +251,7 @@ test-integration: ## real-time clusters, CLI scripts and transport variants, wit
 	$(GO) build -race=$(INTEGRATION_RACE) ./...
 	@$(GO) test -tags integration -count=1 -timeout 20m -race=$(INTEGRATION_RACE) -p 2 -parallel 8 -run '^($(tests))$$' $(packages)
 
-test-mutation: ## disable one safety check at a time: the simulator or a named test must kill each mutant
+test-mutation: ## disable one safety check at a time: the simulator, the explorer or a named test must kill each mutant
 	$(GO) run ./internal/test/mutation/run
 
 canaries: ## test-mutation with a new search for the seeds that kill the mutants, which are written to the patches
@@ -292,6 +292,9 @@ test-long: ## the long forms: race and integration tiers, end to end, 10^9 IDs, 
 
 sim: ## run SEEDS simulated clusters, starting at SEED
 	GOGC=400 $(GO) test -count=1 -timeout 90m -v -run '^TestSeeds$$' ./internal/test/sim -args -sim.seed=$(SEED) -sim.seeds=$(SEEDS)
+
+test-schedules: ## run the Raft core under SEEDS untimed schedules, starting at SEED
+	GOGC=400 $(GO) test -count=1 -timeout 90m -v -run '^TestSeeds$$' ./internal/test/explorer -args -explorer.seed=$(SEED) -explorer.seeds=$(SEEDS)
 
 test-states: ## check the states and alerts of jobs and shards against ground truth in STATE_SEEDS simulations each (needs Prometheus)
 	COORDD_STATE_SEED=$(STATE_SEED) COORDD_STATE_SEEDS=$(STATE_SEEDS) GOGC=400 internal/test/e2e/prometheus.sh $(GO) test -count=1 -timeout 90m -v \
