@@ -1,5 +1,5 @@
-// Package mutation disables the product's safety checks, one at a time, to prove that the simulator
-// or a test detects the loss of each.
+// Package mutation disables the product's safety checks, one at a time, to prove that the
+// simulator, the explorer or a test detects the loss of each.
 //
 // A mutant is the product without one safety check. The directory patches has one file per product
 // package, such as pkg-raft.patch for pkg/raft. A header describes each mutant, and the hunks below
@@ -22,6 +22,7 @@
 //   - effect: what the code does without the check.
 //   - simulator: "seed N" if that seed kills the mutant, "reached" if the simulator runs the code
 //     but no known seed kills the mutant, or "not reached".
+//   - explorer: "seed N" if that seed of the Raft explorer kills the mutant. The field is optional.
 //   - test: a test that kills the mutant, as package.TestName or package.TestName/subtest. The
 //     field may repeat, and is optional if there is a seed.
 //

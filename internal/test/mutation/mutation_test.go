@@ -62,15 +62,15 @@ func TestPatchesApply(t *testing.T) {
 
 func TestParseReadsStackedHeadersAndContinuations(t *testing.T) {
 	t.Parallel()
-	second := "\nmutant: second\nrule: r\neffect: e\nsimulator: not reached\ntest: pkg/p.TestC\n"
+	second := "\nmutant: second\nrule: r\neffect: e\nsimulator: not reached\nexplorer: seed 9\ntest: pkg/p.TestC\n"
 	set, err := parse(fstest.MapFS{
 		"patches/pkg-p.patch": {Data: []byte(exampleHeader + second + exampleHunk + "+mutation.Active(\"second\")\n\n")},
 		"patches/pkg-q.patch": {Data: []byte("# first, continued\n" + strings.ReplaceAll(exampleHunk, "/p/", "/q/"))},
 	})
 	testenv.Must(t, err)
 	want := []Mutant{
-		{"first", "raft 1", "b is skipped", true, 4, []string{"pkg/p.TestB/a subtest"}},
-		{"second", "r", "e", false, 0, []string{"pkg/p.TestC"}},
+		{"first", "raft 1", "b is skipped", true, 4, 0, false, []string{"pkg/p.TestB/a subtest"}},
+		{"second", "r", "e", false, 0, 9, false, []string{"pkg/p.TestC"}},
 	}
 	if len(set.headers) != 2 || !reflect.DeepEqual([]Mutant{set.headers[0].Mutant, set.headers[1].Mutant}, want) {
 		t.Errorf("got headers %+v, want %+v", set.headers, want)
@@ -101,6 +101,7 @@ func TestParseRejectsInvalidPatches(t *testing.T) {
 		"pkg-p.patch:1: invalid mutant name":          edit(" first", " First one"),
 		`invalid simulator "seed 0"`:                  edit("seed 4", "seed 0"),
 		`invalid simulator "4"`:                       edit("seed 4", "4"),
+		`invalid explorer "4"`:                        edit("seed 4", "seed 4\nexplorer: 4"),
 		"invalid test":                                edit("pkg/p.TestB", "TestB"),
 		`unknown or repeated field "killer"`:          edit("test:", "killer:"),
 		`unknown or repeated field "rule"`:            edit("effect:", "rule:"),
@@ -130,6 +131,25 @@ func TestRecordSeedRewritesOnlyTheSeed(t *testing.T) {
 	want := strings.Replace(example, "seed 4", "reached", 1) + strings.Replace(second, "seed 4", "seed 17", 1)
 	if got, err := os.ReadFile(file); err != nil || string(got) != want {
 		t.Errorf("got %v:\n%s\nwant:\n%s", err, got, want)
+	}
+}
+
+func TestRecordExplorerSeedAddsReplacesAndRemovesField(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	file := filepath.Join(root, patchDir, "pkg-p.patch")
+	testenv.Must(t, os.MkdirAll(filepath.Dir(file), 0o755))
+	testenv.Must(t, os.WriteFile(file, []byte(example), 0o644))
+	for _, step := range []struct {
+		seed  uint64
+		field string
+	}{{5, "explorer:  seed 5\n"}, {6, "explorer:  seed 6\n"}, {0, ""}} {
+		testenv.Must(t, RecordExplorerSeed(root, "first", step.seed))
+		got, err := os.ReadFile(file)
+		testenv.Must(t, err)
+		if want := strings.Replace(example, "test:", step.field+"test:", 1); string(got) != want {
+			t.Errorf("RecordExplorerSeed(%d) wrote:\n%s\nwant:\n%s", step.seed, got, want)
+		}
 	}
 }
 

@@ -17,18 +17,25 @@ import (
 // patchDir is the directory of the patch files, relative to the module root.
 const patchDir = "internal/test/mutation/patches"
 
+// corePatch holds the mutants of the Raft core, which is all that the explorer runs.
+const corePatch = "pkg-raft.patch"
+
 //go:embed patches/*.patch
 var patches embed.FS
 
 // Mutant is the content of one header in a patch file.
 type Mutant struct {
-	Name      string
-	Rule      string   // the design rule that requires the safety check
-	Effect    string   // what the code does without the check
-	Simulated bool     // the simulator runs the mutated code
-	Seed      uint64   // a simulator seed that kills the mutant, or 0
-	Tests     []string // tests that kill the mutant: package.TestName or package.TestName/subtest
+	Name         string
+	Rule         string   // the design rule that requires the safety check
+	Effect       string   // what the code does without the check
+	Simulated    bool     // the simulator runs the mutated code
+	Seed         uint64   // a simulator seed that kills the mutant, or 0
+	ExplorerSeed uint64   // an explorer seed that kills the mutant, or 0
+	Explored     bool     // the explorer runs the mutated code
+	Tests        []string // tests that kill the mutant: package.TestName or package.TestName/subtest
 }
+
+func (m *Mutant) hasKiller() bool { return m.Seed != 0 || m.ExplorerSeed != 0 || len(m.Tests) > 0 }
 
 // All returns all mutants, in the order of the patch files.
 func All() ([]Mutant, error) {
@@ -46,6 +53,33 @@ func All() ([]Mutant, error) {
 // RecordSeed rewrites the seed in the header of a simulated mutant; 0 removes the seed. top is the
 // module root. Calls must not run concurrently.
 func RecordSeed(top, name string, seed uint64) error {
+	return editHeader(top, name, func(h *header, lines []string) []string {
+		h.Seed = seed
+		lines[h.simulatorLine-1] = "simulator: reached"
+		if seed != 0 {
+			lines[h.simulatorLine-1] = fmt.Sprintf("simulator: seed %d", seed)
+		}
+		return lines
+	})
+}
+
+// RecordExplorerSeed is like [RecordSeed], for the explorer's seed.
+func RecordExplorerSeed(top, name string, seed uint64) error {
+	return editHeader(top, name, func(h *header, lines []string) []string {
+		h.ExplorerSeed = seed
+		var field []string
+		if seed != 0 {
+			field = []string{fmt.Sprintf("explorer:  seed %d", seed)}
+		}
+		if h.explorerLine == 0 {
+			return slices.Insert(lines, h.simulatorLine, field...)
+		}
+		return slices.Replace(lines, h.explorerLine-1, h.explorerLine, field...)
+	})
+}
+
+// editHeader rewrites a mutant's patch file, unless the edit leaves the header without a killer.
+func editHeader(top, name string, edit func(h *header, lines []string) []string) error {
 	dir := filepath.Join(top, filepath.FromSlash(patchDir))
 	set, err := parse(os.DirFS(filepath.Dir(dir)))
 	if err != nil {
@@ -55,19 +89,16 @@ func RecordSeed(top, name string, seed uint64) error {
 	if i < 0 {
 		return fmt.Errorf("unknown mutant %q", name)
 	}
-	h, value := set.headers[i], fmt.Sprintf("seed %d", seed)
-	if seed == 0 {
-		if value = "reached"; len(h.Tests) == 0 {
-			return fmt.Errorf("cannot remove the seed of %s: the mutant has no other killer", name)
-		}
-	}
+	h := set.headers[i]
 	file := filepath.Join(dir, h.file)
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
-	lines := strings.Split(string(text), "\n")
-	lines[h.simulatorLine-1] = "simulator: " + value
+	lines := edit(h, strings.Split(string(text), "\n"))
+	if !h.hasKiller() {
+		return fmt.Errorf("cannot remove the seed of %s: the mutant has no other killer", name)
+	}
 	return os.WriteFile(file, []byte(strings.Join(lines, "\n")), 0o644)
 }
 
@@ -94,6 +125,7 @@ type header struct {
 	file          string
 	line          int
 	simulatorLine int
+	explorerLine  int
 	section       string
 }
 
@@ -188,6 +220,7 @@ func (p *fileParser) parseField(line string) error {
 			return fmt.Errorf("invalid mutant name %q: use lowercase letters, digits and hyphens", value)
 		}
 		p.header = &header{Mutant: Mutant{Name: value}, file: p.file, line: p.line, section: p.section}
+		p.header.Explored = p.file == corePatch
 		p.set.headers = append(p.set.headers, p.header)
 	case h == nil:
 		return fmt.Errorf("unexpected line %q outside a header or hunk", line)
@@ -200,12 +233,16 @@ func (p *fileParser) parseField(line string) error {
 		if value == "reached" || value == "not reached" {
 			break
 		}
-		number, ok := strings.CutPrefix(value, "seed ")
-		seed, err := strconv.ParseUint(number, 10, 64)
-		if !ok || err != nil || seed == 0 {
+		h.Seed = parseSeed(value)
+		if h.Seed == 0 {
 			return fmt.Errorf(`invalid simulator %q: must be "seed N", "reached" or "not reached"`, value)
 		}
-		h.Seed = seed
+	case key == "explorer" && h.explorerLine == 0:
+		h.explorerLine = p.line
+		h.ExplorerSeed = parseSeed(value)
+		if h.ExplorerSeed == 0 {
+			return fmt.Errorf(`invalid explorer %q: must be "seed N"`, value)
+		}
 	case key == "test":
 		if pkg, _ := SplitTest(value); pkg == "" {
 			return fmt.Errorf("invalid test %q: must be package.TestName", value)
@@ -215,6 +252,16 @@ func (p *fileParser) parseField(line string) error {
 		return fmt.Errorf("unknown or repeated field %q", key)
 	}
 	return nil
+}
+
+// parseSeed returns the number in "seed N", or 0 for any other value.
+func parseSeed(value string) uint64 {
+	number, ok := strings.CutPrefix(value, "seed ")
+	seed, err := strconv.ParseUint(number, 10, 64)
+	if !ok || err != nil {
+		return 0
+	}
+	return seed
 }
 
 // validate checks that the headers are complete and agree with the hunks.
@@ -244,7 +291,7 @@ func (s *patchSet) validate() error {
 			problem = "has no effect"
 		case h.simulatorLine == 0:
 			problem = "has no simulator field"
-		case h.Seed == 0 && len(h.Tests) == 0:
+		case !h.hasKiller():
 			problem = "has no killer: add a seed or a test"
 		case !used[use{h.section, h.Name}]:
 			problem = fmt.Sprintf("has no hunk below its header that calls mutation.Active(%q)", h.Name)

@@ -14,10 +14,7 @@ import (
 	"github.com/coordd/coordd/internal/test/mutation"
 )
 
-const (
-	module    = "github.com/coordd/coordd"
-	simulator = "internal/test/sim"
-)
+const module = "github.com/coordd/coordd"
 
 // executor runs the test binary of a package as the given mutant, or intact if mutant is empty, and
 // returns its output. Failing tests and panics are not errors.
@@ -58,7 +55,7 @@ func build(ctx context.Context, top, dir string, pkgs []string) (executor, error
 		cmd.Dir = filepath.Join(top, filepath.FromSlash(pkg))
 		// TMPDIR collects what a test leaves behind when an invariant panics.
 		cmd.Env = append(cmd.Environ(), mutation.Variable+"="+mutant, mutation.LegacyVariable+"=", "TMPDIR="+dir)
-		if pkg == simulator {
+		if pkg == simulator.pkg || pkg == explorer.pkg {
 			cmd.Env = append(cmd.Env, "GOMAXPROCS=1") // run the seeds in order
 		}
 		out, err := cmd.CombinedOutput()

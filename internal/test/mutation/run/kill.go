@@ -13,23 +13,16 @@ import (
 )
 
 const (
-	// searchChunk is the number of seeds that one process of a search simulates.
-	searchChunk = 50
-	// seedRange separates kinds of runs: the second million of seeds has HTTP callers, the fourth
-	// has old nodes, and the fifth lease reads. A mutant stays in the range of its recorded seed.
-	seedRange = 1_000_000
-	// fallbackSeeds is the number of seeds that a replay tries if the recorded seed is stale.
-	fallbackSeeds = 100
 	// testAttempts allows for tests whose random input or goroutine order can miss a mutant.
 	testAttempts = 3
 	// testTimeout is shorter than testenv.Timeout, so a hang cannot pass for a failed assertion.
-	testTimeout      = "-test.timeout=100s"
-	simulatorTimeout = "-test.timeout=10m"
+	testTimeout = "-test.timeout=100s"
 )
 
 // result is the outcome for one mutant.
 type result struct {
-	seed    uint64 // the killer is either a seed or a test
+	engine  *engine // the killer is either a seed of this engine or a test
+	seed    uint64
 	test    string
 	failure string   // the violation or the test's first message; empty if the mutant survived
 	notes   []string // killers that did not work, and why
@@ -44,7 +37,7 @@ func (r *result) note(format string, args ...any) {
 func (r result) String() string {
 	text := "SURVIVED"
 	if r.seed != 0 {
-		text = fmt.Sprintf("killed by seed %d: %s", r.seed, r.failure)
+		text = fmt.Sprintf("killed by %s seed %d: %s", r.engine.name, r.seed, r.failure)
 	} else if r.killed() {
 		text = fmt.Sprintf("killed by %s: %s", r.test, r.failure)
 	}
@@ -59,14 +52,14 @@ type runner struct {
 	baselines sync.Map // killer → func() error, the outcome of its run without a mutant
 }
 
-// kill tries the simulator, then the named tests in order, until one kills m.
+// kill tries the simulator, the explorer, then the named tests in order, until one kills m.
 func (r *runner) kill(ctx context.Context, m mutation.Mutant) (res result) {
-	if r.simulates(m) {
-		if r.search {
-			r.searchSeeds(ctx, m, &res)
+	for _, e := range r.engines(m) {
+		if r.search && !res.killed() {
+			r.searchSeeds(ctx, e, m, &res)
 		}
-		if m.Seed != 0 && !res.killed() { // a search may end before it reaches the recorded seed
-			r.replaySeed(ctx, m, &res)
+		if e.seed(m) != 0 && !res.killed() { // a search may end before it reaches the recorded seed
+			r.replaySeed(ctx, e, m, &res)
 		}
 	}
 	for _, name := range m.Tests {
@@ -86,70 +79,6 @@ func (r *runner) kill(ctx context.Context, m mutation.Mutant) (res result) {
 		}
 	}
 	return res
-}
-
-func firstSeed(m mutation.Mutant) uint64 { return m.Seed/seedRange*seedRange + 1 }
-
-// searchSeeds simulates seeds from the first until one kills m or the time limit expires.
-func (r *runner) searchSeeds(ctx context.Context, m mutation.Mutant, res *result) {
-	limited, cancel := context.WithTimeout(ctx, r.limit)
-	defer cancel()
-	for done := uint64(0); ; done += searchChunk {
-		seed, failure, err := r.simulate(limited, m.Name, firstSeed(m)+done, searchChunk)
-		if limited.Err() != nil {
-			res.note("the search reached its time limit after %d seeds", done)
-			return
-		}
-		if err != nil || seed != 0 {
-			r.confirmSeed(ctx, res, seed, failure, err)
-			return
-		}
-	}
-}
-
-// replaySeed simulates the recorded seed. Any change to the product or the simulator can make a
-// seed stale, so the first seeds serve as a fallback.
-func (r *runner) replaySeed(ctx context.Context, m mutation.Mutant, res *result) {
-	seed, failure, err := r.simulate(ctx, m.Name, m.Seed, 1)
-	if err == nil && seed == 0 && !r.search {
-		res.note("seed %d no longer kills the mutant: run `make canaries`", m.Seed)
-		seed, failure, err = r.simulate(ctx, m.Name, firstSeed(m), fallbackSeeds)
-	}
-	r.confirmSeed(ctx, res, seed, failure, err)
-}
-
-// confirmSeed stores the outcome of simulate in res, provided the seed passes without the mutant.
-func (r *runner) confirmSeed(ctx context.Context, res *result, seed uint64, failure string, err error) {
-	if err == nil && seed != 0 {
-		err = r.baseline(seed, func() error {
-			_, failure, err := r.simulate(ctx, "", seed, 1)
-			if failure != "" {
-				err = errors.New(failure)
-			}
-			if err != nil {
-				return fmt.Errorf("seed %d fails without the mutant: %w", seed, err)
-			}
-			return nil
-		})
-	}
-	if err != nil {
-		res.note("simulator: %v", err)
-		return
-	}
-	res.seed, res.failure = seed, failure
-}
-
-// simulate runs count seeds and returns the first that violates an invariant, or 0.
-func (r *runner) simulate(ctx context.Context, mutant string, first, count uint64) (seed uint64, failure string, err error) {
-	out, err := r.execute(ctx, simulator, mutant, "-test.v", "-test.run=^TestSeeds$", simulatorTimeout,
-		fmt.Sprintf("-sim.seed=%d", first), fmt.Sprintf("-sim.seeds=%d", count), "-sim.shrink=0")
-	if err != nil {
-		return 0, "", err
-	}
-	if seed, failure, err = parseViolation(out); err == nil && seed == 0 {
-		err = checkPassed(out, "TestSeeds")
-	}
-	return seed, failure, err
 }
 
 // tryTest returns the failure that a test reports for the mutant, or why the test is no killer.
@@ -188,7 +117,7 @@ func (r *runner) baseline(killer any, check func() error) error {
 }
 
 var (
-	violationLine = regexp.MustCompile(`seed (\d+) at \S+: (.*)`)
+	violationLine = regexp.MustCompile(`seed (\d+) at (?:step )?\S+: (.*)`)
 	failLine      = regexp.MustCompile(`(?m)^\s*--- FAIL: `)
 	passLine      = regexp.MustCompile(`(?m)^PASS$`)
 	messageLine   = regexp.MustCompile(`(?m)^[ \t]+\w+\.go:\d+: (\S.*)`)
@@ -197,7 +126,7 @@ var (
 	assertion = regexp.MustCompile(`^panic: (raft: invariant violated|machine: |seal: number )`)
 )
 
-// parseViolation returns the first violated invariant in the simulator's output, if any.
+// parseViolation returns the first violated invariant in an engine's output, if any.
 func parseViolation(out string) (seed uint64, failure string, err error) {
 	m := violationLine.FindStringSubmatch(out)
 	if m == nil {

@@ -23,7 +23,7 @@ import (
 
 type options struct {
 	search, record, testsOnly, list bool
-	only, overlay                   string
+	only, overlay, engine           string
 	limit                           time.Duration
 	parallel                        int
 }
@@ -31,8 +31,9 @@ type options struct {
 func main() {
 	var o options
 	flag.StringVar(&o.only, "only", "", "run only the mutants whose name matches this `regexp`")
-	flag.BoolVar(&o.search, "search", false, "search simulator seeds from 1 instead of replaying")
-	flag.DurationVar(&o.limit, "limit", 10*time.Minute, "time limit of -search for each mutant")
+	flag.BoolVar(&o.search, "search", false, "search seeds from 1 instead of replaying")
+	flag.DurationVar(&o.limit, "limit", 10*time.Minute, "time limit of -search for each mutant and engine")
+	flag.StringVar(&o.engine, "engine", "", "use only the seeds of the simulator or of the explorer")
 	flag.BoolVar(&o.record, "record", false, "write the seeds that -search finds to the patch files")
 	flag.BoolVar(&o.testsOnly, "tests", false, "run only the named tests; skip mutants that have none")
 	flag.BoolVar(&o.list, "list", false, "print a Markdown table of the mutants and exit")
@@ -94,6 +95,8 @@ func (o *options) mutants() ([]mutation.Mutant, error) {
 		return nil, errors.New("-record requires -search")
 	case o.search && o.testsOnly:
 		return nil, errors.New("-search and -tests are mutually exclusive")
+	case o.engine != "" && o.engine != simulator.name && o.engine != explorer.name:
+		return nil, fmt.Errorf("invalid -engine %q: must be simulator or explorer", o.engine)
 	}
 	only, err := regexp.Compile(o.only)
 	if err != nil {
@@ -104,7 +107,7 @@ func (o *options) mutants() ([]mutation.Mutant, error) {
 		return nil, err
 	}
 	mutants = slices.DeleteFunc(mutants, func(m mutation.Mutant) bool {
-		return !only.MatchString(m.Name) || o.testsOnly && len(m.Tests) == 0
+		return !only.MatchString(m.Name) || len(o.engines(m)) == 0 && (o.engine != "" || len(m.Tests) == 0)
 	})
 	if len(mutants) == 0 {
 		return nil, fmt.Errorf("no mutant matches -only %q", o.only)
@@ -112,16 +115,11 @@ func (o *options) mutants() ([]mutation.Mutant, error) {
 	return mutants, nil
 }
 
-// simulates reports whether the simulator runs against m.
-func (o *options) simulates(m mutation.Mutant) bool {
-	return !o.testsOnly && (m.Seed != 0 || o.search && m.Simulated)
-}
-
 // packages returns the packages that contain the killers of the mutants.
 func (o *options) packages(top string, mutants []mutation.Mutant) (pkgs []string) {
 	for _, m := range mutants {
-		if o.simulates(m) {
-			pkgs = append(pkgs, simulator)
+		for _, e := range o.engines(m) {
+			pkgs = append(pkgs, e.pkg)
 		}
 		for _, name := range m.Tests {
 			if pkg, _ := mutation.SplitTest(name); checkDeclared(top, name) == nil {
@@ -140,7 +138,8 @@ func (r *runner) killAll(ctx context.Context, out io.Writer, mutants []mutation.
 		wg   sync.WaitGroup
 		work = make(chan mutation.Mutant)
 
-		survivors strings.Builder // repeated at the end, where a truncated log shows them
+		survivors strings.Builder     // repeated at the end, where a truncated log shows them
+		coreKills = map[*engine]int{} // nil counts the mutants that no seed killed
 	)
 	for range max(1, r.parallel) {
 		wg.Go(func() {
@@ -152,11 +151,14 @@ func (r *runner) killAll(ctx context.Context, out io.Writer, mutants []mutation.
 				}
 				mu.Lock()
 				fmt.Fprintf(out, "%-27s %6v  %v\n", m.Name, since(start), res)
+				if m.Explored {
+					coreKills[res.engine]++
+				}
 				if !res.killed() {
 					survived++
 					fmt.Fprintf(&survivors, "%s %v\n", m.Name, res)
-				} else if r.record && res.seed != m.Seed {
-					err = errors.Join(err, mutation.RecordSeed(r.top, m.Name, res.seed))
+				} else if r.record {
+					err = errors.Join(err, r.recordSeeds(m, res))
 				}
 				mu.Unlock()
 			}
@@ -172,13 +174,17 @@ func (r *runner) killAll(ctx context.Context, out io.Writer, mutants []mutation.
 	if ctx.Err() != nil {
 		return 0, errors.New("interrupted")
 	}
+	if len(coreKills) > 0 {
+		fmt.Fprintf(out, "Raft core: %d killed by the simulator, %d by the explorer, %d by neither\n",
+			coreKills[simulator], coreKills[explorer], coreKills[nil])
+	}
 	fmt.Fprint(out, survivors.String())
 	fmt.Fprintf(out, "mutants: %d killed, %d survived\n", len(mutants)-survived, survived)
 	return survived, err
 }
 
 func printTable(out io.Writer, mutants []mutation.Mutant) {
-	fmt.Fprint(out, "| mutant | rule | effect | simulator | tests |\n|---|---|---|---|---|\n")
+	fmt.Fprint(out, "| mutant | rule | effect | simulator | explorer | tests |\n|---|---|---|---|---|---|\n")
 	for _, m := range mutants {
 		sim := "not reached"
 		if m.Seed != 0 {
@@ -186,8 +192,12 @@ func printTable(out io.Writer, mutants []mutation.Mutant) {
 		} else if m.Simulated {
 			sim = "reached"
 		}
+		explored := "none"
+		if m.ExplorerSeed != 0 {
+			explored = fmt.Sprintf("seed %d", m.ExplorerSeed)
+		}
 		tests := cmp.Or(strings.Join(m.Tests, ", "), "none")
-		fmt.Fprintf(out, "| %s | %s | %s | %s | %s |\n", m.Name, m.Rule, m.Effect, sim, tests)
+		fmt.Fprintf(out, "| %s | %s | %s | %s | %s | %s |\n", m.Name, m.Rule, m.Effect, sim, explored, tests)
 	}
 }
 

@@ -82,16 +82,16 @@ func TestRunnerRequiresKillerToPassWithoutMutant(t *testing.T) {
 		{"subtest is missing", false, 0, test + "c", pass, fail, false, "no longer exists"},
 		{"test is missing", false, 0, "internal/test/mutation/run.TestKill", pass, fail, false, "no longer exists"},
 		{"package is missing", false, 0, "gone.TestKillDetection", pass, fail, false, "no longer exists"},
-		{"seed kills", false, 7, test, pass, violation, true, "killed by seed 7: two leaders"},
+		{"seed kills", false, 7, test, pass, violation, true, "killed by simulator seed 7: two leaders"},
 		{"seed always fails", false, 7, test, violation, violation, false, "seed 7 fails without the mutant"},
 		{"seed times out without mutant", false, 7, test, timeout, violation, false, "seed 7 fails without the mutant"},
 		{"seed is stale", false, 3, test, pass, pass, false, "seed 3 no longer kills"},
-		{"search finds a seed", true, 0, test, pass, violation, true, "killed by seed 7"},
+		{"search finds a seed", true, 0, test, pass, violation, true, "killed by simulator seed 7"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := &runner{options: &options{search: c.search, limit: time.Hour}, top: top}
 			r.execute = func(_ context.Context, pkg, mutant string, args ...string) (string, error) {
-				if c.test == test && pkg != simulator && !slices.Contains(args, "-test.run=^TestKillDetection$/^a_b$") {
+				if c.test == test && pkg != simulator.pkg && !slices.Contains(args, "-test.run=^TestKillDetection$/^a_b$") {
 					t.Errorf("got arguments %q", args)
 				}
 				if mutant == "" {
@@ -115,6 +115,37 @@ func TestRunnerRequiresKillerToPassWithoutMutant(t *testing.T) {
 	}
 }
 
+func TestRunnerUsesExplorerAfterStaleSimulatorSeed(t *testing.T) {
+	t.Parallel()
+	r := &runner{options: &options{}, top: top}
+	r.execute = func(_ context.Context, pkg, mutant string, args ...string) (string, error) {
+		if pkg == explorer.pkg && mutant != "" && slices.Contains(args, "-explorer.seed=7") {
+			return "    x_test.go:1: seed 7 at step 12: two votes\n--- FAIL: TestSeeds (0s)\nFAIL\n", nil
+		}
+		return "--- PASS: TestSeeds (0s)\nPASS\n", nil
+	}
+	got := r.kill(t.Context(), mutation.Mutant{Name: "m", Seed: 3, ExplorerSeed: 7}).String()
+	if want := "killed by explorer seed 7: two votes"; !strings.HasPrefix(got, want) {
+		t.Errorf("kill returned %q, want the prefix %q", got, want)
+	}
+}
+
+// A search removes stale seeds, which must not hide that the engines have become weaker.
+func TestSeedsKillMostCoreMutants(t *testing.T) {
+	t.Parallel()
+	mutants, err := mutation.All()
+	testenv.Must(t, err)
+	seeded := 0
+	for _, m := range mutants {
+		if m.Explored && (m.Seed != 0 || m.ExplorerSeed != 0) {
+			seeded++
+		}
+	}
+	if want := 70; seeded < want {
+		t.Errorf("%d mutants of the Raft core have a seed, want at least %d", seeded, want)
+	}
+}
+
 func TestListPrintsSelectedMutants(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
@@ -127,7 +158,7 @@ func TestListPrintsSelectedMutants(t *testing.T) {
 
 func TestOptionsValidation(t *testing.T) {
 	t.Parallel()
-	for _, o := range []options{{record: true}, {search: true, testsOnly: true}, {only: "("}, {only: "^$"}} {
+	for _, o := range []options{{record: true}, {search: true, testsOnly: true}, {engine: "x"}, {only: "("}, {only: "^$"}} {
 		if _, err := o.mutants(); err == nil {
 			t.Errorf("%+v was accepted", o)
 		}
