@@ -27,6 +27,7 @@ func (c *Core) append(es []Entry) {
 // truncate removes the entries after the given index. In-flight writes still complete, but do not
 // mark the removed indexes as durable (rule 9).
 func (c *Core) truncate(after uint64) {
+	c.keepTrust()
 	c.log.truncate(after)
 	c.writes.truncate(after)
 	if c.configs.truncate(after) {

@@ -8,7 +8,8 @@ import "time"
 // directory and the same flags could help elect a leader that lacks entries the node had
 // acknowledged.
 type bootstrapState struct {
-	// passed is true if every member reported an empty log after this process started.
+	// passed is true if every member reported an empty log after this process started, or if
+	// keepTrust has found this directory in a first configuration.
 	passed bool
 	// held is true while the caller prevents the check from passing.
 	held bool
@@ -60,6 +61,14 @@ func (c *Core) keepVoteStored() {
 	if m, listed := c.current().conf.Member(c.id); listed && m.Incarnation.IsZero() && m.Former.IsZero() {
 		c.hard.Vote = c.id
 		c.hardChanged = true
+	}
+}
+
+// keepTrust must precede the removal of log entries. If two members have each written a first
+// configuration, the one that prevails may not record this directory although the other one did.
+func (c *Core) keepTrust() {
+	if c.log.commit == 0 && c.current().index == 1 && c.trusted() {
+		c.bootstrap.passed = true
 	}
 }
 

@@ -64,3 +64,34 @@ func TestBootstrapCheckStoresNoVoteInTermZero(t *testing.T) {
 		t.Errorf("the bootstrap check returned %v and stored %+v, want true and nothing", h.c.bootstrap.passed, h.hard)
 	}
 }
+
+// Two members each wrote a first configuration. Only the one that lost records member 1.
+func TestMemberVotesAfterFirstConfigurationIsReplaced(t *testing.T) {
+	t.Parallel()
+	lost := Configuration{Members: members(3)}
+	lost.Members[0].Incarnation = Incarnation{1}
+	won := Configuration{Members: members(3)}
+	for _, replacement := range []Message{
+		{Type: MsgAppend, Entries: []Entry{{Index: 1, Term: 2, Kind: EntryConfig, Data: won.Encode()}}},
+		{Type: MsgSnapshot, Snapshot: &SnapshotMeta{Index: 2, Term: 2, ConfigIndex: 1, Config: won}},
+	} {
+		replacement.From = 2
+		replacement.To = 1
+		replacement.Term = 2
+		for _, incarnation := range []Incarnation{{1}, {99}} {
+			nw := newNetwork(t, 3)
+			h := nw.host(1)
+			h.cfg.Incarnation = incarnation
+			h.hard = HardState{Term: 1}
+			h.log = []Entry{{Index: 1, Term: 1, Kind: EntryConfig, Data: lost.Encode()}}
+			nw.start(h)
+			h.c.Step(replacement, nw.now)
+			nw.turn(h)
+			nw.start(h)
+			if got, want := h.c.trusted(), incarnation == (Incarnation{1}); got != want {
+				t.Errorf("trusted returned %v for directory %d after the %v and a restart, want %v",
+					got, incarnation[0], replacement.Type, want)
+			}
+		}
+	}
+}

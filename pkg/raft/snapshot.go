@@ -95,6 +95,7 @@ func onSnapshot(c *Core, p *peer, m *Message) {
 
 // install replaces the log and the state machine's state with a snapshot.
 func (c *Core) install(s *SnapshotMeta) {
+	c.keepTrust()
 	meta := *s
 	c.snapshot = &meta
 	c.installing = &meta
