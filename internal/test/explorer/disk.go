@@ -17,7 +17,7 @@ type disk struct {
 
 	lost        *raft.Mark // the end of the log before damage, until the log reaches it again
 	replacement bool       // the host's first directory was wiped
-	voted       bool       // in any term
+	voted       bool       // in any term, and with an intact log
 	promise     promise    // the promise that expires last
 }
 
@@ -60,7 +60,7 @@ func (d *disk) store(b write) {
 		return
 	}
 	d.hard = b.HardState
-	d.voted = d.voted || d.hard.Vote != 0
+	d.voted = d.voted || (d.hard.Vote != 0 && d.lost == nil)
 	d.log = b.log
 	if b.Snapshot != nil {
 		d.snapshot = b.Snapshot

@@ -65,6 +65,7 @@ func TestSeedsOfFixedStalls(t *testing.T) {
 	for _, seed := range []uint64{
 		627, 4092, // a voter of the first leader was uninitialized after a restart
 		1564, 6930, // a removal left a quorum that needed an unrecorded voter
+		5000190337, 5000211805, // a second first configuration replaced the one that recorded a voter
 	} {
 		explore(t, seed)
 	}
