@@ -18,7 +18,7 @@ func (w *world) loseTail(h *host) {
 	keep += w.rand.Uint64N(end.Last - keep)
 	w.damaged = true
 	d.lost = &end
-	d.voted = false // the lost entries may have replaced the vote as proof of the directory's identity
+	d.voted = d.hard.Vote != 0 // the lost entries may have superseded an earlier vote
 	d.log = d.log.upTo(keep)
 	d.hard.Commit = min(d.hard.Commit, keep)
 	w.count(h, "lost entries")

@@ -28,8 +28,8 @@ func (w *world) requiredStall() string {
 
 // initialized reports whether a host can prove that its data directory was not wiped.
 func (w *world) initialized(h *host) bool {
-	m, _ := h.conf().Member(h.id)
-	if w.wiped(m) {
+	m, listed := h.conf().Member(h.id)
+	if w.wiped(m) || !listed && h.disk.lost != nil { // a recovering member can replay an old removal
 		return false
 	}
 	clusterIsNew := !slices.ContainsFunc(w.hosts, func(other *host) bool { return other.state.Last > 0 })
