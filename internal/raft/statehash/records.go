@@ -46,7 +46,29 @@ func (r Records) Next(members []raft.Member, reports []Records) Records {
 		}
 		next = append(next, Record{ID: m.ID, Incarnation: m.Incarnation, History: history})
 	}
-	return next
+	return next.trimmed(members)
+}
+
+// trimmed keeps the recent hashes, and those that prove that a member differs. Otherwise that member
+// would serve reads and lead again while a member of the majority is down.
+func (r Records) trimmed(members []raft.Member) (result Records) {
+	var proofs []Position
+	for _, m := range members {
+		if c := r.Compare(m.ID, members); c.Result == Differs {
+			proofs = append(proofs, c.Own.Position)
+		}
+	}
+	for _, record := range r {
+		all := record.History
+		record.History = nil
+		for i, hash := range all {
+			if i < kept || slices.Contains(proofs, hash.Position) {
+				record.History = append(record.History, hash)
+			}
+		}
+		result = append(result, record)
+	}
+	return result
 }
 
 // Compare compares one member with the others.

@@ -69,6 +69,23 @@ func TestRestartsDoNotHideADivergence(t *testing.T) {
 	g.expect("a restart that replays an older position, while a member is down", Differs, Unknown, Agrees)
 }
 
+func TestMemberDiffersUntilItAgrees(t *testing.T) {
+	t.Parallel()
+	g := newGroup(t, "x", "a", "a")
+	g.expect("the first hashes", Differs, Agrees, Agrees)
+	g.down[2] = true
+	g.selves[0].History = history(".xxx")
+	g.selves[1].History = history(".bcd")
+	g.expect("three hashes without a majority", Differs, Agrees)
+	g.restart(0, "")
+	g.expect("a restart", Differs, Agrees)
+	g.restart(0, "...d")
+	g.expect("a correct replay", Agrees, Agrees)
+	if got := g.records[1][0].History; len(got) != kept {
+		t.Errorf("Next kept %d hashes of a member that agrees, want %d", len(got), kept)
+	}
+}
+
 func TestNewHashesOfAMemberOutrankItsRecord(t *testing.T) {
 	t.Parallel()
 	for name, computed := range map[string]string{"a replay": ".b", "the next hash": "..c"} {

@@ -9,7 +9,8 @@ import (
 // Interval is the cluster time between two hashes.
 const Interval = time.Hour
 
-// kept is the number of hashes in a History. A member that lags is compared at an older position.
+// kept is the number of recent hashes in a History. A member that lags is compared at an older
+// position.
 const kept = 3
 
 // Due reports whether members hash their state after an entry that advances the cluster time from
@@ -38,12 +39,11 @@ func (h History) With(next Hash) History {
 	return slices.Concat(History{next}, h[:min(len(h), kept-1)])
 }
 
-// merge returns the newest hashes of both histories. At the same index, h takes precedence.
+// merge returns the hashes of both histories. At the same index, h takes precedence.
 func (h History) merge(other History) History {
 	all := slices.Concat(h, other)
 	slices.SortStableFunc(all, func(a, b Hash) int { return cmp.Compare(b.Index, a.Index) })
-	all = slices.CompactFunc(all, func(a, b Hash) bool { return a.Index == b.Index })
-	return all[:min(len(all), kept)]
+	return slices.CompactFunc(all, func(a, b Hash) bool { return a.Index == b.Index })
 }
 
 func (h History) at(p Position) (sum [32]byte, found bool) {
