@@ -106,6 +106,9 @@ func pendingRecovery(work string) (*NewCluster, error) {
 	if err := json.Unmarshal(b, r); err != nil {
 		return nil, fmt.Errorf("failed to read %s: %w", filepath.Join(work, recoverReady), err)
 	}
+	// The directory may be a copy, or have moved.
+	r.DataDir = filepath.Dir(work)
+	r.Backup = filepath.Join(r.DataDir, filepath.Base(r.Backup))
 	return r, nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/daemon/datadir"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
@@ -195,5 +196,18 @@ func TestRecoverRejectsNonMemberDirectory(t *testing.T) {
 	}
 	if _, err := datadir.Recover(t.Context(), datadir.RecoverOptions{DataDir: cut, AcceptLoss: true}); err == nil || !strings.Contains(err.Error(), "compacted through index 2") {
 		t.Errorf("a log without its snapshot: %v", err)
+	}
+}
+
+func TestRecoverResumesInMovedDirectory(t *testing.T) {
+	t.Parallel()
+	dir := member(t, 0)
+	o := datadir.RecoverOptions{DataDir: filepath.Join(t.TempDir(), "moved"), AcceptLoss: true}
+	_, err := datadir.BeginRecovery(t.Context(), o, dir, filepath.Join(dir, datadir.UnfinishedRecover))
+	testenv.Must(t, err)
+	testenv.Must(t, os.Rename(dir, o.DataDir))
+	r, err := datadir.Recover(t.Context(), o)
+	if err != nil || r.DataDir != o.DataDir || filepath.Dir(r.Backup) != o.DataDir {
+		t.Errorf("Recover returned %+v and %v, want a result in %s", r, err, o.DataDir)
 	}
 }
