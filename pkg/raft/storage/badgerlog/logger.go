@@ -71,10 +71,15 @@ func line(format string, args []any) string {
 	return strings.ReplaceAll(strings.TrimSpace(fmt.Sprintf(format, args...)), "\n", "; ")
 }
 
-// inOneLine removes the line breaks from an error of Badger, which has already discarded the cause.
+// inOneLine removes the line breaks from an error of Badger.
 func inOneLine(err error) error {
-	if err == nil || !strings.Contains(err.Error(), "\n") {
-		return err
+	if err == nil {
+		return nil
 	}
-	return errors.New(line("%v", []any{err}))
+	return oneLineError{err}
 }
+
+type oneLineError struct{ err error }
+
+func (e oneLineError) Error() string { return line("%v", []any{e.err}) }
+func (e oneLineError) Unwrap() error { return e.err }
