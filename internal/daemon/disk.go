@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/base/files"
+	"github.com/coordd/coordd/internal/raft/memberfiles"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 )
 
-// freeBytes returns the available space on the file system that contains dir, or 0 without inodes.
+// freeBytes returns the space for the log in dir, or 0 without inodes.
 func freeBytes(dir string) (uint64, error) {
-	free, err := files.UsableBytes(dir)
+	free, err := memberfiles.FreeBytes(dir, files.UsableBytes)
 	if err != nil {
 		return 0, fmt.Errorf("failed to get free space of %s: %w", dir, err)
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 
+	"github.com/coordd/coordd/internal/base/files"
 	"github.com/coordd/coordd/internal/daemon/datadir"
 	"github.com/coordd/coordd/pkg/raft/storage"
 )
@@ -36,7 +37,7 @@ func (d *Daemon) saveSnapshot(ctx context.Context, w io.Writer, downgrade uint32
 	}
 	w = &reserveWriter{
 		w:    w,
-		free: func() (uint64, error) { return freeBytes(d.cfg.DataDir) },
+		free: func() (uint64, error) { return files.FreeBytes(d.cfg.DataDir) },
 	}
 	if downgrade == 0 {
 		info, err := d.node.SaveSnapshot(ctx, w)
@@ -80,7 +81,7 @@ func (r *reserveWriter) Write(p []byte) (int, error) {
 	if r.bytesUntilCheck <= 0 {
 		free, err := r.free()
 		if err != nil {
-			return 0, err
+			return 0, fmt.Errorf("failed to get free space of the data directory: %w", err)
 		}
 		if free < scratchReserve+reserveCheckBytes {
 			return 0, fmt.Errorf("%w: %d MiB free, but saving a snapshot must leave %d MiB",

@@ -163,7 +163,7 @@ func newStateCollector() *stateCollector {
 	gauge("backup_last_success_timestamp_seconds",
 		"Unix time at which a client last confirmed a stored backup, or 0 if this node knows of none. "+
 			"Use the maximum across the members.", func(s *State) float64 { return float64(s.LastBackupSeconds) })
-	gauge("disk_free_bytes", "Free space on the data directory's file system, or 0 without free inodes. Absent if the node cannot read it.",
+	gauge("disk_free_bytes", "Free space on the data directory's file system, or on that of badger/ if less; 0 without free inodes. Absent if the node cannot read it.",
 		func(s *State) float64 { return float64(s.DiskFreeBytes) })
 	omitIf(func(s *State) bool { return s.DiskFreeUnknown })
 	gauge("disk_stalled", "1 while a log write is taking too long or is waiting for disk space.",

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/internal/raft/memberfiles"
 	"github.com/coordd/coordd/pkg/raft/storage"
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
 )
@@ -26,19 +27,7 @@ type space struct {
 	cachedUntil  time.Duration // expiry of the cached result, as measured by clock
 }
 
-// usableBytes returns the space for new files of the log in dir. Badger's directory can be on
-// another file system.
-func usableBytes(dir string) (int64, error) {
-	free, err := disk.FreeBytes(dir)
-	if err != nil {
-		return 0, err
-	}
-	inBadger, err := disk.FreeBytes(filepath.Join(dir, badgerDir))
-	if errors.Is(err, os.ErrNotExist) {
-		return free, nil
-	}
-	return min(free, inBadger), err
-}
+func usableBytes(dir string) (int64, error) { return memberfiles.FreeBytes(dir, disk.FreeBytes) }
 
 // fullError returns ErrNoSpace. rest continues the sentence.
 func (s *space) fullError(free, need int64, rest string) error {
