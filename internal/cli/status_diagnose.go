@@ -125,6 +125,13 @@ func (st *clusterStatus) outage() outage {
 	case elected < e.need && len(e.standbys) > 0:
 		return e.standbyIsAhead(candidates)
 	}
+	stalled := slices.DeleteFunc(slices.Clone(e.eligible), func(n *coorddv1.NodeStatus) bool { return !n.GetDiskStalled() })
+	if len(e.eligible)-len(stalled) < e.need {
+		return outage{
+			summary: "a quorum is reachable, but " + joinNames(namesIn(stalled), "and") + " cannot write a vote to disk",
+			advice:  st.diskAdvice(stalled),
+		}
+	}
 	return outage{
 		transient: true,
 		summary:   "election in progress: " + joinNames(namesIn(e.eligible), "and") + " are up and connected",

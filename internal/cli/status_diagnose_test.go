@@ -171,6 +171,12 @@ func TestDiagnoseMissingLeader(t *testing.T) {
 			}
 			return n
 		}, "none of its members can become leader: n1 has a stalled disk", "measure disk latency with `coordd check disk` on n1, n2 and n3", false},
+		"the candidate needs a voter with a full disk": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			for _, x := range n[1:] {
+				x.DiskStalled, x.DiskFreeBytes = true, 0
+			}
+			return n
+		}, "n2 and n3 cannot write a vote", "free up space or inodes outside the data directory on n2 and n3", false},
 		"the disks are full": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			for _, x := range n {
 				x.DiskStalled, x.DiskFreeBytes = true, 0
