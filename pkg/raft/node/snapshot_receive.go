@@ -40,18 +40,19 @@ func (in *snapshotReceiver) handleChunk(from raft.MemberID, body []byte) ([]byte
 	if c.term < in.n.view.Load().soft.Term {
 		return nil, fmt.Errorf("rejected snapshot from stale term %d", c.term)
 	}
+	// The first chunk is empty, and the last one makes the snapshot durable. The check waits for the
+	// loop, so it must not hold mu.
+	if len(c.data) == 0 || c.offset+int64(len(c.data)) >= c.size {
+		if err := in.n.checkOffer(in.message(from, &c, c.meta)); err != nil {
+			return nil, err
+		}
+	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if c.term < in.term {
 		return nil, fmt.Errorf("rejected snapshot from stale term %d", c.term)
 	}
 	in.term = c.term
-	// The first chunk is empty, and the last one makes the snapshot durable.
-	if len(c.data) == 0 || c.offset+int64(len(c.data)) >= c.size {
-		if err := in.n.checkOffer(in.message(from, &c, c.meta)); err != nil {
-			return nil, err
-		}
-	}
 	response, err := in.add(from, &c)
 	switch {
 	case err == nil:
