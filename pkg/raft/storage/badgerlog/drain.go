@@ -211,7 +211,9 @@ func (l *Log) commitTxn(txn *badger.Txn) error {
 // (docs/internals/decisions.md, decision 0010).
 func (l *Log) syncBadgerDir() error {
 	if err := l.opt.syncDir(l.dbDir); err != nil {
-		return fmt.Errorf("failed to sync Badger's directory: %w", err)
+		err = fmt.Errorf("failed to sync Badger's directory: %w", err)
+		l.badger.report(err) // before the sweeper can flush
+		return err
 	}
 	return nil
 }
