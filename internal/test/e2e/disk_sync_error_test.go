@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -87,16 +88,18 @@ func checkSyncError(nd *node) error {
 var syncLine = regexp.MustCompile(`^(\d+)\s+(?:(\w+)\(([^,)]*)|<\.\.\. \w+ resumed>)`)
 
 // checkNoRetry checks in the strace output that no sync starts on a file or mapping whose sync has
-// failed.
+// failed. Badger's Close always ends with two syncs of its directory, on which nothing relies after
+// a failure.
 func checkNoRetry(record string) error {
-	f, err := os.Open(record)
+	trace, err := os.ReadFile(record)
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	const badgerDir = "/badger>"
+	dirSyncsLeft := bytes.Count(trace, []byte(badgerDir))
 	begun := map[string]string{} // by thread
 	failed := map[string]bool{}
-	for lines := bufio.NewScanner(f); lines.Scan(); {
+	for lines := bufio.NewScanner(bytes.NewReader(trace)); lines.Scan(); {
 		m := syncLine.FindStringSubmatch(lines.Text())
 		if m == nil {
 			continue
@@ -104,7 +107,12 @@ func checkNoRetry(record string) error {
 		if m[2] != "" {
 			what, _, _ := strings.Cut(m[3], " <unfinished")
 			begun[m[1]] = m[2] + " " + what
-			if failed[begun[m[1]]] {
+			inClose := false
+			if strings.HasSuffix(what, badgerDir) {
+				inClose = dirSyncsLeft <= 2
+				dirSyncsLeft--
+			}
+			if failed[begun[m[1]]] && !inClose {
 				return fmt.Errorf("a failed sync was retried: %s", lines.Text())
 			}
 		}
