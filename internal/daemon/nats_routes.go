@@ -57,8 +57,8 @@ func (d *Daemon) keepRoutes(ctx context.Context) {
 }
 
 // NATSReloadPending reports whether the embedded NATS server still needs to reload with the cluster
-// ID. The reload disconnects clients in mid-handshake, so the node does not report ready until it
-// completes.
+// ID. With an operator, the reload disconnects clients in mid-handshake, so the node does not report
+// ready until it completes.
 func (d *Daemon) NATSReloadPending() bool { return d.identifying.Load() }
 
 // followMembers updates the routes if the membership has changed, and returns the current routes.

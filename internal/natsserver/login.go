@@ -108,6 +108,10 @@ func (l *logins) Check(c server.ClientAuthentication) bool {
 	if name == "" {
 		name = o.Username
 	}
+	if name == "" {
+		// The server accepts nothing from this connection before a login, which gets its own check.
+		return calledByReload()
+	}
 	l.mu.RLock()
 	u, known := l.users[name]
 	l.mu.RUnlock()

@@ -121,8 +121,8 @@ type Server struct {
 	mu   sync.Mutex
 	opts *server.Options // last options passed to the server; cloned before each change
 
-	// loggingIn is read-locked by in-process logins, and write-locked by reloads, which reject each
-	// connection that has not sent its login yet. Acquire it after mu.
+	// loggingIn is read-locked by in-process logins, and write-locked by reloads. With an operator, a
+	// reload rejects each connection that has not sent its login yet. Acquire it after mu.
 	loggingIn sync.RWMutex
 
 	stopOnce sync.Once
@@ -398,31 +398,6 @@ func (s *Server) setRoutesLocked(addrs []string) error {
 	}
 	s.cfg.Routes = cfg.Routes
 	return nil
-}
-
-// reload applies change to the server's options.
-func (s *Server) reload(label string, change func(next *server.Options)) error {
-	next := s.opts.Clone()
-	change(next)
-	keep := next.Clone() // the server modifies the options that it receives
-	if err := s.reloadOptions(next); err != nil {
-		return fmt.Errorf("nats server: %s: %w", label, err)
-	}
-	s.opts = keep
-	return nil
-}
-
-func (s *Server) reloadOptions(next *server.Options) error {
-	s.loggingIn.Lock()
-	defer s.loggingIn.Unlock()
-	return s.srv.ReloadOptions(next)
-}
-
-// logIn opens an in-process connection between reloads.
-func (s *Server) logIn(opts []nats.Option) (*nats.Conn, error) {
-	s.loggingIn.RLock()
-	defer s.loggingIn.RUnlock()
-	return nats.Connect("", opts...)
 }
 
 // Remotes returns the sorted names of the servers that have an established route.
