@@ -116,6 +116,7 @@ func (l *logins) Check(c server.ClientAuthentication) bool {
 	u, known := l.users[name]
 	l.mu.RUnlock()
 	inProcess, slot := false, l.slot
+	// RemoteAddress also waits until the server has decoded a login that arrives during a reload.
 	if from := c.RemoteAddress(); from != nil && from.Network() == "pipe" {
 		inProcess, slot = true, l.inProcess
 	}

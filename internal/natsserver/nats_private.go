@@ -1,14 +1,16 @@
 package natsserver
 
 import (
+	"reflect"
 	"regexp"
+	"runtime"
 	"strings"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 )
 
-// This file holds the log messages of nats-server that the node interprets. The node logs any other
-// message at its original level.
+// This file holds what the node assumes about nats-server: how a reload rechecks logins, and the
+// log messages that the node interprets. The node logs any other message at its original level.
 
 const (
 	// msgRouteCertUnverified starts the warning about unverified route certificates. Config.RouteTLS
@@ -76,4 +78,22 @@ func parseHandshakeError(msg string) (route bool, cause string, ok bool) {
 		return false, "", false
 	}
 	return match[1] != "", match[2], true
+}
+
+// calledByReload reports whether the calling goroutine runs a reload. nats-server passes the same
+// arguments when it checks an empty login and when it rechecks a connection without a login. A flag
+// would therefore admit an empty login that arrives during a reload.
+func calledByReload() bool {
+	reload := runtime.FuncForPC(reflect.ValueOf((*Server).reloadOptions).Pointer()).Name()
+	var callers [32]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers[:])])
+	for {
+		frame, more := frames.Next()
+		if frame.Function == reload {
+			return true
+		}
+		if !more {
+			return false
+		}
+	}
 }
