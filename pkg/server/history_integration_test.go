@@ -81,8 +81,10 @@ func TestNodeWithAnotherHistoryStopsUntilRecovered(t *testing.T) {
 	before := checksums(t, dirs[1])
 	_, restartErr := Start(bounded(t), member(1))
 	for operation, err := range map[string]error{"Err": survivor.Err(), "Start": restartErr} {
-		if !errors.Is(err, badgerlog.ErrDiverged) || !strings.Contains(err.Error(), "`coordd member replace`") {
-			t.Fatalf("%s returned %v, want ErrDiverged with the remedy", operation, err)
+		for _, step := range []string{"advance the counters", "`coordd member replace`", "others' directories"} {
+			if !errors.Is(err, badgerlog.ErrDiverged) || !strings.Contains(err.Error(), step) {
+				t.Fatalf("%s returned %v, want ErrDiverged with %q", operation, err, step)
+			}
 		}
 	}
 	if diff := cmp.Diff(before, checksums(t, dirs[1])); diff != "" {

@@ -31,8 +31,10 @@ func (e forkError) Error() string {
 	return fmt.Sprintf("the cluster has two histories: %s; "+
 		"keep this data directory, which may hold the only copy of acknowledged writes. "+
 		"A member may have started from an old copy of its disk. "+
-		"If the other members have a quorum, move the directory aside, call `Node.ReplaceMember`, "+
+		"The histories can issue the same tokens and IDs (see docs/reference/failures.md#two-histories). "+
+		"If the other members have a quorum, stop the clients of this member's history, "+
+		"advance the counters beyond that history's values, move the directory aside, call `Node.ReplaceMember`, "+
 		"and start this member with an empty directory and node.Config.Join. "+
-		"To continue with this member's history instead, stop all members, "+
+		"To continue with this member's history instead, stop all members, move the others' directories aside, "+
 		"and call `node.LoadSurvivor` with badgerlog.Options.AcceptLoss on this directory", string(e))
 }

@@ -142,7 +142,9 @@ func (n *Node) quiesce(ctx context.Context) {
 		shortCtx, cancel := context.WithTimeout(ctx, n.cfg.ElectionTimeoutMin)
 		_ = n.await(shortCtx, n.loop.idle)
 		cancel()
-		if err := n.TransferLeadership(ctx, 0); err != nil && !errors.Is(err, raft.ErrNotLeader) {
+		// A node that has failed has no leadership to transfer, and Stop returns the cause.
+		err := n.TransferLeadership(ctx, 0)
+		if err != nil && !errors.Is(err, raft.ErrNotLeader) && n.Err() == nil {
 			n.cfg.Logger.Warn("leadership transfer failed; stopping anyway", "error", err)
 		}
 	}
