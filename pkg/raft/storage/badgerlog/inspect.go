@@ -31,6 +31,7 @@ type inspection struct {
 
 	unflushedTable uint64 // a table to remove from the manifest, or 0
 	smallTables    []uint64
+	memtableBytes  int64
 }
 
 // inspect validates the directory and plans its recovery. visit, if not nil, receives the encoded
@@ -69,6 +70,7 @@ func (l *Log) inspect(slots *ledger.Slots, visit func(value []byte) error) (_ *i
 		return nil, err
 	}
 	in.unflushedTable = view.Unflushed
+	in.memtableBytes = view.MemtableBytes
 	in.smallTables = view.TablesBelow(smallTableBytes)
 	newest, err := badgerview.NewestValueLog(path)
 	if err != nil {

@@ -19,6 +19,16 @@ const (
 	maxSmallTables  = 32
 )
 
+// checkMemtableFits rejects a file that this log cannot have written. Badger ends the process if a
+// memtable exceeds its size by 30 %. The last transaction of a valid one adds less than 25 %.
+func (l *Log) checkMemtableFits(bytes int64) error {
+	if bytes <= l.opt.MemTableBytes*129/100 {
+		return nil
+	}
+	return l.rejectBadger(fmt.Errorf("a memtable file holds %d bytes, but the memtable size is %d",
+		bytes, l.opt.MemTableBytes))
+}
+
 // prepareBadger syncs Badger's files, and makes the changes that the inspection has planned.
 func (l *Log) prepareBadger(opt badger.Options, in *inspection) error {
 	if err := resync(opt.Dir); err != nil {

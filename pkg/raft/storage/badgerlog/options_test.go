@@ -1,6 +1,7 @@
 package badgerlog
 
 import (
+	"path/filepath"
 	"testing"
 
 	"github.com/dgraph-io/badger/v4/options"
@@ -66,5 +67,22 @@ func TestMemTableOfAnotherSize(t *testing.T) {
 			}
 			l.Close()
 		}
+	}
+}
+
+// A value log file is a valid memtable file, but Badger would end the process while loading it.
+func TestOpenRejectsOversizedMemtableFile(t *testing.T) {
+	t.Parallel()
+	opt := testOptions(t, t.TempDir())
+	l, es := withValueLogs(t, &opt)
+	must(t, l.Close())
+	must(t, copyFile(filepath.Join(opt.Dir, badgerDir, "00001.mem"), firstValueLog(opt.Dir)))
+	wantRejected(t, opt, ErrDamaged)
+
+	survivor, err := OpenReadOnly(opt)
+	must(t, err)
+	defer survivor.Close()
+	if got := survivor.State().Last; got != uint64(len(es)) {
+		t.Errorf("OpenReadOnly found %d entries, want %d", got, len(es))
 	}
 }

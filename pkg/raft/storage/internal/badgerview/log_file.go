@@ -179,6 +179,7 @@ func (v *View) loadMemtable(_ uint32, path string) error {
 	for _, r := range records[:committed] {
 		list.Put(r.key, y.ValueStruct{Meta: r.flags, Value: r.value})
 	}
+	v.MemtableBytes = max(v.MemtableBytes, list.MemSize())
 	v.sources = append(v.sources, func() y.Iterator { return list.NewUniIterator(false) })
 	return nil
 }

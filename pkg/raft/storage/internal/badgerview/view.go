@@ -32,6 +32,8 @@ type View struct {
 	Unflushed uint64
 	// UnflushedErr is the error from opening that table.
 	UnflushedErr error
+	// MemtableBytes is the memory that Badger needs to load the largest memtable file.
+	MemtableBytes int64
 
 	dir       string
 	levelZero []*table.Table
