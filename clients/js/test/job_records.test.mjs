@@ -47,10 +47,14 @@ test('job records', { timeout: 300_000 }, async t => {
   })
 
   await t.test('every failure has its reason', async t => {
-    const untilLost = signal => new Promise(resolve => signal.addEventListener('abort', resolve))
+    let running = false // the client renews a slow grant before it starts the job
+    const untilLost = signal => new Promise(resolve => {
+      running = true
+      signal.addEventListener('abort', resolve)
+    })
     const rejectMark = request =>
       request.path.endsWith('/done') ? rejection(429, 'QUOTA') : runnable(request)
-    const shortLease = request => request.method === 'PUT'
+    const shortLease = request => running && request.method === 'PUT'
       ? rejection(503, 'NOT_LEADER')
       : grant('x', { key: daily, state: 'RUN', expires_in: '1s' })
     for (const [want, respond, fn] of [
