@@ -81,7 +81,8 @@ test('network faults', { timeout: 300_000 }, async t => {
     const behindSilent = () =>
       client(t, [silent.address, nodes.addresses[1]], { timeout: 1.5, ttl: 5 })
     const lock = await behindSilent().lock('silent')
-    assert.equal(silent.lost, 1)
+    // The client returns to the silent node if the other node is slow.
+    assert(silent.lost > 0, 'the silent node lost no response, want at least one')
     const next = behindSilent().lock('silent')
     await queued(c, 'silent')
     const last = c.lock('silent')
