@@ -53,7 +53,11 @@ func recordSample(t *testing.T, seed uint64) (log, snapshot []byte) {
 		for range 80 {
 			apply(w.entry())
 		}
-		data, err := EncodeCommandsAs(to, []Command{FinishCommand(to), secretCommand(byte(to))})
+		finish := []Command{FinishCommand(to), secretCommand(byte(to))}
+		if to >= version.V060 {
+			finish = append(finish, defaultCommand("billing", UserDefault{}, billingDefault))
+		}
+		data, err := EncodeCommandsAs(to, finish)
 		if err != nil {
 			t.Fatal(err)
 		}

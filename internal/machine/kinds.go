@@ -41,6 +41,8 @@ const (
 	KindFinishUpgrade Kind = 5
 	// KindSetSecret sets the cluster secret. Only the first one has an effect.
 	KindSetSecret Kind = 6
+	// KindSetDefault records the default namespace of a user.
+	KindSetDefault Kind = 7
 
 	// KindSessionOpen opens a session.
 	KindSessionOpen Kind = 10
@@ -170,7 +172,8 @@ func init() {
 
 		KindFinishUpgrade: {version: version.V050, extension: version.V060, body: optionalBody[FinishUpgrade](),
 			direct: (*Machine).finishUpgrade},
-		KindSetSecret: {version: version.V050, body: bodyOf[SetSecret](), direct: (*Machine).setSecret},
+		KindSetSecret:  {version: version.V050, body: bodyOf[SetSecret](), direct: (*Machine).setSecret},
+		KindSetDefault: {version: version.V060, body: bodyOf[SetDefault](), direct: (*Machine).setDefault},
 
 		KindSessionOpen: {version: 1, body: bodyOf[Open](), direct: (*Machine).open, quota: "sessions",
 			adds: true},

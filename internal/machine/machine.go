@@ -94,7 +94,8 @@ type state struct {
 	shards shardTable
 	quotas quotaTable
 
-	secret *ClusterSecret // nil until the upgrade is finished
+	secret   *ClusterSecret // nil until the upgrade is finished
+	defaults *UserDefaults
 
 	totals totals
 }
@@ -188,6 +189,7 @@ func New() *Machine {
 			jobs:      newJobTable(),
 			shards:    newShardTable(),
 			quotas:    newQuotaTable(),
+			defaults:  new(UserDefaults),
 		},
 		stamp:  1,
 		due:    btree.NewBTreeGOptions(dueOrder, btree.Options{NoLocks: true}),

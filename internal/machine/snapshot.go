@@ -25,6 +25,7 @@ import (
 //   - quotas by namespace, then the time of their last change
 //   - the cluster secret
 //   - the nonce windows by namespace, then their nonces
+//   - the default namespaces by user
 //   - one end record
 const (
 	recHeader   byte = 1
@@ -73,6 +74,8 @@ const (
 
 	recWindow      byte = 37
 	recWindowNonce byte = 38
+
+	recUserDefault byte = 39
 )
 
 // Save streams a snapshot of the view to w, buffering one block at a time. If the view came from
@@ -178,6 +181,7 @@ func (s *state) record(r *recorder) {
 	s.quotaRecords(r)
 	s.secretRecord(r)
 	s.windowRecords(r)
+	s.defaultRecords(r)
 	end, n := r.begin(recEnd), r.n
 	end.uint(&n)
 	r.end(end)

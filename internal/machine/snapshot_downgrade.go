@@ -21,6 +21,8 @@ var downgrades = map[byte]conversion{
 	// The shared table of nonces is complete without the windows.
 	recWindow:      droppedBefore(version.V050, recWindow),
 	recWindowNonce: droppedBefore(version.V050, recWindowNonce),
+
+	recUserDefault: droppedBefore(version.V060, recUserDefault),
 }
 
 // conversion reads a record's fields, and returns the record for the release with the version target.

@@ -67,7 +67,7 @@ type loader struct {
 // lastKinds has the highest record kind of each snapshot version that added a kind.
 var lastKinds = [...]byte{
 	1: recEnd, 2: recTimeline, 3: recRectangle, 4: recTake, 5: recMark, 6: recSlotSince, 7: recSpent, 8: recCanceledJob,
-	9: recShardGroup, 10: recQuotaChange, 11: recWindowNonce,
+	9: recShardGroup, 10: recQuotaChange, 11: recWindowNonce, 12: recUserDefault,
 }
 
 // lastKind returns the highest record kind of a snapshot version.
@@ -278,6 +278,8 @@ func (l *loader) record(kind byte, f *fields) error {
 		l.putWindow(f)
 	case recWindowNonce:
 		l.putWindowNonce(f)
+	case recUserDefault:
+		l.putDefault(f)
 	default:
 		r.fail(fmt.Sprintf("unknown record kind %d", kind))
 	}

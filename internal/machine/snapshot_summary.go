@@ -168,6 +168,9 @@ func skipRecord(kind byte, f *fields) {
 		new(nonceWindow).fields(f, new(string))
 	case recWindowNonce:
 		new(windowNonce).fields(f)
+	case recUserDefault:
+		r.string()
+		new(UserDefault).fields(f)
 	default:
 		r.fail(fmt.Sprintf("unknown record kind %d", kind))
 	}

@@ -61,7 +61,7 @@ const defaultCommandVersion = 3
 //  9. records of shard groups
 //  10. namespace quotas
 //  11. a finished upgrade to 0.5.0, and the cluster secret
-//  12. a finished upgrade to 0.6.0, and unmarked completions in job records
+//  12. a finished upgrade to 0.6.0, unmarked completions in job records, and default namespaces
 const SnapshotVersion = version.CurrentSnapshot
 
 // defaultSnapshotVersion is the default snapshot version, used unless the state requires a later
