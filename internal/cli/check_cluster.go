@@ -51,7 +51,8 @@ func checkClusterCommand() *cobra.Command {
 			"  broadcast     a quorum responds to heartbeats well within the election timeout\n" +
 			"  id-domain     the cluster's UUIDs are compatible with MariaDB's UUID type\n" +
 			"  upgrade       shows the release to which the cluster can return; never fails\n" +
-			"  replicas      no member's state differs from the majority's\n\n" +
+			"  replicas      no member's state differs from the majority's\n" +
+			"  namespaces    warns if the users file does not show a user's default namespace\n\n" +
 			"Exit codes:\n" +
 			"  0  all checks passed, possibly with warnings\n" +
 			"  1  a check failed\n" +
@@ -202,6 +203,7 @@ func checkCluster(st *clusterStatus, clocks map[string]time.Duration, now time.T
 	j.domain()
 	j.upgrade()
 	j.replicas()
+	j.namespaces()
 	return &j.checkReport
 }
 

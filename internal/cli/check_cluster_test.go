@@ -43,6 +43,10 @@ func TestCheckClusterFindings(t *testing.T) {
 	}{
 		"healthy": {want: "members ok n1, n2, n3;leader ok n1, term 3;tolerance ok 3/3 voters up, tolerates 1 failure;versions ok v1;settings ok identical on all nodes;" +
 			"clocks ok maximum skew;lag ok at most 0 entries;nats ok all connected;disk ok 10.0GiB or more free;certificates ok valid until 2026-07-30;access ok no node reports;round-trips ok 1ms or less"},
+		"a kept default namespace": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[1].NamespaceWarnings = []string{"add default_namespace"}
+			return n
+		}, 0, "namespaces warn add default_namespace"},
 		"one is down": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			n[0].Peers[1].Connected = false
 			return n[:2]

@@ -54,7 +54,7 @@ func addClientFlags(cmd *cobra.Command) *clientFlags {
 	c.urlFlag = f.Lookup("nats-url")
 	f.StringVar(&c.prefix, "subject-prefix", "", "NATS subject prefix; must match the cluster's --subject-prefix")
 	f.StringVar(&c.namespace, "namespace", "",
-		`namespace for locks, sessions and sequences (default: the user's only namespace, or "default")`)
+		`namespace for locks, sessions and sequences (default: the user's default namespace)`)
 	c.namespaceFlag = f.Lookup("namespace")
 	f.DurationVar(&c.timeout, "timeout", 5*time.Second,
 		"timeout for connecting and for each request, including leader elections")

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -42,10 +42,11 @@ func startWithUsers(t *testing.T, cfg config.Config, users string) (r *nodetest.
 	t.Helper()
 	cfg.NATSUsers = nodetest.UsersFile(t, users)
 	r = nodetest.Start(t, cfg)
+	testenv.Eventually(t, "the start of the node", func() bool { return r.Service() != nil })
 	return r, "nats://" + r.Config().NATSListen
 }
 
-// TestDefaultNamespaceOfEachUser runs without a quorum, which the lookup must not need.
+// TestDefaultNamespaceOfEachUser restarts a member without a quorum, which the lookup must not need.
 func TestDefaultNamespaceOfEachUser(t *testing.T) {
 	t.Parallel()
 	key, err := nkeys.CreateUser()
@@ -62,12 +63,25 @@ func TestDefaultNamespaceOfEachUser(t *testing.T) {
 		{`namespaces: ["*"]`, "default"},
 		{"namespaces: [a], admin: true", "default"},
 		{"admin: true", "default"},
+		{"namespaces: [a, b], default_namespace: b", "b"},
+		{"admin: true, default_namespace: b", "b"},
 		{"status: true", "default"},
 	}
 	for i, tc := range cases {
 		users += fmt.Sprintf("  - {user: u%d, password: secret, %s}\n", i, tc.keys)
 	}
-	_, url := startWithUsers(t, nodetest.ClusterConfigs(t, 3)[0], users)
+	cfgs := nodetest.ClusterConfigs(t, 3)
+	for i := range cfgs {
+		cfgs[i].NATSUsers = nodetest.UsersFile(t, users)
+	}
+	nodes := nodetest.StartAll(t, cfgs)
+	leader := nodetest.WaitLeader(nodes)
+	_, err = clientAt(leader, "u0").TryLock(t.Context(), "x") // stores the commit index of the records
+	testenv.Must(t, err)
+	for _, r := range nodes {
+		r.Stop()
+	}
+	_, url := startWithUsers(t, cfgs[slices.Index(nodes, leader)], users)
 	for i, tc := range cases {
 		expectNamespace(t, tc.keys, connectWithoutNamespace(t, url, nats.UserInfo(fmt.Sprint("u", i), "secret")), tc.want)
 	}
@@ -151,27 +165,6 @@ func TestEveryFirstCallUsesOnlyNamespace(t *testing.T) {
 	_, err = connectWithoutNamespace(t, url, nats.UserInfo("outsider", "secret")).TryLock(ctx, "x")
 	if want := "set WithNamespace (the user has x, y)"; !errors.Is(err, client.ErrDenied) || !strings.Contains(err.Error(), want) {
 		t.Errorf("TryLock by a user of two namespaces returned %v, want ErrDenied with %q", err, want)
-	}
-}
-
-func TestClientKeepsNamespaceAfterReload(t *testing.T) {
-	t.Parallel()
-	r, url := startWithUsers(t, nodetest.SingleConfig(t, "n1"), "users: [{user: u, password: secret, namespaces: [a]}]")
-	nodetest.WaitLeader([]*nodetest.Node{r})
-	login := nats.UserInfo("u", "secret")
-	c := connectWithoutNamespace(t, url, login)
-	expectNamespace(t, "the client before the reload", c, "a")
-	users := "users: [{user: u, password: secret, namespaces: [a, default]}]"
-	testenv.Must(t, os.WriteFile(r.Config().NATSUsers, []byte(users), 0o600))
-	testenv.Must(t, r.Tune(config.Tunables{LogLevel: "debug", PhiThreshold: 16}))
-	s, err := c.NewSession(t.Context())
-	testenv.Must(t, err)
-	if got := s.Token().Namespace; got != "a" {
-		t.Errorf("NewSession after the reload used namespace %q, want a", got)
-	}
-	expectNamespace(t, "a new client", connectWithoutNamespace(t, url, login), "default")
-	if want := "the default namespace of a user has changed"; !strings.Contains(r.Log.String(), want) {
-		t.Errorf("the reload logged no warning, want %q", want)
 	}
 }
 

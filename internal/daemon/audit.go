@@ -6,8 +6,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -71,22 +69,10 @@ func (d *Daemon) setAccess(after *natsserver.Access) error {
 	d.logWarnings(after.Warnings)
 	audit.RecordChanges(d.audit, "users reloaded", usersByName(before), usersByName(after))
 	audit.RecordChanges(d.audit, "accounts reloaded", before.Accounts, after.Accounts)
-	d.warnOfMovedClients(usersByName(before), usersByName(after))
-	return nil
-}
-
-// warnOfMovedClients reports each user whose clients without a namespace would be split between two
-// namespaces, where their locks do not exclude each other.
-func (d *Daemon) warnOfMovedClients(before, after map[string]natsserver.User) {
-	for _, name := range slices.Sorted(maps.Keys(after)) {
-		old, existed := before[name]
-		now := after[name]
-		if existed && old.NATSNamespace() != now.NATSNamespace() {
-			d.log.Warn("the default namespace of a user has changed, but running Go clients and commands keep "+
-				"the old one; set the namespace explicitly in all of the user's clients",
-				"user", name, "old", old.NATSNamespace(), "new", now.NATSNamespace())
-		}
+	if svc := d.service.Load(); svc != nil {
+		svc.UsersReloaded()
 	}
+	return nil
 }
 
 func usersByName(a *natsserver.Access) map[string]natsserver.User {

@@ -340,7 +340,9 @@ func (d *Daemon) startService() error {
 	var interest func(subject string) bool // unavailable with an external NATS server
 	var connect func(string, func([]byte) bool) (*nats.Conn, error)
 	var keepLocal func(string) (func() error, error)
+	var access func() *natsserver.Access
 	if d.nats != nil {
+		access = d.nats.Access
 		keepLocal = d.nats.KeepLocal
 		interest, connect = d.nats.Interest, func(purpose string, shouldDrop func([]byte) bool) (*nats.Conn, error) {
 			return d.nats.Connect(natsserver.ConnOptions{
@@ -379,6 +381,7 @@ func (d *Daemon) startService() error {
 		Describe:           d.describe,
 		Limits:             service.Limits{ClientRate: d.cfg.ClientRate, RequestsPerSecond: d.cfg.NamespaceRate},
 		Interest:           interest,
+		Access:             access,
 		KeepLocal:          keepLocal,
 		WallClock:          wallClock,
 	})

@@ -59,3 +59,12 @@ func (d *Daemon) PollAccess() { d.pollAccess() }
 
 // SetAuditOutput redirects the audit log. The daemon must not have started.
 func (d *Daemon) SetAuditOutput(out io.Writer) { d.setAuditOutput(out) }
+
+// RecordedDefault returns a user's default namespace in this node's state, or "".
+func (d *Daemon) RecordedDefault(user string) string {
+	found := make(chan string, 1)
+	if d.service.Load() == nil || !d.node.Inspect(func(uint64) { found <- d.sm.Machine().Live().UserDefaults().Of(user).HTTP }) {
+		return ""
+	}
+	return <-found
+}

@@ -27,7 +27,7 @@ func (d *Daemon) startAPI() error {
 		Connect:          d.ConnectAs,
 		CertificateLogin: d.certificateLogin,
 		Node:             d.cfg.Name,
-		DefaultNamespace: d.defaultNamespace,
+		DefaultNamespace: func(user string) (string, bool) { return d.svc.DefaultNamespace(user, true) },
 		SubjectPrefix:    d.cfg.SubjectPrefix,
 		Origins:          d.cfg.HTTPOrigins,
 		MaxLong:          d.MaxLongRequests(),
@@ -108,14 +108,6 @@ func (d *Daemon) ConnectAs(caller gateway.Login, opts ...nats.Option) (*nats.Con
 		return nil, err
 	}
 	return natsconn.Dial(context.Background(), urls, append(own, opts...))
-}
-
-// defaultNamespace returns the namespace for a user's requests that do not specify one.
-func (d *Daemon) defaultNamespace(user string) string {
-	if d.nats == nil {
-		return ""
-	}
-	return d.nats.DefaultNamespace(user)
 }
 
 func (d *Daemon) readableNamespaces(user string) (gateway.ReadAccess, bool) {

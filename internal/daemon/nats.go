@@ -70,6 +70,7 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 		Listen:            d.cfg.NATSListen,
 		Advertise:         d.cfg.NATSAdvertise,
 		Access:            access,
+		DefaultNamespace:  d.natsNamespace,
 		MaxClients:        clientConnections(descriptorLimit() - uint64(d.httpConns.limit)),
 		AffordableClients: (&usage.Connections{Memory: memory, Each: clientConnBytes}).Limit,
 		MemoryLimit:       memory,
@@ -100,6 +101,13 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 	}
 	d.conn, err = d.nats.Connect(opts)
 	return err
+}
+
+func (d *Daemon) natsNamespace(user string) (ns string, known bool) {
+	if svc := d.service.Load(); svc != nil {
+		return svc.DefaultNamespace(user, false)
+	}
+	return "", false
 }
 
 // externalOptions returns the node's credentials for an external NATS server.

@@ -31,8 +31,8 @@ type Config struct {
 	// CertificateLogin returns the user that a request's client certificate currently identifies. The
 	// error is ErrStaleCertificate, or the reason for rejecting the certificate. May be nil.
 	CertificateLogin func(*http.Request) (CertificateLogin, error)
-	// DefaultNamespace returns a user's default namespace, or "" for the global default. May be nil.
-	DefaultNamespace func(user string) string
+	// DefaultNamespace returns a user's default namespace, which is a guess unless known. May be nil.
+	DefaultNamespace func(user string) (ns string, known bool)
 	// ReadAccess returns the namespaces that an authenticated user may read, and false if only NATS
 	// knows them. If ReadAccess or Replica is nil, a request lists only its own namespace.
 	ReadAccess func(user string) (ReadAccess, bool)

@@ -271,10 +271,9 @@ func (c *call) namespace() (string, error) {
 	if err := extract(c.params, namespaceParam, &ns); err != nil {
 		return "", err
 	}
-	if ns == "" && c.g.cfg.DefaultNamespace != nil {
-		ns = c.g.cfg.DefaultNamespace(c.login.User)
+	if ns == "" {
+		return c.awaitDefaultNamespace()
 	}
-	ns = cmp.Or(ns, defaultNamespace)
 	if err := subjects.CheckNamespace(ns); err != nil {
 		return "", reject(coorddv1.CodeBadName, "namespace %v", err)
 	}

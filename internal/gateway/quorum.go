@@ -44,5 +44,9 @@ func (r *route) needsLeader() bool {
 	case r.inScope(verb.Stale), r.inScope(verb.AnyNode):
 		return false
 	}
-	return r.path != "/status" && r.path != "/activity" && r.path != "/nodes/{name}/status"
+	return !r.readsStatus()
+}
+
+func (r *route) readsStatus() bool {
+	return r.path == "/status" || r.path == "/activity" || r.path == "/nodes/{name}/status"
 }

@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -40,7 +39,6 @@ type configuredAccess struct {
 	reload     uint64 // value of Gateway.reloads
 	known      bool
 	namespaces []string
-	fallback   string // the default namespace
 }
 
 func (c *call) accessOf(conn *loginConn) *configuredAccess {
@@ -49,14 +47,11 @@ func (c *call) accessOf(conn *loginConn) *configuredAccess {
 	if a := conn.tenants.configured.Load(); a != nil && a.reload == reload {
 		return a
 	}
-	a := &configuredAccess{reload: reload, fallback: defaultNamespace}
+	a := &configuredAccess{reload: reload}
 	if cfg.ReadAccess != nil {
 		access, known := cfg.ReadAccess(c.login.User)
 		a.known = known
 		a.namespaces = access.Namespaces
-	}
-	if cfg.DefaultNamespace != nil {
-		a.fallback = cmp.Or(cfg.DefaultNamespace(c.login.User), defaultNamespace)
 	}
 	conn.tenants.configured.Store(a)
 	return a
@@ -101,7 +96,8 @@ func (c *call) presumedTenant(conn *loginConn) string {
 			return c.tenantIn(conn, ns)
 		}
 	}
-	return c.tenantIn(conn, c.accessOf(conn).fallback)
+	ns, _ := c.defaultNamespace()
+	return c.tenantIn(conn, ns)
 }
 
 // assignTenant settles the request's tenant and caller, once the namespace is known.

@@ -63,7 +63,7 @@ type User struct {
 	Publish, Subscribe []string // allowed subjects, with wildcards; Subscribe must not be empty
 
 	Namespaces       []string   // as in the users file
-	DefaultNamespace string     // empty means "default"
+	DefaultNamespace string     // as in the users file; may be empty
 	InProcessOnly    bool       // Password is not used
 	Reads            ReadAccess // a summary of Publish
 }
@@ -204,20 +204,6 @@ func (s *Server) ConnectAs(user, password, inner string, opts ...nats.Option) (*
 		own = append(own, nats.UserInfo(inner, s.secret))
 	}
 	return s.logIn(append(own, opts...))
-}
-
-// DefaultNamespace returns a user's default namespace, or "" for the global default.
-func (s *Server) DefaultNamespace(user string) string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if a := s.cfg.Access; a != nil {
-		for _, u := range a.Users {
-			if u.Name == user && user != "" {
-				return u.DefaultNamespace
-			}
-		}
-	}
-	return ""
 }
 
 // ReadAccess returns the namespaces that a user may read. It reports false if JWTs carry the

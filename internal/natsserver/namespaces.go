@@ -15,18 +15,8 @@ import (
 // A flood of lookups uses at most this much memory. Clients retry a lookup that was dropped.
 const pendingLookups, pendingLookupBytes = 1 << 14, 1 << 20
 
-// NATSNamespace returns the namespace of the user's NATS clients that select none. That is
-// DefaultNamespace, as over HTTP, except for an admin: an admin can read and force-release in
-// "default", where those requests have always gone.
-func (u *User) NATSNamespace() string {
-	if slices.Contains(u.Reads.Namespaces, "*") {
-		return natsconn.DefaultNamespace
-	}
-	return cmp.Or(u.DefaultNamespace, natsconn.DefaultNamespace)
-}
-
 // serveNamespaces responds to the namespace lookups of this server's clients. It has a connection of
-// its own, so a lookup needs neither a leader nor a node that has finished starting.
+// its own, so other requests do not delay a lookup.
 func (s *Server) serveNamespaces() error {
 	nc, err := s.Connect(ConnOptions{Name: "coordd namespaces", Logger: s.cfg.Logger})
 	if err != nil {
@@ -51,6 +41,7 @@ func (s *Server) serveNamespaces() error {
 func (s *Server) respondNamespaces(m *nats.Msg) {
 	id := natsconn.UserOfLookup(m.Subject)
 	response := natsconn.Namespaces{Default: natsconn.DefaultNamespace}
+	known := true
 	if id != NodeUser {
 		users := s.Access().Users
 		i := slices.IndexFunc(users, func(u User) bool { return cmp.Or(u.Name, u.NKey) == id })
@@ -58,12 +49,18 @@ func (s *Server) respondNamespaces(m *nats.Msg) {
 		if i < 0 || !strings.HasPrefix(m.Reply, InboxPrefix(id)+".") {
 			return
 		}
-		response.Default = users[i].NATSNamespace()
+		if s.cfg.DefaultNamespace != nil {
+			response.Default, known = s.cfg.DefaultNamespace(id)
+		}
 		response.Permitted = users[i].Namespaces
 		response.ReadsAll = slices.Contains(users[i].Reads.Namespaces, "*")
 	}
-	body, _ := json.Marshal(response) // strings are always encodable
-	if err := m.Respond(body); err != nil {
+	out := new(nats.Msg)
+	out.Data, _ = json.Marshal(response) // strings are always encodable
+	if !known {                          // as after "no responders", a client retries, and moves to a node that has a leader
+		out = &nats.Msg{Header: nats.Header{"Status": {"503"}}}
+	}
+	if err := m.RespondMsg(out); err != nil {
 		s.log.out.Debug("failed to respond to a namespace lookup", "user", id, "error", err)
 	}
 }

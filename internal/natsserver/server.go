@@ -96,6 +96,8 @@ type Config struct {
 	MemoryLimit uint64
 
 	Access *Access // nil disables authentication
+	// DefaultNamespace serves the lookups of users, and must not block. Nil selects the global default.
+	DefaultNamespace func(user string) (ns string, known bool)
 	// Trust returns the current CAs of client certificates. Certificate users require Trust, and Trust
 	// requires ClientTLS.
 	Trust func() *certlogin.Trust

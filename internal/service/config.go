@@ -82,6 +82,8 @@ type Config struct {
 	// are not encoded. If Interest is nil, as with an external NATS server, all messages are
 	// published.
 	Interest func(subject string) bool
+	// Access is natsserver.Server.Access, or nil with an external NATS server. It requires RequestPeer.
+	Access func() *natsserver.Access
 	// KeepLocal is natsserver.Server.KeepLocal. If it is nil, as with an external NATS server, a
 	// leader that steps down can miss requests that are in flight between NATS servers.
 	KeepLocal func(root string) (undo func() error, err error)

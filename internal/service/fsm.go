@@ -57,6 +57,9 @@ type StateMachine struct {
 
 	secret atomic.Pointer[machine.ClusterSecret] // nil until the upgrade is finished
 
+	defaults        atomic.Pointer[machine.UserDefaults]
+	defaultsChanged chan struct{} // signals new records, a new version or a new users file
+
 	raiseLimit limitRaiser // nil without a Raft node
 
 	now     atomic.Int64             // cluster time of the last applied entry
@@ -81,6 +84,7 @@ type applied struct {
 // NewStateMachine wraps m. No other code may apply entries to m.
 func NewStateMachine(m machine.Replica) *StateMachine {
 	sm := &StateMachine{feed: handler.NewFeed(), activity: newActivity(time.Now()), namespaces: noObserver{}}
+	sm.defaultsChanged = make(chan struct{}, 1)
 	sm.hasher = newStateHasher()
 	sm.setMachine(m)
 	sm.due.Store(noDue)
@@ -107,7 +111,11 @@ func (sm *StateMachine) noteApplied(index uint64) {
 	sm.index.Store(index)
 	sm.appliedAt = time.Now()
 	sm.jobsEnabled.Store(sm.machine.Live().JobsEnabled())
-	sm.version.Store(sm.machine.Live().Version())
+	if v := sm.machine.Live(); v.Version() != sm.version.Load() || v.UserDefaults() != sm.defaults.Load() {
+		sm.version.Store(v.Version())
+		sm.defaults.Store(v.UserDefaults())
+		notify(sm.defaultsChanged)
+	}
 }
 
 // ApplyObserver receives metrics for each applied entry, on every member. Its methods run on the

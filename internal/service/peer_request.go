@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"time"
 
@@ -46,6 +47,10 @@ var versionRequest = []byte{1, 'v'}
 // hashesRequest requests a member's statehash.Records.
 var hashesRequest = []byte{1, 'H'}
 
+// defaultsRequest requests a member's changes of default namespaces, as JSON. recordDefaultsRequest
+// makes a leader collect and commit such changes.
+var defaultsRequest, recordDefaultsRequest = []byte{1, 'd'}, []byte{1, 'D'}
+
 // HandlePeerRequest serves a request from another member. Use it as the node's OnRequest.
 func (s *Service) HandlePeerRequest(ctx context.Context, from raft.MemberID, body []byte) ([]byte, error) {
 	switch string(body) {
@@ -86,6 +91,10 @@ func (s *Service) HandlePeerRequest(ctx context.Context, from raft.MemberID, bod
 		return binary.AppendUvarint(nil, machine.CommandVersion), nil
 	case string(hashesRequest):
 		return s.replicas.report().Encode()
+	case string(defaultsRequest):
+		return json.Marshal(s.defaultChanges())
+	case string(recordDefaultsRequest):
+		return nil, s.recordDefaults(ctx)
 	case string(backupRequest):
 		s.recordBackup()
 		return nil, nil

@@ -41,6 +41,7 @@ type Service struct {
 	clients                      *clientLimiter
 	rate                         *rateLimiter // per-namespace request limit
 	admission                    sessionAdmission
+	defaults                     userDefaults
 	saver                        *snapshotSaver
 	admins                       atomic.Int64 // admin requests in flight
 
@@ -88,6 +89,8 @@ func New(cfg Config) (*Service, error) {
 	s.undecoded.pool.Capacity = undecodedBytes
 	s.undecodedRenewals.pool.Capacity = undecodedBytes
 	s.readGate.s = s
+	s.defaults.file = new(usersFile)
+	s.UsersReloaded()
 	s.responder = newResponder(s)
 	s.followerReads = newFollowerReader(s)
 	s.watches = newWatcher(s)
@@ -120,6 +123,7 @@ func (s *Service) Start() error {
 	s.wg.Go(s.restoreActivity)
 	s.wg.Go(func() { s.sm.hasher.run(s.ctx, s.cfg.Logger) })
 	s.wg.Go(s.replicas.run)
+	s.wg.Go(s.syncDefaults)
 	if s.cfg.ExternalNATS {
 		s.wg.Go(s.foreign.run)
 	}

@@ -40,6 +40,7 @@ func (s *Service) respondStatus(msg *nats.Msg) *coorddv1.Error {
 	}
 	respond := func() {
 		st := s.Status()
+		st.NamespaceWarnings = s.namespaceWarnings(msg.Reply)
 		if request.Activity {
 			st.Activity = s.sm.activity.message(time.Now())
 		}

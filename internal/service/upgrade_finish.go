@@ -111,7 +111,16 @@ func (r *leadership) finishUpgrade(ctx context.Context, to uint32) error {
 	if s.sm.version.Load() >= to {
 		return nil
 	}
-	return r.controlWithin(ctx, machine.FinishCommand(to), newSecretCommand())
+	if err := r.controlWithin(ctx, machine.FinishCommand(to), newSecretCommand()); err != nil || to < version.V060 {
+		return err
+	}
+	// An operator may edit the users file as soon as the finish returns.
+	for range slices.Chunk(s.usersFile().names, policy.MaxDefaultChanges) {
+		if err := s.recordDefaults(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // raiseLimit raises the version limit if every member confirms that it supports the version.

@@ -16097,8 +16097,11 @@ type NodeStatus struct {
 	// file or a token file. Only the node's log has the error, which may quote the file. Releases up
 	// to 0.4.0 do not report this.
 	UnusableFiles []string `protobuf:"bytes,56,rep,name=unusable_files,json=unusableFiles,proto3" json:"unusable_files,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// namespace_warnings describes the users whose default namespace this node's users file does not
+	// show. It names other users only to a user that can read every namespace.
+	NamespaceWarnings []string `protobuf:"bytes,57,rep,name=namespace_warnings,json=namespaceWarnings,proto3" json:"namespace_warnings,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
@@ -16519,6 +16522,13 @@ func (x *NodeStatus) GetDiskFreeUnknown() bool {
 func (x *NodeStatus) GetUnusableFiles() []string {
 	if x != nil {
 		return x.UnusableFiles
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetNamespaceWarnings() []string {
+	if x != nil {
+		return x.NamespaceWarnings
 	}
 	return nil
 }
@@ -18728,7 +18738,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\rStatusRequest\x12\x1a\n" +
 	"\bactivity\x18\x01 \x01(\bR\bactivity\x12\x1d\n" +
 	"\n" +
-	"test_write\x18\x02 \x01(\bR\ttestWrite\"\xdf\x10\n" +
+	"test_write\x18\x02 \x01(\bR\ttestWrite\"\x8e\x11\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -18795,7 +18805,8 @@ const file_coordd_proto_rawDesc = "" +
 	"\areplica\x185 \x01(\v2\x18.coordd.v1.ReplicaStatusR\areplica\x12\x16\n" +
 	"\x06behind\x186 \x03(\tR\x06behind\x12/\n" +
 	"\x11disk_free_unknown\x187 \x01(\bH\x00R\x0fdiskFreeUnknown\x88\x01\x01\x12%\n" +
-	"\x0eunusable_files\x188 \x03(\tR\runusableFiles\x1a;\n" +
+	"\x0eunusable_files\x188 \x03(\tR\runusableFiles\x12-\n" +
+	"\x12namespace_warnings\x189 \x03(\tR\x11namespaceWarnings\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x14\n" +

@@ -2,6 +2,7 @@ package access
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -46,6 +47,8 @@ type user struct {
 	Status      bool       `yaml:"status"`
 	Admin       bool       `yaml:"admin"`
 	Audited     bool       `yaml:"audited"` // audited admin verbs only on the user's own subjects
+
+	DefaultNamespace *string `yaml:"default_namespace"`
 }
 
 // stringList is a list that may also be written as one string, because its items never contain a
@@ -190,7 +193,7 @@ func (f *file) users() (list []natsserver.User, err error) {
 			Publish:          publish,
 			Subscribe:        subscribe,
 			Namespaces:       u.Namespaces,
-			DefaultNamespace: u.defaultNamespace(),
+			DefaultNamespace: *cmp.Or(u.DefaultNamespace, new("")),
 			Reads:            u.reads(),
 		})
 	}
@@ -208,15 +211,6 @@ func console() (list []natsserver.User) {
 		list = append(list, natsserver.User{Name: u.User, InProcessOnly: true, Publish: publish, Subscribe: subscribe})
 	}
 	return list
-}
-
-// defaultNamespace returns the user's default namespace, which is set only if the user has exactly
-// one.
-func (u *user) defaultNamespace() string {
-	if len(u.Namespaces) == 1 && u.Namespaces[0] != "*" {
-		return u.Namespaces[0]
-	}
-	return ""
 }
 
 // check validates an entry. Errors never include a secret.
@@ -239,6 +233,18 @@ func (u *user) check() error {
 		return errors.New("audited requires admin, because NATS verifies the user only for admin requests")
 	case len(u.Namespaces) == 0 && !u.Admin && !u.Status:
 		return errors.New("no permissions: set namespaces, status or admin")
+	}
+	return u.checkDefaultNamespace()
+}
+
+func (u *user) checkDefaultNamespace() error {
+	readable := u.reads().Namespaces
+	switch ns := u.DefaultNamespace; {
+	case ns == nil:
+	case *ns == "*" || !namespace.MatchString(*ns):
+		return fmt.Errorf("invalid default_namespace %q: must be 1 to 64 characters from A-Za-z0-9_-", *ns)
+	case !slices.Contains(readable, *ns) && !slices.Contains(readable, "*"):
+		return fmt.Errorf("default_namespace %s grants no permission: add it to namespaces", *ns)
 	}
 	return nil
 }

@@ -318,7 +318,7 @@ func (o *observer) command(v replicated.Reader, c *replicated.Command, r *replic
 		o.finished = true
 		return
 	case replicated.KindTick, replicated.KindInit, replicated.KindNotServing, replicated.KindEnableJobs,
-		replicated.KindSetSecret:
+		replicated.KindSetSecret, replicated.KindSetDefault:
 		return
 	case replicated.KindTimestampWindow, replicated.KindWorkerAcceptClock, replicated.KindWorkerConfirm:
 		o.ids.command(c, r)

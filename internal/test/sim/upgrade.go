@@ -50,6 +50,9 @@ func newUpgradeRun(w *world) *upgradeRun {
 	}
 	u.finishFrom = u.rnd.between(w.opt.For/4, w.opt.For)
 	w.after(0, u.operate)
+	if w.opt.Seed >= FirstUsersSeed {
+		w.startUserEdits()
+	}
 	return u
 }
 
