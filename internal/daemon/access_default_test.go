@@ -95,9 +95,13 @@ func TestAddedNamespaceKeepsDefaultOnEveryMember(t *testing.T) {
 	if got := namespaceWarnings(follower, "monitor"); got == "" || strings.Contains(got, "billing") || strings.Contains(got, "team") {
 		t.Errorf("the status for a monitor has the warnings %q, want one without names", got)
 	}
-	file := filepath.Join(t.TempDir(), "backup")
-	backup := follower.Do("GET /snapshot?format=12", "Authorization", basic("admin:secret")).Want(t, "the backup", http.StatusOK, "")
-	testenv.Must(t, os.WriteFile(file, []byte(backup.Body), 0o600))
+	var backups []string
+	for _, query := range []string{"", "?format=11", "?format=12"} {
+		file := filepath.Join(t.TempDir(), "snapshot"+query)
+		backup := follower.Do("GET /snapshot"+query, "Authorization", basic("admin:secret")).Want(t, "the backup", http.StatusOK, "")
+		testenv.Must(t, os.WriteFile(file, []byte(backup.Body), 0o600))
+		backups = append(backups, file)
+	}
 	for _, r := range nodes {
 		r.Stop()
 	}
@@ -113,13 +117,19 @@ func TestAddedNamespaceKeepsDefaultOnEveryMember(t *testing.T) {
 	}
 	empty.Stop()
 
-	restored, err := datadir.Restore(t.Context(), datadir.RestoreOptions{File: file, DataDir: filepath.Join(t.TempDir(), "data"),
-		Name: "n1", Cluster: cfgs[0].Cluster})
-	testenv.Must(t, err)
-	cfg := nodetest.SingleConfig(t, "n1")
-	cfg.DataDir = restored.DataDir
-	r, _ := startWithUsers(t, cfg, teamUsers(wide))
-	expectTeamIn(t, "after a restore", "billing", r)
+	for _, file := range backups {
+		restored, err := datadir.Restore(t.Context(), datadir.RestoreOptions{File: file, DataDir: filepath.Join(t.TempDir(), "data"),
+			Name: "n1", Cluster: cfgs[0].Cluster})
+		testenv.Must(t, err)
+		cfg := nodetest.SingleConfig(t, "n1")
+		cfg.DataDir = restored.DataDir
+		r, _ := startWithUsers(t, cfg, teamUsers(wide))
+		expectTeamIn(t, "after a restore of "+filepath.Base(file), "billing", r)
+		if secret, _ := r.Service().Secret(); secret == nil {
+			t.Errorf("Secret after a restore of %s returned nil, want a secret", filepath.Base(file))
+		}
+		r.Stop()
+	}
 }
 
 func TestOnlyQuorumMovesDefault(t *testing.T) {

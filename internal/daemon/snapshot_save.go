@@ -43,12 +43,18 @@ func (d *Daemon) saveSnapshot(ctx context.Context, w io.Writer, downgrade uint32
 		info, err := d.node.SaveSnapshot(ctx, w)
 		return info.Meta.Index, err
 	}
+	defaults := d.sm.UserDefaults().Encode() // first, so that a snapshot with records is a finished one
+	if len(defaults) > datadir.MaxDefaultsBytes {
+		d.log.Warn("a converted backup omits the default namespaces, because there are too many; " +
+			"save backups with this release")
+		defaults = nil
+	}
 	snapshot, err := d.openCurrentSnapshot(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer snapshot.Close()
-	return snapshot.Info().Meta.Index, datadir.Downgrade(ctx, w, snapshot, downgrade)
+	return snapshot.Info().Meta.Index, datadir.Downgrade(ctx, w, snapshot, downgrade, defaults)
 }
 
 // openCurrentSnapshot takes a snapshot and opens the stored file. A downgrade reads its source

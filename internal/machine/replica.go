@@ -16,6 +16,7 @@ type Replica interface {
 	Apply(e Entry) Result
 	Preview(cs []Command, at idgen.Moment) (replies []Reply, propose []Command)
 	Renew(r Renewal) error
+	ReinstateDefaults(data []byte, secret [ClusterSecretBytes]byte) error
 	ResumeJobs(wall int64, next NextRun)
 	NextDue() (int64, bool)
 	EstimateEvictions()

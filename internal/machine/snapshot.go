@@ -181,7 +181,7 @@ func (s *state) record(r *recorder) {
 	s.quotaRecords(r)
 	s.secretRecord(r)
 	s.windowRecords(r)
-	s.defaultRecords(r)
+	s.defaults.records(r)
 	end, n := r.begin(recEnd), r.n
 	end.uint(&n)
 	r.end(end)

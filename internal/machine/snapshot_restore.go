@@ -279,7 +279,7 @@ func (l *loader) record(kind byte, f *fields) error {
 	case recWindowNonce:
 		l.putWindowNonce(f)
 	case recUserDefault:
-		l.putDefault(f)
+		m.defaults.load(f)
 	default:
 		r.fail(fmt.Sprintf("unknown record kind %d", kind))
 	}

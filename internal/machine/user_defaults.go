@@ -1,6 +1,10 @@
 package machine
 
-import "github.com/tidwall/btree"
+import (
+	"github.com/tidwall/btree"
+
+	"github.com/coordd/coordd/internal/protocol/version"
+)
 
 // UserDefault records the namespace of a user's requests that select none. The zero value means that
 // the user has no record.
@@ -50,8 +54,8 @@ func (m *Machine) setDefault(c *Command, _ uint64) Reply {
 	return m.ok()
 }
 
-func (s *state) defaultRecords(r *recorder) {
-	s.defaults.byUser.Scan(func(user string, d UserDefault) bool {
+func (t *UserDefaults) records(r *recorder) {
+	t.byUser.Scan(func(user string, d UserDefault) bool {
 		rec := r.begin(recUserDefault)
 		rec.string(&user)
 		d.fields(&rec)
@@ -59,12 +63,34 @@ func (s *state) defaultRecords(r *recorder) {
 	})
 }
 
-func (l *loader) putDefault(f *fields) {
+func (t *UserDefaults) load(f *fields) {
 	user := f.r.string()
 	var d UserDefault
 	d.fields(f)
-	if last, _, ok := l.m.defaults.byUser.Max(); ok && user <= last {
+	if last, _, ok := t.byUser.Max(); ok && user <= last {
 		f.r.fail("default namespaces are out of order")
 	}
-	l.m.defaults.byUser.Set(user, d)
+	t.byUser.Set(user, d)
+}
+
+// Encode returns the records that [Downgrade] drops, for [Machine.ReinstateDefaults].
+func (t *UserDefaults) Encode() (data []byte) {
+	t.records(&recorder{f: func(rec []byte) bool {
+		data = append(data, rec[1:]...)
+		return true
+	}})
+	return data
+}
+
+// ReinstateDefaults adds the records to the state of a converted backup. Only a finished state can
+// have records, so it also finishes the upgrade, with secret if the conversion dropped the secret.
+func (m *Machine) ReinstateDefaults(data []byte, secret [ClusterSecretBytes]byte) error {
+	m.version = max(m.version, version.V060)
+	m.setSecret(&Command{Body: &SetSecret{Secret: secret[:]}}, 0)
+	m.defaults = new(UserDefaults)
+	f := &fields{reads: true, r: reader{data: data}}
+	for len(f.r.data) > 0 && f.r.err == nil {
+		m.defaults.load(f)
+	}
+	return f.r.err
 }

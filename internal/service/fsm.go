@@ -138,6 +138,9 @@ func (sm *StateMachine) SetObserver(o ApplyObserver, behind uint64) {
 // retain it: installing a snapshot from the leader replaces it.
 func (sm *StateMachine) Machine() machine.Replica { return sm.machine }
 
+// UserDefaults returns the applied records. Any goroutine may call it.
+func (sm *StateMachine) UserDefaults() *machine.UserDefaults { return sm.defaults.Load() }
+
 // Restored is called by the Raft node, which never stops a restored cluster in favor of another.
 func (sm *StateMachine) Restored() bool { return sm.restored.Load() }
 

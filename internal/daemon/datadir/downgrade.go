@@ -2,11 +2,13 @@ package datadir
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	"hash"
 	"hash/crc32"
 	"io"
+	"maps"
 	"runtime"
 
 	"github.com/coordd/coordd/internal/machine"
@@ -15,10 +17,18 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/snapstore"
 )
 
+// A converted backup has the users' default namespaces in the metadata of its first member, which the
+// restore of an earlier release discards. Without them, a restore could move a user's locks and jobs.
+const (
+	defaultsKey = "coordd=default-namespaces"
+	// MaxDefaultsBytes keeps the file's header within the 1 MiB that earlier releases read.
+	MaxDefaultsBytes = 900 << 10
+)
+
 // Downgrade writes a snapshot file for the release with the version target, with bounded memory. A
-// file that the release can already restore is copied. The metadata never changes, because a restore
-// derives the version limit from its configuration.
-func Downgrade(ctx context.Context, w io.Writer, snapshot storage.SnapshotReader, target uint32) error {
+// file that the release can already restore is copied. The configuration keeps its versions, because a
+// restore derives the version limit from them. defaults is the result of machine.UserDefaults.Encode.
+func Downgrade(ctx context.Context, w io.Writer, snapshot storage.SnapshotReader, target uint32, defaults []byte) error {
 	info := snapshot.Info()
 	file := func() io.Reader { return cancelableReader{ctx, io.NewSectionReader(snapshot, 0, info.Size)} }
 	var state io.Reader
@@ -37,6 +47,12 @@ func Downgrade(ctx context.Context, w io.Writer, snapshot storage.SnapshotReader
 		_, err := io.Copy(w, file())
 		return err
 	}
+	if len(defaults) > 0 {
+		info.Meta.Config = info.Meta.Config.Clone()
+		first := &info.Meta.Config.Members[0]
+		first.Metadata = maps.Collect(maps.All(first.Metadata)) // never nil
+		first.Metadata[defaultsKey] = string(defaults)
+	}
 	out := newFileWriter(w, &info.Meta)
 	if err := machine.Downgrade(out, openState, target); err != nil {
 		return err
@@ -46,6 +62,17 @@ func Downgrade(ctx context.Context, w io.Writer, snapshot storage.SnapshotReader
 		return err
 	}
 	return out.end()
+}
+
+// reinstateDefaults restores the default namespaces of a converted backup.
+func (s *seed) reinstateDefaults() error {
+	members := s.recovery.Meta.Config.Members
+	if len(members) == 0 || members[0].Metadata[defaultsKey] == "" {
+		return nil
+	}
+	var secret [machine.ClusterSecretBytes]byte
+	_, _ = rand.Read(secret[:]) // crypto/rand.Read never fails
+	return s.machine.ReinstateDefaults([]byte(members[0].Metadata[defaultsKey]), secret)
 }
 
 // yieldingReader yields before each read, because the leader's other work is latency-sensitive.

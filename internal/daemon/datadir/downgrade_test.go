@@ -80,7 +80,7 @@ func TestDowngradeChangesOnlyTheState(t *testing.T) {
 	testenv.Must(t, machine.Downgrade(&converted, func() (io.Reader, error) { return bytes.NewReader(state), nil }, version.V040))
 	_, want := fileWithState(t, converted.Bytes())
 	path, _ := fileWithState(t, state)
-	if err := datadir.Downgrade(t.Context(), &out, openSnapshot(t, path), version.V040); err != nil || !bytes.Equal(out.Bytes(), want) {
+	if err := datadir.Downgrade(t.Context(), &out, openSnapshot(t, path), version.V040, nil); err != nil || !bytes.Equal(out.Bytes(), want) {
 		t.Errorf("Downgrade returned %v after %d bytes, want the %d bytes that snapstore writes", err, out.Len(), len(want))
 	}
 }
@@ -89,7 +89,7 @@ func TestDowngradeLeavesUnfinishedSnapshotUnchanged(t *testing.T) {
 	t.Parallel()
 	path, want := fileWithState(t, largeState(t, false))
 	var out bytes.Buffer
-	if err := datadir.Downgrade(t.Context(), &out, openSnapshot(t, path), version.V040); err != nil || !bytes.Equal(out.Bytes(), want) {
+	if err := datadir.Downgrade(t.Context(), &out, openSnapshot(t, path), version.V040, nil); err != nil || !bytes.Equal(out.Bytes(), want) {
 		t.Errorf("Downgrade returned %v after %d bytes, want a copy of the %d bytes", err, out.Len(), len(want))
 	}
 }
@@ -109,20 +109,20 @@ func TestDowngradeReportsFailures(t *testing.T) {
 	t.Parallel()
 	path, data := fileWithState(t, largeState(t, true))
 	for _, free := range []int{0, len(data) / 2, len(data) - 1} {
-		err := datadir.Downgrade(t.Context(), &fullDisk{free}, openSnapshot(t, path), version.V040)
+		err := datadir.Downgrade(t.Context(), &fullDisk{free}, openSnapshot(t, path), version.V040, nil)
 		if !errors.Is(err, syscall.ENOSPC) || errors.Is(err, machine.ErrSnapshot) {
 			t.Errorf("Downgrade with %d bytes free returned %v, want only ENOSPC", free, err)
 		}
 	}
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := datadir.Downgrade(canceled, new(bytes.Buffer), openSnapshot(t, path), version.V040); !errors.Is(err, context.Canceled) {
+	if err := datadir.Downgrade(canceled, new(bytes.Buffer), openSnapshot(t, path), version.V040, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("Downgrade with a canceled context returned %v, want context.Canceled", err)
 	}
 	opened := openSnapshot(t, path)
 	data[len(data)-10] ^= 1 // in the trailer's SHA-256
 	testenv.Must(t, os.WriteFile(path, data, 0o600))
-	if err := datadir.Downgrade(t.Context(), new(bytes.Buffer), opened, version.V040); !errors.Is(err, storage.ErrSnapshotDamaged) {
+	if err := datadir.Downgrade(t.Context(), new(bytes.Buffer), opened, version.V040, nil); !errors.Is(err, storage.ErrSnapshotDamaged) {
 		t.Errorf("Downgrade of a damaged file returned %v, want ErrSnapshotDamaged", err)
 	}
 }

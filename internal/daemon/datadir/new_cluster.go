@@ -88,6 +88,9 @@ func (s *seed) create(ctx context.Context, dir string) (*NewCluster, error) {
 	}
 	if s.isBackup {
 		s.machine.ResumeJobs(epoch.Add(time.Duration(second)*time.Second).UnixNano(), missed.Next)
+		if err := s.reinstateDefaults(); err != nil {
+			return nil, fmt.Errorf("failed to restore the default namespaces: %w", err)
+		}
 	}
 	log, err := badgerlog.Open(badgerlog.Options{
 		Dir:         dir,
