@@ -14,7 +14,8 @@ import (
 )
 
 // Namespace returns the client's namespace, which never changes. Without [WithNamespace], the first
-// call that needs the namespace may request it from the connected node. That request needs no leader.
+// call that needs the namespace may request it from the connected node. That request needs no leader,
+// unless the node has yet to learn which of several namespaces is the default.
 func (c *Client) Namespace(ctx context.Context) (string, error) {
 	cfg := c.cfg
 	err := c.resolve(ctx, &cfg)

@@ -52,8 +52,8 @@ type config struct {
 	minIndex      uint64 // set for a Reader
 }
 
-// WithNamespace sets the namespace for all names. The default is the user's namespace if the
-// nodes' users file gives the user exactly one and the user is no admin, and otherwise "default".
+// WithNamespace sets the namespace for all names. The default is the user's default namespace, which
+// the nodes derive from their users file and keep when permissions are added, or else "default".
 // Nodes of release 0.4.0 or earlier always select "default". See also [Client.Namespace].
 func WithNamespace(ns string) Option {
 	return func(c *config) {
