@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -19,6 +18,9 @@ import (
 // observedKeys are the other keys that `coordd member ls` prints. They are ignored, so that its
 // output is a valid member list.
 var observedKeys = []string{"id", "leader", "reachable", "metadata"}
+
+// maxListedMembers bounds the validation of a member list, which takes cubic time.
+const maxListedMembers = 1000
 
 // readMemberList reads the file of `member apply`.
 func readMemberList(path string) ([]memberplan.Member, error) {
@@ -39,12 +41,11 @@ func readMemberList(path string) ([]memberplan.Member, error) {
 // parseMemberList parses YAML or JSON. It is strict, because a member that it skipped would be
 // removed from the cluster.
 func parseMemberList(text []byte) (members []memberplan.Member, err error) {
-	var doc, extra yaml.Node
-	dec := yaml.NewDecoder(bytes.NewReader(text))
-	if err := dec.Decode(&doc); err != nil && !errors.Is(err, io.EOF) {
-		return nil, yamlfile.Explain(text, err)
+	doc, dec, err := yamlfile.Parse(text)
+	if err != nil {
+		return nil, err
 	}
-	if err := dec.Decode(&extra); !errors.Is(err, io.EOF) {
+	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return nil, errors.New("text follows the first YAML document: list all members in one document")
 	}
 	var entries []*yaml.Node
@@ -63,6 +64,9 @@ func parseMemberList(text []byte) (members []memberplan.Member, err error) {
 	if len(entries) == 0 {
 		return nil, errors.New(
 			"the member list is empty: list every member under the key members, as `coordd member ls -o yaml` does")
+	}
+	if len(entries) > maxListedMembers {
+		return nil, fmt.Errorf("too many members: %d exceeds the limit of %d", len(entries), maxListedMembers)
 	}
 	var peers []string
 	for _, entry := range entries {

@@ -230,12 +230,12 @@ func readSettings(path string) (map[string]setting, error) {
 	if err != nil {
 		return nil, fmt.Errorf("failed to read the configuration file: %w", err)
 	}
-	dec := yaml.NewDecoder(bytes.NewReader(text))
-	var doc yaml.Node
-	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
+	doc, dec, err := yamlfile.Parse(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	if len(doc.Content) == 0 {
 		return nil, nil // an empty file is valid
-	} else if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, yamlfile.Explain(text, err))
 	}
 	var extra yaml.Node
 	if err := dec.Decode(&extra); !errors.Is(err, io.EOF) {

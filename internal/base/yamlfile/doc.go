@@ -1,3 +1,3 @@
-// Package yamlfile explains YAML errors in terms of the file's contents, because the parser reports
-// only a token.
+// Package yamlfile parses YAML files of a limited size. It explains errors in terms of the file's
+// contents, because the parser reports only a token.
 package yamlfile

@@ -12,8 +12,8 @@ import (
 
 var bareAsterisk = regexp.MustCompile(`(^\s*-|[:\[,])\s*\*\s*([],}#]|$)`)
 
-// Explain adds the most likely cause to a YAML parse error.
-func Explain(text []byte, err error) error {
+// explain adds the most likely cause to a YAML parse error.
+func explain(text []byte, err error) error {
 	for i, line := range strings.Split(string(text), "\n") {
 		detail := ""
 		indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]

@@ -18,11 +18,10 @@ func TestYAMLErrorsNameTheCause(t *testing.T) {
 		"a:\n  - *\n":             "line 2 has an unquoted *",
 		"a: [\n":                  "yaml: ",
 	} {
-		var doc yaml.Node
-		err := yaml.Unmarshal([]byte(text), &doc)
+		_, _, err := Parse([]byte(text))
 		if err == nil {
 			t.Errorf("%q is read", text)
-		} else if err = Explain([]byte(text), err); !strings.Contains(err.Error(), want) {
+		} else if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}

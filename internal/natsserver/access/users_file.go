@@ -59,6 +59,9 @@ type stringList []string
 func (w *stringList) UnmarshalYAML(n *yaml.Node) error {
 	if n.Kind == yaml.ScalarNode {
 		*w = natsconn.SplitList(n.Value)
+		if len(*w) > yamlfile.MaxItems {
+			return yamlfile.ErrTooManyItems
+		}
 		return nil
 	}
 	return n.Decode((*[]string)(w))
@@ -99,19 +102,29 @@ func (m *mapping) UnmarshalYAML(n *yaml.Node) error {
 	return nil
 }
 
-// textForList returns the first key under n that has a scalar value but requires a sequence,
-// because its items may contain spaces and commas.
-func textForList(n *yaml.Node) (key string, line int) {
+// checkMappings rejects a scalar in place of a list whose items may contain spaces and commas. It
+// also protects the decoder, which compares all pairs of keys and stores an error for each equal pair.
+func checkMappings(path string, n *yaml.Node) error {
+	const maxKeys = 100
+	lines := make(map[string]int)
 	for i, c := range n.Content {
-		if n.Kind == yaml.MappingNode && i%2 == 1 && c.Kind == yaml.ScalarNode &&
-			slices.Contains([]string{"names", "certificate", "accounts", "users"}, n.Content[i-1].Value) {
-			return n.Content[i-1].Value, n.Content[i-1].Line
+		if n.Kind == yaml.MappingNode && i%2 == 1 {
+			key, line := n.Content[i-1].Value, n.Content[i-1].Line
+			switch {
+			case len(lines) == maxKeys:
+				return fmt.Errorf("%s:%d: too many keys in one mapping: the limit is %d", path, line, maxKeys)
+			case lines[key] != 0:
+				return fmt.Errorf("%s: line %d: mapping key %q already defined at line %d", path, line, key, lines[key])
+			case c.Kind == yaml.ScalarNode && slices.Contains([]string{"names", "certificate", "accounts", "users"}, key):
+				return fmt.Errorf("%s:%d: %s must be a list: write [x, y], or one \"- item\" per line", path, line, key)
+			}
+			lines[key] = line
 		}
-		if key, line = textForList(c); key != "" {
-			return key, line
+		if err := checkMappings(path, c); err != nil {
+			return err
 		}
 	}
-	return "", 0
+	return nil
 }
 
 func (u *user) id() string { return u.User + u.NKey } // exactly one of the two is set
@@ -129,23 +142,23 @@ func Load(path string) (*natsserver.Access, error) {
 	if err != nil {
 		return nil, err
 	}
-	var doc yaml.Node
-	if err := yaml.Unmarshal(text, &doc); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, yamlfile.Explain(text, err))
+	doc, rest, err := yamlfile.Parse(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	if key, line := yamlfile.FirstWithoutValue(&doc); key != "" {
+	if key, line := yamlfile.FirstWithoutValue(doc); key != "" {
 		return nil, fmt.Errorf("%s:%d: %s has no value", path, line, key)
 	}
-	if key, line := textForList(&doc); key != "" {
-		return nil, fmt.Errorf("%s:%d: %s must be a list: write [x, y], or one \"- item\" per line", path, line, key)
+	if err := checkMappings(path, doc); err != nil {
+		return nil, err
 	}
+	a := &natsserver.Access{Warnings: append(valueWarnings(path, "", doc), ignoredDocuments(path, rest)...)}
 	var f file
 	dec := yaml.NewDecoder(bytes.NewReader(text))
 	dec.KnownFields(true)
 	if err := dec.Decode(&f); err != nil && !errors.Is(err, io.EOF) {
 		return nil, describeError(path, err)
 	}
-	a := &natsserver.Access{Warnings: append(valueWarnings(path, "", &doc), ignoredDocuments(path, dec)...)}
 	switch {
 	case f.Operator != "" && len(f.Users) > 0:
 		err = errors.New(

@@ -47,6 +47,8 @@ var limits = []struct {
 		{"Subject prefix", "api/coordd/v1/subjects.maxPrefixBytes", bytesOf, "the node does not start"},
 		{"User name in the Go client", "pkg/client.maxUserBytes", bytesOf, "error"},
 		{"Configuration, users, certificate, key or secret file", "internal/base/files.MaxBytes", bytesOf, "error"},
+		{"List items and keys in a YAML file (twice as many with aliases expanded)", "internal/base/yamlfile.MaxItems", number, "error"},
+		{"Entries in the file of `member apply`", "internal/cli.maxListedMembers", number, "error"},
 	}},
 	{"Sessions and locks", []limit{
 		{"Minimum session TTL", "internal/machine.MinTTL", times, "`BAD_REQUEST`"},
