@@ -42,6 +42,18 @@ func valueWarning(setting, key string, n *yaml.Node) string {
 	return yamlfile.TagWarning(setting, n)
 }
 
+// emptyNamesWarnings uses the decoded users, because aliases, merges and null items also yield an
+// empty list.
+func (f *file) emptyNamesWarnings(path string) (warnings []string) {
+	for _, u := range f.Users {
+		if u.Names != nil && len(u.Names) == 0 && len(u.Namespaces) > 0 {
+			warnings = append(warnings, fmt.Sprintf("%s: user %s has an empty list of names, which allows every name: "+
+				"remove the user to revoke its access, or omit names to allow all", path, u.id()))
+		}
+	}
+	return warnings
+}
+
 // ignoredDocuments returns a warning if dec has another document with contents.
 func ignoredDocuments(path string, dec *yaml.Decoder) []string {
 	for {

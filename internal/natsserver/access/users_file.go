@@ -173,6 +173,7 @@ func Load(path string) (*natsserver.Access, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+	a.Warnings = append(a.Warnings, f.emptyNamesWarnings(path)...)
 	return a, nil
 }
 
