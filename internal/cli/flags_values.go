@@ -21,8 +21,9 @@ func useStrictFlagValues(cmd *cobra.Command) {
 }
 
 // warnOfVariables reports settings whose value has an unexpanded variable or a YAML tag, a padded
-// password, and misspelled variables. A variable on the command line was quoted on purpose, so only a
-// password is checked there. Paths have their own check, and `serve` logs its warnings.
+// password, and misspelled variables. On the command line, it checks only the values that identify a
+// lock or its holder: a container may have no shell, but free text may quote a variable on purpose.
+// Paths and job keys have their own checks, and `serve` logs its warnings.
 func warnOfVariables(cmd *cobra.Command) {
 	if cmd.Name() == "serve" {
 		return
@@ -30,11 +31,15 @@ func warnOfVariables(cmd *cobra.Command) {
 	for _, warning := range slices.Concat(fileWarnings(cmd.Flags()), misspelledVariables(cmd)) {
 		warningPrinter(cmd)(warning)
 	}
+	if cmd.Annotations[annotationRunsChild] != "" && scalar.MayHaveVariable(cmd.Flags().Arg(0)) {
+		warningPrinter(cmd)(scalar.VariableWarning("the name " + columnText(cmd.Flags().Arg(0))))
+	}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		source := "--" + f.Name
 		hasVariable := scalar.HasVariable
 		switch filled := f.Annotations[annotationFilled]; {
-		case slices.Contains(pathFlags, f.Name), filled == nil && f.Name != "password":
+		case slices.Contains(pathFlags, f.Name),
+			filled == nil && !slices.Contains([]string{"password", "owner", "value"}, f.Name):
 			return
 		case filled != nil:
 			source = filled[0]

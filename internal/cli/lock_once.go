@@ -17,6 +17,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/base/scalar"
 	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/gateway/rolling"
 	"github.com/coordd/coordd/internal/protocol/compat"
@@ -121,6 +122,7 @@ func (o *onceFlags) begin(
 	ctx context.Context, s jobStarter, name string, opts []client.LockOption,
 ) (_ client.Hold, err error) {
 	ctx = verb.WithWarningHandler(ctx, func(warning string) { o.warn(name, warning) })
+	o.warn(name, scalar.JobKeyWarning(o.key)) // a leader of 0.5.0 or earlier does not check the key
 	// A retry after an outage keeps the period's key and the schedule's start time.
 	if o.per != 0 && o.key == "" {
 		o.key, err = s.PeriodKey(ctx, name, o.per)
@@ -157,7 +159,7 @@ func (o *onceFlags) zoneWarning() string {
 		"set --timezone to the zone of your scheduler"
 }
 
-// warn prints a warning of the leader once, also with --quiet.
+// warn prints a warning once, also with --quiet.
 func (o *onceFlags) warn(name, warning string) {
 	if strings.Contains(o.warnings, warning) {
 		return

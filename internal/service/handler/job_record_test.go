@@ -153,3 +153,12 @@ func TestOnceWarnsAboutStartOffScheduleDuringRun(t *testing.T) {
 		t.Errorf("the holder got the warning %q, want none", got)
 	}
 }
+
+func TestOnceWarnsAboutUnexpandedKey(t *testing.T) {
+	t.Parallel()
+	const key = "$(date +%F)"
+	got := newJobFixture(t).once(&coorddv1.LockOnceRequest{Key: key})
+	if got.Key != key || !strings.Contains(got.Warning, "unexpanded") {
+		t.Errorf("lock.once returned the key %q and the warning %q, want %q and a warning", got.Key, got.Warning, key)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/base/scalar"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/schedule"
@@ -59,7 +60,7 @@ func jobKey(r *coorddv1.LockOnceRequest, clock leaderClock) (key, warning string
 	default:
 		key, bad = r.Key, badRequestIf(machine.CheckKey(r.Key))
 	}
-	return key, "", bad
+	return key, scalar.JobKeyWarning(key), bad
 }
 
 // cronKey returns the key for a scheduled run, made up of its scheduled time and interval length:
