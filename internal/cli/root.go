@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,9 @@ import (
 func Main(args []string, in io.Reader, out, errOut io.Writer) int {
 	root := newRoot()
 	root.SetArgs(args)
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		return usagef("%w", cmp.Or(singleDashError(cmd, args), err))
+	})
 	root.SetIn(in)
 	root.SetOut(out)
 	root.SetErr(errOut)
@@ -67,6 +71,8 @@ func withoutDashes(root *cobra.Command, args []string) (*cobra.Command, error) {
 		case len(words) < 2 && unknownLongFlag(cmd.Flags(), word) && slices.Contains(rest[i:], "--") &&
 			(i == 0 || !expectsValue(cmd.Flags(), rest[i-1])):
 			return cmd, nil // Cobra reports the flag; its value must not count as a name
+		case len(words) < 2 && singleDashError(cmd, rest[:i+1]) != nil:
+			return cmd, nil // likewise
 		case word == "--" && len(words) > 1:
 			return cmd, usagef("%s requires exactly one name before --, got %d", subcommand(cmd), len(words))
 		case word == "--":
@@ -100,6 +106,36 @@ func unknownLongFlag(flags *pflag.FlagSet, word string) bool {
 	name, ok := strings.CutPrefix(word, "--")
 	name, _, _ = strings.Cut(name, "=")
 	return ok && name != "" && flags.Lookup(name) == nil
+}
+
+// singleDashError describes the first long flag with one dash, or unknown shorthand, in args. The
+// parser reads such a word as a series of shorthands, so -once would be an invalid value of -o.
+func singleDashError(cmd *cobra.Command, args []string) error {
+	cmd.InitDefaultHelpFlag()
+	flags := cmd.Flags()
+	for i := 0; i < len(args) && args[i] != "--"; i++ {
+		word, _, _ := strings.Cut(args[i], "=") // the value may be a password
+		name, isFlag := strings.CutPrefix(word, "-")
+		switch {
+		case expectsValue(flags, args[i]):
+			i++
+		case !isFlag || name == "" || name[0] == '-':
+		case flags.Lookup(name) != nil:
+			return fmt.Errorf("unknown flag %s; did you mean --%s?", word, name)
+		case flags.ShorthandLookup(name[:1]) == nil:
+			var similar []string
+			flags.VisitAll(func(f *pflag.Flag) {
+				if !f.Hidden && strings.HasPrefix(f.Name, name) {
+					similar = append(similar, "--"+f.Name)
+				}
+			})
+			if len(similar) == 0 {
+				return fmt.Errorf("unknown flag %s; write a flag's full name with two dashes", word)
+			}
+			return fmt.Errorf("unknown flag %s; did you mean %s?", word, strings.Join(similar, " or "))
+		}
+	}
+	return nil
 }
 
 // expectsValue reports whether word is a flag that consumes the next argument.
@@ -156,7 +192,6 @@ func newRoot() *cobra.Command {
 		},
 	}
 	root.PersistentFlags().String("config", "", "YAML configuration file, with flag names as keys")
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usagef("%w", err) })
 	root.SetUsageFunc(usage)
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.SetHelpCommand(helpCommand())
