@@ -40,6 +40,7 @@ type clientFlags struct {
 	timeoutFlag   *pflag.Flag // if nil, connect sets no deadline
 	format        *outputFormat
 	foundNothing  bool // the request succeeded, but its object does not exist
+	listedNothing bool // the request succeeded, but its list is empty
 
 	user, password, creds, nkey string
 	tlsCA, tlsCert, tlsKey      string
@@ -234,7 +235,7 @@ func (c *clientFlags) withClientFrom(
 	if err = do(cl); err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return c.noteNamespace(cmd, lookedUp.Load(), c.clientFailure(ctx, cl, err))
+	return c.noteNamespace(cmd, cl, lookedUp.Load(), c.clientFailure(ctx, cl, err))
 }
 
 // runRequest connects, calls request, and prints the response. Text output is formatted by the text

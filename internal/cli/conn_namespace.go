@@ -10,6 +10,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
+	"github.com/coordd/coordd/pkg/client"
 )
 
 // absenceCodes are the errors for an object that may exist in another namespace.
@@ -35,11 +36,18 @@ func describesNothing(response proto.Message) bool {
 	return false
 }
 
-// noteNamespace names the namespace in which a command found nothing, if the user has selected none
-// and can read others. user is nil unless the client has looked up its namespace. err is the command's
-// result, which noteNamespace returns with the same code.
-func (c *clientFlags) noteNamespace(cmd *cobra.Command, user *natsconn.Namespaces, err error) error {
+// noteNamespace names the namespace of an empty list. It does so for an absent object only if the user
+// has selected no namespace and can read others. user is nil unless the client has looked up its
+// namespace. err is the command's result, which noteNamespace returns with the same code.
+func (c *clientFlags) noteNamespace(cmd *cobra.Command, cl *client.Client, user *natsconn.Namespaces, err error) error {
 	if user == nil || !user.Several() {
+		if err != nil || !c.listedNothing {
+			return err
+		}
+		namespace, err := cl.Namespace(cmd.Context())
+		if err == nil {
+			fmt.Fprintf(cmd.ErrOrStderr(), "coordd: no results in namespace %q\n", namespace)
+		}
 		return err
 	}
 	note := fmt.Sprintf("coordd: used namespace %q; set --namespace to select another", user.Default)
@@ -50,7 +58,7 @@ func (c *clientFlags) noteNamespace(cmd *cobra.Command, user *natsconn.Namespace
 		note += " (the user has " + strings.Join(others, ", ") + ")"
 	}
 	switch {
-	case err == nil && c.foundNothing:
+	case err == nil && (c.foundNothing || c.listedNothing):
 		fmt.Fprintln(cmd.ErrOrStderr(), note)
 	case err != nil && *c.format == outputText && slices.Contains(absenceCodes, bodyOf(err).Code):
 		// In other formats, stderr must remain one document.

@@ -64,6 +64,28 @@ func TestAbsentObjectNamesImplicitNamespace(t *testing.T) {
 	}
 }
 
+func TestEmptyListNamesNamespace(t *testing.T) {
+	t.Parallel()
+	run := startTeamNode(t)
+	check := func(user, line, want string) {
+		t.Helper()
+		if _, stderr, code := run(user, line); code != exitOK || stderr != want {
+			t.Errorf("%s as %s exited with %d and printed %q, want 0 and %q", line, user, code, stderr, want)
+		}
+	}
+	const note = "coordd: no results in namespace \"billing\"\n"
+	for _, line := range []string{"lock ls", "lock ls x --contains y", "lock marks", "lock why x", "job ls --unhealthy",
+		"election ls", "session ls", "seq ls", "worker ls", "shard ls", "shard ls x"} {
+		check("admin", line, "coordd: used namespace \"default\"; set --namespace to select another\n")
+		check("admin", line+" --namespace billing -o yaml", note)
+		check("one", line+" -o json", note)
+	}
+	for _, line := range []string{"seq create s", "seq ls", "seq ls -o json", "seq ls -o yaml"} {
+		check("one", line, "")
+	}
+	check("admin", "quota ls -o json", "")
+}
+
 func TestDenialHasOnlyRelevantAdvice(t *testing.T) {
 	t.Parallel()
 	run := startTeamNode(t)

@@ -132,7 +132,9 @@ func lockWhyCommand(c *clientFlags) *cobra.Command {
 				return err
 			}
 			return runRequest(c, cmd, func(ctx context.Context, o *client.Operator) (*coorddv1.LockWhyReply, error) {
-				return read(ctx, o, verb.LockWhy, args[0], &coorddv1.LockWhyRequest{}, &coorddv1.LockWhyReply{})
+				r, err := read(ctx, o, verb.LockWhy, args[0], &coorddv1.LockWhyRequest{}, &coorddv1.LockWhyReply{})
+				c.listedNothing = describesNothing(r) && len(r.GetTimeline()) == 0
+				return r, err
 			}, func(r *coorddv1.LockWhyReply) error {
 				out, clock := cmd.OutOrStdout(), wallClock{r.GetNow(), time.Now()}
 				for _, s := range r.GetExplanation() {

@@ -55,6 +55,7 @@ type lister[R listReply] func(ctx context.Context, o *client.Operator, prefix st
 type listing[R listReply] struct {
 	field   string // response field that holds the items
 	prefix  string // name prefix to filter by
+	global  bool   // the list covers all namespaces
 	header  []string
 	request lister[R]
 	rows    func(R) [][]string
@@ -91,12 +92,13 @@ func list[R listReply](c *clientFlags, cmd *cobra.Command, p *pageFlags, l *list
 			if err == nil {
 				err = out.Flush()
 			}
-			if err != nil || !last {
-				if err != nil {
-					return err
-				}
+			if err != nil {
+				return err
+			}
+			if !last {
 				continue
 			}
+			c.listedNothing = found == 0 && !doc.hasElements && !l.global
 			if *c.format == outputText {
 				reportListEnd(cmd.ErrOrStderr(), token, l.prefix, found)
 				if l.end != nil {
@@ -259,7 +261,7 @@ func (d *documentList) yaml(
 		if d.hasElements {
 			text = text[bytes.IndexByte(text, '\n')+1:]
 		}
-		d.hasElements = true
+		d.hasElements = len(elements) > len("[]")
 		if _, err := d.out.Write(text); err != nil {
 			return err
 		}

@@ -252,7 +252,7 @@ func quotaListCommand(c *clientFlags) *cobra.Command {
 		}
 		var memory quotaMemory
 		return list(c, cmd, &p, &listing[*coorddv1.QuotaListReply]{
-			field: "quotas", header: header, request: listQuotas,
+			field: "quotas", header: header, request: listQuotas, global: true,
 			rows: func(r *coorddv1.QuotaListReply) (rows [][]string) {
 				for _, q := range r.GetQuotas() {
 					rows = append(rows, quotaRow(q))

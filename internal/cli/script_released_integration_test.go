@@ -32,7 +32,11 @@ type scriptException struct {
 // releasedScriptExceptions has the exceptions for the scripts of the latest release, in this form:
 //
 //	"0.5.0/long/jobs.txtar": {{line: 60, reason: "the message is reworded"}},
-var releasedScriptExceptions = map[string][]scriptException{}
+var releasedScriptExceptions = map[string][]scriptException{
+	"0.5.0/script/locks.txtar": {{line: 13, reason: "an empty list names its namespace on stderr"}},
+	"0.5.0/script/sessions.txtar": {{line: 60, reason: "an empty list names its namespace on stderr",
+		opposite: `until '\ASESSION[^\n]*\ncoordd: no results' exec coordd session ls`}},
+}
 
 // TestReleasedScripts runs the latest release's scripts with the current binary, so that an edited
 // or deleted script cannot hide an incompatible change. The test needs the git history.

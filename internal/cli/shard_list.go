@@ -52,7 +52,7 @@ func shardListCommand(c *clientFlags) *cobra.Command {
 			if *all {
 				return usagef("--all requires the name of a group")
 			}
-			return c.withClient(cmd, func(cl *client.Client) error { return listShardGroups(cmd, cl, *c.format) })
+			return c.withClient(cmd, func(cl *client.Client) error { return c.listShardGroups(cmd, cl) })
 		}
 		if err := checkName("group", args[0]); err != nil {
 			return err
@@ -62,6 +62,7 @@ func shardListCommand(c *clientFlags) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			c.listedNothing = len(info.Workers) == 0 && info.RecordedCount == 0
 			switch out := cmd.OutOrStdout(); {
 			case *c.format != outputText:
 				return writeShardsDocument(out, *c.format, info)
@@ -76,7 +77,7 @@ func shardListCommand(c *clientFlags) *cobra.Command {
 }
 
 // listShardGroups prints all groups of the namespace.
-func listShardGroups(cmd *cobra.Command, cl *client.Client, format outputFormat) error {
+func (c *clientFlags) listShardGroups(cmd *cobra.Command, cl *client.Client) error {
 	type groupDocument struct {
 		Name          string             `json:"name"`
 		State         client.ShardsState `json:"state"`
@@ -99,12 +100,13 @@ func listShardGroups(cmd *cobra.Command, cl *client.Client, format outputFormat)
 		groups = append(groups, groupDocument{g.Name, g.State, g.Count, g.RecordedCount, g.Workers,
 			g.Unowned, g.Moving, g.Stuck, g.Failing, g.Stalled, g.Broken, g.Crashes})
 	}
-	if format != outputText {
+	c.listedNothing = len(groups) == 0
+	if *c.format != outputText {
 		doc, err := json.Marshal(map[string]any{"groups": groups})
 		if err != nil {
 			return err
 		}
-		return writeDocument(cmd.OutOrStdout(), format, doc)
+		return writeDocument(cmd.OutOrStdout(), *c.format, doc)
 	}
 	var rows [][]string
 	for _, g := range groups {
