@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -98,8 +99,10 @@ func TestAddedNamespaceKeepsDefaultOnEveryMember(t *testing.T) {
 	var backups []string
 	for _, query := range []string{"", "?format=11", "?format=12"} {
 		file := filepath.Join(t.TempDir(), "snapshot"+query)
-		backup := follower.Do("GET /snapshot"+query, "Authorization", basic("admin:secret")).Want(t, "the backup", http.StatusOK, "")
-		testenv.Must(t, os.WriteFile(file, []byte(backup.Body), 0o600))
+		response, err := follower.As("Authorization", basic("admin:secret")).Open(t.Context(), http.DefaultClient, "GET /snapshot"+query)
+		testenv.Must(t, err)
+		backup, err := io.ReadAll(response.Body)
+		testenv.Must(t, errors.Join(err, response.Body.Close(), os.WriteFile(file, backup, 0o600)))
 		backups = append(backups, file)
 	}
 	for _, r := range nodes {
