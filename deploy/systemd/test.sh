@@ -60,6 +60,17 @@ wait_for "the end of the reload" is ActiveState active
 echo "reloaded"
 
 pid=$(inside systemctl show -P MainPID coordd)
+for line in 'log-levle: info' 'cluster: other'; do
+  inside sed -i "\$a $line" /etc/coordd/coordd.yaml
+  if inside systemctl reload coordd 2>/dev/null; then fail "the reload with '$line' succeeded, want a failure"; fi
+  expect ActiveState active "after a failed reload"
+  expect MainPID "$pid" "after a failed reload"
+  inside sed -i "\$d" /etc/coordd/coordd.yaml
+  inside systemctl reload coordd || fail "the reload without '$line' failed, want success"
+done
+echo "the reload fails while the node could not start again"
+
+pid=$(inside systemctl show -P MainPID coordd)
 inside kill -STOP "$pid"
 wait_for "the watchdog" is NRestarts 1
 wait_for "the start after the watchdog" is ActiveState active

@@ -47,6 +47,7 @@ func checkClusterCommand() *cobra.Command {
 			"  disk          disks have free space and are not stalled\n" +
 			"  certificates  the files load, and all chains are trusted and last 30 more days\n" +
 			"  access        no node reports an unusable users or token file\n" +
+			"  restart       no node reports a configuration that prevents its next start\n" +
 			"  round-trips   round-trip times are well below the election timeout\n" +
 			"  broadcast     a quorum responds to heartbeats well within the election timeout\n" +
 			"  id-domain     the cluster's UUIDs are compatible with MariaDB's UUID type\n" +
@@ -90,6 +91,9 @@ func (c *clientFlags) settledStatus(ctx context.Context, cl *client.Client) (st 
 		} else if st == nil {
 			err = nErr
 			return false, nErr
+		}
+		if unchecked, _ := st.findProblems(health.StartUnchecked); len(unchecked) > 0 {
+			return true, errUnsettled
 		}
 		if (st.node(st.leader()).GetReachable() || !st.hasLeader() && !st.outage().transient) && !st.routesPending() {
 			return false, nil
@@ -197,6 +201,7 @@ func checkCluster(st *clusterStatus, clocks map[string]time.Duration, now time.T
 	j.disk()
 	j.certificates(now)
 	j.access()
+	j.restart()
 	j.noteUnchecked(j.Checks[firstPerNode:])
 	j.roundTrips()
 	j.broadcast()

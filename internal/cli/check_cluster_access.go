@@ -2,10 +2,10 @@ package cli
 
 import "github.com/coordd/coordd/internal/protocol/health"
 
-// accessProblems describes the nodes that have an unusable users or token file.
-func (st *clusterStatus) accessProblems() (problems []string, advice string) {
+// findProblems describes the nodes that have a problem with one of the codes.
+func (st *clusterStatus) findProblems(codes ...health.Code) (problems []string, advice string) {
 	for _, n := range st.Nodes {
-		if p := st.Health.Node(n).Find(health.BadAccessFiles); p != nil {
+		if p := st.Health.Node(n).Find(codes...); p != nil {
 			problems = append(problems, p.Text)
 			advice = p.Advice
 		}
@@ -14,6 +14,11 @@ func (st *clusterStatus) accessProblems() (problems []string, advice string) {
 }
 
 func (j *clusterChecker) access() {
-	problems, advice := j.st.accessProblems()
+	problems, advice := j.st.findProblems(health.BadAccessFiles)
 	j.addFinding("access", checkFail, problems, "no node reports an unusable users or token file", advice)
+}
+
+func (j *clusterChecker) restart() {
+	problems, advice := j.st.findProblems(health.BadConfiguration, health.StartUnchecked)
+	j.addFinding("restart", checkFail, problems, "no node reports a configuration that prevents its next start", advice)
 }

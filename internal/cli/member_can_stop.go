@@ -19,7 +19,7 @@ func memberCanStopCommand() *cobra.Command {
 			"this command before you stop or restart a node. The command waits up to\n" +
 			"--timeout for the other voters to become healthy.\n\n" +
 			"The command also fails if the node reports that it could not start again with\n" +
-			"its certificate, users or token files.\n\n" +
+			"its current configuration, certificate, users or token files.\n\n" +
 			"The command reserves nothing, so stop one node at a time. A cluster of one or\n" +
 			"two voters needs every voter.\n\n" +
 			"Exit codes:\n" +

@@ -19,6 +19,10 @@ import (
 
 func serveCommand() *cobra.Command {
 	cmd, _, _ := newServe()
+	// Cobra never frees a completion, and a running node calls newServe for every check.
+	for name, words := range config.Choices {
+		completeValues(cmd, name, words...)
+	}
 	return cmd
 }
 
@@ -48,8 +52,9 @@ func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) 
 			"                   Another signal, at least a second later, exits immediately.\n" +
 			"  SIGHUP           Reload the certificates, the --nats-users file, and the\n" +
 			"                   log-level, metadata and phi-threshold settings in the\n" +
-			"                   --config file. The reload is atomic. Errors and changes to\n" +
-			"                   other settings are logged.",
+			"                   --config file. Each valid file applies by itself. The\n" +
+			"                   settings apply only if the node could start again. Errors\n" +
+			"                   and changes to other settings are logged.",
 		Example: "  # Run a single node on loopback\n" +
 			"  coordd serve --name n1 --data-dir /var/lib/coordd\n\n" +
 			"  # Bootstrap a three-node cluster without TLS; repeat for n2 and n3\n" +
@@ -71,9 +76,6 @@ func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) 
 	f.IntVar(&parentFD, "parent-fd", 0, "file descriptor of a pipe; the node exits when the pipe is closed")
 	if err := f.MarkHidden("parent-fd"); err != nil {
 		panic(err) // cannot happen: defined above
-	}
-	for name, words := range config.Choices {
-		completeValues(cmd, name, words...)
 	}
 	useStrictFlagValues(cmd)
 
@@ -123,6 +125,7 @@ func newServe() (cmd *cobra.Command, cfg *config.Config, complete func() error) 
 		log := newLogQueue(cmd.ErrOrStderr(), cfg.LogFormat == "json")
 		defer log.Close()
 		d := daemon.New(*cfg, log)
+		d.ReadConfig = settings.nextConfig
 		ctx, stop := serveSignals(cmd.Context(), signals, d, settings, log.Close)
 		defer stop()
 		if parentFD > 0 {

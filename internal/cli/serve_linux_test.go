@@ -160,15 +160,15 @@ func TestServeSIGHUPReloadsCertificatesAndUsers(t *testing.T) {
 		write(path, old)
 	}
 
-	// If either file is invalid, valid changes to the other are not applied either.
+	// If either file is invalid, valid changes to the other still apply.
 	write(users, "users:\n  - {user: b, pass: pb, namespaces: [default]}\n")
 	hup(`users.yaml:2: unknown key \"pass\"`)
 	write(users, "users:\n  - {user: b, password: pb, namespaces: [default]}\n")
 	write(cert, oldKey)
 	write(key, oldCert)
 	hup("a certificate: the two files are swapped")
-	if get("a") != exitOK || get("b") != exitDenied {
-		t.Error("an invalid file changed the permitted users")
+	if a, b := get("a"), get("b"); a != exitDenied || b != exitOK {
+		t.Errorf("lock get exited with %d for the old user and %d for the new one, want %d and 0", a, b, exitDenied)
 	}
 
 	write(cert, oldCert)

@@ -80,13 +80,14 @@ func serveSignals(
 // reload applies the reloadable settings atomically, and warns about other changed settings.
 func reload(d *daemon.Daemon, settings *reloader) {
 	var changed, warnings []string
+	hadMetadata := settings.metadata
 	err := d.Reload(func() (t config.Tunables, err error) {
 		t, changed, warnings, err = settings.read()
 		return t, err
 	})
 	if err != nil {
+		settings.metadata = hadMetadata
 		d.Logger().Error("failed to reload configuration; keeping the current settings", "error", err)
-		return
 	}
 	for _, warning := range warnings {
 		d.Logger().Warn(warning)
@@ -141,11 +142,10 @@ func newReloader(given *pflag.FlagSet) *reloader {
 	return r
 }
 
-// read returns the current values of the reloadable settings, the names of other settings that have
-// changed, and warnings. It returns an error if the node could not start with the new settings.
-func (r *reloader) read() (t config.Tunables, changed, warnings []string, err error) {
+// load reads and validates the settings as a start does, and names the changed ones that need a restart.
+func (r *reloader) load() (cfg *config.Config, fresh *pflag.FlagSet, changed []string, err error) {
 	cmd, cfg, complete := newServe()
-	fresh := cmd.Flags()
+	fresh = cmd.Flags()
 	fresh.String("config", "", "")
 	r.startupFlags.VisitAll(func(f *pflag.Flag) {
 		// Keep command-line values, and reread all other values from the file and the environment.
@@ -153,20 +153,20 @@ func (r *reloader) read() (t config.Tunables, changed, warnings []string, err er
 			freshFlag := fresh.Lookup(f.Name)
 			switch v := f.Value.(type) {
 			case *flagvalue.List:
-				err = freshFlag.Value.(*flagvalue.List).Replace(v.GetSlice())
+				err = freshFlag.Value.(*flagvalue.List).Replace(slices.Clone(v.GetSlice()))
 			case *flagvalue.Metadata:
 				*freshFlag.Value.(*flagvalue.Metadata).Pairs() = maps.Clone(*v.Pairs())
 			default:
-				err = freshFlag.Value.Set(f.Value.String())
+				err = freshFlag.Value.Set(r.startupValues[f.Name])
 			}
 			freshFlag.Changed = true
 		}
 	})
 	if err != nil {
-		return t, nil, nil, fmt.Errorf("failed to reapply command-line flags: %w", err)
+		return nil, nil, nil, fmt.Errorf("failed to reapply command-line flags: %w", err)
 	}
 	if err := resolveSettings(fresh, os.Getenv); err != nil {
-		return t, nil, nil, err
+		return nil, nil, nil, err
 	}
 	fresh.VisitAll(func(f *pflag.Flag) {
 		previous, ok := r.startupValues[f.Name]
@@ -177,10 +177,22 @@ func (r *reloader) read() (t config.Tunables, changed, warnings []string, err er
 	// complete would wait for the writer of a pipe that the file now names.
 	for _, name := range cfg.PipedSettings() {
 		if path := fresh.Lookup(name).Value.String(); files.MayBlock(path) {
-			return t, nil, nil, config.Errorf(name, "%w", files.CheckRegular(path))
+			return nil, nil, nil, config.Errorf(name, "%w", files.CheckRegular(path))
 		}
 	}
-	if err := complete(); err != nil {
+	return cfg, fresh, changed, complete()
+}
+
+func (r *reloader) nextConfig() (*config.Config, error) {
+	cfg, _, _, err := r.load()
+	return cfg, err
+}
+
+// read returns the current values of the reloadable settings, the names of other settings that have
+// changed, and warnings. It returns an error if the node could not start with the new settings.
+func (r *reloader) read() (t config.Tunables, changed, warnings []string, err error) {
+	cfg, fresh, changed, err := r.load()
+	if err != nil {
 		return t, nil, nil, err
 	}
 	t = config.Tunables{LogLevel: cfg.LogLevel, PhiThreshold: cfg.PhiThreshold}

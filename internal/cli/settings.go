@@ -99,7 +99,8 @@ func fillSettings(flags *pflag.FlagSet, path string, getenv func(string) string)
 		inOrder := slices.SortedFunc(maps.Values(file), func(a, b setting) int { return a.line - b.line })
 		for _, s := range inOrder { // report the first unknown key, deterministically
 			if f := flags.Lookup(s.key); f == nil || !configurable(f) || s.key == "config" {
-				if path == getenv(envName("config")) && s.key != "config" && serveCommand().Flags().Lookup(s.key) != nil {
+				serve, _, _ := newServe()
+				if path == getenv(envName("config")) && s.key != "config" && serve.Flags().Lookup(s.key) != nil {
 					// Ignore `serve` keys, because on a node's host $COORDD_CONFIG points all
 					// commands at the node's configuration file.
 					continue

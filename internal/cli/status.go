@@ -271,7 +271,8 @@ func (st *clusterStatus) printProblems(out io.Writer) error {
 	if err := st.printTLSProblems(out); err != nil {
 		return err
 	}
-	if problems, advice := st.accessProblems(); len(problems) > 0 {
+	problems, advice := st.findProblems(health.BadAccessFiles, health.BadConfiguration)
+	if len(problems) > 0 {
 		if _, err := fmt.Fprintf(out, "\n%s. %s\n", strings.Join(problems, "; "), advice); err != nil {
 			return err
 		}

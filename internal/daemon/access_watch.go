@@ -4,14 +4,15 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/natsserver"
-	"github.com/coordd/coordd/internal/protocol/health"
 )
 
 // accessPollInterval is how often the node reads the users file and the token files. A change takes
@@ -21,10 +22,9 @@ const accessPollInterval = 5 * time.Second
 // accessWatch tracks the users and tokens that are in force. The two are independent, so that an
 // invalid users file does not prevent the revocation of a token.
 type accessWatch struct {
-	mu            sync.Mutex // serializes polls and Tune
+	mu            sync.Mutex // serializes polls and reloads
 	users, tokens watchedFile
 	clientCAs     watchedFile
-	failed        atomic.Bool // a file is invalid, and its previous contents are in force
 }
 
 // fingerprint identifies the result of loading a file. Comparing results instead of file metadata
@@ -33,43 +33,18 @@ type fingerprint [sha256.Size]byte
 
 // watchedFile is the reload state of the users, the tokens or the client CAs.
 type watchedFile struct {
-	applied fingerprint // in force
-	seen    fingerprint // result of the previous poll
-	failure string      // the error that was logged last; empty if the file is valid
-	// unusable is set while the file fails to load. A change that only requires a restart is a
-	// failure too, but the node can start with it.
-	unusable atomic.Bool
+	applied fingerprint           // in force
+	seen    fingerprint           // result of the previous poll
+	failure atomic.Pointer[error] // the error that was logged last; nil if the file is in force
 }
+
+func (f *watchedFile) failed() bool { return f.failure.Load() != nil }
 
 // setApplied records that the contents with the given fingerprint are in force.
 func (f *watchedFile) setApplied(sum fingerprint) {
 	f.applied = sum
 	f.seen = sum
-	f.failure = ""
-	f.unusable.Store(false)
-}
-
-// unusableFiles returns the kinds of files with which the node could not start again.
-func (w *accessWatch) unusableFiles() (kinds []string) {
-	if w.users.unusable.Load() {
-		kinds = append(kinds, health.UsersFile)
-	}
-	if w.tokens.unusable.Load() {
-		kinds = append(kinds, health.TokenFiles)
-	}
-	return kinds
-}
-
-// checkAccessFiles records whether the users file and the token files load, so that the status
-// shows the result of a failed reload before the next polls.
-func (d *Daemon) checkAccessFiles() {
-	w := &d.access
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	_, err := d.cfg.LoadAccess()
-	w.users.unusable.Store(err != nil)
-	_, _, err = d.cfg.LoadTokens()
-	w.tokens.unusable.Store(err != nil)
+	f.failure.Store(nil)
 }
 
 func usersFingerprint(a *natsserver.Access) fingerprint {
@@ -82,63 +57,74 @@ func tokensFingerprint(t *gateway.Tokens) fingerprint { return sha256.Sum256(fmt
 // watchAccess reloads the users and tokens when their files change, until ctx is canceled.
 func (d *Daemon) watchAccess(ctx context.Context) {
 	every(ctx, accessPollInterval, func() bool {
-		d.pollAccess()
+		_ = d.reloadAccess(false) // reloadFile has logged the errors
 		return true
 	})
 }
 
-// pollAccess checks the users file, the token files and the client CAs once.
-func (d *Daemon) pollAccess() {
+// reloadAccess reloads the client CAs, the users and the tokens, each regardless of the others. It
+// skips the components that have not started, which load their own files.
+func (d *Daemon) reloadAccess(force bool) error {
 	w := &d.access
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if d.cfg.ClientTLSCA != "" {
-		d.pollClientCAs()
+	var caErr, usersErr, tokensErr error
+	api := d.api.Load()
+	if creds := d.creds.Load(); creds != nil && d.cfg.ClientTLSCA != "" {
+		authorities, err := d.cfg.LoadClientCAs(creds)
+		caErr = d.reloadFile("client CAs", &w.clientCAs, authoritiesFingerprint(authorities), err, force, func() error {
+			d.setClientCAs(authorities)
+			d.log.Info("reloaded client CAs")
+			return nil
+		})
 	}
-	if d.nats != nil && d.cfg.NATSUsers != "" {
+	if d.service.Load() != nil && d.cfg.NATSUsers != "" {
 		users, err := d.cfg.LoadAccess()
-		d.reloadIfChanged("NATS users", &w.users, usersFingerprint(users), err, func() error {
+		usersErr = d.reloadFile("NATS users", &w.users, usersFingerprint(users), err, force, func() error {
 			if err := d.setAccess(users); err != nil {
-				return err
+				return config.Errorf("nats-users", "%w", err)
 			}
-			d.api.Load().ExpireRejections()
+			if api != nil {
+				api.ExpireRejections()
+			}
 			d.recheckHTTPCertificates()
+			d.log.Info("reloaded NATS users", "file", d.cfg.NATSUsers, "users", countFileUsers(users))
 			return nil
 		})
 	}
-	if d.cfg.HasTokens() {
+	if api != nil && d.cfg.HasTokens() {
 		tokens, warnings, err := d.cfg.LoadTokens()
-		d.reloadIfChanged("console tokens", &w.tokens, tokensFingerprint(tokens), err, func() error {
-			d.api.Load().SetTokens(tokens)
+		tokensErr = d.reloadFile("console tokens", &w.tokens, tokensFingerprint(tokens), err, force, func() error {
+			api.SetTokens(tokens)
 			d.logWarnings(warnings)
+			d.log.Info("reloaded console tokens")
 			return nil
 		})
 	}
-	w.failed.Store(w.users.failure != "" || w.tokens.failure != "")
+	return errors.Join(caErr, usersErr, tokensErr)
 }
 
-// reloadIfChanged handles the result of loading a file. It acts only if two consecutive polls have
-// the same result, because a partly written file can be valid and would disconnect the users that
-// it lacks. Each error is logged once.
-func (d *Daemon) reloadIfChanged(label string, f *watchedFile, sum fingerprint, err error, apply func() error) {
+// reloadFile handles the result of loading a file. Without force, it acts only if two consecutive
+// polls have the same result, because a partly written file can be valid and would disconnect the
+// users that it lacks. Each error is logged once.
+func (d *Daemon) reloadFile(
+	label string, f *watchedFile, sum fingerprint, err error, force bool, apply func() error,
+) error {
 	if err != nil {
 		sum = sha256.Sum256([]byte(err.Error()))
 	}
-	if sum != f.seen {
-		f.seen = sum
-		return
+	stable := sum == f.seen
+	f.seen = sum
+	if !force && (!stable || sum == f.applied && !f.failed()) {
+		return nil
 	}
-	f.unusable.Store(err != nil)
-	changed := sum != f.applied
-	if err == nil && changed {
+	if err == nil {
 		err = apply()
 	}
-	switch {
-	case err == nil && (changed || f.failure != ""):
-		d.log.Info("reloaded " + label)
+	if err == nil {
 		f.setApplied(sum)
-	case err != nil && err.Error() != f.failure:
+	} else if last := f.failure.Swap(&err); last == nil || (*last).Error() != err.Error() {
 		d.log.Error("failed to reload "+label+"; keeping the previous ones", "error", err)
-		f.failure = err.Error()
 	}
+	return err
 }

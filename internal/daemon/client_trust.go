@@ -13,10 +13,9 @@ import (
 // clientTrust holds the CAs that the NATS client listener and the HTTP listener trust. Peer
 // connections and routes reject every chain that contains a client CA.
 type clientTrust struct {
-	current   atomic.Pointer[certlogin.Trust]   // nil without TLS
-	nats      atomic.Pointer[natsserver.Server] // nil without TLS, and until the server has started
-	reloadErr atomic.Pointer[error]             // nil while --client-tls-ca is usable
-	loggedIn  sync.Map                          // set of *optionalTLSConn with a certificate login
+	current  atomic.Pointer[certlogin.Trust]   // nil without TLS
+	nats     atomic.Pointer[natsserver.Server] // nil without TLS, and until the server has started
+	loggedIn sync.Map                          // set of *optionalTLSConn with a certificate login
 
 	mu        sync.Mutex // serializes updates of current
 	clientCAs []*x509.Certificate
@@ -41,25 +40,8 @@ func (d *Daemon) setClientCAs(authorities []*x509.Certificate) {
 	d.auditClientCAs(d.trust.clientCAs, authorities)
 	d.trust.clientCAs = authorities
 	d.trust.mu.Unlock()
-	d.trust.reloadErr.Store(nil)
 	d.access.clientCAs.setApplied(authoritiesFingerprint(authorities))
 	d.updateTrust()
-}
-
-// pollClientCAs checks --client-tls-ca once. The caller holds d.access.mu.
-func (d *Daemon) pollClientCAs() {
-	file := &d.access.clientCAs
-	authorities, err := d.cfg.LoadClientCAs(d.creds.Load())
-	d.reloadIfChanged("client CAs", file, authoritiesFingerprint(authorities), err, func() error {
-		d.setClientCAs(authorities)
-		return nil
-	})
-	switch {
-	case err == nil:
-		d.trust.reloadErr.Store(nil)
-	case file.failure != "":
-		d.trust.reloadErr.Store(&err)
-	}
 }
 
 // updateTrust applies changed member CAs or client CAs, also to open connections.

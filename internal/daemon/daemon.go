@@ -52,6 +52,9 @@ const (
 
 // Daemon runs one node.
 type Daemon struct {
+	// ReadConfig, if set before the start, returns the completed configuration of the next start.
+	ReadConfig func() (*config.Config, error)
+
 	cfg     config.Config
 	log     hclog.Logger
 	metrics *metrics.Metrics
@@ -92,6 +95,7 @@ type Daemon struct {
 	peersChecked atomic.Bool
 	stopping     atomic.Bool
 
+	restart         restartChecks
 	access          accessWatch
 	stopAccessWatch func() // stops watchAccess; may be nil
 
@@ -205,12 +209,37 @@ func (d *Daemon) Fail(err error) {
 // start starts the components, storage first. On error, the caller must stop the components that
 // have already started.
 func (d *Daemon) start(ctx context.Context) error {
-	if err := datadir.CheckFinished(d.cfg.DataDir); err != nil {
+	err := checkStart(&d.cfg, func(*config.Config) error { return d.openData(ctx) }, nil)
+	if err != nil {
 		return err
 	}
-	if err := datadir.CheckHistory(d.cfg.DataDir); err != nil {
+	if d.cfg.HTTPListen != "" {
+		if d.httpListener, err = listenOn("http-listen", d.cfg.HTTPListen); err != nil {
+			return err
+		}
+		d.startHTTP()
+	}
+	if err := d.startNATS(ctx); err != nil {
 		return err
 	}
+	if err := d.startNode(); err != nil {
+		return err
+	}
+	if err := d.startService(); err != nil {
+		return err
+	}
+	if err := d.startAPI(); err != nil {
+		return err
+	}
+	d.serveAll()
+	if d.cfg.NATSUsers != "" || d.cfg.HasTokens() {
+		d.stopAccessWatch = inBackground(d.watchAccess)
+	}
+	return nil
+}
+
+// openData loads the certificates, and opens the log and the snapshots.
+func (d *Daemon) openData(ctx context.Context) error {
 	if _, err := badgerlog.Identify(d.cfg.DataDir); errors.Is(err, badgerlog.ErrNoDirectory) {
 		if err := d.rejectEmptySettings(); err != nil { // before creating any files
 			return err
@@ -237,40 +266,7 @@ func (d *Daemon) start(ctx context.Context) error {
 	if err := d.openSnapshots(); err != nil {
 		return err
 	}
-	if err := d.checkMemberSettings(); err != nil {
-		return err
-	}
-	if d.cfg.HTTPListen != "" {
-		if d.httpListener, err = listenOn("http-listen", d.cfg.HTTPListen); err != nil {
-			return err
-		}
-	}
-	// Check the peer address before starting NATS, because the route address is derived from it.
-	if d.peers == nil {
-		if err := checkListen("peer-listen", d.cfg.PeerListen); err != nil {
-			return err
-		}
-	}
-	if d.httpListener != nil {
-		d.startHTTP()
-	}
-	if err := d.startNATS(ctx); err != nil {
-		return err
-	}
-	if err := d.startNode(); err != nil {
-		return err
-	}
-	if err := d.startService(); err != nil {
-		return err
-	}
-	if err := d.startAPI(); err != nil {
-		return err
-	}
-	d.serveAll()
-	if d.cfg.NATSUsers != "" || d.cfg.HasTokens() {
-		d.stopAccessWatch = inBackground(d.watchAccess)
-	}
-	return nil
+	return d.checkMemberSettings()
 }
 
 // rejectEmptySettings returns an error if any setting has an empty value.
@@ -379,6 +375,7 @@ func (d *Daemon) startService() error {
 		Audit:              d.audit,
 		UserSubjects:       d.userSubjects(),
 		Describe:           d.describe,
+		DescribeRestart:    d.describeRestart,
 		Limits:             service.Limits{ClientRate: d.cfg.ClientRate, RequestsPerSecond: d.cfg.NamespaceRate},
 		Interest:           interest,
 		Access:             access,

@@ -55,7 +55,7 @@ func (d *Daemon) ServeOn(l net.Listener) error {
 func (d *Daemon) CheckExternalCA() { d.checkExternalCA() }
 
 // PollAccess checks the users file and the token files once.
-func (d *Daemon) PollAccess() { d.pollAccess() }
+func (d *Daemon) PollAccess() { _ = d.reloadAccess(false) }
 
 // SetAuditOutput redirects the audit log. The daemon must not have started.
 func (d *Daemon) SetAuditOutput(out io.Writer) { d.setAuditOutput(out) }

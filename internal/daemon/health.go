@@ -283,7 +283,6 @@ func (d *Daemon) describe(st *coorddv1.NodeStatus) {
 		st.NatsRoutes = d.nats.Remotes()
 	}
 	st.Tls = d.tlsStatus()
-	st.UnusableFiles = d.access.unusableFiles()
 	st.Stopping = d.stopping.Load()
 	st.Settings = d.cfg.Shared()
 	st.Uptime = durationpb.New(time.Since(d.started).Round(time.Millisecond))

@@ -5,9 +5,13 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"runtime"
+	"slices"
 	"syscall"
 
+	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/ports"
+	"github.com/coordd/coordd/pkg/transport/udp"
 )
 
 // listenOn listens on addr. The error names the setting.
@@ -22,11 +26,46 @@ func listenOn(setting, addr string) (net.Listener, error) {
 // checkListen verifies that addr can be bound. The NATS server binds the address itself, but its
 // errors do not name the setting.
 func checkListen(setting, addr string) error {
-	if addr == "" {
-		return nil
+	probe := ports.Probe
+	if setting == "udp-local" {
+		probe = ports.ProbeUDP
 	}
-	if err := ports.Probe(addr); err != nil {
+	if err := probe(addr); err != nil {
 		return listenError(setting, addr, err)
+	}
+	return nil
+}
+
+// listeners returns the addresses that a node binds.
+func listeners(cfg *config.Config) []config.Listener {
+	if cfg.PeerTransport != udp.Name {
+		return cfg.Listeners()
+	}
+	socket := config.Listener{Setting: "udp-local", Addr: cfg.UDPLocal}
+	if cfg.UDPLocal == config.DefaultUDPLocal {
+		socket.Addr = cfg.PeerListen
+	}
+	return append(cfg.Listeners(), socket)
+}
+
+// checkListeners verifies that the node can bind its addresses once it has released those in held.
+func checkListeners(cfg *config.Config, held []config.Listener) error {
+	wanted := listeners(cfg)
+	for i, l := range wanted {
+		if l.Setting == "nats-cluster-listen" && cfg.RoutesOptional ||
+			l.Setting == "peer-listen" && cfg.PeerTransport == customTransport {
+			continue
+		}
+		if runtime.GOOS == "linux" && slices.ContainsFunc(wanted[:i], l.Overlaps) {
+			return listenError(l.Setting, l.Addr, syscall.EADDRINUSE)
+		}
+		if slices.Contains(held, l) {
+			continue
+		}
+		err := checkListen(l.Setting, l.Addr)
+		if err != nil && !(errors.Is(err, syscall.EADDRINUSE) && slices.ContainsFunc(held, l.Overlaps)) {
+			return err
+		}
 	}
 	return nil
 }

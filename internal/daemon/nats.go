@@ -45,14 +45,6 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 			d.cfg.NATSClusterListen = ""
 		}
 	}
-	for setting, addr := range map[string]string{
-		"nats-listen":         d.cfg.NATSListen,
-		"nats-cluster-listen": d.cfg.NATSClusterListen,
-	} {
-		if err := checkListen(setting, addr); err != nil {
-			return err
-		}
-	}
 	access, err := d.cfg.LoadAccess()
 	if err != nil {
 		return err

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +28,7 @@ const (
 // managerState records what the node has reported to the service manager (systemd).
 type managerState struct {
 	notifier     sdnotify.Manager
+	runtimeDir   string      // the first RuntimeDirectory of the unit, if any
 	notifyFailed atomic.Bool // the last notification failed
 
 	mu       sync.Mutex // also held during a reload, so that readiness is reported after it
@@ -42,6 +45,8 @@ func (d *Daemon) findManager() {
 		d.log.Warn("service manager notifications disabled", "error", err)
 	}
 	d.manager.notifier = by
+	d.manager.runtimeDir, _, _ = strings.Cut(os.Getenv("RUNTIME_DIRECTORY"), ":")
+	d.writeReloadResult(nil) // ExecReload waits for a result only if the file exists
 }
 
 // notify sends lines to the service manager. If the message is lost, a later message carries the
@@ -145,22 +150,33 @@ func (d *Daemon) notifyStopping() {
 	d.notify(sdnotify.Stopping, sdnotify.Status("stopping"))
 }
 
-// Reload calls read, applies the result with Tune, and notifies the service manager before and
-// after.
-func (d *Daemon) Reload(read func() (config.Tunables, error)) error {
+// Reload applies each valid certificate, users and token file. It then applies all settings from
+// read, unless a file is invalid or the node could not start again. The service manager receives
+// the result.
+func (d *Daemon) Reload(read func() (config.Tunables, error)) (err error) {
 	d.manager.mu.Lock()
 	defer d.manager.mu.Unlock()
+	defer func() { d.writeReloadResult(err) }()
 	// Notify only if the node is ready, because READY=1 would otherwise signal that startup is
 	// complete.
 	if d.manager.ready && !d.manager.stopping {
 		d.notify(sdnotify.Reloading())
 		defer d.notify(sdnotify.Ready)
 	}
-	t, err := read()
-	if err != nil {
-		_ = d.checkCertificateFiles() // read validates the same files, and has returned the first error
-		d.checkAccessFiles()
-		return err
+	return d.reload(read)
+}
+
+// writeReloadResult responds to ExecReload of coordd.service, because no notification can make a
+// reload fail.
+func (d *Daemon) writeReloadResult(result error) {
+	if d.manager.runtimeDir == "" {
+		return
 	}
-	return d.Tune(t)
+	text := "ok\n"
+	if result != nil {
+		text = result.Error() + "\n"
+	}
+	if err := os.WriteFile(filepath.Join(d.manager.runtimeDir, "coordd.reload"), []byte(text), 0o600); err != nil {
+		d.log.Warn("failed to write the reload result for the service manager", "error", err)
+	}
 }

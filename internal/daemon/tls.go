@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -12,7 +11,6 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/base/certchain"
 	"github.com/coordd/coordd/internal/daemon/config"
-	"github.com/coordd/coordd/internal/raft/remedy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )
@@ -56,18 +54,11 @@ func serverTLS(creds *credentials.Credentials) *tls.Config {
 	return cfg
 }
 
-// tlsReloadError returns the reason why a certificate, key or CA file is unusable, or nil.
-func (d *Daemon) tlsReloadError() error {
-	if err := d.trust.reloadErr.Load(); err != nil {
-		return *err
-	}
-	if err := d.external.caErr.Load(); err != nil {
-		return *err
-	}
-	if creds := d.creds.Load(); creds != nil {
-		return remedy.DaemonError(creds.State().ReloadError)
-	}
-	return nil
+// tlsReloadFailed reports whether the last reload of a certificate, key or CA file has failed.
+func (d *Daemon) tlsReloadFailed() bool {
+	creds := d.creds.Load()
+	return d.access.clientCAs.failed() || d.external.caErr.Load() != nil ||
+		creds != nil && creds.State().ReloadError != nil
 }
 
 // tlsStatus describes the certificates in use, or returns nil if the node uses none.
@@ -78,9 +69,6 @@ func (d *Daemon) tlsStatus() *coorddv1.TLSStatus {
 		return nil
 	}
 	st := &coorddv1.TLSStatus{}
-	if err := d.tlsReloadError(); err != nil {
-		st.ReloadError = strings.ToValidUTF8(err.Error(), "?") // the error may quote a corrupt file
-	}
 	if external != nil {
 		st.ExternalEnd = timestamppb.New(external.NotAfter)
 	}

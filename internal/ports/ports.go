@@ -126,7 +126,7 @@ func Addresses(n int) (addrs []string, err error) {
 func address(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
 func isFree(port int) bool {
-	return Probe(address(port)) == nil && probeUDP(address(port)) == nil
+	return Probe(address(port)) == nil && ProbeUDP(address(port)) == nil
 }
 
 // Probe listens on a TCP address and releases it again. If Probe returns nil, the caller can listen
@@ -144,7 +144,8 @@ func Probe(addr string) error {
 	return l.Close()
 }
 
-func probeUDP(addr string) error {
+// ProbeUDP is like Probe for a UDP address.
+func ProbeUDP(addr string) error {
 	defer blockForks()()
 	c, err := net.ListenPacket("udp", addr)
 	if err != nil {

@@ -31,7 +31,7 @@ type linkProbe struct {
 // probeLinks sends a request on each connection to a voter, and waits up to health.MaxLinkDelay. A
 // request that is still pending then marks its connection as down, until the response arrives.
 func (s *Service) probeLinks(ctx context.Context) {
-	own, st := s.Status(), s.node.Status()
+	own, st := s.basicStatus(), s.node.Status()
 	var probes []*linkProbe
 	for _, m := range effectiveConfig(&st).Members {
 		if m.ID != st.ID && !m.Learner && !health.LacksLink(own, m.Name) {

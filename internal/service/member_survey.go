@@ -104,7 +104,7 @@ func (s *Service) survey(ctx context.Context, enough func(*health.Cluster) bool)
 	st := s.node.Status()
 	members := append([]raft.Member{{ID: st.ID}}, effectiveConfig(&st).Members...)
 	nodes := make([]*coorddv1.NodeStatus, len(members)) // nil until the member responds
-	nodes[0] = s.Status()
+	nodes[0] = s.basicStatus()
 	type response struct {
 		from   int
 		status *coorddv1.NodeStatus
@@ -155,7 +155,7 @@ func (s *Service) survey(ctx context.Context, enough func(*health.Cluster) bool)
 // Raft transport, which also reaches a member without NATS.
 func (s *Service) memberStatus(ctx context.Context, m *raft.Member) (*coorddv1.NodeStatus, error) {
 	if m.ID == s.node.Status().ID {
-		return s.Status(), nil
+		return s.basicStatus(), nil
 	}
 	body, err := s.requestStatus(ctx, m)
 	if err != nil {

@@ -61,7 +61,7 @@ func (s *Service) HandlePeerRequest(ctx context.Context, from raft.MemberID, bod
 		}
 		return document.Encode(health, false)
 	case string(statusRequest):
-		st := s.Status()
+		st := s.basicStatus()
 		// This response carries only the top-level fields that all released nodes know. The
 		// exception is Stopping, with which an old member regards this node as down a little early.
 		st.BroadcastP99 = nil
@@ -76,7 +76,7 @@ func (s *Service) HandlePeerRequest(ctx context.Context, from raft.MemberID, bod
 		st.WallClock = timestamppb.New(s.cfg.WallClock())
 		return document.Encode(st, false)
 	case string(fullStatusRequest):
-		return document.Encode(s.Status(), false)
+		return document.Encode(s.basicStatus(), false)
 	case string(testWriteRequest):
 		if r := s.leadership.Load(); r != nil {
 			r.progress.testWrite(ctx, from)

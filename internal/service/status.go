@@ -66,6 +66,15 @@ func (s *Service) publishStatus(response *nats.Msg, m proto.Message, asJSON bool
 
 // Status returns this node's view of itself and the cluster.
 func (s *Service) Status() *coorddv1.NodeStatus {
+	st := s.basicStatus()
+	if s.cfg.DescribeRestart != nil {
+		s.cfg.DescribeRestart(st)
+	}
+	return st
+}
+
+// basicStatus returns the part of the status that members need from each other.
+func (s *Service) basicStatus() *coorddv1.NodeStatus {
 	st := s.node.Status()
 	m := &coorddv1.NodeStatus{
 		Name: s.cfg.Name, Id: st.ID.String(), Role: st.Role.String(), Pid: int64(os.Getpid()), Term: st.Term,

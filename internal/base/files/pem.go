@@ -111,7 +111,7 @@ func pemBlocks(text []byte, expected string) (blocks []*pem.Block, err error) {
 		if i > 0 {
 			block, rest := pem.Decode([]byte(pemBegin + part))
 			if block == nil {
-				kind, _, _ := strings.Cut(part, "-")
+				kind := pemLabel.FindString(part) // the rest may be a private key
 				return nil, fmt.Errorf("PEM block %d (%s) is corrupt or truncated", i, strings.TrimSpace(kind))
 			}
 			block.Type = strings.ToUpper(strings.Join(strings.Fields(block.Type), " "))
@@ -131,6 +131,7 @@ func pemBlocks(text []byte, expected string) (blocks []*pem.Block, err error) {
 var (
 	pemBoundary = regexp.MustCompile(
 		`(?i)\p{Pd}\s*(BEGIN|END)\s*((X509|TRUSTED|ENCRYPTED|RSA|EC|PRIVATE)\s*)*(CERTIFICATE|KEY)`)
+	pemLabel   = regexp.MustCompile(`^[A-Za-z0-9 ]{0,24}`)
 	base64Line = regexp.MustCompile(`^[A-Za-z0-9+/]{60,}=*$`)
 )
 

@@ -26,6 +26,12 @@ var inputs = struct {
 	byPath map[string]*pipe
 }{byPath: make(map[string]*pipe)}
 
+// inputKey gives a relative path the same entry in inputs as its result from MakeAbsolute.
+func inputKey(path string) string {
+	_ = MakeAbsolute(&path) // without a working directory, the path has only this form
+	return path
+}
+
 var errNotRegular = errors.New("must be a regular file, because a running process cannot wait for a pipe")
 
 // Read is like os.ReadFile, but fails if the file exceeds MaxBytes.
@@ -72,7 +78,7 @@ func Stat(path string) (fs.FileInfo, error) {
 	}
 	inputs.Lock()
 	defer inputs.Unlock()
-	if p := inputs.byPath[path]; p != nil {
+	if p := inputs.byPath[inputKey(path)]; p != nil {
 		return p.info, nil
 	}
 	return nil, err
@@ -87,7 +93,7 @@ func IsPipe(path string) bool {
 // MayBlock reports whether path is a pipe that Read has not encountered yet.
 func MayBlock(path string) bool {
 	inputs.Lock()
-	_, known := inputs.byPath[path]
+	_, known := inputs.byPath[inputKey(path)]
 	inputs.Unlock()
 	return !known && IsPipe(path)
 }
@@ -99,18 +105,18 @@ func pipeAt(path string, info fs.FileInfo) (*pipe, error) {
 	inputs.Lock()
 	defer inputs.Unlock()
 	if !isPipe(info) {
-		inputs.byPath[path] = nil
+		inputs.byPath[inputKey(path)] = nil
 		return nil, nil
 	}
-	previous, known := inputs.byPath[path]
+	previous, known := inputs.byPath[inputKey(path)]
 	switch {
-	case previous != nil && os.SameFile(previous.info, info):
+	case previous != nil: // a script may have created the FIFO again for the next start
 		return previous, nil
 	case known:
 		return nil, &fs.PathError{Op: "read", Path: path, Err: errNotRegular}
 	}
 	p := &pipe{info: info, contents: sync.OnceValues(func() ([]byte, error) { return readFile(path) })}
-	inputs.byPath[path] = p
+	inputs.byPath[inputKey(path)] = p
 	return p, nil
 }
 

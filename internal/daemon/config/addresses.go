@@ -128,15 +128,15 @@ func (c *Config) completeAddresses() error {
 	if err := c.completePeerTransport(); err != nil {
 		return err
 	}
-	for _, l := range c.listens() {
-		if err := CheckAddress(l.addr, true); err != nil {
-			return Errorf(l.setting, "%w", err)
+	for _, l := range c.Listeners() {
+		if err := CheckAddress(l.Addr, true); err != nil {
+			return Errorf(l.Setting, "%w", err)
 		}
 	}
 	if err := c.checkReachable(); err != nil {
 		return err
 	}
-	for _, l := range c.listens() {
+	for _, l := range c.Listeners() {
 		if err := c.checkPublic(l); err != nil {
 			return err
 		}
@@ -161,18 +161,33 @@ func (c *Config) completeAddresses() error {
 	return c.checkDistinct()
 }
 
-type listen struct{ setting, addr string }
+// Listener is a listen address and the name of its setting.
+type Listener struct{ Setting, Addr string }
 
-func (c *Config) listens() []listen {
-	ls := []listen{{"peer-listen", c.PeerListen}}
+// Overlaps reports whether two listeners need the same port of one IP address.
+func (l Listener) Overlaps(other Listener) bool {
+	_, port, _ := net.SplitHostPort(l.Addr)
+	sameProtocol := (l.Setting == "udp-local") == (other.Setting == "udp-local")
+	if !sameProtocol || port == "0" || !strings.HasSuffix(other.Addr, ":"+port) {
+		return false
+	}
+	a, errA := net.ResolveTCPAddr("tcp", l.Addr)
+	b, errB := net.ResolveTCPAddr("tcp", other.Addr)
+	wildcard := func(ip net.IP) bool { return ip == nil || ip.IsUnspecified() }
+	return errA == nil && errB == nil && (a.IP.Equal(b.IP) || wildcard(a.IP) || wildcard(b.IP))
+}
+
+// Listeners returns the node's TCP listeners.
+func (c *Config) Listeners() []Listener {
+	ls := []Listener{{"peer-listen", c.PeerListen}}
 	if c.HTTPListen != "" {
-		ls = append(ls, listen{"http-listen", c.HTTPListen})
+		ls = append(ls, Listener{"http-listen", c.HTTPListen})
 	}
 	if c.NATSListen != "" {
-		ls = append(ls, listen{"nats-listen", c.NATSListen})
+		ls = append(ls, Listener{"nats-listen", c.NATSListen})
 	}
 	if c.NATSClusterListen != "" {
-		ls = append(ls, listen{"nats-cluster-listen", c.NATSClusterListen})
+		ls = append(ls, Listener{"nats-cluster-listen", c.NATSClusterListen})
 	}
 	return ls
 }
@@ -181,14 +196,14 @@ func (c *Config) listens() []listen {
 // before a bind fails.
 func (c *Config) checkDistinct() error {
 	seen := make(map[string]string)
-	for _, l := range c.listens() {
-		if strings.HasSuffix(l.addr, ":0") {
+	for _, l := range c.Listeners() {
+		if strings.HasSuffix(l.Addr, ":0") {
 			continue
 		}
-		if other := seen[l.addr]; other != "" {
-			return Errorf(l.setting, "address %s is already used by --%s", l.addr, other)
+		if other := seen[l.Addr]; other != "" {
+			return Errorf(l.Setting, "address %s is already used by --%s", l.Addr, other)
 		}
-		seen[l.addr] = l.setting
+		seen[l.Addr] = l.Setting
 	}
 	return nil
 }

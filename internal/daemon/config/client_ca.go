@@ -25,14 +25,6 @@ func (c *Config) checkClientCA() error {
 	case !c.HasTLS():
 		return Errorf("client-tls-ca", requiresNodeTLS)
 	}
-	return c.CheckClientCAFile()
-}
-
-// CheckClientCAFile validates --client-tls-ca against the node's certificate files.
-func (c *Config) CheckClientCAFile() error {
-	if c.ClientTLSCA == "" {
-		return nil
-	}
 	member, err := credentials.Load(c.Credentials())
 	if err != nil {
 		return TLSError(err)

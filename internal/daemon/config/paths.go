@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -42,6 +43,14 @@ func (c *Config) PipedSettings() (names []string) {
 		}
 	}
 	return names
+}
+
+// CheckFiles repeats the validation of files by Complete, and returns an error for each kind.
+func (c *Config) CheckFiles() (certificates, users, tokens, login error) {
+	_, externalCA := (&NATSLogin{CAFile: c.NATSLogin.CAFile}).Options()
+	_, users = c.LoadAccess()
+	_, _, tokens = c.LoadTokens()
+	return cmp.Or(c.CheckTLS(), c.checkClientCA(), externalCA), users, tokens, c.NATSLogin.check()
 }
 
 // ResolvePaths makes all paths absolute, so that the process may change its working directory.

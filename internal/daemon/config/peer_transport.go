@@ -43,7 +43,7 @@ func (c *Config) completePeerTransport() error {
 	if local.Port() == 0 && local.Addr().IsUnspecified() {
 		return nil // same as the peer listener, which is validated separately
 	}
-	return c.checkPublic(listen{"udp-local", c.UDPLocal})
+	return c.checkPublic(Listener{"udp-local", c.UDPLocal})
 }
 
 // completePeerHTTP validates the HTTP transport settings, and rejects any that would have no

@@ -29,8 +29,8 @@ func (c *Config) checkReachableWith(hosts string) error {
 			others = append(others, p.Address)
 		}
 	}
-	for _, l := range c.listens() {
-		host, port, err := net.SplitHostPort(l.addr)
+	for _, l := range c.Listeners() {
+		host, port, err := net.SplitHostPort(l.Addr)
 		if err != nil || natsconn.IsLoopback(host) {
 			continue
 		}
@@ -40,29 +40,29 @@ func (c *Config) checkReachableWith(hosts string) error {
 			continue
 		}
 		// Local clients can still connect.
-		if l.setting == "nats-listen" || l.setting == "http-listen" {
+		if l.Setting == "nats-listen" || l.Setting == "http-listen" {
 			c.Warnings = append(c.Warnings, fmt.Sprintf(
 				"%s resolves to %s in /etc/hosts, so other hosts cannot reach --%s: use an IP address or fix /etc/hosts",
-				host, ip, l.setting))
+				host, ip, l.Setting))
 			continue
 		}
 		return &Error{Err: fmt.Errorf("%s resolves to %s in /etc/hosts, so other members cannot reach this node: "+
-			"use --%s 0.0.0.0:%s or fix /etc/hosts", host, ip, l.setting, port)}
+			"use --%s 0.0.0.0:%s or fix /etc/hosts", host, ip, l.Setting, port)}
 	}
 	if !slices.ContainsFunc(others, func(o string) bool { return isRemote(hosts, netip.Addr{}, o) }) {
 		return nil
 	}
-	for _, advertised := range []listen{
+	for _, advertised := range []Listener{
 		{"peer-advertise", c.PeerAdvertise},
 		{"nats-advertise", c.NATSAdvertise},
 		{"http-advertise", c.HTTPAdvertise},
 	} {
 		// A published container port is on the loopback address of the browser's host.
-		published := advertised.setting == "http-advertise" && c.HTTPListen != "" && !IsLoopback(c.HTTPListen)
-		if IsLoopback(advertised.addr) && !published {
+		published := advertised.Setting == "http-advertise" && c.HTTPListen != "" && !IsLoopback(c.HTTPListen)
+		if IsLoopback(advertised.Addr) && !published {
 			c.Warnings = append(c.Warnings, fmt.Sprintf(
 				"this member advertises the loopback address %s: set --%s to an address that other hosts can reach",
-				advertised.addr, advertised.setting))
+				advertised.Addr, advertised.Setting))
 		}
 	}
 	return nil

@@ -100,8 +100,8 @@ func (c *Config) completeSingleNode() {
 	if _, port, _ := net.SplitHostPort(c.PeerListen); port == "0" {
 		return // peers cannot derive the route port
 	}
-	for _, l := range c.listens() {
-		if l.addr == addr {
+	for _, l := range c.Listeners() {
+		if l.Addr == addr {
 			return
 		}
 	}

@@ -60,18 +60,18 @@ func (c *Config) HasTLS() bool { return c.NodeTLSCert != "" }
 func (c *Config) OnlyTLS() bool { return c.HasTLS() && !c.Insecure }
 
 // checkPublic rejects a remotely reachable listener that does not authenticate its clients.
-func (c *Config) checkPublic(l listen) error {
+func (c *Config) checkPublic(l Listener) error {
 	switch {
-	case l.setting == "http-listen" && c.HTTPDistrustLocal && !c.HasTLS() && !c.Insecure:
+	case l.Setting == "http-listen" && c.HTTPDistrustLocal && !c.HasTLS() && !c.Insecure:
 		return Errorf("http-trust-local", "false requires TLS: set --node-tls-cert, --node-tls-key and --node-tls-ca")
-	case IsLoopback(l.addr) || c.Insecure:
+	case IsLoopback(l.Addr) || c.Insecure:
 		return nil
 	case !c.HasTLS():
-		return Errorf(l.setting, "%s is reachable from other hosts without authentication: %s",
-			l.addr, publicAddressAdvice)
-	case l.setting == "nats-listen" && c.NATSUsers == "":
-		return Errorf(l.setting, "%s is reachable from other hosts without client authentication: configure users "+
-			"with --nats-users, listen on 127.0.0.1, or set --insecure on a trusted network", l.addr)
+		return Errorf(l.Setting, "%s is reachable from other hosts without authentication: %s",
+			l.Addr, publicAddressAdvice)
+	case l.Setting == "nats-listen" && c.NATSUsers == "":
+		return Errorf(l.Setting, "%s is reachable from other hosts without client authentication: configure users "+
+			"with --nats-users, listen on 127.0.0.1, or set --insecure on a trusted network", l.Addr)
 	}
 	return nil
 }

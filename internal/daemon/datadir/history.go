@@ -1,11 +1,14 @@
 package datadir
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 
+	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/raft/fork"
+	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
 
@@ -25,4 +28,22 @@ func CheckHistory(dir string) error {
 		return fmt.Errorf("data directory %s: %w", dir, err)
 	}
 	return nil
+}
+
+// CheckMember returns an error unless a node with cfg would resume a stored member. The directory
+// may be in use.
+func CheckMember(cfg *config.Config) error {
+	owner, err := badgerlog.Identify(cfg.DataDir)
+	if errors.Is(err, badgerlog.ErrNoDirectory) {
+		return config.Errorf("data-dir", "%s holds no member, so the node would start without its data", cfg.DataDir)
+	} else if err != nil {
+		return err
+	}
+	file, err := os.OpenFile(filepath.Join(cfg.DataDir, sidecarFile), os.O_RDWR, 0)
+	if err != nil {
+		return config.Errorf("data-dir", "%w", err)
+	}
+	defer file.Close()
+	return ledger.CheckOwner(cfg.DataDir, owner,
+		ledger.Identity{ClusterName: cfg.Cluster, MemberName: cfg.Name, Member: config.MemberID(cfg.Cluster, cfg.Name)})
 }

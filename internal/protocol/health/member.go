@@ -48,7 +48,9 @@ func (m *Member) Find(codes ...Code) *Problem {
 func (m *Member) Has(codes ...Code) bool { return m.Find(codes...) != nil }
 
 // StartProblem returns the first problem with which the node could not start again, or nil.
-func (m *Member) StartProblem() *Problem { return m.Find(BadCertificates, BadAccessFiles) }
+func (m *Member) StartProblem() *Problem {
+	return m.Find(BadCertificates, BadAccessFiles, BadConfiguration, StartUnchecked)
+}
 
 // CanVote reports whether the member takes part in elections.
 func (m *Member) CanVote() bool {
@@ -175,20 +177,29 @@ func (m *Member) examineState() {
 
 // The values of NodeStatus.UnusableFiles.
 const (
-	UsersFile  = "users"
-	TokenFiles = "tokens"
+	UsersFile     = "users"
+	TokenFiles    = "tokens"
+	Configuration = "configuration" // any other cause
+	Unchecked     = "unchecked"
 )
 
 var fileDescriptions = map[string]string{UsersFile: "users file", TokenFiles: "token files"}
 
-// examineFiles reports the files that the node has failed to reload.
+// examineFiles reports the files with which the node could not start again.
 func (m *Member) examineFiles() {
 	if reason := m.Status.GetTls().GetReloadError(); reason != "" {
 		m.report(BadCertificates, "could not start again with its certificate files: %s", reason)
 	}
 	var files []string
 	for _, kind := range m.Status.GetUnusableFiles() {
-		files = append(files, cmp.Or(fileDescriptions[kind], "other files")) // a later release may add a kind
+		switch kind {
+		case Configuration:
+			m.report(BadConfiguration, "could not start again with its configuration")
+		case Unchecked:
+			m.report(StartUnchecked, "has not finished checking whether it could start again")
+		default:
+			files = append(files, cmp.Or(fileDescriptions[kind], "other files")) // a later release may add a kind
+		}
 	}
 	if len(files) > 0 {
 		m.report(BadAccessFiles, "could not start again with its %s", Join(files, "and"))

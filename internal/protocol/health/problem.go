@@ -28,18 +28,21 @@ const (
 
 // A member with only these problems still counts toward a quorum.
 const (
-	PartlyRejected  Code = "partly_rejected" // the member has a leader, but another peer rejects it
-	NoLink          Code = "no_link"
-	CommitsStalled  Code = "commits_stalled" // on the leader, where any member may be the cause
-	Diverged        Code = "diverged"
-	Disputed        Code = "disputed"
-	BadCertificates Code = "bad_certificates"
-	BadAccessFiles  Code = "bad_access_files" // the users file or a token file
+	PartlyRejected   Code = "partly_rejected" // the member has a leader, but another peer rejects it
+	NoLink           Code = "no_link"
+	CommitsStalled   Code = "commits_stalled" // on the leader, where any member may be the cause
+	Diverged         Code = "diverged"
+	Disputed         Code = "disputed"
+	BadCertificates  Code = "bad_certificates"
+	BadAccessFiles   Code = "bad_access_files" // the users file or a token file
+	BadConfiguration Code = "bad_configuration"
+	StartUnchecked   Code = "start_unchecked"
 )
 
 // disqualifies reports whether a quorum cannot rely on a member with this problem.
 func (c Code) disqualifies() bool {
-	tolerated := []Code{PartlyRejected, NoLink, CommitsStalled, Diverged, Disputed, BadCertificates, BadAccessFiles}
+	tolerated := []Code{PartlyRejected, NoLink, CommitsStalled, Diverged, Disputed, BadCertificates, BadAccessFiles,
+		BadConfiguration, StartUnchecked}
 	return !slices.Contains(tolerated, c)
 }
 
@@ -76,6 +79,8 @@ var remedies = map[Code]remedy{
 	BadCertificates: {"Correct the files before the node restarts.", ""},
 	BadAccessFiles: {"The previous credentials remain in force. " +
 		"Find the error in the node's log, and correct the file before the node restarts.", ""},
+	BadConfiguration: {"Find the error in the node's log, and correct the cause before the node restarts.", ""},
+	StartUnchecked:   {"If this persists, check the file systems that hold the node's configuration and data.", ""},
 }
 
 // report adds a problem. The text follows the member's name.

@@ -1,0 +1,125 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/daemon/datadir"
+	"github.com/coordd/coordd/internal/protocol/health"
+	"github.com/coordd/coordd/internal/raft/remedy"
+)
+
+const (
+	// restartCheckTimeout limits the wait of a status request, because a file system can hang.
+	restartCheckTimeout = 400 * time.Millisecond
+	// Status requests cause checks for at most a tenth of the time, averaged over restartCheckWindow.
+	restartCheckWindow = 5 * time.Second
+)
+
+// checkStart validates what a start needs besides the settings and files that cfg.Complete has
+// accepted. openData opens or inspects the data directory. The node already holds the listeners in held.
+func checkStart(cfg *config.Config, openData func(*config.Config) error, held []config.Listener) error {
+	if err := datadir.CheckFinished(cfg.DataDir); err != nil {
+		return err
+	}
+	if err := datadir.CheckHistory(cfg.DataDir); err != nil {
+		return err
+	}
+	// A directory that is in use explains busy ports, so its error comes first.
+	if err := openData(cfg); err != nil {
+		return err
+	}
+	return checkListeners(cfg, held)
+}
+
+// restartChecks is the state of the checks of a running node's next start.
+type restartChecks struct {
+	running sync.Mutex // concurrent checks would compete for the ports that they probe
+	logged  string     // the last error; guarded by running
+
+	mu         sync.Mutex
+	pending    <-chan struct{} // closed when the check ends or times out; nil without a check
+	reuseUntil time.Time
+	kinds      []string // the result of the last check
+	tlsErr     error
+}
+
+// checkRestart returns the error of a start with the current files, and logs each new error.
+func (d *Daemon) checkRestart() (err error) {
+	d.restart.running.Lock()
+	defer d.restart.running.Unlock()
+	next := &d.cfg
+	if d.ReadConfig != nil {
+		next, err = d.ReadConfig()
+	} else {
+		err = errors.Join(d.cfg.CheckFiles())
+	}
+	if err == nil {
+		err = remedy.DaemonError(checkStart(next, datadir.CheckMember, listeners(&d.cfg)))
+	}
+	if err == nil {
+		d.restart.logged = ""
+	} else if err.Error() != d.restart.logged {
+		d.restart.logged = err.Error()
+		d.log.Error("the node could not start again", "error", err)
+	}
+	return err
+}
+
+// findUnusableFiles reduces the result of checkRestart to what the status may show. Any error may
+// quote a secret, except one about the certificate files in use.
+func (d *Daemon) findUnusableFiles() (kinds []string, tlsErr error) {
+	if d.checkRestart() == nil {
+		return nil, nil
+	}
+	tlsErr, usersErr, tokensErr, _ := d.cfg.CheckFiles()
+	if usersErr != nil {
+		kinds = append(kinds, health.UsersFile)
+	}
+	if tokensErr != nil {
+		kinds = append(kinds, health.TokenFiles)
+	}
+	if kinds == nil && tlsErr == nil {
+		kinds = append(kinds, health.Configuration)
+	}
+	return kinds, tlsErr
+}
+
+// describeRestart checks the next start, and adds the result to a status.
+func (d *Daemon) describeRestart(st *coorddv1.NodeStatus) {
+	r := &d.restart
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if began := time.Now(); r.pending == nil && began.After(r.reuseUntil) {
+		ctx, finish := context.WithTimeout(context.Background(), restartCheckTimeout)
+		r.pending = ctx.Done()
+		go func() {
+			defer finish()
+			kinds, tlsErr := d.findUnusableFiles()
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.pending = nil
+			r.kinds, r.tlsErr = kinds, tlsErr
+			credit := min(time.Since(r.reuseUntil), restartCheckWindow)
+			r.reuseUntil = time.Now().Add(min(10*time.Since(began)-credit, restartCheckWindow))
+		}()
+	}
+	if pending := r.pending; pending != nil {
+		r.mu.Unlock()
+		<-pending
+		r.mu.Lock()
+		if r.pending == pending {
+			st.UnusableFiles = []string{health.Unchecked}
+			return
+		}
+	}
+	st.UnusableFiles = r.kinds
+	if r.tlsErr != nil {
+		st.Tls.ReloadError = strings.ToValidUTF8(r.tlsErr.Error(), "?") // the error may quote a corrupt file
+	}
+}
