@@ -22,6 +22,7 @@ func TestMemberCanStopErrorCodes(t *testing.T) {
 		{"n1", func(n nodes) { standby(n, "n2", "n3") }, coorddv1.CodeLastVoter, "cannot elect a leader"},
 		{"n1", func(n nodes) { n[2].DiskFreeBytes = 0 }, coorddv1.CodeBusy, "n3 has a full disk"},
 		{"n1", func(n nodes) { n[0].Tls = &coorddv1.TLSStatus{ReloadError: "wrong key"} }, coorddv1.CodeBusy, "wrong key. Correct the files"},
+		{"n1", func(n nodes) { n[0].UnusableFiles = []string{health.Unchecked} }, coorddv1.CodeBusy, "has not finished checking"},
 		{"n1", func(n nodes) { n[0].UnusableFiles = []string{health.UsersFile} }, coorddv1.CodeBusy,
 			"n1 could not start again with its users file. The previous credentials remain in force"},
 	} {

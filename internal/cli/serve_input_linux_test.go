@@ -10,6 +10,7 @@ import (
 
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/clitest"
+	"github.com/coordd/coordd/pkg/transport/credentials/credentialstest"
 )
 
 // fifoWith returns a FIFO that yields text once. With thenDelete, the writer deletes the FIFO.
@@ -62,6 +63,30 @@ func TestEveryInputMayBeAPipe(t *testing.T) {
 		"--tls-cert", piped(pki, "n1.crt"), "--tls-key", piped(pki, "n1.key"))
 	if code != exitOK {
 		t.Errorf("lock get with piped files exited with code %d, want 0: %s", code, errOut)
+	}
+	check(t, n.Stop())
+}
+
+func TestPipesCauseNoFalseAlarm(t *testing.T) {
+	t.Parallel()
+	certs := credentialstest.New(t, "coordd").Files(t, t.TempDir(), "n1")
+	key, err := os.ReadFile(certs.Key)
+	check(t, err)
+	fifo := fifoWith(t, string(key), false)
+	n := testNode{Node: testenv.NewNode(t, "n1")}
+	cmd := n.Command("coordd", "--config", "/dev/stdin", "--node-tls-cert", certs.Cert,
+		"--node-tls-ca", certs.Authority, "--node-tls-key", filepath.Base(fifo))
+	cmd.Dir = filepath.Dir(fifo)
+	cmd.Stdin = strings.NewReader("insecure: true\n")
+	n.Process = testenv.Start(t, cmd)
+	check(t, testenv.WaitReady(n.HTTP, n.Process))
+	// A script prepares the FIFO for the next start.
+	check(t, syscall.Mkfifo(fifo+".new", 0o600))
+	check(t, os.Rename(fifo+".new", fifo))
+	check(t, n.Signal(syscall.SIGHUP))
+	awaitLog(t, n, "reloaded settings", 1)
+	if stdout, stderr, code := clitest.Coordd(t, clitest.ClientEnv(n.NATSURL()), "check", "cluster"); code != exitOK {
+		t.Errorf("check cluster exited with code %d, want 0: %s%s", code, stdout, stderr)
 	}
 	check(t, n.Stop())
 }

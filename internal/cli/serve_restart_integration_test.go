@@ -143,6 +143,8 @@ func TestChecksPredictNextStart(t *testing.T) {
 		{name: "no configuration file", files: texts{"coordd.yaml": ""}},
 		{name: "an unknown key", settings: texts{"hush": "1"}},
 		{name: "an invalid value", settings: texts{"election-timeout-min": "hush"}},
+		{name: "a tiny heartbeat period", settings: texts{"heartbeat-threshold": "0.00001"}},
+		{name: "a tiny timeout", settings: texts{"connect-timeout": "1us"}},
 		{name: "conflicting settings", settings: texts{"nats-external": nodes[1].NATSURL()}},
 		{name: "an empty setting", settings: texts{"nats-users": `""`}},
 		{name: "a new path without a file", settings: texts{"node-tls-key": "hush"}},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -155,7 +156,11 @@ func TestReloadReportsUnusableFilesWithoutContents(t *testing.T) {
 
 func expectUnusableFiles(t *testing.T, r *nodetest.Node, want ...string) {
 	t.Helper()
-	if got := r.Service().Status().GetUnusableFiles(); !slices.Equal(got, want) {
-		t.Errorf("Status returned the unusable files %q, want %q", got, want)
-	}
+	// On a busy machine, the check can time out, and the node reuses its result.
+	testenv.Must(t, testenv.Poll("the unusable files", func() error {
+		if got := r.Service().Status().GetUnusableFiles(); !slices.Equal(got, want) {
+			return fmt.Errorf("the status has %q, want %q", got, want)
+		}
+		return nil
+	}))
 }

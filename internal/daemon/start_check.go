@@ -1,8 +1,10 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +17,8 @@ import (
 )
 
 const (
+	// minPeriod is the shortest period that the Raft node and the peer transports accept.
+	minPeriod = 100 * time.Microsecond
 	// restartCheckTimeout limits the wait of a status request, because a file system can hang.
 	restartCheckTimeout = 400 * time.Millisecond
 	// Status requests cause checks for at most a tenth of the time, averaged over restartCheckWindow.
@@ -24,6 +28,12 @@ const (
 // checkStart validates what a start needs besides the settings and files that cfg.Complete has
 // accepted. openData opens or inspects the data directory. The node already holds the listeners in held.
 func checkStart(cfg *config.Config, openData func(*config.Config) error, held []config.Listener) error {
+	if period := time.Duration(float64(cfg.ElectionTimeoutMin) * cfg.HeartbeatThreshold); period < minPeriod {
+		return fmt.Errorf("--heartbeat-threshold: the heartbeat period is %v, but must be at least %v", period, minPeriod)
+	}
+	if cfg.ConnectTimeout < minPeriod && cfg.PeerTransport != customTransport {
+		return fmt.Errorf("--connect-timeout: invalid value %v: must be at least %v", cfg.ConnectTimeout, minPeriod)
+	}
 	if err := datadir.CheckFinished(cfg.DataDir); err != nil {
 		return err
 	}
@@ -60,7 +70,7 @@ func (d *Daemon) checkRestart() (err error) {
 		err = errors.Join(d.cfg.CheckFiles())
 	}
 	if err == nil {
-		err = remedy.DaemonError(checkStart(next, datadir.CheckMember, listeners(&d.cfg)))
+		err = remedy.DaemonError(cmp.Or(checkStart(next, datadir.CheckMember, listeners(&d.cfg)), next.CheckNodeLogin()))
 	}
 	if err == nil {
 		d.restart.logged = ""

@@ -104,9 +104,11 @@ func (c *Config) completeAddresses() error {
 			return Errorf("nats-external", "required by --nats-user, --nats-nkey, --nats-creds and --nats-ca, "+
 				"which apply only to an external NATS server")
 		}
-		if _, err := c.LoadAccess(); err != nil {
+		users, err := c.LoadAccess()
+		if err != nil {
 			return err
 		}
+		c.hasOperator = users != nil && users.Operator != nil
 		if c.SubjectPrefix != "" {
 			return Errorf("subject-prefix",
 				"requires --nats-external: a prefix separates clusters that share an external NATS server")

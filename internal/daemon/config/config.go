@@ -121,6 +121,7 @@ type Config struct {
 	Warnings            []string // probable misconfigurations, to be logged
 	RoutesFollowMembers bool     // NATS routes follow the cluster membership
 	RoutesOptional      bool     // NATSClusterListen is a default, so a bind failure is not fatal
+	hasOperator         bool     // the users file names a JWT operator
 }
 
 // DefaultCluster is the default cluster name.

@@ -10,9 +10,10 @@ import (
 
 // ownServeCommands lists the test files that may assemble a `serve` command line, with the reasons.
 var ownServeCommands = map[string]string{
-	"internal/test/testenv/node.go":    "is the harness",
-	"internal/cli/exit_test.go":        "checks the exit codes of command lines that start no node",
-	"internal/cli/serve_linux_test.go": "checks that serve rejects a closed --parent-fd",
+	"internal/test/testenv/node.go":                  "is the harness",
+	"internal/cli/exit_test.go":                      "checks the exit codes of command lines that start no node",
+	"internal/cli/serve_linux_test.go":               "checks that serve rejects a closed --parent-fd",
+	"internal/cli/serve_restart_integration_test.go": "needs every setting in the configuration file",
 }
 
 // assemblesServe reports whether a file passes the literal "serve" to os/exec, or lists that literal

@@ -206,7 +206,7 @@ var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxR
 	`internal/service\.(?:max(?:Buckets|Traces|IdleClients|Watched|SnapshotReaders|NamespaceWarnings|DefaultsRetry)|min(?:DefaultsRetry|CachedShards|Overdraft)|longest(?:Trace|Header|Pause))|` +
 	`internal/service/handler\.(?:max(?:Explained|ListedOwners|ShownBytes|ShownNames)|minRetention|(?:longest|shortest)Window)|` +
 	`internal/service/missed\.maxPendingSpans|internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/protocol/retry\.maxSteps|internal/gateway\.max(?:FailingAddresses|Segments|KeptBody|Verified)|` +
-	`internal/daemon/datadir\.(?:(?:longest|shortest)DomainPeriod|MaxDefaultsBytes)|internal/daemon\.maxPeerFrameBytes|internal/cli\.(?:longest|shortest)Window|internal/cli\.longestPreview|` +
+	`internal/daemon/datadir\.(?:(?:longest|shortest)DomainPeriod|MaxDefaultsBytes)|internal/daemon\.(?:maxPeerFrameBytes|minPeriod)|internal/cli\.(?:longest|shortest)Window|internal/cli\.longestPreview|` +
 	`pkg/client\.(?:max(?:NameBytes|ReasonBytes|ListUpdates|Buffered|Window|Flights|UnbatchedFlights|Deferred|Dials|Overdue)|longest\w+)|pkg/idgen\.(?:MaxStamp\w+|MaxV7\w+|maxLeases|maxDecimal)|pkg/idgen/alloc\.minSize)$`)
 
 // constants evaluates the constants in the source code.
