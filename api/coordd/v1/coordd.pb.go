@@ -16095,7 +16095,8 @@ type NodeStatus struct {
 	DiskFreeUnknown *bool `protobuf:"varint,55,opt,name=disk_free_unknown,json=diskFreeUnknown,proto3,oneof" json:"disk_free_unknown,omitempty"`
 	// unusable_files contains "users" or "tokens" while the node could not start again with its users
 	// file or a token file. Only the node's log has the error, which may quote the file. Releases up
-	// to 0.4.0 do not report this.
+	// to 0.4.0 do not report this. Releases after 0.5.0 add "configuration" for any other cause, and
+	// "unchecked" while the result is unknown.
 	UnusableFiles []string `protobuf:"bytes,56,rep,name=unusable_files,json=unusableFiles,proto3" json:"unusable_files,omitempty"`
 	// namespace_warnings describes the users whose default namespace this node's users file does not
 	// show. It names other users only to a user that can read every namespace.
