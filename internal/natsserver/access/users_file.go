@@ -3,6 +3,7 @@ package access
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nkeys"
@@ -136,12 +138,34 @@ var (
 
 const maxUserNameBytes = 512
 
-// Load reads a users file. Relative paths in the file are resolved against its directory.
+// lastLoaded spares a node the parsing of an unchanged file, which it loads for each poll and status.
+var lastLoaded atomic.Pointer[loadedFile]
+
+type loadedFile struct {
+	path   string
+	sum    [sha256.Size]byte
+	access natsserver.Access
+}
+
+// Load reads a users file. Relative paths in the file are resolved against its directory. The caller
+// must not modify the lists in the result.
 func Load(path string) (*natsserver.Access, error) {
 	text, err := ReadSecret(path)
 	if err != nil {
 		return nil, err
 	}
+	sum := sha256.Sum256(text)
+	if last := lastLoaded.Load(); last != nil && last.path == path && last.sum == sum {
+		return new(last.access), nil
+	}
+	a, err := parse(path, text)
+	if err == nil && a.Operator == nil { // an operator's file refers to other files
+		lastLoaded.Store(&loadedFile{path, sum, *a})
+	}
+	return a, err
+}
+
+func parse(path string, text []byte) (*natsserver.Access, error) {
 	doc, rest, err := yamlfile.Parse(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)

@@ -9,6 +9,9 @@ import (
 	"testing"
 
 	"github.com/nats-io/nkeys"
+
+	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 func write(t *testing.T, mode os.FileMode, text string) string {
@@ -159,5 +162,22 @@ func TestUserFileInGuideLoads(t *testing.T) {
 	a, err := Load(write(t, 0o600, "users:\n"+text))
 	if err != nil || !found || len(a.Users) != 5+len(console()) {
 		t.Errorf("%v", err)
+	}
+}
+
+// This test is not parallel, because the process remembers only one file.
+func TestLoadParsesOnlyChangedFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "users.yaml")
+	load := func(password string) *natsserver.User {
+		testenv.Must(t, os.WriteFile(path, []byte("users: [{user: a, status: true, password: "+password+"}]"), 0o600))
+		a, err := Load(path)
+		testenv.Must(t, err)
+		return &a.Users[0]
+	}
+	if first := load("one"); load("one") != first {
+		t.Error("Load parsed an unchanged file again, want the earlier users")
+	}
+	if got := load("two").Password; got != "two" {
+		t.Errorf("Load of a changed file returned the password %q, want two", got)
 	}
 }
