@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -19,8 +18,6 @@ import (
 const (
 	// minPeriod is the shortest period that the Raft node and the peer transports accept.
 	minPeriod = 100 * time.Microsecond
-	// restartCheckTimeout limits the wait of a status request, because a file system can hang.
-	restartCheckTimeout = 400 * time.Millisecond
 	// Status requests cause checks for at most a tenth of the time, averaged over restartCheckWindow.
 	restartCheckWindow = 5 * time.Second
 )
@@ -53,7 +50,8 @@ type restartChecks struct {
 	logged  string     // the last error; guarded by running
 
 	mu         sync.Mutex
-	pending    <-chan struct{} // closed when the check ends or times out; nil without a check
+	pending    chan struct{} // closed when the check ends; nil without a check
+	began      time.Time
 	reuseUntil time.Time
 	kinds      []string // the result of the last check
 	tlsErr     error
@@ -101,18 +99,18 @@ func (d *Daemon) findUnusableFiles() (kinds []string, tlsErr error) {
 }
 
 // describeRestart checks the next start, and adds the result to a status.
-func (d *Daemon) describeRestart(st *coorddv1.NodeStatus) {
+func (d *Daemon) describeRestart(st *coorddv1.NodeStatus, limit time.Duration) {
 	r := &d.restart
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if began := time.Now(); r.pending == nil && began.After(r.reuseUntil) {
-		ctx, finish := context.WithTimeout(context.Background(), restartCheckTimeout)
-		r.pending = ctx.Done()
+		r.pending = make(chan struct{})
+		r.began = began
 		go func() {
-			defer finish()
 			kinds, tlsErr := d.findUnusableFiles()
 			r.mu.Lock()
 			defer r.mu.Unlock()
+			close(r.pending)
 			r.pending = nil
 			r.kinds, r.tlsErr = kinds, tlsErr
 			credit := min(time.Since(r.reuseUntil), restartCheckWindow)
@@ -120,8 +118,12 @@ func (d *Daemon) describeRestart(st *coorddv1.NodeStatus) {
 		}()
 	}
 	if pending := r.pending; pending != nil {
+		timeout := time.After(limit - time.Since(r.began))
 		r.mu.Unlock()
-		<-pending
+		select {
+		case <-pending:
+		case <-timeout:
+		}
 		r.mu.Lock()
 		if r.pending == pending {
 			st.UnusableFiles = []string{health.Unchecked}

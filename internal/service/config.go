@@ -112,8 +112,9 @@ type Config struct {
 	// Describe, if set, adds status details that are not available to the service, such as
 	// addresses and disk statistics.
 	Describe func(*coorddv1.NodeStatus)
-	// DescribeRestart, if set, adds whether the node could start again. It may wait for files.
-	DescribeRestart func(*coorddv1.NodeStatus)
+	// DescribeRestart, if set, adds whether the node could start again. It waits for files until the
+	// check has run for limit.
+	DescribeRestart func(st *coorddv1.NodeStatus, limit time.Duration)
 }
 
 // Limits holds the request limits. Zero fields use the defaults shown in parentheses. The machine

@@ -76,7 +76,7 @@ func (s *Service) HandlePeerRequest(ctx context.Context, from raft.MemberID, bod
 		st.WallClock = timestamppb.New(s.cfg.WallClock())
 		return document.Encode(st, false)
 	case string(fullStatusRequest):
-		return document.Encode(s.basicStatus(), false)
+		return document.Encode(s.statusWithin(peerRequestTimeout/6), false) // a peer may relay it to `member can-stop`
 	case string(testWriteRequest):
 		if r := s.leadership.Load(); r != nil {
 			r.progress.testWrite(ctx, from)

@@ -52,3 +52,17 @@ func TestPeerStatusOmitsUnusableFiles(t *testing.T) {
 			st.UnusableFiles)
 	}
 }
+
+func TestRelayedStatusHasCheckOfNextStart(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
+		c.DescribeRestart = func(st *coorddv1.NodeStatus, _ time.Duration) { st.UnusableFiles = []string{"users"} }
+	})
+	body, err := b.s.HandlePeerRequest(t.Context(), 2, fullStatusRequest)
+	check(t, err)
+	st := new(coorddv1.NodeStatus)
+	check(t, proto.Unmarshal(body, st))
+	if len(st.UnusableFiles) != 1 {
+		t.Errorf("the full status for a peer has unusable_files %q, want users", st.UnusableFiles)
+	}
+}

@@ -20,6 +20,8 @@ import (
 const (
 	// inspectTimeout limits how long a status request waits for a busy applier.
 	inspectTimeout = 200 * time.Millisecond
+	// restartCheckTimeout limits its wait for the check of the next start, because a file system can hang.
+	restartCheckTimeout = 400 * time.Millisecond
 	// contactLimit is the number of election timeouts that may pass without contact before a peer
 	// is reported as disconnected.
 	contactLimit = 4
@@ -65,15 +67,17 @@ func (s *Service) publishStatus(response *nats.Msg, m proto.Message, asJSON bool
 }
 
 // Status returns this node's view of itself and the cluster.
-func (s *Service) Status() *coorddv1.NodeStatus {
+func (s *Service) Status() *coorddv1.NodeStatus { return s.statusWithin(restartCheckTimeout) }
+
+func (s *Service) statusWithin(limit time.Duration) *coorddv1.NodeStatus {
 	st := s.basicStatus()
 	if s.cfg.DescribeRestart != nil {
-		s.cfg.DescribeRestart(st)
+		s.cfg.DescribeRestart(st, limit)
 	}
 	return st
 }
 
-// basicStatus returns the part of the status that members need from each other.
+// basicStatus returns the status without the check of the next start.
 func (s *Service) basicStatus() *coorddv1.NodeStatus {
 	st := s.node.Status()
 	m := &coorddv1.NodeStatus{
