@@ -99,6 +99,8 @@ type Daemon struct {
 	access          accessWatch
 	stopAccessWatch func() // stops watchAccess; may be nil
 
+	users *usage.Users // nil without --metrics-names or a users file
+
 	identifying atomic.Bool // set until the embedded NATS server reloads with the cluster ID
 
 	creds          atomic.Pointer[credentials.Credentials] // nil without TLS
@@ -119,6 +121,10 @@ func newDaemon(cfg config.Config, log hclog.Logger) *Daemon {
 	d.usage.Logger = d.log.Named("usage")
 	d.usage.NamesAllowed = cfg.MetricsNames
 	d.metrics.MustRegister(d.usage, usage.Memory{})
+	if cfg.MetricsNames && cfg.NATSUsers != "" {
+		d.users = usage.NewUsers(d.userNames)
+		d.metrics.MustRegister(d.users)
+	}
 	return d
 }
 
@@ -233,7 +239,7 @@ func (d *Daemon) start(ctx context.Context) error {
 	}
 	d.serveAll()
 	if d.cfg.NATSUsers != "" || d.cfg.HasTokens() {
-		d.stopAccessWatch = inBackground(d.watchAccess)
+		d.stopAccessWatch = inBackground(d.watchAccess, d.sweepUsers)
 	}
 	return nil
 }

@@ -35,6 +35,7 @@ func (d *Daemon) startAPI() error {
 		MemoryLimit:      memoryLimit(),
 		AdmitConnection:  d.httpConns.assign,
 		Overloaded:       d.usage.Overloaded,
+		CountRequest:     d.users.Add,
 		CutOff:           d.svc.CutOff,
 		Cluster:          d.svc.Cluster,
 		VersionLimit:     d.svc.VersionLimit,

@@ -67,6 +67,7 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 		AffordableClients: (&usage.Connections{Memory: memory, Each: clientConnBytes}).Limit,
 		MemoryLimit:       memory,
 		Overloaded:        d.usage.Overloaded,
+		LoggedIn:          d.users.Connected,
 		StopTimeout:       d.cfg.NATSStopTimeout(),
 		RouteListen:       d.cfg.NATSClusterListen,
 		Routes:            d.cfg.NATSRoutes,

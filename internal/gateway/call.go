@@ -116,6 +116,10 @@ func (c *call) serve() (err error) {
 			return err
 		}
 		defer c.g.callers.done(c.x)
+		if count := c.g.cfg.CountRequest; count != nil {
+			count(c.login.User, 1)
+			defer count(c.login.User, -1)
+		}
 		if !c.route.allows(c.login.Role) {
 			return c.route.tokenDenial()
 		}

@@ -81,6 +81,8 @@ type Config struct {
 	// Overloaded receives the namespace, or "" if there is none, of each request that a full pool
 	// rejects. May be nil.
 	Overloaded func(namespace string)
+	// CountRequest receives 1 when a request has logged in, and -1 when it ends. May be nil.
+	CountRequest func(user string, delta int)
 	// MemoryLimit is the memory limit of the process in bytes, or 0 if there is none.
 	MemoryLimit uint64
 	// KeepCaller is the idle timeout of a caller's NATS connection. The default is one minute.

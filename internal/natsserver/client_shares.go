@@ -101,11 +101,14 @@ func (s *clientShares) forget(id uint64) {
 func (s *Server) shareClients() *clientShares {
 	shares := newClientShares(s.cfg.MaxClients)
 	shares.clients = func() int { return s.srv.NumClients() }
-	shares.connected = func(id uint64) bool { return s.srv.GetClient(id) != nil }
+	shares.connected = s.IsConnected
 	shares.affordable = s.cfg.AffordableClients
 	shares.disconnect = s.disconnect
 	return shares
 }
+
+// IsConnected reports whether a client connection is open.
+func (s *Server) IsConnected(id uint64) bool { return s.srv.GetClient(id) != nil }
 
 func (s *Server) disconnect(id uint64, tenant string) {
 	// Closing flushes the connection, which may block.

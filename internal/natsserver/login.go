@@ -36,6 +36,7 @@ type logins struct {
 	deadlines *sync.Map               // certificate expiry by connection ID
 	log       *logBridge
 	shares    *clientShares
+	loggedIn  func(user string, conn uint64) // may be nil
 
 	mu         sync.RWMutex
 	users      map[string]login            // by name or public NKey
@@ -138,6 +139,8 @@ func (l *logins) Check(c server.ClientAuthentication) bool {
 	c.RegisterUser(&u.User)
 	if inProcess {
 		u.tenant = inProcessTenant
+	} else if l.loggedIn != nil {
+		l.loggedIn(name, c.GetID())
 	}
 	l.shares.add(c.GetID(), u.tenant)
 	return true

@@ -92,6 +92,8 @@ type Config struct {
 
 	// Overloaded, if not nil, receives the namespace of a client that is closed because of a limit.
 	Overloaded func(namespace string)
+	// LoggedIn, if not nil, receives each login of a network client that is in Access.Users.
+	LoggedIn func(user string, conn uint64)
 	// MemoryLimit is the memory of the process, which bounds the output for slow clients. 0 means none.
 	MemoryLimit uint64
 
@@ -187,6 +189,7 @@ func Start(cfg Config) (*Server, error) {
 	s.srv = srv
 	s.log = newLogBridge(cfg.Logger)
 	s.logins.log = s.log
+	s.logins.loggedIn = cfg.LoggedIn
 	s.opts = opts.Clone()
 	s.log.handshakeFailed = cfg.HandshakeFailed
 	srv.SetLoggerV2(s.log, s.log.debug, false, false)

@@ -44,7 +44,7 @@ func TestReferenceMetrics(t *testing.T) {
 		"standard `go_*` and `process_*` metrics. See [Monitoring](../monitoring.md) for scraping and",
 		"[Alerts](../alerts.md) for the alert rules.")
 	p.Text("Histograms have 16 classic buckets, starting at 100 µs and doubling, and are also exposed as",
-		"native histograms. No label contains a lock, session or sequence name, unless the node runs",
+		"native histograms. No label contains a lock, session, sequence or user name, unless the node runs",
 		"with `--metrics-names`. The `op` label is a",
 		"[protocol verb](../protocol.md#subjects), such as `"+verb.LockAcquire.Name+"`, or an",
 		"[HTTP route](routes.md). The `code` label is `OK`, an [error code](errors.md), or `CANCELED`",
@@ -55,6 +55,7 @@ func TestReferenceMetrics(t *testing.T) {
 		visit(&machine.QuotaInfo{Namespace: "default"})
 		return true
 	}))
+	m.MustRegister(usage.NewUsers(func() []string { return []string{"app"} }))
 	all := gather(t, m)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if f := all[name]; strings.HasPrefix(name, namespace+"_") {

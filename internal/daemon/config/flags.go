@@ -149,7 +149,7 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 	f.BoolVar(&cfg.Insecure, "insecure", false,
 		"allow non-loopback listeners without TLS; with a certificate, allow both TLS and plaintext peers")
 	f.BoolVar(&cfg.MetricsNames, "metrics-names", false,
-		"export the names of unhealthy jobs and shard groups in all namespaces as metric labels")
+		"export the names of users, and of unhealthy jobs and shard groups in all namespaces, as metric labels")
 	f.BoolVar(&cfg.Pprof, "pprof", false, "serve Go profiles at /debug/pprof/ on the HTTP address")
 	f.StringVar(&cfg.LogLevel, "log-level", "info", "log level: trace, debug, info, warn, error or off")
 	f.StringVar(&cfg.LogFormat, "log-format", "text", "log format: text or json")

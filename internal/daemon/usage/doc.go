@@ -1,3 +1,3 @@
-// Package usage exports, as Prometheus metrics, how close the namespaces are to their quotas and
-// how close the process is to its memory limit.
+// Package usage exports, as Prometheus metrics, how close the namespaces are to their quotas, how
+// close the process is to its memory limit, and which users are idle.
 package usage
