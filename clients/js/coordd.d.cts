@@ -71,7 +71,7 @@ export type OnceOptions = LockOptions & {
   /** How long the mark is kept. Default: 35 days, or ten periods and at least an hour. */
   keep?: Duration
   /**
-   * If true, the scheduled time alone identifies a run, so an edited schedule repeats no run.
+   * If true, the scheduled time alone identifies a run, so a time in two schedules runs once.
    * If false, each schedule has its own runs. The default is false with a warning.
    */
   byTime?: boolean

@@ -52,7 +52,7 @@ func (o *onceFlags) add(f *pflag.FlagSet) {
 		"with --once-cron or --once-per, 10 times the interval, minimum 1h)")
 	f.BoolVar(&o.quiet, "quiet", false, "print only warnings if the job is already done or running")
 	f.BoolVar(&o.byTime, "once-by-time", false, "identify a run of --once-cron by its scheduled time alone, so that "+
-		"editing the schedule repeats no run; set to false if several schedules share the lock")
+		"a time in both an old and a new schedule runs once; set to false if several schedules share the lock")
 	commandLineOnly(f, "once", "once-cron", "timezone", "once-per", "once-keep", "quiet", "once-by-time")
 }
 

@@ -60,7 +60,7 @@ func Period(d time.Duration) LockOption {
 }
 
 // ByTime selects what identifies a run of a cron job. If enabled, the scheduled time alone does, so
-// callers with an old and an edited schedule do not repeat a run. Otherwise the whole key does, so
+// a time in both an old and an edited schedule runs once. Otherwise the whole key does, so
 // two schedules can share a lock name.
 //
 // The default is like ByTime(false), but logs a warning if another schedule has completed the same

@@ -187,8 +187,8 @@ class Client:
 
         key, per, cron: exactly one selects the job: by key, by period, or by the latest scheduled
             time of a cron expression in `timezone` (default UTC). Weekday 0 is Sunday.
-        by_time: if true, the scheduled time alone identifies a run, so an edited schedule repeats
-            no run. If false, each schedule has its own runs. The default is false with a warning.
+        by_time: if true, the scheduled time alone identifies a run, so a time in two schedules runs
+            once. If false, each schedule has its own runs. The default is false with a warning.
         wait: an explicit wait also covers an outage before the client has reached any node.
         keep: how long the record is kept. Default: 35 days for a key, ten intervals otherwise.
         The other options are those of `lock`.

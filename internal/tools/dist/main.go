@@ -23,6 +23,7 @@ var packed = []string{
 	"systemd/coordd.yaml=deploy/systemd/coordd.yaml", "systemd/tls.conf=deploy/systemd/tls.conf",
 	"systemd/setup.sh=deploy/systemd/setup.sh", "systemd/clear-node.sh=deploy/systemd/clear-node.sh",
 	"systemd/install-node.sh=deploy/systemd/install-node.sh",
+	"systemd/edit-schedule.sh=deploy/systemd/edit-schedule.sh",
 	"systemd/install-users.sh=deploy/systemd/install-users.sh",
 	"systemd/install-certificates.sh=deploy/systemd/install-certificates.sh",
 }
