@@ -233,6 +233,7 @@ func TestManualOperations(t *testing.T) {
 	if out := m.run(m.blocks("quotas: Add a team")...); !strings.Contains(out, "namespace billing\n") {
 		t.Errorf("the new team's lock printed %q, want the namespace billing", out)
 	}
+	m.follow("quotas: Change a quota")
 	m.must("coordd seq create orders\ncoordd id next --format snowflake")
 
 	m.follow("membership: Add a node")
