@@ -530,6 +530,9 @@ test-recipes: ## run the manual's crontab, timer and CronJob commands, job upser
 test-manual: ## run the manual's deploy, join, backup, restore and upgrade procedures as printed, also with faults, in network namespaces (needs root, ip, strace)
 	$(GO) test -tags net -count=1 -timeout 30m -v -run '^TestManual' ./internal/test/e2e
 
+test-changes: ## change users, schedules, quotas and certificates as the manual prints, beside holders and jobs of every client (needs root, ip, nft, python3, node)
+	$(GO) test -tags net -count=1 -timeout 20m -v -run '^TestRoutineChanges$$' ./internal/test/e2e
+
 ##@ Benchmarks
 
 bench: ## run the package benchmarks

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -61,6 +62,9 @@ type site struct {
 	t     *testing.T
 	dir   string
 	units map[string]*systemdUnit
+
+	shippedTimeouts atomic.Bool                              // disables the longer timeouts for a busy machine
+	reloadHook      atomic.Pointer[func(*systemdUnit) error] // if set, replaces `systemctl reload`
 }
 
 // newSite creates the machines. The home directory of adminHost resembles a clone after
@@ -138,7 +142,10 @@ func (s *site) command(host string, args ...string) *exec.Cmd {
 // shell runs a script on adminHost, stops at the first failing command, and returns the output.
 // Exported variables carry over to the next script, as in one terminal.
 func (s *site) shell(script string) (string, error) {
-	script = ". ./.environment\nexport COORDD_TIMEOUT=1m\n" + script + "\nexport -p > .environment"
+	if !s.shippedTimeouts.Load() {
+		script = "export COORDD_TIMEOUT=1m\n" + script
+	}
+	script = ". ./.environment\n" + script + "\nexport -p > .environment"
 	p, err := testenv.Launch(s.command(adminHost, "sh", "-ec", script), filepath.Join(s.dir, "shell.log"))
 	if err != nil {
 		return "", err
@@ -155,7 +162,12 @@ func (s *site) serveSystemctl() {
 	handle := func(w http.ResponseWriter, r *http.Request) {
 		err := errors.New("this host has no coordd service")
 		if u := s.units[strings.TrimPrefix(r.URL.Path, "/")]; u != nil {
-			err = u.systemctl(r.FormValue("command"))
+			command := r.FormValue("command")
+			if hook := s.reloadHook.Load(); hook != nil && command == "reload coordd" {
+				err = (*hook)(u)
+			} else {
+				err = u.systemctl(command)
+			}
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -230,8 +242,11 @@ func (u *systemdUnit) start() error {
 	script := fmt.Sprintf(`install -d -m 700 -o %[2]s -g %[2]s /var/lib/%[3]s
 cd /var/lib/%[3]s
 umask 077
-export NOTIFY_SOCKET=%[4]s COORDD_ELECTION_TIMEOUT_MIN=1s
+export NOTIFY_SOCKET=%[4]s
 exec setpriv --reuid %[2]s --regid %[2]s --clear-groups --pdeathsig keep %[1]s`, m[1], m[2], m[3], socket)
+	if !u.site.shippedTimeouts.Load() {
+		script = "export COORDD_ELECTION_TIMEOUT_MIN=1s\n" + script
+	}
 	u.proc, err = testenv.Launch(u.site.command(u.host, "sh", "-ec", script), root+".log")
 	return err
 }
