@@ -28,7 +28,7 @@ record=$(coordd job get -o text -- "$job")
 read -r state _ _ old_time old_zone _ <<END
 $(printf '%s\n' "$record" | sed -nE '2s/^.*  (OK|RUNNING|FAILED|OVERDUE|UNKNOWN)  /\1 /p')
 END
-[ "$state" = OK ] || reject "$job has the state $state; complete its due run with the old schedule first"
+[ "$state" = OK ] || reject "$job has the state $state; retry after a successful run of the old schedule"
 [ "$old_zone" != - ] || reject "$job has no recorded cron schedule"
 zone=${4-$old_zone}
 preview=$(coordd job next -o text --cron "$cron" --timezone "$zone" --count 1)
@@ -49,3 +49,7 @@ format() { TZ=$zone date -d "@$1" "+${2-%F %T %Z}"; }
 output=$(coordd lock run "$job" --once-cron "$cron" --timezone "$zone" --once-by-time=false \
   --owner edit-schedule --wait 0s --conflict-code 3 -- true 2>&1) || reject "$output"
 echo "Edit the schedule on all hosts before $(format $first)."
+# After an earlier call, the record no longer has the schedule of the unedited hosts.
+if printf '%s\n' "$record" | sed -n 5p | grep -q ' edit-schedule '; then
+  echo "The job has not run since the previous edit, so the deadline of that edit also applies."
+fi

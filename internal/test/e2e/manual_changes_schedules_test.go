@@ -103,6 +103,9 @@ func (c *routineChanges) editSchedule(e scheduleEdit, printed codeBlock, l *site
 		if postponed {
 			start(oldLine)
 			c.must(script)
+			if out := c.must(script); !strings.Contains(out, "deadline of that edit") {
+				c.t.Errorf("the repeated edit of %s printed %q, want a note about the first deadline", e.name, out)
+			}
 			editHosts()
 		}
 		start(newLine)
