@@ -31,7 +31,8 @@ func (c *call) awaitDefaultNamespace() (string, error) {
 		if c.g.noQuorum() && (c.route.inScope(verb.Stale) || c.route.path == "/namespaces") {
 			return ns, nil
 		}
-		if c.g.noQuorum() || time.Since(c.arrived) > c.g.cfg.Timeout || !c.sleep(c.g.ctx, defaultNamespacePoll) {
+		// A holder must have time left to renew at another node.
+		if c.g.noQuorum() || time.Since(c.arrived) > c.g.cfg.Timeout/2 || !c.sleep(c.g.ctx, defaultNamespacePoll) {
 			return "", errUnknownDefault
 		}
 	}
