@@ -3548,7 +3548,7 @@ type LockOnceRequest struct {
 	// reject that combination.
 	Elapsed *durationpb.Duration `protobuf:"bytes,9,opt,name=elapsed,proto3" json:"elapsed,omitempty"`
 	// If by_time is true, all cron keys with the same scheduled time identify one run, so an edited
-	// schedule repeats no run. Otherwise the whole key identifies the run. If by_time is absent, the
+	// schedule repeats no scheduled time. Otherwise the whole key identifies the run. If by_time is absent, the
 	// response also warns when another schedule has completed the same time. Releases up to 0.3.0
 	// reject the field.
 	ByTime        *bool `protobuf:"varint,10,opt,name=by_time,json=byTime,proto3,oneof" json:"by_time,omitempty"`
