@@ -114,6 +114,14 @@ func (s *Service) recordDefaults(ctx context.Context) error {
 	if err := r.controlWithin(ctx, agreed...); err != nil {
 		return err
 	}
+	records := s.sm.defaults.Load()
+	for _, report := range reports { // a first record may overrule a member's file
+		for _, change := range report.Changes {
+			if now := records.Of(change.User); change.From.HTTP == "" && now.HTTP != "" {
+				s.warnOfMove(change.User, change.To, now)
+			}
+		}
+	}
 	for _, c := range agreed { // no reload has reported a move by a restart
 		change := c.Body.(*machine.SetDefault)
 		s.warnOfMove(change.User, change.From, change.To)

@@ -108,8 +108,11 @@ func AgreedDefaults(records *machine.UserDefaults, reports []DefaultsReport) (ag
 			}
 		}
 	}
-	// If first records conflict, a permission is being added, and the file without it has the default.
-	slices.SortStableFunc(all, func(a, b machine.SetDefault) int { return globals(a.To) - globals(b.To) })
+	// If first records conflict, most voters keep their default. In a tie, a permission is probably being
+	// added, and the file without it has the default.
+	slices.SortStableFunc(all, func(a, b machine.SetDefault) int {
+		return cmp.Or(votes[b]-votes[a], globals(a.To)-globals(b.To))
+	})
 	decided := make(map[string]bool)
 	for _, change := range all {
 		supported := change.From == machine.UserDefault{} || votes[change] > voters/2

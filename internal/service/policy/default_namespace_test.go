@@ -68,17 +68,17 @@ func TestResolveNeverGuesses(t *testing.T) {
 	}
 }
 
-func TestFirstRecordPrefersFileWithoutAddedPermission(t *testing.T) {
-	for _, entries := range [][]string{{"a default", "a b", "a"}, {"a admin", "a", "a admin"}} {
+func TestConflictingFirstRecords(t *testing.T) {
+	for entries, winner := range map[string]string{"a default,a b,a": "a", "a admin,a": "a", "a,*,*": "*", "*,a,a": "a"} {
 		var reports []DefaultsReport
-		for _, entry := range entries {
+		for entry := range strings.SplitSeq(entries, ",") {
 			reports = append(reports, DefaultsReport{true, []machine.SetDefault{{User: "u", To: recordAfter(entry)}}})
 		}
 		var got []machine.UserDefault
 		for _, c := range AgreedDefaults(new(machine.UserDefaults), reports) {
 			got = append(got, c.Body.(*machine.SetDefault).To)
 		}
-		if want := []machine.UserDefault{recordAfter("a")}; !slices.Equal(got, want) {
+		if want := []machine.UserDefault{recordAfter(winner)}; !slices.Equal(got, want) {
 			t.Errorf("AgreedDefaults for %q returned %+v, want %+v", entries, got, want)
 		}
 	}
