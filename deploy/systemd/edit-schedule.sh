@@ -37,11 +37,11 @@ new_time=$(echo "$preview" | awk 'NR == 2 { print $3 }')
 old=$(date -d "$old_time" +%s)
 new=$(date -d "$new_time" +%s)
 first=$((old < new ? old : new))
-format() { TZ=$zone date -d "@$1" "+${2-%F %T %Z}"; }
+format() { TZ=${3-$zone} date -d "@$1" "+${2-%F %T %Z}"; }
 # A start can be 5 s early, so the last command would otherwise mark a future run as done.
 [ $first -gt $(($(date +%s) + 10)) ] || reject "a run is due at $(format $first); retry after that run"
-[ "$(format "$old" "$period")" = "$(format "$new" "$period")" ] ||
-  reject "the next run would move to another $3, from $(format "$old") to $(format "$new");" \
+[ "$(format "$old" "$period" "$old_zone")" = "$(format "$new" "$period")" ] ||
+  reject "the next run would move to another $3, from $(format "$old" "%F %T %Z" "$old_zone") to $(format "$new");" \
     "retry after $(format $first)"
 
 # The old schedule has done the work of the new schedule's latest time. Without a mark for that time,
@@ -49,6 +49,9 @@ format() { TZ=$zone date -d "@$1" "+${2-%F %T %Z}"; }
 output=$(coordd lock run "$job" --once-cron "$cron" --timezone "$zone" --once-by-time=false \
   --owner edit-schedule --wait 0s --conflict-code 3 -- true 2>&1) || reject "$output"
 echo "Edit the schedule on all hosts before $(format $first)."
+if ! coordd job get -o text -- "$job" | sed -n 2p | grep -qF -- "$cron"; then
+  echo "The record keeps its schedule until the next run, so the job may appear overdue. Do not run it by hand."
+fi
 # After an earlier call, the record no longer has the schedule of the unedited hosts.
 if printf '%s\n' "$record" | sed -n 5p | grep -q ' edit-schedule '; then
   echo "The job has not run since the previous edit, so the deadline of that edit also applies."

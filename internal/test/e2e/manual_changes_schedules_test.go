@@ -46,6 +46,18 @@ func (c *routineChanges) editSchedules(l *siteLogin, shift bool) (finish func())
 	zone, err := time.LoadLocation(fmt.Sprintf("Etc/GMT%+d", time.Now().UTC().Hour()-12))
 	testenv.Must(c.t, err)
 	printed := c.blocks("jobs: Edit a schedule")[0].with(forShop)
+	// These zones have the same time of day on different dates.
+	daily := fmt.Sprintf("'0 %d * * *'", (time.Now().UTC().Hour()+18)%24)
+	const inShop, script = "COORDD_NAMESPACE=shop ", "deploy/systemd/edit-schedule.sh zoned "
+	c.must(inShop + "coordd lock run zoned --once-by-time --timezone Etc/GMT+12 --once-cron " + daily + " -- true")
+	c.expectRejected(inShop+script+daily+" day Etc/GMT-12", "another day")
+	const kept = "keeps its schedule"
+	if out := c.must(inShop + script + strings.Replace(daily, "'0", "'1", 1) + " day"); strings.Contains(out, kept) {
+		c.t.Errorf("the edit printed %q, want no %q", out, kept)
+	}
+	if out := c.must(inShop + script + daily + " day"); !strings.Contains(out, kept) {
+		c.t.Errorf("the reverted edit printed %q, want %q", out, kept)
+	}
 	var steps []func()
 	for i, edit := range scheduleEdits {
 		if shift {
