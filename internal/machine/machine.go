@@ -95,7 +95,7 @@ type state struct {
 	quotas quotaTable
 
 	secret   *ClusterSecret // nil until the upgrade is finished
-	defaults *UserDefaults
+	defaults *defaultTable
 
 	totals totals
 }
@@ -189,7 +189,7 @@ func New() *Machine {
 			jobs:      newJobTable(),
 			shards:    newShardTable(),
 			quotas:    newQuotaTable(),
-			defaults:  new(UserDefaults),
+			defaults:  new(defaultTable),
 		},
 		stamp:  1,
 		due:    btree.NewBTreeGOptions(dueOrder, btree.Options{NoLocks: true}),

@@ -67,7 +67,7 @@ type stateReader interface {
 	Counts() Counts
 	Namespaces(after string, limit int) []string
 	Totals(ns string) Totals
-	UserDefaults() *UserDefaults
+	UserDefaults() UserDefaults
 	Quota(ns string) QuotaInfo
 	Quotas(after string, limit int) []QuotaInfo
 	Save(w io.Writer) error

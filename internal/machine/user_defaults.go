@@ -32,29 +32,35 @@ func (b *SetDefault) fields(f fields, _ byte) fields {
 	return f
 }
 
-// UserDefaults is an immutable table of records, which any goroutine may read.
-type UserDefaults struct {
+// UserDefaults is an immutable table of records, which any goroutine may read. Like [Replica], it
+// hides the B-tree.
+type UserDefaults interface {
+	Of(user string) UserDefault
+	Encode() []byte
+}
+
+type defaultTable struct {
 	byUser btree.Map[string, UserDefault]
 }
 
 // Of returns the record of a user.
-func (t *UserDefaults) Of(user string) UserDefault {
+func (t *defaultTable) Of(user string) UserDefault {
 	d, _ := t.byUser.Get(user)
 	return d
 }
 
-// UserDefaults returns the same pointer until a record changes.
-func (v *View) UserDefaults() *UserDefaults { return v.s.defaults }
+// UserDefaults returns the same value until a record changes.
+func (v *View) UserDefaults() UserDefaults { return v.s.defaults }
 
 func (m *Machine) setDefault(c *Command, _ uint64) Reply {
 	if b := c.Body.(*SetDefault); m.defaults.Of(b.User) == b.From {
-		m.defaults = &UserDefaults{*m.defaults.byUser.Copy()}
+		m.defaults = &defaultTable{*m.defaults.byUser.Copy()}
 		m.defaults.byUser.Set(b.User, b.To)
 	}
 	return m.ok()
 }
 
-func (t *UserDefaults) records(r *recorder) {
+func (t *defaultTable) records(r *recorder) {
 	t.byUser.Scan(func(user string, d UserDefault) bool {
 		rec := r.begin(recUserDefault)
 		rec.string(&user)
@@ -63,7 +69,7 @@ func (t *UserDefaults) records(r *recorder) {
 	})
 }
 
-func (t *UserDefaults) load(f *fields) {
+func (t *defaultTable) load(f *fields) {
 	user := f.r.string()
 	var d UserDefault
 	d.fields(f)
@@ -74,7 +80,7 @@ func (t *UserDefaults) load(f *fields) {
 }
 
 // Encode returns the records that [Downgrade] drops, for [Machine.ReinstateDefaults].
-func (t *UserDefaults) Encode() (data []byte) {
+func (t *defaultTable) Encode() (data []byte) {
 	t.records(&recorder{f: func(rec []byte) bool {
 		data = append(data, rec[1:]...)
 		return true
@@ -87,7 +93,7 @@ func (t *UserDefaults) Encode() (data []byte) {
 func (m *Machine) ReinstateDefaults(data []byte, secret [ClusterSecretBytes]byte) error {
 	m.version = max(m.version, version.V060)
 	m.setSecret(&Command{Body: &SetSecret{Secret: secret[:]}}, 0)
-	m.defaults = new(UserDefaults)
+	m.defaults = new(defaultTable)
 	f := &fields{reads: true, r: reader{data: data}}
 	for len(f.r.data) > 0 && f.r.err == nil {
 		m.defaults.load(f)

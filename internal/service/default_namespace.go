@@ -68,7 +68,7 @@ func (s *Service) usersFile() *usersFile {
 			if before.Shown() == u.Shown() {
 				u.since = before.since
 			}
-			record := s.sm.defaults.Load().Of(name)
+			record := s.sm.UserDefaults().Of(name)
 			s.warnOfMove(name, before.Default(record), u.Default(record))
 		}
 		f.users[name] = u
@@ -116,7 +116,7 @@ func (s *Service) DefaultNamespace(user string, overHTTP bool) (ns string, known
 		limit := s.node.LowestVersion() // a new cluster has none at first, and then finishes by itself
 		st.Held = limit < version.V060 && (limit != 0 || !st.Recording)
 	}
-	return u.Resolve(s.sm.defaults.Load().Of(user), st, overHTTP)
+	return u.Resolve(s.sm.UserDefaults().Of(user), st, overHTTP)
 }
 
 // isAlone computes policy.RecordState.Alone.
@@ -133,7 +133,7 @@ func (s *Service) namespaceWarnings(reply string) (warnings []string) {
 	f := s.usersFile()
 	caller, _, _ := strings.Cut(strings.TrimPrefix(reply, natsserver.InboxPrefix("")), ".")
 	seesAll := f.users[caller] != nil && f.users[caller].readsAll
-	records := s.sm.defaults.Load()
+	records := s.sm.UserDefaults()
 	unnamed := 0
 	for _, name := range f.names {
 		u, record := f.users[name], records.Of(name)

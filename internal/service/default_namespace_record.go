@@ -65,7 +65,7 @@ func (s *Service) syncDefaultsOnce() (done bool, err error) {
 // defaultChanges returns the changes that this node's file requires. First records come first,
 // because requests wait for them.
 func (s *Service) defaultChanges() []machine.SetDefault {
-	f, records := s.usersFile(), s.sm.defaults.Load()
+	f, records := s.usersFile(), s.sm.UserDefaults()
 	var first, later []machine.SetDefault
 	for _, name := range f.names {
 		from := records.Of(name)
@@ -107,14 +107,14 @@ func (s *Service) recordDefaults(ctx context.Context) error {
 		})
 	}
 	wg.Wait()
-	agreed := policy.AgreedDefaults(s.sm.defaults.Load(), reports)
+	agreed := policy.AgreedDefaults(s.sm.UserDefaults(), reports)
 	if err := errors.Join(errs...); err != nil || len(agreed) == 0 {
 		return err
 	}
 	if err := r.controlWithin(ctx, agreed...); err != nil {
 		return err
 	}
-	records := s.sm.defaults.Load()
+	records := s.sm.UserDefaults()
 	for _, report := range reports { // a first record may overrule a member's file
 		for _, change := range report.Changes {
 			if now := records.Of(change.User); change.From.HTTP == "" && now.HTTP != "" {

@@ -57,7 +57,7 @@ type StateMachine struct {
 
 	secret atomic.Pointer[machine.ClusterSecret] // nil until the upgrade is finished
 
-	defaults        atomic.Pointer[machine.UserDefaults]
+	defaults        atomic.Value  // machine.UserDefaults
 	defaultsChanged chan struct{} // signals new records, a new version or a new users file
 
 	raiseLimit limitRaiser // nil without a Raft node
@@ -139,7 +139,9 @@ func (sm *StateMachine) SetObserver(o ApplyObserver, behind uint64) {
 func (sm *StateMachine) Machine() machine.Replica { return sm.machine }
 
 // UserDefaults returns the applied records. Any goroutine may call it.
-func (sm *StateMachine) UserDefaults() *machine.UserDefaults { return sm.defaults.Load() }
+func (sm *StateMachine) UserDefaults() machine.UserDefaults {
+	return sm.defaults.Load().(machine.UserDefaults)
+}
 
 // Restored is called by the Raft node, which never stops a restored cluster in favor of another.
 func (sm *StateMachine) Restored() bool { return sm.restored.Load() }

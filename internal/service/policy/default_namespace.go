@@ -95,7 +95,7 @@ type DefaultsReport struct {
 // AgreedDefaults returns the commands for the reports of all members. One member suffices for a user's
 // first record, because clients may already use that member. Any other change needs a quorum of the
 // voters, so that an outdated file on one member moves nothing.
-func AgreedDefaults(records *machine.UserDefaults, reports []DefaultsReport) (agreed []machine.Command) {
+func AgreedDefaults(records machine.UserDefaults, reports []DefaultsReport) (agreed []machine.Command) {
 	var all []machine.SetDefault
 	votes := make(map[machine.SetDefault]int)
 	voters := 0

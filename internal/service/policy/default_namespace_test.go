@@ -75,7 +75,7 @@ func TestConflictingFirstRecords(t *testing.T) {
 			reports = append(reports, DefaultsReport{true, []machine.SetDefault{{User: "u", To: recordAfter(entry)}}})
 		}
 		var got []machine.UserDefault
-		for _, c := range AgreedDefaults(new(machine.UserDefaults), reports) {
+		for _, c := range AgreedDefaults(machine.NewReplica().Live().UserDefaults(), reports) {
 			got = append(got, c.Body.(*machine.SetDefault).To)
 		}
 		if want := []machine.UserDefault{recordAfter(winner)}; !slices.Equal(got, want) {
