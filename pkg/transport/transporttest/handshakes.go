@@ -26,7 +26,8 @@ func awaitRejected(t *testing.T, kind transport.Rejection, by *node, others ...*
 	}
 	// A transport counts a rejection before it logs it.
 	Await(t, "the rejection is logged", func() bool { return by.Lines("refused", "kind="+string(kind)) > 0 })
-	if n := by.Lines("refused", "kind="+string(kind)); n > len(others)+1 {
+	// A caller can be logged once before SetPeers lists it, and once as a member.
+	if n := by.Lines("refused", "kind="+string(kind)); n > 2*len(others)+1 {
 		t.Errorf("%d rejections of kind %s produced %d log lines", by.Rejections(kind), kind, n)
 	}
 }
