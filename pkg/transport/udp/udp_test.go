@@ -32,7 +32,9 @@ func newPair(t testing.TB, edit func(*udp.Config)) *pair {
 	for i := range p.ends {
 		id := raft.MemberID(i + 1)
 		p.watches[i] = transporttest.NewWatch()
-		cfg := udp.Config{Socket: p.network.socket(id), TCP: tcp.Config{Listen: "127.0.0.1:0", Observer: p.watches[i], Logger: p.watches[i].Logger()}}
+		// The tests send datagrams to Addr. An ephemeral TCP port can belong to another UDP socket.
+		listen := testenv.Addresses(t, 1)[0]
+		cfg := udp.Config{Socket: p.network.socket(id), TCP: tcp.Config{Listen: listen, Observer: p.watches[i], Logger: p.watches[i].Logger()}}
 		// A stall must neither close a connection nor move messages to TCP.
 		cfg.TCP.ConnectTimeout, cfg.TCP.HandshakeTimeout, cfg.TCP.RequestTimeout = time.Hour, time.Hour, time.Hour
 		cfg.TCP.IdleTimeout, cfg.TCP.PingInterval = time.Hour, 10*time.Second
