@@ -22,7 +22,7 @@ echo "ran $*"
 echo "niceness $(nice)"
 [ "$1" != "$KILL" ] || kill -KILL 0
 [ "$1" != "$SKIP" ] || echo "SKIPPED: no database"
-[ "$1" != "$FAIL" ]
+[ "$1" != "$FAIL" ] || { echo "--- FAIL: TestExample"; exit 1; }
 `
 
 func TestCIScriptReportsEveryStep(t *testing.T) {
@@ -40,6 +40,7 @@ func TestCIScriptReportsEveryStep(t *testing.T) {
 		{name: "two groups", args: "race explore", want: `(?s)ran test-race.*ran fuzz`, unwanted: `ran test\n`},
 		{name: "failure", args: "unit lint", env: "FAIL=test", code: 1,
 			want: `(?s)FAILED( +\d+:\d\d){2} +unit +make test\npassed .*make check-static\n.* 1 failed, 0 skipped\n$`},
+		{name: "failed test is named", args: "unit", env: "FAIL=test", code: 1, want: `(?s)== Results.*make test:\n--- FAIL: TestExample\n`},
 		{name: "idle step fails", args: "unit lint", env: "FAIL=sim", code: 1, want: `FAILED .* make sim SEEDS=300\n`},
 		{name: "priority", args: "lint", want: `ran lint-go\nniceness 19\n`},
 		{name: "idle steps are killed", args: "lint", env: "KILL=lint-go", code: 1, want: "ended early"},
