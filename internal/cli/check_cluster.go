@@ -43,7 +43,7 @@ func checkClusterCommand() *cobra.Command {
 			"  clocks        clock skew is at most one second\n" +
 			"  lag           no node is far behind in applying the log\n" +
 			"  commits       writes commit, and all nodes receive them\n" +
-			"  nats          all nodes are connected to NATS, and all routes are up\n" +
+			"  nats          all nodes can use NATS, routes are up, and no subject is shared\n" +
 			"  disk          disks have free space and are not stalled\n" +
 			"  certificates  the files load, and all chains are trusted and last 30 more days\n" +
 			"  access        no node reports an unusable users or token file\n" +
@@ -462,6 +462,12 @@ func (j *clusterChecker) nats() {
 			if health.LacksRoute(n, other) && !other.GetStopping() {
 				problems = append(problems, fmt.Sprintf("%s has no route to %s", n.GetName(), other.GetName()))
 			}
+		}
+	}
+	for _, code := range []health.Code{health.NATSShared, health.NATSDenied} {
+		if found, remedy := j.st.findProblems(code); len(found) > 0 {
+			problems = append(problems, found...)
+			advice = remedy
 		}
 	}
 	j.addFinding("nats", result, problems, "all connected", advice)

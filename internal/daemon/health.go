@@ -192,18 +192,13 @@ func isCommitting(st *node.Status) error {
 }
 
 func (d *Daemon) checkNATS(ctx context.Context) error {
-	yielded := d.svc.NATSYielded()
-	switch {
-	case !d.conn.IsConnected():
-		return errors.New("not connected to NATS")
-	case yielded != nil:
-		return yielded
+	switch err := d.svc.NATSError(); {
 	case d.nats != nil && d.node.Status().ClusterID.IsZero():
 		return errors.New("NATS routes are not established until the cluster has elected its first leader")
 	case d.NATSReloadPending():
 		return errors.New("the embedded NATS server is being configured with the cluster ID")
-	case !d.svc.NATSHealthy():
-		return errors.New("cannot reach a quorum of members over NATS")
+	case err != nil:
+		return err
 	case d.nats != nil && len(d.nats.Remotes()) < len(d.node.Status().Active.Voters())/2:
 		// Voters only: a learner may never have started.
 		return fmt.Errorf("NATS routes to only %d other members are up", len(d.nats.Remotes()))

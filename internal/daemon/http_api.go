@@ -146,7 +146,9 @@ func (d *Daemon) withAPI(next http.Handler) http.Handler {
 			}
 			next.ServeHTTP(w, r)
 		case api == nil:
-			gateway.Loading(w, r, d.cfg.HTTPOrigins)
+			gateway.Unavailable(w, r, d.cfg.HTTPOrigins, "this node is still loading its state")
+		case d.svc.NATSYielded() != nil: // the other cluster would execute the request
+			gateway.Unavailable(w, r, d.cfg.HTTPOrigins, "another cluster serves this node's NATS subjects; see /readyz")
 		default:
 			api.ServeHTTP(w, resolveCaller(proxies, r))
 		}

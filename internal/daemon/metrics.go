@@ -66,7 +66,7 @@ func (s *stateSource) read() metrics.State {
 		CommitsStalled:           st.CommitStall > 0,
 		AccessReloadFailed:       d.access.users.failed() || d.access.tokens.failed(),
 		TLSReloadFailed:          d.tlsReloadFailed(),
-		NATSConnected:            d.conn.IsConnected() && d.svc.NATSHealthy(),
+		NATSConnected:            d.svc.NATSError() == nil,
 		NATSShared:               d.svc.NATSShared() != nil,
 		CaughtUp:                 s.startupIndex == 0 || st.Ready,
 		ReplicatedUnknown:        !statsKnown,

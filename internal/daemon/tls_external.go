@@ -44,7 +44,11 @@ func (d *Daemon) watchExternalTLS(ctx context.Context) {
 		if time.Since(probed) < externalProbeInterval {
 			return true
 		}
-		if _, err := d.conn.TLSConnectionState(); err != nil {
+		nc := d.conn
+		if svc := d.service.Load(); svc != nil {
+			nc = svc.Conn()
+		}
+		if _, err := nc.TLSConnectionState(); err != nil {
 			return true // disconnected, or without TLS
 		}
 		probed = time.Now()

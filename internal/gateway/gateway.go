@@ -187,10 +187,10 @@ func Routes() (list []string) {
 	return list
 }
 
-// Loading responds to an API request that arrives before the gateway exists.
-func Loading(w http.ResponseWriter, r *http.Request, origins []string) {
+// Unavailable rejects an API request that this node cannot pass to its cluster.
+func Unavailable(w http.ResponseWriter, r *http.Request, origins []string, reason string) {
 	g := &Gateway{cfg: Config{Origins: origins}}
-	g.unavailable(w, r, reject(coorddv1.CodeNotLeader, "this node is still loading its state"))
+	g.unavailable(w, r, reject(coorddv1.CodeNotLeader, "%s", reason))
 }
 
 // Misdirected responds with status 421 to a request for an unrecognized host.

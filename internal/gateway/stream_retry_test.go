@@ -32,7 +32,7 @@ func TestStreamRequestsSurviveAnUnavailableNode(t *testing.T) {
 		return w
 	}
 	for state, h := range map[string]http.Handler{
-		"loading":      http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { Loading(w, r, origins) }),
+		"loading":      http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { Unavailable(w, r, origins, "loading") }),
 		"stopping":     stopped,
 		"without NATS": failing(nats.ErrNoServers),
 	} {

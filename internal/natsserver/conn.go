@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -74,15 +75,12 @@ func Dial(ctx context.Context, urls string, o ConnOptions) (*nats.Conn, error) {
 		default:
 		}
 	}))
-	var dialed atomic.Pointer[nats.Conn]
-	opts = append(opts, o.reportHandshakes(&dialed))
 	opts = append(opts, o.Options...)
 	opts = append(opts, natsconn.RememberAddresses())
 	nc, err := nats.Connect(urls, opts...)
 	if err != nil {
 		return nil, fmt.Errorf("nats: failed to connect to %s: %w", natsconn.Redact(urls), err)
 	}
-	dialed.Store(nc)
 	if nc.IsConnected() {
 		o.connected(nc)
 		return nc, nil
@@ -95,25 +93,30 @@ func Dial(ctx context.Context, urls string, o ConnOptions) (*nats.Conn, error) {
 	return nc, nil
 }
 
-// reportHandshakes counts and logs the TLS failures of conn's reconnect attempts. nats.go passes
-// them to no handler, so the option reads the last error before each backoff.
-func (o ConnOptions) reportHandshakes(conn *atomic.Pointer[nats.Conn]) nats.Option {
-	logLimit := newLimitedLog()
-	return nats.CustomReconnectDelay(func(attempts int) time.Duration {
-		err := conn.Load().LastError() // ErrInvalidConnection while conn is nil
-		var op *net.OpError
-		alert := errors.As(err, &op) && op.Op == "remote error"
-		if alert || errors.Is(err, nats.ErrTLS) || errors.Is(err, nats.ErrSecureConnWanted) {
-			if o.HandshakeFailed != nil {
-				o.HandshakeFailed()
-			}
-			const msg = "TLS handshake with NATS failed; retrying"
-			if logLimit.allowHandshake(msg) {
-				o.logger().Error(msg, "error", err)
-			}
+// optionalSubjects holds the effect of each permission that a node can do without.
+var optionalSubjects = map[string]string{
+	subjects.Members: "membership events will be delayed by a few seconds",
+	verb.UserPrefix:  "the audit log cannot verify users",
+	"$SRV.":          "NATS service discovery cannot find this node",
+}
+
+// optionalEffect returns the effect of denying the optional subject that text contains, or "".
+func optionalEffect(text string) string {
+	for subject, effect := range optionalSubjects {
+		if strings.Contains(text, subject) {
+			return effect
 		}
-		return reconnectDelay(attempts)
-	})
+	}
+	return ""
+}
+
+// IsOptional reports whether all requests succeed although the node may not use a subject.
+func IsOptional(subject string) bool { return optionalEffect(subject) != "" }
+
+func isHandshakeFailure(err error) bool {
+	var op *net.OpError
+	alert := errors.As(err, &op) && op.Op == "remote error"
+	return alert || errors.Is(err, nats.ErrTLS) || errors.Is(err, nats.ErrSecureConnWanted)
 }
 
 func reconnectDelay(attempts int) time.Duration {
@@ -137,7 +140,7 @@ func (o ConnOptions) connected(nc *nats.Conn) {
 func (o ConnOptions) natsOptions() []nats.Option {
 	log := o.logger()
 	logLimit := newLimitedLog()
-	var unpublished, unverified sync.Once
+	var explained sync.Map  // effects of denied optional subjects
 	var failed atomic.Value // error text of the last failed attempt
 	return []nats.Option{
 		nats.Name(o.Name),
@@ -164,7 +167,15 @@ func (o ConnOptions) natsOptions() []nats.Option {
 			log.Warn("lost connection to NATS", "error", err)
 		}),
 		nats.ReconnectErrHandler(func(_ *nats.Conn, err error) {
-			if previous := failed.Swap(err.Error()); previous != err.Error() {
+			if isHandshakeFailure(err) {
+				if o.HandshakeFailed != nil {
+					o.HandshakeFailed()
+				}
+				const msg = "TLS handshake with NATS failed; retrying"
+				if logLimit.allowHandshake(msg) {
+					log.Error(msg, "error", err)
+				}
+			} else if previous := failed.Swap(err.Error()); previous != err.Error() {
 				log.Warn("failed to connect to NATS; retrying", "error", err)
 			}
 		}),
@@ -184,20 +195,10 @@ func (o ConnOptions) natsOptions() []nats.Option {
 			if errors.Is(err, nats.ErrSlowConsumer) && o.Observer != nil {
 				o.Observer.NATSSlowConsumer()
 			}
-			if natsconn.Denies(err, subjects.Members+`"`) {
-				// This permission is optional, because watchers also poll.
-				unpublished.Do(func() {
-					log.Info("membership events will be delayed by a few seconds: "+
-						"the node's NATS user lacks permission to publish them; see docs/reference/access.md", "error", err)
-				})
-				return
-			}
-			if natsconn.Denies(err, verb.UserPrefix) {
-				// This permission is optional, because clients fall back to the operator subjects.
-				unverified.Do(func() {
-					log.Info("the audit log cannot verify users: "+
-						"the node's NATS user may not subscribe to the user subjects; see docs/reference/access.md", "error", err)
-				})
+			if effect := optionalEffect(err.Error()); effect != "" {
+				if _, logged := explained.LoadOrStore(effect, true); !logged {
+					log.Info(effect+": the node's NATS user lacks a permission; see docs/reference/access.md", "error", err)
+				}
 				return
 			}
 			if errors.Is(err, nats.ErrPermissionViolation) {

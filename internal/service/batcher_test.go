@@ -176,7 +176,7 @@ func TestLeaseOfLaterTermAllowsNoRejection(t *testing.T) {
 	b.node.in.Unlock()
 	proposal.done(node.Result{}, raft.ErrBusy)
 	testenv.Eventually(t, "the end of the call", func() bool { return b.s.responder.outstanding.total() == 0 })
-	check(t, errors.Join(b.s.nc.FlushTimeout(testenv.Timeout), b.Conn.FlushTimeout(testenv.Timeout)))
+	check(t, errors.Join(b.s.Conn().FlushTimeout(testenv.Timeout), b.Conn.FlushTimeout(testenv.Timeout)))
 	b.silent(sub, "to a request of an earlier term")
 }
 
@@ -196,13 +196,13 @@ func TestLeaderStopsRespondingWhenDeposed(t *testing.T) {
 	b.queued("session.open")
 	b.node.depose(errors.New("another leads"))
 	testenv.Eventually(t, "the end", func() bool { return b.s.leadership.Load() == nil })
-	check(t, b.s.nc.FlushTimeout(testenv.Timeout)) // the service waits only briefly for the server
+	check(t, b.s.Conn().FlushTimeout(testenv.Timeout)) // the service waits only briefly for the server
 	_, err := b.Conn.Request(base+"session.open", []byte(`{}`), testenv.Timeout)
 	if err == nil || !strings.Contains(err.Error(), "no responders") {
 		t.Errorf("after the end: %v", err)
 	}
 	// All responses have now arrived.
-	check(t, errors.Join(b.s.nc.FlushTimeout(testenv.Timeout), b.Conn.FlushTimeout(testenv.Timeout)))
+	check(t, errors.Join(b.s.Conn().FlushTimeout(testenv.Timeout), b.Conn.FlushTimeout(testenv.Timeout)))
 	// The entry in flight completes or fails later.
 	if n := b.s.responder.outstanding.total(); n != 1 {
 		t.Errorf("%d calls are still counted", n)

@@ -51,8 +51,8 @@ type Config struct {
 
 	Name        string // the node's name, <id> in coord.node.v1.<id>
 	ClusterName string
-	// ExternalNATS is true if Conn is connected to an external NATS server. NATS health is then
-	// determined by probing that server rather than the other members.
+	// ExternalNATS is true if Conn is connected to an external NATS server. That server can fail
+	// by itself, and other clusters can use it.
 	ExternalNATS bool
 
 	// Default 300 ms; determines the sessions' grace period after a failover.

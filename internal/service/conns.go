@@ -2,64 +2,89 @@ package service
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
-// connections are the additional connections to the NATS server. Messages queue on each one, so
+// conn holds a connection to NATS, which natsRecovery can replace.
+type conn = atomic.Pointer[nats.Conn]
+
+// connections are the connections to the NATS server. Messages queue on each one, so
 // with a single connection a flooding client would delay all other traffic, including the probes,
 // and the leader would appear unreachable.
-type connections [connCount]*nats.Conn
+type connections [connCount]*conn
 
 const (
-	connInternal = iota // requests from nodes and operators
+	connFirst    = iota // Config.Conn: responses, keepalives and other requests about an existing session
+	connInternal        // requests from nodes and operators
 	connReads           // read-only requests
 	connIDs
-	// Connection for unbatched commands, including those that open sessions. Keepalives and other
-	// requests about an existing session use the first connection.
-	connCommands
+	connCommands // unbatched commands, including those that open sessions
 	connBatches
 	connCount
 )
 
-var connNames = [connCount]string{"own", "reads", "ids", "commands", "batches"}
+var connNames = [connCount]string{connInternal: "own", "reads", "ids", "commands", "batches"}
 
-// open opens the connections. If connect is nil, they all alias first. Connections for client
-// requests discard a message if shouldDrop returns true.
-func (l *connections) open(
-	first *nats.Conn, connect func(purpose string, shouldDrop func([]byte) bool) (*nats.Conn, error),
-	shouldDrop func([]byte) bool,
-) error {
-	for i := range l {
-		l[i] = first
+// openConns opens the connections. Without Config.Connect, they all alias the first. Connections for
+// client requests discard the messages of a flooding client.
+func (s *Service) openConns() error {
+	s.nc.Store(s.cfg.Conn)
+	for i := range s.conns {
+		s.conns[i] = s.nc
 	}
-	if connect == nil {
-		return nil
-	}
-	for i := range l {
-		filter := shouldDrop
+	for i := connInternal; i < connCount && s.cfg.Connect != nil; i++ {
+		filter := s.clients.shouldDrop
 		if i == connInternal {
 			filter = nil
 		}
-		nc, err := connect(connNames[i], filter)
+		nc, err := s.cfg.Connect(connNames[i], filter)
 		if err != nil {
-			l.close(first)
+			s.conns.close(s.cfg.Conn)
 			return fmt.Errorf("service: %w", err)
 		}
-		l[i] = nc
+		s.conns[i] = new(conn)
+		s.conns[i].Store(nc)
 	}
+	s.internalConn = s.conns[connInternal]
 	return nil
 }
 
-func (l *connections) close(first *nats.Conn) {
-	for _, nc := range l {
-		if nc != first {
+func (l *connections) close(except *nats.Conn) {
+	for _, c := range l {
+		if nc := c.Load(); nc != except {
 			nc.Close()
 		}
 	}
+}
+
+// flush waits until the server has processed all subscription changes, and reports whether it has.
+func (l *connections) flush(timeout time.Duration) bool {
+	var wg sync.WaitGroup
+	var done [connCount]bool
+	for i, c := range l {
+		wg.Go(func() { done[i] = c.Load().IsConnected() && c.Load().FlushTimeout(timeout) == nil })
+	}
+	wg.Wait()
+	return !slices.Contains(done[:], false)
+}
+
+// Conn returns the node's current connection to NATS.
+func (s *Service) Conn() *nats.Conn { return s.nc.Load() }
+
+// publish sends a message to clients, unless they may be another cluster's.
+func (s *Service) publish(c *conn, msg *nats.Msg) error {
+	if s.link.muted.Load() {
+		return nil
+	}
+	return c.Load().PublishMsg(msg)
 }
 
 // pendingKeepalives is the queue capacity for keepalives. After an outage, all sessions renew at
@@ -75,14 +100,14 @@ func queueCapacity(v *verb.Spec) int {
 }
 
 // forVerb returns the connection on which a client verb is subscribed.
-func (l *connections) forVerb(first *nats.Conn, v *verb.Spec) *nats.Conn {
+func (l *connections) forVerb(v *verb.Spec) *conn {
 	switch {
 	case v == verb.SessionOpen:
 		return l[connCommands]
 	case v == verb.Batch:
 		return l[connBatches]
 	case v.Session == verb.Controls:
-		return first
+		return l[connFirst]
 	case v.Access == verb.Read:
 		return l[connReads]
 	case strings.HasPrefix(v.Name, "id."), strings.HasPrefix(v.Name, "worker."), v == verb.TSWindow:

@@ -40,8 +40,8 @@ func newFollowerReader(s *Service) *followerReader {
 	return &followerReader{s: s, timeout: s.cfg.ElectionTimeoutMax, signal: make(chan struct{}, 1)}
 }
 
-// listen subscribes to the reads and passes each subscription to add.
-func (r *followerReader) listen(add func(*nats.Subscription, error) error) error {
+// subscriptions creates the queues of the reads.
+func (r *followerReader) subscriptions() (subs []*subscription) {
 	for _, v := range anyVerbs {
 		queue := make(chan *nats.Msg, pendingMessages)
 		r.queues = append(r.queues, queue)
@@ -56,12 +56,10 @@ func (r *followerReader) listen(add func(*nats.Subscription, error) error) error
 			group = ""
 		}
 		for _, subject := range on {
-			if err := add(r.s.conns[connReads].ChanQueueSubscribe(subject, group, queue)); err != nil {
-				return err
-			}
+			subs = append(subs, &subscription{conn: r.s.conns[connReads], subject: subject, group: group, queue: queue})
 		}
 	}
-	return nil
+	return subs
 }
 
 // start serves reads until stop is called. stop rejects the reads that are still waiting.

@@ -2,8 +2,8 @@ package service
 
 import (
 	"fmt"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/service/policy"
 )
 
 const (
@@ -37,88 +38,144 @@ const (
 // clusters would grant the same lock to two clients.
 //
 // The cluster that has run longer keeps serving: a cluster started by mistake must not stop the
-// older one or take over during its outage.
+// older one or take over during its outage. Every node of the other cluster yields: it sends and
+// receives only beacons. So does a starting node, until it has had the chance to hear one.
 type foreignDetector struct {
-	s *Service
+	s        *Service
+	inbox    string
+	listened atomic.Bool // the other leaders have had time to respond to a request for beacons
+	muting   sync.Mutex  // serializes update
 
 	mu               sync.Mutex
-	other            *coorddv1.NodeStatus // the leader of another cluster; Uptime holds its cluster time
+	other            *coorddv1.NodeStatus // the serving leader of another cluster; Uptime holds its cluster time
 	lastSeen         time.Time            // time of other's last beacon
-	listeningSince   time.Time            // when this node subscribed
-	stream           string               // JetStream stream that captures requests
-	lastCaptureCheck time.Time            // time of the last probe for such a stream
-	inbox            string
-	lastLogged       string // last conflict logged
+	yielder          *coorddv1.NodeStatus // the leader of a cluster that has yielded
+	yielderSeen      time.Time
+	ownSeen          time.Time // last beacon of this cluster's leader; zero if it has yielded
+	stream           string    // JetStream stream that captures requests
+	lastCaptureCheck time.Time // time of the last probe for such a stream
+	lastLogged       string    // last conflict logged
 }
 
-// listen subscribes to beacons and to capture probe responses.
-func (n *foreignDetector) listen(add func(*nats.Subscription, error) error) error {
-	n.inbox = n.s.internalConn.NewInbox()
-	n.listeningSince = time.Now()
-	if err := add(n.s.internalConn.Subscribe(n.s.addPrefix(verb.BeaconSubject), n.handleBeacon)); err != nil {
-		return err
+// subscriptions returns those for beacons and for capture probe responses.
+func (n *foreignDetector) subscriptions() []*subscription {
+	if !n.s.cfg.ExternalNATS {
+		return nil
 	}
-	return add(n.s.internalConn.Subscribe(n.inbox, n.handleCaptureReply))
+	beacons := n.s.on(n.s.addPrefix(verb.BeaconSubject), n.handleBeacon)
+	beacons.whileMuted = true
+	return []*subscription{beacons, n.s.on(n.inbox, n.handleCaptureReply)}
 }
 
-// run publishes beacons while this node is serving.
+// run requests the beacons of other leaders once NATS is reachable, and then sends this node's.
 func (n *foreignDetector) run() {
-	tick := time.NewTicker(beaconInterval)
-	defer tick.Stop()
-	for {
+	s := n.s
+	for s.ctx.Err() == nil && (n.publish(nil) != nil || !s.conns.flush(s.cfg.Timing.NATSLost)) {
+		s.sleep(policy.RetryBackoff)
+	}
+	s.sleep(ageTolerance)
+	n.listened.Store(true)
+	for ; s.ctx.Err() == nil; s.sleep(beaconInterval) {
+		n.update()
 		n.sendBeacon()
-		select {
-		case <-n.s.ctx.Done():
-			return
-		case <-tick.C:
-		}
 	}
 }
 
+func (n *foreignDetector) publish(beacon []byte) error {
+	return n.s.internalConn.Load().Publish(n.s.addPrefix(verb.BeaconSubject), beacon)
+}
+
+// update mutes or unmutes the node, and announces a change.
+func (n *foreignDetector) update() {
+	n.muting.Lock()
+	defer n.muting.Unlock()
+	s := n.s
+	mute := !n.listened.Load() || s.NATSYielded() != nil
+	if s.link.muted.Swap(mute) == mute {
+		return
+	}
+	if r := s.leadership.Load(); r != nil && mute {
+		r.cancel()
+	}
+	n.sendBeacon()
+	if err := s.link.renew(func(sub *subscription) bool { return mute && !sub.whileMuted }); err != nil {
+		s.cfg.Logger.Error("failed to resume serving", "error", err)
+	}
+}
+
+// blocksLeader reports whether a new leader must wait. A leader that cannot reach NATS proceeds
+// muted, so that it can hand over.
+func (n *foreignDetector) blocksLeader() bool {
+	if !n.s.cfg.ExternalNATS {
+		return false
+	}
+	n.update()
+	return n.s.link.muted.Load() && (n.listened.Load() || !n.s.prober.lost())
+}
+
+// sendBeacon announces a leader. One that has yielded omits its cluster time, so that no cluster of
+// any release yields to it.
 func (n *foreignDetector) sendBeacon() {
-	age, leads := n.s.node.ClusterTime()
-	if !leads || !n.s.Serving() {
+	s := n.s
+	age, leads := s.node.ClusterTime()
+	if !leads || !n.listened.Load() {
 		return
 	}
-	body, err := document.Encode(&coorddv1.NodeStatus{Name: n.s.cfg.Name, Uptime: durationpb.New(time.Duration(age)),
-		Cluster: &coorddv1.ClusterInfo{Id: n.s.clusterID(), Name: n.s.cfg.ClusterName}}, false)
-	if err != nil {
-		return
+	beacon := &coorddv1.NodeStatus{Name: s.cfg.Name,
+		Cluster: &coorddv1.ClusterInfo{Id: s.clusterID(), Name: s.cfg.ClusterName}}
+	if s.NATSYielded() == nil {
+		beacon.Uptime = durationpb.New(time.Duration(age))
 	}
-	// The next beacon is sent after a reconnect.
-	_ = n.s.internalConn.Publish(n.s.addPrefix(verb.BeaconSubject), body)
+	body, err := document.Encode(beacon, false)
+	if err != nil || n.publish(body) != nil {
+		return // the next beacon follows the reconnect
+	}
 	n.mu.Lock()
-	defer n.mu.Unlock()
-	if now := time.Now(); now.Sub(n.lastCaptureCheck) >= captureCheckInterval {
-		n.lastCaptureCheck = now
+	due := time.Since(n.lastCaptureCheck) >= captureCheckInterval && s.Serving()
+	if due {
+		n.lastCaptureCheck = time.Now()
 		n.stream = ""
-		_ = n.s.internalConn.PublishRequest(n.s.addPrefix(captureProbeSubject), n.inbox, nil)
+	}
+	n.mu.Unlock()
+	if due {
+		_ = s.publish(s.internalConn, &nats.Msg{Subject: s.addPrefix(captureProbeSubject), Reply: n.inbox})
 	}
 }
 
-// requestBeacons asks other leaders to send a beacon, unless this node has been subscribed long
-// enough to have received one.
-func (n *foreignDetector) requestBeacons() {
-	if !n.s.cfg.ExternalNATS || time.Since(n.listeningSince) > 2*beaconInterval {
-		return
-	}
-	// If the connection is down, no client requests arrive either.
-	_ = n.s.internalConn.Publish(n.s.addPrefix(verb.BeaconSubject), nil)
-	n.s.sleep(ageTolerance)
-}
-
-// handleBeacon processes another leader's beacon. An empty message is a request for a beacon.
+// handleBeacon processes a leader's beacon. An empty message is a request for a beacon.
 func (n *foreignDetector) handleBeacon(msg *nats.Msg) {
 	if len(msg.Data) == 0 {
 		n.sendBeacon()
 		return
 	}
-	other, own := new(coorddv1.NodeStatus), n.s.clusterID()
-	if document.Decode(msg.Data, other) != nil || other.GetCluster().GetId() == "" || own == "" ||
-		other.GetCluster().GetId() == own {
+	from := new(coorddv1.NodeStatus)
+	if document.Decode(msg.Data, from) != nil || from.GetCluster().GetId() == "" {
 		return
 	}
+	id := n.s.clusterID()
+	own := from.Cluster.Id == id || id == "" && from.Cluster.Name == n.s.cfg.ClusterName
 	n.mu.Lock()
+	switch {
+	case own && from.Uptime == nil:
+		n.ownSeen = time.Time{}
+	case own:
+		n.ownSeen = time.Now()
+	case from.Uptime == nil:
+		n.yielder = from
+		n.yielderSeen = time.Now()
+		if n.other.GetCluster().GetId() == from.Cluster.Id && !n.mustYieldLocked() {
+			n.other = nil
+		}
+	default:
+		n.trackLocked(from)
+	}
+	n.logOnceLocked(n.conflictLocked())
+	n.mu.Unlock()
+	n.update()
+}
+
+// trackLocked records the beacon of another cluster that is serving.
+func (n *foreignDetector) trackLocked(other *coorddv1.NodeStatus) {
 	// After yielding to a cluster, keep treating it as older, even if its clock paused during an
 	// outage.
 	if n.other != nil && n.other.GetCluster().GetId() == other.GetCluster().GetId() && n.mustYieldLocked() {
@@ -132,19 +189,17 @@ func (n *foreignDetector) handleBeacon(msg *nats.Msg) {
 		n.other = other
 		n.lastSeen = time.Now()
 	}
-	n.logOnceLocked(n.conflictLocked())
-	yields := n.mustYieldLocked()
-	n.mu.Unlock()
-	if r := n.s.leadership.Load(); r != nil && yields {
-		r.cancel()
-	}
 }
 
-// mustYieldLocked reports whether this node leads the younger of two clusters.
+// mustYieldLocked reports whether this node belongs to the younger of two clusters. Only a leader
+// knows its cluster's age. Other nodes yield if they have heard only the other leader serve.
 func (n *foreignDetector) mustYieldLocked() bool {
-	age, leads := n.s.node.ClusterTime()
-	if n.other == nil || !leads || time.Since(n.lastSeen) >= yieldTTL {
+	if n.other == nil || time.Since(n.lastSeen) >= yieldTTL {
 		return false
+	}
+	age, leads := n.s.node.ClusterTime()
+	if !leads {
+		return n.lastSeen.Sub(n.ownSeen) > 3*beaconInterval
 	}
 	older := n.other.GetUptime().AsDuration() + time.Since(n.lastSeen) - time.Duration(age)
 	if older.Abs() < ageTolerance {
@@ -175,11 +230,16 @@ func (n *foreignDetector) logOnceLocked(err error) {
 }
 
 func (n *foreignDetector) conflictLocked() error {
-	if o := n.other; o != nil && (time.Since(n.lastSeen) < foreignLeaderTTL || n.mustYieldLocked()) {
-		return fmt.Errorf("leader %s of another cluster, %s (%s), is responding on the same NATS subjects; "+
+	describe := func(o *coorddv1.NodeStatus, state string) error {
+		return fmt.Errorf("leader %s of another cluster, %s (%s), %s the same NATS subjects; "+
 			"set --subject-prefix for one cluster and its clients, or move it to a separate NATS account",
-			document.Quote(o.GetName()), document.Quote(o.GetCluster().GetName()),
-			strings.ToValidUTF8(o.GetCluster().GetId(), ""))
+			document.Quote(o.GetName()), document.Quote(o.GetCluster().GetName()), ascii(o.GetCluster().GetId()), state)
+	}
+	if n.other != nil && (time.Since(n.lastSeen) < foreignLeaderTTL || n.mustYieldLocked()) {
+		return describe(n.other, "is responding on")
+	}
+	if time.Since(n.yielderSeen) < foreignLeaderTTL {
+		return describe(n.yielder, "has yielded, but is configured for")
 	}
 	if n.stream != "" {
 		return fmt.Errorf("JetStream stream %s captures coordd's subjects, so JetStream responds to "+
@@ -196,7 +256,7 @@ func (s *Service) NATSShared() error {
 	return s.foreign.conflictLocked()
 }
 
-// NATSYielded is like NATSShared, but returns an error only if this leader has yielded to the other
+// NATSYielded is like NATSShared, but returns an error only if this node has yielded to the other
 // cluster.
 func (s *Service) NATSYielded() error {
 	s.foreign.mu.Lock()

@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -37,7 +35,7 @@ type leadership struct {
 	tap           atomic.Pointer[routeTap] // nil unless the leader is unsubscribing
 
 	mu           sync.Mutex
-	subs         []*nats.Subscription
+	subs         []*subscription
 	handlers     []subjectHandler // one for each of subs
 	unsubscribed chan struct{}    // closed when the subscriptions end
 

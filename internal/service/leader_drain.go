@@ -89,13 +89,13 @@ func (r *leadership) startTap() *routeTap {
 	}
 	t.queue = make(chan *nats.Msg, 4*pendingMessages)
 	r.tap.Store(t)
-	if t.sub, err = s.conns[connCommands].ChanSubscribe(root+".>", t.queue); err != nil {
+	if t.sub, err = s.conns[connCommands].Load().ChanSubscribe(root+".>", t.queue); err != nil {
 		s.cfg.Logger.Warn(warning, "error", err)
 		r.tap.Store(nil)
 		t.cleanUp()
 		return nil
 	}
-	r.flush(s.cfg.Timing.Drain / 4)
+	r.s.conns.flush(s.cfg.Timing.Drain / 4)
 	return t
 }
 
@@ -129,7 +129,7 @@ func (t *routeTap) finish() (missed []*nats.Msg) {
 	}
 	probes.Wait()
 	_ = t.sub.Drain() // fails only on a closed connection
-	r.flush(timeout)
+	r.s.conns.flush(timeout)
 	r.tap.Store(nil)
 	for len(t.queue) > 0 {
 		msg := <-t.queue

@@ -33,7 +33,7 @@ func (r *leadership) run() error {
 		action, delay := lifecycle.Next(time.Since(s.started), s.cfg.Timing.NATSLost, connected, serving)
 		switch action {
 		case policy.Nothing:
-			if interval := s.cfg.Timing.ProbeInterval; serving && s.prober.healthyFor(interval) {
+			if interval := s.cfg.Timing.ProbeInterval; serving && s.prober.errorAfter(interval) == nil {
 				delay = max(delay, interval) // no earlier check could find a fault
 			}
 		case policy.InitDomain:
@@ -57,7 +57,7 @@ func (r *leadership) run() error {
 			r.serve()
 		case policy.Stop:
 			s.cfg.Logger.Warn("other members are unreachable over NATS; pausing expiry",
-				"for", s.cfg.Timing.NATSLost)
+				"for", s.cfg.Timing.NATSLost, "error", s.prober.errorAfter(0))
 			r.stopped = true
 			// If this entry fails to commit, no later entry in this term can commit either, so
 			// nothing expires.
@@ -73,8 +73,7 @@ func (r *leadership) run() error {
 // another cluster.
 func (r *leadership) listen() error {
 	s := r.s
-	s.foreign.requestBeacons()
-	for ; s.NATSYielded() != nil; s.sleep(beaconInterval) {
+	for ; s.foreign.blocksLeader(); s.sleep(policy.RetryBackoff) {
 		if err := r.stopCause(); err != nil {
 			return err
 		}

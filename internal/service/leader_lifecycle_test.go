@@ -26,7 +26,7 @@ func TestLeadersShareNoQueueGroup(t *testing.T) {
 	r := b.s.leadership.Load()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.subs) < 10 || slices.ContainsFunc(r.subs, func(s *nats.Subscription) bool { return s.Queue != "" }) {
+	if len(r.subs) < 10 || slices.ContainsFunc(r.subs, func(s *subscription) bool { return s.group != "" }) {
 		t.Errorf("%d subscriptions, and one is in a group", len(r.subs))
 	}
 }
@@ -135,7 +135,8 @@ func TestProbeResponseReportsThatTheNodeIsNotServing(t *testing.T) {
 func offlineProber(others ...raft.Member) *prober {
 	n := newFakeNode(NewStateMachine(machine.NewReplica()))
 	n.config.Store(&raft.Configuration{Members: append(others, raft.Member{ID: 1, Name: "n1"})})
-	nc := new(nats.Conn)
+	nc := new(conn)
+	nc.Store(new(nats.Conn))
 	return newProber(&Service{sm: &StateMachine{activity: newActivity(time.Now())}, node: n, nc: nc, internalConn: nc, ctx: context.Background(),
 		cfg: Config{Name: "n1", Timing: Timing{NATSLost: 2 * time.Second}}})
 }

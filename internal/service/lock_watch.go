@@ -148,7 +148,7 @@ func (w *watcher) publish(c *machine.Change) {
 		w.s.cfg.Logger.Error("failed to encode lock transition", "subject", subject, "error", err)
 		return
 	}
-	if err := w.s.nc.PublishMsg(&nats.Msg{Subject: subject, Header: w.s.clusterHeader(), Data: body}); err != nil {
+	if err := w.s.publish(w.s.nc, &nats.Msg{Subject: subject, Header: w.s.clusterHeader(), Data: body}); err != nil {
 		w.s.cfg.Logger.Debug("failed to publish lock transition", "subject", subject, "error", err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
@@ -162,12 +163,9 @@ func (o *memberMonitor) update(now *coorddv1.MemberEvent) {
 
 func (o *memberMonitor) publish(e *coorddv1.MemberEvent) {
 	s := o.r.s
-	if s.NATSYielded() != nil {
-		return // subscribers are using the other cluster
-	}
 	body, err := document.Encode(e, true)
 	if err == nil {
-		err = s.internalConn.Publish(s.addPrefix(subjects.Members), body)
+		err = s.publish(s.internalConn, &nats.Msg{Subject: s.addPrefix(subjects.Members), Data: body})
 	}
 	if err != nil {
 		s.cfg.Logger.Debug("failed to publish member event", "error", err)

@@ -180,7 +180,7 @@ func (s *Service) requestStatus(ctx context.Context, m *raft.Member) ([]byte, er
 	// Release 0.1.0 rejects both requests.
 	ctx, cancel := context.WithTimeout(ctx, peerRequestTimeout)
 	defer cancel()
-	response, err := s.internalConn.RequestWithContext(ctx, s.addPrefix(subjects.Node(m.Name, "status")), nil)
+	response, err := s.internalConn.Load().RequestWithContext(ctx, s.addPrefix(subjects.Node(m.Name, "status")), nil)
 	if err != nil {
 		return nil, err
 	}

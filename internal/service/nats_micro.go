@@ -41,20 +41,16 @@ func newDiscovery(s *Service) *discovery {
 	}
 }
 
-// listen subscribes to this node's status and to service discovery, passing each subscription to
-// add. Only subjects that every node serves are listed as endpoints, because the leader's
-// subscriptions are transient.
-func (d *discovery) listen(add func(*nats.Subscription, error) error) error {
+// subscriptions returns those for this node's status and for service discovery. Only subjects that
+// every node serves are listed as endpoints, because the leader's subscriptions are transient.
+func (d *discovery) subscriptions() (subs []*subscription) {
 	for name, subject := range map[string]string{
 		"node-status":    d.s.addPrefix(subjects.Node(d.s.cfg.Name, "status")),
 		"cluster-status": d.s.addPrefix(subjects.ClusterStatus),
 	} {
 		e := &micro.EndpointStats{Name: name, Subject: subject}
 		d.endpoints = append(d.endpoints, e)
-		respond := func(msg *nats.Msg) { d.handleStatus(e, msg) }
-		if err := add(d.s.internalConn.Subscribe(subject, respond)); err != nil {
-			return err
-		}
+		subs = append(subs, d.s.on(subject, func(msg *nats.Msg) { d.handleStatus(e, msg) }))
 	}
 	for verb, build := range map[micro.Verb]func() any{
 		micro.PingVerb:  d.ping,
@@ -64,13 +60,10 @@ func (d *discovery) listen(add func(*nats.Subscription, error) error) error {
 		all := micro.APIPrefix + "." + verb.String()
 		byName := all + "." + d.identity.Name
 		for _, subject := range []string{all, byName, byName + "." + d.identity.ID} {
-			respond := func(msg *nats.Msg) { d.respond(msg, build) }
-			if err := add(d.s.internalConn.Subscribe(subject, respond)); err != nil {
-				return err
-			}
+			subs = append(subs, d.s.on(subject, func(msg *nats.Msg) { d.respond(msg, build) }))
 		}
 	}
-	return nil
+	return subs
 }
 
 // respond replies to a service discovery request.

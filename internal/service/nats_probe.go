@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -15,6 +16,8 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/protocol/document"
+	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -28,16 +31,19 @@ const surveyRounds = 2
 
 // prober checks NATS connectivity between this node and the others. A probe makes a round trip
 // through another member's server, because the in-process connection stays up even when the routes
-// are down. A single-node cluster, or a node that uses an external NATS server, probes itself
-// through its server.
+// are down. A single-node cluster probes itself, and so does every node on an external server.
 type prober struct {
 	s     *Service
 	inbox string
 
-	sightings *sightings
+	sightings   *sightings
+	probed      chan struct{} // signaled after each periodic round
+	heard       atomic.Bool   // another member has responded since the start
+	deniedUntil atomic.Int64  // uptime until which probes of other members count as denied
 
 	mu               sync.Mutex
 	round            uint64
+	surveyed         time.Time
 	roundAtSubscribe uint64                   // the last round sent before the leader subscribed
 	sent             map[uint64]time.Time     // send times of probe rounds that are still awaiting responses
 	responses        map[string]probeResponse // by node name
@@ -60,7 +66,8 @@ type probeResponse struct {
 func newProber(s *Service) *prober {
 	return &prober{
 		s:              s,
-		inbox:          s.internalConn.NewInbox(),
+		inbox:          s.internalConn.Load().NewInbox(),
+		probed:         make(chan struct{}, 1),
 		sightings:      newSightings(),
 		sent:           make(map[uint64]time.Time),
 		responses:      make(map[string]probeResponse),
@@ -74,9 +81,8 @@ func newProber(s *Service) *prober {
 
 // targets returns the nodes to probe and how many of them must respond.
 func (p *prober) targets() (names []string, need int) {
-	st := p.s.node.Status()
-	others, need := policy.Probed(effectiveConfig(&st).Members, st.ID)
-	if p.s.cfg.ExternalNATS || len(others) == 0 {
+	others, need := p.otherVoters()
+	if len(others) == 0 || p.peersDenied() {
 		return []string{p.s.cfg.Name}, 1
 	}
 	for i := range others {
@@ -89,40 +95,25 @@ func (p *prober) targets() (names []string, need int) {
 // they could serve clients. It probes more often while unhealthy, so that startup and recovery are
 // detected quickly.
 func (p *prober) run() {
-	var surveyed time.Time
 	for {
 		p.send()
-		if now := time.Now(); now.Sub(surveyed) >= surveyRounds*p.s.cfg.Timing.ProbeInterval {
-			surveyed = now
-			p.survey(now)
-		}
+		notify(p.probed)
 		p.noteLeader()
 		if r := p.s.leadership.Load(); r != nil {
 			r.progress.sample(time.Now(), p.s.node.Status().Commit)
 		}
 		wait := p.s.cfg.Timing.ProbeInterval
-		if !p.healthy() {
+		switch {
+		case p.healthy():
+		case p.s.cfg.ExternalNATS: // the server logs each probe that it denies
+			wait /= 5
+		default:
 			wait /= 20
 		}
 		select {
 		case <-p.s.ctx.Done():
 			return
 		case <-time.After(wait):
-		}
-	}
-}
-
-// survey probes the members that send skips: learners, and all members on an external NATS server.
-// Their responses update the sightings and the activity, but not this node's health.
-func (p *prober) survey(now time.Time) {
-	st := p.s.node.Status()
-	others := slices.DeleteFunc(memberNames(effectiveConfig(&st)), func(name string) bool { return name == p.s.cfg.Name })
-	p.sightings.track(others, now)
-	probed, _ := p.targets()
-	for _, name := range others {
-		if !slices.Contains(probed, name) && p.s.nc.IsConnected() {
-			// No round has the number 0. A probe that cannot be sent counts as unanswered.
-			_ = p.s.internalConn.PublishRequest(p.s.addPrefix(subjects.Node(name, "probe")), p.inbox+".0", nil)
 		}
 	}
 }
@@ -145,9 +136,15 @@ func (s *Service) leaderAge() time.Duration {
 	return time.Since(s.prober.leaderSeen)
 }
 
-// send sends one round of probes and returns its number.
+// send sends one round of probes and returns its number. Some rounds survey all members, including
+// the learners, for the sightings and the activity.
 func (p *prober) send() uint64 {
 	names, _ := p.targets()
+	self := p.s.cfg.Name
+	if p.s.cfg.ExternalNATS {
+		names = append(names, self)
+	}
+	st := p.s.node.Status()
 	p.mu.Lock()
 	p.round++
 	round := p.round
@@ -159,21 +156,39 @@ func (p *prober) send() uint64 {
 			p.probedSince[name] = now
 		}
 	}
-	for r, at := range p.sent {
-		if now.Sub(at) > p.s.cfg.Timing.NATSLost {
-			delete(p.sent, r)
-		}
+	maps.DeleteFunc(p.sent, func(_ uint64, at time.Time) bool { return now.Sub(at) > p.s.cfg.Timing.NATSLost })
+	if now.Sub(p.surveyed) >= surveyRounds*p.s.cfg.Timing.ProbeInterval {
+		p.surveyed = now
+		others := slices.DeleteFunc(memberNames(effectiveConfig(&st)), func(name string) bool { return name == self })
+		p.sightings.track(others, now)
+		names = append(names, others...)
 	}
 	p.mu.Unlock()
 	reply := p.inbox + "." + strconv.FormatUint(round, 10) + "_"
-	if !p.s.nc.IsConnected() {
+	if !p.s.Conn().IsConnected() {
 		return round // a leader that cannot receive client requests must not appear healthy
 	}
-	for _, name := range names {
-		// A probe that cannot be sent counts as unanswered.
-		_ = p.s.internalConn.PublishRequest(p.s.addPrefix(subjects.Node(name, "probe")), reply+name, nil)
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		_ = p.s.sendProbe(name, reply+name) // a probe that cannot be sent counts as unanswered
 	}
 	return round
+}
+
+func (s *Service) sendProbe(name, reply string) error {
+	return s.publish(s.internalConn, &nats.Msg{Subject: s.addPrefix(subjects.Node(name, "probe")), Reply: reply})
+}
+
+// decodeProbe returns nil unless msg is a response from this cluster. Releases before 0.6.0 do not
+// name their cluster, and the routes of embedded servers admit no other.
+func (s *Service) decodeProbe(msg *nats.Msg) *coorddv1.ProbeReply {
+	id, m := msg.Header.Get(verb.ClusterHeader), new(coorddv1.ProbeReply)
+	own := !s.cfg.ExternalNATS || id == s.clusterID() ||
+		id == "" && (s.node.ClusterVersion() < version.V060 || !s.Conn().HeadersSupported())
+	if !own || len(msg.Data) == 0 || document.Decode(msg.Data, m) != nil {
+		return nil
+	}
+	return m
 }
 
 // isSilent reports whether the probes of a member have vanished for Timing.NATSLost. The server
@@ -195,12 +210,12 @@ func (p *prober) receive(msg *nats.Msg) {
 	}
 	p.mu.Unlock()
 	round, err := strconv.ParseUint(number, 10, 64)
-	if err != nil || len(msg.Data) == 0 {
+	m := p.s.decodeProbe(msg)
+	if err != nil || m == nil {
 		return
 	}
-	var m coorddv1.ProbeReply
-	if document.Decode(msg.Data, &m) != nil {
-		return
+	if m.Name != p.s.cfg.Name {
+		p.heard.Store(true)
 	}
 	p.sightings.recordResponse(m.Name, msg.Header.Values(downHeader), time.Now())
 	p.s.sm.activity.recordRemote(time.Now(), msg.Header.Values(commitHeader))
@@ -233,14 +248,14 @@ func (p *prober) respond(msg *nats.Msg) {
 		return
 	}
 	response := &nats.Msg{Data: body}
-	if p.s.internalConn.HeadersSupported() {
+	if p.s.internalConn.Load().HeadersSupported() {
 		response.Header = p.responseHeader(time.Now())
 	}
 	_ = msg.RespondMsg(response)
 }
 
 func (p *prober) responseHeader(now time.Time) nats.Header {
-	h := nats.Header{}
+	h := p.s.clusterHeader()
 	if !p.s.Serving() {
 		h.Set(notServingHeader, "true")
 	}
@@ -257,12 +272,12 @@ func (p *prober) responseHeader(now time.Time) nats.Header {
 // sources, such as a JetStream stream that captures the subject.
 func (s *Service) probeNode(ctx context.Context, name string) (*nats.Msg, error) {
 	responses := make(chan *nats.Msg, 16) // SubscribeSync would allocate 512 KiB for each probe
-	sub, err := s.internalConn.ChanSubscribe(s.internalConn.NewInbox(), responses)
+	sub, err := s.internalConn.Load().ChanSubscribe(s.internalConn.Load().NewInbox(), responses)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = sub.Unsubscribe() }() // fails only on a closed connection
-	if err := s.internalConn.PublishRequest(s.addPrefix(subjects.Node(name, "probe")), sub.Subject, nil); err != nil {
+	if err := s.sendProbe(name, sub.Subject); err != nil {
 		return nil, err
 	}
 	for {
@@ -273,7 +288,7 @@ func (s *Service) probeNode(ctx context.Context, name string) (*nats.Msg, error)
 			if len(msg.Data) == 0 && msg.Header.Get("Status") == "503" {
 				return nil, nats.ErrNoResponders
 			}
-			if reply := new(coorddv1.ProbeReply); document.Decode(msg.Data, reply) == nil && reply.Name == name {
+			if s.decodeProbe(msg).GetName() == name {
 				return msg, nil
 			}
 		}
@@ -286,7 +301,7 @@ func (s *Service) probeNode(ctx context.Context, name string) (*nats.Msg, error)
 func (s *Service) CheckLeader(ctx context.Context) error {
 	st := s.node.Status()
 	name := st.LeaderName
-	if name == "" || st.Leader == st.ID {
+	if name == "" || st.Leader == st.ID || s.prober.peersDenied() {
 		return nil
 	}
 	response, err := s.probeNode(ctx, name)
@@ -297,56 +312,6 @@ func (s *Service) CheckLeader(ctx context.Context) error {
 		return fmt.Errorf("leader %s is not accepting commands yet", name)
 	}
 	return nil
-}
-
-// healthy reports whether enough members have responded to a recent probe.
-func (p *prober) healthy() bool { return p.healthyFor(0) }
-
-// healthyFor reports whether the node stays healthy for d even without another response.
-func (p *prober) healthyFor(d time.Duration) bool {
-	since := time.Now().Add(d - p.s.cfg.Timing.NATSLost)
-	names, need := p.targets()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.hasResponsesLocked(names, need, func(a probeResponse) bool { return a.at.After(since) })
-}
-
-// lost reports whether too few members have responded recently for this node to serve clients.
-// Unlike healthy, it allows recently added members time to connect their NATS servers.
-func (p *prober) lost() bool {
-	since := time.Now().Add(-p.s.cfg.Timing.NATSLost)
-	names, need := p.targets()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, name := range names {
-		if first, ok := p.probedSince[name]; !ok || first.After(since) || p.responses[name].at.After(since) {
-			need--
-		}
-	}
-	return need > 0
-}
-
-// hasLateResponses reports whether responses from enough members are still arriving, although late.
-func (p *prober) hasLateResponses() bool {
-	since := time.Now().Add(-p.s.cfg.Timing.NATSLost)
-	names, need := p.targets()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, name := range names {
-		if p.lastResponseAt[name].After(since) {
-			need--
-		}
-	}
-	return need <= 0
-}
-
-func (p *prober) hasResponsesLocked(names []string, need int, accept func(probeResponse) bool) bool {
-	for _, name := range names {
-		if a, ok := p.responses[name]; ok && accept(a) {
-			need--
-		}
-	}
-	return need <= 0
 }
 
 // subscribed records that the server has processed the leader's subscriptions, so later probes are
@@ -364,17 +329,16 @@ func (p *prober) subscribed() {
 func (p *prober) reachable(ctx context.Context) bool {
 	p.send()
 	since := time.Now().Add(-p.s.cfg.Timing.NATSLost)
-	names, need := p.targets()
+	responded := func(name string) bool {
+		return p.responses[name].round > p.roundAtSubscribe && p.responses[name].at.After(since)
+	}
 	limit := time.NewTimer(reachTimeout)
 	defer limit.Stop()
 	for {
 		p.mu.Lock()
-		ok := p.hasResponsesLocked(names, need, func(a probeResponse) bool {
-			return a.round > p.roundAtSubscribe && a.at.After(since)
-		})
 		changed := p.changed
 		p.mu.Unlock()
-		if ok {
+		if p.check(responded) == nil {
 			return true
 		}
 		select {

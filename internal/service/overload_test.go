@@ -232,7 +232,7 @@ func TestTransitionsArePublishedOnlyToSubscribers(t *testing.T) {
 		return machine.Change{Namespace: "default", Name: name, Value: []byte("v"), Ordinal: 4,
 			Transition: machine.Transition{Number: n, Kind: machine.TransitionProclaimed, At: 5, Index: 7, Session: 3, Owner: "me", Fence: 9, Mode: machine.Exclusive, Count: 1}}
 	}
-	before := b.s.nc.Stats().OutMsgs
+	before := b.s.Conn().Stats().OutMsgs
 	var nobody []machine.Change
 	for n := range uint64(1000) {
 		nobody = append(nobody, change("c", n))
@@ -246,7 +246,7 @@ func TestTransitionsArePublishedOnlyToSubscribers(t *testing.T) {
 			t.Errorf("%s\nwant %s", msg.Data, want)
 		}
 	}
-	if sent := b.s.nc.Stats().OutMsgs - before; sent > 500 {
+	if sent := b.s.Conn().Stats().OutMsgs - before; sent > 500 {
 		t.Errorf("sent %d messages for two subscribed transitions", sent)
 	}
 }
@@ -255,13 +255,13 @@ func TestTransitionsArePublishedOnlyToSubscribers(t *testing.T) {
 func TestTransitionsArePublishedWhereInterestIsUnknown(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) { c.Interest, c.ExternalNATS = nil, true })
-	before := b.s.nc.Stats().OutMsgs
+	before := b.s.Conn().Stats().OutMsgs
 	changes := make([]machine.Change, 100)
 	for i := range changes {
 		changes[i] = machine.Change{Namespace: "default", Name: "c"}
 	}
 	b.s.watches.put(changes)
-	testenv.Eventually(t, "all of them to be sent", func() bool { return b.s.nc.Stats().OutMsgs-before >= uint64(len(changes)) })
+	testenv.Eventually(t, "all of them to be sent", func() bool { return b.s.Conn().Stats().OutMsgs-before >= uint64(len(changes)) })
 }
 
 // A watcher that falls behind drops the oldest transitions and never blocks the sender.

@@ -51,6 +51,9 @@ var hashesRequest = []byte{1, 'H'}
 // makes a leader collect and commit such changes.
 var defaultsRequest, recordDefaultsRequest = []byte{1, 'd'}, []byte{1, 'D'}
 
+// heardRequest asks whether a member has ever received a response to a probe of another member.
+var heardRequest = []byte{1, 'p'}
+
 // HandlePeerRequest serves a request from another member. Use it as the node's OnRequest.
 func (s *Service) HandlePeerRequest(ctx context.Context, from raft.MemberID, body []byte) ([]byte, error) {
 	switch string(body) {
@@ -60,6 +63,8 @@ func (s *Service) HandlePeerRequest(ctx context.Context, from raft.MemberID, bod
 			health.CatchingUp = proto.Bool(true)
 		}
 		return document.Encode(health, false)
+	case string(heardRequest):
+		return document.Encode(&coorddv1.ProbeReply{Healthy: s.prober.heard.Load()}, false)
 	case string(statusRequest):
 		st := s.basicStatus()
 		// This response carries only the top-level fields that all released nodes know. The

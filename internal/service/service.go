@@ -1,8 +1,10 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,9 +21,10 @@ type Service struct {
 	cfg          Config
 	node         Node
 	sm           *StateMachine
-	nc           *nats.Conn
-	internalConn *nats.Conn // for traffic other than client requests
+	nc           *conn
+	internalConn *conn // for traffic other than client requests
 	conns        connections
+	link         natsLink
 	started      time.Time
 
 	queues                       map[*verb.Spec]chan *nats.Msg // see newRequestQueues
@@ -55,7 +58,7 @@ type Service struct {
 
 	watching sync.WaitGroup // tracks the watcher goroutine
 
-	subs       []*nats.Subscription
+	subs       []*subscription
 	stopReader func() // nil before Start
 	stopOnce   sync.Once
 
@@ -72,18 +75,18 @@ func New(cfg Config) (*Service, error) {
 		return nil, err
 	}
 	s := &Service{
-		cfg:          cfg,
-		node:         cfg.Node,
-		sm:           cfg.StateMachine,
-		nc:           cfg.Conn,
-		internalConn: cfg.Conn,
-		started:      time.Now(),
+		cfg:     cfg,
+		node:    cfg.Node,
+		sm:      cfg.StateMachine,
+		nc:      new(conn),
+		link:    natsLink{denied: make(map[string]time.Time)},
+		started: time.Now(),
 	}
 	s.clients = newClientLimiter(&cfg.Limits)
-	if err := s.conns.open(cfg.Conn, cfg.Connect, s.clients.shouldDrop); err != nil {
+	if err := s.openConns(); err != nil {
 		return nil, err
 	}
-	s.internalConn = s.conns[connInternal]
+	s.link.muted.Store(cfg.ExternalNATS)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.queues = newRequestQueues()
 	s.undecoded.pool.Capacity = undecodedBytes
@@ -95,7 +98,10 @@ func New(cfg Config) (*Service, error) {
 	s.followerReads = newFollowerReader(s)
 	s.watches = newWatcher(s)
 	s.prober = newProber(s)
-	s.foreign = &foreignDetector{s: s}
+	for _, c := range slices.Compact(slices.Clone(s.conns[:])) {
+		s.watchErrors(c.Load())
+	}
+	s.foreign = &foreignDetector{s: s, inbox: cfg.Conn.NewInbox()}
 	s.statusProxy = newStatusProxy(s)
 	s.replicas = newReplicaChecker(s)
 	s.rate = newRateLimiter(cfg.Limits.RequestsPerSecond)
@@ -119,6 +125,7 @@ func (s *Service) Start() error {
 	s.stopReader = s.followerReads.start()
 	s.watching.Go(s.watches.run)
 	s.wg.Go(s.prober.run)
+	s.wg.Go((&natsRecovery{s: s}).run)
 	s.wg.Go(s.statusProxy.run)
 	s.wg.Go(s.restoreActivity)
 	s.wg.Go(func() { s.sm.hasher.run(s.ctx, s.cfg.Logger) })
@@ -161,11 +168,8 @@ func (s *Service) Stop(ctx context.Context) error {
 		s.responder.stop(s.cfg.Timing.Drain)
 		s.watches.close()
 		s.watching.Wait()
-		// Flush the final responses, unless the connection is down.
-		if s.nc.IsConnected() {
-			_ = s.nc.FlushTimeout(time.Second)
-		}
-		s.conns.close(s.nc)
+		s.conns.flush(time.Second) // the final responses
+		s.conns.close(s.cfg.Conn)
 	})
 	return err
 }
@@ -177,10 +181,18 @@ func (s *Service) Serving() bool {
 	return r != nil && r.serving.Load()
 }
 
-// NATSHealthy reports whether this node can send and receive NATS messages: through a quorum of the
-// members' servers, through its own server in a single-node cluster, or through the external
-// server.
+// NATSHealthy reports whether this node could serve clients over NATS; see prober.check.
 func (s *Service) NATSHealthy() bool { return s.prober.healthy() }
+
+// NATSError returns the reason that this node could not serve clients over NATS, or nil. Unlike
+// NATSHealthy, it reports even a brief disconnection.
+func (s *Service) NATSError() error {
+	err := cmp.Or(s.NATSYielded(), s.prober.errorAfter(0))
+	if err == nil && !s.Conn().IsConnected() { // last, because the call blocks during a connection attempt
+		return errNotConnected
+	}
+	return err
+}
 
 // CutOff reports whether a quorum has been unreachable over NATS for Timing.NATSLost. A starting
 // node is neither healthy nor cut off.
@@ -199,7 +211,7 @@ func (s *Service) LeaderContact() (age time.Duration, ok bool) {
 func (s *Service) HasLeader() bool { return s.node.Status().Leader != 0 }
 
 // AuthRequired reports whether the NATS server requires clients to authenticate.
-func (s *Service) AuthRequired() bool { return s.nc.AuthRequired() }
+func (s *Service) AuthRequired() bool { return s.Conn().AuthRequired() }
 
 // notify signals a channel of capacity one without blocking.
 func notify(signal chan struct{}) {
@@ -240,7 +252,7 @@ func (s *Service) clusterID() string {
 
 // maxResponseBytes returns the size of the largest response that the NATS server accepts.
 func (s *Service) maxResponseBytes() int {
-	if n := s.nc.MaxPayload(); n > 0 {
+	if n := s.Conn().MaxPayload(); n > 0 {
 		return int(n)
 	}
 	return s.cfg.Limits.BodyBytes

@@ -63,7 +63,7 @@ func (s *Service) publishStatus(response *nats.Msg, m proto.Message, asJSON bool
 		return
 	}
 	response.Data = body
-	_ = s.internalConn.PublishMsg(response) // fails only on a closed connection
+	_ = s.publish(s.internalConn, response) // the caller reports a missing response
 }
 
 // Status returns this node's view of itself and the cluster.
@@ -71,6 +71,11 @@ func (s *Service) Status() *coorddv1.NodeStatus { return s.statusWithin(restartC
 
 func (s *Service) statusWithin(limit time.Duration) *coorddv1.NodeStatus {
 	st := s.basicStatus()
+	st.NatsDenied = s.deniedSubjects()
+	st.NatsDenied = st.NatsDenied[:min(len(st.NatsDenied), 3)]
+	if err := s.NATSShared(); err != nil {
+		st.NatsConflict = new(err.Error())
+	}
 	if s.cfg.DescribeRestart != nil {
 		s.cfg.DescribeRestart(st, limit)
 	}
@@ -84,7 +89,7 @@ func (s *Service) basicStatus() *coorddv1.NodeStatus {
 		Name: s.cfg.Name, Id: st.ID.String(), Role: st.Role.String(), Pid: int64(os.Getpid()), Term: st.Term,
 		LastIndex: st.Last, CommitIndex: st.Commit, AppliedIndex: st.Applied, Lag: st.Commit - min(st.Applied, st.Commit),
 		Version: s.cfg.Version, Uptime: durationpb.New(time.Since(s.started).Round(time.Millisecond)),
-		NatsConnected: s.nc.IsConnected() && s.prober.healthy(), Recovering: st.Recovering, Reachable: true,
+		NatsConnected: s.NATSError() == nil, Recovering: st.Recovering, Reachable: true,
 		Leader: st.LeaderName, LeaderContact: durationpb.New(s.leaderAge()),
 		Cluster: &coorddv1.ClusterInfo{Id: s.clusterID(), Name: s.cfg.ClusterName, Leader: st.LeaderName, Term: st.Term},
 	}

@@ -1,10 +1,7 @@
 package service
 
 import (
-	"errors"
-	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -46,48 +43,41 @@ func newRequestQueues() map[*verb.Spec]chan *nats.Msg {
 	return queues
 }
 
+// requiredSubjects stand for the subscriptions without which a leader serves no lock. Their namespace
+// is invalid, so every node can hold them, and learns of a denial before it leads.
+var requiredSubjects = []string{
+	verb.SessionOpen.Subject("~", ""), verb.SessionKeepalive.Subject("~", ""),
+	verb.LockAcquire.Subject("~", "") + ".>", verb.LockRelease.Subject("~", "") + ".>",
+}
+
+// on returns a subscription on the internal connection.
+func (s *Service) on(subject string, handle nats.MsgHandler) *subscription {
+	return &subscription{conn: s.internalConn, subject: subject, handle: handle}
+}
+
 // subscribeNode subscribes to the subjects that every node serves, including followers.
 func (s *Service) subscribeNode() error {
-	add := func(sub *nats.Subscription, err error) error {
-		if err != nil {
-			return fmt.Errorf("service: failed to subscribe: %w", err)
-		}
-		s.subs = append(s.subs, sub)
-		return nil
+	s.subs = slices.Concat(s.foreign.subscriptions(), []*subscription{
+		s.on(s.prober.inbox+".*", s.prober.receive),
+		s.on(s.addPrefix(subjects.Node(s.cfg.Name, "probe")), s.prober.respond),
+	}, s.followerReads.subscriptions(), newDiscovery(s).subscriptions())
+	for _, subject := range requiredSubjects {
+		s.subs = append(s.subs, s.on(s.addPrefix(subject), func(*nats.Msg) {}))
 	}
-	if err := add(s.internalConn.Subscribe(s.prober.inbox+".*", s.prober.receive)); err != nil {
-		return err
-	}
-	probeSubject := s.addPrefix(subjects.Node(s.cfg.Name, "probe"))
-	if err := add(s.internalConn.Subscribe(probeSubject, s.prober.respond)); err != nil {
-		return err
-	}
-	if err := s.followerReads.listen(add); err != nil {
-		return err
-	}
-	if s.cfg.ExternalNATS {
-		if err := s.foreign.listen(add); err != nil {
-			return err
-		}
-	}
-	return newDiscovery(s).listen(add)
+	return s.link.add(s.subs...)
 }
 
 // unsubscribeNode ends the node's subscriptions. On return, the queues of the follower reads hold
 // every read that the server has accepted.
 func (s *Service) unsubscribeNode() {
-	for _, sub := range s.subs {
-		// Both calls fail only on a closed connection, which has no subscriptions.
+	s.link.end(s.subs, func(sub *nats.Subscription) error {
 		if sub.Type() == nats.ChanSubscription {
-			_ = sub.Drain()
-		} else {
-			_ = sub.Unsubscribe()
+			return sub.Drain()
 		}
-	}
+		return sub.Unsubscribe()
+	})
 	s.subs = nil
-	if nc := s.conns[connReads]; nc.IsConnected() {
-		_ = nc.FlushTimeout(s.cfg.Timing.Drain / 4)
-	}
+	s.conns.flush(s.cfg.Timing.Drain / 4)
 }
 
 // subscribe subscribes this leader to commands. It does not use a queue group, because a stalled
@@ -101,28 +91,23 @@ func (r *leadership) subscribe() error {
 	unsubscribed := make(chan struct{})
 	r.unsubscribed = unsubscribed
 	r.handlers = nil
-	add := func(nc *nats.Conn, v *verb.Spec, h receiver, shed func(*nats.Msg), subjects ...string) error {
+	add := func(c *conn, v *verb.Spec, h receiver, shed func(*nats.Msg), subjects ...string) {
 		queue := r.s.queues[v]
 		discardQueued(queue) // late deliveries to an earlier leadership
 		for _, subject := range subjects {
-			sub, err := nc.ChanSubscribe(r.s.addPrefix(subject), queue)
-			if err != nil {
-				return fmt.Errorf("failed to subscribe to %s: %w", subject, err)
-			}
+			sub := &subscription{conn: c, subject: r.s.addPrefix(subject), queue: queue}
 			r.subs = append(r.subs, sub)
-			r.handlers = append(r.handlers, subjectHandler{sub.Subject, h})
+			r.handlers = append(r.handlers, subjectHandler{sub.subject, h})
 		}
 		r.receivers.Go(func() { r.receive(v, unsubscribed, h, shed) })
-		return nil
 	}
-	var errs []error
 	addOperator := func(v *verb.Spec, h receiver) {
 		subject := subjects.Operator(v.Name, "", "")
 		if v.Named {
 			subject += ".>"
 		}
 		h = r.s.checkUserSubject(v, h)
-		errs = append(errs, add(r.s.internalConn, v, h, nil, verb.UserSubject("*", subject), subject))
+		add(r.s.internalConn, v, h, nil, verb.UserSubject("*", subject), subject)
 	}
 	// Subscribe to operator verbs first, so that an operator can act on a lock as soon as it is
 	// granted.
@@ -146,15 +131,15 @@ func (r *leadership) subscribe() error {
 			// of "no responders".
 			on = append(on, on[0]+".>")
 		}
-		errs = append(errs, add(r.s.conns.forVerb(r.s.nc, v), v, r.handle(v), r.shedUndecoded(v), on...))
+		add(r.s.conns.forVerb(v), v, r.handle(v), r.shedUndecoded(v), on...)
 	}
-	if err := errors.Join(errs...); err != nil {
+	if err := r.s.link.add(r.subs...); err != nil {
 		r.endSubscriptionsLocked((*nats.Subscription).Unsubscribe, unsubscribeTimeout)
 		return err
 	}
 	// A connection that is down restores its subscriptions when it reconnects, which the probe
 	// detects.
-	r.flush(r.s.cfg.Timing.NATSLost)
+	r.s.conns.flush(r.s.cfg.Timing.NATSLost)
 	r.s.prober.subscribed()
 	return nil
 }
@@ -198,22 +183,8 @@ func (r *leadership) endSubscriptionsLocked(end func(*nats.Subscription) error, 
 	if r.subs == nil {
 		return
 	}
-	// The reverse order preserves what a caller concludes from one verb about another.
-	for _, sub := range slices.Backward(r.subs) {
-		_ = end(sub) // fails only on a closed connection, which has no subscriptions
-	}
+	r.s.link.end(r.subs, end)
 	r.subs = nil
-	r.flush(timeout)
+	r.s.conns.flush(timeout)
 	close(r.unsubscribed)
-}
-
-// flush waits until the server has processed all subscription changes.
-func (r *leadership) flush(timeout time.Duration) {
-	var wg sync.WaitGroup
-	for _, nc := range append(r.s.conns[:], r.s.nc) {
-		if nc.IsConnected() {
-			wg.Go(func() { _ = nc.FlushTimeout(timeout) })
-		}
-	}
-	wg.Wait()
 }

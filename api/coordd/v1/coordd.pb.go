@@ -16101,8 +16101,12 @@ type NodeStatus struct {
 	// namespace_warnings describes the users whose default namespace this node's users file does not
 	// show. It names other users only to a user that can read every namespace.
 	NamespaceWarnings []string `protobuf:"bytes,57,rep,name=namespace_warnings,json=namespaceWarnings,proto3" json:"namespace_warnings,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// nats_conflict describes another cluster or a JetStream stream that uses this cluster's subjects.
+	NatsConflict *string `protobuf:"bytes,58,opt,name=nats_conflict,json=natsConflict,proto3,oneof" json:"nats_conflict,omitempty"`
+	// nats_denied lists up to three subscriptions of this node that NATS rejects.
+	NatsDenied    []string `protobuf:"bytes,59,rep,name=nats_denied,json=natsDenied,proto3" json:"nats_denied,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
@@ -16530,6 +16534,20 @@ func (x *NodeStatus) GetUnusableFiles() []string {
 func (x *NodeStatus) GetNamespaceWarnings() []string {
 	if x != nil {
 		return x.NamespaceWarnings
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetNatsConflict() string {
+	if x != nil && x.NatsConflict != nil {
+		return *x.NatsConflict
+	}
+	return ""
+}
+
+func (x *NodeStatus) GetNatsDenied() []string {
+	if x != nil {
+		return x.NatsDenied
 	}
 	return nil
 }
@@ -18739,7 +18757,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\rStatusRequest\x12\x1a\n" +
 	"\bactivity\x18\x01 \x01(\bR\bactivity\x12\x1d\n" +
 	"\n" +
-	"test_write\x18\x02 \x01(\bR\ttestWrite\"\x8e\x11\n" +
+	"test_write\x18\x02 \x01(\bR\ttestWrite\"\xeb\x11\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -18807,11 +18825,15 @@ const file_coordd_proto_rawDesc = "" +
 	"\x06behind\x186 \x03(\tR\x06behind\x12/\n" +
 	"\x11disk_free_unknown\x187 \x01(\bH\x00R\x0fdiskFreeUnknown\x88\x01\x01\x12%\n" +
 	"\x0eunusable_files\x188 \x03(\tR\runusableFiles\x12-\n" +
-	"\x12namespace_warnings\x189 \x03(\tR\x11namespaceWarnings\x1a;\n" +
+	"\x12namespace_warnings\x189 \x03(\tR\x11namespaceWarnings\x12(\n" +
+	"\rnats_conflict\x18: \x01(\tH\x01R\fnatsConflict\x88\x01\x01\x12\x1f\n" +
+	"\vnats_denied\x18; \x03(\tR\n" +
+	"natsDenied\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x14\n" +
-	"\x12_disk_free_unknown\"Q\n" +
+	"\x12_disk_free_unknownB\x10\n" +
+	"\x0e_nats_conflict\"Q\n" +
 	"\rReplicaStatus\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\tR\x06result\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +

@@ -81,10 +81,16 @@ func (c *Cluster) examine(m *Member) {
 	m.examineAdmission()
 	m.examineDisk()
 	c.examineProgress(m)
+	if denied := n.GetNatsDenied(); len(denied) > 0 {
+		m.report(NATSDenied, "may not subscribe to %s", Join(denied, "or"))
+	}
+	if conflict := n.GetNatsConflict(); conflict != "" && (n == c.leader || conflict != c.leader.GetNatsConflict()) {
+		m.report(NATSShared, "reports that %s", conflict)
+	}
 	switch {
 	case n.GetStopping(): // a stopping node closes its NATS server
 		m.report(Stopping, "is stopping")
-	case !n.GetNatsConnected() && c.expectsNATS(n):
+	case !n.GetNatsConnected() && c.expectsNATS():
 		m.report(NoNATS, "is not connected to NATS, or not to a quorum of members")
 	}
 	m.examineState()
@@ -159,10 +165,10 @@ func (c *Cluster) examineProgress(m *Member) {
 }
 
 // expectsNATS reports whether a lack of NATS is the node's own problem. Embedded servers have no
-// routes before the first election, and cannot reach a quorum if too few of them are running.
-func (c *Cluster) expectsNATS(n *coorddv1.NodeStatus) bool {
+// routes before the first election, and no node reaches a quorum if too few are running.
+func (c *Cluster) expectsNATS() bool {
 	running := c.countVoters(func(m *Member) bool { return m.Status != nil && !m.Status.GetStopping() })
-	return c.Leader != "" && (!n.GetNatsEmbedded() || running >= c.Quorum)
+	return c.Leader != "" && running >= c.Quorum
 }
 
 func (m *Member) examineState() {

@@ -37,12 +37,14 @@ const (
 	BadAccessFiles   Code = "bad_access_files" // the users file or a token file
 	BadConfiguration Code = "bad_configuration"
 	StartUnchecked   Code = "start_unchecked"
+	NATSDenied       Code = "nats_denied" // with NoNATS if locks need the subscription
+	NATSShared       Code = "nats_shared"
 )
 
 // disqualifies reports whether a quorum cannot rely on a member with this problem.
 func (c Code) disqualifies() bool {
 	tolerated := []Code{PartlyRejected, NoLink, CommitsStalled, Diverged, Disputed, BadCertificates, BadAccessFiles,
-		BadConfiguration, StartUnchecked}
+		BadConfiguration, StartUnchecked, NATSDenied, NATSShared}
 	return !slices.Contains(tolerated, c)
 }
 
@@ -72,6 +74,8 @@ var remedies = map[Code]remedy{
 	Recovering:      {"The node returns to normal once it has caught up.", ""},
 	Behind:          {"If this persists, check the node's disk, CPU and network.", ""},
 	NoNATS:          {"Check its NATS routes, or the external NATS server:", checkCluster},
+	NATSDenied:      {"Correct the NATS permissions or limits of the node's user. The node then recovers.", ""},
+	NATSShared:      {"Remove the conflict: the other side can respond to clients during an outage.", ""},
 	NoLink:          {"The next leader may need that connection. For details, run:", checkCluster},
 	CommitsStalled:  {"Check the disks and the network:", checkCluster},
 	Diverged:        {"Replace this member. For the steps, run:", checkCluster},

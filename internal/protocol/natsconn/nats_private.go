@@ -25,6 +25,13 @@ func DeniesSubscribe(err error, subject string) bool {
 	return errors.Is(err, nats.ErrPermissionViolation) && mentions(err, `subscription to "`+subject+`"`)
 }
 
+// DeniedSubscription returns the subject to which err denies subscribing, or "".
+func DeniedSubscription(err error) string {
+	_, rest, _ := strings.Cut(err.Error(), `Permissions Violation for Subscription to "`)
+	subject, _, _ := strings.Cut(rest, `"`)
+	return subject
+}
+
 // IsUntrusted reports whether the server's certificate is from an unknown CA.
 func IsUntrusted(err error) bool { return mentions(err, "unknown authority") }
 

@@ -1,0 +1,154 @@
+package service
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/natsserver"
+)
+
+// The longest delays between attempts to repair a fault. Each attempt can add to the server's log.
+const repairDelay, optionalRepairDelay = 15 * time.Second, 10 * time.Minute
+
+// natsRecovery repairs the losses that nats.go leaves to its caller or notices too late.
+type natsRecovery struct {
+	s *Service
+
+	retried    time.Time // last retry of the denied subscriptions
+	lostAt     time.Time // zero unless another server might help
+	moveAt     time.Time // earliest time for the next change of server
+	payload    int64     // highest max_payload so far
+	payloadSet time.Time // when the node last had that limit
+	redialed   time.Time
+}
+
+// run repairs faults after each round of probes.
+func (r *natsRecovery) run() {
+	for {
+		select {
+		case <-r.s.ctx.Done():
+			return
+		case <-r.s.prober.probed:
+		}
+		if err := errors.Join(r.redial(), r.resubscribe(), r.changeServer()); err != nil {
+			r.s.cfg.Logger.Warn("failed to restore the use of NATS; retrying", "error", err)
+			r.s.sleep(r.s.cfg.Timing.ProbeInterval)
+		}
+	}
+}
+
+// due reports whether to repeat the last attempt. The delay grows with the age of the fault.
+func (r *natsRecovery) due(last, began time.Time, longest time.Duration) bool {
+	return time.Since(last) > max(2*r.s.cfg.Timing.ProbeInterval, min(time.Since(began)/8, longest))
+}
+
+// redial replaces the connections that nats.go has closed for good, as it does after a violation of
+// max_payload. A server announces that limit only to new connections, so the node also dials to
+// learn whether a lowered limit was restored.
+func (r *natsRecovery) redial() error {
+	s := r.s
+	if limit := s.Conn().MaxPayload(); limit >= r.payload {
+		r.payload = limit
+		r.payloadSet = time.Now()
+	}
+	for _, c := range s.conns {
+		old := c.Load()
+		closed := old.IsClosed() && r.due(r.redialed, r.payloadSet, 0)
+		lowered := old.IsConnected() && old.MaxPayload() < r.payload && r.due(r.redialed, r.payloadSet, repairDelay)
+		if !closed && !lowered {
+			continue
+		}
+		r.redialed = time.Now()
+		next, err := old.Opts.Connect()
+		if err != nil {
+			return err
+		}
+		if lowered && next.MaxPayload() <= old.MaxPayload() {
+			next.Close()
+			continue
+		}
+		s.cfg.Logger.Warn("replacing the connection to NATS", "error", old.LastError(), "max_payload", next.MaxPayload())
+		c.Store(next)
+		old.Close()
+		return s.link.renew(func(sub *subscription) bool { return sub.conn == c })
+	}
+	return nil
+}
+
+// resubscribe retries the denied subscriptions. It keeps the connection, which may serve clients.
+func (r *natsRecovery) resubscribe() error {
+	s := r.s
+	denied, since := s.link.denials()
+	longest := optionalRepairDelay
+	if !s.prober.healthy() {
+		longest = 0
+	} else if len(s.deniedSubjects()) > 0 {
+		longest = repairDelay
+	}
+	if len(denied) == 0 || !r.due(r.retried, since, longest) {
+		return nil
+	}
+	r.retried = time.Now()
+	err := s.link.retry(denied, s.nc)
+	if err == nil && s.conns.flush(s.cfg.Timing.NATSLost) {
+		s.sleep(s.cfg.Timing.ProbeInterval / 2) // nats.go reports rejections on another goroutine
+		s.link.forget(r.retried)
+	}
+	return err
+}
+
+// deniedSubjects returns the subscriptions that NATS rejects, apart from the optional ones.
+func (s *Service) deniedSubjects() []string {
+	denied, _ := s.link.denials()
+	return slices.DeleteFunc(denied, natsserver.IsOptional)
+}
+
+// changeServer leaves an external server through which the node cannot serve.
+func (r *natsRecovery) changeServer() error {
+	s, now := r.s, time.Now()
+	if !s.cfg.ExternalNATS || s.NATSYielded() != nil {
+		return nil
+	}
+	s.prober.checkIsolation()
+	fault := s.prober.errorDespiteDelay()
+	peersMissing := errors.Is(fault, errNoNATSQuorum)
+	// Overload delays responses on any server. Without a leader, the other members are probably down.
+	if fault == nil || !s.prober.lost() || peersMissing && !s.HasLeader() || !s.Conn().IsConnected() {
+		r.lostAt = time.Time{}
+		return nil
+	}
+	if r.lostAt.IsZero() {
+		r.lostAt = now
+		r.moveAt = now.Add(s.cfg.Timing.ProbeInterval) // a leader first tries to hand over
+		// The other members may be the ones that must move.
+		if peersMissing {
+			r.moveAt = r.moveAt.Add(s.cfg.Timing.ProbeInterval + rand.N(s.cfg.Timing.ProbeInterval))
+		}
+	}
+	if now.Before(r.moveAt) {
+		return nil
+	}
+	// A connection attempt blocks all calls to nats.go, which a handover needs.
+	if l := s.leadership.Load(); l != nil && l.beginTransition(s.ctx) == nil {
+		l.endTransition()
+	}
+	s.cfg.Logger.Warn("reconnecting to NATS", "server", s.Conn().ConnectedServerName(), "error", fault)
+	r.moveAt = now.Add(s.cfg.Timing.ProbeInterval + rand.N(min(now.Sub(r.lostAt), repairDelay)))
+	err := s.Conn().ForceReconnect()
+	s.sleep(s.cfg.Timing.ProbeInterval) // a prompt reconnect does not reset the backoff
+	return err
+}
+
+// watchErrors passes the errors of a connection, and of its replacements, to the service.
+func (s *Service) watchErrors(nc *nats.Conn) {
+	log := nc.ErrorHandler()
+	nc.SetErrorHandler(func(nc *nats.Conn, sub *nats.Subscription, err error) {
+		s.link.noteError(err)
+		s.prober.noteError(err)
+		log(nc, sub, err)
+	})
+}
