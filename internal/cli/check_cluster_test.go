@@ -47,6 +47,14 @@ func TestCheckClusterFindings(t *testing.T) {
 			n[1].NamespaceWarnings = []string{"add default_namespace"}
 			return n
 		}, 0, "namespaces warn add default_namespace"},
+		"another cluster on the subjects": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[0].NatsConflict, n[1].NatsConflict = new("green has yielded"), new("green has yielded")
+			return n
+		}, 0, "nats warn n1 reports that green has yielded"},
+		"a denied subscription": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
+			n[1].NatsDenied = []string{"coord.v1.*.job.list"}
+			return n
+		}, 0, "nats warn n2 may not subscribe to coord.v1.*.job.list"},
 		"one is down": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			n[0].Peers[1].Connected = false
 			return n[:2]

@@ -102,7 +102,7 @@ func checkDeployedNATS(t *testing.T, cfgs []config.Config, denied denialCheck) {
 		return err
 	})
 	for _, r := range nodes {
-		if strings.Contains(r.Log.String(), "NATS permission denied") || strings.Contains(r.Log.String(), "lacks permission to publish") {
+		if strings.Contains(r.Log.String(), "NATS permission denied") || strings.Contains(r.Log.String(), "lacks a permission") {
 			t.Errorf("a node lacks a permission:\n%s", r.Log)
 		}
 	}
@@ -130,7 +130,7 @@ func checkTable(t *testing.T, s *server.Server) {
 			continue
 		}
 		found++
-		_, subject := verb.SplitUserSubject(sub.Subject)
+		_, subject := verb.SplitUserSubject(strings.Replace(sub.Subject, ".~.", ".*.", 1))
 		if !known[wildcards.ReplaceAllString(subject, "")] {
 			t.Errorf("a node listens on %s, which is not in the table", sub.Subject)
 		}

@@ -181,8 +181,8 @@ func TestMemberWatchWorksWithoutEventSubject(t *testing.T) {
 	}, "JOINED n2")
 	useAll(t, c)
 	_ = c.Close()
-	testenv.Eventually(t, "a log message", func() bool { return strings.Contains(r.Log.String(), "lacks permission to publish") })
-	if log := r.Log.String(); strings.Count(log, "lacks permission to publish") != 1 || strings.Contains(log, "NATS permission denied") {
+	testenv.Eventually(t, "a log message", func() bool { return strings.Contains(r.Log.String(), "lacks a permission") })
+	if log := r.Log.String(); strings.Count(log, "lacks a permission") != 1 || strings.Contains(log, "NATS permission denied") {
 		t.Error("the node logged the missing permission as an error")
 	}
 	r.Stop()

@@ -81,7 +81,7 @@ func (p *peerClocks) tune(f *fakeNode, c *Config) {
 	f.config.Store(&raft.Configuration{Members: []raft.Member{
 		{ID: 1, Name: "n1", Version: v}, {ID: 2, Name: "n2", Version: v}, {ID: 3, Name: "n3", Version: v}, {ID: 4, Name: "n4", Version: v, Learner: true},
 	}})
-	c.ExternalNATS = true // the leader serves without routes to the simulated members
+	respondToProbes(c.Conn, "n2")
 	c.RequestPeer = func(_ context.Context, to raft.MemberID, body []byte) ([]byte, error) {
 		if to == 3 || string(body) != string(statusRequest) {
 			return nil, errors.New("unreachable")

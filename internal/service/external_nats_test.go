@@ -50,8 +50,8 @@ func TestExternalNATSRestart(t *testing.T) {
 	service.Connect(t, outside.ClientURL()).OK(base+"session.keepalive", `{`+fields+`}`)
 }
 
-// On an external NATS server, a node probes only itself for its health. It must still learn the
-// leader's commit latency, and when another member stopped.
+// On an external NATS server, a node must learn the leader's commit latency, and when another member
+// stopped.
 func TestExternalNATSMembersObserveEachOther(t *testing.T) {
 	t.Parallel()
 	external, err := natsserver.Start(natsserver.Config{Name: "external", ClusterName: "external", Listen: testenv.Addresses(t, 1)[0]})

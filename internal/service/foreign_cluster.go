@@ -1,6 +1,7 @@
 package service
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -51,7 +52,8 @@ type foreignDetector struct {
 	lastSeen         time.Time            // time of other's last beacon
 	yielder          *coorddv1.NodeStatus // the leader of a cluster that has yielded
 	yielderSeen      time.Time
-	ownSeen          time.Time // last beacon of this cluster's leader; zero if it has yielded
+	ownSeen          time.Time // last beacon of this cluster's leader
+	ownYielded       bool      // according to that beacon
 	stream           string    // JetStream stream that captures requests
 	lastCaptureCheck time.Time // time of the last probe for such a stream
 	lastLogged       string    // last conflict logged
@@ -156,9 +158,8 @@ func (n *foreignDetector) handleBeacon(msg *nats.Msg) {
 	own := from.Cluster.Id == id || id == "" && from.Cluster.Name == n.s.cfg.ClusterName
 	n.mu.Lock()
 	switch {
-	case own && from.Uptime == nil:
-		n.ownSeen = time.Time{}
 	case own:
+		n.ownYielded = from.Uptime == nil
 		n.ownSeen = time.Now()
 	case from.Uptime == nil:
 		n.yielder = from
@@ -192,13 +193,15 @@ func (n *foreignDetector) trackLocked(other *coorddv1.NodeStatus) {
 }
 
 // mustYieldLocked reports whether this node belongs to the younger of two clusters. Only a leader
-// knows its cluster's age. Other nodes yield if they have heard only the other leader serve.
+// knows its cluster's age. Other nodes follow its beacons, or yield if they hear only another leader.
 func (n *foreignDetector) mustYieldLocked() bool {
-	if n.other == nil || time.Since(n.lastSeen) >= yieldTTL {
-		return false
-	}
 	age, leads := n.s.node.ClusterTime()
-	if !leads {
+	switch {
+	case !leads && n.ownYielded && time.Since(n.ownSeen) < yieldTTL:
+		return true
+	case n.other == nil || time.Since(n.lastSeen) >= yieldTTL:
+		return false
+	case !leads:
 		return n.lastSeen.Sub(n.ownSeen) > 3*beaconInterval
 	}
 	older := n.other.GetUptime().AsDuration() + time.Since(n.lastSeen) - time.Duration(age)
@@ -237,6 +240,9 @@ func (n *foreignDetector) conflictLocked() error {
 	}
 	if n.other != nil && (time.Since(n.lastSeen) < foreignLeaderTTL || n.mustYieldLocked()) {
 		return describe(n.other, "is responding on")
+	}
+	if n.mustYieldLocked() {
+		return errors.New("this node's leader has yielded to another cluster on the same NATS subjects")
 	}
 	if time.Since(n.yielderSeen) < foreignLeaderTTL {
 		return describe(n.yielder, "has yielded, but is configured for")

@@ -42,6 +42,14 @@ func withPeer(t *testing.T) (b *bench, probes *nats.Subscription) {
 	return b, b.Subscribe(subjects.Node("n2", "probe"))
 }
 
+// respondToProbes makes a simulated member reachable over NATS.
+func respondToProbes(nc *nats.Conn, name string) {
+	respond := func(m *nats.Msg) { _ = m.Respond(raw(&coorddv1.ProbeReply{Name: name})) }
+	if _, err := nc.Subscribe(subjects.Node(name, "probe"), respond); err != nil {
+		panic(err)
+	}
+}
+
 // awaitProbes waits until the leader has sent n more rounds of probes or is serving.
 func (b *bench) awaitProbes(n uint64) {
 	b.T.Helper()

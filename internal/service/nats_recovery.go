@@ -67,7 +67,7 @@ func (r *natsRecovery) redial() error {
 		if err != nil {
 			return err
 		}
-		if lowered && next.MaxPayload() <= old.MaxPayload() {
+		if lowered && (!next.IsConnected() || next.MaxPayload() <= old.MaxPayload()) {
 			next.Close()
 			continue
 		}
@@ -138,6 +138,7 @@ func (r *natsRecovery) changeServer() error {
 	}
 	s.cfg.Logger.Warn("reconnecting to NATS", "server", s.Conn().ConnectedServerName(), "error", fault)
 	r.moveAt = now.Add(s.cfg.Timing.ProbeInterval + rand.N(min(now.Sub(r.lostAt), repairDelay)))
+	r.payload = 0 // redial must not return to this server for its limit
 	err := s.Conn().ForceReconnect()
 	s.sleep(s.cfg.Timing.ProbeInterval) // a prompt reconnect does not reset the backoff
 	return err

@@ -52,7 +52,7 @@ func newHeldBench(t *testing.T, limit uint32) (*bench, *atomic.Value) {
 			}
 			return nil, errors.New("no response")
 		}
-		cfg.ExternalNATS = true // n2 has no NATS server to probe
+		respondToProbes(cfg.Conn, "n2")
 	}), &release
 }
 

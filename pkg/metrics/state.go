@@ -174,7 +174,7 @@ func newStateCollector() *stateCollector {
 	gauge("nats_connected", "1 while the node's NATS connection is up and reaches a quorum of members.",
 		func(s *State) float64 { return boolToFloat(s.NATSConnected) })
 	gauge("nats_shared",
-		"1 while another cluster's leader or a JetStream stream responds to this cluster's clients on an external "+
+		"1 while another cluster or a JetStream stream uses this cluster's subjects on an external "+
 			"NATS server.", func(s *State) float64 { return boolToFloat(s.NATSShared) })
 	replicated("locks_held", "Locks that have holders or waiters. All nodes report the same value; aggregate with max().",
 		func(s *State) float64 { return float64(s.LocksHeld) })

@@ -317,6 +317,16 @@ tests:
       - {expr: 'count by (job) (ALERTS{alertname="CoorddNATSLost", alertstate="firing"})', eval_time: 5m}
       - {expr: 'count by (job) (ALERTS{alertname="CoorddNATSLost", alertstate="firing"})', eval_time: 7m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
 
+  # Near miss: another cluster that stops within seconds.
+  - name: CoorddNATSShared
+    interval: 15s
+    input_series:
+      - {series: 'coordd_nats_shared{job="coordd-bad", instance="n1"}', values: '0x20 1x40'}
+      - {series: 'coordd_nats_shared{job="coordd-near", instance="n1"}', values: '0x20 1 0x40'}
+    promql_expr_test:
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddNATSShared", alertstate="firing"})', eval_time: 5m}
+      - {expr: 'count by (job) (ALERTS{alertname="CoorddNATSShared", alertstate="firing"})', eval_time: 7m, exp_samples: [{labels: '{job="coordd-bad"}', value: 1}]}
+
   # Near miss: jumps before the first scrape.
   - name: CoorddClockJumped
     interval: 15s

@@ -111,9 +111,16 @@ func startSingleNode(t *testing.T, bin string, missing map[string]string) (all [
 	}
 	outside.Start()
 	t.Cleanup(outside.Shutdown)
+	younger := newClusterWith(t, testenv.Plain(), bin, 1).Members[0]
+	younger.Unset("--peers", "--nats-routes")
+	younger.UseExternalNATS(outside.ClientURL())
 	add("coordd-outside", func(nd *node) {
 		nd.UseExternalNATS(outside.ClientURL())
-	}, singleNodeFault{"the external NATS server stops", func(context.Context) { outside.Shutdown() }, []string{"CoorddNATSLost", "CoorddLeaderWithoutNATS"}})
+	}, singleNodeFault{"another cluster starts on the same subjects", func(context.Context) {
+		if err := younger.Launch(); err != nil {
+			t.Error(err)
+		}
+	}, []string{"CoorddNATSShared"}}, singleNodeFault{"the external NATS server stops", func(context.Context) { outside.Shutdown() }, []string{"CoorddNATSLost", "CoorddLeaderWithoutNATS"}})
 
 	if err := exec.Command("strace", "-qq", "-o", "/dev/null", "true").Run(); err != nil {
 		for _, alert := range []string{"CoorddDiskSlow", "CoorddSlowRequests", "CoorddCommitsStalled"} {

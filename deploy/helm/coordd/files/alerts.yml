@@ -261,8 +261,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has lost NATS"
-          description: "{{ $labels.instance }} cannot reach a quorum of members over NATS."
+          description: "{{ $labels.instance }} lacks its NATS server, a required subscription or a path to a quorum of members."
           runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddnatslost
+      - alert: CoorddNATSShared
+        expr: coordd_nats_shared == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} shares its NATS subjects"
+          description: "{{ $labels.instance }} has detected another cluster or a JetStream stream on its NATS subjects."
+          runbook_url: https://github.com/coordd/coordd/blob/main/docs/alerts.md#coorddnatsshared
       - alert: CoorddClockJumped
         expr: increase(coordd_clock_jumps_total[10m]) > 0
         labels: {severity: warning}
