@@ -92,6 +92,10 @@ func (l *logBridge) Errorf(format string, v ...any) {
 			"nats", msg)
 		return
 	}
+	if routeDown.MatchString(msg) {
+		l.limiter.log("route down", l.out.Warn, "route to another member is down", "nats", msg)
+		return
+	}
 	if route, cause, ok := parseHandshakeError(msg); ok {
 		l.reportHandshake(msg, route, cause)
 		return

@@ -82,6 +82,28 @@ func TestLogTreatsBootstrapRouteRejectionAsExpected(t *testing.T) {
 	}
 }
 
+func TestLogSeparatesStoppedMembersFromRouteFaults(t *testing.T) {
+	t.Parallel()
+	const dial, route = "Error trying to connect to route (attempt 1): ", "[::1]:1 - rid:7 - "
+	for line, want := range map[string]string{
+		dial + "dial tcp [::1]:1: connect: connection refused":                      "[WARN]",
+		dial + "dial tcp [::1]:1: i/o timeout":                                      "[WARN]",
+		dial + "lookup for host n2: no such host":                                   "[WARN]",
+		route + "Error flushing: write tcp a->b: write: broken pipe":                "[WARN]",
+		route + "Error flushing: writev tcp a->b: writev: connection reset by peer": "[WARN]",
+		route + "Error flushing: local error: tls: bad record MAC":                  "[ERROR]",
+		route + "TLS route handshake error: remote error: tls: bad certificate":     "[ERROR]",
+		route + "Route Error 'Secure Connection - TLS Required'":                    "[ERROR]",
+		route + "Remote server has a duplicate name: n1":                            "[ERROR]",
+	} {
+		var out strings.Builder
+		newLogBridge(hclog.New(&hclog.LoggerOptions{Output: &out})).Errorf("%s", line)
+		if got := out.String(); !strings.Contains(got, want) || !strings.Contains(got, line) {
+			t.Errorf("Errorf(%q) logged %q, want that text at level %s", line, got, want)
+		}
+	}
+}
+
 // TestLogOmitsDeniedLeaderLookup checks that automatic status requests are not logged, but other
 // denials are.
 func TestLogOmitsDeniedLeaderLookup(t *testing.T) {

@@ -38,6 +38,10 @@ func isRouteRejection(msg string) bool {
 	return byPeer || byThisServer
 }
 
+// routeDown matches a failed dial of a route and a write to a closed one. Each restart of a member
+// causes these errors; in Kubernetes, its name does not resolve either.
+var routeDown = regexp.MustCompile(`^(Error trying to connect to route |\S+ - rid:\d+ - Error flushing: writev? tcp )`)
+
 // isSystemSubscription matches the error for each subscription in the system account of a node that
 // runs 0.3.0 or earlier. This server has no system account.
 func isSystemSubscription(msg string) bool {

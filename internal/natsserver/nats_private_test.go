@@ -103,6 +103,8 @@ func TestNATSLogsKnownRouteErrors(t *testing.T) {
 	peer := startPlainServer(t, &server.Options{Routes: []*url.URL{route}})
 	s.wantError(t, "isRouteRejection", isRouteRejection)
 	peer.wantError(t, "isRouteRejection", isRouteRejection)
+	s.server.Shutdown()
+	peer.wantError(t, "routeDown", routeDown.MatchString)
 }
 
 func TestNATSLogsKnownHandshakeErrors(t *testing.T) {
@@ -148,7 +150,7 @@ func TestNATSHasKnownMessages(t *testing.T) {
 	t.Parallel()
 	const systemSubscription = "Unknown account %q for remote subject %q"
 	libsource.WantPrefixes(t, "github.com/nats-io/nats-server/v2/server", "nats_private.go",
-		msgRouteCertUnverified, msgPlainPasswords, msgSlowRead, systemSubscription, "TLS handshake timeout")
+		msgRouteCertUnverified, msgPlainPasswords, msgSlowRead, systemSubscription, "TLS handshake timeout", "Error flushing: %v")
 	if msg := fmt.Sprintf(systemSubscription, server.DEFAULT_SYSTEM_ACCOUNT, "s"); !isSystemSubscription(msg) {
 		t.Errorf("isSystemSubscription(%q) returned false, want true; update nats_private.go", msg)
 	}

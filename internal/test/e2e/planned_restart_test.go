@@ -1,0 +1,86 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"context"
+	"flag"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/internal/test/testenv"
+)
+
+var flagDowntime = flag.Duration("restart.downtime", 0, "additional downtime in TestEndToEndPlannedRestart")
+
+// TestEndToEndPlannedRestart restarts a follower and the leader under load: at once, and after
+// another member has failed to dial the route. No member may log an error.
+func TestEndToEndPlannedRestart(t *testing.T) {
+	bin := buildBinary(t)
+	for _, kind := range transports {
+		if *flagOthers == 0 && kind != defaultTransport(t) {
+			continue
+		}
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			c := newClusterOn(t, bin, kind)
+			c.start(c.Members...)
+			defer c.loadRoutes()()
+			for _, long := range []bool{false, true} {
+				c.restartAsPlanned(c.Others(c.waitLeader(nil))[0], long)
+				c.restartAsPlanned(c.waitLeader(nil), long)
+			}
+			for _, nd := range c.Members {
+				log, err := os.ReadFile(nd.Log)
+				testenv.Must(t, err)
+				for line := range strings.Lines(string(log)) {
+					// A busy host can stall the disk at any time.
+					if strings.Contains(line, "[ERROR]") && !strings.Contains(line, "disk stalled") {
+						t.Errorf("%s logged %q during planned restarts, want no error", nd.Name, line)
+					}
+				}
+			}
+		})
+	}
+}
+
+func (c *cluster) restartAsPlanned(nd *node, long bool) {
+	c.t.Helper()
+	failedDials := func() (n int) {
+		for _, other := range c.Others(nd) {
+			n += strings.Count(other.Output(), "trying to connect to route")
+		}
+		return n
+	}
+	before := failedDials()
+	nd.Terminate(c.t)
+	if long {
+		testenv.Eventually(c.t, "a log line about the route to "+nd.Name, func() bool { return failedDials() > before })
+		pause(c.t.Context(), *flagDowntime)
+	}
+	c.start(c.Members...)
+}
+
+// loadRoutes sends requests to all nodes until stop is called, so that routes close during writes.
+func (c *cluster) loadRoutes() (stop func()) {
+	c.t.Helper()
+	nc, err := connectOperator(c.Profile, c.NATSURLs())
+	testenv.Must(c.t, err)
+	ctx, cancel := context.WithCancel(c.t.Context())
+	var load sync.WaitGroup
+	load.Go(func() {
+		for ctx.Err() == nil {
+			// A request may fail while the connection moves to another node.
+			_, _ = nc.Request("coord.cluster.v1.status", []byte("{}"), 100*time.Millisecond)
+			pause(ctx, 2*time.Millisecond)
+		}
+	})
+	return func() {
+		cancel()
+		load.Wait()
+		nc.Close()
+	}
+}
