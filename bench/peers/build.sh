@@ -1,7 +1,7 @@
 #!/bin/sh
-# Builds the driver, etcd and coordd into $PEERBENCH_BIN or bin/peers, and copies the scripts with
-# the Python and JavaScript clients there. For each commit given, does the same with that commit's
-# server and clients: the system coordd@COMMIT.
+# Builds the driver, etcd, nats-server and coordd into $PEERBENCH_BIN or bin/peers, and copies the
+# scripts with the Python and JavaScript clients there. For each commit given, does the same with
+# that commit's server and clients: the system coordd@COMMIT.
 set -eu
 cd "$(dirname "$0")"
 bin=${PEERBENCH_BIN:-../../bin/peers}
@@ -22,6 +22,7 @@ install_scripts() {
 go build -o "$bin/peerbench" .
 go build -o "$bin/etcd" ./cmd/etcdnode
 (cd ../.. && go build -o "$bin/coordd" ./cmd/coordd)
+(cd ../.. && go build -o "$bin/nats-server" github.com/nats-io/nats-server/v2)
 install_scripts ../.. "$bin"
 # The path is part of the build cache's key, so a fixed path makes the next build fast.
 src=$bin/.src
@@ -37,6 +38,7 @@ for commit; do
 	grep -rq WithFollowerReads "$tree/pkg/client" || rm "$tree/bench/peers/sys_coordd_any.go"
 	(cd "$tree/bench/peers" && go build -buildvcs=false -o "$bin/$commit/peerbench" .)
 	(cd "$tree" && go build -buildvcs=false -o "$bin/$commit/coordd" ./cmd/coordd)
+	ln -sf ../nats-server "$bin/$commit/nats-server"
 	# The scripts need the clients of release 0.3.0 or later.
 	[ ! -d "$tree/clients/python/coordd" ] || install_scripts "$tree" "$bin/$commit"
 done

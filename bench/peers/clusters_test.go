@@ -50,14 +50,15 @@ func TestBuiltPrograms(t *testing.T) {
 	}
 	t.Run("EachCellHasAResult", testEachCellHasAResult)
 	t.Run("SecureClustersRequireAUser", testSecureClustersRequireAUser)
+	t.Run("ExternalNATSCounts", testExternalNATSCounts)
 	t.Run("ScriptsReportViolations", testScriptsReportViolations)
 }
 
 func testEachCellHasAResult(t *testing.T) {
 	for systems, cells := range map[string]string{
-		"etcd,coordd":                 "lock/2,python/2,asyncio/2,js/2,drain/3,frozen-follower/3,frozen-leader/3,sigkill/2,held/60",
-		"coordd-tenants":              "lock/2",
-		"etcd-http,coordd-http,floor": "lock/2,get/1,id/1,maxhold/3",
+		"etcd,coordd":                    "lock/2,python/2,asyncio/2,js/2,drain/3,frozen-follower/3,frozen-leader/3,sigkill/2,held/60",
+		"coordd-tenants,coordd-external": "lock/2",
+		"etcd-http,coordd-http,floor":    "lock/2,get/1,id/1,maxhold/3",
 	} {
 		out := filepath.Join(t.TempDir(), "report.json")
 		args := strings.Fields("-runs 1 -dur 200ms -warm 0 -hold 200ms -rest 0 -settle 0 -retries 0 -start-at-leader -attempt-timeout 3s -cell-timeout 3m")
@@ -119,6 +120,28 @@ func testSecureClustersRequireAUser(t *testing.T) {
 				t.Errorf("a write without a user returned the error %v, want %q", err, want)
 			}
 		})
+	}
+}
+
+func testExternalNATSCounts(t *testing.T) {
+	j := job{System: "coordd-external", Cells: []cell{{}}, Dir: t.TempDir(), PortOffset: freePortOffset(t)}
+	s, err := startSystem(t.Context(), j)
+	if err != nil {
+		t.Fatalf("starting the cluster: %v", err)
+	}
+	defer s.Stop()
+	for node := range 3 {
+		s.Kill(node) // only its NATS server remains
+		if cpu := nodeCPU(s)[node]; cpu == 0 {
+			t.Errorf("nodeCPU returned 0 for node %d, want the CPU time of its NATS server", node)
+		}
+	}
+	if largestRSS(s) == 0 {
+		t.Error("largestRSS returned 0, want the memory of a NATS server")
+	}
+	s.Stop()
+	if pids := s.nodePIDs(); len(pids) > 0 {
+		t.Errorf("Stop left the processes %v, want none", pids)
 	}
 }
 

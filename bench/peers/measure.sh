@@ -8,7 +8,7 @@
 set -eu
 bin=${PEERBENCH_BIN:-$(dirname "$0")/../../bin/peers}
 out=${OUT:-$bin/results}
-default_parts='headline failover http clients frozen held conditions reads memory'
+default_parts='headline external failover http clients frozen held conditions reads memory'
 other_parts='plain soak tenants'
 
 usage() {
@@ -40,6 +40,7 @@ measure() {
 	losses=sigterm/16,sigkill/16,sigstop/16
 	case $1 in
 	headline) run headline "$three,floor" "$(secure $rates)" ;;
+	external) run external etcd,coordd,coordd-external lock/64+secure -dur 4s -warm 1s ;;
 	failover) run failover "$three" "$(secure $losses)" ;;
 	http)
 		run http "etcd-http,coordd-http@$old,coordd-http,coordd" "$(secure lock/1,lock/64,get/1,maxhold/8)"

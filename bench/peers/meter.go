@@ -61,9 +61,7 @@ func (m *meter) stop(ctx context.Context, latencies []time.Duration) Result {
 	r.P99us = q(.99)
 	r.P999us = q(.999)
 	r.MaxUs = q(1)
-	for _, pid := range m.sys.PIDs() {
-		r.RSSMaxKiB = max(r.RSSMaxKiB, rss(pid))
-	}
+	r.RSSMaxKiB = largestRSS(m.sys)
 	servers, leaderCPU, followerCPU := cpuByRole(start.nodes, end.nodes, leader)
 	client := end.client - start.client
 	r.SrvCPUus = float64(servers.Microseconds()) / n

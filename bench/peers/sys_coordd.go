@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,8 +22,11 @@ const coorddConfig = "3 nodes, defaults (election 150 to 300 ms, every write syn
 	"a committed sequence allocation of one, get: linearizable lock.get, id: " +
 	"one committed allocation per request, order strict"
 
-// coorddNATSPort is the client port of node 0.
-const coorddNATSPort = 26222
+// The NATS ports of node 0, for clients and for routes.
+const (
+	coorddNATSPort  = 26222
+	coorddRoutePort = 26240
+)
 
 // followerReads makes each node serve its own clients' reads.
 var followerReads []client.Option
@@ -85,25 +89,40 @@ func (s *coorddSys) urls(first int) string {
 	return strings.Join(urls, ",")
 }
 
+// routes returns the URLs of the NATS routes from node n.
+func (s *coorddSys) routes(n int) (urls []string) {
+	for i := range 3 {
+		if i != n {
+			urls = append(urls, "nats://"+s.peerAddr(coorddRoutePort+i))
+		}
+	}
+	return urls
+}
+
 func (s *coorddSys) Restart(_ context.Context, n int) error {
-	var peers, routes []string
+	natsFlags := []string{"--nats-listen", s.addr(coorddNATSPort + n),
+		"--nats-cluster-listen", s.addr(coorddRoutePort + n), "--nats-routes", strings.Join(s.routes(n), ",")}
+	if s.secure() {
+		natsFlags = append(natsFlags, "--nats-users", s.usersFile())
+	}
+	return s.serve(n, natsFlags...)
+}
+
+// serve starts node n.
+func (s *coorddSys) serve(n int, natsFlags ...string) error {
+	var peers []string
 	for i := range 3 {
 		peers = append(peers, fmt.Sprintf("n%d=%s", i, s.peerAddr(26230+i)))
-		if i != n {
-			routes = append(routes, "nats://"+s.peerAddr(26240+i))
-		}
 	}
 	args := []string{"serve", "--name", fmt.Sprintf("n%d", n), "--cluster", "peerbench",
 		"--data-dir", s.nodeDir(n),
 		"--peer-listen", s.addr(26230 + n), "--peers", strings.Join(peers, ","),
-		"--nats-listen", s.addr(coorddNATSPort + n), "--nats-cluster-listen", s.addr(26240 + n),
-		"--nats-routes", strings.Join(routes, ","), "--http-listen", s.addr(26250 + n), "--log-level", "warn"}
+		"--http-listen", s.addr(26250 + n), "--log-level", "warn"}
 	if s.secure() {
 		cert, key := s.keyPair(n)
-		args = append(args, "--node-tls-cert", cert, "--node-tls-key", key, "--node-tls-ca", s.caFile(),
-			"--nats-users", s.usersFile())
+		args = append(args, "--node-tls-cert", cert, "--node-tls-key", key, "--node-tls-ca", s.caFile())
 	}
-	return s.start(n, binPath("coordd"), append(args, s.flags...)...)
+	return s.start(n, binPath("coordd"), slices.Concat(args, natsFlags, s.flags)...)
 }
 
 func (s *coorddSys) Leader(context.Context) (int, error) {

@@ -67,10 +67,24 @@ func cpuTime(pid int) time.Duration {
 
 func nodeCPU(s System) map[int]time.Duration {
 	times := map[int]time.Duration{}
-	for node, pid := range s.PIDs() {
-		times[node] = cpuTime(pid)
+	for node, pids := range s.nodePIDs() {
+		for _, pid := range pids {
+			times[node] += cpuTime(pid)
+		}
 	}
 	return times
+}
+
+// largestRSS returns the resident memory of the largest node in KiB.
+func largestRSS(s System) (largest int64) {
+	for _, pids := range s.nodePIDs() {
+		var kib int64
+		for _, pid := range pids {
+			kib += rss(pid)
+		}
+		largest = max(largest, kib)
+	}
+	return largest
 }
 
 // cpuByRole returns the CPU time between two calls of nodeCPU: of all nodes, of the leader and of

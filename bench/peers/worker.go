@@ -132,11 +132,7 @@ func runWorker(in io.Reader, out io.Writer) error {
 		return fmt.Errorf("failed to start %s: %w", w.System, err)
 	}
 	defer w.sys.Stop()
-	started := event{StartSecs: time.Since(began).Seconds()}
-	for _, pid := range w.sys.PIDs() {
-		started.IdleKiB = max(started.IdleKiB, rss(pid))
-	}
-	w.send(started)
+	w.send(event{StartSecs: time.Since(began).Seconds(), IdleKiB: largestRSS(w.sys)})
 	if err := waitHealthy(ctx, w.sys); err != nil {
 		return err
 	}
