@@ -4,8 +4,10 @@ package e2e
 
 import (
 	"context"
+	"crypto/tls"
 	"flag"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -43,8 +45,22 @@ func TestEndToEndPlannedRestart(t *testing.T) {
 					}
 				}
 			}
+			if c.Profile.Secure() {
+				c.wantRouteHandshakeError(c.Members[0])
+			}
 		})
 	}
+}
+
+// wantRouteHandshakeError checks that a route without a certificate is still an error.
+func (c *cluster) wantRouteHandshakeError(nd *node) {
+	c.t.Helper()
+	// In TLS 1.3, the server rejects the route after the client has completed its handshake.
+	conn, err := tls.Dial("tcp", c.Profile.Address(nd.Route), c.Profile.TLSConfig())
+	testenv.Must(c.t, err)
+	defer conn.Close()
+	logged := regexp.MustCompile(`\[ERROR\].*TLS route handshake error`)
+	testenv.Eventually(c.t, nd.Name+" to log the failed handshake", func() bool { return logged.MatchString(nd.Output()) })
 }
 
 func (c *cluster) restartAsPlanned(nd *node, long bool) {
