@@ -397,8 +397,8 @@ test-js: build ## the tests of clients/js, also bundled by esbuild
 test-languages: ## Go, Python and JavaScript share a lock, an election and jobs under faults; the scenario table; the error table; installation; the documented examples
 	$(GO) test -tags e2e -count=1 -timeout 60m -parallel 3 -v -run '^TestClients' -skip '^TestClientsReleased' ./internal/test/e2e -args -e2e.hammer=$(E2E_HAMMER)
 
-test-clients-released: ## the clients against the tests and the servers of each release since 0.2.0, and their clients against this server
-	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestClientsReleased' ./internal/test/e2e
+test-clients-released: ## the clients against the tests and the servers of each release since 0.2.0, and their clients against this server; the oldest supported nats-server (downloads it)
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^Test(ClientsReleased|OldestNATS)' ./internal/test/e2e
 
 ##@ Nested modules
 

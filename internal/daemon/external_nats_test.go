@@ -27,7 +27,7 @@ func startDeployedNATS(t *testing.T) (s *server.Server, ca string, seeds []strin
 	for name, value := range map[string]string{"NATS_SERVER_NAME": "nats-1", "NATS_TLS_CERT": files.Cert, "NATS_TLS_KEY": files.Key, "NATS_TLS_CA": files.Authority} {
 		t.Setenv(name, value)
 	}
-	text, err := os.ReadFile("../../deploy/nats/nats-server.conf")
+	text, err := os.ReadFile(natsSample)
 	if err != nil {
 		t.Fatal(err)
 	}
