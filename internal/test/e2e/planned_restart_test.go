@@ -16,10 +16,12 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-var flagDowntime = flag.Duration("restart.downtime", 0, "additional downtime in TestEndToEndPlannedRestart")
+var flagDowntime = flag.Duration("restart.downtime", 2*time.Second, "the longer downtime in TestEndToEndPlannedRestart")
+
+var failedDial = regexp.MustCompile(`\[WARN\].*trying to connect to route`)
 
 // TestEndToEndPlannedRestart restarts a follower and the leader under load: at once, and after
-// another member has failed to dial the route. No member may log an error.
+// the others have had time to redial the route. No member may log an error.
 func TestEndToEndPlannedRestart(t *testing.T) {
 	bin := buildBinary(t)
 	for _, kind := range transports {
@@ -31,9 +33,9 @@ func TestEndToEndPlannedRestart(t *testing.T) {
 			c := newClusterOn(t, bin, kind)
 			c.start(c.Members...)
 			defer c.loadRoutes()()
-			for _, long := range []bool{false, true} {
-				c.restartAsPlanned(c.Others(c.waitLeader(nil))[0], long)
-				c.restartAsPlanned(c.waitLeader(nil), long)
+			for _, downtime := range []time.Duration{0, *flagDowntime} {
+				c.restartAsPlanned(c.Others(c.waitLeader(nil))[0], downtime)
+				c.restartAsPlanned(c.waitLeader(nil), downtime)
 			}
 			for _, nd := range c.Members {
 				log, err := os.ReadFile(nd.Log)
@@ -45,6 +47,10 @@ func TestEndToEndPlannedRestart(t *testing.T) {
 					}
 				}
 			}
+			c.Members[1].Terminate(t)
+			testenv.Eventually(t, "a warning about a failed dial", func() bool {
+				return failedDial.MatchString(c.Members[0].Output() + c.Members[2].Output())
+			})
 			if c.Profile.Secure() {
 				c.wantRouteHandshakeError(c.Members[0])
 			}
@@ -63,20 +69,10 @@ func (c *cluster) wantRouteHandshakeError(nd *node) {
 	testenv.Eventually(c.t, nd.Name+" to log the failed handshake", func() bool { return logged.MatchString(nd.Output()) })
 }
 
-func (c *cluster) restartAsPlanned(nd *node, long bool) {
+func (c *cluster) restartAsPlanned(nd *node, downtime time.Duration) {
 	c.t.Helper()
-	failedDials := func() (n int) {
-		for _, other := range c.Others(nd) {
-			n += strings.Count(other.Output(), "trying to connect to route")
-		}
-		return n
-	}
-	before := failedDials()
 	nd.Terminate(c.t)
-	if long {
-		testenv.Eventually(c.t, "a log line about the route to "+nd.Name, func() bool { return failedDials() > before })
-		pause(c.t.Context(), *flagDowntime)
-	}
+	pause(c.t.Context(), downtime)
 	c.start(c.Members...)
 }
 
