@@ -53,7 +53,8 @@ func checkClusterCommand() *cobra.Command {
 			"  id-domain     the cluster's UUIDs are compatible with MariaDB's UUID type\n" +
 			"  upgrade       shows the release to which the cluster can return; never fails\n" +
 			"  replicas      no member's state differs from the majority's\n" +
-			"  namespaces    warns if the users file does not show a user's default namespace\n\n" +
+			"  namespaces    warns if the users file does not show a user's default namespace\n" +
+			"  logins        warns about anonymous access, and if HTTP callers cannot log in\n\n" +
 			"Exit codes:\n" +
 			"  0  all checks passed, possibly with warnings\n" +
 			"  1  a check failed\n" +
@@ -208,7 +209,10 @@ func checkCluster(st *clusterStatus, clocks map[string]time.Duration, now time.T
 	j.domain()
 	j.upgrade()
 	j.replicas()
-	j.namespaces()
+	j.nodeWarnings("namespaces", (*coorddv1.NodeStatus).GetNamespaceWarnings,
+		"set default_namespace for each such user, and install the same users file on all nodes")
+	j.nodeWarnings("logins", (*coorddv1.NodeStatus).GetLoginWarnings,
+		"restrict anonymous NATS users (no_auth_user), and give HTTP callers a login that docs/security.md lists")
 	return &j.checkReport
 }
 

@@ -1,6 +1,11 @@
 package cli
 
-import "github.com/coordd/coordd/internal/protocol/health"
+import (
+	"slices"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/health"
+)
 
 // findProblems describes the nodes that have a problem with one of the codes.
 func (st *clusterStatus) findProblems(codes ...health.Code) (problems []string, advice string) {
@@ -21,4 +26,16 @@ func (j *clusterChecker) access() {
 func (j *clusterChecker) restart() {
 	problems, advice := j.st.findProblems(health.BadConfiguration, health.StartUnchecked)
 	j.addFinding("restart", checkFail, problems, "no node reports a configuration that prevents its next start", advice)
+}
+
+// nodeWarnings adds a check only if a node reports a warning, because earlier releases report none.
+func (j *clusterChecker) nodeWarnings(name string, of func(*coorddv1.NodeStatus) []string, advice string) {
+	var warnings []string
+	for _, n := range j.up {
+		warnings = append(warnings, of(n)...)
+	}
+	slices.Sort(warnings)
+	if len(warnings) > 0 {
+		j.addFinding(name, checkWarn, slices.Compact(warnings), "", advice)
+	}
 }

@@ -107,6 +107,8 @@ type Daemon struct {
 	stopCertWatch  func()                                  // stops watching the files; may be nil
 	membershipNode atomic.Pointer[node.Node]               // node, for membership checks during startup
 	external       externalTLS
+	trial          atomic.Pointer[loginTrial]
+	httpUsed       atomic.Bool // NATS has accepted the credentials of an HTTP caller
 	trust          clientTrust
 }
 
@@ -116,6 +118,7 @@ func newDaemon(cfg config.Config, log hclog.Logger) *Daemon {
 		metrics:   metrics.New(metrics.Build{Version: Version, Revision: Revision(), GoVersion: runtime.Version()}),
 		httpConns: newConnLimiter(httpConnections(descriptorLimit()), memoryLimit())}
 	d.audit = audit.New(d.log.Named("audit"), d.metrics.AuditDropped)
+	d.trial.Store(&loginTrial{warnings: []string{"anonymous access is not tested yet"}})
 	d.phi.Store(math.Float64bits(cfg.PhiThreshold))
 	d.usage = usage.NewNamespaces(d.scanNamespaces)
 	d.usage.Logger = d.log.Named("usage")
@@ -238,6 +241,9 @@ func (d *Daemon) start(ctx context.Context) error {
 		return err
 	}
 	d.serveAll()
+	if d.nats == nil {
+		d.external.stop = inBackground(d.watchExternalTLS, d.watchLogins)
+	}
 	if d.cfg.NATSUsers != "" || d.cfg.HasTokens() {
 		d.stopAccessWatch = inBackground(d.watchAccess, d.sweepUsers)
 	}
@@ -421,14 +427,10 @@ func (d *Daemon) stop(ctx context.Context, leave bool) error {
 			errs = append(errs, fmt.Errorf("%s: %w", what, err))
 		}
 	}
-	if d.external.stop != nil {
-		d.external.stop()
-	}
-	if d.stopAccessWatch != nil {
-		d.stopAccessWatch()
-	}
-	if d.stopRoutes != nil {
-		d.stopRoutes()
+	for _, stop := range []func(){d.external.stop, d.stopAccessWatch, d.stopRoutes} {
+		if stop != nil {
+			stop()
+		}
 	}
 	if api := d.api.Load(); api != nil {
 		api.Close() // respond to waiting requests before the service stops

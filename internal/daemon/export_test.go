@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 	"net"
+	"strings"
 
 	"github.com/nats-io/nats.go"
 
@@ -54,6 +55,9 @@ func (d *Daemon) ServeOn(l net.Listener) error {
 // CheckExternalCA validates --nats-ca once.
 func (d *Daemon) CheckExternalCA() { d.checkExternalCA() }
 
+// TryLogins tests the anonymous access to external NATS once.
+func (d *Daemon) TryLogins(ctx context.Context) { d.tryLogins(ctx) }
+
 // PollAccess checks the users file and the token files once.
 func (d *Daemon) PollAccess() { _ = d.reloadAccess(false) }
 
@@ -67,4 +71,9 @@ func (d *Daemon) RecordedDefault(user string) string {
 		return ""
 	}
 	return <-found
+}
+
+// LoginWarnings returns the login warnings of the status.
+func (d *Daemon) LoginWarnings() string {
+	return strings.Join(d.service.Load().Status().GetLoginWarnings(), "; ")
 }

@@ -14,6 +14,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/daemon/console"
+	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/protocol/health"
 	"github.com/coordd/coordd/internal/raft/remedy"
 	"github.com/coordd/coordd/pkg/raft"
@@ -276,6 +277,12 @@ func (d *Daemon) describe(st *coorddv1.NodeStatus) {
 	if d.nats != nil {
 		st.NatsEmbedded = true
 		st.NatsRoutes = d.nats.Remotes()
+	} else {
+		st.LoginWarnings = slices.Clone(d.trial.Load().warnings)
+	}
+	// NATS does not reveal its kinds of users, so the node's own login is the only evidence.
+	if d.conn.Opts.SignatureCB != nil && !d.httpUsed.Load() {
+		st.LoginWarnings = append(st.LoginWarnings, "no HTTP caller has logged in at "+d.cfg.Name+": "+gateway.LoginLimits)
 	}
 	st.Tls = d.tlsStatus()
 	st.Stopping = d.stopping.Load()

@@ -1,18 +1,37 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
 	"net/http"
+	"os"
 	"path"
 	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
 
+	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
+	"github.com/coordd/coordd/internal/protocol/verb"
 )
+
+const trialTimeout = 5 * time.Second
+
+// loginTrial is the result of connecting to external NATS without credentials.
+type loginTrial struct {
+	anonymous bool // a server accepted the connection, even if it announces that it requires a login
+	warnings  []string
+}
 
 // startAPI creates the HTTP gateway, which connects to NATS on the first request.
 func (d *Daemon) startAPI() error {
@@ -65,7 +84,7 @@ func (d *Daemon) startAPI() error {
 func (d *Daemon) nodeHealth() gateway.NodeHealth {
 	h := gateway.NodeHealth{
 		HasLeader: d.svc.HasLeader(),
-		HasUsers:  d.cfg.NATSUsers != "" || d.nats == nil && d.svc.AuthRequired(),
+		HasUsers:  d.cfg.NATSUsers != "" || d.nats == nil && d.svc.AuthRequired() && !d.trial.Load().anonymous,
 	}
 	h.LeaderContact, h.HadLeader = d.svc.LeaderContact()
 	h.Stalled = d.node.Status().CommitStall > 0
@@ -80,7 +99,17 @@ func (d *Daemon) sessionEvents(ctx context.Context, ns string, session uint64) (
 // ConnectAs connects to NATS on behalf of an HTTP caller, so that NATS authenticates and authorizes
 // the caller. Console tokens map to dedicated users on the embedded server, and to the node's own
 // login on an external one.
-func (d *Daemon) ConnectAs(caller gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
+func (d *Daemon) ConnectAs(caller gateway.Login, opts ...nats.Option) (nc *nats.Conn, err error) {
+	defer func(named bool) { d.httpUsed.CompareAndSwap(false, named && err == nil) }(caller.User != "")
+	if token := caller.Password; caller.User == gateway.TokenUser {
+		option := nats.Token(token)
+		// Only a bearer JWT needs no signature. A scoped user inherits that flag from its signing key.
+		if user, err := jwt.DecodeUserClaims(token); err == nil && (user.BearerToken || user.HasEmptyPermissions()) {
+			option = nats.UserJWT(func() (string, error) { return token, nil }, func([]byte) ([]byte, error) { return nil, nil })
+		}
+		opts = slices.Insert(opts, 0, option)
+		caller = gateway.Login{}
+	}
 	if caller.Certificate {
 		return d.nats.ConnectAsCertificateUser(caller.User, opts...)
 	}
@@ -94,21 +123,95 @@ func (d *Daemon) ConnectAs(caller gateway.Login, opts ...nats.Option) (*nats.Con
 		}
 		return d.nats.ConnectAs(caller.User, caller.Password, inner, opts...)
 	}
-	login, urls := d.cfg.NATSLogin, d.cfg.NATSExternal
+	return d.dialAs(context.Background(), d.cfg.NATSExternal, caller, opts...)
+}
+
+// dialAs connects to external NATS for a caller. No test can make the node's certificate safe here:
+// an auth callout, or the next server after a reconnect, may derive the node's user from it.
+func (d *Daemon) dialAs(ctx context.Context, urls string, caller gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
+	login := d.cfg.NATSLogin
 	if caller.Role == gateway.User {
-		// Omit the node's certificate, which the server might map to the node's user, and any
-		// credentials in the URL, which would override the caller's.
-		login, urls = config.NATSLogin{CAFile: login.CAFile}, natsconn.WithoutUsers(urls)
-		if caller.User != "" {
-			login.User = caller.User
-			login.Password = caller.Password
-		}
+		login = config.NATSLogin{CAFile: login.CAFile, User: caller.User, Password: caller.Password}
+		urls = natsconn.WithoutUsers(urls) // these would override the caller's credentials
 	}
 	own, err := login.Options()
 	if err != nil {
 		return nil, err
 	}
-	return natsconn.Dial(context.Background(), urls, append(own, opts...))
+	var requested atomic.Bool // the error alone is often just a closed connection
+	secure := &tls.Config{GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		requested.Store(true)
+		return new(tls.Certificate), nil
+	}}
+	if login.CAFile != "" || strings.HasPrefix(urls, "tls://") {
+		own = append(own, nats.Secure(secure))
+	}
+	nc, err := natsconn.Dial(ctx, urls, append(own, opts...))
+	if err != nil && requested.Load() && !errors.Is(err, nats.ErrAuthorization) && !os.IsTimeout(err) {
+		err = errors.New("NATS requires a client certificate (verify or verify_and_map), and HTTP callers never get the node's")
+	}
+	return nc, err
+}
+
+// watchLogins starts the trials once a leader serves. NATS logs each denial, so a node averages one
+// trial per minute.
+func (d *Daemon) watchLogins(ctx context.Context) {
+	every(ctx, 20*time.Millisecond, func() bool { return !d.leaderServes(ctx) && time.Since(d.started) < time.Minute })
+	servers := strings.Count(d.cfg.NATSExternal, ",") + 1
+	every(ctx, time.Duration(servers)*time.Minute, func() bool { d.tryLogins(ctx); return true })
+}
+
+func (d *Daemon) leaderServes(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
+	defer cancel()
+	return d.svc.Serving() || d.checkRead(ctx) == nil && d.svc.CheckLeader(ctx) == nil
+}
+
+// tryLogins connects to each server as an anonymous HTTP caller, because the servers may differ.
+func (d *Daemon) tryLogins(ctx context.Context) {
+	var trial loginTrial
+	for url := range strings.SplitSeq(natsconn.WithoutUsers(d.cfg.NATSExternal), ",") {
+		nc, err := d.dialAs(ctx, url, gateway.Login{}, nats.Name("coordd "+d.cfg.Name+" anonymous access check"),
+			nats.NoReconnect(), nats.Timeout(trialTimeout), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
+		if err == nil {
+			trial.anonymous = true
+			err = d.checkRestricted(ctx, nc)
+			nc.Close()
+		} else {
+			err = fmt.Errorf("HTTP callers cannot connect, so anonymous access is unknown: %w", err)
+		}
+		if err != nil && !errors.Is(err, nats.ErrAuthorization) {
+			trial.warnings = append(trial.warnings, url+": "+err.Error())
+		}
+	}
+	if ctx.Err() == nil && !slices.Equal(d.trial.Swap(&trial).warnings, trial.warnings) {
+		d.logWarnings(trial.warnings)
+	}
+}
+
+// checkRestricted returns an error unless NATS keeps a sample of privileged requests from the leader.
+func (d *Daemon) checkRestricted(ctx context.Context, nc *nats.Conn) error {
+	defer context.AfterFunc(ctx, nc.Close)()
+	served := d.leaderServes(ctx)
+	for _, subject := range []string{verb.SnapshotSave.Subject("", ""), verb.MemberRemove.Subject("", ""),
+		verb.LockForceRelease.Subject("default", "any"), verb.LockAcquire.Subject("any-namespace", "any")} {
+		subject = subjects.Begin(d.cfg.SubjectPrefix) + subject
+		inbox := nc.NewInbox()
+		sub, err := nc.SubscribeSync(inbox)
+		err = cmp.Or(err, nc.PublishRequest(subject, inbox, []byte(verb.AccessProbe)), nc.FlushTimeout(trialTimeout))
+		if natsconn.DeniesPublish(nc.LastError(), subject) {
+			continue
+		} else if err == nil {
+			_, err = sub.NextMsg(trialTimeout)
+		}
+		switch {
+		case err == nil:
+			return fmt.Errorf("anonymous callers can use %s", subject)
+		case !errors.Is(err, nats.ErrNoResponders) || !served || !d.leaderServes(ctx): // otherwise, another account
+			return fmt.Errorf("anonymous access to %s is unknown: %w", subject, err)
+		}
+	}
+	return nil
 }
 
 func (d *Daemon) readableNamespaces(user string) (gateway.ReadAccess, bool) {

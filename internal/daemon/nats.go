@@ -26,11 +26,7 @@ func (d *Daemon) startNATS(ctx context.Context) error {
 		}
 		opts.HandshakeFailed = func() { d.metrics.HandshakeFailed("external") }
 		d.conn, err = natsserver.Dial(ctx, d.cfg.NATSExternal, opts)
-		if err != nil {
-			return err
-		}
-		d.external.stop = inBackground(d.watchExternalTLS)
-		return nil
+		return err
 	}
 	if stored, ok := d.storedConfig(); ok && d.cfg.RoutesFollowMembers {
 		// Use the stored members, because the settings might list another cluster's members.

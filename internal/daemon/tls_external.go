@@ -31,7 +31,7 @@ const (
 type externalTLS struct {
 	caErr    atomic.Pointer[error]            // nil while --nats-ca is usable
 	expiring atomic.Pointer[x509.Certificate] // first to expire; nil while unknown
-	stop     func()                           // stops watchExternalTLS; may be nil
+	stop     func()                           // stops watchExternalTLS and watchLogins; may be nil
 }
 
 // watchExternalTLS updates d.external until ctx is canceled.

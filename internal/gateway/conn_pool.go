@@ -65,7 +65,7 @@ func (c *call) connect() (*caller, error) {
 	case err == errWrongLogin && c.login == (Login{}):
 		return nil, c.unauthorized("authentication required: %s", loginAdvice)
 	case err == errWrongLogin:
-		return nil, c.unauthorized("authentication failed for user %q", c.login.User)
+		return nil, c.unauthorized("authentication failed for user %q (%s)", c.login.User, LoginLimits)
 	case err == errTooManyLogins:
 		return nil, c.overloaded(err)
 	case err != nil:

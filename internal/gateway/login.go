@@ -100,10 +100,15 @@ func fromPageScript(h http.Header) bool {
 	return strings.Contains(h.Get("User-Agent"), "Gecko") && !strings.Contains(h.Get("Accept"), "text/html")
 }
 
+// TokenUser is the user of a login whose password is a NATS token or a bearer JWT.
+const TokenUser = "@token"
+
+// LoginLimits explains why NATS may reject a user that can log in with a NATS client.
+const LoginLimits = "NKey and JWT users have no password, and need a password user or a bearer JWT for HTTP"
+
 // loginAdvice is the advice for a request without valid credentials.
-const loginAdvice = "send the name and password of a NATS user (curl -u NAME:PASSWORD); " +
-	"NKey and JWT users have no password: " +
-	"add a password user (in --nats-users, or on the external NATS server), or connect over NATS; " +
+const loginAdvice = "send the name and password of a NATS user (curl -u NAME:PASSWORD), " +
+	"or a NATS token or bearer JWT (curl -u @token:TOKEN); " + LoginLimits + "; " +
 	"a certificate user must send its certificate, with any intermediates, from a CA that this node trusts"
 
 // bearerToken returns the bearer token in the Authorization header, if any.
@@ -130,6 +135,10 @@ func (c *call) readLogin(advice string) (Login, error) {
 	case isBearer:
 		tokens := c.g.tokens.Load()
 		role, ok := tokens.role(sha256.Sum256([]byte(token)))
+		// Only a JWT goes to NATS, because any other text may be a console token of another node.
+		if h := c.g.cfg.Health; !ok && strings.HasPrefix(token, "eyJ") && c.route != nil && h != nil && h().HasUsers {
+			return Login{User: TokenUser, Password: token}, nil
+		}
 		if !ok {
 			if !c.g.callers.wrongToken(c.r.RemoteAddr, token) {
 				return Login{}, errTooManyFailures

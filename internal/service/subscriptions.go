@@ -154,6 +154,10 @@ func (r *leadership) receive(v *verb.Spec, unsubscribed <-chan struct{}, h recei
 	}
 	in := intake{s: r.s, verb: v, queue: r.s.queues[v]}
 	in.handle = func(msg *nats.Msg, behind int) {
+		if string(msg.Data) == verb.AccessProbe && r.s.validReplySubject(msg.Reply) {
+			_ = msg.Respond(nil) // the sender reports a missing response
+			return
+		}
 		record(msg)
 		h(msg, behind)
 	}

@@ -16104,7 +16104,10 @@ type NodeStatus struct {
 	// nats_conflict describes another cluster or a JetStream stream that uses this cluster's subjects.
 	NatsConflict *string `protobuf:"bytes,58,opt,name=nats_conflict,json=natsConflict,proto3,oneof" json:"nats_conflict,omitempty"`
 	// nats_denied lists up to three subscriptions of this node that NATS rejects.
-	NatsDenied    []string `protobuf:"bytes,59,rep,name=nats_denied,json=natsDenied,proto3" json:"nats_denied,omitempty"`
+	NatsDenied []string `protobuf:"bytes,59,rep,name=nats_denied,json=natsDenied,proto3" json:"nats_denied,omitempty"`
+	// login_warnings describes excessive or unknown access of anonymous callers, and NATS logins that
+	// HTTP callers cannot use. Releases up to 0.5.0 do not report this.
+	LoginWarnings []string `protobuf:"bytes,60,rep,name=login_warnings,json=loginWarnings,proto3" json:"login_warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -16548,6 +16551,13 @@ func (x *NodeStatus) GetNatsConflict() string {
 func (x *NodeStatus) GetNatsDenied() []string {
 	if x != nil {
 		return x.NatsDenied
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetLoginWarnings() []string {
+	if x != nil {
+		return x.LoginWarnings
 	}
 	return nil
 }
@@ -18757,7 +18767,7 @@ const file_coordd_proto_rawDesc = "" +
 	"\rStatusRequest\x12\x1a\n" +
 	"\bactivity\x18\x01 \x01(\bR\bactivity\x12\x1d\n" +
 	"\n" +
-	"test_write\x18\x02 \x01(\bR\ttestWrite\"\xeb\x11\n" +
+	"test_write\x18\x02 \x01(\bR\ttestWrite\"\x92\x12\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -18828,7 +18838,8 @@ const file_coordd_proto_rawDesc = "" +
 	"\x12namespace_warnings\x189 \x03(\tR\x11namespaceWarnings\x12(\n" +
 	"\rnats_conflict\x18: \x01(\tH\x01R\fnatsConflict\x88\x01\x01\x12\x1f\n" +
 	"\vnats_denied\x18; \x03(\tR\n" +
-	"natsDenied\x1a;\n" +
+	"natsDenied\x12%\n" +
+	"\x0elogin_warnings\x18< \x03(\tR\rloginWarnings\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x14\n" +
