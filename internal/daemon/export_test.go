@@ -7,10 +7,12 @@ import (
 	"math"
 	"net"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/daemon/sdnotify"
+	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/pkg/metrics"
 	"github.com/coordd/coordd/pkg/transport/credentials"
@@ -76,4 +78,9 @@ func (d *Daemon) RecordedDefault(user string) string {
 // LoginWarnings returns the login warnings of the status.
 func (d *Daemon) LoginWarnings() string {
 	return strings.Join(d.service.Load().Status().GetLoginWarnings(), "; ")
+}
+
+// DialAs connects to one external server for a caller.
+func (d *Daemon) DialAs(ctx context.Context, url string, caller gateway.Login) (*nats.Conn, error) {
+	return d.dialAs(ctx, url, caller, nats.Timeout(time.Minute))
 }

@@ -1,37 +1,24 @@
 package daemon
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"path"
 	"slices"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nats.go"
 
-	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
-	"github.com/coordd/coordd/internal/protocol/verb"
 )
-
-const trialTimeout = 5 * time.Second
-
-// loginTrial is the result of connecting to external NATS without credentials.
-type loginTrial struct {
-	anonymous bool // a server accepted the connection, even if it announces that it requires a login
-	warnings  []string
-}
 
 // startAPI creates the HTTP gateway, which connects to NATS on the first request.
 func (d *Daemon) startAPI() error {
@@ -126,8 +113,7 @@ func (d *Daemon) ConnectAs(caller gateway.Login, opts ...nats.Option) (nc *nats.
 	return d.dialAs(context.Background(), d.cfg.NATSExternal, caller, opts...)
 }
 
-// dialAs connects to external NATS for a caller. No test can make the node's certificate safe here:
-// an auth callout, or the next server after a reconnect, may derive the node's user from it.
+// dialAs connects to external NATS for a caller, without the node's certificate if possible.
 func (d *Daemon) dialAs(ctx context.Context, urls string, caller gateway.Login, opts ...nats.Option) (*nats.Conn, error) {
 	login := d.cfg.NATSLogin
 	if caller.Role == gateway.User {
@@ -147,71 +133,15 @@ func (d *Daemon) dialAs(ctx context.Context, urls string, caller gateway.Login, 
 		own = append(own, nats.Secure(secure))
 	}
 	nc, err := natsconn.Dial(ctx, urls, append(own, opts...))
-	if err != nil && requested.Load() && !errors.Is(err, nats.ErrAuthorization) && !os.IsTimeout(err) {
-		err = errors.New("NATS requires a client certificate (verify or verify_and_map), and HTTP callers never get the node's")
+	switch {
+	case err == nil || !requested.Load() || errors.Is(err, nats.ErrAuthorization):
+		return nc, err
+	case !d.cfg.HasTLS() || caller.Role != gateway.User:
+		return nil, fmt.Errorf("NATS requires a client certificate: %w", err)
+	case d.conn.Opts.UserInfo == nil && d.conn.Opts.SignatureCB == nil && !strings.Contains(d.cfg.NATSExternal, "@"):
+		return nil, errCertificateLogsIn // the node has no other login
 	}
-	return nc, err
-}
-
-// watchLogins starts the trials once a leader serves. NATS logs each denial, so a node averages one
-// trial per minute.
-func (d *Daemon) watchLogins(ctx context.Context) {
-	every(ctx, 20*time.Millisecond, func() bool { return !d.leaderServes(ctx) && time.Since(d.started) < time.Minute })
-	servers := strings.Count(d.cfg.NATSExternal, ",") + 1
-	every(ctx, time.Duration(servers)*time.Minute, func() bool { d.tryLogins(ctx); return true })
-}
-
-func (d *Daemon) leaderServes(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
-	defer cancel()
-	return d.svc.Serving() || d.checkRead(ctx) == nil && d.svc.CheckLeader(ctx) == nil
-}
-
-// tryLogins connects to each server as an anonymous HTTP caller, because the servers may differ.
-func (d *Daemon) tryLogins(ctx context.Context) {
-	var trial loginTrial
-	for url := range strings.SplitSeq(natsconn.WithoutUsers(d.cfg.NATSExternal), ",") {
-		nc, err := d.dialAs(ctx, url, gateway.Login{}, nats.Name("coordd "+d.cfg.Name+" anonymous access check"),
-			nats.NoReconnect(), nats.Timeout(trialTimeout), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
-		if err == nil {
-			trial.anonymous = true
-			err = d.checkRestricted(ctx, nc)
-			nc.Close()
-		} else {
-			err = fmt.Errorf("HTTP callers cannot connect, so anonymous access is unknown: %w", err)
-		}
-		if err != nil && !errors.Is(err, nats.ErrAuthorization) {
-			trial.warnings = append(trial.warnings, url+": "+err.Error())
-		}
-	}
-	if ctx.Err() == nil && !slices.Equal(d.trial.Swap(&trial).warnings, trial.warnings) {
-		d.logWarnings(trial.warnings)
-	}
-}
-
-// checkRestricted returns an error unless NATS keeps a sample of privileged requests from the leader.
-func (d *Daemon) checkRestricted(ctx context.Context, nc *nats.Conn) error {
-	defer context.AfterFunc(ctx, nc.Close)()
-	served := d.leaderServes(ctx)
-	for _, subject := range []string{verb.SnapshotSave.Subject("", ""), verb.MemberRemove.Subject("", ""),
-		verb.LockForceRelease.Subject("default", "any"), verb.LockAcquire.Subject("any-namespace", "any")} {
-		subject = subjects.Begin(d.cfg.SubjectPrefix) + subject
-		inbox := nc.NewInbox()
-		sub, err := nc.SubscribeSync(inbox)
-		err = cmp.Or(err, nc.PublishRequest(subject, inbox, []byte(verb.AccessProbe)), nc.FlushTimeout(trialTimeout))
-		if natsconn.DeniesPublish(nc.LastError(), subject) {
-			continue
-		} else if err == nil {
-			_, err = sub.NextMsg(trialTimeout)
-		}
-		switch {
-		case err == nil:
-			return fmt.Errorf("anonymous callers can use %s", subject)
-		case !errors.Is(err, nats.ErrNoResponders) || !served || !d.leaderServes(ctx): // otherwise, another account
-			return fmt.Errorf("anonymous access to %s is unknown: %w", subject, err)
-		}
-	}
-	return nil
+	return natsconn.Dial(ctx, urls, slices.Concat(own, opts, []nats.Option{d.vouch}))
 }
 
 func (d *Daemon) readableNamespaces(user string) (gateway.ReadAccess, bool) {

@@ -6,7 +6,11 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"io"
+	"net"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,6 +22,7 @@ import (
 	"github.com/coordd/coordd/internal/cli"
 	"github.com/coordd/coordd/internal/daemon"
 	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 	"github.com/coordd/coordd/pkg/transport/credentials"
@@ -27,6 +32,7 @@ import (
 const (
 	passwordUsers = `authorization {timeout: 60, users: [{user: node, password: pw}, {user: ann, password: secret}]}`
 	mappedUsers   = `authorization {timeout: 60, users: [{user: localhost}, {user: ann, password: secret}]}`
+	tokenAuth     = `authorization {timeout: 60, token: t0ken}`
 	openWarning   = "anonymous callers can use coord.admin.v1.snapshot.save"
 	keyWarning    = "NKey and JWT users have no password"
 	verifyWarning = "NATS requires a client certificate"
@@ -86,6 +92,7 @@ func (s *loginSite) addServer(auth, tlsOptions string) (reload func(auth, tlsOpt
 			testenv.Must(s.t, srv.ReloadOptions(parse(auth, nextTLS)))
 			return
 		}
+		tlsOptions = nextTLS
 		srv.Shutdown() // NATS cannot reload verify_and_map
 		srv.WaitForShutdown()
 		srv = nodetest.StartExternalNATS(s.t, addr, *parse(auth, nextTLS))
@@ -224,11 +231,13 @@ func TestHTTPLoginsWithExternalNATS(t *testing.T) {
 		"no authentication": {work: guests + " wrong token signed", warning: openWarning},
 		"passwords":         {auth: passwordUsers, node: nodePassword, work: "password"},
 		"handshake_first":   {auth: passwordUsers, tls: "handshake_first: auto", node: nodePassword, work: "password"},
-		"token":             {auth: "authorization {timeout: 60, token: t0ken}", token: "t0ken@", work: "token"},
+		"token":             {auth: tokenAuth, token: "t0ken@", work: "token"},
 		"nkeys":             {auth: "authorization {timeout: 60, users: [{nkey: " + nodeKey + "}]}", node: nkey, warning: keyWarning},
 		"nkeys and passwords": {auth: strings.Replace(passwordUsers, "user: node, password: pw", "nkey: "+nodeKey, 1),
 			node: nkey, work: "password"},
-		"verify":                  {auth: passwordUsers, tls: "verify: true", node: nodePassword, warning: verifyWarning},
+		"verify":                  {auth: passwordUsers, tls: "verify: true", node: nodePassword, work: "password"},
+		"verify with a token":     {auth: tokenAuth, tls: "verify: true", token: "t0ken@", work: "token"},
+		"verify with an operator": {auth: k.serverConfig(), tls: "verify: true", node: creds, work: "jwt header"},
 		"verify without users":    {tls: "verify: true", warning: verifyWarning},
 		"verify_and_map":          {auth: mappedUsers, tls: "verify_and_map: true", warning: verifyWarning},
 		"operator":                {auth: k.serverConfig(), node: creds, work: "jwt header"},
@@ -323,26 +332,91 @@ func TestLoginTrialCoversEveryServer(t *testing.T) {
 	t.Parallel()
 	s := newLoginSite(t, nodePassword)
 	s.addServer(passwordUsers, "")
-	s.addServer(passwordUsers, "verify: true")
+	s.addServer(mappedUsers, "verify_and_map: true")
 	down := nodetest.FreeAddr(t)
 	s.cfg.NATSExternal += ",tls://" + down
 	s.Node = nodetest.Start(t, s.cfg) // the servers have no routes, so the node may never be ready
 	s.ExpectPage("/api/v1/health", 200)
 	s.TryLogins(t.Context())
 	expectWarning(t, "the status", s.LoginWarnings(), verifyWarning)
-	expectWarning(t, "the status", s.LoginWarnings(), down+": HTTP callers cannot connect, so anonymous access is unknown")
+	expectWarning(t, "the status", s.LoginWarnings(), down+": an HTTP caller cannot connect, so anonymous access is unknown")
 }
 
 func TestReconfigurationNeverMapsCallerToNode(t *testing.T) {
 	t.Parallel()
 	s := newLoginSite(t, config.NATSLogin{})
-	reload := s.addServer("", "verify: true")
+	reload := s.addServer(tokenAuth, "verify: true")
+	s.cfg.NATSExternal = strings.Replace(s.cfg.NATSExternal, "//", "//t0ken@", 1)
 	s.start()
-	s.As().Once("POST /locks/a", "").Want(t, "acquiring a lock with verify", 503, "NOT_LEADER")
+	var rejected atomic.Bool
+	nc, err := s.ConnectAs(gateway.Login{User: gateway.TokenUser, Password: "t0ken"}, nats.MaxReconnects(-1), nats.Timeout(testenv.Timeout),
+		nats.ReconnectWait(10*time.Millisecond), nats.ReconnectErrHandler(func(_ *nats.Conn, err error) {
+			rejected.CompareAndSwap(false, strings.Contains(err.Error(), verifyWarning))
+		}))
+	testenv.Must(t, err)
+	defer nc.Close()
 	reload(mappedUsers, "verify_and_map: true")
-	s.WaitReady()
-	got := s.As().Once("POST /locks/a", "").Want(t, "acquiring a lock with verify_and_map", 503, "NOT_LEADER")
-	expectWarning(t, "the response", got.Body, verifyWarning)
+	testenv.Eventually(t, "the node to reject the caller's reconnect", rejected.Load)
+	if nc.IsConnected() {
+		t.Error("the caller is connected with verify_and_map, want no connection")
+	}
+	reload(tokenAuth, "verify: true")
+	testenv.Eventually(t, "the caller to reconnect with verify", nc.IsConnected)
+}
+
+// A no_auth_user, or a user without a password, depends on the certificate alone.
+func TestVerifyAdmitsOnlyCallersWithASecret(t *testing.T) {
+	t.Parallel()
+	s := newLoginSite(t, nodePassword)
+	s.addServer(guestUsers(""), "verify: true")
+	s.start()
+	for _, login := range []string{":", "guest:", "@token:", "@token:" + newJWTKeys(t).user(true)} {
+		if got := s.As().Once("POST /locks/a", "", "Authorization", basicLogin(login)); got.Status != 503 && got.Status != 401 {
+			t.Errorf("acquiring a lock as %.20q returned %s, want 401 or 503", login, got)
+		}
+	}
+	s.Do("POST /locks/a", "Authorization", basicLogin("ann:secret")).Want(t, "acquiring a lock with a password", 200, "")
+}
+
+func TestMappedUserWithPasswordIsReported(t *testing.T) {
+	t.Parallel()
+	s := newLoginSite(t, nodePassword)
+	s.addServer(strings.Replace(mappedUsers, "localhost", "localhost, password: pw", 1), "verify_and_map: true")
+	s.start()
+	s.Do("POST /locks/a", "Authorization", basicLogin("ann:secret")).Want(t, "acquiring a lock", 401, "DENIED")
+	expectWarning(t, "check cluster", s.checkCluster(), "verify_and_map")
+}
+
+// The balancer sends two trials to a server with verify, and the next connection to one that maps.
+func TestTrialCountsOnlyForItsServer(t *testing.T) {
+	t.Parallel()
+	s := newLoginSite(t, nodePassword)
+	s.addServer(passwordUsers, "verify: true")
+	s.addServer(mappedUsers, "verify_and_map: true")
+	backends := strings.Split(strings.ReplaceAll(s.cfg.NATSExternal, "tls://", ""), ",")
+	s.start()
+	balancer := mustGet(net.Listen("tcp", "127.0.0.1:0"))
+	var copies sync.WaitGroup
+	defer copies.Wait()
+	defer balancer.Close()
+	copies.Go(func() {
+		for i := 0; ; i++ { // connection 0 has no certificate
+			in, err := balancer.Accept()
+			if err != nil {
+				return
+			}
+			out := mustGet(net.Dial("tcp", backends[min(i/3, 1)]))
+			for to, from := range map[net.Conn]net.Conn{in: out, out: in} {
+				copies.Go(func() {
+					_, _ = io.Copy(to, from)
+					_ = to.Close()
+				})
+			}
+		}
+	})
+	nc, err := s.DialAs(t.Context(), "tls://"+balancer.Addr().String(), gateway.Login{User: "ann"})
+	defer nc.Close()
+	expectWarning(t, "the connection attempt", fmt.Sprint(err), verifyWarning)
 }
 
 func TestHTTPLoginsWithEmbeddedNATS(t *testing.T) {

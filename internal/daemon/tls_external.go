@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,6 +32,8 @@ const (
 type externalTLS struct {
 	caErr    atomic.Pointer[error]            // nil while --nats-ca is usable
 	expiring atomic.Pointer[x509.Certificate] // first to expire; nil while unknown
+	verifies atomic.Bool                      // a server has required a certificate of an HTTP caller
+	accepted sync.Map                         // see vouchingDialer
 	stop     func()                           // stops watchExternalTLS and watchLogins; may be nil
 }
 
@@ -44,11 +47,7 @@ func (d *Daemon) watchExternalTLS(ctx context.Context) {
 		if time.Since(probed) < externalProbeInterval {
 			return true
 		}
-		nc := d.conn
-		if svc := d.service.Load(); svc != nil {
-			nc = svc.Conn()
-		}
-		if _, err := nc.TLSConnectionState(); err != nil {
+		if _, err := d.svc.Conn().TLSConnectionState(); err != nil {
 			return true // disconnected, or without TLS
 		}
 		probed = time.Now()

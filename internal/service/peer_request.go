@@ -77,6 +77,7 @@ func (s *Service) HandlePeerRequest(ctx context.Context, from raft.MemberID, bod
 		st.Behind = nil
 		st.DiskFreeUnknown = nil
 		st.UnusableFiles = nil
+		st.LoginWarnings = nil
 		// The leader compares this clock with the one that stamps its entries.
 		st.WallClock = timestamppb.New(s.cfg.WallClock())
 		return document.Encode(st, false)
