@@ -4,81 +4,9 @@ package e2e
 
 import (
 	"fmt"
-	"net/url"
-	"os"
-	"os/exec"
-	"strconv"
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/nats-io/nats-server/v2/server"
-
-	"github.com/coordd/coordd/internal/test/testenv"
 )
-
-// natsHost is an external NATS server on its own host.
-type natsHost struct {
-	t    *testing.T
-	host string
-	line string // arguments of the helper process
-	proc *testenv.Process
-}
-
-// serveNATS is the helper's main function. It runs a NATS server until it is killed.
-func serveNATS(line string) error {
-	fields := strings.Split(line, " ")
-	host, port, err := splitPort(fields[1])
-	if err != nil {
-		return err
-	}
-	_, cluster, err := splitPort(fields[2])
-	if err != nil {
-		return err
-	}
-	opts := &server.Options{ServerName: fields[0], Host: host, Port: port, NoLog: true, NoSigs: true,
-		PingInterval: 5 * time.Second, MaxPingsOut: 2,
-		Cluster: server.ClusterOpts{Name: "outside", Host: host, Port: cluster, PingInterval: 5 * time.Second, MaxPingsOut: 2}}
-	for _, r := range strings.Split(fields[3], ",") {
-		opts.Routes = append(opts.Routes, &url.URL{Scheme: "nats-route", Host: r})
-	}
-	s, err := server.NewServer(opts)
-	if err != nil {
-		return err
-	}
-	s.Start()
-	if !s.ReadyForConnections(10 * time.Second) {
-		return fmt.Errorf("the NATS server %s is not ready", fields[0])
-	}
-	s.WaitForShutdown()
-	return nil
-}
-
-func splitPort(addr string) (host string, port int, err error) {
-	host, p, _ := strings.Cut(addr, ":")
-	port, err = strconv.Atoi(p)
-	return host, port, err
-}
-
-func (h *natsHost) start() {
-	h.t.Helper()
-	exe, err := os.Executable()
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	cmd := exec.Command("ip", "netns", "exec", h.host, exe)
-	cmd.Env = append(os.Environ(), envNATS+"="+h.line)
-	cmd.Stderr = os.Stderr
-	if h.proc, err = testenv.Launch(cmd, os.DevNull); err != nil {
-		h.t.Error(err)
-	}
-}
-
-func (h *natsHost) kill() {
-	if h.proc != nil {
-		h.proc.Kill()
-	}
-}
 
 // TestNetExternalNATS runs three nodes with three external NATS servers.
 func TestNetExternalNATS(t *testing.T) {
@@ -86,13 +14,13 @@ func TestNetExternalNATS(t *testing.T) {
 	var servers []*natsHost
 	var routes []string
 	for _, h := range f.hosts[3:] {
-		routes = append(routes, f.at(h, portExternalNATS))
+		routes = append(routes, fmt.Sprintf("%q", "nats://"+f.at(h, portExternalNATS)))
 	}
 	for _, h := range f.hosts[3:] {
-		s := &natsHost{t: t, host: h, line: fmt.Sprintf("%s %s %s %s", h, f.at(h, portNATS), f.at(h, portExternalNATS), strings.Join(routes, ","))}
-		s.start()
-		t.Cleanup(s.kill)
-		servers = append(servers, s)
+		const pings = `ping_interval: "5s", ping_max: 2`
+		config := fmt.Sprintf("listen: %q, %s\ncluster {name: outside, listen: %q, routes: [%s], %[2]s}\n",
+			f.at(h, portNATS), pings, f.at(h, portExternalNATS), strings.Join(routes, ", "))
+		servers = append(servers, startNATSHost(t, natsServerBinary(t), h, config))
 	}
 	r := newRun(t, f, 3, true, nil, 6)
 	r.runAll(externalNATSShapes(servers), *flagNetFor/4)

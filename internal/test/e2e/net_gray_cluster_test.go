@@ -32,18 +32,32 @@ type grayCluster struct {
 
 func newGrayCluster(t *testing.T, n int, flags ...string) *grayCluster {
 	t.Helper()
-	bin := buildBinary(t)
+	disks, err := interceptDurableWrites()
+	testenv.Must(t, err)
+	g := layOutGrayCluster(t, grayBinary(t), n)
+	g.disks = disks
+	g.Configure(flags...)
+	g.start(g.Members...)
+	return g
+}
+
+func grayBinary(t *testing.T) string {
+	t.Helper()
 	if *flagGrayRelease != "" {
-		bin = releaseOf(*flagGrayRelease).binary(t)
+		return releaseOf(*flagGrayRelease).binary(t)
 	}
+	return buildBinary(t)
+}
+
+// layOutGrayCluster configures n nodes on a fabric that also has the other hosts.
+func layOutGrayCluster(t *testing.T, bin string, n int, otherHosts ...string) *grayCluster {
+	t.Helper()
 	var hosts []string
 	for i := range n {
 		hosts = append(hosts, fmt.Sprint("n", i+1))
 	}
-	disks, err := interceptDurableWrites()
-	testenv.Must(t, err)
-	f := newFabric(t, hosts...)
-	g := &grayCluster{cluster: clusterOf(t, testenv.Production(t), bin), f: f, disks: disks}
+	f := newFabric(t, slices.Concat(hosts, otherHosts)...)
+	g := &grayCluster{cluster: clusterOf(t, testenv.Production(t), bin), f: f}
 	g.startNameServer()
 	token := rand.Text()
 	tokenFile := filepath.Join(t.TempDir(), "token")
@@ -56,9 +70,7 @@ func newGrayCluster(t *testing.T, n int, flags ...string) *grayCluster {
 	}
 	g.link()
 	g.Configure("--console-token-file", tokenFile)
-	g.Configure(flags...)
 	g.EndWith(t)
-	g.start(g.Members...)
 	return g
 }
 

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -31,44 +32,63 @@ const (
 // holders hold locks with the default TTL, and acquire another lock after each loss. Writers
 // measure how long writes stall.
 type holders struct {
-	c       *cluster
-	count   int
-	holding atomic.Int32
+	c          *cluster
+	urls       string // of NATS
+	writePause time.Duration
+	running    sync.WaitGroup
+	count      int
+	holding    atomic.Int32
 
 	mu     sync.Mutex
 	lost   []string
-	writes [][]time.Time // when each writer's writes succeeded
+	writes map[string][]time.Time // when each writer's writes succeeded
 }
 
 // holdFunc acquires a lock, calls held, and returns when the lock is lost or ctx is done.
 type holdFunc func(ctx context.Context, name string, held func()) error
 
-// startHolders starts holders of each kind, and two writers for each node.
-func startHolders(c *cluster) *holders {
-	h := &holders{c: c, writes: make([][]time.Time, 2*len(c.Members))}
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	c.t.Cleanup(func() {
-		cancel()
-		running.Wait()
-	})
-	for i := range h.writes {
-		running.Go(func() { h.write(ctx, i) })
-	}
-	for _, kind := range []struct {
-		name  string
-		count int
-		hold  holdFunc
-	}{{"go", 12, h.holdInGo}, {"http", 5, h.holdOverHTTP}, {"run", 3, h.holdWithLockRun}} {
-		for i := range kind.count {
-			h.count++
-			running.Go(func() {
-				pause(ctx, defaultTTL/3*time.Duration(i)/time.Duration(kind.count)) // spreads the renewals
-				h.keep(ctx, kind.name, kind.hold)
-			})
+// startHolders starts holders of each kind, and the given number of writers.
+func startHolders(c *cluster, natsURLs string, writers int, writePause time.Duration) *holders {
+	h := &holders{c: c, urls: natsURLs, writePause: writePause, writes: make(map[string][]time.Time)}
+	c.t.Cleanup(h.running.Wait)
+	for i := range writers {
+		name := fmt.Sprint("go ", i)
+		var options []client.LockOption
+		if i == 0 { // these entries need large packets
+			options = append(options, client.Meta(map[string]string{"padding": strings.Repeat("x", 2000)}))
 		}
+		h.noteWrite(name)
+		h.running.Go(func() { h.write(c.t.Context(), name, options) })
 	}
+	h.addHolders("go", 12, h.holdInGo)
+	h.addHolders("http", 5, h.holdOverHTTP)
+	h.addHolders("run", 3, h.holdWithLockRun)
 	return h
+}
+
+func (h *holders) addHolders(kind string, count int, hold holdFunc) {
+	ctx := h.c.t.Context()
+	h.count += count
+	for i := range count {
+		h.running.Go(func() {
+			pause(ctx, defaultTTL/3*time.Duration(i)/time.Duration(count)) // spreads the renewals
+			h.keep(ctx, kind, hold)
+		})
+	}
+}
+
+// noteWrite records the start of a writer, or a successful write.
+func (h *holders) noteWrite(writer string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.writes[writer] = append(h.writes[writer], time.Now())
+}
+
+func (h *holders) noteLoss(cause string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.lost = append(h.lost, cause)
+	h.holding.Add(-1)
 }
 
 func (h *holders) keep(ctx context.Context, kind string, hold holdFunc) {
@@ -81,15 +101,12 @@ func (h *holders) keep(ctx context.Context, kind string, hold holdFunc) {
 		if !held {
 			continue // awaitHealthy reports a holder that never acquires its lock
 		}
-		h.mu.Lock()
-		h.lost = append(h.lost, fmt.Sprint(kind, ": ", err))
-		h.mu.Unlock()
-		h.holding.Add(-1)
+		h.noteLoss(fmt.Sprint(kind, ": ", err))
 	}
 }
 
 func (h *holders) holdInGo(ctx context.Context, name string, held func()) error {
-	c, err := h.c.connectApp(ctx)
+	c, err := connectApp(ctx, h.c.Profile, h.urls)
 	if err != nil {
 		return err
 	}
@@ -125,14 +142,17 @@ func (h *holders) holdOverHTTP(ctx context.Context, name string, held func()) er
 	for err == nil {
 		pause(ctx, defaultTTL/3-time.Since(hold.since)) // a slow response has used up part of the lease
 		lease, cancel := context.WithDeadline(ctx, hold.until)
-		err = hold.renew(lease)
+		// Like the clients, this holder waits for a wrong permission to be corrected.
+		for err = hold.renew(lease); strings.HasPrefix(fmt.Sprint(err), "DENIED") && lease.Err() == nil; err = hold.renew(lease) {
+			pause(lease, httpRenewalTimeout)
+		}
 		cancel()
 	}
 	return err
 }
 
 func (h *holders) holdWithLockRun(ctx context.Context, name string, held func()) error {
-	cmd := exec.CommandContext(ctx, h.c.bin, "lock", "run", name, "--nats-url", h.c.NATSURLs(), "--", "sh", "-c", "echo; exec sleep 86400")
+	cmd := exec.CommandContext(ctx, h.c.bin, "lock", "run", name, "--nats-url", h.urls, "--", "sh", "-c", "echo; exec sleep 86400")
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
@@ -149,31 +169,25 @@ func (h *holders) holdWithLockRun(ctx context.Context, name string, held func())
 	return errors.Join(cmd.Wait(), errors.New(stderr.String()))
 }
 
-// write acquires and releases locks. The first writer's entries need large packets.
-func (h *holders) write(ctx context.Context, writer int) {
-	c, err := h.c.connectApp(ctx)
-	if err != nil {
-		h.c.t.Errorf("writer %d failed to connect: %v", writer, err)
+// write acquires and releases locks.
+func (h *holders) write(ctx context.Context, writer string, options []client.LockOption) {
+	var c *client.Client
+	if err := testenv.Poll("the connection of the writer "+writer, func() (err error) {
+		c, err = connectApp(ctx, h.c.Profile, h.urls)
+		return err
+	}); err != nil {
+		h.c.t.Error(err)
 		return
 	}
 	defer c.Close()
-	var options []client.LockOption
-	if writer == 0 {
-		options = append(options, client.Meta(map[string]string{"padding": strings.Repeat("x", 2000)}))
-	}
-	record := func() {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.writes[writer] = append(h.writes[writer], time.Now())
-	}
-	for ; ctx.Err() == nil; pause(ctx, 100*time.Millisecond) {
+	for ; ctx.Err() == nil; pause(ctx, h.writePause) {
 		lock, err := c.Lock(ctx, "write-"+rand.Text(), options...)
 		if err != nil {
 			continue // counts as a stall
 		}
-		record()
+		h.noteWrite(writer)
 		if lock.Unlock(ctx) == nil {
-			record()
+			h.noteWrite(writer)
 		}
 	}
 }
@@ -182,27 +196,40 @@ func (h *holders) write(ctx context.Context, writer int) {
 func (h *holders) awaitHealthy() {
 	h.c.t.Helper()
 	since := time.Now()
-	testenv.Eventually(h.c.t, "all holders and writers to work", func() bool {
+	testenv.Must(h.c.t, testenv.Poll("all holders and writers to work", func() error {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		stalled := func(writes []time.Time) bool { return len(writes) == 0 || writes[len(writes)-1].Before(since) }
-		return int(h.holding.Load()) == h.count && !slices.ContainsFunc(h.writes, stalled)
-	})
+		for name, writes := range h.writes {
+			if writes[len(writes)-1].Before(since) {
+				return fmt.Errorf("the writer %q makes no progress", name)
+			}
+		}
+		if holding := int(h.holding.Load()); holding != h.count {
+			return fmt.Errorf("%d of %d holders have a lock", holding, h.count)
+		}
+		return nil
+	}))
 }
 
 // longestStall returns the longest time that any writer has waited between since and now.
-func (h *holders) longestStall(since time.Time) (longest time.Duration) {
+func (h *holders) longestStall(since time.Time) time.Duration {
+	return slices.Max(slices.Collect(maps.Values(h.stalls(since))))
+}
+
+// stalls is longestStall for each language, which is the first word of a writer's name.
+func (h *holders) stalls(since time.Time) map[string]time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, writes := range h.writes {
+	longest := make(map[string]time.Duration)
+	for name, writes := range h.writes {
+		language, _, _ := strings.Cut(name, " ")
 		last := since
-		for _, at := range writes {
+		for _, at := range append(slices.Clip(writes), time.Now()) {
 			if at.After(last) {
-				longest = max(longest, at.Sub(last))
+				longest[language] = max(longest[language], at.Sub(last).Round(10*time.Millisecond))
 				last = at
 			}
 		}
-		longest = max(longest, time.Since(last))
 	}
 	return longest
 }

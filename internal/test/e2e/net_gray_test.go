@@ -113,7 +113,7 @@ func TestNetGrayFailures(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(netSeed(), uint64(i)))
 		t.Run(c.name, func(t *testing.T) {
 			g := newGrayCluster(t, c.nodes, c.flags...)
-			holders := startHolders(g.cluster)
+			holders := startHolders(g.cluster, g.NATSURLs(), 2*c.nodes, 100*time.Millisecond)
 			for _, failure := range share {
 				result := g.inject(failure, holders, rnd)
 				t.Logf("%-56s longest write stall %6v, %d locks lost", failure.name, result.stall, len(result.lost))
@@ -147,7 +147,7 @@ func (g *grayCluster) inject(failure grayFailure, h *holders, rnd *rand.Rand) gr
 	stall := h.longestStall(began)
 	g.heal()
 	h.awaitHealthy()
-	return grayResult{stall.Round(10 * time.Millisecond), h.takeLost()}
+	return grayResult{stall, h.takeLost()}
 }
 
 // TestNetStalledCommits stalls the followers' disks. The leader passes heartbeats, and no other

@@ -5,24 +5,37 @@ package e2e
 import (
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/coordd/coordd/internal/protocol/health"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
+var flagAgreement = flag.Duration("net.agreement", testenv.Timeout, "time limit for all surfaces to report the expected health")
+
 // awaitAgreement waits until all surfaces report the expected health in one round.
 func (e *healthExperiment) awaitAgreement() {
 	e.t.Helper()
 	// The cluster is idle, so only this command's test write reveals a stalled disk.
-	testenv.Must(e.t, testenv.Poll("check cluster to report the fault", e.checkClusterSurface))
-	testenv.Must(e.t, testenv.Poll("all surfaces to agree", func() error {
+	testenv.Must(e.t, testenv.PollFor(*flagAgreement, "check cluster to report the fault", e.checkClusterSurface))
+	testenv.Must(e.t, testenv.PollFor(*flagAgreement, "all surfaces to agree", func() error {
+		// The metrics change last, and cost far less than a round.
+		for _, nd := range e.healthy {
+			if err := e.metricSurface(nd, false); err != nil {
+				pause(e.t.Context(), 500*time.Millisecond)
+				return err
+			}
+		}
 		surfaces := e.surfaces()
 		errs := make([]error, len(surfaces))
 		var queries sync.WaitGroup
@@ -33,6 +46,7 @@ func (e *healthExperiment) awaitAgreement() {
 		err := errors.Join(errs...)
 		if err != nil {
 			e.t.Logf("the surfaces do not agree yet: %.300v", err)
+			pause(e.t.Context(), time.Second) // a round runs a dozen commands, which would starve the nodes
 		}
 		return err
 	}))
@@ -50,12 +64,20 @@ func (e *healthExperiment) surfaces() []func() error {
 	}
 	for _, nd := range e.healthy {
 		queries = append(queries, func() error { // the console displays this response
-			_, body := nd.Get("/api/v1/status")
-			return e.compareDocument("GET /status on "+nd.Name, []byte(body))
-		}, func() error { return e.metricSurface(nd, nd == leader) })
+			body, err := statusOverHTTP(nd)
+			return errors.Join(err, e.compareDocument("GET /status on "+nd.Name, body))
+		}, func() error { return e.metricSurface(nd, nd == leader) }, func() error { return probeSurface(nd, true) })
+	}
+	for _, nd := range e.Members {
+		if nd.Name == e.faulty && slices.Contains(e.fault.problems, "no_nats") {
+			queries = append(queries, func() error { return probeSurface(nd, false) })
+		}
 	}
 	spare := e.tolerance() > 0
 	for name, allowed := range map[string]bool{leader.Name: spare, follower.Name: spare, e.faulty: true} {
+		if name == "" {
+			continue
+		}
 		list := e.listWithout(name)
 		queries = append(queries, func() error {
 			_, err := e.command("member", "can-stop", name)
@@ -69,6 +91,41 @@ func (e *healthExperiment) surfaces() []func() error {
 		})
 	}
 	return queries
+}
+
+// statusOverHTTP uses the console token. With external NATS, tokens work only for /metrics.
+func statusOverHTTP(nd *node) ([]byte, error) {
+	const path = "/api/v1/status"
+	if nd.NATS != "" {
+		_, body := nd.Get(path)
+		return []byte(body), nil
+	}
+	c := nd.Profile.HTTPClient(nd.Profile.Operator)
+	c.Timeout = locksResume
+	defer c.CloseIdleConnections()
+	response, err := c.Get(nd.HTTPURL + path)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	return io.ReadAll(response.Body)
+}
+
+// probeSurface checks the probes of a running node, and the series that CoorddNATSLost reads. A node
+// without NATS stays live, because a restart would not help.
+func probeSurface(nd *node, hasNATS bool) error {
+	want := map[string]int{"/livez": http.StatusOK, "/readyz?verbose": http.StatusServiceUnavailable}
+	series := "coordd_nats_connected 0"
+	if hasNATS {
+		want["/readyz?verbose"] = http.StatusOK
+		series = "coordd_nats_connected 1"
+	}
+	for path, status := range want {
+		if code, body := nd.Get(path); code != status {
+			return fmt.Errorf("GET %s on %s returned %d, want %d: %q", path, nd.Name, code, status, body)
+		}
+	}
+	return hasSeries(nd, series)
 }
 
 func compareDecision(surface string, err error, allowed bool) error {
@@ -100,17 +157,24 @@ func (e *healthExperiment) compareDocument(surface string, body []byte) error {
 	if err := json.Unmarshal(body, &status); err != nil {
 		return fmt.Errorf("%s returned %q: %w", surface, body, err)
 	}
-	unhealthy := []string{e.faulty}
+	var unhealthy []string
+	if e.faulty != "" {
+		unhealthy = append(unhealthy, e.faulty)
+	}
 	for _, nd := range e.stopped {
 		unhealthy = append(unhealthy, nd.Name)
 	}
 	slices.Sort(unhealthy)
 	got := status.Health
-	named := slices.ContainsFunc(got.Problems, func(p health.Problem) bool {
+	named := e.faulty == "" || slices.ContainsFunc(got.Problems, func(p health.Problem) bool {
 		return p.Member == e.faulty && slices.Contains(e.fault.problems, string(p.Code))
 	})
 	hasTolerance := got.FailureTolerance != nil && *got.FailureTolerance == e.tolerance()
-	if got.State != health.Degraded || !hasTolerance || !named || !slices.Equal(got.Unhealthy, unhealthy) {
+	state := health.Degraded
+	if len(unhealthy) == 0 {
+		state = health.Healthy
+	}
+	if got.State != state || !hasTolerance || !named || !slices.Equal(got.Unhealthy, unhealthy) {
 		return fmt.Errorf("%s returned %+v, want the tolerance %d, the unhealthy members %v, and one of %v for %s",
 			surface, got, e.tolerance(), unhealthy, e.fault.problems, e.faulty)
 	}
@@ -123,6 +187,10 @@ func (e *healthExperiment) metricSurface(nd *node, leads bool) error {
 	if leads {
 		want = append(want, "coordd_is_leader 1")
 	}
+	return hasSeries(nd, want...)
+}
+
+func hasSeries(nd *node, want ...string) error {
 	_, body := nd.Get("/metrics")
 	for _, line := range want {
 		if !strings.Contains(body, "\n"+line+"\n") {

@@ -85,11 +85,11 @@ func TestNetHealthMatchesExperiment(t *testing.T) {
 	t.Logf("writes continued although the stop was rejected: %q", careful)
 }
 
-// healthExperiment is a cluster with one faulty member.
+// healthExperiment is a cluster with at most one faulty member.
 type healthExperiment struct {
 	*grayCluster
 	fault   memberFault
-	faulty  string
+	faulty  string          // empty if all members are healthy
 	healthy testenv.Members // the running voters without a fault
 	stopped []*node
 }

@@ -17,11 +17,8 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// Environment variables that select the role of a re-executed test binary.
-const (
-	envInside = "COORDD_NET_INSIDE" // set in the inner process
-	envNATS   = "COORDD_NET_NATS"   // set in a helper that only runs a NATS server
-)
+// envInside is set in a re-executed test binary, which has its own namespaces.
+const envInside = "COORDD_NET_INSIDE"
 
 // TestMain runs the tests in a second process with its own network and mount namespaces. Everything
 // created there, including named namespaces, disappears when its last process exits for any reason.
@@ -30,8 +27,6 @@ func TestMain(m *testing.M) {
 	var code int
 	var err error
 	switch {
-	case os.Getenv(envNATS) != "":
-		err = serveNATS(os.Getenv(envNATS))
 	case os.Getenv(envInside) == "":
 		code, err = reexecInNamespaces()
 	default:
@@ -70,17 +65,15 @@ func reexecInNamespaces() (int, error) {
 		return 1, err
 	}
 	defer os.RemoveAll(dir)
-	// The inner process builds coordd without a network, so download any missing modules here.
-	if err := system("go", "list", "-deps", testenv.Coordd); err != nil {
+	// The inner process builds its programs without a network, so download any missing modules here.
+	if err := system("go", "list", "-deps", testenv.Coordd, natsServerPackage); err != nil {
 		return 1, err
 	}
 	interrupted := make(chan os.Signal, 1)
 	signal.Notify(interrupted, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	runtime.LockOSThread() // the inner process dies with the thread that started it
-	inner := exec.Command("/proc/self/exe", os.Args[1:]...)
-	inner.Env = append(os.Environ(), envInside+"=yes", "TMPDIR="+dir)
+	inner := inNamespaces(dir, os.Args[1:]...)
 	inner.Stdin, inner.Stdout, inner.Stderr = os.Stdin, os.Stdout, os.Stderr
-	inner.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
 	p, err := testenv.Launch(inner, os.DevNull)
 	if err != nil {
 		return 1, fmt.Errorf("a network namespace: %w", err)
@@ -97,6 +90,14 @@ func reexecInNamespaces() (int, error) {
 		return max(exit.ExitCode(), 1), nil
 	}
 	return 0, err
+}
+
+// inNamespaces returns a command that runs this program in new namespaces, with its files in dir.
+func inNamespaces(dir string, args ...string) *exec.Cmd {
+	cmd := exec.Command("/proc/self/exe", args...)
+	cmd.Env = append(os.Environ(), envInside+"=yes", "TMPDIR="+dir)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
+	return cmd
 }
 
 // enter mounts a private /run for named namespaces and checks that the kernel has the required
