@@ -40,19 +40,18 @@ type conn struct {
 	status chan nats.Status
 	wg     sync.WaitGroup
 
-	mu               sync.Mutex
-	lastExchangeID   uint64
-	exchanges        map[uint64]*exchange
-	reconnectCh      chan struct{} // closed and replaced by resendAll; stays closed after stop
-	onReconnect      func()
-	checking         bool   // a health check is in flight
-	capturingStream  string // JetStream stream that captures coordd's subjects, if any
-	stopped          bool
-	done             chan struct{}    // closed by stop
-	inboxDenied      *Error           // set if NATS denied the inbox subscription
-	inboxDeniedSince time.Duration    // on the client's clock
-	listenDenials    []string         // subjects whose denial listen returns, so that asyncError need not log it
-	reconnectCauses  []reconnectCause // since the last connection; replaced, never modified
+	mu              sync.Mutex
+	lastExchangeID  uint64
+	exchanges       map[uint64]*exchange
+	reconnectCh     chan struct{} // closed and replaced by resendAll; stays closed after stop
+	onReconnect     func()
+	checking        bool   // a health check is in flight
+	capturingStream string // JetStream stream that captures coordd's subjects, if any
+	stopped         bool
+	done            chan struct{}    // closed by stop
+	inboxDenied     *Error           // set if NATS denied the inbox subscription
+	listenDenials   []string         // subjects whose denial listen returns, so that asyncError need not log it
+	reconnectCauses []reconnectCause // since the last connection; replaced, never modified
 
 	requestPool      sync.Pool     // of *pendingRequest
 	connected        atomic.Bool   // true while connected, when publishing cannot block on a dial
@@ -62,6 +61,7 @@ type conn struct {
 	leaderReadsUntil atomic.Int64  // follower reads go to the leader until this time on the client's clock
 	failover         failover
 	move             plannedMove
+	repairer         natsconn.Repairer
 	affinity         *leaderAffinity // nil unless the client owns the connection
 	gate             *connectGate    // nil unless the client owns the connection
 
@@ -212,20 +212,7 @@ func (cn *conn) register(x *exchange) {
 	cn.exchanges[x.id] = x
 	if cn.inboxDenied != nil {
 		cn.deliverLocked(x, response{denied: cn.inboxDenied})
-		cn.resubscribeLocked()
 	}
-}
-
-// inboxRetryAfter is how long a denied inbox subscription is cached. The client then reconnects,
-// because NATS never reevaluates a denied subscription, even if the permissions change.
-const inboxRetryAfter = 5 * time.Second
-
-func (cn *conn) resubscribeLocked() {
-	if !cn.owned || cn.stopped || cn.clock.Now().Mono-cn.inboxDeniedSince < inboxRetryAfter {
-		return
-	}
-	cn.inboxDeniedSince = cn.clock.Now().Mono
-	cn.wg.Go(func() { _ = cn.nc.ForceReconnect() }) // fails only on a closed connection
 }
 
 func (cn *conn) unregister(x *exchange) {
@@ -309,7 +296,6 @@ func (cn *conn) asyncError(nc *nats.Conn, sub *nats.Subscription, err error) {
 		defer cn.mu.Unlock()
 		if natsconn.DeniesSubscribe(err, cn.inbox+"*") {
 			cn.inboxDenied = cn.inboxDeniedError()
-			cn.inboxDeniedSince = cn.clock.Now().Mono
 		}
 		for _, x := range cn.exchanges {
 			if e := cn.permissionError(err, x.subject); e != nil {
@@ -318,6 +304,8 @@ func (cn *conn) asyncError(nc *nats.Conn, sub *nats.Subscription, err error) {
 		}
 		if cn.removeListenDenialLocked(func(s string) bool { return natsconn.DeniesSubscribe(err, s) }) {
 			return
+		} else if cn.owned {
+			cn.repairer.Note(nc, err)
 		}
 	}
 	if natsconn.Denies(err, verb.UserPrefix) {
@@ -459,7 +447,7 @@ func (cn *conn) pingServer(timeout func() time.Duration) {
 	if !cn.owned {
 		limit = session.LongestHealthTimeout // the connection is shared with the caller
 	}
-	if err := cn.nc.FlushTimeout(limit); !errors.Is(err, nats.ErrTimeout) || cn.starved(limit) {
+	if !natsconn.IsDeaf(cn.nc, limit) || cn.starved(limit) {
 		return
 	}
 	after := cn.nc.Stats()

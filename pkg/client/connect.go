@@ -146,20 +146,12 @@ func dial(ctx context.Context, url string, cfg config, last nats.Option, handler
 	diagnoser := natsconn.Diagnoser{URLs: strings.Split(url, ","), Options: options}
 	backoff := firstBackoff
 	timeout := dialTimeout
-	rejected := false
 	for {
 		// Copy the slice, because an abandoned attempt may still be reading it.
 		options = append([]nats.Option{nats.Timeout(timeout)}, options[1:]...)
 		nc, err := natsconn.Dial(ctx, url, options)
 		if err == nil {
 			return nc, nil
-		}
-		// A server that reloads its options rejects every login in progress.
-		if errors.Is(err, nats.ErrAuthorization) && !rejected && ctx.Err() == nil {
-			rejected = true
-			if nc, again := natsconn.Dial(ctx, url, options); again == nil {
-				return nc, nil
-			}
 		}
 		if diagnosis := diagnoser.PermanentCause(callerCtx, err); diagnosis != nil {
 			if diagnosis.Kind() == natsconn.Denied {

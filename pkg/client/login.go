@@ -13,6 +13,9 @@ import (
 var errLoginRejected = retry.WithClass(
 	matchAlso(localError(coorddv1.CodeDenied, "NATS rejected the credentials"), retry.ErrLoginPeriod), retry.Login)
 
+// reloadTime is how long rejections prove nothing: a reloading server rejects every login in progress.
+const reloadTime = 100 * time.Millisecond
+
 // loginState measures how long the servers have rejected the credentials. The connection itself
 // retries forever, because a held lock can outlast that time.
 type loginState struct {
@@ -40,7 +43,7 @@ func (l *loginState) recordRejected(now time.Duration) {
 	}
 	l.rejected = true
 	l.last = now
-	if l.notice != nil {
+	if l.notice != nil && l.last-l.first >= reloadTime {
 		close(l.notice)
 		l.notice = nil
 	}
@@ -50,14 +53,14 @@ func (l *loginState) recordRejected(now time.Duration) {
 	}
 }
 
-func (l *loginState) isOverdue() bool {
+func (l *loginState) state() (confirmed, overdue bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.isOverdueLocked()
+	return l.rejected && l.last-l.first >= reloadTime, l.isOverdueLocked()
 }
 
 func (l *loginState) isOverdueLocked() bool {
-	return l.rejected && (!l.accepted || l.last-l.first >= retry.LoginPeriod)
+	return l.rejected && (!l.accepted && l.last-l.first >= reloadTime || l.last-l.first >= retry.LoginPeriod)
 }
 
 // rejection returns a channel that is closed at the next rejection.

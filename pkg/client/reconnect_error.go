@@ -22,9 +22,9 @@ const causeRetention = 20 * time.Second
 // at the next attempt, and blocks LastError during a dial.
 type reconnectError struct {
 	causes []reconnectCause
-	// outage is set if the causes explain an outage. Only then does a rejected login change the
-	// error's class: an expired session stays lost.
-	outage, loginOverdue bool
+	// denied is set if repeated rejections of the login explain an outage. Only then do they change
+	// the error's class: an expired session stays lost.
+	denied, loginOverdue bool
 }
 
 type reconnectCause struct {
@@ -54,7 +54,7 @@ func (e *reconnectError) Unwrap() (errs []error) {
 		if !isNetworkError(c.err) {
 			errs = append(errs, c.err)
 		}
-		if e.outage && errors.Is(c.err, nats.ErrAuthorization) {
+		if e.denied && errors.Is(c.err, nats.ErrAuthorization) {
 			errs = append(errs, ErrDenied, retry.Login)
 			if e.loginOverdue {
 				errs = append(errs, retry.ErrLoginPeriod)
@@ -130,7 +130,8 @@ func (cn *conn) explainDisconnect(err error) error {
 	if _, explained := errors.AsType[*reconnectError](err); explained || causes == nil {
 		return err
 	}
-	return chain(err, &reconnectError{causes, errors.Is(err, retry.Outage), cn.login.isOverdue()})
+	confirmed, overdue := cn.login.state()
+	return chain(err, &reconnectError{causes, confirmed && errors.Is(err, retry.Outage), overdue})
 }
 
 // explainStall adds the connection's state to the error of a call that has waited for another

@@ -304,6 +304,9 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 	case errors.Is(err, ErrDenied):
 		return err
 	case errors.Is(err, nats.ErrMaxPayload):
+		if cn.owned && len(body) <= verb.MaxRequestBytes {
+			cn.repairer.Note(cn.nc, err)
+		}
 		return localError(coorddv1.CodeTooLarge, "request of %d bytes exceeds the NATS server's maximum payload", len(body))
 	case errors.Is(err, nats.ErrBadSubject):
 		return localError(coorddv1.CodeBadName, "invalid subject %q", r.subject)

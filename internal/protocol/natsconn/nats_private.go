@@ -35,6 +35,13 @@ func DeniedSubscription(err error) string {
 // IsUntrusted reports whether the server's certificate is from an unknown CA.
 func IsUntrusted(err error) bool { return mentions(err, "unknown authority") }
 
+func deniesSubscribeBelow(err error, prefix string) bool {
+	return Denies(err, `Subscription to "`+prefix)
+}
+
+// isRevoked reports whether a reload has ended an active subscription.
+func isRevoked(err error) bool { return Denies(err, `" (sid "`) }
+
 func isTLSFailure(err error) bool { return mentions(err, "x509:") || mentions(err, "tls:") }
 
 // IsSlowAuthentication reports whether the server took too long to validate a login. After two
