@@ -110,6 +110,9 @@ func (d *Daemon) ConnectAs(caller gateway.Login, opts ...nats.Option) (nc *nats.
 		}
 		return d.nats.ConnectAs(caller.User, caller.Password, inner, opts...)
 	}
+	if caller.Role == gateway.User {
+		opts = append(opts, d.followNode)
+	}
 	return d.dialAs(context.Background(), d.cfg.NATSExternal, caller, opts...)
 }
 

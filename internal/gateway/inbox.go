@@ -132,7 +132,7 @@ func (b *inbox) check(nc *nats.Conn) {
 			b.close()
 		}
 		received := nc.Stats().InMsgs
-		if nc.FlushTimeout(pongTimeout) == nats.ErrTimeout && nc.Stats().InMsgs == received {
+		if natsconn.IsDeaf(nc, pongTimeout) && nc.Stats().InMsgs == received {
 			_ = nc.ForceReconnect() // fails only on a closed connection
 		}
 	}()

@@ -18,6 +18,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/base/fair"
+	"github.com/coordd/coordd/internal/protocol/natsconn"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -52,6 +53,7 @@ type loginConn struct {
 
 	onClose   cancelGroup // long requests, which end with closed
 	denials   denials
+	repairer  natsconn.Repairer
 	tenants   loginTenants
 	charged   atomic.Bool // tenant is final
 	displaced atomic.Bool // by the login of another tenant
@@ -335,6 +337,7 @@ func (x *loginConn) natsError(nc *nats.Conn, sub *nats.Subscription, err error) 
 		cl.NATSError(nc, sub, err)
 	}
 	x.denials.report(err)
+	x.repairer.Note(nc, err)
 	x.streams.dropDenied(err)
 }
 
