@@ -171,12 +171,12 @@ func (h *holders) holdWithLockRun(ctx context.Context, name string, held func())
 
 // write acquires and releases locks.
 func (h *holders) write(ctx context.Context, writer string, options []client.LockOption) {
-	var c *client.Client
-	if err := testenv.Poll("the connection of the writer "+writer, func() (err error) {
+	c, err := connectApp(ctx, h.c.Profile, h.urls)
+	for errors.Is(err, client.ErrNoLeader) && ctx.Err() == nil { // all clients start at once
 		c, err = connectApp(ctx, h.c.Profile, h.urls)
-		return err
-	}); err != nil {
-		h.c.t.Error(err)
+	}
+	if err != nil {
+		h.c.t.Errorf("the writer %q failed to connect: %v", writer, err)
 		return
 	}
 	defer c.Close()
@@ -205,7 +205,7 @@ func (h *holders) awaitHealthy() {
 			}
 		}
 		if holding := int(h.holding.Load()); holding != h.count {
-			return fmt.Errorf("%d of %d holders have a lock", holding, h.count)
+			return fmt.Errorf("%d of %d holders have a lock; the losses are %q", holding, h.count, h.lost)
 		}
 		return nil
 	}))

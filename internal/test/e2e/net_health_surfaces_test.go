@@ -39,14 +39,18 @@ func (e *healthExperiment) awaitAgreement() {
 		surfaces := e.surfaces()
 		errs := make([]error, len(surfaces))
 		var queries sync.WaitGroup
+		slots := make(chan struct{}, 3) // more commands at once would starve the nodes
 		for i, query := range surfaces {
-			queries.Go(func() { errs[i] = query() })
+			slots <- struct{}{}
+			queries.Go(func() {
+				errs[i] = query()
+				<-slots
+			})
 		}
 		queries.Wait()
 		err := errors.Join(errs...)
 		if err != nil {
 			e.t.Logf("the surfaces do not agree yet: %.300v", err)
-			pause(e.t.Context(), time.Second) // a round runs a dozen commands, which would starve the nodes
 		}
 		return err
 	}))
