@@ -25,20 +25,23 @@ import (
 // in one private inbox. The last token of the reply subject identifies the exchange and the
 // attempt, so a late response to an earlier attempt is accepted and attributed correctly.
 type conn struct {
-	nc    *nats.Conn
-	owned bool // created by Connect, so the client may switch servers
-	log   hclog.Logger
-	clock clock.Clock
+	current atomic.Pointer[nats.Conn] // see replace
+	owned   bool                      // created by Connect, so the client may switch servers
+	log     hclog.Logger
+	clock   clock.Clock
 
 	statusSubject string // served by every node
 
 	// denialSem serializes checks for a denial, because nc keeps only its last error.
 	denialSem chan struct{}
 
-	inbox  string // includes the trailing dot
-	sub    *nats.Subscription
-	status chan nats.Status
-	wg     sync.WaitGroup
+	inbox string // includes the trailing dot
+	wg    sync.WaitGroup
+
+	listenersMu sync.Mutex // held during calls to nats.go
+	listeners   map[*listener]struct{}
+	sub         *nats.Subscription
+	status      chan nats.Status
 
 	mu              sync.Mutex
 	lastExchangeID  uint64
@@ -55,6 +58,7 @@ type conn struct {
 
 	requestPool      sync.Pool     // of *pendingRequest
 	connected        atomic.Bool   // true while connected, when publishing cannot block on a dial
+	closedForGood    atomic.Bool   // no connection will replace the closed one
 	responded        atomic.Bool   // a coordd node has responded on this connection
 	index            atomic.Uint64 // highest log index seen
 	versionLimit     atomic.Uint32 // from verb.VersionHeader; 0 while unknown
@@ -97,8 +101,8 @@ type response struct {
 }
 
 func newConn(nc *nats.Conn, a *leaderAffinity, log hclog.Logger, clk clock.Clock, status string) *conn {
-	return &conn{
-		nc:            nc,
+	cn := &conn{
+		listeners:     make(map[*listener]struct{}),
 		statusSubject: status,
 		denialSem:     make(chan struct{}, 1),
 		owned:         a != nil,
@@ -109,12 +113,18 @@ func newConn(nc *nats.Conn, a *leaderAffinity, log hclog.Logger, clk clock.Clock
 		reconnectCh:   make(chan struct{}),
 		done:          make(chan struct{}),
 	}
+	cn.current.Store(nc)
+	return cn
 }
 
 // start subscribes to the inbox and starts monitoring the connection.
 func (cn *conn) start() error {
-	cn.inbox = cn.nc.NewInbox() + "."
-	sub, err := cn.nc.Subscribe(cn.inbox+"*", cn.receive)
+	cn.inbox = cn.nc().NewInbox() + "."
+	return cn.attach(cn.nc())
+}
+
+func (cn *conn) attach(nc *nats.Conn) error {
+	sub, err := nc.Subscribe(cn.inbox+"*", cn.receive)
 	if err != nil {
 		return fmt.Errorf("failed to subscribe to the inbox: %w", err)
 	}
@@ -123,12 +133,14 @@ func (cn *conn) start() error {
 		return fmt.Errorf("failed to subscribe to the inbox: %w", err)
 	}
 	cn.sub = sub
-	cn.status = cn.nc.StatusChanged()
-	cn.connected.Store(cn.nc.IsConnected())
+	status := nc.StatusChanged()
+	cn.status = status
+	cn.current.Store(nc)
+	cn.connected.Store(cn.nc().IsConnected())
 	if cn.connected.Load() {
 		cn.login.recordAccepted()
 	}
-	cn.wg.Go(cn.watchStatus)
+	cn.wg.Go(func() { cn.watchStatus(status) })
 	return nil
 }
 
@@ -136,14 +148,17 @@ func (cn *conn) start() error {
 func (cn *conn) stop() {
 	clock.Notify(cn.clock, clock.Closed)
 	close(cn.done)
+	cn.closedForGood.Store(true)
 	cn.mu.Lock()
 	cn.stopped = true
 	close(cn.reconnectCh)
 	cn.mu.Unlock()
+	cn.listenersMu.Lock()
 	_ = cn.sub.Unsubscribe() // the connection may already be closed
-	cn.nc.RemoveStatusListener(cn.status)
+	cn.nc().RemoveStatusListener(cn.status)
+	cn.listenersMu.Unlock()
 	if cn.owned {
-		cn.nc.Close()
+		cn.nc().Close()
 	}
 	cn.wg.Wait()
 	cn.endReconnect()
@@ -152,19 +167,23 @@ func (cn *conn) stop() {
 
 // watchStatus wakes all pending requests after a reconnect, because requests sent over the old
 // connection are lost.
-func (cn *conn) watchStatus() {
-	for status := range cn.status {
+func (cn *conn) watchStatus(changes <-chan nats.Status) {
+	for status := range changes {
 		cn.connected.Store(status == nats.CONNECTED)
+		if status == nats.CLOSED && cn.owned {
+			cn.handleClosed()
+			return
+		}
 		if status != nats.CONNECTED {
 			cn.move.due.Store(0)
 			continue
 		}
 		cn.login.recordAccepted()
-		cn.log.Debug("reconnected to NATS", "server", cn.nc.ConnectedUrlRedacted())
+		cn.log.Debug("reconnected to NATS", "server", cn.nc().ConnectedUrlRedacted())
 		if cn.owned {
-			cn.affinity.reconnect.connected(cn.nc.ConnectedUrl())
+			cn.affinity.reconnect.connected(cn.nc().ConnectedUrl())
 			cn.endReconnect()
-			cn.affinity.pool.record(cn.nc)
+			cn.affinity.pool.record(cn.nc())
 			if cn.affinity.client.Load() != nil { // Connect has set the gate
 				cn.recordServer()
 			}
@@ -242,9 +261,9 @@ func (cn *conn) publish(x *exchange, body []byte) error {
 	}
 	var err error
 	if header != nil {
-		err = cn.nc.PublishMsg(&nats.Msg{Subject: x.subject, Reply: string(reply), Header: header, Data: body})
+		err = cn.nc().PublishMsg(&nats.Msg{Subject: x.subject, Reply: string(reply), Header: header, Data: body})
 	} else {
-		err = cn.nc.PublishRequest(x.subject, string(reply), body)
+		err = cn.nc().PublishRequest(x.subject, string(reply), body)
 	}
 	if err == nil {
 		clock.Notify(cn.clock, clock.Sent)
@@ -354,7 +373,7 @@ func (cn *conn) permissionError(err error, subject string) *Error {
 // errorSince returns the connection's last error, or nil if that error equals before. nats.go keeps
 // old errors, and the permissions may have changed since.
 func (cn *conn) errorSince(before error) error {
-	if last := cn.nc.LastError(); last != before {
+	if last := cn.nc().LastError(); last != before {
 		return last
 	}
 	return nil
@@ -365,14 +384,14 @@ func (cn *conn) errorSince(before error) error {
 // may have its own error handler.
 func (cn *conn) denied(subject string, before error) *Error {
 	// Report an inbox denial even if it predates the request, because only a reconnect clears it.
-	if natsconn.DeniesSubscribe(cn.nc.LastError(), cn.inbox+"*") {
+	if natsconn.DeniesSubscribe(cn.nc().LastError(), cn.inbox+"*") {
 		return cn.inboxDeniedError()
 	}
 	return cn.permissionError(cn.errorSince(before), subject)
 }
 
 func (cn *conn) isInboxDenied() bool {
-	last := cn.nc.LastError()
+	last := cn.nc().LastError()
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
 	return cn.inboxDenied != nil || natsconn.DeniesSubscribe(last, cn.inbox+"*")
@@ -421,7 +440,7 @@ func (cn *conn) checkHealth(renewal *pendingRenewal) {
 func (cn *conn) startHealthCheck(timeout func() time.Duration) {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
-	canReconnect := cn.owned || cn.nc.Opts.AllowReconnect
+	canReconnect := cn.owned || cn.nc().Opts.AllowReconnect
 	if !canReconnect || cn.checking || cn.stopped {
 		return
 	}
@@ -439,18 +458,18 @@ func (cn *conn) startHealthCheck(timeout func() time.Duration) {
 }
 
 func (cn *conn) pingServer(timeout func() time.Duration) {
-	if !cn.nc.IsConnected() {
+	if !cn.nc().IsConnected() {
 		return // nats.go is already reconnecting
 	}
-	before := cn.nc.Stats()
+	before := cn.nc().Stats()
 	limit := timeout()
 	if !cn.owned {
 		limit = session.LongestHealthTimeout // the connection is shared with the caller
 	}
-	if !natsconn.IsDeaf(cn.nc, limit) || cn.starved(limit) {
+	if !natsconn.IsDeaf(cn.nc(), limit) || cn.starved(limit) {
 		return
 	}
-	after := cn.nc.Stats()
+	after := cn.nc().Stats()
 	if after.InMsgs != before.InMsgs || after.Reconnects != before.Reconnects || cn.serverIsOnlySlow(limit) {
 		return // the server is only slow, or the client has already left the server
 	}

@@ -133,7 +133,7 @@ func TestConnectionLeavesStoppedServer(t *testing.T) {
 	if m.Fence() != l.Fence()+1 {
 		t.Errorf("fence %d after %d", m.Fence(), l.Fence())
 	}
-	if got := c.conn.nc.ConnectedUrl(); got != q.url() {
+	if got := c.conn.nc().ConnectedUrl(); got != q.url() {
 		t.Errorf("connected to %s", got)
 	}
 }

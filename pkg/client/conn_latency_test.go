@@ -68,12 +68,12 @@ func TestFailoverKeepsDistantServer(t *testing.T) {
 	check(t, err)
 	defer c.Close()
 	inspectLock(t, c, "x") // lets the client measure the latency
-	before := c.conn.nc.Stats().Reconnects
+	before := c.conn.nc().Stats().Reconnects
 	for range 5 {
 		inspectLock(t, c, "x")
 	}
 	// Tolerate one reconnect on a loaded host.
-	if n := c.conn.nc.Stats().Reconnects - before; n > 1 {
+	if n := c.conn.nc().Stats().Reconnects - before; n > 1 {
 		t.Errorf("got %d reconnects, want at most 1", n)
 	}
 }

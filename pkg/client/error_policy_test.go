@@ -206,7 +206,7 @@ func TestQueuedWaitReportsRejectedLogin(t *testing.T) {
 		defer rejecting.Store(false)
 		result := inBackground(func() error { return waitingCalls["Lock"](t.Context(), c) })
 		rejecting.Store(true)
-		check(t, c.conn.nc.ForceReconnect())
+		check(t, c.conn.nc().ForceReconnect())
 		time.Sleep(retry.LoginPeriod - time.Second)
 		stillWaiting(t, result)
 		began := time.Now()

@@ -35,8 +35,8 @@ const assumedServers = 3
 // situation returns the input of a decision for a request. renewal is nil unless the request is a
 // renewal.
 func (cn *conn) situation(renewal *pendingRenewal) session.FailoverInput {
-	servers := len(cn.nc.Servers()) // blocks during a reconnect attempt, so read the lease afterward
-	if servers == 1 && cn.nc.ConnectedClusterName() != "" {
+	servers := len(cn.nc().Servers()) // blocks during a reconnect attempt, so read the lease afterward
+	if servers == 1 && cn.nc().ConnectedClusterName() != "" {
 		servers = assumedServers
 	}
 	return session.FailoverInput{Servers: servers, Crowd: cn.inFailingCrowd(), Renewal: renewal.state()}
@@ -55,12 +55,12 @@ func (cn *conn) recordResponse(sent instant) {
 
 // recordReconnects gives the current server a full failover timeout if the connection is new.
 func (cn *conn) recordReconnects() {
-	n := cn.nc.Stats().Reconnects
+	n := cn.nc().Stats().Reconnects
 	now := cn.clock.Now().Mono
 	f := &cn.failover
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if n > f.reconnects {
+	if n != f.reconnects { // a replaced connection counts from 0
 		f.reconnects = n
 		f.rules.Connected(now)
 	}
@@ -71,11 +71,11 @@ func (cn *conn) recordReconnects() {
 func (cn *conn) recordFailure(sent instant, wait time.Duration, renewal *pendingRenewal) {
 	// IsConnected blocks during a reconnect attempt. If that attempt succeeds, the failure belongs to
 	// the previous connection.
-	if !cn.owned || !cn.nc.IsConnected() {
+	if !cn.owned || !cn.nc().IsConnected() {
 		return
 	}
 	cn.recordReconnects()
-	cn.affinity.pool.restore(cn.nc)
+	cn.affinity.pool.restore(cn.nc())
 	s := cn.situation(renewal)
 	now := cn.clock.Now().Mono
 	f := &cn.failover
@@ -108,8 +108,8 @@ func (cn *conn) leaveHungServer() {
 }
 
 func (cn *conn) switchServer(message string) {
-	cn.log.Info(message, "server", cn.nc.ConnectedUrlRedacted())
-	if err := cn.nc.ForceReconnect(); err != nil {
+	cn.log.Info(message, "server", cn.nc().ConnectedUrlRedacted())
+	if err := cn.nc().ForceReconnect(); err != nil {
 		cn.log.Debug("failed to reconnect", "error", err)
 	}
 }
@@ -137,7 +137,7 @@ func (cn *conn) recordServerResponse() {
 
 // recordServer selects the gate's entry for the current server.
 func (cn *conn) recordServer() {
-	at, _ := cn.gate.respondedAt.LoadOrStore(cn.nc.ConnectedUrlRedacted(), new(atomic.Int64))
+	at, _ := cn.gate.respondedAt.LoadOrStore(cn.nc().ConnectedUrlRedacted(), new(atomic.Int64))
 	cn.serverResponded.Store(at.(*atomic.Int64))
 }
 

@@ -46,12 +46,12 @@ func TestFailoverLeavesServerWithoutLeader(t *testing.T) {
 					check(t, nc.Flush())
 				}
 				c := connectEither(t, beside, r.front)
-				if got := c.conn.nc.ConnectedUrl(); got != inProcessURL {
+				if got := c.conn.nc().ConnectedUrl(); got != inProcessURL {
 					t.Fatalf("connected to %s first", got)
 				}
 				l, err := c.Lock(t.Context(), "x")
 				check(t, err)
-				if got := c.conn.nc.ConnectedUrl(); got != otherURL {
+				if got := c.conn.nc().ConnectedUrl(); got != otherURL {
 					t.Errorf("connected to %s", got)
 				}
 				if err := l.Verify(t.Context()); err != nil {
@@ -85,7 +85,7 @@ func TestFailoverKeepsResponsiveServer(t *testing.T) {
 		if err := <-got; err != nil {
 			t.Error(err)
 		}
-		if c.conn.nc.Stats().Reconnects > 0 {
+		if c.conn.nc().Stats().Reconnects > 0 {
 			t.Error("the client left a responsive server")
 		}
 	})
@@ -107,7 +107,7 @@ func TestFailoverBackoffEndsBeforeLease(t *testing.T) {
 		check(t, err)
 		// The election ends when the client returns to the first server, which stays isolated.
 		r.Script(func(Message) Fate {
-			return Fate{NoResponders: c.conn.nc.Stats().Reconnects < 2 || c.conn.nc.ConnectedUrl() == inProcessURL}
+			return Fate{NoResponders: c.conn.nc().Stats().Reconnects < 2 || c.conn.nc().ConnectedUrl() == inProcessURL}
 		})
 		time.Sleep(4 * time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
@@ -134,9 +134,9 @@ func TestFailoverIgnoresStatusWhileRenewalIsOverdue(t *testing.T) {
 		l, err := c.Lock(t.Context(), "x")
 		check(t, err)
 		reconnected := c.conn.reconnected()
-		check(t, c.conn.nc.ForceReconnect())
+		check(t, c.conn.nc().ForceReconnect())
 		<-reconnected
-		for l.Valid() == nil && c.conn.nc.ConnectedUrl() == otherURL {
+		for l.Valid() == nil && c.conn.nc().ConnectedUrl() == otherURL {
 			_, err := c.Operator().Node(t.Context(), "n1")
 			check(t, err)
 			time.Sleep(100 * time.Millisecond)

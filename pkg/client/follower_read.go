@@ -140,7 +140,7 @@ func (cn *conn) sendOnce(
 	if err != nil {
 		return 0, fmt.Errorf("failed to encode request on %s: %w", subject, err)
 	}
-	reconnected, before := cn.reconnected(), cn.nc.LastError()
+	reconnected, before := cn.reconnected(), cn.nc().LastError()
 	if err := cn.publish(&a.x, body); err != nil {
 		return fallbackAfterTimeout, err
 	}

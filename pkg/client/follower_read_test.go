@@ -60,7 +60,7 @@ func TestFollowerReadsNeedNoNewPermission(t *testing.T) {
 		s := startNATS(t, &server.Options{Users: []*server.User{{Username: "u", Password: "p",
 			Permissions: &server.Permissions{Publish: &server.SubjectPermission{Allow: []string{"coord.v1.default.lock.>", "_INBOX.>"}}}}}})
 		c := connectTo(t, s, WithFollowerReads(), WithNATSOptions(nats.UserInfo("u", "p")))
-		_, err := c.conn.nc.Subscribe("coord.v1.>", func(m *nats.Msg) { _ = m.Respond([]byte(`{"index":"7"}`)) })
+		_, err := c.conn.nc().Subscribe("coord.v1.>", func(m *nats.Msg) { _ = m.Respond([]byte(`{"index":"7"}`)) })
 		check(t, err)
 		if info, err := c.LockInfo(t.Context(), "x"); err != nil || info.Index != 7 || c.conn.leaderReadsUntil.Load() == 0 {
 			t.Errorf("%+v, %v, to the leader until %d", info, err, c.conn.leaderReadsUntil.Load())

@@ -57,7 +57,7 @@ func TestRenewalAddsLittleLoadDuringOutage(t *testing.T) {
 				if left := l.Remaining(); left < 10*time.Second {
 					t.Errorf("the session was not renewed: %v left", left)
 				}
-				if n, moves := len(r.Seen("session.keepalive")), c.conn.nc.Stats().Reconnects; n > tc.attempts || moves > 0 {
+				if n, moves := len(r.Seen("session.keepalive")), c.conn.nc().Stats().Reconnects; n > tc.attempts || moves > 0 {
 					t.Errorf("got %d attempts and %d reconnects, want at most %d and none", n, moves, tc.attempts)
 				}
 			})
@@ -74,7 +74,7 @@ func TestRenewalLeavesIsolatedServerBeforeLeaseEnds(t *testing.T) {
 					c := connectEither(t, r.front, r.front)
 					s, err := c.NewSession(t.Context(), WithTTL(ttl))
 					check(t, err)
-					r.Script(renewalsWhile(func() bool { return c.conn.nc.ConnectedUrl() == inProcessURL }, fate))
+					r.Script(renewalsWhile(func() bool { return c.conn.nc().ConnectedUrl() == inProcessURL }, fate))
 					time.Sleep(ttl)
 					check(t, s.Err())
 				})
@@ -226,7 +226,7 @@ func TestReconnectOutlastsSlowHandshakes(t *testing.T) {
 		defer c.Close()
 		reconnected := c.conn.reconnected()
 		server.delay.Store(int64(3 * dialTimeout / 2))
-		check(t, c.conn.nc.ForceReconnect())
+		check(t, c.conn.nc().ForceReconnect())
 		select {
 		case <-reconnected:
 		case <-time.After(5 * dialTimeout):

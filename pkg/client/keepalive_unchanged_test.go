@@ -30,13 +30,13 @@ func holdMany(t *testing.T, s *Session, opts ...LockOption) (last *Lock) {
 // renewOnce renews the sessions in one request and returns the size of the response.
 func renewOnce(sessions ...*Session) uint64 {
 	c := sessions[0].c
-	before := c.conn.nc.Stats().InBytes
+	before := c.conn.nc().Stats().InBytes
 	if len(sessions) == 1 {
 		sessions[0].renew()
 	} else {
 		c.renewals.renewBatch(sessions)
 	}
-	return c.conn.nc.Stats().InBytes - before
+	return c.conn.nc().Stats().InBytes - before
 }
 
 func TestRenewalSizeIsIndependentOfLocks(t *testing.T) {
@@ -75,7 +75,7 @@ func TestRenewalWithoutHeaderListsAllLocks(t *testing.T) {
 		holdMany(t, s)
 		body, _, err := s.keepalive()
 		check(t, err)
-		msg, err := s.c.conn.nc.Request(s.cfg.subject(verb.SessionKeepalive, ""), body, testenv.Timeout)
+		msg, err := s.c.conn.nc().Request(s.cfg.subject(verb.SessionKeepalive, ""), body, testenv.Timeout)
 		check(t, err)
 		var rep coorddv1.SessionReply
 		check(t, proto.Unmarshal(msg.Data, &rep))

@@ -124,12 +124,12 @@ func (cn *conn) mayFollow() bool {
 	if !cn.owned || cn.affinity.disabled.Load() || !clock.IsRealTime(cn.clock) {
 		return false
 	}
-	o := &cn.nc.Opts
+	o := &cn.nc().Opts
 	_, standard := o.CustomDialer.(*natsconn.Dialer)
 	if o.InProcessServer != nil || o.CustomDialer != nil && !standard {
 		return false
 	}
-	u, err := url.Parse(cn.nc.ConnectedUrl())
+	u, err := url.Parse(cn.nc().ConnectedUrl())
 	return err == nil && u.User == nil && (u.Scheme == "nats" || u.Scheme == "tls")
 }
 
@@ -179,7 +179,7 @@ func (cn *conn) moveToLeader(ctx context.Context) bool {
 	if leader == "" {
 		return false
 	}
-	if cn.nc.ConnectedServerName() == leader {
+	if cn.nc().ConnectedServerName() == leader {
 		return true
 	}
 	at := cn.serverNamed(ctx, leader)
@@ -195,7 +195,7 @@ func (cn *conn) moveToLeader(ctx context.Context) bool {
 	cn.startMoveLocked()
 	cn.mu.Unlock()
 	clock.Sleep(cn.clock, dialTimeout, reconnected)
-	return cn.nc.ConnectedServerName() == leader
+	return cn.nc().ConnectedServerName() == leader
 }
 
 // leaderServer returns the name of the leader's NATS server, or "" if the name is unknown.
@@ -204,8 +204,8 @@ func (cn *conn) leaderServer(ctx context.Context) string {
 	if a.statusDenied.Load() {
 		return cn.locateLeader(ctx)
 	}
-	before := cn.nc.LastError()
-	msg, err := cn.nc.Request(cn.statusSubject, nil, firstAttemptTimeout)
+	before := cn.nc().LastError()
+	msg, err := cn.nc().Request(cn.statusSubject, nil, firstAttemptTimeout)
 	if err != nil && cn.denied(cn.statusSubject, before) != nil {
 		a.statusDenied.Store(true)
 		return cn.locateLeader(ctx)
@@ -225,7 +225,7 @@ func (cn *conn) leaderServer(ctx context.Context) string {
 // its ordinary requests, which needs no permission. A leader before 0.4.0 and a leader on external
 // NATS ignore the header.
 func (cn *conn) locateLeader(ctx context.Context) string {
-	if !cn.nc.HeadersSupported() {
+	if !cn.nc().HeadersSupported() {
 		return ""
 	}
 	located := make(chan string, 1)
@@ -254,8 +254,8 @@ func (a *leaderAffinity) recordLeader(name string) {
 // serverNamed returns the URL of the known server with the given name, or "". It prefers configured
 // addresses, because the certificate may not cover advertised addresses.
 func (cn *conn) serverNamed(ctx context.Context, name string) string {
-	discovered := cn.nc.DiscoveredServers()
-	configured := slices.DeleteFunc(cn.nc.Servers(), func(s string) bool { return slices.Contains(discovered, s) })
+	discovered := cn.nc().DiscoveredServers()
+	configured := slices.DeleteFunc(cn.nc().Servers(), func(s string) bool { return slices.Contains(discovered, s) })
 	for _, s := range append(configured, discovered...) {
 		_, host, _ := strings.Cut(s, "://")
 		if probeServerName(ctx, host) == name {

@@ -92,25 +92,25 @@ func TestLeaderAffinityMovesBusyClient(t *testing.T) {
 			t.Parallel()
 			x := startTrio(t, "c")
 			c := x.connect(t, x.url(given, ""))
-			if got := c.conn.nc.ConnectedServerName(); got != "a" {
+			if got := c.conn.nc().ConnectedServerName(); got != "a" {
 				t.Fatalf("connected to %q first", got)
 			}
 			testenv.Eventually(t, "the client to follow the leader", func() bool {
 				for range busyResponses {
 					inspectLock(t, c, "x")
 				}
-				return c.conn.nc.ConnectedServerName() == "c"
+				return c.conn.nc().ConnectedServerName() == "c"
 			})
 			x.leader.Store("b")
 			// An attempt fails if a server takes more than 250 ms to respond.
 			atLeader := func() bool { return c.conn.moveToLeader(t.Context()) }
 			testenv.Eventually(t, "the client to follow the new leader", atLeader)
-			if got := c.conn.nc.ConnectedServerName(); got != "b" {
+			if got := c.conn.nc().ConnectedServerName(); got != "b" {
 				t.Errorf("connected to %q after the leader changed", got)
 			}
-			moves := c.conn.nc.Stats().Reconnects
+			moves := c.conn.nc().Stats().Reconnects
 			testenv.Eventually(t, "the client to confirm the leader", atLeader)
-			if c.conn.nc.Stats().Reconnects != moves {
+			if c.conn.nc().Stats().Reconnects != moves {
 				t.Error("the client reconnected although it was already on the leader's server")
 			}
 			inspectLock(t, c, "x")
@@ -129,8 +129,8 @@ func TestLeaderAffinitySkipsUnreachableLeader(t *testing.T) {
 			x.servers[2].Shutdown()
 			x.servers[2].WaitForShutdown()
 		}
-		if c.conn.moveToLeader(t.Context()) || c.conn.nc.Stats().Reconnects > 0 {
-			t.Errorf("leader %q: went to %q", leader, c.conn.nc.ConnectedServerName())
+		if c.conn.moveToLeader(t.Context()) || c.conn.nc().Stats().Reconnects > 0 {
+			t.Errorf("leader %q: went to %q", leader, c.conn.nc().ConnectedServerName())
 		}
 	}
 	inspectLock(t, c, "x")
@@ -155,7 +155,7 @@ func TestLeaderAffinitySurvivesRejectedLogin(t *testing.T) {
 	for range 3 { // as if the other servers failed
 		at := "nats://" + s.Addr().String()
 		c.conn.affinity.next.Store(&at)
-		check(t, c.conn.nc.ForceReconnect())
+		check(t, c.conn.nc().ForceReconnect())
 		inspectLock(t, c, "x")
 	}
 }
@@ -178,11 +178,11 @@ func TestLeaderAffinityStopsWithoutPermission(t *testing.T) {
 		c.conn.moveToLeader(expired)
 		return c.conn.affinity.statusDenied.Load()
 	})
-	before := c.conn.nc.Stats()
+	before := c.conn.nc().Stats()
 	if c.conn.moveToLeader(expired) {
 		t.Error("toLeader succeeded, want a failure without a leader's name")
 	}
-	if after := c.conn.nc.Stats(); after.OutMsgs != before.OutMsgs || after.Reconnects != 0 {
+	if after := c.conn.nc().Stats(); after.OutMsgs != before.OutMsgs || after.Reconnects != 0 {
 		t.Errorf("toLeader after a denial: %d messages and %d reconnects, want none", after.OutMsgs-before.OutMsgs, after.Reconnects)
 	}
 }
@@ -213,7 +213,7 @@ func TestLeaderAffinityMovesOrdinaryUser(t *testing.T) {
 		for range busyResponses {
 			inspectLock(t, app, "x")
 		}
-		at := app.conn.nc.ConnectedServerName()
+		at := app.conn.nc().ConnectedServerName()
 		return at != "" && at == leader()
 	})
 }
@@ -225,8 +225,8 @@ func TestLeaderAffinityRespectsCallerServers(t *testing.T) {
 	c := x.connect(t, x.url(3, ""), nats.ReconnectToServer(func(servers []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
 		return &servers[0], 0
 	}))
-	if c.conn.moveToLeader(t.Context()) || c.conn.nc.ConnectedServerName() != "a" || c.conn.mayFollow() {
-		t.Errorf("connected to %q, and would follow: %v", c.conn.nc.ConnectedServerName(), c.conn.mayFollow())
+	if c.conn.moveToLeader(t.Context()) || c.conn.nc().ConnectedServerName() != "a" || c.conn.mayFollow() {
+		t.Errorf("connected to %q, and would follow: %v", c.conn.nc().ConnectedServerName(), c.conn.mayFollow())
 	}
 }
 

@@ -112,7 +112,7 @@ func (c *Client) followPrefix(ctx context.Context, prefix string, handle func([]
 // notifications schedules the reads of a watcher that uses messages only as hints.
 type notifications struct {
 	waiter
-	sub         *nats.Subscription
+	sub         *listener
 	handle      nats.MsgHandler
 	ready       chan struct{}
 	reconnected <-chan struct{}
@@ -134,7 +134,7 @@ func (c *Client) notifications(subject string, relevant func(*nats.Msg) bool) (n
 	return n, err
 }
 
-func (n *notifications) stop() { _ = n.sub.Unsubscribe() } // the connection may already be closed
+func (n *notifications) stop() { n.sub.stop() }
 
 // mute ends or renews the subscription, without waiting for the server.
 func (n *notifications) mute(muted bool) {
@@ -143,7 +143,7 @@ func (n *notifications) mute(muted bool) {
 		return
 	}
 	// Subscribe fails only on a closed connection, which the watcher notices by itself.
-	if sub, err := n.c.conn.nc.Subscribe(n.sub.Subject, n.handle); err == nil {
+	if sub, err := n.c.conn.addListener(n.sub.subject, n.handle); err == nil {
 		n.sub = sub
 	}
 }

@@ -72,13 +72,13 @@ type memberWatch struct {
 
 func (w *memberWatch) run(ctx context.Context) error {
 	c := w.o.c
-	sub, err := c.conn.nc.Subscribe(w.o.cfg.prefix+subjects.Members, w.receive)
+	sub, err := c.conn.addListener(w.o.cfg.prefix+subjects.Members, w.receive)
 	if errors.Is(err, nats.ErrConnectionClosed) {
 		return ErrClosed
 	} else if err != nil {
 		return err
 	}
-	defer func() { _ = sub.Unsubscribe() }() // the connection may already be closed
+	defer func() { sub.stop() }()
 	err = w.retryThroughOutages(ctx, func(ctx context.Context) (err error) {
 		w.last, err = w.read(ctx)
 		return err

@@ -59,7 +59,7 @@ var errNoLookup = errors.New("the NATS server has no namespace lookup")
 // lookUpNamespaces returns an error, never "default", while the result is unknown.
 func (c *Client) lookUpNamespaces(ctx context.Context, cfg *config) (*natsconn.Namespaces, error) {
 	cn := c.conn
-	user := userOf(&cn.nc.Opts)
+	user := userOf(&cn.nc().Opts)
 	bounded, cancel := clock.WithTimeout(ctx, c.clock, cfg.timeout, errCallTimeout)
 	defer cancel()
 	out, err := cn.do(bounded, &request{
@@ -67,7 +67,7 @@ func (c *Client) lookUpNamespaces(ctx context.Context, cfg *config) (*natsconn.N
 		anyNode:          true,
 		noLeaderAffinity: true,
 		body: func() ([]byte, error) { // each attempt may reach another server
-			if natsconn.LacksLookup(cn.nc) {
+			if natsconn.LacksLookup(cn.nc()) {
 				return nil, errNoLookup
 			}
 			return nil, nil
@@ -95,7 +95,7 @@ func (c *Client) lookUpNamespaces(ctx context.Context, cfg *config) (*natsconn.N
 
 // presumeNamespace settles the namespace if no lookup is possible, so that no call has to wait for it.
 func (cn *conn) presumeNamespace() {
-	if natsconn.LacksLookup(cn.nc) || userOf(&cn.nc.Opts) == "" {
+	if natsconn.LacksLookup(cn.nc()) || userOf(&cn.nc().Opts) == "" {
 		cn.namespaces.Store(withoutUsersFile)
 	}
 }

@@ -54,7 +54,7 @@ func (o *Operator) Nodes(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 	var nodes []*coorddv1.NodeStatus
 	// A node that has not been admitted has no member list, and its NATS server has no routes. In
 	// that case, try the other servers.
-	for range cn.nc.Servers() {
+	for range cn.nc().Servers() {
 		more, err := cn.gatherWithRetry(ctx)
 		for _, n := range more {
 			if !containsNode(nodes, n) {
@@ -68,7 +68,7 @@ func (o *Operator) Nodes(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 			break
 		}
 		// Fails only on a closed connection, which the next request reports.
-		_ = cn.nc.ForceReconnect()
+		_ = cn.nc().ForceReconnect()
 	}
 	nodes = cn.gatherFromOtherServers(ctx, nodes)
 	best := slices.Index(nodes, mostCurrent(nodes))
@@ -102,7 +102,7 @@ func (cn *conn) gather(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 	x := &exchange{subject: cn.statusSubject, responses: make(chan response, 256)}
 	cn.register(x)
 	defer cn.unregister(x)
-	before := cn.nc.LastError()
+	before := cn.nc().LastError()
 	switch err := cn.publish(x, nil); {
 	case errors.Is(err, nats.ErrReconnectBufExceeded):
 		// The client is disconnected. nats.go reports that as a full reconnect buffer, because the
@@ -165,7 +165,7 @@ func (cn *conn) gatherFromOtherServers(ctx context.Context, nodes []*coorddv1.No
 	}
 	ctx, cancel := context.WithTimeout(ctx, otherServersTimeout)
 	defer cancel()
-	servers := cn.nc.Opts.Servers
+	servers := cn.nc().Opts.Servers
 	responses := make(chan []*coorddv1.NodeStatus, len(servers))
 	for _, server := range servers {
 		cn.wg.Go(func() { responses <- cn.gatherAt(ctx, server) })
@@ -186,7 +186,7 @@ func (cn *conn) gatherFromOtherServers(ctx context.Context, nodes []*coorddv1.No
 // gatherAt collects node status through the given server, unless the client is already connected to
 // that server.
 func (cn *conn) gatherAt(ctx context.Context, server string) []*coorddv1.NodeStatus {
-	o := cn.nc.Opts // reuse the credentials
+	o := cn.nc().Opts // reuse the credentials
 	o.Url = server
 	o.Servers = nil
 	o.Timeout = otherServersTimeout
@@ -205,7 +205,7 @@ func (cn *conn) gatherAt(ctx context.Context, server string) []*coorddv1.NodeSta
 	}
 	defer nc.Close()
 	other := newConn(nc, nil, cn.log, cn.clock, cn.statusSubject)
-	if nc.ConnectedServerId() == cn.nc.ConnectedServerId() || other.start() != nil {
+	if nc.ConnectedServerId() == cn.nc().ConnectedServerId() || other.start() != nil {
 		return nil
 	}
 	defer other.stop()

@@ -30,7 +30,7 @@ func (o *Operator) route(v *verb.Spec, name string) *adminRoute {
 	if !v.Audit && v.Access == verb.Read { // a newer cluster audits the writes that the table lacks
 		return route
 	}
-	if user := userOf(&o.c.conn.nc.Opts); user != "" && len(user) <= maxUserBytes {
+	if user := userOf(&o.c.conn.nc().Opts); user != "" && len(user) <= maxUserBytes {
 		route.verified = o.cfg.prefix + verb.UserSubject(subjects.EncodeName(user), subject)
 	}
 	return route
@@ -112,7 +112,7 @@ func (a *pendingRequest) publish(ctx context.Context, body []byte) error {
 	if err := cn.publish(&a.x, body); err != nil {
 		return err
 	}
-	_ = cn.nc.FlushWithContext(ctx) // after a failure, handleTimeout checks again
+	_ = cn.nc().FlushWithContext(ctx) // after a failure, handleTimeout checks again
 	if natsconn.DeniesPublish(cn.errorSince(a.priorConnErr), a.r.subject) {
 		return cn.deniedError(verb.Publish, a.r.subject)
 	}

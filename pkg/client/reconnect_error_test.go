@@ -34,7 +34,7 @@ func (r *Rig) connectFailing(t *testing.T, dial dialFunc) (c *Client, restore fu
 	check(t, err)
 	synctest.Wait()
 	failing.Store(true)
-	check(t, c.conn.nc.ForceReconnect())
+	check(t, c.conn.nc().ForceReconnect())
 	return c, func() { failing.Store(false) }
 }
 

@@ -76,12 +76,12 @@ func TestCrowdStaysOnServerThatRespondsToOthers(t *testing.T) {
 		_, err := c.NewSession(t.Context())
 		check(t, err)
 		c.conn.gate.failing.Add(fewClients + 1)
-		r.Script(renewalsWhile(func() bool { return c.conn.nc.ConnectedUrl() == inProcessURL }, Fate{NoResponders: true}))
+		r.Script(renewalsWhile(func() bool { return c.conn.nc().ConnectedUrl() == inProcessURL }, Fate{NoResponders: true}))
 		for range 11 {
 			c.conn.serverResponded.Load().Store(time.Now().UnixNano())
 			time.Sleep(time.Second)
 		}
-		if n := c.conn.nc.Stats().Reconnects; n > 0 {
+		if n := c.conn.nc().Stats().Reconnects; n > 0 {
 			t.Errorf("the client left a server that serves others %d times", n)
 		}
 		time.Sleep(overloadCooldown)

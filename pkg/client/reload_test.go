@@ -62,7 +62,7 @@ func TestSubjectThatWasNeverPermittedCausesNoReconnect(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		_, c, _ := holdThrough(t, reloadOptions(0, "coord.v1.*.evt.*"))
 		time.Sleep(5 * time.Second)
-		if n := c.conn.nc.Stats().Reconnects; n != 0 {
+		if n := c.conn.nc().Stats().Reconnects; n != 0 {
 			t.Errorf("the client reconnected %d times, want 0", n)
 		}
 	})
@@ -80,6 +80,23 @@ func TestClientLearnsOfRestoredMaxPayload(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		_, err := c.Lock(t.Context(), "large", largeMeta)
 		check(t, err)
+	})
+}
+
+func TestHolderSurvivesLoweredMaxPayload(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s, c, lock := holdThrough(t, reloadOptions(0))
+		session, err := c.session(t.Context())
+		check(t, err)
+		check(t, s.ReloadOptions(reloadOptions(1024)))
+		if _, err := c.Lock(t.Context(), "large", largeMeta); codeOf(err) != "TOO_LARGE" {
+			t.Fatalf("Lock returned %v, want TOO_LARGE", err)
+		}
+		time.Sleep(20 * time.Second) // longer than the TTL
+		check(t, lock.Verify(t.Context()))
+		if events := subjects.Events("default", session.id); !s.GlobalAccount().SubscriptionInterest(events) {
+			t.Errorf("the server has no subscription to %s after the reconnect, want one", events)
+		}
 	})
 }
 

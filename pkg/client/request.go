@@ -292,20 +292,20 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 	a.reconnectCh = cn.reconnected()
 	a.due = false
 	a.sleeping = false
-	a.priorConnErr = cn.nc.LastError()
+	a.priorConnErr = cn.nc().LastError()
 	a.x.header = r.header(ctx, relay)
 	switch err := a.publish(ctx, body); {
 	case err == nil:
 		a.out.pending++
 		a.timer.Reset(a.probe.Sent(a.x.sent[len(a.x.sent)-1].Mono, a.timeout()))
-	case errors.Is(err, nats.ErrConnectionClosed),
+	case errors.Is(err, nats.ErrConnectionClosed) && !cn.isReplaceable(),
 		errors.Is(err, nats.ErrConnectionDraining), errors.Is(err, nats.ErrInvalidConnection):
 		return fmt.Errorf("NATS connection is %w", ErrClosed)
 	case errors.Is(err, ErrDenied):
 		return err
 	case errors.Is(err, nats.ErrMaxPayload):
 		if cn.owned && len(body) <= verb.MaxRequestBytes {
-			cn.repairer.Note(cn.nc, err)
+			cn.repairer.Note(cn.nc(), err)
 		}
 		return localError(coorddv1.CodeTooLarge, "request of %d bytes exceeds the NATS server's maximum payload", len(body))
 	case errors.Is(err, nats.ErrBadSubject):
@@ -317,7 +317,7 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 		}
 		cn.recordReconnectError(a.priorConnErr)
 		if cn.owned {
-			cn.affinity.pool.restore(cn.nc)
+			cn.affinity.pool.restore(cn.nc())
 		}
 		a.fail(fmt.Errorf("not connected to NATS (%w): %w", err, ErrNoLeader), true)
 		a.backOff(a.retry.NoLeader(0))
@@ -508,7 +508,7 @@ func (cn *conn) explainNoLeader(lastErr error) error {
 	if cn.responded.Load() || !cn.connected.Load() {
 		return lastErr
 	}
-	msg, err := cn.nc.Request(cn.statusSubject, nil, firstAttemptTimeout)
+	msg, err := cn.nc().Request(cn.statusSubject, nil, firstAttemptTimeout)
 	var st coorddv1.NodeStatus
 	if err == nil && unmarshal(msg.Data, &st) == nil && st.GetFirstStart() != "" {
 		return fmt.Errorf("%s: %w", st.GetFirstStart(), lastErr)
@@ -518,7 +518,7 @@ func (cn *conn) explainNoLeader(lastErr error) error {
 	}
 	return fmt.Errorf("NATS server %q at %s is reachable, "+
 		"but no coordd node is connected to it or the subject prefix is wrong: %w",
-		cn.nc.ConnectedServerName(), cn.nc.ConnectedUrlRedacted(), lastErr)
+		cn.nc().ConnectedServerName(), cn.nc().ConnectedUrlRedacted(), lastErr)
 }
 
 // chainedError joins several errors with colons. errors.Is and errors.As match each of them.

@@ -64,7 +64,7 @@ func TestConnectionClosedAfterSendIsUnknownOutcome(t *testing.T) {
 		draw := func() error {
 			return c.Operator().Ask(t.Context(), "id.next", "default", new(coorddv1.IdNextRequest), new(coorddv1.IdNextReply))
 		}
-		time.AfterFunc(time.Second, c.conn.nc.Close)
+		time.AfterFunc(time.Second, c.conn.nc().Close)
 		for _, unknown := range []bool{true, false} {
 			if err := draw(); !errors.Is(err, ErrClosed) || isUnknown(err) != unknown {
 				t.Errorf("got %v, want an unknown outcome: %v", err, unknown)

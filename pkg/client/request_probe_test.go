@@ -74,7 +74,7 @@ func TestProbeResendsOneRequestForAll(t *testing.T) {
 		// The leader ignores two attempts of each request, and one additional attempt.
 		r.Script(only("lock.get", repeat(Fate{DropRequest: true}, 2*requests+1)...))
 		began := time.Now()
-		before := c.conn.nc.Stats()
+		before := c.conn.nc().Stats()
 		var wg sync.WaitGroup
 		for range requests {
 			wg.Go(func() {
@@ -85,7 +85,7 @@ func TestProbeResendsOneRequestForAll(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		after := c.conn.nc.Stats()
+		after := c.conn.nc().Stats()
 		if took, most := time.Since(began), 350*time.Millisecond; took > most {
 			t.Errorf("the reads took %v of virtual time, want at most %v", took, most)
 		}

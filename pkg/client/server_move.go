@@ -47,7 +47,7 @@ func (m *plannedMove) finishedLocked(x *exchange) {
 
 // handleLameDuck handles a server's announcement that it will close its connections.
 func (cn *conn) handleLameDuck() {
-	if clock.IsRealTime(cn.clock) && len(cn.nc.Servers()) > 1 {
+	if clock.IsRealTime(cn.clock) && len(cn.nc().Servers()) > 1 {
 		cn.move.due.Store(int64(cn.clock.Now().Mono + 1 + rand.N(moveSpread)))
 	}
 }
@@ -68,7 +68,7 @@ func (cn *conn) startMoveLocked() {
 	m.holdFrom.Store(cn.lastExchangeID + 1)
 	cn.wg.Go(func() {
 		clock.Sleep(cn.clock, moveTimeout, drained)
-		_ = cn.nc.ForceReconnect() // fails only on a closed connection
+		_ = cn.nc().ForceReconnect() // fails only on a closed connection
 		cn.mu.Lock()
 		defer cn.mu.Unlock()
 		m.holdFrom.Store(0)

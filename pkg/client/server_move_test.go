@@ -27,7 +27,7 @@ func TestMoveWaitsForResponsesInFlight(t *testing.T) {
 				time.Sleep(time.Nanosecond) // the move is now due
 				inspectLock(t, c, "second")
 				calls.Wait()
-				if got := c.conn.nc.ConnectedUrl(); got != otherURL {
+				if got := c.conn.nc().ConnectedUrl(); got != otherURL {
 					t.Errorf("connected to %s, want %s", got, otherURL)
 				}
 				if got := len(r.Seen("lock.get")); got != test.sent {
@@ -44,7 +44,7 @@ func TestMoveRequiresAnotherServer(t *testing.T) {
 		c.conn.handleLameDuck()
 		time.Sleep(moveSpread)
 		inspectLock(t, c, "x")
-		if n := c.conn.nc.Stats().Reconnects; n != 0 {
+		if n := c.conn.nc().Stats().Reconnects; n != 0 {
 			t.Errorf("the client reconnected %d times", n)
 		}
 	})

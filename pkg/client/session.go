@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -52,7 +51,7 @@ type Session struct {
 	inherited map[string][]*inheritedHold // by name; constant after ResumeSession
 
 	events *eventQueue
-	sub    *nats.Subscription
+	sub    *listener
 
 	mu        sync.Mutex
 	err       error        // why the session ended
@@ -128,14 +127,14 @@ func (c *Client) newSession(
 
 // begin subscribes to the session's events and starts renewing it.
 func (s *Session) begin() error {
-	sub, err := s.c.conn.nc.Subscribe(s.cfg.prefix+subjects.Events(s.cfg.namespace, s.id), s.receive)
+	sub, err := s.c.conn.addListener(s.cfg.prefix+subjects.Events(s.cfg.namespace, s.id), s.receive)
 	if err != nil {
 		s.closeInBackground()
 		return fmt.Errorf("failed to subscribe to session events: %w", err)
 	}
 	s.sub = sub
 	if !s.c.addSession(s) {
-		_ = sub.Unsubscribe()
+		sub.stop()
 		s.closeInBackground()
 		return ErrClosed
 	}
@@ -224,7 +223,7 @@ func (s *Session) end(cause error, endedInCluster bool) {
 		s.settle(c, nil, cause)
 	}
 	if s.sub != nil {
-		_ = s.sub.Unsubscribe() // the connection may already be closed
+		s.sub.stop()
 	}
 	s.events.close(Event{Kind: EventSessionExpired, Reason: cause.Error()}, !errors.Is(cause, ErrClosed))
 	if needsClose {

@@ -152,7 +152,7 @@ func (g *shardGroup) info(c *Client) ShardsInfo {
 
 // crash stops a worker without closing its sessions.
 func (g *shardGroup) crash(w *testWorker) {
-	w.c.conn.nc.Close()
+	w.c.conn.nc().Close()
 	w.cancel()
 }
 

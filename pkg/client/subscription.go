@@ -35,7 +35,7 @@ type published struct {
 
 // subscription buffers the transitions of one lock.
 type subscription struct {
-	sub     *nats.Subscription
+	sub     *listener
 	ready   chan struct{}  // signaled when drain has something to return
 	cluster watchedCluster // not used by receive
 
@@ -52,22 +52,22 @@ func (cn *conn) subscribe(subject string) (x *subscription, err error) {
 }
 
 // listen subscribes to a subject, and waits for the NATS server to register the subscription.
-func (cn *conn) listen(subject string, handle nats.MsgHandler) (*nats.Subscription, error) {
-	before := cn.nc.LastError()
+func (cn *conn) listen(subject string, handle nats.MsgHandler) (*listener, error) {
+	before := cn.nc().LastError()
 	cn.expectListenDenial(subject)
-	sub, err := cn.nc.Subscribe(subject, handle)
+	sub, err := cn.addListener(subject, handle)
 	if err != nil {
 		cn.withdrawListenDenial(subject)
 		return nil, fmt.Errorf("failed to subscribe to %s: %w", subject, err)
 	}
 	// The flush fails while disconnected; nats.go then subscribes on reconnect.
-	err = cn.nc.FlushTimeout(session.LongestHealthTimeout)
+	err = cn.nc().FlushTimeout(session.LongestHealthTimeout)
 	denied := err == nil && natsconn.DeniesSubscribe(cn.errorSince(before), subject)
 	if !denied {
 		denied = cn.withdrawListenDenial(subject)
 	}
 	if denied {
-		_ = sub.Unsubscribe()
+		sub.stop()
 		return nil, cn.deniedError(verb.Subscribe, subject)
 	}
 	return sub, nil
@@ -99,7 +99,7 @@ func (cn *conn) removeListenDenialLocked(matches func(subject string) bool) bool
 	return i >= 0
 }
 
-func (x *subscription) stop() { _ = x.sub.Unsubscribe() } // the connection may already be closed
+func (x *subscription) stop() { x.sub.stop() }
 
 func (x *subscription) receive(m *nats.Msg) {
 	var t coorddv1.Transition

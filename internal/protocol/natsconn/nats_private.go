@@ -50,6 +50,9 @@ func IsSlowAuthentication(err error) bool {
 	return mentions(err, "authentication timeout") || mentions(err, "expected 'pong', got 'ping'")
 }
 
+// ExceededPayload reports whether the server has closed a connection for a message above max_payload.
+func ExceededPayload(err error) bool { return err != nil && mentions(err, "maximum payload violation") }
+
 func isServerFull(err error) bool { return mentions(err, "maximum connections exceeded") }
 
 // mentions ignores case, which nats.go varies.

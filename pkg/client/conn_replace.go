@@ -1,0 +1,88 @@
+package client
+
+import (
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/protocol/natsconn"
+)
+
+// listener is a subscription that outlasts the replacement of the NATS connection.
+type listener struct {
+	cn      *conn
+	subject string
+	handle  nats.MsgHandler
+	sub     *nats.Subscription // guarded by conn.listenersMu
+}
+
+func (cn *conn) nc() *nats.Conn { return cn.current.Load() }
+
+// isReplaceable reports whether a closed connection may still get a successor.
+func (cn *conn) isReplaceable() bool { return cn.owned && !cn.closedForGood.Load() }
+
+// handleClosed replaces the connection if a reload has lowered max_payload below the size of a
+// request. If the write has failed too, nats.go soon overwrites that cause with ErrNoServers.
+func (cn *conn) handleClosed() {
+	nc := cn.nc()
+	select {
+	case <-time.After(reconnectBackoff):
+	case <-cn.done:
+	}
+	err := nc.LastError()
+	if nc.Opts.AllowReconnect && nc.Opts.MaxReconnect < 0 && (natsconn.ExceededPayload(err) || errors.Is(err, nats.ErrNoServers)) {
+		cn.log.Warn("NATS closed the connection; replacing it", "error", err)
+		if err = cn.replace(); err == nil {
+			return
+		}
+		cn.log.Warn("failed to replace the NATS connection", "error", err)
+	}
+	cn.closedForGood.Store(true)
+}
+
+func (cn *conn) addListener(subject string, handle nats.MsgHandler) (*listener, error) {
+	cn.listenersMu.Lock()
+	defer cn.listenersMu.Unlock()
+	sub, err := cn.nc().Subscribe(subject, handle)
+	if err != nil && !(errors.Is(err, nats.ErrConnectionClosed) && cn.isReplaceable()) {
+		return nil, err
+	}
+	l := &listener{cn, subject, handle, sub}
+	cn.listeners[l] = struct{}{}
+	return l, nil
+}
+
+func (l *listener) stop() {
+	l.cn.listenersMu.Lock()
+	defer l.cn.listenersMu.Unlock()
+	delete(l.cn.listeners, l)
+	_ = l.sub.Unsubscribe() // the connection may already be closed
+}
+
+// replace opens a connection with the options and the subscriptions of the closed one.
+func (cn *conn) replace() error {
+	o := cn.nc().Opts
+	o.RetryOnFailedConnect = true
+	nc, err := o.Connect()
+	if err != nil {
+		return err
+	}
+	cn.listenersMu.Lock()
+	defer cn.listenersMu.Unlock()
+	select {
+	case <-cn.done:
+		nc.Close()
+		return nil
+	default:
+	}
+	cn.affinity.reconnect.start(nc, len(o.Servers) == 1)
+	for l := range cn.listeners {
+		l.sub, _ = nc.Subscribe(l.subject, l.handle) // attach reports a closed connection
+	}
+	if err := cn.attach(nc); err != nil || !nc.IsConnected() {
+		return err
+	}
+	cn.status <- nats.CONNECTED // resends the pending requests
+	return nil
+}
