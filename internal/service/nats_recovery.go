@@ -1,6 +1,7 @@
 package service
 
 import (
+	"context"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -132,8 +133,11 @@ func (r *natsRecovery) changeServer() error {
 	if now.Before(r.moveAt) {
 		return nil
 	}
-	// A connection attempt blocks all calls to nats.go, which a handover needs.
-	if l := s.leadership.Load(); l != nil && l.beginTransition(s.ctx) == nil {
+	// A connection attempt blocks all calls to nats.go, which a handover needs. The wait is bounded,
+	// because a new leader's transition waits for the silent server.
+	ctx, cancel := context.WithTimeout(s.ctx, s.cfg.Timing.ProbeInterval)
+	defer cancel()
+	if l := s.leadership.Load(); l != nil && l.beginTransition(ctx) == nil {
 		l.endTransition()
 	}
 	s.cfg.Logger.Warn("reconnecting to NATS", "server", s.Conn().ConnectedServerName(), "error", fault)
