@@ -80,6 +80,9 @@ NET_ROUNDS ?= 1
 NET_SEED ?= 0
 NET_BUDGET ?= 0s
 NET_GRAY ?= 44
+# A pattern that selects tests, and the number of concurrent cases of external NATS (one per core).
+NET_RUN ?= ^TestNet
+NET_PARALLEL ?= $(shell nproc)
 # `make test-alerts` divides the durations in the alert rules by this factor.
 ALERTS_FASTER ?= 60
 # `make test-long`: random commands applied to the machine and its model.
@@ -449,9 +452,9 @@ disk/%:
 	  -args -disk.fs=$* -disk.seed=$(DISK_SEED) -disk.cuts=$(DISK_CUTS) -disk.cuts-majority=$(DISK_CUTS_MAJORITY) -disk.cuts-all=$(DISK_CUTS_ALL) \
 	  -disk.corruptions=$(DISK_CORRUPTIONS) -disk.sync-errors=$(DISK_SYNC_ERRORS) -disk.full=$(DISK_FULL) -disk.stall=$(DISK_STALL) -disk.steps=$(DISK_STEPS)
 
-test-net: ## partitions and gray failures in network namespaces, and a proxy that corrupts traffic (needs root, ip, nft, Linux 5.7)
+test-net: ## partitions and gray failures in network namespaces, and a proxy that corrupts traffic (needs root, ip, nft, python3, node, Linux 5.7)
 	$(GO) test -tags net -c -o bin/net.test ./internal/test/e2e
-	cd internal/test/e2e && ../../../bin/net.test -test.v -test.timeout 170m -test.run '^TestNet' \
+	cd internal/test/e2e && ../../../bin/net.test -test.v -test.timeout 170m -test.run '$(NET_RUN)' -test.parallel $(NET_PARALLEL) \
 	  -net.rounds=$(NET_ROUNDS) -net.seed=$(NET_SEED) -net.budget=$(NET_BUDGET) -net.gray=$(NET_GRAY)
 
 test-peers: ## TCP and UDP peer transports with lost, duplicated, reordered and corrupt datagrams, and hostile traffic

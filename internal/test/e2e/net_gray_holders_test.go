@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -28,6 +29,10 @@ const (
 	// httpRenewalTimeout is the timeout of one renewal that docs/guarantees.md requires.
 	httpRenewalTimeout = time.Second
 )
+
+// rejectedByNATS matches the errors of a wrong permission or limit. The lock is still held, so the HTTP
+// holder retries until its lease ends, as the clients do.
+var rejectedByNATS = regexp.MustCompile(`^(DENIED|TOO_LARGE):`)
 
 // holders hold locks with the default TTL, and acquire another lock after each loss. Writers
 // measure how long writes stall.
@@ -142,9 +147,10 @@ func (h *holders) holdOverHTTP(ctx context.Context, name string, held func()) er
 	for err == nil {
 		pause(ctx, defaultTTL/3-time.Since(hold.since)) // a slow response has used up part of the lease
 		lease, cancel := context.WithDeadline(ctx, hold.until)
-		// Like the clients, this holder waits for a wrong permission to be corrected.
-		for err = hold.renew(lease); strings.HasPrefix(fmt.Sprint(err), "DENIED") && lease.Err() == nil; err = hold.renew(lease) {
+		err = hold.renew(lease)
+		for rejectedByNATS.MatchString(fmt.Sprint(err)) && lease.Err() == nil {
 			pause(lease, httpRenewalTimeout)
+			err = hold.renew(lease)
 		}
 		cancel()
 	}
