@@ -174,6 +174,7 @@ func (d *Daemon) withAPI(next http.Handler) http.Handler {
 		case !gateway.Serves(r):
 			if api != nil { // a client whose first request waits learns its cluster from /livez
 				api.ReportCluster(w.Header())
+				d.delayClientProbe(r)
 			}
 			if isReadinessOfOtherCluster(r, w.Header()) {
 				http.Error(w, "not ready: this node does not belong to the cluster in "+clusterHeader,

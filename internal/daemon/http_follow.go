@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -39,4 +40,12 @@ func (d *Daemon) followNode(o *nats.Options) error {
 		})
 	}
 	return nil
+}
+
+// delayClientProbe makes a node without NATS appear frozen to the Python and JavaScript clients, whose
+// silent requests then move to a faster node. They tolerate at most 1 s, and send no User-Agent.
+func (d *Daemon) delayClientProbe(r *http.Request) {
+	if r.Method == http.MethodHead && r.URL.Path == "/livez" && r.UserAgent() == "" && d.svc.CutOff() {
+		time.Sleep(1500 * time.Millisecond)
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 
@@ -54,4 +55,23 @@ func TestHTTPCallerRegainsItsInbox(t *testing.T) {
 	opts.Users = users()
 	testenv.Must(t, s.ReloadOptions(&opts))
 	awaitHTTPRead(t, node.As(), http.StatusOK)
+}
+
+func TestHTTPCallersProbeIsLateWithoutNATS(t *testing.T) {
+	t.Parallel()
+	s := nodetest.StartExternalNATS(t, nodetest.FreeAddr(t), server.Options{})
+	node := nodetest.Start(t, nodetest.ExternalConfig(t, "n1", s.ClientURL(), ""))
+	node.WaitReady()
+	s.Shutdown()
+	testenv.Eventually(t, "the node to lose NATS", node.Service().CutOff)
+	probe, err := http.NewRequestWithContext(t.Context(), http.MethodHead, "http://"+node.Config().HTTPListen+"/livez", nil)
+	testenv.Must(t, err)
+	probe.Header.Set("User-Agent", "")
+	began := time.Now()
+	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(probe)
+	testenv.Must(t, err)
+	defer response.Body.Close()
+	if took := time.Since(began); response.StatusCode != http.StatusOK || took <= time.Second {
+		t.Errorf("HEAD /livez returned %d after %v, want 200 after more than 1s", response.StatusCode, took)
+	}
 }
