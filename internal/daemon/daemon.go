@@ -93,6 +93,7 @@ type Daemon struct {
 	stopPeerWait   func() // stops awaitPeers; nil until the node has started
 
 	peersChecked atomic.Bool
+	callerLost   atomic.Int64 // when an HTTP caller last had no NATS connection, in Unix nanoseconds
 	stopping     atomic.Bool
 
 	restart         restartChecks

@@ -35,6 +35,8 @@ func (d *Daemon) followNode(o *nats.Options) error {
 				tried = id
 				target.Store(nodeURL())
 				_ = nc.ForceReconnect() // fails only on a closed connection
+			} else if nc.IsReconnecting() {
+				d.callerLost.Store(time.Now().UnixNano())
 			}
 			return !nc.IsClosed()
 		})
@@ -45,7 +47,9 @@ func (d *Daemon) followNode(o *nats.Options) error {
 // delayClientProbe makes a node without NATS appear frozen to the Python and JavaScript clients, whose
 // silent requests then move to a faster node. They tolerate at most 1 s, and send no User-Agent.
 func (d *Daemon) delayClientProbe(r *http.Request) {
-	if r.Method == http.MethodHead && r.URL.Path == "/livez" && r.UserAgent() == "" && d.svc.CutOff() {
+	// A lame-duck or full server can reject callers while the node is still connected.
+	callerLost := time.Since(time.Unix(0, d.callerLost.Load())).Abs() < time.Second
+	if r.Method == http.MethodHead && r.URL.Path == "/livez" && r.UserAgent() == "" && (callerLost || d.svc.CutOff()) {
 		time.Sleep(1500 * time.Millisecond)
 	}
 }
