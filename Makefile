@@ -80,8 +80,9 @@ NET_ROUNDS ?= 1
 NET_SEED ?= 0
 NET_BUDGET ?= 0s
 NET_GRAY ?= 44
-# A pattern that selects tests, and the number of concurrent cases of external NATS (one per core).
+# Patterns that select and skip tests, and the number of concurrent cases of external NATS (one per core).
 NET_RUN ?= ^TestNet
+NET_SKIP ?=
 NET_PARALLEL ?= $(shell nproc)
 # `make test-alerts` divides the durations in the alert rules by this factor.
 ALERTS_FASTER ?= 60
@@ -454,7 +455,7 @@ disk/%:
 
 test-net: ## partitions and gray failures in network namespaces, and a proxy that corrupts traffic (needs root, ip, nft, python3, node, Linux 5.7)
 	$(GO) test -tags net -c -o bin/net.test ./internal/test/e2e
-	cd internal/test/e2e && ../../../bin/net.test -test.v -test.timeout 170m -test.run '$(NET_RUN)' -test.parallel $(NET_PARALLEL) \
+	cd internal/test/e2e && ../../../bin/net.test -test.v -test.timeout 170m -test.run '$(NET_RUN)' -test.skip '$(NET_SKIP)' -test.parallel $(NET_PARALLEL) \
 	  -net.rounds=$(NET_ROUNDS) -net.seed=$(NET_SEED) -net.budget=$(NET_BUDGET) -net.gray=$(NET_GRAY)
 
 test-peers: ## TCP and UDP peer transports with lost, duplicated, reordered and corrupt datagrams, and hostile traffic

@@ -13,4 +13,4 @@ jobs:
   groups:
     uses: ./.github/workflows/groups.yml
     with:
-      groups: '["modules", "faults", "deploy", "explore"]'
+      groups: '["modules", "faults", "nats", "deploy", "explore"]'

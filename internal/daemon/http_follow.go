@@ -44,12 +44,14 @@ func (d *Daemon) followNode(o *nats.Options) error {
 	return nil
 }
 
-// delayClientProbe makes a node without NATS appear frozen to the Python and JavaScript clients, whose
-// silent requests then move to a faster node. They tolerate at most 1 s, and send no User-Agent.
+// delayClientProbe makes a node without its external NATS appear frozen to the Python and JavaScript
+// clients of any release, whose silent requests then move to a faster node. They tolerate at most 1 s.
+// Unlike the checks of balancers and orchestrators, they send no User-Agent and keep the connection.
 func (d *Daemon) delayClientProbe(r *http.Request) {
 	// A lame-duck or full server can reject callers while the node is still connected.
 	callerLost := time.Since(time.Unix(0, d.callerLost.Load())).Abs() < time.Second
-	if r.Method == http.MethodHead && r.URL.Path == "/livez" && r.UserAgent() == "" && (callerLost || d.svc.CutOff()) {
+	isClient := r.Method == http.MethodHead && r.URL.Path == "/livez" && r.UserAgent() == "" && !r.Close
+	if isClient && d.nats == nil && (callerLost || d.svc.CutOff()) {
 		time.Sleep(1500 * time.Millisecond)
 	}
 }

@@ -68,7 +68,9 @@ func TestHTTPCallersProbeIsLateWithoutNATS(t *testing.T) {
 	testenv.Must(t, err)
 	probe.Header.Set("User-Agent", "")
 	began := time.Now()
-	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(probe)
+	transport := new(http.Transport)
+	defer transport.CloseIdleConnections()
+	response, err := transport.RoundTrip(probe)
 	testenv.Must(t, err)
 	defer response.Body.Close()
 	if took := time.Since(began); response.StatusCode != http.StatusOK || took <= time.Second {

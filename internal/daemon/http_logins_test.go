@@ -415,7 +415,7 @@ func TestTrialCountsOnlyForItsServer(t *testing.T) {
 		}
 	})
 	nc, err := s.DialAs(t.Context(), "tls://"+balancer.Addr().String(), gateway.Login{User: "ann"})
-	defer nc.Close()
+	nc.Close()
 	expectWarning(t, "the connection attempt", fmt.Sprint(err), verifyWarning)
 }
 

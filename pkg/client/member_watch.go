@@ -78,7 +78,7 @@ func (w *memberWatch) run(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	defer func() { sub.stop() }()
+	defer sub.stop()
 	err = w.retryThroughOutages(ctx, func(ctx context.Context) (err error) {
 		w.last, err = w.read(ctx)
 		return err
