@@ -7,7 +7,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -261,7 +263,9 @@ func TestHTTPLoginsWithExternalNATS(t *testing.T) {
 			if c.node == creds || c.node == nkey {
 				expectWarning(t, "check cluster before any login", s.checkCluster(), keyWarning)
 			}
-			for login, header := range logins {
+			// A trial of one login can exclude the server for later ones.
+			for _, login := range slices.Sorted(maps.Keys(logins)) {
+				header := logins[login]
 				client := &tls.Config{InsecureSkipVerify: true}
 				if login == "cert" {
 					pair := s.ca.Pair(t, credentials.Name{Cluster: "prod", Client: "ann"}, time.Hour)
