@@ -127,14 +127,15 @@ func (c *clientFlags) afterTestWrite(cmd *cobra.Command, cl *client.Client, st *
 
 var errUnsettled = errors.New("cluster state is still changing")
 
-// routesPending reports whether a recently started node is still missing a NATS route.
+// routesPending reports whether a recently started node is still missing a NATS route, or its
+// first test of logins.
 func (st *clusterStatus) routesPending() bool {
 	const startupWindow = 5 * time.Second
 	return slices.ContainsFunc(st.Nodes, func(n *coorddv1.NodeStatus) bool {
 		return n.GetReachable() && n.GetUptime().AsDuration() < startupWindow &&
-			slices.ContainsFunc(st.Nodes, func(other *coorddv1.NodeStatus) bool {
+			(slices.Contains(n.GetLoginWarnings(), health.LoginsUntested) || slices.ContainsFunc(st.Nodes, func(other *coorddv1.NodeStatus) bool {
 				return !st.isRemoved(n) && !st.isRemoved(other) && (health.LacksRoute(n, other) || health.LacksRoute(other, n))
-			})
+			}))
 	})
 }
 

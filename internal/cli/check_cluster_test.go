@@ -54,7 +54,7 @@ func TestCheckClusterFindings(t *testing.T) {
 		"a denied subscription": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			n[1].NatsDenied = []string{"coord.v1.*.job.list"}
 			return n
-		}, 0, "nats warn n2 may not subscribe to coord.v1.*.job.list"},
+		}, 0, "nats warn n2 may not use coord.v1.*.job.list"},
 		"one is down": {func(n []*coorddv1.NodeStatus) []*coorddv1.NodeStatus {
 			n[0].Peers[1].Connected = false
 			return n[:2]

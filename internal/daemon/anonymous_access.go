@@ -78,8 +78,12 @@ func (d *Daemon) checkUnmapped(ctx context.Context, url string) error {
 func (d *Daemon) checkRestricted(ctx context.Context, nc *nats.Conn) error {
 	defer context.AfterFunc(ctx, nc.Close)()
 	served := d.leaderServes(ctx)
-	for _, subject := range []string{verb.SnapshotSave.Subject("", ""), verb.MemberRemove.Subject("", ""),
-		verb.LockForceRelease.Subject("default", "any"), verb.LockAcquire.Subject("any-namespace", "any")} {
+	sample := []string{verb.SnapshotSave.Subject("", ""), verb.MemberRemove.Subject("", ""),
+		verb.LockForceRelease.Subject("default", "any"), verb.LockAcquire.Subject("any-namespace", "any")}
+	if d.cfg.NATSVerifiedUsers {
+		sample = append(sample, verb.UserSubject("anyone", sample[0]))
+	}
+	for _, subject := range sample {
 		subject = subjects.Begin(d.cfg.SubjectPrefix) + subject
 		inbox := nc.NewInbox()
 		sub, err := nc.SubscribeSync(inbox)

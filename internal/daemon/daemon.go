@@ -28,6 +28,7 @@ import (
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/internal/protocol/health"
 	"github.com/coordd/coordd/internal/service"
 	"github.com/coordd/coordd/pkg/metrics"
 	"github.com/coordd/coordd/pkg/raft"
@@ -119,7 +120,7 @@ func newDaemon(cfg config.Config, log hclog.Logger) *Daemon {
 		metrics:   metrics.New(metrics.Build{Version: Version, Revision: Revision(), GoVersion: runtime.Version()}),
 		httpConns: newConnLimiter(httpConnections(descriptorLimit()), memoryLimit())}
 	d.audit = audit.New(d.log.Named("audit"), d.metrics.AuditDropped)
-	d.trial.Store(&loginTrial{warnings: []string{"anonymous access is not tested yet"}})
+	d.trial.Store(&loginTrial{warnings: []string{health.LoginsUntested}})
 	d.phi.Store(math.Float64bits(cfg.PhiThreshold))
 	d.usage = usage.NewNamespaces(d.scanNamespaces)
 	d.usage.Logger = d.log.Named("usage")
@@ -371,6 +372,7 @@ func (d *Daemon) startService() error {
 		Name:               d.cfg.Name,
 		ClusterName:        d.cfg.Cluster,
 		ExternalNATS:       d.cfg.NATSExternal != "",
+		YieldFile:          filepath.Join(d.cfg.DataDir, "yielded-to"),
 		SubjectPrefix:      subjects.Begin(d.cfg.SubjectPrefix),
 		ElectionTimeoutMax: d.cfg.ElectionTimeoutMax,
 		Version:            Version,

@@ -304,6 +304,7 @@ func TestAnonymousAccessFollowsReloads(t *testing.T) {
 	t.Parallel()
 	s := newLoginSite(t, nodePassword)
 	s.cfg.SubjectPrefix = "blue"
+	s.cfg.NATSVerifiedUsers = true
 	reload := s.addServer(guestUsers(`publish: "other"`), "")
 	s.start()
 	for _, step := range [][2]string{
@@ -311,6 +312,7 @@ func TestAnonymousAccessFollowsReloads(t *testing.T) {
 		{`publish: "blue.coord.admin.v1.member.*"`, "can use blue.coord.admin.v1.member.remove"},
 		{`publish: "blue.coord.admin.v1.lock.>"`, "can use blue.coord.admin.v1.lock.force-release"},
 		{`publish: {deny: "blue.coord.admin.>"}`, "can use blue.coord.v1.any-namespace.lock.acquire"},
+		{`publish: "blue.coord.as.>"`, "can use blue.coord.as.v1.anyone.snapshot.save"},
 		{`subscribe: {deny: ">"}`, "snapshot.save is unknown"},
 		{`publish: {deny: ">"}, subscribe: {deny: ">"}`, ""},
 	} {

@@ -94,6 +94,7 @@ func TestNodesReportAndRepairLossOfNATS(t *testing.T) {
 	}{
 		"client subjects": {natsRules{permissions: `subscribe: {deny: "coord.v1.>"}`}, "NATS rejects a subscription"},
 		"keepalives":      {natsRules{permissions: `subscribe: {deny: "coord.v1.*.session.keepalive"}`}, "session.keepalive"},
+		"locks":           {natsRules{permissions: `subscribe: {deny: "coord.v1.*.lock.>"}`}, "coord.v1.*.lock.acquire"},
 		"probes":          {natsRules{permissions: `subscribe: {deny: "coord.node.v1.>"}`}, "not connected to NATS"},
 		"inbox":           {natsRules{permissions: `subscribe: {deny: "_INBOX.>"}`}, "not connected to NATS"},
 		"responses":       {natsRules{permissions: `publish: {deny: "_INBOX.>"}`}, "not connected to NATS"},
@@ -230,4 +231,59 @@ func TestYieldedClusterHearsOnlyBeacons(t *testing.T) {
 		r.Stop()
 	}
 	testenv.Eventually(t, "the conflict to end", func() bool { return serving.Service().NATSShared() == nil })
+}
+
+func TestNodeServesIDsIfLocksWereNeverPermitted(t *testing.T) {
+	t.Parallel()
+	s := startReloadableNATS(t, natsRules{permissions: `subscribe: {deny: "coord.v1.*.lock.>"}`})
+	r := nodetest.StartAll(t, configsOn(t, s))[0]
+	testenv.Eventually(t, "a healthy node that reports the denial", func() bool {
+		st := r.Service().Status()
+		return st.NatsConnected && len(st.NatsDenied) > 0
+	})
+}
+
+func TestNodeReportsDeniedResponses(t *testing.T) {
+	t.Parallel()
+	s := startReloadableNATS(t, natsRules{permissions: `publish: {deny: "_INBOX.app.>"}`})
+	r := nodetest.StartAll(t, configsOn(t, s))[0]
+	nc := dialNATS(t, s.ClientURL()).nc
+	testenv.Eventually(t, "a healthy node that reports the denial", func() bool {
+		testenv.Must(t, nc.PublishRequest("coord.v1.default.lock.get.x", "_INBOX.app.1", nil))
+		st := r.Service().Status()
+		return st.NatsConnected && strings.Contains(fmt.Sprint(st.NatsDenied), "responses")
+	})
+}
+
+func TestYieldedClusterStaysYieldedOnceItsTimeIsAhead(t *testing.T) {
+	t.Parallel()
+	s := startReloadableNATS(t, natsRules{})
+	awaitAge := func(r *nodetest.Node, least int64) (age int64) {
+		testenv.Eventually(t, "the cluster time to advance", func() (leads bool) {
+			age, leads = r.Raft().ClusterTime()
+			return leads && age > least
+		})
+		return age
+	}
+	blueConfig, greenConfig := nodetest.ExternalConfig(t, "blue", s.ClientURL(), ""), nodetest.ExternalConfig(t, "green", s.ClientURL(), "")
+	blue := nodetest.Start(t, blueConfig)
+	blue.WaitReady()
+	awaitAge(blue, int64(2*time.Second))
+	green := nodetest.Start(t, greenConfig)
+	testenv.Eventually(t, "green to record that it has yielded", func() bool {
+		_, err := os.Stat(filepath.Join(greenConfig.DataDir, "yielded-to"))
+		return err == nil
+	})
+	age := awaitAge(blue, 0)
+	blue.Stop()
+	awaitAge(green, age+int64(4*time.Second))
+	green.Stop()
+
+	blue = nodetest.Start(t, blueConfig)
+	blue.WaitReady()
+	nodetest.Start(t, greenConfig)
+	testenv.Eventually(t, "a conflict", func() bool { return blue.Service().NATSShared() != nil })
+	if err := blue.Service().NATSYielded(); err != nil {
+		t.Errorf("blue has yielded after the restart of green (%v), want green to yield", err)
+	}
 }

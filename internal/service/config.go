@@ -54,6 +54,7 @@ type Config struct {
 	// ExternalNATS is true if Conn is connected to an external NATS server. That server can fail
 	// by itself, and other clusters can use it.
 	ExternalNATS bool
+	YieldFile    string // holds the ID of the cluster to which this one has yielded; optional
 
 	// Default 300 ms; determines the sessions' grace period after a failover.
 	ElectionTimeoutMax time.Duration

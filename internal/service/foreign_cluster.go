@@ -3,6 +3,7 @@ package service
 import (
 	"errors"
 	"fmt"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -50,6 +51,7 @@ type foreignDetector struct {
 	mu               sync.Mutex
 	other            *coorddv1.NodeStatus // the serving leader of another cluster; Uptime holds its cluster time
 	lastSeen         time.Time            // time of other's last beacon
+	yieldedTo        string               // ID of the last cluster to which this one has yielded
 	yielder          *coorddv1.NodeStatus // the leader of a cluster that has yielded
 	yielderSeen      time.Time
 	ownSeen          time.Time // last beacon of this cluster's leader
@@ -75,7 +77,13 @@ func (n *foreignDetector) run() {
 	for s.ctx.Err() == nil && (n.publish(nil) != nil || !s.conns.flush(s.cfg.Timing.NATSLost)) {
 		s.sleep(policy.RetryBackoff)
 	}
-	s.sleep(ageTolerance)
+	n.mu.Lock()
+	wait := ageTolerance
+	if n.yieldedTo != "" { // the other cluster may be slow, or in an election
+		wait += beaconInterval
+	}
+	n.mu.Unlock()
+	s.sleep(wait)
 	n.listened.Store(true)
 	for ; s.ctx.Err() == nil; s.sleep(beaconInterval) {
 		n.update()
@@ -173,16 +181,29 @@ func (n *foreignDetector) handleBeacon(msg *nats.Msg) {
 	n.logOnceLocked(n.conflictLocked())
 	n.mu.Unlock()
 	n.update()
+	n.recordYield()
+}
+
+// recordYield makes the decision to yield outlast a restart. The other cluster's time pauses during
+// an outage, so a later comparison could favor this one.
+func (n *foreignDetector) recordYield() {
+	_, leads := n.s.node.ClusterTime()
+	n.mu.Lock()
+	id := n.other.GetCluster().GetId()
+	changed := id != "" && id != n.yieldedTo && (leads || n.ownYielded) && n.mustYieldLocked()
+	if changed {
+		n.yieldedTo = id
+	}
+	n.mu.Unlock()
+	if path := n.s.cfg.YieldFile; changed && path != "" {
+		if err := os.WriteFile(path, []byte(id), 0o600); err != nil {
+			n.s.cfg.Logger.Error("failed to record that this cluster has yielded", "error", err)
+		}
+	}
 }
 
 // trackLocked records the beacon of another cluster that is serving.
 func (n *foreignDetector) trackLocked(other *coorddv1.NodeStatus) {
-	// After yielding to a cluster, keep treating it as older, even if its clock paused during an
-	// outage.
-	if n.other != nil && n.other.GetCluster().GetId() == other.GetCluster().GetId() && n.mustYieldLocked() {
-		other.Uptime = durationpb.New(max(other.GetUptime().AsDuration(),
-			n.other.GetUptime().AsDuration()+time.Since(n.lastSeen)))
-	}
 	// If there are several foreign clusters, track the oldest.
 	if n.other == nil || time.Since(n.lastSeen) > foreignLeaderTTL ||
 		n.other.GetCluster().GetId() == other.GetCluster().GetId() ||
@@ -203,6 +224,8 @@ func (n *foreignDetector) mustYieldLocked() bool {
 		return false
 	case !leads:
 		return n.lastSeen.Sub(n.ownSeen) > 3*beaconInterval
+	case n.other.Cluster.Id == n.yieldedTo:
+		return true
 	}
 	older := n.other.GetUptime().AsDuration() + time.Since(n.lastSeen) - time.Duration(age)
 	if older.Abs() < ageTolerance {

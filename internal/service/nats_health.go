@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/natsserver"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
@@ -23,8 +25,10 @@ var (
 func (p *prober) check(responded func(name string) bool) error {
 	denied, _ := p.s.link.denials()
 	for _, subject := range denied {
-		if subject == subscriptionLimit || slices.Contains(requiredSubjects, p.s.trimPrefix(subject)) {
-			return fmt.Errorf("NATS rejects a subscription to %s", subject)
+		// A cluster that was never permitted to serve locks can still serve IDs.
+		needed := p.revoked.Load() || strings.Contains(subject, ".~.session.")
+		if subject == subscriptionLimit || needed && slices.Contains(requiredSubjects, p.s.trimPrefix(subject)) {
+			return fmt.Errorf("NATS rejects a subscription to %s", strings.Replace(subject, "~", "*", 1))
 		}
 	}
 	names, need := p.targets()
@@ -80,8 +84,15 @@ func (p *prober) otherVoters() ([]raft.Member, int) {
 	return policy.Probed(effectiveConfig(&st).Members, st.ID)
 }
 
-// noteError records an error of the server if it rejects the probe of a voter.
+// noteError records an error of the server if it affects the node's health.
 func (p *prober) noteError(err error) {
+	if natsconn.IsRevoked(err) && natsconn.Denies(err, ".~.") {
+		p.revoked.Store(true)
+	}
+	// This is only a warning, because a client can choose a forbidden reply subject.
+	if natsconn.Denies(err, "Publish to") && !natsconn.Denies(err, subjects.NodePrefix) && !natsserver.IsOptional(err.Error()) {
+		p.responseDenied.Store(new(time.Now()))
+	}
 	others, _ := p.otherVoters()
 	for _, m := range others {
 		if p.s.cfg.ExternalNATS && natsconn.DeniesPublish(err, p.s.addPrefix(subjects.Node(m.Name, "probe"))) {

@@ -36,10 +36,12 @@ type prober struct {
 	s     *Service
 	inbox string
 
-	sightings   *sightings
-	probed      chan struct{} // signaled after each periodic round
-	heard       atomic.Bool   // another member has responded since the start
-	deniedUntil atomic.Int64  // uptime until which probes of other members count as denied
+	sightings      *sightings
+	probed         chan struct{}             // signaled after each periodic round
+	heard          atomic.Bool               // another member has responded since the start
+	revoked        atomic.Bool               // a reload has ended a required subscription
+	responseDenied atomic.Pointer[time.Time] // when NATS last denied a message to a client
+	deniedUntil    atomic.Int64              // uptime until which probes of other members count as denied
 
 	mu               sync.Mutex
 	round            uint64

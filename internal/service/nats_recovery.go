@@ -102,16 +102,19 @@ func (r *natsRecovery) resubscribe() error {
 	return err
 }
 
-// deniedSubjects returns the subscriptions that NATS rejects, apart from the optional ones.
+// deniedSubjects describes the subjects that NATS rejects, apart from the optional ones.
 func (s *Service) deniedSubjects() []string {
 	denied, _ := s.link.denials()
+	if at := s.prober.responseDenied.Load(); at != nil && time.Since(*at) < repairDelay {
+		denied = append(denied, "the subjects of some responses or events (see its log)")
+	}
 	return slices.DeleteFunc(denied, natsserver.IsOptional)
 }
 
 // changeServer leaves an external server through which the node cannot serve.
 func (r *natsRecovery) changeServer() error {
 	s, now := r.s, time.Now()
-	if !s.cfg.ExternalNATS || s.NATSYielded() != nil {
+	if !s.cfg.ExternalNATS || s.link.muted.Load() {
 		return nil
 	}
 	s.prober.checkIsolation()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -74,6 +75,10 @@ func New(cfg Config) (*Service, error) {
 	if err != nil {
 		return nil, err
 	}
+	yieldedTo, err := os.ReadFile(cfg.YieldFile)
+	if err != nil && !os.IsNotExist(err) {
+		return nil, fmt.Errorf("service: %w", err)
+	}
 	s := &Service{
 		cfg:     cfg,
 		node:    cfg.Node,
@@ -101,7 +106,7 @@ func New(cfg Config) (*Service, error) {
 	for _, c := range slices.Compact(slices.Clone(s.conns[:])) {
 		s.watchErrors(c.Load())
 	}
-	s.foreign = &foreignDetector{s: s, inbox: cfg.Conn.NewInbox()}
+	s.foreign = &foreignDetector{s: s, inbox: cfg.Conn.NewInbox(), yieldedTo: string(yieldedTo)}
 	s.statusProxy = newStatusProxy(s)
 	s.replicas = newReplicaChecker(s)
 	s.rate = newRateLimiter(cfg.Limits.RequestsPerSecond)

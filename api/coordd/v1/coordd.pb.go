@@ -16103,7 +16103,7 @@ type NodeStatus struct {
 	NamespaceWarnings []string `protobuf:"bytes,57,rep,name=namespace_warnings,json=namespaceWarnings,proto3" json:"namespace_warnings,omitempty"`
 	// nats_conflict describes another cluster or a JetStream stream that uses this cluster's subjects.
 	NatsConflict *string `protobuf:"bytes,58,opt,name=nats_conflict,json=natsConflict,proto3,oneof" json:"nats_conflict,omitempty"`
-	// nats_denied lists up to three subscriptions of this node that NATS rejects.
+	// nats_denied describes up to three subjects that NATS denies this node.
 	NatsDenied []string `protobuf:"bytes,59,rep,name=nats_denied,json=natsDenied,proto3" json:"nats_denied,omitempty"`
 	// login_warnings describes excessive or unknown access of anonymous callers, and NATS logins that
 	// HTTP callers cannot use. Releases up to 0.5.0 do not report this.

@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
@@ -82,7 +83,7 @@ func (c *Cluster) examine(m *Member) {
 	m.examineDisk()
 	c.examineProgress(m)
 	if denied := n.GetNatsDenied(); len(denied) > 0 {
-		m.report(NATSDenied, "may not subscribe to %s", Join(denied, "or"))
+		m.report(NATSDenied, "may not use %s", strings.ReplaceAll(Join(denied, "or"), ".~.", ".*."))
 	}
 	if conflict := n.GetNatsConflict(); conflict != "" && (n == c.leader || conflict != c.leader.GetNatsConflict()) {
 		m.report(NATSShared, "reports that %s", conflict)

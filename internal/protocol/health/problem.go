@@ -59,6 +59,9 @@ type Problem struct {
 	Command string `json:"command,omitempty"`
 }
 
+// LoginsUntested is the login warning of a node that has just started.
+const LoginsUntested = "anonymous access is not tested yet"
+
 type remedy struct{ advice, command string }
 
 const checkCluster = "coordd check cluster"

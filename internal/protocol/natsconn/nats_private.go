@@ -39,8 +39,8 @@ func deniesSubscribeBelow(err error, prefix string) bool {
 	return Denies(err, `Subscription to "`+prefix)
 }
 
-// isRevoked reports whether a reload has ended an active subscription.
-func isRevoked(err error) bool { return Denies(err, `" (sid "`) }
+// IsRevoked reports whether a reload has ended an active subscription.
+func IsRevoked(err error) bool { return Denies(err, `" (sid "`) }
 
 func isTLSFailure(err error) bool { return mentions(err, "x509:") || mentions(err, "tls:") }
 

@@ -20,7 +20,7 @@ func (r *Repairer) Note(nc *nats.Conn, err error) {
 	stillDenied := r.attempts.Load() > 0 && deniesSubscribeBelow(err, "")
 	if deniesSubscribeBelow(err, cmp.Or(nc.Opts.InboxPrefix, nats.InboxPrefix)) {
 		delay = min(delay, 2*time.Second)
-	} else if !stillDenied && !isRevoked(err) && !errors.Is(err, nats.ErrMaxPayload) {
+	} else if !stillDenied && !IsRevoked(err) && !errors.Is(err, nats.ErrMaxPayload) {
 		return
 	}
 	at := time.Now().Add(delay).UnixNano()
