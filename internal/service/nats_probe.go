@@ -273,6 +273,9 @@ func (p *prober) responseHeader(now time.Time) nats.Header {
 // probeNode sends one probe to a node and returns the response. It ignores responses from other
 // sources, such as a JetStream stream that captures the subject.
 func (s *Service) probeNode(ctx context.Context, name string) (*nats.Msg, error) {
+	if s.link.muted.Load() {
+		return nil, errNotConnected
+	}
 	responses := make(chan *nats.Msg, 16) // SubscribeSync would allocate 512 KiB for each probe
 	sub, err := s.internalConn.Load().ChanSubscribe(s.internalConn.Load().NewInbox(), responses)
 	if err != nil {
