@@ -4,7 +4,7 @@ go 1.26.0
 
 // Require the oldest supported client-go: Go raises every importer to this version.
 require (
-	github.com/coordd/coordd v0.0.0-20270102183256-f604cf3cbca0
+	github.com/coordd/coordd v0.0.0-20270103025455-957bc63258de
 	k8s.io/apimachinery v0.31.0
 	k8s.io/client-go v0.31.0
 )
