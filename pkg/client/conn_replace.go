@@ -29,14 +29,16 @@ func (cn *conn) handleClosed() {
 	select {
 	case <-time.After(reconnectBackoff):
 	case <-cn.done:
+		return
 	}
 	err := nc.LastError()
 	if nc.Opts.AllowReconnect && nc.Opts.MaxReconnect < 0 && (natsconn.ExceededPayload(err) || errors.Is(err, nats.ErrNoServers)) {
-		cn.log.Warn("NATS closed the connection; replacing it", "error", err)
-		if err = cn.replace(); err == nil {
+		failure := cn.replace(natsconn.ExceededPayload(err))
+		if failure == nil {
+			cn.log.Warn("replaced the connection that NATS closed", "error", err)
 			return
 		}
-		cn.log.Warn("failed to replace the NATS connection", "error", err)
+		cn.log.Debug("the NATS connection stays closed", "error", failure)
 	}
 	cn.closedForGood.Store(true)
 }
@@ -60,21 +62,22 @@ func (l *listener) stop() {
 	_ = l.sub.Unsubscribe() // the connection may already be closed
 }
 
-// replace opens a connection with the options and the subscriptions of the closed one.
-func (cn *conn) replace() error {
+// replace opens a connection with the options and the subscriptions of the closed one. Unless the
+// cause is certain, it requires a lower max_payload, because the program may have closed the connection.
+func (cn *conn) replace(certain bool) error {
 	o := cn.nc().Opts
-	o.RetryOnFailedConnect = true
+	o.RetryOnFailedConnect = certain
 	nc, err := o.Connect()
 	if err != nil {
 		return err
 	}
 	cn.listenersMu.Lock()
 	defer cn.listenersMu.Unlock()
-	select {
-	case <-cn.done:
+	if cn.closedForGood.Load() || !certain && nc.MaxPayload() >= cn.nc().MaxPayload() {
+		nc.SetClosedHandler(nil)
+		nc.SetDisconnectErrHandler(nil)
 		nc.Close()
-		return nil
-	default:
+		return nats.ErrConnectionClosed
 	}
 	cn.affinity.reconnect.start(nc, len(o.Servers) == 1)
 	for l := range cn.listeners {
