@@ -124,3 +124,19 @@ func TestJobWithoutElapsedRunsOldKeyWithWarning(t *testing.T) {
 	r.Do("DELETE /marks/x?all=true").Want(t, "unmark", 200, "")
 	run("the start after unmark", 1)
 }
+
+func TestJobRemembersKeepFromItsStart(t *testing.T) {
+	t.Parallel()
+	r := readyNode(t)
+	for name, tc := range map[string]struct {
+		atEnd string
+		days  time.Duration
+	}{"omitted": {"", 400}, "replaced": {"&keep=50d", 50}} {
+		token := acquire(t, r, "/jobs/"+name+"?key=k&ttl=1h&keep=400d")
+		done := r.Do("POST /jobs/"+name+"/done?key=k"+tc.atEnd, tokenHeader, token).Want(t, "the end of the job", 200, "")
+		kept, _ := time.ParseDuration(done.Fields["mark"].(map[string]any)["expires_in"].(string))
+		if want := tc.days * 24 * time.Hour; kept.Round(time.Hour) != want {
+			t.Errorf("with keep %s at the end, the mark expires in %v, want %v", name, kept, want)
+		}
+	}
+}

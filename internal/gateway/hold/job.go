@@ -121,8 +121,14 @@ func (r *Request) addWarning(warning string) {
 	r.jobWarning += warning
 }
 
-// addSchedule adds a job's schedule to the metadata of its hold, if the schedule fits.
+// keepMetadata passes the retention from the start of a job to its end.
+const keepMetadata = "once.keep"
+
+// addSchedule adds a job's schedule and retention to the metadata of its hold, if they fit.
 func addSchedule(metadata map[string]string, job *coorddv1.LockOnceRequest) {
+	if keep := job.GetKeep(); keep != nil {
+		defer addIfFits(metadata, map[string]string{keepMetadata: keep.AsDuration().String()})
+	}
 	if job.GetByTime() {
 		addIfFits(metadata, map[string]string{coorddv1.OnceByTimeMetadata: "true"})
 	}
@@ -284,10 +290,11 @@ func (r *Request) rejectJob(err *coorddv1.Error) {
 // is idempotent.
 func (r *Request) finishJob() {
 	t := r.Token
+	keep := r.Job.GetKeep()
 	completedByToken := func(job *coorddv1.LockOnceReply) bool { return job.GetMark().GetSession() == t.Session }
 	done := func(seq, ack uint64) proto.Message {
 		return &coorddv1.LockDoneRequest{Session: t.Session, Secret: t.Secret, Cluster: t.Cluster, Seq: seq, Ack: ack,
-			Fence: r.fence, Key: r.jobKey, Keep: r.Job.GetKeep()}
+			Fence: r.fence, Key: r.jobKey, Keep: keep}
 	}
 	// Check for the mark even on error, because an unanswered attempt or a concurrent
 	// retry may have written it.
@@ -314,6 +321,9 @@ func (r *Request) finishJob() {
 			r.fail(errorf(coorddv1.CodeNotHeld, "lock %q is not held with this token for key %q: "+
 				"the token belongs to another job, or the lock was released or lost", r.Name, r.jobKey))
 		default:
+			if atStart, err := time.ParseDuration(job.GetRunning().GetMetadata()[keepMetadata]); err == nil && keep == nil {
+				keep = durationpb.New(atStart)
+			}
 			// To save a round trip, the first attempt skips the keepalive and guesses the next
 			// sequence number. A cached success is trustworthy, because it can only come from an
 			// identical lock.done. A cached rejection may be stale.
