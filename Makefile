@@ -141,6 +141,8 @@ INTEGRATION_RACE ?= true
 RELEASES = $(shell sed -n '/^0\.3\.0 /,$$s/.* //p' internal/test/released/releases.txt)
 # The commit of the latest release, for `make check-api`, `make kind` and `make bench-peers`.
 RELEASED ?= $(lastword $(RELEASES))
+# The commit with the fastest released Python and JavaScript clients (0.4.0), for bench-peers.
+CLIENT_BASELINE ?= $(word 2,$(RELEASES))
 
 # The build tags of the main module's tests.
 TAGS := integration,e2e,disk,net,load,compose
@@ -547,8 +549,8 @@ bench-transport: build ## compare peer transports: heartbeat, throughput, CPU ti
 	bench/transport.sh
 
 bench-peers: ## compare with etcd and the commit RELEASED, for docs/benchmarks.md (needs python3, node and full git history)
-	bench/peers/build.sh $(RELEASED)
-	ROUNDS=$(BENCH_ROUNDS) bench/peers/measure.sh $(RELEASED) $(BENCH_PARTS)
+	bench/peers/build.sh $(sort $(RELEASED) $(CLIENT_BASELINE))
+	CLIENT_BASELINE=$(CLIENT_BASELINE) ROUNDS=$(BENCH_ROUNDS) bench/peers/measure.sh $(RELEASED) $(BENCH_PARTS)
 
 bench-http: build ## compare the HTTP API with NATS: locks, reads and IDs per second, and CPU time
 	cd bench/peers && $(GO) build -o ../../bin/peerbench .

@@ -35,7 +35,7 @@ var workloads = map[string]struct {
 	"handover":        {kindRate, 0},
 	"maxhold":         {kindRate, hasHTTP},
 	"python":          {kindRate, hasSessions},
-	"asyncio":         {kindRate, hasGoClient},
+	"asyncio":         {kindRate, hasSessions},
 	"js":              {kindRate, hasSessions},
 	"get":             {kindRate, 0},
 	"put":             {kindRate, 0},

@@ -5,6 +5,7 @@
 #
 # COMMIT is the release to compare with. Each part writes NAME.json and NAME.txt into $OUT (default:
 # bin/peers/results). $ROUNDS sets the number of rounds, and $FLAGS overrides peerbench's flags.
+# $CLIENT_BASELINE is another built commit for the part `clients`.
 set -eu
 bin=${PEERBENCH_BIN:-$(dirname "$0")/../../bin/peers}
 out=${OUT:-$bin/results}
@@ -46,7 +47,10 @@ measure() {
 		run http "etcd-http,coordd-http@$old,coordd-http,coordd" "$(secure lock/1,lock/64,get/1,maxhold/8)"
 		;;
 	clients)
-		run clients "$three" "$(secure python/1,python/16,asyncio/16,js/1,js/16,drain/100)" -warm 700ms -hold 5s
+		systems=$three
+		[ "${CLIENT_BASELINE:-$old}" = "$old" ] || systems=etcd,coordd@$CLIENT_BASELINE,coordd@$old,coordd
+		run clients "$systems" "$(secure python/1,python/16,asyncio/16,asyncio/256,js/1,js/16,js/256,drain/100)" \
+			-warm 1s -dur 2s -hold 5s
 		;;
 	frozen) run frozen "$three" "$(secure frozen-follower/3,frozen-leader/3)" -attempt-timeout 500ms ;;
 	# coordd collects its garbage once, within 20 s after a load. The idle time must start later.

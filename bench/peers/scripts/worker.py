@@ -12,7 +12,7 @@ import sys
 import threading
 import time
 import urllib.parse
-from typing import Any, Callable, Optional, TypedDict
+from typing import Any, Awaitable, Callable, Optional, TypedDict
 
 import coordd
 
@@ -103,7 +103,40 @@ class Gateway:
             time.sleep(RETRY_BACKOFF)
 
 
+class AsyncGateway:
+    """Like Gateway, for one task and without retries."""
+
+    async def connect(self, setup: Setup, address: str, tls: Optional[ssl.SSLContext]) -> AsyncPair:
+        url = urllib.parse.urlsplit(address)
+        self._reader, self._writer = await asyncio.open_connection(url.hostname, url.port, ssl=tls)
+        self._headers = f"Host: {url.netloc}\r\n"
+        if setup["user"] is not None:
+            login = {"name": setup["user"], "password": setup["password"]}
+            token = (await self._post("auth/authenticate", login))["token"]
+            self._headers += f"Authorization: {token}\r\n"
+        self._lease = (await self._post("lease/grant", {"TTL": LEASE_SECONDS}))["ID"]
+        return self._pair
+
+    async def _pair(self, name: str, tally: Tally) -> None:
+        key = base64.b64encode(f"/lock/{name}".encode()).decode()
+        grant = await self._post("lock/lock", {"name": key, "lease": self._lease})
+        tally.granted(name, int(grant["header"]["revision"]))
+        await self._post("lock/unlock", {"key": grant["key"]})
+
+    async def _post(self, path: str, body: object) -> Any:
+        text = json.dumps(body)
+        self._writer.write(f"POST /v3/{path} HTTP/1.1\r\n{self._headers}"
+                           f"Content-Length: {len(text)}\r\n\r\n{text}".encode())
+        head = await self._reader.readuntil(b"\r\n\r\n")
+        length = head.partition(b"\nContent-Length:")[2].partition(b"\r")[0]
+        data = await self._reader.readexactly(int(length))
+        if not head.startswith(b"HTTP/1.1 200"):
+            raise OSError(f"{path} returned {head[9:12]!r}: {data!r}")
+        return json.loads(data)
+
+
 Pair = Callable[[str, Tally], None]
+AsyncPair = Callable[[str, Tally], Awaitable[None]]
 
 
 def coordd_pair(client: coordd.Client, name: str, tally: Tally) -> None:
@@ -125,12 +158,16 @@ def run_thread(pair: Pair, name: str, end: float, tally: Tally) -> None:
             return
 
 
-async def run_task(client: coordd.AsyncClient, name: str, end: float, tally: Tally) -> None:
+async def coordd_async_pair(client: coordd.AsyncClient, name: str, tally: Tally) -> None:
+    async with client.lock(name) as lock:
+        tally.granted(name, lock.fence)
+
+
+async def run_task(pair: AsyncPair, name: str, end: float, tally: Tally) -> None:
     while True:
         began = time.monotonic()
         try:
-            async with client.lock(name) as lock:
-                tally.granted(name, lock.fence)
+            await pair(name, tally)
         except Exception as err:
             tally.errors.append(repr(err))
             return
@@ -172,13 +209,20 @@ def serve_threads(setup: Setup) -> None:
 
 
 async def serve_tasks(setup: Setup) -> None:
-    clients = [coordd.AsyncClient(client) for client in coordd_clients(setup)]
+    pairs: list[AsyncPair]
+    if setup["system"] == "etcd":
+        tls = None if setup["ca"] is None else ssl.create_default_context(cafile=setup["ca"])
+        pairs = [await AsyncGateway().connect(setup, caller["addresses"][0], tls)
+                 for caller in setup["callers"]]
+    else:
+        pairs = [functools.partial(coordd_async_pair, coordd.AsyncClient(client))
+                 for client in coordd_clients(setup)]
     for line in sys.stdin:  # blocks the event loop only while no task runs
         run = json.loads(line)
         tally = Tally()
         end = time.monotonic() + run["seconds"]
-        await asyncio.gather(*(run_task(client, run["prefix"] + caller["lock"], end, tally)
-                               for client, caller in zip(clients, setup["callers"])))
+        await asyncio.gather(*(run_task(pair, run["prefix"] + caller["lock"], end, tally)
+                               for pair, caller in zip(pairs, setup["callers"])))
         tally.report()
 
 
