@@ -288,6 +288,9 @@ func (w *connLimiter) assign(r *http.Request, tenant string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s := w.open[c]
+	if s != nil && r.Method == http.MethodPut { // the API renews with PUT, also in a shared request
+		s.holder = true
+	}
 	// An HTTP/2 connection can be idle while the handler of a reset stream starts.
 	if s == nil || s.tenant == nil || s.tenant.name == tenant || s.queue != &s.tenant.active {
 		return true
@@ -296,19 +299,6 @@ func (w *connLimiter) assign(r *http.Request, tenant string) bool {
 	admitted := w.usage.Admits(tenant, 1)
 	w.joinLocked(s, tenant)
 	return admitted || w.idleVictim(s.tenant) != nil
-}
-
-// recordRequest marks the connection of a renewal as a holder's. The API renews with PUT.
-func (w *connLimiter) recordRequest(r *http.Request) {
-	if r.Method != http.MethodPut {
-		return
-	}
-	c, _ := r.Context().Value(connKey{}).(net.Conn)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if s := w.open[c]; s != nil {
-		s.holder = true
-	}
 }
 
 // len returns the number of open connections.

@@ -96,7 +96,7 @@ func TestHTTPEvictsHoldersLast(t *testing.T) {
 			}
 		}
 		w.onStateChange(c, http.StateActive)
-		w.recordRequest(httptest.NewRequestWithContext(withConn(t.Context(), c), method, "/", nil))
+		w.assign(httptest.NewRequestWithContext(withConn(t.Context(), c), method, "/", nil), "default")
 		w.onStateChange(c, http.StateIdle)
 		return evicted
 	}

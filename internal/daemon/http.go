@@ -25,10 +25,7 @@ func (d *Daemon) startHTTP() {
 		Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "loading", http.StatusServiceUnavailable)
 		})})
-	serve := func(w http.ResponseWriter, r *http.Request) {
-		d.httpConns.recordRequest(r)
-		(*d.pages.Load()).ServeHTTP(w, r)
-	}
+	serve := func(w http.ResponseWriter, r *http.Request) { (*d.pages.Load()).ServeHTTP(w, r) }
 	d.httpServer = &http.Server{
 		Handler:           http.HandlerFunc(serve),
 		ReadHeaderTimeout: 5 * time.Second,

@@ -2,6 +2,7 @@ package gateway_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -124,6 +125,11 @@ var apiRoutes = map[string]struct {
 	"POST /snapshot/compact": {operating, "member=unknown"},
 }
 
+// routesWithPermission omits POST /operations: see TestSharedOperationsKeepTheirPermissions.
+func routesWithPermission() []string {
+	return slices.DeleteFunc(gateway.Routes(), func(route string) bool { return strings.HasSuffix(route, "/operations") })
+}
+
 // expandRoute builds a request for a route and a name.
 func expandRoute(t *testing.T, route, name string) (what string, of need) {
 	t.Helper()
@@ -170,7 +176,7 @@ func TestAPIPermissionsOnEveryRoute(t *testing.T) {
 		t.Run(who, func(t *testing.T) {
 			t.Parallel()
 			c := r.As(v.header...)
-			for i, route := range gateway.Routes() {
+			for i, route := range routesWithPermission() {
 				if strings.HasPrefix(who, "a wrong") {
 					c.From = fmt.Sprintf("127.0.1.%d", i+1) // each address gets a few attempts
 				}

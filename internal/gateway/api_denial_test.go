@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/internal/test/testenv/nodetest"
 )
@@ -22,7 +21,7 @@ func TestAPIDenialNamesSufficientKey(t *testing.T) {
 		false: owner.Do("POST /locks/held?ttl=1h").Want(t, "lock", 200, "").Text("token"),
 		true:  owner.Do("POST /elections/led?ttl=1h").Want(t, "campaign", 200, "").Text("token"),
 	}
-	for _, route := range gateway.Routes() {
+	for _, route := range routesWithPermission() {
 		election := strings.Contains(route, "/elections")
 		what, of := expandRoute(t, route, map[bool]string{false: "held", true: "led"}[election])
 		if of == nothing || strings.HasSuffix(route, "/namespaces") {

@@ -39,6 +39,8 @@ type call struct {
 	relay   retry.RelayContext      // wraps ctx while the route is served
 	buffer  [256]byte               // for a short response body
 
+	operation *operation // nil unless the call shares a request
+
 	reassigned   bool // x is a second caller, because the body named another tenant
 	upkeepBatch  bool // see isUpkeepBatch
 	counted      bool // the request has entered the longPool
@@ -69,6 +71,12 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer g.wg.Done()
 	c := &call{g: g, w: w, r: r, ctx: g.ctx, arrived: time.Now()}
 	maps.Copy(w.Header(), safeHeaders)
+	c.handle()
+}
+
+// handle serves a plain request or a shared operation, and records the result.
+func (c *call) handle() {
+	g, r := c.g, c.r
 	code := codeOK
 	defer c.releaseBudgets() // also after a panic
 	err := c.serve()
@@ -89,7 +97,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if c.route != nil {
 			name = c.route.name
 		}
-		g.cfg.Observer.HTTPDone(name, code, time.Since(c.arrived), c.long)
+		g.cfg.Observer.HTTPDone(name, code, time.Since(c.arrived), c.long || c.route == operationsRoute)
 	}
 }
 

@@ -50,7 +50,7 @@ type callerTable struct {
 }
 
 func (r *route) renewsOrReleases() bool {
-	return r.verb != nil && r.verb.Upkeep || slices.Contains(r.headers, tokenHeader)
+	return r.verb != nil && r.verb.Upkeep || slices.Contains(r.headers, tokenHeader) || r == operationsRoute
 }
 
 // connect authenticates the request and returns its caller. Call done after use.

@@ -13,6 +13,9 @@ var errUnknownDefault = reject(coorddv1.CodeNotLeader,
 	"this node needs a leader to confirm the user's default namespace: retry later or on another node")
 
 func (c *call) defaultNamespace() (ns string, known bool) {
+	if c.operation != nil {
+		return c.operation.outer.ns, true
+	}
 	if c.g.cfg.DefaultNamespace == nil {
 		return defaultNamespace, true
 	}

@@ -123,6 +123,8 @@ type Gateway struct {
 	drivers  sync.Pool // of *driver
 	waits    sync.Pool // of *waitContext
 
+	operations budget // bytes of shared operations outside the longPool
+
 	description func() ([]byte, error) // of the API; anyone may request it
 	requests    atomic.Int64           // in flight
 
@@ -171,6 +173,8 @@ func New(cfg Config) *Gateway {
 	g.memory.ceiling = 4 * g.memory.usage.Capacity
 	g.payloads.usage.Capacity = g.memory.usage.Capacity
 	g.payloads.ceiling = g.memory.ceiling
+	g.operations.usage.Capacity = g.memory.usage.Capacity
+	g.operations.ceiling = g.memory.ceiling
 	g.turns.usage.Capacity = max(1, runtime.GOMAXPROCS(0)/2)
 	g.reads.usage.Capacity = streamReadsPerCPU * runtime.GOMAXPROCS(0)
 	g.paced.usage.Capacity = runtime.GOMAXPROCS(0)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"net/http"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -109,6 +110,10 @@ func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 		if cause == errDisplaced && d.finishGrant() {
 			continue
 		}
+		if cause == errDisplaced && d.watched && d.request.ShortenPoll(rejectionDelay) {
+			ctx = c.g.ctx
+			continue
+		}
 		if cause != nil {
 			displaced = cause == errDisplaced
 			stopping := c.g.ctx.Err() != nil || cause == errStopping
@@ -121,7 +126,9 @@ func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 			ctx, conn = context.Background(), context.Background()
 		}
 	}
-	if d.result.Err == nil {
+	if d.result.Queued {
+		c.respondState(http.StatusAccepted, "QUEUED")
+	} else if d.result.Err == nil {
 		if err = respond(&d.result); err != nil {
 			d.request.Undelivered()
 		}
@@ -319,6 +326,9 @@ func (d *driver) Watch(session uint64) {
 		d.events = nil
 	}
 	if session != 0 {
+		if op := d.c.operation; op != nil && !d.watched {
+			op.writeLine(`"queued":true`, nil, false)
+		}
 		d.watched = true
 		d.events, _ = d.c.x.nc.Subscribe(d.c.g.prefix+subjects.Events(d.c.ns, session), func(m *nats.Msg) {
 			deliver(d.inputs, input{session: session, msg: m})

@@ -110,10 +110,7 @@ func failJob(c *call) error {
 		return err
 	}
 	spec := hold.Spec{Op: hold.Release, Token: t, Failure: failure, ForgetNonce: c.releasedNonce()}
-	return c.run(spec, func(*hold.Result) error {
-		c.respondJSON(c.encodeReleased())
-		return nil
-	})
+	return c.run(spec, c.respondReleased)
 }
 
 // unmark is like command, but rejects by_time if the cluster does not support that field yet.

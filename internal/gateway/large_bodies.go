@@ -122,7 +122,7 @@ func (r failedReader) Read([]byte) (int, error) { return 0, r.err }
 
 func (c *call) reserve(ctx context.Context, amount int, patience time.Duration) error {
 	var ok bool
-	if c.memory, ok = c.g.memory.acquire(ctx, c.tenant, amount, patience); !ok {
+	if c.memory, ok = c.g.memory.acquire(ctx, c.route.queueOf(c.tenant), amount, patience); !ok {
 		return c.overloaded(errLargeBodies)
 	}
 	return nil
@@ -142,7 +142,7 @@ func (c *call) retainBytes(size int) {
 // beginTurn waits until the tenant may use a CPU for a large body.
 func (c *call) beginTurn() error {
 	var ok bool
-	if c.turn, ok = c.g.turns.acquire(c.ctx, c.tenant, 1, maxBodyWait); !ok {
+	if c.turn, ok = c.g.turns.acquire(c.ctx, c.route.queueOf(c.tenant), 1, maxBodyWait); !ok {
 		return c.overloaded(errLargeBodies)
 	}
 	return nil

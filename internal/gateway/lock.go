@@ -18,6 +18,8 @@ const (
 	maxWait = time.Hour
 	// resetTimeout is how long to wait after a write for a closed connection to be reset.
 	resetTimeout = 50 * time.Millisecond
+	// pollHeader declares that the caller repeats a wait. See hold.Spec.Poll.
+	pollHeader = "Coordd-Poll"
 )
 
 // noWait is the default of the wait parameter.
@@ -57,6 +59,13 @@ func (c *call) acquireSpec() (spec hold.Spec, err error) {
 	m := new(coorddv1.LockTakeRequest)
 	if err := c.params.into(m); err != nil {
 		return spec, err
+	}
+	if values := c.r.Header[pollHeader]; values != nil {
+		poll, err := time.ParseDuration(values[0])
+		if err != nil || poll < 0 || !spec.KeepPlace {
+			return spec, badRequest("%s must be a duration, such as 5s, and requires keep_place", pollHeader)
+		}
+		spec.Poll = max(poll, time.Nanosecond)
 	}
 	key, err := c.key()
 	switch {
@@ -109,10 +118,16 @@ func (c *call) encodeHeld(mode coorddv1.Mode, r *hold.Result) []byte {
 	return append(b, `"}`...)
 }
 
-// encodeReleased returns the response to a DELETE, normally without allocating.
-func (c *call) encodeReleased() []byte {
+// respondState responds without a hold, normally without allocating.
+func (c *call) respondState(status int, state string) {
 	b := appendString(append(c.buffer[:0], `{"name":`...), []byte(c.name()))
-	return append(b, `,"state":"RELEASED"}`...)
+	c.wrote = true
+	writeJSON(c.w, status, append(append(append(b, `,"state":"`...), state...), `"}`...))
+}
+
+func (c *call) respondReleased(*hold.Result) error {
+	c.respondState(http.StatusOK, "RELEASED")
+	return nil
 }
 
 // renewHold handles PUT: it renews a lock.
@@ -157,10 +172,7 @@ func (c *call) release(post func() (hold.Spec, error)) error {
 	}
 	spec.Op = hold.Release
 	spec.ForgetNonce = c.releasedNonce()
-	return c.run(spec, func(*hold.Result) error {
-		c.respondJSON(c.encodeReleased())
-		return nil
-	})
+	return c.run(spec, c.respondReleased)
 }
 
 func fenceOf(r *hold.Result) string { return strconv.FormatUint(r.Fence, 10) }
@@ -196,6 +208,9 @@ func (c *call) respondGrant(body []byte) error {
 	if c.r.Context().Err() == nil {
 		c.respondJSON(body)
 		return nil
+	}
+	if c.operation != nil { // the caller may still read, and then learns that the outcome is unknown
+		return c.r.Context().Err()
 	}
 	c.wrote = true
 	c.w.Header().Set("Content-Type", "application/json")

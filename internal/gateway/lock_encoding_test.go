@@ -1,8 +1,10 @@
 package gateway
 
 import (
+	"bytes"
 	"encoding/json"
 	"math"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -29,6 +31,9 @@ func TestLockResponsesMatchGeneralEncoder(t *testing.T) {
 		}
 		check(c.encodeHeld(coorddv1.Mode_SHARED, r),
 			held{Name: name, Mode: "SHARED", Fence: fenceOf(r), Token: c.tokenText(r.Token), ExpiresIn: "61.005s"})
-		check(c.encodeReleased(), object{"name": name, "state": coorddv1.LockReleaseReply_RELEASED.String()})
+		w := httptest.NewRecorder()
+		c.w = w
+		c.respondState(200, "RELEASED")
+		check(bytes.TrimSpace(w.Body.Bytes()), object{"name": name, "state": coorddv1.LockReleaseReply_RELEASED.String()})
 	}
 }

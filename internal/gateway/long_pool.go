@@ -19,6 +19,8 @@ type longPool struct {
 	mu    sync.Mutex
 	usage fair.Pool
 	calls map[string]*list.List // by tenant, oldest first
+	// riders counts the calls beyond the first of each connection.
+	riders int
 }
 
 // longSlot is a call's place in the longPool, whose mutex guards the fields.
@@ -35,9 +37,12 @@ func (p *longPool) enter(c *call) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.removeLocked(c)
+	p.usage.Capacity = c.g.cfg.MaxLong
+	discount := p.riders / 2 // without a connection, a call needs less than half of the memory
 	if affordable := c.g.cfg.AffordableLong; affordable != nil {
-		p.usage.Capacity = min(c.g.cfg.MaxLong, affordable(p.usage.Total()))
+		p.usage.Capacity = min(p.usage.Capacity, affordable(p.usage.Total()-discount))
 	}
+	p.usage.Capacity += discount
 	limit := p.usage.Capacity
 	full := p.usage.Total() >= limit+limit/8
 	few := max(1, limit/64)
@@ -52,8 +57,7 @@ func (p *longPool) enter(c *call) bool {
 		p.calls[c.tenant] = list.New()
 	}
 	c.slot = longSlot{c.tenant, p.calls[c.tenant].PushBack(c)}
-	p.usage.Add(c.tenant, 1)
-	c.x.long++
+	p.countLocked(c, 1)
 	// An unverified request displaces nothing. It enters again after its first response.
 	if largest, overdrawn := p.usage.Overdrawn(); overdrawn && full && c.tenant != unverified {
 		newest := p.calls[largest].Back().Value.(*call)
@@ -78,9 +82,17 @@ func (p *longPool) removeLocked(c *call) {
 	if calls.Len() == 0 {
 		delete(p.calls, c.slot.tenant)
 	}
-	p.usage.Add(c.slot.tenant, -1)
-	c.x.long--
+	p.countLocked(c, -1)
 	c.slot = longSlot{}
+}
+
+func (p *longPool) countLocked(c *call, delta int) {
+	p.usage.Add(c.slot.tenant, delta)
+	c.x.long += delta
+	if op := c.operation; op != nil {
+		p.riders += max(op.long+delta, 1) - max(op.long, 1)
+		op.long += delta
+	}
 }
 
 func (c *call) displace() {
@@ -95,6 +107,9 @@ func (c *call) displace() {
 func (c *call) countLong() bool {
 	c.counted = true
 	if c.g.long.enter(c) {
+		if c.operation != nil {
+			c.g.operations.resize(&c.operation.memory, 0)
+		}
 		return true
 	}
 	c.cancel(errDisplaced)

@@ -64,7 +64,7 @@ func (c *call) checkOrigin() (done bool, err error) {
 	h.Set("Access-Control-Allow-Methods", "GET, POST, PUT, DELETE")
 	h.Set("Access-Control-Allow-Headers",
 		"Authorization, Content-Type, "+tokenHeader+", "+keyHeader+", "+releaseHeader+", Last-Event-ID, "+clusterHeader+
-			", "+throttledHeader)
+			", "+throttledHeader+", "+pollHeader)
 	h.Set("Access-Control-Max-Age", "600")
 	c.w.WriteHeader(http.StatusNoContent)
 	return true, nil

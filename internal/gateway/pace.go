@@ -12,12 +12,17 @@ const (
 	fewRequests = 16
 )
 
+// queueOf returns the key of a tenant's requests in a budget. Renewals wait behind no other work.
+func (r *route) queueOf(tenant string) string {
+	if r.renewsOrReleases() {
+		return "*renewals of " + tenant
+	}
+	return tenant
+}
+
 // joinCrowd paces a request on a busy node, if its tenant is a cause of the load.
 func (c *call) joinCrowd() {
-	tenant := c.tenant
-	if c.route.renewsOrReleases() {
-		tenant = "*renewals of " + tenant // behind no other work
-	}
+	tenant := c.route.queueOf(c.tenant)
 	c.place.tenant = tenant
 	c.g.crowd.resize(&c.place, 1)
 	if c.g.crowd.used(tenant) > fewRequests {

@@ -58,20 +58,12 @@ func readQueryAndBody(w http.ResponseWriter, r *http.Request, at *route) (params
 	if err := p.addForm(query, at); err != nil {
 		return nil, err
 	}
-	if r.Body == http.NoBody {
+	if r.Body == http.NoBody || at == operationsRoute {
 		return p, nil
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, verb.MaxRequestBytes))
-	var large *http.MaxBytesError
-	switch {
-	case errors.As(err, &large):
-		return nil, reject(coorddv1.CodeTooLarge, "request body exceeds %d bytes", large.Limit)
-	case err != nil:
-		return nil, badRequest("failed to read request body: %v", err)
-	}
-	body = document.TrimLeadingSpace(body)
+	body, err := readBody(w, r)
 	if len(body) == 0 || isNull(bytes.TrimSpace(body)) {
-		return p, nil
+		return p, err
 	}
 	if body[0] == '{' {
 		return p, p.addJSON(body, at)
@@ -84,6 +76,16 @@ func readQueryAndBody(w http.ResponseWriter, r *http.Request, at *route) (params
 		return nil, badRequest("invalid form body: %v", err)
 	}
 	return p, p.addForm(form, at)
+}
+
+func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, verb.MaxRequestBytes))
+	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return nil, reject(coorddv1.CodeTooLarge, "request body exceeds %d bytes", large.Limit)
+	} else if err != nil {
+		return nil, badRequest("failed to read request body: %v", err)
+	}
+	return document.TrimLeadingSpace(body), nil
 }
 
 func (p params) addJSON(body []byte, at *route) error {

@@ -37,7 +37,7 @@ func (c *call) requireQuorum() error {
 // instead.
 func (r *route) needsLeader() bool {
 	switch {
-	case r.public, r.path == "/namespaces", r.mediaType == "text/event-stream":
+	case r.public, r == operationsRoute, r.path == "/namespaces", r.mediaType == "text/event-stream":
 		return false
 	case r.method == post && r.path == "/jobs/{name}": // beginJob decides from the parameters
 		return false

@@ -48,7 +48,7 @@ var routeSections = []struct {
 	{"Shards", []string{"shards"}},
 	{"Leader election", []string{"elections"}},
 	{"Barriers and latches", []string{"barriers", "latches"}},
-	{"Sessions and batches", []string{"sessions", "batch"}},
+	{"Sessions and batches", []string{"sessions", "batch", "operations"}},
 	{"IDs, sequences and timestamps", []string{"ids", "sequences", "timestamps"}},
 	{"Worker pools", []string{"workers", "clock"}},
 	{"Namespaces", []string{"namespaces", "totals", "feed", "quota", "quotas"}},

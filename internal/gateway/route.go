@@ -179,6 +179,8 @@ func find(method string, u *url.URL) (*route, pathParams, error) {
 
 // findRoute sets the route and the path segments of the request.
 func (c *call) findRoute() (err error) {
-	c.route, c.segment, err = find(c.r.Method, c.r.URL)
+	if c.route == nil {
+		c.route, c.segment, err = find(c.r.Method, c.r.URL)
+	}
 	return err
 }

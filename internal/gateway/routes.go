@@ -35,14 +35,18 @@ const memberEventsPath = "/members/events"
 // routes lists all routes.
 var routes []*route
 
+var operationsRoute = &route{method: post, path: "/operations", mediaType: jsonLines,
+	summary: "Run many requests concurrently, and stream each result as a line of JSON."}
+
 func init() {
+	operationsRoute.serve = runOperations
 	for _, v := range verb.All() {
 		routes = append(routes, compositeRoutes[v]...)
 		if v.Route != verb.NoRoute {
 			routes = append(routes, passThrough(v))
 		}
 	}
-	routes = append(routes, &route{method: get, path: "/openapi.json", serve: describe,
+	routes = append(routes, operationsRoute, &route{method: get, path: "/openapi.json", serve: describe,
 		summary: "Get this OpenAPI description.", public: true, example: object{"openapi": "3.0.3"}})
 	for _, r := range routes {
 		r.name = r.String()
@@ -60,7 +64,7 @@ var compositeRoutes = map[*verb.Spec][]*route{
 		{method: post, path: "/locks/{name}", serve: acquireHold,
 			summary: "Acquire a lock, optionally waiting for it.",
 			verb:    verb.LockTake, in: new(coorddv1.LockTakeRequest), paramFields: lockFields,
-			extra: lockFlags, headers: []string{keyHeader}, long: true, example: new(held)},
+			extra: lockFlags, headers: []string{keyHeader, pollHeader}, long: true, example: new(held)},
 		{method: put, path: "/locks/{name}", serve: renewHold,
 			summary: "Renew a lock.",
 			headers: []string{tokenHeader}, example: new(renewed)},
@@ -84,7 +88,7 @@ var compositeRoutes = map[*verb.Spec][]*route{
 		{method: post, path: "/jobs/{name}", serve: beginJob,
 			summary: "Acquire the lock for a job, unless the job with that key is done.",
 			verb:    verb.LockTake, in: new(coorddv1.LockTakeRequest), paramFields: jobFields,
-			extra: jobParams, headers: []string{keyHeader}, long: true, example: jobBegun},
+			extra: jobParams, headers: []string{keyHeader, pollHeader}, long: true, example: jobBegun},
 		{method: put, path: "/jobs/{name}", serve: renewHold,
 			summary: "Renew a job's lock.",
 			headers: []string{tokenHeader}, example: new(renewed)},
@@ -105,7 +109,7 @@ var compositeRoutes = map[*verb.Spec][]*route{
 		{method: post, path: "/elections/{name}", serve: acquireHold,
 			summary: "Campaign for leadership.",
 			verb:    verb.LockTake, in: new(coorddv1.LockTakeRequest), paramFields: campaignFields,
-			extra: waitFlags, headers: []string{keyHeader}, long: true, example: new(held)},
+			extra: waitFlags, headers: []string{keyHeader, pollHeader}, long: true, example: new(held)},
 		{method: put, path: "/elections/{name}", serve: renewHold,
 			summary: "Renew leadership, and optionally proclaim a new value.",
 			in:      new(coorddv1.ElectionProclaimRequest), paramFields: []string{"value"},

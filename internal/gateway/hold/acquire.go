@@ -177,6 +177,10 @@ func (r *Request) handleTakeReply(reply *coorddv1.LockTakeReply, sent time.Durat
 		r.granted(reply.GetFence())
 		return
 	}
+	if r.Poll > 0 && r.env.Now() >= r.pollEnd() && !reply.GetRepeated() { // a new place needs no renewal
+		r.respond(Result{Queued: true})
+		return
+	}
 	r.wait()
 }
 

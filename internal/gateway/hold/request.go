@@ -116,6 +116,11 @@ type Spec struct {
 	Failure   *coorddv1.LockFailRequest // exit code and reason for a Release with a token; optional
 	Timeout   time.Duration             // per command, including retries
 
+	// Poll, unless 0, ends a wait with Result.Queued after this time or half of the TTL. Only a new
+	// request then renews the place, because the kernel of a frozen caller keeps its connection open.
+	// Poll requires KeepPlace.
+	Poll time.Duration
+
 	// ForgetNonce is the nonce of the key that acquired the lock, if the caller of a Release or Finish
 	// needs no retry of that acquire.
 	ForgetNonce []byte
@@ -124,6 +129,7 @@ type Spec struct {
 // Result is the response to a request.
 type Result struct {
 	Err         *coorddv1.Error
+	Queued      bool // see Spec.Poll
 	Token       Token
 	Fence       uint64
 	ExpiresIn   time.Duration

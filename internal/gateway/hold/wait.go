@@ -24,6 +24,17 @@ const (
 
 func (r *Request) waitEnd() time.Duration { return r.startedAt + r.Take.GetWait().AsDuration() }
 
+func (r *Request) pollEnd() time.Duration { return r.startedAt + min(r.Poll, r.ttl/2) }
+
+// ShortenPoll ends a wait with Spec.Poll within d, and reports whether the request is such a wait.
+func (r *Request) ShortenPoll(d time.Duration) bool {
+	r.Poll = min(r.Poll, r.env.Now()-r.startedAt+d)
+	if r.Poll > 0 && r.pollAt != never {
+		r.pollAt = min(r.pollAt, r.pollEnd())
+	}
+	return r.Poll > 0
+}
+
 // WaitsThroughOutage reports whether the request's wait also covers a period without a leader. A
 // scheduler starts a job only once, so a rejection would lose the run. A caller with a key retries
 // by itself, and needs the rejection to fail over to another node.
@@ -47,6 +58,9 @@ func (r *Request) wait() {
 	r.waitTimeoutAt = r.env.Now() + r.Take.GetWait().AsDuration() + waitGrace
 	if r.WaitsThroughOutage() { // an outage may have used part of the wait
 		r.waitTimeoutAt = max(r.env.Now(), r.waitEnd()) + waitGrace
+	}
+	if r.Poll > 0 {
+		r.waitTimeoutAt = min(r.waitTimeoutAt, max(r.env.Now(), r.pollEnd())+r.ttl/3)
 	}
 	r.env.Watch(r.session.Session)
 	r.poll()
@@ -85,6 +99,12 @@ func (r *Request) polled(reply *coorddv1.SessionReply) {
 			next = session.OnBeat(next, next, r.renewOffset-now)
 		}
 		switch {
+		case r.Poll > 0 && now >= r.pollEnd():
+			r.stop()
+			r.respond(Result{Queued: true})
+			return
+		case r.Poll > 0:
+			next = min(r.pollEnd()-now, max(r.waitEnd()-now, 0)+pollRetry)
 		case r.Key == nil || r.KeepPlace:
 		case r.sessionReused:
 			next = min(next, pollReused)

@@ -78,3 +78,27 @@ func TestWaiterPollsOnLeadersBeat(t *testing.T) {
 		t.Errorf("the next poll is at %v, want %v", got, want)
 	}
 }
+
+func TestPollEndsWithinItsTTL(t *testing.T) {
+	t.Parallel()
+	ttl := durationpb.New(12 * time.Second)
+	queued := &coorddv1.SessionReply{Ttl: ttl, Waits: []*coorddv1.Wait{{Seq: TakeSeq, State: coorddv1.Wait_QUEUED}}}
+	for _, leaderResponds := range []bool{true, false} {
+		spec := acquire(time.Hour)
+		spec.Poll = time.Hour
+		s := start(t, "upgraded", spec)
+		s.reply(1, "lock.take", &coorddv1.LockTakeReply{State: coorddv1.LockAcquireReply_QUEUED, Session: 3, Ttl: ttl})
+		s.reply(2, "session.keepalive", queued)
+		for s.r.waiting {
+			s.now = s.r.Deadline()
+			s.r.Tick()
+			if leaderResponds {
+				s.reply(3, "session.keepalive", queued)
+			}
+		}
+		want := map[bool]time.Duration{true: 6 * time.Second, false: 10 * time.Second}[leaderResponds]
+		if isQueued := s.r.responded && s.result.Queued; s.now != want || isQueued != leaderResponds {
+			t.Errorf("the poll ended at %v with queued=%t, want %v and %t", s.now, isQueued, want, leaderResponds)
+		}
+	}
+}

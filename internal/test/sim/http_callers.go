@@ -32,7 +32,7 @@ var httpOps = []string{"HTTP: gateway restarted", "HTTP: caller disconnected", "
 	"HTTP: response lost", "HTTP: lock.take superseded", "HTTP: lock.take of version 5",
 	"HTTP: retry got the same grant", "HTTP: retry got an ended grant",
 	"HTTP: retry in another period", "HTTP: value proclaimed", "HTTP: seq already used", "HTTP: job done",
-	"HTTP: released by key", "HTTP: session lingers",
+	"HTTP: released by key", "HTTP: session lingers", "HTTP: poll ended in the queue",
 	"HTTP: result forgotten", "HTTP: result kept for an old member", "HTTP: release with another key",
 	"HTTP: duplicate of a forgotten result rejected",
 	"HTTP: LOCKED", "HTTP: WAIT_TIMEOUT", "HTTP: NOT_HELD", "HTTP: NOT_LEADER", "HTTP: BUSY", "HTTP: TIMEOUT"}
@@ -116,6 +116,10 @@ func (c *httpCaller) choose() {
 	if !rnd.chance(3) {
 		c.post.Key, c.post.KeepPlace = keyOfCaller(c.h.callers), rnd.chance(3)
 	}
+	if c.post.KeepPlace && w.opt.Seed%10 == 7 {
+		c.post.Poll = 1 + rnd.between(0, 4*time.Second)>>(4*rnd.intn(4))
+		m.Wait = durationpb.New(4 * m.Wait.AsDuration())
+	}
 }
 
 // send sends a request to a random node, through a network and proxy that drop, delay and
@@ -176,7 +180,7 @@ func (c *httpCaller) send(spec httphold.Spec, then func(*httphold.Result)) {
 }
 
 func uncertain(r *httphold.Result) bool {
-	return r == nil || r.Err.GetRetryable()
+	return r == nil || r.Queued || r.Err.GetRetryable()
 }
 
 // retry sends a request until its outcome is known.

@@ -183,6 +183,7 @@ func (r *httpRequest) Send(attempt uint64, verb, name string, urgent bool, reque
 	if t := replicated.As[*replicated.Take](m.cmd.Body); t != nil && t.AfterIndex == 0 {
 		r.legacy = true
 	}
+	r.h.observer.sending(r, &m.cmd)
 	m.respond = func(a *response) {
 		if responded {
 			return

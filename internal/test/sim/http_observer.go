@@ -59,6 +59,8 @@ type requestRecord struct {
 	legacy      bool   // sent a version 5 lock.take
 	left        bool   // the caller disconnected while waiting
 	undelivered bool
+
+	firstRenewal time.Duration // since the latest lock.take; 0 if none
 }
 
 func newHTTPObserver(w *world) httpObserver {
@@ -197,6 +199,20 @@ func notExecuted(r *httphold.Result) bool {
 
 func (t *httpObserver) began(r *httpRequest) { r.began, r.beganAt = t.view.Index(), t.view.Now() }
 
+// sending checks that a poll renews its place for less than a TTL, since its caller may be frozen.
+// A grant with max_hold can cause one more renewal.
+func (t *httpObserver) sending(r *httpRequest, c *replicated.Command) {
+	switch {
+	case r.spec.Poll == 0 || r.spec.Take.GetMaxHold() != nil:
+	case c.Kind != replicated.KindSessionKeepalive:
+		r.firstRenewal = 0
+	case r.firstRenewal == 0:
+		r.firstRenewal = r.Now()
+	case r.Now()-r.firstRenewal > r.spec.Take.GetTtl().AsDuration():
+		t.w.fail("HTTP request %d is a poll, but still renews its place after %v", r.id, r.Now()-r.firstRenewal)
+	}
+}
+
 // responded checks a response when it is sent.
 func (t *httpObserver) responded(r *httpRequest, result *httphold.Result) {
 	if r.result != nil {
@@ -216,6 +232,9 @@ func (t *httpObserver) responded(r *httpRequest, result *httphold.Result) {
 		t.w.fail("HTTP request %d returns %s but was executed", r.id, code)
 	case code == coorddv1.CodeNotHeld && op == httphold.Renew && t.sessions[r.spec.Token.Session].holds:
 		t.w.fail("HTTP request %d returns %s but its session holds the lock", r.id, code)
+	case result.Queued:
+		t.sameGrant(r)
+		t.w.operated("HTTP: poll ended in the queue")
 	case code == "":
 		t.visible(r)
 		t.withinMaxHold(r)

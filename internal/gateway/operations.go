@@ -1,0 +1,204 @@
+package gateway
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/url"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/document"
+)
+
+// POST /operations runs many requests over one connection. Each passes through the ordinary handler,
+// so no rule has a second implementation. The route is half duplex and keeps no state, because proxies
+// buffer request bodies and send each request to any node.
+
+const (
+	jsonLines     = "application/x-ndjson"
+	maxOperations = 1024
+	// operationBytes is the memory of a running operation, which no limit on connections covers.
+	operationBytes = 16 << 10
+	// headDelay is how long the head of the response waits for a first line.
+	headDelay = 100 * time.Millisecond
+)
+
+// shareable lists the first path segments that an operation may have. A proxy cannot see these paths,
+// so they exclude the administration of the cluster.
+var shareable = []string{"locks", "jobs", "elections", "ids", "sequences", "stale"}
+
+var errOperations = reject(coorddv1.CodeBusy, "too many shared operations on this node: this namespace exceeds its share")
+
+// sharedResponse collects the lines of a request's operations.
+type sharedResponse struct {
+	outer *call
+	wake  chan struct{}
+	long  int // operations in the longPool, whose mutex guards the field
+
+	mu      sync.Mutex // held during a write, so a caller that stops reading blocks its operations
+	lines   []byte
+	running int
+}
+
+// operation is one request within a shared request, and the writer of its response.
+type operation struct {
+	Method, Path string
+	Headers      map[string]string
+	Body         json.RawMessage
+
+	*sharedResponse `json:"-"`
+	index, status   int
+	header          http.Header
+	memory          lease
+	finished        bool
+}
+
+func runOperations(c *call) error {
+	var request struct{ Operations []*operation }
+	body, err := readBody(c.w, c.r)
+	if err != nil {
+		return err
+	}
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.DisallowUnknownFields()
+	switch err := decoder.Decode(&request); {
+	case err != nil:
+		return badRequest("invalid JSON body: %v", err)
+	case decoder.More() || !document.ValidUnicode(body) || len(request.Operations) == 0 || slices.Contains(request.Operations, nil):
+		return badRequest("the body must be one JSON object in valid UTF-8, with a list of operations")
+	case len(request.Operations) > maxOperations:
+		return reject(coorddv1.CodeTooLarge, "the request has more than %d operations", maxOperations)
+	}
+	s := &sharedResponse{outer: c, wake: make(chan struct{}, 1), running: len(request.Operations)}
+	for i, op := range request.Operations {
+		op.sharedResponse, op.index, op.header = s, i, http.Header{}
+		if inner, err := op.admit(); err != nil {
+			writeError(op, err)
+		} else {
+			c.g.wg.Go(func() { op.run(inner) })
+		}
+	}
+	c.releaseBudgets()
+	c.w.Header().Set("Content-Type", jsonLines)
+	c.w.Header().Set("X-Accel-Buffering", "no") // nginx would buffer the lines
+	c.wrote = true
+	defer time.AfterFunc(headDelay, s.notify).Stop()
+	for range s.wake {
+		runtime.Gosched() // the results of one commit then share a write
+		if !s.flush() {
+			break
+		}
+	}
+	return nil
+}
+
+// admit validates the operation, reserves its memory, and returns its call.
+func (op *operation) admit() (_ *call, err error) {
+	outer, size := op.outer, len(op.Path)
+	r := outer.r.WithContext(outer.r.Context())
+	r.Method, r.Header, r.Body, r.ContentLength = op.Method, http.Header{}, http.NoBody, int64(len(op.Body))
+	if op.Body != nil {
+		r.Body = io.NopCloser(bytes.NewReader(op.Body))
+	}
+	for name, value := range op.Headers {
+		r.Header.Set(name, value)
+		size += metadataKeyBytes + len(name) + len(value)
+	}
+	op.Headers, op.Body = nil, nil // a wait must not keep them
+	if r.URL, err = url.ParseRequestURI(Base + op.Path); err != nil || size > operationBytes || r.Header["Authorization"] != nil {
+		return nil, badRequest("an operation needs a valid path, no login of its own, and at most %d bytes of path and headers",
+			operationBytes)
+	}
+	r.Header["Authorization"] = outer.r.Header["Authorization"]
+	c := &call{g: outer.g, w: op, r: r, ctx: outer.g.ctx, arrived: outer.arrived, operation: op}
+	if err := c.findRoute(); err != nil {
+		return nil, err
+	}
+	if !slices.Contains(shareable, c.route.pattern[0]) || c.route.verb != nil && c.route.verb.ForOperators() {
+		return nil, badRequest("%s cannot share a request", c.route)
+	}
+	var ok bool
+	if op.memory, ok = c.g.operations.acquire(c.ctx, c.route.queueOf(outer.tenant), operationBytes+int(r.ContentLength), 0); !ok {
+		return nil, outer.overloaded(errOperations)
+	}
+	return c, nil
+}
+
+func (op *operation) run(c *call) {
+	defer func() {
+		if failure := recover(); failure != nil { // as net/http does for a plain request
+			c.g.cfg.Logger.Error("panic in a shared operation", "error", failure, "stack", string(debug.Stack()))
+			writeError(op, reject(coorddv1.CodeOutcomeUnknown, "the operation failed in this node"))
+		}
+		op.writeLine(`"status":200,"body":null`, nil, true) // the end of a stream
+		c.g.operations.resize(&op.memory, 0)
+	}()
+	c.handle()
+}
+
+// Header implements http.ResponseWriter, as do WriteHeader and Write.
+func (op *operation) Header() http.Header { return op.header }
+
+func (op *operation) WriteHeader(status int) { op.status = status }
+
+// Write receives either a whole response, or a part of an event stream.
+func (op *operation) Write(b []byte) (int, error) {
+	switch op.header.Get("Content-Type") {
+	case eventStream:
+		op.writeLine(`"events":`, appendString(nil, b), false)
+	case jsonContentType[0]:
+		op.writeLine(`"status":`+strconv.Itoa(op.status)+`,"body":`, bytes.TrimSpace(b), true)
+	default:
+		writeError(op, reject(coorddv1.CodeOutcomeUnknown, "failed to encode the response"))
+	}
+	return len(b), nil
+}
+
+// FlushError reports a disconnect to an http.ResponseController. Every line is flushed anyway.
+func (op *operation) FlushError() error { return op.outer.r.Context().Err() }
+
+func (op *operation) writeLine(fields string, value []byte, final bool) {
+	op.mu.Lock()
+	defer op.mu.Unlock()
+	if op.finished {
+		return
+	}
+	op.lines = strconv.AppendInt(append(op.lines, `{"index":`...), int64(op.index), 10)
+	op.lines = append(append(append(append(op.lines, ','), fields...), value...), "}\n"...)
+	if op.finished = final; final {
+		op.running--
+	}
+	op.notify()
+}
+
+func (s *sharedResponse) notify() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// flush sends the collected lines, and reports whether more follow. A failed write cancels the
+// request's context, which ends the waits and streams.
+func (s *sharedResponse) flush() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.outer.retainBytes(len(s.lines))
+	defer s.outer.retainBytes(0)
+	control := http.NewResponseController(s.outer.w)
+	_ = control.SetWriteDeadline(time.Now().Add(slowReader))
+	_, _ = s.outer.w.Write(s.lines)
+	s.lines = nil
+	if s.running > 0 {
+		_ = control.Flush()
+		_ = control.SetWriteDeadline(time.Time{}) // HTTP/2 would reset a silent stream
+	}
+	return s.running > 0
+}
