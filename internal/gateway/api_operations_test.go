@@ -52,7 +52,7 @@ type sharedRequest struct {
 	disconnect func()
 }
 
-func share(t *testing.T, request *http.Request, ops ...sharedOperation) *sharedRequest {
+func share(t *testing.T, request *http.Request, ops ...any) *sharedRequest {
 	t.Helper()
 	body, err := json.Marshal(map[string]any{"operations": ops})
 	testenv.Must(t, err)
@@ -162,12 +162,14 @@ func TestSharedOperationsKeepTheirRateLimit(t *testing.T) {
 func TestInvalidSharedOperations(t *testing.T) {
 	t.Parallel()
 	r := readyNode(t)
-	for _, body := range []string{"", "{}", "[]", `{"operations":[null]}`, `{"operations":[{"url":"/"}]}`,
+	for _, body := range []string{"", "{}", "[]", `{"operations":"x"}`, `{"operations":[],"other":1}`,
 		`{"operations":[{}]}{}`, `{"operations":[{"method":"POST","path":"/locks/\ud800"}]}`} {
 		r.As().Once("POST /operations", body).Want(t, "the body "+body, 400, "BAD_REQUEST")
 	}
 	r.As().Once("POST /operations", `{"operations":[{}`+strings.Repeat(",{}", 1024)+"]}").Want(t, "1,025 operations", 413, "TOO_LARGE")
-	for _, op := range []sharedOperation{sharedOp("POST /operations"), sharedOp("GET /snapshot"), sharedOp("GET /members"),
+	for _, op := range []any{nil, "text", []int{1}, map[string]any{"path": 1}, map[string]any{"url": "/"},
+		map[string]any{"method": "GET", "path": "/locks/x", "headers": map[string]int{"A": 1}},
+		sharedOp("POST /operations"), sharedOp("GET /snapshot"), sharedOp("GET /members"),
 		sharedOp("GET /locks/%zz"), sharedOp("POST /locks/x?unknown=1"), sharedOp("GET /locks/x", "Large", strings.Repeat("x", 20_000))} {
 		s := share(t, operationsAt(r, ""), op, sharedOp("GET /locks/x"))
 		s.want(0, 400, "BAD_REQUEST")
@@ -200,7 +202,7 @@ func TestPollBeyondTheLimitOfWaitsKeepsItsPlace(t *testing.T) {
 	defer server.Close()
 	defer g.Close()
 	acquire(t, r, "/locks/hot?ttl=1h")
-	var ops []sharedOperation
+	var ops []any
 	for i := range 8 {
 		ops = append(ops, sharedOp("POST /locks/hot?wait=1h&keep_place=true&ttl=1h", keyHeader, fmt.Sprint(i), pollHeader, "1h"))
 	}

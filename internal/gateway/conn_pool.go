@@ -56,7 +56,12 @@ func (r *route) renewsOrReleases() bool {
 // connect authenticates the request and returns its caller. Call done after use.
 func (c *call) connect() (*caller, error) {
 	p := &c.g.callers
-	a := attempt{login: c.login, key: p.keyOf(c.login), from: addressOf(c.r.RemoteAddr)}
+	a := attempt{login: c.login}
+	if op := c.operation; op != nil && op.outer.login == c.login {
+		a.key, a.from = op.outer.x.loginConn.key, op.outer.from
+	} else {
+		a.key, a.from = p.keyOf(c.login), addressOf(c.r.RemoteAddr)
+	}
 	conn, err := p.acquire(c.ctx, &a)
 	if err == errTooManyFailures || err == errTooManyLogins {
 		conn, err = c.connectHolder(a, err)

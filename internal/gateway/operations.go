@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"bytes"
-	"encoding/json"
 	"io"
 	"net/http"
 	"net/url"
@@ -10,6 +9,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,8 +22,9 @@ import (
 // buffer request bodies and send each request to any node.
 
 const (
-	jsonLines     = "application/x-ndjson"
-	maxOperations = 1024
+	jsonLines        = "application/x-ndjson"
+	maxOperations    = 1024
+	operationHeaders = 16
 	// operationBytes is the memory of a running operation, which no limit on connections covers.
 	operationBytes = 16 << 10
 	// headDelay is how long the head of the response waits for a first line.
@@ -49,37 +50,35 @@ type sharedResponse struct {
 
 // operation is one request within a shared request, and the writer of its response.
 type operation struct {
-	Method, Path string
-	Headers      map[string]string
-	Body         json.RawMessage
-
-	*sharedResponse `json:"-"`
-	index, status   int
-	header          http.Header
-	memory          lease
-	finished        bool
+	*sharedResponse
+	index, status int
+	header        http.Header
+	memory        lease
+	finished      bool
 }
 
 func runOperations(c *call) error {
-	var request struct{ Operations []*operation }
 	body, err := readBody(c.w, c.r)
 	if err != nil {
 		return err
 	}
-	decoder := json.NewDecoder(bytes.NewReader(body))
-	decoder.DisallowUnknownFields()
-	switch err := decoder.Decode(&request); {
-	case err != nil:
+	fields, err := document.SplitObject(body)
+	list := fields["operations"]
+	if err != nil {
 		return badRequest("invalid JSON body: %v", err)
-	case decoder.More() || !document.ValidUnicode(body) || len(request.Operations) == 0 || slices.Contains(request.Operations, nil):
-		return badRequest("the body must be one JSON object in valid UTF-8, with a list of operations")
-	case len(request.Operations) > maxOperations:
-		return reject(coorddv1.CodeTooLarge, "the request has more than %d operations", maxOperations)
+	} else if len(fields) != 1 || list == nil || list[0] != '[' || !document.ValidUnicode(list) {
+		return badRequest("the body must be valid UTF-8, and have only the list `operations`")
 	}
-	s := &sharedResponse{outer: c, wake: make(chan struct{}, 1), running: len(request.Operations)}
-	for i, op := range request.Operations {
-		op.sharedResponse, op.index, op.header = s, i, http.Header{}
-		if inner, err := op.admit(); err != nil {
+	var requests [][]byte
+	for _, request := range document.Members(list) {
+		if requests = append(requests, request); len(requests) > maxOperations {
+			return reject(coorddv1.CodeTooLarge, "the request has more than %d operations", maxOperations)
+		}
+	}
+	s := &sharedResponse{outer: c, wake: make(chan struct{}, 1), running: len(requests)}
+	for i, request := range requests {
+		op := &operation{sharedResponse: s, index: i, header: http.Header{}}
+		if inner, err := op.admit(request); err != nil {
 			writeError(op, err)
 		} else {
 			c.g.wg.Go(func() { op.run(inner) })
@@ -99,24 +98,45 @@ func runOperations(c *call) error {
 	return nil
 }
 
+// decodeOperation returns the request that an element of the list describes, or nil if it is invalid.
+func decodeOperation(outer *http.Request, element []byte) *http.Request {
+	if !document.IsJSON(element) {
+		return nil
+	}
+	r := outer.WithContext(outer.Context())
+	r.Method, r.URL, r.Body, r.ContentLength = "", nil, http.NoBody, 0
+	r.Header = http.Header{"Authorization": outer.Header["Authorization"]}
+	for field, value := range document.Members(element) {
+		switch {
+		case field == "body":
+			r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(bytes.Clone(value))), int64(len(value))
+		case len(value) > smallBody:
+			return nil
+		case field == "method" && value[0] == '"':
+			r.Method = document.Text(value)
+		case field == "path" && value[0] == '"':
+			r.URL, _ = url.ParseRequestURI(Base + document.Text(value)) // nil if invalid
+		case field == "headers" && value[0] == '{':
+			for name, text := range document.Members(value) {
+				if text[0] != '"' || len(r.Header) > operationHeaders || strings.EqualFold(name, "Authorization") {
+					return nil
+				}
+				r.Header.Set(name, document.Text(text))
+			}
+		case !isNull(value):
+			return nil
+		}
+	}
+	return r
+}
+
 // admit validates the operation, reserves its memory, and returns its call.
-func (op *operation) admit() (_ *call, err error) {
-	outer, size := op.outer, len(op.Path)
-	r := outer.r.WithContext(outer.r.Context())
-	r.Method, r.Header, r.Body, r.ContentLength = op.Method, http.Header{}, http.NoBody, int64(len(op.Body))
-	if op.Body != nil {
-		r.Body = io.NopCloser(bytes.NewReader(op.Body))
+func (op *operation) admit(element []byte) (*call, error) {
+	outer := op.outer
+	r := decodeOperation(outer.r, element)
+	if r == nil || r.URL == nil {
+		return nil, badRequest("invalid operation: send a method, a path, and optionally a body and a few headers other than Authorization")
 	}
-	for name, value := range op.Headers {
-		r.Header.Set(name, value)
-		size += metadataKeyBytes + len(name) + len(value)
-	}
-	op.Headers, op.Body = nil, nil // a wait must not keep them
-	if r.URL, err = url.ParseRequestURI(Base + op.Path); err != nil || size > operationBytes || r.Header["Authorization"] != nil {
-		return nil, badRequest("an operation needs a valid path, no login of its own, and at most %d bytes of path and headers",
-			operationBytes)
-	}
-	r.Header["Authorization"] = outer.r.Header["Authorization"]
 	c := &call{g: outer.g, w: op, r: r, ctx: outer.g.ctx, arrived: outer.arrived, operation: op}
 	if err := c.findRoute(); err != nil {
 		return nil, err
@@ -125,7 +145,7 @@ func (op *operation) admit() (_ *call, err error) {
 		return nil, badRequest("%s cannot share a request", c.route)
 	}
 	var ok bool
-	if op.memory, ok = c.g.operations.acquire(c.ctx, c.route.queueOf(outer.tenant), operationBytes+int(r.ContentLength), 0); !ok {
+	if op.memory, ok = c.g.operations.acquire(c.ctx, c.route.queueOf(outer.tenant), operationBytes+len(element), 0); !ok {
 		return nil, outer.overloaded(errOperations)
 	}
 	return c, nil

@@ -207,8 +207,8 @@ func kindOf(f protoreflect.FieldDescriptor) (k kind) {
 func (k kind) normalize(name string, value json.RawMessage) (json.RawMessage, error) {
 	switch {
 	case k.isScalar():
-		if text := ""; bytes.HasPrefix(value, []byte(`"`)) && json.Unmarshal(value, &text) == nil {
-			return k.scalarJSON(name, text)
+		if bytes.HasPrefix(value, []byte(`"`)) {
+			return k.scalarJSON(name, document.Text(value))
 		}
 		if number := json.Number(""); k.size && json.Unmarshal(value, &number) == nil {
 			return k.scalarJSON(name, number.String())

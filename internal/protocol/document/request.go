@@ -3,7 +3,6 @@ package document
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -187,41 +186,6 @@ func DecodeJSON(body []byte, m proto.Message) *coorddv1.Error {
 		bad.Message = strings.TrimPrefix(bad.Message, invalidJSON)
 	}
 	return bad
-}
-
-var errNotObject = errors.New("not a JSON object")
-
-// SplitObject splits one JSON object into raw fields. Like protojson, it rejects duplicate fields.
-func SplitObject(body []byte) (map[string]json.RawMessage, error) {
-	d := json.NewDecoder(bytes.NewReader(body))
-	if t, err := d.Token(); err != nil {
-		return nil, err
-	} else if t != json.Delim('{') {
-		return nil, errNotObject
-	}
-	fields := make(map[string]json.RawMessage)
-	for d.More() {
-		t, err := d.Token()
-		if err != nil {
-			return nil, err
-		}
-		key, _ := t.(string)
-		var v json.RawMessage
-		if err := d.Decode(&v); err != nil {
-			return nil, err
-		}
-		if _, ok := fields[key]; ok {
-			return nil, errors.New("field " + Quote(key) + " appears twice")
-		}
-		fields[key] = v
-	}
-	if _, err := d.Token(); err != nil {
-		return nil, err
-	}
-	if d.More() {
-		return nil, errors.New("trailing data after the JSON object")
-	}
-	return fields, nil
 }
 
 // Quote formats untrusted text for an error message: ASCII, on one line, and truncated.

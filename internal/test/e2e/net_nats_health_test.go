@@ -237,7 +237,7 @@ func (x *natsExperiment) healthThrough(servers []*natsHost) *healthExperiment {
 // expectedHealth returns the state that the nodes must reach while a server is faulty.
 func (x *natsExperiment) expectedHealth(faulty *natsHost) *healthExperiment {
 	if x.fault.effect == isolatesNode && x.layout.shared == faulty.host {
-		return x.healthThrough([]*natsHost{faulty}) // nobody needs the other servers
+		return x.healthThrough([]*natsHost{faulty}) // no client needs the other servers
 	}
 	e := x.healthThrough(x.serversExcept(faulty))
 	for _, nd := range x.Members {
