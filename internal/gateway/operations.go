@@ -75,6 +75,11 @@ func runOperations(c *call) error {
 			return reject(coorddv1.CodeTooLarge, "the request has more than %d operations", maxOperations)
 		}
 	}
+	if c.turn.amount == 0 && len(requests) > fewRequests { // a small body can hold many operations
+		if err := c.beginTurn(); err != nil {
+			return err
+		}
+	}
 	s := &sharedResponse{outer: c, wake: make(chan struct{}, 1), running: len(requests)}
 	for i, request := range requests {
 		op := &operation{sharedResponse: s, index: i, header: http.Header{}}

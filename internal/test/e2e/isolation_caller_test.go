@@ -236,6 +236,10 @@ func (c *floodCaller) classify(what string, measured bool, response floodRespons
 	}
 	codes := response.errorCodes()
 	isError := bytes.HasPrefix(response, []byte(`{"error"`))
+	if what == "POST /operations" && bytes.Count(response, []byte(`"status":429`)) < bytes.Count(response, []byte(`"status":`)) &&
+		slices.Contains(codes, coorddv1.CodeBusy) {
+		return "" // the node has served the other operations
+	}
 	for _, code := range codes {
 		switch {
 		case code == coorddv1.CodeBusy:

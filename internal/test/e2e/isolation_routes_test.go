@@ -166,6 +166,12 @@ func routeEntries() []floodEntry {
 			round: waitRound(path, request)}
 		return forRoutes(e, "POST "+path)
 	}
+	shared := func(f *floodFixture, label, method, path, want string) []floodEntry {
+		operations := slices.Repeat([]fields{{"method": method, "path": path}}, 1024)
+		entries := constant(f, label, "", fields{"operations": operations}, "POST /operations")
+		entries[0].want = want
+		return entries
+	}
 	large := fields{"metadata": fullMetadata}
 	value := fields{"value": longValue}
 	keyed := fields{"key": longName("", 0)}
@@ -186,6 +192,13 @@ func routeEntries() []floodEntry {
 		waits(election, "large-waits", large.with(value)),
 		waits(job, "waits", scheduled),
 		streamEntries(),
+		forRoutes(floodEntry{fixture: emptyFixture, label: "small", want: coorddv1.CodeBadRequest,
+			round: func(c *floodCaller) { c.hitRoute("", fields{"operations": make([]int, 1024)}) }}, "POST /operations"),
+		shared(holdsFixture, "reads", "GET", "/locks/shared", ""),
+		shared(emptyFixture, "invalid", "POST", "/unknown", coorddv1.CodeNotFound),
+		shared(emptyFixture, "renewals", "PUT", "/locks/shared", coorddv1.CodeBadRequest),
+		shared(holdsFixture, "listings", "GET", "/locks?limit=10", ""),
+		shared(emptyFixture, "waits", "POST", "/locks/shared?ttl=1s&wait=100ms", coorddv1.CodeWaitTimeout),
 
 		constant(holdsFixture, "", "", fullSearch, "GET /elections"),
 		constant(idsFixture, "uuid7", "", fields{"count": 1000, "format": "uuid7"}, "POST /ids"),
