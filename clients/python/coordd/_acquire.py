@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import math
-import secrets
+import os
+import re
 import threading
 from typing import Callable, Mapping, NamedTuple, Optional, TypeVar, Union
 
@@ -14,11 +15,13 @@ from ._attempt import Call
 from ._cancel import cancel_on, checked_event
 from ._compat import WAIT_TIMEOUT
 from ._core import Core, State
-from ._errors import CoorddError, WaitTimeout
+from ._errors import CoorddError, WaitTimeout, error
+from ._gate import Gate
 from ._hold import NO_NOTES, Grant, Hold, JobNotes
 from ._node import BadResponse, Json, expect
 from ._policy import Retry, backoff_after
-from ._runtime import process, reraise_interrupt, sleep
+from ._runtime import Flag, process, reraise_interrupt
+from ._steps import Steps, Wait
 from ._time import monotonic
 from ._transport import WAIT_GRACE
 
@@ -26,6 +29,8 @@ T = TypeVar("T")
 
 _MAX_WAIT = 3600.0  # of one request
 _IN_FLIGHT = 0.1  # a cancelled request may still arrive for this long; its withdrawal must follow
+_MAX_WAITERS = 1000  # of one client in the cluster's queue for one name
+_TOKEN = re.compile(r"[\w.~+/=-]+", re.ASCII)  # it becomes a header
 
 
 class Spec(NamedTuple):
@@ -75,7 +80,7 @@ def make_spec(kind: str, name: str, wait: Optional[Duration], ttl: Optional[Dura
 
 
 def acquire(core: Core, spec: Spec, call: Call, wrap: Callable[[Hold], T],
-            retry: Optional[Retry] = None) -> T:
+            retry: Optional[Retry] = None) -> Steps[T]:
     """Returns a wrapped hold. If this function raises, the caller holds and waits for nothing.
 
     `retry` is that of a wait or a loop which has begun before this step.
@@ -84,12 +89,12 @@ def acquire(core: Core, spec: Spec, call: Call, wrap: Callable[[Hold], T],
     try:
         with core.state().busy(), core.cancellable(call) as state:
             acquirer = _Acquirer(core, state, spec, call)
-            with cancel_on(spec.cancel, call, spec.name):
-                hold = acquirer.run(retry)
+            with cancel_on(core, spec.cancel, call, spec.name):
+                hold = yield from acquirer.run(retry)
         return wrap(hold)
     except BaseException:
         if acquirer is not None and acquirer.hold is not None:
-            acquirer.hold.release(block=False)
+            acquirer.hold.discard()
         raise
 
 
@@ -112,16 +117,31 @@ class _Acquirer:
         self.params: Json = {"ttl": format_duration(self.ttl), "keep_place": True,
                              "owner": core.owner(), **spec.params}
 
-    def run(self, retry: Optional[Retry]) -> Hold:
-        call = self.call
+    def run(self, retry: Optional[Retry]) -> Steps[Hold]:
+        call, gates, path = self.call, self.state.gates, self.spec.path
         if self.spec.wait == 0:
             call.deadline = min(call.deadline, monotonic() + self.core.timeout)
-            return self._request(0, None)
+            return (yield from self._request(0, None))
         retry = retry or _wait_retry(self.core, self.spec)
         call.deadline = retry.end + WAIT_GRACE
+        gate = gates.get(path) or gates.setdefault(path, Gate(_MAX_WAITERS))
+        try:
+            turn = gate.enter(call)
+            if turn is not None:
+                yield from call.wait(turn, retry.end - monotonic())
+                if not turn.is_set:
+                    raise error("WAIT_TIMEOUT", f"timed out waiting for lock {self.spec.name!r}")
+            return (yield from self._wait(retry))
+        finally:
+            if gate.leave(call) and gates.get(path) is gate:
+                gates.pop(path, None)
+
+    def _wait(self, retry: Retry) -> Steps[Hold]:
+        call = self.call
         while True:
             try:
-                return self._request(min(_MAX_WAIT, max(0.001, retry.end - monotonic())), retry)
+                wait = min(_MAX_WAIT, max(0.001, retry.end - monotonic()))
+                return (yield from self._request(wait, retry))
             except WaitTimeout as err:
                 reraise_interrupt(err)
                 if monotonic() + 0.001 >= retry.end:
@@ -135,17 +155,17 @@ class _Acquirer:
                 if not retry.continues(err):
                     raise
                 backoff = backoff_after(err)
-            call.cancelled.wait(min(backoff, retry.end - monotonic()))
+            yield Wait(call.cancelled, min(backoff, retry.end - monotonic()))
 
-    def _request(self, wait: float, retry: Optional[Retry]) -> Hold:
+    def _request(self, wait: float, retry: Optional[Retry]) -> Steps[Hold]:
         call, transport, path = self.call, self.core.transport, self.spec.path
         params = {**self.params, "wait": format_duration(wait)}
-        key = secrets.token_hex(16)
+        key = os.urandom(16).hex()
         headers = {"Idempotency-Key": key}
         call.unresolved = call.sends = 0
         hold = None
         try:
-            sent, grant = transport.send(
+            sent, grant = yield from transport.send(
                 call, "POST", path, lambda: {**params, **self.spec.attempt_params()},
                 self._parse, headers=headers, retry=retry, wait=wait, ttl=self.ttl)
             if not isinstance(grant, Grant):
@@ -158,17 +178,17 @@ class _Acquirer:
                 hold.failure = "start canceled"  # until the job's function is called
             if grant.expires_in == 0 and "key" in params:  # the job may have run since
                 hold.lose("its grant had expired on arrival")
-            else:
-                hold.begin(sent, grant.expires_in, call)
+            elif not hold.begin(sent, grant.expires_in):
+                yield from hold.renew(call, self.core.timeout, {})
             hold.check()
             hold.activate()
             return hold
         except BaseException:
             if hold is not None:
-                hold.release(block=False)
+                hold.discard()
             elif call.unresolved and self.state.process is process():
                 # Also after a rejection: a stalled node may still execute an earlier attempt.
-                self.state.background(lambda: self._withdraw(params, headers))
+                self.state.background(self._withdraw(params, headers))
             raise
 
     def _parse(self, response: Json) -> Union[Grant, JobDone]:
@@ -183,19 +203,20 @@ class _Acquirer:
         else:
             expect("mode", response["mode"], spec.mode)
         token = response["token"]
-        if not token.isascii() or not token.isprintable():  # the token becomes a header
+        if not _TOKEN.fullmatch(token):
             raise BadResponse("the token of the response is invalid")
         return Grant(spec.name, spec.mode, int(response["fence"]), token,
                      _args.parse_duration(response["expires_in"]), notes)
 
-    def _withdraw(self, params: Json, headers: dict[str, str]) -> None:
+    def _withdraw(self, params: Json, headers: dict[str, str]) -> Steps[None]:
         """Releases what the request with this key holds, or ends its wait."""
         call = Call(self.call.cluster)
         call.process = self.state.process
         params = dict(params)
         params.pop("by_time", None)  # nodes before 0.4.0 would reject the withdrawal
-        sleep(_IN_FLIGHT)
+        yield Wait(Flag(), _IN_FLIGHT)
         with contextlib.suppress(CoorddError):  # the TTL frees the lock
-            self.core.transport.send(call, "DELETE", self.spec.path, params,
-                                     lambda r: expect("lock", r["name"], self.spec.name),
-                                     headers=headers, timeout=self.ttl)
+            yield from self.core.transport.send(
+                call, "DELETE", self.spec.path, params,
+                lambda r: expect("lock", r["name"], self.spec.name), headers=headers,
+                timeout=self.ttl, urgent=True)

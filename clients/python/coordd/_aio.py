@@ -1,9 +1,8 @@
-"""Held locks, as asyncio uses them. Threads do the I/O, so no object is bound to an event loop."""
+"""Held locks, as asyncio uses them. A thread does the I/O, so no object is bound to a loop."""
 
 from __future__ import annotations
 
 import asyncio
-import functools
 from typing import (TYPE_CHECKING, Any, Awaitable, Callable, Coroutine, Generator, Generic,
                     Literal, Optional, TypeVar)
 
@@ -15,67 +14,101 @@ from ._core import Core
 from ._errors import LockLost
 from ._hold import Hold, Listener
 from ._lock import BaseLock
-from ._runtime import running_loop, spawn_reusing
+from ._runner import Job, NoThread, Runner
+from ._runtime import delegate, running_loop
+from ._steps import Steps, run
 
 T = TypeVar("T")
 L = TypeVar("L", bound="AsyncLock")
 
 
-async def in_thread(work: Callable[[Call], T], undo: Optional[Callable[[T], object]] = None,
-                    call: Optional[Call] = None) -> T:
-    """Runs blocking work in its own thread: a wait for a lock must not occupy a shared pool.
+class _Awaited(Job):
+    """The work of a task."""
 
-    If the caller is cancelled, the call is cancelled too, and `undo` receives a result that the
+    __slots__ = ("runner", "done", "call", "undo", "result", "failure")
+
+    def __init__(self, steps: Steps[Any], call: Optional[Call],
+                 undo: Optional[Callable[[Any], object]]) -> None:
+        self.steps, self.call, self.undo = steps, call, undo
+        self.done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.result: Any = None
+        self.failure: Optional[BaseException] = None
+
+    def start(self, core: Core) -> bool:
+        if delegate(lambda: self._start_now(core)):
+            return True
+        runner = self.runner = core.transport.lanes().runner
+        loop = self.done.get_loop()
+        if runner.wakes_soon is not loop:  # the calls of one iteration then share a request
+            runner.wakes_soon = loop
+            loop.call_soon(_wake, runner)
+        return runner.start(self, wake=False)
+
+    def _start_now(self, core: Core) -> None:
+        self.runner = core.transport.lanes().runner
+        self.runner.start(self)
+
+    def finish(self, result: Any, failure: Optional[BaseException]) -> None:
+        self.result = result
+        self.failure = failure
+        if self.call is not None and self.call.cancelled.is_set:
+            self.discard()
+        self.runner.defer(_deliver, self.done.get_loop(), self)
+
+    def discard(self) -> None:
+        if self.undo is not None and self.result is not None:
+            self.undo(self.result)
+
+
+def _wake(runner: Runner) -> None:
+    runner.wakes_soon = None
+    runner.wake()
+
+
+def _deliver(loop: asyncio.AbstractEventLoop, jobs: list[_Awaited]) -> None:
+    def resolve() -> None:
+        for job in jobs:
+            _resolve(job.done)
+
+    try:
+        loop.call_soon_threadsafe(resolve)
+    except RuntimeError:  # the loop is closed
+        for job in jobs:
+            job.discard()
+
+
+async def in_background(core: Core, steps: Steps[T], call: Optional[Call] = None,
+                        undo: Optional[Callable[[T], object]] = None) -> T:
+    """Awaits work in the client's thread, where a blocked event loop cannot delay it.
+
+    If the caller is cancelled, `call` is cancelled too, and `undo` receives a result that the
     caller did not get. `undo` must not block, and may be called twice.
     """
-    loop, active = asyncio.get_running_loop(), call or Call()
-    done: asyncio.Future[None] = loop.create_future()
-    results: list[T] = []
-    errors: list[BaseException] = []
-
-    def discard() -> None:
-        if undo is not None and results:
-            undo(results[0])
-
-    def run() -> None:
-        try:
-            results.append(work(active))
-        except BaseException as err:
-            errors.append(err)
-        if active.cancelled.is_set:
-            discard()
-        try:
-            loop.call_soon_threadsafe(_resolve, done)
-        except RuntimeError:  # the loop is closed
-            discard()
-
+    job = _Awaited(steps, call, undo)
     try:
-        if not spawn_reusing(run):
-            raise RuntimeError("cannot start a thread for a coordd request")
-        await done
+        if not job.start(core):
+            raise NoThread("cannot start a thread for a coordd request")
+        await job.done
     except BaseException:
-        active.cancel()
-        discard()
+        if call is not None:
+            call.cancel()
+        job.discard()
         raise
-    if errors:
-        raise errors.pop()
-    return results[0]
+    if job.failure is not None:
+        try:
+            raise job.failure
+        finally:
+            job.failure = None  # the traceback refers to the job
+    result: T = job.result
+    return result
 
 
-async def finish_in_thread(work: Callable[[], T]) -> T:
+async def finish_in_background(core: Core, steps: Steps[T]) -> T:
     """Runs cleanup that must complete, even if the caller is cancelled or no thread can start."""
-    started: list[bool] = []
-
-    def run(_: Call) -> T:
-        started.append(True)
-        return work()
-
     try:
-        return await in_thread(run)
-    except RuntimeError:
-        if started:
-            raise
-    return work()
+        return await in_background(core, steps)
+    except NoThread:
+        return run(steps)
 
 
 def _resolve(future: asyncio.Future[None]) -> None:
@@ -155,7 +188,7 @@ class _Canceller:
 
 
 class AsyncLock(BaseLock):
-    """A held lock. Threads renew it, even while the event loop is blocked.
+    """A held lock. A thread renews it, even while the event loop is blocked.
 
     The attributes are those of Lock, but `lost` is an asyncio.Event.
     """
@@ -196,9 +229,9 @@ class AsyncLock(BaseLock):
         try:
             with hold.state.busy():
                 if hold.end_by_release() and running_loop() is not None:
-                    await finish_in_thread(functools.partial(hold.free, hold.core.timeout))
+                    await finish_in_background(hold.core, hold.free(hold.core.timeout))
         finally:
-            hold.free(0)  # the thread may not have finished
+            hold.free_in_background()  # the job may not have finished
 
     if not TYPE_CHECKING:
 
@@ -216,12 +249,13 @@ def unwrapped(hold: Hold) -> Hold:
 def discard_hold(result: object) -> None:
     """Releases a hold that its caller did not receive."""
     if isinstance(result, Hold):
-        result.release(block=False)
+        result.discard()
 
 
 async def acquire_async(core: Core, spec: Spec, wrap: Callable[[Hold], L]) -> L:
     # The lock is built in the event loop: Python 3.9's asyncio.Event needs one.
-    return wrap(await in_thread(lambda call: acquire(core, spec, call, unwrapped), discard_hold))
+    call = Call()
+    return wrap(await in_background(core, acquire(core, spec, call, unwrapped), call, discard_hold))
 
 
 async def enter_block(blocks: Blocks[L], site: Site, acquiring: Callable[[], Awaitable[L]]) -> L:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import _socket
 import math
 import socket
-import ssl
 from typing import Any, Callable, Mapping, Optional, TypeVar
 
 from ._cluster import Cluster
 from ._errors import CoorddError, closed_error, error
 from ._runtime import Flag, process, reraise_interrupt
+from ._steps import SocketStep, Steps, Wait
 from ._time import monotonic
 
 T = TypeVar("T")
@@ -31,17 +31,19 @@ def reraise_foreign(err: BaseException) -> None:
 class Call:
     """An operation in flight, which another thread or a signal handler can cancel."""
 
+    throttled = 0  # rejections by the rate limit
+    cause: Optional[CoorddError] = None  # of its latest delay, for the calls behind it
+    sock: Optional[socket.socket] = None
+    waiting: Optional[Flag] = None  # a cancellation sets this flag too
+    sent = False  # the latest attempt may have reached a node
+    sends = 0  # how often a request was written to a connection, unless its poll has ended
+    unresolved = 0  # attempts that were sent and not definitely rejected
+    cluster: Optional[Cluster] = None  # of the latest attempt
+
     def __init__(self, only_in: Optional[Cluster] = None, deadline: float = math.inf) -> None:
         self.process = process()
         self.deadline = deadline  # of all its requests together
-        self.throttled = 0  # rejections by the rate limit
-        self.cause: Optional[CoorddError] = None  # of its latest delay, for the calls behind it
         self.cancelled = Flag()
-        self.sock: Optional[socket.socket] = None
-        self.sent = False  # the latest attempt may have reached a node
-        self.sends = 0  # how often a request was written to a connection
-        self.unresolved = 0  # attempts that were sent and not definitely rejected
-        self.cluster: Optional[Cluster] = None  # of the latest attempt
         self.only_in = only_in  # requests fail with WRONG_CLUSTER once the client has left it
 
     def check(self) -> None:
@@ -52,9 +54,18 @@ class Call:
 
     def cancel(self) -> None:
         self.cancelled.set()
-        sock = self.sock
+        sock, waiting = self.sock, self.waiting
+        if waiting is not None:
+            waiting.set()
         if sock is not None and self.process is process():
             _shut_down(sock)
+
+    def wait(self, flag: Flag, timeout: float) -> Steps[None]:
+        """Waits for a flag that no other call waits for. Raises if the call is cancelled."""
+        self.waiting = flag
+        self.check()
+        yield Wait(flag, timeout)
+        self.check()
 
 
 class Attempt:
@@ -64,6 +75,9 @@ class Attempt:
     cluster: Optional[Cluster] = None  # default: the client's at the start of the exchange
     confirmed = False  # a node of that cluster has responded, or had the connection
     slow = interrupted = ended = False
+    shared = False  # the request was a part of POST /operations
+    streamed = False  # a Reader has received a part of the response
+    on_sent: Optional[Callable[[], object]] = None
     slow_after = SLOW
     interruptions = 0  # of the earlier attempts of the same request
     queued = False  # the request may be waiting in a queue, so a healthy node is silent too
@@ -94,35 +108,39 @@ class Attempt:
         if self.interrupted:
             raise socket.timeout("timed out")
 
-    def block(self, step: Callable[[float], T]) -> T:
+    def count_send(self) -> None:
+        call = self.call
+        call.unresolved += 1
+        call.sends += 1
+        if call.cancelled.is_set:  # after the count, which decides on a withdrawal
+            raise closed_error()
+        call.sent = True
+        if self.on_sent is not None:
+            self.on_sent()
+
+    def block(self, step: Callable[[float], T], writes: bool = False) -> Steps[T]:
         """Runs a step of I/O that takes a timeout, and that can be called again after it."""
         on_slow = self._on_slow
+        result: T
         if on_slow is not None and not self.slow and monotonic() + self.slow_after < self.deadline:
             try:
-                return _run(step, self.slow_after)
+                result = yield SocketStep(step, self, self.slow_after, writes)
+                return result
             except socket.timeout as err:
                 reraise_foreign(err)
                 err.__traceback__ = None  # gevent raises one instance, whose traceback would grow
             self.slow = True
             on_slow(self)
-        return _run(step, max(_MIN_TIMEOUT, self.deadline - monotonic()))
+        timeout = max(_MIN_TIMEOUT, self.deadline - monotonic())
+        result = yield SocketStep(step, self, timeout, writes)
+        return result
 
     def interrupt(self) -> None:
         """Ends the attempt as its timeout would."""
         self.interrupted = True
         sock = self.sock
-        if sock is not None:
+        if sock is not None and self.call.process is process():
             _shut_down(sock)
-
-
-def _run(step: Callable[[float], T], timeout: float) -> T:
-    try:
-        return step(timeout)
-    except ssl.SSLError as err:
-        if err.args != ("timed out",):  # how eventlet reports a timeout on a TLS socket
-            raise
-        reraise_interrupt(err)
-        raise socket.timeout("timed out") from None
 
 
 def _shut_down(sock: socket.socket) -> None:

@@ -32,11 +32,15 @@ class Blocks(Generic[T]):
 
     def __init__(self) -> None:
         self._open: dict[Site, T] = {}
+        self._latest: dict[Optional[FrameType], Site] = {}  # avoids a search among many blocks
 
     def add(self, site: Site, value: T) -> None:
         self._open[site] = value
+        self._latest[site.frame] = site
 
     def discard(self, site: Site) -> None:
+        if self._latest.get(site.frame) is site:
+            del self._latest[site.frame]
         if site in self._open:
             del self._open[site]
 
@@ -48,10 +52,15 @@ class Blocks(Generic[T]):
         return [value for site, value in self._open.copy().items() if site.caller is by]
 
     def pop(self, end: Site) -> T:
-        return self._open.pop(self.match(end)[0])
+        site, value = self.match(end)
+        self.discard(site)
+        return value
 
     def match(self, end: Site) -> tuple[Site, T]:
         """Returns the block that ends at a site."""
+        latest = self._latest.get(end.frame)
+        if latest is not None:
+            return latest, self._open[latest]
         sites = list(self._open.copy())
         own = [site for site in sites if site.caller is end.caller]
         for matches in ([site for site in sites if site.frame is end.frame],

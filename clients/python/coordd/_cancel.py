@@ -7,10 +7,13 @@ import threading
 from typing import ContextManager, Iterator, Optional
 
 from ._attempt import Call
+from ._core import Core
 from ._errors import Canceled, CoorddError
-from ._runtime import Flag, reraise_interrupt, spawn_reusing
+from ._runtime import Flag, reraise_interrupt
+from ._steps import Steps, Wait
 
 _POLL = 0.05
+_UNWATCHED = contextlib.nullcontext()
 
 
 def checked_event(event: Optional[threading.Event]) -> Optional[threading.Event]:
@@ -20,13 +23,14 @@ def checked_event(event: Optional[threading.Event]) -> Optional[threading.Event]
     return event
 
 
-def cancel_on(event: Optional[threading.Event], call: Call, name: str) -> ContextManager[None]:
+def cancel_on(core: Core, event: Optional[threading.Event], call: Call,
+              name: str) -> ContextManager[None]:
     """Cancels the call, and raises Canceled, if the event is set before the block ends."""
-    return contextlib.nullcontext() if event is None else _watch(event, call, name)
+    return _UNWATCHED if event is None else _watch(core, event, call, name)
 
 
 @contextlib.contextmanager
-def _watch(event: threading.Event, call: Call, name: str) -> Iterator[None]:
+def _watch(core: Core, event: threading.Event, call: Call, name: str) -> Iterator[None]:
     ended = Flag()
     seen = Flag()  # the program may clear its event again
 
@@ -34,9 +38,8 @@ def _watch(event: threading.Event, call: Call, name: str) -> Iterator[None]:
         if seen.is_set or event.is_set():
             raise Canceled("CANCELED", f"the wait for {name!r} was canceled") from None
 
-    def poll() -> None:
-        # Event.wait would keep the thread after the call has ended.
-        while not ended.wait(_POLL):
+    def poll() -> Steps[None]:
+        while not (yield Wait(ended, _POLL)):
             if event.is_set():
                 seen.set()
                 call.cancel()
@@ -44,7 +47,7 @@ def _watch(event: threading.Event, call: Call, name: str) -> Iterator[None]:
 
     check()
     try:
-        if not spawn_reusing(poll):
+        if not core.transport.start(poll()):
             raise RuntimeError("cannot start a thread to watch the cancel event")
         yield
     except CoorddError as err:

@@ -10,7 +10,7 @@ from typing import (Any, AsyncIterator, Awaitable, Callable, Generator, Iterable
 
 from . import _args
 from ._acquire import Spec, acquire, make_spec
-from ._aio import Acquisition, AsyncLock, finish_in_thread, in_thread
+from ._aio import Acquisition, AsyncLock, finish_in_background, in_background
 from ._args import Duration
 from ._attempt import Call
 from ._core import Core
@@ -23,6 +23,7 @@ from ._mutex import AsyncMutex, Mutex
 from ._namespace import check_namespace
 from ._node import Node, split_addresses
 from ._runtime import caller
+from ._steps import run
 from ._tls import TLS, Authority, FilePath
 from ._transport import Transport
 
@@ -156,7 +157,7 @@ class Client:
             limit=_args.integer("limit", limit, 1), count=_args.integer("count", count, 1)))
 
     def _acquire(self, spec: Spec) -> Lock:
-        return acquire(self._core, spec, Call(), Lock)
+        return run(acquire(self._core, spec, Call(), Lock))
 
     def mutex(self, name: str, wait: Optional[Duration] = None, ttl: Optional[Duration] = None,
               metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
@@ -199,7 +200,7 @@ class Client:
 
     def lock_info(self, name: str) -> LockInfo:
         """Returns the holders of a lock."""
-        return lock_info(self._core, name)
+        return run(lock_info(self._core, name))
 
     def list_locks(self, prefix: str = "", *, contains: str = "",
                    page_size: Optional[int] = None) -> Iterator[LockInfo]:
@@ -212,12 +213,12 @@ class Client:
 
     def new_uuid(self) -> uuid.UUID:
         """Returns a unique UUID of version 8, usually without a request."""
-        return uuid8(self._uuids.cached() or self._uuids.take())
+        return uuid8(self._uuids.cached() or run(self._uuids.take()))
 
     def new_uuid7(self) -> uuid.UUID:
         """Returns a unique UUID of version 7, which sorts by time."""
         source = self._uuid7s
-        return source.uuid7(source.cached() or source.take())
+        return source.uuid7(source.cached() or run(source.take()))
 
     def sequence(self, name: str) -> Sequence:
         """Returns a sequence. Its first use creates it if necessary."""
@@ -257,7 +258,7 @@ class Snowflake:
 
     def batch(self, count: int) -> list[int]:
         """Returns `count` IDs."""
-        return snowflakes(self._core, self.pool, _args.integer("count", count, 1))
+        return run(snowflakes(self._core, self.pool, count))
 
 
 class AsyncClient:
@@ -294,7 +295,7 @@ class AsyncClient:
         """Ends all waits, tells all holders that their locks are lost, and releases the locks."""
         closer = caller()
         self._core.revoke()
-        await finish_in_thread(lambda: self._core.finish_close(closer, None))
+        await finish_in_background(self._core, self._core.finish_close(closer, None))
 
     def lock(self, name: str, wait: Optional[Duration] = None, ttl: Optional[Duration] = None,
              metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
@@ -362,14 +363,15 @@ class AsyncClient:
 
     async def lock_info(self, name: str) -> LockInfo:
         """Returns the holders of a lock."""
-        return await in_thread(lambda _: self._client.lock_info(name))
+        return await in_background(self._core, lock_info(self._core, name))
 
     async def list_locks(self, prefix: str = "", *, contains: str = "",
                          page_size: Optional[int] = None) -> AsyncIterator[LockInfo]:
         """Yields the locks in use: use `async for`. See Client.list_locks."""
         pages = LockPages(self._core, prefix, contains, page_size)
         while pages.more:
-            for lock in await in_thread(pages.read):
+            call = Call()
+            for lock in await in_background(self._core, pages.read(call), call):
                 yield lock
 
     async def new_uuid(self) -> uuid.UUID:
@@ -392,7 +394,7 @@ class AsyncClient:
 
 async def _take(source: Source) -> Drawn:
     drawn = source.cached()
-    return await in_thread(lambda _: source.take()) if drawn is None else drawn
+    return await in_background(source.range().core, source.take()) if drawn is None else drawn
 
 
 class AsyncSequence:
@@ -418,4 +420,5 @@ class AsyncSnowflake:
 
     async def batch(self, count: int) -> list[int]:
         """Returns `count` IDs."""
-        return await in_thread(lambda _: self._source.batch(count))
+        core = self._source._core
+        return await in_background(core, snowflakes(core, self.pool, count))

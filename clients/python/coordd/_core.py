@@ -14,12 +14,15 @@ import weakref
 from typing import Callable, Iterator, NoReturn, Optional, Protocol, TypeVar
 
 from ._attempt import Call
+from ._cluster import Cluster
 from ._errors import closed_error
+from ._gate import Gate
 from ._node import Json
 from ._policy import Retry
 from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, join_threads, process,
-                       running_loop, sleep, spawn, stop_delegate)
-from ._time import monotonic
+                       running_loop, stop_delegate)
+from ._steps import Steps, Wait, run
+from ._time import Instant, monotonic
 from ._transport import Params, Transport
 
 T = TypeVar("T")
@@ -36,8 +39,10 @@ class Held(Protocol):
     name: str
     fence: int
     released_by_close: bool
+    cluster: Cluster
+    next_poll: Instant
 
-    def poll(self) -> float: ...
+    def poll(self) -> None: ...
 
     def lost(self) -> bool: ...
 
@@ -49,14 +54,15 @@ class Held(Protocol):
 
     def in_use(self, closer: object, blocked_loop: object) -> bool: ...
 
-    def free(self, timeout: float) -> None: ...
+    def free(self, timeout: float) -> Steps[None]: ...
 
 
 class State:
     """The part of a client that belongs to one process. A child process starts with a new one."""
 
-    def __init__(self) -> None:
-        self.process = process()
+    def __init__(self, transport: Transport) -> None:
+        self.process, self._transport = process(), transport
+        self.gates: dict[str, Gate] = {}  # of the paths that have waits
         self.holds: set[Held] = set()  # that have not ended
         self.revoked: set[Held] = set()  # that close has ended, and must release
         self.calls: set[Call] = set()  # that close cancels
@@ -76,22 +82,23 @@ class State:
         finally:
             self.pending.pop(work, None)
 
-    def background(self, target: Callable[[], object]) -> None:
-        """Runs cleanup in a thread that close waits for. Without a thread, the TTL cleans up."""
+    def background(self, steps: Steps[object]) -> bool:
+        """Starts cleanup that close waits for. Without a thread, the TTL cleans up."""
         work, started = object(), False
 
-        def run() -> None:
+        def clean_up() -> Steps[None]:
             try:
-                target()
+                yield from steps
             finally:
                 self.pending.pop(work, None)
 
         try:
             self.pending[work] = None
-            started = spawn(run)
+            started = self._transport.start(clean_up())
         finally:
             if not started:
                 self.pending.pop(work, None)
+        return started
 
 
 @functools.lru_cache(maxsize=1)
@@ -117,11 +124,12 @@ class Core:
         current = process()
         state = self._states.get(current)
         if state is None:
-            state = self._states.setdefault(current, State())
+            state = self._states.setdefault(current, State(self.transport))
             for inherited in self._states.copy().keys() - {current}:
                 self._states.pop(inherited, None)
             for node in self.transport.nodes:
                 node.drop_inherited()
+            self.transport.all_lanes()
         return state
 
     def owner(self) -> str:
@@ -147,15 +155,18 @@ class Core:
 
     def request(self, method: str, path: str, params: Params, parse: Callable[[Json], T],
                 headers: Optional[dict[str, str]] = None, call: Optional[Call] = None,
-                retry: Optional[Retry] = None) -> T:
+                retry: Optional[Retry] = None) -> Steps[T]:
         self.check_open()
         self.state()
-        return self.transport.send(call or Call(), method, path, params, parse, headers=headers,
-                                   retry=retry)[1]
+        return (yield from self.transport.send(call or Call(), method, path, params, parse,
+                                               headers=headers, retry=retry))[1]
 
     def close(self) -> None:
         self.revoke()
-        self.finish_close(caller(), running_loop())
+        run(self.finish_close(caller(), running_loop()))
+        runner = self.transport.lanes().runner
+        run(_await(lambda: bool(runner.jobs) or not runner.thread, monotonic() + POLL))
+        join_before_fork(2 * POLL)
 
     def revoke(self) -> None:
         """Ends all waits and notifies all holders. Does not block."""
@@ -168,7 +179,7 @@ class Core:
             hold.end_by_close()
         state.wake_watcher.set()
 
-    def finish_close(self, closer: object, blocked_loop: object) -> None:
+    def finish_close(self, closer: object, blocked_loop: object) -> Steps[None]:
         """Releases the revoked locks once their holders have had time to stop.
 
         A repeated call completes an interrupted one. Neither `closer` nor the tasks of
@@ -177,29 +188,39 @@ class Core:
         state = self.state()
         holds = state.revoked.copy()
         start = monotonic()
-        _await(lambda: not any(h.notifying(closer, blocked_loop) for h in holds),
-               start + self.timeout)
-        _await(lambda: not any(h.in_use(closer, blocked_loop) for h in holds),
-               start + min(self.timeout, _BLOCK_GRACE))
+        yield from _await_each(holds, lambda hold: hold.notifying(closer, blocked_loop),
+                               start + self.timeout)
+        yield from _await_each(holds, lambda hold: hold.in_use(closer, blocked_loop),
+                               start + min(self.timeout, _BLOCK_GRACE))
         if state.close_deadline is None or holds:
             state.close_deadline = monotonic() + self.timeout
         for hold in holds:
             left = state.close_deadline - monotonic()
             # A holder that released first frees the lock itself. After the deadline the TTL does.
-            if (hold.lost() or hold.released_by_close) and left > 0:
-                hold.free(left)
+            frees = (hold.lost() or hold.released_by_close) and left > 0
+            if frees and (len(holds) == 1 or not state.background(hold.free(left))):
+                yield from hold.free(left)
             state.revoked.discard(hold)
+        state.wake_watcher.set()
 
         def proceeds(by: object) -> bool:
             loop = by.get_loop() if isinstance(by, asyncio.Task) else None
             return by is not closer and can_run(loop, blocked_loop)
 
-        _await(lambda: not any(map(proceeds, state.pending.copy().values())), state.close_deadline)
-        _await(lambda: not any(map(proceeds, state.watchers.copy().values())),
-               monotonic() + 2 * POLL)
+        while True:
+            pending = len(state.pending)
+            yield from _await(lambda: not any(map(proceeds, state.pending.copy().values())),
+                              state.close_deadline)
+            # Thousands of releases can need more than one timeout from a healthy cluster.
+            if not 0 < len(state.pending) < pending or self.transport.responded < monotonic() - 1:
+                break
+            state.close_deadline = monotonic() + min(self.timeout, 1)
+        yield from _await(lambda: not state.watchers, monotonic() + 2 * POLL)
         for node in self.transport.nodes:
             node.close()
-        join_before_fork(2 * POLL)
+        for lanes in self.transport.all_lanes():
+            lanes.runner.lingers = False
+            lanes.runner.wake()
 
     def close_with_worker(self, state: State) -> None:
         """Covers the exit of a `multiprocessing` child, which skips atexit."""
@@ -211,9 +232,14 @@ class Core:
             util.Finalize(None, _close_unless_threads_run, exitpriority=-1000)
 
 
-def _await(condition: Callable[[], bool], deadline: float) -> None:
+def _await(condition: Callable[[], bool], deadline: float) -> Steps[None]:
     while not condition() and monotonic() < deadline:
-        sleep(0.005)
+        yield Wait(Flag(), 0.005)
+
+
+def _await_each(holds: set[Held], busy: Callable[[Held], bool], deadline: float) -> Steps[None]:
+    for hold in holds:
+        yield from _await(lambda: not busy(hold), deadline)
 
 
 def _live_cores() -> list[Core]:
@@ -232,6 +258,8 @@ def _end_threads() -> None:
     for core in _live_cores():
         for node in core.transport.nodes:
             node.abort()
+        for lanes in core.transport.all_lanes():
+            lanes.runner.stop()
     join_threads(3.0)  # longer than a probe
 
 

@@ -12,7 +12,7 @@ from typing import Any, AsyncGenerator, Awaitable, Callable, Generator, Mapping,
 
 from . import _args
 from ._acquire import Spec, acquire, make_spec
-from ._aio import Acquisition, AsyncLock, discard_hold, in_thread, unwrapped
+from ._aio import Acquisition, AsyncLock, discard_hold, in_background, unwrapped
 from ._args import Duration, Value
 from ._attempt import Call
 from ._cancel import checked_event
@@ -20,9 +20,10 @@ from ._core import Core
 from ._errors import CoorddError, LockLost
 from ._hold import Hold
 from ._lock import ASYNC_REMEDY, BaseLock, Lock, _LostEvent
-from ._observe import Leader, as_text, observe, read_leader
+from ._observe import Leader, Observer, as_text, read_leader
 from ._policy import ErrorClass, Retry, classify
-from ._runtime import Flag, caller, calling_thread, log, reraise_interrupt, spawn
+from ._runtime import Flag, caller, calling_thread, log, reraise_interrupt
+from ._steps import Steps, Wait, run
 from ._time import monotonic
 
 T = TypeVar("T")
@@ -40,10 +41,11 @@ class _BaseLeadership(BaseLock):
         """The value as a string, or None if it is not UTF-8."""
         return as_text(self.value)
 
-    def _proclaim(self, value: bytes, call: Call) -> None:
+    def _proclaim(self, value: bytes, call: Call) -> Steps[None]:
         self._check_for_write()
         try:
-            self._hold.renew(call, self._hold.core.timeout, {"value": _args.encode(value)})
+            yield from self._hold.renew(call, self._hold.core.timeout,
+                                        {"value": _args.encode(value)})
         except CoorddError as err:
             reraise_interrupt(err)
             self._check_for_write()  # a loss matters more than the outage that caused it
@@ -60,7 +62,7 @@ class Leadership(_BaseLeadership, Lock):
 
     def proclaim(self, value: Value) -> None:
         """Publishes another value. Raises LockLost unless this is still the leader."""
-        self._proclaim(_args.value_bytes(value), Call())
+        run(self._proclaim(_args.value_bytes(value), Call()))
 
     def resign(self) -> None:
         """Ends the leadership, as `release` does."""
@@ -171,8 +173,8 @@ class AsyncLeadership(_BaseLeadership, AsyncLock):
 
     async def proclaim(self, value: Value) -> None:
         """Publishes another value. Raises LockLost unless this is still the leader."""
-        data = _args.value_bytes(value)
-        await in_thread(lambda call: self._proclaim(data, call))
+        call = Call()
+        await in_background(self._hold.core, self._proclaim(_args.value_bytes(value), call), call)
 
     async def resign(self) -> None:
         """Ends the leadership, as `release` does."""
@@ -199,12 +201,12 @@ class _BaseElection:
                      loop=True, outages=True)
 
     def _win(self, spec: Spec, call: Call, retry: Retry, pause: float,
-             wrap: Callable[[Hold], T]) -> T:
+             wrap: Callable[[Hold], T]) -> Steps[T]:
         """Campaigns, and campaigns again if the cluster is replaced."""
         while True:
-            call.cancelled.wait(pause)
+            yield Wait(call.cancelled, pause)
             try:
-                return acquire(self._core, spec, call, wrap, retry)
+                return (yield from acquire(self._core, spec, call, wrap, retry))
             except CoorddError as err:
                 reraise_interrupt(err)
                 moved = call.only_in is not None and call.only_in.successor
@@ -253,11 +255,11 @@ class Election(_BaseElection):
         data = _args.value_bytes(value)
         spec = self._spec(data, wait, ttl, metadata, max_hold, delay)
         spec = spec._replace(cancel=checked_event(cancel))
-        return acquire(self._core, spec, Call(), lambda hold: Leadership(hold, data))
+        return run(acquire(self._core, spec, Call(), lambda hold: Leadership(hold, data)))
 
     def leader(self) -> Optional[Leader]:
         """Returns the current leader, or None."""
-        return read_leader(self._core, self._path, Call())[1]
+        return run(read_leader(self._core, self._path, Call()))[1]
 
     def observe(self) -> Generator[Optional[Leader], None, None]:
         """Yields the current leader, or None, and then each change of leader or value.
@@ -265,7 +267,9 @@ class Election(_BaseElection):
         A state that lasted only briefly may be skipped, but none follows a newer one. If the
         cluster is replaced, as by a restore, the iteration fails with the code WRONG_CLUSTER.
         """
-        yield from observe(self._core, self.name, self._path, Call())
+        with Observer(self._core, self.name, self._path).open() as observer:
+            while True:
+                yield run(observer.next())
 
     def run(self, fn: Callable[[Leadership], T], value: Value = b"", *,
             ttl: Optional[Duration] = None, metadata: Optional[Mapping[str, str]] = None,
@@ -287,11 +291,11 @@ class Election(_BaseElection):
         spec = self._spec(data, None, ttl, metadata, max_hold, delay)
         retry = self._run_retry()
         pause = 0.0
-        with contextlib.closing(_Stopper(stop)) as stopper:
+        with contextlib.closing(_Stopper(self._core, stop)) as stopper:
             while not stopper.requested():
                 try:
-                    leadership = self._win(spec, stopper.call, retry, pause,
-                                           lambda hold: _StoppableLeadership(hold, data, stop))
+                    leadership = run(self._win(spec, stopper.call, retry, pause,
+                                               lambda hold: _StoppableLeadership(hold, data, stop)))
                 except CoorddError as err:
                     reraise_interrupt(err)
                     if err.code == "CLOSED" and stopper.requested():
@@ -310,7 +314,7 @@ class Election(_BaseElection):
                         raise
                 finally:
                     if stopper.requested() and leadership._hold.lost():
-                        leadership._hold.free(self._core.timeout)  # the block did not wait
+                        run(leadership._hold.free(self._core.timeout))  # the block did not wait
                 if stopper.requested():
                     return result
                 pause = _CAMPAIGN_PAUSE
@@ -320,11 +324,11 @@ class Election(_BaseElection):
 class _Stopper:
     """Ends a campaign, or signals the leader's function, when the program sets an event."""
 
-    def __init__(self, stop: Optional[threading.Event]) -> None:
+    def __init__(self, core: Core, stop: Optional[threading.Event]) -> None:
         self.call = Call()
         self.leadership: Optional[_StoppableLeadership] = None
         self._stop, self._closed = stop, Flag()
-        if not self.requested() and stop is not None and not spawn(self._watch, joined=False):
+        if not self.requested() and stop is not None and not core.transport.start(self._watch()):
             raise RuntimeError("cannot start a thread to watch the stop event")
 
     def requested(self) -> bool:
@@ -350,8 +354,8 @@ class _Stopper:
     def close(self) -> None:
         self._closed.set()
 
-    def _watch(self) -> None:
-        while not self._closed.wait(_STOP_POLL):
+    def _watch(self) -> Steps[None]:
+        while not (yield Wait(self._closed, _STOP_POLL)):
             if self.requested():
                 self.call.cancel()
                 leadership = self.leadership
@@ -373,24 +377,14 @@ class AsyncElection(_BaseElection):
 
     async def leader(self) -> Optional[Leader]:
         """Returns the current leader, or None."""
-        return (await in_thread(lambda call: read_leader(self._core, self._path, call)))[1]
+        call = Call()
+        return (await in_background(self._core, read_leader(self._core, self._path, call), call))[1]
 
     async def observe(self) -> AsyncGenerator[Optional[Leader], None]:
         """Yields the current leader, or None, and then each change. See Election.observe."""
-        call = Call()
-        leaders = observe(self._core, self.name, self._path, call)
-
-        def close(_: object = None) -> None:
-            # While a thread runs the generator, that thread ends it: by an error or through undo.
-            with contextlib.suppress(ValueError):
-                leaders.close()
-
-        try:
+        with Observer(self._core, self.name, self._path).open() as observer:
             while True:
-                yield await in_thread(lambda _: next(leaders), close, call)
-        finally:
-            call.cancel()
-            close()
+                yield await in_background(self._core, observer.next(), observer.call)
 
     async def run(self, fn: Callable[[AsyncLeadership], Awaitable[T]], value: Value = b"", *,
                   ttl: Optional[Duration] = None, metadata: Optional[Mapping[str, str]] = None,
@@ -412,8 +406,9 @@ class AsyncElection(_BaseElection):
                 return await _args.awaited("run", fn(leadership))
 
         while True:
-            hold = await in_thread(lambda call: self._win(spec, call, retry, pause, unwrapped),
-                                   discard_hold)
+            call = Call()
+            hold = await in_background(self._core, self._win(spec, call, retry, pause, unwrapped),
+                                       call, discard_hold)
             try:
                 term = await _run_term(lead(hold), hold)
             finally:

@@ -11,17 +11,20 @@ from typing import Callable, NamedTuple, Optional
 
 from ._args import parse_duration
 from ._attempt import Call
+from ._callbacks import call_back
 from ._cluster import Cluster
 from ._compat import CLOSE_RELEASE
-from ._core import Core, State
+from ._core import Core, Held, State
 from ._errors import CoorddError, LockLost
 from ._node import Json, expect
 from ._policy import ErrorClass, classify, undecided
 from ._runtime import (POLL, Flag, caller, can_run, in_uwsgi_master, join_before_fork, log, process,
-                       reraise_interrupt, scheduler, spawn)
+                       reraise_interrupt, scheduler)
+from ._steps import Steps, Wait, run
 from ._time import SECOND, Instant, Lease, monotonic, now
 
 _MIN_RENEWAL_INTERVAL = 0.02
+_SCAN_PAUSE = 2e-6  # per hold, which keeps the watcher's share of the CPU low
 _Loop = Optional[asyncio.AbstractEventLoop]
 
 
@@ -62,17 +65,17 @@ class Listener:
     def notify(self, why: LockLost, closing: bool) -> None:
         if self._claim or self.process is not process():
             return
-        run = functools.partial(self._run, why)
+        callback = functools.partial(self._run, why)
         if self.loop is not None and (self.loop.is_running() or not closing):
             try:
-                self.loop.call_soon_threadsafe(run)
+                self.loop.call_soon_threadsafe(callback)
                 return
             except RuntimeError as err:  # the loop is closed
                 reraise_interrupt(err)
         self.loop = None
-        if not spawn(run, joined=False):
+        if not call_back(callback):
             try:
-                run()
+                callback()
             except Exception as err:
                 reraise_interrupt(err)
                 log.exception("an on_lost callback failed")
@@ -113,7 +116,8 @@ class Hold:
         self.ended_before_stop = False
         self._renewal_error = ""
         self._end: dict[str, LockLost] = {}  # the first end wins, unless a release reveals a loss
-        self._call = Call()  # of renewals
+        self.next_poll = Instant(0, 0)  # the watcher skips the hold until one clock reaches this
+        self._call: Optional[Call] = None  # of renewals
         self._renewing = self._retrying_release = False
         self._handle: Optional[weakref.ref[object]] = None
 
@@ -180,7 +184,8 @@ class Hold:
             self.notify(why)
         self._handle = None
         if not self.inherited:
-            self._call.cancel()
+            if self._call is not None:
+                self._call.cancel()
             self.state.holds.discard(self)
             # Otherwise the watcher stays until its next poll, and can serve the next hold.
             if not self.state.holds and in_uwsgi_master():
@@ -219,50 +224,60 @@ class Hold:
         self.remaining()  # an expired lease is a loss, not a release
         return self.end("RELEASED", "it was released")
 
-    def release(self, block: bool = True) -> None:
+    def release(self) -> None:
         """Ends the hold and frees the lock. Only the first release of a valid hold blocks."""
         try:
             with self.state.busy():
                 try:
-                    if self.end_by_release() and block:
-                        self._delete(self.core.timeout)
+                    if self.end_by_release():
+                        run(self._delete(self.core.timeout))
                 finally:
-                    self._free_in_background()
-            if block and not self.state.holds:
+                    self.free_in_background()
+            if not self.state.holds:
                 join_before_fork(self.core.timeout)
         except BaseException:  # an interrupt must not leave the lock held
-            self.end_by_release()
-            self._free_in_background()
+            self.discard()
             raise
 
-    def free(self, timeout: float) -> None:
+    def discard(self) -> None:
+        """Like release, but never blocks."""
+        try:
+            with self.state.busy():
+                self.end_by_release()
+                self.free_in_background()
+        except BaseException:
+            self.end_by_release()
+            self.free_in_background()
+            raise
+
+    def free(self, timeout: float) -> Steps[None]:
         """Tells the cluster that the hold has ended: within `timeout`, then in the background."""
         try:
-            if timeout > 0:
-                with self.state.busy():
-                    self._delete(timeout)
+            with self.state.busy():
+                yield from self._delete(timeout)
         finally:
-            self._free_in_background()
+            self.free_in_background()
 
-    def _free_in_background(self) -> None:
+    def free_in_background(self) -> None:
         if not (self.freed or self.inherited or self._retrying_release):
-            self.state.background(lambda: self._delete(self.ttl))
+            self.state.background(self._delete(self.ttl))
             self._retrying_release = True
 
-    def _delete(self, timeout: float) -> None:
+    def _delete(self, timeout: float) -> Steps[None]:
         call = Call(self.cluster)  # before the check, so that the call notices any later fork
         if self.freed or self.inherited:
             return
         reason = self.failure
         if reason is not None:
             deadline = monotonic() + timeout
-            self._report_failure(call, reason, timeout)
+            yield from self._report_failure(call, reason, timeout)
             timeout = deadline - monotonic()
             if self.freed or timeout <= 0:
                 return
         try:
-            self.core.transport.send(call, "DELETE", self.path, {}, self._parse_release,
-                                     headers=self.release_headers, timeout=timeout)
+            yield from self.core.transport.send(call, "DELETE", self.path, {}, self._parse_release,
+                                                headers=self.release_headers, timeout=timeout,
+                                                urgent=True)
         except CoorddError as err:
             reraise_interrupt(err)
             if undecided(err):
@@ -281,11 +296,11 @@ class Hold:
             self._end["why"] = why
             self.notify(why)
 
-    def _report_failure(self, call: Call, reason: str, timeout: float) -> None:
+    def _report_failure(self, call: Call, reason: str, timeout: float) -> Steps[None]:
         try:
-            self.core.transport.send(call, "POST", self.path + "/fail", {"reason": reason},
-                                     self._parse_release, headers=self.release_headers,
-                                     timeout=timeout, optional=True)
+            yield from self.core.transport.send(
+                call, "POST", self.path + "/fail", {"reason": reason}, self._parse_release,
+                headers=self.release_headers, timeout=timeout, optional=True, urgent=True)
             self.freed = True
         except CoorddError as err:
             # Nodes before 0.4.0 lack the route. A plain release also counts as a failure.
@@ -296,22 +311,23 @@ class Hold:
     def _parse_release(self, response: Json) -> None:
         expect("lock", (response["name"], response["state"]), (self.name, "RELEASED"))
 
-    def begin(self, sent: Instant, expires_in: int, call: Call) -> None:
-        """Starts the lease from the grant. After a long wait it starts from a renewal instead."""
+    def begin(self, sent: Instant, expires_in: int) -> bool:
+        """Starts the lease from the grant, unless a long wait requires a renewal instead."""
         at = now()
         self.lease.extend(sent, at, expires_in)
         if self.lease.due(at) <= 0:
             self.lease = Lease()
-            self.renew(call, self.core.timeout, {})
+            return False
+        return True
 
-    def renew(self, call: Call, timeout: float, params: Json, lease: bool = False) -> None:
+    def renew(self, call: Call, timeout: float, params: Json, lease: bool = False) -> Steps[None]:
         """Raises LockLost, after ending the hold, if the cluster does not know the hold."""
         call.only_in = self.cluster
         try:
             # A late duplicate of a proclamation would overwrite a newer value.
-            sent, (expires_in, renew_offset) = self.core.transport.send(
+            sent, (expires_in, renew_offset) = yield from self.core.transport.send(
                 call, "PUT", self.path, params, self._parse_renewal, headers=self.headers,
-                timeout=timeout, lease=lease, repeatable="value" not in params)
+                timeout=timeout, lease=lease, repeatable=not params, urgent=not params)
         except CoorddError as err:
             reraise_interrupt(err)
             if not _ends_hold(err):
@@ -335,66 +351,90 @@ class Hold:
         self.core.close_with_worker(state)
         role = scheduler()
         if role in state.watchers:
-            if self.lease.due(now()) < POLL * SECOND:
-                state.wake_watcher.set()
-        elif not spawn(functools.partial(_watch, state, role)):
+            self._wake_if_due()
+        elif not self.core.transport.start(_watch(self.core, state, role)):
             if threading.main_thread().is_alive():
                 raise RuntimeError(f"cannot start a thread to renew lock {self.name!r}")
             log.warning("lock %r is not renewed: the interpreter is exiting", self.name)
 
-    def poll(self) -> float:
-        """Starts a renewal if one is due, and returns the time until the next poll."""
-        left = self.remaining()
-        if left == 0:
-            self.lose("it ended")  # completes an end that an exception interrupted
-            return POLL
-        due = self.lease.due(now()) / SECOND
-        if due <= 0 and not self._renewing:
-            self._renewing = True
-            if not spawn(self._renew_once):
-                self._renew_once()
-        return min(left, due) if due > 0 else left
+    def _wake_if_due(self) -> None:
+        if self.lease.due(now()) < POLL * SECOND:
+            self.state.wake_watcher.set()
 
-    def _renew_once(self) -> None:
+    def poll(self) -> None:
+        """Starts a renewal if one is due, and sets the time of the next poll."""
+        if self.remaining() == 0:
+            self.lose("it ended")  # completes an end that an exception interrupted
+            return
+        at = now()
+        delay = self.lease.due(at)
+        if delay <= 0:
+            delay = self.lease.left(at)
+            if not self._renewing:
+                self._renewing = True
+                self.core.transport.lanes().runner.start_first(self._renew_once())
+        self.next_poll = Instant(at.mono + delay, at.wall + delay)
+
+    def _renew_once(self) -> Steps[None]:
+        call = self._call = self._call or Call()  # before the check, so that `end` cancels it
         try:
             left = self.remaining()
             if left:
-                self.renew(self._call, left, {}, lease=True)
+                yield from self.renew(call, left, {}, lease=True)
                 self._renewal_error = ""
         except CoorddError as err:  # the hold is valid until its lease expires
             self._renewal_error = f": {err}"
-            self._call.cancelled.wait(min(0.5, self.remaining() / 10))
-        finally:
+            yield Wait(call.cancelled, min(0.5, self.remaining() / 10))
+        else:
             if self.lease.due(now()) <= 0:
-                self._call.cancelled.wait(_MIN_RENEWAL_INTERVAL)
+                yield Wait(call.cancelled, _MIN_RENEWAL_INTERVAL)
+        finally:
             self._renewing = False
-            if self.lease.due(now()) < POLL * SECOND:
-                self.state.wake_watcher.set()
+            self.next_poll = Instant(0, 0)
+            self._wake_if_due()
 
 
 def _ends_hold(err: CoorddError) -> bool:
     return classify(err) in (ErrorClass.LOST, ErrorClass.OTHER_CLUSTER)
 
 
-def _watch(state: State, role: Optional[int]) -> None:
-    """Renews and expires the holds of a client, and exits when there are none.
+def _watch(core: Core, state: State, role: Optional[int]) -> Steps[None]:
+    """Renews and expires the holds of a client, and ends when there are none.
 
-    Renewals run in their own threads, so a slow node cannot delay the notice of a loss.
+    Each renewal is a job of its own, so a slow node cannot delay the notice of a loss. The watcher
+    outlasts the revoked holds, because their releases need the thread at the interpreter's exit.
     """
-    me = caller()
-    # The outer loop picks up a hold that was added while this thread still had the role.
-    while state.holds and state.process is process() and state.watchers.setdefault(role, me) is me:
+    me = object()
+
+    def needed() -> bool:
+        return bool(state.holds or state.revoked) and state.process is process()
+
+    # The outer loop picks up a hold that was added while this job still had the role.
+    while needed() and state.watchers.setdefault(role, me) is me:
         try:
-            while state.process is process():
+            while needed():
                 wake = state.wake_watcher = Flag()
                 holds = state.holds.copy()
-                if not holds:
-                    break
-                wake.wait(min(POLL, *(hold.poll() for hold in holds)))
-        except BaseException as err:
-            # Under gevent or eventlet, a signal handler can raise in this greenlet.
-            del state.watchers[role]
-            if isinstance(err, (Exception, KeyboardInterrupt, SystemExit)):  # not GreenletExit
-                spawn(functools.partial(_watch, state, role))
+                delay = _poll_due(holds)
+                yield Wait(Flag(), len(holds) * _SCAN_PAUSE if len(holds) > 100 else 0)
+                yield Wait(wake, delay)
+        except (Exception, KeyboardInterrupt, SystemExit):
+            # Under gevent or eventlet, a signal handler can raise in this job.
+            core.transport.start(_watch(core, state, role))
             raise
-        del state.watchers[role]
+        finally:
+            del state.watchers[role]
+
+
+def _poll_due(holds: set[Held]) -> float:
+    """Polls the holds that need it, and returns the time until the next one does."""
+    mono, wall = now()
+    soon = mono + int(POLL * SECOND)
+    for hold in holds:
+        at = hold.next_poll
+        if at.mono <= mono or at.wall <= wall or hold.cluster.successor:
+            hold.poll()
+            at = hold.next_poll
+        if mono < at.mono < soon:
+            soon = at.mono
+    return max(0.001, (soon - now().mono) / SECOND - len(holds) * _SCAN_PAUSE)

@@ -16,6 +16,7 @@ from typing import Optional
 
 from ._attempt import Attempt, SocketAddress
 from ._runtime import reraise_interrupt
+from ._steps import Steps
 
 MAX_RESPONSE = 4 << 20
 _MAX_HEAD = 64 << 10
@@ -26,7 +27,7 @@ _ESTABLISHED = b"\x01"  # the first byte of TCP_INFO
 _LINE_END = re.compile(rb"\r?\n")
 _HEAD_END = re.compile(rb"\n\r?\n")
 _STATUS = re.compile(rb"HTTP/1\.([01]) (\d{3})\b")
-_FIELDS = re.compile(rb"\n(content-length|transfer-encoding|connection|coordd-cluster"
+_FIELDS = re.compile(rb"\n(content-length|content-type|transfer-encoding|connection|coordd-cluster"
                      rb"|x-content-type-options):([^\r\n]*)")
 _CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,8})[ \t]*(;|$)")
 
@@ -43,12 +44,14 @@ class Connection:
         self.served_by: object = None  # the Cluster of the latest response, if known
         self.cluster_id = ""  # in the latest response
         self.from_node = False  # the latest response is a node's, and not a proxy's own
+        self.media_type = b""  # of the latest response
         self._timeout: Optional[float] = None
         self._input = self._output = b""
         self._persistent = False
         self._chunked = False
         self._left: Optional[int] = 0  # of the body; None if a last chunk or the close ends it
-        self._lines = b""  # the part of a streamed body that read_line has not returned
+        self._chunk_left: Optional[int] = None  # None before a chunk's size
+        self._lines = b""  # the part of a streamed body that read_lines has not returned
 
     @property
     def reusable(self) -> bool:
@@ -81,13 +84,17 @@ class Connection:
         self._persistent = False
         self.sock.close()
 
-    def request(self, attempt: Attempt, data: bytes) -> int:
+    def request(self, attempt: Attempt, data: bytes) -> Steps[int]:
         """Sends a request, and returns the status of the response."""
         self._output = data
         while self._output:
-            attempt.block(self._send)
+            yield from attempt.block(self._send, writes=True)
         for _ in range(_MAX_EXTRAS):
-            status = self._read_head(attempt)
+            if not self._input and not (yield from attempt.block(self._receive)):
+                raise RemoteDisconnected("the connection was closed without a response")
+            if not b"HTTP/".startswith(self._input[:5]):  # another protocol may send no "head"
+                raise BadStatusLine(repr(self._input[:100]))
+            status = self._parse_head((yield from self._read_until(attempt, _HEAD_END)))
             if status >= 200:
                 break
         else:
@@ -96,37 +103,35 @@ class Connection:
             self._left = 0
         return status
 
-    def read_body(self, attempt: Attempt) -> bytes:
+    def read_body(self, attempt: Attempt) -> Steps[bytes]:
         body = b""
         while self._left != 0:
-            body += self._read_part(attempt)
+            body += yield from self._read_part(attempt)
             if len(body) > MAX_RESPONSE:
                 raise HTTPException("the response is too large")
         return body
 
-    def read_line(self, attempt: Attempt) -> Optional[bytes]:
-        """Returns the next line of the body, or None at its end."""
+    def read_lines(self, attempt: Attempt) -> Steps[Optional[list[bytes]]]:
+        """Returns the next complete lines of the body, or None at its end."""
         while b"\n" not in self._lines:
             if self._left == 0:
+                self._lines = b""
                 return None
             if len(self._lines) > MAX_RESPONSE:
                 raise HTTPException("a line of the response is too large")
-            self._lines += self._read_part(attempt)
-        line, _, self._lines = self._lines.partition(b"\n")
-        return line
+            self._lines += yield from self._read_part(attempt)
+        lines = self._lines.split(b"\n")
+        self._lines = lines.pop()
+        return lines
 
-    def _read_head(self, attempt: Attempt) -> int:
-        if not self._input and not attempt.block(self._receive):
-            raise RemoteDisconnected("the connection was closed without a response")
-        if not b"HTTP/".startswith(self._input[:5]):  # another protocol may never end its "head"
-            raise BadStatusLine(repr(self._input[:100]))
-        head = self._read_until(attempt, _HEAD_END)
+    def _parse_head(self, head: bytes) -> int:
         start = _STATUS.match(head)
         if start is None:
             raise BadStatusLine(repr(head[:100]))
         fields = dict(_FIELDS.findall(head.lower()))
         length = fields.get(b"content-length", b"").strip()
         self.cluster_id = fields.get(b"coordd-cluster", b"").strip().decode("ascii", "ignore")
+        self.media_type = fields.get(b"content-type", b"").strip()
         self.from_node = b"x-content-type-options" in fields  # every release sends it
         self._persistent = start[1] == b"1" and b"close" not in fields.get(b"connection", b"")
         self._chunked = b"chunked" in fields.get(b"transfer-encoding", b"")
@@ -138,51 +143,64 @@ class Connection:
             raise HTTPException(f"invalid Content-Length {length[:100]!r}")
         return int(start[2])
 
-    def _read_part(self, attempt: Attempt) -> bytes:
+    def _read_part(self, attempt: Attempt) -> Steps[bytes]:
+        """Returns the part of the body that has arrived."""
         if self._chunked:
-            return self._read_chunk(attempt)
-        if self._left is not None:
-            part = self._read_exactly(attempt, self._left)
-            self._left = 0
-            return part
-        self._persistent = False
-        if not self._input and not attempt.block(self._receive):
-            self._left = 0
-        part, self._input = self._input, b""
+            return (yield from self._read_chunk(attempt))
+        if self._left is None:
+            self._persistent = False
+            if not self._input and not (yield from attempt.block(self._receive)):
+                self._left = 0
+            return self._take(len(self._input))
+        if not self._input:
+            yield from self._read_more(attempt)
+        part = self._take(self._left)
+        self._left -= len(part)
         return part
 
-    def _read_chunk(self, attempt: Attempt) -> bytes:
-        line = self._read_until(attempt, _LINE_END)
-        match = _CHUNK_SIZE.match(line)
-        if match is None:
-            raise HTTPException(f"invalid chunk size {line[:100]!r}")
-        chunk = self._read_exactly(attempt, int(match[1], 16))
-        if not chunk:
-            if all(self._read_until(attempt, _LINE_END) for _ in range(_MAX_EXTRAS)):
-                raise HTTPException("the response has too many trailers")
-            self._left = 0
-        elif self._read_exactly(attempt, 2) != b"\r\n":
-            raise HTTPException("a chunk of the response exceeds its size")
-        return chunk
+    def _read_chunk(self, attempt: Attempt) -> Steps[bytes]:
+        if self._chunk_left == 0:
+            while len(self._input) < 2:
+                yield from self._read_more(attempt)
+            if self._take(2) != b"\r\n":
+                raise HTTPException("a chunk of the response exceeds its size")
+        if not self._chunk_left:
+            line = yield from self._read_until(attempt, _LINE_END)
+            match = _CHUNK_SIZE.match(line)
+            if match is None:
+                raise HTTPException(f"invalid chunk size {line[:100]!r}")
+            self._chunk_left = int(match[1], 16)
+            if self._chunk_left == 0:
+                yield from self._skip_trailers(attempt)
+                return b""
+        if not self._input:
+            yield from self._read_more(attempt)
+        part = self._take(self._chunk_left)
+        self._chunk_left -= len(part)
+        return part
 
-    def _read_until(self, attempt: Attempt, separator: re.Pattern[bytes]) -> bytes:
-        while (found := separator.search(self._input)) is None:
-            if len(self._input) > _MAX_HEAD:
-                raise HTTPException("the headers of the response are too large")
-            self._read_more(attempt)
-        text, self._input = self._input[:found.start()], self._input[found.end():]
-        return text
+    def _skip_trailers(self, attempt: Attempt) -> Steps[None]:
+        for _ in range(_MAX_EXTRAS):
+            if not (yield from self._read_until(attempt, _LINE_END)):
+                self._chunk_left = None
+                self._left = 0
+                return
+        raise HTTPException("the response has too many trailers")
 
-    def _read_exactly(self, attempt: Attempt, size: int) -> bytes:
-        if size > MAX_RESPONSE:
-            raise HTTPException("the response is too large")
-        while len(self._input) < size:
-            self._read_more(attempt)
+    def _take(self, size: int) -> bytes:
         data, self._input = self._input[:size], self._input[size:]
         return data
 
-    def _read_more(self, attempt: Attempt) -> None:
-        if not attempt.block(self._receive):
+    def _read_until(self, attempt: Attempt, separator: re.Pattern[bytes]) -> Steps[bytes]:
+        while (found := separator.search(self._input)) is None:
+            if len(self._input) > _MAX_HEAD:
+                raise HTTPException("the headers of the response are too large")
+            yield from self._read_more(attempt)
+        text, self._input = self._input[:found.start()], self._input[found.end():]
+        return text
+
+    def _read_more(self, attempt: Attempt) -> Steps[None]:
+        if not (yield from attempt.block(self._receive)):
             raise HTTPException("the response is truncated")
 
     def _send(self, timeout: float) -> None:

@@ -17,9 +17,11 @@ from ._attempt import Call
 from ._cluster import Cluster
 from ._core import Core
 from ._errors import CoorddError, error
+from ._gate import Gate
 from ._node import Json, Mismatch, expect
 from ._policy import ErrorClass, classify
-from ._runtime import process, processes, reraise_interrupt
+from ._runtime import Flag, process, processes, reraise_interrupt
+from ._steps import WHICH_RUNNER, Steps, Wait, run
 from ._time import monotonic, wall_ns
 
 T = TypeVar("T")
@@ -27,6 +29,7 @@ T = TypeVar("T")
 _SESSION_USE = 60.0  # how long one session serves allocations
 _MAX_RANGE = 1_000_000  # a node shortens a range to the sequence's max_range
 _GATE_GRACE = 0.5  # lets an earlier call end, whose error explains the timeout
+_GATE_POLL = 0.005
 _MAX_SNOWFLAKES = 1000  # in one request
 _MAX_NEW_DOMAIN = 32767  # only a restore or a recovery gives a cluster a higher ID domain
 
@@ -96,6 +99,8 @@ class Range:
         self.filled = self.opened = -math.inf
         self.session: Json = {}  # with the last `seq`
         self._gates: dict[object, threading.RLock] = {}
+        self._queues: dict[object, Gate] = {}  # of each runner's jobs, which share one thread
+        self._served = 0.0  # the end of the latest allocation that the cluster did not delay
         self._filling = False
         self._latest = Call()  # of the latest allocation
 
@@ -106,21 +111,44 @@ class Range:
             return block.lo + index * block.step, block
         return None
 
-    def take(self) -> Drawn:
-        """Returns a number within one timeout, which includes the time behind other calls."""
+    def take(self) -> Steps[Drawn]:
+        """Returns a number. The timeout includes the time behind calls that the cluster delays."""
+        start, runner = monotonic(), (yield WHICH_RUNNER)
+        if runner is None:
+            return (yield from self._take(start, blocks=True))
+        queue = self._queues.get(runner) or self._queues.setdefault(runner, Gate(1))
+        member = object()
+        try:
+            turn = queue.enter(member)
+            while turn is not None and not (yield Wait(turn, self._patience(start))):
+                if self._patience(start) <= 0:
+                    raise self._queue_error()
+            return (yield from self._take(start, blocks=False))
+        finally:
+            queue.leave(member)
+
+    def _deadline(self, start: float) -> float:
+        return max(start, self._served) + self.core.timeout
+
+    def _patience(self, start: float) -> float:
+        return min(self._deadline(start) + _GATE_GRACE - monotonic(), threading.TIMEOUT_MAX)
+
+    def _take(self, start: float, blocks: bool) -> Steps[Drawn]:
         drawn = self.cached()
         if drawn is not None:
             return drawn
-        deadline = monotonic() + self.core.timeout
-        limit = min(self.core.timeout + _GATE_GRACE, threading.TIMEOUT_MAX)
         # A monkey patch replaces threading.Lock, and then needs a gate of its own kind.
         gate = self._gates.setdefault(threading.Lock, threading.RLock())
         try:
-            entered = gate.acquire(timeout=limit)
+            entered = False
+            while not entered and (left := self._patience(start)) > 0:
+                entered = gate.acquire(timeout=left) if blocks else gate.acquire(blocking=False)
+                if not entered:
+                    yield Wait(Flag(), _GATE_POLL)
             drawn = self.cached()
-            if drawn is None and (not entered or monotonic() >= deadline):
+            if drawn is None and (not entered or monotonic() >= self._deadline(start)):
                 raise self._queue_error()
-            return drawn or self._fill(Call(deadline=deadline))
+            return drawn or (yield from self._fill(Call(deadline=self._deadline(start))))
         finally:
             try:  # `entered` would be unset after an interrupt that directly follows the acquire
                 gate.release()
@@ -134,13 +162,15 @@ class Range:
             return error("TIMEOUT", message, True)
         return error(cause.code, f"{message}: {cause.message}", cause.retryable, cause.details)
 
-    def _fill(self, call: Call) -> Drawn:
+    def _fill(self, call: Call) -> Steps[Drawn]:
         """Allocates a range and returns its first number. A signal handler may re-enter."""
         nested, before = self._filling, self.block
         try:
             self._filling = True
             self._latest = call
-            block = self._allocate(call, nested)
+            block = yield from self._allocate(call, nested)
+            if call.cause is None:
+                self._served = monotonic()
         finally:
             if not nested:
                 self._filling = False
@@ -150,7 +180,7 @@ class Range:
                 self.last_ranges[self.name] = block
         return block.lo, block
 
-    def _allocate(self, call: Call, nested: bool) -> Block:
+    def _allocate(self, call: Call, nested: bool) -> Steps[Block]:
         now = monotonic()
         if now - self.filled < 1:
             self.size *= 2
@@ -168,10 +198,10 @@ class Range:
                 if self.purpose == "UUID7":
                     self.max_size = self.max_size or _MAX_RANGE
                 elif not self.max_size or self._earlier_range():
-                    self._describe(call)
+                    yield from self._describe(call)
                 size = self.size = max(1, min(self.size, self.max_size))
-                block = self._request(call, size, nested)
-                self._check_continues(call, block.lo, block.step)
+                block = yield from self._request(call, size, nested)
+                yield from self._check_continues(call, block.lo, block.step)
             except CoorddError as err:
                 reraise_interrupt(err)
                 if classify(err) is ErrorClass.OTHER_CLUSTER and cluster.successor:
@@ -192,7 +222,7 @@ class Range:
         last = self.last_ranges.get(self.name) if self.purpose == "NUMBER" else None
         return last if last is not None and last.cluster is not self.cluster else None
 
-    def _check_continues(self, call: Call, first: Optional[int], step: int) -> None:
+    def _check_continues(self, call: Call, first: Optional[int], step: int) -> Steps[None]:
         """Raises unless an operator has set the sequence past the range of a replaced cluster.
 
         `first` proves nothing by itself, because other clients also move a sequence that began
@@ -204,29 +234,26 @@ class Range:
         if first is None:
             raise last.repeat_error(self.name, _CREATE)
         same_direction = step * last.step > 0
-        if not same_direction or not (last.precedes(self.start) or self._was_restored(call)):
+        if not same_direction or not (last.precedes(self.start)
+                                      or (yield from self._was_restored(call))):
             raise last.repeat_error(self.name, _RECREATE)
         if not last.precedes(first):
             raise last.repeat_error(self.name, _ADVANCE)
 
-    def _was_restored(self, call: Call) -> bool:
+    def _was_restored(self, call: Call) -> Steps[bool]:
         if self.restored is None:
             # Not the range's session, which an interrupted request may be using.
-            _, domain = self._new_session(call)
+            _, domain = yield from self._new_session(call)
             self.restored = domain > _MAX_NEW_DOMAIN
         return self.restored
 
     def _send(self, call: Call, method: str, path: str, params: Json, parse: Callable[[Json], T],
-              headers: Optional[dict[str, str]] = None) -> T:
+              headers: Optional[dict[str, str]] = None) -> Steps[T]:
         call.only_in = self.cluster
         return self.core.request(method, path, params, parse, headers, call)
 
-    def _request(self, call: Call, size: int, nested: bool) -> Block:
-        """Allocates exactly once, however often the request is sent.
-
-        An idempotency key would cost the cluster a session for each number of a strict sequence,
-        so requests are numbered in one session instead.
-        """
+    def _request(self, call: Call, size: int, nested: bool) -> Steps[Block]:
+        """Allocates a range, and checks that it belongs to the sequence."""
         cluster = self.cluster
 
         def parse(response: Json) -> Block:
@@ -234,27 +261,42 @@ class Range:
             if not 1 <= count <= size:
                 raise Mismatch(f"received {count} numbers, but requested {size}")
             sequence_id = int(response["sequence_id"])
-            if sequence_id != self.sequence_id and self.purpose != "UUID7":
-                # A sequence that was deleted and created again has a new ID.
-                self._describe(Call(deadline=call.deadline))
-            expect("sequence ID", sequence_id, self.sequence_id)
+            if self.purpose == "UUID7" or described:
+                expect("sequence ID", sequence_id, self.sequence_id)
             return Block(int(response["lo"]), count, int(response["step"]),
                          int(response["domain"]), sequence_id, itertools.count(1), cluster)
 
+        described = False
+        block = yield from self._request_once(call, size, nested, parse)
+        if block.sequence != self.sequence_id:  # as after a sequence was deleted and created again
+            yield from self._describe(Call(deadline=call.deadline))
+        if block.sequence == self.sequence_id:
+            return block
+        described = True
+        return (yield from self._request_once(call, size, nested, parse))
+
+    def _request_once(self, call: Call, size: int, nested: bool,
+                      parse: Callable[[Json], Block]) -> Steps[Block]:
+        """Allocates exactly once, however often the request is sent.
+
+        An idempotency key would cost the cluster a session for each number of a strict sequence,
+        so requests are numbered in one session instead.
+        """
         path = self.path + "/alloc"
         params = {"count": size, "min_count": 1, "purpose": self.purpose}
         if self.purpose != "NUMBER":  # a gap between UUIDs is harmless
-            return self._send(call, "POST", path, params, parse)
+            return (yield from self._send(call, "POST", path, params, parse))
         if nested or self.process is not process():  # another request may be using the session
             key = {"Idempotency-Key": secrets.token_hex(16)}
-            return self._send(call, "POST", path, params, parse, key)
+            return (yield from self._send(call, "POST", path, params, parse, key))
         while True:
             reused = monotonic() - self.opened < _SESSION_USE
             if not reused:
-                self._open_session(call)
+                yield from self._open_session(call)
             self.session["seq"] += 1
             try:
-                return self._send(call, "POST", path, {**params, **self.session}, parse)
+                numbered = {**params, **self.session}
+                return (yield from self._send(call, "POST", path, numbered, parse))
             except CoorddError as err:
                 reraise_interrupt(err)
                 # DENIED: another client has the session's ID, in a cluster that was not reported.
@@ -263,12 +305,12 @@ class Range:
                     raise
                 self.opened = -math.inf
 
-    def _open_session(self, call: Call) -> None:
+    def _open_session(self, call: Call) -> Steps[None]:
         now = monotonic()
-        self.session, _ = self._new_session(call)
+        self.session, _ = yield from self._new_session(call)
         self.opened = now
 
-    def _new_session(self, call: Call) -> tuple[Json, int]:
+    def _new_session(self, call: Call) -> Steps[tuple[Json, int]]:
         """Returns a session, and the ID domain of its cluster."""
         secret = secrets.token_hex(16)  # hex is valid base64
         ttl = min(_SESSION_USE + 2 * self.core.timeout, 86_400)  # outlasts the last retry
@@ -281,7 +323,7 @@ class Range:
 
         return self._send(call, "POST", "/sessions", params, parse)
 
-    def _describe(self, call: Call) -> None:
+    def _describe(self, call: Call) -> Steps[None]:
         """Reads the settings of the sequence, and creates the sequence if necessary."""
 
         def parse(response: Json) -> Json:
@@ -296,19 +338,20 @@ class Range:
         while True:
             for method in ("GET", "POST"):
                 try:
-                    info = self._send(call, method, self.path, {}, parse)
+                    info = yield from self._send(call, method, self.path, {}, parse)
                 except CoorddError as err:
                     reraise_interrupt(err)
                     if err.code not in ("SEQ_NOT_FOUND", "SEQ_CONFLICT"):  # created concurrently
                         raise
                     self.cycles = False
-                    self._check_continues(call, None, 0)  # a new sequence would start again
+                    yield from self._check_continues(call, None, 0)  # a new one would start again
                 else:
                     if info.get("restored"):  # the allocation fails with RESTORED
                         self.restored = True
                     elif self._earlier_range():
                         # Before the allocation, so that failing calls do not advance the sequence.
-                        self._check_continues(call, int(info["next"]), int(info["step"]))
+                        yield from self._check_continues(call, int(info["next"]),
+                                                         int(info["step"]))
                     return
 
 
@@ -335,7 +378,7 @@ class Source:
             return block.lo + index * block.step, block
         return None
 
-    def take(self) -> Drawn:
+    def take(self) -> Steps[Drawn]:
         return self.range().take()
 
     def number(self) -> int:
@@ -346,7 +389,7 @@ class Source:
             index = next(block.drawn)
             if index < block.size and not block.cluster.successor:
                 return block.lo + index * block.step
-        return self.take()[0]
+        return run(self.take())[0]
 
     def uuid7(self, drawn: Drawn) -> uuid.UUID:
         n, block = drawn
@@ -400,9 +443,10 @@ def uuid8(drawn: Drawn) -> uuid.UUID:
     return _uuid(_uuid8_high(n >> 8, block.domain, block.sequence) ^ _uuid8_low(n & 0xFF))
 
 
-def snowflakes(core: Core, pool: str, count: int) -> list[int]:
+def snowflakes(core: Core, pool: str, count: int) -> Steps[list[int]]:
     """Requests snowflakes. The client caches none, because each contains a timestamp."""
     ids: list[int] = []
+    count = _args.integer("count", count, 1)
     while len(ids) < count:
         size = min(count - len(ids), _MAX_SNOWFLAKES)
 
@@ -410,6 +454,6 @@ def snowflakes(core: Core, pool: str, count: int) -> list[int]:
             expect("count", len(response["ids"]), size)
             return [int(text) for text in response["ids"]]
 
-        ids += core.request("POST", "/ids", {"format": "snowflake", "pool": pool, "count": size},
-                            parse)
+        params = {"format": "snowflake", "pool": pool, "count": size}
+        ids += yield from core.request("POST", "/ids", params, parse)
     return ids

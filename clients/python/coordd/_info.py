@@ -10,6 +10,7 @@ from ._attempt import Call
 from ._cluster import Cluster
 from ._core import Core
 from ._node import Json, expect
+from ._steps import Steps, run
 from ._time import SECOND
 
 
@@ -41,7 +42,7 @@ def _parse_lock(lock: Json) -> LockInfo:
     return LockInfo(lock["name"], lock["state"], holders, int(lock["waiting"]))
 
 
-def lock_info(core: Core, name: str) -> LockInfo:
+def lock_info(core: Core, name: str) -> Steps[LockInfo]:
     def parse(response: Json) -> LockInfo:
         expect("lock", response["lock"]["name"], name)
         return _parse_lock(response["lock"])
@@ -64,14 +65,14 @@ class LockPages:
 
     def __iter__(self) -> Iterator[LockInfo]:
         while self.more:
-            yield from self.read(Call())
+            yield from run(self.read(Call()))
 
-    def read(self, call: Call) -> list[LockInfo]:
+    def read(self, call: Call) -> Steps[list[LockInfo]]:
         def parse(response: Json) -> tuple[list[LockInfo], str]:
             return [_parse_lock(lock) for lock in response["locks"]], response["next_page_token"]
 
         call.only_in = self._cluster
-        locks, token = self._core.request("GET", "/locks", self._query, parse, call=call)
+        locks, token = yield from self._core.request("GET", "/locks", self._query, parse, call=call)
         self._cluster = call.cluster
         self._query["page"] = token
         self.more = bool(token)

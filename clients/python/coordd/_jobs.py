@@ -11,7 +11,8 @@ from typing import Awaitable, Callable, Generic, Optional, TypeVar, Union
 
 from . import _args
 from ._acquire import JobDone, Spec, acquire
-from ._aio import AsyncLock, cancellations, discard_hold, finish_in_thread, in_thread, unwrapped
+from ._aio import (AsyncLock, cancellations, discard_hold, finish_in_background, in_background,
+                   unwrapped)
 from ._args import Duration, format_duration
 from ._attempt import Call
 from ._cancel import cancel_on
@@ -22,6 +23,7 @@ from ._lock import Lock
 from ._node import Json, expect
 from ._policy import ErrorClass, Retry, classify, undecided
 from ._runtime import log, reraise_interrupt
+from ._steps import Steps, run
 from ._time import SECOND, monotonic, wall_ns
 
 T = TypeVar("T")
@@ -162,7 +164,7 @@ class Once:
         self._warnings: list[str] = []
 
     def run(self, fn: Callable[[Job], T]) -> JobResult[T]:
-        job = self._begin(Call(), lambda hold: Job(hold, self._stable_key))
+        job = run(self._begin(Call(), lambda hold: Job(hold, self._stable_key)))
         if not isinstance(job, Job):
             return self._result(False, None, job)
         with job:
@@ -173,13 +175,14 @@ class Once:
             except BaseException as err:
                 job._hold.failure = _failure_reason(err)
                 raise
-            return self._finish(job._hold, value)
+            return run(self._finish(job._hold, value))
 
     async def run_async(self, fn: Callable[[AsyncJob], Awaitable[T]],
                         cancel_on_loss: bool) -> JobResult[T]:
         task = asyncio.current_task()
         earlier_cancellations = cancellations(task)
-        hold = await in_thread(lambda call: self._begin(call, unwrapped), discard_hold)
+        call = Call()
+        hold = await in_background(self._core, self._begin(call, unwrapped), call, discard_hold)
         if not isinstance(hold, Hold):
             return self._result(False, None, hold)
         job = await AsyncJob(hold, self._stable_key, cancel_on_loss).__aenter__()
@@ -190,12 +193,12 @@ class Once:
             hold.failure = _failure_reason(err)
             await job.__aexit__(type(err))
             raise
-        # The work is done: from here on the thread owns the hold, and no cancellation stops it.
+        # The work is done: from here on the runner owns the hold, and no cancellation stops it.
         job._stop_canceller()
         job._close_block()
         cancelled = cancellations(task) > earlier_cancellations
         with hold.state.busy():
-            return await finish_in_thread(lambda: self._finish(job._hold, value, cancelled))
+            return await finish_in_background(self._core, self._finish(hold, value, cancelled))
 
     def _result(self, ran: bool, value: Optional[T], mark: Optional[Mark]) -> JobResult[T]:
         return JobResult(ran, self._stable_key, value, mark, "; ".join(self._warnings) or None)
@@ -212,12 +215,13 @@ class Once:
         if self._select.get("by_time") and self._by_time is None:
             self._warn(_BY_TIME_IGNORED)
 
-    def _begin(self, call: Call, wrap: Callable[[Hold], T]) -> Union[T, Mark, None]:
+    def _begin(self, call: Call, wrap: Callable[[Hold], T]) -> Steps[Union[T, Mark, None]]:
         """Returns the job's lock, or its mark if the job is done."""
         if self._retry is None:
             call.deadline = self._start + self._core.timeout
-        with self._core.cancellable(call), cancel_on(self._spec.cancel, call, self._spec.name):
-            mark = self._with_fallback(lambda: self._resolve(call))
+        core, spec = self._core, self._spec
+        with core.cancellable(call), cancel_on(core, spec.cancel, call, spec.name):
+            mark = yield from self._with_fallback(lambda: self._resolve(call))
         if mark is not None:
             return mark
 
@@ -225,32 +229,33 @@ class Once:
             self._apply(hold.notes)
             return wrap(hold)
 
-        def start() -> T:
+        def start() -> Steps[T]:
             try:
-                return acquire(self._core, self._lock_spec(self._age), call, granted, self._retry)
+                return (yield from acquire(core, self._lock_spec(self._age), call, granted,
+                                           self._retry))
             except CoorddError as err:
                 reraise_interrupt(err)
                 if err.code != "BAD_REQUEST":
                     raise
             # Nodes before 0.5.0 reject the age.
-            return acquire(self._core, self._lock_spec(dict), call, granted, self._retry)
+            return (yield from acquire(core, self._lock_spec(dict), call, granted, self._retry))
 
         try:
-            return self._with_fallback(start)
+            return (yield from self._with_fallback(start))
         except JobDone as done:
             self._apply(done.notes)
             return _mark(done.mark)
 
-    def _with_fallback(self, step: Callable[[], T]) -> T:
+    def _with_fallback(self, step: Callable[[], Steps[T]]) -> Steps[T]:
         """Retries a rejected step without `by_time`, which nodes before 0.4.0 do not support."""
         try:
-            return step()
+            return (yield from step())
         except CoorddError as err:
             reraise_interrupt(err)
             if err.code != "BAD_REQUEST" or self._by_time is None:
                 raise
         self._by_time = None
-        return step()
+        return (yield from step())
 
     def _elapsed(self) -> str:
         return f"{int((monotonic() - self._start) * 1000)}ms"
@@ -280,13 +285,13 @@ class Once:
         size = len(text.encode(errors="surrogatepass"))
         return extended if size <= _MAX_METADATA_BYTES else metadata
 
-    def _resolve(self, call: Call) -> Optional[Mark]:
+    def _resolve(self, call: Call) -> Steps[Optional[Mark]]:
         """Fixes the key, so that a long wait cannot move the call to a later period or run.
 
         The cluster also validates `keep` here, before the work.
         """
         try:
-            self._key, notes, mark = self._core.request(
+            self._key, notes, mark = yield from self._core.request(
                 "GET", self._spec.path, self._query, self._parse_state, call=call,
                 retry=self._retry)
         except CoorddError as err:
@@ -297,7 +302,7 @@ class Once:
             self._apply(notes)
             return mark
         self._send_time = False  # release 0.2.0 rejects `time`
-        return self._resolve(call)
+        return (yield from self._resolve(call))
 
     def _query(self) -> Json:
         query = {**self._select, **self._keep}
@@ -318,7 +323,7 @@ class Once:
             expect("job", (mark.name, mark.key), (self._spec.name, key))
         return key, JobNotes.of(response), mark
 
-    def _finish(self, hold: Hold, value: T, cancelled: bool = False) -> JobResult[T]:
+    def _finish(self, hold: Hold, value: T, cancelled: bool = False) -> Steps[JobResult[T]]:
         """Marks the key and releases the lock, in one log entry."""
         core, call = self._core, Call(hold.cluster)
         with hold.state.busy():
@@ -326,10 +331,10 @@ class Once:
                 hold.remaining()
                 if not hold.end_by_release():
                     hold.check()
-                _, mark = core.transport.send(
+                _, mark = yield from core.transport.send(
                     call, "POST", hold.path + "/done", {"key": self._key, **self._keep},
                     self._parse_done, headers=hold.release_headers,
-                    timeout=max(hold.ttl, core.timeout))
+                    timeout=max(hold.ttl, core.timeout), urgent=True)
                 hold.freed = True
                 if cancelled:
                     self._warn(_MARKED_AFTER_CANCEL)
@@ -338,7 +343,7 @@ class Once:
                 hold.failure = _unmarked_reason(hold, err)
                 raise self._unmarked(err, call) from None
             finally:
-                hold.free(0)
+                hold.free_in_background()
         return self._result(True, value, mark)
 
     def _parse_done(self, response: Json) -> Optional[Mark]:

@@ -79,7 +79,7 @@ class BaseLock:
             if hold.blocks and hold.blocks[-1] is block:
                 hold.blocks.pop()
             if not hold.blocks and hold.entered.get("by", caller()) is caller():
-                hold.release(block=False)
+                hold.discard()
             raise
 
     def _close_block(self) -> bool:
@@ -155,7 +155,7 @@ class Lock(BaseLock):
         except BaseException:  # an interrupt must not leave the lock held
             if outermost:
                 self._hold.blocks.clear()
-                self._hold.release(block=False)
+                self._hold.discard()
             raise
         if kind is None:
             self._raise_if_lost()

@@ -1,7 +1,7 @@
 """Detects a frozen node. The JavaScript client follows the same rules.
 
 A frozen node and a queued request are both silent, so a timeout cannot separate them. While a node
-has slow attempts, one thread probes the node instead. If a probe is late, and another node responds
+has slow attempts, one job probes the node instead. If a probe is late, and another node responds
 first, the monitor interrupts the attempts. Their retries keep their keys and queue positions.
 
 A single address may be a load balancer, whose probes and requests reach different nodes. There, a
@@ -10,13 +10,13 @@ second connection replaces the other node, and a late attempt is also interrupte
 
 from __future__ import annotations
 
-import functools
-from typing import Callable
+from typing import Callable, Optional
 
 from ._attempt import Attempt, Call, reraise_foreign
 from ._errors import CoorddError
 from ._node import FAILURES, Latency, Node
-from ._runtime import Flag, in_uwsgi_master, nap, process, spawn
+from ._runtime import Flag, in_uwsgi_master, process
+from ._steps import Steps, Wait
 from ._time import monotonic
 
 _INTERVAL = 0.4
@@ -36,13 +36,14 @@ class Monitor:
     """Watches the slow attempts of one process and scheduler at one node."""
 
     def __init__(self, node: Node, nodes: list[Node], latency: Latency,
-                 prefer: Callable[[Node, Node], object]) -> None:
+                 prefer: Callable[[Node, Node], object],
+                 start: Callable[[Steps[None]], object]) -> None:
         """`latency` is that of requests. `prefer(frozen, other)` redirects later requests."""
-        self._node, self._latency, self._prefer = node, latency, prefer
+        self._node, self._latency, self._prefer, self._start = node, latency, prefer, start
         self._others = list({n.url: n for n in nodes if n.url != node.url}.values())
         self._process = process()
         self._attempts: set[Attempt] = set()
-        self._role: dict[str, object] = {}  # the thread that probes
+        self._role: dict[str, object] = {}  # the job that probes
         self._probed = 0.0
 
     def watch(self, attempt: Attempt) -> None:
@@ -51,7 +52,7 @@ class Monitor:
             return
         self._attempts.add(attempt)
         if not self._role:
-            spawn(self._run)
+            self._start(self._run())
 
     def _pending(self) -> set[Attempt]:
         if self._process is not process():
@@ -62,19 +63,20 @@ class Monitor:
                 self._attempts.discard(attempt)
         return self._attempts.copy()
 
-    def _run(self) -> None:
+    def _run(self) -> Steps[None]:
         me = object()
-        # The outer loop picks up an attempt that was added while this thread still had the role.
-        while self._pending() and self._role.setdefault("thread", me) is me:
+        # The outer loop picks up an attempt that was added while this job still had the role.
+        while self._pending() and self._role.setdefault("job", me) is me:
             try:
                 while pending := self._pending():
                     began = monotonic()
                     if began >= self._next_probe(pending):
                         self._probed = began
-                        self._check()
-                    nap(began + (_INTERVAL if self._others else _BALANCER_INTERVAL) - monotonic())
+                        yield from self._check()
+                    interval = _INTERVAL if self._others else _BALANCER_INTERVAL
+                    yield Wait(Flag(), began + interval - monotonic())
             finally:
-                del self._role["thread"]
+                del self._role["job"]
 
     def _next_probe(self, pending: set[Attempt]) -> float:
         """A single address is often a proxy, which logs each probe of an idle standby."""
@@ -82,12 +84,12 @@ class Monitor:
             return 0.0
         return max(self._probed, min(attempt.began for attempt in pending)) + _IDLE_INTERVAL
 
-    def _check(self) -> None:
+    def _check(self) -> Steps[None]:
         done = Flag()
         probe = Attempt(Call(), _PROBE_TIMEOUT, _PROBE_TIMEOUT, lambda p: self._suspect(p, done))
         probe.slow_after = min(self._node.latency.limit(_PROBE_LATE), _MAX_PROBE_LATE)
         try:
-            alive = _is_alive(self._node, probe)
+            alive = yield from is_alive(self._node, probe)
         finally:
             done.set()
         if alive and not probe.slow and not self._others:
@@ -98,15 +100,15 @@ class Monitor:
         if not self._others:
             self._node.avoid(probe)  # a new connection may reach another node
         for other in self._others or [self._node]:
-            spawn(functools.partial(self._compare, other, probe, done))
+            self._start(self._compare(other, probe, done))
 
-    def _compare(self, other: Node, probe: Attempt, done: Flag) -> None:
+    def _compare(self, other: Node, probe: Attempt, done: Flag) -> Steps[None]:
         began = monotonic()
-        if not _is_alive(other, Attempt(Call(), _PROBE_TIMEOUT, _PROBE_TIMEOUT)):
+        if not (yield from is_alive(other)):
             return
-        done.wait(monotonic() - began)  # the client or the network may have delayed both probes
+        yield Wait(done, monotonic() - began)  # the client or the network may have delayed both
         # The late probe continues, so that its response can raise the node's limit.
-        while not done.wait(_RECHECK) and self._process is process():
+        while not (yield Wait(done, _RECHECK)) and self._process is process():
             self._prefer(self._node, other)
             self._interrupt(_MIN_AGE, spare_queued=False)
             if other is self._node:
@@ -123,9 +125,10 @@ class Monitor:
             attempt.interrupt()
 
 
-def _is_alive(node: Node, probe: Attempt) -> bool:
+def is_alive(node: Node, probe: Optional[Attempt] = None) -> Steps[bool]:
+    probe = probe or Attempt(Call(), _PROBE_TIMEOUT, _PROBE_TIMEOUT)
     try:
-        status = node.probe(probe)
+        status = yield from node.probe(probe)
     except (CoorddError, *FAILURES) as err:
         reraise_foreign(err)
         return False

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Callable, Coroutine, Generic, Optional, T
 
 from . import _args
 from ._acquire import Spec, acquire
-from ._aio import AsyncLock, acquire_async, enter_block, in_thread
+from ._aio import AsyncLock, acquire_async, enter_block, in_background
 from ._args import Duration
 from ._attempt import Call
 from ._blocks import Blocks, Site
@@ -20,6 +20,7 @@ from ._errors import Locked, WaitTimeout
 from ._info import lock_info
 from ._lock import ASYNC_REMEDY, BaseLock, Lock
 from ._runtime import caller, reraise_interrupt, running_loop
+from ._steps import run
 
 F = TypeVar("F", bound=Callable[..., Any])
 L = TypeVar("L", bound=BaseLock)
@@ -83,7 +84,7 @@ class _BaseMutex(Generic[L]):
     def _acquire(self, spec: Spec) -> Lock:
         self._reject_deadlock(spec, caller())
         self._reject_blocking_the_holder(spec)
-        return acquire(self._core, spec, Call(), Lock)
+        return run(acquire(self._core, spec, Call(), Lock))
 
     async def _acquire_async(self, spec: Spec, by: object = None) -> AsyncLock:
         self._reject_deadlock(spec, caller() if by is None else by)
@@ -152,7 +153,7 @@ class Mutex(_BaseMutex[Lock]):
             self._remember(lock, caller())
             return True
         except BaseException:
-            lock._hold.release(block=False)
+            lock._hold.discard()
             raise
 
     def release(self) -> None:
@@ -164,7 +165,7 @@ class Mutex(_BaseMutex[Lock]):
 
     def locked(self) -> bool:
         """Reports whether any holder, in any process, keeps the lock from being acquired."""
-        return lock_info(self._core, self.name).state != "FREE"
+        return run(lock_info(self._core, self.name)).state != "FREE"
 
     def __enter__(self) -> Lock:
         site, lock = Site(), self._acquire(self._spec)
@@ -173,7 +174,7 @@ class Mutex(_BaseMutex[Lock]):
             return lock
         except BaseException:
             self._blocks.discard(site)
-            lock._hold.release(block=False)
+            lock._hold.discard()
             raise
 
     def __exit__(self, kind: Optional[type[BaseException]], *_: object) -> None:
@@ -229,7 +230,7 @@ class AsyncMutex(_BaseMutex[AsyncLock]):
 
     async def locked(self) -> bool:
         """Reports whether any holder, in any process, keeps the lock from being acquired."""
-        return (await in_thread(lambda _: lock_info(self._core, self.name))).state != "FREE"
+        return (await in_background(self._core, lock_info(self._core, self.name))).state != "FREE"
 
     def __aenter__(self) -> Coroutine[Any, Any, AsyncLock]:
         return enter_block(self._blocks, Site(), lambda: self._acquire_async(self._spec))

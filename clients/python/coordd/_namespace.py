@@ -13,6 +13,7 @@ from ._attempt import Call
 from ._core import Core
 from ._errors import CoorddError
 from ._runtime import in_uwsgi_master, log
+from ._steps import Steps
 
 _REMEDY = ("the client ignores the variable, and namespaces share no locks, jobs or sequences. "
            "Pass the same namespace= to connect, or unset the variable")
@@ -32,15 +33,15 @@ def check_namespace(core: Core, namespace: Optional[str], has_login: bool) -> No
         # A thread in uWSGI's master can block the workers that it forks.
         if not in_uwsgi_master() and pending.pop("lookup", False):
             core.transport.on_success = None
-            core.state().background(lambda: _look_up(core, variable))
+            core.state().background(_look_up(core, variable))
 
     core.transport.on_success = start_lookup
 
 
-def _look_up(core: Core, variable: str) -> None:
+def _look_up(core: Core, variable: str) -> Steps[None]:
     try:
-        _, in_use = core.transport.send(Call(), "GET", "/namespaces", {"limit": 1},
-                                        lambda response: str(response["current"]))
+        _, in_use = yield from core.transport.send(Call(), "GET", "/namespaces", {"limit": 1},
+                                                   lambda response: str(response["current"]))
     except CoorddError as err:
         log.warning("COORDD_NAMESPACE is %r, but the lookup of the user's namespace failed: %s; %s",
                     variable, err, _REMEDY)

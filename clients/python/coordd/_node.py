@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
-import encodings.idna  # noqa: F401  (getaddrinfo would import it lazily, which a signal can break)
 import errno
 import functools
 import http.client
 import itertools
 import json
+import os
 import re
 import socket
 import ssl
 import urllib.parse
-from typing import Any, Callable, NamedTuple, Optional, Protocol, TypeVar
+from typing import Any, Callable, NamedTuple, Optional, Protocol, Sequence, TypeVar
 
 from ._attempt import Attempt, Call, SocketAddress, reraise_foreign
 from ._cluster import Binding, Cluster, OtherCluster, read_body
 from ._errors import CoorddError, closed_error, error
 from ._http import Connection
-from ._runtime import in_native_pool, process, reraise_interrupt, resolve, scheduler, tls_turn
+from ._resolver import Resolver
+from ._runtime import in_native_pool, process, reraise_interrupt, scheduler, tls_turn
+from ._steps import Steps
 from ._time import monotonic
 from ._tls import TLS
 
@@ -26,7 +28,8 @@ T = TypeVar("T")
 Json = dict[str, Any]
 
 CONNECT_TIMEOUT = 2.0
-_MAX_IDLE = 64
+TIMED_OUT = "the request timed out"
+_MAX_OPEN = 28  # idle connections are closed to keep a client within this number
 _PATH_SAFE = "/%:@!$&'()*+,;="
 
 
@@ -42,13 +45,24 @@ class Mismatch(BadResponse):
     """The response belongs to another request."""
 
 
+class Queued(Exception):
+    """A poll has ended, and the wait keeps its place for one TTL."""
+
+
 # What a failed attempt raises, apart from CoorddError.
-FAILURES = (OSError, http.client.HTTPException, NoResponse, BadResponse, OtherCluster)
+FAILURES = (OSError, http.client.HTTPException, NoResponse, BadResponse, OtherCluster, Queued)
 
 
 def expect(what: str, got: object, wanted: object) -> None:
     if got != wanted:
         raise Mismatch(f"the response is for the {what} {got!r}, the request for {wanted!r}")
+
+
+class Reader(NamedTuple):
+    """Consumes a successful response of a media type while it arrives."""
+
+    media_type: bytes
+    consume: Callable[[Connection], Steps[None]]
 
 
 class Message(NamedTuple):
@@ -57,7 +71,7 @@ class Message(NamedTuple):
     method: str
     path: str
     body: str  # ASCII
-    headers: str  # each line ends with CRLF
+    headers: str  # beyond those of the Sender; each line ends with CRLF
 
 
 # Every release serves this path without a login, and without its disk or its peers.
@@ -68,6 +82,8 @@ class Sender(Protocol):
     """What a node needs from its Transport to keep requests within the client's cluster."""
 
     binding: Binding
+    nodes: list[Node]
+    header_lines: str
 
     def lookup(self, cluster: Cluster) -> Message: ...
 
@@ -92,15 +108,34 @@ def decode(status: int, data: bytes, parse: Callable[[Json], T]) -> T:
     """Parses a response, and raises it if it is an error."""
     try:
         response = json.loads(data.decode())
+    except ValueError as err:
+        reraise_interrupt(err)
+        raise _unexpected(status, data) from None
+    return interpret(status, response, parse, data)
+
+
+def interpret(status: int, response: Any, parse: Callable[[Json], T], data: bytes = b"") -> T:
+    try:
         if status == 200:
             return parse(response)
+        if status == 202 and response["state"] == "QUEUED":
+            raise Queued("unexpected response: the request is queued")
         failure = error_of(response, status)
     except (ValueError, LookupError, TypeError, AttributeError) as err:
         reraise_interrupt(err)
-        proxy = status in (408, 429, 500, 502, 503, 504)  # a proxy without a healthy node
-        kind = http.client.HTTPException if proxy else BadResponse
-        raise kind(f"unexpected response: status {status}, {data[:100]!r}") from None
+        raise _unexpected(status, data or json.dumps(response).encode()) from None
     raise failure
+
+
+def _unexpected(status: int, data: bytes) -> Exception:
+    proxy = status in (408, 429, 500, 502, 503, 504)  # a proxy without a healthy node
+    kind = http.client.HTTPException if proxy else BadResponse
+    return kind(f"unexpected response: status {status}, {data[:100]!r}")
+
+
+def is_definite(err: CoorddError) -> bool:
+    """Reports whether a rejected request has certainly not been executed."""
+    return err.code not in ("TIMEOUT", "OUTCOME_UNKNOWN")
 
 
 def error_of(response: Json, status: int) -> CoorddError:
@@ -160,6 +195,7 @@ class Node:
         self._base = urllib.parse.quote(url.path.rstrip("/"), _PATH_SAFE)
         default_port = 443 if url.scheme == "https" else 80
         self._port = default_port if url.port is None else url.port
+        self._resolver = Resolver(self._host, self._port)
         self._host_header = _host_header(self._host, self._port, default_port)
         self._tls = tls if url.scheme == "https" else None
         self._pools: dict[tuple[object, ...], list[Connection]] = {}
@@ -196,27 +232,37 @@ class Node:
         if address in self._ranks:
             self._ranks[address] = (True, next(self._next_rank))
 
-    def exchange(self, attempt: Attempt, message: Message, parse: Callable[[Json], T]) -> T:
+    def exchange(self, attempt: Attempt, message: Message, parse: Callable[[Json], T]) -> Steps[T]:
         """Sends one request and parses its response."""
         return self._pooled(attempt, message, lambda status, data: decode(status, data, parse))
 
-    def probe(self, attempt: Attempt, message: Message = _PROBE) -> int:
+    def probe(self, attempt: Attempt, message: Message = _PROBE) -> Steps[int]:
         """Sends a request without an effect, and returns the status of its response."""
         return self._pooled(attempt, message, lambda status, _: status)
 
-    def _pooled(self, attempt: Attempt, message: Message, read: Callable[[int, bytes], T]) -> T:
+    def fetch(self, attempt: Attempt, message: Message,
+              reader: Reader) -> Steps[Optional[tuple[int, bytes]]]:
+        """Returns the status and body of a response that is not for the reader."""
+        return self._pooled(attempt, message,
+                            lambda status, data: (status, data) if status else None, reader)
+
+    def _pooled(self, attempt: Attempt, message: Message, read: Callable[[int, bytes], T],
+                reader: Optional[Reader] = None) -> Steps[T]:
         pool = self._pool()
         conn = None if attempt.fresh else _pop(pool)
         if conn is not None:
             try:
-                return self._exchange(conn, pool, attempt, message, read)
+                return (yield from self._exchange(conn, pool, attempt, message, read, reader))
             except (ConnectionError, ssl.SSLEOFError, http.client.BadStatusLine, BadResponse) as e:
-                reraise_interrupt(e)  # otherwise the idle connection was stale: use a new one
+                reraise_interrupt(e)
+                if attempt.streamed:  # otherwise the idle connection was stale: use a new one
+                    raise
             _drain(pool)  # the others have been idle for longer
-        return self._exchange(None, pool, attempt, message, read)
+        return (yield from self._exchange(None, pool, attempt, message, read, reader))
 
     def _exchange(self, conn: Optional[Connection], pool: list[Connection], attempt: Attempt,
-                  message: Message, read: Callable[[int, bytes], T]) -> T:
+                  message: Message, read: Callable[[int, bytes], T],
+                  reader: Optional[Reader]) -> Steps[T]:
         call, reusable = attempt.call, False
         try:
             call.sent = False
@@ -228,29 +274,39 @@ class Node:
             if conn is not None and (conn.generation != self._generation or conn.dropped()):
                 conn.close()
             if conn is None or not conn.reusable:
-                conn = self._connect(attempt)
+                conn = yield from self._connect(attempt)
             attempt.address = conn.address
             attempt.generation = conn.generation
             unchecked = bool(cluster.id) if self._needs_lookup is None else self._needs_lookup
             if unchecked and conn.looked_up is not cluster and message is not _PROBE:
-                self._look_up(conn, attempt, cluster)
+                yield from self._look_up(conn, attempt, cluster)
                 if not conn.reusable:
                     conn.close()
-                    conn = self._connect(attempt)
-            status = self._send(conn, attempt, message)
-            data = conn.read_body(attempt)
-            if call.process is not process():
-                call.check()
-            self._check_response(conn, attempt, cluster, message, status, data)
+                    conn = yield from self._connect(attempt)
+            status = yield from self._write(conn, attempt, message, counts=message is not _PROBE)
+            if reader and status == 200 and conn.media_type.startswith(reader.media_type):
+                attempt.streamed = True
+                yield from self._check_response(conn, attempt, cluster, message, status, b"")
+                yield from reader.consume(conn)
+                status = 0
+                data = b""
+            else:
+                data = yield from conn.read_body(attempt)
+                if call.process is not process():
+                    call.check()
+                yield from self._check_response(conn, attempt, cluster, message, status, data)
             if status in (401, 503) and not conn.reusable:
                 _drain(pool)  # the idle connections may have the same expired certificate
             result = read(status, data)
             reusable = True
             return result
+        except Queued:
+            reusable = True
+            raise
         except CoorddError as err:
             reraise_interrupt(err)
             reusable = call.process is process()
-            if reusable and err.code not in ("TIMEOUT", "OUTCOME_UNKNOWN") and call.sent:
+            if reusable and is_definite(err) and call.sent:
                 call.unresolved -= 1
             raise
         except FAILURES as err:
@@ -260,7 +316,7 @@ class Node:
             if not attempt.interrupted and not isinstance(err, socket.timeout):
                 raise
             if call.sent:
-                raise NoResponse("the request timed out") from None
+                raise NoResponse(TIMED_OUT) from None
             raise socket.timeout("timed out") from None
         finally:
             # Before the checks: a cancellation or interruption must not hit a pooled connection.
@@ -270,11 +326,11 @@ class Node:
                 self._finish(conn, pool,
                              reusable and not call.cancelled.is_set and not attempt.interrupted)
 
-    def _look_up(self, conn: Connection, attempt: Attempt, cluster: Cluster) -> None:
+    def _look_up(self, conn: Connection, attempt: Attempt, cluster: Cluster) -> Steps[None]:
         """Checks the cluster of a node that may execute a request for any cluster."""
         expected = cluster.id
-        status = self._write(conn, attempt, self.sender.lookup(cluster))
-        data = conn.read_body(attempt)
+        status = yield from self._write(conn, attempt, self.sender.lookup(cluster))
+        data = yield from conn.read_body(attempt)
         reported = conn.cluster_id
         if conn.from_node and not reported:
             reported = expected if status == 200 else read_body(data)[0]
@@ -288,7 +344,7 @@ class Node:
             conn.served_by = cluster
 
     def _check_response(self, conn: Connection, attempt: Attempt, cluster: Cluster,
-                        message: Message, status: int, data: bytes) -> None:
+                        message: Message, status: int, data: bytes) -> Steps[None]:
         """Raises OtherCluster if the response is from another cluster."""
         if not conn.from_node or conn.looked_up is not cluster:
             conn.served_by = None
@@ -300,15 +356,16 @@ class Node:
             try:
                 cluster.confirm(reported)
             except OtherCluster:
-                self._undo(conn, attempt, message, data)
+                yield from self._undo(conn, attempt, message, data)
                 raise
             conn.served_by = cluster
         elif not cluster.id and conn.looked_up is not cluster and status < 500 and status != 401:
-            self._try(conn, lambda: self._look_up(conn, attempt, cluster))
+            yield from self._try(conn, self._look_up(conn, attempt, cluster))
         if conn.served_by is cluster:
             attempt.confirmed = True
 
-    def _undo(self, conn: Connection, attempt: Attempt, message: Message, data: bytes) -> None:
+    def _undo(self, conn: Connection, attempt: Attempt, message: Message,
+              data: bytes) -> Steps[None]:
         """Leaves nothing in another cluster that has received a request."""
         call, token = attempt.call, read_body(data)[1]
         if call.sent:
@@ -316,41 +373,25 @@ class Node:
             call.sent = False
         if token is not None:  # if the release fails, the TTL frees the lock
             release = self.sender.release(message, token)
-            self._try(conn, lambda: self._write(conn, attempt, release))
+            yield from self._try(conn, self._write(conn, attempt, release))
 
     @staticmethod
-    def _try(conn: Connection, step: Callable[[], object]) -> None:
+    def _try(conn: Connection, steps: Steps[object]) -> Steps[None]:
         """Runs an extra request, whose failure must not replace the response before it."""
         try:
             if conn.reusable:
-                step()
+                yield from steps
         except (OSError, http.client.HTTPException) as err:
             reraise_foreign(err)
             conn.close()
 
     def _finish(self, conn: Connection, pool: list[Connection], reusable: bool) -> None:
-        if reusable and conn.reusable and len(pool) < _MAX_IDLE and not in_native_pool():
+        if reusable and conn.reusable and len(pool) < _MAX_OPEN and not in_native_pool():
             pool.append(conn)
             if self._closed:
                 _drain(pool)
         else:
             conn.close()
-
-    def stream(self, attempt: Attempt, message: Message) -> Connection:
-        """Sends a request on a connection of its own, and leaves a successful response unread."""
-        attempt.call.sent = False
-        cluster = attempt.cluster = self.sender.binding.current()
-        conn = self._connect(attempt)
-        try:
-            status = self._send(conn, attempt, message)
-            if conn.cluster_id:
-                cluster.confirm(conn.cluster_id)
-            if status != 200:
-                decode(status, conn.read_body(attempt), bool)
-            return conn
-        except BaseException:
-            conn.close()
-            raise
 
     def close(self) -> None:
         self._closed = True
@@ -377,37 +418,40 @@ class Node:
         # in the native thread that created it.
         return self._pools.setdefault((process(), scheduler()), [])
 
-    def _send(self, conn: Connection, attempt: Attempt, message: Message) -> int:
-        """Sends the request of an attempt."""
-        if message is _PROBE:
-            return self._write(conn, attempt, message)
-        expected = attempt.cluster and attempt.cluster.id
-        header = f"Coordd-Cluster: {expected}\r\n" if expected else ""
-        return self._write(conn, attempt, message, header, counts=True)
-
-    def _write(self, conn: Connection, attempt: Attempt, message: Message, header: str = "",
-               counts: bool = False) -> int:
+    def _write(self, conn: Connection, attempt: Attempt, message: Message,
+               counts: bool = False) -> Steps[int]:
+        """`counts` marks the attempt's own request."""
         method, path, body, headers = message
-        headers += header
+        if message is not _PROBE:
+            headers = self.sender.header_lines + headers
+        if counts and attempt.cluster is not None and (expected := attempt.cluster.id):
+            headers += f"Coordd-Cluster: {expected}\r\n"
         length = f"Content-Length: {len(body)}\r\n" if body else ""
         text = f"{method} {self._base}{path} HTTP/1.1\r\n{self._host_header}{headers}{length}\r\n"
         attempt.use(conn.sock)
         attempt.allow(attempt.response_timeout)
         if counts:
-            call = attempt.call
-            call.unresolved += 1
-            call.sends += 1
-            call.sent = True
-        status = conn.request(attempt, (text + body).encode("ascii"))
+            attempt.count_send()
+        status = yield from conn.request(attempt, (text + body).encode("ascii"))
         if status == 401 and conn.certificate_problem:  # a retry may find the rotation complete
             raise OSError("the node rejected the previous client certificate: "
                           + conn.certificate_problem)
         return status
 
-    def _connect(self, attempt: Attempt) -> Connection:
+    def _make_room(self) -> None:
+        """Closes idle connections, at any node, that a new one would put above the limit."""
+        nodes = self.sender.nodes
+        excess = sum(len(node._pool()) + len(node._calls) for node in nodes) - _MAX_OPEN
+        for node in nodes:
+            while excess > 0 and (conn := _pop(node._pool())) is not None:
+                conn.close()
+                excess -= 1
+
+    def _connect(self, attempt: Attempt) -> Steps[Connection]:
         timeout = min(attempt.connect_timeout, attempt.response_timeout, CONNECT_TIMEOUT)
         attempt.generation = self._generation
-        sock = self._dial_any(attempt, timeout)
+        self._make_room()
+        sock = yield from self._dial_any(attempt, timeout)
         try:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             certificate_problem = ""
@@ -419,7 +463,7 @@ class Node:
                                                do_handshake_on_connect=False)
                 attempt.use(sock)
                 attempt.allow(timeout)
-                attempt.block(functools.partial(_shake_hands, sock))
+                yield from attempt.block(functools.partial(_shake_hands, sock))
             conn = Connection(sock, certificate_problem)
             conn.address = attempt.address
             conn.generation = attempt.generation
@@ -428,14 +472,14 @@ class Node:
             sock.close()
             raise
 
-    def _dial_any(self, attempt: Attempt, timeout: float) -> socket.socket:
+    def _dial_any(self, attempt: Attempt, timeout: float) -> Steps[socket.socket]:
         # socket.create_connection would swallow an OSError that a signal handler raises.
         failure = OSError(f"{self._host} has no address")
-        for target in self._targets(attempt):
+        for target in self._rank((yield from self._resolver.resolve(attempt.deadline))):
             attempt.address = target[4]
             try:
                 attempt.allow(timeout)
-                return attempt.block(functools.partial(_dial, attempt, target))
+                return (yield from _dial(attempt, target))
             except OSError as err:
                 reraise_foreign(err)
                 if attempt.interrupted:
@@ -449,9 +493,8 @@ class Node:
                 raise socket.timeout("timed out")
         raise failure
 
-    def _targets(self, attempt: Attempt) -> list[tuple[Any, ...]]:
-        """Resolves the name. The order is stable, so that probes reach the server of a request."""
-        targets = resolve(self._host, self._port, attempt.deadline)
+    def _rank(self, targets: Sequence[tuple[Any, ...]]) -> list[tuple[Any, ...]]:
+        """The order is stable, so that probes reach the server of a request."""
         ranks = {target[4]: self._ranks.setdefault(target[4], (False, next(self._next_rank)))
                  for target in targets}
         for removed in self._ranks.copy().keys() - ranks.keys():
@@ -466,18 +509,34 @@ def _host_header(host: str, port: int, default_port: int) -> str:
     return f"Host: {name}\r\n" if port == default_port else f"Host: {name}:{port}\r\n"
 
 
-def _dial(attempt: Attempt, target: tuple[Any, ...], timeout: float) -> socket.socket:
-    """Uses a new socket for each call, because a connect cannot resume after a timeout."""
+def _dial(attempt: Attempt, target: tuple[Any, ...]) -> Steps[socket.socket]:
     family, kind, protocol, _, address = target
-    sock = socket.socket(family, kind, protocol)
+    opened: list[socket.socket] = []
+
+    def connect(timeout: float) -> socket.socket:
+        if opened and not timeout:
+            return _finish_connect(opened[0], address)
+        if opened:  # a blocking connect cannot resume after a timeout
+            opened.pop().close()
+        opened.append(socket.socket(family, kind, protocol))
+        attempt.use(opened[0])
+        opened[0].settimeout(timeout)
+        opened[0].connect(address)
+        return opened[0]
+
     try:
-        attempt.use(sock)
-        sock.settimeout(timeout)
-        sock.connect(address)
-        return sock
+        return (yield from attempt.block(connect, writes=True))
     except BaseException:
-        sock.close()
+        for sock in opened:
+            sock.close()
         raise
+
+
+def _finish_connect(sock: socket.socket, address: SocketAddress) -> socket.socket:
+    code = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) or sock.connect_ex(address)
+    if code not in (0, errno.EISCONN):
+        raise OSError(code, os.strerror(code))  # BlockingIOError while the connect is pending
+    return sock
 
 
 def _shake_hands(sock: ssl.SSLSocket, timeout: float) -> None:

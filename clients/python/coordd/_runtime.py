@@ -14,7 +14,6 @@ import contextlib
 import logging
 import math
 import os
-import queue
 import signal
 import socket
 import sys
@@ -22,7 +21,7 @@ import threading
 import time
 import traceback
 from types import FrameType
-from typing import TYPE_CHECKING, Any, Callable, Iterator, Optional, Sequence
+from typing import Any, Callable, Iterator, Optional
 
 from ._time import monotonic
 
@@ -34,18 +33,12 @@ _DELEGATE_POLL = 0.05
 _TLS_TURN_LIMIT = 5.0
 _NATIVE_EXIT = 5.0  # after this time, the ID of a thread that has ended may belong to another
 
-if TYPE_CHECKING:
-    _Inbox = queue.SimpleQueue[Optional[Callable[[], object]]]  # None ends the thread
-
 processes: dict[int, object] = {}  # the identity of each process ID
 _running: dict[object, int] = {}  # the client's threads, with their native IDs
-_first_lookups: dict[object, dict[str, int]] = {}  # each process's first lookup after a patch
 _tls_turns: dict[object, tuple[int, object]] = {}  # each process's native thread in tls_turn
-_delegated: dict[object, list[Callable[[], object]]] = {}  # each process's queue for _delegate
-_idle: dict[object, dict[_Inbox, bool]] = {}  # each process's threads that wait for work
+_delegated: dict[object, list[Callable[[], object]]] = {}  # each process's queue for delegate
 _prefork: list[threading.Thread] = []  # the client's threads in uWSGI's master
-_delegate_exit: dict[str, bool] = {}  # the steps by which _delegate's thread ends
-_naps: set[Flag] = set()  # that join_threads cuts short
+_delegate_exit: dict[str, bool] = {}  # the steps by which delegate's thread ends
 _ended: collections.deque[tuple[int, float]] = collections.deque(maxlen=1024)  # native ID and time
 _local = threading.local()
 
@@ -106,38 +99,14 @@ def green_sockets() -> bool:
     return socket.socket.__module__.startswith(("gevent", "eventlet"))
 
 
+def green_threads() -> bool:
+    """Reports whether gevent or eventlet has patched `threading`."""
+    return threading.Lock.__module__ != "_thread"
+
+
 def scheduler() -> Optional[int]:
     """Identifies the native thread if sockets are green: each has greenlets of its own."""
     return threading.get_native_id() if green_sockets() else None
-
-
-def resolve(host: str, port: int, deadline: float) -> Sequence[tuple[Any, ...]]:
-    """Looks up a host. The first lookup after a monkey patch runs alone, and after the patch.
-
-    That lookup imports gevent's resolver and queues, and gevent raises LoopExit in a thread that
-    waits for another thread's import.
-    """
-    if not green_sockets():
-        return socket.getaddrinfo(host, port, 0, socket.SOCK_STREAM)
-    first, me = _first_lookups.setdefault(process(), {}), threading.get_native_id()
-    try:
-        while "done" not in first and (_patching() or first.setdefault("by", me) != me):
-            if monotonic() >= deadline:
-                raise socket.timeout("timed out")
-            sleep(0.005)
-        return socket.getaddrinfo(host, port, 0, socket.SOCK_STREAM)
-    finally:
-        if first.get("by") == me:
-            first["done"] = True
-
-
-def _patching() -> bool:
-    """Reports whether another thread is running gevent's monkey patch."""
-    own = sys._getframe()
-    frames = [frame for top in sys._current_frames().values() if top is not own
-              for frame, _ in traceback.walk_stack(top)]
-    return any(str(frame.f_globals.get("__name__")).startswith("gevent.monkey")
-               and frame.f_code.co_name.startswith("patch_") for frame in frames)
 
 
 @contextlib.contextmanager
@@ -194,7 +163,7 @@ def _native_starter() -> Optional[Callable[..., object]]:
 
     That applies to the native thread pools of gevent and eventlet, which block between jobs.
     """
-    if type(threading.Lock()).__module__ == "_thread" or sys.platform != "linux":
+    if not green_threads() or sys.platform != "linux":
         return None
     native = threading.get_native_id()
     if native == os.getpid() or native in _running.copy().values():  # the main thread, or our own
@@ -213,8 +182,14 @@ def in_native_pool() -> bool:
     return _native_starter() is not None
 
 
-def _delegate(target: Callable[[], object], start_native: Callable[..., object]) -> None:
-    """Runs target in a native thread that lasts until exit: each one would leak an event hub."""
+def delegate(target: Callable[[], object]) -> bool:
+    """If this thread is in a native pool, runs target in a thread whose greenlets do run.
+
+    That thread lasts until exit: each one would leak an event hub.
+    """
+    start_native = _native_starter()
+    if start_native is None:
+        return False
 
     def serve() -> None:
         _running[serve] = threading.get_native_id()
@@ -233,6 +208,7 @@ def _delegate(target: Callable[[], object], start_native: Callable[..., object])
         except RuntimeError:  # no thread is available: the next call tries again
             del _delegated[process()]
             raise
+    return True
 
 
 def join_threads(timeout: float) -> None:
@@ -243,12 +219,6 @@ def join_threads(timeout: float) -> None:
     """
     end = monotonic() + timeout
     while (_threads_run() or _threads_exit()) and monotonic() < end:
-        idle = _idle.get(process(), {})
-        for inbox in idle.copy():
-            if idle.pop(inbox, False):
-                inbox.put(None)
-        for flag in _naps.copy():
-            flag.set()
         sleep(0.002)
 
 
@@ -269,7 +239,7 @@ def _threads_exit() -> bool:
 
 
 def stop_delegate(timeout: float) -> None:
-    """Ends _delegate's thread: greenlet can crash if one wakes while the interpreter finalizes."""
+    """Ends delegate's thread: greenlet can crash if one wakes while the interpreter finalizes."""
     if process() in _delegated:
         _delegate_exit["requested"] = True
         end = monotonic() + timeout
@@ -300,9 +270,8 @@ def spawn(target: Callable[[], object], joined: bool = True) -> bool:
 
     The exit waits for the thread if it is `joined`. Others may last as long as the program likes.
     """
-    kind, start_native = threading.Lock, _native_starter()
-    if start_native is not None:
-        _delegate(target, start_native)
+    kind = threading.Lock
+    if delegate(target):
         return True
 
     def run() -> None:
@@ -331,47 +300,18 @@ def spawn(target: Callable[[], object], joined: bool = True) -> bool:
     return True
 
 
-def spawn_reusing(target: Callable[[], object]) -> bool:
-    """Like spawn, but prefers a thread that has just finished other work."""
-    if type(threading.Lock()).__module__ != "_thread" or green_sockets() or in_uwsgi_master():
-        return spawn(target)
-    idle = _idle.setdefault(process(), {})
-    try:
-        inbox, _ = idle.popitem()
-    except KeyError as err:
-        reraise_interrupt(err)
-        inbox = queue.SimpleQueue()
-        inbox.put(target)
-        return spawn(lambda: _work(inbox, idle))
-    inbox.put(target)
-    return True
-
-
-def _work(inbox: _Inbox, idle: dict[_Inbox, bool]) -> None:
-    while True:
-        try:
-            target = inbox.get(timeout=POLL)
-        except queue.Empty:
-            if idle.pop(inbox, False):
-                return
-            target = inbox.get()  # a caller has just selected this thread
-        if target is None:
-            return
-        target()
-        del target  # an idle thread must not keep a result alive
-        idle[inbox] = True
-
-
 class Flag:
     """An event that is set once. Unlike threading.Event, it is safe in a signal handler."""
 
+    __slots__ = ("is_set", "waiters")
+
     def __init__(self) -> None:
         self.is_set = False
-        self._waiters: dict[Any, Optional[int]] = {}  # a green lock maps to its native thread
+        self.waiters: dict[Any, Optional[int]] = {}  # a green lock maps to its native thread
 
     def set(self) -> None:
         self.is_set = True
-        for waiter, thread in self._waiters.copy().items():
+        for waiter, thread in self.waiters.copy().items() if self.waiters else ():
             # A green lock cannot be released from another native thread. Its waiter polls.
             if thread is None or thread == threading.get_native_id():
                 try:
@@ -396,23 +336,13 @@ class Flag:
             return
         waiter.acquire()
         try:
-            self._waiters[waiter] = None if native else threading.get_native_id()
+            self.waiters[waiter] = None if native else threading.get_native_id()
             if not self.is_set:
                 waiter.acquire(True, timeout)
         finally:
-            self._waiters.pop(waiter, None)
+            self.waiters.pop(waiter, None)
 
 
 def sleep(duration: float) -> None:
     """Sleeps although a test has mocked time.sleep."""
     Flag().wait(duration)
-
-
-def nap(duration: float) -> None:
-    """Like sleep, but does not delay the exit."""
-    flag = Flag()
-    try:
-        _naps.add(flag)
-        flag.wait(duration)
-    finally:
-        _naps.discard(flag)

@@ -5,18 +5,24 @@ from __future__ import annotations
 import functools
 import json
 import math
+import threading
 import urllib.parse
-from typing import Callable, Mapping, Optional, TypeVar, Union
+from typing import Any, Callable, Mapping, Optional, TypeVar, Union
 
 from ._attempt import Attempt, Call, reraise_foreign
 from ._cluster import Binding, Cluster, OtherCluster, Survey
 from ._compat import Compat
 from ._errors import CoorddError, error
 from ._failures import Failures
+from ._lanes import Lanes
 from ._monitor import Monitor
-from ._node import CONNECT_TIMEOUT, FAILURES, Json, Latency, Message, Node, NoResponse
+from ._node import (CONNECT_TIMEOUT, FAILURES, Json, Latency, Message, Node, NoResponse, Queued,
+                    interpret, is_definite)
+from ._operation import PARKED, URGENT, Backlog, Operation
 from ._policy import Contact, ErrorClass, Retry, backoff_after, classify, throttle_pause
-from ._runtime import process, scheduler
+from ._runner import Job
+from ._runtime import Flag, delegate, green_threads, process, scheduler
+from ._steps import Steps, Wait
 from ._time import Instant, monotonic, now
 
 T = TypeVar("T")
@@ -33,6 +39,10 @@ _MIN_ATTEMPT = 0.25  # a shorter attempt would only leave its outcome unknown
 _MIN_SHARE = 0.5  # a healthy node needs less time for a response
 _MAX_SILENCE = 20.0  # of one attempt of a wait
 _MAX_HEALTH_CHECK = 0.5
+_POLL_SHARE = 0.8  # of that silence: the response must arrive before the attempt times out
+_POLL_OVERTIME = 0.4  # the cluster usually reports the end of a wait sooner
+_MAX_SHARED_PATH = 4096
+_SHARED = ("/locks/", "/elections/", "/jobs/", "/sequences/", "/ids")
 _NAMED = ("/locks/", "/elections/", "/jobs/", "/sequences/")
 
 
@@ -42,9 +52,12 @@ class Transport:
     def __init__(self, nodes: list[Node], headers: Mapping[str, str], common: Json,
                  timeout: float) -> None:
         self.nodes, self.timeout = nodes, timeout
-        self._headers, self._common = _header_lines(headers), common
+        self.header_lines, self._common = _header_lines(headers), common
         self.latency = Latency()  # of requests that do not wait
         self._monitors: dict[tuple[object, ...], Monitor] = {}
+        self._lanes: dict[tuple[object, ...], Lanes] = {}
+        self.checks: dict[tuple[object, ...], _Check] = {}  # the latest of each process and node
+        self.responded = 0.0  # when the cluster last decided on a request
         self.current = 0  # modulo the number of nodes
         self.contact = Contact()
         self.compat = Compat()
@@ -57,11 +70,31 @@ class Transport:
     def message(self, method: str, path: str, params: Params,
                 headers: Optional[Mapping[str, str]] = None, throttled: int = 0) -> Message:
         fields = {**self._common, **(params() if callable(params) else params)}
-        lines = self._headers + _header_lines(headers) if headers else self._headers
+        lines = _header_lines(headers) if headers else ""
         lines += f"Coordd-Throttled: {throttled}\r\n"  # the node leaves retries to the client
         if method in ("GET", "HEAD"):
             return Message(method, f"/api/v1{path}?{urllib.parse.urlencode(fields)}", "", lines)
         return Message(method, "/api/v1" + path, json.dumps(fields) if fields else "{}", lines)
+
+    def shared_message(self, body: str) -> Message:
+        query = "?" + urllib.parse.urlencode(self._common) if self._common else ""
+        return Message("POST", "/api/v1/operations" + query, body, "")
+
+    def lanes(self) -> Lanes:
+        """Greenlets run only in their native thread, so each such thread has its own lanes."""
+        key = (process(), threading.get_native_id() if green_threads() else None)
+        return self._lanes.get(key) or self._lanes.setdefault(key, Lanes(self))
+
+    def all_lanes(self) -> list[Lanes]:
+        """Returns the lanes of this process, and forgets inherited ones."""
+        for key in self._lanes.copy():
+            if key[0] is not process():
+                self._lanes.pop(key, None)
+        return list(self._lanes.copy().values())
+
+    def start(self, steps: Steps[object]) -> bool:
+        """Runs work in the background, and reports whether the interpreter allowed a thread."""
+        return delegate(lambda: self.start(steps)) or self.lanes().runner.start(Job(steps))
 
     def lookup(self, cluster: Cluster) -> Message:
         """Returns a read that needs no leader. Every release rejects it in another cluster."""
@@ -78,7 +111,7 @@ class Transport:
                        functools.partial(self._watch, node))
 
     def _watch(self, node: Node, attempt: Attempt) -> None:
-        monitor = Monitor(node, self.nodes, self.latency, self._prefer)
+        monitor = Monitor(node, self.nodes, self.latency, self._prefer, self.start)
         self._monitors.setdefault((process(), scheduler(), node), monitor).watch(attempt)
 
     def _prefer(self, frozen: Node, other: Node) -> None:
@@ -98,7 +131,8 @@ class Transport:
     def send(self, call: Call, method: str, path: str, params: Params, parse: Callable[[Json], T],
              *, headers: Optional[Mapping[str, str]] = None, timeout: Optional[float] = None,
              retry: Optional[Retry] = None, wait: float = 0, ttl: float = 0, lease: bool = False,
-             repeatable: bool = True, optional: bool = False) -> tuple[Instant, T]:
+             repeatable: bool = True, optional: bool = False,
+             urgent: bool = False) -> Steps[tuple[Instant, T]]:
         """Retries until a node responds. Returns when that attempt was sent, and its result.
 
         The request fails after `timeout`, unless it belongs to a wait or a loop, whose `retry` then
@@ -107,22 +141,37 @@ class Transport:
 
         With `lease`, a lock is lost when `timeout` ends. A request that is not `repeatable` follows
         a probe, and is not interrupted once it has been sent. A proxy may block an `optional`
-        request, so a foreign response always ends that request.
+        request, so a foreign response always ends that request. An `urgent` one keeps or frees a
+        lock, and does not queue behind other calls.
         """
         if path.startswith(_NAMED):
             self._named_path = path
         request = _Request(self, call, method, path, self.timeout if timeout is None else timeout,
                            retry, wait, ttl, lease, repeatable, optional)
-        return request.run(lambda: self.message(method, path, params, headers, call.throttled),
-                           parse)
+        if urgent:
+            request.lane = URGENT
+        return request.run(params, headers, parse)
 
 
 def _header_lines(headers: Mapping[str, str]) -> str:
     return "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
 
 
-class _Request:
+class _Check(Flag):
+    """Whether a node reaches the leader. Concurrent waits share one check."""
+
+    serves = False
+
+
+class _Request(Operation):
     """The attempts of one call of Transport.send."""
+
+    backoff = 0.01
+    attempts = interruptions = 0
+    polled = False  # a node has reported the wait as queued
+    failures: Optional[Failures] = None
+    failed_at: frozenset[Node] = frozenset()
+    survey: Optional[Survey] = None
 
     def __init__(self, transport: Transport, call: Call, method: str, path: str, timeout: float,
                  retry: Optional[Retry], wait: float, ttl: float, lease: bool, repeatable: bool,
@@ -143,62 +192,124 @@ class _Request:
         self.per_attempt = (min(ttl / 2, _MAX_SILENCE) if wait
                             else min(timeout / 3, transport.timeout))
         self.connect_timeout = self._min_connect_timeout()
-        self.backoff = 0.01
-        self.at = transport.current
-        self.attempts = self.interruptions = 0
         self.unresolved = call.unresolved  # before this request
-        self.failures: Optional[Failures] = None
-        self.failed_at: set[Node] = set()
-        self.survey: Optional[Survey] = None
+        self.rank = -1 / self.end if lease else start  # renewals first, by the end of their lease
+        self.shareable = repeatable and path.startswith(_SHARED) and len(path) <= _MAX_SHARED_PATH
+        if wait:
+            self.long = True
+            self.patience = min(1.0, ttl / 4)
 
-    def run(self, message: Callable[[], Message], parse: Callable[[Json], T]) -> tuple[Instant, T]:
-        call, contact = self.call, self.transport.contact
+    def run(self, params: Params, headers: Optional[Mapping[str, str]],
+            parse: Callable[[Json], T]) -> Steps[tuple[Instant, T]]:
+        self.params, self.headers, self.parse = params, headers, parse
+        call, transport = self.call, self.transport
         while True:
-            cluster = self._select_cluster()
-            node = self._select_node()
-            sent = now()
-            attempt = self._new_attempt(node, cluster)
-            responses = cluster.responses
+            self.queued_at = self.credited = monotonic()
+            self.begun = False
             kind = ErrorClass.OUTAGE
             failure: Exception
             try:
-                self._prepare(node, attempt)
-                result = node.exchange(attempt, message(), parse)
-                self._succeed(attempt)
-                return sent, result
+                result = yield from transport.lanes().attempt(self)
+                self._succeed()
+                return self.sent, result
             except CoorddError as err:
                 reraise_foreign(err)
+                if not self.begun:
+                    raise
                 if err._status:
-                    contact.record(err._status)
+                    self._record_response(err._status)
                 kind = classify(err)
                 if kind in (ErrorClass.LOST, ErrorClass.FINAL):
-                    self._notice_queueing(attempt)
+                    self._notice_queueing()
                 if self.retry is not None and self.retry.rechecks(err):
                     continue
                 if not kind.temporary and kind is not ErrorClass.LOGIN:
-                    self._settle(attempt)
+                    self._settle()
                     raise
                 failure = err
             except FAILURES as err:
                 reraise_foreign(err)
                 failure = err
+                if isinstance(err, Backlog):
+                    self.begin()
             finally:
-                attempt.ended = True
-                # Silence alone proves nothing: it may come from a new cluster that is starting.
-                if self.wait and (attempt.confirmed or cluster.responses > responses):
-                    call.only_in = cluster
-                    contact.reached = True
+                if self.begun:
+                    self._end_attempt()
             call.check()
-            if not isinstance(failure, CoorddError):
-                if cluster.responses > responses:
-                    self._notice_queueing(attempt)
-                self._after_outage(node, attempt, cluster, failure)
+            if isinstance(failure, Queued) and self.wait:
+                self._after_poll()
+            elif not isinstance(failure, CoorddError):
+                if self.cluster.responses > self.responses:
+                    self._notice_queueing()
+                yield from self._after_outage(failure)
             elif kind is ErrorClass.THROTTLED:
-                self._after_throttling(node, attempt, failure)
+                yield from self._after_throttling(failure)
             elif kind is ErrorClass.LOGIN:
-                self._after_rejected_login(node, attempt, failure)
+                yield from self._after_rejected_login(failure)
             else:
-                self._after_outage(node, attempt, cluster, failure, kind is ErrorClass.BUSY)
+                yield from self._after_outage(failure, kind is ErrorClass.BUSY)
+
+    def queue_end(self) -> float:
+        """Time in the client's queue is no outage while the cluster serves the other requests."""
+        credit = self.transport.responded - self.credited
+        if credit > 0:
+            self.credited += credit
+            self.outage_at += credit
+            if self.retry is None and not self.lease:
+                self.retries_end += credit
+                self.end += credit
+                self.call.deadline += credit
+        overdue = self.outage_at <= self.credited  # a wait that outlasts an outage
+        return min(self.retries_end, self.credited + self.timeout if overdue else self.outage_at)
+
+    def begin(self) -> None:
+        if self.transport.responded > self.credited:
+            self.queue_end()
+        self.begun = False
+        self.cluster = self._select_cluster()
+        if self.survey is None:
+            self.at = self.transport.current
+        nodes = self.transport.nodes
+        self.node = nodes[self.at % len(nodes)]
+        self.sent = now()
+        self.attempt = self._new_attempt()
+        self.responses = self.cluster.responses
+        self.call.sent = False
+        self.begun = True
+
+    def message(self, parked: bool) -> Message:
+        headers = self.headers
+        if self.wait:
+            left = max(0.0, self.due - self.attempt.began) + _POLL_OVERTIME
+            poll = min(_POLL_SHARE * self.per_attempt, left) if parked else 0
+            headers = {**(headers or {}), "Coordd-Poll": f"{int(poll * 1000)}ms"}
+        return self.transport.message(self.method, self.path, self.params, headers,
+                                      self.call.throttled)
+
+    def exchange(self) -> Steps[Any]:
+        if not self.repeatable and self.attempts == 0:  # a proxy may drop every probe
+            return self._exchange_after(self.node.probe(self.attempt))
+        if self.wait > _SHORT_WAIT and self.transport.contact.claim_login_check():
+            return self._exchange_after(self._check_login())
+        return self.node.exchange(self.attempt, self.message(True), self.parse)
+
+    def _exchange_after(self, preparation: Steps[object]) -> Steps[Any]:
+        yield from preparation
+        return (yield from self.node.exchange(self.attempt, self.message(True), self.parse))
+
+    def interpret(self, status: int, response: Any) -> Any:
+        try:
+            return interpret(status, response, self.parse)
+        except CoorddError as err:
+            self.call.unresolved -= is_definite(err)
+            raise
+
+    def _end_attempt(self) -> None:
+        self.attempt.ended = True
+        # Silence alone proves nothing: it may come from a new cluster that is starting.
+        if self.wait and (self.attempt.confirmed or self.cluster.responses > self.responses):
+            self.call.only_in = self.cluster
+            self.transport.contact.reached = True
 
     def _select_cluster(self) -> Cluster:
         call, cluster = self.call, self.transport.binding.current()
@@ -209,27 +320,23 @@ class _Request:
             self.failures = self.survey = None
         return cluster
 
-    def _select_node(self) -> Node:
-        nodes = self.transport.nodes
-        self.at = self.transport.current if self.survey is None else self.at + 1
-        return nodes[self.at % len(nodes)]
-
-    def _new_attempt(self, node: Node, cluster: Cluster) -> Attempt:
+    def _new_attempt(self) -> Attempt:
         began = monotonic()
         if self.lease:
             self.per_attempt = min(self.per_attempt, self._share(self.end - began))
         least = min(_MIN_ATTEMPT, self.timeout)
         limit = max(least, min(self.per_attempt, self._response_end(began) - began))
-        attempt = self.transport.attempt(self.call, node, self.connect_timeout, limit)
+        attempt = self.transport.attempt(self.call, self.node, self.connect_timeout, limit)
         attempt.end = max(self.end, began + least)
-        attempt.cluster = cluster
+        attempt.cluster = self.cluster
         attempt.interruptions = self.interruptions
         attempt.repeatable = self.repeatable
-        attempt.fresh = node in self.failed_at
+        attempt.fresh = self.node in self.failed_at
         if self.wait:
             # A retry of a short wait could arrive after its end, and begin another wait.
-            attempt.queued = self.attempts > 0 or self.wait <= _SHORT_WAIT
-            attempt.idle = self.attempts > 0 and self.due - began > _SHORT_WAIT
+            repeated = self.polled or self.attempts > 0
+            attempt.queued = repeated or self.wait <= _SHORT_WAIT
+            attempt.idle = repeated and self.due - began > _SHORT_WAIT
         return attempt
 
     def _response_end(self, began: float) -> float:
@@ -252,27 +359,26 @@ class _Request:
         """A frozen node completes no TLS handshake, and must leave time for the other nodes."""
         return max(_MIN_ATTEMPT, self.timeout / 3)
 
-    def _prepare(self, node: Node, attempt: Attempt) -> None:
-        if not self.repeatable and self.attempts == 0:  # a proxy may drop every probe
-            node.probe(attempt)
-        elif self.wait > _SHORT_WAIT and self.transport.contact.claim_login_check():
-            self._check_login(node, attempt)
-
-    def _check_login(self, node: Node, attempt: Attempt) -> None:
-        """A queued request gets no response that could confirm the address and the login."""
+    def _check_login(self) -> Steps[None]:
+        """A queued request gets no early response that could confirm the address and the login."""
         call = self.call
         unresolved, sends = call.unresolved, call.sends
         try:
-            status = node.probe(attempt, self._lock_read("HEAD", "/stale"))
+            status = yield from self.node.probe(self.attempt, self._lock_read("HEAD", "/stale"))
         finally:  # a read leaves nothing to withdraw
             call.unresolved = unresolved
             call.sends = sends
-        if attempt.confirmed:
+        if self.attempt.confirmed:
             self.transport.contact.record(status)
 
-    def _succeed(self, attempt: Attempt) -> None:
-        self.transport.contact.record(200)
-        self._settle(attempt)
+    def _record_response(self, status: int) -> None:
+        self.transport.contact.record(status)
+        if status < 500:
+            self.transport.responded = monotonic()
+
+    def _succeed(self) -> None:
+        self._record_response(200)
+        self._settle()
         if self.retry is not None:
             self.retry.succeeded()
         if self.retry is not None or self.lease:  # their Call lasts for any number of requests
@@ -281,83 +387,103 @@ class _Request:
         if on_success is not None:
             on_success()
 
-    def _settle(self, attempt: Attempt) -> None:
+    def _after_poll(self) -> None:
+        """The attempt stays unresolved, because its place remains. No duplicate is in flight."""
+        self._succeed()
+        self.call.sends -= 1
+        if monotonic() >= self.due:
+            raise self._wait_timeout()
+        self.polled = True
+        self.lane = PARKED
+        self.outage_at = monotonic() + self.timeout
+        self.backoff = _Request.backoff
+        self.interruptions = 0
+        self.failures = None
+        self.failed_at = frozenset()
+
+    def _wait_timeout(self) -> CoorddError:
+        name = urllib.parse.unquote(self.path.split("/")[2])
+        return error("WAIT_TIMEOUT", f"timed out waiting for lock {name!r}")
+
+    def _settle(self) -> None:
         """Follows a response that ends the request."""
         self._abandon_survey()
         if not self.wait:
-            self.transport.latency.record(monotonic() - attempt.began)
+            self.transport.latency.record(monotonic() - self.attempt.began)
 
     def _abandon_survey(self) -> None:
         if self.survey is not None:
             self.survey.abandon()
             self.survey = None
 
-    def _notice_queueing(self, attempt: Attempt) -> None:
+    def _notice_queueing(self) -> None:
         """Counts a place in the queue as a success, so that the next failure is logged again."""
-        kept = self.wait and self.call.sent and monotonic() - attempt.began >= _QUEUED_AFTER
+        kept = self.wait and self.call.sent and monotonic() - self.attempt.began >= _QUEUED_AFTER
         if kept and self.retry is not None:
             self.retry.succeeded()
             self.call.throttled = 0
             self.failures = None
 
-    def _record(self, node: Node, attempt: Attempt, failure: Exception) -> Failures:
+    def _record(self, failure: Exception) -> Failures:
         failures = self.failures = self.failures or Failures(self.transport.nodes)
-        truncated = monotonic() >= self.retries_end or self.wait > 0 and attempt.began >= self.due
-        failures.add(node, attempt, failure, truncated)
+        late = self.wait > 0 and self.attempt.began >= self.due
+        truncated = late or monotonic() >= self.retries_end or isinstance(failure, Backlog)
+        failures.add(self.node, self.attempt, failure, truncated)
         return failures
 
     def _maybe_executed(self) -> bool:
         return self.method != "GET" and self.call.unresolved > self.unresolved
 
-    def _after_throttling(self, node: Node, attempt: Attempt, err: CoorddError) -> None:
+    def _after_throttling(self, err: CoorddError) -> Steps[None]:
         """Stays at the node: the limit is the leader's."""
         call = self.call
         call.throttled += 1
         call.cause = err
-        failures = self._record(node, attempt, err)
+        failures = self._record(err)
         pause = throttle_pause(call.throttled, err)
         if self.retry is None and monotonic() + pause >= self.end:
             if self._maybe_executed():
                 raise failures.error(reached=True, maybe_executed=True)
             raise err
-        self._pause(err, pause)
+        return self._pause(err, pause)
 
-    def _after_rejected_login(self, node: Node, attempt: Attempt, err: CoorddError) -> None:
+    def _after_rejected_login(self, err: CoorddError) -> Steps[None]:
         """Keeps the request's key, and with it the place in the queue."""
         if self.retry is None:
             raise err
-        self._leave(node, attempt)  # only a new connection presents a renewed certificate
-        self._pause(err, backoff_after(err))
+        self._leave()  # only a new connection presents a renewed certificate
+        return self._pause(err, backoff_after(err))
 
-    def _pause(self, err: CoorddError, pause: float) -> None:
+    def _pause(self, err: CoorddError, pause: float) -> Steps[None]:
         """Sleeps after a rejection, and raises it if the wait or loop ends instead."""
         self._abandon_survey()
         if self.retry is not None and not self.retry.continues(err):
             raise err
         left = self.due - monotonic()
-        self.call.cancelled.wait(min(pause, left))
+        yield Wait(self.call.cancelled, min(pause, left))
         self.call.check()
         if pause > left:
             raise err
         self.outage_at = monotonic() + self.timeout
 
-    def _after_outage(self, node: Node, attempt: Attempt, cluster: Cluster, failure: Exception,
-                      busy: bool = False) -> None:
-        call, contact = self.call, self.transport.contact
+    def _after_outage(self, failure: Exception, busy: bool = False) -> Steps[None]:
+        call, contact, attempt = self.call, self.transport.contact, self.attempt
         self.interruptions = self.interruptions + 1 if attempt.interrupted else 0
-        failures = self._record(node, attempt, failure)
-        if failures.stopped(node):
+        failures = self._record(failure)
+        if failures.stopped(self.node):
             contact.reached = True
         silent = self.wait > 0 and isinstance(failure, NoResponse)
-        if silent and monotonic() >= self.due:
-            self._end_if_queued_again(node, attempt)
+        backlog = isinstance(failure, Backlog)
+        if monotonic() >= self.due and (silent or backlog):
+            yield from self._end_if_served(backlog)
         if busy:  # the connection is healthy, but the limit may be the node's own
             self.transport.advance(self.at)
         elif silent and monotonic() < self.due:
-            self._after_silence(node, attempt)
-        else:
-            self._leave(node, attempt)
-        if self._surveys(node, cluster, failure):
+            yield from self._after_silence()
+        elif not backlog:
+            self._leave()
+        if self._surveys(failure):
+            self.at += 1
             return
         time = monotonic()
         if self.wait and call.sent and (silent or time - attempt.began > CONNECT_TIMEOUT):
@@ -367,48 +493,60 @@ class _Request:
             err = call.cause = failures.error(reached, self._maybe_executed())
             if self.retry is None or time >= self.due or not self.retry.continues(err):
                 raise err
-        self._back_off()
+        yield from self._back_off()
 
-    def _leave(self, node: Node, attempt: Attempt) -> None:
-        self.failed_at.add(node)
-        self.transport.leave(self.at, attempt)
+    def _leave(self) -> None:
+        self.failed_at |= {self.node}
+        self.transport.leave(self.at, self.attempt)
 
-    def _after_silence(self, node: Node, attempt: Attempt) -> None:
+    def _after_silence(self) -> Steps[None]:
         """Selects the node for a wait that is probably queued."""
-        if attempt.interrupted:  # the monitor has dropped the connections, and a frozen address
+        if self.attempt.interrupted:  # the monitor has dropped the connections and the address
             self.transport.advance(self.at)
             return
-        has_choice = len(self.transport.nodes) > 1 or node.has_several_addresses
-        if has_choice and not self._serves(node, attempt):
-            self._leave(node, attempt)
+        has_choice = len(self.transport.nodes) > 1 or self.node.has_several_addresses
+        if has_choice and not (yield from self._serves()):
+            self._leave()
 
-    def _serves(self, node: Node, silent: Attempt) -> bool:
+    def _serves(self) -> Steps[bool]:
         """Reports whether a node at which a wait was silent reaches the leader.
 
         A probe would not suffice, because a partitioned node keeps its waits silent too.
         """
-        if self.transport.current != self.at or not self.transport.binding.current().id:
+        transport, key = self.transport, (process(), scheduler(), self.node)
+        if transport.current != self.at or not transport.binding.current().id:
             return False
-        check = self._new_check(min(silent.response_timeout / 4, _MAX_HEALTH_CHECK))
+        check = transport.checks.get(key)
+        if check is not None and not check.is_set and (yield Wait(check, 2 * _MAX_HEALTH_CHECK)):
+            return check.serves
+        check = transport.checks[key] = _Check()
         try:
-            status = node.probe(check, self._lock_read("HEAD"))
+            attempt = self._new_check(min(self.attempt.response_timeout / 4, _MAX_HEALTH_CHECK))
+            status = yield from self.node.probe(attempt, self._lock_read("HEAD"))
+            check.serves = status == 200 and attempt.confirmed
         except (CoorddError, *FAILURES) as err:
             reraise_foreign(err)
-            return False
-        return status == 200 and check.confirmed
+        finally:
+            check.set()
+        return check.serves
 
-    def _end_if_queued_again(self, node: Node, silent: Attempt) -> None:
-        """A retry can begin another wait, so silence after the end need not be an outage."""
-        if self.attempts == 0 or silent.interrupted:
+    def _end_if_served(self, backlog: bool) -> Steps[None]:
+        """Ends a wait whose silence after its end is no outage, but a backlog or another wait."""
+        if backlog or self.attempt.shared:
+            if self.transport.responded > max(self.queued_at, self.due - self.timeout):
+                raise self._wait_timeout()
+            return
+        if self.attempts == 0 and not self.polled or self.attempt.interrupted:
             return
         check = self._new_check(WAIT_GRACE if len(self.transport.nodes) == 1 else _MAX_HEALTH_CHECK)
         try:
-            lock = node.exchange(check, self._lock_read("GET"), lambda r: dict(r["lock"]))
+            lock = yield from self.node.exchange(check, self._lock_read("GET"),
+                                                 lambda r: dict(r["lock"]))
         except (CoorddError, *FAILURES) as err:
             reraise_foreign(err)
             return
         if lock.get("state") != "FREE":
-            raise error("WAIT_TIMEOUT", f"timed out waiting for lock {lock.get('name')!r}")
+            raise self._wait_timeout()
 
     def _new_check(self, timeout: float) -> Attempt:
         check = Attempt(Call(), timeout, timeout)
@@ -420,23 +558,23 @@ class _Request:
         name = self.path.split("/")[2]
         return self.transport.message(method, f"{prefix}/locks/{name}", {})
 
-    def _surveys(self, node: Node, cluster: Cluster, failure: Exception) -> bool:
+    def _surveys(self, failure: Exception) -> bool:
         """Reports whether the request is visiting all addresses, to detect a new cluster."""
         if self.survey is None and isinstance(failure, OtherCluster):
-            self.survey = Survey(self.transport.binding, cluster, node.url, failure)
+            self.survey = Survey(self.transport.binding, self.cluster, self.node.url, failure)
         agrees = self.survey is not None and self.survey.add(failure, len(self.transport.nodes))
         if agrees and monotonic() < self.end:
             return True
         self._abandon_survey()
         return False
 
-    def _back_off(self) -> None:
+    def _back_off(self) -> Steps[None]:
         """Sleeps once the request has failed at every node."""
         self.attempts += 1
         if self.attempts % len(self.transport.nodes) == 0:
             left = self.retries_end - monotonic()
             longest = max(0.01, left / 10) if self.lease else left
-            self.call.cancelled.wait(min(self.backoff, longest))
+            yield Wait(self.call.cancelled, min(self.backoff, longest))
             self.backoff = min(2 * self.backoff, 0.5)
             # The network may be slow.
             self.connect_timeout = min(2 * self.connect_timeout, self.timeout)

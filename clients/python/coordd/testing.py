@@ -25,6 +25,7 @@ from ._errors import LockLost
 from ._node import Json
 from ._node import Node as Endpoint
 from ._runtime import sleep
+from ._steps import run
 from ._time import monotonic
 from ._tls import TLS
 from ._transport import Transport
@@ -138,7 +139,8 @@ class Namespace:
         self._clients.close()
 
     def _request(self, method: str, path: str, params: Optional[Json] = None) -> Json:
-        return self._core.request(method, path, {"namespace": self.name, **(params or {})}, dict)
+        fields = {"namespace": self.name, **(params or {})}
+        return run(self._core.request(method, path, fields, lambda response: response))
 
     def _notify(self, name: str, fence: int) -> None:
         for reference in _cores.copy():

@@ -31,6 +31,7 @@ class ListingTest(ClusterTest):
                  "2": {"locks": [lock], "next_page_token": ""}}
 
         def request(method, path, query, parse, call):
+            yield from ()
             return parse(pages[query.get("page")])
 
         with mock.patch.object(self.c._core, "request", request):

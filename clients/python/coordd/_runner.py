@@ -1,0 +1,402 @@
+"""The background thread of a client. It exists only while it has work."""
+
+from __future__ import annotations
+
+import collections
+import functools
+import heapq
+import itertools
+import logging
+import math
+import selectors
+import socket
+import ssl
+import threading
+from typing import Any, Callable, Optional, TypeVar, Union
+
+from ._attempt import Call
+from ._callbacks import call_back
+from ._errors import closed_error
+from ._runtime import POLL, Flag, green_threads, in_uwsgi_master, log, process, spawn
+from ._steps import WHICH_RUNNER, SocketStep, Step, Steps, Wait, run
+from ._time import monotonic
+
+T = TypeVar("T")
+
+# A turn is short, so that a burst of calls delays no renewal and no notice of a loss.
+_NEW_PER_TURN = 256
+_STEPS_PER_TURN = 1024
+# A forked child would share an epoll object with its parent.
+_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
+
+_by_thread: dict[tuple[object, int], Runner] = {}
+
+
+def current_runner() -> Optional[Runner]:
+    """Returns the runner whose thread is calling."""
+    return _by_thread.get((process(), threading.get_ident()))
+
+
+def _log_elsewhere(record: logging.LogRecord) -> bool:
+    """Keeps the program's log handlers, which may block, from delaying renewals."""
+    return current_runner() is None or not call_back(functools.partial(log.handle, record))
+
+
+log.addFilter(_log_elsewhere)
+
+
+class Job:
+    """Work for a runner. Subclasses receive its outcome."""
+
+    __slots__ = ("steps",)
+
+    def __init__(self, steps: Steps[Any]) -> None:
+        self.steps = steps
+
+    def finish(self, result: Any, failure: Optional[BaseException]) -> None:
+        if isinstance(failure, Exception) and getattr(failure, "code", "") != "CLOSED":
+            log.error("background work of the client failed", exc_info=failure)
+
+
+class _Joined(Job):
+    __slots__ = ("done", "result", "failure")
+
+    def __init__(self, steps: Steps[Any]) -> None:
+        super().__init__(steps)
+        self.done = Flag()
+
+    def finish(self, result: Any, failure: Optional[BaseException]) -> None:
+        self.result = result
+        self.failure = failure
+        self.done.set()
+
+
+class _Suspension:
+    """One pause of a job. Of its flag, its socket and its timer, the first one resumes the job."""
+
+    __slots__ = ("runner", "job", "step", "end", "fd")
+    end: float
+    fd: int
+
+    def __init__(self, runner: Runner, job: Job, step: Optional[Step]) -> None:
+        self.runner = runner
+        self.job: Optional[Job] = job
+        self.step = step
+
+    def release(self) -> None:
+        """Flag.set calls this method, in any thread."""
+        self.runner._ready.append(self)
+        self.runner.wake()
+
+
+class _Alarm:
+    """Ends a `select`. Its sockets close with the last reference, so `set` cannot race a close."""
+
+    def __init__(self) -> None:
+        self.reader, self._writer = socket.socketpair()
+        self.reader.setblocking(False)
+        self._writer.setblocking(False)
+
+    def set(self) -> None:
+        self._writer.send(b".")  # the runner reads each byte before it permits another
+
+    def __del__(self) -> None:
+        for sock in vars(self).values():
+            sock.close()
+
+
+class Runner:
+    """Runs jobs one step at a time. Only `start`, `join`, `wake` and `stop` are thread-safe.
+
+    Under gevent and eventlet, the runner is a greenlet, and a job with I/O gets a greenlet too.
+    """
+
+    def __init__(self) -> None:
+        self.process = process()
+        self.polled = 0.0  # jobs have received everything that arrived before this time
+        self.lingers = True  # an idle thread waits briefly for more work
+        self.wakes_soon: object = None  # the event loop that has scheduled a call of `wake`
+        self.jobs: dict[Job, None] = {}  # that have begun
+        self.thread: dict[str, object] = {}  # the first thread to claim the runner wins
+        self._new: collections.deque[Job] = collections.deque()
+        self._ready: collections.deque[_Suspension] = collections.deque()
+        self._timers: list[tuple[float, int, _Suspension]] = []
+        self._order = itertools.count()
+        self._selector: Optional[selectors.BaseSelector] = None
+        self._alarm: Optional[_Alarm] = None
+        self._blocked: set[_Suspension] = set()  # on sockets
+        self._sleeping: dict[str, Union[Flag, _Alarm]] = {}
+        self._deferred: dict[tuple[Callable[[Any, list[Any]], object], object], list[Any]] = {}
+        self._stopped = False
+
+    def start(self, job: Job, wake: bool = True) -> bool:
+        """Reports whether the job will run. Without `wake`, it may begin only after POLL."""
+        if self._stopped or self.process is not process():
+            return False
+        self._new.append(job)
+        if self.thread:
+            if wake:
+                self.wake()
+        elif not spawn(self._serve):
+            try:
+                self._new.remove(job)
+                return False
+            except ValueError:  # another caller has started the thread
+                pass
+        return True
+
+    def start_first(self, steps: Steps[object]) -> None:
+        """Starts work of another job, ahead of the program's calls."""
+        if not self.thread:  # the runner of a late monkey patch
+            self.start(Job(steps))
+            return
+        job = Job(steps)
+        self.jobs[job] = None
+        _Suspension(self, job, None).release()
+
+    def join(self, steps: Steps[T], call: Call) -> Steps[T]:
+        """Runs the work of another thread's call. Raises NoThread if the runner cannot start."""
+        job = _Joined(steps)
+        try:
+            started = self.start(job)
+            while started and not (yield Wait(job.done, POLL)):
+                call.check()
+        except BaseException:
+            call.cancel()
+            raise
+        if not started:
+            raise NoThread("cannot start a thread for a coordd request")
+        if job.failure is not None:
+            raise job.failure
+        result: T = job.result
+        return result
+
+    def wake(self) -> None:
+        sleeper = self._sleeping.pop("in", None)
+        if sleeper is not None:
+            sleeper.set()
+
+    def stop(self) -> None:
+        """Ends all jobs and the thread."""
+        self._stopped = True
+        self.wake()
+
+    def defer(self, deliver: Callable[[Any, list[Any]], object], to: object, item: object) -> None:
+        """Calls `deliver(to, items)` once, at the end of the turn."""
+        self._deferred.setdefault((deliver, to), []).append(item)
+
+    def _serve(self) -> None:
+        me = object()
+        # The outer loop picks up a job that was added while this thread still had the role.
+        while (self._new or self.jobs) and self.thread.setdefault("thread", me) is me:
+            try:
+                self._take_turns()
+            except (Exception, KeyboardInterrupt, SystemExit):
+                # Under gevent or eventlet, a signal handler can raise in this greenlet.
+                del self.thread["thread"]
+                spawn(self._serve)
+                raise
+            del self.thread["thread"]
+
+    def _take_turns(self) -> None:
+        idle_until = math.inf
+        while not self._stopped and self.process is process():
+            self._turn()
+            if self.jobs or self._new:
+                idle_until = math.inf
+            else:
+                idle_until = min(idle_until, monotonic() + POLL)
+                if monotonic() >= idle_until or not self.lingers or in_uwsgi_master():
+                    break
+            self._sleep()
+        self._end_jobs()
+
+    def _turn(self) -> None:
+        thread = (self.process, threading.get_ident())  # a monkey patch changes the ID
+        ready = self._ready
+        try:
+            _by_thread[thread] = self
+            new = _NEW_PER_TURN
+            for _ in range(_STEPS_PER_TURN):
+                if ready:
+                    self._resume(ready.popleft())
+                elif not self._new or new < _NEW_PER_TURN:
+                    break
+                else:  # together, so that their operations share a request
+                    while self._new and new:
+                        new -= 1
+                        job = self._new.popleft()
+                        self.jobs[job] = None
+                        self._advance(job, None)
+        finally:
+            del _by_thread[thread]
+        self._deliver()
+
+    def _deliver(self) -> None:
+        while self._deferred:
+            (deliver, to), items = self._deferred.popitem()
+            deliver(to, items)
+
+    def _resume(self, suspension: _Suspension) -> None:
+        job, step = suspension.job, suspension.step
+        if job is None:
+            return
+        suspension.job = suspension.step = None
+        if isinstance(step, Wait):
+            step.flag.waiters.pop(suspension, None)
+            self._advance(job, step.flag.is_set)
+        elif isinstance(step, SocketStep):
+            self._blocked.discard(suspension)
+            assert self._selector is not None
+            self._selector.unregister(suspension.fd)
+            step.timeout = suspension.end - monotonic()
+            self._advance(job, None, step)
+        else:
+            self._advance(job, None)
+
+    def _advance(self, job: Job, result: object, step: Optional[Step] = None) -> None:
+        """Runs a job until it must wait."""
+        steps = job.steps
+        try:
+            step = step or steps.send(result)
+            while True:
+                if step is WHICH_RUNNER:
+                    step = steps.send(self)
+                elif isinstance(step, Wait):
+                    if not step.flag.is_set and step.timeout > 0:
+                        return self._await_flag(job, step)
+                    step = steps.send(step.flag.is_set)
+                else:
+                    assert isinstance(step, SocketStep)
+                    if (step := self._use_socket(job, step)) is None:
+                        return None
+        except StopIteration as end:
+            self._finish(job, end.value, None)
+        except BaseException as err:
+            self._finish(job, None, err)
+            if not isinstance(err, Exception):
+                raise
+
+    def _finish(self, job: Job, result: object, failure: Optional[BaseException]) -> None:
+        self.jobs.pop(job, None)
+        job.finish(result, failure)
+
+    def _suspend(self, job: Job, step: Union[Wait, SocketStep]) -> _Suspension:
+        suspension = _Suspension(self, job, step)
+        if step.timeout < math.inf:
+            suspension.end = monotonic() + step.timeout
+            heapq.heappush(self._timers, (suspension.end, next(self._order), suspension))
+        return suspension
+
+    def _await_flag(self, job: Job, step: Wait) -> None:
+        suspension = self._suspend(job, step)
+        step.flag.waiters[suspension] = None
+        if step.flag.is_set:  # by another thread, before the registration
+            self._ready.append(suspension)
+
+    def _use_socket(self, job: Job, step: SocketStep) -> Optional[Step]:
+        """Returns the job's next step, or None if the job must wait."""
+        if green_threads():
+            return self._move_to_greenlet(job, step)
+        try:
+            try:
+                result = step.function(0)
+            except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError) as err:
+                if step.timeout <= 0:
+                    raise socket.timeout("timed out") from None
+                writes = isinstance(err, ssl.SSLWantWriteError) or (
+                    step.writes and isinstance(err, BlockingIOError))
+                return self._await_socket(job, step, writes)
+        except Exception as err:
+            return job.steps.throw(err)
+        return job.steps.send(result)
+
+    def _await_socket(self, job: Job, step: SocketStep, writes: bool) -> Optional[Step]:
+        if self._selector is None:
+            self._alarm = _Alarm()
+            self._selector = _Selector()
+            self._selector.register(self._alarm.reader.fileno(), selectors.EVENT_READ)
+        assert step.user.sock is not None
+        suspension = self._suspend(job, step)
+        suspension.fd = step.user.sock.fileno()
+        self._selector.register(suspension.fd,
+                                selectors.EVENT_WRITE if writes else selectors.EVENT_READ,
+                                suspension)
+        self._blocked.add(suspension)
+        return None
+
+    def _move_to_greenlet(self, job: Job, step: SocketStep) -> Optional[Step]:
+        sock = step.user.sock
+        if sock is not None and type(sock).__module__ in ("socket", "ssl") and self._selector:
+            # The socket is older than the monkey patch, and would block all greenlets.
+            return job.steps.throw(ConnectionAbortedError("the program has patched its sockets"))
+        step.timeout = max(step.timeout, 0.01)
+
+        def finish() -> None:
+            result = failure = None
+            try:
+                result = run(job.steps, step)
+            except BaseException as err:
+                failure = err
+                if not isinstance(err, Exception):
+                    raise
+            finally:
+                if job in self.jobs:  # otherwise the runner has stopped
+                    self._finish(job, result, failure)
+                    self.wake()
+
+        spawn(finish)
+        return None
+
+    def _sleep(self) -> None:
+        """Waits for the next event, and queues the jobs that can continue."""
+        timers = self._timers
+        if len(timers) > 1024 + 4 * len(self.jobs):
+            timers[:] = sorted(timer for timer in timers if timer[2].job is not None)
+        while timers and timers[0][2].job is None:
+            heapq.heappop(timers)
+        timeout = min(POLL, timers[0][0] - monotonic()) if timers else POLL
+        readable = self._select(timeout)
+        due = []
+        while timers and timers[0][0] <= self.polled:
+            due.append(heapq.heappop(timers)[2])
+        # Responses come first, so that a stall of this thread does not turn them into timeouts.
+        self._ready.extendleft(reversed(readable + due))
+
+    def _select(self, timeout: float) -> list[_Suspension]:
+        selects = self._blocked and not green_threads()
+        sleeper: Union[Flag, _Alarm] = Flag()
+        if selects and self._alarm is not None:
+            sleeper = self._alarm
+        self._sleeping["in"] = sleeper
+        if self._ready or self._new or self._stopped or self._deferred:  # after the registration
+            timeout = 0
+        readable = []
+        if isinstance(sleeper, Flag):
+            readable = list(self._blocked)  # after a monkey patch
+            sleeper.wait(0 if readable else timeout)
+            self.polled = monotonic()
+        else:
+            assert self._selector is not None
+            self.polled = monotonic()
+            for key, _ in self._selector.select(timeout):
+                if key.data is None:
+                    sleeper.reader.recv(4096)
+                else:
+                    readable.append(key.data)
+        self._sleeping.pop("in", None)
+        return readable
+
+    def _end_jobs(self) -> None:
+        while (self._stopped or self.process is not process()) and (self.jobs or self._new):
+            job = self.jobs.popitem()[0] if self.jobs else self._new.popleft()
+            job.steps.close()
+            job.finish(None, closed_error())
+        self._deliver()
+        self._ready.clear()
+        self._timers.clear()
+        self._selector = self._alarm = None
+
+
+class NoThread(RuntimeError):
+    """The interpreter allows no further thread."""
