@@ -121,6 +121,7 @@ declare module 'node:path' {
 declare module 'node:perf_hooks' { export const performance: { now(): number } }
 declare module 'node:timers' {
   export function setImmediate(callback: () => void): void
+  export function setInterval(callback: () => void, ms: number): NodeJS.Timeout
   export function setTimeout(callback: () => void, ms: number): NodeJS.Timeout
   export function clearTimeout(timer: NodeJS.Timeout | undefined): void
 }

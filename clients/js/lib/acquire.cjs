@@ -151,7 +151,7 @@ class Acquisition {
     const headers = idempotencyKey()
     /** @type {import('./transport.cjs').Attempts} */
     const attempts = {}
-    const retryInterval = Math.max(target.ttl / 3, minAttemptTimeout)
+    const retryInterval = Math.max(target.ttl / 2, minAttemptTimeout)
     try {
       const response = await context.transport.request('POST', target.path, {
         params, headers, wait, signals, attempts,
@@ -165,7 +165,8 @@ class Acquisition {
       return { response, spentKey: response.retried ? undefined : headers['Idempotency-Key'] }
     } catch (err) {
       const aborted = signals.some(signal => signal.aborted)
-      const mayHold = attempts.uncertain || attempts.sent && (aborted || isTemporary(err))
+      const mayHold = attempts.uncertain ||
+        attempts.sent && (aborted || attempts.overdue || isTemporary(err))
       let withdrawn = false
       // Nodes before 0.4.0 would reject a cancellation with by_time.
       const cancellation =
@@ -174,13 +175,14 @@ class Acquisition {
       const withdrawal = mayHold ? this.#withdraw(cancellation, delay) : Promise.resolve(false)
       if (!attempts.overdue) throw err
       // A retry that began a new wait is as silent as a frozen node. Only a healthy cluster
-      // responds to the withdrawal in the time that is left.
+      // responds to the withdrawal, or to the operations before it, in the time that is left.
+      const overdueAt = monotonic()
       const work = withdrawal.then(result => { withdrawn = result })
       const timeLeft = Math.min(target.policy.deadline - monotonic(), context.transport.timeout)
       await waitAtMost(timeLeft, { work, signals })
-      if (!withdrawn && monotonic() >= this.#terms.deadline) throw err
-      throw new WaitTimeout(`timed out waiting for ${inspect(target.name)}`,
-        { code: 'WAIT_TIMEOUT' })
+      const responded = withdrawn || context.transport.health.respondedAt > overdueAt
+      if (!responded && monotonic() >= this.#terms.deadline) throw err
+      throw target.policy.timeoutError()
     }
   }
 

@@ -6,7 +6,9 @@
 const { perfHooks: { performance }, timers, vm } = require('./builtins.cjs').builtins
 const { Clocks } = require('./lease.cjs')
 
-const { setImmediate, setTimeout, clearTimeout } = timers
+const { setImmediate, setInterval, setTimeout, clearTimeout } = timers
+
+const maxDelay = 2 ** 31 - 1 // of Node's timers
 
 /** @type {() => number} A stub replaces the method on the object, not on its prototype. */
 const monotonic = (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance)
@@ -35,4 +37,21 @@ function sleep(ms, background) {
 const pendingIO = () =>
   new Promise(resolve => setImmediate(() => setImmediate(() => resolve(true))))
 
-module.exports = { clearTimeout, monotonic, now, pendingIO, setTimeout, sleep, wallClock }
+/** @type {NodeJS.Timeout | undefined} */
+let keepAlive
+let users = 0
+
+/** Keeps the process running until `unrefProcess`. The client's sockets and alarms never do. */
+function refProcess() {
+  keepAlive ??= setInterval(() => {}, maxDelay)
+  if (users++ === 0) keepAlive.ref()
+}
+
+function unrefProcess() {
+  if (--users === 0) keepAlive?.unref()
+}
+
+module.exports = {
+  clearTimeout, maxDelay, monotonic, now, pendingIO, refProcess, setImmediate, setTimeout, sleep,
+  unrefProcess, wallClock,
+}

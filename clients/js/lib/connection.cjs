@@ -1,4 +1,4 @@
-// The connections to one node. node:http would double the CPU time of a request.
+// The connections of a client. node:http would double the CPU time of a request.
 
 'use strict'
 
@@ -6,7 +6,7 @@ const { dns, net, tls } = require('./builtins.cjs').builtins
 const { monotonic } = require('./clock.cjs')
 const { ResponseParser } = require('./response.cjs')
 
-const maxIdle = 256
+const maxConnections = 30 // the sum of the lanes' and the probes' budgets
 const keepAliveDelay = 1000
 const staleAfter = 10
 
@@ -29,6 +29,8 @@ class Connection {
   servedBy
   /** Called when `ready`, `response` or `error` has changed. */
   onChange = () => {}
+  onClose = () => {}
+  idleSince = 0
 
   /**
    * @param {(connection: Connection) => import('node:net').Socket} connect
@@ -37,6 +39,7 @@ class Connection {
   constructor(connect, readyEvent) {
     const socket = connect(this)
     this.socket = socket
+    socket.unref()
     socket.on('connect', () => { // Node skips the addresses that accept no connection
       this.address &&= socket.remoteAddress ?? this.address
     })
@@ -77,11 +80,56 @@ class Connection {
     if (this.error) return
     this.error = error ?? new Error('the connection was closed')
     this.socket.destroy()
+    this.onClose()
     this.onChange()
   }
 }
 
+/** The connections of one client. Idle ones yield, so that the total stays within the limit. */
+class Connections {
+  /** @type {Set<Connection>} */
+  #counted = new Set()
+  /** @type {Set<Connection>} */
+  #exempt = new Set()
+  /** @type {Pool[]} */
+  pools = []
+
+  /** Closes the longest idle connection if another one would exceed the limit. */
+  makeRoom() {
+    if (this.#counted.size < maxConnections) return
+    const [oldest] = this.pools.flatMap(pool => pool.idle.slice(0, 1))
+      .sort((a, b) => a.idleSince - b.idleSince)
+    oldest?.close()
+  }
+
+  /** @param {Connection} connection that is new */
+  add(connection) {
+    this.#counted.add(connection)
+    connection.onClose = () => this.#counted.delete(connection) || this.#exempt.delete(connection)
+  }
+
+  /** @param {Connection} connection of a wait or a stream that cannot share a request */
+  exempt(connection) {
+    if (this.#counted.delete(connection)) this.#exempt.add(connection)
+  }
+
+  /** @param {Connection} connection @returns {boolean} whether it may stay open while it is idle */
+  mayKeep(connection) {
+    if (!this.#exempt.has(connection)) return true
+    if (this.#counted.size >= maxConnections) return false
+    this.#exempt.delete(connection)
+    this.#counted.add(connection)
+    return true
+  }
+
+  close() {
+    for (const connection of [...this.#counted, ...this.#exempt]) connection.close()
+  }
+}
+
+/** Opens and reuses the connections to one address. */
 class Pool {
+  #connections
   #secure
   #host
   #port
@@ -91,20 +139,19 @@ class Pool {
   #secureContext
   /** @type {Buffer | undefined} for TLS resumption */
   #session
-  /** @type {Set<Connection>} */
-  #open = new Set()
-  /** @type {Connection[]} the latest is last */
-  #idle = []
-  #released = 0
   /** @type {string[]} the addresses of the host's name that have failed; the latest is last */
   #failed = []
+  /** @type {Connection[]} the latest is last */
+  idle = []
   failures = 0
 
   /**
-   * @param {URL} url @param {string | Buffer | undefined} ca
+   * @param {Connections} connections @param {URL} url @param {string | Buffer | undefined} ca
    * @param {import('./certificate.cjs').ClientCertificate} [certificate]
    */
-  constructor(url, ca, certificate) {
+  constructor(connections, url, ca, certificate) {
+    connections.pools.push(this)
+    this.#connections = connections
     this.#secure = url.protocol === 'https:'
     this.#host = url.hostname.replace(/^\[|\]$/g, '')
     this.#port = Number(url.port || (this.#secure ? 443 : 80))
@@ -113,16 +160,19 @@ class Pool {
   }
 
   /** Whether the node may have closed an idle connection while the event loop was blocked. */
-  get mayBeStale() { return this.#idle.length > 0 && monotonic() - this.#released > staleAfter }
+  get mayBeStale() {
+    const { idle } = this
+    return idle.length > 0 && monotonic() - idle[idle.length - 1].idleSince > staleAfter
+  }
 
   /** Returns an idle connection, or a new one that is not ready yet. */
   acquire() {
-    const idle = this.#idle.pop()
+    const idle = this.idle.pop()
     if (idle) return idle
+    this.#connections.makeRoom()
     const readyEvent = this.#secure ? 'secureConnect' : 'connect'
     const connection = new Connection(created => this.#connect(created), readyEvent)
-    this.#open.add(connection)
-    connection.socket.on('close', () => this.#open.delete(connection))
+    this.#connections.add(connection)
     return connection
   }
 
@@ -166,18 +216,16 @@ class Pool {
    * @param {Connection} connection
    */
   release(connection) {
-    connection.onChange = () => {}
-    if (!connection.reusable || this.#idle.length >= maxIdle) {
+    if (!connection.reusable || !this.#connections.mayKeep(connection)) {
       connection.close()
       return
     }
-    connection.socket.unref()
-    connection.onChange = () => { // the node has closed the connection, or sent unrequested data
-      this.#idle = this.#idle.filter(other => other !== connection)
+    connection.onChange = () => { // the connection is closed, or the node has sent unrequested data
+      this.idle = this.idle.filter(other => other !== connection)
       connection.close()
     }
-    this.#idle.push(connection)
-    this.#released = monotonic()
+    connection.idleSince = monotonic()
+    this.idle.push(connection)
   }
 
   /**
@@ -187,12 +235,8 @@ class Pool {
   avoid({ address }) {
     this.failures++
     this.#failed = [...this.#failed.filter(other => other !== address), address]
-    for (const connection of this.#idle.splice(0)) connection.close()
-  }
-
-  close() {
-    for (const connection of [...this.#open]) connection.close()
+    for (const connection of this.idle.splice(0)) connection.close()
   }
 }
 
-module.exports = { Connection, Pool }
+module.exports = { Connection, Connections, Pool }

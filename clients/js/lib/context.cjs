@@ -2,8 +2,9 @@
 
 'use strict'
 
-const { events } = require('./builtins.cjs').builtins
-const { clearTimeout, setTimeout, sleep } = require('./clock.cjs')
+const { Cancellation, waitAtMost } = require('./abort.cjs')
+const { Alarm } = require('./alarm.cjs')
+const { monotonic, now, sleep } = require('./clock.cjs')
 const { Compat } = require('./compat.cjs')
 const { CoorddError, isTemporary } = require('./errors.cjs')
 const { closeOnSignals, unwatchExit, watchExit } = require('./lifecycle.cjs')
@@ -12,12 +13,18 @@ const { detectSignals, tolerateUncaught } = require('./shutdown.cjs')
 /** @typedef {import('./hold.cjs').Hold} Hold */
 /** @typedef {import('./transport.cjs').Request} Request */
 
+const suspendCheck = 1000
+const minSuspend = 20
+
 class Context {
   /** @type {Set<Hold>} */
   #holds = new Set()
-  /** @type {Set<Promise<unknown>>} */
-  #pending = new Set()
-  #closing = new AbortController()
+  #suspendAlarm = new Alarm(() => this.#checkSuspend())
+  #clockOffset = -Infinity // wall minus monotonic time, when the holds last set their alarms
+  #pending = 0
+  #onIdle = () => {}
+  #closing = new Cancellation()
+  #ownSignals = [this.#closing]
   /** @type {Promise<void> | undefined} */
   #closed
   /** @type {Promise<void> | undefined} */
@@ -41,7 +48,6 @@ class Context {
     this.owner = owner
     this.ttl = ttl
     transport.binding.onMove = () => { for (const hold of this.holds) hold.remaining() }
-    events.setMaxListeners(0, this.#closing.signal)
     this.#stopListening = closeOnSignals(signals, (signal, termination) => {
       const reason = new CoorddError(`the client is closed: received ${signal}`, { code: 'CLOSED' })
       this.#termination = termination
@@ -49,10 +55,13 @@ class Context {
     })
   }
 
-  /** @param {AbortSignal} [signal] of the caller @returns {AbortSignal[]} that end a call */
+  /**
+   * @param {AbortSignal} [signal] of the caller
+   * @returns {readonly import('./abort.cjs').Signal[]} that end a call
+   */
   signals(signal) {
     if (!this.#closed) this.#stopDetecting ??= detectSignals()
-    return signal ? [this.#closing.signal, signal] : [this.#closing.signal]
+    return signal ? [this.#closing, signal] : this.#ownSignals
   }
 
   /**
@@ -75,11 +84,13 @@ class Context {
 
   /** @template T @param {Promise<T>} work that `close` waits for @returns {Promise<T>} */
   track(work) {
-    const forget = () => { this.#pending.delete(settled) }
-    /** @type {Promise<void>} */
-    const settled = work.then(forget, forget)
-    this.#pending.add(settled)
+    this.#pending++
+    work.then(this.#untrack, this.#untrack)
     return work
+  }
+
+  #untrack = () => {
+    if (--this.#pending === 0) this.#onIdle()
   }
 
   /**
@@ -89,7 +100,9 @@ class Context {
    * @returns {Promise<unknown>} the error, if any; never rejects
    */
   release({ name, path, ttl }, request) {
-    request = { ...request, matches: document => document.name === name && document.state }
+    /** @param {any} document */
+    const matches = document => document.name === name && document.state
+    request = { ...request, urgent: true, matches }
     return this.track(this.transport.request('DELETE', path, request).then(() => undefined, err => {
       if (isTemporary(err)) {
         const retry = { ...request, timeout: ttl, background: true }
@@ -105,6 +118,16 @@ class Context {
   add(hold) {
     this.#holds.add(hold)
     watchExit(this)
+    if (!this.#suspendAlarm.pending) this.#suspendAlarm.set(monotonic() + suspendCheck)
+  }
+
+  /** The holds' alarms follow the monotonic clock, which may stop during a suspend. */
+  #checkSuspend() {
+    const { mono, wall } = now()
+    if (this.#holds.size) this.#suspendAlarm.set(mono + suspendCheck)
+    if (wall - mono < this.#clockOffset + minSuspend) return
+    this.#clockOffset = wall - mono
+    for (const hold of this.holds) hold.watch()
   }
 
   /** @param {Hold} hold */
@@ -164,17 +187,17 @@ class Context {
     return this.#closed
   }
 
+  /** Waits for the pending work, until the cluster has not responded for one timeout. */
   async #drain() {
-    let timedOut = false
-    /** @type {NodeJS.Timeout | undefined} */
-    let timer
-    const timeout = new Promise(resolve => {
-      timer = setTimeout(() => resolve(timedOut = true), this.transport.timeout)
-    })
-    while (this.#pending.size && !timedOut) {
-      await Promise.race([timeout, Promise.all(this.#pending)])
+    const { health, timeout } = this.transport
+    const began = monotonic()
+    while (this.#pending) {
+      const left = Math.max(began, health.respondedAt) + timeout - monotonic()
+      if (left <= 0) break
+      /** @type {Promise<void>} */
+      const work = new Promise(resolve => { this.#onIdle = resolve })
+      await waitAtMost(left, { work })
     }
-    clearTimeout(timer)
     this.transport.close()
   }
 }

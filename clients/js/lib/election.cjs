@@ -32,6 +32,7 @@ class Leadership extends Lock {
   #value
   /** @type {Promise<unknown>} resolves to its error */
   #lastProclaim = Promise.resolve()
+  #proclaimedAt = -Infinity
 
   /** @param {Context} context @param {import('./hold.cjs').Hold} hold @param {Buffer} value */
   constructor(context, hold, value) {
@@ -47,14 +48,18 @@ class Leadership extends Lock {
   /** @param {Value} value */
   async proclaim(value) {
     const bytes = bytesOf(value)
-    const policy = new CallPolicy(monotonic() + this.#context.transport.timeout)
+    const began = monotonic()
     // One at a time, so that the value of the last call wins.
     const proclaimed = this.#lastProclaim.then(async failure => {
+      // The wait for successful proclamations is no outage.
+      const { timeout } = this.#context.transport
+      const policy = new CallPolicy(Math.max(began, this.#proclaimedAt) + timeout)
       if (isTemporary(failure) && monotonic() >= policy.deadline) throw failure
       const params = { value: bytes.toString('base64') }
       // A late duplicate would overwrite a newer value.
       await this.#hold.renew({ params, policy, signals: [this.signal], repeatable: false })
       this.#value = bytes
+      this.#proclaimedAt = monotonic()
     })
     this.#lastProclaim = proclaimed.catch(err => err)
     await proclaimed.catch(err => {

@@ -2,9 +2,10 @@
 
 'use strict'
 
-const { waitAtMost } = require('./abort.cjs')
+const { Cancellation, waitAtMost } = require('./abort.cjs')
+const { Alarm } = require('./alarm.cjs')
 const { events, util: { inspect } } = require('./builtins.cjs').builtins
-const { clearTimeout, now, setTimeout } = require('./clock.cjs')
+const { monotonic, now, refProcess, unrefProcess } = require('./clock.cjs')
 const { milliseconds } = require('./duration.cjs')
 const { CoorddError, LockLost, hasClass, hasCode, isTemporary, warn } = require('./errors.cjs')
 const { Lease, elapsed, renewAfter } = require('./lease.cjs')
@@ -13,6 +14,7 @@ const { Lease, elapsed, renewAfter } = require('./lease.cjs')
 /** @typedef {import('./transport.cjs').Response} Response */
 
 const cleanupWait = 1500 // for the release after a job's result has used up its timeout
+const renewalRecheck = 1000
 const native = Object.getOwnPropertyDescriptors(AbortSignal.prototype)
 
 /**
@@ -54,7 +56,7 @@ class Hold {
   #renewAfter = 0
   /** @type {AbortController | undefined} created on demand: a signal is expensive */
   #controller
-  /** @type {AbortController | undefined} */
+  /** @type {Cancellation | undefined} */
   #renewals
   /** @type {((reason: LockLost) => void)[]} */
   #revocationListeners = []
@@ -64,8 +66,7 @@ class Hold {
   #invalidation
   #renewing = false
   #keepsProcessRunning = false
-  /** @type {NodeJS.Timeout | undefined} */
-  #timer
+  #alarm = new Alarm(() => this.watch())
   /** @type {Promise<void> | undefined} */
   #released
   /** @type {LockLost | 'released' | undefined} */
@@ -129,7 +130,7 @@ class Hold {
       this.#lease = new Lease()
       await this.renew(request)
     }
-    this.#watch()
+    this.watch()
     return this.remaining() > 0
   }
 
@@ -146,6 +147,7 @@ class Hold {
     try {
       this.#extend(await this.#context.transport.request('PUT', this.#target.path, {
         ...request,
+        urgent: true,
         headers: this.#headers,
         onlyIn: this.#cluster,
         matches: document => document.fence === fence && milliseconds(document.expires_in) >= 0,
@@ -157,24 +159,23 @@ class Hold {
     }
   }
 
-  /** Renews when due. Polls every second, because timers run late after a suspend. */
-  #watch() {
+  /** Renews when due, and ends the hold with its lease. */
+  watch() {
     const left = this.remaining()
     if (!left) return
     const untilRenewal = left - (this.#length - this.#renewAfter)
     if (untilRenewal <= 0 && !this.#renewing) this.#renewInBackground()
-    const delay = Math.min(1000, untilRenewal > 0 ? untilRenewal : left)
-    this.#timer = setTimeout(() => this.#watch(), delay + 1)
-    if (!this.#keepsProcessRunning) this.#timer.unref()
+    const delay = untilRenewal > 0 ? untilRenewal : Math.min(left, renewalRecheck)
+    this.#alarm.set(monotonic() + delay + 1)
   }
 
   async #renewInBackground() {
     this.#renewing = true
     const leaseLeft = () => this.#lease.left(now())
     const timeouts = { timeout: this.#length, attemptTimeout: this.#length / 4, leaseLeft }
-    this.#renewals ??= pollingController(() => this.remaining())
+    this.#renewals ??= new Cancellation()
     try {
-      await this.renew({ ...timeouts, signals: [this.#renewals.signal], background: true })
+      await this.renew({ ...timeouts, signals: [this.#renewals], background: true })
       this.#renewalError = undefined
     } catch (err) {
       this.#renewalError = err
@@ -185,8 +186,9 @@ class Hold {
 
   /** Keeps the process running until the hold ends. */
   ref() {
+    if (this.#ending || this.#keepsProcessRunning) return
     this.#keepsProcessRunning = true
-    this.#timer?.ref()
+    refProcess()
   }
 
   /** Returns the rest of the lease in milliseconds, and ends a hold that is not valid. */
@@ -211,7 +213,7 @@ class Hold {
   invalidate(cause) {
     if (this.#closeReleases) return
     this.#invalidation = cause
-    clearTimeout(this.#timer)
+    this.#alarm.clear()
   }
 
   get #closeReleases() { return this.#context.compat.applies('close-release', this.#target.path) }
@@ -237,7 +239,8 @@ class Hold {
   #end(reason) {
     if (this.#ending) return
     this.#ending = reason
-    clearTimeout(this.#timer)
+    this.#alarm.clear()
+    if (this.#keepsProcessRunning) unrefProcess()
     this.#context.remove(this)
     this.#renewals?.abort(this.ended)
     this.#controller?.abort(this.ended)
@@ -255,7 +258,7 @@ class Hold {
   }
 
   /** @returns {Request} what identifies the hold in a request that releases it */
-  get #identity() { return { headers: this.#releaseHeaders, onlyIn: this.#cluster } }
+  get #identity() { return { headers: this.#releaseHeaders, onlyIn: this.#cluster, urgent: true } }
 
   async #sendFailure() {
     try {

@@ -36,6 +36,7 @@ class Source {
   #sleep
   #timeout
   #drawing = false
+  #drawnAt = -Infinity
   /** @type {T[]} */
   #ready = []
   /** @type {{ resolve: (item: T) => void, reject: (reason: unknown) => void, began: number }[]} */
@@ -68,6 +69,7 @@ class Source {
         if (!this.#ready.length || this.#cluster.successor) {
           this.#ready = []
           this.#ready = await this.#drawAtTurn()
+          this.#drawnAt = monotonic()
         }
         const items = this.#ready.splice(0, this.#waiting.length)
         this.#waiting.splice(0, items.length).forEach(({ resolve }, i) => resolve(items[i]))
@@ -78,18 +80,24 @@ class Source {
     this.#drawing = false
   }
 
+  /**
+   * The wait for earlier calls is no outage, so a call's timeout begins with the latest draw.
+   * @param {{ began: number }} call
+   */
+  #deadline({ began }) { return Math.max(began, this.#drawnAt) + this.#timeout }
+
   /** At a rate limit, fails only the calls whose timeout ends before the next turn. */
   async #drawAtTurn() {
     let throttled = 0
     for (;;) {
       this.#cluster = this.#binding.current
-      const policy = new CallPolicy(this.#waiting[0].began + this.#timeout)
+      const policy = new CallPolicy(this.#deadline(this.#waiting[0]))
       policy.throttled = throttled
       try {
         return await this.#draw(Math.min(this.#waiting.length, maxBatch), policy)
       } catch (err) {
         const retryAt = Math.max(policy.retryAt, policy.limit)
-        const expired = this.#waiting.findIndex(({ began }) => began + this.#timeout > retryAt)
+        const expired = this.#waiting.findIndex(call => this.#deadline(call) > retryAt)
         if (classify(err) !== 'throttled' || expired < 0) throw err
         for (const { reject } of this.#waiting.splice(0, expired)) reject(err)
         throttled = policy.throttled

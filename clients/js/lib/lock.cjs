@@ -2,6 +2,7 @@
 
 'use strict'
 
+const { offAbort, onAbort } = require('./abort.cjs')
 const { checkFunction } = require('./arguments.cjs')
 const { util: { inspect } } = require('./builtins.cjs').builtins
 const { causedBy, hasCode, warn } = require('./errors.cjs')
@@ -79,8 +80,8 @@ async function runHeld(hold, callerSignal, fn) {
     const controller = pollingController(() => hold.remaining() && callerSignal.aborted)
     const forward = () => controller.abort(callerSignal.reason)
     hold.signal.addEventListener('abort', () => controller.abort(hold.ended))
-    callerSignal.addEventListener('abort', forward)
-    unlink = () => callerSignal.removeEventListener('abort', forward)
+    onAbort(callerSignal, forward)
+    unlink = () => offAbort(callerSignal, forward)
     signal = controller.signal
   }
   hold.ref() // the function may wait for nothing but its signal

@@ -8,6 +8,7 @@ const { Denied, isTemporary, responseError } = require('./errors.cjs')
 const { EventStream } = require('./events.cjs')
 const { isInteger, leaderOf } = require('./results.cjs')
 
+/** @typedef {import('./abort.cjs').Signal} Signal */
 /** @typedef {import('./context.cjs').Context} Context */
 /** @typedef {import('../coordd.cjs').Leader | null} Leader */
 /** @typedef {import('./transport.cjs').Request} Request */
@@ -42,16 +43,15 @@ function mayChangeLeader({ type, data }, index) {
 /**
  * Yields the leader, possibly with repetitions, for as long as one stream is usable.
  * @param {Context} context @param {string} path
- * @param {Request & { signals: AbortSignal[] }} request the first read sets `onlyIn`, because the
- *   fences of two clusters are not comparable
+ * @param {Request & { signals: readonly Signal[] }} request the first read sets `onlyIn`, because
+ *   the fences of two clusters are not comparable
  * @returns {AsyncGenerator<Leader, void>}
  */
 async function* followStream(context, path, request) {
-  // The stream opens before the first read, so that no change falls between the two.
-  const headers = { Accept: 'text/event-stream' }
-  const { value, monitor } = await context.request('GET', `${path}/events`, { ...request, headers })
-  const stream = new EventStream(value, monitor)
+  const stream = new EventStream(context, `${path}/events`)
   try {
+    // The stream opens before the first read, so that no change falls between the two.
+    await stream.connect(request)
     const first = await readLeader(context, path, request)
     request.onlyIn = first.cluster
     let { leader, index } = first
@@ -82,7 +82,7 @@ async function* followStream(context, path, request) {
 
 /**
  * Yields the current leader and then each change, across outages.
- * @param {Context} context @param {string} path @param {AbortSignal[]} signals
+ * @param {Context} context @param {string} path @param {readonly Signal[]} signals
  * @param {import('./policy.cjs').WaitPolicy} policy
  * @returns {AsyncGenerator<Leader, void>}
  */

@@ -6,7 +6,7 @@
 const { util: { inspect } } = require('./builtins.cjs').builtins
 const { monotonic } = require('./clock.cjs')
 const { milliseconds } = require('./duration.cjs')
-const { classify, warn } = require('./errors.cjs')
+const { WaitTimeout, classify, warn } = require('./errors.cjs')
 
 /** @typedef {import('./errors.cjs').CoorddError} CoorddError */
 
@@ -34,6 +34,8 @@ class CallPolicy {
   retryAt = 0
   /** How long an outage may last before `outlasts` decides. */
   patience = Infinity
+  /** `limit` is the end of a wait, which no backlog delays. */
+  waits = false
 
   /** @param {number} limit the monotonic time at which the caller's time ends */
   constructor(limit) {
@@ -86,6 +88,11 @@ class CallPolicy {
    */
   outlasts(_err, _reachable) { return false }
 
+  /** Returns the error of a wait that reaches its limit while the cluster responds. */
+  timeoutError(subject = 'a lock') {
+    return new WaitTimeout(`timed out waiting for ${subject}`, { code: 'WAIT_TIMEOUT' })
+  }
+
   /** Records that a node may have queued the request. */
   onQueued() {}
 
@@ -110,6 +117,7 @@ class WaitPolicy extends CallPolicy {
     super(limit)
     this.deadline = limit + waitOverrun
     this.patience = client.timeout
+    this.waits = true
     this.#client = client
     this.#traits = traits
     this.#started = traits.started
@@ -165,6 +173,8 @@ class WaitPolicy extends CallPolicy {
     this.#report(err, hint)
     return true
   }
+
+  timeoutError() { return super.timeoutError(inspect(this.#traits.name)) }
 
   onQueued() { this.#started = true }
 

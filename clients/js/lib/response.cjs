@@ -10,6 +10,15 @@ const maxHead = 65_536
 const decodeUTF8 = bytes =>
   /[\x80-\xff]/.test(bytes) ? Buffer.from(bytes, 'latin1').toString('utf8') : bytes
 
+/** @param {string} text @returns {any} undefined if the text is not JSON */
+function parseJSON(text) {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
+}
+
 /** @param {string} bytes */
 function notHTTP(bytes) {
   const message = `the response is not HTTP: ${inspect(bytes.slice(0, 40))}`
@@ -28,19 +37,16 @@ class ResponseParser {
   status = 0
   /** The status line and the headers, in lower case. */
   head = ''
-  /** The reader of a stream removes what it has read. */
+  /** The cluster ID in the header; empty if there is none. */
+  clusterID = ''
+  /** Whether the response is a node's, and not a proxy's own. */
+  fromNode = false
   body = ''
 
   /** @param {boolean} bodiless the request's method is HEAD */
   constructor(bodiless) { this.#bodiless = bodiless }
 
   get done() { return this.#state === 'done' }
-
-  /** The cluster ID in the header; empty if there is none. */
-  get clusterID() { return /\ncoordd-cluster:(.*)/.exec(this.head)?.[1].trim() ?? '' }
-
-  /** Whether the response is a node's, and not a proxy's own. Every release sends this header. */
-  get fromNode() { return this.head.includes('\nx-content-type-options:') }
 
   /** Whether the connection can carry another request. */
   get reusable() { return this.done && this.#persistent && !this.#input }
@@ -52,6 +58,14 @@ class ResponseParser {
   feed(bytes) {
     this.#input += bytes
     while (this.#input && this.#step());
+  }
+
+  /** Removes the complete lines from the body, and returns them decoded. */
+  takeLines() {
+    const end = this.body.lastIndexOf('\n') + 1
+    const lines = this.body.slice(0, end)
+    this.body = this.body.slice(end)
+    return decodeUTF8(lines)
   }
 
   /** Handles the end of the connection. Throws if the response is incomplete. */
@@ -99,6 +113,8 @@ class ResponseParser {
     const length = /\ncontent-length:(.*)/.exec(head)?.[1].trim()
     this.head = head
     this.status = status
+    this.clusterID = /\ncoordd-cluster:(.*)/.exec(head)?.[1].trim() ?? ''
+    this.fromNode = head.includes('\nx-content-type-options:') // every release sends this header
     this.#persistent = start[1] === '1' && !/\nconnection:.*close/.test(head)
     if (this.#bodiless || status === 204 || status === 304) {
       this.#state = 'done'
@@ -128,4 +144,4 @@ class ResponseParser {
   }
 }
 
-module.exports = { ResponseParser, decodeUTF8 }
+module.exports = { ResponseParser, decodeUTF8, parseJSON }

@@ -1,16 +1,22 @@
 // The client's nodes and credentials, and the node that its next request goes to.
+//
+// An Operation waits in the Lanes for its turn. An Exchange then carries its Attempt to an
+// Endpoint, alone or with others. Its Delivery decides about time limits and retries.
 
 'use strict'
 
 const { parseAddresses } = require('./arguments.cjs')
-const { Attempt } = require('./attempt.cjs')
 const { crypto, fs, util: { inspect } } = require('./builtins.cjs').builtins
 const { ClientCertificate } = require('./certificate.cjs')
 const { Binding } = require('./cluster.cjs')
-const { Delivery } = require('./delivery.cjs')
+const { Connections } = require('./connection.cjs')
 const { parseDuration } = require('./duration.cjs')
 const { Endpoint, Latency } = require('./endpoint.cjs')
-const { Monitor } = require('./monitor.cjs')
+const { Health } = require('./health.cjs')
+const { Lanes } = require('./lanes.cjs')
+const { Monitor, Probes } = require('./monitor.cjs')
+const { Operation } = require('./operation.cjs')
+const { Route } = require('./shared.cjs')
 
 /** @typedef {import('./cluster.cjs').Cluster} Cluster */
 /** @typedef {import('./lease.cjs').Reading} Reading */
@@ -22,7 +28,6 @@ const { Monitor } = require('./monitor.cjs')
  * @property {Reading} sent
  * @property {Reading} received
  * @property {boolean} retried an earlier attempt may still be in flight
- * @property {Monitor} monitor of the node that responded
  * @property {Cluster} cluster that responded
  */
 
@@ -30,17 +35,19 @@ const { Monitor } = require('./monitor.cjs')
  * @typedef {object} Attempts what is known about the attempts of one request
  * @property {boolean} [sent] one of them may have had an effect
  * @property {boolean} [uncertain] one of them may have been executed without a response
- * @property {boolean} [overdue] the wait has ended without a result
+ * @property {boolean} [overdue] the wait has ended without the cluster's result
  */
 
 /**
  * @typedef {object} Request
- * @property {(document: any) => unknown} [matches] whether a document responds to this request;
- *   absent for an event stream
+ * @property {(document: any) => unknown} [matches] whether a document responds to this request
+ * @property {import('./events.cjs').EventStream} [stream] receives the response instead. The
+ *   request resolves when the stream begins.
  * @property {() => Strings} [query] evaluated for each attempt
  * @property {object} [params]
  * @property {Strings} [headers]
- * @property {AbortSignal[]} [signals]
+ * @property {readonly import('./abort.cjs').Signal[]} [signals]
+ * @property {boolean} [urgent] the request renews or ends a hold or a wait
  * @property {boolean} [background] the request does not keep the process running
  * @property {import('./policy.cjs').CallPolicy} [policy] default: a call with only this request
  * @property {number} [timeout] of that default call
@@ -63,18 +70,16 @@ const namedPath = /^\/(?:locks|elections|jobs|sequences)\/([^/]+)/
 
 const idempotencyKey = () => ({ 'Idempotency-Key': crypto.randomUUID() })
 
-/** @param {Strings} [headers] */
-function headerLines(headers = {}) {
-  let lines = ''
-  for (const [name, value] of Object.entries(headers)) lines += `${name}: ${value}\r\n`
-  return lines
-}
-
 class Transport {
-  #headers = ''
-  #namespace
   #name = 'default' // of the latest request: a user may have access to only some names
+  /** @type {Map<number, Promise<boolean>>} the checks of `serves` that are in flight */
+  #checks = new Map()
+  #authorization = ''
   binding = new Binding()
+  connections = new Connections()
+  health = new Health()
+  lanes = new Lanes(this)
+  probes = new Probes(this.binding)
   latency = new Latency() // of requests that do not wait
   current = 0 // the index of the endpoint for the next attempt
   /** Whether a node has accepted the client's credentials at least once. */
@@ -92,7 +97,7 @@ class Transport {
     if (this.timeout > maxTimeout) {
       throw new TypeError(`timeout is a number of seconds up to 86,400, not ${inspect(timeout)}`)
     }
-    this.#namespace = namespace === undefined ? '' : String(new URLSearchParams({ namespace }))
+    this.namespace = namespace === undefined ? '' : String(new URLSearchParams({ namespace }))
     user ??= decodeURIComponent(urls[0].username)
     password ??= decodeURIComponent(urls[0].password)
     const hasCert = cert !== undefined && cert !== null
@@ -103,18 +108,21 @@ class Transport {
     this.hasLogin = Boolean(user) || hasCert
     if (user) {
       const credentials = Buffer.from(`${user}:${password}`).toString('base64')
-      this.#headers = headerLines({ Authorization: `Basic ${credentials}` })
+      this.#authorization = `Authorization: Basic ${credentials}\r\n`
     }
     const authority = ca && !ca.includes('-----BEGIN') ? fs.readFileSync(ca) : ca
     const certificate = hasCert ? new ClientCertificate(authority, cert, key) : undefined
     /** @type {Endpoint[]} */
     this.endpoints = urls.map(url => new Endpoint(this, url, authority, certificate))
     this.monitors = this.endpoints.map(endpoint =>
-      new Monitor(endpoint, this.endpoints, this.latency, (frozen, other) => {
+      new Monitor(endpoint, this.endpoints, this.probes, this.latency, (frozen, other) => {
         if (this.endpoints[this.current] !== frozen) return
         this.current = this.endpoints.indexOf(other)
       }))
+    this.routes = this.endpoints.map(endpoint => new Route(() => this.probes.isAlive(endpoint)))
   }
+
+  get authorization() { return this.#authorization }
 
   get origins() { return this.endpoints.map(endpoint => endpoint.origin) }
 
@@ -125,7 +133,7 @@ class Transport {
    */
   request(method, path, request) {
     this.#name = namedPath.exec(path)?.[1] ?? this.#name
-    return new Delivery(this, method, path, request).run()
+    return new Operation(this, method, path, request).run()
   }
 
   /** @param {number} index of an endpoint that has failed */
@@ -136,56 +144,35 @@ class Transport {
   /**
    * Reports whether a node at which a wait was silent reaches the leader. A probe would not
    * suffice, because a partitioned node keeps its waits silent too.
-   * @param {number} index @param {string} path @param {Request} request @param {number} limit
+   * @param {number} index @param {string} path @param {number} limit
    */
-  async serves(index, path, { signals, background }, limit) {
+  async serves(index, path, limit) {
     if (this.endpoints.length === 1 || !this.binding.current.id) return false
+    const check = this.#checks.get(index) ?? this.#check(index, path, limit)
+    this.#checks.set(index, check)
+    return check
+  }
+
+  /** @param {number} index @param {string} path @param {number} limit */
+  async #check(index, path, limit) {
     const timeout = Math.min(limit / 4, maxHealthCheck)
-    const check = new Attempt()
     const name = namedPath.exec(path)?.[1]
-    const message = this.message('HEAD', `/locks/${name}`, { signals, background })
-    // The next attempt reports an abort.
-    const status = await this.endpoints[index]
-      .send(message, { connect: timeout, response: timeout }, check)
-      .catch(() => 0)
-    return status === 200 && check.confirmed
+    const message = { method: 'HEAD', path: `/locks/${name}`, query: '', throttled: 0 }
+    const { status, confirmed } = await this.probes.send(this.endpoints[index], message, timeout)
+    this.#checks.delete(index)
+    return status === 200 && confirmed
   }
 
   /**
    * Returns a read that needs no leader. Every release rejects it in another cluster.
-   * @param {Cluster} cluster
+   * @param {Cluster} cluster @returns {import('./attempt.cjs').Message}
    */
   lookup({ id }) {
-    const query = () => ({ cluster: id || 'unknown' })
-    const { method, path, headers } = this.message('GET', `/stale/locks/${this.#name}`, { query })
-    return { method, path, headers }
+    const query = String(new URLSearchParams({ cluster: id || 'unknown' }))
+    return { method: 'GET', path: `/stale/locks/${this.#name}`, query, throttled: 0 }
   }
 
-  /**
-   * @param {string} method @param {string} path @param {Request} request
-   * @param {number} throttled how often the rate limit has rejected the call. The header also
-   *   notifies the node that the client retries BUSY itself.
-   */
-  message(method, path, request, throttled = 0) {
-    const { query, params, headers, matches, signals = [], background } = request
-    const fields = query ? String(new URLSearchParams(query())) : ''
-    const search = fields && this.#namespace
-      ? `${this.#namespace}&${fields}`
-      : fields || this.#namespace
-    return {
-      method,
-      path: `/api/v1${path}${search && '?'}${search}`,
-      headers: `${this.#headers}Coordd-Throttled: ${throttled}\r\n${headerLines(headers)}`,
-      body: params && JSON.stringify(params),
-      matches,
-      signals,
-      background,
-    }
-  }
-
-  close() {
-    for (const endpoint of this.endpoints) endpoint.close()
-  }
+  close() { this.connections.close() }
 }
 
 module.exports = { Transport, idempotencyKey, maxTimeout }

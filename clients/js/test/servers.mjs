@@ -27,6 +27,7 @@ export const released = name => [200, { name, state: 'RELEASED' }]
  * Starts a scripted node. `script` receives each request and its number among those with the same
  * method, from 1. It returns [status, document], or 'reset' to break the connection. The node
  * responds to probes itself, after `node.onProbe`. After `node.freeze()`, it responds to nothing.
+ * Like a released node, it rejects shared requests.
  * The default `probeStatus` keeps the client from retrying a request that load has delayed.
  */
 export async function scriptedNode(t, profile, script) {
@@ -49,6 +50,10 @@ export async function scriptedNode(t, profile, script) {
       return // the client has cancelled the request
     }
     const url = new URL(incoming.url, 'http://127.0.0.1')
+    if (url.pathname === '/api/v1/operations') {
+      response.writeHead(404).end()
+      return
+    }
     const request = {
       method: incoming.method,
       path: url.pathname.slice('/api/v1'.length),

@@ -1,0 +1,268 @@
+// Decides when operations are sent, and which of them share a request. The Python client follows
+// the same rules.
+//
+// Each lane has a fixed number of connections, so that no kind of operation delays another:
+// - urgent: renewals by the end of their leases, then releases, results of jobs and withdrawals
+// - ordinary: all other calls, and the first attempts of waits, which return once they are queued
+// - parked: the long polls of waits, and event streams
+//
+// At an address that does not serve shared requests, each long poll and stream needs its own
+// connection. The parked lane then limits only the rate of new connections.
+
+'use strict'
+
+const { Alarm } = require('./alarm.cjs')
+const { monotonic, now, setImmediate } = require('./clock.cjs')
+const { PlainExchange } = require('./exchange.cjs')
+const { Heap } = require('./heap.cjs')
+const { SharedExchange, maxBytes } = require('./shared.cjs')
+
+/** @typedef {import('./operation.cjs').Operation} Operation */
+/** @typedef {import('./exchange.cjs').Exchange} Exchange */
+
+const fewOperations = 3 // so many concurrent operations of a lane use plain requests
+const minBatch = 8
+const firstBatch = 32
+const maxBatch = 256
+const maxParkedBatch = 1024
+const parkedDelay = 50
+const maxParkedDelay = 250
+const maxWaitersPerName = 1000
+const afterRenewals = 2 ** 50 // exceeds every monotonic time
+
+class Lane {
+  /** @type {Heap<Operation>} */
+  queue = new Heap()
+  /** @type {Map<Exchange, number>} the requests in flight, and the mean size of their operations */
+  active = new Map()
+
+  /** @param {number} connections @param {number} batch the operations of one request, at most */
+  constructor(connections, batch) {
+    this.connections = connections
+    this.batch = batch
+  }
+
+  get full() { return this.active.size >= this.connections }
+
+  get hasFew() {
+    return this.queue.size === 1 || this.queue.size + this.active.size <= fewOperations
+  }
+}
+
+class Lanes {
+  #transport
+  #urgent = new Lane(8, maxBatch)
+  #ordinary = new Lane(6, firstBatch)
+  #parked = new Lane(10, maxParkedBatch)
+  #all = [this.#urgent, this.#ordinary, this.#parked]
+  /** @type {Map<string, { admitted: number, queue?: Heap<Operation> }>} the waiters of each name */
+  #names = new Map()
+  /** @type {Operation[]} since the last dispatch */
+  #arrivals = []
+  #rank = afterRenewals
+  #scheduled = false
+  #concurrent = false // the latest request was shared
+  #parkedAlarm = new Alarm(() => this.#makeRoom())
+
+  /** @param {import('./transport.cjs').Transport} transport */
+  constructor(transport) { this.#transport = transport }
+
+  /** @param {Operation} operation whose next attempt needs a turn */
+  submit(operation) {
+    operation.rank = operation.leaseEnd ?? this.#rank++
+    operation.enter(this.#admit(operation) ?? this.#laneOf(operation).queue)
+    this.#arrivals.push(operation)
+    this.#schedule()
+  }
+
+  /** @param {Operation} operation @returns {Heap<Operation> | undefined} the queue of its name */
+  #admit(operation) {
+    if (!operation.waits || operation.admitted) return undefined
+    let name = this.#names.get(operation.path)
+    if (!name) {
+      name = { admitted: 0, queue: undefined }
+      this.#names.set(operation.path, name)
+    }
+    if (name.admitted >= maxWaitersPerName) return name.queue ??= new Heap()
+    name.admitted++
+    operation.admitted = true
+    return undefined
+  }
+
+  /** @param {Operation} operation that has ended */
+  remove(operation) {
+    operation.enter(undefined)
+    const name = operation.admitted && this.#names.get(operation.path)
+    if (!name) return
+    if (name.queue?.size) {
+      const next = name.queue.first
+      next.admitted = true
+      next.enter(this.#ordinary.queue)
+      this.#schedule()
+    } else if (--name.admitted === 0) {
+      this.#names.delete(operation.path)
+    }
+  }
+
+  /** @param {Operation} operation */
+  #laneOf({ urgent, parks }) {
+    if (urgent) return this.#urgent
+    return parks ? this.#parked : this.#ordinary
+  }
+
+  /** Serves a lone caller at once, and otherwise batches one turn of the event loop. */
+  #schedule() {
+    if (this.#scheduled) return
+    this.#scheduled = true
+    const busy = this.#concurrent || this.#urgent.active.size || this.#ordinary.active.size
+    if (busy) setImmediate(this.#dispatch)
+    else Promise.resolve().then(this.#dispatch)
+  }
+
+  #dispatch = () => {
+    this.#scheduled = false
+    for (const lane of this.#all) {
+      while (lane.queue.size && this.#startNext(lane));
+    }
+    for (const operation of this.#arrivals) operation.onBacklog()
+    this.#arrivals.length = 0
+    if (!this.#parked.queue.size) this.#parkedAlarm.clear()
+    else if (!this.#parkedAlarm.pending) this.#parkedAlarm.set(monotonic() + this.#parkedDelay())
+  }
+
+  /** @param {Lane} lane @returns {boolean} false if the lane's first operation must wait */
+  #startNext(lane) {
+    const parked = this.#parked
+    const { first } = lane.queue
+    const { blocked } = this.#transport.routes[first.node]
+    const shareable = first.size < Infinity && !blocked
+    const shortWait = first.waits && lane !== parked
+    if (shortWait && blocked) {
+      first.enter(parked.queue)
+      return true
+    }
+    const mayPark = parked.active.size < parked.connections / 2 && !parked.queue.size
+    if (shortWait && shareable && mayPark && lane.hasFew) {
+      this.#start(lane, parked, false)
+      return true
+    }
+    if (lane.full && !(blocked && this.#mayBorrow(lane))) return false
+    // A node that ignores Coordd-Poll would keep a plain wait, but it rejects a shared one.
+    this.#start(lane, lane, shareable && (shortWait || !lane.hasFew))
+    return true
+  }
+
+  /** @param {Lane} lane @returns {boolean} whether it may use a connection of the parked lane */
+  #mayBorrow(lane) {
+    if (lane === this.#parked) return false
+    let free = this.#parked.connections - this.#parked.active.size
+    for (const each of this.#all) free -= Math.max(0, each.active.size - each.connections)
+    return free > 0
+  }
+
+  /**
+   * Sends the first operations of a queue.
+   * @param {Lane} source of the operations @param {Lane} lane of the connection
+   * @param {boolean} shared
+   */
+  #start({ queue }, lane, shared) {
+    const { binding, endpoints, monitors, routes } = this.#transport
+    const { node } = queue.first
+    const time = now()
+    const attempts = []
+    let bytes = 0
+    do {
+      const operation = queue.first
+      bytes += operation.size
+      const attempt = operation.begin(time, lane === this.#parked)
+      if (attempt) attempts.push(attempt)
+    } while (shared && attempts.length < lane.batch && queue.size &&
+      queue.first.node === node && bytes + queue.first.size <= maxBytes)
+    if (!attempts.length) return
+    const exchange = shared
+      ? new SharedExchange(endpoints[node], binding.current, attempts, routes[node], lane)
+      : new PlainExchange(endpoints[node], binding.current, attempts)
+    this.#concurrent = shared
+    lane.active.set(exchange, bytes / attempts.length)
+    exchange.onSlow = monitors[node].watch
+    exchange.onEnd = () => this.#onEnd(lane, exchange)
+    exchange.run()
+  }
+
+  /** @param {Lane} lane @param {Exchange} exchange */
+  #onEnd(lane, exchange) {
+    lane.active.delete(exchange)
+    if (lane === this.#ordinary && exchange.heardAt) this.#adaptBatch(exchange)
+    if (this.#all.some(({ queue }) => queue.size)) this.#schedule()
+  }
+
+  /**
+   * Keeps a backlog in the local queue. At the node, it would use up the timeouts of the attempts.
+   * @param {Exchange} exchange
+   */
+  #adaptBatch({ attempts, sentAt }) {
+    const lane = this.#ordinary
+    const load = (monotonic() - sentAt) / this.#transport.timeout
+    if (load > 1 / 8) {
+      lane.batch = Math.max(minBatch, Math.min(lane.batch, attempts.length >> 1))
+    } else if (load < 1 / 16) {
+      lane.batch = Math.min(maxBatch, Math.max(lane.batch, 2 * attempts.length))
+    }
+  }
+
+  get #parkedBlocked() { return this.#transport.routes[this.#parked.queue.first.node].blocked }
+
+  /** The delay grows with the number of operations that a merge would resend. */
+  #parkedDelay() {
+    if (this.#parkedBlocked) return parkedDelay / 2
+    const sizes = [...this.#parked.active.keys()].map(({ wanted }) => wanted)
+    return Math.min(Math.max(parkedDelay, Math.min(...sizes)), maxParkedDelay)
+  }
+
+  /** Frees connections for the operations that wait in the full parked lane. */
+  #makeRoom() {
+    if (!this.#parked.queue.size) return
+    this.#concurrent = true // displaced streams return to the queue in microtasks
+    this.#schedule()
+    if (!this.#parked.full) return
+    if (this.#parkedBlocked) this.#exemptOldRequests()
+    else this.#mergeSmallRequests()
+  }
+
+  #exemptOldRequests() {
+    const { active } = this.#parked
+    const { connections, health } = this.#transport
+    for (const exchange of active.keys()) {
+      if (!exchange.connection || monotonic() - exchange.sentAt < parkedDelay) continue
+      active.delete(exchange)
+      connections.exempt(exchange.connection)
+      if (!health.failure) health.onResponse() // such a node confirms no wait
+    }
+  }
+
+  /**
+   * Closes the smallest request, and each next one that at most doubles the merged request. An
+   * operation is thus resent a logarithmic number of times.
+   */
+  #mergeSmallRequests() {
+    const { queue, active, batch } = this.#parked
+    const small = [...active]
+      .filter(([{ wanted }, size]) => Math.max(wanted / batch, wanted * size / maxBytes) < 3 / 4)
+      .map(([exchange]) => exchange)
+      .sort((a, b) => a.wanted - b.wanted)
+    if (!small.length) {
+      while (queue.size) queue.first.overflow()
+      return
+    }
+    const waiting = queue.size
+    let merged = 0
+    for (const exchange of small) {
+      if (exchange.sentAt === Infinity) continue // its replacement would need a handshake too
+      if (merged && exchange.wanted > Math.min(waiting + merged, batch / 2)) return
+      merged += exchange.wanted
+      exchange.displace()
+    }
+  }
+}
+
+module.exports = { Lanes }

@@ -1,0 +1,292 @@
+// One request of a caller, from its first queue to its result. At any time, an operation waits in
+// a local queue, has an attempt in flight, or pauses before a retry.
+
+'use strict'
+
+const { offAbort, onAbort, throwIfAborted } = require('./abort.cjs')
+const { Alarm } = require('./alarm.cjs')
+const { Attempt, displaced, routeBlocked, routeBusy, stillQueued } = require('./attempt.cjs')
+const { monotonic, now, refProcess, unrefProcess } = require('./clock.cjs')
+const { Delivery } = require('./delivery.cjs')
+const { NoLeader } = require('./errors.cjs')
+const { sharedSize } = require('./shared.cjs')
+
+/** @typedef {import('./delivery.cjs').Begun} Begun */
+/** @typedef {import('./heap.cjs').Heap<Operation>} Queue */
+/** @typedef {import('./lease.cjs').Reading} Reading */
+/** @typedef {import('./transport.cjs').Response} Response */
+
+const minPollInterval = 100
+const queueRecheck = 100
+
+/** @type {readonly import('./abort.cjs').Signal[]} */
+const noSignals = []
+const ignore = () => {}
+
+class Operation {
+  #transport
+  #method
+  #request
+  #signals
+  #delivery
+  /** @type {string | undefined} */
+  #body
+  #size = Infinity
+  #alone = false // the next attempt needs a plain request
+  /** @type {Reading | undefined} the start of the latest attempt */
+  #began
+  /** @type {Attempt | undefined} that is in flight */
+  #attempt
+  /** @type {Queue | undefined} */
+  #queue
+  #queuedAt = 0 // the time before this has been accounted for
+  #backlogged = false // the operation has missed a dispatch
+  /** @type {Alarm | undefined} ends a pause, or checks the time limits in a queue */
+  #alarm
+  #ended = false
+  /** @type {(response: Response) => void} */
+  #resolve = ignore
+  /** @type {(err: unknown) => void} */
+  #reject = ignore
+
+  rank = 0
+  position = -1
+  /** The operation counts as a waiter of its name. */
+  admitted = false
+
+  /**
+   * @param {import('./transport.cjs').Transport} transport
+   * @param {string} method @param {string} path @param {import('./transport.cjs').Request} request
+   */
+  constructor(transport, method, path, request) {
+    this.#transport = transport
+    this.#method = method
+    this.#request = request
+    this.#signals = request.signals ?? noSignals
+    this.#delivery = new Delivery(transport, path, request)
+    this.path = path
+    this.waits = Boolean(request.wait)
+    this.urgent = Boolean(request.urgent)
+    /** The next attempt is a long poll or a stream. */
+    this.parks = Boolean(request.stream)
+  }
+
+  /** The bytes that the next attempt needs in a shared request; Infinity if it cannot share one. */
+  get size() { return this.#alone ? Infinity : this.#size }
+
+  /** The monotonic time at which the lease ends that this operation renews. */
+  get leaseEnd() {
+    const left = this.#request.leaseLeft?.()
+    return left === undefined ? undefined : monotonic() + left
+  }
+
+  /** The index of the endpoint for the next attempt. */
+  get node() { return this.#delivery.node }
+
+  /** @returns {Promise<Response>} */
+  run() {
+    return new Promise((resolve, reject) => {
+      const { params, repeatable = true, background } = this.#request
+      throwIfAborted(this.#signals)
+      this.#body = params && JSON.stringify(params)
+      if (repeatable) this.#size = sharedSize(this.path, this.#query(), this.#body)
+      this.#resolve = resolve
+      this.#reject = reject
+      if (!background) refProcess()
+      for (const signal of this.#signals) onAbort(signal, this.#abort)
+      this.#submit()
+    })
+  }
+
+  #query() {
+    const { query } = this.#request
+    return query ? String(new URLSearchParams(query())) : ''
+  }
+
+  #submit() {
+    this.#queuedAt = monotonic()
+    this.#backlogged = false
+    this.#transport.lanes.submit(this)
+  }
+
+  /** @param {number} pause */
+  #submitAfter(pause) {
+    if (this.#ended) return
+    if (pause > 0) this.#setAlarm(monotonic() + pause)
+    else this.#submit()
+  }
+
+  /** @param {Queue | undefined} queue undefined to leave the current one */
+  enter(queue) {
+    this.#queue?.delete(this)
+    this.#queue = queue
+    if (queue) queue.add(this)
+    else this.#alarm?.clear()
+  }
+
+  /** Enforces the time limits of an operation that a dispatch has left in its queue. */
+  onBacklog() {
+    if (!this.#queue || this.#backlogged) return
+    this.#discountQueue(monotonic())
+    this.#backlogged = true
+    this.#scheduleCheck()
+  }
+
+  /**
+   * Discounts the time until the first dispatch, and then until the cluster's latest response.
+   * @param {number} time
+   */
+  #discountQueue(time) {
+    const until = this.#backlogged ? this.#transport.health.respondedAt : time
+    this.#delivery.extend(until - this.#queuedAt)
+    this.#queuedAt = Math.max(this.#queuedAt, until)
+    if (this.#backlogged) this.#delivery.onBacklog(time)
+  }
+
+  #scheduleCheck() {
+    const { nextLimit } = this.#delivery
+    const time = monotonic()
+    this.#setAlarm(nextLimit > time ? nextLimit : time + queueRecheck)
+  }
+
+  /** @param {number} time */
+  #setAlarm(time) {
+    this.#alarm ??= new Alarm(() => this.#onAlarm())
+    this.#alarm.set(time)
+  }
+
+  #onAlarm() {
+    const time = monotonic()
+    const late = time - (this.#alarm?.rank ?? time)
+    if (!this.#queue) {
+      this.#delivery.extend(late)
+      this.#submit()
+      return
+    }
+    if (late > queueRecheck) { // the event loop was blocked
+      this.#delivery.extend(late)
+      this.#queuedAt += late
+    }
+    this.#discountQueue(time)
+    const err = this.#delivery.checkLimits(time)
+    if (err) this.#fail(err)
+    else this.#scheduleCheck()
+  }
+
+  /** Leaves a parked lane that has no room. A wait continues with short polls. */
+  overflow() {
+    this.enter(undefined)
+    if (this.waits) {
+      this.parks = false
+      this.#submitAfter(this.#delivery.shortPollInterval)
+    } else {
+      this.#request.stream?.onEnd(false)
+      this.#succeed(undefined, now())
+    }
+  }
+
+  /**
+   * Begins the next attempt, because the operation has its turn.
+   * @param {Reading} time @param {boolean} parked the attempt may be a long poll
+   * @returns {Attempt | undefined} undefined if the operation has ended instead
+   */
+  begin(time, parked) {
+    const { headers, matches, stream, leaseLeft } = this.#request
+    const delivery = this.#delivery
+    this.enter(undefined)
+    this.#discountQueue(time.mono)
+    const err = leaseLeft?.() === 0
+      ? new NoLeader('no renewal succeeded', { code: 'TIMEOUT', retryable: true })
+      : delivery.begin(time.mono)
+    if (err) {
+      this.#fail(err)
+      return undefined
+    }
+    const message = {
+      method: this.#method,
+      path: this.path,
+      query: this.#query(),
+      headers,
+      throttled: delivery.policy.throttled,
+      poll: this.waits ? delivery.poll(time.mono, parked) : undefined,
+      body: this.#body,
+      matches,
+      stream,
+    }
+    this.#began = time
+    this.#alone = false
+    this.#attempt = new Attempt(message, delivery.timeouts(time.mono), this)
+    delivery.describe(this.#attempt)
+    return this.#attempt
+  }
+
+  #takeAttempt() {
+    const attempt = /** @type {Begun} */ (this.#attempt)
+    this.#attempt = undefined
+    return attempt
+  }
+
+  /** @param {any} value */
+  onResponse(value) {
+    const attempt = this.#takeAttempt()
+    const received = now()
+    this.#delivery.onResponse(attempt, received.mono)
+    if (value !== stillQueued) {
+      this.#succeed(value, received)
+      return
+    }
+    const err = this.#delivery.onPlaced(received.mono)
+    const nextPoll = attempt.message.poll ? attempt.exchange.began + minPollInterval : 0
+    this.parks = true
+    if (err) this.#fail(err)
+    else if (this.#size === Infinity) this.overflow()
+    else this.#submitAfter(nextPoll - received.mono)
+  }
+
+  /** @param {unknown} err */
+  onFailure(err) {
+    const attempt = this.#takeAttempt()
+    if (err === displaced) {
+      this.#delivery.onDisplaced(attempt)
+      this.parks = true
+      this.#submit()
+    } else if (err === routeBlocked || err === routeBusy) {
+      this.#delivery.extend(monotonic() - attempt.exchange.began)
+      this.#alone = err === routeBusy
+      this.#submit()
+    } else {
+      this.#delivery.onFailure(err, attempt)
+        .then(pause => this.#submitAfter(pause), final => this.#fail(final))
+    }
+  }
+
+  #abort = () => {
+    if (this.#attempt?.sent) this.#delivery.attempts.sent = true
+    this.#attempt?.cancel()
+    this.#fail(this.#signals.find(signal => signal.aborted)?.reason)
+  }
+
+  /** @param {any} value @param {Reading} received */
+  #succeed(value, received) {
+    const { retried, cluster } = this.#delivery
+    this.#finish()
+    this.#resolve({ value, sent: this.#began ?? received, received, retried, cluster })
+  }
+
+  /** @param {unknown} err */
+  #fail(err) {
+    this.#finish()
+    this.#reject(err)
+  }
+
+  #finish() {
+    if (this.#ended) return
+    this.#ended = true
+    this.#delivery.ended = true
+    this.#transport.lanes.remove(this)
+    for (const signal of this.#signals) offAbort(signal, this.#abort)
+    if (!this.#request.background) unrefProcess()
+  }
+}
+
+module.exports = { Operation }
