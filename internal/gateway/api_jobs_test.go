@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -139,4 +140,31 @@ func TestJobRemembersKeepFromItsStart(t *testing.T) {
 			t.Errorf("with keep %s at the end, the mark expires in %v, want %v", name, kept, want)
 		}
 	}
+}
+
+// The manual's retry has the current time, and the time since the scheduler's start as elapsed.
+func TestJobRetrySelectsRunOfItsStart(t *testing.T) {
+	t.Parallel()
+	r := readyNode(t)
+	const outage = 90 * time.Second
+	now := time.Now().UTC().Truncate(time.Second)
+	due := now.Add(-outage)
+	start := func(key string, clock time.Time, elapsed time.Duration) nodetest.Response {
+		query := fmt.Sprintf("?ttl=1h&wait=1h&cron=%d+*+*+*+*+*&time=%s&elapsed=%v",
+			due.Second(), clock.Format(time.RFC3339), elapsed)
+		return r.As().Retry("POST /jobs/"+key+query, "", keyHeader, key).Want(t, "the start", 200, "")
+	}
+	wantRun := func(what string, job nodetest.Response, want time.Time) {
+		t.Helper()
+		if job.Text("state") != "RUN" || job.Text("scheduled_at") != want.Format(time.RFC3339) {
+			t.Errorf("%s returned %v, want the run of %v", what, job, want)
+		}
+	}
+	first := start("documented", now, outage)
+	wantRun("a retry with the current time", first, due)
+	again := start("documented", now.Add(time.Second), outage+time.Second)
+	if again.Text("token") != first.Text("token") {
+		t.Errorf("a further retry returned %v, want the grant %v", again, first)
+	}
+	wantRun("a retry with the time of the first attempt", start("stale", due, outage), due.Add(-2*time.Minute))
 }
