@@ -1,11 +1,13 @@
 package gateway
 
 import (
+	_ "embed"
 	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
 
+	"go.yaml.in/yaml/v3"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -27,117 +29,98 @@ func describe(c *call) error {
 	return nil
 }
 
+//go:embed openapi.yaml
+var openAPIText []byte
+
+// openAPIParts is openapi.yaml, which explains its fields.
+type openAPIParts struct {
+	Document, Schemas, Downtime, Headers, Queued, Failure object
+	Descriptions                                          map[string]map[string]string
+}
+
 // description builds the OpenAPI document.
 func description(version string) ([]byte, error) {
-	s := schemas{}
-	failure := object{
-		"description": "An error. The HTTP status equals the error number, " +
-			"except that 408 becomes 409 and NOT_LEADER becomes 503.",
-		"headers": responseHeaders,
-		"content": object{"application/json": object{"schema": s.of(new(coorddv1.ErrorReply))}},
+	var parts openAPIParts
+	if err := yaml.Unmarshal(openAPIText, &parts); err != nil {
+		return nil, err
 	}
+	s := schemas(parts.Schemas)
+	parts.Failure["content"] = content(jsonContentType[0], s.of(new(coorddv1.ErrorReply)))
 	paths := object{}
 	for _, r := range routes {
-		path, _ := paths[Base+r.path].(object)
-		if path == nil {
-			path = object{}
-			paths[Base+r.path] = path
+		if paths[Base+r.path] == nil {
+			paths[Base+r.path] = object{}
 		}
-		path[strings.ToLower(r.method)] = s.operation(r, failure)
+		paths[Base+r.path].(object)[strings.ToLower(r.method)] = s.operation(r, &parts)
 	}
-	return json.Marshal(object{
-		"openapi": "3.0.3",
-		"info": object{
-			"title":   "coordd",
-			"version": version,
-			"license": object{"name": "Apache-2.0", "url": "https://www.apache.org/licenses/LICENSE-2.0"},
-			"description": "Locks with fencing tokens, elections, sessions and unique IDs. " +
-				"64-bit integers are strings, durations look like 15s or 0.5s, and bytes are base64-encoded. " +
-				"A null JSON parameter is treated as absent. " +
-				"The parameters of a POST or PUT may be sent as a JSON object, as a form, or in the query string.",
-		},
-		"servers": []object{{"url": "/"}},
-		"paths":   paths,
-		"components": object{
-			"schemas": s,
-			"securitySchemes": object{
-				"user":  object{"type": "http", "scheme": "basic"},
-				"token": object{"type": "http", "scheme": "bearer"},
-			},
-		},
-		"security": []object{{}, {"user": []string{}}, {"token": []string{}}},
-	})
+	maps.Copy(s["NodeStatus"].(object)["properties"].(object), parts.Downtime)
+	parts.Document["paths"] = paths
+	parts.Document["info"].(object)["version"] = version
+	parts.Document["components"].(object)["schemas"] = s
+	return json.Marshal(parts.Document)
 }
 
-func (s schemas) operation(r *route, failure object) object {
-	params := []object{}
-	for part := range strings.SplitSeq(r.path, "/") {
-		if name, ok := strings.CutPrefix(part, "{"); ok {
-			params = append(params, object{
-				"name":     strings.TrimSuffix(name, "}"),
-				"in":       "path",
-				"required": true,
-				"schema":   object{"type": "string"},
-			})
+// explain returns the description of a route's parameter or header, or "".
+func (parts *openAPIParts) explain(r *route, name string) string {
+	if name == "limit" && r.renamed != nil {
+		name = "page_size"
+	}
+	for _, scope := range slices.Concat([]string{r.method + " " + r.path}, r.pattern, []string{"all"}) {
+		if text := parts.Descriptions[scope][name]; text != "" {
+			return text
 		}
 	}
-	for _, h := range r.headers {
-		params = append(params, object{
-			"name":     h,
-			"in":       "header",
-			"required": h == tokenHeader && !slices.Contains(r.headers, keyHeader),
-			"schema":   object{"type": "string"},
-		})
+	return ""
+}
+
+func content(mediaType string, schema object) object {
+	return object{mediaType: object{"schema": schema}}
+}
+
+func reference(name string) object { return object{"$ref": "#/components/schemas/" + name} }
+
+func (s schemas) operation(r *route, parts *openAPIParts) object {
+	var params []object
+	add := func(name, in string, required bool, k kind) {
+		param := object{"name": name, "in": in, "required": required, "schema": k.schema()}
+		params = append(params, withDescription(param, parts.explain(r, name)))
 	}
-	params = append(params, object{
-		"name":        clusterHeader,
-		"in":          "header",
-		"description": parameterDescriptions[clusterParam],
-		"schema":      object{"type": "string"},
-	})
+	for name := range (&pathParams{pattern: r.pattern}).all {
+		add(name, "path", true, kind{})
+	}
+	for _, h := range slices.Concat(r.headers, []string{clusterHeader, throttledHeader}) {
+		add(h, "header", h == tokenHeader && !slices.Contains(r.headers, keyHeader), kind{})
+	}
 	known, body := r.known(), object{}
 	for _, name := range slices.Sorted(maps.Keys(known)) {
-		if r.method == post || r.method == put { // some are secrets, which do not belong in URLs
-			body[name] = withDescription(s.parameter(known[name]), parameterDescriptions[name])
+		if (r.method == post || r.method == put) && r != operationsRoute { // secrets do not belong in URLs
+			body[name] = withDescription(s.parameter(known[name]), parts.explain(r, name))
 		} else {
-			param := object{"name": name, "in": "query", "schema": known[name].schema()}
-			params = append(params, withDescription(param, parameterDescriptions[name]))
+			add(name, "query", false, known[name])
 		}
 	}
-	success := object{"description": "Success.", "headers": responseHeaders}
-	if kind := r.mediaType; kind != "" {
-		success["content"] = object{kind: object{"schema": object{"type": "string"}}}
-	} else if r.out != nil {
-		success["content"] = object{"application/json": object{"schema": s.response(r.out)}}
-	} else if r.example != nil {
-		success["content"] = object{"application/json": object{"schema": s.ofExample(r.example)}}
+	success := object{"description": "Success.", "headers": parts.Headers}
+	responses := object{"200": success, "default": parts.Failure}
+	if slices.Contains(r.headers, pollHeader) {
+		responses["202"] = parts.Queued
 	}
 	id := strings.NewReplacer("/", "-", "{", "", "}", "", ".", "-").Replace(strings.ToLower(r.method) + r.path)
-	op := object{
-		"summary":     r.summary,
-		"operationId": id,
-		"parameters":  params,
-		"responses":   object{"200": success, "default": failure},
-	}
+	op := object{"summary": r.summary, "operationId": id, "parameters": params, "responses": responses}
 	if len(body) > 0 {
-		schema := object{"type": "object", "properties": body}
-		op["requestBody"] = object{"content": object{"application/json": object{"schema": schema}}}
+		op["requestBody"] = object{"content": content(jsonContentType[0], object{"type": "object", "properties": body})}
+	}
+	switch {
+	case r == operationsRoute:
+		op["requestBody"] = object{"required": true, "content": content(jsonContentType[0], reference("Operations"))}
+		success["content"] = content(r.mediaType, reference("OperationLine"))
+	case r.mediaType != "":
+		success["content"] = content(r.mediaType, object{"type": "string"})
+	case r.out != nil:
+		success["content"] = content(jsonContentType[0], s.response(r.out))
+	default:
+		success["content"] = content(jsonContentType[0], s.ofExample(r.example))
 	}
 	return op
-}
-
-// responseHeaders describes the headers of every response.
-var responseHeaders = object{clusterHeader: object{
-	"description": "The ID of the node's cluster. Omitted until the node has learned the ID.",
-	"schema":      object{"type": "string"},
-}}
-
-// parameterDescriptions documents the interdependent parameters.
-var parameterDescriptions = map[string]string{
-	valueParam:   "The election's value in base64. Cannot be combined with text.",
-	textParam:    "The election's value as plain text. Cannot be combined with value.",
-	"min_index":  "The index from an earlier response. Also set cluster to the value from that response.",
-	clusterParam: "The expected cluster ID. Any other cluster rejects the request with WRONG_CLUSTER.",
 }
 
 func withDescription(o object, text string) object {
@@ -231,13 +214,7 @@ func (s schemas) message(d protoreflect.MessageDescriptor) object {
 		return object{"type": "string", "format": "date-time"}
 	}
 	name := string(d.Name())
-	switch _, ok := s[name]; {
-	case ok:
-	case name == "BatchCommand": // its JSON form differs from the message
-		s[name] = s.ofExample(object{"seq": "", "verb": "", "name": "", "body": object{}})
-	case name == "BatchResult":
-		s[name] = object{"type": "object", "description": "The operation's response, or an object with an error field."}
-	default:
+	if s[name] == nil {
 		props := object{}
 		s[name] = object{"type": "object", "properties": props}
 		for i := range d.Fields().Len() {
@@ -251,7 +228,7 @@ func (s schemas) message(d protoreflect.MessageDescriptor) object {
 			}
 		}
 	}
-	return object{"$ref": "#/components/schemas/" + name}
+	return reference(name)
 }
 
 func (s schemas) field(f protoreflect.FieldDescriptor) object {
@@ -277,7 +254,11 @@ func (s schemas) value(f protoreflect.FieldDescriptor) object {
 	case protoreflect.BytesKind:
 		return object{"type": "string", "format": "byte"}
 	case protoreflect.EnumKind:
-		return object{"type": "string", "enum": kindOf(f).enumValues}
+		names := kindOf(f).enumValues
+		if zero := string(f.Enum().Values().Get(0).Name()); zero != names[0] { // a response may have it
+			names = append(names, zero)
+		}
+		return object{"type": "string", "enum": names}
 	}
 	return object{"type": "string"}
 }

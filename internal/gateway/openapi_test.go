@@ -8,15 +8,17 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"go.yaml.in/yaml/v3"
 )
 
 // described is the OpenAPI description of one route.
 type described struct {
 	OperationID, Summary string
 	Parameters           []struct {
-		Name, In string
-		Required bool
-		Schema   map[string]any
+		Name, In, Description string
+		Required              bool
+		Schema                map[string]any
 	}
 	RequestBody struct {
 		Content map[string]struct {
@@ -59,6 +61,9 @@ func TestOpenAPIListsEveryRoute(t *testing.T) {
 			}
 			ids[d.OperationID] = name
 			checkParameters(t, name, &d)
+			if explainedRoute.MatchString(path) {
+				checkDescriptions(t, name, &d)
+			}
 			if good := d.Responses["200"]; d.Summary == "" || good.Description == "" || len(good.Content) != 1 || d.Responses["default"].Content["application/json"].Schema["$ref"] == nil {
 				t.Errorf("%s does not describe its responses: %+v", name, d)
 			}
@@ -77,13 +82,45 @@ func TestOpenAPIListsEveryRoute(t *testing.T) {
 	}
 }
 
+// explainedRoute matches the routes whose parameters and headers all need a description.
+var explainedRoute = regexp.MustCompile(`/(locks|elections|jobs|marks|operations)(/|$)|/v1/events$`)
+
+func checkDescriptions(t *testing.T, route string, d *described) {
+	t.Helper()
+	for name, schema := range d.RequestBody.Content["application/json"].Schema.Properties {
+		if schema["description"] == nil {
+			t.Errorf("%s: the parameter %s has no description, want one in openapi.yaml", route, name)
+		}
+	}
+	for _, p := range d.Parameters {
+		if p.Description == "" {
+			t.Errorf("%s: the %s parameter %s has no description, want one in openapi.yaml", route, p.In, p.Name)
+		}
+	}
+}
+
+// A misspelled scope would silently select the description of a wider scope.
+func TestOpenAPIDescriptionsHaveExistingScopes(t *testing.T) {
+	t.Parallel()
+	var parts openAPIParts
+	if err := yaml.Unmarshal(openAPIText, &parts); err != nil {
+		t.Fatal(err)
+	}
+	for scope := range parts.Descriptions {
+		matches := func(r *route) bool { return scope == r.method+" "+r.path || slices.Contains(r.pattern, scope) }
+		if scope != "all" && !slices.ContainsFunc(routes, matches) {
+			t.Errorf("the scope %q matches no route, want at least one", scope)
+		}
+	}
+}
+
 func checkParameters(t *testing.T, name string, d *described) {
 	t.Helper()
 	i := slices.IndexFunc(routes, func(r *route) bool { return r.String() == name })
 	if i < 0 {
 		return // the check of the route list reports this
 	}
-	want := map[string]bool{"header " + clusterHeader: false} // true if required
+	want := map[string]bool{"header " + clusterHeader: false, "header " + throttledHeader: false} // true if required
 	for _, m := range regexp.MustCompile(`\{(\w+)\}`).FindAllStringSubmatch(name, -1) {
 		want["path "+m[1]] = true
 	}
@@ -91,7 +128,7 @@ func checkParameters(t *testing.T, name string, d *described) {
 		want["header "+h] = h == tokenHeader && !slices.Contains(routes[i].headers, keyHeader)
 	}
 	in := "query "
-	if strings.HasPrefix(name, "P") {
+	if strings.HasPrefix(name, "P") && routes[i] != operationsRoute {
 		in = "body "
 	}
 	for p := range routes[i].known() {

@@ -47,7 +47,7 @@ func init() {
 		}
 	}
 	routes = append(routes, operationsRoute, &route{method: get, path: "/openapi.json", serve: describe,
-		summary: "Get this OpenAPI description.", public: true, example: object{"openapi": "3.0.3"}})
+		summary: "Get this OpenAPI description.", public: true, example: object{}})
 	for _, r := range routes {
 		r.name = r.String()
 		r.pattern = strings.Split(r.path[1:], "/")
@@ -67,7 +67,7 @@ var compositeRoutes = map[*verb.Spec][]*route{
 			extra: lockFlags, headers: []string{keyHeader, pollHeader}, long: true, example: new(held)},
 		{method: put, path: "/locks/{name}", serve: renewHold,
 			summary: "Renew a lock.",
-			headers: []string{tokenHeader}, example: new(renewed)},
+			headers: []string{tokenHeader}, example: &renewed{RenewOffset: "0s"}},
 		{method: remove, path: "/locks/{name}", serve: releaseHold,
 			summary: "Release a lock, or cancel the POST with the same Idempotency-Key and parameters.",
 			in:      new(coorddv1.LockTakeRequest), paramFields: lockFields, extra: lockFlags,
@@ -91,7 +91,7 @@ var compositeRoutes = map[*verb.Spec][]*route{
 			extra: jobParams, headers: []string{keyHeader, pollHeader}, long: true, example: jobBegun},
 		{method: put, path: "/jobs/{name}", serve: renewHold,
 			summary: "Renew a job's lock.",
-			headers: []string{tokenHeader}, example: new(renewed)},
+			headers: []string{tokenHeader}, example: &renewed{RenewOffset: "0s"}},
 		{method: post, path: "/jobs/{name}/done", serve: finishJob,
 			summary: "Mark a job as done, and release its lock.",
 			in:      new(coorddv1.LockDoneRequest), paramFields: []string{"key", "keep"},
@@ -113,7 +113,7 @@ var compositeRoutes = map[*verb.Spec][]*route{
 		{method: put, path: "/elections/{name}", serve: renewHold,
 			summary: "Renew leadership, and optionally proclaim a new value.",
 			in:      new(coorddv1.ElectionProclaimRequest), paramFields: []string{"value"},
-			headers: []string{tokenHeader}, example: new(renewed)},
+			headers: []string{tokenHeader}, example: &renewed{RenewOffset: "0s"}},
 		{method: remove, path: "/elections/{name}", serve: releaseHold,
 			summary: "Resign, or cancel the campaign with the same Idempotency-Key and parameters.",
 			in:      new(coorddv1.LockTakeRequest), paramFields: campaignFields, extra: waitFlags,
