@@ -20,7 +20,7 @@ from ._gate import Gate
 from ._hold import NO_NOTES, Grant, Hold, JobNotes
 from ._node import BadResponse, Json, expect
 from ._policy import Retry, backoff_after
-from ._runtime import Flag, process, reraise_interrupt
+from ._runtime import Flag, caller, process, reraise_interrupt
 from ._steps import Steps, Wait
 from ._time import monotonic
 from ._transport import WAIT_GRACE
@@ -42,7 +42,7 @@ class Spec(NamedTuple):
     ttl: Optional[float]  # None: the client's
     params: Json
     cancel: Optional[threading.Event] = None
-    attempt_params: Callable[[], Json] = dict  # evaluated for each attempt
+    attempt_params: Optional[Callable[[], Json]] = None  # evaluated for each attempt
 
     @property
     def mode(self) -> str:
@@ -85,15 +85,25 @@ def acquire(core: Core, spec: Spec, call: Call, wrap: Callable[[Hold], T],
 
     `retry` is that of a wait or a loop which has begun before this step.
     """
-    acquirer = None
+    state = core.state()
+    acquirer = _Acquirer(core, state, spec, call)
     try:
-        with core.state().busy(), core.cancellable(call) as state:
-            acquirer = _Acquirer(core, state, spec, call)
-            with cancel_on(core, spec.cancel, call, spec.name):
+        try:
+            state.pending[acquirer] = caller()
+            state.calls.add(call)
+            core.check_open()  # after the registration, so that close cannot miss the call
+            if spec.cancel is None:
                 hold = yield from acquirer.run(retry)
+            else:
+                with cancel_on(core, spec.cancel, call, spec.name):
+                    hold = yield from acquirer.run(retry)
+        finally:
+            state.calls.discard(call)
+            state.pending.pop(acquirer, None)
         return wrap(hold)
     except BaseException:
-        if acquirer is not None and acquirer.hold is not None:
+        state.pending.pop(acquirer, None)  # an interrupt may have skipped that step
+        if acquirer.hold is not None:
             acquirer.hold.discard()
         raise
 
@@ -106,6 +116,10 @@ def _wait_retry(core: Core, spec: Spec) -> Retry:
                  hint=compat.hint(WAIT_TIMEOUT, spec.path))
 
 
+def _extended(params: Json, extra: Callable[[], Json]) -> Callable[[], Json]:
+    return lambda: {**params, **extra()}
+
+
 class _Acquirer:
     """One call of `acquire`. Each of its requests has an idempotency key of its own."""
 
@@ -115,7 +129,7 @@ class _Acquirer:
         call.only_in = None  # an election's run uses one Call for all campaigns
         self.ttl = core.ttl if spec.ttl is None else spec.ttl
         self.params: Json = {"ttl": format_duration(self.ttl), "keep_place": True,
-                             "owner": core.owner(), **spec.params}
+                             "owner": state.owner, **spec.params}
 
     def run(self, retry: Optional[Retry]) -> Steps[Hold]:
         call, gates, path = self.call, self.state.gates, self.spec.path
@@ -131,31 +145,27 @@ class _Acquirer:
                 yield from call.wait(turn, retry.end - monotonic())
                 if not turn.is_set:
                     raise error("WAIT_TIMEOUT", f"timed out waiting for lock {self.spec.name!r}")
-            return (yield from self._wait(retry))
+            while True:
+                try:
+                    wait = min(_MAX_WAIT, max(0.001, retry.end - monotonic()))
+                    return (yield from self._request(wait, retry))
+                except CoorddError as err:
+                    reraise_interrupt(err)
+                    if not self._continues(err, retry):
+                        raise
+                    backoff = backoff_after(err)
+                yield Wait(call.cancelled, min(backoff, retry.end - monotonic()))
         finally:
             if gate.leave(call) and gates.get(path) is gate:
                 gates.pop(path, None)
 
-    def _wait(self, retry: Retry) -> Steps[Hold]:
-        call = self.call
-        while True:
-            try:
-                wait = min(_MAX_WAIT, max(0.001, retry.end - monotonic()))
-                return (yield from self._request(wait, retry))
-            except WaitTimeout as err:
-                reraise_interrupt(err)
-                if monotonic() + 0.001 >= retry.end:
-                    raise
-                retry.succeeded()
-                backoff = backoff_after(err)
-            except CoorddError as err:
-                reraise_interrupt(err)
-                if call.unresolved:  # the cluster may have queued an earlier attempt
-                    retry.started = True
-                if not retry.continues(err):
-                    raise
-                backoff = backoff_after(err)
-            yield Wait(call.cancelled, min(backoff, retry.end - monotonic()))
+    def _continues(self, err: CoorddError, retry: Retry) -> bool:
+        if isinstance(err, WaitTimeout):
+            retry.succeeded()
+            return monotonic() + 0.001 < retry.end
+        if self.call.unresolved:  # the cluster may have queued an earlier attempt
+            retry.started = True
+        return retry.continues(err)
 
     def _request(self, wait: float, retry: Optional[Retry]) -> Steps[Hold]:
         call, transport, path = self.call, self.core.transport, self.spec.path
@@ -163,10 +173,10 @@ class _Acquirer:
         key = os.urandom(16).hex()
         headers = {"Idempotency-Key": key}
         call.unresolved = call.sends = 0
-        hold = None
+        extra, hold = self.spec.attempt_params, None
         try:
             sent, grant = yield from transport.send(
-                call, "POST", path, lambda: {**params, **self.spec.attempt_params()},
+                call, "POST", path, params if extra is None else _extended(params, extra),
                 self._parse, headers=headers, retry=retry, wait=wait, ttl=self.ttl)
             if not isinstance(grant, Grant):
                 call.unresolved -= 1
@@ -174,13 +184,13 @@ class _Acquirer:
             assert call.cluster is not None
             hold = self.hold = Hold(self.core, self.state, call.cluster, path, self.ttl, grant,
                                     key if call.sends == 1 else None)
-            if "key" in params and grant.expires_in > 0:
+            if "key" in params:
+                if grant.expires_in == 0:  # the job may have run since
+                    hold.lose("its grant had expired on arrival")
+                    hold.check()
                 hold.failure = "start canceled"  # until the job's function is called
-            if grant.expires_in == 0 and "key" in params:  # the job may have run since
-                hold.lose("its grant had expired on arrival")
-            elif not hold.begin(sent, grant.expires_in):
+            if not hold.begin(sent, grant.expires_in):
                 yield from hold.renew(call, self.core.timeout, {})
-            hold.check()
             hold.activate()
             return hold
         except BaseException:
@@ -192,7 +202,7 @@ class _Acquirer:
             raise
 
     def _parse(self, response: Json) -> Union[Grant, JobDone]:
-        spec = self.spec
+        spec, mode = self.spec, self.spec.mode
         expect("lock", response["name"], spec.name)
         notes = NO_NOTES
         if "key" in spec.params:
@@ -201,11 +211,11 @@ class _Acquirer:
             if response["state"] == "DONE":
                 return JobDone(response.get("mark"), notes)
         else:
-            expect("mode", response["mode"], spec.mode)
+            expect("mode", response["mode"], mode)
         token = response["token"]
         if not _TOKEN.fullmatch(token):
             raise BadResponse("the token of the response is invalid")
-        return Grant(spec.name, spec.mode, int(response["fence"]), token,
+        return Grant(spec.name, mode, int(response["fence"]), token,
                      _args.parse_duration(response["expires_in"]), notes)
 
     def _withdraw(self, params: Json, headers: dict[str, str]) -> Steps[None]:

@@ -7,6 +7,7 @@ import datetime
 import functools
 import inspect
 import math
+import re
 import urllib.parse
 from fractions import Fraction
 from typing import Awaitable, TypeVar, Union, cast
@@ -16,6 +17,8 @@ from ._errors import error
 T = TypeVar("T")
 Duration = Union[float, datetime.timedelta]
 Value = Union[str, bytes, bytearray, memoryview]
+
+_SIMPLE_NAME = re.compile(r"[\w./~-]+", re.ASCII)
 
 
 def seconds(what: str, value: object, least: float = 0) -> float:
@@ -59,6 +62,7 @@ def format_duration(value: float) -> str:
     return f"{math.ceil(Fraction(repr(value)) * 1000)}ms"
 
 
+@functools.lru_cache(maxsize=64)
 def parse_duration(value: str) -> int:
     """Converts a duration of a response, such as 12.548s, to nanoseconds."""
     if not value.endswith("s"):
@@ -69,8 +73,10 @@ def parse_duration(value: str) -> int:
 
 def path(kind: str, name: str) -> str:
     """Returns the path of a named resource. The name is one segment."""
+    if _SIMPLE_NAME.fullmatch(text("name", name)):  # several times faster than `quote`
+        return f"/{kind}/{name.replace('/', '%2F')}"
     try:
-        segment = urllib.parse.quote(text("name", name), safe="")
+        segment = urllib.parse.quote(name, safe="")
     except UnicodeEncodeError:
         raise error("BAD_NAME", f"invalid name {name!r}: must be valid Unicode") from None
     if not segment:

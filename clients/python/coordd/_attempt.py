@@ -99,7 +99,8 @@ class Attempt:
 
     def allow(self, timeout: float) -> None:
         """Sets the deadline of the next steps."""
-        self.deadline = min(monotonic() + timeout, self.end)
+        deadline = monotonic() + timeout
+        self.deadline = deadline if deadline < self.end else self.end
 
     def use(self, sock: socket.socket) -> None:
         """Exposes a socket to cancellation and interruption."""

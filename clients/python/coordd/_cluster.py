@@ -35,18 +35,15 @@ class Cluster:
     """A cluster, for as long as a client uses it. In each dict, the first writer wins."""
 
     def __init__(self) -> None:
+        self.id = ""  # empty until a node has reported it
         self._identity: dict[str, str] = {}
         self.successor: dict[str, Cluster] = {}  # empty until the client leaves
         self.responses = 0
 
-    @property
-    def id(self) -> str:
-        """Empty until a node has reported it."""
-        return self._identity.get("id", "")
-
     def confirm(self, reported: str) -> None:
         """Raises OtherCluster unless a node has reported this cluster, or is the first one."""
-        if self._identity.setdefault("id", reported) != reported:
+        self.id = self._identity.setdefault("id", reported)
+        if self.id != reported:
             raise OtherCluster(reported, self.id)
         self.responses += 1
 

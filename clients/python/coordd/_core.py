@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import atexit
 import contextlib
-import functools
 import os
 import socket
 import sys
@@ -57,11 +56,27 @@ class Held(Protocol):
     def free(self, timeout: float) -> Steps[None]: ...
 
 
+class _Busy:
+    """Costs a third of a generator's context manager."""
+
+    __slots__ = ("_pending",)
+
+    def __init__(self, pending: dict[object, object]) -> None:
+        self._pending = pending
+
+    def __enter__(self) -> None:
+        self._pending[self] = caller()
+
+    def __exit__(self, *_: object) -> None:
+        self._pending.pop(self, None)
+
+
 class State:
     """The part of a client that belongs to one process. A child process starts with a new one."""
 
-    def __init__(self, transport: Transport) -> None:
+    def __init__(self, transport: Transport, owner: Optional[str]) -> None:
         self.process, self._transport = process(), transport
+        self.owner = _default_owner() if owner is None else owner
         self.gates: dict[str, Gate] = {}  # of the paths that have waits
         self.holds: set[Held] = set()  # that have not ended
         self.revoked: set[Held] = set()  # that close has ended, and must release
@@ -72,15 +87,9 @@ class State:
         self.exit_hook = False
         self.close_deadline: Optional[float] = None
 
-    @contextlib.contextmanager
-    def busy(self) -> Iterator[None]:
+    def busy(self) -> _Busy:
         """Makes close wait for the block."""
-        work = object()
-        try:
-            self.pending[work] = caller()
-            yield
-        finally:
-            self.pending.pop(work, None)
+        return _Busy(self.pending)
 
     def background(self, steps: Steps[object]) -> bool:
         """Starts cleanup that close waits for. Without a thread, the TTL cleans up."""
@@ -101,9 +110,9 @@ class State:
         return started
 
 
-@functools.lru_cache(maxsize=1)
-def _default_owner(path: str, _process: object) -> str:
-    program = os.path.basename(path)[:100].encode(errors="replace").decode() or "python"
+def _default_owner() -> str:
+    argv = getattr(sys, "argv", None) or [""]  # an embedded interpreter may have none
+    program = os.path.basename(argv[0])[:100].encode(errors="replace").decode() or "python"
     return f"{program}[{os.getpid()}]@{socket.gethostname()}"
 
 
@@ -124,19 +133,13 @@ class Core:
         current = process()
         state = self._states.get(current)
         if state is None:
-            state = self._states.setdefault(current, State(self.transport))
+            state = self._states.setdefault(current, State(self.transport, self._owner))
             for inherited in self._states.copy().keys() - {current}:
                 self._states.pop(inherited, None)
             for node in self.transport.nodes:
                 node.drop_inherited()
             self.transport.all_lanes()
         return state
-
-    def owner(self) -> str:
-        if self._owner is not None:
-            return self._owner
-        argv = getattr(sys, "argv", None) or [""]  # an embedded interpreter may have none
-        return _default_owner(argv[0], process())
 
     def check_open(self) -> None:
         if self.closed:

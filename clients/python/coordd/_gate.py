@@ -29,7 +29,8 @@ class Gate:
         """Reports whether the gate is now unused."""
         self._queue.pop(member, None)
         self._inside.discard(member)
-        self._admit()
+        if self._queue:
+            self._admit()
         return not self._inside
 
     def _admit(self) -> None:

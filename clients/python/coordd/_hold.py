@@ -7,7 +7,7 @@ import functools
 import threading
 import warnings
 import weakref
-from typing import Callable, NamedTuple, Optional
+from typing import Callable, Iterable, NamedTuple, Optional
 
 from ._args import parse_duration
 from ._attempt import Call
@@ -24,7 +24,7 @@ from ._steps import Steps, Wait, run
 from ._time import SECOND, Instant, Lease, monotonic, now
 
 _MIN_RENEWAL_INTERVAL = 0.02
-_SCAN_PAUSE = 2e-6  # per hold, which keeps the watcher's share of the CPU low
+_CROWD_PAUSE = 0.02  # between passes over many holds, whose renewals then share requests
 _Loop = Optional[asyncio.AbstractEventLoop]
 
 
@@ -93,33 +93,32 @@ class Listener:
 class Hold:
     """The state behind a Lock. The client references it, so a dropped Lock stays held."""
 
+    failure: Optional[str] = None  # why the job failed, for the release to report
+    released_by_close = False
+    freed = False  # the cluster needs no release
+    stop: Optional[threading.Event] = None  # of an election's run
+    ended_before_stop = False
+    next_poll = Instant(0, 0)  # the watcher skips the hold until one clock reaches this
+    _renewal_error = ""
+    _call: Optional[Call] = None  # of renewals
+    _renewing = _retrying_release = False
+    _handle: Optional[weakref.ref[object]] = None
+
     def __init__(self, core: Core, state: State, cluster: Cluster, path: str, ttl: float,
                  grant: Grant, spent_key: Optional[str]) -> None:
         """`spent_key` is the idempotency key of the acquire, if no duplicate can be in flight."""
         self.core, self.state, self.path, self.ttl = core, state, path, ttl
         self.cluster = cluster
-        self.name, self.mode, self.fence = grant.name, grant.mode, grant.fence
-        self.headers = {"Coordd-Token": grant.token}
-        self.release_headers = dict(self.headers)
+        self.name, self.mode, self.fence, token, _, self.notes = grant
+        self.headers = self.release_headers = {"Coordd-Token": token}
         if spent_key is not None:  # the cluster need not retain the result for a retry
-            self.release_headers["Idempotency-Release"] = spent_key
-        self.notes = grant.notes
-        self.failure: Optional[str] = None  # why the job failed, for the release to report
+            self.release_headers = {"Coordd-Token": token, "Idempotency-Release": spent_key}
         self.lease = Lease()
         self.loss = Flag()
         self.listeners: dict[Listener, None] = {}  # an ordered set
         self.blocks: list[tuple[object, _Loop]] = []  # the callers of the open `with` blocks
         self.entered: dict[str, object] = {}  # the first caller to open a block wins
-        self.released_by_close = False
-        self.freed = False  # the cluster needs no release
-        self.stop: Optional[threading.Event] = None  # of an election's run
-        self.ended_before_stop = False
-        self._renewal_error = ""
         self._end: dict[str, LockLost] = {}  # the first end wins, unless a release reveals a loss
-        self.next_poll = Instant(0, 0)  # the watcher skips the hold until one clock reaches this
-        self._call: Optional[Call] = None  # of renewals
-        self._renewing = self._retrying_release = False
-        self._handle: Optional[weakref.ref[object]] = None
 
     def warn_when_dropped(self, handle: object) -> None:
         # Not __del__: it would run for every lock, and swallow exceptions of signal handlers.
@@ -143,7 +142,7 @@ class Hold:
         """Checks the process, the cluster and the clocks, and ends the hold if one rules it out."""
         if self._end:
             return 0.0
-        if self.inherited:
+        if self.state.process is not process():
             self.lose("it belongs to the process that forked this one")
             return 0.0
         if self.cluster.successor:
@@ -155,8 +154,7 @@ class Hold:
         return 0.0 if self._end else left / SECOND
 
     def lost(self) -> bool:
-        self.remaining()
-        return self.ended is not None and self.ended.code != "RELEASED"
+        return self.remaining() == 0 and self._end["why"].code != "RELEASED"
 
     def check(self) -> None:
         if self.remaining() == 0:
@@ -228,11 +226,9 @@ class Hold:
         """Ends the hold and frees the lock. Only the first release of a valid hold blocks."""
         try:
             with self.state.busy():
-                try:
-                    if self.end_by_release():
-                        run(self._delete(self.core.timeout))
-                finally:
-                    self.free_in_background()
+                if self.end_by_release():
+                    run(self._delete(self.core.timeout))
+                self.free_in_background()
             if not self.state.holds:
                 join_before_fork(self.core.timeout)
         except BaseException:  # an interrupt must not leave the lock held
@@ -265,7 +261,7 @@ class Hold:
 
     def _delete(self, timeout: float) -> Steps[None]:
         call = Call(self.cluster)  # before the check, so that the call notices any later fork
-        if self.freed or self.inherited:
+        if self.freed or call.process is not self.state.process:
             return
         reason = self.failure
         if reason is not None:
@@ -315,10 +311,17 @@ class Hold:
         """Starts the lease from the grant, unless a long wait requires a renewal instead."""
         at = now()
         self.lease.extend(sent, at, expires_in)
-        if self.lease.due(at) <= 0:
-            self.lease = Lease()
-            return False
-        return True
+        if self._schedule(at) > 0:
+            return True
+        self.lease = Lease()
+        return False
+
+    def _schedule(self, at: Instant) -> int:
+        """Returns the time until the next renewal. A near one needs the watcher's attention."""
+        due = self.lease.due(at)
+        far = due > POLL * SECOND and not self.cluster.successor
+        self.next_poll = Instant(at.mono + due, at.wall + due) if far else Hold.next_poll
+        return due
 
     def renew(self, call: Call, timeout: float, params: Json, lease: bool = False) -> Steps[None]:
         """Raises LockLost, after ending the hold, if the cluster does not know the hold."""
@@ -344,22 +347,21 @@ class Hold:
         return parse_duration(response["expires_in"]), parse_duration(offset) if offset else None
 
     def activate(self) -> None:
-        """Hands the hold to the watcher, which renews it."""
-        state = self.state
+        """Hands the hold to the watcher, which renews it. Raises if the hold has ended."""
+        state, urgent = self.state, self.next_poll is Hold.next_poll
+        if urgent:
+            self.check()
         state.holds.add(self)
         self.core.check_open()  # after the registration, so that close cannot miss the hold
         self.core.close_with_worker(state)
         role = scheduler()
         if role in state.watchers:
-            self._wake_if_due()
+            if urgent:
+                state.wake_watcher.set()
         elif not self.core.transport.start(_watch(self.core, state, role)):
             if threading.main_thread().is_alive():
                 raise RuntimeError(f"cannot start a thread to renew lock {self.name!r}")
             log.warning("lock %r is not renewed: the interpreter is exiting", self.name)
-
-    def _wake_if_due(self) -> None:
-        if self.lease.due(now()) < POLL * SECOND:
-            self.state.wake_watcher.set()
 
     def poll(self) -> None:
         """Starts a renewal if one is due, and sets the time of the next poll."""
@@ -390,8 +392,9 @@ class Hold:
                 yield Wait(call.cancelled, _MIN_RENEWAL_INTERVAL)
         finally:
             self._renewing = False
-            self.next_poll = Instant(0, 0)
-            self._wake_if_due()
+            self._schedule(now())
+            if self.next_poll is Hold.next_poll:
+                self.state.wake_watcher.set()
 
 
 def _ends_hold(err: CoorddError) -> bool:
@@ -414,10 +417,7 @@ def _watch(core: Core, state: State, role: Optional[int]) -> Steps[None]:
         try:
             while needed():
                 wake = state.wake_watcher = Flag()
-                holds = state.holds.copy()
-                delay = _poll_due(holds)
-                yield Wait(Flag(), len(holds) * _SCAN_PAUSE if len(holds) > 100 else 0)
-                yield Wait(wake, delay)
+                yield from _poll_holds(state.holds.copy(), wake)
         except (Exception, KeyboardInterrupt, SystemExit):
             # Under gevent or eventlet, a signal handler can raise in this job.
             core.transport.start(_watch(core, state, role))
@@ -426,15 +426,23 @@ def _watch(core: Core, state: State, role: Optional[int]) -> Steps[None]:
             del state.watchers[role]
 
 
-def _poll_due(holds: set[Held]) -> float:
-    """Polls the holds that need it, and returns the time until the next one does."""
+def _poll_holds(holds: Iterable[Held], wake: Flag) -> Steps[None]:
+    """Serves the holds for POLL. Only the first pass reads all of them."""
     mono, wall = now()
-    soon = mono + int(POLL * SECOND)
-    for hold in holds:
-        at = hold.next_poll
-        if at.mono <= mono or at.wall <= wall or hold.cluster.successor:
-            hold.poll()
+    end = mono + int(POLL * SECOND)
+    while True:
+        soon, next_at, count = [], end, 0
+        for count, hold in enumerate(holds):
             at = hold.next_poll
-        if mono < at.mono < soon:
-            soon = at.mono
-    return max(0.001, (soon - now().mono) / SECOND - len(holds) * _SCAN_PAUSE)
+            if at.mono <= mono or at.wall <= wall or hold.cluster.successor:
+                hold.poll()
+                at = hold.next_poll
+            if mono < at.mono < end:
+                soon.append(hold)
+                next_at = min(next_at, at.mono)
+        if count > 100:
+            yield Wait(Flag(), _CROWD_PAUSE)
+        if (yield Wait(wake, (next_at - now().mono) / SECOND)) or next_at == end:
+            return
+        holds = soon
+        mono, wall = now()

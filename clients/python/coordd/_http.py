@@ -6,13 +6,14 @@ Its header parser also costs more CPU time than the rest of a request.
 
 from __future__ import annotations
 
+import functools
 import os
 import re
 import select
 import socket
 import sys
 from http.client import BadStatusLine, HTTPException, RemoteDisconnected
-from typing import Optional
+from typing import NamedTuple, Optional
 
 from ._attempt import Attempt, SocketAddress
 from ._runtime import reraise_interrupt
@@ -32,6 +33,36 @@ _FIELDS = re.compile(rb"\n(content-length|content-type|transfer-encoding|connect
 _CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,8})[ \t]*(;|$)")
 
 
+class Head(NamedTuple):
+    """The status line and the relevant headers of a response."""
+
+    status: int = 0
+    persistent: bool = False
+    chunked: bool = False
+    length: Optional[int] = 0  # None if a last chunk or the close ends the body
+    media_type: bytes = b""
+    cluster_id: str = ""
+    from_node: bool = False  # the response is a node's, and not a proxy's own
+
+
+@functools.lru_cache(maxsize=32)  # most heads within a second are equal
+def _parse_head(head: bytes) -> Head:
+    start = _STATUS.match(head)
+    if start is None:
+        raise BadStatusLine(repr(head[:100]))
+    fields = dict(_FIELDS.findall(head.lower()))
+    chunked = b"chunked" in fields.get(b"transfer-encoding", b"")
+    length = b"" if chunked else fields.get(b"content-length", b"").strip()
+    if length and not (length.isdigit() and len(length) < 20):
+        raise HTTPException(f"invalid Content-Length {length[:100]!r}")
+    return Head(status=int(start[2]),
+                persistent=start[1] == b"1" and b"close" not in fields.get(b"connection", b""),
+                chunked=chunked, length=int(length) if length else None,
+                media_type=fields.get(b"content-type", b"").strip(),
+                cluster_id=fields.get(b"coordd-cluster", b"").strip().decode("ascii", "ignore"),
+                from_node=b"x-content-type-options" in fields)  # every release sends it
+
+
 class Connection:
     """Sends one request at a time. Raises OSError or HTTPException, and is then unusable."""
 
@@ -42,13 +73,10 @@ class Connection:
         self.generation = 0  # of its Node when the connection was opened
         self.looked_up: object = None  # the Cluster with which a lookup has compared the node
         self.served_by: object = None  # the Cluster of the latest response, if known
-        self.cluster_id = ""  # in the latest response
-        self.from_node = False  # the latest response is a node's, and not a proxy's own
-        self.media_type = b""  # of the latest response
+        self.head = Head()  # of the latest response
         self._timeout: Optional[float] = None
         self._input = self._output = b""
         self._persistent = False
-        self._chunked = False
         self._left: Optional[int] = 0  # of the body; None if a last chunk or the close ends it
         self._chunk_left: Optional[int] = None  # None before a chunk's size
         self._lines = b""  # the part of a streamed body that read_lines has not returned
@@ -94,17 +122,20 @@ class Connection:
                 raise RemoteDisconnected("the connection was closed without a response")
             if not b"HTTP/".startswith(self._input[:5]):  # another protocol may send no "head"
                 raise BadStatusLine(repr(self._input[:100]))
-            status = self._parse_head((yield from self._read_until(attempt, _HEAD_END)))
-            if status >= 200:
+            head = self.head = _parse_head((yield from self._read_until(attempt, _HEAD_END)))
+            if head.status >= 200:
                 break
         else:
             raise HTTPException("too many interim responses")
-        if status in (204, 304) or data.startswith(b"HEAD "):
-            self._left = 0
-        return status
+        self._persistent = head.persistent
+        self._left = 0 if head.status in (204, 304) or data.startswith(b"HEAD ") else head.length
+        return head.status
 
     def read_body(self, attempt: Attempt) -> Steps[bytes]:
         body = b""
+        if self._left == len(self._input):  # the usual case
+            body, self._input = self._input, body
+            self._left = 0
         while self._left != 0:
             body += yield from self._read_part(attempt)
             if len(body) > MAX_RESPONSE:
@@ -124,28 +155,9 @@ class Connection:
         self._lines = lines.pop()
         return lines
 
-    def _parse_head(self, head: bytes) -> int:
-        start = _STATUS.match(head)
-        if start is None:
-            raise BadStatusLine(repr(head[:100]))
-        fields = dict(_FIELDS.findall(head.lower()))
-        length = fields.get(b"content-length", b"").strip()
-        self.cluster_id = fields.get(b"coordd-cluster", b"").strip().decode("ascii", "ignore")
-        self.media_type = fields.get(b"content-type", b"").strip()
-        self.from_node = b"x-content-type-options" in fields  # every release sends it
-        self._persistent = start[1] == b"1" and b"close" not in fields.get(b"connection", b"")
-        self._chunked = b"chunked" in fields.get(b"transfer-encoding", b"")
-        if self._chunked or not length:
-            self._left = None
-        elif length.isdigit() and len(length) < 20:
-            self._left = int(length)
-        else:
-            raise HTTPException(f"invalid Content-Length {length[:100]!r}")
-        return int(start[2])
-
     def _read_part(self, attempt: Attempt) -> Steps[bytes]:
         """Returns the part of the body that has arrived."""
-        if self._chunked:
+        if self.head.chunked:
             return (yield from self._read_chunk(attempt))
         if self._left is None:
             self._persistent = False
@@ -204,17 +216,18 @@ class Connection:
             raise HTTPException("the response is truncated")
 
     def _send(self, timeout: float) -> None:
-        self._set_timeout(timeout)
+        if timeout != self._timeout:
+            self._set_timeout(timeout)
         self._output = self._output[self.sock.send(self._output):]
 
     def _receive(self, timeout: float) -> bool:
         """Reports whether the connection is still open."""
-        self._set_timeout(timeout)
+        if timeout != self._timeout:
+            self._set_timeout(timeout)
         data = self.sock.recv(_READ_SIZE)
         self._input += data
         return bool(data)
 
     def _set_timeout(self, timeout: float) -> None:
-        if timeout != self._timeout:  # saves a system call
-            self.sock.settimeout(timeout)
-            self._timeout = timeout
+        self.sock.settimeout(timeout)  # a system call
+        self._timeout = timeout

@@ -314,8 +314,8 @@ class Range:
         """Returns a session, and the ID domain of its cluster."""
         secret = secrets.token_hex(16)  # hex is valid base64
         ttl = min(_SESSION_USE + 2 * self.core.timeout, 86_400)  # outlasts the last retry
-        params = {"ttl": _args.format_duration(ttl), "owner": self.core.owner(), "secret": secret,
-                  "nonce": secrets.token_hex(16)}
+        params = {"ttl": _args.format_duration(ttl), "owner": self.core.state().owner,
+                  "secret": secret, "nonce": secrets.token_hex(16)}
 
         def parse(response: Json) -> tuple[Json, int]:
             session = {"session": str(int(response["session"])), "secret": secret, "seq": 0}

@@ -238,7 +238,7 @@ class Once:
                 if err.code != "BAD_REQUEST":
                     raise
             # Nodes before 0.5.0 reject the age.
-            return (yield from acquire(core, self._lock_spec(dict), call, granted, self._retry))
+            return (yield from acquire(core, self._lock_spec(None), call, granted, self._retry))
 
         try:
             return (yield from self._with_fallback(start))
@@ -264,7 +264,7 @@ class Once:
         """Lets the leader detect that the job's mark may have expired during the wait."""
         return {"elapsed": self._elapsed(), **self._keep}
 
-    def _lock_spec(self, attempt_params: Callable[[], Json]) -> Spec:
+    def _lock_spec(self, attempt_params: Optional[Callable[[], Json]]) -> Spec:
         spec = self._spec
         params: Json = {**spec.params, "key": self._key}
         if self._by_time is not None:

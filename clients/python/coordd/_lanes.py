@@ -27,7 +27,9 @@ from ._shared import MAX_BODY, Route, SharedRequest, Transport, encode
 from ._steps import WHICH_RUNNER, Steps, Wait
 from ._time import monotonic
 
-_DIRECT = 10  # connections of threads that send their own requests
+# With the six connections of URGENT and ORDINARY and the probes, a client has at most 32.
+_DIRECT = 16  # connections of threads that send their own requests
+_DIRECT_AND_PARKED = 20
 _UNSHARED = 8  # connections of URGENT and of ORDINARY while the route is missing
 _ROUTE_RETRY = 30.0
 _STRIKES = 3  # suspect requests in a row that count as a blocked route
@@ -71,7 +73,7 @@ class Lanes:
     def __init__(self, transport: Transport) -> None:
         self.runner = Runner()
         self._transport = transport
-        self._lanes = (_Lane(3, 256), _Lane(3, 256), _Lane(10, 1024))
+        self._lanes = (_Lane(3, 128), _Lane(3, 128), _Lane(10, 1024))
         self._direct: dict[Operation, None] = {}
         self._order = itertools.count()
         self._changed: Optional[Flag] = None  # None unless the dispatcher runs
@@ -84,7 +86,9 @@ class Lanes:
             return (yield from self.submit(operation))
         try:
             self._direct[operation] = None
-            if len(self._direct) > (_DIRECT // 2 if operation.lane == PARKED else _DIRECT):
+            limit = _DIRECT // 2 if operation.lane == PARKED else _DIRECT
+            count = len(self._direct)
+            if count > limit or count + len(self._lanes[PARKED].requests) > _DIRECT_AND_PARKED:
                 try:
                     return (yield from self._hand_over(operation))
                 except NoThread:
@@ -164,7 +168,7 @@ class Lanes:
         parked = self._lanes[PARKED]
         while (ticket := lane.head()) is not None:
             unshared = monotonic() < self._unshared_until
-            limit = max(lane.connections, _UNSHARED) if unshared else lane.connections
+            limit = max(lane.connections, _UNSHARED) if unshared else self._limit(lane)
             if len(lane.requests) >= limit or any(request.evicted for request in lane.requests):
                 return
             # Half of the connections stay free for a burst.
@@ -175,13 +179,16 @@ class Lanes:
                     heapq.heappush(parked.queue, heapq.heappop(lane.queue))
                     continue
                 if not ticket.alone:
-                    target = parked if len(parked.requests) < parked.connections // 2 else None
+                    target = parked if len(parked.requests) < self._limit(parked) // 2 else None
             if target is None:
                 self._send_shared(lane)
             elif self._begin(heapq.heappop(lane.queue)[2]):
                 request = ticket.carrier = _PlainRequest(ticket)
                 target.requests.add(request)
                 self.runner.start_first(self._send_plain(target, request, ticket))
+
+    def _limit(self, lane: _Lane) -> int:
+        return min(lane.connections, _DIRECT_AND_PARKED - min(len(self._direct), _DIRECT))
 
     @staticmethod
     def _begin(ticket: Ticket) -> bool:
@@ -307,11 +314,10 @@ class Lanes:
         lane, now = self._lanes[PARKED], monotonic()
         if now < self._merge_at:
             return
-        waiting = [entry[2] for entry in lane.queue if not entry[2].is_set]
-        self._merge_at = min(ticket.since for ticket in waiting) + _MERGE_AFTER
-        if now < self._merge_at:
-            return
         self._merge_at = now + _MERGE_AFTER
+        waiting = [entry[2] for entry in lane.queue if not entry[2].is_set]
+        if not _needs_connection(waiting, lane.requests, now):
+            return
         count = len(waiting)
         sent = [request for request in lane.requests if request.attempt.call.sent]
         for i, request in enumerate(sorted(sent, key=lambda request: len(request.tickets))):
@@ -328,3 +334,19 @@ class Lanes:
             lane.queue = sorted(entry for entry in lane.queue if entry[2] not in impatient)
             for ticket in impatient:
                 self._enqueue(ticket, ORDINARY)
+
+
+def _needs_connection(waiting: list[Ticket], requests: set[_LaneRequest], now: float) -> bool:
+    """A wait cannot be granted while an earlier one for its lock is parked, so it has more time."""
+    first: dict[str, float] = {}
+    for request in requests:
+        for ticket in request.tickets:
+            operation = ticket.operation
+            if operation.queued_by < first.get(operation.path, math.inf):
+                first[operation.path] = operation.queued_by
+    for ticket in waiting:
+        operation = ticket.operation
+        behind = first.get(operation.path, math.inf) < operation.rank
+        if now - ticket.since >= (operation.patience / 2 if behind else _MERGE_AFTER):
+            return True
+    return False

@@ -84,7 +84,6 @@ class BaseLock:
 
     def _close_block(self) -> bool:
         """Ends a `with` block, and reports whether it was the outermost one."""
-        self._hold.remaining()  # an expired lease is a loss, not a release
         del self._hold.blocks[-1:]
         return not self._hold.blocks
 
@@ -128,6 +127,13 @@ class _LostEvent(threading.Event):
         return True
 
 
+class _LazyLost:
+    """Creates the event of a lock at its first use. Most blocks never read it."""
+
+    def __get__(self, lock: Optional[BaseLock], _: object = None) -> object:
+        return self if lock is None else vars(lock).setdefault("lost", _LostEvent(lock._hold))
+
+
 class Lock(BaseLock):
     """A held lock. The client renews it until it is released.
 
@@ -138,9 +144,10 @@ class Lock(BaseLock):
         or the end of the block came first. A release that reveals an earlier loss also sets it.
     """
 
-    def __init__(self, hold: Hold) -> None:
-        super().__init__(hold)
-        self.lost: threading.Event = _LostEvent(hold)
+    if TYPE_CHECKING:
+        lost: threading.Event
+    else:
+        lost = _LazyLost()
 
     def __enter__(self: _L) -> _L:
         self._open_block()

@@ -30,6 +30,7 @@ Json = dict[str, Any]
 CONNECT_TIMEOUT = 2.0
 TIMED_OUT = "the request timed out"
 _MAX_OPEN = 28  # idle connections are closed to keep a client within this number
+_decode_json = json.JSONDecoder().decode
 _PATH_SAFE = "/%:@!$&'()*+,;="
 
 
@@ -107,7 +108,7 @@ class Latency:
 def decode(status: int, data: bytes, parse: Callable[[Json], T]) -> T:
     """Parses a response, and raises it if it is an error."""
     try:
-        response = json.loads(data.decode())
+        response = _decode_json(data.decode())
     except ValueError as err:
         reraise_interrupt(err)
         raise _unexpected(status, data) from None
@@ -284,7 +285,7 @@ class Node:
                     conn.close()
                     conn = yield from self._connect(attempt)
             status = yield from self._write(conn, attempt, message, counts=message is not _PROBE)
-            if reader and status == 200 and conn.media_type.startswith(reader.media_type):
+            if reader and status == 200 and conn.head.media_type.startswith(reader.media_type):
                 attempt.streamed = True
                 yield from self._check_response(conn, attempt, cluster, message, status, b"")
                 yield from reader.consume(conn)
@@ -294,7 +295,12 @@ class Node:
                 data = yield from conn.read_body(attempt)
                 if call.process is not process():
                     call.check()
-                yield from self._check_response(conn, attempt, cluster, message, status, data)
+                if conn.head.cluster_id == cluster.id != "" and conn.served_by is cluster:
+                    cluster.responses += 1  # the usual case
+                    attempt.confirmed = True
+                    self._needs_lookup = False
+                else:
+                    yield from self._check_response(conn, attempt, cluster, message, status, data)
             if status in (401, 503) and not conn.reusable:
                 _drain(pool)  # the idle connections may have the same expired certificate
             result = read(status, data)
@@ -331,14 +337,14 @@ class Node:
         expected = cluster.id
         status = yield from self._write(conn, attempt, self.sender.lookup(cluster))
         data = yield from conn.read_body(attempt)
-        reported = conn.cluster_id
-        if conn.from_node and not reported:
+        reported = conn.head.cluster_id
+        if conn.head.from_node and not reported:
             reported = expected if status == 200 else read_body(data)[0]
             if status == 409 and expected and not reported:
                 raise error("NOT_LEADER", "the node has not joined a cluster yet", True)
         if status < 500:  # after a denial, only the responses can reveal the cluster
             conn.looked_up = cluster
-            self._needs_lookup = conn.from_node and not conn.cluster_id
+            self._needs_lookup = conn.head.from_node and not conn.head.cluster_id
         if reported:
             cluster.confirm(reported)
             conn.served_by = cluster
@@ -346,12 +352,12 @@ class Node:
     def _check_response(self, conn: Connection, attempt: Attempt, cluster: Cluster,
                         message: Message, status: int, data: bytes) -> Steps[None]:
         """Raises OtherCluster if the response is from another cluster."""
-        if not conn.from_node or conn.looked_up is not cluster:
+        if not conn.head.from_node or conn.looked_up is not cluster:
             conn.served_by = None
-        if not conn.from_node and not conn.cluster_id:
+        if not conn.head.from_node and not conn.head.cluster_id:
             return
-        self._needs_lookup = not conn.cluster_id
-        reported = conn.cluster_id or read_body(data)[0]
+        self._needs_lookup = not conn.head.cluster_id
+        reported = conn.head.cluster_id or read_body(data)[0]
         if reported:
             try:
                 cluster.confirm(reported)

@@ -160,7 +160,7 @@ class _Stream(Operation):
         self.index = 0  # of the latest change
         self.begun = self.ended = False
         self.failure: Optional[Exception] = None  # None if the stream was quiet
-        self._core, self._path = core, path
+        self._core, self.path = core, path + "/events"
         self._subscribed = False
         self._kind = self._text = ""
 
@@ -193,8 +193,7 @@ class _Stream(Operation):
         self._kind = self._text = ""
 
     def message(self, parked: bool) -> Message:
-        return self._core.transport.message("GET", self._path + "/events", {},
-                                            {"Accept": "text/event-stream"})
+        return self._core.transport.message("GET", self.path, {}, {"Accept": "text/event-stream"})
 
     def exchange(self) -> Steps[None]:
         rejection = yield from self.node.fetch(self.attempt, self.message(True),

@@ -22,10 +22,12 @@ class Operation:
     """A request that can be sent alone, or as a part of POST /operations."""
 
     call: Call
+    path: str
     lane = ORDINARY
     rank = 0.0  # a lane serves the lowest first
     shareable = True
     patience = math.inf  # a wait polls briefly if PARKED has no room for this long
+    queued_by = math.inf  # the cluster had queued the wait by this time
     long = False  # a plain request may be silent for a long time
     node: Node  # `begin` sets this and the attempt
     attempt: Attempt

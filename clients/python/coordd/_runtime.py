@@ -69,7 +69,7 @@ def can_run(loop: Optional[asyncio.AbstractEventLoop], blocked_loop: object) -> 
 
 def caller() -> object:
     """Identifies the running task, greenlet or thread. Unlike an ID, the result is not reused."""
-    loop = running_loop()
+    loop = asyncio._get_running_loop()
     task = None if loop is None else asyncio.current_task(loop)
     if task is not None:
         return task
@@ -91,7 +91,8 @@ class _ThreadIdentity:
 
 
 def _thread_identity() -> object:
-    return vars(_local).setdefault("identity", _ThreadIdentity())
+    names = vars(_local)
+    return names.get("identity") or names.setdefault("identity", _ThreadIdentity())
 
 
 def green_sockets() -> bool:

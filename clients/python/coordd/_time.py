@@ -59,21 +59,24 @@ class ForwardClock:
         """Reads this machine's clocks, and reads them again with care if they have diverged."""
         ahead, back = self._offsets
         mono, wall = monotonic_ns() - _START.mono, wall_ns() - _START.wall + back
-        if abs(wall - mono - ahead) <= self.NOISE:
-            return Instant(mono, wall)
+        if -self.NOISE <= wall - mono - ahead <= self.NOISE:
+            return tuple.__new__(Instant, (mono, wall))  # skips a frame
         return self.read(read_clocks)
 
 
-class _Budget(NamedTuple):
+class _Budget:
     """A duration that counts from an instant."""
 
-    sent: Instant
-    length: int
-    renew_offset: Optional[int] = None  # see Lease.due
+    __slots__ = ("sent", "length", "renew_offset")
+
+    def __init__(self, sent: Instant, length: int, renew_offset: Optional[int]) -> None:
+        self.sent, self.length = sent, length
+        self.renew_offset = renew_offset  # see Lease.due
 
     def elapsed(self, at: Instant) -> int:
         """Uses the clock that advanced further."""
-        return max(at.mono - self.sent.mono, at.wall - self.sent.wall)
+        mono, wall = at.mono - self.sent.mono, at.wall - self.sent.wall
+        return mono if mono > wall else wall
 
 
 class Lease:
@@ -88,9 +91,10 @@ class Lease:
         if budget is None or self.lost:
             return 0
         left = budget.length - budget.elapsed(at)
-        if left <= 0:
-            self.lost = True
-        return max(0, left)
+        if left > 0:
+            return left
+        self.lost = True
+        return 0
 
     def extend(self, sent: Instant, at: Instant, expires_in: int,
                renew_offset: Optional[int] = None) -> None:

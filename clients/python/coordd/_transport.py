@@ -43,6 +43,7 @@ _POLL_SHARE = 0.8  # of that silence: the response must arrive before the attemp
 _POLL_OVERTIME = 0.4  # the cluster usually reports the end of a wait sooner
 _MAX_SHARED_PATH = 4096
 _SHARED = ("/locks/", "/elections/", "/jobs/", "/sequences/", "/ids")
+_encode_json = json.JSONEncoder(check_circular=False, separators=(",", ":")).encode
 _NAMED = ("/locks/", "/elections/", "/jobs/", "/sequences/")
 
 
@@ -52,7 +53,8 @@ class Transport:
     def __init__(self, nodes: list[Node], headers: Mapping[str, str], common: Json,
                  timeout: float) -> None:
         self.nodes, self.timeout = nodes, timeout
-        self.header_lines, self._common = _header_lines(headers), common
+        self.header_lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+        self._common = common
         self.latency = Latency()  # of requests that do not wait
         self._monitors: dict[tuple[object, ...], Monitor] = {}
         self._lanes: dict[tuple[object, ...], Lanes] = {}
@@ -69,12 +71,16 @@ class Transport:
 
     def message(self, method: str, path: str, params: Params,
                 headers: Optional[Mapping[str, str]] = None, throttled: int = 0) -> Message:
-        fields = {**self._common, **(params() if callable(params) else params)}
-        lines = _header_lines(headers) if headers else ""
-        lines += f"Coordd-Throttled: {throttled}\r\n"  # the node leaves retries to the client
+        fields = params() if callable(params) else params
+        if self._common:
+            fields = {**self._common, **fields}
+        lines = f"Coordd-Throttled: {throttled}\r\n"  # the node leaves retries to the client
+        if headers:
+            for name, value in headers.items():
+                lines += f"{name}: {value}\r\n"
         if method in ("GET", "HEAD"):
             return Message(method, f"/api/v1{path}?{urllib.parse.urlencode(fields)}", "", lines)
-        return Message(method, "/api/v1" + path, json.dumps(fields) if fields else "{}", lines)
+        return Message(method, "/api/v1" + path, _encode_json(fields) if fields else "{}", lines)
 
     def shared_message(self, body: str) -> Message:
         query = "?" + urllib.parse.urlencode(self._common) if self._common else ""
@@ -153,10 +159,6 @@ class Transport:
         return request.run(params, headers, parse)
 
 
-def _header_lines(headers: Mapping[str, str]) -> str:
-    return "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
-
-
 class _Check(Flag):
     """Whether a node reaches the leader. Concurrent waits share one check."""
 
@@ -187,6 +189,7 @@ class _Request(Operation):
             self.due = min(self.due, retry.end)
             self.retries_end = self.due + _RETRY_OVERTIME
             self.end = self.due + WAIT_GRACE
+        self.near_end = self.due if self.due < self.retries_end else self.retries_end
         self.outage_at = start + timeout  # failures until then are an ordinary failover
         # A place in the queue survives its node if the retry arrives within the TTL.
         self.per_attempt = (min(ttl / 2, _MAX_SILENCE) if wait
@@ -217,7 +220,9 @@ class _Request(Operation):
                 if not self.begun:
                     raise
                 if err._status:
-                    self._record_response(err._status)
+                    transport.contact.record(err._status)
+                    if err._status < 500:
+                        transport.responded = monotonic()
                 kind = classify(err)
                 if kind in (ErrorClass.LOST, ErrorClass.FINAL):
                     self._notice_queueing()
@@ -263,14 +268,15 @@ class _Request(Operation):
         return min(self.retries_end, self.credited + self.timeout if overdue else self.outage_at)
 
     def begin(self) -> None:
-        if self.transport.responded > self.credited:
+        transport = self.transport
+        if transport.responded > self.credited:
             self.queue_end()
         self.begun = False
-        self.cluster = self._select_cluster()
+        self.cluster = transport.binding.current()
+        self._enter_cluster()
         if self.survey is None:
-            self.at = self.transport.current
-        nodes = self.transport.nodes
-        self.node = nodes[self.at % len(nodes)]
+            self.at = transport.current
+        self.node = transport.nodes[self.at % len(transport.nodes)]
         self.sent = now()
         self.attempt = self._new_attempt()
         self.responses = self.cluster.responses
@@ -280,8 +286,10 @@ class _Request(Operation):
     def message(self, parked: bool) -> Message:
         headers = self.headers
         if self.wait:
-            left = max(0.0, self.due - self.attempt.began) + _POLL_OVERTIME
-            poll = min(_POLL_SHARE * self.per_attempt, left) if parked else 0
+            poll = 0.0
+            if parked:
+                left = max(0.0, self.due - self.attempt.began) + _POLL_OVERTIME
+                poll = min(_POLL_SHARE * self.per_attempt, left)
             headers = {**(headers or {}), "Coordd-Poll": f"{int(poll * 1000)}ms"}
         return self.transport.message(self.method, self.path, self.params, headers,
                                       self.call.throttled)
@@ -311,33 +319,44 @@ class _Request(Operation):
             self.call.only_in = self.cluster
             self.transport.contact.reached = True
 
-    def _select_cluster(self) -> Cluster:
-        call, cluster = self.call, self.transport.binding.current()
+    def _enter_cluster(self) -> None:
+        call, cluster = self.call, self.cluster
         if call.only_in is not None and call.only_in is not cluster:
             raise call.only_in.left_error()
         if call.cluster is not cluster:
             call.cluster = cluster
             self.failures = self.survey = None
-        return cluster
 
     def _new_attempt(self) -> Attempt:
-        began = monotonic()
-        if self.lease:
-            self.per_attempt = min(self.per_attempt, self._share(self.end - began))
-        least = min(_MIN_ATTEMPT, self.timeout)
-        limit = max(least, min(self.per_attempt, self._response_end(began) - began))
-        attempt = self.transport.attempt(self.call, self.node, self.connect_timeout, limit)
-        attempt.end = max(self.end, began + least)
+        attempt = self.transport.attempt(self.call, self.node, self.connect_timeout,
+                                         self.per_attempt)
+        began = attempt.began
+        attempt.end = self.end
         attempt.cluster = self.cluster
+        if self.lease or self.per_attempt < _MIN_ATTEMPT or attempt.deadline > self.near_end:
+            self._limit(attempt)
         attempt.interruptions = self.interruptions
-        attempt.repeatable = self.repeatable
-        attempt.fresh = self.node in self.failed_at
+        if self.failed_at:
+            attempt.fresh = self.node in self.failed_at
+        if not self.repeatable:
+            attempt.repeatable = False
         if self.wait:
             # A retry of a short wait could arrive after its end, and begin another wait.
             repeated = self.polled or self.attempts > 0
             attempt.queued = repeated or self.wait <= _SHORT_WAIT
             attempt.idle = repeated and self.due - began > _SHORT_WAIT
         return attempt
+
+    def _limit(self, attempt: Attempt) -> None:
+        """Fits an attempt into the time that remains."""
+        began = attempt.began
+        if self.lease:
+            self.per_attempt = min(self.per_attempt, self._share(self.end - began))
+        least = min(_MIN_ATTEMPT, self.timeout)
+        limit = max(least, min(self.per_attempt, self._response_end(began) - began))
+        attempt.response_timeout = limit
+        attempt.deadline = began + limit
+        attempt.end = max(self.end, began + least)
 
     def _response_end(self, began: float) -> float:
         """Returns how long silence may last. A wait leaves time for a retry, or for a read."""
@@ -371,19 +390,15 @@ class _Request(Operation):
         if self.attempt.confirmed:
             self.transport.contact.record(status)
 
-    def _record_response(self, status: int) -> None:
-        self.transport.contact.record(status)
-        if status < 500:
-            self.transport.responded = monotonic()
-
     def _succeed(self) -> None:
-        self._record_response(200)
+        transport = self.transport
+        transport.contact.reached = transport.contact.accepted = True
         self._settle()
         if self.retry is not None:
             self.retry.succeeded()
         if self.retry is not None or self.lease:  # their Call lasts for any number of requests
             self.call.throttled = 0
-        on_success = self.transport.on_success
+        on_success = transport.on_success
         if on_success is not None:
             on_success()
 
@@ -394,6 +409,7 @@ class _Request(Operation):
         if monotonic() >= self.due:
             raise self._wait_timeout()
         self.polled = True
+        self.queued_by = min(self.queued_by, monotonic())
         self.lane = PARKED
         self.outage_at = monotonic() + self.timeout
         self.backoff = _Request.backoff
@@ -407,9 +423,11 @@ class _Request(Operation):
 
     def _settle(self) -> None:
         """Follows a response that ends the request."""
-        self._abandon_survey()
+        time = self.transport.responded = monotonic()
+        if self.survey is not None:
+            self._abandon_survey()
         if not self.wait:
-            self.transport.latency.record(monotonic() - self.attempt.began)
+            self.transport.latency.record(time - self.attempt.began)
 
     def _abandon_survey(self) -> None:
         if self.survey is not None:
