@@ -36,7 +36,6 @@ func sharedOp(what string, header ...string) sharedOperation {
 
 type resultLine struct {
 	Index, Status int
-	Queued        bool
 	Events        string
 	Body          struct {
 		Token string
@@ -117,7 +116,7 @@ func TestSharedResultsDoNotWaitForEachOther(t *testing.T) {
 	}
 	s.want(2, 409, "WAIT_TIMEOUT")
 	s.want(3, 200, "")
-	s.await("the queued wait", func(l resultLine) bool { return l.Index == 0 && l.Queued })
+	waitQueued(r, "hot", 1)
 	s.await("the stream's state", func(l resultLine) bool { return strings.Contains(l.Events, "event: ") })
 	r.Do("DELETE /locks/hot", tokenHeader, token).Want(t, "the release", 200, "")
 	s.want(0, 200, "")

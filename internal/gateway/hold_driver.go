@@ -326,9 +326,6 @@ func (d *driver) Watch(session uint64) {
 		d.events = nil
 	}
 	if session != 0 {
-		if op := d.c.operation; op != nil && !d.watched {
-			op.writeLine(`"queued":true`, nil, false)
-		}
 		d.watched = true
 		d.events, _ = d.c.x.nc.Subscribe(d.c.g.prefix+subjects.Events(d.c.ns, session), func(m *nats.Msg) {
 			deliver(d.inputs, input{session: session, msg: m})
