@@ -18,6 +18,7 @@ from ._errors import closed_error
 from ._gate import Gate
 from ._node import Json
 from ._policy import Retry
+from ._runner import unlogged
 from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, join_threads, process,
                        running_loop, stop_delegate)
 from ._steps import Steps, Wait, run
@@ -263,6 +264,7 @@ def _end_threads() -> None:
             node.abort()
         for lanes in core.transport.all_lanes():
             lanes.runner.stop()
+    run(_await(lambda: process() not in unlogged.copy().values(), monotonic() + 1))
     join_threads(3.0)  # longer than a probe
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import collections
-import functools
 import heapq
 import itertools
 import logging
@@ -30,6 +29,7 @@ _STEPS_PER_TURN = 1024
 _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 _by_thread: dict[tuple[object, int], Runner] = {}
+unlogged: dict[logging.LogRecord, object] = {}  # with their processes; the exit waits for them
 
 
 def current_runner() -> Optional[Runner]:
@@ -39,7 +39,17 @@ def current_runner() -> Optional[Runner]:
 
 def _log_elsewhere(record: logging.LogRecord) -> bool:
     """Keeps the program's log handlers, which may block, from delaying renewals."""
-    return current_runner() is None or not call_back(functools.partial(log.handle, record))
+    if current_runner() is None:
+        return True
+
+    def handle() -> None:
+        try:
+            log.handle(record)
+        finally:
+            unlogged.pop(record, None)
+
+    unlogged[record] = process()
+    return not call_back(handle) and bool(unlogged.pop(record))
 
 
 log.addFilter(_log_elsewhere)
