@@ -237,7 +237,10 @@ var releasedExceptions = map[string][]testException{"0.2.0": {
 		"js/test/servers.mjs", "a node is silent", "the client probes a silent node, which adds lost responses",
 		"proxy.lost++", "if (!request.startsWith('HEAD ')) proxy.lost++",
 	},
+}, "0.4.0": {
+	requestAsSteps,
 }, "0.5.0": {
+	requestAsSteps,
 	{"testdata/errors.json", "the constants", noRequestLimit, `"requests_per_call": 4, `, ""},
 	{
 		"python/tests/test_policy.py", "test_constants_match", noRequestLimit,
@@ -265,5 +268,10 @@ var releasedExceptions = map[string][]testException{"0.2.0": {
 		"undefined, turn, turn)", "undefined, turn, throttled('9000s'))",
 	},
 }}
+
+var requestAsSteps = testException{
+	"python/tests/test_listing.py", "test_empty_page_does_not_end_the_list", "a private method is a generator",
+	"return parse(pages[", "yield from ()\n            return parse(pages[",
+}
 
 const noRequestLimit = "only its timeout ends a throttled call, not its fourth request"
