@@ -35,6 +35,9 @@ E2E_HAMMER ?= 5s
 # Patterns that select the tests of `make test-e2e`: what follows TestEndToEnd in their names, and what to skip.
 E2E_RUN ?=
 E2E_SKIP ?=
+# `make test-conformance`: the actor command, and a pattern that selects tests.
+CLIENT ?=
+CONFORMANCE_RUN ?= (Errors|Scenarios|Safety|FrozenWaiters|FreeLocks|SemaphoreQueue)
 # `make test-proxies`: how many times a node is killed or paused behind each proxy.
 PROXY_FAULTS ?= 4
 # `make test-once`: the number of processes (five per lock) and of job keys.
@@ -400,8 +403,16 @@ test-python: build ## the tests of clients/python, also under uWSGI, gunicorn, g
 test-js: build ## the tests of clients/js, also bundled by esbuild
 	cd clients/js && node --test --test-concurrency=8 test/*.test.mjs
 
-test-languages: ## Go, Python and JavaScript share a lock, an election and jobs under faults; the scenario table; the error table; installation; the documented examples
+test-languages: ## Go, Python and JavaScript share a lock, an election and jobs under faults; the scenario table; the safety scenarios; the error table; installation; the documented examples
 	$(GO) test -tags e2e -count=1 -timeout 60m -parallel 3 -v -run '^TestClients' -skip '^TestClientsReleased' ./internal/test/e2e -args -e2e.hammer=$(E2E_HAMMER)
+
+test-client-sizes: ## Go, asyncio and JavaScript each keep 10,000 locks through a leader kill, and pass 10,000 tasks through a semaphore, with bounded connections, threads and memory
+	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestSize' ./internal/test/e2e
+
+# The environment passes the command, which may contain quotes.
+test-conformance: export ACTOR = $(or $(CLIENT),$(error set CLIENT to an actor command: see docs/reference/writing-a-client.md))
+test-conformance: ## the error table, the scenarios, the safety scenarios and the sizes, only for the actor command CLIENT
+	$(GO) test -tags e2e -count=1 -timeout 60m -parallel 3 -v -run '^Test(Clients|SizeOf)$(CONFORMANCE_RUN)' ./internal/test/e2e -args -conformance.client="$$ACTOR"
 
 test-clients-released: ## the clients against the tests and the servers of each release since 0.2.0, and their clients against this server; the oldest supported nats-server (downloads it)
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^Test(ClientsReleased|OldestNATS)' ./internal/test/e2e

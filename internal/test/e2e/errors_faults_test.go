@@ -78,22 +78,6 @@ func faultNames() (names []string) {
 	return names
 }
 
-// request sends an API request to the first node, and returns the status and the body.
-func (r *faultRun) request(u testenv.User, method, path, body string) (int, string) {
-	c := r.cluster.Profile.HTTPClient(u)
-	defer c.CloseIdleConnections()
-	c.Timeout = testenv.Timeout
-	request, err := http.NewRequest(method, r.cluster.Members[0].HTTPURL+"/api/v1"+path, strings.NewReader(body))
-	testenv.Must(r.t, err)
-	request.Header.Set("Content-Type", "application/json")
-	response, err := c.Do(request)
-	testenv.Must(r.t, err)
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	testenv.Must(r.t, err)
-	return response.StatusCode, string(text)
-}
-
 func (r *faultRun) postAsOperator(path, body string) {
 	if status, text := r.request(r.cluster.Profile.Operator, http.MethodPost, path, body); status != http.StatusOK {
 		r.t.Fatalf("POST %s returned %d %s, want 200", path, status, text)
@@ -166,10 +150,18 @@ func disguiseRateLimit(r *faultRun) {
 
 func liftClientRate(r *faultRun) { r.restart("--client-rate", "0") }
 
-// exhaustClientRate allows each client one request, and has each client send it.
+// exhaustClientRate allows each client one request, and has each client send it. The HTTP actors are
+// one caller, which the leader counts as two clients: one for holds, and one for the other routes.
 func exhaustClientRate(r *faultRun) {
 	r.restart("--client-rate", "0.001")
 	r.connectUntil(r.actors, func(code string) bool { return code == "BUSY" })
+	testenv.Must(r.t, testenv.Poll("the rate limit of the other routes", func() error {
+		// Each command of the CLI is a new client. It exceeds its one request by creating the default sequence.
+		if status, text := r.request(r.login.App, http.MethodPost, "/ids?seq=probe", ""); status != http.StatusTooManyRequests {
+			return fmt.Errorf("POST /ids returned %d %s, want 429", status, text)
+		}
+		return nil
+	}))
 }
 
 func (r *faultRun) setQuota(namespace, fields string) {

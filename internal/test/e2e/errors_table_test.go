@@ -105,6 +105,12 @@ func (c *cellCase) String() string {
 	return text + ")"
 }
 
+func (c *cellCase) appliesTo(clients clientSet) bool {
+	exempt := c.cell.Compat != "" && clients.isExternal() // only a released client has earlier behavior
+	return c.want.Outcome != outcomeNotApplicable && !exempt &&
+		slices.Contains(clients.kinds(), c.kind) && clients.has(c.form)
+}
+
 func loadErrorPolicy(t *testing.T) (policy errorPolicy, table errorTable) {
 	text, err := os.ReadFile(clientsFolder + "/testdata/errors.json")
 	testenv.Must(t, err)
@@ -117,7 +123,7 @@ func loadErrorPolicy(t *testing.T) (policy errorPolicy, table errorTable) {
 
 // cases expands the cells. The test fails if the table has a gap or an invalid entry.
 func (table errorTable) cases(t *testing.T) (cases []*cellCase) {
-	if all := append([]clientKind{cliClient}, clientKinds...); !slices.Equal(sorted(table.Clients), sorted(all)) {
+	if all := append([]clientKind{cliClient, newClient}, clientKinds...); !slices.Equal(sorted(table.Clients), sorted(all)) {
 		t.Fatalf("the table lists the clients %q, want %q", table.Clients, all)
 	}
 	for _, cell := range table.Cells {

@@ -31,7 +31,8 @@ type errorSuite struct {
 // The test is not parallel, because other tests would disturb its time limits.
 func TestClientsErrors(t *testing.T) {
 	policy, table := loadErrorPolicy(t)
-	cases := slices.DeleteFunc(table.cases(t), func(c *cellCase) bool { return c.want.Outcome == outcomeNotApplicable })
+	clients := testedClients(t)
+	cases := slices.DeleteFunc(table.cases(t), func(c *cellCase) bool { return !c.appliesTo(clients) })
 	buildBinary(t)
 	suite := &errorSuite{stalls: startStallMeter(t, 0), python: cachingPython(t)}
 
@@ -48,6 +49,9 @@ func TestClientsErrors(t *testing.T) {
 	for _, fault := range clientFaults {
 		own := slices.DeleteFunc(slices.Clone(cases), func(c *cellCase) bool { return c.cell.Fault != fault.name })
 		start(fault.name, func(t *testing.T) {
+			if len(own) == 0 && clients.isExternal() {
+				t.Skip("no cell of this fault applies to the client")
+			}
 			defer checkAllRan(t, own)
 			suite.newFaultRun(t, fault, table.Faults[fault.name], own).runCases()
 		})
@@ -75,8 +79,12 @@ func (suite *errorSuite) testIdleStandby(t *testing.T, perSecond float64) {
 	node := s.cluster.Members[0]
 	var actors []*actor
 	requests := map[*actor]*atomic.Int64{}
-	for _, kind := range append([]clientKind{cliClient}, clientKinds...) {
-		a := &actor{kind: kind, form: electionForm, name: string(kind)}
+	form := electionForm
+	if !s.clients.has(form) {
+		form = lockForm
+	}
+	for _, kind := range s.clients.kinds() {
+		a := &actor{kind: kind, form: form, name: string(kind)}
 		count := new(atomic.Int64)
 		tap := func(_ string, up bool, data []byte) {
 			if up {

@@ -11,6 +11,9 @@ import (
 	"os"
 	"os/signal"
 	"regexp"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -40,7 +43,12 @@ func (k task) runActor(t *testing.T) {
 	finish := make(chan struct{}, 1)
 	fmt.Println("ready")
 	for commands := bufio.NewScanner(os.Stdin); commands.Scan(); {
-		switch commands.Text() {
+		command, argument, _ := strings.Cut(commands.Text(), " ")
+		switch command {
+		case "check":
+			seconds, err := strconv.ParseFloat(argument, 64)
+			testenv.Must(t, err)
+			checkHolds(fromSeconds(seconds))
 		case "resume":
 			election = k.resumeLeader(t, c).Election(o.Name)
 		case "connect":
@@ -65,13 +73,35 @@ func (k task) runActor(t *testing.T) {
 	}
 }
 
+// actorHolds has the holds of the function that started last.
+var actorHolds atomic.Pointer[[]client.Hold]
+
+func holdsAreValid() bool {
+	return !slices.ContainsFunc(*actorHolds.Load(), func(h client.Hold) bool { return h.Valid() != nil })
+}
+
+func checkHolds(busy time.Duration) {
+	end := time.Now().Add(busy)
+	fmt.Println("checking")
+	for time.Now().Before(end) {
+		continue // the check must be the first action after a suspension
+	}
+	if holdsAreValid() {
+		fmt.Println("checked valid")
+	} else {
+		fmt.Println("checked lost")
+	}
+}
+
 // connectActor retries a connection that a busy machine has delayed.
 func (k task) connectActor(ctx context.Context) (*client.Client, error) {
 	o := k.Actor
 	options := []client.Option{
 		client.WithLogger(hclog.New(&hclog.LoggerOptions{Level: hclog.Warn})),
 		client.WithNamespace(cmp.Or(o.Namespace, testenv.Namespace)),
-		client.WithTTL(fromSeconds(o.TTL)), client.WithTimeout(fromSeconds(o.Timeout)),
+	}
+	if o.TTL != 0 {
+		options = append(options, client.WithTTL(fromSeconds(o.TTL)), client.WithTimeout(fromSeconds(o.Timeout)))
 	}
 	for {
 		c, err := k.connectApp(ctx, options...)
@@ -109,15 +139,16 @@ func (k task) resumeLeader(t *testing.T, c *client.Client) *client.Session {
 }
 
 func (o actorOptions) call(ctx context.Context, c *client.Client, e *client.Election, finish <-chan struct{}) error {
-	work := func(ctx context.Context, hold client.Hold) error {
-		fmt.Println("working", hold.Fence())
+	work := func(ctx context.Context, holds ...client.Hold) error {
+		actorHolds.Store(&holds)
+		fmt.Println("working", holds[0].Fence())
 		select {
 		case <-finish:
 		case <-ctx.Done():
 			fmt.Println("notified")
 			<-finish
 		}
-		if hold.Valid() == nil {
+		if holdsAreValid() {
 			fmt.Println("valid")
 		}
 		return nil
@@ -128,6 +159,15 @@ func (o actorOptions) call(ctx context.Context, c *client.Client, e *client.Elec
 	case tryLockForm:
 		_, err := c.TryLock(ctx, fmt.Sprintf("%s/%d", o.Name, actorNumbers.Add(1)))
 		return err
+	case manyLocksForm:
+		return o.holdManyLocks(ctx, c, work)
+	case semaphoreForm:
+		return c.Do(ctx, o.Name, func(ctx context.Context, l *client.Lock) error {
+			if err := o.passSemaphore(ctx, c); err != nil {
+				return err
+			}
+			return work(ctx, l)
+		})
 	case sequenceForm:
 		return drawNumber(ctx, c, o.Name)
 	case observerForm:
@@ -144,6 +184,50 @@ func (o actorOptions) call(ctx context.Context, c *client.Client, e *client.Elec
 	default:
 		return c.Do(ctx, o.Name, locked, wait)
 	}
+}
+
+// inGoroutines runs n tasks concurrently, and returns the first error.
+func inGoroutines(n int, task func(i int) error) error {
+	errs := make([]error, n)
+	var tasks sync.WaitGroup
+	for i := range n {
+		tasks.Go(func() { errs[i] = task(i) })
+	}
+	tasks.Wait()
+	return cmp.Or(errs...)
+}
+
+func (o actorOptions) holdManyLocks(
+	ctx context.Context, c *client.Client, work func(context.Context, ...client.Hold) error,
+) error {
+	holds := make([]client.Hold, o.Count)
+	err := inGoroutines(o.Count, func(i int) (err error) {
+		holds[i], err = c.Lock(ctx, fmt.Sprint(o.Name, "/", i))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if err := work(ctx, holds...); err != nil {
+		return err
+	}
+	return inGoroutines(o.Count, func(i int) error { return holds[i].(*client.Lock).Unlock(ctx) })
+}
+
+func (o actorOptions) passSemaphore(ctx context.Context, c *client.Client) error {
+	var inside, peak atomic.Int64
+	err := inGoroutines(o.Count, func(int) error {
+		permit, err := c.Semaphore(o.Name+"/permits", o.Limit).Acquire(ctx, 1)
+		if err != nil {
+			return err
+		}
+		raise(&peak, inside.Add(1))
+		time.Sleep(10 * time.Millisecond)
+		inside.Add(-1)
+		return permit.Unlock(ctx)
+	})
+	fmt.Println("peak", peak.Load())
+	return err
 }
 
 func drawNumber(ctx context.Context, c *client.Client, name string) error {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -40,6 +41,12 @@ const (
 	shardsForm   = "shards"
 )
 
+// The forms of the size scenarios.
+const (
+	manyLocksForm = "many_locks"
+	semaphoreForm = "semaphore"
+)
+
 // codeOK is the code of a call that has succeeded.
 const codeOK = "OK"
 
@@ -56,12 +63,15 @@ type clientScenario struct {
 	secure             bool     // needs TLS and users, whatever the default profile
 	untrusted          bool     // the actors trust another CA
 	dropEvents         bool     // NATS clients receive no session events, like HTTP clients
+	links              bool     // each actor reaches the first node only through its own actorLink
+	defaults           bool     // the actors receive no TTL, wait or timeout
 }
 
 // scenarioRun is a scenario with its own cluster.
 type scenarioRun struct {
 	clientScenario
 	t        *testing.T
+	clients  clientSet
 	binary   string
 	cluster  *testenv.Cluster
 	operator *client.Client
@@ -73,16 +83,22 @@ type scenarioRun struct {
 }
 
 func newScenarioRun(t *testing.T, scenario clientScenario) *scenarioRun {
-	s := &scenarioRun{clientScenario: scenario, t: t, binary: buildBinary(t)}
-	s.ttl = cmp.Or(s.ttl, time.Hour)
-	s.wait = cmp.Or(s.wait, time.Hour)
-	s.timeout = cmp.Or(s.timeout, 30*time.Second)
+	s := &scenarioRun{clientScenario: scenario, t: t, clients: testedClients(t), binary: buildBinary(t)}
+	if !s.defaults {
+		s.ttl = cmp.Or(s.ttl, time.Hour)
+		s.wait = cmp.Or(s.wait, time.Hour)
+		s.timeout = cmp.Or(s.timeout, 30*time.Second)
+	}
 	profile := testenv.DefaultProfile(t)
 	if s.secure {
 		profile = testenv.Production(t)
 	}
 	if s.plain {
 		profile = testenv.Plain()
+	}
+	if s.links { // NATS clients must not discover the node, so it advertises an unused port
+		unused := fmt.Sprint(profile.Host, ":", freePorts(t, 1)[0])
+		s.flags = append(slices.Clone(s.flags), "--nats-advertise", unused)
 	}
 	s.cluster = testenv.StartCluster(t, s.binary, profile, cmp.Or(s.nodes, 1), s.flags...)
 	testenv.Must(t, testenv.Poll("the operator's connection", func() (err error) {
@@ -125,8 +141,24 @@ func (s *scenarioRun) lockInfo(a *actor) (info client.LockInfo) {
 	return info
 }
 
-// actor is a process that makes one call with one client. testdata/clients/actor.py describes its
-// input and output.
+// request sends an API request to the first node, and returns the status and the body.
+func (s *scenarioRun) request(u testenv.User, method, path, body string) (int, string) {
+	c := s.cluster.Profile.HTTPClient(u)
+	defer c.CloseIdleConnections()
+	c.Timeout = testenv.Timeout
+	request, err := http.NewRequest(method, s.cluster.Members[0].HTTPURL+"/api/v1"+path, strings.NewReader(body))
+	testenv.Must(s.t, err)
+	request.Header.Set("Content-Type", "application/json")
+	response, err := c.Do(request)
+	testenv.Must(s.t, err)
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	testenv.Must(s.t, err)
+	return response.StatusCode, string(text)
+}
+
+// actor is a process that makes one call with one client. docs/reference/writing-a-client.md
+// describes its input and output.
 type actor struct {
 	kind    clientKind
 	form    string
@@ -135,6 +167,7 @@ type actor struct {
 	input   io.Writer
 	fence   uint64
 	rival   *client.Lock
+	link    *actorLink
 	failed  bool
 
 	// These fields override the settings of the run.
@@ -144,6 +177,8 @@ type actor struct {
 	httpURLs  []string
 	env       []string
 	wrap      []string // a command that runs the actor
+
+	count, limit int // of the size scenarios
 }
 
 // lockName returns the name of the lock under which the actor's function runs.
@@ -157,29 +192,42 @@ func (a *actor) lockName() string {
 // actorOptions is the argument of an actor's program. Durations are in seconds.
 type actorOptions struct {
 	Addresses []string `json:"addresses"`
+	NATSURLs  string   `json:"nats_urls"`
 	Namespace string   `json:"namespace,omitempty"`
 	Form      string   `json:"form"`
 	Name      string   `json:"name"`
-	TTL       float64  `json:"ttl"`
-	Wait      float64  `json:"wait"`
-	Timeout   float64  `json:"timeout"`
+	TTL       float64  `json:"ttl,omitempty"`
+	Wait      float64  `json:"wait,omitempty"`
+	Timeout   float64  `json:"timeout,omitempty"`
+	Count     int      `json:"count,omitempty"`
+	Limit     int      `json:"limit,omitempty"`
 
 	// Connect replaces the login options of a Python or JavaScript client.
 	Connect map[string]string `json:"connect,omitempty"`
 }
 
-func (s *scenarioRun) startActors() (actors []*actor) {
-	for _, kind := range append([]clientKind{cliClient}, clientKinds...) {
+// actorsOf returns an actor for each client and form that the scenario selects.
+func (scenario clientScenario) actorsOf(clients clientSet) (actors []*actor) {
+	for _, kind := range clients.kinds() {
 		for _, form := range []string{lockForm, electionForm, jobForm} {
 			a := &actor{kind: kind, form: form, name: string(kind) + "-" + form}
-			if s.actors != nil && !s.actors(a) {
-				continue
+			if clients.has(form) && (scenario.actors == nil || scenario.actors(a)) {
+				actors = append(actors, a)
 			}
-			actors = append(actors, a)
-			if kind != cliClient { // starting the CLI is its call
-				s.launch(a)
-				prints("ready")(s, []*actor{a}) // one at a time, to leave CPU time to the nodes
-			}
+		}
+	}
+	return actors
+}
+
+func (s *scenarioRun) startActors() []*actor {
+	actors := s.actorsOf(s.clients)
+	for _, a := range actors {
+		if s.links {
+			s.startLink(a)
+		}
+		if a.kind != cliClient { // starting the CLI is its call
+			s.launch(a)
+			prints("ready")(s, []*actor{a}) // one at a time, to leave CPU time to the nodes
 		}
 	}
 	return actors
@@ -200,11 +248,15 @@ func (s *scenarioRun) command(a *actor) *exec.Cmd {
 	options := actorOptions{
 		Form: a.form, Name: a.name, TTL: s.ttl.Seconds(), Wait: cmp.Or(a.wait, s.wait).Seconds(),
 		Timeout: s.timeout.Seconds(), Addresses: s.addresses(a), Namespace: a.namespace, Connect: s.connect,
+		NATSURLs: cmp.Or(a.natsURLs, s.natsURLs), Count: a.count, Limit: a.limit,
 	}
 	encode := func(value any) string {
 		text, err := json.Marshal(value)
 		testenv.Must(s.t, err)
 		return string(text)
+	}
+	if s.clients.isExternal() {
+		return s.clients.commandWith(encode(options))
 	}
 	switch a.kind {
 	case cliClient:
@@ -215,7 +267,7 @@ func (s *scenarioRun) command(a *actor) *exec.Cmd {
 		self, err := os.Executable()
 		testenv.Must(s.t, err)
 		cmd := a.command(self, "-test.run", "^TestChildProcess$")
-		k := task{Role: "client-actor", Profile: &s.login, URLs: cmp.Or(a.natsURLs, s.natsURLs), Actor: options}
+		k := task{Role: "client-actor", Profile: &s.login, URLs: options.NATSURLs, Actor: options}
 		cmd.Env = append(cmd.Environ(), envChild+"="+encode(k))
 		return cmd
 	default:
@@ -268,7 +320,7 @@ func (a *actor) command(line ...string) *exec.Cmd {
 func (s *scenarioRun) cliCommand(a *actor) *exec.Cmd {
 	// The background reader ignores SIGTERM, which interrupts only the first wait.
 	const work = `exec 3<&0; trap '' TERM; read line <&3 &
-		trap 'echo notified' TERM; echo working $COORDD_FENCE; wait || wait`
+		trap 'echo notified' TERM; echo process $$; echo working $COORDD_FENCE; wait || wait`
 	const shardWork = `echo working $COORDD_FENCE; exec sleep 600`
 	wait := cmp.Or(a.wait, s.wait)
 	timeout := s.timeout

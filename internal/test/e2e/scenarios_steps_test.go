@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -31,6 +32,9 @@ func inForm(forms ...string) actorFilter {
 func except(excluded actorFilter, steps ...scenarioStep) scenarioStep {
 	return func(s *scenarioRun, actors []*actor) {
 		actors = slices.DeleteFunc(slices.Clone(actors), excluded)
+		if len(actors) == 0 && s.clients.isExternal() {
+			return
+		}
 		if len(actors) == 0 {
 			s.t.Fatal("the filter selected no actor, want at least one")
 		}
@@ -56,6 +60,17 @@ func eachActor(step func(*scenarioRun, *actor) error) scenarioStep {
 				s.t.Errorf("%s: %v\n%s", a.name, err, a.output())
 			}
 		}
+	}
+}
+
+// concurrently is like eachActor, for a step whose timing another actor must not disturb.
+func concurrently(step func(*scenarioRun, *actor) error) scenarioStep {
+	return func(s *scenarioRun, actors []*actor) {
+		var steps sync.WaitGroup
+		for _, a := range actors {
+			steps.Go(func() { eachActor(step)(s, []*actor{a}) })
+		}
+		steps.Wait()
 	}
 }
 

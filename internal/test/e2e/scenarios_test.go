@@ -86,7 +86,7 @@ var clientScenarios = []clientScenario{
 	},
 	{
 		name:   "two closes during the work",
-		actors: ofKind(clientKinds...),
+		actors: isLibrary,
 		steps: []scenarioStep{
 			startCall, works, closeTwice, prints("closed"), lockIsFreeNow, prints("notified"),
 			finishWork, endsWith("lost", "closed"),
@@ -125,7 +125,7 @@ func campaignsAgain(a *actor) bool { return a.form == electionForm && a.kind != 
 
 // needsReachableNode selects the calls that treat an unreachable cluster as a wrong address.
 func needsReachableNode(a *actor) bool {
-	return a.form == lockForm && a.kind != goClient && a.kind != cliClient
+	return a.form == lockForm && ofKind(pythonClient, asyncioClient, javaScriptClient)(a)
 }
 
 // acceptsWait excludes Python's Election.run, which has no such option.
@@ -133,14 +133,28 @@ func acceptsWait(a *actor) bool {
 	return a.form != electionForm || a.kind != pythonClient && a.kind != asyncioClient
 }
 
-func resumesSessions(a *actor) bool { return a.form == electionForm && a.kind == goClient }
+func resumesSessions(a *actor) bool {
+	return a.form == electionForm && a.kind == goClient && *flagClient == ""
+}
+
+func isLibrary(a *actor) bool { return a.kind != cliClient }
 
 func TestClientsScenarios(t *testing.T) {
 	t.Parallel()
-	for _, scenario := range clientScenarios {
+	runScenarios(t, clientScenarios)
+}
+
+func runScenarios(t *testing.T, scenarios []clientScenario) {
+	clients := testedClients(t)
+	python := cachingPython(t)
+	for _, scenario := range scenarios {
 		t.Run(scenario.name, func(t *testing.T) {
 			t.Parallel()
+			if clients.isExternal() && len(scenario.actorsOf(clients)) == 0 {
+				t.Skip("the scenario does not apply to the client")
+			}
 			s := newScenarioRun(t, scenario)
+			s.python = python
 			s.run(s.startActors(), scenario.steps...)
 		})
 	}

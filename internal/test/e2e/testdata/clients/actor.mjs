@@ -1,24 +1,47 @@
-// The JavaScript version of actor.py.
+// The actor of the conformance suite: actor.mjs OPTIONS|describe.
+// docs/reference/writing-a-client.md describes its input and output.
 
 import { createInterface } from 'node:readline'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { connect, LockLost, NoLeader } from '../../../../../clients/js/coordd.mjs'
 import { login } from './login.mjs'
 
-const { addresses, form, name, ttl, wait, timeout, namespace, connect: credentials = login } =
-  JSON.parse(process.argv[2])
+if (process.argv[2] === 'describe') {
+  console.log(JSON.stringify({ like: 'JavaScript' }))
+  process.exit()
+}
+
+const {
+  addresses, form, name, ttl, wait, timeout, namespace, count, limit, connect: credentials = login,
+} = JSON.parse(process.argv[2])
 const client = connect(addresses, { ttl, timeout, namespace, ...credentials })
 const stop = new AbortController()
 let finish = () => {}
 let number = 0
 
-/** @param {AbortSignal} signal @param {{ fence: bigint, valid(): boolean }} lock */
-async function work(signal, lock) {
+/** @typedef {{ fence: bigint, valid(): boolean }} Hold */
+
+/** @type {Hold[]} of the function that started last */
+let holds = []
+const holdsAreValid = () => holds.every(hold => hold.valid())
+
+/** @param {number} seconds */
+function check(seconds) {
+  const end = performance.now() + 1000 * seconds
+  console.log('checking')
+  while (performance.now() < end) continue // the check must be the first action after a suspension
+  console.log(holdsAreValid() ? 'checked valid' : 'checked lost')
+}
+
+/** @param {AbortSignal} signal @param {Hold[]} locks */
+async function work(signal, ...locks) {
+  holds = locks
   const notify = () => console.log('notified')
   signal.addEventListener('abort', notify)
-  console.log(`working ${lock.fence}`)
+  console.log(`working ${locks[0].fence}`)
   await new Promise(resolve => { finish = resolve })
   signal.removeEventListener('abort', notify)
-  if (lock.valid()) console.log('valid')
+  if (holdsAreValid()) console.log('valid')
   return 'ok'
 }
 
@@ -29,10 +52,36 @@ async function observe() {
   return 'ok'
 }
 
+async function holdManyLocks() {
+  const acquisitions = Array.from({ length: count }, (_, i) => client.lock(`${name}/${i}`))
+  const locks = await Promise.all(acquisitions)
+  await work(locks[0].signal, ...locks)
+  await Promise.all(locks.map(lock => lock.release()))
+  return 'ok'
+}
+
+/** @param {AbortSignal} signal @param {Hold} lock */
+async function passSemaphore(signal, lock) {
+  let inside = 0
+  let peak = 0
+  await Promise.all(Array.from({ length: count }, async () => {
+    const permit = await client.semaphore(`${name}/permits`, limit)
+    inside++
+    peak = Math.max(peak, inside)
+    await sleep(10)
+    inside--
+    await permit.release()
+  }))
+  console.log(`peak ${peak}`)
+  return work(signal, lock)
+}
+
 /** @returns {Promise<string>} */
 async function call() {
   const options = { wait, signal: stop.signal }
   if (form === 'try_lock') return client.tryLock(`${name}/${number++}`).then(() => 'ok')
+  if (form === 'many_locks') return holdManyLocks()
+  if (form === 'semaphore') return client.withLock(name, passSemaphore)
   if (form === 'sequence') return client.sequence(name).next().then(() => 'ok')
   if (form === 'observer') return observe()
   if (form === 'election') return client.election(name).run('', work, options)
@@ -75,6 +124,7 @@ console.log('ready')
 for await (const command of createInterface({ input: process.stdin })) {
   if (command === 'connect') await reportConnection()
   else if (command === 'call') reportCall()
+  else if (command.startsWith('check ')) check(Number(command.split(' ')[1]))
   else if (command === 'close') await Promise.all([close(), close()])
   else finish()
 }

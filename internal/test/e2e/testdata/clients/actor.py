@@ -1,24 +1,6 @@
-"""Makes the calls of the scenarios and the error table: actor.py Python|asyncio OPTIONS.
+"""The actor of the conformance suite: actor.py Python|asyncio OPTIONS|describe.
 
-The input has one command per line. SIGTERM requests a planned stop.
-
-    connect  acquire and release another lock, so that the client has reached the cluster
-    call     run a function under a lock, as a leader or as a job; or try a lock, draw a number
-             or observe an election. Calls run concurrently
-    finish   let the function return
-    close    close the client twice, concurrently
-
-Output:
-
-    ready            the client exists
-    connected CODE   the result of connect: OK or an error code
-    observed FENCE   the observer has seen a leader, or none (0)
-    working FENCE    the function has started
-    notified         the function was signaled to end
-    valid            the lock was valid when the function returned
-    closed           a close has returned
-    ended CODE TIME  the call's code, and its duration in seconds
-    result RESULT    the call has ended; the process continues, so its exit cleans up nothing
+docs/reference/writing-a-client.md describes its input and output.
 """
 
 import asyncio
@@ -29,18 +11,27 @@ import signal
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
+from typing import Union
 
 import coordd
 from login import LOGIN
 
+if sys.argv[2] == "describe":
+    lacks = [] if sys.argv[1] == "asyncio" else ["semaphore"]  # each waiter would need a thread
+    print(json.dumps({"like": sys.argv[1], "lacks": lacks}))
+    sys.exit()
+
 OPTIONS = json.loads(sys.argv[2])
 FORM = OPTIONS["form"]
 NAME = OPTIONS["name"]
-WAIT = OPTIONS["wait"]
+WAIT = OPTIONS.get("wait")
 POLL = 0.05
+CALLERS = 16  # threads that acquire many locks
+SETTINGS = {name: OPTIONS[name] for name in ("ttl", "timeout", "namespace") if name in OPTIONS}
 
-client = coordd.connect(OPTIONS["addresses"], ttl=OPTIONS["ttl"], timeout=OPTIONS["timeout"],
-                        **{"namespace": OPTIONS.get("namespace"), **OPTIONS.get("connect", LOGIN)})
+client = coordd.connect(OPTIONS["addresses"], **{**SETTINGS, **OPTIONS.get("connect", LOGIN)})
+holds: list[Union[coordd.Lock, coordd.AsyncLock]] = []  # of the function that started last
 numbers = itertools.count()
 finish = threading.Semaphore(0)
 stop = threading.Event()
@@ -69,6 +60,23 @@ def report_end(began: float, code: str, result: str) -> None:
     report(f"ended {code} {time.monotonic() - began:.3f}\nresult {result}")
 
 
+def report_start(*locks: Union[coordd.Lock, coordd.AsyncLock]) -> None:
+    holds[:] = locks
+    report(f"working {locks[0].fence}")
+
+
+def holds_are_valid() -> bool:
+    return all(hold.valid() for hold in holds)
+
+
+def check(seconds: str) -> None:
+    end = time.monotonic() + float(seconds)
+    report("checking")
+    while time.monotonic() < end:
+        pass  # the check must be the first action after a suspension
+    report("checked valid" if holds_are_valid() else "checked lost")
+
+
 def connect() -> None:
     try:
         client.try_lock(f"connect/{os.getpid()}/{next(numbers)}").release()
@@ -77,17 +85,24 @@ def connect() -> None:
         report(f"connected {err.code}")
 
 
-def work(lock: coordd.Lock) -> str:
-    report(f"working {lock.fence}")
+def work(lock: coordd.Lock, *more: coordd.Lock) -> str:
+    report_start(lock, *more)
     while not finish.acquire(timeout=POLL):
         # Only an election forwards the stop to its function.
         if lock.lost.is_set() or FORM != "election" and stop.is_set():
             report("notified")
             finish.acquire()
             break
-    if lock.valid():
+    if holds_are_valid():
         report("valid")
     return "ok"
+
+
+def hold_many_locks() -> None:
+    with ThreadPoolExecutor(CALLERS) as pool:
+        locks = list(pool.map(client.lock, (f"{NAME}/{i}" for i in range(OPTIONS["count"]))))
+        work(*locks)
+        list(pool.map(coordd.Lock.release, locks))
 
 
 def call() -> None:
@@ -97,6 +112,8 @@ def call() -> None:
     try:
         if FORM == "try_lock":
             client.try_lock(f"{NAME}/{next(numbers)}")
+        elif FORM == "many_locks":
+            hold_many_locks()
         elif FORM == "sequence":
             client.sequence(NAME).next()
         elif FORM == "observer":
@@ -123,11 +140,12 @@ def close() -> None:
 def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: stop.set())
     actions = {"connect": [connect], "call": [call], "finish": [finish.release],
-               "close": [close, close]}
+               "check": [check], "close": [close, close]}
     report("ready")
-    for command in sys.stdin:
-        for action in actions[command.strip()]:
-            threading.Thread(target=action, daemon=True).start()
+    for line in sys.stdin:
+        command, *arguments = line.split()
+        for action in actions[command]:
+            threading.Thread(target=action, args=arguments, daemon=True).start()
 
 
 async def connect_async(c: coordd.AsyncClient) -> None:
@@ -139,16 +157,38 @@ async def connect_async(c: coordd.AsyncClient) -> None:
         report(f"connected {err.code}")
 
 
-async def work_async(lock: coordd.AsyncLock) -> str:
-    report(f"working {lock.fence}")
+async def work_async(*locks: coordd.AsyncLock) -> str:
+    report_start(*locks)
     while not finish.acquire(blocking=False):
         try:
             await asyncio.sleep(POLL)
         except asyncio.CancelledError:
             report("notified")
-    if lock.valid():
+    if holds_are_valid():
         report("valid")
     return "ok"
+
+
+async def hold_many_locks_async(c: coordd.AsyncClient) -> None:
+    locks = await asyncio.gather(*(c.lock(f"{NAME}/{i}") for i in range(OPTIONS["count"])))
+    await work_async(*locks)
+    await asyncio.gather(*(lock.release() for lock in locks))
+
+
+async def pass_semaphore(c: coordd.AsyncClient) -> None:
+    inside = 0
+    peak = 0
+
+    async def task() -> None:
+        nonlocal inside, peak
+        async with c.semaphore(f"{NAME}/permits", OPTIONS["limit"]):
+            inside += 1
+            peak = max(peak, inside)
+            await asyncio.sleep(0.01)
+            inside -= 1
+
+    await asyncio.gather(*(task() for _ in range(OPTIONS["count"])))
+    report(f"peak {peak}")
 
 
 async def call_async(c: coordd.AsyncClient) -> None:
@@ -158,6 +198,12 @@ async def call_async(c: coordd.AsyncClient) -> None:
     try:
         if FORM == "try_lock":
             await c.try_lock(f"{NAME}/{next(numbers)}")
+        elif FORM == "many_locks":
+            await hold_many_locks_async(c)
+        elif FORM == "semaphore":
+            async with c.lock(NAME) as lock:
+                await pass_semaphore(c)
+                await work_async(lock)
         elif FORM == "sequence":
             await c.sequence(NAME).next()
         elif FORM == "observer":
@@ -192,6 +238,8 @@ async def main_async() -> None:
             task = asyncio.create_task(call_async(c))
             tasks.append(task)
             asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
+        elif command.startswith("check "):
+            check(command.split()[1])
         elif command == "close":
             await asyncio.gather(close_async(c), close_async(c))
         else:
