@@ -30,7 +30,7 @@ from ._time import monotonic
 # With the six connections of URGENT and ORDINARY and the probes, a client has at most 32.
 _DIRECT = 16  # connections of threads that send their own requests
 _DIRECT_AND_PARKED = 20
-_UNSHARED = 8  # connections of URGENT and of ORDINARY while the route is missing
+_UNSHARED = (22, 16, 16)  # without the route, a lane grows while all together have fewer
 _ROUTE_RETRY = 30.0
 _STRIKES = 3  # suspect requests in a row that count as a blocked route
 _MERGE_AFTER = 0.05
@@ -168,7 +168,7 @@ class Lanes:
         parked = self._lanes[PARKED]
         while (ticket := lane.head()) is not None:
             unshared = monotonic() < self._unshared_until
-            limit = max(lane.connections, _UNSHARED) if unshared else self._limit(lane)
+            limit = self._unshared_limit(lane) if unshared else self._limit(lane)
             if len(lane.requests) >= limit or any(request.evicted for request in lane.requests):
                 return
             # Half of the connections stay free for a burst.
@@ -189,6 +189,14 @@ class Lanes:
 
     def _limit(self, lane: _Lane) -> int:
         return min(lane.connections, _DIRECT_AND_PARKED - min(len(self._direct), _DIRECT))
+
+    def _unshared_limit(self, lane: _Lane) -> int:
+        """The remaining shared requests do not count, because they may last for a long time."""
+        plain = [sum(isinstance(request, _PlainRequest) for request in each.requests)
+                 for each in self._lanes]
+        index = self._lanes.index(lane)
+        room = max(_UNSHARED[index] - sum(plain) - len(self._direct), 2 - plain[index])
+        return len(lane.requests) + room
 
     @staticmethod
     def _begin(ticket: Ticket) -> bool:

@@ -217,7 +217,7 @@ class _Request(Operation):
                 return self.sent, result
             except CoorddError as err:
                 reraise_foreign(err)
-                if not self.begun:
+                if not self.begun or err.code == "CLOSED":
                     raise
                 if err._status:
                     transport.contact.record(err._status)

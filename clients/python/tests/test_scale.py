@@ -293,12 +293,9 @@ class BacklogTest(ScriptedTest, unittest.IsolatedAsyncioTestCase):
             patch.start()
             self.addCleanup(patch.stop)
         self.node.handle = slow
-        c = self.connect(timeout=timeout)
-        for lane in c._core.transport.lanes()._lanes:
-            lane.connections = 1
-        return coordd.AsyncClient(c)
+        return coordd.AsyncClient(self.connect(timeout=timeout))
 
-    @mock.patch("coordd._lanes._UNSHARED", 1)
+    @mock.patch("coordd._lanes._UNSHARED", (0, 0, 0))
     async def test_backlog_is_no_outage(self):
         c = self.slow_client(600)
         infos = await asyncio.gather(*(c.lock_info("x") for _ in range(100)))
