@@ -85,7 +85,8 @@ class Acquisition {
   /** @param {Context} context @param {Target} target @param {Terms} terms */
   constructor(context, target, terms) {
     this.#context = context
-    this.#target = { ...target, ttl: terms.ttl }
+    const { name, path, mode, params, query, key, policy } = target
+    this.#target = { name, path, mode, params, query, key, policy, ttl: terms.ttl }
     this.#terms = terms
     this.#signals = context.signals(terms.signal)
     this.#reacquiredAtExit = context.notifyingExit
@@ -147,7 +148,8 @@ class Acquisition {
     const context = this.#context
     const target = this.#target
     const signals = this.#signals
-    const params = { ...target.params, ...this.#terms.params, wait: formatDuration(wait) }
+    // In V8, a spread that is followed by more properties is several times slower.
+    const params = Object.assign({ wait: formatDuration(wait) }, target.params, this.#terms.params)
     const headers = idempotencyKey()
     /** @type {import('./transport.cjs').Attempts} */
     const attempts = {}
@@ -206,9 +208,9 @@ class Acquisition {
     try {
       const expiredJob = this.#target.key !== undefined && !milliseconds(grant.value.expires_in)
       const renewal = { signals: this.#signals, policy: this.#target.policy }
-      const held = !expiredJob && await hold.start(grant, renewal)
+      if (!expiredJob) await hold.start(grant, renewal)
       throwIfAborted(this.#signals)
-      if (held && hold.remaining()) {
+      if (!expiredJob && hold.remaining()) {
         this.#context.add(hold)
         return hold
       }

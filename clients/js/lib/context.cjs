@@ -99,17 +99,19 @@ class Context {
    * @param {Request} request that identifies the hold, by token or by idempotency key
    * @returns {Promise<unknown>} the error, if any; never rejects
    */
-  release({ name, path, ttl }, request) {
+  release({ name, path, ttl }, { params, headers, onlyIn, background }) {
     /** @param {any} document */
     const matches = document => document.name === name && document.state
-    request = { ...request, urgent: true, matches }
-    return this.track(this.transport.request('DELETE', path, request).then(() => undefined, err => {
+    const request = { params, headers, onlyIn, background, matches, urgent: true }
+    this.#pending++
+    return this.transport.request('DELETE', path, request).then(this.#untrack, err => {
       if (isTemporary(err)) {
         const retry = { ...request, timeout: ttl, background: true }
         this.track(this.transport.request('DELETE', path, retry))
       }
+      this.#untrack()
       return err
-    }))
+    })
   }
 
   get holds() { return [...this.#holds] }

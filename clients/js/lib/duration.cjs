@@ -67,12 +67,15 @@ function optionalDuration(option, value) {
   return value === undefined ? undefined : formatDuration(parseDuration(option, value))
 }
 
+const usualFormat = /^\d{1,9}\.\d{3}s$/
+
 /**
  * Parses a duration of a response, such as 12.548s.
  * @param {string} text
  * @returns {number} rounded down, so that a lease never seems longer than it is; NaN if malformed
  */
 function milliseconds(text) {
+  if (usualFormat.test(text)) return Math.round(parseFloat(text) * 1000)
   const [, whole, fraction = ''] = /^(-?\d+)(?:\.(\d+))?s$/.exec(text) ?? []
   return Number(whole + fraction.padEnd(3, '0').slice(0, 3))
 }

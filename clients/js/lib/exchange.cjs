@@ -321,7 +321,9 @@ class Exchange {
   #deadline({ timeouts: { connect, response, silence = Infinity }, ended, streaming }) {
     if (ended || streaming) return Infinity
     if (this.#lookingUp || this.sentAt === Infinity) return this.#start + connect
-    return Math.min(this.#start + response, this.sentAt + silence)
+    if (silence < Infinity) return Math.min(this.#start + response, this.sentAt + silence)
+    // While the node sends other results, the operation waits for the client's own backlog.
+    return Math.max(this.#start, this.heardAt) + response
   }
 
   /** @protected @param {number} [earliest] */

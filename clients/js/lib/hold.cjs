@@ -4,44 +4,33 @@
 
 const { Cancellation, waitAtMost } = require('./abort.cjs')
 const { Alarm } = require('./alarm.cjs')
-const { events, util: { inspect } } = require('./builtins.cjs').builtins
+const { util: { inspect } } = require('./builtins.cjs').builtins
 const { monotonic, now, refProcess, unrefProcess } = require('./clock.cjs')
 const { milliseconds } = require('./duration.cjs')
 const { CoorddError, LockLost, hasClass, hasCode, isTemporary, warn } = require('./errors.cjs')
 const { Lease, elapsed, renewAfter } = require('./lease.cjs')
+const { pollingController } = require('./signal.cjs')
 
 /** @typedef {import('./transport.cjs').Request} Request */
 /** @typedef {import('./transport.cjs').Response} Response */
 
 const cleanupWait = 1500 // for the release after a job's result has used up its timeout
 const renewalRecheck = 1000
-const native = Object.getOwnPropertyDescriptors(AbortSignal.prototype)
+
+/** @param {string} name */
+const releasedError = name =>
+  new LockLost(`the lock ${inspect(name)} was released`, { code: 'RELEASED' })
 
 /**
- * Returns a controller whose signal calls `poll` before each read, so that the signal is correct
- * after a pause even if no timer has run yet.
- * @param {() => unknown} poll
- * @param {() => unknown} [onReason] called when the reason of the aborted signal is read
+ * Every block ends with this reason, and a stack trace would cost more than the release.
+ * @param {string} name
  */
-function pollingController(poll, onReason) {
-  const controller = new AbortController()
-  const { signal } = controller
-  events.setMaxListeners(0, signal)
-  /** @param {PropertyDescriptor} property */
-  const polling = property => ({
-    get() {
-      poll()
-      const value = property.get?.call(signal)
-      if (value && property === native.reason) onReason?.()
-      return value
-    },
-  })
-  Object.defineProperties(signal, {
-    aborted: polling(native.aborted),
-    reason: polling(native.reason),
-    throwIfAborted: { value() { if (signal.aborted) throw signal.reason } },
-  })
-  return controller
+function releasedReason(name) {
+  const limit = Reflect.get(Error, 'stackTraceLimit')
+  Reflect.set(Error, 'stackTraceLimit', 0)
+  const reason = releasedError(name)
+  Reflect.set(Error, 'stackTraceLimit', limit)
+  return reason
 }
 
 class Hold {
@@ -100,7 +89,8 @@ class Hold {
 
   get signal() {
     if (!this.#controller) {
-      this.#controller = pollingController(() => this.remaining(), () => { this.reported = true })
+      this.#controller = pollingController(
+        { poll: () => this.remaining(), onReason: () => { this.reported = true } })
       if (this.ended) this.#controller.abort(this.ended)
     }
     return this.#controller.signal
@@ -108,10 +98,7 @@ class Hold {
 
   /** @returns {LockLost | undefined} why the hold ended */
   get ended() {
-    if (this.#ending === 'released') { // created on demand: a stack trace is expensive
-      const message = `the lock ${inspect(this.name)} was released`
-      this.#ending = new LockLost(message, { code: 'RELEASED' })
-    }
+    if (this.#ending === 'released') this.#ending = releasedError(this.name)
     return this.#ending
   }
 
@@ -120,24 +107,24 @@ class Hold {
   }
 
   /**
-   * Starts the renewals.
+   * Starts the renewals. The lease counts from the request, so a wait has used up part of it.
    * @param {Response} grant @param {Request} request for a first renewal
-   * @returns {Promise<boolean>} whether the lock is held
+   * @returns {Promise<void> | undefined} that renewal, if the hold needs one
    */
-  async start({ sent, received }, request) {
-    // The lease counts from the request, so a wait has used up part of it.
-    if (elapsed(sent, received) >= this.#length / 10) {
-      this.#lease = new Lease()
-      await this.renew(request)
+  start({ sent, received }, request) {
+    if (elapsed(sent, received) < this.#length / 10) {
+      this.watch()
+      return undefined
     }
-    this.watch()
-    return this.remaining() > 0
+    this.#lease = new Lease()
+    return this.renew(request).then(() => this.watch())
   }
 
   /** @param {Response} response */
   #extend({ value, sent, received }) {
     this.#length = milliseconds(value.expires_in)
-    this.#renewAfter = renewAfter(this.#length, milliseconds(value.renew_offset ?? ''))
+    const offset = value.renew_offset === undefined ? NaN : milliseconds(value.renew_offset)
+    this.#renewAfter = renewAfter(this.#length, offset)
     this.#lease.renew(sent, received, this.#length)
   }
 
@@ -238,7 +225,7 @@ class Hold {
   /** @param {LockLost | 'released'} reason */
   #end(reason) {
     if (this.#ending) return
-    this.#ending = reason
+    this.#ending = reason === 'released' && this.#controller ? releasedReason(this.name) : reason
     this.#alarm.clear()
     if (this.#keepsProcessRunning) unrefProcess()
     this.#context.remove(this)
@@ -316,4 +303,4 @@ class Hold {
   }
 }
 
-module.exports = { Hold, pollingController }
+module.exports = { Hold }

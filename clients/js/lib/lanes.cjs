@@ -21,10 +21,7 @@ const { SharedExchange, maxBytes } = require('./shared.cjs')
 /** @typedef {import('./exchange.cjs').Exchange} Exchange */
 
 const fewOperations = 3 // so many concurrent operations of a lane use plain requests
-const minBatch = 8
-const firstBatch = 32
 const maxBatch = 256
-const maxParkedBatch = 1024
 const parkedDelay = 50
 const maxParkedDelay = 250
 const maxWaitersPerName = 1000
@@ -36,10 +33,25 @@ class Lane {
   /** @type {Map<Exchange, number>} the requests in flight, and the mean size of their operations */
   active = new Map()
 
-  /** @param {number} connections @param {number} batch the operations of one request, at most */
-  constructor(connections, batch) {
+  /** @param {number} connections @param {number} minBatch @param {number} batch */
+  constructor(connections, minBatch, batch) {
     this.connections = connections
+    this.minBatch = minBatch
+    /** The most operations of one request. */
     this.batch = batch
+  }
+
+  /**
+   * Keeps a backlog in the local queue. At the node, it would use up the timeouts of the attempts.
+   * @param {Exchange} exchange that has ended
+   */
+  adaptBatch({ attempts, sentAt }) {
+    const load = (monotonic() - sentAt) / attempts[0].timeouts.response
+    if (load > 1 / 3) {
+      this.batch = Math.max(this.minBatch, Math.min(this.batch, attempts.length >> 1))
+    } else if (load < 1 / 6) {
+      this.batch = Math.min(maxBatch, Math.max(this.batch, 2 * attempts.length))
+    }
   }
 
   get full() { return this.active.size >= this.connections }
@@ -51,9 +63,9 @@ class Lane {
 
 class Lanes {
   #transport
-  #urgent = new Lane(8, maxBatch)
-  #ordinary = new Lane(6, firstBatch)
-  #parked = new Lane(10, maxParkedBatch)
+  #urgent = new Lane(8, 16, 64)
+  #ordinary = new Lane(6, 8, 32)
+  #parked = new Lane(10, 1024, 1024)
   #all = [this.#urgent, this.#ordinary, this.#parked]
   /** @type {Map<string, { admitted: number, queue?: Heap<Operation> }>} the waiters of each name */
   #names = new Map()
@@ -192,22 +204,9 @@ class Lanes {
   /** @param {Lane} lane @param {Exchange} exchange */
   #onEnd(lane, exchange) {
     lane.active.delete(exchange)
-    if (lane === this.#ordinary && exchange.heardAt) this.#adaptBatch(exchange)
+    const batched = exchange.attempts.length > 1 && exchange.sentAt < Infinity
+    if (batched && lane !== this.#parked) lane.adaptBatch(exchange)
     if (this.#all.some(({ queue }) => queue.size)) this.#schedule()
-  }
-
-  /**
-   * Keeps a backlog in the local queue. At the node, it would use up the timeouts of the attempts.
-   * @param {Exchange} exchange
-   */
-  #adaptBatch({ attempts, sentAt }) {
-    const lane = this.#ordinary
-    const load = (monotonic() - sentAt) / this.#transport.timeout
-    if (load > 1 / 8) {
-      lane.batch = Math.max(minBatch, Math.min(lane.batch, attempts.length >> 1))
-    } else if (load < 1 / 16) {
-      lane.batch = Math.min(maxBatch, Math.max(lane.batch, 2 * attempts.length))
-    }
   }
 
   get #parkedBlocked() { return this.#transport.routes[this.#parked.queue.first.node].blocked }

@@ -6,7 +6,7 @@ const { offAbort, onAbort } = require('./abort.cjs')
 const { checkFunction } = require('./arguments.cjs')
 const { util: { inspect } } = require('./builtins.cjs').builtins
 const { causedBy, hasCode, warn } = require('./errors.cjs')
-const { pollingController } = require('./hold.cjs')
+const { pollingController } = require('./signal.cjs')
 
 /** @typedef {import('./hold.cjs').Hold} Hold */
 
@@ -77,7 +77,7 @@ async function runHeld(hold, callerSignal, fn) {
   let { signal } = hold
   let unlink = () => {}
   if (callerSignal) {
-    const controller = pollingController(() => hold.remaining() && callerSignal.aborted)
+    const controller = pollingController({ poll: () => hold.remaining() && callerSignal.aborted })
     const forward = () => controller.abort(callerSignal.reason)
     hold.signal.addEventListener('abort', () => controller.abort(hold.ended))
     onAbort(callerSignal, forward)
@@ -86,7 +86,7 @@ async function runHeld(hold, callerSignal, fn) {
   }
   hold.ref() // the function may wait for nothing but its signal
   try {
-    hold.signal.throwIfAborted()
+    if (!hold.remaining()) hold.signal.throwIfAborted()
     callerSignal?.throwIfAborted()
     return await fn(signal)
   } catch (/** @type {any} */ err) {

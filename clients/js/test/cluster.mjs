@@ -218,6 +218,7 @@ export async function cluster(t, size = 3) {
     ...profile,
     addresses,
     login: { ...app, ca },
+    usersFile: description.profile.users_file,
     api,
     pids,
     /** Ends a hold at once, without notifying its holder. */
