@@ -21,10 +21,11 @@ declare const process: {
 }
 interface Buffer extends Uint8Array {
   equals(other: Uint8Array): boolean
-  toString(encoding?: 'base64' | 'base64url' | 'hex' | 'latin1' | 'utf8'): string
+  toString(encoding?: 'base64' | 'base64url' | 'hex' | 'latin1' | 'utf8', start?: number, end?: number): string
 }
 declare const Buffer: {
   from(data: string | Uint8Array, encoding?: 'base64' | 'latin1'): Buffer
+  allocUnsafe(size: number): Buffer
   byteLength(text: string): number
 }
 declare class URL {
@@ -105,7 +106,8 @@ declare module 'node:net' {
     unref(): void
     destroy(): void
   }
-  export function connect(options: { host: string, port: number, lookup: Function }): Socket
+  export function connect(
+    options: { host: string, port: number, lookup: Function, onread: object }): Socket
   export function isIP(host: string): number
 }
 declare module 'node:os' {
@@ -132,6 +134,7 @@ declare module 'node:tls' {
     host: string
     port: number
     lookup: Function
+    onread: object
     servername?: string
     secureContext: object
     session?: Buffer

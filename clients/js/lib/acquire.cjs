@@ -13,6 +13,7 @@ const { CallPolicy, WaitPolicy } = require('./policy.cjs')
 const { isInteger } = require('./results.cjs')
 const { idempotencyKey } = require('./transport.cjs')
 
+/** @typedef {import('./cluster.cjs').Cluster} Cluster */
 /** @typedef {import('./context.cjs').Context} Context */
 /** @typedef {import('./transport.cjs').Response} Response */
 
@@ -44,12 +45,14 @@ function parseTerms(context, options = {}) {
   checkSignal(signal)
   const ttlMs = ttl === undefined ? context.ttl : parseDuration('ttl', ttl)
   const waitMs = parseDuration('wait', wait)
+  const usual = ttl === undefined && metadata === undefined && maxHold === undefined &&
+    delay === undefined
   return {
     ttl: ttlMs,
     waits: waitMs > 0,
     deadline: monotonic() + waitMs,
     signal,
-    params: {
+    params: usual ? context.usualParams : {
       owner: context.owner,
       ttl: formatDuration(ttlMs),
       metadata: metadata && typeof metadata === 'object' && !Array.isArray(metadata)
@@ -73,50 +76,109 @@ function policyOf({ transport }, { waits, deadline }, traits) {
     : new CallPolicy(monotonic() + transport.timeout)
 }
 
+/**
+ * Also serves as the description of its request, whose parts it creates on demand. A program may
+ * start thousands of acquisitions at once, and V8 lets the heap grow to four times their size.
+ * @template T
+ */
 class Acquisition {
   #context
   #target
   #terms
-  #signals
+  #wrap
   #reacquiredAtExit
-  /** @type {import('./cluster.cjs').Cluster | undefined} that has run during the wait */
-  #waitedIn
+  /** @type {Record<string, string> | undefined} of the latest request */
+  #headers
 
-  /** @param {Context} context @param {Target} target @param {Terms} terms */
-  constructor(context, target, terms) {
+  wait = 0
+  /** @type {import('./transport.cjs').Attempts} of the latest request */
+  attempts = {}
+  /** @type {Cluster | undefined} that has run during the wait */
+  onlyIn
+
+  /**
+   * @param {Context} context @param {Target} target @param {Terms} terms
+   * @param {(hold: Hold | undefined, document: any) => T} wrap no hold if a job is already done
+   */
+  constructor(context, target, terms, wrap) {
     this.#context = context
-    const { name, path, mode, params, query, key, policy } = target
-    this.#target = { name, path, mode, params, query, key, policy, ttl: terms.ttl }
+    this.#target = target
     this.#terms = terms
-    this.#signals = context.signals(terms.signal)
+    this.#wrap = wrap
     this.#reacquiredAtExit = context.notifyingExit
+    this.signals = context.signals(terms.signal)
   }
 
-  /** @returns {Promise<{ hold?: Hold, document: any }>} no hold if the target is a finished job */
-  async run() {
+  get policy() { return this.#target.policy }
+
+  get query() { return this.#target.query }
+
+  get headers() { return this.#headers ??= idempotencyKey() }
+
+  /** In V8, a spread that is followed by more properties is several times slower. */
+  get params() {
+    const wait = formatDuration(this.wait)
+    return Object.assign({ wait }, this.#target.params, this.#terms.params)
+  }
+
+  get matches() { return (/** @type {any} */ document) => this.#matches(document) }
+
+  get attemptTimeout() {
+    const silenceLimit = Math.max(this.#terms.ttl / 2, minAttemptTimeout)
+    return this.wait ? Math.min(silenceLimit, this.#context.transport.timeout) : undefined
+  }
+
+  /** @param {Cluster} cluster */
+  onQueued(cluster) { this.onlyIn = cluster }
+
+  /** @returns {Promise<T>} */
+  run() {
+    const { exitReleases } = this.#context // may include this lock
+    this.#context.beginWork()
+    const first = exitReleases
+      ? this.#withinLimit(exitReleases).then(() => this.#request())
+      : this.#request()
+    return first.then(() => this.#finish(first), () => this.#finish(first))
+  }
+
+  /** @param {Promise<Response>} first @returns {Promise<T>} */
+  async #finish(first) {
+    let result
+    try {
+      result = await this.#complete(first)
+    } catch (err) {
+      this.#context.endWork()
+      return this.#context.fail(err)
+    }
+    this.#context.endWork()
+    return result
+  }
+
+  /** @param {Promise<Response>} request @returns {Promise<T>} */
+  async #complete(request) {
     const { name, key, policy } = this.#target
-    const { waits, deadline } = this.#terms
-    const { exitReleases } = this.#context
-    if (exitReleases) await this.#withinLimit(exitReleases) // may include this lock
-    for (;;) {
-      const wait = waits ? Math.min(Math.max(deadline - monotonic(), 1), maxRequestWait) : 0
+    const { deadline } = this.#terms
+    for (; ; request = this.#request()) {
+      /** @type {Response | undefined} */
+      let response
       try {
-        const { response, spentKey } = await this.#request(wait)
+        response = await request
         const document = response.value
-        if (key !== undefined && document.state === 'DONE') return { document }
-        const hold = await this.#start(response, spentKey)
-        if (hold) return { hold, document }
+        if (key !== undefined && document.state === 'DONE') return this.#wrap(undefined, document)
+        const hold = await this.#start(response)
+        if (hold) return this.#wrap(hold, document)
         if (monotonic() >= deadline) {
           throw new LockLost(`the lock ${inspect(name)} was lost before it could be used`,
             { code: 'NOT_HELD' })
         }
-      } catch (err) {
-        throwIfAborted(this.#signals)
+      } catch (failure) {
+        const err = response ? failure : await this.#cleanUp(failure)
+        throwIfAborted(this.signals)
         const requestEnded = err instanceof Locked || err instanceof WaitTimeout
         if (requestEnded && monotonic() < deadline) continue
         const pause = policy.restartAfter(err)
         if (pause === Infinity) throw err
-        await waitAtMost(Math.min(pause, deadline - monotonic()), { signals: this.#signals })
+        await waitAtMost(Math.min(pause, deadline - monotonic()), { signals: this.signals })
       }
     }
   }
@@ -138,78 +200,69 @@ class Acquisition {
       isHeaderValue(document.token) && milliseconds(document.expires_in) >= 0
   }
 
-  /**
-   * Sends one request under a new idempotency key. On failure, the key cancels whatever an attempt
-   * without a response may hold or wait for.
-   * @param {number} wait
-   * @returns {Promise<{ response: Response, spentKey?: string }>} the key if it was sent only once
-   */
-  async #request(wait) {
-    const context = this.#context
-    const target = this.#target
-    const signals = this.#signals
-    // In V8, a spread that is followed by more properties is several times slower.
-    const params = Object.assign({ wait: formatDuration(wait) }, target.params, this.#terms.params)
-    const headers = idempotencyKey()
-    /** @type {import('./transport.cjs').Attempts} */
-    const attempts = {}
-    const retryInterval = Math.max(target.ttl / 2, minAttemptTimeout)
-    try {
-      const response = await context.transport.request('POST', target.path, {
-        params, headers, wait, signals, attempts,
-        query: target.query,
-        attemptTimeout: wait ? Math.min(retryInterval, context.transport.timeout) : undefined,
-        onlyIn: this.#waitedIn,
-        onQueued: cluster => { this.#waitedIn = cluster },
-        policy: target.policy,
-        matches: document => this.#matches(document),
-      })
-      return { response, spentKey: response.retried ? undefined : headers['Idempotency-Key'] }
-    } catch (err) {
-      const aborted = signals.some(signal => signal.aborted)
-      const mayHold = attempts.uncertain ||
-        attempts.sent && (aborted || attempts.overdue || isTemporary(err))
-      let withdrawn = false
-      // Nodes before 0.4.0 would reject a cancellation with by_time.
-      const cancellation =
-        { params: { ...params, by_time: undefined }, headers, onlyIn: this.#waitedIn }
-      const delay = attempts.overdue ? 0 : inFlightDelay
-      const withdrawal = mayHold ? this.#withdraw(cancellation, delay) : Promise.resolve(false)
-      if (!attempts.overdue) throw err
-      // A retry that began a new wait is as silent as a frozen node. Only a healthy cluster
-      // responds to the withdrawal, or to the operations before it, in the time that is left.
-      const overdueAt = monotonic()
-      const work = withdrawal.then(result => { withdrawn = result })
-      const timeLeft = Math.min(target.policy.deadline - monotonic(), context.transport.timeout)
-      await waitAtMost(timeLeft, { work, signals })
-      const responded = withdrawn || context.transport.health.respondedAt > overdueAt
-      if (!responded && monotonic() >= this.#terms.deadline) throw err
-      throw target.policy.timeoutError()
-    }
+  /** Sends one request under a new idempotency key. */
+  #request() {
+    const { waits, deadline } = this.#terms
+    this.wait = waits ? Math.min(Math.max(deadline - monotonic(), 1), maxRequestWait) : 0
+    this.attempts = { sent: false, uncertain: false, overdue: false }
+    this.#headers = undefined
+    return this.#context.transport.request('POST', this.#target.path, this)
   }
 
   /**
-   * @param {import('./transport.cjs').Request} cancellation @param {number} delay
+   * Cancels whatever the key of a failed request may hold or wait for.
+   * @param {unknown} err of that request @returns {Promise<unknown>} the error to report
+   */
+  async #cleanUp(err) {
+    const { health, timeout } = this.#context.transport
+    const { policy } = this.#target
+    const { signals } = this
+    const { sent, uncertain, overdue } = this.attempts
+    const aborted = signals.some(signal => signal.aborted)
+    const mayHold = uncertain || sent && (aborted || overdue || isTemporary(err))
+    const withdrawal = mayHold && this.#withdraw(overdue ? 0 : inFlightDelay)
+    if (!overdue) return err
+    // A retry that began a new wait is as silent as a frozen node. Only a healthy cluster
+    // responds to the withdrawal, or to the operations before it, in the time that is left.
+    const overdueAt = monotonic()
+    let withdrawn = false
+    if (withdrawal) {
+      const work = withdrawal.then(result => { withdrawn = result })
+      await waitAtMost(Math.min(policy.deadline - overdueAt, timeout), { work, signals })
+    }
+    const responded = withdrawn || health.respondedAt > overdueAt
+    return responded || monotonic() < this.#terms.deadline ? policy.timeoutError() : err
+  }
+
+  /**
+   * @param {number} delay
    * @returns {Promise<boolean>} whether the cluster has responded; never rejects
    */
-  #withdraw(cancellation, delay) {
+  #withdraw(delay) {
     const context = this.#context
-    const released = sleep(delay).then(() => context.release(this.#target, cancellation))
+    // Nodes before 0.4.0 would reject a cancellation with by_time.
+    const params = { ...this.params, by_time: undefined }
+    const cancellation = { params, headers: this.headers, onlyIn: this.onlyIn }
+    const released = sleep(delay).then(() => context.release(this.#subject, cancellation))
     return context.track(released).then(err => !err || classify(err) === 'lost')
   }
 
-  /**
-   * @param {Response} grant @param {string | undefined} spentKey
-   * @returns {Promise<Hold | undefined>} nothing if the grant has expired
-   */
-  async #start(grant, spentKey) {
-    const hold = new Hold(this.#context, this.#target, grant, spentKey)
+  /** The part of the target that outlives the acquisition. */
+  get #subject() {
+    const { name, path, mode } = this.#target
+    return { name, path, mode, ttl: this.#terms.ttl }
+  }
+
+  /** @param {Response} grant @returns {Promise<Hold | undefined>} nothing if it has expired */
+  async #start(grant) {
+    const spentKey = grant.retried ? undefined : this.headers['Idempotency-Key']
+    const hold = new Hold(this.#context, this.#subject, grant, spentKey)
     hold.reacquiredAtExit = this.#reacquiredAtExit
     try {
       const expiredJob = this.#target.key !== undefined && !milliseconds(grant.value.expires_in)
-      const renewal = { signals: this.#signals, policy: this.#target.policy }
+      const renewal = { signals: this.signals, policy: this.#target.policy }
       if (!expiredJob) await hold.start(grant, renewal)
-      throwIfAborted(this.#signals)
+      throwIfAborted(this.signals)
       if (!expiredJob && hold.remaining()) {
         this.#context.add(hold)
         return hold
@@ -226,13 +279,19 @@ class Acquisition {
   }
 }
 
-/** @param {Context} context @param {Target} target @param {Terms} terms */
+/**
+ * Acquires the lock of a job.
+ * @param {Context} context @param {Target} target @param {Terms} terms
+ */
 const acquire = (context, target, terms) =>
-  context.track(new Acquisition(context, target, terms).run())
+  new Acquisition(context, target, terms, (hold, document) => ({ hold, document })).run()
 
-/** @param {Context} context @param {Target} target not a job @param {Terms} terms */
-async function acquireHold(context, target, terms) {
-  return /** @type {Hold} */ ((await acquire(context, target, terms)).hold)
-}
+/**
+ * @template T
+ * @param {Context} context @param {Target} target not a job @param {Terms} terms
+ * @param {(hold: Hold) => T} wrap
+ */
+const acquireHold = (context, target, terms, wrap) =>
+  new Acquisition(context, target, terms, /** @type {(hold?: Hold) => T} */ (wrap)).run()
 
 module.exports = { acquire, acquireHold, parseTerms, policyOf }

@@ -20,7 +20,10 @@ const { Transport } = require('./transport.cjs')
 /** @typedef {import('../coordd.cjs').Addresses} Addresses */
 /** @typedef {import('../coordd.cjs').ConnectOptions} ConnectOptions */
 /** @typedef {import('../coordd.cjs').LockOptions} LockOptions */
+/** @typedef {import('./hold.cjs').Hold} Hold */
 /** @template T, L @typedef {(signal: AbortSignal, lock: L) => T | PromiseLike<T>} Block */
+
+const sharedParams = { shared: true }
 
 const defaultOwner = () => `${basename(process.argv[1] ?? 'node')}[${process.pid}]@${os.hostname()}`
 
@@ -33,6 +36,12 @@ function checkProcessSignals(signals) {
     throw new TypeError(`signals are a list such as ['SIGTERM'], not ${inspect(signals)}`)
   }
 }
+
+/** @param {Hold} hold */
+const lockOf = hold => new Lock(hold)
+
+/** @param {Hold} hold */
+const identity = hold => hold
 
 class Client {
   /** A symbol cannot be cloned, so passing a client to a worker fails with this text. */
@@ -63,10 +72,11 @@ class Client {
   }
 
   /**
-   * @param {string} name @param {LockOptions | undefined} options
+   * @template T
+   * @param {string} name @param {LockOptions | undefined} options @param {(hold: Hold) => T} wrap
    * @param {import('../coordd.cjs').Mode} mode @param {object} [params]
    */
-  #acquire(name, options, mode, params) {
+  #acquire(name, options, wrap, mode, params) {
     const context = this.#context
     const terms = parseTerms(context, options)
     const path = `/locks/${encodeName('a lock', name)}`
@@ -77,11 +87,17 @@ class Client {
       // Without a reachable node, the address may be wrong.
       needs: context.compat.applies('wait-timeout', path) ? 'leader' : 'node',
     })
-    return acquireHold(context, { name, path, mode, params, policy }, terms).catch(context.fail)
+    return acquireHold(context, { name, path, mode, params, policy }, terms, wrap)
   }
 
   /** @param {string} name @param {LockOptions} [options] */
-  async lock(name, options) { return new Lock(await this.#acquire(name, options, 'EXCLUSIVE')) }
+  lock(name, options) {
+    try { // an async function would need memory for each pending call
+      return this.#acquire(name, options, lockOf, 'EXCLUSIVE')
+    } catch (err) {
+      return Promise.reject(err)
+    }
+  }
 
   /** @param {string} name @param {import('../coordd.cjs').TryOptions} [options] */
   async tryLock(name, options = {}) {
@@ -91,7 +107,7 @@ class Client {
 
   /** @param {string} name @param {LockOptions} [options] */
   async shared(name, options) {
-    return new Lock(await this.#acquire(name, options, 'SHARED', { shared: true }))
+    return this.#acquire(name, options, lockOf, 'SHARED', sharedParams)
   }
 
   /**
@@ -102,7 +118,7 @@ class Client {
     checkOptions(options)
     const { count = 1, ...rest } = options
     const params = { limit: checkCount('limit', limit), count: checkCount('count', count) }
-    return new Lock(await this.#acquire(name, rest, 'SEMAPHORE', params))
+    return this.#acquire(name, rest, lockOf, 'SEMAPHORE', params)
   }
 
   /**
@@ -118,7 +134,7 @@ class Client {
     const options = typeof second === 'function' ? undefined : second
     const fn = /** @type {Block<T, Lock>} */ (third ?? second)
     checkFunction('withLock', fn)
-    const hold = await this.#acquire(name, options, 'EXCLUSIVE')
+    const hold = await this.#acquire(name, options, identity, 'EXCLUSIVE')
     return runBlock(hold, options?.signal, signal => fn(signal, new Lock(hold)))
       .catch(this.#context.fail)
   }

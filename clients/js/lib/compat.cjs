@@ -8,6 +8,8 @@ const effects = {
   'wait-timeout': 'fail during an outage',
   'close-release': 'treat close as a release',
 }
+const hints = new Map(Object.entries(effects).map(([setting, effect]) =>
+  [setting, ` (set COORDD_COMPAT=${setting} to ${effect}, as in 0.2.0)`]))
 const known = ['', 'job-orphans', 'full-window', ...Object.keys(effects)]
 
 /** @typedef {keyof typeof effects} Setting */
@@ -31,8 +33,7 @@ class Compat {
    * @param {Setting} setting @param {string} path
    */
   hint(setting, path) {
-    if (!path.startsWith('/locks/')) return ''
-    return ` (set COORDD_COMPAT=${setting} to ${effects[setting]}, as in 0.2.0)`
+    return path.startsWith('/locks/') && hints.get(setting) || ''
   }
 }
 

@@ -9,6 +9,7 @@ const { ResponseParser } = require('./response.cjs')
 const maxConnections = 30 // the sum of the lanes' and the probes' budgets
 const keepAliveDelay = 1000
 const staleAfter = 10
+const readBuffer = Buffer.allocUnsafe(65_536) // each read is decoded before the next one
 
 /** Carries one request at a time. */
 class Connection {
@@ -49,9 +50,9 @@ class Connection {
       this.ready = true
       this.onChange()
     })
-    socket.on('data', data => this.#receive(data))
+    socket.on('data', data => this.receive(data.toString('latin1'))) // in a runtime without onread
     socket.on('error', err => this.close(err))
-    socket.on('end', () => this.#receive(undefined))
+    socket.on('end', () => this.receive(undefined))
     socket.on('close', () => this.close())
   }
 
@@ -63,10 +64,10 @@ class Connection {
     this.socket.write(request)
   }
 
-  /** @param {Buffer | undefined} data undefined at the end of the input */
-  #receive(data) {
+  /** @param {string | undefined} data undefined at the end of the input */
+  receive(data) {
     try {
-      if (data) this.response.feed(data.toString('latin1'))
+      if (data !== undefined) this.response.feed(data)
       else this.response.finish()
     } catch (/** @type {any} */ err) {
       this.close(err)
@@ -180,7 +181,10 @@ class Pool {
   #connect(connection) {
     /** @type {(host: string, options: object, callback: Function) => void} */
     const lookup = (_host, options, callback) => this.#resolve(connection, options, callback)
-    const target = { host: this.#host, port: this.#port, lookup }
+    /** @param {number} length */
+    const callback = length => connection.receive(readBuffer.toString('latin1', 0, length))
+    const onread = { buffer: readBuffer, callback } // bypasses Node's streams
+    const target = { host: this.#host, port: this.#port, lookup, onread }
     if (!this.#secure) return net.connect(target)
     const servername = net.isIP(this.#host) ? undefined : this.#host
     if (this.#certificate) { // a resumed session would keep its original certificate

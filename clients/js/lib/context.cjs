@@ -6,6 +6,7 @@ const { Cancellation, waitAtMost } = require('./abort.cjs')
 const { Alarm } = require('./alarm.cjs')
 const { monotonic, now, sleep } = require('./clock.cjs')
 const { Compat } = require('./compat.cjs')
+const { formatDuration } = require('./duration.cjs')
 const { CoorddError, isTemporary } = require('./errors.cjs')
 const { closeOnSignals, unwatchExit, watchExit } = require('./lifecycle.cjs')
 const { detectSignals, tolerateUncaught } = require('./shutdown.cjs')
@@ -47,6 +48,8 @@ class Context {
     this.transport = transport
     this.owner = owner
     this.ttl = ttl
+    /** @type {Record<string, any>} of an acquisition with default options */
+    this.usualParams = { owner, ttl: formatDuration(ttl), keep_place: true }
     transport.binding.onMove = () => { for (const hold of this.holds) hold.remaining() }
     this.#stopListening = closeOnSignals(signals, (signal, termination) => {
       const reason = new CoorddError(`the client is closed: received ${signal}`, { code: 'CLOSED' })
@@ -84,12 +87,15 @@ class Context {
 
   /** @template T @param {Promise<T>} work that `close` waits for @returns {Promise<T>} */
   track(work) {
-    this.#pending++
-    work.then(this.#untrack, this.#untrack)
+    this.beginWork()
+    work.then(this.endWork, this.endWork)
     return work
   }
 
-  #untrack = () => {
+  /** Makes `close` wait until `endWork`. */
+  beginWork() { this.#pending++ }
+
+  endWork = () => {
     if (--this.#pending === 0) this.#onIdle()
   }
 
@@ -103,13 +109,13 @@ class Context {
     /** @param {any} document */
     const matches = document => document.name === name && document.state
     const request = { params, headers, onlyIn, background, matches, urgent: true }
-    this.#pending++
-    return this.transport.request('DELETE', path, request).then(this.#untrack, err => {
+    this.beginWork()
+    return this.transport.request('DELETE', path, request).then(this.endWork, err => {
       if (isTemporary(err)) {
         const retry = { ...request, timeout: ttl, background: true }
         this.track(this.transport.request('DELETE', path, retry))
       }
-      this.#untrack()
+      this.endWork()
       return err
     })
   }

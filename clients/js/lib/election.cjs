@@ -96,7 +96,7 @@ class Election {
       mode: 'EXCLUSIVE',
       params: { value: value.toString('base64') },
       policy: policyOf(this.#context, terms, traits),
-    }, terms).catch(this.#context.fail)
+    }, terms, hold => hold)
   }
 
   /** @param {Value} value @param {LockOptions} [options] */

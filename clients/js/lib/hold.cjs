@@ -128,22 +128,19 @@ class Hold {
     this.#lease.renew(sent, received, this.#length)
   }
 
-  /** @param {Request} request */
-  async renew(request) {
-    const fence = String(this.fence)
-    try {
-      this.#extend(await this.#context.transport.request('PUT', this.#target.path, {
-        ...request,
-        urgent: true,
-        headers: this.#headers,
-        onlyIn: this.#cluster,
-        matches: document => document.fence === fence && milliseconds(document.expires_in) >= 0,
-      }))
-    } catch (err) {
-      if (!hasClass(err, 'lost', 'other_cluster')) throw err
-      this.lose(err)
-      throw this.ended
-    }
+  /** @param {Request} request that the caller does not use again @returns {Promise<void>} */
+  renew(request) {
+    request.urgent = true
+    request.headers = this.#headers
+    request.onlyIn = this.#cluster
+    request.matches = document =>
+      document.fence === String(this.fence) && milliseconds(document.expires_in) >= 0
+    return this.#context.transport.request('PUT', this.#target.path, request)
+      .then(response => this.#extend(response), err => {
+        if (!hasClass(err, 'lost', 'other_cluster')) throw err
+        this.lose(err)
+        throw this.ended
+      })
   }
 
   /** Renews when due, and ends the hold with its lease. */
@@ -156,19 +153,22 @@ class Hold {
     this.#alarm.set(monotonic() + delay + 1)
   }
 
-  async #renewInBackground() {
+  #renewInBackground() {
     this.#renewing = true
-    const leaseLeft = () => this.#lease.left(now())
-    const timeouts = { timeout: this.#length, attemptTimeout: this.#length / 4, leaseLeft }
     this.#renewals ??= new Cancellation()
-    try {
-      await this.renew({ ...timeouts, signals: [this.#renewals], background: true })
-      this.#renewalError = undefined
-    } catch (err) {
+    /** @param {unknown} err */
+    const finish = err => {
       this.#renewalError = err
+      this.#renewing = false
+      this.remaining()
     }
-    this.#renewing = false
-    this.remaining()
+    this.renew({
+      timeout: this.#length,
+      attemptTimeout: this.#length / 4,
+      leaseLeft: () => this.#lease.left(now()),
+      signals: [this.#renewals],
+      background: true,
+    }).then(finish, finish)
   }
 
   /** Keeps the process running until the hold ends. */

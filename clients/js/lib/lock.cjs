@@ -10,9 +10,11 @@ const { pollingController } = require('./signal.cjs')
 
 /** @typedef {import('./hold.cjs').Hold} Hold */
 
+const thread = Symbol('a coordd lock belongs to the thread that acquired it')
+
 class Lock {
   /** A symbol cannot be cloned, so passing a lock to a worker fails with this text. */
-  thread = Symbol('a coordd lock belongs to the thread that acquired it')
+  thread = thread
   #hold
 
   /** @param {Hold} hold */

@@ -31,7 +31,9 @@ class Operation {
   #delivery
   /** @type {string | undefined} */
   #body
-  #size = Infinity
+  #size = 0 // known once the operation is the first of a queue
+  /** @type {unknown} why the parameters cannot be encoded */
+  #invalid
   #alone = false // the next attempt needs a plain request
   /** @type {Reading | undefined} the start of the latest attempt */
   #began
@@ -72,7 +74,20 @@ class Operation {
   }
 
   /** The bytes that the next attempt needs in a shared request; Infinity if it cannot share one. */
-  get size() { return this.#alone ? Infinity : this.#size }
+  get size() {
+    this.#size ||= this.#encode()
+    return this.#alone ? Infinity : this.#size
+  }
+
+  #encode() {
+    const { params, repeatable = true } = this.#request
+    try {
+      this.#body = params && JSON.stringify(params)
+    } catch (err) {
+      this.#invalid = err
+    }
+    return repeatable ? sharedSize(this.path, this.#query(), this.#body) : Infinity
+  }
 
   /** The monotonic time at which the lease ends that this operation renews. */
   get leaseEnd() {
@@ -86,13 +101,10 @@ class Operation {
   /** @returns {Promise<Response>} */
   run() {
     return new Promise((resolve, reject) => {
-      const { params, repeatable = true, background } = this.#request
       throwIfAborted(this.#signals)
-      this.#body = params && JSON.stringify(params)
-      if (repeatable) this.#size = sharedSize(this.path, this.#query(), this.#body)
       this.#resolve = resolve
       this.#reject = reject
-      if (!background) refProcess()
+      if (!this.#request.background) refProcess()
       for (const signal of this.#signals) onAbort(signal, this.#abort)
       this.#submit()
     })
@@ -186,7 +198,7 @@ class Operation {
   }
 
   /**
-   * Begins the next attempt, because the operation has its turn.
+   * Begins the next attempt, because the operation has its turn. The caller has read `size`.
    * @param {Reading} time @param {boolean} parked the attempt may be a long poll
    * @returns {Attempt | undefined} undefined if the operation has ended instead
    */
@@ -197,7 +209,7 @@ class Operation {
     this.#discountQueue(time.mono)
     const err = leaseLeft?.() === 0
       ? new NoLeader('no renewal succeeded', { code: 'TIMEOUT', retryable: true })
-      : delivery.begin(time.mono)
+      : this.#invalid ?? delivery.begin(time.mono)
     if (err) {
       this.#fail(err)
       return undefined

@@ -106,8 +106,8 @@ class WaitPolicy extends CallPolicy {
   #traits
   #started
   #loginRejected = Infinity // the time of the first of the consecutive rejections
-  /** @type {string[]} */
-  #reported = []
+  /** @type {string[] | undefined} */
+  #reported
 
   /**
    * @param {{ timeout: number, loginAccepted: boolean }} client
@@ -182,7 +182,7 @@ class WaitPolicy extends CallPolicy {
     this.throttled = 0
     this.#started = true
     this.#loginRejected = Infinity
-    this.#reported.length = 0
+    this.#reported = undefined
   }
 
   /** @param {CoorddError} err @param {number} pause */
@@ -195,6 +195,7 @@ class WaitPolicy extends CallPolicy {
   /** @param {CoorddError} err @param {string} [hint] */
   #report(err, hint) {
     const cause = classify(err)
+    this.#reported ??= []
     if (this.#reported.includes(cause)) return
     this.#reported.push(cause)
     warnOfRetry(`${this.#traits.activity} ${inspect(this.#traits.name)}`, err, hint)

@@ -68,7 +68,20 @@ const maxTimeout = 86_400_000 // far below the delay at which Node's timers over
 const maxHealthCheck = 500
 const namedPath = /^\/(?:locks|elections|jobs|sequences)\/([^/]+)/
 
-const idempotencyKey = () => ({ 'Idempotency-Key': crypto.randomUUID() })
+const keyBytes = 16
+let entropy = Buffer.from('')
+let entropyUsed = 0
+
+/** The string of a randomUUID would need ten times the memory, for as long as its hold lasts. */
+function idempotencyKey() {
+  if (entropyUsed === entropy.length) {
+    entropy = crypto.randomBytes(256 * keyBytes)
+    entropyUsed = 0
+  }
+  const start = entropyUsed
+  entropyUsed += keyBytes
+  return { 'Idempotency-Key': entropy.toString('hex', start, entropyUsed) }
+}
 
 class Transport {
   #name = 'default' // of the latest request: a user may have access to only some names

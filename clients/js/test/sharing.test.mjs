@@ -112,8 +112,8 @@ test('shared requests', { timeout: 600_000 }, async t => {
       '  - {user: limited, password: secret, namespaces: [default], names: [mine]}\n')
     for (const pid of await nodes.pids()) process.kill(pid, 'SIGHUP')
     const { proxy, c } = await proxied(t, { user: 'limited', password: 'secret' })
-    await until('the node knows the user', () => c.lockInfo('mine/0').catch(() => false))
-    await times(20, i => i % 2 ? c.lock(`mine/${i}`) : assert.rejects(c.lock(`other/${i}`), Denied))
+    await until('the node knows the user', () => c.lockInfo('mine').catch(() => false))
+    await times(20, i => i % 2 ? c.shared('mine') : assert.rejects(c.shared('other'), Denied))
     assert(proxy.requests.some(({ operations }) => operations.length === 20),
       'no request had 20 operations, want one')
   })
