@@ -109,6 +109,7 @@ class Lanes {
     if (name.queue?.size) {
       const next = name.queue.first
       next.admitted = true
+      next.farBehind = true
       next.enter(this.#ordinary.queue)
       this.#schedule()
     } else if (--name.admitted === 0) {
@@ -154,7 +155,7 @@ class Lanes {
       return true
     }
     const mayPark = parked.active.size < parked.connections / 2 && !parked.queue.size
-    if (shortWait && shareable && mayPark && lane.hasFew) {
+    if (shortWait && shareable && mayPark && lane.hasFew && !first.farBehind) {
       this.#start(lane, parked, false)
       return true
     }

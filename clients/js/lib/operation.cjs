@@ -55,6 +55,8 @@ class Operation {
   position = -1
   /** The operation counts as a waiter of its name. */
   admitted = false
+  /** The operation has queued locally, so many other waiters precede it in the cluster. */
+  farBehind = false
 
   /**
    * @param {import('./transport.cjs').Transport} transport
@@ -248,11 +250,21 @@ class Operation {
       return
     }
     const err = this.#delivery.onPlaced(received.mono)
-    const nextPoll = attempt.message.poll ? attempt.exchange.began + minPollInterval : 0
     this.parks = true
     if (err) this.#fail(err)
     else if (this.#size === Infinity) this.overflow()
-    else this.#submitAfter(nextPoll - received.mono)
+    else this.#submitAfter(this.#pauseBeforePoll(attempt, received.mono))
+  }
+
+  /**
+   * Waiters that are far behind begin their long polls together, which saves merges.
+   * @param {Begun} attempt that got a 202 @param {number} time
+   */
+  #pauseBeforePoll({ message, exchange }, time) {
+    if (message.poll) return exchange.began + minPollInterval - time
+    if (!this.farBehind) return 0
+    const interval = this.#delivery.shortPollInterval / 2
+    return interval - time % interval
   }
 
   /** @param {unknown} err */
