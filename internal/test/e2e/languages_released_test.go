@@ -239,8 +239,10 @@ var releasedExceptions = map[string][]testException{"0.2.0": {
 	},
 }, "0.4.0": {
 	requestAsSteps,
+	noSharedRequests,
 }, "0.5.0": {
 	requestAsSteps,
+	noSharedRequests,
 	{"testdata/errors.json", "the constants", noRequestLimit, `"requests_per_call": 4, `, ""},
 	{
 		"python/tests/test_policy.py", "test_constants_match", noRequestLimit,
@@ -268,6 +270,12 @@ var releasedExceptions = map[string][]testException{"0.2.0": {
 		"undefined, turn, turn)", "undefined, turn, throttled('9000s'))",
 	},
 }}
+
+var noSharedRequests = testException{
+	"js/test/servers.mjs", "waiters share probes",
+	"concurrent waits try POST /operations, which the scripted node must reject as a released node does",
+	"    const request = {", "    if (url.pathname === '/api/v1/operations') return response.writeHead(404).end()\n    const request = {",
+}
 
 var requestAsSteps = testException{
 	"python/tests/test_listing.py", "test_empty_page_does_not_end_the_list", "a private method is a generator",
