@@ -99,9 +99,15 @@ class Delivery {
     return Math.min(this.#end, this.#reachedAt + this.policy.patience, this.#waitLimit)
   }
 
-  /** @param {number} time until which the operation has been in a local queue */
-  onBacklog(time) {
-    if (!this.#transport.health.failure) this.#reachedAt = Math.max(this.#reachedAt, time)
+  /**
+   * Discounts time in a local queue.
+   * @param {number} ms during which the cluster has responded @param {number} time
+   */
+  onBacklog(ms, time) {
+    const { failure, respondedAt } = this.#transport.health
+    const reachedAt = failure ? Math.max(this.#reachedAt, respondedAt) : time
+    this.extend(ms)
+    this.#reachedAt = reachedAt
   }
 
   /**

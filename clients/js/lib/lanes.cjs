@@ -233,7 +233,9 @@ class Lanes {
     const { active } = this.#parked
     const { connections, health } = this.#transport
     for (const exchange of active.keys()) {
-      if (!exchange.connection || monotonic() - exchange.sentAt < parkedDelay) continue
+      // A free lock returns its connection within the delay, but a queued wait does not.
+      const delay = exchange.attempts[0].idle ? 0 : parkedDelay
+      if (!exchange.connection || monotonic() - exchange.sentAt < delay) continue
       active.delete(exchange)
       connections.exempt(exchange.connection)
       if (!health.failure) health.onResponse() // such a node confirms no wait

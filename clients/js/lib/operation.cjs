@@ -152,9 +152,9 @@ class Operation {
    */
   #discountQueue(time) {
     const until = this.#backlogged ? this.#transport.health.respondedAt : time
-    this.#delivery.extend(until - this.#queuedAt)
+    if (this.#backlogged) this.#delivery.onBacklog(until - this.#queuedAt, time)
+    else this.#delivery.extend(until - this.#queuedAt)
     this.#queuedAt = Math.max(this.#queuedAt, until)
-    if (this.#backlogged) this.#delivery.onBacklog(time)
   }
 
   #scheduleCheck() {

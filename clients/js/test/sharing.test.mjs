@@ -132,31 +132,31 @@ test('shared requests', { timeout: 600_000 }, async t => {
   })
 
   await t.test('waiters beyond 1,000 for one name queue locally, in order', async t => {
-    const c = nodes.client(t, nodes.addresses, { ttl: 60 })
+    const { proxy, c } = await proxied(t, { ttl: 60 })
     const held = await rival.lock('crowd')
-    const stop = new AbortController()
-    const { signal } = stop
-    const crowd = times(999, () => assert.rejects(c.lock('crowd', { signal }), /stop/))
-    const single = new AbortController()
-    const leaving = assert.rejects(c.lock('crowd', { signal: single.signal }), /stop/)
-    const canceled = assert.rejects(c.lock('crowd', { signal }), /stop/)
-    const order = []
-    const local = times(3, i => c.withLock('crowd', () => order.push(i)))
+    const [crowd, local, ...singles] = Array.from({ length: 5 }, () => new AbortController())
+    const canceled = ({ signal }) => assert.rejects(c.lock('crowd', { signal }), /abort/)
+    const ended = [times(997, () => canceled(crowd)), ...singles.map(canceled), canceled(local)]
+    const served = times(3, i => c.withLock('crowd', { metadata: { place: String(i) } }, () => {}))
     await queued(rival, 'crowd', 1000)
     await assert.rejects(c.lock('crowd', { wait: 0.2 }), WaitTimeout)
-    const early = new AbortController()
-    const aborted = assert.rejects(c.lock('crowd', { signal: early.signal }), /stop/)
-    early.abort(new Error('stop'))
-    await aborted
+    local.abort()
+    await ended.at(-1)
     assert.equal(await waiting('crowd'), 1000, 'waiters in the cluster')
-    assert.equal(getEventListeners(signal, 'abort').length, 1, 'listeners of 1,000 calls')
-    single.abort(new Error('stop'))
-    stop.abort(new Error('stop'))
-    await Promise.all([crowd, leaving, canceled])
+    assert.equal(proxy.sent('DELETE').length, 0, 'withdrawals of local waiters')
+    assert.equal(getEventListeners(crowd.signal, 'abort').length, 1, 'listeners of 997 calls')
+    const places = () =>
+      [...new Set(proxy.sent('POST').flatMap(({ body }) => body?.metadata?.place ?? []))]
+    for (const [i, single] of singles.entries()) {
+      single.abort()
+      await until('the next local waiter is sent', () => places().length > i)
+    }
+    assert.deepEqual(places(), ['0', '1', '2'], 'the order of the local waiters')
+    crowd.abort()
+    await Promise.all(ended)
     await queued(rival, 'crowd', 3)
     await held.release()
-    await local
-    assert.deepEqual(order.sort(), [0, 1, 2], 'the local waiters that ran')
+    await served
   })
 
   await t.test('a backlog is no outage', async t => {
