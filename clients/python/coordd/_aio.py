@@ -14,7 +14,7 @@ from ._core import Core
 from ._errors import LockLost
 from ._hold import Hold, Listener
 from ._lock import BaseLock
-from ._runner import Job, NoThread, Runner
+from ._runner import NoThread, Routine, Runner
 from ._runtime import delegate, running_loop
 from ._steps import Steps, run
 
@@ -22,7 +22,7 @@ T = TypeVar("T")
 L = TypeVar("L", bound="AsyncLock")
 
 
-class _Awaited(Job):
+class _Awaited(Routine):
     """The work of a task."""
 
     __slots__ = ("runner", "done", "call", "undo", "result", "failure")
@@ -65,16 +65,16 @@ def _wake(runner: Runner) -> None:
     runner.wake()
 
 
-def _deliver(loop: asyncio.AbstractEventLoop, jobs: list[_Awaited]) -> None:
+def _deliver(loop: asyncio.AbstractEventLoop, routines: list[_Awaited]) -> None:
     def resolve() -> None:
-        for job in jobs:
-            _resolve(job.done)
+        for routine in routines:
+            _resolve(routine.done)
 
     try:
         loop.call_soon_threadsafe(resolve)
     except RuntimeError:  # the loop is closed
-        for job in jobs:
-            job.discard()
+        for routine in routines:
+            routine.discard()
 
 
 async def in_background(core: Core, steps: Steps[T], call: Optional[Call] = None,
@@ -84,22 +84,22 @@ async def in_background(core: Core, steps: Steps[T], call: Optional[Call] = None
     If the caller is cancelled, `call` is cancelled too, and `undo` receives a result that the
     caller did not get. `undo` must not block, and may be called twice.
     """
-    job = _Awaited(steps, call, undo)
+    routine = _Awaited(steps, call, undo)
     try:
-        if not job.start(core):
+        if not routine.start(core):
             raise NoThread("cannot start a thread for a coordd request")
-        await job.done
+        await routine.done
     except BaseException:
         if call is not None:
             call.cancel()
-        job.discard()
+        routine.discard()
         raise
-    if job.failure is not None:
+    if routine.failure is not None:
         try:
-            raise job.failure
+            raise routine.failure
         finally:
-            job.failure = None  # the traceback refers to the job
-    result: T = job.result
+            routine.failure = None  # the traceback refers to the routine
+    result: T = routine.result
     return result
 
 
@@ -231,7 +231,7 @@ class AsyncLock(BaseLock):
                 if hold.end_by_release() and running_loop() is not None:
                     await finish_in_background(hold.core, hold.free(hold.core.timeout))
         finally:
-            hold.free_in_background()  # the job may not have finished
+            hold.free_in_background()  # the routine may not have finished
 
     if not TYPE_CHECKING:
 

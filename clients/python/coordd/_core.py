@@ -169,7 +169,7 @@ class Core:
         self.revoke()
         run(self.finish_close(caller(), running_loop()))
         runner = self.transport.lanes().runner
-        run(_await(lambda: bool(runner.jobs) or not runner.thread, monotonic() + POLL))
+        run(_await(lambda: bool(runner.routines) or not runner.thread, monotonic() + POLL))
         join_before_fork(2 * POLL)
 
     def revoke(self) -> None:

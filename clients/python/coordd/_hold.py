@@ -404,7 +404,7 @@ def _ends_hold(err: CoorddError) -> bool:
 def _watch(core: Core, state: State, role: Optional[int]) -> Steps[None]:
     """Renews and expires the holds of a client, and ends when there are none.
 
-    Each renewal is a job of its own, so a slow node cannot delay the notice of a loss. The watcher
+    Each renewal is a routine, so a slow node cannot delay the notice of a loss. The watcher
     outlasts the revoked holds, because their releases need the thread at the interpreter's exit.
     """
     me = object()
@@ -412,14 +412,14 @@ def _watch(core: Core, state: State, role: Optional[int]) -> Steps[None]:
     def needed() -> bool:
         return bool(state.holds or state.revoked) and state.process is process()
 
-    # The outer loop picks up a hold that was added while this job still had the role.
+    # The outer loop picks up a hold that was added while this routine still had the role.
     while needed() and state.watchers.setdefault(role, me) is me:
         try:
             while needed():
                 wake = state.wake_watcher = Flag()
                 yield from _poll_holds(state.holds.copy(), wake)
         except (Exception, KeyboardInterrupt, SystemExit):
-            # Under gevent or eventlet, a signal handler can raise in this job.
+            # Under gevent or eventlet, a signal handler can raise in this routine.
             core.transport.start(_watch(core, state, role))
             raise
         finally:

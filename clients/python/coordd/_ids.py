@@ -99,7 +99,7 @@ class Range:
         self.filled = self.opened = -math.inf
         self.session: Json = {}  # with the last `seq`
         self._gates: dict[object, threading.RLock] = {}
-        self._queues: dict[object, Gate] = {}  # of each runner's jobs, which share one thread
+        self._queues: dict[object, Gate] = {}  # of each runner's routines, which share one thread
         self._served = 0.0  # the end of the latest allocation that the cluster did not delay
         self._filling = False
         self._latest = Call()  # of the latest allocation

@@ -23,7 +23,7 @@ from ._node import TIMED_OUT, NoResponse
 from ._operation import ORDINARY, PARKED, Backlog, Operation, Ticket
 from ._runner import NoThread, Runner, current_runner
 from ._runtime import Flag, in_native_pool, in_uwsgi_master
-from ._shared import MAX_BODY, Route, SharedRequest, Transport, encode
+from ._shared import MAX_BODY, Route, SharedRequest, SharingTransport, encode
 from ._steps import WHICH_RUNNER, Steps, Wait
 from ._time import monotonic
 
@@ -68,9 +68,9 @@ class _Lane:
 
 
 class Lanes:
-    """The lanes of one process and scheduler. Only the runner's jobs touch the queues."""
+    """The lanes of one process and scheduler. Only the runner's routines touch the queues."""
 
-    def __init__(self, transport: Transport) -> None:
+    def __init__(self, transport: SharingTransport) -> None:
         self.runner = Runner()
         self._transport = transport
         self._lanes = (_Lane(3, 128), _Lane(3, 128), _Lane(10, 1024))
@@ -105,7 +105,7 @@ class Lanes:
         return (yield from self.runner.join(self.submit(operation), operation.call))
 
     def submit(self, operation: Operation) -> Steps[Any]:
-        """Like `attempt`, for a job of the runner."""
+        """Like `attempt`, for a routine of the runner."""
         ticket, call = Ticket(operation), operation.call
         try:
             call.waiting = ticket
@@ -222,7 +222,7 @@ class Lanes:
         finally:
             request.attempt.ended = True
             self._free(lane, request)
-            if ticket.carrier is request:  # the job is being closed
+            if ticket.carrier is request:  # the routine is being closed
                 ticket.set()
         ticket.set()
 

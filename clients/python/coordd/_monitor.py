@@ -1,7 +1,7 @@
 """Detects a frozen node. The JavaScript client follows the same rules.
 
 A frozen node and a queued request are both silent, so a timeout cannot separate them. While a node
-has slow attempts, one job probes the node instead. If a probe is late, and another node responds
+has slow attempts, the monitor probes it instead. If a probe is late, and another node responds
 first, the monitor interrupts the attempts. Their retries keep their keys and queue positions.
 
 A single address may be a load balancer, whose probes and requests reach different nodes. There, a
@@ -43,7 +43,7 @@ class Monitor:
         self._others = list({n.url: n for n in nodes if n.url != node.url}.values())
         self._process = process()
         self._attempts: set[Attempt] = set()
-        self._role: dict[str, object] = {}  # the job that probes
+        self._role: dict[str, object] = {}  # the routine that probes
         self._probed = 0.0
 
     def watch(self, attempt: Attempt) -> None:
@@ -65,8 +65,8 @@ class Monitor:
 
     def _run(self) -> Steps[None]:
         me = object()
-        # The outer loop picks up an attempt that was added while this job still had the role.
-        while self._pending() and self._role.setdefault("job", me) is me:
+        # The outer loop picks up an attempt that was added while this routine still had the role.
+        while self._pending() and self._role.setdefault("routine", me) is me:
             try:
                 while pending := self._pending():
                     began = monotonic()
@@ -76,7 +76,7 @@ class Monitor:
                     interval = _INTERVAL if self._others else _BALANCER_INTERVAL
                     yield Wait(Flag(), began + interval - monotonic())
             finally:
-                del self._role["job"]
+                del self._role["routine"]
 
     def _next_probe(self, pending: set[Attempt]) -> float:
         """A single address is often a proxy, which logs each probe of an idle standby."""

@@ -26,7 +26,7 @@ class _Lookup(Flag):
 
 
 class Resolver:
-    """Resolves the name of one node. The jobs of a runner share a lookup in another thread."""
+    """Resolves the name of one node. The routines of a runner share a lookup in another thread."""
 
     def __init__(self, host: str, port: int) -> None:
         self._host, self._port = host, port

@@ -55,8 +55,8 @@ def _log_elsewhere(record: logging.LogRecord) -> bool:
 log.addFilter(_log_elsewhere)
 
 
-class Job:
-    """Work for a runner. Subclasses receive its outcome."""
+class Routine:
+    """Work in a runner. Subclasses receive its outcome."""
 
     __slots__ = ("steps",)
 
@@ -68,7 +68,7 @@ class Job:
             log.error("background work of the client failed", exc_info=failure)
 
 
-class _Joined(Job):
+class _Joined(Routine):
     __slots__ = ("done", "result", "failure")
 
     def __init__(self, steps: Steps[Any]) -> None:
@@ -82,15 +82,15 @@ class _Joined(Job):
 
 
 class _Suspension:
-    """One pause of a job. Of its flag, its socket and its timer, the first one resumes the job."""
+    """One pause of a routine. The first of its flag, its socket and its timer ends it."""
 
-    __slots__ = ("runner", "job", "step", "end", "fd")
+    __slots__ = ("runner", "routine", "step", "end", "fd")
     end: float
     fd: int
 
-    def __init__(self, runner: Runner, job: Job, step: Optional[Step]) -> None:
+    def __init__(self, runner: Runner, routine: Routine, step: Optional[Step]) -> None:
         self.runner = runner
-        self.job: Optional[Job] = job
+        self.routine: Optional[Routine] = routine
         self.step = step
 
     def release(self) -> None:
@@ -116,19 +116,19 @@ class _Alarm:
 
 
 class Runner:
-    """Runs jobs one step at a time. Only `start`, `join`, `wake` and `stop` are thread-safe.
+    """Runs routines one step at a time. Only `start`, `join`, `wake` and `stop` are thread-safe.
 
-    Under gevent and eventlet, the runner is a greenlet, and a job with I/O gets a greenlet too.
+    Under gevent and eventlet, the runner is a greenlet, and a routine with I/O gets a greenlet too.
     """
 
     def __init__(self) -> None:
         self.process = process()
-        self.polled = 0.0  # jobs have received everything that arrived before this time
+        self.polled = 0.0  # routines have received everything that arrived before this time
         self.lingers = True  # an idle thread waits briefly for more work
         self.wakes_soon: object = None  # the event loop that has scheduled a call of `wake`
-        self.jobs: dict[Job, None] = {}  # that have begun
+        self.routines: dict[Routine, None] = {}  # that have begun
         self.thread: dict[str, object] = {}  # the first thread to claim the runner wins
-        self._new: collections.deque[Job] = collections.deque()
+        self._new: collections.deque[Routine] = collections.deque()
         self._ready: collections.deque[_Suspension] = collections.deque()
         self._timers: list[tuple[float, int, _Suspension]] = []
         self._order = itertools.count()
@@ -139,46 +139,46 @@ class Runner:
         self._deferred: dict[tuple[Callable[[Any, list[Any]], object], object], list[Any]] = {}
         self._stopped = False
 
-    def start(self, job: Job, wake: bool = True) -> bool:
-        """Reports whether the job will run. Without `wake`, it may begin only after POLL."""
+    def start(self, routine: Routine, wake: bool = True) -> bool:
+        """Reports whether the routine will run. Without `wake`, it may begin only after POLL."""
         if self._stopped or self.process is not process():
             return False
-        self._new.append(job)
+        self._new.append(routine)
         if self.thread:
             if wake:
                 self.wake()
         elif not spawn(self._serve):
             try:
-                self._new.remove(job)
+                self._new.remove(routine)
                 return False
             except ValueError:  # another caller has started the thread
                 pass
         return True
 
     def start_first(self, steps: Steps[object]) -> None:
-        """Starts work of another job, ahead of the program's calls."""
+        """Starts work of another routine, ahead of the program's calls."""
         if not self.thread:  # the runner of a late monkey patch
-            self.start(Job(steps))
+            self.start(Routine(steps))
             return
-        job = Job(steps)
-        self.jobs[job] = None
-        _Suspension(self, job, None).release()
+        routine = Routine(steps)
+        self.routines[routine] = None
+        _Suspension(self, routine, None).release()
 
     def join(self, steps: Steps[T], call: Call) -> Steps[T]:
         """Runs the work of another thread's call. Raises NoThread if the runner cannot start."""
-        job = _Joined(steps)
+        routine = _Joined(steps)
         try:
-            started = self.start(job)
-            while started and not (yield Wait(job.done, POLL)):
+            started = self.start(routine)
+            while started and not (yield Wait(routine.done, POLL)):
                 call.check()
         except BaseException:
             call.cancel()
             raise
         if not started:
             raise NoThread("cannot start a thread for a coordd request")
-        if job.failure is not None:
-            raise job.failure
-        result: T = job.result
+        if routine.failure is not None:
+            raise routine.failure
+        result: T = routine.result
         return result
 
     def wake(self) -> None:
@@ -187,7 +187,7 @@ class Runner:
             sleeper.set()
 
     def stop(self) -> None:
-        """Ends all jobs and the thread."""
+        """Ends all routines and the thread."""
         self._stopped = True
         self.wake()
 
@@ -197,8 +197,8 @@ class Runner:
 
     def _serve(self) -> None:
         me = object()
-        # The outer loop picks up a job that was added while this thread still had the role.
-        while (self._new or self.jobs) and self.thread.setdefault("thread", me) is me:
+        # The outer loop picks up a routine that was added while this thread still had the role.
+        while (self._new or self.routines) and self.thread.setdefault("thread", me) is me:
             try:
                 self._take_turns()
             except (Exception, KeyboardInterrupt, SystemExit):
@@ -212,14 +212,14 @@ class Runner:
         idle_until = math.inf
         while not self._stopped and self.process is process():
             self._turn()
-            if self.jobs or self._new:
+            if self.routines or self._new:
                 idle_until = math.inf
             else:
                 idle_until = min(idle_until, monotonic() + POLL)
                 if monotonic() >= idle_until or not self.lingers or in_uwsgi_master():
                     break
             self._sleep()
-        self._end_jobs()
+        self._end_routines()
 
     def _turn(self) -> None:
         thread = (self.process, threading.get_ident())  # a monkey patch changes the ID
@@ -235,9 +235,9 @@ class Runner:
                 else:  # together, so that their operations share a request
                     while self._new and new:
                         new -= 1
-                        job = self._new.popleft()
-                        self.jobs[job] = None
-                        self._advance(job, None)
+                        routine = self._new.popleft()
+                        self.routines[routine] = None
+                        self._advance(routine, None)
         finally:
             del _by_thread[thread]
         self._deliver()
@@ -248,25 +248,25 @@ class Runner:
             deliver(to, items)
 
     def _resume(self, suspension: _Suspension) -> None:
-        job, step = suspension.job, suspension.step
-        if job is None:
+        routine, step = suspension.routine, suspension.step
+        if routine is None:
             return
-        suspension.job = suspension.step = None
+        suspension.routine = suspension.step = None
         if isinstance(step, Wait):
             step.flag.waiters.pop(suspension, None)
-            self._advance(job, step.flag.is_set)
+            self._advance(routine, step.flag.is_set)
         elif isinstance(step, SocketStep):
             self._blocked.discard(suspension)
             assert self._selector is not None
             self._selector.unregister(suspension.fd)
             step.timeout = suspension.end - monotonic()
-            self._advance(job, None, step)
+            self._advance(routine, None, step)
         else:
-            self._advance(job, None)
+            self._advance(routine, None)
 
-    def _advance(self, job: Job, result: object, step: Optional[Step] = None) -> None:
-        """Runs a job until it must wait."""
-        steps = job.steps
+    def _advance(self, routine: Routine, result: object, step: Optional[Step] = None) -> None:
+        """Runs a routine until it must wait."""
+        steps = routine.steps
         try:
             step = step or steps.send(result)
             while True:
@@ -274,40 +274,40 @@ class Runner:
                     step = steps.send(self)
                 elif isinstance(step, Wait):
                     if not step.flag.is_set and step.timeout > 0:
-                        return self._await_flag(job, step)
+                        return self._await_flag(routine, step)
                     step = steps.send(step.flag.is_set)
                 else:
                     assert isinstance(step, SocketStep)
-                    if (step := self._use_socket(job, step)) is None:
+                    if (step := self._use_socket(routine, step)) is None:
                         return None
         except StopIteration as end:
-            self._finish(job, end.value, None)
+            self._finish(routine, end.value, None)
         except BaseException as err:
-            self._finish(job, None, err)
+            self._finish(routine, None, err)
             if not isinstance(err, Exception):
                 raise
 
-    def _finish(self, job: Job, result: object, failure: Optional[BaseException]) -> None:
-        self.jobs.pop(job, None)
-        job.finish(result, failure)
+    def _finish(self, routine: Routine, result: object, failure: Optional[BaseException]) -> None:
+        self.routines.pop(routine, None)
+        routine.finish(result, failure)
 
-    def _suspend(self, job: Job, step: Union[Wait, SocketStep]) -> _Suspension:
-        suspension = _Suspension(self, job, step)
+    def _suspend(self, routine: Routine, step: Union[Wait, SocketStep]) -> _Suspension:
+        suspension = _Suspension(self, routine, step)
         if step.timeout < math.inf:
             suspension.end = monotonic() + step.timeout
             heapq.heappush(self._timers, (suspension.end, next(self._order), suspension))
         return suspension
 
-    def _await_flag(self, job: Job, step: Wait) -> None:
-        suspension = self._suspend(job, step)
+    def _await_flag(self, routine: Routine, step: Wait) -> None:
+        suspension = self._suspend(routine, step)
         step.flag.waiters[suspension] = None
         if step.flag.is_set:  # by another thread, before the registration
             self._ready.append(suspension)
 
-    def _use_socket(self, job: Job, step: SocketStep) -> Optional[Step]:
-        """Returns the job's next step, or None if the job must wait."""
+    def _use_socket(self, routine: Routine, step: SocketStep) -> Optional[Step]:
+        """Returns the routine's next step, or None if the routine must wait."""
         if green_threads():
-            return self._move_to_greenlet(job, step)
+            return self._move_to_greenlet(routine, step)
         try:
             try:
                 result = step.function(0)
@@ -316,18 +316,18 @@ class Runner:
                     raise socket.timeout("timed out") from None
                 writes = isinstance(err, ssl.SSLWantWriteError) or (
                     step.writes and isinstance(err, BlockingIOError))
-                return self._await_socket(job, step, writes)
+                return self._await_socket(routine, step, writes)
         except Exception as err:
-            return job.steps.throw(err)
-        return job.steps.send(result)
+            return routine.steps.throw(err)
+        return routine.steps.send(result)
 
-    def _await_socket(self, job: Job, step: SocketStep, writes: bool) -> Optional[Step]:
+    def _await_socket(self, routine: Routine, step: SocketStep, writes: bool) -> Optional[Step]:
         if self._selector is None:
             self._alarm = _Alarm()
             self._selector = _Selector()
             self._selector.register(self._alarm.reader.fileno(), selectors.EVENT_READ)
         assert step.user.sock is not None
-        suspension = self._suspend(job, step)
+        suspension = self._suspend(routine, step)
         suspension.fd = step.user.sock.fileno()
         self._selector.register(suspension.fd,
                                 selectors.EVENT_WRITE if writes else selectors.EVENT_READ,
@@ -335,35 +335,35 @@ class Runner:
         self._blocked.add(suspension)
         return None
 
-    def _move_to_greenlet(self, job: Job, step: SocketStep) -> Optional[Step]:
+    def _move_to_greenlet(self, routine: Routine, step: SocketStep) -> Optional[Step]:
         sock = step.user.sock
         if sock is not None and type(sock).__module__ in ("socket", "ssl") and self._selector:
             # The socket is older than the monkey patch, and would block all greenlets.
-            return job.steps.throw(ConnectionAbortedError("the program has patched its sockets"))
+            return routine.steps.throw(ConnectionAbortedError("the sockets were patched"))
         step.timeout = max(step.timeout, 0.01)
 
         def finish() -> None:
             result = failure = None
             try:
-                result = run(job.steps, step)
+                result = run(routine.steps, step)
             except BaseException as err:
                 failure = err
                 if not isinstance(err, Exception):
                     raise
             finally:
-                if job in self.jobs:  # otherwise the runner has stopped
-                    self._finish(job, result, failure)
+                if routine in self.routines:  # otherwise the runner has stopped
+                    self._finish(routine, result, failure)
                     self.wake()
 
         spawn(finish)
         return None
 
     def _sleep(self) -> None:
-        """Waits for the next event, and queues the jobs that can continue."""
+        """Waits for the next event, and queues the routines that can continue."""
         timers = self._timers
-        if len(timers) > 1024 + 4 * len(self.jobs):
-            timers[:] = sorted(timer for timer in timers if timer[2].job is not None)
-        while timers and timers[0][2].job is None:
+        if len(timers) > 1024 + 4 * len(self.routines):
+            timers[:] = sorted(timer for timer in timers if timer[2].routine is not None)
+        while timers and timers[0][2].routine is None:
             heapq.heappop(timers)
         timeout = min(POLL, timers[0][0] - monotonic()) if timers else POLL
         readable = self._select(timeout)
@@ -397,11 +397,11 @@ class Runner:
         self._sleeping.pop("in", None)
         return readable
 
-    def _end_jobs(self) -> None:
-        while (self._stopped or self.process is not process()) and (self.jobs or self._new):
-            job = self.jobs.popitem()[0] if self.jobs else self._new.popleft()
-            job.steps.close()
-            job.finish(None, closed_error())
+    def _end_routines(self) -> None:
+        while (self._stopped or self.process is not process()) and (self.routines or self._new):
+            routine = self.routines.popitem()[0] if self.routines else self._new.popleft()
+            routine.steps.close()
+            routine.finish(None, closed_error())
         self._deliver()
         self._ready.clear()
         self._timers.clear()

@@ -20,7 +20,7 @@ _LATE_HEAD = 1.0  # a node sends the head within 0.1 s
 _AT_ONCE = 0.1
 
 
-class Transport(Protocol):
+class SharingTransport(Protocol):
     """What a shared request needs from its client."""
 
     def attempt(self, call: Call, node: Node, connect_timeout: float,
@@ -49,7 +49,7 @@ def encode(message: Message) -> str:
 class SharedRequest:
     """Sends the operations of tickets, whose attempts have begun at the same node."""
 
-    def __init__(self, transport: Transport, tickets: list[Ticket], parked: bool) -> None:
+    def __init__(self, transport: SharingTransport, tickets: list[Ticket], parked: bool) -> None:
         self.tickets = dict.fromkeys(tickets)  # that still want a result
         self.evicted = False
         self._transport, self._all, self._parked = transport, tickets, parked
@@ -109,7 +109,7 @@ class SharedRequest:
         except (CoorddError, *FAILURES) as err:
             failure = err
         finally:
-            if failure is None and self.tickets:  # the job is being closed
+            if failure is None and self.tickets:  # the routine is being closed
                 failure = ConnectionAbortedError("the request was interrupted")
             for ticket in list(self.tickets):
                 self._account(ticket)

@@ -20,7 +20,7 @@ from ._node import (CONNECT_TIMEOUT, FAILURES, Json, Latency, Message, Node, NoR
                     interpret, is_definite)
 from ._operation import PARKED, URGENT, Backlog, Operation
 from ._policy import Contact, ErrorClass, Retry, backoff_after, classify, throttle_pause
-from ._runner import Job
+from ._runner import Routine
 from ._runtime import Flag, delegate, green_threads, process, scheduler
 from ._steps import Steps, Wait
 from ._time import Instant, monotonic, now
@@ -100,7 +100,7 @@ class Transport:
 
     def start(self, steps: Steps[object]) -> bool:
         """Runs work in the background, and reports whether the interpreter allowed a thread."""
-        return delegate(lambda: self.start(steps)) or self.lanes().runner.start(Job(steps))
+        return delegate(lambda: self.start(steps)) or self.lanes().runner.start(Routine(steps))
 
     def lookup(self, cluster: Cluster) -> Message:
         """Returns a read that needs no leader. Every release rejects it in another cluster."""

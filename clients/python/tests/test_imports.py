@@ -39,3 +39,11 @@ class ImportTest(unittest.TestCase):
             graphlib.TopologicalSorter(graph).prepare()
         except graphlib.CycleError as err:
             self.fail(f"found the import cycle {' <- '.join(err.args[1])}, want none")
+
+    def test_classes_have_distinct_names(self) -> None:
+        """Type checkers read the single-file build as one module."""
+        names = [node.name for path in (HERE.parent / "coordd").glob("_*.py")
+                 if not path.stem.startswith("_fence")  # that file does not declare these
+                 for node in ast.parse(path.read_text()).body if isinstance(node, ast.ClassDef)]
+        self.assertIn("Client", names)
+        self.assertEqual({name for name in names if names.count(name) > 1}, set())
