@@ -30,7 +30,8 @@ const (
 	maxMiB         = 200
 
 	semaphoreLimit = 20
-	defaultTTL     = 15 * time.Second
+	// beyondDefaultTTL is long enough for a lock without renewals to expire.
+	beyondDefaultTTL = 20 * time.Second
 	// sizePatience bounds the wait for all acquisitions of a size scenario.
 	sizePatience = 10 * time.Minute
 )
@@ -39,7 +40,7 @@ const (
 func TestSizeOfFreeLocks(t *testing.T) {
 	runSizeScenario(t, manyLocksForm,
 		holdersAre(*flagSize, "after the acquisitions"), killLeader,
-		throughout(defaultTTL+5*time.Second, holdersAre(*flagSize, "after the leader was killed")),
+		throughout(beyondDefaultTTL, holdersAre(*flagSize, "after the leader was killed")),
 		finishWork, prints("valid"), endsWith("ok"), holdersAre(0, "after the release"))
 }
 
