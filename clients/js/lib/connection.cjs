@@ -7,6 +7,7 @@ const { monotonic } = require('./clock.cjs')
 const { ResponseParser } = require('./response.cjs')
 
 const maxConnections = 30 // the sum of the lanes' and the probes' budgets
+const extraFor = 30_000
 const keepAliveDelay = 1000
 const staleAfter = 10
 const readBuffer = Buffer.allocUnsafe(65_536) // each read is decoded before the next one
@@ -92,12 +93,24 @@ class Connections {
   #counted = new Set()
   /** @type {Set<Connection>} */
   #exempt = new Set()
+  #extra = 0
+  #extraUntil = 0
   /** @type {Pool[]} */
   pools = []
 
+  get hasExtra() { return this.#extra > 0 && monotonic() < this.#extraUntil }
+
+  get #limit() { return maxConnections + (this.hasExtra ? this.#extra : 0) }
+
+  /** @param {number} count of connections that may exceed the limit for a while */
+  allowExtra(count) {
+    this.#extra = count
+    this.#extraUntil = monotonic() + extraFor
+  }
+
   /** Closes the longest idle connection if another one would exceed the limit. */
   makeRoom() {
-    if (this.#counted.size < maxConnections) return
+    if (this.#counted.size < this.#limit) return
     const [oldest] = this.pools.flatMap(pool => pool.idle.slice(0, 1))
       .sort((a, b) => a.idleSince - b.idleSince)
     oldest?.close()
@@ -116,8 +129,8 @@ class Connections {
 
   /** @param {Connection} connection @returns {boolean} whether it may stay open while it is idle */
   mayKeep(connection) {
-    if (!this.#exempt.has(connection)) return true
-    if (this.#counted.size >= maxConnections) return false
+    if (!this.#exempt.has(connection)) return this.#counted.size <= this.#limit
+    if (this.#counted.size >= this.#limit) return false
     this.#exempt.delete(connection)
     this.#counted.add(connection)
     return true

@@ -7,7 +7,8 @@
 // - parked: the long polls of waits, and event streams
 //
 // At an address that does not serve shared requests, each long poll and stream needs its own
-// connection. The parked lane then limits only the rate of new connections.
+// connection. The parked lane then limits only the rate of new connections. A plain renewal
+// occupies its connection for 0.1 s, so the urgent lane grows there rather than lose locks.
 
 'use strict'
 
@@ -24,6 +25,8 @@ const fewOperations = 3 // so many concurrent operations of a lane use plain req
 const maxBatch = 256
 const parkedDelay = 50
 const maxParkedDelay = 250
+const maxPlainRenewals = 256
+const maxHandshakes = 8 // for those renewals
 const maxWaitersPerName = 1000
 const afterRenewals = 2 ** 50 // exceeds every monotonic time
 
@@ -159,7 +162,7 @@ class Lanes {
       this.#start(lane, parked, false)
       return true
     }
-    if (lane.full && !(blocked && this.#mayBorrow(lane))) return false
+    if (lane.full && !(blocked && (this.#mayBorrow(lane) || this.#mayGrow(first)))) return false
     // A node that ignores Coordd-Poll would keep a plain wait, but it rejects a shared one.
     this.#start(lane, lane, shareable && (shortWait || !lane.hasFew))
     return true
@@ -171,6 +174,18 @@ class Lanes {
     let free = this.#parked.connections - this.#parked.active.size
     for (const each of this.#all) free -= Math.max(0, each.active.size - each.connections)
     return free > 0
+  }
+
+  /** @param {Operation} first @returns {boolean} whether it may exceed the client's connections */
+  #mayGrow(first) {
+    const { active } = this.#urgent
+    const { connections, endpoints } = this.#transport
+    if (!first.urgent || active.size >= maxPlainRenewals) return false
+    if (!first.overdue) return connections.hasExtra && endpoints[first.node].pool.idle.length > 0
+    let handshakes = 0
+    for (const { connection } of active.keys()) if (!connection?.ready) handshakes++
+    connections.allowExtra(maxPlainRenewals)
+    return handshakes < maxHandshakes
   }
 
   /**

@@ -97,6 +97,12 @@ class Operation {
     return left === undefined ? undefined : monotonic() + left
   }
 
+  /** The operation is a renewal, and half of its lease has passed. */
+  get overdue() {
+    const { leaseLeft, timeout = 0 } = this.#request
+    return leaseLeft !== undefined && leaseLeft() < timeout / 2
+  }
+
   /** The index of the endpoint for the next attempt. */
   get node() { return this.#delivery.node }
 

@@ -54,7 +54,8 @@ const { Route } = require('./shared.cjs')
  * @property {number} [attemptTimeout] how long to wait for one node. With `wait`, this excludes the
  *   time to connect, because each attempt needs a new connection and a TLS handshake.
  * @property {number} [wait] how long the cluster may delay its response
- * @property {() => number} [leaseLeft] the rest of the lease that the request renews
+ * @property {() => number} [leaseLeft] the rest of the lease that the request renews. `timeout` is
+ *   then the length of that lease.
  * @property {boolean} [repeatable] false if a late duplicate does harm. Such a request follows a
  *   probe, and is not interrupted once it has been sent.
  * @property {boolean} [hasFallback] a foreign response is final, as a proxy may block the route

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { cluster, queued, until } from './cluster.mjs'
+import { cluster, defer, queued, sleep, until } from './cluster.mjs'
 import { countConnections, recordingProxy, times } from './proxy.mjs'
 import { rejection } from './servers.mjs'
 
@@ -50,6 +50,24 @@ test('the route of shared requests', { timeout: 600_000 }, async t => {
     const allowed = 32 + 10 * (performance.now() - began) / 50
     assert(connections.peak <= allowed, `the client had ${connections.peak} connections, ` +
       `want at most ${allowed}`)
+  })
+
+  await t.test('overdue renewals get more connections without the route', async t => {
+    const { proxy, c } = await behind(t)
+    let resume
+    const resumed = new Promise(resolve => { resume = resolve })
+    defer(t, resume)
+    // The lane's own connections would need longer than the TTL for one round of renewals.
+    proxy.intercept = ({ shared, method }) => {
+      if (shared || method === 'HEAD') return [shared ? 404 : 501]
+      return method === 'PUT' ? Promise.race([resumed, sleep(3000)]) : undefined
+    }
+    const locks = await times(150, i => c.lock(`slow/${i}`, { ttl: 20 }))
+    const renewing = () => proxy.requests.filter(r => r.method === 'PUT' && !r.closed).length
+    await until('more than 32 renewals are in flight', () => renewing() > 32)
+    resume()
+    await until('all locks are renewed', () => proxy.sent('PUT').length >= 150 && !renewing())
+    for (const lock of locks) lock.check()
   })
 
   await t.test('BUSY rejects calls, and releases are resent alone', async t => {
