@@ -3,59 +3,56 @@
 'use strict'
 
 const { clearTimeout, maxDelay, setTimeout } = require('./clock.cjs')
+const { List } = require('./list.cjs')
 
 /** @typedef {AbortSignal | Cancellation} Signal */
+/** @typedef {{ remove(): void }} Subscription */
 
 /** A signal that no program sees. An AbortController costs as much CPU time as a request. */
 class Cancellation {
   aborted = false
   /** @type {any} */
   reason
-  /** @type {Set<() => void>} */
-  listeners = new Set()
+  /** @type {List<() => void>} */
+  listeners = new List()
 
   /** @param {unknown} reason */
   abort(reason) {
     if (this.aborted) return
     this.aborted = true
     this.reason = reason
-    for (const listener of this.listeners) listener()
+    for (const listener of this.listeners.items()) listener()
   }
 }
 
 /**
  * An AbortSignal scans its listeners for each new one, and warns about the eleventh. All calls with
  * the same signal therefore share one listener.
- * @type {WeakMap<AbortSignal, { listeners: Set<() => void>, notify: () => void }>}
+ * @type {WeakMap<AbortSignal, { listeners: List<() => void>, notify: () => void }>}
  */
 const relays = new WeakMap()
 
-/** @param {Signal} signal @param {() => void} listener */
+/** @param {Signal} signal @param {() => void} listener @returns {Subscription} */
 function onAbort(signal, listener) {
-  if (signal instanceof Cancellation) {
-    signal.listeners.add(listener)
-    return
+  if (signal instanceof Cancellation) return signal.listeners.add(listener)
+  const { listeners, notify } = relays.get(signal) ?? newRelay(signal)
+  if (listeners.empty) signal.addEventListener('abort', notify)
+  const link = listeners.add(listener)
+  return {
+    remove() {
+      link.remove()
+      if (listeners.empty) signal.removeEventListener('abort', notify)
+    },
   }
-  let relay = relays.get(signal)
-  if (!relay) {
-    /** @type {Set<() => void>} */
-    const listeners = new Set()
-    relay = { listeners, notify() { for (const each of listeners) each() } }
-    relays.set(signal, relay)
-  }
-  if (!relay.listeners.size) signal.addEventListener('abort', relay.notify)
-  relay.listeners.add(listener)
 }
 
-/** @param {Signal} signal @param {() => void} listener */
-function offAbort(signal, listener) {
-  if (signal instanceof Cancellation) {
-    signal.listeners.delete(listener)
-    return
-  }
-  const relay = relays.get(signal)
-  if (!relay?.listeners.delete(listener) || relay.listeners.size) return
-  signal.removeEventListener('abort', relay.notify)
+/** @param {AbortSignal} signal */
+function newRelay(signal) {
+  /** @type {List<() => void>} */
+  const listeners = new List()
+  const relay = { listeners, notify() { for (const listener of listeners.items()) listener() } }
+  relays.set(signal, relay)
+  return relay
 }
 
 /** @param {readonly Signal[]} signals */
@@ -77,11 +74,11 @@ async function waitAtMost(ms, { work, signals = [] }) {
   const woken = new Promise(resolve => { wake = () => resolve() })
   const timer = setTimeout(wake, Math.min(Math.max(ms, 1), maxDelay))
   work?.then(wake)
-  for (const signal of signals) onAbort(signal, wake)
+  const subscriptions = signals.map(signal => onAbort(signal, wake))
   await woken
   clearTimeout(timer)
-  for (const signal of signals) offAbort(signal, wake)
+  for (const subscription of subscriptions) subscription.remove()
   throwIfAborted(signals)
 }
 
-module.exports = { Cancellation, offAbort, onAbort, throwIfAborted, waitAtMost }
+module.exports = { Cancellation, onAbort, throwIfAborted, waitAtMost }

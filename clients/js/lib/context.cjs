@@ -9,6 +9,7 @@ const { Compat } = require('./compat.cjs')
 const { formatDuration } = require('./duration.cjs')
 const { CoorddError, isTemporary } = require('./errors.cjs')
 const { closeOnSignals, unwatchExit, watchExit } = require('./lifecycle.cjs')
+const { List } = require('./list.cjs')
 const { detectSignals, tolerateUncaught } = require('./shutdown.cjs')
 
 /** @typedef {import('./hold.cjs').Hold} Hold */
@@ -18,8 +19,8 @@ const suspendCheck = 1000
 const minSuspend = 20
 
 class Context {
-  /** @type {Set<Hold>} */
-  #holds = new Set()
+  /** @type {List<Hold>} */
+  #holds = new List()
   #suspendAlarm = new Alarm(() => this.#checkSuspend())
   #clockOffset = -Infinity // wall minus monotonic time, when the holds last set their alarms
   #pending = 0
@@ -120,19 +121,19 @@ class Context {
     })
   }
 
-  get holds() { return [...this.#holds] }
+  get holds() { return this.#holds.items() }
 
   /** @param {Hold} hold */
   add(hold) {
-    this.#holds.add(hold)
-    watchExit(this)
+    if (this.#holds.empty) watchExit(this)
+    hold.link = this.#holds.add(hold)
     if (!this.#suspendAlarm.pending) this.#suspendAlarm.set(monotonic() + suspendCheck)
   }
 
   /** The holds' alarms follow the monotonic clock, which may stop during a suspend. */
   #checkSuspend() {
     const { mono, wall } = now()
-    if (this.#holds.size) this.#suspendAlarm.set(mono + suspendCheck)
+    if (!this.#holds.empty) this.#suspendAlarm.set(mono + suspendCheck)
     if (wall - mono < this.#clockOffset + minSuspend) return
     this.#clockOffset = wall - mono
     for (const hold of this.holds) hold.watch()
@@ -140,8 +141,8 @@ class Context {
 
   /** @param {Hold} hold */
   remove(hold) {
-    this.#holds.delete(hold)
-    if (!this.#holds.size) unwatchExit(this)
+    hold.link?.remove()
+    if (this.#holds.empty) unwatchExit(this)
   }
 
   /**
@@ -156,7 +157,7 @@ class Context {
   /** The client stays usable: AWS Lambda, for one, emits `beforeExit` between invocations. */
   onBeforeExit() {
     // A program that reacquires each lost lock would otherwise never exit.
-    const holds = [...this.#holds].filter(hold => !hold.reacquiredAtExit)
+    const holds = this.holds.filter(hold => !hold.reacquiredAtExit)
     if (!holds.length) return
     const cause = new Error('the process has no work left (beforeExit)')
     for (const hold of holds) hold.invalidate(cause)
@@ -172,7 +173,7 @@ class Context {
 
   /** No request can be sent during `exit`, so the locks expire after their TTL. */
   onExit() {
-    for (const hold of [...this.#holds]) hold.lose(new Error('the process is exiting'))
+    for (const hold of this.holds) hold.lose(new Error('the process is exiting'))
   }
 
   close() {
@@ -191,7 +192,7 @@ class Context {
     this.#stopListening()
     this.#stopDetecting?.()
     this.#closing.abort(reason)
-    this.#revoke([...this.#holds], reason)
+    this.#revoke(this.holds, reason)
     return this.#closed
   }
 

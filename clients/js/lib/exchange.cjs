@@ -31,6 +31,8 @@ class Exchange {
   heardAt = 0
   /** The request ends at this time, whatever its attempts allow. */
   limit = Infinity
+  /** Of the operations, in bytes. */
+  meanSize = 0
   slowAfter = slowAfter
   slow = false
   interrupted = false

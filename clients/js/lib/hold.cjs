@@ -66,6 +66,8 @@ class Hold {
   /** @type {string | undefined} why the job failed, for the release to report */
   failure
   reacquiredAtExit = false
+  /** @type {{ remove(): void } | undefined} in the client's list of holds */
+  link
 
   /**
    * @param {import('./context.cjs').Context} context

@@ -33,8 +33,8 @@ const afterRenewals = 2 ** 50 // exceeds every monotonic time
 class Lane {
   /** @type {Heap<Operation>} */
   queue = new Heap()
-  /** @type {Map<Exchange, number>} the requests in flight, and the mean size of their operations */
-  active = new Map()
+  /** @type {Exchange[]} the requests in flight */
+  active = []
 
   /** @param {number} connections @param {number} minBatch @param {number} batch */
   constructor(connections, minBatch, batch) {
@@ -57,10 +57,16 @@ class Lane {
     }
   }
 
-  get full() { return this.active.size >= this.connections }
+  /** @param {Exchange} exchange that no longer counts against the lane */
+  remove(exchange) {
+    const index = this.active.indexOf(exchange)
+    if (index >= 0) this.active.splice(index, 1)
+  }
+
+  get full() { return this.active.length >= this.connections }
 
   get hasFew() {
-    return this.queue.size === 1 || this.queue.size + this.active.size <= fewOperations
+    return this.queue.size === 1 || this.queue.size + this.active.length <= fewOperations
   }
 }
 
@@ -130,7 +136,7 @@ class Lanes {
   #schedule() {
     if (this.#scheduled) return
     this.#scheduled = true
-    const busy = this.#concurrent || this.#urgent.active.size || this.#ordinary.active.size
+    const busy = this.#concurrent || this.#urgent.active.length || this.#ordinary.active.length
     if (busy) setImmediate(this.#dispatch)
     else Promise.resolve().then(this.#dispatch)
   }
@@ -157,7 +163,7 @@ class Lanes {
       first.enter(parked.queue)
       return true
     }
-    const mayPark = parked.active.size < parked.connections / 2 && !parked.queue.size
+    const mayPark = parked.active.length < parked.connections / 2 && !parked.queue.size
     if (shortWait && shareable && mayPark && lane.hasFew && !first.farBehind) {
       this.#start(lane, parked, false)
       return true
@@ -171,8 +177,8 @@ class Lanes {
   /** @param {Lane} lane @returns {boolean} whether it may use a connection of the parked lane */
   #mayBorrow(lane) {
     if (lane === this.#parked) return false
-    let free = this.#parked.connections - this.#parked.active.size
-    for (const each of this.#all) free -= Math.max(0, each.active.size - each.connections)
+    let free = this.#parked.connections - this.#parked.active.length
+    for (const each of this.#all) free -= Math.max(0, each.active.length - each.connections)
     return free > 0
   }
 
@@ -180,10 +186,10 @@ class Lanes {
   #mayGrow(first) {
     const { active } = this.#urgent
     const { connections, endpoints } = this.#transport
-    if (!first.urgent || active.size >= maxPlainRenewals) return false
+    if (!first.urgent || active.length >= maxPlainRenewals) return false
     if (!first.overdue) return connections.hasExtra && endpoints[first.node].pool.idle.length > 0
     let handshakes = 0
-    for (const { connection } of active.keys()) if (!connection?.ready) handshakes++
+    for (const { connection } of active) if (!connection?.ready) handshakes++
     connections.allowExtra(maxPlainRenewals)
     return handshakes < maxHandshakes
   }
@@ -211,7 +217,8 @@ class Lanes {
       ? new SharedExchange(endpoints[node], binding.current, attempts, routes[node], lane)
       : new PlainExchange(endpoints[node], binding.current, attempts)
     this.#concurrent = shared
-    lane.active.set(exchange, bytes / attempts.length)
+    lane.active.push(exchange)
+    exchange.meanSize = bytes / attempts.length
     exchange.onSlow = monitors[node].watch
     exchange.onEnd = () => this.#onEnd(lane, exchange)
     exchange.run()
@@ -219,7 +226,7 @@ class Lanes {
 
   /** @param {Lane} lane @param {Exchange} exchange */
   #onEnd(lane, exchange) {
-    lane.active.delete(exchange)
+    lane.remove(exchange)
     const batched = exchange.attempts.length > 1 && exchange.sentAt < Infinity
     if (batched && lane !== this.#parked) lane.adaptBatch(exchange)
     if (this.#all.some(({ queue }) => queue.size)) this.#schedule()
@@ -230,7 +237,7 @@ class Lanes {
   /** The delay grows with the number of operations that a merge would resend. */
   #parkedDelay() {
     if (this.#parkedBlocked) return parkedDelay / 2
-    const sizes = [...this.#parked.active.keys()].map(({ wanted }) => wanted)
+    const sizes = this.#parked.active.map(({ wanted }) => wanted)
     return Math.min(Math.max(parkedDelay, Math.min(...sizes)), maxParkedDelay)
   }
 
@@ -245,13 +252,12 @@ class Lanes {
   }
 
   #exemptOldRequests() {
-    const { active } = this.#parked
     const { connections, health } = this.#transport
-    for (const exchange of active.keys()) {
+    for (const exchange of [...this.#parked.active]) {
       // A free lock returns its connection within the delay, but a queued wait does not.
       const delay = exchange.attempts[0].idle ? 0 : parkedDelay
       if (!exchange.connection || monotonic() - exchange.sentAt < delay) continue
-      active.delete(exchange)
+      this.#parked.remove(exchange)
       connections.exempt(exchange.connection)
       if (!health.failure) health.onResponse() // such a node confirms no wait
     }
@@ -263,9 +269,8 @@ class Lanes {
    */
   #mergeSmallRequests() {
     const { queue, active, batch } = this.#parked
-    const small = [...active]
-      .filter(([{ wanted }, size]) => Math.max(wanted / batch, wanted * size / maxBytes) < 3 / 4)
-      .map(([exchange]) => exchange)
+    const small = active
+      .filter(({ wanted, meanSize }) => wanted * Math.max(1 / batch, meanSize / maxBytes) < 3 / 4)
       .sort((a, b) => a.wanted - b.wanted)
     if (!small.length) {
       while (queue.size) queue.first.overflow()

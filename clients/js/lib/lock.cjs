@@ -2,7 +2,7 @@
 
 'use strict'
 
-const { offAbort, onAbort } = require('./abort.cjs')
+const { onAbort } = require('./abort.cjs')
 const { checkFunction } = require('./arguments.cjs')
 const { util: { inspect } } = require('./builtins.cjs').builtins
 const { causedBy, hasCode, warn } = require('./errors.cjs')
@@ -77,13 +77,12 @@ class Lock {
  */
 async function runHeld(hold, callerSignal, fn) {
   let { signal } = hold
-  let unlink = () => {}
+  let subscription
   if (callerSignal) {
     const controller = pollingController({ poll: () => hold.remaining() && callerSignal.aborted })
     const forward = () => controller.abort(callerSignal.reason)
     hold.signal.addEventListener('abort', () => controller.abort(hold.ended))
-    onAbort(callerSignal, forward)
-    unlink = () => offAbort(callerSignal, forward)
+    subscription = onAbort(callerSignal, forward)
     signal = controller.signal
   }
   hold.ref() // the function may wait for nothing but its signal
@@ -95,7 +94,7 @@ async function runHeld(hold, callerSignal, fn) {
     // Node's APIs wrap the reason in an AbortError; callers expect the LockLost.
     throw hold.lost && err?.name === 'AbortError' && causedBy(err, hold.ended) ? hold.ended : err
   } finally {
-    unlink()
+    subscription?.remove()
   }
 }
 

@@ -3,7 +3,7 @@
 
 'use strict'
 
-const { offAbort, onAbort, throwIfAborted } = require('./abort.cjs')
+const { onAbort, throwIfAborted } = require('./abort.cjs')
 const { Alarm } = require('./alarm.cjs')
 const { Attempt, displaced, routeBlocked, routeBusy, stillQueued } = require('./attempt.cjs')
 const { monotonic, now, refProcess, unrefProcess } = require('./clock.cjs')
@@ -19,8 +19,8 @@ const { sharedSize } = require('./shared.cjs')
 const minPollInterval = 100
 const queueRecheck = 100
 
-/** @type {readonly import('./abort.cjs').Signal[]} */
-const noSignals = []
+/** @type {readonly never[]} */
+const none = []
 const ignore = () => {}
 
 class Operation {
@@ -45,6 +45,8 @@ class Operation {
   #backlogged = false // the operation has missed a dispatch
   /** @type {Alarm | undefined} ends a pause, or checks the time limits in a queue */
   #alarm
+  /** @type {readonly import('./abort.cjs').Subscription[]} */
+  #subscriptions = none
   #ended = false
   /** @type {(response: Response) => void} */
   #resolve = ignore
@@ -66,7 +68,7 @@ class Operation {
     this.#transport = transport
     this.#method = method
     this.#request = request
-    this.#signals = request.signals ?? noSignals
+    this.#signals = request.signals ?? none
     this.#delivery = new Delivery(transport, path, request)
     this.path = path
     this.waits = Boolean(request.wait)
@@ -113,7 +115,7 @@ class Operation {
       this.#resolve = resolve
       this.#reject = reject
       if (!this.#request.background) refProcess()
-      for (const signal of this.#signals) onAbort(signal, this.#abort)
+      this.#subscriptions = this.#signals.map(signal => onAbort(signal, () => this.#abort()))
       this.#submit()
     })
   }
@@ -290,7 +292,8 @@ class Operation {
     }
   }
 
-  #abort = () => {
+  #abort() {
+    if (this.#ended) return
     if (this.#attempt?.sent) this.#delivery.attempts.sent = true
     this.#attempt?.cancel()
     this.#fail(this.#signals.find(signal => signal.aborted)?.reason)
@@ -314,7 +317,7 @@ class Operation {
     this.#ended = true
     this.#delivery.ended = true
     this.#transport.lanes.remove(this)
-    for (const signal of this.#signals) offAbort(signal, this.#abort)
+    for (const subscription of this.#subscriptions) subscription.remove()
     if (!this.#request.background) unrefProcess()
   }
 }
