@@ -26,7 +26,7 @@ const maxBatch = 256
 const parkedDelay = 50
 const maxParkedDelay = 250
 const maxPlainRenewals = 256
-const maxHandshakes = 8 // for those renewals
+const maxHandshakes = 16 // for those renewals
 const maxWaitersPerName = 1000
 const afterRenewals = 2 ** 50 // exceeds every monotonic time
 
@@ -187,11 +187,16 @@ class Lanes {
     const { active } = this.#urgent
     const { connections, endpoints } = this.#transport
     if (!first.urgent || active.length >= maxPlainRenewals) return false
-    if (!first.overdue) return connections.hasExtra && endpoints[first.node].pool.idle.length > 0
-    let handshakes = 0
-    for (const { connection } of active) if (!connection?.ready) handshakes++
+    const { overdue } = first
+    if (!overdue && !connections.hasExtra) return false
     connections.allowExtra(maxPlainRenewals)
-    return handshakes < maxHandshakes
+    let idle = endpoints[first.node].pool.idle.length
+    let handshakes = 0
+    for (const { connection } of active) {
+      if (!connection) idle-- // the exchange is about to acquire one
+      else if (!connection.ready) handshakes++
+    }
+    return idle > 0 || overdue && handshakes - idle < maxHandshakes
   }
 
   /**
