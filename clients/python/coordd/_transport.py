@@ -43,7 +43,7 @@ _POLL_SHARE = 0.8  # of that silence: the response must arrive before the attemp
 _POLL_OVERTIME = 0.4  # the cluster usually reports the end of a wait sooner
 _MAX_SHARED_PATH = 4096
 _SHARED = ("/locks/", "/elections/", "/jobs/", "/sequences/", "/ids")
-_encode_json = json.JSONEncoder(check_circular=False, separators=(",", ":")).encode
+_encode_json = json.JSONEncoder(check_circular=False).encode
 _NAMED = ("/locks/", "/elections/", "/jobs/", "/sequences/")
 
 
