@@ -16,6 +16,8 @@ const { decodeUTF8, parseJSON } = require('./response.cjs')
 /** @typedef {import('./connection.cjs').Connection} Connection */
 
 const slowAfter = 200
+const minStall = 100
+const maxStallGrace = 250
 const timeoutStep = 10 // limits the scans of a request whose attempts expire one after another
 
 class Exchange {
@@ -23,6 +25,7 @@ class Exchange {
   #start = 0 // of the current step
   #lookingUp = false
   #avoided = false
+  #stalled = false
 
   began = monotonic()
   /** When the request was written to its connection; Infinity until then. */
@@ -343,6 +346,12 @@ class Exchange {
       this.onSlow?.(this)
     }
     const expired = this.attempts.filter(attempt => this.#deadline(attempt) <= time)
+    const stall = time - this.#alarm.rank
+    if (expired.length && stall > minStall && !this.#stalled) {
+      this.#stalled = true // the stall may have delayed a handshake, or the rest of the request
+      this.setAlarm(time + Math.min(stall, maxStallGrace))
+      return
+    }
     if (time >= this.limit || expired.length && expired.length === this.wanted) {
       this.connection?.close(attemptTimedOut)
       return
