@@ -1,8 +1,8 @@
 """Bounds the connections of a client. The JavaScript client follows the same rules.
 
-A few threads send their requests themselves. All other operations queue in three lanes, each with
-its own connections, so waits delay no call, and calls delay no renewal. The operations that have
-queued while a lane was busy share its next request.
+A few threads send their requests themselves. All other operations queue in lanes, each with its
+own connections, so waits delay no call, and calls delay no release or renewal. The operations that
+have queued while a lane was busy share its next request.
 
 A request cannot grow once it is sent. If waits occupy all of PARKED, the smallest requests are
 closed, and their operations are resent together with the new ones. Their keys keep their places.
@@ -19,18 +19,19 @@ from typing import Any, Optional, Union
 
 from ._errors import CoorddError, closed_error
 from ._monitor import is_alive
-from ._node import TIMED_OUT, NoResponse
-from ._operation import ORDINARY, PARKED, Backlog, Operation, Ticket
+from ._node import MAX_SPARE, TIMED_OUT, NoResponse
+from ._operation import ORDINARY, PARKED, RENEWALS, Backlog, Operation, Ticket
 from ._runner import NoThread, Runner, current_runner
 from ._runtime import Flag, in_native_pool, in_uwsgi_master
 from ._shared import MAX_BODY, Route, SharedRequest, SharingTransport, encode
 from ._steps import WHICH_RUNNER, Steps, Wait
 from ._time import monotonic
 
-# With the six connections of URGENT and ORDINARY and the probes, a client has at most 32.
+# With the eight connections of the other lanes and the probes, a client has at most 32.
 _DIRECT = 16  # connections of threads that send their own requests
-_DIRECT_AND_PARKED = 20
-_UNSHARED = (22, 16, 16)  # without the route, a lane grows while all together have fewer
+_DIRECT_AND_PARKED = 19
+_UNSHARED = (22, 18, 16, 16)  # without the route, a lane grows while all together have fewer
+_HANDSHAKES = 16  # of spare connections, at a time
 _ROUTE_RETRY = 30.0
 _STRIKES = 3  # suspect requests in a row that count as a blocked route
 _MERGE_AFTER = 0.05
@@ -73,7 +74,8 @@ class Lanes:
     def __init__(self, transport: SharingTransport) -> None:
         self.runner = Runner()
         self._transport = transport
-        self._lanes = (_Lane(3, 128), _Lane(3, 128), _Lane(10, 1024))
+        # A node rejects a login's requests beyond 1,024 in flight, other than renewals.
+        self._lanes = (_Lane(3, 512), _Lane(2, 128), _Lane(3, 128), _Lane(10, 1024))
         self._direct: dict[Operation, None] = {}
         self._order = itertools.count()
         self._changed: Optional[Flag] = None  # None unless the dispatcher runs
@@ -168,7 +170,7 @@ class Lanes:
         parked = self._lanes[PARKED]
         while (ticket := lane.head()) is not None:
             unshared = monotonic() < self._unshared_until
-            limit = self._unshared_limit(lane) if unshared else self._limit(lane)
+            limit = self._unshared_limit(lane, ticket) if unshared else self._limit(lane)
             if len(lane.requests) >= limit or any(request.evicted for request in lane.requests):
                 return
             # Half of the connections stay free for a burst.
@@ -190,12 +192,19 @@ class Lanes:
     def _limit(self, lane: _Lane) -> int:
         return min(lane.connections, _DIRECT_AND_PARKED - min(len(self._direct), _DIRECT))
 
-    def _unshared_limit(self, lane: _Lane) -> int:
+    def _unshared_limit(self, lane: _Lane, head: Ticket) -> int:
         """The remaining shared requests do not count, because they may last for a long time."""
         plain = [sum(isinstance(request, _PlainRequest) for request in each.requests)
                  for each in self._lanes]
         index = self._lanes.index(lane)
         room = max(_UNSHARED[index] - sum(plain) - len(self._direct), 2 - plain[index])
+        if room <= 0 and index == RENEWALS:
+            now = monotonic()
+            if now - head.since > (head.operation.queue_end() - head.since) / 4:
+                self._transport.spare_until = now + _ROUTE_RETRY
+            if now < self._transport.spare_until:
+                connecting = sum(not request.attempt.call.sent for request in lane.requests)
+                room = min(MAX_SPARE - plain[index], _HANDSHAKES - connecting)
         return len(lane.requests) + room
 
     @staticmethod
@@ -209,6 +218,8 @@ class Lanes:
     def _send_plain(self, lane: _Lane, request: _PlainRequest, ticket: Ticket) -> Steps[None]:
         if lane is self._lanes[PARKED]:
             request.attempt.on_sent = functools.partial(self._pace, request)
+        elif lane.queue:
+            request.attempt.on_sent = self._signal
         try:
             result = yield from ticket.operation.exchange()
             ticket.carrier = None

@@ -30,6 +30,9 @@ Json = dict[str, Any]
 CONNECT_TIMEOUT = 2.0
 TIMED_OUT = "the request timed out"
 _MAX_OPEN = 28  # idle connections are closed to keep a client within this number
+# A node delays a renewal by up to 0.1 s. Without shared requests, thousands of holds therefore need
+# more connections, which the client keeps for as long as it would otherwise lose locks.
+MAX_SPARE = 256
 _decode_json = json.JSONDecoder().decode
 _PATH_SAFE = "/%:@!$&'()*+,;="
 
@@ -85,6 +88,7 @@ class Sender(Protocol):
     binding: Binding
     nodes: list[Node]
     header_lines: str
+    spare_until: float
 
     def lookup(self, cluster: Cluster) -> Message: ...
 
@@ -392,7 +396,8 @@ class Node:
             conn.close()
 
     def _finish(self, conn: Connection, pool: list[Connection], reusable: bool) -> None:
-        if reusable and conn.reusable and len(pool) < _MAX_OPEN and not in_native_pool():
+        has_room = len(pool) < _MAX_OPEN or len(pool) < self._max_open()
+        if reusable and conn.reusable and has_room and not in_native_pool():
             pool.append(conn)
             if self._closed:
                 _drain(pool)
@@ -444,10 +449,13 @@ class Node:
                           + conn.certificate_problem)
         return status
 
+    def _max_open(self) -> int:
+        return _MAX_OPEN + MAX_SPARE if monotonic() < self.sender.spare_until else _MAX_OPEN
+
     def _make_room(self) -> None:
         """Closes idle connections, at any node, that a new one would put above the limit."""
         nodes = self.sender.nodes
-        excess = sum(len(node._pool()) + len(node._calls) for node in nodes) - _MAX_OPEN
+        excess = sum(len(node._pool()) + len(node._calls) for node in nodes) - self._max_open()
         for node in nodes:
             while excess > 0 and (conn := _pop(node._pool())) is not None:
                 conn.close()

@@ -11,7 +11,7 @@ from ._node import Message, Node
 from ._runtime import Flag
 from ._steps import Steps
 
-URGENT, ORDINARY, PARKED = range(3)
+RENEWALS, URGENT, ORDINARY, PARKED = range(4)
 
 
 class Backlog(socket.timeout):

@@ -25,6 +25,7 @@ T = TypeVar("T")
 # A turn is short, so that a burst of calls delays no renewal and no notice of a loss.
 _NEW_PER_TURN = 256
 _STEPS_PER_TURN = 1024
+_JOIN_CHECK = 5.0  # only a fork leaves a joined routine unfinished
 # A forked child would share an epoll object with its parent.
 _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
@@ -169,7 +170,7 @@ class Runner:
         routine = _Joined(steps)
         try:
             started = self.start(routine)
-            while started and not (yield Wait(routine.done, POLL)):
+            while started and not (yield Wait(routine.done, _JOIN_CHECK)):
                 call.check()
         except BaseException:
             call.cancel()

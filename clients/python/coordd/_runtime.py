@@ -321,19 +321,19 @@ class Flag:
                     reraise_interrupt(err)
 
     def wait(self, timeout: float = math.inf) -> bool:
-        end = monotonic() + timeout
+        start = monotonic()
         while not self.is_set:
-            left = end - monotonic()
-            if left <= 0:
+            waited = monotonic() - start
+            if waited >= timeout:
                 return False
-            self._block(min(left, POLL))
+            self._block(min(timeout - waited, POLL), waited)
         return True
 
-    def _block(self, timeout: float) -> None:
+    def _block(self, timeout: float, waited: float) -> None:
         waiter = threading.Lock()
         native = type(waiter).__module__ == "_thread"
         if native and green_sockets():  # threads are not patched: a lock would block all greenlets
-            time.sleep(min(timeout, 0.005))
+            time.sleep(min(timeout, max(0.005, waited / 4)))  # thousands may poll
             return
         waiter.acquire()
         try:

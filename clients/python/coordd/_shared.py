@@ -11,7 +11,7 @@ from ._attempt import Attempt, Call
 from ._errors import CoorddError
 from ._http import Connection
 from ._node import FAILURES, BadResponse, Message, Node, Reader, decode
-from ._operation import URGENT, Ticket
+from ._operation import RENEWALS, URGENT, Ticket
 from ._steps import Steps
 from ._time import monotonic
 
@@ -21,7 +21,9 @@ _AT_ONCE = 0.1
 
 
 class SharingTransport(Protocol):
-    """What a shared request needs from its client."""
+    """What the lanes need from their client."""
+
+    spare_until: float
 
     def attempt(self, call: Call, node: Node, connect_timeout: float,
                 response_timeout: float) -> Attempt: ...
@@ -141,7 +143,7 @@ class SharedRequest:
             operation = ticket.operation
             if missing:
                 resend(ticket)
-            elif status == 429 and operation.lane == URGENT:  # a plain renewal never waits
+            elif status == 429 and operation.lane in (RENEWALS, URGENT):  # plain ones never wait
                 operation.call.unresolved -= 1
                 ticket.alone = True
                 resend(ticket)

@@ -18,7 +18,7 @@ from ._lanes import Lanes
 from ._monitor import Monitor
 from ._node import (CONNECT_TIMEOUT, FAILURES, Json, Latency, Message, Node, NoResponse, Queued,
                     interpret, is_definite)
-from ._operation import PARKED, URGENT, Backlog, Operation
+from ._operation import PARKED, RENEWALS, URGENT, Backlog, Operation
 from ._policy import Contact, ErrorClass, Retry, backoff_after, classify, throttle_pause
 from ._runner import Routine
 from ._runtime import Flag, delegate, green_threads, process, scheduler
@@ -60,6 +60,7 @@ class Transport:
         self._lanes: dict[tuple[object, ...], Lanes] = {}
         self.checks: dict[tuple[object, ...], _Check] = {}  # the latest of each process and node
         self.responded = 0.0  # when the cluster last decided on a request
+        self.spare_until = 0.0  # see MAX_SPARE
         self.current = 0  # modulo the number of nodes
         self.contact = Contact()
         self.compat = Compat()
@@ -155,7 +156,7 @@ class Transport:
         request = _Request(self, call, method, path, self.timeout if timeout is None else timeout,
                            retry, wait, ttl, lease, repeatable, optional)
         if urgent:
-            request.lane = URGENT
+            request.lane = RENEWALS if lease else URGENT
         return request.run(params, headers, parse)
 
 
@@ -196,7 +197,7 @@ class _Request(Operation):
                             else min(timeout / 3, transport.timeout))
         self.connect_timeout = self._min_connect_timeout()
         self.unresolved = call.unresolved  # before this request
-        self.rank = -1 / self.end if lease else start  # renewals first, by the end of their lease
+        self.rank = self.end if lease else start
         self.shareable = repeatable and path.startswith(_SHARED) and len(path) <= _MAX_SHARED_PATH
         if wait:
             self.long = True

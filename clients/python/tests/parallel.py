@@ -5,6 +5,7 @@
 
 import argparse
 import concurrent.futures
+import faulthandler
 import io
 import multiprocessing
 import sys
@@ -15,7 +16,8 @@ import unittest
 from cluster import HERE
 
 # These modules have the longest tests, which would otherwise end long after the others.
-SLOW_MODULES = ("test_hosts.", "test_faults.", "test_process.")
+SLOW_MODULES = ("test_hosts.", "test_faults.", "test_process.", "test_scale.")
+HUNG = 600  # a test that lasts longer fails the run, with the stacks of its threads
 
 
 class Result(typing.NamedTuple):
@@ -52,7 +54,9 @@ def discover(patterns: typing.Optional[list[str]]) -> list[str]:
 def run(name: str) -> Result:
     report, start = io.StringIO(), time.monotonic()
     runner = unittest.TextTestRunner(report, verbosity=0, buffer=True, warnings="default")
+    faulthandler.dump_traceback_later(HUNG, exit=True)
     result = runner.run(unittest.defaultTestLoader.loadTestsFromName(name))
+    faulthandler.cancel_dump_traceback_later()
     return Result(result.wasSuccessful(), result.testsRun, len(result.skipped),
                   time.monotonic() - start, report.getvalue())
 

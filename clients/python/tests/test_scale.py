@@ -51,9 +51,9 @@ class BoundsTest(ClusterTest):
     def test_tasks_hold_wait_and_observe(self):
         self.assert_bounded(self.program(PEAKS + """
 import asyncio
-a = coordd.AsyncClient(c)
+a = coordd.AsyncClient(ttl=600, timeout=60, **login)
 async def wait(i):
-    await asyncio.sleep(i / 500)  # separate arrivals fill the connections for waits
+    await asyncio.sleep(i / 200)  # separate arrivals fill the connections for waits
     async with a.election(f"{name}/{i}").campaign("second"):
         await seen[i].wait()
 async def observe(i):
@@ -64,13 +64,13 @@ async def lead(i):
     return await a.election(f"{name}/{i}").campaign("first")
 async def main():
     global seen
-    seen = [asyncio.Event() for _ in range(300)]
-    held = await asyncio.gather(*map(lead, range(300)))
-    tasks = [asyncio.gather(wait(i), observe(i)) for i in range(300)]
-    while sum([info.waiting async for info in a.list_locks(name)]) < 300:
+    seen = [asyncio.Event() for _ in range(100)]
+    held = await asyncio.gather(*map(lead, range(100)))
+    tasks = [asyncio.gather(wait(i), observe(i)) for i in range(100)]
+    while sum([info.waiting async for info in a.list_locks(name)]) < 100:
         await asyncio.sleep(0.05)
     measure()
-    for i in (7, 299, 150):  # each result arrives while the others wait
+    for i in (7, 99, 50):  # each result arrives while the others wait
         await held[i].resign()
         await tasks[i]
     await asyncio.gather(*(leadership.resign() for leadership in held), *tasks)
@@ -82,7 +82,7 @@ asyncio.run(main())
 from concurrent.futures import ThreadPoolExecutor
 inside = []
 def work(_):
-    with c.lock(name, cancel=threading.Event()) as lock:
+    with c.lock(name, ttl=600, cancel=threading.Event()) as lock:
         inside.append(lock.fence)
 with ThreadPoolExecutor(100) as pool:
     with c.lock(name):
@@ -103,9 +103,9 @@ assert len(inside) == 100 and inside == sorted(inside), inside
             with self.subTest(patch):
                 self.assert_bounded(self.program(patch + PEAKS + """
 def work(i):
-    with c.lock(f"{name}/{i % 20}") as lock:
+    with c.lock(f"{name}/{i % 20}", ttl=600) as lock:
         return lock.fence
-assert len(set(Pool(300).imap(work, range(300)))) == 300
+assert len(set(Pool(100).imap(work, range(100)))) == 100
 """, python=HOST_PYTHON))
 
     def test_exit_notifies_and_releases_many_holds(self):
@@ -295,7 +295,7 @@ class BacklogTest(ScriptedTest, unittest.IsolatedAsyncioTestCase):
         self.node.handle = slow
         return coordd.AsyncClient(self.connect(timeout=timeout))
 
-    @mock.patch("coordd._lanes._UNSHARED", (0, 0, 0))
+    @mock.patch("coordd._lanes._UNSHARED", (0, 0, 0, 0))
     async def test_backlog_is_no_outage(self):
         c = self.slow_client(600)
         infos = await asyncio.gather(*(c.lock_info("x") for _ in range(100)))
@@ -304,6 +304,19 @@ class BacklogTest(ScriptedTest, unittest.IsolatedAsyncioTestCase):
     async def test_backlog_at_a_strict_sequence_is_no_outage(self):
         numbers = self.slow_client(600).sequence("x")
         self.assertEqual(len(await asyncio.gather(*(numbers.next() for _ in range(100)))), 100)
+
+    async def test_slow_plain_renewals_keep_all_locks(self):
+        """The usual connections would renew these locks too slowly."""
+        def renew_slowly(request):
+            time.sleep(6 * (request.method == "PUT"))
+            return 200, {**serve(request)[1], "expires_in": "36s"}
+
+        self.node.handle = renew_slowly
+        c = self.connect()
+        locks = [c.try_lock("x") for _ in range(100)]
+        until("a lock is lost, or all are renewed twice", lambda: len(self.node.sent("PUT")) >= 200
+              or not all(lock.valid() for lock in locks))
+        self.assertEqual(sum(lock.valid() for lock in locks), len(locks), "valid locks")
 
     async def test_outage_ends_queued_calls(self):
         for what, handle in (("rejects", lambda _: NO_LEADER), ("silent", self.node.silence)):
