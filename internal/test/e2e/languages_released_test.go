@@ -177,7 +177,20 @@ var timingExceptions = map[string][]testException{"0.3.0": {frozenTimeWarning}, 
 		"js/test/job_records.test.mjs", "a warning is printed once by default", backfillWarning,
 		"output.match(/COORDD_JOB/g)", "output.match(/COORDD_JOB(?!.*the job runs, but may)/g)",
 	},
+}, "0.5.0": {
+	{
+		"js/test/job_records.test.mjs", "every failure has its reason", renewsSlowGrant,
+		"const untilLost = signal => new Promise(resolve => signal.addEventListener('abort', resolve))",
+		"let running = false\n" +
+			"const untilLost = signal => new Promise(resolve => { running = true; signal.addEventListener('abort', resolve) })",
+	},
+	{
+		"js/test/job_records.test.mjs", "every failure has its reason", renewsSlowGrant,
+		"const shortLease = request => request", "const shortLease = request => running && request",
+	},
 }}
+
+const renewsSlowGrant = "on a busy machine, the client renews a slow grant before it starts the job"
 
 const backfillWarning = "a start without elapsed gets a warning if its key is older than the retention"
 
