@@ -138,7 +138,8 @@ class Acquisition {
     const first = exitReleases
       ? this.#withinLimit(exitReleases).then(() => this.#request())
       : this.#request()
-    return first.then(() => this.#finish(first), () => this.#finish(first))
+    const finish = () => this.#finish(first)
+    return first.then(finish, finish)
   }
 
   /** @param {Promise<Response>} first @returns {Promise<T>} */

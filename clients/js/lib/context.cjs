@@ -10,6 +10,7 @@ const { formatDuration } = require('./duration.cjs')
 const { CoorddError, isTemporary } = require('./errors.cjs')
 const { closeOnSignals, unwatchExit, watchExit } = require('./lifecycle.cjs')
 const { List } = require('./list.cjs')
+const { Renewals } = require('./renewals.cjs')
 const { detectSignals, tolerateUncaught } = require('./shutdown.cjs')
 
 /** @typedef {import('./hold.cjs').Hold} Hold */
@@ -40,6 +41,7 @@ class Context {
   /** Whether the running code is a reaction to the losses that `beforeExit` caused. */
   notifyingExit = false
   compat = new Compat()
+  renewals = new Renewals()
 
   /**
    * @param {import('./transport.cjs').Transport} transport

@@ -59,10 +59,10 @@ class Delivery {
   /**
    * @param {import('./transport.cjs').Transport} transport
    * @param {string} path @param {import('./transport.cjs').Request} request
+   * @param {number} began
    */
-  constructor(transport, path, request) {
+  constructor(transport, path, request, began) {
     const { timeout = transport.timeout, attemptTimeout = transport.timeout / 3 } = request
-    const began = monotonic()
     this.#transport = transport
     this.#path = path
     this.#request = request

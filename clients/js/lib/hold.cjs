@@ -37,9 +37,8 @@ class Hold {
   #context
   #target
   #cluster
-  #headers
-  /** @type {Record<string, string>} */
-  #releaseHeaders
+  #token
+  #spentKey
   #lease = new Lease()
   #length = 0 // of the lease, according to the last response
   #renewAfter = 0
@@ -47,8 +46,8 @@ class Hold {
   #controller
   /** @type {Cancellation | undefined} */
   #renewals
-  /** @type {((reason: LockLost) => void)[]} */
-  #revocationListeners = []
+  /** @type {((reason: LockLost) => void)[] | undefined} */
+  #revocationListeners
   /** @type {unknown} */
   #renewalError
   /** @type {Error | undefined} */
@@ -82,10 +81,8 @@ class Hold {
     this.#context = context
     this.#target = target
     this.#cluster = grant.cluster
-    this.#headers = { 'Coordd-Token': grant.value.token }
-    this.#releaseHeaders = spentKey // the cluster need not retain the result for a retry
-      ? { 'Coordd-Token': grant.value.token, 'Idempotency-Release': spentKey }
-      : this.#headers
+    this.#token = grant.value.token
+    this.#spentKey = spentKey
     this.#extend(grant)
   }
 
@@ -133,7 +130,7 @@ class Hold {
   /** @param {Request} request that the caller does not use again @returns {Promise<void>} */
   renew(request) {
     request.urgent = true
-    request.headers = this.#headers
+    request.headers = { 'Coordd-Token': this.#token }
     request.onlyIn = this.#cluster
     request.matches = document =>
       document.fence === String(this.fence) && milliseconds(document.expires_in) >= 0
@@ -150,21 +147,25 @@ class Hold {
     const left = this.remaining()
     if (!left) return
     const untilRenewal = left - (this.#length - this.#renewAfter)
-    if (untilRenewal <= 0 && !this.#renewing) this.#renewInBackground()
+    if (untilRenewal <= 0 && !this.#renewing) {
+      this.#renewing = true
+      this.#context.renewals.add(monotonic() + left, () => this.#renewInBackground())
+    }
     const delay = untilRenewal > 0 ? untilRenewal : Math.min(left, renewalRecheck)
     this.#alarm.set(monotonic() + delay + 1)
   }
 
   #renewInBackground() {
-    this.#renewing = true
-    this.#renewals ??= new Cancellation()
+    if (!this.remaining()) return Promise.resolve()
+    this.#renewals = new Cancellation()
     /** @param {unknown} err */
     const finish = err => {
       this.#renewalError = err
       this.#renewing = false
+      this.#renewals = undefined
       this.remaining()
     }
-    this.renew({
+    return this.renew({
       timeout: this.#length,
       attemptTimeout: this.#length / 4,
       leaseLeft: () => this.#lease.left(now()),
@@ -247,7 +248,13 @@ class Hold {
   }
 
   /** @returns {Request} what identifies the hold in a request that releases it */
-  get #identity() { return { headers: this.#releaseHeaders, onlyIn: this.#cluster, urgent: true } }
+  get #identity() {
+    /** @type {Record<string, string>} */
+    const headers = this.#spentKey // the cluster need not retain the result for a retry
+      ? { 'Coordd-Token': this.#token, 'Idempotency-Release': this.#spentKey }
+      : { 'Coordd-Token': this.#token }
+    return { headers, onlyIn: this.#cluster, urgent: true }
+  }
 
   async #sendFailure() {
     try {
@@ -275,12 +282,12 @@ class Hold {
       const loss = new LockLost(err.message, { code: 'NOT_HELD', cause: err })
       this.#ending = loss
       this.reported = false
-      for (const listener of this.#revocationListeners) Promise.resolve(loss).then(listener)
+      this.#revocationListeners?.forEach(listener => Promise.resolve(loss).then(listener))
     }
   }
 
   /** @param {(reason: LockLost) => void} listener called if the release reveals a loss */
-  onRevoked(listener) { this.#revocationListeners.push(listener) }
+  onRevoked(listener) { (this.#revocationListeners ??= []).push(listener) }
 
   /**
    * Ends the hold with a request that also releases the lock. If that request fails, an ordinary

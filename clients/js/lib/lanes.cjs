@@ -22,7 +22,7 @@ const { SharedExchange, maxBytes } = require('./shared.cjs')
 /** @typedef {import('./exchange.cjs').Exchange} Exchange */
 
 const fewOperations = 3 // so many concurrent operations of a lane use plain requests
-const maxBatch = 256
+const maxBatch = 128 // a node rejects a login's requests beyond 1,024 in flight
 const parkedDelay = 50
 const maxParkedDelay = 250
 const maxPlainRenewals = 256

@@ -28,7 +28,8 @@ class Operation {
   #method
   #request
   #signals
-  #delivery
+  /** @type {Delivery | undefined} */
+  #startedDelivery
   /** @type {string | undefined} */
   #body
   #size = 0 // known once the operation is the first of a queue
@@ -52,6 +53,7 @@ class Operation {
   #resolve = ignore
   /** @type {(err: unknown) => void} */
   #reject = ignore
+  #wake = () => this.#signals.some(signal => signal.aborted) ? this.#abort() : this.#onAlarm()
 
   rank = 0
   position = -1
@@ -69,12 +71,17 @@ class Operation {
     this.#method = method
     this.#request = request
     this.#signals = request.signals ?? none
-    this.#delivery = new Delivery(transport, path, request)
     this.path = path
     this.waits = Boolean(request.wait)
     this.urgent = Boolean(request.urgent)
     /** The next attempt is a long poll or a stream. */
     this.parks = Boolean(request.stream)
+  }
+
+  /** Created on demand, because a backlog of thousands determines the size of the heap. */
+  get #delivery() {
+    return this.#startedDelivery ??=
+      new Delivery(this.#transport, this.path, this.#request, this.#queuedAt)
   }
 
   /** The bytes that the next attempt needs in a shared request; Infinity if it cannot share one. */
@@ -115,7 +122,7 @@ class Operation {
       this.#resolve = resolve
       this.#reject = reject
       if (!this.#request.background) refProcess()
-      this.#subscriptions = this.#signals.map(signal => onAbort(signal, () => this.#abort()))
+      this.#subscriptions = this.#signals.map(signal => onAbort(signal, this.#wake))
       this.#submit()
     })
   }
@@ -149,9 +156,18 @@ class Operation {
   /** Enforces the time limits of an operation that a dispatch has left in its queue. */
   onBacklog() {
     if (!this.#queue || this.#backlogged) return
-    this.#discountQueue(monotonic())
+    const time = monotonic()
+    if (this.#startedDelivery) {
+      this.#discountQueue(time)
+      this.#scheduleCheck()
+    } else {
+      const { timeout } = this.#transport
+      const { policy, timeout: own = timeout } = this.#request
+      policy?.extend(time - this.#queuedAt)
+      this.#queuedAt = time
+      this.#setAlarm(Math.min(time + Math.min(timeout, own), policy?.limit ?? Infinity))
+    }
     this.#backlogged = true
-    this.#scheduleCheck()
   }
 
   /**
@@ -173,7 +189,7 @@ class Operation {
 
   /** @param {number} time */
   #setAlarm(time) {
-    this.#alarm ??= new Alarm(() => this.#onAlarm())
+    this.#alarm ??= new Alarm(this.#wake)
     this.#alarm.set(time)
   }
 
@@ -315,7 +331,7 @@ class Operation {
   #finish() {
     if (this.#ended) return
     this.#ended = true
-    this.#delivery.ended = true
+    if (this.#startedDelivery) this.#startedDelivery.ended = true
     this.#transport.lanes.remove(this)
     for (const subscription of this.#subscriptions) subscription.remove()
     if (!this.#request.background) unrefProcess()
