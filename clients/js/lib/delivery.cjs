@@ -18,6 +18,7 @@ const waitGrace = 1000 // how late the response to a wait may arrive
 const queuedAfter = 1000 // a node that has not rejected a wait by then has probably queued it
 const longestLogin = 10_000 // a busy node can need seconds to reject a password
 const healthyResponse = 500 // a healthy node needs less time for a request that does not wait
+const minRetry = 250 // a shorter retry would only leave the call's outcome unknown
 const recheckInterval = 60_000
 const minBackoff = 20
 const maxBackoff = 500
@@ -197,7 +198,7 @@ class Delivery {
       this.#attemptTimeout + (this.#wait ? this.#connectTimeout : 0),
       this.#patienceLeft(began),
       waitLeft + waitGrace,
-      this.#end - began,
+      Math.max(this.#end - began, this.retried && !this.policy.waits ? minRetry : 0),
       this.#leaseShare())
     if (!this.#wait) return { connect: response, response, silence: Infinity }
     const connect = Math.min(this.#connectTimeout, response)
