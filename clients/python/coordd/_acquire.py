@@ -15,7 +15,7 @@ from ._attempt import Call
 from ._cancel import cancel_on, checked_event
 from ._compat import WAIT_TIMEOUT
 from ._core import Core, State
-from ._errors import CoorddError, WaitTimeout, error
+from ._errors import CoorddError, WaitTimeout, wait_timeout
 from ._gate import Gate
 from ._hold import NO_NOTES, Grant, Hold, JobNotes
 from ._node import BadResponse, Json, expect
@@ -29,6 +29,7 @@ T = TypeVar("T")
 
 _MAX_WAIT = 3600.0  # of one request
 _IN_FLIGHT = 0.1  # a cancelled request may still arrive for this long; its withdrawal must follow
+_LATE_START = 0.5  # a later request could not end within the grace of its wait
 _MAX_WAITERS = 1000  # of one client in the cluster's queue for one name
 _TOKEN = re.compile(r"[\w.~+/=-]+", re.ASCII)  # it becomes a header
 
@@ -108,6 +109,18 @@ def acquire(core: Core, spec: Spec, call: Call, wrap: Callable[[Hold], T],
         raise
 
 
+def acquire_later(core: Core, spec: Spec, call: Call, wrap: Callable[[Hold], T]) -> Steps[T]:
+    """Like `acquire`, for work that queues before its first step. The wait begins now."""
+    retry = _wait_retry(core, spec) if spec.wait else None
+
+    def steps() -> Steps[T]:
+        if retry is not None and monotonic() > retry.end + _LATE_START:
+            raise wait_timeout(spec.name)
+        return (yield from acquire(core, spec, call, wrap, retry))
+
+    return steps() if retry else acquire(core, spec, call, wrap)
+
+
 def _wait_retry(core: Core, spec: Spec) -> Retry:
     compat = core.transport.compat
     end = math.inf if spec.wait is None else monotonic() + spec.wait
@@ -144,7 +157,7 @@ class _Acquirer:
             if turn is not None:
                 yield from call.wait(turn, retry.end - monotonic())
                 if not turn.is_set:
-                    raise error("WAIT_TIMEOUT", f"timed out waiting for lock {self.spec.name!r}")
+                    raise wait_timeout(self.spec.name)
             while True:
                 try:
                     wait = min(_MAX_WAIT, max(0.001, retry.end - monotonic()))

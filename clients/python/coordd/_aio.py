@@ -7,7 +7,7 @@ from typing import (TYPE_CHECKING, Any, Awaitable, Callable, Coroutine, Generato
                     Literal, Optional, TypeVar)
 
 from . import _args
-from ._acquire import Spec, acquire
+from ._acquire import Spec, acquire_later
 from ._attempt import Call
 from ._blocks import Blocks, Site
 from ._core import Core
@@ -255,7 +255,8 @@ def discard_hold(result: object) -> None:
 async def acquire_async(core: Core, spec: Spec, wrap: Callable[[Hold], L]) -> L:
     # The lock is built in the event loop: Python 3.9's asyncio.Event needs one.
     call = Call()
-    return wrap(await in_background(core, acquire(core, spec, call, unwrapped), call, discard_hold))
+    steps = acquire_later(core, spec, call, unwrapped)
+    return wrap(await in_background(core, steps, call, discard_hold))
 
 
 async def enter_block(blocks: Blocks[L], site: Site, acquiring: Callable[[], Awaitable[L]]) -> L:

@@ -88,3 +88,7 @@ def error(code: str, message: str, retryable: bool = False,
 
 def closed_error() -> CoorddError:
     return error("CLOSED", "the client is closed")
+
+
+def wait_timeout(name: str) -> CoorddError:
+    return error("WAIT_TIMEOUT", f"timed out waiting for lock {name!r}")

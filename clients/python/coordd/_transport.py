@@ -12,7 +12,7 @@ from typing import Any, Callable, Mapping, Optional, TypeVar, Union
 from ._attempt import Attempt, Call, reraise_foreign
 from ._cluster import Binding, Cluster, OtherCluster, Survey
 from ._compat import Compat
-from ._errors import CoorddError, error
+from ._errors import CoorddError, wait_timeout
 from ._failures import Failures
 from ._lanes import Lanes
 from ._monitor import Monitor
@@ -419,8 +419,7 @@ class _Request(Operation):
         self.failed_at = frozenset()
 
     def _wait_timeout(self) -> CoorddError:
-        name = urllib.parse.unquote(self.path.split("/")[2])
-        return error("WAIT_TIMEOUT", f"timed out waiting for lock {name!r}")
+        return wait_timeout(urllib.parse.unquote(self.path.split("/")[2]))
 
     def _settle(self) -> None:
         """Follows a response that ends the request."""

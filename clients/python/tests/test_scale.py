@@ -318,6 +318,21 @@ class BacklogTest(ScriptedTest, unittest.IsolatedAsyncioTestCase):
               or not all(lock.valid() for lock in locks))
         self.assertEqual(sum(lock.valid() for lock in locks), len(locks), "valid locks")
 
+    async def test_limit_of_a_wait_covers_the_time_before_its_turn(self):
+        c, resume = self.reached(), threading.Event()
+        self.addCleanup(resume.set)
+
+        def backlog():
+            yield from resume.wait() and ()
+
+        c._core.transport.start(backlog())
+        waiter = asyncio.ensure_future(coordd.AsyncClient(c).lock("x", wait=0.1))
+        await asyncio.wait([waiter], timeout=1)  # beyond the limit
+        resume.set()
+        with self.assertRaises(coordd.WaitTimeout):
+            await waiter
+        self.assertEqual(self.node.requests, [])
+
     async def test_outage_ends_queued_calls(self):
         for what, handle in (("rejects", lambda _: NO_LEADER), ("silent", self.node.silence)):
             with self.subTest(what):
