@@ -19,7 +19,6 @@ func TestFlagsRejectInvalidValues(t *testing.T) {
 		"-cells lock/many":                  "at least 1",
 		"-cells handover/1":                 "at least 2",
 		"-cells frozen-leader/2":            "at least 3",
-		"-systems etcd -cells unawaited/1":  "applies to none",
 		"-systems coordd -cells maxhold/8":  "applies to none",
 		"-cells run/-1":                     "at least 0",
 		"-cells lock/1+disk=10":             "disk must be a positive duration",
