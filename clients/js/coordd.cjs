@@ -17,6 +17,10 @@ const api = require('./lib/loader.cjs').load({
   vm: require('node:vm'),
 })
 
-const { connect, CoorddError, Denied, Locked, LockLost, NoLeader, WaitTimeout } = api
+const {
+  connect, connectFromEnv, CoorddError, Denied, Locked, LockLost, NoLeader, WaitTimeout,
+} = api
 
-module.exports = { connect, CoorddError, Denied, Locked, LockLost, NoLeader, WaitTimeout }
+module.exports = {
+  connect, connectFromEnv, CoorddError, Denied, Locked, LockLost, NoLeader, WaitTimeout,
+}

@@ -1,8 +1,8 @@
 /**
  * A client for coordd: locks, elections, run-once jobs and IDs.
  *
- *     import { connect } from 'coordd'
- *     const c = connect('http://127.0.0.1:8411')
+ *     import { connectFromEnv } from 'coordd'
+ *     const c = connectFromEnv()
  *     await c.withLock('orders/42', { wait: '10s' }, async (signal, lock) => {
  *       await work(lock.fence, { signal })
  *     })
@@ -37,7 +37,7 @@ export interface ConnectOptions {
   cert?: string
   /** The path of the certificate's key. Default: the key is in the file `cert`. */
   key?: string
-  /** Default: the user's own namespace, or `default`; never `$COORDD_NAMESPACE`. */
+  /** Default: the user's own namespace, or `default`. `connect` ignores `$COORDD_NAMESPACE`. */
   namespace?: string
   /** The holder's name that other clients see. Default: program, process ID and host. */
   owner?: string
@@ -316,6 +316,15 @@ export class NoLeader extends CoorddError {}
  * Its locks are then lost, and its waits fail with `WRONG_CLUSTER`.
  */
 export function connect(addresses?: Addresses, options?: ConnectOptions): ConnectedClient
+
+/**
+ * Like {@link connect}, but each undefined option comes from the command line's variable:
+ * `COORDD_HTTP_URL`, `COORDD_USER`, `COORDD_PASSWORD`, `COORDD_TLS_CA`, `COORDD_TLS_CERT`,
+ * `COORDD_TLS_KEY`, `COORDD_NAMESPACE`, `COORDD_TIMEOUT`, `COORDD_TTL` or `COORDD_OWNER`.
+ * Without variables, the client reaches `coordd dev`. An invalid variable throws a TypeError.
+ */
+export function connectFromEnv(
+  options?: ConnectOptions & { addresses?: Addresses | undefined }): ConnectedClient
 
 declare global {
   interface SymbolConstructor {

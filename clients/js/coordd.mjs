@@ -18,7 +18,9 @@ const api = loader.load({
   crypto, dns, events, fs, net, os, path, perfHooks, timers, tls, util, vm,
 })
 
-export const { connect, CoorddError, Denied, Locked, LockLost, NoLeader, WaitTimeout } = api
+export const {
+  connect, connectFromEnv, CoorddError, Denied, Locked, LockLost, NoLeader, WaitTimeout,
+} = api
 
 // Not part of the documented API: exported for the table of cases in clients/testdata.
 export const { Clocks, Lease, milliseconds } = api

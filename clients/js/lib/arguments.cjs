@@ -92,5 +92,6 @@ function parseAddresses(addresses = process.env.COORDD_HTTP_URL?.trim() || defau
 }
 
 module.exports = {
-  checkCount, checkFunction, checkOptions, checkSignal, encodeName, parseAddresses, rejectUnknown,
+  checkCount, checkFunction, checkOptions, checkSignal, defaultAddress, encodeName, parseAddresses,
+  rejectUnknown,
 }

@@ -10,6 +10,7 @@ const { os, path: { basename }, util: { inspect } } = require('./builtins.cjs').
 const { Context } = require('./context.cjs')
 const { parseDuration } = require('./duration.cjs')
 const { Election } = require('./election.cjs')
+const { readEnvironment } = require('./environment.cjs')
 const { Snowflake, sequenceSource, uuidSource } = require('./ids.cjs')
 const { once } = require('./job.cjs')
 const { Lock, runBlock } = require('./lock.cjs')
@@ -55,7 +56,7 @@ class Client {
   #snowflakes = new Map()
 
   /** @param {Addresses | undefined} addresses @param {ConnectOptions} options */
-  constructor(addresses, options) {
+  constructor(addresses, options, { fromEnvironment = false } = {}) {
     checkOptions(options)
     const {
       owner = defaultOwner(), ttl = 15, signals = [], user, password, ca, cert, key, namespace,
@@ -68,7 +69,7 @@ class Client {
     this.#context = new Context(transport, { owner, ttl: parseDuration('ttl', ttl), signals })
     this.#uuids = uuidSource(this.#context, 'uuid')
     this.#uuid7s = uuidSource(this.#context, 'uuid7')
-    checkNamespace(this.#context, namespace)
+    if (!fromEnvironment) checkNamespace(this.#context, namespace)
   }
 
   /**
@@ -218,4 +219,10 @@ class Client {
 /** @type {typeof import('../coordd.cjs').connect} */
 const connect = (addresses, options = {}) => new Client(addresses, options)
 
-module.exports = { connect }
+/** @type {typeof import('../coordd.cjs').connectFromEnv} */
+const connectFromEnv = (options = {}) => {
+  const { urls, settings } = readEnvironment(options)
+  return new Client(urls, settings, { fromEnvironment: true })
+}
+
+module.exports = { connect, connectFromEnv }

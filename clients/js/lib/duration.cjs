@@ -24,6 +24,16 @@ function parseText(text) {
   return consumed && consumed === text.length ? Number(`${total}e-6`) : NaN
 }
 
+/**
+ * Parses the syntax of the command line, which is that of Go's time.ParseDuration.
+ * @param {string} text @returns {number} NaN if the text is not a duration, or is negative
+ */
+function parseGoDuration(text) {
+  if (text.includes('d')) return NaN
+  // Go also accepts a plus sign, a point without a fraction, and the Greek letter mu.
+  return parseText(text.replace(/^\+|(?<=(?:^|[^\d.])\d+)\.(?![\d.])/g, '').replace(/\u03bc/g, 'u'))
+}
+
 /** @type {Set<string>} */
 const warned = new Set()
 const maxWarnings = 100
@@ -80,4 +90,4 @@ function milliseconds(text) {
   return Number(whole + fraction.padEnd(3, '0').slice(0, 3))
 }
 
-module.exports = { formatDuration, milliseconds, optionalDuration, parseDuration }
+module.exports = { formatDuration, milliseconds, optionalDuration, parseDuration, parseGoDuration }

@@ -11,10 +11,10 @@ const { builtins } = require('./builtins.cjs')
 /** @param {import('./builtins.cjs').Builtins} modules */
 function load(modules) {
   Object.assign(builtins, modules)
-  const { connect } = require('./client.cjs')
+  const { connect, connectFromEnv } = require('./client.cjs')
   const { milliseconds } = require('./duration.cjs')
   const { Clocks, Lease } = require('./lease.cjs')
-  return { ...require('./errors.cjs'), connect, Clocks, Lease, milliseconds }
+  return { ...require('./errors.cjs'), connect, connectFromEnv, Clocks, Lease, milliseconds }
 }
 
 module.exports = { load }

@@ -1,6 +1,6 @@
 // The warning for a COORDD_NAMESPACE that differs from the client's namespace.
 //
-// The client never follows the variable: during a rolling deploy, old and new processes would then
+// `connect` never follows the variable: during a rolling deploy, old and new processes would then
 // hold the same lock in different namespaces.
 
 'use strict'
@@ -9,7 +9,7 @@ const { util: { inspect } } = require('./builtins.cjs').builtins
 const { warn } = require('./errors.cjs')
 
 const remedy = 'the client ignores the variable, and namespaces share no locks, jobs or ' +
-  'sequences. Pass the same namespace to connect, or unset the variable'
+  'sequences. Pass the same namespace to connect, use connectFromEnv, or unset the variable'
 
 /**
  * Warns now, or after the first success if only the cluster knows the user's namespace.

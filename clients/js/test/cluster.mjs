@@ -99,6 +99,14 @@ export function implicitLogin({ addresses, login: { user, password, ca } }) {
   return { ...process.env, COORDD_HTTP_URL: urls.join(), ...ca && { NODE_EXTRA_CA_CERTS: ca } }
 }
 
+/** Returns the variables with which `connectFromEnv` reaches the nodes. */
+export const variables = ({ addresses, login: { user = '', password = '', ca = '' } }) => ({
+  COORDD_HTTP_URL: addresses.join(),
+  COORDD_USER: user,
+  COORDD_PASSWORD: password,
+  COORDD_TLS_CA: ca,
+})
+
 /** The source of an expression for the options in `$LOGIN`. */
 export const loginSource = 'JSON.parse(process.env.LOGIN)'
 
