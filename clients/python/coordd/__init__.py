@@ -2,7 +2,7 @@
 
     import coordd
 
-    with coordd.connect("http://127.0.0.1:8411") as c:
+    with coordd.connect_from_env() as c:
         with c.lock("orders/42", wait=10) as lock:
             for order in orders:
                 lock.check()  # raises LockLost before another holder can get the lock
@@ -10,7 +10,7 @@
 
 With asyncio, the same calls are awaited:
 
-    c = coordd.AsyncClient("http://127.0.0.1:8411")
+    c = coordd.AsyncClient(coordd.connect_from_env())
 
     async def handler():
         async with c.lock("orders/42", wait=10) as lock:
@@ -21,7 +21,7 @@ Durations are seconds or timedeltas. Threads, tasks and forked workers may share
 
 from ._aio import AsyncLock
 from ._client import (Addresses, AsyncClient, AsyncSequence, AsyncSnowflake, Client, Sequence,
-                      Snowflake, connect)
+                      Snowflake, connect, connect_from_env)
 from ._election import AsyncElection, AsyncLeadership, Election, Leadership
 from ._errors import Canceled, CoorddError, Denied, Locked, LockLost, NoLeader, WaitTimeout
 from ._info import Holder, LockInfo
@@ -34,7 +34,7 @@ from ._tls import Authority
 __version__ = "0.6.0"
 
 __all__ = [
-    "connect", "Client", "AsyncClient", "Addresses", "Authority",
+    "connect", "connect_from_env", "Client", "AsyncClient", "Addresses", "Authority",
     "Lock", "AsyncLock", "Mutex", "AsyncMutex", "LockInfo", "Holder",
     "Election", "AsyncElection", "Leadership", "AsyncLeadership", "Leader",
     "Job", "AsyncJob", "JobResult", "Mark",

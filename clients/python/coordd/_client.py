@@ -15,6 +15,7 @@ from ._args import Duration
 from ._attempt import Call
 from ._core import Core
 from ._election import AsyncElection, Election
+from ._env import DEFAULT_HOST, options_from_env
 from ._ids import Drawn, Range, Ranges, Source, snowflakes, uuid8
 from ._info import LockInfo, LockPages, lock_info
 from ._jobs import AsyncJob, Job, JobResult, Once, selector
@@ -29,8 +30,6 @@ from ._transport import Transport
 
 T = TypeVar("T")
 Addresses = Union[str, Iterable[str]]
-
-_DEFAULT_ADDRESS = "http://127.0.0.1:8411"
 
 
 def connect(addresses: Optional[Addresses] = None, user: Optional[str] = None,
@@ -54,6 +53,28 @@ def connect(addresses: Optional[Addresses] = None, user: Optional[str] = None,
     return Client(addresses, user, password, ca, namespace, owner, ttl, timeout, cert=cert, key=key)
 
 
+def connect_from_env(*, addresses: Optional[Addresses] = None, user: Optional[str] = None,
+                     password: Optional[str] = None, ca: Optional[Authority] = None,
+                     namespace: Optional[str] = None, owner: Optional[str] = None,
+                     ttl: Optional[Duration] = None, timeout: Optional[Duration] = None,
+                     cert: Optional[FilePath] = None, key: Optional[FilePath] = None) -> Client:
+    """Like `connect`, but the command line's variables provide each option that is None.
+
+    The variables are COORDD_HTTP_URL, COORDD_USER, COORDD_PASSWORD, COORDD_TLS_CA, COORDD_TLS_CERT,
+    COORDD_TLS_KEY, COORDD_NAMESPACE, COORDD_OWNER, COORDD_TTL and COORDD_TIMEOUT. An empty variable
+    is unset, and an invalid one raises ValueError. Without any, the client reaches `coordd dev`.
+
+    With asyncio, use `await`, `async with` or `AsyncClient(connect_from_env())`.
+    """
+    options = options_from_env(addresses=addresses, user=user, password=password, ca=ca,
+                               namespace=namespace, owner=owner, ttl=ttl, timeout=timeout,
+                               cert=cert, key=key)
+    client = Client.__new__(Client)
+    client._ignores_env = False
+    Client.__init__(client, **options)
+    return client
+
+
 class Client:
     """Acquires locks and generates IDs. Threads may share a client.
 
@@ -64,13 +85,15 @@ class Client:
     After a fork, the child can use the client, but has none of the parent's locks or numbers.
     """
 
+    _ignores_env = True
+
     def __init__(self, addresses: Optional[Addresses] = None, user: Optional[str] = None,
                  password: Optional[str] = None, ca: Optional[Authority] = None,
                  namespace: Optional[str] = None, owner: Optional[str] = None, ttl: Duration = 15,
                  timeout: Duration = 5, *, cert: Optional[FilePath] = None,
                  key: Optional[FilePath] = None) -> None:
         if addresses is None:
-            addresses = os.environ.get("COORDD_HTTP_URL", "").strip() or _DEFAULT_ADDRESS
+            addresses = os.environ.get("COORDD_HTTP_URL", "").strip() or f"http://{DEFAULT_HOST}"
         urls = split_addresses(addresses) if isinstance(addresses, str) else addresses
         if cert is not None and user is not None and not password:
             raise TypeError("invalid credentials: omit user, because cert identifies the user")
@@ -90,7 +113,8 @@ class Client:
         self._ranges = Ranges(self._core)
         self._uuids = Source(self._ranges, "uuid", "UUID")
         self._uuid7s = Source(self._ranges, "uuid7", "UUID7")
-        check_namespace(self._core, namespace, has_login=bool(user or cert))
+        if self._ignores_env:
+            check_namespace(self._core, namespace, has_login=bool(user or cert))
 
     def __enter__(self) -> Client:
         return self

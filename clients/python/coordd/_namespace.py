@@ -1,6 +1,6 @@
 """The warning for a COORDD_NAMESPACE that differs from the client's namespace.
 
-The client never follows the variable: during a rolling deploy, old and new processes would then
+`connect` never follows the variable: during a rolling deploy, old and new processes would then
 hold the same lock in different namespaces.
 """
 
@@ -16,7 +16,7 @@ from ._runtime import in_uwsgi_master, log
 from ._steps import Steps
 
 _REMEDY = ("the client ignores the variable, and namespaces share no locks, jobs or sequences. "
-           "Pass the same namespace= to connect, or unset the variable")
+           "Use connect_from_env, pass the same namespace= to connect, or unset the variable")
 
 
 def check_namespace(core: Core, namespace: Optional[str], has_login: bool) -> None:

@@ -24,9 +24,15 @@ TESTCLUSTER = "./internal/test/testenv/testcluster"
 TIMEOUT = 60  # for anything that must happen, on a busy machine
 SPARE_PORTS = 30  # more than all tests together need
 
+# clients/versions/run.sh sets this variable, and provides an interpreter with all libraries.
+VERSIONS = os.environ.get("COORDD_TEST_VERSIONS", "")
+needs_versions = unittest.skipUnless(VERSIONS, "runs under clients/versions/run.sh")
+
 # The interpreter that has gunicorn, gevent, eventlet, Celery, APScheduler and freezegun. Tests that
 # need it fail without it, unless the variable is set to "none".
 HOST_PYTHON = os.environ.get("COORDD_HOST_PYTHON", "/usr/bin/python3")
+if VERSIONS:
+    HOST_PYTHON = sys.executable
 needs_hosts = unittest.skipIf(HOST_PYTHON == "none", "COORDD_HOST_PYTHON is none")
 
 sys.path.insert(0, str(HERE.parent))  # before an installed coordd
@@ -197,6 +203,13 @@ class ClusterTest(unittest.TestCase):
             call(*args, **kwargs)
         self.assertEqual(caught.exception.code, code, caught.exception)
         return caught.exception
+
+    def variables(self):
+        """Returns the variables with which connect_from_env reaches the cluster."""
+        login = self.cluster.login
+        return {"COORDD_HTTP_URL": ",".join(self.cluster.addresses), "COORDD_TIMEOUT": "30s",
+                "COORDD_USER": login.get("user", ""), "COORDD_PASSWORD": login.get("password", ""),
+                "COORDD_TLS_CA": login.get("ca", "")}
 
     def environment(self):
         return {**os.environ, "COORDD_HTTP_URL": ",".join(self.cluster.addresses),

@@ -162,6 +162,28 @@ class CertificateTest(unittest.TestCase):
         self.assertEqual(asyncio.run(main()), "old")
         self.assertRaises(TypeError, coordd.AsyncClient, self.connect(), cert="tls.crt")
 
+    def test_variables_of_the_command_line_select_a_certificate_login(self):
+        variables = {f"COORDD_TLS_{name.upper()}": str(path) for name, path in self.files.items()}
+        variables.update(COORDD_HTTP_URL=self.address, COORDD_USER="old", COORDD_TIMEOUT="1m")
+        with mock.patch.dict(os.environ, variables, clear=True):
+            with coordd.connect_from_env() as c:
+                self.assertEqual(presented(c), "old")
+                self.assertNotIn("Authorization", c._core.transport.header_lines)
+            with coordd.connect_from_env(password="secret") as c:
+                self.assertIn("Authorization", c._core.transport.header_lines)
+            self.install("new.key")
+            self.assertRaisesRegex(ValueError, "COORDD_TLS_KEY", coordd.connect_from_env)
+
+    def test_variables_for_tls_require_https(self):
+        for names in (["ca"], ["cert", "key"]):
+            variables = {f"COORDD_TLS_{name.upper()}": str(self.files[name]) for name in names}
+            with self.subTest(names), mock.patch.dict(os.environ, variables, clear=True):
+                with coordd.connect_from_env() as c:  # sends nothing
+                    self.assertEqual(c._core.transport.nodes[0].url, "https://127.0.0.1:8411")
+                os.environ["COORDD_HTTP_URL"] = self.address.replace("https", "http")
+                message = f"COORDD_HTTP_URL.*https:// if COORDD_TLS_{names[0].upper()} is set"
+                self.assertRaisesRegex(ValueError, message, coordd.connect_from_env)
+
     def test_namespace_warning_names_the_namespace_of_the_certificate(self):
         with mock.patch.dict(os.environ, COORDD_NAMESPACE="x"), self.assertLogs("coordd") as logs:
             presented(self.connect())
