@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -57,7 +58,8 @@ type conn struct {
 	reconnectCauses []reconnectCause // since the last connection; replaced, never modified
 
 	requestPool      sync.Pool     // of *pendingRequest
-	connected        atomic.Bool   // true while connected, when publishing cannot block on a dial
+	connected        atomic.Bool   // follows the status of the NATS connection
+	silent           atomic.Bool   // a request has stopped waiting for a response, and none has arrived since
 	closedForGood    atomic.Bool   // no connection will replace the closed one
 	responded        atomic.Bool   // a coordd node has responded on this connection
 	index            atomic.Uint64 // highest log index seen
@@ -88,6 +90,7 @@ type exchange struct {
 	id        uint64
 	subject   string
 	header    nats.Header   // of the next attempt; may be nil
+	priorErr  error         // the connection's last error before the latest attempt
 	responses chan response // bounded, because the first few responses are enough
 	sent      []instant     // send time of each attempt; used only by the requesting goroutine
 	first     [1]instant    // backing array for sent; avoids an allocation for a single attempt
@@ -245,32 +248,6 @@ func (cn *conn) unregister(x *exchange) {
 	}
 }
 
-// publish sends another attempt of x.
-func (cn *conn) publish(x *exchange, body []byte) error {
-	var buf [64]byte
-	reply := append(strconv.AppendUint(append(buf[:0], cn.inbox...), x.id, 36), '-')
-	reply = strconv.AppendInt(reply, int64(len(x.sent)), 36)
-	// Record the time before sending, because leases are measured from it.
-	x.sent = append(x.sent, cn.clock.Now())
-	header := x.header
-	if cn.owned && cn.affinity.located.Load() != nil {
-		if header == nil {
-			header = nats.Header{}
-		}
-		header.Set(verb.LocateHeader, "leader")
-	}
-	var err error
-	if header != nil {
-		err = cn.nc().PublishMsg(&nats.Msg{Subject: x.subject, Reply: string(reply), Header: header, Data: body})
-	} else {
-		err = cn.nc().PublishRequest(x.subject, string(reply), body)
-	}
-	if err == nil {
-		clock.Notify(cn.clock, clock.Sent)
-	}
-	return err
-}
-
 // receive dispatches a response. It runs on the inbox subscription's goroutine.
 func (cn *conn) receive(m *nats.Msg) {
 	defer clock.Notify(cn.clock, clock.Received)
@@ -283,6 +260,9 @@ func (cn *conn) receive(m *nats.Msg) {
 	}
 	if cn.owned {
 		cn.affinity.recordLeader(m.Header.Get(verb.LeaderServerHeader))
+	}
+	if cn.silent.Load() {
+		cn.silent.Store(false)
 	}
 	cn.recordVersion(m)
 	stream := coorddv1.CapturedBy(m.Data)
@@ -370,10 +350,10 @@ func (cn *conn) permissionError(err error, subject string) *Error {
 	return nil
 }
 
-// errorSince returns the connection's last error, or nil if that error equals before. nats.go keeps
-// old errors, and the permissions may have changed since.
-func (cn *conn) errorSince(before error) error {
-	if last := cn.nc().LastError(); last != before {
+// errorSince returns the connection's last error, or nil if that error equals before or ctx ends
+// first. nats.go keeps old errors, and the permissions may have changed since.
+func (cn *conn) errorSince(ctx context.Context, before error) error {
+	if last := interruptible(ctx, cn.nc().LastError); last != before {
 		return last
 	}
 	return nil
@@ -382,12 +362,12 @@ func (cn *conn) errorSince(before error) error {
 // denied returns an error if NATS has denied requests on subject, or their responses, since the
 // error before was recorded. The client calls denied after a timeout, because a caller's connection
 // may have its own error handler.
-func (cn *conn) denied(subject string, before error) *Error {
+func (cn *conn) denied(ctx context.Context, subject string, before error) *Error {
 	// Report an inbox denial even if it predates the request, because only a reconnect clears it.
-	if natsconn.DeniesSubscribe(cn.nc().LastError(), cn.inbox+"*") {
+	if natsconn.DeniesSubscribe(cn.errorSince(ctx, nil), cn.inbox+"*") {
 		return cn.inboxDeniedError()
 	}
-	return cn.permissionError(cn.errorSince(before), subject)
+	return cn.permissionError(cn.errorSince(ctx, before), subject)
 }
 
 func (cn *conn) isInboxDenied() bool {
@@ -449,6 +429,7 @@ func (cn *conn) startHealthCheck(timeout func() time.Duration) {
 		return
 	}
 	cn.checking = true
+	cn.silent.Store(true) // the check may start a reconnect
 	cn.wg.Go(func() {
 		cn.pingServer(timeout)
 		cn.mu.Lock()

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -15,6 +16,7 @@ type listener struct {
 	subject string
 	handle  nats.MsgHandler
 	sub     *nats.Subscription // guarded by conn.listenersMu
+	stopped bool               // guarded by conn.listenersMu
 }
 
 func (cn *conn) nc() *nats.Conn { return cn.current.Load() }
@@ -43,21 +45,41 @@ func (cn *conn) handleClosed() {
 	cn.closedForGood.Store(true)
 }
 
-func (cn *conn) addListener(subject string, handle nats.MsgHandler) (*listener, error) {
-	cn.listenersMu.Lock()
-	defer cn.listenersMu.Unlock()
-	sub, err := cn.nc().Subscribe(subject, handle)
-	if err != nil && !(errors.Is(err, nats.ErrConnectionClosed) && cn.isReplaceable()) {
-		return nil, err
+// addListener subscribes to a subject. If ctx ends first, the subscription continues in the background.
+func (cn *conn) addListener(ctx context.Context, subject string, handle nats.MsgHandler) (*listener, error) {
+	l := &listener{cn: cn, subject: subject, handle: handle}
+	if cn.responsive() {
+		return l, l.subscribe()
 	}
-	l := &listener{cn, subject, handle, sub}
-	cn.listeners[l] = struct{}{}
-	return l, nil
+	return l, interruptible(ctx, l.subscribe)
+}
+
+func (l *listener) subscribe() (err error) {
+	l.cn.listenersMu.Lock()
+	defer l.cn.listenersMu.Unlock()
+	if l.stopped {
+		return nil
+	}
+	l.sub, err = l.cn.nc().Subscribe(l.subject, l.handle)
+	if err != nil && !(errors.Is(err, nats.ErrConnectionClosed) && l.cn.isReplaceable()) {
+		return err
+	}
+	l.cn.listeners[l] = struct{}{}
+	return nil
 }
 
 func (l *listener) stop() {
+	if l.cn.responsive() {
+		l.unsubscribe()
+	} else {
+		go l.unsubscribe()
+	}
+}
+
+func (l *listener) unsubscribe() {
 	l.cn.listenersMu.Lock()
 	defer l.cn.listenersMu.Unlock()
+	l.stopped = true
 	delete(l.cn.listeners, l)
 	_ = l.sub.Unsubscribe() // the connection may already be closed
 }

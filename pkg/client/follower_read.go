@@ -90,7 +90,8 @@ func (c *Client) readAnywhere(
 	ctx context.Context, cfg *config, v *verb.Spec, name string, req, rep proto.Message,
 ) (instant, error) {
 	cn, began := c.conn, c.clock.Now()
-	if until := cn.leaderReadsUntil.Load(); ctx.Err() == nil && (until == 0 || int64(began.Mono) >= until) {
+	until := cn.leaderReadsUntil.Load()
+	if ctx.Err() == nil && cn.connected.Load() && (until == 0 || int64(began.Mono) >= until) {
 		timeout := min(firstAttemptTimeout+2*cn.failover.latency(), cfg.timeout/2)
 		fallback, err := cn.sendOnce(ctx, cfg.subject(v, name), timeout, req, rep)
 		if fallback == 0 {
@@ -140,13 +141,14 @@ func (cn *conn) sendOnce(
 	if err != nil {
 		return 0, fmt.Errorf("failed to encode request on %s: %w", subject, err)
 	}
-	reconnected, before := cn.reconnected(), cn.nc().LastError()
-	if err := cn.publish(&a.x, body); err != nil {
+	reconnected := cn.reconnected()
+	if err := cn.publish(ctx, &a.x, body); err != nil {
 		return fallbackAfterTimeout, err
 	}
 	a.timer.Reset(timeout)
 	select {
 	case <-ctx.Done():
+		cn.silent.Store(true)
 		// Stop using an unresponsive node even if the caller's deadline always expires before
 		// timeout.
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -156,7 +158,7 @@ func (cn *conn) sendOnce(
 	case <-reconnected:
 		return fallbackAfterTimeout, ErrNoLeader
 	case <-a.timer.C():
-		if e := cn.denied(subject, before); e != nil {
+		if e := cn.denied(ctx, subject, a.x.priorErr); e != nil {
 			return fallbackAfterDenial, e
 		}
 		cn.checkHealth(nil)

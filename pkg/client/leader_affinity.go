@@ -206,7 +206,7 @@ func (cn *conn) leaderServer(ctx context.Context) string {
 	}
 	before := cn.nc().LastError()
 	msg, err := cn.nc().Request(cn.statusSubject, nil, firstAttemptTimeout)
-	if err != nil && cn.denied(cn.statusSubject, before) != nil {
+	if err != nil && cn.denied(context.Background(), cn.statusSubject, before) != nil {
 		a.statusDenied.Store(true)
 		return cn.locateLeader(ctx)
 	}

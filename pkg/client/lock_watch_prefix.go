@@ -64,7 +64,7 @@ func (c *Client) followPrefix(ctx context.Context, prefix string, handle func([]
 	// A name is one token of its subject, so NATS cannot filter by prefix.
 	all := cfg.prefix + subjects.Watch(cfg.namespace, "") + "."
 	foreign := 0
-	n, err := c.notifications(all+">", func(m *nats.Msg) bool {
+	n, err := c.notifications(ctx, all+">", func(m *nats.Msg) bool {
 		if name, _ := subjects.DecodeName(strings.TrimPrefix(m.Subject, all)); strings.HasPrefix(name, prefix) {
 			return true
 		}
@@ -120,7 +120,9 @@ type notifications struct {
 }
 
 // notifications subscribes to subject. Calls of relevant do not overlap.
-func (c *Client) notifications(subject string, relevant func(*nats.Msg) bool) (n *notifications, err error) {
+func (c *Client) notifications(
+	ctx context.Context, subject string, relevant func(*nats.Msg) bool,
+) (n *notifications, err error) {
 	n = &notifications{waiter: c.newWaiter(0), ready: make(chan struct{}, 1), interval: firstReread}
 	n.handle = func(m *nats.Msg) {
 		if relevant(m) {
@@ -130,7 +132,7 @@ func (c *Client) notifications(subject string, relevant func(*nats.Msg) bool) (n
 			}
 		}
 	}
-	n.sub, err = c.conn.listen(subject, n.handle)
+	n.sub, err = c.conn.listen(ctx, subject, n.handle)
 	return n, err
 }
 
@@ -143,7 +145,7 @@ func (n *notifications) mute(muted bool) {
 		return
 	}
 	// Subscribe fails only on a closed connection, which the watcher notices by itself.
-	if sub, err := n.c.conn.addListener(n.sub.subject, n.handle); err == nil {
+	if sub, err := n.c.conn.addListener(n.c.ctx, n.sub.subject, n.handle); err == nil {
 		n.sub = sub
 	}
 }

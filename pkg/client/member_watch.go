@@ -72,7 +72,7 @@ type memberWatch struct {
 
 func (w *memberWatch) run(ctx context.Context) error {
 	c := w.o.c
-	sub, err := c.conn.addListener(w.o.cfg.prefix+subjects.Members, w.receive)
+	sub, err := c.conn.addListener(ctx, w.o.cfg.prefix+subjects.Members, w.receive)
 	if errors.Is(err, nats.ErrConnectionClosed) {
 		return ErrClosed
 	} else if err != nil {

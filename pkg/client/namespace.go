@@ -67,7 +67,7 @@ func (c *Client) lookUpNamespaces(ctx context.Context, cfg *config) (*natsconn.N
 		anyNode:          true,
 		noLeaderAffinity: true,
 		body: func() ([]byte, error) { // each attempt may reach another server
-			if natsconn.LacksLookup(cn.nc()) {
+			if interruptible(bounded, func() bool { return natsconn.LacksLookup(cn.nc()) }) {
 				return nil, errNoLookup
 			}
 			return nil, nil

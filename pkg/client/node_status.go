@@ -49,12 +49,13 @@ func (o *Operator) Activity(ctx context.Context, name string) (*coorddv1.NodeSta
 // [nats.ErrNoResponders].
 func (o *Operator) Nodes(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 	cn := o.c.conn
+	caller := ctx
 	ctx, cancel := clock.WithTimeout(ctx, o.c.clock, o.cfg.timeout, errCallTimeout)
 	defer cancel()
 	var nodes []*coorddv1.NodeStatus
 	// A node that has not been admitted has no member list, and its NATS server has no routes. In
 	// that case, try the other servers.
-	for range cn.nc().Servers() {
+	for range max(1, len(interruptible(ctx, cn.nc().Servers))) {
 		more, err := cn.gatherWithRetry(ctx)
 		for _, n := range more {
 			if !containsNode(nodes, n) {
@@ -62,6 +63,9 @@ func (o *Operator) Nodes(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 			}
 		}
 		if len(nodes) == 0 && err != nil {
+			if caller.Err() != nil {
+				err = matchAlso(err, caller.Err())
+			}
 			return nil, fmt.Errorf("failed to get node status: %w", err)
 		}
 		if err != nil || !cn.owned || len(mostCurrent(nodes).GetActive()) > 0 {
@@ -102,11 +106,8 @@ func (cn *conn) gather(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 	x := &exchange{subject: cn.statusSubject, responses: make(chan response, 256)}
 	cn.register(x)
 	defer cn.unregister(x)
-	before := cn.nc().LastError()
-	switch err := cn.publish(x, nil); {
-	case errors.Is(err, nats.ErrReconnectBufExceeded):
-		// The client is disconnected. nats.go reports that as a full reconnect buffer, because the
-		// buffer is disabled.
+	switch err := cn.publish(ctx, x, nil); {
+	case errors.Is(err, nats.ErrDisconnected):
 		return nil, chain(nats.ErrDisconnected, ErrNoLeader)
 	case err != nil:
 		return nil, err
@@ -122,7 +123,10 @@ func (cn *conn) gather(ctx context.Context) ([]*coorddv1.NodeStatus, error) {
 			}
 			timer.Reset(statusNonMemberWait) // the responses arrived in time, but this goroutine ran late
 		case <-ctx.Done():
-			if e := cn.denied(x.subject, before); e != nil {
+			late, cancel := context.WithTimeout(context.Background(), diagnosisTimeout)
+			e := cn.denied(late, x.subject, x.priorErr)
+			cancel()
+			if e != nil {
 				return nil, e
 			}
 			if len(nodes) == 0 {
@@ -163,15 +167,15 @@ func (cn *conn) gatherFromOtherServers(ctx context.Context, nodes []*coorddv1.No
 	if len(missing) == 0 || !clock.IsRealTime(cn.clock) {
 		return nodes
 	}
-	ctx, cancel := context.WithTimeout(ctx, otherServersTimeout)
+	bounded, cancel := context.WithTimeout(ctx, otherServersTimeout)
 	defer cancel()
 	servers := cn.nc().Opts.Servers
 	responses := make(chan []*coorddv1.NodeStatus, len(servers))
 	for _, server := range servers {
-		cn.wg.Go(func() { responses <- cn.gatherAt(ctx, server) })
+		cn.wg.Go(func() { responses <- cn.gatherAt(bounded, server) })
 	}
 	for range servers {
-		for _, n := range <-responses {
+		for _, n := range interruptible(ctx, func() []*coorddv1.NodeStatus { return <-responses }) {
 			// Accept an empty cluster ID, because a new cluster does not have one yet.
 			theirs, ours := n.GetCluster().GetId(), best.GetCluster().GetId()
 			sameCluster := theirs == ours || theirs == "" || ours == ""

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
@@ -291,7 +290,6 @@ func (p *primitives) requestOnce(
 		return nil, err
 	}
 	c, cfg := p.provider.clientConfig()
-	req = proto.CloneOf(req) // send may outlive this call
 	req.Cluster = c.clusterID()
 	rep := new(coorddv1.LockOnceReply)
 	send := func(ctx context.Context) error {

@@ -18,14 +18,13 @@ type outerWait struct {
 
 type outerWaitKey struct{}
 
-// withinWait sends a request within the limit of the job start that ctx belongs to, if any. After
-// an error, send may still be running.
+// withinWait sends a request within the limit of the job start that ctx belongs to, if any.
 func withinWait(ctx context.Context, send func(context.Context) error) error {
 	outer, _ := ctx.Value(outerWaitKey{}).(*outerWait)
 	if outer == nil || outer.finished.Load() {
 		return send(ctx)
 	}
-	return outer.attempt(ctx, func(ctx context.Context) error { return interruptible(ctx, send) })
+	return outer.attempt(ctx, send)
 }
 
 // await retries the job's start through outages. Each read is subject to the client timeout.

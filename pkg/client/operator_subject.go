@@ -100,20 +100,21 @@ const denialTimeout = time.Second
 func (a *pendingRequest) publish(ctx context.Context, body []byte) error {
 	cn := a.conn
 	if !a.r.hasFallback || cn.owned || a.out.pending > 0 {
-		return cn.publish(&a.x, body)
+		return cn.publish(ctx, &a.x, body)
 	}
-	ctx, cancel := context.WithTimeout(ctx, denialTimeout)
+	bounded, cancel := context.WithTimeout(ctx, denialTimeout)
 	defer cancel()
 	select {
 	case cn.denialSem <- struct{}{}:
 		defer func() { <-cn.denialSem }()
-	case <-ctx.Done():
+	case <-bounded.Done():
 	}
-	if err := cn.publish(&a.x, body); err != nil {
+	if err := cn.publish(ctx, &a.x, body); err != nil {
 		return err
 	}
-	_ = cn.nc().FlushWithContext(ctx) // after a failure, handleTimeout checks again
-	if natsconn.DeniesPublish(cn.errorSince(a.priorConnErr), a.r.subject) {
+	// After a failure, handleTimeout checks again.
+	_ = interruptible(bounded, func() error { return cn.nc().FlushWithContext(bounded) })
+	if natsconn.DeniesPublish(cn.errorSince(ctx, a.x.priorErr), a.r.subject) {
 		return cn.deniedError(verb.Publish, a.r.subject)
 	}
 	return nil

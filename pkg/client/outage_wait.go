@@ -160,25 +160,13 @@ func (w *waiter) attempt(ctx context.Context, f func(context.Context) error) err
 	case cause != ErrTimeout:
 		return err
 	case cn.unreachable():
-		return cn.explainDisconnect(chain(cn.explainTimeout(ErrTimeout), cn.explainNoLeader(ErrNoLeader)))
+		noLeader := cn.explainNoLeader(ErrNoLeader, firstAttemptTimeout)
+		return cn.explainDisconnect(chain(cn.explainTimeout(ErrTimeout), noLeader))
 	}
 	if e, ok := errors.AsType[*Error](err); ok && e.Code == coorddv1.CodeBusy {
 		return chain(ErrTimeout, e) // the rejection of a shared request can precede this wait
 	}
 	return cn.explainStall(ErrTimeout, w.began)
-}
-
-// interruptible runs f in a goroutine, and returns as soon as ctx is done. nats.go blocks every
-// request while it dials a frozen server.
-func interruptible(ctx context.Context, f func(context.Context) error) error {
-	result := make(chan error, 1)
-	go func() { result <- f(ctx) }()
-	select {
-	case err := <-result:
-		return err
-	case <-ctx.Done():
-		return contextError(ctx)
-	}
 }
 
 // pace sleeps after an attempt that ended with err, so that immediate failures do not cause a busy

@@ -51,9 +51,6 @@ func (s *Session) flightLimitLocked() int {
 // need to queue, it is sent on the caller's goroutine, which saves a goroutine switch. submitInline
 // returns when the response arrives, ctx is done or the first attempt fails; an unfinished call
 // continues in the background.
-//
-// Calls are never sent inline while disconnected, because nats.go blocks publishers during a dial
-// and the caller would miss the cancellation of ctx.
 func (s *Session) submitInline(ctx context.Context, c *call) {
 	batch, ok := s.beginFlight(c)
 	if !ok {
@@ -130,7 +127,7 @@ func (s *Session) beginFlight(c *call) (batch []*call, ok bool) {
 	if s.err != nil || len(s.queue) > 0 || s.flights >= s.flightLimitLocked() || s.core.Seqs.Room() <= n {
 		return nil, false
 	}
-	if s.cfg.timeout < firstAttemptTimeout || !s.c.conn.connected.Load() {
+	if s.cfg.timeout < firstAttemptTimeout || !s.c.conn.responsive() {
 		return nil, false
 	}
 	if n > 0 && (s.noBatch || len(c.raw) > batchBytes/2) {

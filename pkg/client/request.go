@@ -20,6 +20,8 @@ import (
 const (
 	firstAttemptTimeout          = session.FirstTimeout
 	firstBackoff, longestBackoff = session.FirstBackoff, session.LongestBackoff
+	// diagnosisTimeout is how long a call may outlast its context to find the cause of its failure.
+	diagnosisTimeout = 20 * time.Millisecond
 )
 
 // request is a message that is retried until it gets a final response.
@@ -143,14 +145,13 @@ type pendingRequest struct {
 	reconnectCh <-chan struct{} // closed on reconnect, or when the conn stops
 	buf         [256]byte       // encoding buffer; nats.go copies the message
 
-	retry        session.Retry
-	probe        session.Probe
-	throttled    int   // rejections by the rate limit
-	due          bool  // an attempt is due
-	sleeping     bool  // backing off until the next attempt
-	timerFired   bool  // the timer fired during an inline run; the background run handles it
-	priorConnErr error // the connection's last error when the last attempt was sent
-	unhandled    bool  // a test clock is waiting for clock.Handled
+	retry      session.Retry
+	probe      session.Probe
+	throttled  int  // rejections by the rate limit
+	due        bool // an attempt is due
+	sleeping   bool // backing off until the next attempt
+	timerFired bool // the timer fired during an inline run; the background run handles it
+	unhandled  bool // a test clock is waiting for clock.Handled
 
 	// rejection is a final rejection that is held back while other attempts are pending. No further
 	// attempt is sent.
@@ -214,7 +215,7 @@ func (a *pendingRequest) run(ctx, caller context.Context) error {
 	}
 	if a.timerFired {
 		a.timerFired = false
-		if err := a.handleTimeout(); err != nil {
+		if err := a.handleTimeout(ctx); err != nil {
 			return err
 		}
 	}
@@ -233,6 +234,7 @@ func (a *pendingRequest) run(ctx, caller context.Context) error {
 		a.notifyHandled()
 		select {
 		case <-ctx.Done():
+			a.conn.silent.Store(true)
 			return context.Cause(ctx)
 		case <-callerDone:
 			return errDetached
@@ -243,7 +245,7 @@ func (a *pendingRequest) run(ctx, caller context.Context) error {
 				a.timerFired = true
 				return errDetached
 			}
-			if err := a.handleTimeout(); err != nil {
+			if err := a.handleTimeout(ctx); err != nil {
 				return err
 			}
 		case got := <-a.x.responses:
@@ -292,7 +294,6 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 	a.reconnectCh = cn.reconnected()
 	a.due = false
 	a.sleeping = false
-	a.priorConnErr = cn.nc().LastError()
 	a.x.header = r.header(ctx, relay)
 	switch err := a.publish(ctx, body); {
 	case err == nil:
@@ -310,15 +311,10 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 		return localError(coorddv1.CodeTooLarge, "request of %d bytes exceeds the NATS server's maximum payload", len(body))
 	case errors.Is(err, nats.ErrBadSubject):
 		return localError(coorddv1.CodeBadName, "invalid subject %q", r.subject)
+	case ctx.Err() != nil && cn.connected.Load():
+		a.out.delivered--
+		return context.Cause(ctx)
 	default: // currently disconnected
-		// nats.go reports a disconnect as a full reconnect buffer, because the buffer is disabled.
-		if errors.Is(err, nats.ErrReconnectBufExceeded) {
-			err = nats.ErrDisconnected
-		}
-		cn.recordReconnectError(a.priorConnErr)
-		if cn.owned {
-			cn.affinity.pool.restore(cn.nc())
-		}
 		a.fail(fmt.Errorf("not connected to NATS (%w): %w", err, ErrNoLeader), true)
 		a.backOff(a.retry.NoLeader(0))
 	}
@@ -350,7 +346,7 @@ func (a *pendingRequest) crowdInterval() time.Duration {
 }
 
 // handleTimeout handles the expiry of an attempt's timeout or of the backoff. Any error is final.
-func (a *pendingRequest) handleTimeout() error {
+func (a *pendingRequest) handleTimeout(ctx context.Context) error {
 	cn, r := a.conn, &a.r
 	if a.sleeping || a.rejection != nil {
 		a.due = true
@@ -363,9 +359,9 @@ func (a *pendingRequest) handleTimeout() error {
 	a.fail(ErrTimeout, false)
 	a.retry.TimedOut()
 	a.retry.Wait = max(a.retry.Wait, r.renewal.state().Timeout(), a.crowdInterval())
-	cn.recordFailure(a.x.sent[len(a.x.sent)-1], a.retry.Wait, r.renewal)
+	a.recordFailure(ctx, len(a.x.sent)-1)
 	cn.checkHealth(r.renewal)
-	if e := cn.denied(r.subject, a.priorConnErr); e != nil {
+	if e := cn.denied(ctx, r.subject, a.x.priorErr); e != nil {
 		a.out.pending--
 		return e
 	}
@@ -388,7 +384,7 @@ func (a *pendingRequest) handleResponse(ctx context.Context, got response) (fina
 			return true, errNoResponders
 		}
 		a.fail(ErrNoLeader, true)
-		cn.recordFailure(a.x.sent[got.attempt], a.retry.Wait, r.renewal)
+		a.recordFailure(ctx, got.attempt)
 		if a.rejection == nil && a.out.pending == 0 && retry.ShouldFailFast(ctx) {
 			return true, ErrNoLeader
 		}
@@ -448,6 +444,15 @@ func (a *pendingRequest) reject(rejection error) (final bool, err error) {
 	return false, nil
 }
 
+// recordFailure records that an attempt found no leader or timed out.
+func (a *pendingRequest) recordFailure(ctx context.Context, attempt int) {
+	cn, sent, wait, renewal := a.conn, a.x.sent[attempt], a.retry.Wait, a.r.renewal
+	interruptible(ctx, func() any {
+		cn.recordFailure(sent, wait, renewal)
+		return nil
+	})
+}
+
 // recordResponse records that a coordd node responded to an attempt.
 func (a *pendingRequest) recordResponse(attempt int) {
 	// Such a response must not keep a holder on an isolated server.
@@ -474,8 +479,10 @@ func (cn *conn) explain(out outcome, ctxErr error, changes bool) error {
 	case out.lastErr == nil && ctxErr == nil:
 		parts = append(parts, ErrTimeout)
 	case out.lastErr == nil:
+	case errors.Is(out.lastErr, ErrNoLeader) && ctxErr != nil:
+		parts = append(parts, cn.explainNoLeader(out.lastErr, diagnosisTimeout))
 	case errors.Is(out.lastErr, ErrNoLeader):
-		parts = append(parts, cn.explainNoLeader(out.lastErr))
+		parts = append(parts, cn.explainNoLeader(out.lastErr, firstAttemptTimeout))
 	case errors.Is(out.lastErr, ErrTimeout):
 		parts = append(parts, cn.explainTimeout(out.lastErr))
 	default:
@@ -504,11 +511,17 @@ func (cn *conn) explainTimeout(lastErr error) error {
 
 // explainNoLeader annotates lastErr if no coordd node is connected to the NATS server, or if the
 // cluster is still waiting to bootstrap.
-func (cn *conn) explainNoLeader(lastErr error) error {
+func (cn *conn) explainNoLeader(lastErr error, timeout time.Duration) error {
 	if cn.responded.Load() || !cn.connected.Load() {
 		return lastErr
 	}
-	msg, err := cn.nc().Request(cn.statusSubject, nil, firstAttemptTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	return cmp.Or(interruptible(ctx, func() error { return cn.diagnoseNoLeader(ctx, lastErr) }), lastErr)
+}
+
+func (cn *conn) diagnoseNoLeader(ctx context.Context, lastErr error) error {
+	msg, err := cn.nc().RequestWithContext(ctx, cn.statusSubject, nil)
 	var st coorddv1.NodeStatus
 	if err == nil && unmarshal(msg.Data, &st) == nil && st.GetFirstStart() != "" {
 		return fmt.Errorf("%s: %w", st.GetFirstStart(), lastErr)

@@ -96,7 +96,7 @@ func (s *Session) closeExpired(ctx context.Context) error {
 	}
 	bounded, cancel := clock.WithTimeout(ctx, s.c.clock, s.cfg.timeout, ErrTimeout)
 	defer cancel()
-	err := interruptible(ctx, func(context.Context) error { return s.sendClose(bounded) })
+	err := s.sendClose(bounded)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return contextError(ctx)

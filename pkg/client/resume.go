@@ -113,7 +113,7 @@ func (c *Client) ResumeSession(ctx context.Context, t Token) (*Session, error) {
 		s.holdLocked(l, rep.GetIndex())
 		s.inherit(l, h.GetCount(), rep.GetIndex())
 	}
-	if err := s.begin(); err != nil {
+	if err := s.begin(ctx); err != nil {
 		return nil, err
 	}
 	for _, w := range waits {

@@ -103,7 +103,7 @@ func (c *Client) open(ctx context.Context, cfg config) (*Session, error) {
 		s.closeInBackground()
 		return nil, fmt.Errorf("failed to open session: response arrived too late: %w", ErrSessionExpired)
 	}
-	return s, s.begin()
+	return s, s.begin(ctx)
 }
 
 func (c *Client) newSession(
@@ -126,8 +126,8 @@ func (c *Client) newSession(
 }
 
 // begin subscribes to the session's events and starts renewing it.
-func (s *Session) begin() error {
-	sub, err := s.c.conn.addListener(s.cfg.prefix+subjects.Events(s.cfg.namespace, s.id), s.receive)
+func (s *Session) begin(ctx context.Context) error {
+	sub, err := s.c.conn.addListener(ctx, s.cfg.prefix+subjects.Events(s.cfg.namespace, s.id), s.receive)
 	if err != nil {
 		s.closeInBackground()
 		return fmt.Errorf("failed to subscribe to session events: %w", err)

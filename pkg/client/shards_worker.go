@@ -61,7 +61,7 @@ func (s *Shards) run(ctx context.Context, f func(context.Context, int, *Lock) er
 	}
 	// A prefix watch would deliver every transition of the namespace to every worker.
 	subject := cfg.prefix + subjects.Watch(cfg.namespace, s.group.Numbered(shard.Signal, 0))
-	signals, err := s.c.notifications(subject, func(*nats.Msg) bool { return true })
+	signals, err := s.c.notifications(ctx, subject, func(*nats.Msg) bool { return true })
 	if err != nil {
 		return err
 	}

@@ -45,24 +45,25 @@ type subscription struct {
 }
 
 // subscribe subscribes to a lock's transitions.
-func (cn *conn) subscribe(subject string) (x *subscription, err error) {
+func (cn *conn) subscribe(ctx context.Context, subject string) (x *subscription, err error) {
 	x = &subscription{ready: make(chan struct{}, 1)}
-	x.sub, err = cn.listen(subject, x.receive)
+	x.sub, err = cn.listen(ctx, subject, x.receive)
 	return x, err
 }
 
-// listen subscribes to a subject, and waits for the NATS server to register the subscription.
-func (cn *conn) listen(subject string, handle nats.MsgHandler) (*listener, error) {
-	before := cn.nc().LastError()
+// listen subscribes to a subject, and waits until the NATS server has registered the subscription or
+// ctx is done. In the second case, the caller's next request reports the error.
+func (cn *conn) listen(ctx context.Context, subject string, handle nats.MsgHandler) (*listener, error) {
+	before := cn.errorSince(ctx, nil)
 	cn.expectListenDenial(subject)
-	sub, err := cn.addListener(subject, handle)
+	sub, err := cn.addListener(ctx, subject, handle)
 	if err != nil {
 		cn.withdrawListenDenial(subject)
 		return nil, fmt.Errorf("failed to subscribe to %s: %w", subject, err)
 	}
 	// The flush fails while disconnected; nats.go then subscribes on reconnect.
-	err = cn.nc().FlushTimeout(session.LongestHealthTimeout)
-	denied := err == nil && natsconn.DeniesSubscribe(cn.errorSince(before), subject)
+	err = interruptible(ctx, func() error { return cn.nc().FlushTimeout(session.LongestHealthTimeout) })
+	denied := err == nil && ctx.Err() == nil && natsconn.DeniesSubscribe(cn.errorSince(ctx, before), subject)
 	if !denied {
 		denied = cn.withdrawListenDenial(subject)
 	}
@@ -170,7 +171,7 @@ func (c *Client) follow(ctx context.Context, cfg config, name string, v view) er
 	if err := c.newCompatWaiter(0).resolve(ctx, &cfg); err != nil {
 		return err
 	}
-	x, err := c.conn.subscribe(cfg.prefix + subjects.Watch(cfg.namespace, name))
+	x, err := c.conn.subscribe(ctx, cfg.prefix+subjects.Watch(cfg.namespace, name))
 	if err != nil {
 		return err
 	}
