@@ -3,6 +3,7 @@
 'use strict'
 
 const api = require('./lib/loader.cjs').load({
+  asyncHooks: require('node:async_hooks'),
   crypto: require('node:crypto'),
   dns: require('node:dns'),
   events: require('node:events'),

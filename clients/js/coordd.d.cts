@@ -47,6 +47,34 @@ export interface ConnectOptions {
   timeout?: Duration
   /** Signals that close the client, and then end the process unless it has other listeners. */
   signals?: readonly NodeSignal[]
+  /**
+   * Receives an event after each acquire, release, loss and job, in the async context of the call
+   * that requested the lock. The client does not await the hook, and reports a failure as the
+   * warning `COORDD_HOOK`. A hook that blocks the event loop delays renewals.
+   */
+  hook?: ((event: HookEvent) => unknown)
+}
+
+/** One finished step. Exactly one `release` or `loss` follows each `acquired` outcome. */
+export interface HookEvent {
+  readonly kind: 'acquire' | 'release' | 'loss' | 'job'
+  readonly name: string
+  readonly mode: 'exclusive' | 'shared' | 'semaphore' | 'election'
+  /** Undefined without a grant. */
+  readonly fence: bigint | undefined
+  /** Only in a `job` event, and only if the key is known. */
+  readonly key: string | undefined
+  /** When the wait, the hold or the call of `once` began. */
+  readonly start: Date
+  /** In seconds, on the monotonic clock. */
+  readonly duration: number
+  /** A job that did not start has the outcome of a failed acquire. */
+  readonly outcome:
+    | 'acquired' | 'locked' | 'timeout' | 'canceled' | 'error'
+    | 'released' | 'lost'
+    | 'done' | 'skipped' | 'failed'
+  /** Why the step failed. With `released`, the release was rejected or is unconfirmed. */
+  readonly error: unknown
 }
 
 export interface TryOptions {
@@ -129,6 +157,11 @@ export interface Client {
 export interface ConnectedClient extends Client {
   /** Yields the locks in use, sorted by name. Pages are read on demand, and form no snapshot. */
   listLocks(options?: ListOptions): AsyncGenerator<LockInfo, void>
+  /**
+   * Resolves if the login is accepted, the namespace is permitted, and a leader with a quorum
+   * responds. Otherwise it rejects within `timeout` (default: the client's). It creates no state.
+   */
+  ping(options?: { signal?: AbortSignal, timeout?: Duration }): Promise<void>
 }
 
 export interface ListOptions {

@@ -1,5 +1,6 @@
 // Entry point for `import`. It shares all classes and state with coordd.cjs.
 
+import asyncHooks from 'node:async_hooks'
 import crypto from 'node:crypto'
 import dns from 'node:dns'
 import events from 'node:events'
@@ -15,7 +16,7 @@ import vm from 'node:vm'
 import loader from './lib/loader.cjs'
 
 const api = loader.load({
-  crypto, dns, events, fs, net, os, path, perfHooks, timers, tls, util, vm,
+  asyncHooks, crypto, dns, events, fs, net, os, path, perfHooks, timers, tls, util, vm,
 })
 
 export const {

@@ -55,6 +55,12 @@ declare class AbortController {
   abort(reason?: unknown): void
 }
 
+declare module 'node:async_hooks' {
+  export class AsyncResource {
+    constructor(type: string)
+    runInAsyncScope(callback: () => void): void
+  }
+}
 declare module 'node:child_process' {
   export function spawn(command: string, args: string[], options: object): {
     pid?: number

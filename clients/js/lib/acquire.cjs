@@ -9,6 +9,7 @@ const { monotonic, sleep } = require('./clock.cjs')
 const { formatDuration, milliseconds, optionalDuration, parseDuration } = require('./duration.cjs')
 const { Locked, LockLost, WaitTimeout, classify, isTemporary } = require('./errors.cjs')
 const { Hold } = require('./hold.cjs')
+const { outcomeOf } = require('./hook.cjs')
 const { CallPolicy, WaitPolicy } = require('./policy.cjs')
 const { isInteger } = require('./results.cjs')
 const { idempotencyKey } = require('./transport.cjs')
@@ -26,6 +27,7 @@ const { idempotencyKey } = require('./transport.cjs')
  * @property {() => Record<string, string>} [query] evaluated for each attempt to acquire
  * @property {string} [key] of a job
  * @property {CallPolicy} policy
+ * @property {import('./hook.cjs').Step | undefined} step the wait, if the client has a hook
  */
 
 /** @typedef {ReturnType<typeof parseTerms>} Terms */
@@ -148,6 +150,9 @@ class Acquisition {
     try {
       result = await this.#complete(first)
     } catch (err) {
+      // A job reports its own failure, because it may retry with other parameters.
+      const { key, step } = this.#target
+      if (key === undefined) step?.report('acquire', outcomeOf(err, this.#terms.signal), err)
       this.#context.endWork()
       return this.#context.fail(err)
     }
@@ -266,6 +271,7 @@ class Acquisition {
       throwIfAborted(this.signals)
       if (!expiredJob && hold.remaining()) {
         this.#context.add(hold)
+        if (this.#target.step) this.#context.hook?.onAcquired(this.#target.step, hold)
         return hold
       }
     } catch (err) {

@@ -4,6 +4,7 @@
 
 /**
  * @typedef {object} Builtins
+ * @property {typeof import('node:async_hooks')} asyncHooks
  * @property {typeof import('node:crypto')} crypto
  * @property {typeof import('node:dns')} dns
  * @property {typeof import('node:events')} events

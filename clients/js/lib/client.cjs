@@ -15,6 +15,7 @@ const { Snowflake, sequenceSource, uuidSource } = require('./ids.cjs')
 const { once } = require('./job.cjs')
 const { Lock, runBlock } = require('./lock.cjs')
 const { checkNamespace } = require('./namespace.cjs')
+const { Pinger } = require('./ping.cjs')
 const { lockInfoOf } = require('./results.cjs')
 const { Transport } = require('./transport.cjs')
 
@@ -25,6 +26,8 @@ const { Transport } = require('./transport.cjs')
 /** @template T, L @typedef {(signal: AbortSignal, lock: L) => T | PromiseLike<T>} Block */
 
 const sharedParams = { shared: true }
+const hookModes =
+  /** @type {const} */ ({ EXCLUSIVE: 'exclusive', SHARED: 'shared', SEMAPHORE: 'semaphore' })
 
 const defaultOwner = () => `${basename(process.argv[1] ?? 'node')}[${process.pid}]@${os.hostname()}`
 
@@ -48,6 +51,7 @@ class Client {
   /** A symbol cannot be cloned, so passing a client to a worker fails with this text. */
   thread = Symbol('a coordd client belongs to the thread that created it: connect in each thread')
   #context
+  #pinger
   #uuids
   #uuid7s
   /** @type {Map<string, import('../coordd.cjs').Sequence>} */
@@ -60,13 +64,15 @@ class Client {
     checkOptions(options)
     const {
       owner = defaultOwner(), ttl = 15, signals = [], user, password, ca, cert, key, namespace,
-      timeout, ...rest
+      timeout, hook, ...rest
     } = options
     rejectUnknown(rest)
     checkProcessSignals(signals)
+    if (hook !== undefined) checkFunction('the option hook', hook)
     const transport =
       new Transport(addresses, { user, password, ca, cert, key, namespace, timeout })
-    this.#context = new Context(transport, { owner, ttl: parseDuration('ttl', ttl), signals })
+    this.#context = new Context(transport, { owner, ttl: parseDuration('ttl', ttl), signals, hook })
+    this.#pinger = new Pinger(this.#context)
     this.#uuids = uuidSource(this.#context, 'uuid')
     this.#uuid7s = uuidSource(this.#context, 'uuid7')
     if (!fromEnvironment) checkNamespace(this.#context, namespace)
@@ -88,7 +94,8 @@ class Client {
       // Without a reachable node, the address may be wrong.
       needs: context.compat.applies('wait-timeout', path) ? 'leader' : 'node',
     })
-    return acquireHold(context, { name, path, mode, params, policy }, terms, wrap)
+    const step = context.hook?.begin(name, hookModes[mode])
+    return acquireHold(context, { name, path, mode, params, policy, step }, terms, wrap)
   }
 
   /** @param {string} name @param {LockOptions} [options] */
@@ -209,6 +216,9 @@ class Client {
     this.#snowflakes.set(pool, snowflake)
     return snowflake
   }
+
+  /** @type {import('../coordd.cjs').ConnectedClient['ping']} */
+  ping(options) { return this.#pinger.ping(options).catch(this.#context.fail) }
 
   close() { return this.#context.close() }
 

@@ -8,6 +8,7 @@ const { monotonic, now, sleep } = require('./clock.cjs')
 const { Compat } = require('./compat.cjs')
 const { formatDuration } = require('./duration.cjs')
 const { CoorddError, isTemporary } = require('./errors.cjs')
+const { Hook } = require('./hook.cjs')
 const { closeOnSignals, unwatchExit, watchExit } = require('./lifecycle.cjs')
 const { List } = require('./list.cjs')
 const { Renewals } = require('./renewals.cjs')
@@ -45,12 +46,14 @@ class Context {
 
   /**
    * @param {import('./transport.cjs').Transport} transport
-   * @param {{ owner: string, ttl: number, signals: readonly NodeJS.Signals[] }} settings
+   * @param {{ owner: string, ttl: number, signals: readonly NodeJS.Signals[],
+   *   hook: import('../coordd.cjs').ConnectOptions['hook'] }} settings
    */
-  constructor(transport, { owner, ttl, signals }) {
+  constructor(transport, { owner, ttl, signals, hook }) {
     this.transport = transport
     this.owner = owner
     this.ttl = ttl
+    this.hook = hook && new Hook(hook, () => unwatchExit(this))
     /** @type {Record<string, any>} of an acquisition with default options */
     this.usualParams = { owner, ttl: formatDuration(ttl), keep_place: true }
     transport.binding.onMove = () => { for (const hold of this.holds) hold.remaining() }
@@ -144,7 +147,8 @@ class Context {
   /** @param {Hold} hold */
   remove(hold) {
     hold.link?.remove()
-    if (this.#holds.empty) unwatchExit(this)
+    // A hook needs `onExit` until it has received the hold's event.
+    if (this.#holds.empty && !this.hook) unwatchExit(this)
   }
 
   /**
@@ -176,6 +180,7 @@ class Context {
   /** No request can be sent during `exit`, so the locks expire after their TTL. */
   onExit() {
     for (const hold of this.holds) hold.lose(new Error('the process is exiting'))
+    this.hook?.flush()
   }
 
   close() {
@@ -210,6 +215,7 @@ class Context {
       await waitAtMost(left, { work })
     }
     this.transport.close()
+    this.hook?.flush()
   }
 }
 

@@ -96,6 +96,7 @@ class Election {
       mode: 'EXCLUSIVE',
       params: { value: value.toString('base64') },
       policy: policyOf(this.#context, terms, traits),
+      step: this.#context.hook?.begin(this.name, 'election'),
     }, terms, hold => hold)
   }
 

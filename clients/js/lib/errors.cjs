@@ -112,6 +112,16 @@ function causesOf(err) {
  */
 const causedBy = (err, cause) => causesOf(err).includes(cause)
 
+/**
+ * Returns the type of a thrown value, because its message can contain secrets.
+ * @param {any} err
+ */
+function errorType(err) {
+  // A subclass inherits the name "Error" unless the subclass sets its own.
+  const name = err instanceof Error && err.name !== 'Error' ? err.name : err?.constructor?.name
+  return name && typeof name === 'string' ? name : typeof err
+}
+
 /** @param {string} code @param {string} message */
 function warn(code, message) {
   process.emitWarning(message, { type: 'CoorddWarning', code })
@@ -119,5 +129,6 @@ function warn(code, message) {
 
 module.exports = {
   CoorddError, Locked, WaitTimeout, LockLost, Denied, NoLeader,
-  causedBy, causesOf, classify, hasClass, hasCode, isTemporary, nameErrors, responseError, warn,
+  causedBy, causesOf, classify, errorType, hasClass, hasCode, isTemporary, nameErrors,
+  responseError, warn,
 }

@@ -211,6 +211,9 @@ class Hold {
   /** @param {Error} cause why the client ends its holds */
   endByClose(cause) {
     const hint = this.#context.compat.hint('close-release', this.#target.path)
+    // The holder sees a loss, but the hook receives the release that follows.
+    const { hook } = this.#context
+    if (hook && this.#lease.left(now())) hook.onEnd(this)
     if (this.#closeReleases) this.#endAsReleased()
     else this.lose(cause, cause.message + hint)
   }
@@ -232,6 +235,7 @@ class Hold {
     this.#alarm.clear()
     if (this.#keepsProcessRunning) unrefProcess()
     this.#context.remove(this)
+    this.#context.hook?.onEnd(this, reason === 'released' ? undefined : reason)
     this.#renewals?.abort(this.ended)
     this.#controller?.abort(this.ended)
   }
@@ -243,9 +247,25 @@ class Hold {
   /** @returns {Promise<void>} never rejects */
   release() {
     this.#endAsReleased()
-    this.#released ??= this.failure ? this.#context.track(this.#sendFailure()) : this.#sendRelease()
+    this.#released ??= this.#thenReport(
+      this.failure ? this.#context.track(this.#sendFailure()) : this.#sendRelease())
     return this.#released
   }
+
+  /** @param {Promise<void>} released @returns {Promise<void>} that also waits for the event */
+  #thenReport(released) {
+    const { hook } = this.#context
+    return hook ? this.#context.track(released.then(hook.finish.bind(hook, this))) : released
+  }
+
+  /** @param {unknown} err of a release */
+  #revealsLoss(err) {
+    // After the lease, the lock may have expired when the work was already complete.
+    return hasClass(err, 'lost', 'other_cluster') && this.#lease.left(now()) > 0
+  }
+
+  /** @param {unknown} [err] of a release */
+  #recordResult(err) { this.#context.hook?.onReleaseResult(this, err, this.#revealsLoss(err)) }
 
   /** @returns {Request} what identifies the hold in a request that releases it */
   get #identity() {
@@ -264,21 +284,24 @@ class Hold {
         hasFallback: true,
         matches: ({ name, state }) => name === this.name && state === 'RELEASED',
       })
+      this.#recordResult()
     } catch (err) {
+      this.#recordResult(err)
       // Nodes before 0.4.0 lack the route. A plain release also counts as a failure.
       const background = isTemporary(err) // an outage has used up the caller's timeout
       const released = this.#context.release(this.#target, { ...this.#identity, background })
-      if (!background) await released
+      if (!background) this.#recordResult(await released)
     }
   }
 
   async #sendRelease() {
     const err = await this.#context.release(this.#target, this.#identity)
+    this.#recordResult(err)
     if (!(err instanceof Error) || isTemporary(err) || hasCode(err, 'CLOSED') || this.lost) return
     if (!hasClass(err, 'lost', 'other_cluster')) {
       warn('COORDD_RELEASE', `cannot release the lock ${inspect(this.name)}, which expires ` +
         `within ${this.#target.ttl / 1000} s: ${err.message}`)
-    } else if (this.#lease.left(now())) { // otherwise the lock may have expired after the work
+    } else if (this.#revealsLoss(err)) {
       const loss = new LockLost(err.message, { code: 'NOT_HELD', cause: err })
       this.#ending = loss
       this.reported = false
@@ -300,13 +323,16 @@ class Hold {
     // Deferred, so that the holder is notified first and a listener's release() finds #released.
     const response = Promise.resolve().then(() =>
       transport.request('POST', path, { ...request, ...this.#identity, timeout }))
-    this.#released = this.#context.track(response.then(() => {}, err => {
+    const released = this.#context.track(response.then(() => {}, err => {
+      // Unlike a release, this request needed the lock, so an expiry is a loss too.
+      this.#context.hook?.onReleaseResult(this, err, hasClass(err, 'lost', 'other_cluster'))
       const rejected = err instanceof CoorddError && !isTemporary(err) &&
         !hasClass(err, 'lost', 'other_cluster') && !hasCode(err, 'CLOSED')
       if (rejected) this.failure = `mark rejected: ${err.code}`
       const work = rejected ? this.#sendFailure() : this.#sendRelease()
       return isTemporary(err) ? waitAtMost(cleanupWait, { work }) : work
     }))
+    this.#released = this.#thenReport(released)
     this.#endAsReleased()
     return response
   }

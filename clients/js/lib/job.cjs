@@ -7,7 +7,8 @@ const { checkFunction, checkOptions, encodeName } = require('./arguments.cjs')
 const { util: { inspect } } = require('./builtins.cjs').builtins
 const { monotonic, wallClock } = require('./clock.cjs')
 const { formatDuration, optionalDuration } = require('./duration.cjs')
-const { CoorddError, LockLost, hasCode, warn } = require('./errors.cjs')
+const { CoorddError, LockLost, errorType, hasCode, warn } = require('./errors.cjs')
+const { outcomeOf } = require('./hook.cjs')
 const { Lock, runHeld } = require('./lock.cjs')
 const { markOf, serializable } = require('./results.cjs')
 
@@ -32,16 +33,6 @@ function scheduledAt(key) {
   if (!match) return null
   const time = new Date(`${match[1]}Z`)
   return time.toJSON()?.startsWith(match[1]) ? time : null // Date accepts February 30
-}
-
-/**
- * Returns the type of a thrown value, because its message can contain secrets.
- * @param {any} err
- */
-function failureReason(err) {
-  // A subclass inherits the name "Error" unless the subclass sets its own.
-  const name = err instanceof Error && err.name !== 'Error' ? err.name : err?.constructor?.name
-  return name && typeof name === 'string' ? name : typeof err
 }
 
 /**
@@ -129,6 +120,10 @@ class Once {
   #stableKey = '' // that the caller sees
   /** @type {string[]} */
   #warnings = []
+  /** @type {import('./hook.cjs').Step | undefined} */
+  #wait
+  /** @type {Hold | undefined} once the function has started */
+  #hold
 
   /** @param {Context} context @param {string} name @param {OnceOptions} options */
   constructor(context, name, options) {
@@ -143,6 +138,31 @@ class Once {
     this.#policy = policyOf(context, this.#terms, { activity: 'the wait for the job', name })
   }
 
+  /** @template T @param {Work<T>} fn @param {import('./hook.cjs').Hook} hook */
+  async runAndReport(fn, hook) {
+    const step = hook.begin(this.#name, 'exclusive')
+    /** @param {import('../coordd.cjs').HookEvent['outcome']} outcome @param {unknown} [err] */
+    const report = (outcome, err) => {
+      step.fence = this.#wait?.fence
+      step.key = this.#stableKey || this.#key
+      step.report('job', outcome, err)
+    }
+    try {
+      const result = await this.run(fn)
+      report(result.ran ? 'done' : 'skipped')
+      return result
+    } catch (err) {
+      report(this.#outcomeOf(err), err)
+      throw err
+    }
+  }
+
+  /** @param {unknown} err of `run` */
+  #outcomeOf(err) {
+    if (!this.#hold) return outcomeOf(err, this.#terms.signal)
+    return this.#hold.lost || this.#wait?.call.lost ? 'lost' : 'failed'
+  }
+
   /** @template T @param {Work<T>} fn @returns {Promise<JobResult<T>>} */
   async run(fn) {
     if (!this.#key || this.#selector.keep) {
@@ -151,15 +171,26 @@ class Once {
       this.#apply(state)
       if (state.mark) return this.#result(false, undefined, state.mark)
     }
-    const { hold, document } = await this.#withFallback(() => this.#start())
+    this.#wait = this.#context.hook?.begin(this.#name, 'exclusive')
+    let started
+    try {
+      started = await this.#withFallback(() => this.#start())
+    } catch (err) {
+      this.#wait?.report('acquire', outcomeOf(err, this.#terms.signal), err)
+      throw err
+    }
+    const { hold, document } = started
     this.#apply(document)
     if (!hold) return this.#result(false, undefined, document.mark)
     try {
       const job = new Job(hold, this.#stableKey)
-      const value = await runHeld(hold, this.#terms.signal, signal => fn(signal, job))
+      const value = await runHeld(hold, this.#terms.signal, signal => {
+        this.#hold = hold
+        return fn(signal, job)
+      })
       return await this.#finish(hold, value)
     } catch (err) {
-      hold.failure ??= failureReason(err)
+      hold.failure ??= errorType(err)
       throw err
     } finally {
       await hold.release()
@@ -266,6 +297,7 @@ class Once {
       params: { key, by_time: this.#byTime },
       query,
       policy: this.#policy,
+      step: this.#wait,
     }, { ...this.#terms, params: { ...params, metadata } })
   }
 
@@ -300,7 +332,7 @@ class Once {
 async function once(context, name, options, fn) {
   const call = new Once(context, name, options)
   checkFunction('once', fn)
-  return call.run(fn)
+  return context.hook ? call.runAndReport(fn, context.hook) : call.run(fn)
 }
 
 module.exports = { once }
