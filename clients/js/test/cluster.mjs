@@ -93,12 +93,6 @@ export async function outputOf(child, status = 0) {
 export const environment = ({ addresses, login }) =>
   ({ ...process.env, COORDD_HTTP_URL: addresses.join(), LOGIN: JSON.stringify(login) })
 
-/** Returns the environment of a program that calls `connect` without options. */
-export function implicitLogin({ addresses, login: { user, password, ca } }) {
-  const urls = addresses.map(address => address.replace('//', ca ? `//${user}:${password}@` : '//'))
-  return { ...process.env, COORDD_HTTP_URL: urls.join(), ...ca && { NODE_EXTRA_CA_CERTS: ca } }
-}
-
 /** Returns the variables with which `connectFromEnv` reaches the nodes. */
 export const variables = ({ addresses, login: { user = '', password = '', ca = '' } }) => ({
   COORDD_HTTP_URL: addresses.join(),
@@ -180,7 +174,7 @@ export function emptyProfile() {
 
 /** Runs testcluster until the test ends, and returns the description that it prints. */
 async function startTestcluster(t, ...flags) {
-  const child = run(t, 'go', [...testcluster, ...flags, '-dir', directory(t)],
+  const child = run(t, 'go', [...testcluster, '-dir', directory(t), ...flags],
     { cwd: root, stdio: 'pipe' })
   const [line] = await until('the nodes are ready', () => {
     if (child.exitCode !== null) throw new Error(child.output)
@@ -197,8 +191,8 @@ async function startTestcluster(t, ...flags) {
 export const freePorts = async (t, n) => (await startTestcluster(t, '-nodes', 0, '-ports', n)).ports
 
 /** Runs nodes until the test ends. The result is also their profile. */
-export async function cluster(t, size = 3) {
-  const description = await startTestcluster(t, '-nodes', size)
+export async function cluster(t, size = 3, ...serveFlags) {
+  const description = await startTestcluster(t, '-nodes', size, '--', ...serveFlags)
   const { app, operator, ca } = description.profile
   const profile = openProfile(description)
   const addresses = description.nodes.map(node => node.http_url)

@@ -1,25 +1,13 @@
 // The published package: its entry points, bundles, types, README and lint configuration.
 
 import assert from 'node:assert/strict'
-import { cpSync, readFileSync, writeFileSync } from 'node:fs'
+import { cpSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import {
-  cluster, directory, environment, implicitLogin, loginSource, outputOf, packageDir, run,
+  cluster, directory, environment, loginSource, outputOf, packageDir, run, variables,
 } from './cluster.mjs'
-
-const root = join(packageDir, '../..')
-const read = (...path) => readFileSync(join(...path), 'utf8')
-const manifest = dir => JSON.parse(read(dir, 'package.json'))
-
-/** Returns a project with only the published files of a package. */
-function install(t, source) {
-  const cwd = directory(t)
-  for (const file of ['package.json', ...manifest(source).files]) {
-    cpSync(join(source, file), join(cwd, 'node_modules/coordd', file), { recursive: true })
-  }
-  return cwd
-}
+import { install, manifest, read, root } from './project.mjs'
 
 // Makes a newer Node behave like Node 18, which cannot require an ES module.
 const olderNode = ['--no-experimental-require-module']
@@ -61,6 +49,15 @@ test('the package', { timeout: 180_000 }, async t => {
     }
   })
 
+  await t.test('only coordd/otel needs OpenTelemetry', async t => {
+    const cwd = project(t, packageDir)
+    const env = { ...environment(nodes), NODE_PATH: '' }
+    assert.equal(await node(cwd, 'app.cjs', env), usageOutput)
+    const output = await outputOf(
+      run(t, process.execPath, ['-e', "import('coordd/otel')"], { cwd, env }), 1)
+    assert.match(output, /Cannot find package '@opentelemetry\/api'/)
+  })
+
   await t.test('minified bundles run without the package', async t => {
     const cwd = project(t, packageDir)
     const out = directory(t)
@@ -83,7 +80,7 @@ test('the package', { timeout: 180_000 }, async t => {
     for (const [, source] of examples) {
       writeFileSync(join(cwd, 'example.mjs'), source)
       const expected = [...source.matchAll(/console\.log\(.*\) \/\/ (.*)/g)].map(match => match[1])
-      const output = (await node(cwd, 'example.mjs', implicitLogin(nodes))).split('\n')
+      const output = (await node(cwd, 'example.mjs', variables(nodes))).split('\n')
       // A period boundary adds a warning.
       assert.deepEqual(output.filter(line => !/^\(node:|^\(Use /.test(line)), expected)
     }
@@ -103,8 +100,10 @@ test('the installed types resolve', { timeout: 180_000 }, async t => {
 })
 
 test('both manifests describe the same package', () => {
-  const essentials = ({ name, version, license, engines, main, types, exports }) =>
-    JSON.stringify({ name, version, license, engines, main, types, exports })
+  const essentials = fields => JSON.stringify({
+    ...fields, type: undefined, scripts: undefined,
+    files: fields.files.filter(file => !/package\.json|README|LICENSE/.test(file)),
+  })
   assert.equal(essentials(manifest(root)).replaceAll('clients/js/', ''),
     essentials(manifest(packageDir)))
   assert.equal(read(packageDir, 'LICENSE'), read(root, 'LICENSE'))
@@ -116,7 +115,7 @@ test('the lint finds errors inside modern syntax', { timeout: 60_000 }, async t 
   const body = 'class { #a = 1n; #b() { return this.#a ?? missing?.c } }'
   writeFileSync(join(cwd, 'a.cjs'), `module.exports = ${body}`)
   writeFileSync(join(cwd, 'b.mjs'), `export default await ${body}`)
-  const env = { NODE_PATH: '/usr/share/nodejs', ...process.env }
+  const env = { ...process.env, NODE_PATH: `${process.env.NODE_PATH ?? ''}:/usr/share/nodejs` }
   const args = ['--format', 'unix', '--ext', '.cjs,.mjs', '.']
   const output = await outputOf(run(t, 'eslint', args, { cwd, env }), 1)
   assert.equal(output.match(/'missing' is not defined/g)?.length, 2, output)

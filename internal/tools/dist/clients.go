@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"text/template"
 )
@@ -75,6 +76,8 @@ func readJavaScript(clients fs.FS) (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The single file has no entry point for the adapter, which needs OpenTelemetry.
+	modules = slices.DeleteFunc(modules, func(module source) bool { return module.Name == "otel.cjs" })
 	entries, err := joinEntries(clients, "js/coordd.mjs", "js/fencedb.mjs")
 	entries = libraryImport.ReplaceAllString(entries, "const $1 = loadModule('./$2')")
 	return map[string]any{"Modules": modules, "Entries": entries}, err

@@ -1,0 +1,3 @@
+// Types for `import`. They are those of `require`.
+
+export * from './otel.cjs'
