@@ -133,6 +133,7 @@ test('a wait with a short TTL outlasts a slow handshake', { ...limit, skip: plai
   const port = await listen(t, net.createServer(async downstream => {
     downstream.on('error', () => {}) // the client abandons connections
     await sleep(500) // longer than a third of the TTL
+    if (downstream.destroyed) return
     const upstream = net.connect(new URL(node.address).port, '127.0.0.1')
     pipeline(downstream, upstream, downstream, () => upstream.destroy())
   }))
