@@ -81,4 +81,7 @@ async function waitAtMost(ms, { work, signals = [] }) {
   throwIfAborted(signals)
 }
 
-module.exports = { Cancellation, onAbort, throwIfAborted, waitAtMost }
+module.exports.Cancellation = Cancellation
+module.exports.onAbort = onAbort
+module.exports.throwIfAborted = throwIfAborted
+module.exports.waitAtMost = waitAtMost

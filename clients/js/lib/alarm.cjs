@@ -64,4 +64,4 @@ function onTimer() {
   })
 }
 
-module.exports = { Alarm }
+module.exports.Alarm = Alarm

@@ -83,4 +83,9 @@ class Attempt {
   cancel() { this.exchange?.abandon(this) }
 }
 
-module.exports = { Attempt, attemptTimedOut, displaced, routeBlocked, routeBusy, stillQueued }
+module.exports.Attempt = Attempt
+module.exports.attemptTimedOut = attemptTimedOut
+module.exports.displaced = displaced
+module.exports.routeBlocked = routeBlocked
+module.exports.routeBusy = routeBusy
+module.exports.stillQueued = stillQueued

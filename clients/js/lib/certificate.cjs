@@ -70,4 +70,4 @@ class ClientCertificate {
   }
 }
 
-module.exports = { ClientCertificate }
+module.exports.ClientCertificate = ClientCertificate

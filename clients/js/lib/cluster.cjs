@@ -135,4 +135,8 @@ function clusterInBody(document) {
   return typeof cluster === 'string' ? cluster : ''
 }
 
-module.exports = { Binding, Cluster, OtherCluster, Survey, clusterInBody }
+module.exports.Binding = Binding
+module.exports.Cluster = Cluster
+module.exports.OtherCluster = OtherCluster
+module.exports.Survey = Survey
+module.exports.clusterInBody = clusterInBody

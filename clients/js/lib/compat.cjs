@@ -37,4 +37,4 @@ class Compat {
   }
 }
 
-module.exports = { Compat }
+module.exports.Compat = Compat

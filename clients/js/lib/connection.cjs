@@ -256,4 +256,6 @@ class Pool {
   }
 }
 
-module.exports = { Connection, Connections, Pool }
+module.exports.Connection = Connection
+module.exports.Connections = Connections
+module.exports.Pool = Pool

@@ -219,4 +219,4 @@ class Context {
   }
 }
 
-module.exports = { Context }
+module.exports.Context = Context

@@ -453,4 +453,4 @@ class Delivery {
   }
 }
 
-module.exports = { Delivery }
+module.exports.Delivery = Delivery

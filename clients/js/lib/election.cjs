@@ -167,4 +167,4 @@ class Election {
   }
 }
 
-module.exports = { Election }
+module.exports.Election = Election

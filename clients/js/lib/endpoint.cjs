@@ -124,4 +124,7 @@ class Endpoint {
   }
 }
 
-module.exports = { Endpoint, Latency, probeMessage, wrongService }
+module.exports.Endpoint = Endpoint
+module.exports.Latency = Latency
+module.exports.probeMessage = probeMessage
+module.exports.wrongService = wrongService

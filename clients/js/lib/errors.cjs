@@ -127,8 +127,19 @@ function warn(code, message) {
   process.emitWarning(message, { type: 'CoorddWarning', code })
 }
 
-module.exports = {
-  CoorddError, Locked, WaitTimeout, LockLost, Denied, NoLeader,
-  causedBy, causesOf, classify, errorType, hasClass, hasCode, isTemporary, nameErrors,
-  responseError, warn,
-}
+module.exports.CoorddError = CoorddError
+module.exports.Locked = Locked
+module.exports.WaitTimeout = WaitTimeout
+module.exports.LockLost = LockLost
+module.exports.Denied = Denied
+module.exports.NoLeader = NoLeader
+module.exports.causedBy = causedBy
+module.exports.causesOf = causesOf
+module.exports.classify = classify
+module.exports.errorType = errorType
+module.exports.hasClass = hasClass
+module.exports.hasCode = hasCode
+module.exports.isTemporary = isTemporary
+module.exports.nameErrors = nameErrors
+module.exports.responseError = responseError
+module.exports.warn = warn

@@ -109,4 +109,4 @@ class EventStream {
   }
 }
 
-module.exports = { EventStream }
+module.exports.EventStream = EventStream

@@ -410,4 +410,5 @@ class PlainExchange extends Exchange {
   }
 }
 
-module.exports = { Exchange, PlainExchange }
+module.exports.Exchange = Exchange
+module.exports.PlainExchange = PlainExchange

@@ -81,4 +81,4 @@ class Failures {
   }
 }
 
-module.exports = { Failures }
+module.exports.Failures = Failures

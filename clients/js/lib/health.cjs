@@ -27,4 +27,4 @@ class Health {
   }
 }
 
-module.exports = { Health }
+module.exports.Health = Health

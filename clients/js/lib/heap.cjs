@@ -47,4 +47,4 @@ class Heap {
   }
 }
 
-module.exports = { Heap }
+module.exports.Heap = Heap

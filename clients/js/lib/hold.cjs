@@ -338,4 +338,4 @@ class Hold {
   }
 }
 
-module.exports = { Hold }
+module.exports.Hold = Hold

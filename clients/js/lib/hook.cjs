@@ -172,4 +172,6 @@ function describe(err) {
   }
 }
 
-module.exports = { Hook, Step, outcomeOf }
+module.exports.Hook = Hook
+module.exports.Step = Step
+module.exports.outcomeOf = outcomeOf

@@ -350,4 +350,6 @@ function sequenceSource(context, name, path) {
   })
 }
 
-module.exports = { Snowflake, sequenceSource, uuidSource }
+module.exports.Snowflake = Snowflake
+module.exports.sequenceSource = sequenceSource
+module.exports.uuidSource = uuidSource

@@ -292,4 +292,4 @@ class Lanes {
   }
 }
 
-module.exports = { Lanes }
+module.exports.Lanes = Lanes

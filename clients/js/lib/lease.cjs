@@ -67,4 +67,7 @@ function renewAfter(length, offset) {
   return interval - ((interval - offset) % 1000 + 1000) % 1000
 }
 
-module.exports = { Clocks, Lease, elapsed, renewAfter }
+module.exports.Clocks = Clocks
+module.exports.Lease = Lease
+module.exports.elapsed = elapsed
+module.exports.renewAfter = renewAfter

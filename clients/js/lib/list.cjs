@@ -47,4 +47,4 @@ class List {
   }
 }
 
-module.exports = { List }
+module.exports.List = List

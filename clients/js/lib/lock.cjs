@@ -116,4 +116,6 @@ async function runBlock(hold, callerSignal, fn) {
   return value
 }
 
-module.exports = { Lock, runBlock, runHeld }
+module.exports.Lock = Lock
+module.exports.runBlock = runBlock
+module.exports.runHeld = runHeld

@@ -190,4 +190,5 @@ class Monitor {
   }
 }
 
-module.exports = { Monitor, Probes }
+module.exports.Monitor = Monitor
+module.exports.Probes = Probes

@@ -338,4 +338,4 @@ class Operation {
   }
 }
 
-module.exports = { Operation }
+module.exports.Operation = Operation

@@ -98,4 +98,4 @@ class Pinger {
   }
 }
 
-module.exports = { Pinger }
+module.exports.Pinger = Pinger

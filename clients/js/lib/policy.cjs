@@ -209,4 +209,8 @@ function warnOfRetry(subject, err, hint = '') {
   warn(code, `${subject} was interrupted; retrying: ${err.message}${hint}`)
 }
 
-module.exports = { CallPolicy, WaitPolicy, leastPauses, loginRetry, warnOfRetry }
+module.exports.CallPolicy = CallPolicy
+module.exports.WaitPolicy = WaitPolicy
+module.exports.leastPauses = leastPauses
+module.exports.loginRetry = loginRetry
+module.exports.warnOfRetry = warnOfRetry

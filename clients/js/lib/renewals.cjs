@@ -36,4 +36,4 @@ class Renewals {
   }
 }
 
-module.exports = { Renewals }
+module.exports.Renewals = Renewals

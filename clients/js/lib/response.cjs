@@ -144,4 +144,6 @@ class ResponseParser {
   }
 }
 
-module.exports = { ResponseParser, decodeUTF8, parseJSON }
+module.exports.ResponseParser = ResponseParser
+module.exports.decodeUTF8 = decodeUTF8
+module.exports.parseJSON = parseJSON

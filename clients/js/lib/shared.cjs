@@ -209,4 +209,7 @@ class SharedExchange extends Exchange {
   }
 }
 
-module.exports = { Route, SharedExchange, maxBytes, sharedSize }
+module.exports.Route = Route
+module.exports.SharedExchange = SharedExchange
+module.exports.maxBytes = maxBytes
+module.exports.sharedSize = sharedSize

@@ -189,4 +189,6 @@ class Transport {
   close() { this.connections.close() }
 }
 
-module.exports = { Transport, idempotencyKey, maxTimeout }
+module.exports.Transport = Transport
+module.exports.idempotencyKey = idempotencyKey
+module.exports.maxTimeout = maxTimeout
