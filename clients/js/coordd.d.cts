@@ -26,33 +26,33 @@ export type NodeSignal = 'SIGINT' | 'SIGTERM' | 'SIGHUP' | 'SIGBREAK' | 'SIGQUIT
 
 export interface ConnectOptions {
   /** A NATS user of the cluster, as with `curl -u`. */
-  user?: string
-  password?: string
+  user?: string | undefined
+  password?: string | undefined
   /** The CA that issued the nodes' certificates: a file name, or PEM. */
-  ca?: string
+  ca?: string | undefined
   /**
    * The path of a client certificate, read for each new connection. Without `user` and `password`,
    * the certificate identifies the user.
    */
-  cert?: string
+  cert?: string | undefined
   /** The path of the certificate's key. Default: the key is in the file `cert`. */
-  key?: string
+  key?: string | undefined
   /** Default: the user's own namespace, or `default`. `connect` ignores `$COORDD_NAMESPACE`. */
-  namespace?: string
+  namespace?: string | undefined
   /** The holder's name that other clients see. Default: program, process ID and host. */
-  owner?: string
+  owner?: string | undefined
   /** How long a lock outlives a crashed program: 1 s to 24 h. Default: 15 s. */
-  ttl?: Duration
+  ttl?: Duration | undefined
   /** How long a call is retried while the cluster is unavailable or busy. Default: 5 s. */
-  timeout?: Duration
+  timeout?: Duration | undefined
   /** Signals that close the client, and then end the process unless it has other listeners. */
-  signals?: readonly NodeSignal[]
+  signals?: readonly NodeSignal[] | undefined
   /**
    * Receives an event after each acquire, release, loss and job, in the async context of the call
    * that requested the lock. The client does not await the hook, and reports a failure as the
    * warning `COORDD_HOOK`. A hook that blocks the event loop delays renewals.
    */
-  hook?: ((event: HookEvent) => unknown)
+  hook?: ((event: HookEvent) => unknown) | undefined
 }
 
 /** One finished step. Exactly one `release` or `loss` follows each `acquired` outcome. */
@@ -79,34 +79,34 @@ export interface HookEvent {
 
 export interface TryOptions {
   /** Default: the client's `ttl`. */
-  ttl?: Duration
+  ttl?: Duration | undefined
   /** Visible to other clients. */
-  metadata?: Record<string, string>
+  metadata?: Record<string, string> | undefined
   /** Ends the hold after this time, regardless of renewals. */
-  maxHold?: Duration
+  maxHold?: Duration | undefined
   /** Keeps the lock unavailable for this time if it expires instead of being released. */
-  delay?: Duration
+  delay?: Duration | undefined
   /** Cancels the wait. In `withLock`, `once` and `run`, it also aborts the function's signal. */
-  signal?: AbortSignal
+  signal?: AbortSignal | undefined
 }
 
 export interface LockOptions extends TryOptions {
   /** How long to wait for the lock; 0 tries once. Default: no limit. */
-  wait?: Duration
+  wait?: Duration | undefined
 }
 
 export type OnceOptions = LockOptions & {
   /** How long the mark is kept. Default: 35 days, or ten periods and at least an hour. */
-  keep?: Duration
+  keep?: Duration | undefined
   /**
    * If true, the scheduled time alone identifies a run, so a time in two schedules runs once.
    * If false, each schedule has its own runs. The default is false with a warning.
    */
-  byTime?: boolean
+  byTime?: boolean | undefined
 } & (
   | { key: string, per?: undefined, cron?: undefined, timezone?: undefined }
   | { per: Duration, key?: undefined, cron?: undefined, timezone?: undefined, byTime?: undefined }
-  | { cron: string, timezone?: string, key?: undefined, per?: undefined }
+  | { cron: string, timezone?: string | undefined, key?: undefined, per?: undefined }
 )
 
 /** A function that runs under a lock. `signal` is aborted before another client can acquire it. */
@@ -120,7 +120,8 @@ export interface Client {
   /** Acquires a lock together with other shared holders. */
   shared(name: string, options?: LockOptions): Promise<Lock>
   /** Acquires `count` (default: 1) of `limit` permits. */
-  semaphore(name: string, limit: number, options?: LockOptions & { count?: number }): Promise<Lock>
+  semaphore(name: string, limit: number, options?: LockOptions & { count?: number | undefined }):
+    Promise<Lock>
   /**
    * Acquires a lock, runs `fn`, and releases the lock. Rejects with the error of `fn`, or with
    * {@link LockLost} if the lock was lost before `fn` ended.
@@ -161,18 +162,19 @@ export interface ConnectedClient extends Client {
    * Resolves if the login is accepted, the namespace is permitted, and a leader with a quorum
    * responds. Otherwise it rejects within `timeout` (default: the client's). It creates no state.
    */
-  ping(options?: { signal?: AbortSignal, timeout?: Duration }): Promise<void>
+  ping(options?: { signal?: AbortSignal | undefined, timeout?: Duration | undefined }):
+    Promise<void>
 }
 
 export interface ListOptions {
   /** Selects the names that start with this text. */
-  prefix?: string
+  prefix?: string | undefined
   /** Selects the names that contain this text, ignoring case. */
-  contains?: string
+  contains?: string | undefined
   /** The most locks that one request reads. */
-  pageSize?: number
+  pageSize?: number | undefined
   /** Makes the iteration throw the signal's reason. */
-  signal?: AbortSignal
+  signal?: AbortSignal | undefined
 }
 
 /**
@@ -215,7 +217,7 @@ export interface Election {
    * short-lived state may be skipped. Aborting `signal` makes the iteration throw its reason.
    * If the cluster is replaced, as by a restore, the iteration fails with `WRONG_CLUSTER`.
    */
-  observe(options?: { signal?: AbortSignal }): AsyncGenerator<Leader | null, void>
+  observe(options?: { signal?: AbortSignal | undefined }): AsyncGenerator<Leader | null, void>
   /**
    * Campaigns and runs `fn` as the leader. After a loss, it waits for `fn` to end and campaigns
    * again. If `fn` ends while still leading, it resigns and settles as `fn` did. Aborting

@@ -37,13 +37,13 @@ export interface TestNamespace {
    * thread see the loss before a waiter acquires the lock. Other holders, and all if `notify` is
    * false, see it at their next renewal or release.
    */
-  lose(name: string, options?: { notify?: boolean }): Promise<void>
+  lose(name: string, options?: { notify?: boolean | undefined }): Promise<void>
   /** Closes the clients that `connect` returned. */
   close(): Promise<void>
 }
 
 /** Starts a node. The default for `binary` is `$COORDD_BINARY`, or `coordd` in `$PATH`. */
-export function startNode(options?: { binary?: string }): Promise<TestNode>
+export function startNode(options?: { binary?: string | undefined }): Promise<TestNode>
 
 /** Returns a new namespace on a node that all tests of this process share. */
 export function testNamespace(t?: TestContext): Promise<TestNamespace>

@@ -2,9 +2,11 @@
 
 import coordd = require('coordd')
 
-export const required: Promise<coordd.Lock> = coordd.connect().lock('orders/42', { ttl: '30s' })
+const required: Promise<coordd.Lock> = coordd.connect().lock('orders/42', { ttl: '30s' })
 
-export const isLost = (err: unknown): boolean => err instanceof coordd.LockLost && !err.retryable
+const isLost = (err: unknown): boolean => err instanceof coordd.LockLost && !err.retryable
 
 // @ts-expect-error: a name is a string
 coordd.connect().lock(42)
+
+export = { isLost, required }
