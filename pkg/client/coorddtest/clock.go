@@ -23,7 +23,11 @@ type timeline struct {
 }
 
 func newTimeline() *timeline {
-	return &timeline{base: time.Now(), timers: make(map[*timer]struct{})}
+	base := time.Now()
+	if inBubble() && base.Year() < 2026 { // IDs cannot represent synctest's year 2000
+		base = base.AddDate(2026-base.Year(), 0, 0)
+	}
+	return &timeline{base: base, timers: make(map[*timer]struct{})}
 }
 
 func (t *timeline) read() time.Duration {

@@ -35,4 +35,10 @@
 //
 // Each server has its own clock, state and clients, and cleans up after itself, so tests can run in
 // parallel.
+//
+// # testing/synctest
+//
+// A server works in a bubble, where "real time" above is the bubble's time, and the server's date is
+// in 2026 at the earliest. Start and close the server in that bubble. Such a test must not be
+// parallel, because nats.go shares timers across the process; [New] fails it with that remedy.
 package coorddtest

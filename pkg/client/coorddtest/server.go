@@ -70,6 +70,9 @@ func Flowing() Option { return func(s *settings) { s.flowing = true } }
 // error in the server's methods fails the test.
 func New(t testing.TB, opts ...Option) *Server {
 	t.Helper()
+	if inBubble() {
+		rejectParallel(t)
+	}
 	s, err := Start(opts...)
 	if err != nil {
 		t.Fatalf("coorddtest: %v", err)
@@ -86,6 +89,9 @@ func New(t testing.TB, opts ...Option) *Server {
 // Start starts a server outside a test, for instance in an example. It is like [New], except that
 // the server's methods panic on errors and the caller must call [Server.Close].
 func Start(opts ...Option) (*Server, error) {
+	if inBubble() {
+		emptyTimerPool()
+	}
 	s := &Server{cfg: settings{namespace: "default"}, time: newTimeline(), stop: make(chan struct{}),
 		fail: func(format string, args ...any) { panic("coorddtest: " + fmt.Sprintf(format, args...)) }}
 	for _, o := range opts {
@@ -223,6 +229,10 @@ func (s *Server) Close() error {
 	if s.nats != nil {
 		s.nats.Shutdown()
 		s.nats.WaitForShutdown()
+	}
+	if inBubble() {
+		time.Sleep(realTimeout) // a bubble must not end before the sleeping goroutines of NATS
+		emptyTimerPool()
 	}
 	return errors.Join(errs...)
 }

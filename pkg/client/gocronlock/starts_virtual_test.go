@@ -35,24 +35,14 @@ type failingJob struct {
 	attempts  atomic.Int32
 }
 
-// emptyPools removes the timers of nats.go from their sync.Pool, because a timer must stay in its
-// bubble. For the same reason, these tests are not parallel.
-func emptyPools() {
-	runtime.GC()
-	runtime.GC()
-}
-
 func inEachMode(t *testing.T, test func(*failingJob)) {
-	defer emptyPools()
 	// The race detector crashes if two CPUs check the timers of one bubble (golang/go#78156).
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for mode, opts := range modes {
 		for kind, job := range map[string]gocronlock.Job{"cron": {Cron: "*/10 * * * * *"}, "every": {Every: period}} {
 			t.Run(mode+"-"+kind, func(t *testing.T) {
-				emptyPools()
 				synctest.Test(t, func(t *testing.T) {
 					time.Sleep(time.Until(time.Date(2030, time.January, 1, 0, 0, 1, 0, time.UTC)))
-					t.Cleanup(func() { time.Sleep(time.Minute) }) // lets the goroutines of NATS end
 					f := &failingJob{t: t, mode: mode, job: job, server: coorddtest.New(t)}
 					var clock sync.WaitGroup
 					clock.Go(f.advanceServer)
