@@ -9,7 +9,7 @@ import (
 )
 
 // Locks is the interface for acquiring locks. *[Client] and *[Session] implement it. Accept it in
-// your own code to substitute a fake in tests.
+// your own code to substitute a fake in tests, which returns a [FakeLock] or a [FakeLockSet].
 type Locks interface {
 	Lock(ctx context.Context, name string, opts ...LockOption) (*Lock, error)
 	TryLock(ctx context.Context, name string, opts ...LockOption) (*Lock, error)

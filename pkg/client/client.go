@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -46,6 +47,8 @@ type Client struct {
 	renewals *renewals
 	releases releaseOrder
 
+	totalsDenied atomic.Bool // see ping; NATS logs every denial
+
 	cleanupSlots chan struct{} // has an element for each open cleanup session
 }
 
@@ -68,7 +71,8 @@ func New(nc *nats.Conn, opts ...Option) (*Client, error) {
 		return nil, err
 	}
 	if len(cfg.nats) > 0 {
-		return nil, errors.New("WithNATSOptions applies only to Connect; set the options on the connection passed to New")
+		return nil, errors.New("WithNATSOptions applies only to Connect, and so do WithLogin, WithCA and " +
+			"WithCertificate; set the options on the connection passed to New")
 	}
 	c := newClient(cfg)
 	return c, c.start(nc, nil)

@@ -65,6 +65,7 @@ func TestCallsReturnAtTheirDeadlineDuringADial(t *testing.T) {
 			type ctx = context.Context
 			calls := map[string]func(ctx) error{
 				"Verify":        held.Verify,
+				"Ping":          c.Ping,
 				"Unlock":        released.Unlock,
 				"Session.Close": session.Close,
 				"LockInfo":      func(x ctx) error { return errorOfCall(c.LockInfo(x, "a")) },

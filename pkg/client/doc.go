@@ -1,7 +1,7 @@
 // Package client is the Go client for coordd. It provides distributed locks with fencing tokens,
 // leader elections, semaphores, barriers and unique IDs.
 //
-//	c, err := client.Connect(ctx, "nats://127.0.0.1:4222", client.WithNamespace("billing"))
+//	c, err := client.ConnectFromEnv(ctx) // or Connect, with a URL and options
 //	if err != nil {
 //		return err
 //	}
@@ -27,6 +27,7 @@
 //     [Client.Snowflake] and [Client.Timestamps].
 //   - Inspection: [Client.LockInfo], [Client.ListLocks], [Client.Watch], [Client.WatchPrefix] and
 //     [Client.Why].
+//   - Observability: [Client.Ping], [WithHook] and [WithSlog].
 //   - Administration and raw requests: [Client.Operator].
 //
 // Every lock belongs to a session, a lease that the client renews in the background. A [Client]

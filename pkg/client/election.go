@@ -119,6 +119,9 @@ func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 	if err := l.Valid(); err != nil {
 		return fmt.Errorf("failed to proclaim in election %q: %w", l.Name(), err)
 	}
+	if l.isFake() {
+		return nil
+	}
 	req := &coorddv1.ElectionProclaimRequest{Fence: l.Fence(), Value: value}
 	err := l.s.execute(ctx, verb.ElectionProclaim, l.Name(), req, &coorddv1.ElectionProclaimReply{})
 	if err != nil {
@@ -144,6 +147,9 @@ func (l *Leadership) HandOver(ctx context.Context, session string) error {
 	to, err := strconv.ParseUint(session, 10, 64)
 	if err != nil || to == 0 {
 		return fail(localError(coorddv1.CodeBadRequest, "invalid session ID %q", session))
+	}
+	if l.isFake() {
+		return releaseFake(l)
 	}
 	if err := l.s.checkCandidate(ctx, l.Name(), to); err != nil {
 		return fail(err)
@@ -176,6 +182,7 @@ func (l *Leadership) HandOver(ctx context.Context, session string) error {
 	l.release = c
 	l.s.mu.Unlock()
 	l.s.submit(c)
+	defer l.s.awaitHoldReports(l.Lock)
 	if err := l.awaitRelease(ctx, l.s.c.clock.Now()); err != nil {
 		return fail(err)
 	}

@@ -1,10 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,8 +20,10 @@ import (
 // Lock is a held lock. It is valid from the grant until [Lock.Unlock] is called, its session ends,
 // its [MaxHold] expires or an operator force-releases it. The cause of [Lock.Context] reports
 // which. Acquiring the same name again returns a new Lock with a new fencing token.
+//
+// The zero Lock is an exclusive [FakeLock] without a name or a fencing token.
 type Lock struct {
-	s     *Session
+	s     *Session     // nil in a fake
 	hold  session.Hold // guarded by the session's mutex, except for the name and fence
 	mode  Mode
 	outer []*session.Hold // outer locks held when this lock was acquired
@@ -39,14 +43,14 @@ type Lock struct {
 	release    *call
 	releaseErr error
 	handedOver bool // HandOver was called on this level or on a nested one
+
+	fakeOnce sync.Once
 }
 
 func newLock(s *Session, g session.Grant, ctx context.Context, outer []*session.Hold) *Lock {
 	l := &Lock{s: s, hold: session.Hold{Grant: g}, mode: Exclusive, outer: outer, released: make(chan struct{})}
 	l.hold.Owner = l
-	inner, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	l.ctx = heldContext{inner, l}
-	l.cancel = cancel
+	l.ctx, l.cancel = newHeldContext(ctx, l)
 	return l
 }
 
@@ -78,12 +82,15 @@ func (l *Lock) Name() string { return l.hold.Name }
 func (l *Lock) Fence() uint64 { return l.hold.Fence }
 
 // Mode returns the mode in which the lock is held. Mode and Fence implement [fence.Hold].
-func (l *Lock) Mode() Mode { return l.mode }
+func (l *Lock) Mode() Mode { return cmp.Or(l.mode, Exclusive) }
 
 // Context returns a context that is canceled before another holder can acquire the lock. It
 // inherits the values, but not the deadline or cancellation, of the context used to acquire the
 // lock. context.Cause returns [ErrReleased], [ErrLockLost], [ErrForced] or [ErrSessionExpired].
-func (l *Lock) Context() context.Context { return l.ctx }
+func (l *Lock) Context() context.Context {
+	l.isFake()
+	return l.ctx
+}
 
 // Valid returns nil while the lock is guaranteed to be held, and otherwise the cause of
 // [Lock.Context]. It checks the local clock and state, and sends no request. Once Valid returns an
@@ -91,6 +98,9 @@ func (l *Lock) Context() context.Context { return l.ctx }
 func (l *Lock) Valid() error {
 	if e := l.ended.Load(); e != nil {
 		return *e
+	}
+	if l.isFake() {
+		return nil
 	}
 	if err := l.s.Err(); err != nil {
 		l.endWithSession(err)
@@ -119,6 +129,9 @@ func (l *Lock) maxHoldRemaining() (left time.Duration, bounded bool) {
 func (l *Lock) Remaining() time.Duration {
 	if l.Valid() != nil {
 		return 0
+	}
+	if l.isFake() {
+		return defaultTTL
 	}
 	left := l.s.Remaining()
 	if holdLeft, bounded := l.maxHoldRemaining(); bounded {
@@ -181,6 +194,9 @@ func (l *Lock) Verify(ctx context.Context) error {
 		}
 		return fmt.Errorf("failed to verify lock %q: %w", l.hold.Name, err)
 	}
+	if l.isFake() {
+		return nil
+	}
 	var rep coorddv1.LockGetReply
 	req := &coorddv1.LockGetRequest{Cluster: l.s.c.clusterID(), Fence: l.hold.Fence}
 	if _, err := l.s.c.request(ctx, l.s.cfg, verb.LockGet, l.hold.Name, req, &rep); err != nil {
@@ -208,10 +224,14 @@ func (l *Lock) Verify(ctx context.Context) error {
 // matches [ErrOutcomeUnknown]. Unlock is idempotent: further calls report the result of the same
 // release.
 func (l *Lock) Unlock(ctx context.Context) error {
+	if l.isFake() {
+		return releaseFake(l)
+	}
 	began := l.s.c.clock.Now()
 	if l.Valid() == nil && l.end(ErrReleased) {
 		l.s.releaseGrants(ctx, l)
 	}
+	defer l.s.awaitHoldReports(l)
 	return l.awaitRelease(ctx, began)
 }
 

@@ -14,6 +14,7 @@ type heldLocks interface {
 	Valid() error
 	chain() []*session.Hold
 	end(cause error) bool
+	isFake() bool
 }
 
 // heldContext is a held lock's context. Its Err method checks the clock, because a timer alone
@@ -21,6 +22,12 @@ type heldLocks interface {
 type heldContext struct {
 	context.Context
 	h heldLocks
+}
+
+// newHeldContext returns the context of h, with the values of ctx.
+func newHeldContext(ctx context.Context, h heldLocks) (heldContext, context.CancelCauseFunc) {
+	inner, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	return heldContext{inner, h}, cancel
 }
 
 // Err returns nil while the lock or lock set is valid.
@@ -39,7 +46,7 @@ type heldKey struct{}
 
 // Value returns the held locks for heldKey, and otherwise delegates to the parent.
 func (c heldContext) Value(key any) any {
-	if key == (heldKey{}) {
+	if key == (heldKey{}) && !c.h.isFake() {
 		return c.h
 	}
 	return c.Context.Value(key)
@@ -94,7 +101,7 @@ func (c overlaidContext) Value(key any) any {
 // the deadline of ctx, ends with ctx or the lock, and checks the lease in Err. The caller must call
 // cancel, which does not release the lock.
 func (l *Lock) bind(ctx context.Context) (_ context.Context, cancel context.CancelCauseFunc) {
-	inner, end := context.WithCancelCause(overlaidContext{ctx, context.WithoutCancel(l.ctx)})
+	inner, end := context.WithCancelCause(overlaidContext{ctx, context.WithoutCancel(l.Context())})
 	l.bound.add(&end)
 	if cause := l.ended.Load(); cause != nil {
 		end(*cause)

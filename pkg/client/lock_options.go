@@ -27,6 +27,7 @@ type lockOptions struct {
 	job       *jobOptions
 
 	retryAlways bool  // see ignoreWaitTimeout
+	unreported  bool  // the hook does not receive the acquire
 	loop        *loop // nil outside a loop
 }
 
@@ -60,6 +61,9 @@ func Meta(md map[string]string) LockOption { return func(o *lockOptions) { o.met
 // the last frees the lock, and losing the lock ends all levels. Upgrading a shared lock to an
 // exclusive one is rejected because it would deadlock.
 func Reentrant() LockOption { return func(o *lockOptions) { o.reentrant = true } }
+
+// unreported hides the locks with which shard workers coordinate from the hook.
+func unreported(o *lockOptions) { o.unreported = true }
 
 // lockOptionsOf applies and validates the options of a call.
 func lockOptionsOf(mode coorddv1.Mode, try bool, opts []LockOption) (o lockOptions, err error) {

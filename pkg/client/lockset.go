@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,12 +17,14 @@ import (
 )
 
 // LockSet is a set of locks acquired atomically by [Client.LockAll]. It becomes invalid as soon as
-// any of them is lost.
+// any of them is lost. The zero LockSet is an empty [FakeLockSet].
 type LockSet struct {
 	locks  []*Lock // in the order passed to LockAll
 	ctx    heldContext
 	cancel context.CancelCauseFunc
 	ended  atomic.Pointer[error] // why the set ended; set once
+
+	fakeOnce sync.Once
 }
 
 // LockAll acquires several exclusive locks atomically. It holds none of them while waiting, so
@@ -71,9 +74,7 @@ func newLockSet(t *ticket) *LockSet {
 			}
 		}
 	}
-	inner, cancel := context.WithCancelCause(context.WithoutCancel(t.ctx))
-	x.ctx = heldContext{inner, x}
-	x.cancel = cancel
+	x.ctx, x.cancel = newHeldContext(t.ctx, x)
 	return x
 }
 
@@ -98,7 +99,10 @@ func (x *LockSet) Fence(name string) uint64 {
 
 // Context returns a context that is canceled before another holder can acquire any of the locks.
 // See [Lock.Context].
-func (x *LockSet) Context() context.Context { return x.ctx }
+func (x *LockSet) Context() context.Context {
+	x.isFake()
+	return x.ctx
+}
 
 // Valid returns nil while all locks are guaranteed to be held. See [Lock.Valid].
 func (x *LockSet) Valid() error {
@@ -120,12 +124,22 @@ func (x *LockSet) Remaining() time.Duration {
 	if x.Valid() != nil {
 		return 0
 	}
+	if x.isFake() {
+		return defaultTTL
+	}
 	return x.locks[0].Remaining()
 }
 
 // Unlock releases all locks that are still held, even if others in the set were lost. It behaves
 // like [Lock.Unlock], and joins the errors of the individual locks.
 func (x *LockSet) Unlock(ctx context.Context) error {
+	if x.isFake() {
+		for _, l := range x.locks {
+			l.end(ErrReleased)
+		}
+		return releaseFake(x)
+	}
+	defer x.locks[0].s.awaitHoldReports(x.locks...)
 	began, lost := x.locks[0].s.c.clock.Now(), x.Valid()
 	x.end(ErrReleased)
 	var held []*Lock

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/coordd/coordd/internal/base/loglimit"
 )
 
@@ -27,6 +29,14 @@ func (c *config) logFallback(ctx context.Context, level slog.Level, message stri
 func (c *config) warnAlways(ctx context.Context, message string, args ...any) {
 	c.log.Warn(message, args...)
 	c.logFallback(ctx, slog.LevelWarn, message, args...)
+}
+
+// slogSink passes the messages of an hclog logger to log/slog.
+type slogSink struct{ *slog.Logger }
+
+// Accept implements hclog.SinkAdapter. The levels of slog are four apart.
+func (s slogSink) Accept(_ string, level hclog.Level, message string, args ...any) {
+	s.Log(context.Background(), 4*slog.Level(level-hclog.Info), "coordd: "+message, args...)
 }
 
 // failureLog logs the failures of a loop that calls the program's function again and again. The

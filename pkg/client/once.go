@@ -119,7 +119,7 @@ func (p *primitives) Once(
 // BeginJob checks the key and acquires the lock like [Client.Once], for work that does not fit in a
 // callback. If the job has already been completed, it returns a *[DoneError]. Like [Client.Lock],
 // it keeps retrying through outages.
-func (p *primitives) BeginJob(ctx context.Context, name, key string, opts ...LockOption) (*Job, error) {
+func (p *primitives) BeginJob(ctx context.Context, name, key string, opts ...LockOption) (j *Job, err error) {
 	o, err := lockOptionsOf(coorddv1.Mode_EXCLUSIVE, false, opts)
 	if err != nil {
 		return nil, err
@@ -128,6 +128,10 @@ func (p *primitives) BeginJob(ctx context.Context, name, key string, opts ...Loc
 	start.began -= verb.Waited(ctx)
 	if err := start.validate(); err != nil {
 		return nil, err
+	}
+	if _, cfg := p.provider.clientConfig(); cfg.hook != nil {
+		began := time.Now()
+		defer func() { cfg.hook.reportJobStart(ctx, start, began, j, err) }()
 	}
 	if o.tryOnce() {
 		return start.attempt(ctx, opts)

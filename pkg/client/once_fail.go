@@ -25,14 +25,15 @@ const maxReasonBytes = 128
 // The recorded reason is the type of cause, because messages can contain secrets. An error in cause's
 // chain can supply another reason, of up to 128 bytes, with a method FailureReason() string, and an
 // exit code with a method ExitCode() int, as *exec.ExitError does. cause may be nil.
-func (j *Job) Fail(ctx context.Context, cause error) error {
+func (j *Job) Fail(ctx context.Context, cause error) (err error) {
+	defer func() { j.reportResult("failed", cause, err) }()
 	if !j.recording {
-		return j.Unlock(ctx)
+		return j.Lock.Unlock(ctx)
 	}
 	if err := j.report(ctx, cause); err != nil {
-		return errors.Join(err, j.Unlock(ctx))
+		return errors.Join(err, j.Lock.Unlock(ctx))
 	}
-	return j.Unlock(ctx) // waits for the result
+	return j.Lock.Unlock(ctx) // waits for the result
 }
 
 // report submits lock.fail, unless the cluster already knows how the attempt ended.

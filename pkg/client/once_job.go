@@ -21,7 +21,8 @@ type Job struct {
 	key       string // the key in the hold's metadata
 	firstKey  string
 	keep      *durationpb.Duration
-	recording bool // the cluster supports lock.fail
+	recording bool       // the cluster supports lock.fail
+	result    *jobResult // nil without a hook
 }
 
 // Key returns the job's key. With [ByTime], all attempts of a run get the key of the first attempt,
@@ -66,7 +67,7 @@ func (j *Job) Run(ctx context.Context, f func(context.Context, *Job) error) erro
 		canceled := ctx.Err() != nil
 		// Record the finished work even if ctx is canceled.
 		err := j.Done(context.WithoutCancel(ctx))
-		if err == nil && canceled {
+		if err == nil && canceled && !j.isFake() {
 			j.s.cfg.warnAboutJob(ctx, j.Name(), j.Key(), "the job was marked done after its context was canceled, "+
 				"so the work may be incomplete; return the context's error if the function stops early")
 		}
@@ -85,8 +86,12 @@ func (j *Job) Run(ctx context.Context, f func(context.Context, *Job) error) erro
 // Done cancels the lock's context, then stores the job's mark and releases the lock in one
 // log entry. It retries until the session ends or ctx is done. A nil result means that the
 // mark is stored. After an error the job may run again.
-func (j *Job) Done(ctx context.Context) error {
-	err := j.mark(ctx)
+func (j *Job) Done(ctx context.Context) (err error) {
+	if j.isFake() {
+		return releaseFake(j)
+	}
+	defer func() { j.reportResult("done", nil, err) }()
+	err = j.mark(ctx)
 	if err == nil {
 		return nil
 	}
@@ -99,6 +104,13 @@ func (j *Job) Done(ctx context.Context) error {
 	return fmt.Errorf("failed to store the mark of job %q of %q: %w", j.key, j.Name(), err)
 }
 
+// Unlock releases the lock like [Lock.Unlock], so that the attempt counts as failed.
+func (j Job) Unlock(ctx context.Context) error {
+	err := j.Lock.Unlock(ctx)
+	j.reportResult("failed", nil, err)
+	return err
+}
+
 func (j *Job) mark(ctx context.Context) error {
 	c, err := newCall(verb.LockDone, j.Name(), &coorddv1.LockDoneRequest{Fence: j.Fence(), Key: j.key, Keep: j.keep})
 	if err != nil {
@@ -109,6 +121,10 @@ func (j *Job) mark(ctx context.Context) error {
 	}
 	select {
 	case <-c.done:
+		if c.err == nil && j.result != nil {
+			<-j.released // follows immediately
+			j.s.awaitHoldReports(j.Lock)
+		}
 		if errors.Is(c.err, ErrNotHeld) || sessionGone(c.err) {
 			return chain(ErrLockLost, c.err)
 		}

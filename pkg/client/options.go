@@ -1,7 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
@@ -44,6 +46,8 @@ type config struct {
 	nats      []nats.Option
 	prefix    string // subject prefix, including the trailing dot
 	clock     clock.Clock
+	hook      *hook // may be nil
+	invalid   error // see invalidOption
 
 	waitTimeout    bool       // compat.WaitTimeout is set
 	timeoutWarning *sync.Once // nil unless the program passed WithTimeout
@@ -103,6 +107,7 @@ func WithClockDrift(ratio float64) Option { return func(c *config) { c.drift = r
 //     failing or crashing
 //   - a quota, rejected credentials, a shard count, a worker name or an inherited lock that keeps a
 //     call waiting
+//   - a panic of the function of [WithHook]
 //   - warnings about jobs, and about the first wait that outlasts [WithTimeout]
 //
 // Each Run logs the same error there once per minute, and counts the repeats in the field
@@ -115,7 +120,14 @@ func WithLogger(l hclog.Logger) Option {
 	}
 }
 
-// WithNATSOptions adds options, such as credentials and TLS, to the NATS connection that [Connect]
+// WithSlog is like [WithLogger] for a logger of log/slog. nil stands for slog.Default().
+func WithSlog(l *slog.Logger) Option {
+	adapter := hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off})
+	adapter.RegisterSink(slogSink{cmp.Or(l, slog.Default())})
+	return WithLogger(adapter)
+}
+
+// WithNATSOptions adds options, such as an NKey or a dialer, to the NATS connection that [Connect]
 // creates. They are applied after the client's defaults.
 func WithNATSOptions(opts ...nats.Option) Option {
 	return func(c *config) { c.nats = append(c.nats, opts...) }
@@ -137,6 +149,9 @@ func (c config) with(opts []Option) (config, error) {
 	before := c.prefix
 	for _, o := range opts {
 		o(&c)
+	}
+	if c.invalid != nil {
+		return c, matchAlso(c.invalid, ErrBadRequest)
 	}
 	if c.prefix != before {
 		if err := subjects.CheckPrefix(c.prefix); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -65,6 +66,11 @@ func (c *Client) clientConfig() (*Client, config) { return c, c.cfg }
 
 // obtainTicket sends a request that may have to queue, and returns its granted ticket.
 func obtainTicket(ctx context.Context, provider sessionProvider, spec *acquireSpec) (t *ticket, err error) {
+	c, cfg := provider.clientConfig()
+	if h := cfg.hook; h != nil && !spec.NoHold && (spec.options == nil || !spec.options.unreported) {
+		start := time.Now()
+		defer func() { h.reportAcquire(ctx, spec, start, t, err) }()
+	}
 	if spec.tryOnce() {
 		err = provider.withSession(ctx, spec, func(ctx context.Context, s *Session) (wasQueued bool, err error) {
 			t, wasQueued, err = s.acquireTicket(ctx, spec)
@@ -72,7 +78,6 @@ func obtainTicket(ctx context.Context, provider sessionProvider, spec *acquireSp
 		})
 		return t, err
 	}
-	c, _ := provider.clientConfig()
 	spec.waiter = c.newCompatWaiter(spec.options.waitLimit())
 	if spec.options != nil && spec.options.retryAlways {
 		spec.policy = retryAlways

@@ -32,6 +32,10 @@ const (
 // release immediately and waits for it. UnlockAsync is idempotent and may be called on a lost lock.
 // On a reentrant lock it releases one level, like Unlock.
 func (l *Lock) UnlockAsync() {
+	if l.isFake() {
+		l.end(ErrReleased)
+		return
+	}
 	_ = l.Valid() // detects an expired lease or MaxHold
 	s := l.s
 	c, deferred := s.beginAsyncRelease(l)

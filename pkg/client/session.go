@@ -53,6 +53,8 @@ type Session struct {
 	events *eventQueue
 	sub    *listener
 
+	holdReports sync.Map // from *Lock to a channel that is closed once the hook has handled its end
+
 	mu        sync.Mutex
 	err       error        // why the session ended
 	lostHolds bool         // the session held locks when it ended; constant once done is closed
@@ -286,6 +288,9 @@ func (s *Session) Close(ctx context.Context) error {
 	err := s.close(ctx)
 	s.c.removeSession(s) // not earlier, because Client.Close must wait before it closes the connection
 	s.closer.finish(err)
+	if s.cfg.hook != nil { // the program may exit next
+		s.awaitHoldReports(s.unreportedLocks()...)
+	}
 	return err
 }
 

@@ -151,8 +151,9 @@ func (d *shardDriver) acquire(a worker.Acquire) {
 		acquire = s.RLock
 	}
 	var l *Lock
+	requested := time.Now()
 	send := func(ctx context.Context, result *worker.Result) (err error) {
-		l, err = acquire(ctx, a.Name, Meta(a.Metadata), ignoreWaitTimeout, d.waits.option)
+		l, err = acquire(ctx, a.Name, Meta(a.Metadata), ignoreWaitTimeout, unreported, d.waits.option)
 		if err == nil {
 			result.Fence = l.Fence()
 		}
@@ -162,7 +163,7 @@ func (d *shardDriver) acquire(a worker.Acquire) {
 		stop := context.AfterFunc(l.Context(), func() {
 			d.post(func() { d.checkHold(a.ID) })
 		})
-		d.holds[a.ID] = shardHold{Lock: l, session: a.Session, stopWatching: stop}
+		d.holds[a.ID] = shardHold{Lock: l, session: a.Session, stopWatching: stop, requested: requested}
 	})
 }
 

@@ -51,6 +51,7 @@ type shardHold struct {
 	*Lock
 	session      worker.ID
 	stopWatching func() bool
+	requested    time.Time
 }
 
 // run drives a worker until the worker has exited and all calls have returned. The error is never nil.
@@ -226,6 +227,9 @@ func (d *shardDriver) checkHold(id worker.ID) {
 func (d *shardDriver) start(a worker.Start) {
 	d.quotaLogged = false
 	lock := d.holds[a.Lock].Lock
+	if h := lock.s.cfg.hook; h != nil {
+		h.reportHold(d.ctx, lock, "shard", d.holds[a.Lock].requested)
+	}
 	ctx, cancel := lock.bind(d.ctx)
 	d.calls[a.Lock] = func(cause error) {
 		if ctx.Err() == nil { // prefer the cause of the lock or of Run's context
