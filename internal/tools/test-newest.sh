@@ -12,6 +12,9 @@ newest=(
   github.com/mattn/go-sqlite3@v1.14.55
   github.com/pressly/goose/v3@v3.30.2
   github.com/redis/go-redis/v9@v9.24.1
+  go.opentelemetry.io/otel@v1.48.0
+  go.opentelemetry.io/otel/sdk@v1.48.0
+  go.opentelemetry.io/otel/sdk/metric@v1.48.0
   k8s.io/client-go@v0.37.4
   sigs.k8s.io/controller-runtime@v0.25.3
 )

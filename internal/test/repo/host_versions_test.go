@@ -30,6 +30,7 @@ func TestAdaptersRequireDocumentedHostVersions(t *testing.T) {
 		"github.com/mattn/go-sqlite3":    "pkg/client/fencedb",
 		"github.com/pressly/goose/v3":    "examples/goose",
 		"github.com/redis/go-redis/v9":   "pkg/client/fencedb",
+		"go.opentelemetry.io/otel":       "pkg/client/otelhook",
 		"k8s.io/client-go":               "pkg/client/kubelock",
 		"sigs.k8s.io/controller-runtime": "examples/operator",
 	} {

@@ -202,7 +202,7 @@ func TestImportsOfPublishedModulesKeepTheirPaths(t *testing.T) {
 			t.Errorf("finding a package that released modules import: %v", err)
 		}
 	}
-	for _, dir := range []string{"pkg/client/fencedb", "pkg/client/gocronlock", "pkg/client/kubelock"} {
+	for _, dir := range []string{"pkg/client/fencedb", "pkg/client/gocronlock", "pkg/client/kubelock", "pkg/client/otelhook"} {
 		for _, f := range parsed(t, dir, func(string) bool { return true }) {
 			for _, spec := range f.Imports {
 				imported := strings.TrimPrefix(strings.Trim(spec.Path.Value, `"`), module+"/")
