@@ -2,27 +2,17 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log"
-	"os"
 	"time"
-
-	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/pkg/client"
 )
 
 func main() {
-	login := []nats.Option{nats.UserInfo(os.Getenv("COORDD_USER"), os.Getenv("COORDD_PASSWORD"))}
-	if ca := os.Getenv("COORDD_TLS_CA"); ca != "" {
-		login = append(login, nats.RootCAs(ca))
-	}
-	urls := cmp.Or(os.Getenv("COORDD_NATS_URL"), "nats://127.0.0.1:4222")
-
 	ctx := context.Background()
-	c, err := client.Connect(ctx, urls, client.WithNATSOptions(login...))
+	c, err := client.ConnectFromEnv(ctx)
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -5,7 +5,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"embed"
@@ -32,7 +31,7 @@ func main() {
 }
 
 func run(ctx context.Context, path string) error {
-	c, err := client.Connect(ctx, cmp.Or(os.Getenv("COORDD_NATS_URL"), "nats://127.0.0.1:4222"))
+	c, err := client.ConnectFromEnv(ctx)
 	if err != nil {
 		return err
 	}

@@ -1,14 +1,14 @@
 // Imports orders under a lock; SQLite rejects a write with a stale fencing token.
 // The program calls sqlite3, because node:sqlite needs Node 22.13.
 import { execFileSync } from 'node:child_process'
-import { connect, Locked } from '../../clients/js/coordd.mjs'
+import { connectFromEnv, Locked } from '../../clients/js/coordd.mjs'
 
 const sql = statements => execFileSync('sqlite3', ['-cmd', '.timeout 5000', 'shop.db', statements], { encoding: 'utf8' }).trim()
 const text = value => `'${value.replaceAll("'", "''")}'`
 
 sql('CREATE TABLE IF NOT EXISTS orders (number INTEGER PRIMARY KEY, item TEXT, fence INTEGER)')
 
-const c = connect()
+const c = connectFromEnv()
 const numbers = c.sequence('orders')
 try {
   await c.withLock('import', { wait: 0 }, async (signal, lock) => { // wait: '1m' waits in the queue

@@ -8,7 +8,7 @@ INSERT = """INSERT INTO orders SELECT :number, :item, :fence
 db = sqlite3.connect("shop.db")
 db.execute("CREATE TABLE IF NOT EXISTS orders (number INTEGER PRIMARY KEY, item TEXT, fence INTEGER)")
 
-with coordd.connect() as c:
+with coordd.connect_from_env() as c:
     numbers = c.sequence("orders")
     try:
         with c.try_lock("import") as lock:  # c.lock("import", wait=60) waits in the queue

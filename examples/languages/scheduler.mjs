@@ -1,7 +1,7 @@
 // Leads an election and runs a job once per key.
-import { connect } from '../../clients/js/coordd.mjs'
+import { connectFromEnv } from '../../clients/js/coordd.mjs'
 
-const c = connect()
+const c = connectFromEnv()
 const election = c.election('scheduler')
 
 async function report(signal, job) {

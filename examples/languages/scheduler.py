@@ -2,7 +2,7 @@
 import asyncio
 import coordd
 
-c = coordd.AsyncClient()
+c = coordd.AsyncClient(coordd.connect_from_env())
 election = c.election("scheduler")
 
 async def report(job):

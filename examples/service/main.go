@@ -19,8 +19,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -33,7 +31,7 @@ func main() {
 }
 
 func run(ctx context.Context) error {
-	c, err := connect(ctx)
+	c, err := client.ConnectFromEnv(ctx)
 	if err != nil {
 		return err
 	}
@@ -63,23 +61,6 @@ func serve(ctx context.Context, server *http.Server) error {
 	}
 	<-drained // in-flight requests still need their locks
 	return nil
-}
-
-// connect reads the cluster URL and the credentials from the same environment variables as the
-// coordd CLI.
-func connect(ctx context.Context) (*client.Client, error) {
-	var options []nats.Option
-	if user := os.Getenv("COORDD_USER"); user != "" {
-		options = append(options, nats.UserInfo(user, os.Getenv("COORDD_PASSWORD")))
-	}
-	if authority := os.Getenv("COORDD_TLS_CA"); authority != "" {
-		options = append(options, nats.RootCAs(authority)) // also makes TLS mandatory
-	}
-	settings := []client.Option{client.WithNATSOptions(options...)}
-	if namespace := os.Getenv("COORDD_NAMESPACE"); namespace != "" { // a user of one namespace needs none
-		settings = append(settings, client.WithNamespace(namespace))
-	}
-	return client.Connect(ctx, cmp.Or(os.Getenv("COORDD_NATS_URL"), "nats://127.0.0.1:4222"), settings...)
 }
 
 // handler serves POST /accounts/ID?amount=N.

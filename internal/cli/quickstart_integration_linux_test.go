@@ -56,15 +56,16 @@ func TestQuickstartCommandsMatchOutput(t *testing.T) {
 	urls, here := startTolerantNodes(t)
 	dir, programs := t.TempDir(), 0
 	env := append(os.Environ(), "COORDD_NATS_URL="+urls, "COORDD_TIMEOUT="+testenv.Timeout.String(), "GOFLAGS="+goFlags())
+	env = append(env, "COORDD_HTTP_URL="+here.Replace("http://127.0.0.1:8411"))
 	inDir := strings.NewReplacer("go run ", "go run "+dir+"/", "python3 ", "python3 -B "+dir+"/")
 	reported := ""
 	for _, b := range fenced.FindAllStringSubmatch(readmeSteps(t, readme)+steps, -1) {
 		switch b[1] {
 		case "go", "python":
 			programs++
-			text := here.Replace(b[2])
-			if text == b[2] {
-				t.Errorf("a program does not use the default URL:\n%s", text)
+			text := b[2]
+			if strings.Contains(text, "://") {
+				t.Fatalf("a program names a URL, want a connection from the environment:\n%s", text)
 			}
 			for _, name := range []string{"hello.go", "hello.py", "mine.go"} { // a command may use any name
 				check(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
