@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -138,15 +139,17 @@ func printDev(out io.Writer, plan *devcluster.Plan, pids map[string]int, roles m
 	fmt.Fprintf(out, "\n%d %s ready, data in %s\n\n",
 		len(plan.Nodes), plural(len(plan.Nodes), "node is", "nodes are"), location)
 	var rows [][]string
+	var httpURLs []string
 	for _, n := range plan.Nodes {
+		httpURLs = append(httpURLs, n.HTTPURL())
 		rows = append(rows, []string{n.Name, fmt.Sprint(pids[n.Name]), roles[n.Name], n.NATSURL(), n.HTTPURL() + "/"})
 	}
 	// The cluster keeps running if stdout is closed.
 	_ = table(out, []string{"NAME", "PID", "ROLE", "NATS", "CONSOLE"}, rows)
 	fmt.Fprintln(out)
-	if plan.Nodes[0].NATSPort != devNATSPort {
-		fmt.Fprintf(out, "This cluster does not use the default port %d. To connect to it, run:\n\n"+
-			"export COORDD_NATS_URL=%s\n\n", devNATSPort, plan.NATSURLs())
+	if plan.Nodes[0].NATSPort != devNATSPort || plan.Nodes[0].HTTPPort != devHTTPPort {
+		fmt.Fprintf(out, "This cluster does not use the default ports. To connect to it, run:\n\n"+
+			"export COORDD_NATS_URL=%s\nexport COORDD_HTTP_URL=%s\n\n", plan.NATSURLs(), strings.Join(httpURLs, ","))
 	}
 	fmt.Fprintf(out, "Try:\n\n")
 	self := invocation()
