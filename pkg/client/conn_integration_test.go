@@ -230,3 +230,19 @@ func TestConnectReportsEveryServer(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestCallsWithShortDeadlinesLeaveAFrozenServer(t *testing.T) {
+	r := newTCPRig(t)
+	first := newProxy(t, r.URL())
+	c, err := Connect(t.Context(), first.url()+","+r.URL(), WithTimeout(testenv.Timeout),
+		WithNATSOptions(nats.DontRandomize(), nats.PingInterval(time.Hour)))
+	check(t, err)
+	defer c.Close()
+	check(t, c.Ping(t.Context()))
+	first.freeze()
+	testenv.Eventually(t, "a ping through the other server", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		return c.Ping(ctx) == nil
+	})
+}

@@ -235,6 +235,10 @@ func (a *pendingRequest) run(ctx, caller context.Context) error {
 		select {
 		case <-ctx.Done():
 			a.conn.silent.Store(true)
+			// Calls whose deadlines precede every timeout would otherwise stay at a frozen server.
+			if a.conn.owned && a.out.lastErr == nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				a.conn.checkHealth(nil)
+			}
 			return context.Cause(ctx)
 		case <-callerDone:
 			return errDetached
