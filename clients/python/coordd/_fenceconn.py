@@ -57,6 +57,9 @@ class Connection:
             raise TypeError(f"invalid connection {type(driver).__name__}: "
                             "pass one connection or session, not a cursor, a pool or an engine")
         require_mode(asynchronous, self.asyncpg or inspect.iscoroutinefunction(driver.commit))
+        if getattr(getattr(driver, "pgconn", None), "pipeline_status", 0):
+            raise TypeError("the connection is in pipeline mode, which defers the result of the "
+                            "fence check: open the pipeline inside the fenced transaction")
 
     async def query(self, sql: str) -> str | None:
         """Returns the only column of the first row as text, or None without a row."""

@@ -67,6 +67,7 @@ class DjangoConnection(OrmConnection):
             raise foreign_transaction()
         wrapper.ensure_connection()
         self.raw = wrapper.connection
+        _reject_sqlite_autocommit(self.raw)
         if (getattr(self.raw, "in_transaction", False)
                 or Connection(self.raw, False).reports_transaction()):
             raise foreign_transaction()
@@ -140,11 +141,16 @@ class AlchemyConnection(OrmConnection):
     def enter(self) -> None:
         if self.driver.in_transaction() or any(map(_has_changes, self.sessions())):
             raise foreign_transaction()
+        listeners = self.stack.enter_context(contextlib.ExitStack())  # outlive the transaction
         self.stack.push(self.discard_changes)
         self.stack.push(self.reset)
         # As a context manager, the transaction rejects statements that follow an early end.
         self.transaction = self.stack.enter_context(self.driver.begin())
         self.connection = self.connect()
+        _reject_sqlite_autocommit(getattr(self.connection.connection, "driver_connection", None))
+        if getattr(self.connection.dialect, "skip_autocommit_rollback", False):
+            # SQLAlchemy would leave the rejected writes for the connection's next commit.
+            _listen(listeners, self.connection, "rollback", _roll_back_driver)
         if self.connection is self.driver:
             # SQLAlchemy warns if a bound session rolls back after its connection.
             self.stack.push(self.discard_changes)
@@ -189,10 +195,8 @@ class AlchemyConnection(OrmConnection):
         except Exception:
             # SQLite keeps the transaction open, and SQLAlchemy 2 would return the connection to the
             # pool in that state. The next commit would then include these writes.
-            connection = self.connection
-            usable = not connection.closed and not connection.invalidated
-            if usable and connection.dialect.name == "sqlite":
-                _execute(connection.connection, "ROLLBACK")
+            if self.connection.dialect.name == "sqlite":
+                _roll_back_driver(self.connection)
             raise
 
     async def commit(self) -> None:
@@ -228,9 +232,7 @@ class AlchemySession(AlchemyConnection):
             raise foreign_transaction()
         self.failure = None
         super().enter()
-        event = sys.modules["sqlalchemy.event"]
-        event.listen(session, "after_begin", self.reject_other_connection)
-        self.stack.callback(event.remove, session, "after_begin", self.reject_other_connection)
+        _listen(self.stack, session, "after_begin", self.reject_other_connection)
 
     def reject_other_connection(self, _session: Any, _transaction: Any, connection: Any) -> None:
         """A session that overrides get_bind reveals its other engines only by using them."""
@@ -280,6 +282,33 @@ def _execute(raw: Any, statement: str) -> bool:
     except Exception:
         return False
     return True
+
+
+def _roll_back_driver(connection: Any) -> None:
+    if connection.closed or connection.invalidated:
+        return
+    try:
+        connection.connection.rollback()
+    except Exception as error:
+        connection.invalidate(error)
+
+
+def _reject_sqlite_autocommit(driver: Any) -> None:
+    raw = driver._conn if _is_instance(driver, "aiosqlite", "Connection") else driver
+    if not _is_instance(raw, "sqlite3", "Connection"):
+        return
+    with contextlib.suppress(raw.ProgrammingError):  # check_same_thread may hide the setting
+        if getattr(raw, "autocommit", None) is True:
+            raise TypeError("sqlite3 ignores the commits and rollbacks of an ORM if it has "
+                            "autocommit=True: remove that option")
+
+
+def _listen(stack: contextlib.ExitStack, target: Any, name: str,
+            listener: Callable[..., None]) -> None:
+    """Adds a listener until the stack closes."""
+    event = sys.modules["sqlalchemy.event"]
+    event.listen(target, name, listener)
+    stack.callback(event.remove, target, name, listener)
 
 
 def _listen_once(pool: Any, event: str, listener: Callable[..., None]) -> None:
