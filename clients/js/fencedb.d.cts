@@ -36,24 +36,25 @@ export interface TableOptions {
    * A schema in PostgreSQL, a database in MySQL, `main` or an attached database in SQLite.
    * Without it the table is `fences`, wherever the connection finds that name.
    */
-  schema?: string
+  schema?: string | undefined
   /** Another name than `fences`; requires `schema`. Pass both without quotes. */
-  table?: string
+  table?: string | undefined
 }
 
 export interface CheckOptions {
   /** Selects another row than the lock's name. */
-  name?: string
+  name?: string | undefined
 }
 
 export interface TransactionOptions extends CheckOptions {
   /** The default is the connection's. */
   isolation?: 'READ UNCOMMITTED' | 'READ COMMITTED' | 'REPEATABLE READ' | 'SERIALIZABLE'
+    | undefined
   /**
    * The server ends the transaction after this many seconds without a statement. The default is
    * the rest of the lease, at least 5; 15 without a lock. SQLite has no timeout.
    */
-  idleTimeout?: number | string
+  idleTimeout?: number | string | undefined
 }
 
 /** The table of fences. All writers of the same data must use the same table. */

@@ -66,8 +66,11 @@ const busyConnections = new WeakSet()
  */
 async function withConnection(db, body) {
   if (typeof db === 'function') return body()
-  if (busyConnections.has(db)) throw foreignTransaction()
-  busyConnections.add(db)
+  // Each call of promise() in mysql2 returns a new wrapper of the same connection.
+  const inner = Reflect.get(db, 'connection')
+  const key = typeof inner?.promise === 'function' ? inner : db
+  if (busyConnections.has(key)) throw foreignTransaction()
+  busyConnections.add(key)
   /** @type {unknown} */
   let disconnect
   const listener = (/** @type {unknown} */ error) => { disconnect ??= error }
@@ -81,7 +84,7 @@ async function withConnection(db, body) {
     }
     throw error
   } finally {
-    busyConnections.delete(db)
+    busyConnections.delete(key)
     if (!disconnect) db.removeListener('error', listener) // pg reports one disconnect twice
   }
 }
@@ -95,8 +98,9 @@ class Check {
   constructor(dialect, table, query, lock, name) {
     const given = lock?.fence
     const fence = typeof given === 'string' && /^\d+$/.test(given) ? BigInt(given) : given
+    const integer = typeof fence === 'bigint' || Number.isInteger(fence)
     // A larger number would reject every holder permanently.
-    if (!(typeof fence === 'bigint' || Number.isInteger(fence)) || fence < 1 || fence >= 2 ** 53) {
+    if (!integer || Number(fence) < 1 || Number(fence) >= 2 ** 53) {
       throw new TypeError(`invalid fence ${inspect(given)}: must be an integer from 1 to 2^53 - 1`)
     }
     if (lock.mode !== 'EXCLUSIVE' && lock.mode !== 'SHARED') {
