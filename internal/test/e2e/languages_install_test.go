@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,8 +15,16 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// systemPython has Debian's pip, setuptools and wheel, so packages build without a registry.
-const systemPython = "/usr/bin/python3"
+// pinnedVersions is "oldest" or "newest" under clients/versions/run.sh, and otherwise empty.
+var pinnedVersions = os.Getenv("COORDD_TEST_VERSIONS")
+
+// buildPython returns a Python with pip, setuptools and wheel, so packages build without a registry.
+func buildPython() string {
+	if pinnedVersions != "" {
+		return "python3"
+	}
+	return "/usr/bin/python3"
+}
 
 // clientVersion returns the version that both clients must report.
 func clientVersion(t *testing.T) string {
@@ -51,14 +60,20 @@ func (s shell) write(name, text string) {
 	testenv.Must(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600))
 }
 
-// read returns the only file that matches pattern.
-func (s shell) read(pattern string) string {
+// path returns the only path that matches pattern.
+func (s shell) path(pattern string) string {
 	s.t.Helper()
 	paths, err := filepath.Glob(filepath.Join(s.dir, pattern))
 	if err != nil || len(paths) != 1 {
 		s.t.Fatalf("%s matches %q, want one file (error: %v)", pattern, paths, err)
 	}
-	text, err := os.ReadFile(paths[0])
+	return paths[0]
+}
+
+// read returns the only file that matches pattern.
+func (s shell) read(pattern string) string {
+	s.t.Helper()
+	text, err := os.ReadFile(s.path(pattern))
 	testenv.Must(s.t, err)
 	return string(text)
 }
@@ -71,63 +86,49 @@ func (s shell) copyTree(paths ...string) {
 }
 
 // TestClientsInstall installs each client outside the checkout in every documented way, offline.
-// The installed client acquires a lock at the address in COORDD_HTTP_URL.
+// The installed client acquires a lock with the settings in the environment.
 func TestClientsInstall(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, buildBinary(t), 1)
 	c.start(c.Members...)
 	repo := shell{t, t.TempDir(), []string{
 		"COORDD_HTTP_URL=" + c.HTTPURLs(), "PYTHONPATH=", "NODE_PATH=",
-		"PIP_NO_INDEX=1", "PIP_NO_CACHE_DIR=1", "PIP_DISABLE_PIP_VERSION_CHECK=1",
+		"PIP_NO_CACHE_DIR=1", "PIP_DISABLE_PIP_VERSION_CHECK=1",
 		"npm_config_offline=true", "npm_config_audit=false", "npm_config_update_notifier=false",
 		"npm_config_cache=" + t.TempDir(), "GIT_CONFIG_GLOBAL=" + os.DevNull,
 	}}
 	repo.env = append(repo.env, c.Profile.Env(c.Profile.App)...)
-	repo.copyTree("clients", "package.json", "LICENSE", "README.md", "go.mod")
+	repo.copyTree("clients", "package.json", "LICENSE", "README.md", "go.mod", "Makefile", "VERSION")
 	repo.output("git", "init", "-q")
 	repo.output("git", "add", ".")
 	repo.output("git", "-c", "user.name=test", "-c", "user.email=test@example.invalid", "commit", "-qm", "Add clients")
-	gitURL, licence := "git+file://"+repo.dir, repo.read("LICENSE")
-	wheelVersion := strings.Replace(clientVersion(t), "-rc.", "rc", 1) // normalized as in PEP 440
+	gitURL := "git+file://" + repo.dir
 
-	pipInstall := func(s shell, source string) {
-		s.output(systemPython, "-m", "pip", "install", "--no-build-isolation", "--target", ".", source)
-		if s.read("coordd-"+wheelVersion+".dist-info/LICENSE") != licence {
-			s.t.Error("the package's licence differs from the repository's")
-		}
-		if metadata := s.read("coordd-*.dist-info/METADATA"); strings.Contains(metadata, "Requires-Dist") {
-			s.t.Errorf("the package has dependencies:\n%s", metadata)
-		}
-		usePython(s)
-	}
-	npmInstall := func(s shell, source string) {
-		s.write("package.json", "{}")
-		s.output("npm", "install", source)
-		checkNodePackage(s, "node_modules/coordd", licence)
-		useJavaScript(s, "coordd", "coordd", "coordd/fencedb")
-		checkTypeScript(s)
-	}
-	for name, install := range map[string]func(shell){
-		"wheel": func(s shell) {
-			s.output(systemPython, "-m", "pip", "wheel", "--no-build-isolation", repo.dir+"/clients/python")
-			pipInstall(s, "coordd-"+wheelVersion+"-py3-none-any.whl")
+	installs := map[string]func(shell){
+		"pip from a wheel": func(s shell) {
+			s.output(buildPython(), "-m", "pip", "wheel", "--no-index", "--no-build-isolation", repo.dir+"/clients/python")
+			installPython(s, "pip", s.path("coordd-*-py3-none-any.whl"))
 		},
-		"pip from git": func(s shell) { pipInstall(s, gitURL+"#subdirectory=clients/python") },
+		"pip from git": func(s shell) { installPython(s, "pip", gitURL+"#subdirectory=clients/python") },
 		"Python folder": func(s shell) {
 			s.output("cp", "-r", repo.dir+"/clients/python/coordd", ".")
 			usePython(s)
 		},
-		"npm tarball": func(s shell) {
+		"npm from a tarball": func(s shell) {
 			s.output("npm", "pack", repo.dir+"/clients/js")
-			npmInstall(s, "./coordd-"+clientVersion(t)+".tgz")
+			installJavaScript(s, "npm", "./coordd-"+clientVersion(t)+".tgz")
 		},
-		"npm from git": func(s shell) { npmInstall(s, gitURL) },
+		"npm from git": func(s shell) { installJavaScript(s, "npm", gitURL) },
 		"JavaScript folder": func(s shell) {
 			s.output("cp", "-r", repo.dir+"/clients/js", "coordd")
-			checkNodePackage(s, "coordd", licence)
+			checkNodePackage(s, "coordd")
 			useJavaScript(s, "./coordd/coordd.mjs", "./coordd/coordd.cjs", "./coordd/fencedb.cjs")
 		},
-	} {
+	}
+	if pinnedVersions != "" {
+		maps.Copy(installs, releaseInstalls(repo, gitURL))
+	}
+	for name, install := range installs {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			install(repo.in(t))
@@ -135,12 +136,62 @@ func TestClientsInstall(t *testing.T) {
 	}
 }
 
+// pipInstall installs into the shell's directory with pip or uv.
+func pipInstall(s shell, tool string, args ...string) {
+	args = append([]string{"pip", "install", "--no-build-isolation", "--target", "."}, args...)
+	if tool == "uv" {
+		s.output("uv", append(args, "--no-cache", "--python", buildPython())...)
+	} else {
+		s.output(buildPython(), append([]string{"-m"}, args...)...)
+	}
+}
+
+func installPython(s shell, tool, source string) {
+	pipInstall(s, tool, "--no-index", source)
+	version := strings.Replace(clientVersion(s.t), "-rc.", "rc", 1) // normalized as in PEP 440
+	info := "coordd-" + version + ".dist-info"
+	for line := range strings.Lines(s.read(info + "/METADATA")) {
+		if strings.HasPrefix(line, "Requires-Dist") && !strings.Contains(line, "extra ==") {
+			s.t.Errorf("the package has %q, want no dependency outside an extra", line)
+		}
+	}
+	checkLicence(s, s.output("find", info, "-name", "LICENSE")) // the directory depends on setuptools
+	usePython(s)
+}
+
+// installJavaScript installs and uses the package with npm or pnpm.
+func installJavaScript(s shell, tool, source string) {
+	s.write("package.json", "{}")
+	npmAdd(s, tool, source)
+	manifests := s.output("find", "node_modules", "-name", "package.json", "-not", "-path", "*/coordd/*")
+	if manifests != "" {
+		s.t.Errorf("%s also installed %q, want no dependency", tool, manifests)
+	}
+	checkNodePackage(s, "node_modules/coordd")
+	useJavaScript(s, "coordd", "coordd", "coordd/fencedb")
+	checkTypeScript(s)
+}
+
+func npmAdd(s shell, tool string, source string) {
+	flags := map[string][]string{
+		"npm":  {"--allow-git=root"}, // required since npm 12
+		"pnpm": {"--offline", "--store-dir=.store", "--config.cache-dir=.cache"},
+	}
+	s.output(tool, append([]string{"add", source}, flags[tool]...)...)
+}
+
+func checkLicence(s shell, file string) {
+	root := shell{t: s.t, dir: testenv.Root(s.t)}
+	if s.read(file) != root.read("LICENSE") {
+		s.t.Errorf("the installed %s differs from the repository's, want a copy", file)
+	}
+}
+
 // usePython acquires a lock with the package in the shell's directory.
 func usePython(s shell) {
 	s.read("coordd/py.typed")
-	s.write("use.py", `import os, coordd, coordd.fencedb
-login = {"ca": os.getenv("COORDD_TLS_CA"), "user": os.getenv("COORDD_USER"), "password": os.getenv("COORDD_PASSWORD")}
-with coordd.connect(timeout=60, **login) as client, client.lock("installed") as lock:
+	s.write("use.py", `import coordd, coordd.fencedb
+with coordd.connect_from_env(timeout=60) as client, client.lock("installed") as lock:
     print(coordd.__version__, lock.fence > 0)
 `)
 	// -S hides site-packages, so only the standard library is available.
@@ -149,7 +200,7 @@ with coordd.connect(timeout=60, **login) as client, client.lock("installed") as 
 	}
 }
 
-func checkNodePackage(s shell, dir, licence string) {
+func checkNodePackage(s shell, dir string) {
 	var manifest struct {
 		Version      string
 		Dependencies map[string]string
@@ -158,20 +209,17 @@ func checkNodePackage(s shell, dir, licence string) {
 	if manifest.Version != clientVersion(s.t) || len(manifest.Dependencies) > 0 {
 		s.t.Errorf("package.json has %+v, want version %s and no dependencies", manifest, clientVersion(s.t))
 	}
-	if s.read(dir+"/LICENSE") != licence {
-		s.t.Error("the package's licence differs from the repository's")
-	}
+	checkLicence(s, dir+"/LICENSE")
 }
 
 // useJavaScript acquires a lock from an ES module and from a CommonJS module.
 func useJavaScript(s shell, imported, required, fencedb string) {
 	const use = `
-const { COORDD_TLS_CA: ca, COORDD_USER: user, COORDD_PASSWORD: password } = process.env
-const client = connect(undefined, { timeout: 60, ca, user, password })
+const client = connectFromEnv({ timeout: 60 })
 client.withLock('installed', async (_, lock) => console.log(lock.fence > 0n)).then(() => client.close())
 `
-	s.write("use.mjs", "import { connect } from '"+imported+"'\nimport '"+fencedb+"'"+use)
-	s.write("use.cjs", "const { connect } = require('"+required+"')\nrequire('"+fencedb+"')"+use)
+	s.write("use.mjs", "import { connectFromEnv } from '"+imported+"'\nimport '"+fencedb+"'"+use)
+	s.write("use.cjs", "const { connectFromEnv } = require('"+required+"')\nrequire('"+fencedb+"')"+use)
 	for _, program := range []string{"use.mjs", "use.cjs"} {
 		// Node 18 cannot require an ES module; later versions must not hide that.
 		args := []string{program}
