@@ -154,13 +154,15 @@ comma := ,
 # The nested modules with Go code, and the build tags of their tests. staticcheck compiles and
 # analyzes all dependencies, so it runs in the medium and large modules only with their test targets.
 # lint-modules vets the source of the medium ones.
-MODULES := bench/ids examples/embedded examples/goose examples/largevalue pkg/client/fencedb pkg/client/gocronlock tools/apicheck tools/sourcevet
+MODULES := bench/ids examples/embedded examples/goose examples/largevalue pkg/client/fencedb pkg/client/gocronlock pkg/client/otelhook tools/apicheck tools/sourcevet
 MEDIUM_MODULES := bench/raft examples/http3 internal/daemon/console/browser
 LARGE_MODULES := bench/peers deploy/helm/test examples/operator pkg/client/kubelock
 MODULE_TAGS := apiserver,libsqlite3,load,pictures,pods
 
 # The versions of the host libraries in test-adapters, test-kubelock and test-fences: oldest or newest.
+# test-versions also accepts lts: see clients/versions/run.sh.
 HOST_VERSIONS ?= oldest
+PINNED = '$(CURDIR)/clients/versions/run.sh' $(HOST_VERSIONS)
 HOST_TEST_oldest = $(GO) test
 HOST_TEST_newest = env GO='$(GO)' '$(CURDIR)/internal/tools/test-newest.sh'
 HOST_TEST = $(or $(HOST_TEST_$(HOST_VERSIONS)),$(error invalid HOST_VERSIONS "$(HOST_VERSIONS)": must be oldest or newest))
@@ -361,7 +363,7 @@ lint-clients: ## flake8 and eslint on the clients, their tests, and the end-to-e
 	cd clients/js && NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs . && tsc
 
 lint-shell: ## shellcheck on the scripts for CI, benchmarks, releases and packages
-	shellcheck .ci/run internal/tools/*.sh bench/peers/*.sh deploy/helm/*.sh
+	shellcheck .ci/run internal/tools/*.sh bench/peers/*.sh deploy/helm/*.sh clients/versions/*.sh
 	shellcheck internal/tools/dist/*.sh deploy/packages/*.sh deploy/systemd/*.sh
 
 lint-workflows: ## actionlint on .github/workflows, with shellcheck if it is installed
@@ -401,10 +403,20 @@ test-python: build ## the tests of clients/python, also under uWSGI, gunicorn, g
 	python3 clients/python/tests/parallel.py
 
 test-js: build ## the tests of clients/js, also bundled by esbuild
-	cd clients/js && node --test --test-concurrency=8 test/*.test.mjs
+	cd clients/js && node --test --test-concurrency=8 test/*.test.mjs $(if $(COORDD_TEST_VERSIONS),test/versions/*.test.mjs)
 
 test-languages: ## Go, Python and JavaScript share a lock, an election and jobs under faults; the scenario table; the safety scenarios; the error table; installation; the documented examples
 	$(GO) test -tags e2e -count=1 -timeout 60m -parallel 3 -v -run '^TestClients' -skip '^TestClientsReleased' ./internal/test/e2e -args -e2e.hammer=$(E2E_HAMMER)
+
+# lts has the Python of newest. For the other two, test-fences runs all fence tests.
+test-versions: ## test-python, test-js and installation with the pinned runtimes and libraries of HOST_VERSIONS (needs Linux, micromamba and Debian packages: see .ci/run)
+ifeq ($(HOST_VERSIONS),lts)
+	$(PINNED) $(MAKE) test-js
+	cd pkg/client/fencedb && $(PINNED) $(GO) test -tags libsqlite3 -count=1 -parallel 10 -run 'JavaScript|Bank/mjs' .
+else
+	$(PINNED) $(MAKE) test-python test-js
+endif
+	$(PINNED) $(GO) test -tags e2e -count=1 -run '^TestClientsInstall$$' ./internal/test/e2e
 
 test-client-sizes: ## Go, asyncio and JavaScript each keep 10,000 locks through a leader kill, and pass 10,000 tasks through a semaphore, with bounded connections, threads and memory
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestSize' ./internal/test/e2e
@@ -419,17 +431,18 @@ test-clients-released: ## the clients against the tests and the servers of each 
 
 ##@ Nested modules
 
-test-fences: build lint/pkg/client/fencedb ## pkg/client/fencedb on servers that the tests start (needs Debian's postgresql, mariadb-server, redis-server, libsqlite3-dev, node, sqlite3 and Python drivers: see .ci/run)
-	cd pkg/client/fencedb && ./node-drivers.sh $(HOST_TEST) -tags libsqlite3 -count=1 -timeout 30m -parallel 10 -skip '^TestShards' .
+test-fences: build lint/pkg/client/fencedb ## pkg/client/fencedb on servers that the tests start (needs Debian's postgresql, mariadb-server, redis-server, libsqlite3-dev, libmariadb-dev and sqlite3, and micromamba)
+	cd pkg/client/fencedb && $(PINNED) $(HOST_TEST) -tags libsqlite3 -count=1 -timeout 30m -parallel 10 -skip '^TestShards' .
 
 test-fences-sqlite: build ## the part of test-fences that needs no database server
 	cd pkg/client/fencedb && $(GO) test -tags libsqlite3 -count=1 -timeout 15m -parallel 10 -skip '^TestShards' . -args -sqlite-only
 
-test-shards: build ## eight workers write 256 shards to PostgreSQL while workers and nodes fail: one owner per shard, no stale write, bounded takeover, contained failures (needs the same as test-fences, and Prometheus)
+test-shards: build ## eight workers write 256 shards to PostgreSQL while workers and nodes fail: one owner per shard, no stale write, bounded takeover, contained failures (needs the servers of test-fences, and Prometheus)
 	cd pkg/client/fencedb && ../../../internal/test/e2e/prometheus.sh $(GO) test -tags libsqlite3 -count=1 -timeout 15m -v -run '^TestShards' . -args -shards.seed=$(SHARDS_SEED)
 
-test-adapters: lint/pkg/client/gocronlock lint/examples/goose ## pkg/client/gocronlock and examples/goose under the real libraries (needs gcc, libsqlite3-dev)
+test-adapters: lint/pkg/client/gocronlock lint/pkg/client/otelhook lint/examples/goose ## pkg/client/gocronlock, pkg/client/otelhook and examples/goose under the real libraries (needs gcc, libsqlite3-dev)
 	cd pkg/client/gocronlock && $(HOST_TEST) -tags libsqlite3 -count=1 -parallel 8 .
+	cd pkg/client/otelhook && $(HOST_TEST) -count=1 .
 	cd examples/goose && $(HOST_TEST) -tags libsqlite3 -count=1 -parallel 8 .
 
 test-kubelock: lint/pkg/client/kubelock lint/examples/operator ## pkg/client/kubelock under client-go and controller-runtime's manager, with killed, paused and partitioned processes (compiles client-go)

@@ -44,6 +44,13 @@ jobs:
           echo "DOCKER_HOST=$DOCKER_HOST" >>"$GITHUB_ENV"
           dockerd --host "$DOCKER_HOST" >/var/log/dockerd.log 2>&1 &
           timeout 60 sh -c 'until docker version; do sleep 1; done'
+      - name: Install micromamba
+        if: matrix.group == 'versions'
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-version: 2.9.0-0
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: .ci/run --no-skips "$GROUP"
         env:
           GROUP: ${{ matrix.group }}

@@ -4,7 +4,8 @@ import { FenceTable, StaleFence } from '../js/fencedb.mjs'
 import { open } from '../js/test/databases.mjs'
 
 const [dialect, database, name, fence, mode] = process.argv.slice(2)
-const { query, close } = await open(dialect, database)
+const driver = { sqlite: 'sqlite3', postgres: 'pg', mysql: 'mysql2' }[dialect]
+const { query, close } = await open(driver, database)
 try {
   await new FenceTable(dialect).transaction(query, { name, fence: BigInt(fence), mode },
     () => query(`INSERT INTO log SELECT COUNT(*), '${mode} ${fence}' FROM log`))

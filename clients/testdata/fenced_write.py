@@ -13,7 +13,8 @@ if dialect == "postgres":
                                   user="root", dbname=database)
 elif dialect == "mysql":
     import pymysql
-    connection = pymysql.connect(unix_socket=os.environ["FENCEDB_MYSQL"], user="root", db=database)
+    connection = pymysql.connect(unix_socket=os.environ["FENCEDB_MYSQL"], user="root",
+                                 database=database)
 else:
     connection = sqlite3.connect(database)
 

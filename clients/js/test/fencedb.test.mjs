@@ -8,46 +8,46 @@ import { test } from 'node:test'
 import { LockLost } from '../coordd.mjs'
 import { FenceTable, FenceTableMissing, StaleFence, TransactionEnded } from '../fencedb.mjs'
 import { cluster, directory } from './cluster.mjs'
-import { dialects, open } from './databases.mjs'
+import { dialectOf, open } from './databases.mjs'
 
 const hold = (fence, mode = 'EXCLUSIVE') => ({ name: 'a', fence, mode })
 
 /** Creates an empty database with a log of the fences that have written. */
-async function database(t, dialect) {
+async function database(t, driver) {
+  const dialect = dialectOf[driver]
   let name = `js${randomBytes(6).toString('hex')}`
   if (dialect === 'sqlite') {
     name = join(directory(t), name)
   } else {
-    const server = await open(dialect, dialect)
+    const server = await open(driver, dialect)
     await server.query(`CREATE DATABASE ${name}`)
     await server.close()
   }
   async function session(fences = new FenceTable(dialect)) {
-    const { query, close, driver } = await open(dialect, name)
+    const { connection, query, close } = await open(driver, name)
     t.after(close)
     const append = fence => query(`INSERT INTO log SELECT COUNT(*), ${fence} FROM log`)
-    const transaction = (...args) => fences.transaction(query, ...args)
+    const transaction = (...args) => fences.transaction(connection ?? query, ...args)
     const write = (lock, options = {}) => transaction(lock, options, () => append(lock.fence))
-    return { driver, fences, query, append, transaction, write }
+    return { fences, query, append, transaction, write }
   }
   const admin = await session()
   await admin.query('CREATE TABLE log (n INT PRIMARY KEY, fence BIGINT)')
   async function column(sql) {
-    const result = await admin.query(sql)
-    return (result.rows ?? result).map(row => String(Object.values(row)[0]))
+    const rows = await admin.query(sql)
+    return rows.map(row => String(Object.values(row)[0]))
   }
   const log = async () => (await column('SELECT fence FROM log ORDER BY n')).map(Number)
   return { ...await session(), dialect, name, session, column, log }
 }
 
-function each(title, body, only = dialects) {
-  for (const dialect of dialects.filter(d => only.includes(d))) {
-    test(`${title}: ${dialect}`, async t => body(await database(t, dialect), t))
+function each(title, body, dialects = Object.values(dialectOf)) {
+  for (const driver of Object.keys(dialectOf).filter(d => dialects.includes(dialectOf[d]))) {
+    test(`${title}: ${driver}`, async t => body(await database(t, driver), t))
   }
 }
 
-each('exclusive and shared rules', async (db, t) => {
-  t.diagnostic(`driver: ${db.driver}`)
+each('exclusive and shared rules', async db => {
   for (const [mode, fence, seen] of [
     ['EXCLUSIVE', 5], ['EXCLUSIVE', 5], ['EXCLUSIVE', 4, 5n], ['SHARED', 4, 5n], ['SHARED', 8],
     ['SHARED', 7], ['EXCLUSIVE', 6, 8n], ['EXCLUSIVE', 9], ['SHARED', 8, 9n],

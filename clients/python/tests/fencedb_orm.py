@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 import gc
+import os
+import sys
 import types
 import unittest
 from unittest import mock
@@ -21,11 +23,13 @@ from test_fencedb import Database
 
 Account = orms.alchemy_model()
 DjangoAccount = orms.django_model("sqlite", ":memory:")
+NEWEST = os.environ.get("COORDD_TEST_VERSIONS") == "newest"
 MYSQL_SETTINGS = "SELECT @@idle_write_transaction_timeout + @@net_write_timeout"
 
 
 class Bank:
-    dialect = ""
+    dialect = driver = ""
+    options = {}  # of the database in Django, or of the engine
 
     def setUp(self):
         self.db = Database(self, self.dialect)
@@ -33,6 +37,21 @@ class Bank:
         self.lock = types.SimpleNamespace(name="a", fence=5, mode="EXCLUSIVE", check=mock.Mock())
         self.db.query("CREATE TABLE accounts (id INT PRIMARY KEY, balance INT)")
         self.db.query("INSERT INTO accounts VALUES (7, 100)")
+
+    def use_django(self):
+        self.target = django.db.connection
+        settings = orms.django_settings(self.dialect, self.db.name, **self.options)
+        self.target.settings_dict.update(settings)
+        del django.db.connections["default"]
+        if "pool" in self.options:
+            self.addCleanup(self.target.close_pool)
+        self.addCleanup(django.db.connections.close_all)
+
+    def new_engine(self):
+        url = orms.alchemy_url(self.dialect, self.db.name, self.driver)
+        engine = sqlalchemy.create_engine(url, **self.options)
+        self.addCleanup(engine.dispose)
+        return engine
 
     def lose_lock(self):
         self.lock.check.side_effect = coordd.LockLost("NOT_HELD", "expired")
@@ -145,10 +164,7 @@ class DjangoRules(Rules):
 
     def setUp(self):
         super().setUp()
-        self.target = django.db.connection
-        self.target.settings_dict.update(orms.django_settings(self.dialect, self.db.name))
-        del django.db.connections["default"]
-        self.addCleanup(django.db.connections.close_all)
+        self.use_django()
 
     def execute(self, sql):
         cursor = django.db.connection.cursor()
@@ -186,6 +202,17 @@ class DjangoRules(Rules):
         self.test_loss_rolls_back()
         self.assertFalse(self.target.get_autocommit(), "autocommit after the transaction")
 
+    def test_nothing_is_written_after_a_close(self):
+        errors = (django.db.Error, self.target.Database.Error)
+        with self.assertRaises(errors), self.fenced():
+            self.withdraw()
+            self.target.close()  # returns a pooled connection
+            self.withdraw()
+        with self.assertRaises(errors), self.fenced():
+            self.withdraw()
+            self.target.close()
+        self.assert_reusable(100)
+
     def test_check_requires_atomic(self):
         self.other_holder_writes(4, 100)
         self.assertRaises(TransactionEnded, self.fences.check, self.target, self.lock)
@@ -211,7 +238,6 @@ class DjangoRules(Rules):
 
 class ConnectionRules(Rules):
     integrity_error = sqlalchemy.exc.IntegrityError
-    options = {}
 
     def setUp(self):
         super().setUp()
@@ -220,12 +246,6 @@ class ConnectionRules(Rules):
         self.addCleanup(self.target.close)
         self.begin = self.target.begin
         self.savepoint = self.target.begin_nested
-
-    def new_engine(self):
-        url = orms.alchemy_url(self.dialect, self.db.name)
-        engine = sqlalchemy.create_engine(url, **self.options)
-        self.addCleanup(engine.dispose)
-        return engine
 
     def open(self):
         return self.engine.connect()
@@ -240,6 +260,8 @@ class ConnectionRules(Rules):
         self.execute("INSERT INTO accounts VALUES (7, 0)")
 
     def test_check_rejects_autocommit(self):
+        if "autocommit" in self.options.get("connect_args", {}):
+            self.skipTest("this option of sqlite3 overrides the isolation level")
         self.other_holder_writes(4, 100)
         self.engine = self.engine.execution_options(isolation_level="AUTOCOMMIT")
         with self.open() as target, target.begin():
@@ -266,7 +288,8 @@ class ConnectionRules(Rules):
 
 class SessionRules(ConnectionRules):
     def open(self):
-        return Session(self.engine, expire_on_commit=False, **self.options)
+        return Session(self.engine, expire_on_commit=False,
+                       future=NEWEST or "future" in self.options)
 
     def withdraw(self):
         self.target.get(Account, 7).balance -= 10
@@ -370,15 +393,70 @@ class SessionRules(ConnectionRules):
         self.assert_balance(100)
 
 
-class FutureSessionRules(SessionRules):
-    options = {"future": True}  # the API of SQLAlchemy 2
+class JoinRules(Bank):
+    def test_connection_fences_a_session_with_a_join_mode(self):
+        engine = self.new_engine()
+        for mode in ("rollback_only", "create_savepoint"):
+            self.lock.check.side_effect = None
+            self.other_holder_writes(5, 100)
+            with self.subTest(mode), engine.connect() as self.target:
+                session = Session(self.target, join_transaction_mode=mode)
+                with self.fenced():
+                    session.get(Account, 7).balance -= 10
+                with self.assertRaises(StaleFence), self.fenced():
+                    session.get(Account, 7).balance -= 10
+                    self.lose_lock()
+                session.commit()
+                self.assert_balance(90)
+
+
+class SkippedRollbackRules(Bank):
+    def test_later_commit_excludes_rejected_writes(self):
+        self.other_holder_writes(4, 100)
+        engine = self.new_engine()
+        withdrawal = sqlalchemy.text("UPDATE accounts SET balance = balance - 10")
+        for connect in (sessionmaker(engine), engine.connect):
+            with connect() as self.target:
+                for end, error in ((self.lose_lock, StaleFence),
+                                   (self.target.rollback, TransactionEnded)):
+                    with self.assertRaises(error), self.fenced():
+                        self.target.execute(withdrawal)
+                        end()
+                    self.lock.check.side_effect = None
+                    self.target.execute(sqlalchemy.text("SELECT 1"))
+                    self.target.commit()
+                    self.assert_balance(100)
+
+
+class SqliteAutocommitRules(Bank):
+    def test_django_is_rejected(self):
+        self.use_django()
+        self.assertRaisesRegex(TypeError, "autocommit=True", self.fenced().__enter__)
+
+    def test_session_is_rejected(self):
+        url = orms.alchemy_url("sqlite", self.db.name, "pysqlite")
+        self.target = Session(sqlalchemy.create_engine(url, connect_args=self.options))
+        self.addCleanup(self.target.bind.dispose)
+        self.assertRaisesRegex(TypeError, "autocommit=True", self.fenced().__enter__)
+
+    def test_async_session_is_rejected(self):
+        url = orms.alchemy_url("sqlite", self.db.name, "aiosqlite")
+        engine = create_async_engine(url, connect_args=self.options, poolclass=sqlalchemy.NullPool)
+        fenced = self.fences.transaction_async(AsyncSession(engine), self.lock)
+        self.assertRaisesRegex(TypeError, "autocommit=True", asyncio.run, fenced.__aenter__())
 
 
 class AsyncRules(Bank):
     async def asyncSetUp(self):
         asyncio.get_running_loop().slow_callback_duration = 600  # the tests block the loop
-        self.engine = create_async_engine(orms.alchemy_url(self.dialect, self.db.name, True))
+        url = orms.alchemy_url(self.dialect, self.db.name, self.driver)
+        self.engine = create_async_engine(url, **self.options)
         self.addAsyncCleanup(self.engine.dispose)
+        if self.dialect == "sqlite" and sys.version_info < (3, 10):
+            # If a cursor outlives its connection, sqlite3 frees SQLAlchemy's function without the
+            # GIL, and crashes. A built-in function is never freed.
+            sqlalchemy.event.listen(self.engine.sync_engine, "connect",
+                                    lambda raw, _: raw.create_function("regexp", 2, max))
         self.session = AsyncSession(self.engine)
         self.addAsyncCleanup(self.session.close)
 
@@ -419,10 +497,39 @@ class AsyncRules(Bank):
             await self.fences.check_async(self.session, Hold("a", 4))
 
 
+def configurations():
+    """Yields the rules, the dialect, the driver and the options of each test class."""
+    for dialect, driver, async_driver in (("postgres", "psycopg2", "asyncpg"),
+                                          ("mysql", "pymysql", "aiomysql"),
+                                          ("sqlite", "pysqlite", "aiosqlite")):
+        yield DjangoRules, dialect, "default", {}
+        yield ConnectionRules, dialect, driver, {}
+        yield SessionRules, dialect, driver, {}
+        yield AsyncRules, dialect, async_driver, {}
+        if NEWEST:
+            yield JoinRules, dialect, driver, {}
+        else:
+            yield SessionRules, dialect, driver, {"future": True}  # the API of SQLAlchemy 2
+    yield SessionRules, "mysql", "mysqldb", {}
+    if not NEWEST:
+        return
+    for rules in (ConnectionRules, SessionRules, AsyncRules):
+        yield rules, "postgres", "psycopg", {}
+    yield DjangoRules, "postgres", "default", {"pool": {"min_size": 2}}
+    yield DjangoRules, "postgres", "default", {"server_side_binding": True}
+    yield DjangoRules, "sqlite", "default", {"transaction_mode": "IMMEDIATE"}
+    for rules, driver in ((SessionRules, "pysqlite"), (AsyncRules, "aiosqlite")):
+        yield rules, "sqlite", driver, {"connect_args": {"autocommit": False}}
+    yield SqliteAutocommitRules, "sqlite", "default", {"autocommit": True}
+    no_rollback = {"isolation_level": "AUTOCOMMIT", "skip_autocommit_rollback": True}
+    yield SkippedRollbackRules, "sqlite", "pysqlite", no_rollback
+    yield SkippedRollbackRules, "mysql", "pymysql", no_rollback
+
+
 def load_tests(loader, suite, _pattern):
-    for rules in (DjangoRules, ConnectionRules, SessionRules, FutureSessionRules, AsyncRules):
+    for rules, dialect, driver, options in configurations():
         base = unittest.IsolatedAsyncioTestCase if rules is AsyncRules else unittest.TestCase
-        for dialect in ("postgres", "mysql", "sqlite"):
-            case = type(f"{rules.__name__}_{dialect}", (rules, base), {"dialect": dialect})
-            suite.addTests(loader.loadTestsFromTestCase(case))
+        case = type(f"{rules.__name__}_{dialect}_{driver}{options or ''}", (rules, base),
+                    {"dialect": dialect, "driver": driver, "options": options})
+        suite.addTests(loader.loadTestsFromTestCase(case))
     return suite

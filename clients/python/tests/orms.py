@@ -7,21 +7,23 @@ POSTGRES = os.environ.get("FENCEDB_POSTGRES")
 MYSQL = os.environ.get("FENCEDB_MYSQL")
 
 
-def django_settings(dialect: str, database: str) -> dict[str, Any]:
+def django_settings(dialect: str, database: str, **options: Any) -> dict[str, Any]:
+    """Django selects the driver: psycopg since 4.2 and psycopg2 before, or mysqlclient."""
     backend, address = {
         "postgres": ("postgresql", {"HOST": "127.0.0.1", "PORT": POSTGRES}),
         "mysql": ("mysql", {"HOST": MYSQL, "PORT": ""}),
         "sqlite": ("sqlite3", {}),
     }[dialect]
-    return {"ENGINE": f"django.db.backends.{backend}", "NAME": database, "USER": "root", **address}
+    return {"ENGINE": f"django.db.backends.{backend}", "NAME": database, "USER": "root",
+            "OPTIONS": options, **address}
 
 
-def django_model(dialect: str, database: str) -> Any:
+def django_model(dialect: str, database: str, **options: Any) -> Any:
     """Configures Django, which is possible once per process."""
     import django
     from django.conf import settings
     from django.db import models
-    settings.configure(DATABASES={"default": django_settings(dialect, database)})
+    settings.configure(DATABASES={"default": django_settings(dialect, database, **options)})
     django.setup()
 
     class Account(models.Model):
@@ -35,14 +37,11 @@ def django_model(dialect: str, database: str) -> Any:
     return Account
 
 
-def alchemy_url(dialect: str, database: str, asynchronous: bool = False) -> str:
+def alchemy_url(dialect: str, database: str, driver: str) -> str:
     if dialect == "postgres":
-        driver = "asyncpg" if asynchronous else "psycopg2"
         return f"postgresql+{driver}://root@127.0.0.1:{POSTGRES}/{database}"
     if dialect == "mysql":
-        driver = "aiomysql" if asynchronous else "pymysql"
         return f"mysql+{driver}://root@/{database}?unix_socket={MYSQL}"
-    driver = "aiosqlite" if asynchronous else "pysqlite"
     return f"sqlite+{driver}:///{database}"
 
 

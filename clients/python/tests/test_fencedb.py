@@ -29,6 +29,24 @@ async def resolve(result):
     return await result if inspect.isawaitable(result) else result
 
 
+def connect(dialect, driver, name, autocommit=False):
+    module = importlib.import_module(driver)
+    if dialect == "sqlite":
+        options = {"check_same_thread": False} if driver == "sqlite3" else {}
+        return module.connect(name, isolation_level=None if autocommit else "", **options)
+    if dialect == "mysql":
+        options = {"db" if driver == "aiomysql" else "database": name}
+        return module.connect(unix_socket=MYSQL, user="root", autocommit=autocommit, **options)
+    connection = module.connect(postgres_url(name))
+    if driver != "asyncpg":
+        connection.autocommit = autocommit
+    return connection
+
+
+def postgres_url(name):
+    return f"postgresql://root@127.0.0.1:{POSTGRES}/{name}"
+
+
 class Database:
     """An empty database for one test, with an administrative connection in autocommit mode."""
 
@@ -47,23 +65,7 @@ class Database:
 
     def connect_admin(self, name):
         driver = {"sqlite": "sqlite3", "postgres": "psycopg", "mysql": "pymysql"}[self.dialect]
-        return self.connect(driver, True, name)
-
-    def connect(self, driver, autocommit, name=None):
-        module, name = importlib.import_module(driver), name or self.name
-        if self.dialect == "sqlite":
-            options = {"check_same_thread": False} if driver == "sqlite3" else {}
-            return module.connect(name, isolation_level=None if autocommit else "", **options)
-        if self.dialect == "mysql":
-            return module.connect(unix_socket=MYSQL, user="root", db=name, autocommit=autocommit)
-        if driver == "asyncpg":
-            return module.connect(host="127.0.0.1", port=int(POSTGRES), user="root", database=name)
-        connection = module.connect(self.dsn(name))
-        connection.autocommit = autocommit
-        return connection
-
-    def dsn(self, name):
-        return f"host=127.0.0.1 port={POSTGRES} user=root dbname={name}"
+        return connect(self.dialect, driver, name, autocommit=True)
 
     def query(self, sql):
         cursor = self.admin.cursor()
@@ -86,7 +88,7 @@ class Rules:
         self.conn = await self.connect()
 
     async def open(self):
-        return await resolve(self.db.connect(self.driver, self.autocommit))
+        return await resolve(connect(self.dialect, self.driver, self.db.name, self.autocommit))
 
     async def connect(self):
         connection = await self.open()
@@ -300,6 +302,16 @@ class ServerRules(Rules):
 class PostgresRules(ServerRules):
     dialect = "postgres"
 
+    async def check_pool(self, pool, acquire):
+        with self.assertRaisesRegex(TypeError, "a pool"):
+            await self.write(Hold("a", 3), pool)
+        async with acquire() as conn:
+            await self.write(Hold("a", 2), conn)
+        async with acquire() as conn:
+            with self.assertRaises(StaleFence):
+                await self.write(Hold("a", 1), conn)
+        self.assertEqual(self.db.log(), [2], "committed fences")
+
     async def test_second_default_table_is_not_created(self):
         self.db.query("CREATE SCHEMA other")
         self.db.query(FenceTable("postgres", schema="other").create_statement())
@@ -382,16 +394,56 @@ if POSTGRES:
     class Psycopg(PostgresRules, Case):
         driver = "psycopg"
 
+        @contextlib.asynccontextmanager
+        async def enter(self, manager):
+            async with contextlib.AsyncExitStack() as stack:
+                enter = stack.enter_async_context if self.asynchronous else stack.enter_context
+                yield await resolve(enter(manager))
+
+        async def test_pipeline_and_nested_transaction_stay_inside(self):
+            for nested in (self.conn.pipeline, self.conn.transaction):
+                async with self.transaction(Hold("a", 1)), self.enter(nested()):
+                    await self.append(1)
+                with self.assertRaises(KeyError):
+                    async with self.transaction(Hold("a", 2)):
+                        async with self.enter(nested()):
+                            await self.append(2)
+                        raise KeyError
+            self.assertEqual(self.db.log(), [1, 1], "committed fences")
+
+        async def test_pipeline_mode_is_rejected(self):
+            await self.write(Hold("a", 2))
+            async with self.enter(self.conn.pipeline()):
+                for operation in (self.write, self.check):
+                    with self.assertRaisesRegex(TypeError, "pipeline"):
+                        await operation(Hold("a", 1))
+            await self.write(Hold("a", 3))
+            self.assertEqual(self.db.log(), [2, 3], "committed fences")
+
+        async def test_pool(self):
+            from psycopg_pool import AsyncConnectionPool, ConnectionPool
+            kind = AsyncConnectionPool if self.asynchronous else ConnectionPool
+            async with self.enter(kind(postgres_url(self.db.name), min_size=1, open=False)) as pool:
+                await self.check_pool(pool, lambda: self.enter(pool.connection()))
+
+    class PsycopgAutocommit(Psycopg):
+        autocommit = True
+
     class PsycopgAsync(Psycopg):
         asynchronous = True
 
         async def open(self):
             import psycopg.rows
             return await psycopg.AsyncConnection.connect(
-                self.db.dsn(self.db.name), row_factory=psycopg.rows.dict_row)
+                postgres_url(self.db.name), row_factory=psycopg.rows.dict_row)
 
     class Asyncpg(PostgresRules, Case):
         driver, asynchronous, autocommit = "asyncpg", True, True
+
+        async def test_pool(self):
+            import asyncpg
+            async with asyncpg.create_pool(postgres_url(self.db.name), min_size=1) as pool:
+                await self.check_pool(pool, pool.acquire)
 
     class Aiosqlite(Rules, Case):
         dialect, driver, asynchronous = "sqlite", "aiosqlite", True
@@ -399,6 +451,9 @@ if POSTGRES:
 if MYSQL:
     class PyMySQL(MySQLRules, Case):
         driver = "pymysql"
+
+    class Mysqlclient(MySQLRules, Case):
+        driver = "MySQLdb"
 
     class Aiomysql(MySQLRules, Case):
         driver, asynchronous, autocommit = "aiomysql", True, True

@@ -4,6 +4,7 @@ package fencedb
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -11,21 +12,24 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// bank has three accounts, and two processes of clients/testdata/bank.py.
+// bank has three accounts, and two processes of clients/testdata/bank.py or bank.mjs.
 type bank struct {
 	*store
 	paused, successor holder
 	want              [3]int // the balances after the transfers that were reported as committed
 }
 
-func newBank(t *testing.T, driver, orm string) *bank {
+// newBank starts a program, which is a file name and the arguments that follow the database.
+func newBank(t *testing.T, driver, program string) *bank {
 	b := &bank{store: newStore(t, driver), want: [3]int{100, 100, 100}}
 	b.exec(t, b.dialect.Schema())
 	b.exec(t, "CREATE TABLE accounts (id INT PRIMARY KEY, balance INT)")
 	b.exec(t, "INSERT INTO accounts VALUES (0, 100), (1, 100), (2, 100)")
-	args := []string{"testdata/bank.py", orm, clientDialects[driver], b.Name}
-	b.paused = startPiped(t, clientCommand(python, args...))
-	b.successor = startPiped(t, clientCommand(python, args...))
+	words := strings.Fields(program)
+	interpreter := map[string]string{"bank.py": python, "bank.mjs": "node"}[words[0]]
+	args := append([]string{"testdata/" + words[0], clientDialects[driver], b.Name}, words[1:]...)
+	b.paused = startPiped(t, clientCommand(interpreter, args...))
+	b.successor = startPiped(t, clientCommand(interpreter, args...))
 	return b
 }
 
@@ -69,20 +73,40 @@ func (b *bank) balances(t *testing.T) (balances [3]int) {
 }
 
 func TestBankTotalSurvivesPausedHolders(t *testing.T) {
-	for _, driver := range []string{"pgx", "mysql"} {
-		for _, orm := range []string{"django", "session", "async-session"} {
-			t.Run(driver+","+orm, func(t *testing.T) {
+	programs := map[string][]string{
+		"pgx": {
+			"bank.py django", "bank.py session psycopg2", "bank.py async-session asyncpg",
+			"bank.py driver psycopg2", "bank.py driver psycopg", "bank.py async-driver psycopg",
+			"bank.py async-driver asyncpg", "bank.mjs pg", "bank.mjs pg pool",
+		},
+		"mysql": {
+			"bank.py django", "bank.py session pymysql", "bank.py session mysqldb", "bank.py async-session aiomysql",
+			"bank.py driver pymysql", "bank.py driver MySQLdb", "bank.py async-driver aiomysql", "bank.mjs mysql",
+			"bank.mjs mysql2", "bank.mjs mysql2 pool", "bank.mjs mysql2/promise", "bank.mjs mysql2/promise pool",
+		},
+	}
+	if os.Getenv("COORDD_TEST_VERSIONS") == "newest" {
+		programs["pgx"] = append(programs["pgx"],
+			"bank.py django-pool", "bank.py session psycopg", "bank.py async-session psycopg")
+	}
+	for driver := range programs {
+		for _, program := range programs[driver] {
+			t.Run(driver+","+program, func(t *testing.T) {
 				t.Parallel()
-				testBank(t, newBank(t, driver, orm))
+				testBank(t, newBank(t, driver, program))
 			})
 		}
 	}
 }
 
 func testBank(t *testing.T, b *bank) {
-	// Without a lease to check, a holder that the server disconnected gets the driver's error.
-	for fencing, want := range map[string]string{"lock": "failed: StaleFence", "token": "failed: "} {
+	for _, fencing := range []string{"lock", "token"} {
 		for _, point := range []string{"acquired", "read", "debited", "credited"} {
+			want := "failed: StaleFence"
+			if fencing == "token" && point != "acquired" {
+				// Without a lease to check, a holder that the server disconnected gets the driver's error.
+				want = "failed: "
+			}
 			if got := b.overtake(t, fencing, point); !strings.HasPrefix(got, want) {
 				t.Errorf("transfer with a %s, paused at %q, reported %q, want %q", fencing, point, got, want)
 			}
@@ -92,7 +116,7 @@ func testBank(t *testing.T, b *bank) {
 		}
 	}
 
-	// The control: with the lock and the ORM's transaction alone, the same pause creates money.
+	// The control: with the lock and a transaction alone, the same pause creates money.
 	result := b.overtake(t, "none", "read")
 	got := b.balances(t)
 	if total := got[0] + got[1] + got[2]; total != 310 {

@@ -3,7 +3,6 @@
 package fencedb
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,8 +17,8 @@ import (
 	"github.com/coordd/coordd/pkg/client/fence"
 )
 
-// python is the interpreter for which Debian installs database drivers.
-var python = cmp.Or(os.Getenv("FENCEDB_PYTHON"), "/usr/bin/python3")
+// python has the database drivers under clients/versions/run.sh.
+const python = "python3"
 
 var clientDialects = map[string]string{"pgx": "postgres", "mysql": "mysql", "sqlite3": "sqlite"}
 
@@ -49,6 +48,7 @@ func runClient(t *testing.T, name string, args ...string) string {
 }
 
 func TestPythonClient(t *testing.T) {
+	t.Parallel()
 	t.Log(runClient(t, python, "-m", "unittest", "discover", "-s", "python/tests", "-p", "test_fencedb.py"))
 }
 
@@ -63,6 +63,7 @@ func TestJavaScriptDrivers(t *testing.T) {
 }
 
 func TestJavaScriptClient(t *testing.T) {
+	t.Parallel()
 	t.Log(runClient(t, "node", "--test", "js/test/fencedb.test.mjs"))
 }
 
