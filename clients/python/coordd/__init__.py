@@ -24,6 +24,7 @@ from ._client import (Addresses, AsyncClient, AsyncSequence, AsyncSnowflake, Cli
                       Snowflake, connect, connect_from_env)
 from ._election import AsyncElection, AsyncLeadership, Election, Leadership
 from ._errors import Canceled, CoorddError, Denied, Locked, LockLost, NoLeader, WaitTimeout
+from ._hook import HookEvent
 from ._info import Holder, LockInfo
 from ._jobs import AsyncJob, Job, JobResult, Mark
 from ._lock import Lock
@@ -34,7 +35,7 @@ from ._tls import Authority
 __version__ = "0.6.0"
 
 __all__ = [
-    "connect", "connect_from_env", "Client", "AsyncClient", "Addresses", "Authority",
+    "connect", "connect_from_env", "Client", "AsyncClient", "Addresses", "Authority", "HookEvent",
     "Lock", "AsyncLock", "Mutex", "AsyncMutex", "LockInfo", "Holder",
     "Election", "AsyncElection", "Leadership", "AsyncLeadership", "Leader",
     "Job", "AsyncJob", "JobResult", "Mark",

@@ -18,10 +18,12 @@ from ._core import Core, State
 from ._errors import CoorddError, WaitTimeout, wait_timeout
 from ._gate import Gate
 from ._hold import NO_NOTES, Grant, Hold, JobNotes
+from ._hook import EventMode
 from ._node import BadResponse, Json, expect
 from ._policy import Retry, backoff_after
+from ._report import ReportedHold, ReportedWait
 from ._runtime import Flag, caller, process, reraise_interrupt
-from ._steps import Steps, Wait
+from ._steps import Steps, Wait, run
 from ._time import monotonic
 from ._transport import WAIT_GRACE
 
@@ -32,6 +34,8 @@ _IN_FLIGHT = 0.1  # a cancelled request may still arrive for this long; its with
 _LATE_START = 0.5  # a later request could not end within the grace of its wait
 _MAX_WAITERS = 1000  # of one client in the cluster's queue for one name
 _TOKEN = re.compile(r"[\w.~+/=-]+", re.ASCII)  # it becomes a header
+_EVENT_MODES: dict[str, EventMode] = {"EXCLUSIVE": "exclusive", "SHARED": "shared",
+                                      "SEMAPHORE": "semaphore"}
 
 
 class Spec(NamedTuple):
@@ -50,6 +54,10 @@ class Spec(NamedTuple):
         if "limit" in self.params:
             return "SEMAPHORE"
         return "SHARED" if "shared" in self.params else "EXCLUSIVE"
+
+    @property
+    def event_mode(self) -> EventMode:
+        return "election" if self.path.startswith("/elections/") else _EVENT_MODES[self.mode]
 
 
 class JobDone(Exception):
@@ -107,6 +115,13 @@ def acquire(core: Core, spec: Spec, call: Call, wrap: Callable[[Hold], T],
         if acquirer.hold is not None:
             acquirer.hold.discard()
         raise
+
+
+def run_acquire(core: Core, spec: Spec, steps: Steps[T]) -> T:
+    """Performs all steps of one acquiring call in this thread, and reports them to the hook."""
+    if core.hook is None:
+        return run(steps)
+    return ReportedWait(core, spec.name, spec.event_mode).run(steps)
 
 
 def acquire_later(core: Core, spec: Spec, call: Call, wrap: Callable[[Hold], T]) -> Steps[T]:
@@ -195,7 +210,8 @@ class _Acquirer:
                 call.unresolved -= 1
                 raise grant
             assert call.cluster is not None
-            hold = self.hold = Hold(self.core, self.state, call.cluster, path, self.ttl, grant,
+            kind = Hold if self.core.hook is None else ReportedHold
+            hold = self.hold = kind(self.core, self.state, call.cluster, path, self.ttl, grant,
                                     key if call.sends == 1 else None)
             if "key" in params:
                 if grant.expires_in == 0:  # the job may have run since

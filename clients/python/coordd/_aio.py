@@ -14,8 +14,9 @@ from ._core import Core
 from ._errors import LockLost
 from ._hold import Hold, Listener
 from ._lock import BaseLock
+from ._report import ReportedHold, ReportedWait
 from ._runner import NoThread, Routine, Runner
-from ._runtime import delegate, running_loop
+from ._runtime import cancellations, delegate, running_loop
 from ._steps import Steps, run
 
 T = TypeVar("T")
@@ -153,11 +154,6 @@ class _AsyncLostEvent(asyncio.Event):
         return True
 
 
-def cancellations(task: object) -> int:
-    """Returns the number of a task's pending cancellation requests, or 0 before Python 3.11."""
-    return int(getattr(task, "cancelling", int)())
-
-
 class _Canceller:
     """Cancels the task of a block when the lock is lost, as asyncio.timeout does at a deadline."""
 
@@ -226,12 +222,16 @@ class AsyncLock(BaseLock):
     async def release(self) -> None:
         """Releases the lock. During an outage, the release continues in the background."""
         hold = self._hold
+        released = False
         try:
             with hold.state.busy():
                 if hold.end_by_release() and running_loop() is not None:
                     await finish_in_background(hold.core, hold.free(hold.core.timeout))
+                    released = True
         finally:
             hold.free_in_background()  # the routine may not have finished
+        if released and isinstance(hold, ReportedHold):
+            await hold.reported()
 
     if not TYPE_CHECKING:
 
@@ -252,11 +252,19 @@ def discard_hold(result: object) -> None:
         result.discard()
 
 
+def await_acquire(core: Core, spec: Spec, steps: Steps[T], call: Call) -> Awaitable[T]:
+    """Like `run_acquire`, for a task and for steps that return an unwrapped hold."""
+    acquiring = in_background(core, steps, call, discard_hold)
+    if core.hook is None:
+        return acquiring
+    return ReportedWait(core, spec.name, spec.event_mode).run_async(acquiring)
+
+
 async def acquire_async(core: Core, spec: Spec, wrap: Callable[[Hold], L]) -> L:
     # The lock is built in the event loop: Python 3.9's asyncio.Event needs one.
     call = Call()
     steps = acquire_later(core, spec, call, unwrapped)
-    return wrap(await in_background(core, steps, call, discard_hold))
+    return wrap(await await_acquire(core, spec, steps, call))
 
 
 async def enter_block(blocks: Blocks[L], site: Site, acquiring: Callable[[], Awaitable[L]]) -> L:

@@ -115,6 +115,6 @@ def finished(what: str, result: object) -> None:
 
 async def awaited(what: str, result: Awaitable[T]) -> T:
     """Awaits the result of a function. A plain function has already done its work."""
-    value = await result if inspect.isawaitable(result) else result
+    value: object = await result if inspect.isawaitable(result) else result
     finished(what, value)
     return cast(T, value)

@@ -9,20 +9,23 @@ from typing import (Any, AsyncIterator, Awaitable, Callable, Generator, Iterable
                     NoReturn, Optional, TypeVar, Union)
 
 from . import _args
-from ._acquire import Spec, acquire, make_spec
+from ._acquire import Spec, acquire, make_spec, run_acquire
 from ._aio import Acquisition, AsyncLock, finish_in_background, in_background
 from ._args import Duration
 from ._attempt import Call
 from ._core import Core
 from ._election import AsyncElection, Election
 from ._env import DEFAULT_HOST, options_from_env
+from ._hook import Hook, HookFunction
 from ._ids import Drawn, Range, Ranges, Source, snowflakes, uuid8
 from ._info import LockInfo, LockPages, lock_info
-from ._jobs import AsyncJob, Job, JobResult, Once, selector
+from ._jobreport import new_once
+from ._jobs import AsyncJob, Job, JobResult, selector
 from ._lock import ASYNC_REMEDY, Lock
 from ._mutex import AsyncMutex, Mutex
 from ._namespace import check_namespace
 from ._node import Node, split_addresses
+from ._ping import Pinger
 from ._runtime import caller
 from ._steps import run
 from ._tls import TLS, Authority, FilePath
@@ -36,7 +39,7 @@ def connect(addresses: Optional[Addresses] = None, user: Optional[str] = None,
             password: Optional[str] = None, ca: Optional[Authority] = None,
             namespace: Optional[str] = None, owner: Optional[str] = None, ttl: Duration = 15,
             timeout: Duration = 5, *, cert: Optional[FilePath] = None,
-            key: Optional[FilePath] = None) -> Client:
+            key: Optional[FilePath] = None, hook: Optional[HookFunction] = None) -> Client:
     """Creates a client without sending anything. `await` or `async with` gives an AsyncClient.
 
     addresses: the nodes' URLs, as a list or separated by commas. Default: $COORDD_HTTP_URL, or
@@ -49,15 +52,20 @@ def connect(addresses: Optional[Addresses] = None, user: Optional[str] = None,
     owner: shown to other clients as the holder. Default: program, process ID and host.
     ttl: how long a lock outlives a crashed program, 1 to 86,400 seconds.
     timeout: how long a request is retried while no node responds.
+    hook: a plain function that receives a HookEvent after each acquire, release, loss and job,
+        with the context variables of the acquiring call. It runs in any thread, also concurrently,
+        and never in the event loop of an AsyncClient. Its exceptions are logged. See coordd.otel.
     """
-    return Client(addresses, user, password, ca, namespace, owner, ttl, timeout, cert=cert, key=key)
+    return Client(addresses, user, password, ca, namespace, owner, ttl, timeout, cert=cert, key=key,
+                  hook=hook)
 
 
 def connect_from_env(*, addresses: Optional[Addresses] = None, user: Optional[str] = None,
                      password: Optional[str] = None, ca: Optional[Authority] = None,
                      namespace: Optional[str] = None, owner: Optional[str] = None,
                      ttl: Optional[Duration] = None, timeout: Optional[Duration] = None,
-                     cert: Optional[FilePath] = None, key: Optional[FilePath] = None) -> Client:
+                     cert: Optional[FilePath] = None, key: Optional[FilePath] = None,
+                     hook: Optional[HookFunction] = None) -> Client:
     """Like `connect`, but the command line's variables provide each option that is None.
 
     The variables are COORDD_HTTP_URL, COORDD_USER, COORDD_PASSWORD, COORDD_TLS_CA, COORDD_TLS_CERT,
@@ -68,7 +76,7 @@ def connect_from_env(*, addresses: Optional[Addresses] = None, user: Optional[st
     """
     options = options_from_env(addresses=addresses, user=user, password=password, ca=ca,
                                namespace=namespace, owner=owner, ttl=ttl, timeout=timeout,
-                               cert=cert, key=key)
+                               cert=cert, key=key, hook=hook)
     client = Client.__new__(Client)
     client._ignores_env = False
     Client.__init__(client, **options)
@@ -91,7 +99,7 @@ class Client:
                  password: Optional[str] = None, ca: Optional[Authority] = None,
                  namespace: Optional[str] = None, owner: Optional[str] = None, ttl: Duration = 15,
                  timeout: Duration = 5, *, cert: Optional[FilePath] = None,
-                 key: Optional[FilePath] = None) -> None:
+                 key: Optional[FilePath] = None, hook: Optional[HookFunction] = None) -> None:
         if addresses is None:
             addresses = os.environ.get("COORDD_HTTP_URL", "").strip() or f"http://{DEFAULT_HOST}"
         urls = split_addresses(addresses) if isinstance(addresses, str) else addresses
@@ -109,7 +117,8 @@ class Client:
         common = {} if namespace is None else {"namespace": _args.text("namespace", namespace)}
         transport = Transport(nodes, headers, common, _args.seconds("timeout", timeout, 0.001))
         self._core = Core(transport, None if owner is None else _args.text("owner", owner),
-                          _args.seconds("ttl", ttl, 1))
+                          _args.seconds("ttl", ttl, 1), None if hook is None else Hook(hook))
+        self._pinger = Pinger(self._core)
         self._ranges = Ranges(self._core)
         self._uuids = Source(self._ranges, "uuid", "UUID")
         self._uuid7s = Source(self._ranges, "uuid7", "UUID7")
@@ -143,6 +152,14 @@ class Client:
         The interpreter's exit does the same, but a fatal signal does not.
         """
         self._core.close()
+
+    def ping(self, timeout: Optional[Duration] = None) -> None:
+        """Returns if a leader with a quorum accepts the login and the namespace.
+
+        Otherwise raises an error such as NoLeader or Denied within `timeout`, by default the
+        client's. A ping creates no state, and no rate limit or quota applies to it.
+        """
+        self._pinger.ping(timeout)
 
     def lock(self, name: str, wait: Optional[Duration] = None, ttl: Optional[Duration] = None,
              metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
@@ -181,7 +198,7 @@ class Client:
             limit=_args.integer("limit", limit, 1), count=_args.integer("count", count, 1)))
 
     def _acquire(self, spec: Spec) -> Lock:
-        return run(acquire(self._core, spec, Call(), Lock))
+        return run_acquire(self._core, spec, acquire(self._core, spec, Call(), Lock))
 
     def mutex(self, name: str, wait: Optional[Duration] = None, ttl: Optional[Duration] = None,
               metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
@@ -220,7 +237,8 @@ class Client:
         """
         _args.plain_function("once", fn, ASYNC_REMEDY)
         spec = make_spec("jobs", name, wait, ttl, metadata, max_hold, delay, cancel)
-        return Once(self._core, spec, selector(key, per, cron, timezone, by_time), keep).run(fn)
+        once = new_once(self._core, spec, selector(key, per, cron, timezone, by_time), keep)
+        return once.run(fn)
 
     def lock_info(self, name: str) -> LockInfo:
         """Returns the holders of a lock."""
@@ -296,13 +314,14 @@ class AsyncClient:
                  password: Optional[str] = None, ca: Optional[Authority] = None,
                  namespace: Optional[str] = None, owner: Optional[str] = None, ttl: Duration = 15,
                  timeout: Duration = 5, *, cert: Optional[FilePath] = None,
-                 key: Optional[FilePath] = None, client: Optional[Client] = None) -> None:
+                 key: Optional[FilePath] = None, client: Optional[Client] = None,
+                 hook: Optional[HookFunction] = None) -> None:
         options = (user, password, ca, namespace, owner, ttl, timeout)
         if isinstance(addresses, Client):
             client, addresses = addresses, None
         if client is None:
-            client = Client(addresses, *options, cert=cert, key=key)
-        elif (addresses, cert, key, *options) != (None,) * 8 + (15, 5):
+            client = Client(addresses, *options, cert=cert, key=key, hook=hook)
+        elif (addresses, cert, key, hook, *options) != (None,) * 9 + (15, 5):
             raise TypeError("AsyncClient takes either a Client or connection options, not both")
         self._client, self._core = client, client._core
 
@@ -320,6 +339,10 @@ class AsyncClient:
         closer = caller()
         self._core.revoke()
         await finish_in_background(self._core, self._core.finish_close(closer, None))
+
+    async def ping(self, timeout: Optional[Duration] = None) -> None:
+        """Returns if a leader with a quorum accepts the login. See Client.ping."""
+        await self._client._pinger.ping_async(timeout)
 
     def lock(self, name: str, wait: Optional[Duration] = None, ttl: Optional[Duration] = None,
              metadata: Optional[Mapping[str, str]] = None, max_hold: Optional[Duration] = None,
@@ -382,7 +405,7 @@ class AsyncClient:
         """Awaits fn(job) unless the job is done, and then marks it as done. See Client.once."""
         _args.function("once", fn)
         spec = make_spec("jobs", name, wait, ttl, metadata, max_hold, delay)
-        once = Once(self._core, spec, selector(key, per, cron, timezone, by_time), keep)
+        once = new_once(self._core, spec, selector(key, per, cron, timezone, by_time), keep)
         return await once.run_async(fn, cancel_on_loss)
 
     async def lock_info(self, name: str) -> LockInfo:

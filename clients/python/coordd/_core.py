@@ -16,11 +16,12 @@ from ._attempt import Call
 from ._cluster import Cluster
 from ._errors import closed_error
 from ._gate import Gate
+from ._hook import Hook
 from ._node import Json
 from ._policy import Retry
 from ._runner import unlogged
-from ._runtime import (POLL, Flag, caller, can_run, join_before_fork, join_threads, process,
-                       running_loop, stop_delegate)
+from ._runtime import (POLL, Flag, caller, can_run, green_sockets, join_before_fork, join_threads,
+                       process, running_loop, stop_delegate)
 from ._steps import Steps, Wait, run
 from ._time import Instant, monotonic
 from ._transport import Params, Transport
@@ -28,6 +29,7 @@ from ._transport import Params, Transport
 T = TypeVar("T")
 
 _BLOCK_GRACE = 1.0  # how long close waits for the blocks of other threads and tasks to end
+_FORK_GRACE = 0.5  # how long a fork waits for idle threads to end
 
 # Weak references, because a WeakSet cannot be iterated while another thread adds to it.
 _cores: set[weakref.ref[Core]] = set()
@@ -120,8 +122,10 @@ def _default_owner() -> str:
 class Core:
     """The configuration and state behind a Client and its AsyncClient."""
 
-    def __init__(self, transport: Transport, owner: Optional[str], ttl: float) -> None:
+    def __init__(self, transport: Transport, owner: Optional[str], ttl: float,
+                 hook: Optional[Hook] = None) -> None:
         self.transport, self.ttl, self.timeout = transport, ttl, transport.timeout
+        self.hook = hook
         self.closed = False
         self._owner = owner
         self._states: dict[object, State] = {}
@@ -219,12 +223,19 @@ class Core:
             if not 0 < len(state.pending) < pending or self.transport.responded < monotonic() - 1:
                 break
             state.close_deadline = monotonic() + min(self.timeout, 1)
+        if self.hook is not None:
+            yield from self.hook.drain(closer, self.timeout)
         yield from _await(lambda: not state.watchers, monotonic() + 2 * POLL)
         for node in self.transport.nodes:
             node.close()
         for lanes in self.transport.all_lanes():
             lanes.runner.lingers = False
             lanes.runner.wake()
+
+    def idle(self) -> bool:
+        state = self.state()
+        has_events = self.hook is not None and self.hook.pending()
+        return not (state.holds or state.revoked or state.calls or state.pending or has_events)
 
     def close_with_worker(self, state: State) -> None:
         """Covers the exit of a `multiprocessing` child, which skips atexit."""
@@ -274,6 +285,31 @@ def _close_unless_threads_run() -> None:
         _close_all()
 
 
+def _end_idle_threads() -> None:
+    """Since 3.12, Python warns about a fork while another thread exists, even an idle one."""
+    me = threading.current_thread()
+    others = {thread.name for thread in threading.enumerate() if thread is not me}
+    cores = _live_cores()
+    if others != {"coordd"} or green_sockets() or not all(core.idle() for core in cores):
+        return
+    deadline = monotonic() + _FORK_GRACE
+    runners = [core.transport.lanes().runner for core in cores if not core.closed]
+    try:
+        for runner in runners:
+            runner.lingers = False
+            runner.wake()
+        for core in cores:
+            core.state().wake_watcher.set()
+            if core.hook is not None:
+                run(core.hook.end_threads(deadline))
+        join_threads(deadline - monotonic())
+    finally:
+        for runner in runners:
+            runner.lingers = True
+
+
+if sys.version_info >= (3, 12) and hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_end_idle_threads)
 atexit.register(stop_delegate, 5.0)  # runs last
 atexit.register(_end_threads)
 atexit.register(_close_all)

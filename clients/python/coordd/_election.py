@@ -11,8 +11,8 @@ import weakref
 from typing import Any, AsyncGenerator, Awaitable, Callable, Generator, Mapping, Optional, TypeVar
 
 from . import _args
-from ._acquire import Spec, acquire, make_spec
-from ._aio import Acquisition, AsyncLock, discard_hold, in_background, unwrapped
+from ._acquire import Spec, acquire, make_spec, run_acquire
+from ._aio import Acquisition, AsyncLock, await_acquire, discard_hold, in_background, unwrapped
 from ._args import Duration, Value
 from ._attempt import Call
 from ._cancel import checked_event
@@ -255,7 +255,8 @@ class Election(_BaseElection):
         data = _args.value_bytes(value)
         spec = self._spec(data, wait, ttl, metadata, max_hold, delay)
         spec = spec._replace(cancel=checked_event(cancel))
-        return run(acquire(self._core, spec, Call(), lambda hold: Leadership(hold, data)))
+        steps = acquire(self._core, spec, Call(), lambda hold: Leadership(hold, data))
+        return run_acquire(self._core, spec, steps)
 
     def leader(self) -> Optional[Leader]:
         """Returns the current leader, or None."""
@@ -294,8 +295,9 @@ class Election(_BaseElection):
         with contextlib.closing(_Stopper(self._core, stop)) as stopper:
             while not stopper.requested():
                 try:
-                    leadership = run(self._win(spec, stopper.call, retry, pause,
-                                               lambda hold: _StoppableLeadership(hold, data, stop)))
+                    steps = self._win(spec, stopper.call, retry, pause,
+                                      lambda hold: _StoppableLeadership(hold, data, stop))
+                    leadership = run_acquire(self._core, spec, steps)
                 except CoorddError as err:
                     reraise_interrupt(err)
                     if err.code == "CLOSED" and stopper.requested():
@@ -407,8 +409,8 @@ class AsyncElection(_BaseElection):
 
         while True:
             call = Call()
-            hold = await in_background(self._core, self._win(spec, call, retry, pause, unwrapped),
-                                       call, discard_hold)
+            steps = self._win(spec, call, retry, pause, unwrapped)
+            hold = await await_acquire(self._core, spec, steps, call)
             try:
                 term = await _run_term(lead(hold), hold)
             finally:

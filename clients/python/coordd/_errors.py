@@ -86,6 +86,14 @@ def error(code: str, message: str, retryable: bool = False,
     return _CLASSES.get(code, CoorddError)(code, message, retryable, details)
 
 
+def type_name(err: BaseException) -> str:
+    """Returns the exception's type, because its message can contain secrets."""
+    kind = type(err)
+    if kind.__module__ in ("builtins", "__main__"):
+        return kind.__name__
+    return f"{kind.__module__}.{kind.__name__}"
+
+
 def closed_error() -> CoorddError:
     return error("CLOSED", "the client is closed")
 

@@ -96,6 +96,7 @@ class Hold:
     failure: Optional[str] = None  # why the job failed, for the release to report
     released_by_close = False
     freed = False  # the cluster needs no release
+    release_error: Optional[CoorddError] = None  # for the hook
     stop: Optional[threading.Event] = None  # of an election's run
     ended_before_stop = False
     next_poll = Instant(0, 0)  # the watcher skips the hold until one clock reaches this
@@ -129,6 +130,9 @@ class Hold:
 
         if not self._end:
             self._handle = weakref.ref(handle, warn)
+
+    def allow_drop(self) -> None:
+        self._handle = None
 
     @property
     def ended(self) -> Optional[LockLost]:
@@ -276,6 +280,7 @@ class Hold:
                                                 urgent=True)
         except CoorddError as err:
             reraise_interrupt(err)
+            self.release_error = err
             if undecided(err):
                 return
             self._release_rejected(err)
@@ -284,7 +289,7 @@ class Hold:
     def _release_rejected(self, err: CoorddError) -> None:
         if self.lost():
             return
-        if not _ends_hold(err):
+        if not ends_hold(err):
             log.warning("cannot release lock %r, which expires within %g s: %s",
                         self.name, self.ttl, err)
         elif self.lease.left(now()):  # otherwise the lock may have expired after the work ended
@@ -333,7 +338,7 @@ class Hold:
                 timeout=timeout, lease=lease, repeatable=not params, urgent=not params)
         except CoorddError as err:
             reraise_interrupt(err)
-            if not _ends_hold(err):
+            if not ends_hold(err):
                 raise
             self.lose(err.message)
             if self.lost():  # a concurrent release needs its own response to detect the loss
@@ -397,7 +402,7 @@ class Hold:
                 self.state.wake_watcher.set()
 
 
-def _ends_hold(err: CoorddError) -> bool:
+def ends_hold(err: CoorddError) -> bool:
     return classify(err) in (ErrorClass.LOST, ErrorClass.OTHER_CLUSTER)
 
 

@@ -10,25 +10,23 @@ import re
 from typing import Awaitable, Callable, Generic, Optional, TypeVar, Union
 
 from . import _args
-from ._acquire import JobDone, Spec, acquire
-from ._aio import (AsyncLock, cancellations, discard_hold, finish_in_background, in_background,
-                   unwrapped)
+from ._acquire import JobDone, Spec, acquire, run_acquire
+from ._aio import AsyncLock, await_acquire, finish_in_background, unwrapped
 from ._args import Duration, format_duration
 from ._attempt import Call
 from ._cancel import cancel_on
 from ._core import Core
-from ._errors import CoorddError, LockLost, error
+from ._errors import CoorddError, LockLost, error, type_name
 from ._hold import Hold, JobNotes
 from ._lock import Lock
 from ._node import Json, expect
 from ._policy import ErrorClass, Retry, classify, undecided
-from ._runtime import log, reraise_interrupt
+from ._runtime import cancellations, log, reraise_interrupt
 from ._steps import Steps, run
-from ._time import SECOND, monotonic, wall_ns
+from ._time import EPOCH, SECOND, monotonic, wall_ns
 
 T = TypeVar("T")
 
-_EPOCH = datetime.datetime.fromisoformat("1970-01-01T00:00:00+00:00")
 _MAX_METADATA_BYTES = 4096
 _TIMED_KEY = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)Z/(cron/)?(\d+[hms])+")
 
@@ -94,14 +92,6 @@ def _scheduled_at(key: str) -> Optional[datetime.datetime]:
         return None
 
 
-def _failure_reason(err: BaseException) -> str:
-    """Returns the exception's type, because its message can contain secrets."""
-    kind = type(err)
-    if kind.__module__ in ("builtins", "__main__"):
-        return kind.__name__
-    return f"{kind.__module__}.{kind.__name__}"
-
-
 def _unmarked_reason(hold: Hold, err: CoorddError) -> Optional[str]:
     """Returns why a function's success left no mark, or None if there is nothing to report."""
     if hold.lost():
@@ -161,41 +151,46 @@ class Once:
         self._by_time: Optional[bool] = select.get("by_time")  # None once a node has rejected it
         self._key = ""  # that the call acquires and marks
         self._stable_key = ""  # that the caller sees
+        self._hold: Optional[Hold] = None  # once the caller has the lock
         self._warnings: list[str] = []
 
     def run(self, fn: Callable[[Job], T]) -> JobResult[T]:
-        job = run(self._begin(Call(), lambda hold: Job(hold, self._stable_key)))
+        steps = self._begin(Call(), lambda hold: Job(hold, self._stable_key))
+        job = run_acquire(self._core, self._spec, steps)
         if not isinstance(job, Job):
             return self._result(False, None, job)
+        self._hold = job._hold
         with job:
             try:
                 job._hold.failure = None
                 value = fn(job)
                 _args.finished("once", value)
             except BaseException as err:
-                job._hold.failure = _failure_reason(err)
+                job._hold.failure = type_name(err)
                 raise
-            return run(self._finish(job._hold, value))
+            return self._finish_now(job._hold, value)
 
     async def run_async(self, fn: Callable[[AsyncJob], Awaitable[T]],
                         cancel_on_loss: bool) -> JobResult[T]:
         task = asyncio.current_task()
         earlier_cancellations = cancellations(task)
         call = Call()
-        hold = await in_background(self._core, self._begin(call, unwrapped), call, discard_hold)
+        hold = await await_acquire(self._core, self._spec, self._begin(call, unwrapped), call)
         if not isinstance(hold, Hold):
             return self._result(False, None, hold)
+        self._hold = hold
         job = await AsyncJob(hold, self._stable_key, cancel_on_loss).__aenter__()
         try:
             hold.failure = None
             value = await _args.awaited("once", fn(job))
         except BaseException as err:
-            hold.failure = _failure_reason(err)
+            hold.failure = type_name(err)
             await job.__aexit__(type(err))
             raise
         # The work is done: from here on the runner owns the hold, and no cancellation stops it.
         job._stop_canceller()
         job._close_block()
+        hold.allow_drop()
         cancelled = cancellations(task) > earlier_cancellations
         with hold.state.busy():
             return await finish_in_background(self._core, self._finish(hold, value, cancelled))
@@ -310,7 +305,7 @@ class Once:
         if self._by_time is not None:
             query["by_time"] = "true" if self._by_time else "false"
         if self._send_time:
-            now = _EPOCH + datetime.timedelta(microseconds=wall_ns() // 1000)
+            now = EPOCH + datetime.timedelta(microseconds=wall_ns() // 1000)
             query["time"] = now.isoformat()
         if "cron" in query:  # the run is the one that was due when the call began
             query["elapsed"] = self._elapsed()
@@ -322,6 +317,9 @@ class Once:
         if mark is not None:
             expect("job", (mark.name, mark.key), (self._spec.name, key))
         return key, JobNotes.of(response), mark
+
+    def _finish_now(self, hold: Hold, value: T) -> JobResult[T]:
+        return run(self._finish(hold, value))
 
     def _finish(self, hold: Hold, value: T, cancelled: bool = False) -> Steps[JobResult[T]]:
         """Marks the key and releases the lock, in one log entry."""
@@ -341,6 +339,8 @@ class Once:
             except CoorddError as err:
                 reraise_interrupt(err)
                 hold.failure = _unmarked_reason(hold, err)
+                if not hold.lost():
+                    hold.release_error = err
                 raise self._unmarked(err, call) from None
             finally:
                 hold.free_in_background()

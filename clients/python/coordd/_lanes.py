@@ -21,8 +21,8 @@ from ._errors import CoorddError, closed_error
 from ._monitor import is_alive
 from ._node import MAX_SPARE, TIMED_OUT, NoResponse
 from ._operation import ORDINARY, PARKED, RENEWALS, Backlog, Operation, Ticket
-from ._runner import NoThread, Runner, current_runner
-from ._runtime import Flag, in_native_pool, in_uwsgi_master
+from ._runner import NoThread, Runner, can_join
+from ._runtime import Flag
 from ._shared import MAX_BODY, Route, SharedRequest, SharingTransport, encode
 from ._steps import WHICH_RUNNER, Steps, Wait
 from ._time import monotonic
@@ -101,7 +101,7 @@ class Lanes:
             self._direct.pop(operation, None)
 
     def _hand_over(self, operation: Operation) -> Steps[Any]:
-        if in_native_pool() or in_uwsgi_master() or current_runner() is not None:
+        if not can_join():
             raise NoThread("the runner cannot serve this thread")
         del self._direct[operation]
         return (yield from self.runner.join(self.submit(operation), operation.call))

@@ -9,7 +9,7 @@ import threading
 from typing import TYPE_CHECKING, Any, Callable, Coroutine, Generic, Optional, TypeVar, cast
 
 from . import _args
-from ._acquire import Spec, acquire
+from ._acquire import Spec, acquire, run_acquire
 from ._aio import AsyncLock, acquire_async, enter_block, in_background
 from ._args import Duration
 from ._attempt import Call
@@ -84,7 +84,7 @@ class _BaseMutex(Generic[L]):
     def _acquire(self, spec: Spec) -> Lock:
         self._reject_deadlock(spec, caller())
         self._reject_blocking_the_holder(spec)
-        return run(acquire(self._core, spec, Call(), Lock))
+        return run_acquire(self._core, spec, acquire(self._core, spec, Call(), Lock))
 
     async def _acquire_async(self, spec: Spec, by: object = None) -> AsyncLock:
         self._reject_deadlock(spec, caller() if by is None else by)

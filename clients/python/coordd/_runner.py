@@ -16,7 +16,8 @@ from typing import Any, Callable, Optional, TypeVar, Union
 from ._attempt import Call
 from ._callbacks import call_back
 from ._errors import closed_error
-from ._runtime import POLL, Flag, green_threads, in_uwsgi_master, log, process, spawn
+from ._runtime import (POLL, Flag, green_threads, in_native_pool, in_uwsgi_master, log, process,
+                       spawn)
 from ._steps import WHICH_RUNNER, SocketStep, Step, Steps, Wait, run
 from ._time import monotonic
 
@@ -36,6 +37,11 @@ unlogged: dict[logging.LogRecord, object] = {}  # with their processes; the exit
 def current_runner() -> Optional[Runner]:
     """Returns the runner whose thread is calling."""
     return _by_thread.get((process(), threading.get_ident()))
+
+
+def can_join() -> bool:
+    """Reports whether the calling thread may wait for work in a runner."""
+    return not in_native_pool() and not in_uwsgi_master() and current_runner() is None
 
 
 def _log_elsewhere(record: logging.LogRecord) -> bool:

@@ -62,6 +62,11 @@ def running_loop() -> Optional[asyncio.AbstractEventLoop]:
     return asyncio._get_running_loop()
 
 
+def cancellations(task: object) -> int:
+    """Returns the number of a task's pending cancellation requests, or 0 before Python 3.11."""
+    return int(getattr(task, "cancelling", int)())
+
+
 def can_run(loop: Optional[asyncio.AbstractEventLoop], blocked_loop: object) -> bool:
     """Reports whether work in an event loop, or in a thread if loop is None, can proceed."""
     return loop is None or loop is not blocked_loop and loop.is_running()

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import datetime
 import functools
 import time
 from typing import Callable, NamedTuple, Optional
 
 SECOND = 1_000_000_000
+EPOCH = datetime.datetime.fromisoformat("1970-01-01T00:00:00+00:00")
 
 
 def _reader(clock: str, fallback: Callable[[], int]) -> Callable[[], int]:

@@ -1,10 +1,14 @@
 """Jobs that run once."""
 
 import asyncio
+import contextlib
+import gc
 import threading
 import time
 import unittest
+import warnings
 from datetime import timedelta
+from unittest import mock
 
 from cluster import TIMEOUT, ClusterTest, coordd, until
 from faults import Proxy, Request, background, rejection
@@ -161,6 +165,24 @@ class AsyncJobTest(ClusterTest, unittest.IsolatedAsyncioTestCase):
                 await asyncio.ensure_future(self.aio.once(self.name, work, "k", ttl=3))
             self.assertEqual(self.fences(), [])
         self.assertTrue(self.c.once(self.name, id, "k").ran)
+
+    async def test_lock_that_awaits_its_mark_is_not_reported_as_dropped(self):
+        def late_finish(once, *args):
+            yield coordd._steps.Wait(collected)
+            return (yield from finish(once, *args))
+
+        async def run():
+            with contextlib.suppress(asyncio.CancelledError):
+                await self.aio.once(self.name, lambda _: asyncio.current_task().cancel(), "k")
+
+        finish, collected = coordd._jobs.Once._finish, coordd._runtime.Flag()
+        with mock.patch("coordd._jobs.Once._finish", late_finish):
+            with warnings.catch_warnings(record=True) as caught:
+                warnings.simplefilter("always")
+                await asyncio.ensure_future(run())
+                gc.collect()
+        collected.set()
+        self.assertEqual([w.message for w in caught if self.name in str(w.message)], [])
 
     async def test_cancellation_after_the_work_keeps_the_mark(self):
         async def work(_):

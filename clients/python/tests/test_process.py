@@ -83,6 +83,13 @@ child.join()
 print(child.exitcode, c.lock_info(name).state)
 """)), ["notified", "0 FREE"])
 
+    def test_each_start_method_releases_at_exit_without_a_warning(self):
+        for method in ("fork", "forkserver", "spawn"):
+            with self.subTest(method):
+                process = self.start(sys.executable, "-W", "error",
+                                     HERE / "apps/workers.py", method)
+                self.assertEqual(self.output(process), ["acquired", "released"] * 4 + ["0 FREE"])
+
 
 class SignalTest(ClusterTest):
     def test_exception_of_a_handler_ends_a_wait(self):

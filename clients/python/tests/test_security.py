@@ -17,6 +17,7 @@ from faults import Proxy, background
 USERS = """users:
   - {user: ann, password: päss:word, namespaces: [jobs]}
   - {user: dashboard, password: other, namespaces: [jobs], read_only: true}
+  - {user: narrow, password: other, namespaces: [jobs], names: [x]}
 """
 
 GREEN_TLS = """
@@ -140,6 +141,16 @@ class SecurityTest(unittest.TestCase):
         with self.connect(password="wrong") as c:
             self.assertRaises(coordd.Denied, c.election("e").run, print)
             self.assertRaises(coordd.Denied, next, c.election("e").observe())
+
+    def test_ping_accepts_each_kind_of_user(self):
+        for options in ({}, {"user": "dashboard", "password": "other"},
+                        {"user": "narrow", "password": "other"}):
+            with self.subTest(options):
+                with self.connect(**options) as c:
+                    self.assertEqual([c.ping(), c.ping()], [None, None])
+                for wrong in ({"password": "wrong"}, {"namespace": "others"}):
+                    with self.connect(**{**options, **wrong}) as c:
+                        self.assertRaises(coordd.Denied, c.ping)
 
     def test_untrusted_certificate_fails_without_retries(self):
         for ca in (None, self.dir / "other/ca.crt"):
