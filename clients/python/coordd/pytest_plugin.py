@@ -25,7 +25,12 @@ def coordd_node() -> Iterator[Node]:
 
 @pytest.fixture
 def coordd_namespace(coordd_node: Node, monkeypatch: pytest.MonkeyPatch) -> Iterator[Namespace]:
-    """The test's own namespace. The variables of its `env` are set during the test."""
+    """The test's own namespace. The variables of its `env` are set during the test.
+
+    The variables for TLS and for NATS logins are unset, because the node supports neither.
+    """
+    for name in ("TLS_CA", "TLS_CERT", "TLS_KEY", "CREDS", "NKEY"):
+        monkeypatch.delenv(f"COORDD_{name}", raising=False)
     with coordd_node.namespace() as namespace:
         for name, value in namespace.env.items():
             monkeypatch.setenv(name, value)

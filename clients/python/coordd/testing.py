@@ -63,7 +63,7 @@ class Node:
             transport = Transport([Endpoint(self.url, TLS())], headers, {}, _TIMEOUT)
             self._core = Core(transport, None, _TIMEOUT)
             cleanup.callback(self._core.close)
-            self._core.request("GET", "/locks", {}, bool)  # retries until the node leads
+            run(self._core.request("GET", "/locks", {}, bool))  # retries until the node leads
             self._cleanup = cleanup.pop_all()
         self._owner_pid = os.getpid()
 
@@ -86,7 +86,7 @@ class Node:
 class Namespace:
     """One test's part of a node. Pass `url` and `name` to the code under test.
 
-    `env` holds the variables that direct the command line to this namespace.
+    `env` holds the variables that direct the command line and connect_from_env to this namespace.
     """
 
     def __init__(self, node: Node) -> None:

@@ -90,6 +90,23 @@ class NodeHelperTest(unittest.TestCase):
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
         return result.stdout
 
+    def test_new_node_has_served_a_request(self):
+        with Node(BINARY) as node:
+            self.assertTrue(node._core.transport.contact.accepted, "Node did not await a response")
+
+    @needs_hosts
+    @mock.patch.dict(os.environ, COORDD_TLS_CA="/missing", COORDD_USER="ann", COORDD_PASSWORD="x")
+    def test_fixture_directs_connect_from_env_despite_the_login_of_the_shell(self):
+        example = self.dir / "test_example.py"
+        example.write_text("""
+import coordd
+pytest_plugins = ["coordd.pytest_plugin"]
+def test_lock(coordd_client):
+    with coordd.connect_from_env(timeout=60) as c, c.lock("a"):
+        assert coordd_client.lock_info("a").holders
+""")
+        self.assertIn("1 passed", self.python("-m", "pytest", "-p", "no:cacheprovider", example))
+
     def test_failed_start_leaves_no_file(self):
         with mock.patch("tempfile.tempdir", str(self.dir)):
             self.assertRaisesRegex(FileNotFoundError, "COORDD_BINARY", Node, self.dir / "missing")
