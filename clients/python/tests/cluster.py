@@ -212,8 +212,7 @@ class ClusterTest(unittest.TestCase):
                 "COORDD_TLS_CA": login.get("ca", "")}
 
     def environment(self):
-        return {**os.environ, "COORDD_HTTP_URL": ",".join(self.cluster.addresses),
-                "LOGIN": json.dumps(self.cluster.login),
+        return {**os.environ, **self.variables(), "LOGIN": json.dumps(self.cluster.login),
                 "LOCK_NAME": self.name, "PYTHONPATH": f"{HERE.parent}:{HERE / 'apps'}",
                 "PYTHONUNBUFFERED": "1", "PYTHONDONTWRITEBYTECODE": "1",
                 "PYTHONWARNINGS": "ignore::DeprecationWarning"}

@@ -264,8 +264,5 @@ class PackageTest(ClusterTest):
     def test_readme_examples_run(self):
         examples = re.findall(r"```python\n(.*?)```", (HERE.parent / "README.md").read_text(), re.S)
         self.assertGreater(len(examples), 4)
-        log_in = ("import functools\n"
-                  "coordd.connect = functools.partial(coordd.connect, **login)\n"
-                  "coordd.AsyncClient = functools.partial(coordd.AsyncClient, **login)\n")
-        for process in [self.program(log_in + example) for example in examples]:
+        for process in [self.program(example) for example in examples]:
             self.assertTrue(self.output(process))

@@ -12,7 +12,7 @@ import tempfile
 import time
 import urllib.request
 
-from cluster import HERE, HOST_PYTHON, TIMEOUT, ClusterTest, end, needs_hosts, until
+from cluster import HERE, HOST_PYTHON, TIMEOUT, VERSIONS, ClusterTest, end, needs_hosts, until
 from faults import Proxy, background
 
 # TLS on green sockets needs a patched `ssl`. gevent warns because the client has imported it.
@@ -28,8 +28,9 @@ def kill_group(pid):
         os.killpg(pid, signal.SIGKILL)
 
 
-@needs_hosts
-class HostTest(ClusterTest):
+class ServerTest(ClusterTest):
+    """A test with a directory and a port for an application server."""
+
     def setUp(self):
         super().setUp()
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix="coordd-py-"))
@@ -52,6 +53,9 @@ class HostTest(ClusterTest):
         for order in orders:
             self.assertEqual(order["holders"], [order["fence"]])
 
+
+@needs_hosts
+class HostTest(ServerTest):
     def check_server(self, *command, workers):
         server, orders = self.serve(*command), []
 
@@ -96,8 +100,10 @@ class HostTest(ClusterTest):
     def test_gunicorn_preload_with_gevent(self):
         self.gunicorn("--preload", "--worker-class", "gevent")
 
-    def test_gunicorn_preload_with_eventlet(self):
-        self.gunicorn("--preload", "--worker-class", "eventlet")
+    if VERSIONS != "newest":  # current gunicorn has no eventlet worker
+
+        def test_gunicorn_preload_with_eventlet(self):
+            self.gunicorn("--preload", "--worker-class", "eventlet")
 
     def test_celery_prefork(self):
         for folder in ("outbox", "queue", "results"):

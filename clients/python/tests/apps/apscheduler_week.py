@@ -1,9 +1,6 @@
 """Runs five starts of an APScheduler program. The arguments are its source and a past date."""
 
 import datetime
-import functools
-import json
-import os
 import queue
 import sys
 
@@ -37,7 +34,6 @@ def main_loop(scheduler: BlockingScheduler) -> None:
 
 
 source, monday = sys.argv[1:]
-coordd.connect = functools.partial(coordd.connect, timeout=30, **json.loads(os.environ["LOGIN"]))
 coordd._jobs.Once._query = backdated_query
 BlockingScheduler._main_loop = main_loop
 with freezegun.freeze_time(monday) as clock:
