@@ -91,6 +91,7 @@ class Lanes {
   /** @param {Operation} operation whose next attempt needs a turn */
   submit(operation) {
     operation.rank = operation.leaseEnd ?? this.#rank++
+    if (operation.overtakes) operation.rank -= afterRenewals
     operation.enter(this.#admit(operation) ?? this.#laneOf(operation).queue)
     this.#arrivals.push(operation)
     this.#schedule()

@@ -112,6 +112,8 @@ class Operation {
     return leaseLeft !== undefined && leaseLeft() < timeout / 2
   }
 
+  get overtakes() { return this.#request.overtakes }
+
   /** The index of the endpoint for the next attempt. */
   get node() { return this.#delivery.node }
 

@@ -51,6 +51,7 @@ class Pinger {
         signals: [...this.#context.signals(signal), expiry],
         policy: new CallPolicy(deadline),
         attemptTimeout: Math.min(ms, transport.timeout) / 3,
+        overtakes: true, // a backlog of calls must not make the program seem unready
       })
     } finally {
       alarm.clear()

@@ -48,6 +48,7 @@ const { Route } = require('./shared.cjs')
  * @property {Strings} [headers]
  * @property {readonly import('./abort.cjs').Signal[]} [signals]
  * @property {boolean} [urgent] the request renews or ends a hold or a wait
+ * @property {boolean} [overtakes] the request precedes the backlog of its lane
  * @property {boolean} [background] the request does not keep the process running
  * @property {import('./policy.cjs').CallPolicy} [policy] default: a call with only this request
  * @property {number} [timeout] of that default call

@@ -76,7 +76,16 @@ test('ping', { timeout: 180_000 }, async t => {
     await assert.rejects(patient.ping(), { code: 'CLOSED' })
   })
 
-  await t.test('a backlog does not extend the timeout', async t => {
+  await t.test('a ping overtakes a backlog of calls', async t => {
+    const lock = { name: 'x', holders: [] }
+    const node = await scriptedNode(t, nodes, () => [200, { locks: '0', lock }])
+    const busy = nodes.client(t, node.address)
+    await Promise.all([times(1000, () => busy.lockInfo('x')), busy.ping()])
+    const earlier = node.sent('GET').findIndex(({ path }) => path === '/totals')
+    assert(earlier < 500, `${earlier} of 1000 calls preceded the ping, want fewer than 500`)
+  })
+
+  await t.test('a backlog of pings does not extend the timeout', async t => {
     const node = await scriptedNode(t, nodes, () =>
       new Promise(resolve => setTimeout(resolve, 20, [200, { locks: '0' }])))
     const busy = nodes.client(t, node.address)
