@@ -201,6 +201,7 @@ def interrupt_block(make, seen):
         return trace
 
     try:
+        gc.disable()  # the interrupt must not hit the warning about an earlier block's lock
         sys.settrace(trace)
         with make():
             return False
@@ -208,6 +209,7 @@ def interrupt_block(make, seen):
         return True
     finally:
         sys.settrace(tracer)
+        gc.enable()
 
 
 class ExitTest(ClusterTest):
