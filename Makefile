@@ -431,7 +431,7 @@ test-clients-released: ## the clients against the tests and the servers of each 
 
 ##@ Nested modules
 
-test-fences: build lint/pkg/client/fencedb ## pkg/client/fencedb on servers that the tests start (needs Debian's postgresql, mariadb-server, redis-server, libsqlite3-dev, libmariadb-dev and sqlite3, and micromamba)
+test-fences: build lint/pkg/client/fencedb ## pkg/client/fencedb on servers that the tests start (needs Debian's postgresql, mariadb-server, redis-server, libsqlite3-dev, libmariadb-dev and sqlite3; micromamba, or python3-venv and npm)
 	cd pkg/client/fencedb && $(PINNED) $(HOST_TEST) -tags libsqlite3 -count=1 -timeout 30m -parallel 10 -skip '^TestShards' .
 
 test-fences-sqlite: build ## the part of test-fences that needs no database server

@@ -26,6 +26,12 @@ newest) python=3.15.1 node=26.10.0 libraries=newest ;;
 esac
 uv=0.14.0
 
+# The oldest libraries also run on Debian 12's runtimes.
+if [ "$1" != --lock ] && ! command -v micromamba >/dev/null; then
+  echo "SKIPPED: the pinned runtimes need micromamba; using the system's, with the oldest libraries" >&2
+  python=system libraries=oldest
+fi
+
 root=$(cd "$(dirname "$0")/../.." && pwd)
 pins=$root/clients/versions/$libraries
 tools=$root/.tools/versions
@@ -52,10 +58,6 @@ use() {
 # openssl, among others.
 install_runtime() {
   local dir=$1 package=$2 program
-  if ! command -v micromamba >/dev/null; then
-    echo "cannot install $package: micromamba is not in PATH; see https://mamba.readthedocs.io"
-    exit 1
-  fi
   micromamba create --quiet --yes --prefix "$dir/conda" --override-channels --channel conda-forge "$package"
   mkdir "$dir/bin"
   for program in "${@:3}"; do ln -s "../conda/bin/$program" "$dir/bin/"; done
@@ -69,7 +71,7 @@ install_uv() {
 }
 
 install_pypi() {
-  "$tools/python-$python/conda/bin/python3" -m venv --without-pip "$1"
+  "$(realpath "$(python3 -c 'import sys; print(sys.executable)')")" -m venv --without-pip "$1"
   uv pip sync --quiet --compile-bytecode --python "$1" "$pins/requirements.txt"
 }
 
@@ -82,8 +84,10 @@ install_npm() {
 
 digest() { sha256sum <"$pins/$1" | cut -c 1-12; }
 
-use "python-$python" install_runtime "python==$python" python3
-use "node-$node" install_runtime "nodejs==$node" node npm
+if [ "$python" != system ]; then
+  use "python-$python" install_runtime "python==$python" python3
+  use "node-$node" install_runtime "nodejs==$node" node npm
+fi
 use "uv-$uv" install_uv
 
 if [ "$1" = --lock ]; then
