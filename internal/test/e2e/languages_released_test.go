@@ -45,7 +45,7 @@ func runReleasedTests(s shell, r release) {
 	paths := []string{"clients/python/tests", "clients/js/test", "clients/testdata"}
 	if r.AtLeast("0.4.0") {
 		// These tests run the examples of their manual, and start nodes with a Go program.
-		paths = append(paths, "docs", "go.mod", "go.sum", "api", "internal", "pkg")
+		paths = append(paths, "docs", "clients/python/README.md", "go.mod", "go.sum", "api", "internal", "pkg")
 	}
 	source := r.Export(t, paths...)
 	for _, path := range paths {
