@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -21,8 +22,9 @@ import (
 //   - COORDD_TLS_CA, COORDD_TLS_CERT and COORDD_TLS_KEY
 //   - COORDD_NAMESPACE, COORDD_OWNER, COORDD_TIMEOUT and COORDD_TTL
 //
-// An empty variable counts as unset, and opts take precedence. ConnectFromEnv reads no configuration
-// file. It requires COORDD_NATS_URL if COORDD_CONFIG or COORDD_HTTP_URL may name another cluster.
+// An empty variable counts as unset, and opts take precedence over valid variables. ConnectFromEnv
+// reads no configuration file. It requires COORDD_NATS_URL if COORDD_CONFIG or COORDD_HTTP_URL
+// may name another cluster.
 func ConnectFromEnv(ctx context.Context, opts ...Option) (*Client, error) {
 	url := os.Getenv("COORDD_NATS_URL")
 	for _, name := range []string{"COORDD_CONFIG", "COORDD_HTTP_URL"} {
@@ -42,19 +44,18 @@ func ConnectFromEnv(ctx context.Context, opts ...Option) (*Client, error) {
 		option func(value string) Option
 	}{
 		{"COORDD_SUBJECT_PREFIX", WithSubjectPrefix},
-		{"COORDD_USER", login},
-		{"COORDD_PASSWORD", login},
+		{"COORDD_USER or COORDD_PASSWORD", login},
 		{"COORDD_CREDS", func(path string) Option { return natsOption(natsconn.Credentials(path, files.Read)) }},
 		{"COORDD_NKEY", func(path string) Option { return natsOption(natsconn.NKey(path, files.Read)) }},
 		{"COORDD_TLS_CA", WithCA},
-		{"COORDD_TLS_CERT", pair},
-		{"COORDD_TLS_KEY", pair},
+		{"COORDD_TLS_CERT or COORDD_TLS_KEY", pair},
 		{"COORDD_NAMESPACE", WithNamespace},
 		{"COORDD_OWNER", WithOwner},
 		{"COORDD_TIMEOUT", func(text string) Option { return durationOption(text, WithTimeout) }},
 		{"COORDD_TTL", func(text string) Option { return durationOption(text, WithTTL) }},
 	} {
-		value := os.Getenv(variable.name)
+		first, second, _ := strings.Cut(variable.name, " or ")
+		value := cmp.Or(os.Getenv(first), os.Getenv(second))
 		if value == "" {
 			continue
 		}

@@ -31,6 +31,8 @@ func TestConnectFromEnvNamesAnInvalidVariable(t *testing.T) {
 		"COORDD_TIMEOUT=5", "COORDD_TIMEOUT=-1s", "COORDD_TTL=10ms", "COORDD_NAMESPACE=a.b", "COORDD_SUBJECT_PREFIX=*",
 		"COORDD_TLS_CA=missing", "COORDD_TLS_CA=doc.go", "COORDD_TLS_CERT=doc.go", "COORDD_TLS_KEY=doc.go",
 		"COORDD_CREDS=missing", "COORDD_NKEY=doc.go",
+		"COORDD_TLS_CA=-----BEGIN PRIVATE KEY-----\nhunter2", "COORDD_CREDS=-----BEGIN NATS USER JWT-----\nhunter2",
+		"COORDD_NKEY=SU" + strings.Repeat("A", 56) + " hunter2",
 	} {
 		setEnv(t, assignment)
 		name, _, _ := strings.Cut(assignment, "=")

@@ -18,13 +18,14 @@ func WithLogin(user, password string) Option { return WithNATSOptions(nats.UserI
 // WithCA makes [Connect] require TLS, and trust only the CA certificates in a PEM file. The client
 // rereads the file for each connection.
 func WithCA(file string) Option {
-	load := func() (pool *x509.CertPool, err error) {
+	load := func() (*x509.CertPool, error) {
 		text, err := files.Read(file)
-		if err == nil {
-			pool, err = files.CertPool(text)
-		}
 		if err != nil {
-			return nil, fmt.Errorf("failed to load the CA file %q: %w", file, err)
+			return nil, fmt.Errorf("failed to read the CA file: %w", err)
+		}
+		pool, err := files.CertPool(text)
+		if err != nil {
+			return nil, fmt.Errorf("invalid CA file %q: %w", file, err)
 		}
 		return pool, nil
 	}

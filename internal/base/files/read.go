@@ -2,11 +2,13 @@ package files
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"regexp"
 	"sync"
 )
 
@@ -120,10 +122,24 @@ func pipeAt(path string, info fs.FileInfo) (*pipe, error) {
 	return p, nil
 }
 
+// secretText matches the contents of a PEM, credentials or seed file.
+var secretText = regexp.MustCompile(`-----BEGIN |\bS[UAO][A-Z2-7]{56}\b`)
+
+// CheckNotContents rejects a secret that was passed instead of its path, which other errors quote.
+func CheckNotContents(path string) error {
+	if !secretText.MatchString(path) {
+		return nil
+	}
+	if _, err := os.Lstat(path); err == nil {
+		return nil
+	}
+	return &fs.PathError{Op: "open", Path: "(a file's contents instead of its path)", Err: fs.ErrNotExist}
+}
+
 func readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, Explain(err)
+		return nil, cmp.Or(CheckNotContents(path), Explain(err))
 	}
 	defer f.Close()
 	return ReadAll(f, path)

@@ -73,7 +73,7 @@ func (c *Config) ResolvePaths() error {
 // would move a member that an earlier release stored under the literal name.
 func (c *Config) checkShellSyntax() error {
 	for _, path := range c.inputPaths() {
-		if err := files.CheckShellSyntax(*path.value); err != nil {
+		if err := cmp.Or(files.CheckNotContents(*path.value), files.CheckShellSyntax(*path.value)); err != nil {
 			return Errorf(path.name, "%w", err)
 		}
 	}
