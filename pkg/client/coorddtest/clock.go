@@ -24,7 +24,7 @@ type timeline struct {
 
 func newTimeline() *timeline {
 	base := time.Now()
-	if inBubble() && base.Year() < 2026 { // IDs cannot represent synctest's year 2000
+	if currentBubble() != "" && base.Year() < 2026 { // IDs cannot represent synctest's year 2000
 		base = base.AddDate(2026-base.Year(), 0, 0)
 	}
 	return &timeline{base: base, timers: make(map[*timer]struct{})}

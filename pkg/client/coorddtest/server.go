@@ -23,8 +23,9 @@ const realTimeout = time.Minute
 
 // Server is an in-process coordd service with its own virtual clock. It is safe for concurrent use.
 type Server struct {
-	cfg  settings
-	fail func(format string, args ...any)
+	cfg    settings
+	bubble string // see currentBubble
+	fail   func(format string, args ...any)
 
 	nats        *server.Server
 	time        *timeline
@@ -70,7 +71,7 @@ func Flowing() Option { return func(s *settings) { s.flowing = true } }
 // error in the server's methods fails the test.
 func New(t testing.TB, opts ...Option) *Server {
 	t.Helper()
-	if inBubble() {
+	if currentBubble() != "" {
 		rejectParallel(t)
 	}
 	s, err := Start(opts...)
@@ -89,10 +90,11 @@ func New(t testing.TB, opts ...Option) *Server {
 // Start starts a server outside a test, for instance in an example. It is like [New], except that
 // the server's methods panic on errors and the caller must call [Server.Close].
 func Start(opts ...Option) (*Server, error) {
-	if inBubble() {
-		emptyTimerPool()
+	bubble := currentBubble()
+	if err := acquireTimerPool(bubble); err != nil {
+		return nil, err
 	}
-	s := &Server{cfg: settings{namespace: "default"}, time: newTimeline(), stop: make(chan struct{}),
+	s := &Server{cfg: settings{namespace: "default"}, time: newTimeline(), stop: make(chan struct{}), bubble: bubble,
 		fail: func(format string, args ...any) { panic("coorddtest: " + fmt.Sprintf(format, args...)) }}
 	for _, o := range opts {
 		o(&s.cfg)
@@ -230,9 +232,8 @@ func (s *Server) Close() error {
 		s.nats.Shutdown()
 		s.nats.WaitForShutdown()
 	}
-	if inBubble() {
-		time.Sleep(realTimeout) // a bubble must not end before the sleeping goroutines of NATS
-		emptyTimerPool()
+	if s.bubble != "" {
+		releaseTimerPool()
 	}
 	return errors.Join(errs...)
 }
@@ -264,6 +265,9 @@ func (s *Server) Options() []client.Option {
 }
 
 func (s *Server) newClientState() (*clientState, []client.Option) {
+	if currentBubble() != s.bubble {
+		s.fail("a server and its clients must share a synctest bubble; start the server inside synctest.Test")
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g := &clientState{name: fmt.Sprintf("c%d", len(s.clients)+1), clock: s.time.clock()}

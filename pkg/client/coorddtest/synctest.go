@@ -1,31 +1,67 @@
 package coorddtest
 
 import (
+	"errors"
+	"regexp"
 	"runtime"
+	"sync"
 	"testing"
 	"time"
 )
 
-// inBubble reports whether the caller runs under testing/synctest, whose clock has no monotonic
-// reading.
-func inBubble() bool {
-	now := time.Now()
-	return now == now.Round(0)
+// nats.go keeps timers in a global sync.Pool, and the runtime aborts if a timer leaves its synctest
+// bubble. One bubble at a time therefore owns that pool.
+var timerPool struct {
+	sync.Mutex
+	bubble  string
+	servers int // in that bubble
 }
 
-// emptyTimerPool empties the global sync.Pool in which nats.go keeps timers, because the runtime
-// aborts if a timer leaves its bubble. A pooled item survives one garbage collection.
-func emptyTimerPool() {
+var errParallelBubble = errors.New("a test under testing/synctest cannot be parallel, because nats.go shares timers " +
+	"between tests; remove t.Parallel, or remove synctest and move the time with Server.Advance")
+
+var bubbleInStack = regexp.MustCompile(`synctest bubble \d+`)
+
+// currentBubble identifies the caller's bubble, or returns "".
+func currentBubble() string {
+	stack := make([]byte, 128)
+	return string(bubbleInStack.Find(stack[:runtime.Stack(stack, false)]))
+}
+
+// acquireTimerPool fails if another bubble owns the pool.
+func acquireTimerPool(bubble string) error {
+	timerPool.Lock()
+	defer timerPool.Unlock()
+	if timerPool.servers > 0 && timerPool.bubble != bubble {
+		return errParallelBubble
+	}
+	if bubble != "" {
+		timerPool.bubble = bubble
+		timerPool.servers++
+		emptyPools()
+	}
+	return nil
+}
+
+func releaseTimerPool() {
+	time.Sleep(realTimeout) // a bubble must not end before the sleeping goroutines of NATS
+	emptyPools()
+	timerPool.Lock()
+	defer timerPool.Unlock()
+	timerPool.servers--
+}
+
+// emptyPools empties every sync.Pool, whose items survive one garbage collection.
+func emptyPools() {
 	runtime.GC()
 	runtime.GC()
 }
 
-// rejectParallel fails a parallel test, because the other tests would share that pool.
+// rejectParallel fails a parallel test even if no other server happens to run.
 func rejectParallel(t testing.TB) {
 	defer func() {
 		if recover() != nil {
-			t.Fatal("coorddtest: a test under testing/synctest cannot be parallel, because nats.go shares timers " +
-				"between tests; remove t.Parallel, or remove synctest and move the time with Server.Advance")
+			t.Fatalf("coorddtest: %v", errParallelBubble)
 		}
 	}()
 	t.Setenv("COORDDTEST_SYNCTEST", "1") // panics in a parallel test

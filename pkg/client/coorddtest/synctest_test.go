@@ -58,14 +58,14 @@ func TestLockSurvivesASleepInABubble(t *testing.T) {
 	sleep(1100*time.Millisecond, coorddtest.Flowing())
 }
 
-// fatalRecorder passes the message of Fatal to a channel instead of failing the test.
+// fatalRecorder passes the message of Fatalf to a channel instead of failing the test.
 type fatalRecorder struct {
 	testing.TB
 	message chan string
 }
 
-func (r fatalRecorder) Fatal(args ...any) {
-	r.message <- fmt.Sprint(args...)
+func (r fatalRecorder) Fatalf(format string, args ...any) {
+	r.message <- fmt.Sprintf(format, args...)
 	runtime.Goexit()
 }
 
@@ -80,5 +80,41 @@ func TestParallelBubbleFailsWithTheRemedy(t *testing.T) {
 		if message := <-r.message; !strings.Contains(message, "remove t.Parallel") {
 			t.Errorf("New failed the test with %q, want the remedy", message)
 		}
+	})
+}
+
+func TestStartFailsBesideAnotherBubble(t *testing.T) {
+	started, finish, finished := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(finished)
+		synctest.Test(t, func(t *testing.T) {
+			coorddtest.New(t)
+			close(started)
+			<-finish
+		})
+	}()
+	<-started
+	start := func(t *testing.T) {
+		if _, err := coorddtest.Start(); err == nil || !strings.Contains(err.Error(), "remove t.Parallel") {
+			t.Errorf("Start returned %v, want the remedy", err)
+		}
+	}
+	start(t)
+	synctest.Test(t, start)
+	close(finish)
+	<-finished
+}
+
+func TestClientFailsOutsideItsServersBubble(t *testing.T) {
+	s, err := coorddtest.Start()
+	testenv.Must(t, err)
+	defer s.Close()
+	synctest.Test(t, func(t *testing.T) {
+		defer func() {
+			if message := fmt.Sprint(recover()); !strings.Contains(message, "start the server inside") {
+				t.Errorf("Client failed with %q, want the remedy", message)
+			}
+		}()
+		s.Client()
 	})
 }
