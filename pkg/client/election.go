@@ -182,7 +182,7 @@ func (l *Leadership) HandOver(ctx context.Context, session string) error {
 	l.release = c
 	l.s.mu.Unlock()
 	l.s.submit(c)
-	defer l.s.awaitHoldReports(l.Lock)
+	defer l.s.awaitHoldReports(ctx, l.Lock)
 	if err := l.awaitRelease(ctx, l.s.c.clock.Now()); err != nil {
 		return fail(err)
 	}

@@ -14,8 +14,9 @@ import (
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
-// hookTimeout is how long a call waits for the hook. A blocked hook must not keep a lock unused.
-const hookTimeout = time.Second
+// A call waits for the hook for hookTimeout, or hookGrace once its context is done. A blocked hook
+// must not keep a lock unused.
+const hookTimeout, hookGrace = time.Second, 100 * time.Millisecond
 
 // HookEvent describes a finished step to the function of [WithHook]:
 //
@@ -43,7 +44,8 @@ type HookEvent struct {
 // requested the lock, and is never canceled.
 //
 // Each call of f has its own goroutine, so f delays no renewal, release or cancellation. The call that
-// causes an event waits for f, for at most a second. The client logs a panic of f, and continues.
+// causes an event waits for f, for at most a second per event, or 100 ms after its context is done.
+// The client logs a panic of f, and continues.
 func WithHook(f func(ctx context.Context, e HookEvent)) Option {
 	return func(c *config) {
 		c.hook = nil
@@ -87,10 +89,11 @@ func (h *hook) report(ctx context.Context, e HookEvent) <-chan struct{} {
 	return done
 }
 
-// awaitReports waits for at most hookTimeout in all.
-func awaitReports(reports ...<-chan struct{}) {
+// awaitReports has one timeout for all reports.
+func awaitReports(ctx context.Context, reports ...<-chan struct{}) {
 	timer := time.NewTimer(hookTimeout)
 	defer timer.Stop()
+	defer context.AfterFunc(ctx, func() { timer.Reset(hookGrace) })()
 	for _, done := range reports {
 		select {
 		case <-done:
@@ -106,7 +109,7 @@ func failedOutcome(err error) string {
 	switch {
 	case locked:
 		return "locked"
-	case errors.Is(err, context.Canceled):
+	case errors.Is(err, context.Canceled), errors.Is(err, ErrClosed):
 		return "canceled"
 	case errors.Is(err, retry.Outage), isUnknown(err):
 		return "error"
@@ -139,7 +142,7 @@ func (h *hook) reportAcquire(ctx context.Context, spec *acquireSpec, start time.
 			reports[i] = h.reportHold(ctx, t.lock, e.Mode, start)
 		}
 	}
-	awaitReports(reports...)
+	awaitReports(ctx, reports...)
 }
 
 // reportHold starts the report of a grant, and schedules the report of its release or loss.
@@ -172,7 +175,7 @@ func (h *hook) reportHold(ctx context.Context, l *Lock, mode string, start time.
 }
 
 // awaitHoldReports waits for the reports of ended locks, except those whose release is in flight.
-func (s *Session) awaitHoldReports(locks ...*Lock) {
+func (s *Session) awaitHoldReports(ctx context.Context, locks ...*Lock) {
 	if s.cfg.hook == nil {
 		return
 	}
@@ -189,7 +192,7 @@ func (s *Session) awaitHoldReports(locks ...*Lock) {
 			reports = append(reports, done.(chan struct{}))
 		}
 	}
-	awaitReports(reports...)
+	awaitReports(ctx, reports...)
 }
 
 // unreportedLocks returns the locks whose release or loss the hook has yet to handle.
@@ -214,7 +217,7 @@ func (h *hook) reportJobStart(ctx context.Context, b *jobStart, start time.Time,
 		e.Outcome = failedOutcome(err)
 		e.Err = err
 	}
-	awaitReports(h.report(ctx, e))
+	awaitReports(ctx, h.report(ctx, e))
 }
 
 // jobResult is the pending report of a running job.
@@ -225,7 +228,7 @@ type jobResult struct {
 }
 
 // reportResult reports the first result of the job. err is the result of the job's release.
-func (j *Job) reportResult(outcome string, cause, err error) {
+func (j *Job) reportResult(ctx context.Context, outcome string, cause, err error) {
 	if j.result == nil {
 		return
 	}
@@ -243,6 +246,6 @@ func (j *Job) reportResult(outcome string, cause, err error) {
 		default:
 			e.Outcome = "failed"
 		}
-		awaitReports(j.s.cfg.hook.report(j.result.ctx, e))
+		awaitReports(ctx, j.s.cfg.hook.report(j.result.ctx, e))
 	})
 }

@@ -148,6 +148,10 @@ func TestHookReportsFailedAcquires(t *testing.T) {
 		try(ctx, time.Hour, "canceled")
 		check(t, r.Silence())
 		try(r.ctx, time.Minute, "error")
+		check(t, r.Listen())
+		r.held(r.rival.Lock(r.ctx, "a"))
+		time.AfterFunc(time.Minute, func() { _ = r.c.Close() })
+		try(r.ctx, time.Hour, "canceled")
 	})
 }
 
@@ -229,6 +233,13 @@ func TestFaultyHookCostsNoLock(t *testing.T) {
 				}))
 				_, err := r.connect(t).TryLock(t.Context(), "a")
 				check(t, err)
+				ctx, cancel := context.WithTimeout(t.Context(), hookGrace)
+				defer cancel()
+				start := time.Now()
+				_, err = c.Lock(ctx, "c")
+				if took := time.Since(start); err != nil || took > 2*hookGrace {
+					t.Errorf("Lock with a deadline returned %v after %v, want nil within %v", err, took, 2*hookGrace)
+				}
 				synctest.Wait()
 				const line = `level=WARN msg="coordd: the hook panicked" kind=acquire panic="broken exporter"`
 				if n := strings.Count(log.String(), line); name == "panics" && n != 1 {

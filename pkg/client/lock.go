@@ -231,7 +231,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	if l.Valid() == nil && l.end(ErrReleased) {
 		l.s.releaseGrants(ctx, l)
 	}
-	defer l.s.awaitHoldReports(l)
+	defer l.s.awaitHoldReports(ctx, l)
 	return l.awaitRelease(ctx, began)
 }
 

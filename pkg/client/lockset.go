@@ -139,7 +139,7 @@ func (x *LockSet) Unlock(ctx context.Context) error {
 		}
 		return releaseFake(x)
 	}
-	defer x.locks[0].s.awaitHoldReports(x.locks...)
+	defer x.locks[0].s.awaitHoldReports(ctx, x.locks...)
 	began, lost := x.locks[0].s.c.clock.Now(), x.Valid()
 	x.end(ErrReleased)
 	var held []*Lock

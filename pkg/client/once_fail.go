@@ -26,7 +26,7 @@ const maxReasonBytes = 128
 // chain can supply another reason, of up to 128 bytes, with a method FailureReason() string, and an
 // exit code with a method ExitCode() int, as *exec.ExitError does. cause may be nil.
 func (j *Job) Fail(ctx context.Context, cause error) (err error) {
-	defer func() { j.reportResult("failed", cause, err) }()
+	defer func() { j.reportResult(ctx, "failed", cause, err) }()
 	if !j.recording {
 		return j.Lock.Unlock(ctx)
 	}

@@ -90,7 +90,7 @@ func (j *Job) Done(ctx context.Context) (err error) {
 	if j.isFake() {
 		return releaseFake(j)
 	}
-	defer func() { j.reportResult("done", nil, err) }()
+	defer func() { j.reportResult(ctx, "done", nil, err) }()
 	err = j.mark(ctx)
 	if err == nil {
 		return nil
@@ -107,7 +107,7 @@ func (j *Job) Done(ctx context.Context) (err error) {
 // Unlock releases the lock like [Lock.Unlock], so that the attempt counts as failed.
 func (j Job) Unlock(ctx context.Context) error {
 	err := j.Lock.Unlock(ctx)
-	j.reportResult("failed", nil, err)
+	j.reportResult(ctx, "failed", nil, err)
 	return err
 }
 
@@ -123,7 +123,7 @@ func (j *Job) mark(ctx context.Context) error {
 	case <-c.done:
 		if c.err == nil && j.result != nil {
 			<-j.released // follows immediately
-			j.s.awaitHoldReports(j.Lock)
+			j.s.awaitHoldReports(ctx, j.Lock)
 		}
 		if errors.Is(c.err, ErrNotHeld) || sessionGone(c.err) {
 			return chain(ErrLockLost, c.err)

@@ -289,7 +289,7 @@ func (s *Session) Close(ctx context.Context) error {
 	s.c.removeSession(s) // not earlier, because Client.Close must wait before it closes the connection
 	s.closer.finish(err)
 	if s.cfg.hook != nil { // the program may exit next
-		s.awaitHoldReports(s.unreportedLocks()...)
+		s.awaitHoldReports(ctx, s.unreportedLocks()...)
 	}
 	return err
 }

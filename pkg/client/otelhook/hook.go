@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/metric/noop"
 	"go.opentelemetry.io/otel/trace"
 
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -90,8 +91,15 @@ func errorType(e client.HookEvent) string {
 	if rejection, ok := errors.AsType[*client.Error](e.Err); ok {
 		return rejection.Code
 	}
-	if e.Outcome != "failed" || e.Err == nil { // the client's other errors have private types
-		return e.Outcome
+	switch {
+	case e.Outcome == "lost":
+		return coorddv1.CodeNotHeld
+	case errors.Is(e.Err, client.ErrNoLeader):
+		return coorddv1.CodeNotLeader
+	case errors.Is(e.Err, client.ErrTimeout), errors.Is(e.Err, context.DeadlineExceeded):
+		return coorddv1.CodeTimeout
+	case e.Outcome != "failed" || e.Err == nil: // the client's other errors have private types
+		return "_OTHER"
 	}
 	return fmt.Sprintf("%T", e.Err)
 }

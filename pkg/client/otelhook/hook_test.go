@@ -120,7 +120,7 @@ func TestFailuresAreErrorsWithoutMessages(t *testing.T) {
 	}
 	if diff := cmp.Diff([]string{
 		"[coordd.acquire Unset <nil> <nil>]", "[coordd.hold Unset <nil> <nil>]", "[coordd.job Error *errors.errorString monday]",
-		"[coordd.acquire Unset <nil> <nil>]", "[coordd.hold Error lost <nil>]",
+		"[coordd.acquire Unset <nil> <nil>]", "[coordd.hold Error NOT_HELD <nil>]",
 	}, got); diff != "" {
 		t.Errorf("the global provider received other spans (-want +got):\n%s", diff)
 	}
