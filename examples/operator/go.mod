@@ -3,7 +3,7 @@ module github.com/coordd/coordd/examples/operator
 go 1.26.0
 
 require (
-	github.com/coordd/coordd v0.0.0-20270103164259-4d1e24db8f2b
+	github.com/coordd/coordd v0.0.0-20270103165630-203444e9b63a
 	github.com/coordd/coordd/pkg/client/kubelock v0.0.0
 	github.com/nats-io/nats.go v1.56.0
 	k8s.io/client-go v0.31.0

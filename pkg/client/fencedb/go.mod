@@ -3,7 +3,7 @@ module github.com/coordd/coordd/pkg/client/fencedb
 go 1.26.0
 
 require (
-	github.com/coordd/coordd v0.0.0-20270103164259-4d1e24db8f2b
+	github.com/coordd/coordd v0.0.0-20270103165630-203444e9b63a
 	github.com/go-sql-driver/mysql v1.9.0
 	github.com/hashicorp/go-hclog v1.6.3
 	github.com/jackc/pgx/v5 v5.4.3

@@ -4,7 +4,7 @@ go 1.26.0
 
 // Require the oldest supported client-go: Go raises every importer to this version.
 require (
-	github.com/coordd/coordd v0.0.0-20270103164259-4d1e24db8f2b
+	github.com/coordd/coordd v0.0.0-20270103165630-203444e9b63a
 	k8s.io/apimachinery v0.31.0
 	k8s.io/client-go v0.31.0
 )

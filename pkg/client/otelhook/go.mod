@@ -3,7 +3,7 @@ module github.com/coordd/coordd/pkg/client/otelhook
 go 1.26.0
 
 require (
-	github.com/coordd/coordd v0.0.0-20270103164259-4d1e24db8f2b
+	github.com/coordd/coordd v0.0.0-20270103165630-203444e9b63a
 	github.com/google/go-cmp v0.7.0
 	go.opentelemetry.io/otel v1.41.0
 	go.opentelemetry.io/otel/metric v1.41.0
