@@ -29,7 +29,8 @@ uv=0.14.0
 # The oldest libraries also run on Debian 12's runtimes.
 if [ "$1" != --lock ] && ! command -v micromamba >/dev/null; then
   echo "SKIPPED: the pinned runtimes need micromamba; using the system's, with the oldest libraries" >&2
-  python=system libraries=oldest
+  python=system
+  libraries=oldest
 fi
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
