@@ -33,6 +33,8 @@ type scriptException struct {
 //
 //	"0.5.0/long/jobs.txtar": {{line: 60, reason: "the message is reworded"}},
 var releasedScriptExceptions = map[string][]scriptException{
+	"0.5.0/script/ids.txtar": {{line: 54, reason: "the sequence IDs of a new cluster start at a random base",
+		opposite: `stdout '"layout":"uuid8","number":"1007","domain":[1-9][0-9]*,"sequence_id":[1-9][0-9]*,.*"known":true'`}},
 	"0.5.0/script/locks.txtar": {{line: 13, reason: "an empty list names its namespace on stderr"}},
 	"0.5.0/script/sessions.txtar": {{line: 60, reason: "an empty list names its namespace on stderr",
 		opposite: `until '\ASESSION[^\n]*\ncoordd: no results' exec coordd session ls`}},

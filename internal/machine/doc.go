@@ -80,8 +80,9 @@
 // pkg/idgen's Clock. An incorrect clock never causes duplicates.
 //
 // Renew converts a snapshot's state into that of a new cluster. The new cluster never issues a
-// fencing token or ID that the old cluster, or another restore, also issues. Values that carry no
-// ID domain are blocked until an operator sets a safe starting point.
+// fencing token or ID that the old cluster, or another restore, also issues. Its sequences get new
+// IDs (sequence_base.go). Values that carry no ID domain are blocked until an operator sets a safe
+// starting point.
 //
 // # Caller requirements
 //

@@ -25,7 +25,7 @@ import (
 // Version 11 has quotas, and rejections that depend on the byte charges.
 // v11b has fence advances, which need no snapshot format. Version 12 has a finished upgrade.
 // v12b adds the cluster secret, and a take that predates it. Each later version has the finishes
-// of all releases up to its own; see TestWriteSample.
+// of all releases up to its own, and a log of a new cluster; see TestWriteSample.
 //
 // The results-*.sha256 hashes omit Detail.Text, which may differ between releases.
 

@@ -24,16 +24,39 @@ func TestWriteSample(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	writeLog := func(name string, log []byte) {
+		write("entries-"+name+".jsonl", log)
+		_, hash := goldenResults(t, name)
+		write("results-"+name+".sha256", []byte(hash+"\n"))
+	}
+	writeLog(name+"-new", recordNewCluster(t))
 	for seed := range uint64(10000) {
 		if log, snapshot := recordSample(t, seed); snapshot != nil {
-			write("entries-"+name+".jsonl", log)
+			writeLog(name, log)
 			write("snapshot-"+name, snapshot)
-			_, hash := goldenResults(t, name)
-			write("results-"+name+".sha256", []byte(hash+"\n"))
 			return
 		}
 	}
 	t.Fatal("no seed produced a varied state, want one")
+}
+
+// recordNewCluster returns the first entries of a new cluster, up to its first UUID.
+func recordNewCluster(t *testing.T) []byte {
+	var entries bytes.Buffer
+	for i, cs := range [][]Command{
+		{{Kind: KindInit, Body: &Init{Domain: 20_000}}},
+		{FinishCommand(version.Current), secretCommand(1), baseCommand(654_321)},
+		{{Kind: KindSeqAlloc, Namespace: "ns", Name: "s", Body: &SeqAlloc{Count: 1, Purpose: ForUUIDs, Make: true}}},
+	} {
+		data, err := EncodeCommandsAs(version.Current, cs)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := json.NewEncoder(&entries).Encode(Entry{Index: uint64(i + 1), Term: 1, Command: true, Data: data}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return entries.Bytes()
 }
 
 // recordSample runs a workload through the finish of each release. The snapshot is nil if the state
@@ -55,7 +78,7 @@ func recordSample(t *testing.T, seed uint64) (log, snapshot []byte) {
 		}
 		finish := []Command{FinishCommand(to), secretCommand(byte(to))}
 		if to >= version.V060 {
-			finish = append(finish, defaultCommand("billing", UserDefault{}, billingDefault))
+			finish = append(finish, baseCommand(654_321), defaultCommand("billing", UserDefault{}, billingDefault))
 		}
 		data, err := EncodeCommandsAs(to, finish)
 		if err != nil {

@@ -21,7 +21,7 @@ import (
 //  10. records of shard groups
 //  11. namespace quotas, and advancing the fencing counter
 //  12. finishing the upgrade to 0.5.0, and the cluster secret
-//  13. finishing the upgrade to 0.6.0 or a later release
+//  13. finishing the upgrade to 0.6.0 or a later release, default namespaces, and the sequence base
 const CommandVersion = version.Current
 
 // Kind identifies the operation of a command.
@@ -43,6 +43,8 @@ const (
 	KindSetSecret Kind = 6
 	// KindSetDefault records the default namespace of a user.
 	KindSetDefault Kind = 7
+	// KindSetSequenceBase sets the base of a new cluster's sequence IDs.
+	KindSetSequenceBase Kind = 8
 
 	// KindSessionOpen opens a session.
 	KindSessionOpen Kind = 10
@@ -174,6 +176,8 @@ func init() {
 			direct: (*Machine).finishUpgrade},
 		KindSetSecret:  {version: version.V050, body: bodyOf[SetSecret](), direct: (*Machine).setSecret},
 		KindSetDefault: {version: version.V060, body: bodyOf[SetDefault](), direct: (*Machine).setDefault},
+		KindSetSequenceBase: {version: version.V060, body: bodyOf[SetSequenceBase](),
+			direct: (*Machine).setSequenceBase},
 
 		KindSessionOpen: {version: 1, body: bodyOf[Open](), direct: (*Machine).open, quota: "sessions",
 			adds: true},

@@ -31,7 +31,8 @@ type Renewal struct {
 	Domain uint16 // ID domain of the new cluster, 1 to 65,535; must exceed the current domain
 	// Second is the number of whole seconds since 2025-01-01 UTC. After each Renewal the caller
 	// waits for the next second, so that no two renewals share a value.
-	Second int64
+	Second       int64
+	SequenceBase uint32 // random, below SequenceBases
 }
 
 // Restored reports whether the state comes from a restore or a recovery, at any earlier time.
@@ -41,11 +42,11 @@ func (v *View) Restored() bool { return v.s.seqs.Renewed() }
 // single member. Sessions, locks, queues, sequences, marks, jobs, shard groups and quotas are kept.
 //
 // The new cluster never reissues a value issued by the old cluster or by another restore of the
-// same state: fencing tokens start above max(counter + 2^20, second × 2^20), and IDs use a new
-// domain. Domains only increase across restores, so no ancestor of this state has used a greater
-// one. Integer IDs, workers and timestamps have no domain and are blocked until an operator sets
-// a safe starting point. Nothing expires until a leader is serving and has given each session its
-// grace period.
+// same state: fencing tokens start above max(counter + 2^20, second × 2^20), and UUIDs use a new
+// domain and new sequence IDs. Domains only increase across restores, so no ancestor of this state
+// has used a greater one. Integer IDs, workers and timestamps have no domain and are blocked until
+// an operator sets a safe starting point. Nothing expires until a leader is serving and has given
+// each session its grace period.
 func (m *Machine) Renew(r Renewal) error {
 	switch {
 	case m.domain == math.MaxUint16:
@@ -66,10 +67,12 @@ func (m *Machine) Renew(r Renewal) error {
 	if fence > locks.FenceLimit {
 		return fmt.Errorf("%w: counter %d would exceed the limit of %d", ErrFenceLimit, fence, locks.FenceLimit)
 	}
+	if err := m.renewSequences(r.SequenceBase); err != nil {
+		return fmt.Errorf("failed to renumber the sequences: %w", err)
+	}
 	m.locks.SetCounters(fence, m.locks.Arrivals())
 	m.domain = r.Domain
 	m.forgetNumbers()
-	m.seqs.Renew()
 	m.pools.Renew(fence)
 	m.stamps.Renew()
 	m.serving = false

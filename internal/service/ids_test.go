@@ -107,15 +107,17 @@ func TestIDInspectReportsOrigin(t *testing.T) {
 	if o := whose("default", "n", `{"number":"4"}`); o["known"] != true || o.Num(t, "session") != id {
 		t.Errorf("whose 4: %v", o)
 	}
-	whose("default", "n", `{"number":3,"sequence_id":"1","generation":"1"}`).Is(t, "known=true", "session=0")
-	for _, body := range []string{`{"number":"6"}`, `{"number":"4","generation":"2"}`, `{"number":"4","sequence_id":"2"}`} {
+	first := u.OK(base+"id.get.n", `{}`).Object("sequence").Num(t, "sequence_id")
+	whose("default", "n", fmt.Sprintf(`{"number":3,"sequence_id":"%d","generation":"1"}`, first)).Is(t, "known=true", "session=0")
+	for _, body := range []string{`{"number":"6"}`, `{"number":"4","generation":"2"}`,
+		fmt.Sprintf(`{"number":"4","sequence_id":"%d"}`, first+1)} {
 		if o := whose("default", "n", body); o["known"] != false {
 			t.Errorf("whose %s: %v", body, o)
 		}
 	}
 	u.Fails(base+"id.whose.none", `{"number":"4"}`, "SEQ_NOT_FOUND")
 	u.Fails("coord.v1.other.id.whose.n", `{"number":"4"}`, "SEQ_NOT_FOUND")
-	whose("other", "n", `{"number":"4","sequence_id":"1"}`).Is(t, "known=false") // another namespace
+	whose("other", "n", fmt.Sprintf(`{"number":"4","sequence_id":"%d"}`, first)).Is(t, "known=false") // another namespace
 }
 
 // Each number from a gapless sequence is either confirmed once or returned.

@@ -123,6 +123,7 @@ func (r *leadership) initDomain() error {
 	case <-r.ctx.Done():
 		return context.Cause(r.ctx)
 	}
+	r.awaitVersionLimit()
 	var b [2]byte
 	_, _ = rand.Read(b[:]) // crypto/rand.Read never fails
 	return r.control(machine.Command{

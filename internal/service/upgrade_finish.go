@@ -48,8 +48,7 @@ func (s *Service) upgradeState() (state policy.UpgradeState, reached uint32) {
 	return policy.Upgrade(s.node.LowestVersion(), applied)
 }
 
-// FormatsSettled reports whether only an operator can change the formats in use. A new cluster serves
-// requests shortly before that.
+// FormatsSettled reports whether only an operator can change the formats in use.
 func (s *Service) FormatsSettled() bool {
 	state, _ := s.upgradeState()
 	return state != policy.UpgradeUnknown && state != policy.UpgradeRaised
@@ -111,7 +110,11 @@ func (r *leadership) finishUpgrade(ctx context.Context, to uint32) error {
 	if s.sm.version.Load() >= to {
 		return nil
 	}
-	if err := r.controlWithin(ctx, machine.FinishCommand(to), newSecretCommand()); err != nil || to < version.V060 {
+	finish := []machine.Command{machine.FinishCommand(to), newSecretCommand()}
+	if to >= version.V060 {
+		finish = append(finish, newSequenceBaseCommand())
+	}
+	if err := r.controlWithin(ctx, finish...); err != nil || to < version.V060 {
 		return err
 	}
 	// An operator may edit the users file as soon as the finish returns.

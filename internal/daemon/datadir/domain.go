@@ -1,6 +1,12 @@
 package datadir
 
-import "math"
+import (
+	"cmp"
+	"math"
+	"math/rand/v2"
+
+	"github.com/coordd/coordd/internal/machine"
+)
 
 const (
 	// lowestChosenDomain is above the domains of new clusters. MariaDB accepts all UUIDs from here
@@ -11,6 +17,15 @@ const (
 	longestDomainPeriod  = 4093
 	shortestDomainPeriod = 255
 )
+
+// newRenewal returns the identity of a new cluster. given is the value of --domain, or 0 for none.
+func newRenewal(given, old uint16, second int64) machine.Renewal {
+	return machine.Renewal{
+		Domain:       cmp.Or(given, chooseDomain(old, second)),
+		Second:       second,
+		SequenceBase: rand.Uint32N(machine.SequenceBases),
+	}
+}
 
 // chooseDomain returns the ID domain for a restore or recovery without --domain, or 0 if old is the
 // highest domain.

@@ -5,6 +5,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -105,5 +106,62 @@ func TestRestoreChoosesDomain(t *testing.T) {
 	last := restore(options(backup, math.MaxUint16))
 	if _, err := datadir.Restore(t.Context(), options(snapshotOf(last), 0)); !errors.Is(err, machine.ErrNoDomains) {
 		t.Errorf("Restore of the last domain returned %v, want ErrNoDomains", err)
+	}
+}
+
+func TestSequenceBaseOfRestoreIsUniform(t *testing.T) {
+	t.Parallel()
+	testenv.CheckUniform(t, 1<<20, func() uint32 { return datadir.NewRenewal(0, 20_000, 63_000_000).SequenceBase })
+}
+
+// The bounds are those of docs/ids.md.
+func TestClustersWithTenSequencesRarelyShareUUIDs(t *testing.T) {
+	t.Parallel()
+	const overlap = 19.0 / machine.SequenceBases // two runs of ten IDs overlap at 19 distances
+	// likeliest returns the chance of the most frequent domain, which bounds the chance of an equal one.
+	likeliest := func(inputs int, domain func(input int) uint16) float64 {
+		counts := make([]int, math.MaxUint16+1)
+		for input := range inputs {
+			counts[domain(input)]++
+		}
+		return float64(slices.Max(counts)) / float64(inputs)
+	}
+	fresh := likeliest(1<<16, func(random int) uint16 { return machine.NewDomain(uint16(random)) })
+	if got := 1 / (fresh * overlap); got < 900e6 {
+		t.Errorf("new clusters share UUIDs once in %.0f cases, want at least 900 million", got)
+	}
+	for _, old := range []uint16{1, 20_000, 32_767, 32_768, 40_000, 49_000} {
+		restored := likeliest(1<<20, func(second int) uint16 { return datadir.ChooseDomain(old, 63_000_000+int64(second)) })
+		if got := 1 / (restored * overlap); got < 200e6 {
+			t.Errorf("restores of domain %d share UUIDs once in %.0f cases, want at least 200 million", old, got)
+		}
+	}
+}
+
+func TestRestoresAndRecoveriesWithOneDomainGetOwnSequenceIDs(t *testing.T) {
+	t.Parallel()
+	const domain = 50_000
+	backup := oldSnapshot(t)
+	for name, create := range map[string]func() (*datadir.NewCluster, error){
+		"Restore": func() (*datadir.NewCluster, error) {
+			return datadir.Restore(t.Context(),
+				datadir.RestoreOptions{File: backup, DataDir: t.TempDir(), Name: "n1", Cluster: "c", Domain: domain})
+		},
+		"Recover": func() (*datadir.NewCluster, error) {
+			return datadir.Recover(t.Context(), datadir.RecoverOptions{DataDir: member(t, 0), AcceptLoss: true, Domain: domain})
+		},
+	} {
+		ids := map[uint64]bool{}
+		for try := 0; try < 3 && len(ids) < 2; try++ { // two bases are equal once in 2^20 runs
+			r, err := create()
+			testenv.Must(t, err)
+			m, err := datadir.ReadSnapshot(matching(t, filepath.Join(r.DataDir, datadir.SnapshotsDir), "*.snap")[0])
+			testenv.Must(t, err)
+			q, _ := m.Live().Sequence("default", "s")
+			ids[q.SequenceID] = true
+		}
+		if len(ids) < 2 {
+			t.Errorf("%s gave the sequence the ID %v three times, want different IDs", name, ids)
+		}
 	}
 }

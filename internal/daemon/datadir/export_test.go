@@ -15,6 +15,7 @@ var (
 	BeginRecovery = beginRecovery
 	ChooseDomain  = chooseDomain
 	MoveOut       = moveOut
+	NewRenewal    = newRenewal
 )
 
 func ReadSnapshot(path string) (machine.Replica, error) {

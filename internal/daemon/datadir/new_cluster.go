@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,8 +81,8 @@ func (s *seed) create(ctx context.Context, dir string) (*NewCluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	domain := cmp.Or(s.domain, chooseDomain(s.machine.Live().Domain(), second))
-	if err := s.machine.Renew(machine.Renewal{Domain: domain, Second: second}); err != nil {
+	renewal := newRenewal(s.domain, s.machine.Live().Domain(), second)
+	if err := s.machine.Renew(renewal); err != nil {
 		return nil, domainError(err)
 	}
 	if s.isBackup {
@@ -122,7 +121,7 @@ func (s *seed) create(ctx context.Context, dir string) (*NewCluster, error) {
 		Address:   s.member.Address,
 		Index:     meta.Index,
 		Term:      meta.Term,
-		Domain:    domain,
+		Domain:    renewal.Domain,
 		Fence:     s.machine.Live().Fence(),
 		Sequences: counts.Sequences,
 		Pools:     counts.Pools,

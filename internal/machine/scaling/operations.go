@@ -90,6 +90,7 @@ var commonOperations = []operation{
 	constant("finish upgrade", machine.KindFinishUpgrade, nil),
 	constant("set secret", machine.KindSetSecret, clusterSecret),
 	constant("set default namespace", machine.KindSetDefault, &machine.SetDefault{User: "user"}),
+	constant("set sequence base", machine.KindSetSequenceBase, &machine.SetSequenceBase{Base: 1}),
 	constant("enable jobs", machine.KindEnableJobs, nil),
 	apply("set quota", func(w *world) machine.Command { return w.setQuota(namespace) }),
 	apply("advance fence", func(w *world) machine.Command {

@@ -33,13 +33,13 @@ func (b *idObserver) use(c *client, g *replicated.RangeReply, n int64) {
 	if q == nil || g.Generation > q.generation || g.Generation == q.generation && !q.behind(n) {
 		b.w.fail("client %d uses %d of sequence %d, generation %d, which was never allocated", c.number, n, g.SequenceID, g.Generation)
 	}
-	b.only(c, number{b.home(q), g.SequenceID, g.Generation, n})
+	b.only(c, number{b.home(q), q.firstID, g.Generation, n})
 }
 
 // useDense checks that a number of a gapless sequence was confirmed and is unique.
 func (b *idObserver) useDense(c *client, x *replicated.NumberReply) {
 	q := b.sequences[x.SequenceID]
-	key := number{b.home(q), x.SequenceID, x.Generation, x.Number}
+	key := number{b.home(q), q.firstID, x.Generation, x.Number}
 	if !b.made.confirmed[key] {
 		b.w.fail("client %d uses %d of sequence %d, which was never confirmed", c.number, x.Number, x.SequenceID)
 	}

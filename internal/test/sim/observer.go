@@ -320,6 +320,11 @@ func (o *observer) command(v replicated.Reader, c *replicated.Command, r *replic
 	case replicated.KindTick, replicated.KindInit, replicated.KindNotServing, replicated.KindEnableJobs,
 		replicated.KindSetSecret, replicated.KindSetDefault:
 		return
+	case replicated.KindSetSequenceBase:
+		if o.ids.lastID == 0 {
+			o.ids.lastID = uint64(c.Body.(*replicated.SetSequenceBase).Base)
+		}
+		return
 	case replicated.KindTimestampWindow, replicated.KindWorkerAcceptClock, replicated.KindWorkerConfirm:
 		o.ids.command(c, r)
 		return

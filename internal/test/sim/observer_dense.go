@@ -97,7 +97,7 @@ func (b *idObserver) confirms(session uint64, c *replicated.Command, r *replicat
 		return
 	}
 	d.confirmed++
-	key := number{b.home(q), q.id, q.generation, in.Number}
+	key := number{b.home(q), q.firstID, q.generation, in.Number}
 	if b.made.confirmed[key] {
 		b.w.fail("entry %d: %d of sequence %d (%q) is confirmed twice", b.index, in.Number, q.id, c.Name)
 	}

@@ -108,6 +108,7 @@ func (b *idObserver) wrong(c *replicated.Command, r *replicated.Reply, why strin
 // seenSequence is a sequence as reconstructed from the log.
 type seenSequence struct {
 	id              uint64
+	firstID         uint64 // its ID before any restore
 	min, max, step  int64
 	start, maxRange int64
 	cycle           bool
@@ -184,15 +185,15 @@ func (b *idObserver) created(c *replicated.Command, r *replicated.Reply, q *seen
 
 // isNew checks that a sequence ID has not been used before.
 func (b *idObserver) isNew(c *replicated.Command, r *replicated.Reply, id uint64) {
-	if id <= b.lastID {
-		b.wrong(c, r, "the sequence ID was already used")
+	if id != b.lastID+1 {
+		b.wrong(c, r, "the sequence ID does not follow the last one")
 	}
 	b.lastID = id
 }
 
 // sequence records a new sequence.
 func (b *idObserver) sequence(x *replicated.SeqInfo) *seenSequence {
-	q := &seenSequence{id: x.SequenceID, min: x.Min, max: x.Max, step: x.Step, start: x.Start, maxRange: x.MaxRange, cycle: x.Cycle,
+	q := &seenSequence{id: x.SequenceID, firstID: x.SequenceID, min: x.Min, max: x.Max, step: x.Step, start: x.Start, maxRange: x.MaxRange, cycle: x.Cycle,
 		generation: x.Generation, exhausted: x.IsExhausted, restored: x.Restored, home: b.cluster}
 	if x.Dense {
 		q.dense = &seenDense{}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"maps"
@@ -57,12 +58,14 @@ func (w *world) restore() bool {
 	}
 	w.domain += 1 + uint16(x.rnd.intn(3))
 	r.Domain = w.domain
+	r.SequenceBase = w.sequenceBase(uint64(number))
 	if err := m.service.Renew(r); err != nil {
 		w.fail("failed to restore the state at %d under domain %d: %v", m.applied, r.Domain, err)
 	}
 	w.seen.sameMarks("the restored cluster", m.service.Live(), m.applied)
 	x.fence = m.service.Live().Fence()
 	x.ids = w.seen.ids.restored(x)
+	x.checkRenumbering(n.machine.service.Live(), r.SequenceBase)
 	w.restored = append(w.restored, x)
 	w.note("a cluster is restored from node %d at %d, under domain %d", n.id, m.applied, r.Domain)
 	x.resetQuotas()
@@ -106,6 +109,35 @@ func (b *idObserver) restored(x *restored) *idObserver {
 	}
 	next.poolsRestored = true
 	return &next
+}
+
+// sequenceBase draws a base from its own stream, so that the recorded seeds keep their runs.
+func (w *world) sequenceBase(draw uint64) uint32 {
+	rnd := newStream(w.opt.Seed, "sequence base", draw)
+	return uint32(rnd.intn(replicated.SequenceBases))
+}
+
+// checkRenumbering checks that the sequences have consecutive IDs above the base, in their old order,
+// and that the history still finds their ranges. The observer then uses the new IDs.
+func (x *restored) checkRenumbering(old replicated.Reader, base uint32) {
+	b, v := x.ids, x.service.Live()
+	byAge := func(one, other string) int { return cmp.Compare(b.current[one].id, b.current[other].id) }
+	b.sequences = map[uint64]*seenSequence{}
+	for i, name := range slices.SortedFunc(maps.Keys(b.current), byAge) {
+		q := b.current[name]
+		info, _ := v.Sequence(namespace, name)
+		if id := info.SequenceID; id <= uint64(base) || i > 0 && id != b.lastID+1 {
+			x.w.fail("the restore gives %q the ID %d after %d, want the next ID above %d", name, id, b.lastID, base)
+		}
+		q.id = info.SequenceID
+		b.lastID = q.id
+		b.sequences[q.id] = q
+		before, _ := old.Whose(namespace, name, 0, 0, q.start)
+		after, _ := v.Whose(namespace, name, 0, 0, q.start)
+		if after.Index != before.Index {
+			x.w.fail("the restored history finds %d of %q at entry %d, want %d", q.start, name, after.Index, before.Index)
+		}
+	}
 }
 
 // bounded reports whether a sequence is too small for two clusters to allocate disjoint ranges.

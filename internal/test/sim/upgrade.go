@@ -202,6 +202,10 @@ func (r *leadership) watchUpgrade() {
 	}
 	secret := &replicated.SetSecret{Secret: make([]byte, replicated.ClusterSecretBytes)}
 	finish := []replicated.Command{replicated.FinishCommand(reached), {Kind: replicated.KindSetSecret, Body: secret}}
+	if reached >= version.V060 {
+		base := &replicated.SetSequenceBase{Base: n.w.sequenceBase(r.term)}
+		finish = append(finish, replicated.Command{Kind: replicated.KindSetSequenceBase, Body: base})
+	}
 	err := r.propose(finish, nil, nil)
 	switch {
 	case err != nil:
