@@ -23,9 +23,10 @@ import (
 //
 // IDs from one Snowflake always increase. Their timestamps start at the leader's time when the
 // window was leased and advance with the local monotonic clock, which is sampled once per
-// millisecond under load. Beyond 4,096 IDs per millisecond (64 with Int53), IDs borrow later
-// milliseconds of the window. A 10-second window holds 40,960,000 IDs (640,000 with Int53), and one
-// is granted every 10 seconds.
+// millisecond under load. The step continues across milliseconds, so the IDs spread evenly over
+// remainders. When the step wraps, after 4,096 IDs (64 with Int53), IDs borrow the next millisecond
+// of the window. A 10-second window holds 40,960,000 IDs (640,000 with Int53), and one is granted
+// every 10 seconds.
 //
 // The next window is leased halfway through the current one, so a Snowflake keeps working for half
 // a window without a leader; then calls block. Unless [Window] is set, the first window is 250 ms

@@ -23,7 +23,7 @@ const (
 )
 
 // Snowflake is a 63-bit ID that sorts by time: 41 bits of milliseconds since Epoch, a 10-bit worker
-// ID, and a 12-bit step that counts the worker's IDs within the millisecond. Uniqueness requires
+// ID, and a 12-bit step that orders the worker's IDs within the millisecond. Uniqueness requires
 // exclusive use of the worker during that millisecond, which is guaranteed by a leased Rectangle
 // rather than by the clock. A Snowflake is encoded as a JSON string.
 type Snowflake int64
@@ -77,7 +77,7 @@ func (s Snowflake) Time() time.Time { return time.UnixMilli(s.Millis()).UTC() }
 // Worker returns the ID's worker.
 func (s Snowflake) Worker() int { return int(s >> snowflakeStepBits & (SnowflakeWorkers - 1)) }
 
-// Step returns the zero-based counter of the ID within its worker and millisecond.
+// Step returns the counter that orders the IDs of one worker and millisecond.
 func (s Snowflake) Step() int { return int(s & (SnowflakeSteps - 1)) }
 
 // Millis returns the ID's time in Unix milliseconds.
@@ -89,7 +89,7 @@ func (n Int53) Time() time.Time { return time.UnixMilli(n.Millis()).UTC() }
 // Worker returns the ID's worker.
 func (n Int53) Worker() int { return int(n >> int53StepBits & (Int53Workers - 1)) }
 
-// Step returns the zero-based counter of the ID within its worker and millisecond.
+// Step returns the counter that orders the IDs of one worker and millisecond.
 func (n Int53) Step() int { return int(n & (Int53Steps - 1)) }
 
 // ParseSnowflake parses a decimal Snowflake in the form that String returns, without a sign or

@@ -1,6 +1,7 @@
 package flake
 
 import (
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -50,7 +51,8 @@ func (w *Window) Begin(sent lease.Instant, now, until int64) {
 //
 // state packs the last issued ID as the milliseconds since Lo and the step within that millisecond,
 // so incrementing past the last step carries into the next millisecond. state may exceed limit, but
-// only values below limit are valid.
+// only values below limit are valid. The step continues in later milliseconds and windows, so that
+// the IDs spread evenly over remainders at any rate.
 type activeWindow struct {
 	state atomic.Int64
 	_     [120]byte // padding: state is contended, and the fields below are read-mostly
@@ -93,8 +95,23 @@ func (r *activeWindow) raiseTo(milli int64) {
 		return
 	}
 	before := min(milli-r.Lo, r.Hi-r.Lo)<<r.stepBits - 1
-	for last := r.state.Load(); last < before && !r.state.CompareAndSwap(last, before); last = r.state.Load() {
+	for last := r.state.Load(); last < before; last = r.state.Load() {
+		if r.state.CompareAndSwap(last, before+r.stepAfter(last+skippedSteps())) {
+			return
+		}
 	}
+}
+
+// stepAfter returns the step of the ID that follows a state.
+func (r *activeWindow) stepAfter(state int64) int64 { return (state + 1) & (1<<r.stepBits - 1) }
+
+// skippedSteps occasionally returns 1. Otherwise, a program that draws two IDs per request would put
+// only even IDs into one of its tables.
+func skippedSteps() int64 {
+	if rand.N(16) == 0 {
+		return 1
+	}
+	return 0
 }
 
 // exhausted reports whether all IDs have been issued or skipped.
@@ -104,8 +121,11 @@ func (r *activeWindow) exhausted() bool { return r.state.Load() >= r.limit-1 }
 // if none was issued.
 func (r *activeWindow) lastMilli() int64 { return r.Lo + min(r.state.Load(), r.limit-1)>>r.stepBits }
 
-// drop stops issuing IDs and returns the timestamp of the last one.
-func (r *activeWindow) drop() int64 { return r.Lo + min(r.state.Swap(r.limit), r.limit-1)>>r.stepBits }
+// drop stops issuing IDs and returns the timestamp of the last one. The state keeps its step.
+func (r *activeWindow) drop() int64 {
+	last := r.state.Add(r.limit) - r.limit
+	return r.Lo + min(last, r.limit-1)>>r.stepBits
+}
 
 // elapsedByWallClock reports whether the window has elapsed by the wall clock but not by the
 // monotonic clock. That happens after a suspend, or after the wall clock is stepped forward.

@@ -156,8 +156,13 @@ func (k *ownClocks) set(d time.Duration) {
 func (p *pools) flake(t *testing.T, l Layout, workers uint32, window time.Duration) (*Source, *ownClocks) {
 	t.Helper()
 	k := &ownClocks{Clock: clock.System()}
-	s := New(Config{Layout: l, Clock: k, Spawn: func(func(context.Context)) bool { return false }, Wait: 5 * time.Second,
-		Lessor: &member{pools: p, clock: k, workers: workers, window: window}})
+	s := p.source(l, workers, window, k)
 	t.Cleanup(func() { s.End() })
 	return s, k
+}
+
+// source returns a Source that the caller must end.
+func (p *pools) source(l Layout, workers uint32, window time.Duration, k clock.Clock) *Source {
+	return New(Config{Layout: l, Clock: k, Spawn: func(func(context.Context)) bool { return false }, Wait: 5 * time.Second,
+		Lessor: &member{pools: p, clock: k, workers: workers, window: window}})
 }

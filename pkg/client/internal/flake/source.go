@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -90,6 +91,7 @@ func New(cfg Config) *Source {
 	s.ticker.Init(cfg.Clock, cfg.Spawn, s.onTick, func() int64 { return s.counted })
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	none := newActiveWindow(cfg.Layout, Window{Lo: idgen.Epoch, Hi: idgen.Epoch})
+	none.state.Store(rand.Int64N(1 << cfg.Layout.StepBits)) // spreads the IDs of short-lived sources
 	s.windows.newest = none
 	s.windows.changed = make(chan struct{})
 	s.cur.Store(none)
@@ -137,6 +139,9 @@ func (s *Source) issue() (int64, *activeWindow, bool) {
 	r, now := s.cur.Load(), s.clock.Now()
 	s.ticker.RecordRead(now.Mono)
 	s.syncToClock(r, now)
+	if r.exhausted() { // a failed attempt would skip a step
+		return 0, r, false
+	}
 	v := r.state.Add(1)
 	if v >= r.limit {
 		return 0, r, false

@@ -219,6 +219,7 @@ func (s *Source) swapLocked(r *activeWindow) bool {
 	if !r.dropped {
 		w.last = max(w.last, r.lastMilli())
 	}
+	n.state.Store(r.stepAfter(r.state.Load()) - 1)
 	n.raiseTo(w.last + 1) // the new window may belong to another worker and start earlier
 	w.spare = nil
 	w.seen = n.state.Load()
