@@ -79,12 +79,12 @@ func idNextCommand(c *clientFlags) *cobra.Command {
 		Use:   "next",
 		Short: "Generate unique IDs",
 		Long: "Generate --count IDs and print one per line. If allocation fails, no IDs are\n" +
-			"printed. An ID is never issued twice; unused IDs leave a gap.\n\n" +
+			"printed. A cluster never issues an ID twice; unused IDs leave a gap.\n\n" +
 			"Formats:\n" +
-			"  uuid       RFC 9562 version 8; unique across sequences and clusters, sorted\n" +
-			"             by allocation order\n" +
-			"  uuid7      RFC 9562 version 7; unique across clusters, sorted by this host's\n" +
-			"             clock; uses one cluster-wide sequence, so --seq does not apply\n" +
+			"  uuid       RFC 9562 version 8; unique across sequences, and sorted by\n" +
+			"             allocation order\n" +
+			"  uuid7      RFC 9562 version 7; sorted by this host's clock; uses one\n" +
+			"             cluster-wide sequence, so --seq does not apply\n" +
 			"  int        the sequence number\n" +
 			"  base32     the sequence number in Crockford's base 32 (13 characters)\n" +
 			"  base62     the sequence number in base 62 (11 characters)\n" +
@@ -94,7 +94,8 @@ func idNextCommand(c *clientFlags) *cobra.Command {
 			"             from a worker pool (--pool)\n" +
 			"  int53      a 53-bit snowflake that fits in a JavaScript number, from a pool\n" +
 			"             of 64 workers\n\n" +
-			"Numbers are unique within their sequence, and snowflake IDs within their pool.",
+			"Numbers are unique within their sequence, and snowflake IDs within their pool.\n" +
+			"UUIDs are also unique across clusters with different ID domains.",
 		Example: "  # Generate one UUID\n" +
 			"  coordd id next\n\n" +
 			"  # Get ten numbers from an existing sequence\n" +

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"strconv"
 	"time"
 
@@ -29,8 +30,7 @@ var timedFormats = map[string]timedFormat{
 			id, err := idgen.NewSnowflake(millis, worker, step)
 			return strconv.FormatInt(int64(id), 10), err
 		}},
-	// int53 has 6 worker bits instead of 10, so it needs a separate pool.
-	idgen.FormatInt53: {defaultSequence + "-int53", idgen.Int53Workers, idgen.Int53Steps,
+	idgen.FormatInt53: {verb.DefaultInt53Pool, idgen.Int53Workers, idgen.Int53Steps,
 		func(millis int64, worker, step int) (string, error) {
 			id, err := idgen.NewInt53(millis, worker, step)
 			return strconv.FormatInt(int64(id), 10), err
@@ -49,9 +49,9 @@ func (f *timedFormat) windowLength(count int64) time.Duration {
 	return time.Duration((count+f.steps-1)/f.steps) * time.Millisecond
 }
 
-// nextTimed leases a worker window large enough for count IDs and generates them from the start of
-// the window. It does not read the clock, because this command owns the whole window regardless of
-// the current time.
+// nextTimed leases a worker window large enough for count IDs and generates them from a random step
+// of its first millisecond. It does not read the clock, because this command owns the whole window
+// regardless of the current time.
 func (c *clientFlags) nextTimed(cmd *cobra.Command, format, pool string, named bool, count int64) error {
 	f := timedFormats[format]
 	if !named {
@@ -60,16 +60,18 @@ func (c *clientFlags) nextTimed(cmd *cobra.Command, format, pool string, named b
 	if err := checkName("pool", pool); err != nil {
 		return err
 	}
-	if maxCount := f.steps * longestWindow.Milliseconds(); count > maxCount {
+	maxCount := f.steps * longestWindow.Milliseconds()
+	if count > maxCount {
 		return usagef("invalid --count %d: format %s fits at most %d IDs in one window", count, format, maxCount)
 	}
+	first := rand.Int64N(min(f.steps, maxCount-count+1)) // spreads the IDs of many runs over remainders
 	return c.withClient(cmd, func(cl *client.Client) error {
-		w, err := leaseWorker(cmd.Context(), cl.Operator(), pool, &f, count)
+		w, err := leaseWorker(cmd.Context(), cl.Operator(), pool, &f, first+count)
 		if err != nil {
 			return err
 		}
 		return c.writeIDs(cmd.OutOrStdout(), func(yield func(string, error) bool) {
-			for i := range count {
+			for i := first; i < first+count; i++ {
 				if !yield(f.write(w.GetTsLo()+i/f.steps, int(w.GetWorker()), int(i%f.steps))) {
 					return
 				}

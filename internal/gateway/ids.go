@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"strconv"
@@ -12,12 +13,11 @@ import (
 	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
+	"github.com/coordd/coordd/pkg/idgen"
 )
 
 const (
 	defaultSequence = "default" // same default as the CLI
-	formatSnowflake = "snowflake"
-	formatUUID7     = "uuid7"
 
 	maxPools = 16 // worker pools per login connection and namespace
 
@@ -46,20 +46,22 @@ func generateIDs(c *call) error {
 	if err := c.params.into(m); err != nil {
 		return err
 	}
-	flake := m.GetFormat() == formatSnowflake
+	format := m.GetFormat()
+	flake := format == idgen.FormatSnowflake || format == idgen.FormatInt53
 	switch {
 	case flake && seq != "":
-		return badRequest("seq is not valid for snowflake IDs: use pool")
+		return badRequest("seq is not valid for %s IDs: use pool", format)
 	case !flake && pool != "":
-		return badRequest("pool requires format=%s", formatSnowflake)
-	case seq == "" && m.GetFormat() == formatUUID7:
-		seq = formatUUID7 // UUIDs come from a fixed sequence
+		return badRequest("pool requires format=snowflake or format=int53")
+	case seq == "" && format == idgen.FormatUUID7:
+		seq = idgen.FormatUUID7 // UUIDs come from a fixed sequence
 	case seq == "":
 		seq = defaultSequence
 	}
-	if pool == "" {
-		pool = defaultSequence
+	if format == idgen.FormatInt53 {
+		pool = cmp.Or(pool, verb.DefaultInt53Pool)
 	}
+	pool = cmp.Or(pool, defaultSequence)
 	for _, name := range []string{seq, pool} {
 		if err := subjects.CheckName(name); err != nil {
 			return reject(coorddv1.CodeBadName, "name %v", err)
@@ -67,11 +69,11 @@ func generateIDs(c *call) error {
 	}
 	if flake {
 		if key != nil {
-			return badRequest("%s is not supported for snowflake IDs: a retry returns new IDs", keyHeader)
+			return badRequest("%s is not supported for %s IDs: a retry returns new IDs", keyHeader, format)
 		}
 		ctx, stop := c.untilThrottled(pool)
 		defer stop()
-		ids, err := c.snowflakes(ctx, pool, int(m.GetCount()))
+		ids, err := c.snowflakes(ctx, pool, format, int(m.GetCount()))
 		if err != nil {
 			if cause := context.Cause(ctx); cause != nil && retry.ClassOf(cause) == retry.Throttled {
 				return cause
@@ -117,7 +119,7 @@ func (c *call) untilThrottled(pool string) (_ context.Context, stop func()) {
 // snowflakeSources holds the snowflake generators that a login has used.
 type snowflakeSources struct {
 	mu      sync.Mutex
-	pools   map[string]*client.Snowflake // by namespace and name
+	pools   map[string]*client.Snowflake // by namespace, format and name
 	leasing map[string]chan struct{}     // closed when the creation of a generator ends
 	counts  map[string]int               // by namespace
 
@@ -126,13 +128,13 @@ type snowflakeSources struct {
 
 // snowflakes generates n IDs from a pool. The worker stays leased while the login's connection is
 // open and the generator is in use.
-func (c *call) snowflakes(ctx context.Context, pool string, n int) ([]string, error) {
+func (c *call) snowflakes(ctx context.Context, pool, format string, n int) ([]string, error) {
 	n = max(n, 1)
 	if n > verb.MaxIDTexts {
 		return nil, reject(coorddv1.CodeCountTooLarge, "requested %d IDs; the limit is %d per request",
 			n, verb.MaxIDTexts)
 	}
-	source, err := c.source(ctx, pool)
+	source, err := c.source(ctx, pool, format)
 	if err != nil {
 		return nil, err
 	}
@@ -147,10 +149,10 @@ func (c *call) snowflakes(ctx context.Context, pool string, n int) ([]string, er
 	return ids, nil
 }
 
-// source returns the generator for a pool. Each generator has its own client, because a client is
-// bound to one namespace.
-func (c *call) source(ctx context.Context, pool string) (*client.Snowflake, error) {
-	f, key := &c.x.snowflakes, c.ns+"."+pool
+// source returns the generator for a pool and format. Each generator has its own client, because a
+// client is bound to one namespace.
+func (c *call) source(ctx context.Context, pool, format string) (*client.Snowflake, error) {
+	f, key := &c.x.snowflakes, c.ns+"."+format+"."+pool
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for done := f.leasing[key]; done != nil; done = f.leasing[key] {
@@ -183,7 +185,7 @@ func (c *call) source(ctx context.Context, pool string) (*client.Snowflake, erro
 	f.leasing[key] = make(chan struct{})
 	f.counts[c.ns]++
 	f.mu.Unlock() // a throttled lease must not delay the login's other pools
-	s, err := cl.Snowflake(ctx, pool)
+	s, err := newGenerator(ctx, cl, pool, format)
 	if err != nil {
 		_ = cl.Close() // the client holds no lease
 	}
@@ -198,4 +200,25 @@ func (c *call) source(ctx context.Context, pool string) (*client.Snowflake, erro
 	f.pools[key] = s
 	f.clients = append(f.clients, cl)
 	return s, nil
+}
+
+// newGenerator leases a worker. A request has no pool size, so int53 accepts any pool that fits.
+func newGenerator(ctx context.Context, cl *client.Client, pool, format string) (*client.Snowflake, error) {
+	if format != idgen.FormatInt53 {
+		return cl.Snowflake(ctx, pool)
+	}
+	s, err := cl.Snowflake(ctx, pool, client.Int53())
+	if codeOf(err) != coorddv1.CodeLimitMismatch {
+		return s, err
+	}
+	reply := new(coorddv1.WorkerPoolReply)
+	if err := cl.Operator().Ask(ctx, verb.WorkerGet.Name, pool, new(coorddv1.WorkerPoolRequest), reply); err != nil {
+		return nil, err
+	}
+	workers := int(reply.GetPool().GetWorkers())
+	if workers > idgen.Int53Workers {
+		return nil, reject(coorddv1.CodeLimitMismatch,
+			"pool %q has %d workers, but int53 supports at most %d: use another pool", pool, workers, idgen.Int53Workers)
+	}
+	return cl.Snowflake(ctx, pool, client.Int53(), client.Workers(workers))
 }

@@ -197,6 +197,10 @@ descriptions:
     reason: Why the operator releases the lock, in up to 256 bytes.
     now: Frees the lock before the holder's lease has ended, so that only fencing protects the resource.
   POST /locks/{name}/resize: {limit: The semaphore's new number of permits.}
+  POST /ids:
+    format: uuid (default), uuid7, int, base32, base62, reversed, snowflake or int53. Each ID is a string.
+    pool: The worker pool of snowflake and int53 IDs. The defaults are "default" and "default-int53".
+    seq: The sequence of the other formats. The default is "default".
   POST /operations: {namespace: The default namespace of the operations.}
   POST /locks/{name}/acquire: &session
     wait: How long the request may stay queued. The default is unlimited, and 0s fails with LOCKED instead.

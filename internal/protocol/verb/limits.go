@@ -50,3 +50,7 @@ func addQuota(label string) string {
 
 // Quotas returns all quota labels.
 func Quotas() []string { return slices.Clone(quotas) }
+
+// DefaultInt53Pool is the default worker pool of int53 IDs. The default pool of snowflakes has too
+// many workers for their layout.
+const DefaultInt53Pool = "default-int53"
