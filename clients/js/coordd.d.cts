@@ -156,6 +156,8 @@ export interface Client {
 
 /** What `connect` returns. Later releases can add methods, so a mock implements {@link Client}. */
 export interface ConnectedClient extends Client {
+  /** Returns snowflake IDs that fit a number, from a worker pool (default: `default-int53`). */
+  int53(pool?: string): Snowflake<number>
   /** Yields the locks in use, sorted by name. Pages are read on demand, and form no snapshot. */
   listLocks(options?: ListOptions): AsyncGenerator<LockInfo, void>
   /**
@@ -281,11 +283,11 @@ export interface Sequence {
   next(): Promise<bigint>
 }
 
-export interface Snowflake {
-  /** Draws a unique 64-bit ID that sorts roughly by time. Concurrent calls share a request. */
-  next(): Promise<bigint>
+export interface Snowflake<T = bigint> {
+  /** Draws a unique ID that sorts roughly by time. Concurrent calls share a request. */
+  next(): Promise<T>
   /** Draws `count` IDs. */
-  batch(count: number): Promise<bigint[]>
+  batch(count: number): Promise<T[]>
 }
 
 export interface LockInfo {

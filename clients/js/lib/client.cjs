@@ -56,8 +56,10 @@ class Client {
   #uuid7s
   /** @type {Map<string, import('../coordd.cjs').Sequence>} */
   #sequences = new Map()
-  /** @type {Map<string, Snowflake>} */
+  /** @type {Map<string, Snowflake<bigint>>} */
   #snowflakes = new Map()
+  /** @type {Map<string, Snowflake<number>>} */
+  #int53s = new Map()
 
   /** @param {Addresses | undefined} addresses @param {ConnectOptions} options */
   constructor(addresses, options, { fromEnvironment = false } = {}) {
@@ -212,9 +214,17 @@ class Client {
 
   snowflake(pool = 'default') {
     encodeName('a pool', pool)
-    const snowflake = this.#snowflakes.get(pool) ?? new Snowflake(this.#context, pool)
+    const snowflake = this.#snowflakes.get(pool) ??
+      new Snowflake(this.#context, pool, 'snowflake', BigInt)
     this.#snowflakes.set(pool, snowflake)
     return snowflake
+  }
+
+  int53(pool = 'default-int53') {
+    encodeName('a pool', pool)
+    const source = this.#int53s.get(pool) ?? new Snowflake(this.#context, pool, 'int53', Number)
+    this.#int53s.set(pool, source)
+    return source
   }
 
   /** @type {import('../coordd.cjs').ConnectedClient['ping']} */

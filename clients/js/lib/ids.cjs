@@ -132,14 +132,20 @@ function uuidSource(context, format) {
     drawIDs(context, { format, count }, isValid, policy))
 }
 
+/** @template T */
 class Snowflake {
   #source
 
-  /** @param {Context} context @param {string} pool */
-  constructor(context, pool) {
+  /**
+   * @param {Context} context @param {string} pool
+   * @param {'snowflake' | 'int53'} format @param {(id: string) => T} parse
+   */
+  constructor(context, pool, format, parse) {
+    /** @param {unknown} id */
+    const isValid = id => isInteger(id) && (format !== 'int53' || Number.isSafeInteger(Number(id)))
     this.#source = new Source(context, async (count, policy) => {
-      const ids = await drawIDs(context, { format: 'snowflake', pool, count }, isInteger, policy)
-      return ids.map(BigInt)
+      const ids = await drawIDs(context, { format, pool, count }, isValid, policy)
+      return ids.map(parse)
     })
   }
 

@@ -222,6 +222,23 @@ test('locks and IDs', { timeout: 180_000 }, async t => {
     await assert.rejects(c.snowflake().batch(0), TypeError)
   })
 
+  await t.test('int53 IDs are unique numbers', async () => {
+    const ids = [await c.int53().next(), ...await other.int53().batch(2500)]
+    assert.equal(new Set(ids.filter(Number.isSafeInteger)).size, 2501)
+    assert.equal((await nodes.api('/workers/default-int53')).pool.workers, 64)
+    await c.snowflake('wide').next()
+    await assert.rejects(c.int53('wide').next(), { code: 'LIMIT_MISMATCH' })
+    assert.throws(() => c.int53(''), TypeError)
+  })
+
+  await t.test('single IDs spread over remainders', async () => {
+    for (const source of [c.snowflake(), c.int53()]) {
+      const remainders = new Set()
+      for (let i = 0; i < 400; i++) remainders.add(BigInt(await source.next()) % 16n)
+      assert.equal(remainders.size, 16)
+    }
+  })
+
   await t.test('numbers above 2^53 are exact', async () => {
     assert(await nodes.api('/sequences/large?start=9007199254740993', 'POST'))
     const large = c.sequence('large')

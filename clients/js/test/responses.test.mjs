@@ -36,6 +36,7 @@ test('a response to another request is rejected', limit, async t => {
     [c => c.newUUID(), [200, { ids: ['1'] }]],
     [c => c.newUUID7(), [200, { ids: ['00000000-0000-8000-84e5-a80000050bc3'] }]],
     [c => c.snowflake().next(), [200, { ids: ['1', '2'] }]],
+    [c => c.int53().next(), [200, { ids: ['9007199254740993'] }]],
     [c => c.sequence('x').next(), [200, { session: '1', lo: '1', step: '1', count: '9' }]],
   ]) {
     const node = await scriptedNode(t, profile, () => response)

@@ -272,6 +272,11 @@ class Client:
         _args.path("workers", pool)
         return Snowflake(self, pool)
 
+    def int53(self, pool: str = "default-int53") -> Snowflake:
+        """Returns a source of time-ordered IDs below 2**53, which JavaScript does not round."""
+        _args.path("workers", pool)
+        return Snowflake(self, pool, _layout="int53")
+
     def _range(self, name: str, purpose: str) -> Range:
         """Returns the cache of a sequence, for tests."""
         return self._ranges.get(name, purpose)
@@ -291,8 +296,9 @@ class Sequence:
 class Snowflake:
     """Snowflake IDs, unique within their pool. Each call is a request: use `batch` for many."""
 
-    def __init__(self, client: Client, pool: str) -> None:
+    def __init__(self, client: Client, pool: str, *, _layout: str = "snowflake") -> None:
         self.pool, self._core = pool, client._core
+        self._layout = _layout
 
     def next(self) -> int:
         """Returns one ID."""
@@ -300,7 +306,7 @@ class Snowflake:
 
     def batch(self, count: int) -> list[int]:
         """Returns `count` IDs."""
-        return run(snowflakes(self._core, self.pool, count))
+        return run(snowflakes(self._core, self.pool, self._layout, count))
 
 
 class AsyncClient:
@@ -438,6 +444,10 @@ class AsyncClient:
         """Returns a source of time-ordered 64-bit IDs."""
         return AsyncSnowflake(self._client.snowflake(pool))
 
+    def int53(self, pool: str = "default-int53") -> AsyncSnowflake:
+        """Returns a source of time-ordered IDs below 2**53, which JavaScript does not round."""
+        return AsyncSnowflake(self._client.int53(pool))
+
 
 async def _take(source: Source) -> Drawn:
     drawn = source.cached()
@@ -468,4 +478,4 @@ class AsyncSnowflake:
     async def batch(self, count: int) -> list[int]:
         """Returns `count` IDs."""
         core = self._source._core
-        return await in_background(core, snowflakes(core, self.pool, count))
+        return await in_background(core, snowflakes(core, self.pool, self._source._layout, count))

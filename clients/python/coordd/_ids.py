@@ -443,7 +443,7 @@ def uuid8(drawn: Drawn) -> uuid.UUID:
     return _uuid(_uuid8_high(n >> 8, block.domain, block.sequence) ^ _uuid8_low(n & 0xFF))
 
 
-def snowflakes(core: Core, pool: str, count: int) -> Steps[list[int]]:
+def snowflakes(core: Core, pool: str, layout: str, count: int) -> Steps[list[int]]:
     """Requests snowflakes. The client caches none, because each contains a timestamp."""
     ids: list[int] = []
     count = _args.integer("count", count, 1)
@@ -454,6 +454,6 @@ def snowflakes(core: Core, pool: str, count: int) -> Steps[list[int]]:
             expect("count", len(response["ids"]), size)
             return [int(text) for text in response["ids"]]
 
-        params = {"format": "snowflake", "pool": pool, "count": size}
+        params = {"format": layout, "pool": pool, "count": size}
         ids += yield from core.request("POST", "/ids", params, parse)
     return ids

@@ -94,6 +94,9 @@ class AsyncTest(ClusterTest, unittest.IsolatedAsyncioTestCase):
         numbers = await asyncio.gather(*(sequence.next() for _ in range(100)))
         self.assertEqual(sorted(numbers), list(range(1, 101)))
         self.assertEqual(len({await c.snowflake().next(), *await c.snowflake().batch(5)}), 6)
+        small = {await c.int53().next(), *await c.int53().batch(5)}
+        self.assertEqual(len(small), 6)
+        self.assertLess(max(small), 2 ** 53)
 
     async def test_hold_that_is_too_short_to_use(self):
         with self.assertRaises(coordd.LockLost):

@@ -182,6 +182,20 @@ class NumberTest(ClusterTest):
         self.assertRaises(ValueError, source.batch, 0)
         self.assert_code("BAD_NAME", self.c.snowflake, "")
 
+    def test_int53(self):
+        source = self.c.int53()
+        ids = [source.next(), *source.batch(1500)]
+        self.assertEqual(len(set(ids)), 1501)
+        self.assertLess(max(ids), 2 ** 53)
+        self.assertEqual(self.cluster.api("/workers/default-int53")["pool"]["workers"], 64)
+        self.c.snowflake(self.name).next()
+        self.assert_code("LIMIT_MISMATCH", self.c.int53(self.name).next)
+        self.assert_code("BAD_NAME", self.c.int53, "")
+
+    def test_single_ids_spread_over_remainders(self):
+        for source in (self.c.snowflake(self.name), self.c.int53()):
+            self.assertEqual(len({source.next() % 16 for _ in range(400)}), 16)
+
 
 class InputTest(ClusterTest):
     def test_names(self):
