@@ -494,7 +494,7 @@ test-migration: ## docs/migrate.md under load, from etcd and between clusters: n
 test-once: ## run-once jobs while workers and nodes are killed: every key completes once and never starts again
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestOnce$$' ./internal/test/e2e -args -once.processes=$(ONCE_PROCESSES) -once.keys=$(ONCE_KEYS)
 
-test-ids: ## eight processes generate IDS IDs without duplicates through kills, pauses, lost and duplicated messages and clock steps
+test-ids: ## eight processes, four with the client of 0.5.0, generate IDS IDs without duplicates through kills, pauses, lost and duplicated messages and clock steps (needs full git history)
 	$(GO) test -tags e2e -count=1 -timeout 24h -v -run '^TestIDs' ./internal/test/e2e \
 	  -args -ids.count=$(IDS) -ids.span=$(IDS_SPAN) -ids.dir='$(IDS_DIR)'
 

@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -26,6 +27,7 @@ const envChild = "COORDD_E2E_CHILD"
 
 // task describes the work of a child process.
 type task struct {
+	Program string `json:"-"` // the test binary of a release; empty for this one
 	Role    string
 	Profile *testenv.Profile
 	URLs    string
@@ -85,7 +87,7 @@ func startChild(t *testing.T, c *cluster, k task) *child {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("/proc/self/exe", "-test.run", "^TestChildProcess$", "-test.timeout", "90m")
+	cmd := exec.Command(cmp.Or(k.Program, "/proc/self/exe"), "-test.run", "^TestChildProcess$", "-test.timeout", "90m")
 	cmd.Env = append(os.Environ(), envChild+"="+string(text))
 	return startProcess(t, cmd)
 }

@@ -155,6 +155,9 @@ type idProcess struct {
 
 func (p *idProcess) start() {
 	k := task{Role: "ids", File: p.r.cfg.dir, Number: p.number, Millis: int(p.r.cfg.oneLife.Milliseconds())}
+	if p.number%2 == 1 {
+		k.Program = p.r.cfg.released
+	}
 	if p.r.cfg.forge {
 		k.Name = p.r.cfg.dir
 	}

@@ -9,6 +9,7 @@ import (
 	"flag"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/test/e2e/idset"
+	"github.com/coordd/coordd/internal/test/released"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
@@ -55,6 +57,8 @@ type idConfig struct {
 	faults  bool // inject process and clock faults
 	forge   bool // forge responses
 	oneLife time.Duration
+	// released is the program of every second client process, or "" for this test binary.
+	released string
 }
 
 // idRun is one run of the ID test.
@@ -73,16 +77,32 @@ type idRun struct {
 
 // TestIDs generates IDs in eight processes with every client method, while nodes and clients are
 // killed and paused, messages are dropped, duplicated and swapped, and clocks are stepped. Every
-// returned ID goes into an exact set shared by all processes, and must be unique.
+// returned ID goes into an exact set shared by all processes, and must be unique. Four of the
+// processes use the client of 0.5.0.
 func TestIDs(t *testing.T) {
 	cfg := idConfig{dir: *flagIDsDir, count: *flagIDs, span: *flagIDsSpan, seed: *flagIDsSeed, bin: buildBinary(t, "-tags=e2e"), faults: true, oneLife: 8 * time.Second}
 	if cfg.dir == "" {
 		cfg.dir = t.TempDir()
 	}
+	cfg.released = releasedTestBinary(t, releaseOf("0.5.0"))
 	r := newIDRun(t, cfg)
 	r.run()
 	r.report()
 	r.check()
+}
+
+// releasedTestBinary builds this package of a release. Its child processes share the task,
+// idSharedState and the sets with this test, so those formats must stay compatible.
+func releasedTestBinary(t *testing.T, r release) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "e2e.test")
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-tags=e2e", "-o", path, "./internal/test/e2e")
+	cmd.Dir = r.Export(t)
+	cmd.Env = append(os.Environ(), released.BuildEnv()...)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("build the tests of release %s: %v\n%s", r.Version, err, out)
+	}
+	return path
 }
 
 // TestIDsCheckDetectsResponseInstalledTwice makes clients install a response that another client
