@@ -66,9 +66,10 @@ func TestIDInspectReportsOrigin(t *testing.T) {
 		o := u.OK("coord.v1."+ns+".id.inspect", fmt.Sprintf(`{"id":%q,"format":%q}`, text, format))
 		return o.Object("parts"), o.Object("origin")
 	}
+	first := u.OK(base+"id.get.n", `{}`).Object("sequence").Num(t, "sequence_id")
 	p, o := inspect("default", mine[1], "")
-	if p.Str("layout") != "uuid8" || p.Str("number") != "5" || p["own_domain"] != true || p["sequence_id"] != 1.0 || p.Str("id") != mine[1] {
-		t.Errorf("parts %v", p)
+	if p.Str("layout") != "uuid8" || p.Str("number") != "5" || p["own_domain"] != true || p["sequence_id"] != float64(first) || p.Str("id") != mine[1] {
+		t.Errorf("id.inspect returned the parts %v, want number 5 of sequence %d in the own domain", p, first)
 	}
 	wall, err := time.Parse(time.RFC3339Nano, o.Str("wall"))
 	if o["known"] != true || o.Num(t, "session") != id || o.Str("owner") != "tester" || o.Str("name") != "n" || o.Str("lo") != "4" || o.Str("count") != "2" ||
@@ -107,7 +108,6 @@ func TestIDInspectReportsOrigin(t *testing.T) {
 	if o := whose("default", "n", `{"number":"4"}`); o["known"] != true || o.Num(t, "session") != id {
 		t.Errorf("whose 4: %v", o)
 	}
-	first := u.OK(base+"id.get.n", `{}`).Object("sequence").Num(t, "sequence_id")
 	whose("default", "n", fmt.Sprintf(`{"number":3,"sequence_id":"%d","generation":"1"}`, first)).Is(t, "known=true", "session=0")
 	for _, body := range []string{`{"number":"6"}`, `{"number":"4","generation":"2"}`,
 		fmt.Sprintf(`{"number":"4","sequence_id":"%d"}`, first+1)} {
@@ -146,8 +146,8 @@ func TestDenseSequence(t *testing.T) {
 		t.Errorf("retry: got %v, want %v", again, first)
 	}
 	second := do(b, "id.reserve.inv", ``)
-	if first.Str("number") != "1" || second.Str("number") != "2" || second.Num(t, "fence") <= first.Num(t, "fence") || first.Str("sequence_id") != "1" {
-		t.Errorf("%v, %v", first, second)
+	if first.Str("number") != "1" || second.Str("number") != "2" || second.Num(t, "fence") <= first.Num(t, "fence") || first.Str("sequence_id") != made.Str("sequence_id") {
+		t.Errorf("id.reserve returned %v and %v, want numbers 1 and 2 of %v with increasing tokens", first, second, made)
 	}
 	confirm := func(o object, rest string) string {
 		return fmt.Sprintf(`,"number":%q,"fence":%q%s`, o.Str("number"), o.Str("fence"), rest)
