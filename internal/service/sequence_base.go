@@ -25,7 +25,8 @@ func (r *leadership) awaitVersionLimit() {
 	defer cancel()
 	for r.s.node.LowestVersion() == 0 && r.stopCause() == nil {
 		if errors.Is(backOff(ctx), context.DeadlineExceeded) {
-			r.s.cfg.Logger.Warn("a member has not reported its release; until then, sequence IDs start at 1")
+			r.s.cfg.Logger.Warn("a member has not reported its release; start that member before the first request " +
+				"for IDs, or only the domain separates this cluster's UUIDs from those of other clusters")
 			return
 		}
 	}

@@ -48,8 +48,8 @@
 //     determine the result, it returns [ErrOutcomeUnknown].
 //   - A failed or canceled [Client.Lock] never leaks a lock. The client cancels the request, in the
 //     background if necessary.
-//   - A [Sequence] number, UUID or [Snowflake] ID is never issued twice, even if clocks are wrong.
-//     Each [DenseSequence] number is confirmed once, and no number is skipped.
+//   - A cluster never issues a [Sequence] number, UUID or [Snowflake] ID twice, even if clocks are
+//     wrong. Each [DenseSequence] number is confirmed once, and no number is skipped.
 //
 // # Caller responsibilities
 //

@@ -63,7 +63,7 @@ func buildNext(op operation, m *coorddv1.IdNextRequest) (machine.Body, *coorddv1
 		return nil, BadRequest("format %s is not generated from a sequence; lease a worker ID with worker.acquire", name)
 	case !ok:
 		return nil, BadRequest("invalid format %s: must be one of uuid, uuid7, int, base32, base62, reversed; "+
-			"for snowflake IDs, use a worker pool", document.Quote(name))
+			"snowflake and int53 come from a worker pool", document.Quote(name))
 	case m.Count > verb.MaxIDTexts:
 		return nil, tooManyTexts(int(m.Count))
 	}

@@ -136,7 +136,7 @@ var limits = []struct {
 		{"Numbers per range (default `max_range`)", "pkg/idgen.DefaultMaxRange", number, "`COUNT_TOO_LARGE`"},
 		{"Numbers per call in the Go client", "pkg/idgen/alloc.MaxNumbers", number, "error"},
 		{"Timestamps per request", "internal/protocol/verb.MaxTimestamps", number, "`COUNT_TOO_LARGE`"},
-		{"Sequences created over a cluster's lifetime", "pkg/idgen.MaxSequenceID", number, "`QUOTA`"},
+		{"Sequences created over a cluster's lifetime, plus its random base below 2²⁰", "pkg/idgen.MaxSequenceID", number, "`QUOTA`"},
 		{"Workers per pool", "pkg/idgen.MaxWorkers", number, "`BAD_REQUEST`"},
 		{"Minimum worker window", "pkg/idgen.MinWindow", times, "`BAD_REQUEST`"},
 		{"Maximum worker window", "pkg/idgen.MaxWindow", times, "`BAD_REQUEST`"},
