@@ -176,16 +176,14 @@ func againstModel(t *testing.T, run func(property func(*rapid.T))) {
 			// Term and vote may come from the slot while the log comes from the transaction.
 			ballot := func(h raft.HardState) raft.HardState { return raft.HardState{Term: h.Term, Vote: h.Vote} }
 			for _, one := range models {
-				if got.Base != one.Base || storagetest.Equal(one.Log, read(t, l)) != nil {
+				// A snapshot at the current base can change nothing but the cluster ID.
+				if got.Base != one.Base || got.ClusterID != one.State().ClusterID || storagetest.Equal(one.Log, read(t, l)) != nil {
 					continue
 				}
 				if !slices.ContainsFunc(models, func(o *storagetest.Model) bool { return ballot(o.HardState) == ballot(got.HardState) }) ||
 					// A crash may lose only the commit index.
 					got.HardState.Commit > models[0].HardState.Commit {
 					rt.Fatalf("hard state %+v", got.HardState)
-				}
-				if got.ClusterID != one.State().ClusterID {
-					rt.Fatalf("cluster %v, want %v", got.ClusterID, one.State().ClusterID)
 				}
 				m = one.Copy()
 				m.HardState = got.HardState
