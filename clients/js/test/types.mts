@@ -10,7 +10,7 @@ lock.onLost(reason => { reason.code.toUpperCase() })
 export const fence: bigint = lock.fence
 export const signal: AbortSignal = lock.signal
 export const numbers: bigint[] = [await c.sequence('orders').next(), await c.snowflake().next()]
-export const small: number[] = [await c.int53().next(), ...await c.int53('pool').batch(2)]
+export const int53s: number[] = [await c.int53().next(), ...await c.int53('pool').batch(2)]
 try {
   await c.tryLock('orders/42')
 } catch (err) {
