@@ -34,6 +34,9 @@ const authTimeout = 10 * time.Second
 // user is the user name, or the public key of an NKey user.
 func InboxPrefix(user string) string { return "_INBOX." + user }
 
+// StoppingSubject is the subject on which the preStop hook of a pod publishes its member's name.
+const StoppingSubject = "coord.hook.v1.stopping"
+
 // Access defines the clients of the embedded server and their permissions. Either Users or Operator
 // is set.
 type Access struct {

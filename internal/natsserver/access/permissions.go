@@ -62,6 +62,10 @@ func (u *user) permissions() (publish, subscribe []string) {
 	if u.Admin || u.Status {
 		publish = append(publish, discovery)
 	}
+	if u.Admin {
+		publish = append(publish, natsserver.StoppingSubject)
+		subscribe = append(subscribe, natsserver.StoppingSubject)
+	}
 	return publish, subscribe
 }
 

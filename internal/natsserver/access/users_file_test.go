@@ -134,7 +134,8 @@ func TestUserPermissions(t *testing.T) {
 			[]string{"coord.admin.v1.lock.force-release.*.*", "coord.admin.v1.snapshot.save", "coord.cluster.v1.status", "coord.node.v1.*.status"},
 			[]string{"coord.v1.*.lock.acquire.*", "coord.node.v1.*.probe"}, []string{"coord.v1.*.watch.>"}, []string{"coord.v1.*.evt.>"}},
 		"looking": {user{User: "u", Status: true}, []string{"coord.cluster.v1.status", "coord.admin.v1.member.state"},
-			[]string{"coord.admin.v1.member.list", "coord.cluster.v1.members"}, []string{"coord.cluster.v1.members"}, nil},
+			[]string{"coord.admin.v1.member.list", "coord.cluster.v1.members", natsserver.StoppingSubject},
+			[]string{"coord.cluster.v1.members"}, []string{natsserver.StoppingSubject}},
 	} {
 		publish, subscribe := c.u.permissions()
 		for _, list := range []struct {
