@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/base/dns"
 )
 
 var errCertificateLogsIn = errors.New("NATS requires a client certificate, and the node's certificate logs in " +
@@ -95,7 +97,7 @@ func (c *greetedConn) Read(p []byte) (int, error)         { return c.reader.Read
 func (c *greetedConn) Dial(_, _ string) (net.Conn, error) { return c, nil }
 
 func dialGreeted(network, address string, timeout time.Duration) (*greetedConn, error) {
-	conn, err := net.DialTimeout(network, address, timeout)
+	conn, err := net.DialTimeout(network, dns.Absolute(address), timeout)
 	if err != nil {
 		return nil, err
 	}

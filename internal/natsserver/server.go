@@ -19,6 +19,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/base/dns"
 	"github.com/coordd/coordd/internal/natsserver/certlogin"
 	"github.com/coordd/coordd/internal/ports"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
@@ -369,7 +370,7 @@ func routeURLs(cfg Config, cluster string) ([]*url.URL, error) {
 		if _, _, err := net.SplitHostPort(addr); err != nil {
 			return nil, fmt.Errorf("nats server: invalid route %q: %w", addr, err)
 		}
-		urls = append(urls, &url.URL{Scheme: "nats-route", Host: addr, User: user})
+		urls = append(urls, &url.URL{Scheme: "nats-route", Host: dns.Absolute(addr), User: user})
 	}
 	if cfg.Identified && cluster == "" {
 		return nil, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/base/dns"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
 	"github.com/coordd/coordd/internal/protocol/session"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
@@ -270,7 +271,7 @@ func (cn *conn) serverNamed(ctx context.Context, name string) string {
 func probeServerName(ctx context.Context, host string) string {
 	ctx, cancel := context.WithTimeout(ctx, session.HealthTimeout)
 	defer cancel()
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", host)
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", dns.Absolute(host))
 	if err != nil {
 		return ""
 	}

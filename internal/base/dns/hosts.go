@@ -47,6 +47,7 @@ func NewHosts(ctx context.Context) *Hosts {
 }
 
 func queryHost(ctx context.Context, name string) ([]netip.Addr, error) {
+	name = Absolute(name)
 	return Lookup(net.DefaultResolver, name, func(r *net.Resolver) ([]netip.Addr, error) {
 		return r.LookupNetIP(ctx, "ip", name)
 	})

@@ -138,6 +138,7 @@ func resolveSRV(ctx context.Context, resolver SRVResolver, name string) (address
 // lookupSRV returns the records of an SRV name. If some records are malformed, lookupSRV returns
 // the valid ones along with an error.
 func lookupSRV(ctx context.Context, resolver SRVResolver, name string) ([]*net.SRV, error) {
+	name = dns.Absolute(name)
 	query := func(r SRVResolver) ([]*net.SRV, error) {
 		_, records, err := r.LookupSRV(ctx, "", "", name)
 		return records, err

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/base/dns"
 )
 
 // Kind classifies a connection failure. Greater values are more severe and are reported first.
@@ -48,7 +50,7 @@ type Fault struct {
 
 // kindOf classifies an error from nats.go. Only some of those errors have types.
 func kindOf(err error) Kind {
-	var dns *net.DNSError
+	var lookup *net.DNSError
 	var network *net.OpError
 	switch {
 	case errors.Is(err, nats.ErrAuthorization), errors.Is(err, nats.ErrAuthExpired),
@@ -62,9 +64,9 @@ func kindOf(err error) Kind {
 		return Untrusted
 	case errors.Is(err, nats.ErrSecureConnRequired), isTLSFailure(err):
 		return Insecure
-	case errors.As(err, &dns) && dns.IsNotFound:
+	case errors.As(err, &lookup) && lookup.IsNotFound:
 		return Unknown
-	case dns != nil: // a failed lookup, which shows nothing about the server
+	case lookup != nil: // a failed lookup, which shows nothing about the server
 		return Other
 	case errors.Is(err, errNotNATS), errors.Is(err, nats.ErrNoInfoReceived):
 		return NotNATS
@@ -114,7 +116,7 @@ func diagnose(ctx context.Context, server string, err error) Fault {
 func readGreeting(ctx context.Context, host string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", host)
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", dns.Absolute(host))
 	if err != nil {
 		return nil, err
 	}
