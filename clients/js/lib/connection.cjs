@@ -199,7 +199,8 @@ class Pool {
     const onread = { buffer: readBuffer, callback } // bypasses Node's streams
     const target = { host: this.#host, port: this.#port, lookup, onread }
     if (!this.#secure) return net.connect(target)
-    const servername = net.isIP(this.#host) ? undefined : this.#host
+    // A TLS server rejects a name with the final dot of an absolute name.
+    const servername = net.isIP(this.#host) ? undefined : this.#host.replace(/\.$/, '')
     if (this.#certificate) { // a resumed session would keep its original certificate
       const { context, problem } = this.#certificate.reload()
       connection.certificateProblem = problem

@@ -1,6 +1,7 @@
 // Locks and IDs on a healthy node.
 
 import assert from 'node:assert/strict'
+import dns from 'node:dns'
 import { getEventListeners, once } from 'node:events'
 import { test } from 'node:test'
 import tls from 'node:tls'
@@ -29,6 +30,14 @@ test('locks and IDs', { timeout: 180_000 }, async t => {
     await assert.rejects(foreign.lock('x'), coordd.Denied)
     const byIP = client(t, nodes.addresses[0].replace('localhost', '127.0.0.1'))
     await assert.rejects(byIP.lock('x'), { code: 'NOT_COORDD', message: /altnames/ })
+  })
+
+  await t.test('an absolute host name matches the certificate', { skip: plain }, async t => {
+    const { lookup } = dns // only some systems resolve "localhost."
+    const { mock } = t.mock.method(dns, 'lookup', (host, ...rest) =>
+      lookup(host.replace(/\.$/, ''), ...rest))
+    await client(t, nodes.addresses[0].replace('localhost', 'localhost.')).lockInfo('x')
+    assert.ok(mock.calls.some(call => call.arguments[0] === 'localhost.'))
   })
 
   await t.test('a lock has one holder', async () => {

@@ -473,7 +473,8 @@ class Node:
                 with tls_turn():
                     context, certificate_problem = self._tls.reload()
                     # The wrapper detaches the plain socket, so cancel needs it before a handshake.
-                    sock = context.wrap_socket(sock, server_hostname=self._host,
+                    # A certificate names its host without the final dot of an absolute name.
+                    sock = context.wrap_socket(sock, server_hostname=self._host.rstrip("."),
                                                do_handshake_on_connect=False)
                 attempt.use(sock)
                 attempt.allow(timeout)

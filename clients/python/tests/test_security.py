@@ -50,6 +50,17 @@ class ProfileTest(ClusterTest):
         by_ip = self.connect(self.cluster.addresses[0].replace("localhost", "127.0.0.1"))
         self.assertRaisesRegex(coordd.CoorddError, "IP address mismatch", by_ip.lock, self.name)
 
+    def test_absolute_host_name_matches_the_certificate(self) -> None:
+        resolve = socket.getaddrinfo
+
+        def resolve_absolute(host, *rest):  # only some systems resolve "localhost."
+            self.assertEqual(host, "localhost.")
+            return resolve("localhost", *rest)
+
+        c = self.connect(self.cluster.addresses[0].replace("localhost", "localhost."))
+        with mock.patch("socket.getaddrinfo", resolve_absolute):
+            c.lock_info(self.name)
+
 
 class HandshakeTest(ClusterTest):
     @mock.patch("coordd._node.CONNECT_TIMEOUT", 600)
