@@ -44,7 +44,8 @@ tls:
 auth:
   # A Secret with users.yaml and admin-password, and optionally read-token.
   existingSecret: ""
-  # A user in users.yaml with `admin: true`, for backups, the hooks and `kubectl exec`.
+  # A user in users.yaml with `admin: true`, for backups, the hooks and `kubectl exec`. For
+  # `helm test`, the user also needs a namespace.
   adminUser: operator
   # Accept the Secret's read-token for /metrics and read-only HTTP access. The ServiceMonitor
   # implies this setting.
@@ -107,6 +108,7 @@ rollout:
   # Accept an upgrade that can cost the quorum or stall. Set this value only to repair a cluster.
   force: false
   # How long a deleted pod keeps running while the quorum needs its vote. 0 turns the wait off.
+  # If every running member is stopping, the wait ends within two minutes.
   quorumWaitSeconds: 600
 
 upgrade:

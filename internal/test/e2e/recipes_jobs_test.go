@@ -129,11 +129,12 @@ func (h *reportHost) timerStart(t *testing.T) recipeStart {
 // cronJobStart runs the container as a kubelet does: without a shell, and with only the manifest's
 // environment.
 func (h *reportHost) cronJobStart(t *testing.T) recipeStart {
-	const service = "tls://coordd.coordd.svc.cluster.local:4222"
+	const service = "tls://coordd.coordd.svc.cluster.local.:4222"
 	if !strings.Contains(read(t, "../../../docs/kubernetes.md"), service) {
 		t.Errorf("the Helm guide lacks the URL %s of the CronJob", service)
 	}
-	manifest := printedRecipe(t, "recipes.md", "kind: CronJob", service, h.url, "/etc/coordd", h.dir, "/opt/report", h.report)
+	manifest := printedRecipe(t, "recipes.md", "kind: CronJob", service, h.url, "/etc/coordd", h.dir, "/opt/report", h.report,
+		"value: app}", "value: billing}") // deploy/helm/test runs the recipe with the guide's user
 	_, jobSpec, _ := strings.Cut(manifest, "jobTemplate:\n    spec:\n")
 	var job struct {
 		Deadline int `yaml:"activeDeadlineSeconds"`
@@ -154,7 +155,7 @@ func (h *reportHost) cronJobStart(t *testing.T) recipeStart {
 	start := recipeStart{argv: container.Command, timeout: time.Duration(job.Deadline) * time.Second}
 	for _, variable := range container.Env {
 		if ref, ok := variable.From["secretKeyRef"]; ok {
-			create := printedRecipe(t, "recipes.md", "create secret generic "+ref.Name+" ")
+			create := printedRecipe(t, "recipes.md", "create secret generic "+ref.Name+" ", `"${app:?}"`, "change-me")
 			_, value, _ := strings.Cut(create, "--from-literal="+ref.Key+"=")
 			variable.Value = strings.TrimSpace(value)
 		}

@@ -4,9 +4,21 @@
 {{- .Values.fullnameOverride | default $default | trunc 45 | trimSuffix "-" -}}
 {{- end -}}
 
-{{/* The DNS name of the client Service. */}}
+{{/*
+The DNS name of the client Service. An address to connect to appends a dot to this name or to a
+pod's, so that no resolver tries the node's search domains. Certificates have no dot, and neither do
+the addresses that members store or advertise: some clients reject the dot in a TLS name.
+*/}}
 {{- define "coordd.host" -}}
 {{ include "coordd.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end -}}
+
+{{- define "coordd.natsScheme" -}}
+{{ if include "coordd.tls" . }}tls{{ else }}nats{{ end }}
+{{- end -}}
+
+{{- define "coordd.serviceURL" -}}
+{{ include "coordd.natsScheme" . }}://{{ include "coordd.host" . }}.:4222
 {{- end -}}
 
 {{/* The DNS domain of the pods. */}}
@@ -111,7 +123,7 @@ scaling would restart every pod.
 {{/* The environment that connects the CLI as the admin user. */}}
 {{- define "coordd.clientEnv" -}}
 - name: COORDD_NATS_URL
-  value: {{ include "coordd.addresses" (dict "root" . "count" 3 "format" (ternary "tls://%s:4222" "nats://%s:4222" (eq (include "coordd.tls" .) "true"))) | quote }}
+  value: {{ include "coordd.addresses" (dict "root" . "count" 3 "format" (print (include "coordd.natsScheme" .) "://%s.:4222")) | quote }}
 {{- if include "coordd.memberCAs" . }}
 {{- /* These variables replace the system's CAs, which the CLI uses without --tls-ca. */}}
 - {name: SSL_CERT_FILE, value: /etc/coordd/tls/ca.crt}

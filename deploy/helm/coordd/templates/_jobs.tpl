@@ -21,8 +21,11 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- if and .root.Values.nodeAffinity (not (hasKey $affinity "nodeAffinity")) -}}
   {{- $_ := set $affinity "nodeAffinity" .root.Values.nodeAffinity -}}
 {{- end -}}
-{{- if and (has .component (list "backup" "restore")) (not (hasKey $affinity "podAffinity")) -}}
+{{- if and (has .component (list "backup" "bind" "restore")) (not (hasKey $affinity "podAffinity")) -}}
   {{- $_ := set $affinity "podAffinity" (include "coordd.toolboxAffinity" .root | fromYaml) -}}
+{{- end -}}
+{{- if and (eq .component "restore") (not (hasKey $affinity "podAntiAffinity")) -}}
+  {{- $_ := set $affinity "podAntiAffinity" (include "coordd.memberAntiAffinity" .root | fromYaml) -}}
 {{- end -}}
 {{ include "coordd.pod" .root }}
 restartPolicy: Never
@@ -41,4 +44,15 @@ preferredDuringSchedulingIgnoredDuringExecution:
         matchLabels:
           {{- include "coordd.instanceLabels" . | nindent 10 }}
           app.kubernetes.io/component: toolbox
+{{- end -}}
+
+{{/*
+All Linux nodes have the same value of this label, so the scheduler starts no restore while a member's
+pod exists, even a deleted one. That also holds where Helm cannot query the API server.
+*/}}
+{{- define "coordd.memberAntiAffinity" -}}
+requiredDuringSchedulingIgnoredDuringExecution:
+  - topologyKey: kubernetes.io/os
+    labelSelector:
+      matchLabels: {{- include "coordd.selector" . | nindent 8 }}
 {{- end -}}

@@ -96,6 +96,15 @@ The newest restore Job as JSON, or {} if none is known:
 {{- end -}}
 {{- end -}}
 
+{{/* A deleted member grants locks until it stops, and its claim can be gone before that. */}}
+{{- define "coordd.checkNoOldPod" -}}
+{{- range $i := until 9 -}}
+  {{- with lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" (include "coordd.name" $) $i) -}}
+    {{- fail (printf "cannot restore: the pod %s of the old cluster exists, so its member may still grant locks; retry when the pod is gone, and if it stays Terminating, power off its node before you force the deletion (see docs/kubernetes-backup.md)" .metadata.name) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Fails if a part of the old cluster remains, or if an earlier attempt must not be replaced. */}}
 {{- define "coordd.checkBeforeRestore" -}}
 {{- $name := include "coordd.name" . -}}
@@ -104,6 +113,7 @@ The newest restore Job as JSON, or {} if none is known:
 {{- if lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
   {{- fail (printf "restore.file is set, but StatefulSet %s exists: verify the backup, then uninstall the release and delete its data volumes first (see docs/kubernetes-backup.md)" $name) -}}
 {{- end -}}
+{{- include "coordd.checkNoOldPod" . -}}
 {{- range $i := until 9 -}}
   {{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name $i) -}}
     {{- $label := dig "metadata" "labels" "coordd-restored-domain" "" . -}}
@@ -134,6 +144,7 @@ The newest restore Job as JSON, or {} if none is known:
   {{- end -}}
   {{- if not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
     {{- $last := include "coordd.lastRestore" . | fromJson -}}
+    {{- if $last }}{{ include "coordd.checkNoOldPod" . }}{{ end -}}
     {{- if has $last.state (list "pending" "running" "failed") -}}
       {{- fail (printf "cannot start the cluster: the restore Job %s has not completed (state: %s); wait for the Job, or retry with restore.file set; for details, run: kubectl -n %s logs job/%s" $last.name $last.state .Release.Namespace $last.name) -}}
     {{- end -}}

@@ -102,7 +102,7 @@ spec:
         - --peers={{ join "," $peers }}
         {{- end }}
         # Every possible pod, so that bootstrap members without data find any surviving member.
-        - --join={{ include "coordd.addresses" (dict "root" . "count" 9 "format" "%s:8410") }}
+        - --join={{ include "coordd.addresses" (dict "root" . "count" 9 "format" "%s.:8410") }}
         - --peer-listen=0.0.0.0:8410
         - --peer-advertise=$(POD_NAME).{{ $domain }}:8410
         - --nats-listen=0.0.0.0:4222
@@ -144,7 +144,7 @@ spec:
         {{- range include "coordd.clientEnv" . | fromYamlArray }}
         {{- if eq .name "COORDD_NATS_URL" }}
         {{- /* The pod's own server responds even if the first three pods are down. */}}
-        {{- $_ := set . "value" (printf "%s,%s://$(POD_NAME).%s:4222" .value (ternary "tls" "nats" (eq $tls "true")) $domain) }}
+        {{- $_ := set . "value" (printf "%s,%s://$(POD_NAME).%s.:4222" .value (include "coordd.natsScheme" $) $domain) }}
         {{- end }}
         {{- list . | toYaml | nindent 8 }}
         {{- end }}
