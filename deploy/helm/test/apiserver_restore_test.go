@@ -19,9 +19,10 @@ func (s *apiServer) checkRestore() {
 	s.deploy("StatefulSet coordd exists", setRestore)
 	s.helm("", "uninstall", "coordd", "--ignore-not-found")
 	s.helm("", "uninstall", "coordd", "--ignore-not-found")
-	s.deploy("of the old cluster exists", setRestore)
-	s.deleteDataClaims()
+	s.deploy("the claim data-coordd-0 of the old cluster exists", setRestore)
+	s.deleteClaims("app.kubernetes.io/instance=coordd,app.kubernetes.io/component=server")
 	s.expectClaim("coordd-backup")
+	s.expectRejectionBesideOldPod(setRestore)
 
 	s.deploy("", setRestore+",restore.file=mistyped.snap,restore.domain=40000")
 	s.setRestoreStatus("coordd-restore", batchv1.JobStatus{Failed: 1})
@@ -33,6 +34,7 @@ func (s *apiServer) checkRestore() {
 	s.deploy("", setRestore)
 
 	s.deploy("keep bootstrap.joinOnly=true", "replicas=3")
+	s.expectRejectionBesideOldPod("bootstrap.joinOnly=true")
 	s.deploy("", "bootstrap.joinOnly=true") // revision 5
 	s.expectRejectedRollbackToRestore()
 	s.expectReplicas(3)
@@ -54,9 +56,25 @@ func (s *apiServer) createToolbox() {
 	noError(s.t, s.create(objects[0]))
 }
 
-func (s *apiServer) deleteDataClaims() {
+// expectRejectionBesideOldPod deploys while a deleted member's pod is on a failed node. No kubelet
+// confirms the deletion, so the pod stays Terminating.
+func (s *apiServer) expectRejectionBesideOldPod(set string) {
+	s.t.Helper()
+	template := installedSet(s.t, "").Spec.Template
+	p := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
+	p.Name, p.Namespace = "coordd-1", releaseNamespace
+	p.Spec.NodeName = "failed"
+	p.Spec.Volumes = append(p.Spec.Volumes, dataVolume("data-coordd-1"))
+	noError(s.t, s.create(p))
+	pods := s.typed.CoreV1().Pods(releaseNamespace)
+	noError(s.t, pods.Delete(s.t.Context(), p.Name, *metav1.NewDeleteOptions(1)))
+	s.deploy("the pod coordd-1 of the old cluster exists", set)
+	noError(s.t, pods.Delete(s.t.Context(), p.Name, *metav1.NewDeleteOptions(0)))
+}
+
+func (s *apiServer) deleteClaims(selector string) {
 	claims := s.typed.CoreV1().PersistentVolumeClaims(releaseNamespace)
-	old, err := claims.List(s.t.Context(), metav1.ListOptions{LabelSelector: "app.kubernetes.io/instance=coordd,app.kubernetes.io/component=server"})
+	old, err := claims.List(s.t.Context(), metav1.ListOptions{LabelSelector: selector})
 	noError(s.t, err)
 	for _, claim := range old.Items {
 		claim.Finalizers = nil // no controller removes them

@@ -121,7 +121,10 @@ users: [{name: test, user: {token: %s}}]`, secure, token))}
 		return s.typed.Discovery().RESTClient().Get().AbsPath("/readyz").Do(t.Context()).Error()
 	})
 	noError(t, s.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
-		Name: releaseNamespace, Labels: map[string]string{"pod-security.kubernetes.io/enforce": "restricted"},
+		Name: releaseNamespace, Labels: map[string]string{
+			"pod-security.kubernetes.io/enforce": "restricted",
+			"pod-security.kubernetes.io/warn":    "restricted", // also covers the pod templates of every kind
+		},
 	}}))
 	return s
 }
@@ -227,6 +230,12 @@ func (s *apiServer) finishNewJob(name string, outcome batchv1.JobConditionType) 
 		return false, err
 	}
 	s.expectReplicas(5)
+	setOutcome(job, outcome)
+	_, err = jobs.UpdateStatus(s.t.Context(), job, metav1.UpdateOptions{})
+	return true, err
+}
+
+func setOutcome(job *batchv1.Job, outcome batchv1.JobConditionType) {
 	job.Status.StartTime = new(metav1.Now())
 	interim := batchv1.JobFailureTarget
 	if outcome == batchv1.JobComplete {
@@ -234,8 +243,6 @@ func (s *apiServer) finishNewJob(name string, outcome batchv1.JobConditionType) 
 		interim = batchv1.JobSuccessCriteriaMet
 	}
 	job.Status.Conditions = []batchv1.JobCondition{{Type: interim, Status: "True"}, {Type: outcome, Status: "True"}}
-	_, err = jobs.UpdateStatus(s.t.Context(), job, metav1.UpdateOptions{})
-	return true, err
 }
 
 func startAPIServerWithCRDs(t *testing.T) *apiServer {
@@ -250,37 +257,48 @@ func startAPIServerWithCRDs(t *testing.T) *apiServer {
 func TestAPIServer(t *testing.T) {
 	s := startAPIServerWithCRDs(t)
 	s.checkAdmission()
+	s.checkManualAdmission()
 	s.checkLifecycle()
 	s.checkRestore()
 }
 
-// checkAdmission submits every object, and a pod from every template, as a dry run.
-func (s *apiServer) checkAdmission() {
-	admit := func(template corev1.PodTemplateSpec) error {
-		p := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
-		p.Name, p.Namespace = "p", releaseNamespace
-		if p.Labels["app.kubernetes.io/component"] == "server" {
-			p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{Name: "data", VolumeSource: corev1.VolumeSource{
-				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"},
-			}})
-		}
-		return s.create(p, metav1.DryRunAll)
+// admitPod submits a pod from the template as a dry run. Pod Security rejects only pods.
+func (s *apiServer) admitPod(template corev1.PodTemplateSpec) error {
+	p := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
+	p.Name, p.Namespace = "p", releaseNamespace
+	if p.Labels["app.kubernetes.io/component"] == "server" {
+		p.Spec.Volumes = append(p.Spec.Volumes, dataVolume("data"))
 	}
+	return s.create(p, metav1.DryRunAll)
+}
+
+func dataVolume(claim string) corev1.Volume {
+	return corev1.Volume{Name: "data", VolumeSource: corev1.VolumeSource{
+		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim},
+	}}
+}
+
+// admit submits every object, and a pod from every template, as a dry run.
+func (s *apiServer) admit(source string, m *manifest) {
+	s.t.Helper()
+	for _, object := range m.Objects {
+		if err := s.create(object, metav1.DryRunAll); err != nil {
+			s.t.Fatalf("%s: %v", source, err)
+		}
+	}
+	for name, template := range podTemplates(m) {
+		if err := s.admitPod(template); err != nil {
+			s.t.Fatalf("%s: %s: %v", source, name, err)
+		}
+	}
+}
+
+func (s *apiServer) checkAdmission() {
 	for _, set := range combinations() {
-		m := releaseWith(s.t, set).mustRender(s.t)
-		for _, object := range m.Objects {
-			if err := s.create(object, metav1.DryRunAll); err != nil {
-				s.t.Fatalf("--set %s: %v", set, err)
-			}
-		}
-		for name, template := range podTemplates(m) {
-			if err := admit(template); err != nil {
-				s.t.Fatalf("--set %s: %s: %v", set, name, err)
-			}
-		}
+		s.admit("--set "+set, releaseWith(s.t, set).mustRender(s.t))
 	}
 	unrestricted := releaseWith(s.t, setSecure, "securityContext.allowPrivilegeEscalation=true").mustRender(s.t)
-	if err := admit(podTemplates(unrestricted)["coordd"]); !apierrors.IsForbidden(err) {
+	if err := s.admitPod(podTemplates(unrestricted)["coordd"]); !apierrors.IsForbidden(err) {
 		s.t.Fatalf("got %v for an unrestricted pod; Pod Security is not enforced", err)
 	}
 }

@@ -86,6 +86,15 @@ func podTemplates(m *manifest) map[string]corev1.PodTemplateSpec {
 	return templates
 }
 
+// allPodTemplates is podTemplates with the pods that have no owner.
+func allPodTemplates(m *manifest) map[string]corev1.PodTemplateSpec {
+	templates := podTemplates(m)
+	for _, p := range objectsOf[*corev1.Pod](m) {
+		templates[p.Name] = corev1.PodTemplateSpec{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
+	}
+	return templates
+}
+
 var helmPath = sync.OnceValues(func() ([]byte, error) { return exec.Command("go", "tool", "-n", "helm").Output() })
 
 // runHelm runs the Helm CLI without the user's configuration. Only args can select a cluster.
@@ -122,6 +131,16 @@ func TestChartPassesHelmLint(t *testing.T) {
 	}
 }
 
+func TestHelmTestIsOnlyAHook(t *testing.T) {
+	t.Parallel()
+	for flag, want := range map[string]bool{"--no-hooks=false": true, "--no-hooks": false, "--skip-tests": false} {
+		out, err := runHelm(t, "template", "coordd", chartDir, "--set", setSecure+","+setOptional, flag)
+		if got := strings.Contains(out, "test"); err != nil || got != want {
+			t.Errorf("helm template %s returned %v and rendered the test: %t, want %t", flag, err, got, want)
+		}
+	}
+}
+
 func TestDecoderRejectsUnknownFields(t *testing.T) {
 	t.Parallel()
 	_, err := releaseWith(t, setSecure, "securityContext.readOnlyRoot=true").render()
@@ -137,7 +156,7 @@ func TestEveryCombinationIsConsistent(t *testing.T) {
 		if err != nil {
 			t.Fatalf("--set %s: %v", set, err)
 		}
-		for name, template := range podTemplates(m) {
+		for name, template := range allPodTemplates(m) {
 			for _, problem := range podProblems(m, name == "coordd", template) {
 				t.Errorf("--set %s: %s: %s", set, name, problem)
 			}

@@ -1,9 +1,11 @@
 package helmtest
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 )
 
@@ -13,16 +15,13 @@ func auxiliaryPods(t *testing.T, set string) map[string]corev1.PodTemplateSpec {
 	pods := map[string]corev1.PodTemplateSpec{}
 	for _, mode := range []string{"backup.enabled=true,backup.toolbox=true", setRestore} {
 		m := upgradeOf(t, mode+","+set).mustRender(t)
-		for name, template := range podTemplates(m) {
+		for name, template := range allPodTemplates(m) {
 			if name != "coordd" {
 				pods[name] = template
 			}
 		}
-		for _, p := range objectsOf[*corev1.Pod](m) {
-			pods[p.Name] = corev1.PodTemplateSpec{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
-		}
 	}
-	for _, name := range []string{"coordd-backup", "coordd-restore", "coordd-scale-down", "coordd-toolbox"} {
+	for _, name := range []string{"coordd-backup", "coordd-restore", "coordd-scale-down", "coordd-test", "coordd-toolbox"} {
 		if _, ok := pods[name]; !ok {
 			t.Fatalf("--set %s rendered no pod for %s, want one", set, name)
 		}
@@ -80,5 +79,42 @@ func TestJobsWithBackupVolumePreferNodeOfToolbox(t *testing.T) {
 		if diff := cmp.Diff(pods["coordd-toolbox"].Labels, term.LabelSelector.MatchLabels); diff != "" {
 			t.Errorf("pod affinity of %s (-want +got):\n%s", name, diff)
 		}
+	}
+}
+
+// bindJob returns the name of the Job that binds the backup claim, or "".
+func bindJob(m *manifest) string {
+	for _, job := range objectsOf[*batchv1.Job](m) {
+		if strings.HasPrefix(job.Name, "coordd-bind-") {
+			return job.Name
+		}
+	}
+	return ""
+}
+
+func TestBindJobRunsUntilBackupClaimIsBound(t *testing.T) {
+	t.Parallel()
+	first := upgradeOf(t, "backup.enabled=true").mustRender(t)
+	claim := objectNamed[*corev1.PersistentVolumeClaim](t, first, "coordd-backup")
+	for _, c := range []struct {
+		phase corev1.PersistentVolumeClaimPhase
+		set   string
+		want  bool
+	}{
+		{corev1.ClaimPending, "replicas=3", true},
+		{corev1.ClaimBound, "replicas=3", false},
+		{corev1.ClaimBound, "preflight=false", true},
+		{corev1.ClaimPending, "backup.existingClaim=coordd-backup", false},
+		{corev1.ClaimPending, "backup.enabled=false", false},
+		{corev1.ClaimPending, setRestore, false},
+	} {
+		claim.Status.Phase = c.phase
+		got := bindJob(upgradeOf(t, "backup.enabled=true,"+c.set, claim).mustRender(t))
+		if (got != "") != c.want || c.want && got != bindJob(first) {
+			t.Errorf("--set %s with a %s claim rendered the Job %q, want the first revision's Job: %t", c.set, c.phase, got, c.want)
+		}
+	}
+	if got := bindJob(upgradeOf(t, "backup.enabled=true,image.tag=next").mustRender(t)); got == bindJob(first) {
+		t.Errorf("another image kept the name %s, want a new name, because a Job is immutable", got)
 	}
 }

@@ -40,6 +40,7 @@ type cluster struct {
 	dir       string
 	started   time.Time
 	workers   sync.WaitGroup
+	claimSync sync.Mutex // a late sync must not delete the successor of a claim
 
 	mu       sync.Mutex
 	objects  map[objectKey]metav1.Object
@@ -48,6 +49,9 @@ type cluster struct {
 	hosts    zone          // never modified in place
 	dnsDelay time.Duration // from the creation of a pod until its name resolves
 	dnsFails bool
+
+	outsideQueries map[string]bool // the queried names that are not in the cluster's domain
+	noWildcard     atomic.Bool     // the nodes' search domain has no records
 
 	broken            sync.Map            // the names of pods whose containers cannot start
 	preferredEndpoint atomic.Pointer[pod] // if set, receives all new connections to a Service
@@ -69,6 +73,7 @@ func newCluster(t *testing.T, namespace string) *cluster {
 	k.startDNS()
 	k.workers.Go(func() {
 		for sleep(t.Context(), syncPeriod) {
+			k.syncClaims()
 			for _, set := range list[*appsv1.StatefulSet](k) {
 				k.syncStatefulSet(set)
 			}
@@ -134,7 +139,10 @@ func (k *cluster) apply(o metav1.Object) {
 			k.proxy(o)
 		}
 	case *corev1.PersistentVolumeClaim:
-		if get[*corev1.PersistentVolumeClaim](k, o.Name) == nil {
+		if old := get[*corev1.PersistentVolumeClaim](k, o.Name); old != nil {
+			o.Status = old.Status
+		} else {
+			o.Status.Phase = corev1.ClaimPending
 			k.check(os.RemoveAll(k.claimDir(o.Name)))
 		}
 	case *appsv1.StatefulSet:
@@ -153,12 +161,6 @@ func (k *cluster) remove(o metav1.Object) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.objects, objectKey{reflect.TypeOf(o), o.GetName()})
-}
-
-// deleteClaim deletes a claim. A later claim of that name gets an empty volume.
-func (k *cluster) deleteClaim(name string) {
-	k.remove(&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: name}})
-	k.logf("claim %s is deleted", name)
 }
 
 // pod returns the current pod of that name, or nil.
@@ -192,6 +194,7 @@ func (k *cluster) startPod(name string, template corev1.PodTemplateSpec, revisio
 	p.ctx, p.delete = context.WithCancel(context.Background())
 	k.pods[name], k.history = p, append(k.history, p)
 	k.logf("%s is created at %s", name, p.Status.PodIP)
+	k.check(p.writeResolverFiles())
 	k.workers.Go(p.run)
 	return p
 }
@@ -221,6 +224,7 @@ func (k *cluster) syncStatefulSet(set *appsv1.StatefulSet) {
 		case p != nil && ordinal >= replicas:
 			p.delete()
 		case p == nil && ordinal < replicas:
+			k.syncClaims() // the controller creates no pod for a claim that is being deleted
 			p = k.startStatefulPod(set, name)
 		}
 		if ordinal < replicas && !p.ready() && set.Spec.PodManagementPolicy != appsv1.ParallelPodManagement {
@@ -336,6 +340,7 @@ func (k *cluster) Dial(network, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	host = strings.TrimSuffix(host, ".")
 	k.mu.Lock()
 	var addresses []string
 	for _, domain := range []string{"", ".cluster.local", ".svc.cluster.local", "." + k.namespace + ".svc.cluster.local"} {

@@ -117,6 +117,8 @@ type pod struct {
 
 	projected map[string]map[string]volumeFile
 	killed    atomic.Bool
+	nodeLost  atomic.Bool  // the kubelet has no contact with the API server
+	forced    atomic.Bool  // the API server has forgotten the pod, which may still run
 	skipsHook atomic.Bool  // the preStop command does not run
 	pending   atomic.Value // string: why no container has started
 	readyAt   atomic.Int64 // Unix nanoseconds; 0 while not ready
@@ -125,14 +127,15 @@ type pod struct {
 	process   atomic.Pointer[testenv.Process]
 }
 
-func (p *pod) ready() bool { return p.readyAt.Load() != 0 && p.ctx.Err() == nil }
+func (p *pod) ready() bool { return p.readyAt.Load() != 0 && p.ctx.Err() == nil && !p.nodeLost.Load() }
 
+// finished reports whether the API server lists the pod no longer, or lists it as terminated.
 func (p *pod) finished() bool {
 	select {
 	case <-p.done:
 		return true
 	default:
-		return false
+		return p.forced.Load()
 	}
 }
 
@@ -151,16 +154,18 @@ func (p *pod) log() string {
 // run is the life cycle of the pod.
 func (p *pod) run() {
 	defer close(p.done)
+	defer p.awaitNode()
 	if deadline := p.Spec.ActiveDeadlineSeconds; deadline != nil {
 		defer time.AfterFunc(seconds(*deadline), p.delete).Stop()
 	}
-	for err := p.mountVolumes(); err != nil; err = p.mountVolumes() {
+	for err := p.schedule(); err != nil; err = p.schedule() {
 		if p.pending.Store(err.Error()); !sleep(p.ctx, syncPeriod) {
 			return
 		}
 	}
 	p.k.check(ip("", "netns add %[1]s\nlink add name %[1]s type veth peer name eth0 netns %[1]s\nlink set %[1]s master cni0 up", p.netns))
 	p.k.check(ip(p.netns, "link set lo up\naddr add %s/16 dev eth0\nlink set eth0 up", p.Status.PodIP))
+	p.k.check(ip(p.netns, "neigh add %s lladdr 02:00:00:00:00:02 dev eth0", wildcardAddress)) // no host has that MAC
 	defer func() { p.k.check(ip("", "link del %[1]s\nnetns del %[1]s", p.netns)) }()
 
 	for _, c := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
@@ -214,6 +219,7 @@ func (p *pod) runContainer(c corev1.Container) bool {
 			}
 		}
 	}
+	p.awaitNode()
 	if !p.killed.Load() {
 		period := p.Spec.TerminationGracePeriodSeconds
 		if p.ctx.Err() == nil { // a probe has failed
@@ -259,7 +265,7 @@ func (p *pod) runPreStop(grace context.Context, config containerConfig) {
 func (p *pod) object() *corev1.Pod {
 	o := p.Pod.DeepCopy()
 	o.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionFalse}}
-	if p.readyAt.Load() != 0 {
+	if p.readyAt.Load() != 0 && !p.nodeLost.Load() {
 		o.Status.Conditions[0].Status = corev1.ConditionTrue
 	}
 	if p.ctx.Err() != nil {
@@ -372,6 +378,9 @@ func (p *pod) containerConfig(c corev1.Container) (containerConfig, error) {
 	if _, broken := p.k.broken.Load(p.Name); broken || c.Image == "coordd:"+missingTag {
 		return containerConfig{}, errors.New("the container cannot start")
 	}
+	if p.nodeLost.Load() {
+		return containerConfig{}, errors.New("the node is unreachable")
+	}
 	binary := os.Getenv(envBinary)
 	if c.Image == os.Getenv(envReleasedImage) {
 		binary = os.Getenv(envReleasedBinary)
@@ -385,7 +394,7 @@ func (p *pod) containerConfig(c corev1.Container) (containerConfig, error) {
 		NoNewPrivileges:  sc.AllowPrivilegeEscalation != nil && !*sc.AllowPrivilegeEscalation,
 		DropCapabilities: slices.Contains(value(sc.Capabilities).Drop, "ALL"),
 		Mounts: []bindMount{
-			{binary, imageEntrypoint, true}, {p.k.dnsDir(), "/etc/dns", true}, {os.DevNull, os.DevNull, false},
+			{binary, imageEntrypoint, true}, {p.dnsDir(), "/etc/dns", true}, {os.DevNull, os.DevNull, false},
 		},
 	}
 	if value(podSC.RunAsNonRoot) && config.UID == 0 {

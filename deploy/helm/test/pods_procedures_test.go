@@ -45,15 +45,14 @@ func (s *site) awaitDeletion(p *pod) {
 	testenv.Eventually(s.t, "the deletion of "+p.Name, func() bool { return p.ctx.Err() != nil })
 }
 
-// requireKeepsRunning fails if a deleted pod stops. The period exceeds the shutdown delay plus the
-// hook's timeout for an outage.
-func (s *site) requireKeepsRunning(p *pod) {
+// requireKeepsRunning fails if a deleted pod stops within the period.
+func (s *site) requireKeepsRunning(p *pod, period time.Duration) {
 	s.t.Helper()
 	s.awaitDeletion(p)
 	select {
 	case <-p.done:
 		s.t.Fatalf("%s stopped, want the pod to run while the quorum needs its vote", p.Name)
-	case <-time.After(30 * time.Second):
+	case <-time.After(period):
 	}
 }
 
@@ -109,7 +108,7 @@ func TestPodsUpgradeWithMemberDown(t *testing.T) {
 	change["preflight"] = true
 	change["rollout"] = map[string]any{"force": true}
 	testenv.Must(t, s.helm(change))
-	s.requireKeepsRunning(pods[2])
+	s.requireKeepsRunning(pods[2], 30*time.Second) // the hook's timeout for an outage, and the shutdown delay
 	s.stop(deletePod, pods[0])
 	repair()
 	s.awaitRollout()
@@ -129,7 +128,7 @@ func TestPodsUpgradeSurvivesFailureHalfway(t *testing.T) {
 		return p != nil && p != pods[2] && p.ready()
 	})
 	repair := s.takeDown(0)
-	s.requireKeepsRunning(pods[1])
+	s.requireKeepsRunning(pods[1], stopTogetherLimit)
 	h.requireHeld()
 	testenv.Must(t, s.helm(imageTag("2")))
 	repair()
@@ -164,16 +163,6 @@ func TestPodsRollBackFailedUpgrade(t *testing.T) {
 	s.awaitVoters(3)
 	s.requireUndisturbed(pods[:2])
 	h.requireHeld()
-
-	// An uninstall does not wait for a member that is down.
-	s.takeDown(2)
-	s.remove(s.statefulSet())
-	for _, service := range list[*corev1.Service](s.cluster) {
-		s.remove(service)
-	}
-	pods[0].delete()
-	pods[1].delete()
-	testenv.Eventually(t, "the pods to stop", func() bool { return pods[0].finished() && pods[1].finished() })
 }
 
 func TestPodsScaleAndReplaceWithMemberDown(t *testing.T) {
@@ -440,9 +429,11 @@ func testPodsUpgradeReleasedChart(t *testing.T, from released.Release) {
 		return
 	}
 	s := newSite(t)
+	s.noWildcard.Store(true) // the released charts cannot bootstrap with one
 	s.chart = releasedChart(t, from)
 	s.deploy(nil)
 	h := s.holdLock("held")
+	s.noWildcard.Store(false)
 	s.chart = ""
 	version := installedSet(t, "").Labels["app.kubernetes.io/version"]
 	finish := map[string]any{"upgrade": map[string]any{"finish": version}}
@@ -469,6 +460,7 @@ func testPodsUpgradeReleasedChartWithPinnedImage(t *testing.T, from released.Rel
 		return
 	}
 	s := newSite(t)
+	s.noWildcard.Store(true) // the released charts cannot bootstrap with one
 	s.chart = releasedChart(t, from)
 	s.values["tls"] = map[string]any{"certManager": map[string]any{"issuerRef": map[string]any{"name": "ca"}}}
 	s.values["backup"] = map[string]any{"enabled": true}
@@ -476,6 +468,7 @@ func testPodsUpgradeReleasedChartWithPinnedImage(t *testing.T, from released.Rel
 	s.issueAsCertManager()
 	s.awaitRollout()
 	h := s.holdLock("held")
+	s.noWildcard.Store(false)
 	s.chart = ""
 	s.deploy(nil)
 

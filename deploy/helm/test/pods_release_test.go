@@ -195,11 +195,16 @@ func (s *site) create(objects []metav1.Object) error {
 	return nil
 }
 
-// deploy runs helm and waits for the rollout.
+// deploy runs helm, and waits for the pods and the claims as --wait does.
 func (s *site) deploy(changes map[string]any) {
 	s.t.Helper()
 	testenv.Must(s.t, s.helm(changes))
 	s.awaitRollout()
+	for _, claim := range objectsOf[*corev1.PersistentVolumeClaim](s.revisions[len(s.revisions)-1].manifest) {
+		if phase := get[*corev1.PersistentVolumeClaim](s.cluster, claim.Name).Status.Phase; phase != corev1.ClaimBound && s.chart == "" {
+			s.t.Fatalf("the claim %s is %s after the rollout, want Bound, or helm --wait times out", claim.Name, phase)
+		}
+	}
 }
 
 // rejects requires that the chart rejects the values with that message.
@@ -270,30 +275,6 @@ func (s *site) kubectlExec(ordinal int, args ...string) (out string) {
 		out, err = s.pod(podName(ordinal)).exec(append([]string{"coordd"}, args...)...)
 		return err
 	})
-	return out
-}
-
-// runNotes runs the kubectl commands of the release's notes, and returns their output.
-func (s *site) runNotes() (out string) {
-	s.t.Helper()
-	for line := range strings.Lines(s.notes) {
-		command, ok := strings.CutPrefix(strings.TrimSpace(line), "kubectl -n "+s.namespace+" ")
-		switch args := strings.Fields(command); {
-		case !ok:
-		case command == "rollout status statefulset/"+siteName:
-			s.awaitRollout()
-		case args[0] == "exec" && args[2] == "--":
-			text, err := s.pod(args[1]).exec(args[3:]...)
-			testenv.Must(s.t, err)
-			out += text
-		case args[0] == "delete" && args[1] == "pvc":
-			for _, name := range args[2:] {
-				s.deleteClaim(name)
-			}
-		default:
-			s.t.Fatalf("the command %q of the notes is not implemented", line)
-		}
-	}
 	return out
 }
 

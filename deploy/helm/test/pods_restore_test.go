@@ -3,6 +3,7 @@
 package helmtest
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,20 +14,17 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/internal/test/testenv"
+	"github.com/coordd/coordd/pkg/client"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
 // Parts of the commands in docs/kubernetes-backup.md.
 const (
 	listBackups    = "coordd snapshot ls /backup"
-	verifyBackup   = "coordd snapshot inspect /backup/$file"
 	downloadBackup = "coordd snapshot cp /backup/$file -"
 	uploadBackup   = "coordd snapshot cp - /backup/offsite.snap"
-	oldDataClaims  = "app.kubernetes.io/instance=coordd,app.kubernetes.io/component=server"
 )
 
 // restoration runs the steps of docs/kubernetes-backup.md.
@@ -41,7 +39,7 @@ type restoration struct {
 
 // newRestoration installs a cluster, and takes a backup that contains the sequence "orders".
 func newRestoration(t *testing.T) *restoration {
-	manual, err := os.ReadFile("../../../docs/kubernetes-backup.md")
+	manual, err := os.ReadFile(repository + backupGuide)
 	testenv.Must(t, err)
 	r := &restoration{site: newBackupSite(t), manual: string(manual)}
 	r.oldID = r.clusterID(0)
@@ -110,37 +108,19 @@ func (r *restoration) requireListed(file string, cells ...string) {
 	}
 }
 
-// uninstallRelease is step 3.
+// stopOldCluster is step 3.
+func (r *restoration) stopOldCluster() error {
+	return r.runDocumented(backupGuide, "helm -n coordd uninstall", nil)
+}
+
 func (r *restoration) uninstallRelease() {
-	for _, o := range list[metav1.Object](r.cluster) {
-		// The simulated proxy cannot release the address of a Service.
-		if service, ok := o.(*corev1.Service); ok && service.Spec.ClusterIP != corev1.ClusterIPNone {
-			continue
-		}
-		if o.GetLabels()["app.kubernetes.io/managed-by"] == "Helm" && o.GetAnnotations()["helm.sh/resource-policy"] != "keep" {
-			r.remove(o)
-		}
-	}
-	r.stop(deletePod, r.members()...)
-	r.notes = ""
-	r.revisions = nil
-	r.logf("the release is uninstalled")
+	r.t.Helper()
+	testenv.Must(r.t, r.stopOldCluster())
 }
 
 // deleteOldData is step 4.
 func (r *restoration) deleteOldData() error {
-	r.requireDocumented(verifyBackup + " &&\n     kubectl -n coordd delete pvc -l " + oldDataClaims)
-	if _, err := r.inToolbox(verifyBackup, ""); err != nil {
-		return err
-	}
-	selector, err := labels.Parse(oldDataClaims)
-	testenv.Must(r.t, err)
-	for _, claim := range list[*corev1.PersistentVolumeClaim](r.cluster) {
-		if selector.Matches(labels.Set(claim.Labels)) {
-			r.deleteClaim(claim.Name)
-		}
-	}
-	return nil
+	return r.runDocumented(backupGuide, "delete pvc", map[string]string{"file": r.file})
 }
 
 func restoreValues(file string, domain int) map[string]any {
@@ -223,7 +203,7 @@ func TestPodsRestoreWithMemberDown(t *testing.T) {
 	r.awaitVoters(3)
 
 	hook := objectNamed[*corev1.Pod](t, r.revisions[0].manifest, "coordd-cannot-roll-back-to-a-restore")
-	_, err := r.runJob("hook", batchv1.JobSpec{BackoffLimit: new(int32(0)), Template: corev1.PodTemplateSpec{Spec: hook.Spec}})
+	_, err := r.runPod("hook", corev1.PodTemplateSpec{Spec: hook.Spec})
 	r.requireFailure("the rollback hook", err, "cannot-roll-back-to-a-restore")
 }
 
@@ -290,4 +270,47 @@ func TestPodsRestoreOffSiteCopyAfterInterruptions(t *testing.T) {
 	r.awaitVoters(3)
 	r.requireRestored()
 	r.rejects(restoreValues(r.file, 40001), "StatefulSet coordd exists")
+}
+
+func TestPodsRestoreWaitsForOldMembers(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
+	r := newRestoration(t)
+	r.startToolbox()
+	old := r.members()
+	c, err := r.connect(podHost(1), "app", "app-password")
+	testenv.Must(t, err)
+	reconnect := []func(){old[1].isolateNode(), old[2].isolateNode()}
+	r.requireFailure("step 3", r.stopOldCluster(), "stays Terminating")
+	r.requireFailure("step 4", r.deleteOldData(), "stays Terminating")
+	r.await("a lock from the old members", func() error {
+		return c.Do(t.Context(), "old", func(context.Context, *client.Lock) error { return nil })
+	})
+
+	// An impatient operator removes the finalizers of the claims.
+	for _, i := range []int{1, 2} {
+		r.remove(get[*corev1.PersistentVolumeClaim](r.cluster, claimName(i)))
+	}
+	r.rejects(restoreValues(r.file, 0), "the pod coordd-1 of the old cluster exists")
+
+	r.values["preflight"] = false
+	testenv.Must(t, r.attempt(r.file, 0, func(job *batchv1.Job) error {
+		p := r.startPod(job.Name, job.Spec.Template, "")
+		for i, member := range old[1:] {
+			want := "anti-affinity to " + member.Name
+			testenv.Eventually(t, "the restore to wait for "+member.Name, func() bool {
+				if p.process.Load() != nil {
+					t.Fatalf("the restore has started beside %s, want a pending pod", member.Name)
+				}
+				return strings.Contains(fmt.Sprint(p.pending.Load()), want)
+			})
+			reconnect[i]()
+		}
+		testenv.Eventually(t, "the restore", p.succeeded.Load)
+		return nil
+	}))
+	r.values["preflight"] = true
+	r.deploy(restoreValues("", 0))
+	r.requireRestored()
 }

@@ -10,9 +10,11 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"syscall"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 type volumeFile struct {
@@ -21,6 +23,46 @@ type volumeFile struct {
 }
 
 func (k *cluster) claimDir(name string) string { return filepath.Join(k.dir, "claims", name) }
+
+// updateClaim changes a copy of a claim, and reports whether the claim exists.
+func (k *cluster) updateClaim(name string, change func(*corev1.PersistentVolumeClaim)) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	key := objectKey{reflect.TypeFor[*corev1.PersistentVolumeClaim](), name}
+	claim, exists := k.objects[key].(*corev1.PersistentVolumeClaim)
+	if exists {
+		claim = claim.DeepCopy()
+		change(claim)
+		k.objects[key] = claim
+	}
+	return exists
+}
+
+// deleteClaim deletes a claim once no pod uses it. A later claim of that name gets an empty volume.
+func (k *cluster) deleteClaim(name string) {
+	k.updateClaim(name, func(claim *corev1.PersistentVolumeClaim) { claim.DeletionTimestamp = new(metav1.Now()) })
+	k.syncClaims()
+}
+
+func (k *cluster) syncClaims() {
+	k.claimSync.Lock()
+	defer k.claimSync.Unlock()
+	for _, claim := range list[*corev1.PersistentVolumeClaim](k) {
+		if claim.DeletionTimestamp != nil && len(k.usersOf(claim.Name)) == 0 {
+			k.remove(claim)
+			k.logf("claim %s is deleted", claim.Name)
+		}
+	}
+}
+
+// usersOf returns the pods that have a claim among their volumes.
+func (k *cluster) usersOf(claim string) []*pod {
+	return slices.DeleteFunc(k.selectPods(nil), func(p *pod) bool {
+		return !slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool {
+			return value(v.PersistentVolumeClaim).ClaimName == claim
+		})
+	})
+}
 
 // volumeDir returns the directory that backs a volume of the pod.
 func (p *pod) volumeDir(v corev1.Volume) string {
@@ -37,7 +79,9 @@ func (p *pod) mountVolumes() error {
 		var err error
 		switch {
 		case v.PersistentVolumeClaim != nil:
-			if get[*corev1.PersistentVolumeClaim](p.k, v.PersistentVolumeClaim.ClaimName) == nil {
+			// As with WaitForFirstConsumer, only a pod binds a claim.
+			bind := func(claim *corev1.PersistentVolumeClaim) { claim.Status.Phase = corev1.ClaimBound }
+			if !p.k.updateClaim(v.PersistentVolumeClaim.ClaimName, bind) {
 				return fmt.Errorf("persistentvolumeclaim %q not found", v.PersistentVolumeClaim.ClaimName)
 			}
 			err = errors.Join(os.MkdirAll(dir, 0o755), os.MkdirAll(filepath.Join(dir, "lost+found"), 0o700), p.applyFSGroup(dir))

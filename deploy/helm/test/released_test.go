@@ -2,6 +2,7 @@ package helmtest
 
 import (
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/coordd/coordd/internal/test/released"
@@ -24,6 +25,17 @@ func releasedChart(t *testing.T, r released.Release) string {
 	return filepath.Join(r.Export(t, path), path)
 }
 
+// withRelativeJoin returns the arguments without the final dots of the names in --join.
+func withRelativeJoin(args []string) (relative []string) {
+	for _, arg := range args {
+		if strings.HasPrefix(arg, "--join=") {
+			arg = strings.ReplaceAll(arg, ".:", ":")
+		}
+		relative = append(relative, arg)
+	}
+	return relative
+}
+
 func TestReleasedValuesKeepWorking(t *testing.T) {
 	t.Parallel()
 	forEachChartRelease(t, testReleasedValuesKeepWorking)
@@ -44,8 +56,9 @@ func testReleasedValuesKeepWorking(t *testing.T, from released.Release) {
 		r.Upgrade = true
 		r.Live = append([]runtime.Object{tls, auth}, withPods(old, "+++")...)
 		upgraded := r.mustRender(t)
-		// A pinned image would reject a new flag.
-		if diff := cmp.Diff(old.Spec.Template.Spec.Containers[0].Args, podTemplates(upgraded)["coordd"].Spec.Containers[0].Args); diff != "" {
+		// A pinned image would reject a new flag, and members store their addresses.
+		args := podTemplates(upgraded)["coordd"].Spec.Containers[0].Args
+		if diff := cmp.Diff(withRelativeJoin(old.Spec.Template.Spec.Containers[0].Args), withRelativeJoin(args)); diff != "" {
 			t.Errorf("--set %s: flags of the members (-released +new):\n%s", set, diff)
 		}
 		r.Defaults = chart

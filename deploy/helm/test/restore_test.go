@@ -32,6 +32,18 @@ func TestRestoreWaitsForDeletionOfClaims(t *testing.T) {
 	expectFailure(t, upgradeOf(t, setRestore, claim), "still being deleted")
 }
 
+func TestRestoreRejectsPodsOfOldCluster(t *testing.T) {
+	t.Parallel()
+	const want = "the pod coordd-4 of the old cluster exists"
+	deleted := withPods(installedSet(t, ""), "____x")[1]
+	expectFailure(t, upgradeOf(t, setRestore, deleted), want)
+	claim, job := restoreAttempt(t, batchv1.JobStatus{Succeeded: 1})
+	expectFailure(t, upgradeOf(t, "bootstrap.joinOnly=true", claim, job, deleted), want)
+
+	// Without the Job, the pod belongs to the restored cluster.
+	upgradeOf(t, "bootstrap.joinOnly=true", claim, deleted).mustRender(t)
+}
+
 // restoreAttempt returns the objects of a first attempt whose Job has the given status.
 func restoreAttempt(t *testing.T, status batchv1.JobStatus) (*corev1.PersistentVolumeClaim, *batchv1.Job) {
 	t.Helper()
