@@ -21,7 +21,7 @@ jobs:
           - {kubernetes: oldest, kind: v0.20.0}
           - {kubernetes: newest, kind: v0.33.0}
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90 # each of the two namespace deletions can take 11 minutes
     steps:
       - uses: actions/checkout@v5
         with:

@@ -12,6 +12,7 @@ root=$(cd "$(dirname "$0")/../.." && pwd)
 chart=$root/deploy/helm/coordd
 cluster=coordd-kind-$$
 image=localhost/$cluster
+members=app.kubernetes.io/instance=coordd,app.kubernetes.io/component=server
 
 fail() {
   echo "kind.sh: $*" >&2
@@ -35,7 +36,7 @@ cleanup() {
 kubectl() { "$work/kubectl" --context "kind-$cluster" -n coordd "$@"; }
 helm() { "$work/helm" --kube-context "kind-$cluster" -n coordd "$@"; }
 coordd() { "$root/bin/image/coordd" "$@"; }
-in_member() { kubectl exec coordd-0 -- coordd "$@"; }
+in_member() { kubectl exec service/coordd -- coordd "$@"; }
 in_toolbox() { kubectl exec coordd-toolbox -- coordd "$@"; }
 apply_values() { helm upgrade --install coordd "$chart" -f values.yaml --timeout 10m "$@"; }
 
@@ -79,13 +80,15 @@ metadata: {name: $1}
 spec:
   restartPolicy: Never
   enableServiceLinks: false
+  securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
   containers:
     - name: holder
       image: $image:current
+      securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
       args: [lock, run, $1, --, coordd, snapshot, inspect, "-"]
       stdin: true
       env:
-        - {name: COORDD_NATS_URL, value: "tls://coordd.coordd.svc.cluster.local:4222"}
+        - {name: COORDD_NATS_URL, value: "tls://coordd.coordd.svc.cluster.local.:4222"}
         - {name: COORDD_TLS_CA, value: /tls/ca.crt}
         - {name: COORDD_USER, value: app}
         - {name: COORDD_PASSWORD, value: "$app_password"}
@@ -118,8 +121,17 @@ create_namespace() {
     files+=("--from-file=$file")
   done
   kubectl create namespace coordd
+  kubectl label namespace coordd pod-security.kubernetes.io/enforce=restricted
   kubectl create secret generic coordd-tls "${files[@]}"
   kubectl create secret generic coordd-auth --from-file=users.yaml --from-literal=admin-password="$admin_password"
+}
+
+# The namespace controller checks again only after half of the pods' grace period, however soon the
+# pods stop. The timeout allows two such checks.
+delete_namespace() {
+  local -i grace
+  grace=$(kubectl get statefulset coordd -o 'jsonpath={.spec.template.spec.terminationGracePeriodSeconds}')
+  kubectl delete namespace coordd --timeout="$((grace + 120))s"
 }
 
 build() {
@@ -167,9 +179,10 @@ END
 
 install_current() {
   create_namespace
-  apply_values
+  apply_values --wait
   await_members 3
-  kubectl delete namespace coordd --timeout=5m
+  helm test coordd --logs
+  delete_namespace
 }
 
 install_released() {
@@ -186,6 +199,7 @@ upgrade() {
   require_held
   helm upgrade coordd "$chart" --reuse-values --set upgrade.finish=current
   in_member status -o json | jq -e .upgrade.finished
+  helm test coordd --logs
   require_held
 }
 
@@ -196,6 +210,16 @@ scale() {
   apply_values
   await_members 3
   kubectl delete pvc data-coordd-3 data-coordd-4 --timeout=5m
+  require_held
+}
+
+replace_volume() {
+  in_member member can-stop coordd-0
+  kubectl delete pvc data-coordd-0 --wait=false
+  kubectl delete pod coordd-0 --force
+  # The old process can outlive its pod by a moment, and the script has no terminal to confirm.
+  in_member member replace coordd-0 --force --timeout 10m
+  await_members 3
   require_held
 }
 
@@ -211,7 +235,7 @@ back_up() {
 }
 
 load_into_new_namespace() {
-  kubectl delete namespace coordd --timeout=5m
+  delete_namespace
   create_namespace
   echo 'bootstrap: {joinOnly: true}' >>values.yaml
   apply_values
@@ -221,9 +245,10 @@ load_into_new_namespace() {
 
 restore() {
   local -i fence
-  helm uninstall coordd --ignore-not-found --cascade foreground --wait
+  helm uninstall coordd --ignore-not-found
+  kubectl delete pod -l "$members" --grace-period=30 --timeout=2m
   in_toolbox snapshot inspect /backup/offsite.snap
-  kubectl delete pvc --timeout=5m -l app.kubernetes.io/instance=coordd,app.kubernetes.io/component=server
+  kubectl delete pvc -l "$members" --timeout=2m
   kubectl delete pod coordd-toolbox
 
   apply_values --set restore.file=mistyped.snap
@@ -247,8 +272,8 @@ work=$(mktemp -d)
 export KUBECONFIG=$work/kubeconfig
 trap cleanup EXIT
 cd "$work"
-for step in build create_cluster configure install_current install_released upgrade scale back_up \
-  load_into_new_namespace restore; do
+for step in build create_cluster configure install_current install_released upgrade scale replace_volume \
+  back_up load_into_new_namespace restore; do
   echo "=== $step"
   "$step"
 done
