@@ -44,6 +44,27 @@ func TestRestoreRejectsPodsOfOldCluster(t *testing.T) {
 	upgradeOf(t, "bootstrap.joinOnly=true", claim, deleted).mustRender(t)
 }
 
+func TestRestoreJobAvoidsEveryMember(t *testing.T) {
+	t.Parallel()
+	const own = "jobAffinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[0].topologyKey=rack"
+	optOut := upgradeOf(t, setRestore)
+	optOut.Values["jobAffinity"] = map[string]any{"podAntiAffinity": map[string]any{}}
+	for want, r := range map[string]release{
+		"kubernetes.io/os":      upgradeOf(t, setRestore),
+		"rack kubernetes.io/os": upgradeOf(t, setRestore+","+own),
+		"":                      optOut,
+	} {
+		rules := podTemplates(r.mustRender(t))["coordd-restore"].Spec.Affinity.PodAntiAffinity
+		var keys []string
+		for _, term := range rules.RequiredDuringSchedulingIgnoredDuringExecution {
+			keys = append(keys, term.TopologyKey)
+		}
+		if got := strings.Join(keys, " "); got != want {
+			t.Errorf("with %v, the Job has anti-affinity terms for %q, want %q", r.Values["jobAffinity"], got, want)
+		}
+	}
+}
+
 // restoreAttempt returns the objects of a first attempt whose Job has the given status.
 func restoreAttempt(t *testing.T, status batchv1.JobStatus) (*corev1.PersistentVolumeClaim, *batchv1.Job) {
 	t.Helper()

@@ -24,8 +24,12 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- if and (has .component (list "backup" "bind" "restore")) (not (hasKey $affinity "podAffinity")) -}}
   {{- $_ := set $affinity "podAffinity" (include "coordd.toolboxAffinity" .root | fromYaml) -}}
 {{- end -}}
-{{- if and (eq .component "restore") (not (hasKey $affinity "podAntiAffinity")) -}}
-  {{- $_ := set $affinity "podAntiAffinity" (include "coordd.memberAntiAffinity" .root | fromYaml) -}}
+{{- /* Only an empty podAntiAffinity removes this protection. */ -}}
+{{- if and (eq .component "restore") (or $affinity.podAntiAffinity (not (hasKey $affinity "podAntiAffinity"))) -}}
+  {{- $rules := $affinity.podAntiAffinity | default dict -}}
+  {{- $key := "requiredDuringSchedulingIgnoredDuringExecution" -}}
+  {{- $terms := append (get $rules $key | default list) (include "coordd.anyMemberTerm" .root | fromYaml) -}}
+  {{- $_ := set $affinity "podAntiAffinity" (set $rules $key $terms) -}}
 {{- end -}}
 {{ include "coordd.pod" .root }}
 restartPolicy: Never
@@ -50,9 +54,8 @@ preferredDuringSchedulingIgnoredDuringExecution:
 All Linux nodes have the same value of this label, so the scheduler starts no restore while a member's
 pod exists, even a deleted one. That also holds where Helm cannot query the API server.
 */}}
-{{- define "coordd.memberAntiAffinity" -}}
-requiredDuringSchedulingIgnoredDuringExecution:
-  - topologyKey: kubernetes.io/os
-    labelSelector:
-      matchLabels: {{- include "coordd.selector" . | nindent 8 }}
+{{- define "coordd.anyMemberTerm" -}}
+topologyKey: kubernetes.io/os
+labelSelector:
+  matchLabels: {{- include "coordd.selector" . | nindent 4 }}
 {{- end -}}
