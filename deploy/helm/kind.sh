@@ -245,8 +245,9 @@ load_into_new_namespace() {
 
 restore() {
   local -i fence
-  helm uninstall coordd --ignore-not-found
+  kubectl delete statefulset coordd --cascade=orphan --ignore-not-found
   kubectl delete pod -l "$members" --grace-period=30 --timeout=2m
+  helm uninstall coordd --ignore-not-found
   in_toolbox snapshot inspect /backup/offsite.snap
   kubectl delete pvc -l "$members" --timeout=2m
   kubectl delete pod coordd-toolbox

@@ -45,7 +45,7 @@ auth:
   # A Secret with users.yaml and admin-password, and optionally read-token.
   existingSecret: ""
   # A user in users.yaml with `admin: true`, for backups, the hooks and `kubectl exec`. For
-  # `helm test`, the user also needs a namespace.
+  # `helm test`, the user also needs access to its default namespace.
   adminUser: operator
   # Accept the Secret's read-token for /metrics and read-only HTTP access. The ServiceMonitor
   # implies this setting.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/spf13/pflag"
+	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -59,6 +60,7 @@ func (s *site) runCommand(command []string) (output string, err error) {
 	f.BoolP("tty", "t", false, "")
 	f.Bool("ignore-not-found", false, "")
 	selector := f.StringP("selector", "l", "", "")
+	cascade := f.String("cascade", "", "")
 	force := f.Bool("force", false, "")
 	wait := f.Bool("wait", true, "")
 	grace := f.Int64("grace-period", 0, "")
@@ -75,6 +77,8 @@ func (s *site) runCommand(command []string) (output string, err error) {
 	switch operation := strings.Join(args[:3], " "); {
 	case operation == "helm uninstall "+siteName:
 		s.uninstall()
+	case operation == "kubectl delete statefulset" && *cascade == "orphan":
+		s.remove(&appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Name: args[3]}})
 	case operation == "kubectl rollout status":
 		s.awaitRollout()
 	case args[1] == "exec":

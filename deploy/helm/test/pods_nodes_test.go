@@ -51,8 +51,11 @@ func (p *pod) forceDelete() {
 	p.forced.Store(true)
 }
 
-// deleteWithin deletes the pod with a shorter grace period.
+// deleteWithin deletes the pod with a shorter grace period. A kubelet keeps the period of an earlier
+// deletion.
 func (p *pod) deleteWithin(grace time.Duration) {
+	if p.ctx.Err() == nil {
+		time.AfterFunc(grace, p.kill)
+	}
 	p.delete()
-	time.AfterFunc(grace, p.kill)
 }

@@ -109,8 +109,8 @@ func (r *restoration) requireListed(file string, cells ...string) {
 }
 
 // stopOldCluster is step 3.
-func (r *restoration) stopOldCluster() error {
-	return r.runDocumented(backupGuide, "helm -n coordd uninstall", nil)
+func (s *site) stopOldCluster() error {
+	return s.runDocumented(backupGuide, "helm -n coordd uninstall", nil)
 }
 
 func (r *restoration) uninstallRelease() {
@@ -288,10 +288,11 @@ func TestPodsRestoreWaitsForOldMembers(t *testing.T) {
 		return c.Do(t.Context(), "old", func(context.Context, *client.Lock) error { return nil })
 	})
 
-	// An impatient operator removes the finalizers of the claims.
+	// An impatient operator removes the finalizers of the claims, and uninstalls the release.
 	for _, i := range []int{1, 2} {
 		r.remove(get[*corev1.PersistentVolumeClaim](r.cluster, claimName(i)))
 	}
+	r.uninstall()
 	r.rejects(restoreValues(r.file, 0), "the pod coordd-1 of the old cluster exists")
 
 	r.values["preflight"] = false

@@ -116,8 +116,8 @@ func TestPodsReplaceVolumeWhileOldMemberRuns(t *testing.T) {
 	h.requireHeld()
 }
 
-// The binary of a release does not complete the names itself.
-func TestPodsInstallReleasedImageWithWildcardDomain(t *testing.T) {
+// The binary of 0.5.0 neither completes the names itself nor notices that all members are stopping.
+func TestPodsInstallAndStopReleasedImage(t *testing.T) {
 	release := released.Since("0.5.0")[0]
 	if !isolateWithReleasedImage(t, release) {
 		return
@@ -126,6 +126,8 @@ func TestPodsInstallReleasedImageWithWildcardDomain(t *testing.T) {
 	s.deploy(imageTag(release.Version))
 	_, err := s.helmTest()
 	testenv.Must(t, err)
+	s.takeDown(2)
+	testenv.Must(t, s.stopOldCluster())
 }
 
 // newGuideSite is newSite with the guide's users.

@@ -100,7 +100,7 @@ The newest restore Job as JSON, or {} if none is known:
 {{- define "coordd.checkNoOldPod" -}}
 {{- range $i := until 9 -}}
   {{- with lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" (include "coordd.name" $) $i) -}}
-    {{- fail (printf "cannot restore: the pod %s of the old cluster exists, so its member may still grant locks; retry when the pod is gone, and if it stays Terminating, power off its node before you force the deletion (see docs/kubernetes-backup.md)" .metadata.name) -}}
+    {{- fail (printf "cannot restore: the pod %s of the old cluster exists, so its member may still grant locks; retry when the pod is gone, and force its deletion only if its node is powered off (see docs/kubernetes-backup.md)" .metadata.name) -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
