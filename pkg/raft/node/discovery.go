@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coordd/coordd/internal/base/dns"
 	"github.com/coordd/coordd/internal/base/loglimit"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
@@ -108,7 +109,7 @@ func (l *loop) setObservedAddress(id raft.MemberID, address string) {
 		next = maps.Clone(*s)
 	}
 	delete(next, id)
-	if m.Address != address {
+	if dns.Absolute(m.Address) != dns.Absolute(address) {
 		next[id] = address
 		l.n.cfg.Logger.Info("member address differs from the configuration; trying both",
 			"peer", nameOf(&m), "address", address, "record", m.Address)
