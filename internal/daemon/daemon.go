@@ -377,6 +377,7 @@ func (d *Daemon) startService() error {
 		ElectionTimeoutMax: d.cfg.ElectionTimeoutMax,
 		Version:            Version,
 		CheckPeerAddress:   d.checkPeerAddress,
+		HasIncoming:        func(id raft.MemberID) bool { return d.peers.Stats()[id].Incoming },
 		Members:            d.node,
 		MemberID:           func(name string) raft.MemberID { return config.MemberID(d.cfg.Cluster, name) },
 		SaveSnapshot:       d.saveSnapshot,

@@ -99,6 +99,8 @@ type Config struct {
 	MemberID func(name string) raft.MemberID
 	// CheckPeerAddress, if set, returns an error that would hide a member running at address.
 	CheckPeerAddress func(ctx context.Context, address string) error
+	// HasIncoming, if set, reports whether a member has connected to this node.
+	HasIncoming func(id raft.MemberID) bool
 	// BackupStored, if set, is called on each member when a client confirms a stored backup.
 	BackupStored func()
 	// SaveSnapshot writes a complete, current snapshot file on the leader and returns the index of

@@ -341,7 +341,8 @@ func runMemberReplace(
 			return runMemberPromote(ctx, r, c, &coorddv1.MemberRequest{Name: m.Name, Wait: m.Wait})
 		}
 		switch running, err := s.probeMember(ctx, &old); {
-		case running && replaced:
+		// A new node can join before its name resolves to its new address.
+		case replaced && (running || s.cfg.HasIncoming != nil && s.cfg.HasIncoming(old.ID)):
 			return runMemberPromote(ctx, r, c, &coorddv1.MemberRequest{Name: m.Name, Wait: m.Wait})
 		case running:
 			e := handler.Errorf(coorddv1.CodeMemberExists,

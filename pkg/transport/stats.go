@@ -17,6 +17,9 @@ type PeerStats struct {
 	// MessagesConnected is true while the on-demand connection for requests and notifications is
 	// open.
 	MessagesConnected bool
+	// Incoming is true while the peer's own control connection to this node is open. Transports
+	// without connections leave it false.
+	Incoming bool
 	// Secure is true while the control connection uses TLS.
 	Secure bool
 	// RoundTrip is the latest measured round-trip time, or 0 before the first measurement.

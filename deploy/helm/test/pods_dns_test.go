@@ -114,3 +114,9 @@ func (k *cluster) freezeDNS() {
 		k.frozenHosts[p.Status.PodIP] = k.hosts
 	}
 }
+
+func (k *cluster) thawDNS() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.frozenHosts = nil
+}

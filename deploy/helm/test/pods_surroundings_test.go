@@ -116,6 +116,31 @@ func TestPodsReplaceVolumeWhileOldMemberRuns(t *testing.T) {
 	h.requireHeld()
 }
 
+// The new pod of an interrupted replacement joins on its own, while the members' name server still
+// returns the old address.
+func TestPodsRepeatReplacementBeforeNameResolves(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
+	s := newSite(t)
+	s.deploy(nil)
+	s.deploy(map[string]any{"bootstrap": map[string]any{"joinOnly": true}})
+	s.freezeDNS()
+	repair := s.takeDown(1)
+	s.loseVolumes(1)
+	replace := []string{"member", "replace", podName(1), "--timeout=5s"}
+	s.kubectlExec(0, replace...)
+	repair()
+	s.awaitLog(1, "peer connected") // with joinOnly, a node has peers only after its admission
+	s.kubectlExec(0, replace...)
+	s.thawDNS()
+	s.awaitRollout()
+	s.awaitVoters(3)
+	if log := s.pod(podName(1)).log(); strings.Contains(log, "member address differs") {
+		t.Errorf("the new pod logged:\n%s\nwant no difference between --join and the stored addresses", log)
+	}
+}
+
 // The binary of 0.5.0 neither completes the names itself nor notices that all members are stopping.
 func TestPodsInstallAndStopReleasedImage(t *testing.T) {
 	release := released.Since("0.5.0")[0]

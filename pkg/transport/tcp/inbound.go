@@ -264,10 +264,14 @@ func (t *Transport) reportConnection(in *inbound) {
 	}
 	t.reporting.Lock()
 	defer t.reporting.Unlock()
+	h.SetConnected(in.caller.Member, t.hasIncoming(in.caller.Member))
+}
+
+// hasIncoming reports whether a peer's control connection is registered.
+func (t *Transport) hasIncoming(id raft.MemberID) bool {
 	t.mu.Lock()
-	connected := t.inbound[inboundKey{in.caller.Member, in.class}] != nil
-	t.mu.Unlock()
-	h.SetConnected(in.caller.Member, connected)
+	defer t.mu.Unlock()
+	return t.inbound[inboundKey{id, transport.Control}] != nil
 }
 
 // read handles incoming frames until the connection closes.

@@ -217,7 +217,9 @@ func (t *Transport) Stats() map[raft.MemberID]transport.PeerStats {
 	routes := *t.routes.Load()
 	out := make(map[raft.MemberID]transport.PeerStats, len(routes))
 	for id, r := range routes {
-		out[id] = r.stats()
+		stats := r.stats()
+		stats.Incoming = t.hasIncoming(id)
+		out[id] = stats
 	}
 	return out
 }
