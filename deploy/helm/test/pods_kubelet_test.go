@@ -188,6 +188,7 @@ func (p *pod) runContainer(c corev1.Container) bool {
 			return false
 		}
 	}
+	p.refreshVolumes() // a crashing container can exit before the first period ends
 	cmd := config.command()
 	if c.Stdin {
 		_, err := cmd.StdinPipe() // stays open until the process exits
@@ -212,11 +213,7 @@ func (p *pod) runContainer(c corev1.Container) bool {
 			return process.ExitCode() == 0
 		case <-ctx.Done():
 		case <-time.After(syncPeriod):
-			for _, v := range p.Spec.Volumes {
-				if v.PersistentVolumeClaim == nil && v.EmptyDir == nil {
-					_ = p.project(v) // the old files stay if the Secret is gone
-				}
-			}
+			p.refreshVolumes()
 		}
 	}
 	p.awaitNode()

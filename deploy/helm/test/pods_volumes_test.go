@@ -97,6 +97,15 @@ func (p *pod) mountVolumes() error {
 	return nil
 }
 
+// refreshVolumes publishes changed Secrets and ConfigMaps.
+func (p *pod) refreshVolumes() {
+	for _, v := range p.Spec.Volumes {
+		if v.PersistentVolumeClaim == nil && v.EmptyDir == nil {
+			_ = p.project(v) // the old files stay if the Secret is gone
+		}
+	}
+}
+
 // applyFSGroup gives the pod's fsGroup write access to everything in a volume.
 func (p *pod) applyFSGroup(dir string) error {
 	sc := value(p.Spec.SecurityContext)
