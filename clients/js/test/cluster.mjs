@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import http from 'node:http'
 import https from 'node:https'
 import net from 'node:net'
@@ -25,6 +25,23 @@ export const plain =
   process.env.COORDD_TEST_PROFILE === 'plain' && 'the plain profile has no TLS and no users'
 
 export const sleep = ms => new Promise(resolve => setTimeout(resolve, ms))
+
+/** Sends SIGSTOP, and waits for its effect: until then, a node still responds. */
+export async function suspend(...pids) {
+  for (const pid of pids) process.kill(pid, 'SIGSTOP')
+  const stopped = thread => {
+    try {
+      return readFileSync(`${thread}/stat`, 'utf8').includes(') T ')
+    } catch (err) {
+      if (err.code === 'ENOENT' || err.code === 'ESRCH') return true // the thread has exited
+      throw err
+    }
+  }
+  // Only Linux shows the state of each thread.
+  const dirs = pids.map(pid => `/proc/${pid}/task`).filter(existsSync)
+  await until(`the processes ${pids} have stopped`,
+    () => dirs.every(dir => readdirSync(dir).every(id => stopped(`${dir}/${id}`))))
+}
 
 const cleanups = new WeakMap()
 
@@ -237,8 +254,8 @@ export async function cluster(t, size = 3, ...serveFlags) {
     /** Stops all nodes while `during` runs. */
     async pause(during) {
       const all = await pids()
-      for (const pid of all) process.kill(pid, 'SIGSTOP')
       try {
+        await suspend(...all)
         await during()
       } finally {
         for (const pid of all) process.kill(pid, 'SIGCONT')

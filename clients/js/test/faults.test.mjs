@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { cluster, directory, outputOf, program, queued, until } from './cluster.mjs'
+import { cluster, directory, outputOf, program, queued, suspend, until } from './cluster.mjs'
 
 test('faults', { timeout: 300_000 }, async t => {
   const nodes = await cluster(t)
@@ -25,7 +25,7 @@ test('faults', { timeout: 300_000 }, async t => {
       }, 1)`, file)
     await until('the holder writes',
       () => lines().length > 10 || stopped.exitCode !== null && assert.fail(stopped.output))
-    stopped.kill('SIGSTOP')
+    await suspend(stopped.pid)
     const lock = await c.lock('file', { wait: 30 })
     const resumed = process.hrtime.bigint() // all processes share this clock
     stopped.kill('SIGCONT')
@@ -46,7 +46,7 @@ test('faults', { timeout: 300_000 }, async t => {
       lock.check()
       console.log(String(lock.fence))`)
     await queued(c, 'queue')
-    stopped.kill('SIGSTOP')
+    await suspend(stopped.pid)
     await first.release()
     const second = await c.lock('queue', { wait: 30 })
     assert.equal(second.fence, first.fence + 2n)

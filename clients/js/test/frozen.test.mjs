@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import net from 'node:net'
 import { test } from 'node:test'
-import { cluster, defer, emptyProfile, queued, sleep, until } from './cluster.mjs'
+import { cluster, defer, emptyProfile, queued, sleep, suspend, until } from './cluster.mjs'
 import { grant, listen, released, scriptedNode } from './servers.mjs'
 
 const profile = emptyProfile()
@@ -160,7 +160,7 @@ test('a waiter and an observer leave a stopped node', { timeout: 300_000 }, asyn
   await queued(c, 'x')
   const second = c.election('x').campaign('c')
   await queued(c, 'x', 2)
-  process.kill(Number(node.pid), 'SIGSTOP')
+  await suspend(Number(node.pid))
   defer(t, () => process.kill(Number(node.pid), 'SIGCONT'))
   await held.resign()
   assert.equal((await leaders.next()).value.text, 'b')

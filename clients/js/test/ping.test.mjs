@@ -1,19 +1,12 @@
 // ping: each kind of user, and each reason for which a client is not ready.
 
 import assert from 'node:assert/strict'
-import { appendFileSync, existsSync, readdirSync, readFileSync } from 'node:fs'
+import { appendFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { Denied, NoLeader } from '../coordd.mjs'
-import { cluster, plain, until } from './cluster.mjs'
+import { cluster, plain, suspend, until } from './cluster.mjs'
 import { recordingProxy, times } from './proxy.mjs'
 import { rejection, scriptedNode } from './servers.mjs'
-
-/** Reports whether every thread of a process has stopped. Only Linux shows that. */
-function isStopped(pid) {
-  const tasks = `/proc/${pid}/task`
-  return !existsSync(tasks) ||
-    readdirSync(tasks).every(id => readFileSync(`${tasks}/${id}/stat`, 'utf8').includes(') T '))
-}
 
 test('ping', { timeout: 180_000 }, async t => {
   const nodes = await cluster(t, 3, '--client-rate=0.01', '--namespace-rate=0.01')
@@ -118,10 +111,8 @@ test('ping', { timeout: 180_000 }, async t => {
       clients.push(...nodes.addresses.map(address => nodes.client(t, address, login)))
     }
     await Promise.all(clients.map(each => each.ping({ timeout: 60 })))
-    for (const { pid } of followers) process.kill(Number(pid), 'SIGSTOP')
     try {
-      // Until its signal takes effect, a follower still confirms the leader.
-      await until('the followers have stopped', () => followers.every(({ pid }) => isStopped(pid)))
+      await suspend(...followers.map(({ pid }) => Number(pid)))
       await Promise.all(clients.map(each => assert.rejects(each.ping({ timeout: 1 }), NoLeader)))
     } finally {
       for (const { pid } of followers) process.kill(Number(pid), 'SIGCONT')

@@ -5,7 +5,9 @@ import { getEventListeners } from 'node:events'
 import { appendFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { Denied, Locked, NoLeader, WaitTimeout } from '../coordd.mjs'
-import { cluster, defer, outputOf, plain, program, queued, sleep, until } from './cluster.mjs'
+import {
+  cluster, defer, outputOf, plain, program, queued, sleep, suspend, until,
+} from './cluster.mjs'
 import { countConnections, recordingProxy, times } from './proxy.mjs'
 
 const maxConnections = 32
@@ -196,7 +198,7 @@ test('shared requests', { timeout: 600_000 }, async t => {
       const c = connect(undefined, { ttl: 3 })
       await Promise.all(Array.from({ length: 20 }, () => c.withLock('stopped', () => {})))`)
     await queued(rival, 'stopped', 20)
-    stopped.kill('SIGSTOP')
+    await suspend(stopped.pid)
     await queued(rival, 'stopped', 0)
     await held.release()
     stopped.kill('SIGCONT')

@@ -51,6 +51,22 @@ def until(what, probe, limit=TIMEOUT):
         time.sleep(0.02)
 
 
+def suspend(*pids):
+    """Sends SIGSTOP, and waits for its effect: until then, a node still responds."""
+    for pid in pids:
+        os.kill(pid, signal.SIGSTOP)
+
+    def stopped(thread):
+        try:
+            return ") T " in (thread / "stat").read_text()
+        except (FileNotFoundError, ProcessLookupError):  # the thread has exited
+            return True
+
+    proc = pathlib.Path("/proc")  # only Linux shows the state of each thread
+    until(f"the processes {pids} have stopped",
+          lambda: all(stopped(thread) for pid in pids for thread in proc.glob(f"{pid}/task/*")))
+
+
 def end(process):
     if process.poll() is None:
         process.send_signal(signal.SIGCONT)
@@ -159,8 +175,7 @@ class Cluster:
     def stop(self):
         """Pauses all nodes, and returns a function that resumes them."""
         pids = self.pids()
-        for pid in pids:
-            os.kill(pid, signal.SIGSTOP)
+        suspend(*pids)
 
         def resume():
             while pids:

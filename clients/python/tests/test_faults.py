@@ -7,7 +7,7 @@ import socket
 import threading
 import urllib.parse
 
-from cluster import TIMEOUT, ClusterTest, coordd, until
+from cluster import TIMEOUT, ClusterTest, coordd, suspend, until
 from faults import Proxy, Request, background, drop_response, rejection
 
 
@@ -56,7 +56,10 @@ class NodeTest(ClusterTest):
                 waiter = background(c.lock, self.name)
                 self.await_waiters(1)
                 self.assertFalse(held.lost.wait(2.5))  # longer than the waiter's timeout
-                os.kill(int(node["pid"]), how)
+                if how == signal.SIGSTOP:
+                    suspend(int(node["pid"]))
+                else:
+                    os.kill(int(node["pid"]), how)
                 try:
                     held.release()
                     waiter.result(TIMEOUT).release()

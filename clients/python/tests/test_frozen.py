@@ -9,7 +9,7 @@ import threading
 import time
 from unittest import mock
 
-from cluster import TIMEOUT, ClusterTest, coordd, until
+from cluster import TIMEOUT, ClusterTest, coordd, suspend, until
 from faults import Proxy, background
 
 NEVER = 3000
@@ -102,7 +102,7 @@ class FrozenTest(ClusterTest):
         election = self.patient(node["http_url"], *others).election(self.name)
         with contextlib.closing(election.observe()) as leaders:
             self.assertIsNone(next(leaders))
-            os.kill(int(node["pid"]), signal.SIGSTOP)
+            suspend(int(node["pid"]))
             self.addCleanup(os.kill, int(node["pid"]), signal.SIGCONT)
             with self.connect(others).election(self.name).campaign("a"):
                 self.assertEqual(background(next, leaders).result(TIMEOUT).text, "a")

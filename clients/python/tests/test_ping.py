@@ -11,7 +11,7 @@ import time
 import urllib.request
 from unittest import mock
 
-from cluster import BINARY, TIMEOUT, ClusterTest, coordd, end, until
+from cluster import BINARY, TIMEOUT, ClusterTest, coordd, end, suspend, until
 from faults import background
 from scripted import (FORBIDDEN, FOREIGN, NO_LEADER, WRONG_LOGIN, ScriptedNode, ScriptedTest,
                       failure)
@@ -27,8 +27,7 @@ class ClusterPingTest(ClusterTest):
         leader = until("there is a leader", lambda: self.cluster.nodes("leader"))[0]
         followers = set(pids) - {int(leader["pid"])}
         try:
-            for pid in followers:
-                os.kill(pid, signal.SIGSTOP)
+            suspend(*followers)
             for address in self.cluster.addresses:
                 c = self.connect(address)
                 for c._pinger._renews in (False, True):
