@@ -37,6 +37,8 @@ var workloads = map[string]struct {
 	"python":          {kindRate, hasSessions},
 	"asyncio":         {kindRate, hasSessions},
 	"js":              {kindRate, hasSessions},
+	"java":            {kindRate, hasJava},
+	"java-handoff":    {kindRate, hasJava},
 	"get":             {kindRate, 0},
 	"put":             {kindRate, 0},
 	"id":              {kindRate, 0},

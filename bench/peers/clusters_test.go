@@ -15,8 +15,14 @@ import (
 	"time"
 )
 
-// freePortOffset returns an offset at which the ports of coordd, etcd and floor are free.
+// freePortOffset returns an offset at which the ports of coordd, etcd, ZooKeeper and floor are free.
 func freePortOffset(t *testing.T) int {
+	t.Helper()
+	return freePortOffsets(t, 1)
+}
+
+// freePortOffsets returns the first offset of several consecutive slots with free ports.
+func freePortOffsets(t *testing.T, slots int) int {
 	t.Helper()
 	free := func(from, to int) bool {
 		for port := from; port <= to; port++ {
@@ -28,8 +34,14 @@ func freePortOffset(t *testing.T) int {
 		}
 		return true
 	}
+	consecutive := 0
 	for offset := maxPortOffset; offset >= 0; offset -= portsPerSlot {
-		if free(22379+offset, 22401+offset) && free(coorddNATSPort+offset, 26272+offset) {
+		consecutive++
+		zkFree := free(zkClientPort+offset, zkElectionPort+2+offset)
+		if !zkFree || !free(22379+offset, 22401+offset) || !free(coorddNATSPort+offset, 26272+offset) {
+			consecutive = 0
+		}
+		if consecutive == slots {
 			return offset
 		}
 	}
@@ -158,7 +170,7 @@ func testScriptsReportViolations(t *testing.T) {
 			t.Fatalf("starting the %s script: %v", language, err)
 		}
 		defer s.stop()
-		if r, err := s.run("", 0); err != nil || r.Violations != 2 {
+		if r, err := s.run(scriptRun{}); err != nil || r.Violations != 2 {
 			t.Errorf("three %s grants with one fencing token gave %+v and the error %v, want 2 violations", language, r, err)
 		}
 	}

@@ -28,6 +28,8 @@ type options struct {
 	Other                  float64
 	Retries, Losses        int
 	StartAtLeader          bool
+	JIT                    time.Duration
+	Profile                string
 }
 
 // plan is a validated command line.
@@ -40,6 +42,7 @@ type plan struct {
 	cellTimeout  time.Duration
 	dir, out     string
 	portOffset   int
+	keep         bool
 }
 
 func parseFlags(args []string, usage io.Writer) (*plan, error) {
@@ -55,6 +58,10 @@ func parseFlags(args []string, usage io.Writer) (*plan, error) {
 	fs.IntVar(&p.runs, "runs", 3, "rounds over all systems (interleaved)")
 	fs.DurationVar(&p.Duration, "dur", 4*time.Second, "length of one measurement")
 	fs.DurationVar(&p.Warm, "warm", 3*time.Second, "warm-up time before each measurement and each leader loss")
+	fs.DurationVar(&p.JIT, "jit", 30*time.Second, "warm-up time of each new Java client and its cluster")
+	fs.BoolVar(&p.keep, "keep", false,
+		"keep each system's cluster for all rounds, and let the systems take turns after each cell")
+	fs.StringVar(&p.Profile, "profile", "", "directory for CPU profiles of the client and the leader in each Java cell")
 	fs.BoolVar(&p.StartAtLeader, "start-at-leader", false,
 		"connect coordd's busy Go clients to the leader at once, so that a short warm-up suffices")
 	fs.IntVar(&p.Losses, "losses", 1, "leader losses per round in a sigterm, sigkill or sigstop cell")
@@ -75,7 +82,7 @@ func parseFlags(args []string, usage io.Writer) (*plan, error) {
 	fs.DurationVar(&p.cellTimeout, "cell-timeout", 0,
 		"fail a cell that takes longer, and continue with the next one (0 for no limit)")
 	fs.StringVar(&p.dir, "dir", filepath.Join(os.TempDir(), "peerbench"), "directory for the clusters' temporary data")
-	fs.IntVar(&p.portOffset, "port-offset", 0, "number to add to the ports of coordd, etcd and floor")
+	fs.IntVar(&p.portOffset, "port-offset", 0, "number to add to the ports of coordd, etcd, ZooKeeper and floor")
 	fs.StringVar(&p.out, "out", "", "JSON report, updated after each cluster")
 	if err := fs.Parse(args); err != nil {
 		return nil, err
@@ -88,7 +95,7 @@ func parseFlags(args []string, usage io.Writer) (*plan, error) {
 	fs.VisitAll(func(f *flag.Flag) {
 		value := f.Value.String()
 		switch f.Name {
-		case "systems", "cells", "dir", "out":
+		case "systems", "cells", "dir", "out", "profile":
 		case "dur", "load", "hold", "losses", "attempt-timeout":
 			if value == "0" || value == "0s" || value[0] == '-' {
 				errs = append(errs, fmt.Errorf("invalid -%s %s: must be positive", f.Name, value))
@@ -130,7 +137,18 @@ func parseFlags(args []string, usage io.Writer) (*plan, error) {
 		}
 		p.cells = append(p.cells, c)
 	}
+	if p.keep {
+		allRates := !slices.ContainsFunc(p.cells, func(c cell) bool { return c.kind() != kindRate })
+		if !allRates || len(groupCells(p.cells)) > 1 || len(p.systems) > portSlots {
+			errs = append(errs, fmt.Errorf("-keep needs throughput cells with equal conditions, "+
+				"and at most %d systems", portSlots))
+		}
+	}
 	var err error
+	if p.Profile != "" {
+		p.Profile, err = filepath.Abs(p.Profile)
+		errs = append(errs, err)
+	}
 	p.dir, err = filepath.Abs(p.dir)
 	return p, errors.Join(append(errs, err)...)
 }
@@ -156,6 +174,14 @@ func (p *plan) jobs() []job {
 	for round := 1; round <= p.runs; round++ {
 		for _, group := range groupCells(p.cells) {
 			add(round, group, p.options, 0)
+		}
+	}
+	if p.keep {
+		jobs = slices.DeleteFunc(jobs, func(j job) bool { return j.Round > 1 })
+		for i, j := range jobs {
+			jobs[i].Rounds = p.runs
+			jobs[i].CellsPerRound = len(j.Cells)
+			jobs[i].Cells = slices.Repeat(j.Cells, p.runs)
 		}
 	}
 	if p.soak > 0 {

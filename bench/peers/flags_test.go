@@ -36,6 +36,8 @@ func TestFlagsRejectInvalidValues(t *testing.T) {
 		"-runs -1":                          "must not be negative",
 		"-soak 10s":                         "at least 1m",
 		"-port-offset 5000":                 "at most 4500",
+		"-keep -cells lock/1,sigkill/16":    "-keep needs throughput cells",
+		"-systems etcd -cells java/1":       "applies to none",
 		"lock/1":                            "unexpected argument",
 	} {
 		if _, err := parseFlags(strings.Fields(args), io.Discard); err == nil || !strings.Contains(err.Error(), want) {

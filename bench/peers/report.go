@@ -34,6 +34,7 @@ type Result struct {
 	FlushSec      float64
 	DelayedOp     float64 // delayed durable writes per op, all nodes
 	RSSMaxKiB     int64   // largest node
+	ScriptKiB     int64   `json:",omitempty"` // resident memory of the Python, JavaScript or Java process
 
 	SamplesMs  []float64 `json:",omitempty"` // each client's longest wait, or each command's duration
 	Losses     int       `json:",omitempty"`
@@ -252,6 +253,7 @@ var tables = [...][]column{
 		median("flushes/op", "%.2f", func(r Result) float64 { return r.FlushOp }),
 		optional("delayed writes/op", "%.2f", func(r Result) float64 { return r.DelayedOp }),
 		median("max RSS MiB", "%.0f", func(r Result) float64 { return mib(r.RSSMaxKiB) }),
+		optional("client RSS MiB", "%.0f", func(r Result) float64 { return mib(r.ScriptKiB) }),
 		total("errors", func(r Result) int64 { return r.Errs }),
 	},
 	kindLoss: {
@@ -321,6 +323,10 @@ func (rep *report) ratio(c cell, system string, systems []string) string {
 	}
 	for _, first := range systems {
 		if baseRate := rate(base, first); baseRate > 0 {
+			if c.isJava() {
+				v := rep.roundRatios(c, system, first)
+				return fmt.Sprintf("%.2f (%.2f-%.2f) x %s", quantile(v, .5), quantile(v, 0), quantile(v, 1), first)
+			}
 			if base != c {
 				first = "its own " + base.String()
 			}
@@ -328,6 +334,20 @@ func (rep *report) ratio(c cell, system string, systems []string) string {
 		}
 	}
 	return "-"
+}
+
+// roundRatios returns the ratios of two systems' rates in each round, in ascending order.
+func (rep *report) roundRatios(c cell, system, base string) []float64 {
+	baseRates := map[int]float64{}
+	for _, r := range rep.rounds(c, base) {
+		baseRates[r.Run] = r.PerSec
+	}
+	return figure(func(r Result) float64 {
+		if baseRates[r.Run] == 0 {
+			return 0
+		}
+		return r.PerSec / baseRates[r.Run]
+	}).measured(rep.rounds(c, system))
 }
 
 // summary prints one Markdown table for each kind of workload.

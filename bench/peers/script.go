@@ -26,11 +26,12 @@ var scriptCommands = map[string][]string{
 
 // scriptTarget is a System that the scripts can use.
 type scriptTarget interface {
-	observable
 	secure() bool
 	caFile() string
-	// protocol returns "coordd" or "etcd".
+	// protocol returns "coordd", "etcd" or "zookeeper".
 	protocol() string
+	// scriptAddress returns a node's address in the form that the scripts' clients accept.
+	scriptAddress(node int) string
 }
 
 // A script reads and writes lines of JSON. The first input is a scriptSetup. The script responds to
@@ -55,11 +56,14 @@ type (
 	scriptRun struct {
 		Prefix  string  `json:"prefix"` // of the locks' names
 		Seconds float64 `json:"seconds"`
+		// Locks has the lock of each Java thread. One JVM runs several cells, so it takes only the
+		// addresses from the setup's one caller.
+		Locks []string `json:"locks,omitempty"`
 	}
 	scriptResult struct {
 		Latencies  []float64 // seconds for each acquire and release
 		Errors     []string
-		Violations int64 // fencing tokens that did not increase
+		Violations int64 // fencing tokens that did not increase, and overlapping holds in Java
 
 		received time.Time
 	}
@@ -72,7 +76,7 @@ func (r scriptResult) err() error {
 	return nil
 }
 
-// script is a running Python or JavaScript process.
+// script is a running Python, JavaScript or Java process.
 type script struct {
 	language string
 	cmd      *exec.Cmd
@@ -85,7 +89,7 @@ type script struct {
 func (w *worker) newCaller(lock string, first int) caller {
 	c := caller{Lock: lock}
 	for i := range 3 {
-		c.Addresses = append(c.Addresses, w.sys.(scriptTarget).httpURL((first+i)%3))
+		c.Addresses = append(c.Addresses, w.sys.(scriptTarget).scriptAddress((first+i)%3))
 	}
 	return c
 }
@@ -94,6 +98,22 @@ func (w *worker) newCaller(lock string, first int) caller {
 func (w *worker) newPrefix() string {
 	w.epoch++
 	return fmt.Sprintf("s%d-", w.epoch)
+}
+
+// scriptCommand returns the command line of a language's script.
+func scriptCommand(language string) ([]string, error) {
+	if language == "java" {
+		if !fileExists(jarDir()) {
+			return nil, fmt.Errorf("%s does not exist: run java.sh build", jarDir())
+		}
+		return javaCommand("256m", filepath.Join(jarDir(), "*"), "io.github.coordd.bench.Worker"), nil
+	}
+	command := scriptCommands[language]
+	path := filepath.Join(binDir(), "scripts", command[1])
+	if !fileExists(path) {
+		return nil, fmt.Errorf("%s does not exist: run build.sh, with release 0.3.0 or later", path)
+	}
+	return append([]string{command[0], path}, command[2:]...), nil
 }
 
 // startScript starts a script, which the caller must stop. The attempt timeout applies to etcd.
@@ -105,12 +125,11 @@ func (w *worker) startScript(language string, callers []caller, attempt time.Dur
 		setup.Password = new(password)
 		setup.CA = new(target.caFile())
 	}
-	command := scriptCommands[language]
-	path := filepath.Join(binDir(), "scripts", command[1])
-	if !fileExists(path) {
-		return nil, fmt.Errorf("%s does not exist: run build.sh, with release 0.3.0 or later", path)
+	command, err := scriptCommand(language)
+	if err != nil {
+		return nil, err
 	}
-	cmd := exec.Command(command[0], append([]string{path}, command[2:]...)...)
+	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	input, err := cmd.StdinPipe()
@@ -146,8 +165,8 @@ func (s *script) read(output io.Reader) {
 }
 
 // begin starts a run. The next call of wait returns its result.
-func (s *script) begin(prefix string, length time.Duration) error {
-	if err := s.input.Encode(scriptRun{Prefix: prefix, Seconds: length.Seconds()}); err != nil {
+func (s *script) begin(run scriptRun) error {
+	if err := s.input.Encode(run); err != nil {
 		return fmt.Errorf("failed to start a run of the %s script: %w", s.language, err)
 	}
 	return nil
@@ -165,16 +184,16 @@ func (s *script) wait(limit time.Duration) (scriptResult, error) {
 	}
 }
 
-func (s *script) run(prefix string, length time.Duration) (scriptResult, error) {
-	if err := s.begin(prefix, length); err != nil {
+func (s *script) run(run scriptRun) (scriptResult, error) {
+	if err := s.begin(run); err != nil {
 		return scriptResult{}, err
 	}
-	return s.wait(length + scriptLimit)
+	return s.wait(time.Duration(run.Seconds*float64(time.Second)) + scriptLimit)
 }
 
 // warmUp opens the callers' connections, and lets the interpreter compile the client.
-func (s *script) warmUp(prefix string, length time.Duration) error {
-	r, err := s.run("warm-"+prefix, length)
+func (s *script) warmUp(run scriptRun) error {
+	r, err := s.run(run)
 	if err == nil {
 		err = r.err()
 	}
@@ -208,11 +227,16 @@ func (w *worker) measureScript(ctx context.Context, c cell, dur time.Duration) (
 	}
 	defer s.stop()
 	prefix := w.newPrefix()
-	if err := s.warmUp(prefix, w.Warm); err != nil {
+	if err := s.warmUp(scriptRun{Prefix: "warm-" + prefix, Seconds: w.Warm.Seconds()}); err != nil {
 		return Result{}, err
 	}
-	m := startMeter(ctx, w.sys, s.cmd.Process.Pid)
-	result, err := s.run(prefix, dur)
+	return s.measure(ctx, w.sys, scriptRun{Prefix: prefix, Seconds: dur.Seconds()})
+}
+
+// measure returns the rate and the cost of one run.
+func (s *script) measure(ctx context.Context, sys System, run scriptRun) (Result, error) {
+	m := startMeter(ctx, sys, s.cmd.Process.Pid)
+	result, err := s.run(run)
 	if err != nil {
 		return Result{}, err
 	}
@@ -221,6 +245,7 @@ func (w *worker) measureScript(ctx context.Context, c cell, dur time.Duration) (
 		latencies = append(latencies, time.Duration(seconds*float64(time.Second)))
 	}
 	r := m.stop(ctx, latencies)
+	r.ScriptKiB = rss(s.cmd.Process.Pid)
 	r.Errs = int64(len(result.Errors))
 	r.Violations = result.Violations
 	if err := result.err(); err != nil {

@@ -44,6 +44,8 @@ func (s *coorddSys) httpURL(n int) string { return s.url(s.addr(26250 + n)) }
 func (s *coorddSys) protocol() string     { return "coordd" }
 func (s *coorddSys) usersFile() string    { return filepath.Join(s.dir, "users.yaml") }
 
+func (s *coorddSys) scriptAddress(n int) string { return s.httpURL(n) }
+
 func passwordHash() ([]byte, error) {
 	return bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
 }
@@ -121,6 +123,9 @@ func (s *coorddSys) serve(n int, natsFlags ...string) error {
 	if s.secure() {
 		cert, key := s.keyPair(n)
 		args = append(args, "--node-tls-cert", cert, "--node-tls-key", key, "--node-tls-ca", s.caFile())
+	}
+	if s.profiled {
+		args = append(args, "--pprof")
 	}
 	return s.start(n, binPath("coordd"), slices.Concat(args, natsFlags, s.flags)...)
 }

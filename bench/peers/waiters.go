@@ -64,7 +64,7 @@ func (w *worker) measureDrain(ctx context.Context, c cell) (r Result, err error)
 	if err != nil {
 		return r, err
 	}
-	if err := s.begin(prefix, 0); err != nil {
+	if err := s.begin(scriptRun{Prefix: prefix}); err != nil {
 		return r, err
 	}
 	if err := waitQueued(ctx, b, lock, c.Count); err != nil {
@@ -136,14 +136,14 @@ func (w *worker) measureFrozen(ctx context.Context, c cell) (r Result, err error
 		defer scripts[f].stop()
 	}
 	for _, s := range scripts {
-		if err := s.warmUp(prefix, 0); err != nil {
+		if err := s.warmUp(scriptRun{Prefix: "warm-" + prefix}); err != nil {
 			return r, err
 		}
 	}
 	begin := func(queued bool) (err error) {
 		for f, s := range scripts {
 			if f.queued == queued {
-				err = errors.Join(err, s.begin(prefix, 0))
+				err = errors.Join(err, s.begin(scriptRun{Prefix: prefix}))
 			}
 		}
 		return err

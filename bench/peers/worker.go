@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,6 +29,9 @@ type job struct {
 	Soak       time.Duration
 	Dir        string
 	PortOffset int
+
+	// With -keep, Cells has the remaining cells of all rounds. Otherwise these two are zero.
+	Rounds, CellsPerRound int
 }
 
 // event is a worker's message to the main process.
@@ -40,6 +42,7 @@ type event struct {
 	Skipped   string
 	Failure   string
 	Resting   bool // the load has ended, so the next job may start
+	Paused    bool // the worker is idle until it reads another JSON value
 
 	StaysAtFollower bool // the Go client of an ordinary user did not move to the leader
 }
@@ -48,6 +51,16 @@ type event struct {
 var errUnsupported = errors.New("not supported by the client")
 
 func (j job) rests() bool { return j.Cells[0].kind() == kindMemory }
+
+func (j job) takesTurns() bool { return j.Rounds > 0 }
+
+// roundOf returns the round of the first of the job's remaining cells.
+func (j job) roundOf(remaining int) int {
+	if !j.takesTurns() {
+		return j.Round
+	}
+	return j.Rounds - (remaining-1)/j.CellsPerRound
+}
 
 // driver returns the worker's executable. build.sh puts another commit's driver and server in a
 // subdirectory named after the commit.
@@ -60,25 +73,31 @@ func (j job) driver() string {
 }
 
 // spawn runs the job in a worker process and passes each event to handle. It kills a worker that
-// is silent for the timeout, unless the timeout is zero.
+// is silent for the timeout, unless the timeout is zero. A paused worker continues when handle
+// returns.
 func (j job) spawn(timeout time.Duration, handle func(event)) error {
-	input, err := json.Marshal(j)
-	if err != nil {
-		return err
-	}
 	c := exec.Command(j.driver(), workerCommand)
 	if strings.Contains(j.System, "@") {
 		c.Env = append(os.Environ(), "PEERBENCH_BIN="+filepath.Dir(j.driver()))
 	}
-	c.Stdin = bytes.NewReader(input)
 	c.Stderr = os.Stderr
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	input, err := c.StdinPipe()
+	if err != nil {
+		return err
+	}
 	output, err := c.StdoutPipe()
 	if err != nil {
 		return err
 	}
 	if err := c.Start(); err != nil {
 		return err
+	}
+	// If the worker has exited, Wait reports the reason.
+	send := func(v any) { _ = json.NewEncoder(input).Encode(v) }
+	send(j)
+	if !j.takesTurns() {
+		input.Close()
 	}
 	if timeout == 0 {
 		timeout = math.MaxInt64
@@ -97,8 +116,12 @@ func (j job) spawn(timeout time.Duration, handle func(event)) error {
 			c.Wait()
 			return fmt.Errorf("invalid output from %s: %w; run build.sh again", j.driver(), err)
 		}
-		watchdog.Reset(timeout)
+		watchdog.Stop()
 		handle(e)
+		watchdog.Reset(timeout)
+		if e.Paused {
+			send(struct{}{})
+		}
 	}
 }
 
@@ -111,6 +134,9 @@ type worker struct {
 	down   int // the node that the last leader loss stopped, or -1
 
 	staysAtFollower bool // the Go client does not move to the leader
+
+	java     *script // nil before the first Java cell
+	javaNode int     // the node that the Java client uses
 }
 
 func runWorker(in io.Reader, out io.Writer) error {
@@ -132,6 +158,7 @@ func runWorker(in io.Reader, out io.Writer) error {
 		return fmt.Errorf("failed to start %s: %w", w.System, err)
 	}
 	defer w.sys.Stop()
+	defer w.stopJava()
 	w.send(event{StartSecs: time.Since(began).Seconds(), IdleKiB: largestRSS(w.sys)})
 	if err := waitHealthy(ctx, w.sys); err != nil {
 		return err
@@ -155,7 +182,14 @@ func runWorker(in io.Reader, out io.Writer) error {
 		}
 		return nil
 	}
-	for _, c := range w.Cells {
+	for i, c := range w.Cells {
+		if i > 0 && w.takesTurns() {
+			w.send(event{Paused: true})
+			if err := input.Decode(&struct{}{}); err != nil {
+				return fmt.Errorf("failed to wait for the next turn: %w", err)
+			}
+		}
+		w.Round = w.roundOf(len(w.Cells) - i)
 		r, err := w.measure(ctx, c)
 		w.report(c, r, err)
 		if err != nil && !errors.Is(err, errUnsupported) {

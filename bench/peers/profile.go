@@ -1,0 +1,71 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+)
+
+// profileJava measures a run while it records CPU profiles of the client and the leader.
+func (w *worker) profileJava(ctx context.Context, c cell, run scriptRun) (Result, error) {
+	if err := os.MkdirAll(w.Profile, 0o755); err != nil {
+		return Result{}, err
+	}
+	base := filepath.Join(w.Profile, fmt.Sprintf("%s-%s-%d-round%d-", w.System, c.Workload, c.Count, w.Round))
+	jvms := map[string]int{"client": w.java.cmd.Process.Pid}
+	goServer, isGo := w.sys.(*coorddSys)
+	if !isGo {
+		jvms["leader"] = w.sys.PIDs()[w.javaNode]
+	}
+	for _, pid := range jvms {
+		err := jcmd(pid, "JFR.start", "name=peerbench", "settings=profile", "jdk.ExecutionSample#period=2ms")
+		if err != nil {
+			return Result{}, err
+		}
+	}
+	saved := make(chan error, 1)
+	if isGo {
+		go func() { saved <- goServer.saveCPUProfile(w.javaNode, run.Seconds, base+"leader.pprof") }()
+	} else {
+		saved <- nil
+	}
+	r, err := w.java.measure(ctx, w.sys, run)
+	for role, pid := range jvms {
+		err = errors.Join(err, jcmd(pid, "JFR.stop", "name=peerbench", `filename="`+base+role+`.jfr"`))
+	}
+	return r, errors.Join(err, <-saved)
+}
+
+// jcmd sends a diagnostic command to a JVM.
+func jcmd(pid int, args ...string) error {
+	output, err := exec.Command(jdkTool("jcmd"), append([]string{strconv.Itoa(pid)}, args...)...).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("jcmd %s failed: %w: %s", args[0], err, output)
+	}
+	return nil
+}
+
+// saveCPUProfile writes a node's CPU profile of the next seconds to a file.
+func (s *coorddSys) saveCPUProfile(node int, seconds float64, path string) error {
+	url := fmt.Sprintf("%s/debug/pprof/profile?seconds=%.0f", s.httpURL(node), max(1, math.Floor(seconds)))
+	resp, err := s.http.Get(url)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("GET %s: %s", url, resp.Status)
+	}
+	profile, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, profile, 0o644)
+}
