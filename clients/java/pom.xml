@@ -20,6 +20,7 @@
 
   <modules>
     <module>client</module>
+    <module>spring-boot-starter</module>
   </modules>
 
   <properties>
