@@ -24,7 +24,7 @@ func newCertificateRun(t *testing.T, nodes int) (s *scenarioRun, rotate func(lif
 	s = &scenarioRun{
 		clientScenario: clientScenario{
 			actors: func(a *actor) bool { return a.form == lockForm && !ofKind(goClient, cliClient)(a) },
-			ttl:    2 * scenarioTTL, wait: time.Hour, timeout: 30 * time.Second,
+			ttl:    2 * scenarioTTL, wait: time.Hour, timeout: 30 * time.Second, java: true,
 		},
 		t:       t,
 		connect: map[string]string{"ca": profile.CA, "cert": cert, "key": key},
@@ -41,17 +41,22 @@ func newCertificateRun(t *testing.T, nodes int) (s *scenarioRun, rotate func(lif
 	return s, func(lifetime time.Duration) { ca.Issue(t, lifetime, name).Write(t, dir) }
 }
 
+// isDenied checks the error's code, and its class in the clients that have one for each code.
+func isDenied(s *scenarioRun, actors []*actor) {
+	s.run(actors, mentions("ended DENIED"), except(ofKind(javaClient), mentions("Denied")))
+}
+
 func TestClientsCertificateLogin(t *testing.T) {
 	t.Parallel()
 	s, rotate := newCertificateRun(t, 1)
 	s.run(s.startActors(), startCall, works, keepsLockFor(0), finishWork, endsWith("ok"), lockIsFree)
 
 	s.connect["namespace"] = testenv.Namespace
-	s.run(s.startActors(), startCall, endsWith("error"), mentions("Denied"))
+	s.run(s.startActors(), startCall, endsWith("error"), isDenied)
 
 	delete(s.connect, "namespace")
 	rotate(-time.Minute)
-	s.run(s.startActors(), startCall, endsWith("error"), mentions("Denied"), mentions("expired"))
+	s.run(s.startActors(), startCall, endsWith("error"), isDenied, mentions("expired"))
 }
 
 // A holder and a waiter of each client outlive three certificates and a leader.

@@ -27,7 +27,7 @@ func TestClientsElection(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
 	c.start(c.Members...)
-	e := runElection(c)
+	e := runElection(c, allClientKinds)
 
 	// The same check must detect a candidate that keeps leading after its pause.
 	faulty := e.addCandidate(goClient, faultyCandidate)
@@ -36,9 +36,9 @@ func TestClientsElection(t *testing.T) {
 }
 
 // runElection injects the faults and checks the history.
-func runElection(c *cluster) *mixedElection {
+func runElection(c *cluster, kinds []clientKind) *mixedElection {
 	e := &mixedElection{cluster: c, dir: c.t.TempDir(), terms: map[uint64]*leaderTerm{}}
-	for _, kind := range clientKinds {
+	for _, kind := range kinds {
 		e.addCandidate(kind, string(kind))
 	}
 	for i, p := range e.candidates {

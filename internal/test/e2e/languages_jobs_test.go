@@ -29,7 +29,7 @@ func TestClientsJobs(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
 	c.start(c.Members...)
-	j := runSharedJobs(c)
+	j := runSharedJobs(c, allClientKinds)
 	j.checkDerivedKey(jobOptions{Per: 24 * 60 * 60})
 	j.checkDerivedKey(jobOptions{Cron: "30 2 * * *", Timezone: "Asia/Kolkata"})
 	j.checkEditedSchedule(true)
@@ -38,6 +38,7 @@ func TestClientsJobs(t *testing.T) {
 // mixedJobs collects the events that testdata/clients/jobs.py describes.
 type mixedJobs struct {
 	*cluster
+	kinds     []clientKind
 	workers   [jobLocks][]*jobCaller
 	completed atomic.Int64 // number of completed keys
 
@@ -57,14 +58,14 @@ type jobResult struct {
 	kind                      clientKind
 	key                       string
 	started, succeeded, found uint64
-	ran                       bool
+	ran, skipped              bool
 	err                       string
 }
 
-func runSharedJobs(c *cluster) *mixedJobs {
-	j := &mixedJobs{cluster: c}
+func runSharedJobs(c *cluster, kinds []clientKind) *mixedJobs {
+	j := &mixedJobs{cluster: c, kinds: kinds}
 	for lock := range j.workers {
-		for _, kind := range clientKinds {
+		for _, kind := range j.kinds {
 			w := &jobCaller{kind: kind}
 			j.startWorker(w)
 			j.workers[lock] = append(j.workers[lock], w)
@@ -124,7 +125,7 @@ func (j *mixedJobs) compete(lock, round int) {
 		admitOthers()
 	case turn%5 == 1:
 		outcome = "fail"
-	case turn == 2+5*first && first%jobLocks == lock: // once for each client
+	case turn == 2+5*(first/jobLocks) && first%jobLocks == lock: // once for each client
 		outcome = "crash"
 	}
 	var calls sync.WaitGroup
@@ -147,7 +148,7 @@ func (j *mixedJobs) compete(lock, round int) {
 // succeeds.
 func (j *mixedJobs) callUntilMarked(w *jobCaller, call jobCall, onStart func()) (r jobResult) {
 	err := testenv.Poll(fmt.Sprintf("%s to complete %v", w.kind, call), func() error {
-		if r = j.call(w, call, onStart); r.ran || r.found != 0 || j.aborted() {
+		if r = j.call(w, call, onStart); r.ran || r.skipped || j.aborted() {
 			return nil
 		}
 		if r.started != 0 {
@@ -178,7 +179,8 @@ func (j *mixedJobs) call(w *jobCaller, call jobCall, onStart func()) (r jobResul
 		case scans(line, "ran %s", &r.key):
 			r.ran = true
 			return r
-		case scans(line, "found %s %d", &r.key, &r.found):
+		case scans(line, "found %s %d", &r.key, &r.found), scans(line, "skipped %s", &r.key):
+			r.skipped = true
 			return r
 		case strings.HasPrefix(line, "error "):
 			r.err = line
@@ -212,6 +214,8 @@ func (j *mixedJobs) checkMarks() {
 		switch {
 		case r.started > mark.Fence:
 			t.Errorf("a job started after the mark with fencing token %d: %+v", mark.Fence, r)
+		case r.skipped && mark.Fence == 0:
+			t.Errorf("a call skipped a key without a mark: %+v", r)
 		case r.ran && r.succeeded != mark.Fence, r.found != 0 && r.found != mark.Fence:
 			t.Errorf("a result contradicts the mark with fencing token %d: %+v", mark.Fence, r)
 		case r.succeeded != 0 && r.succeeded == mark.Fence:
@@ -222,7 +226,7 @@ func (j *mixedJobs) checkMarks() {
 		}
 	}
 	total := 0
-	for _, kind := range clientKinds {
+	for _, kind := range j.kinds {
 		if total += marked[kind]; marked[kind] == 0 {
 			t.Errorf("%s marked no key", kind)
 		}
@@ -241,7 +245,7 @@ func (j *mixedJobs) checkDerivedKey(options jobOptions) {
 	c, err := j.connectApp(t.Context(), client.WithTimeout(testenv.Timeout))
 	testenv.Must(t, err)
 	defer c.Close()
-	for first := 0; first < len(clientKinds); {
+	for first := 0; first < len(j.kinds); {
 		call := jobCall{fmt.Sprint("derived-", len(j.calls)), options, "succeed"}
 		want, err := call.key(t.Context(), c)
 		testenv.Must(t, err)
@@ -263,7 +267,7 @@ func (j *mixedJobs) checkDerivedKey(options jobOptions) {
 	}
 }
 
-// checkEditedSchedule fails a run in Python and JavaScript, and retries the run under another
+// checkEditedSchedule fails a run in each client except Go, and retries the run under another
 // schedule. If the server supports by_time, the retry gets the first attempt's key. An older server
 // must still run both attempts.
 func (j *mixedJobs) checkEditedSchedule(supportsByTime bool) {

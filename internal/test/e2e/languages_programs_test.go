@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -29,18 +30,26 @@ const (
 	pythonClient     clientKind = "Python"
 	asyncioClient    clientKind = "asyncio"
 	javaScriptClient clientKind = "JavaScript"
+	javaClient       clientKind = "Java"
 )
 
+// clientKinds are the clients that work with released nodes and have their own rows in the error table.
 var clientKinds = []clientKind{goClient, pythonClient, asyncioClient, javaScriptClient}
+
+// allClientKinds adds Java, which needs nodes of 0.6.0, and runs the conformance suite as an actor command.
+var allClientKinds = append(slices.Clone(clientKinds), javaClient)
 
 // startProgram starts k, or the program in testdata/clients that is named after k's role.
 func (c *cluster) startProgram(kind clientKind, k task, args ...string) *child {
 	c.t.Helper()
-	program := "testdata/clients/" + strings.TrimPrefix(k.Role, "client-")
+	role := strings.TrimPrefix(k.Role, "client-")
+	program := "testdata/clients/" + role
 	args = append([]string{c.HTTPURLs()}, args...)
 	switch kind {
 	case goClient:
 		return startChild(c.t, c, k)
+	case javaClient:
+		return c.startJavaProgram(role, args...)
 	case javaScriptClient:
 		cmd := exec.Command("node", append([]string{program + ".mjs"}, args...)...)
 		return startProcess(c.t, withLogin(cmd, c.Profile, c.Profile.App))
@@ -122,7 +131,8 @@ type jobOptions struct {
 	Per      int    `json:"per,omitempty"` // seconds
 	Cron     string `json:"cron,omitempty"`
 	Timezone string `json:"timezone,omitempty"`
-	ByTime   bool   `json:"by_time,omitempty"` // only for Python and JavaScript
+	ByTime   bool   `json:"by_time,omitempty"` // not for Go
+	Keep     int    `json:"keep,omitempty"`    // seconds; only for Java
 }
 
 // key returns the job key that the Go client derives.

@@ -83,17 +83,17 @@ func testReleasedServer(t *testing.T, r release) {
 	c := newCluster(t, r.binary(t), 3)
 	c.start(c.Members...)
 	t.Run("locks", func(t *testing.T) {
-		g := startTurns(t, c)
+		g := startTurns(t, c, playerLanguages)
 		g.waitForAllTurns("at the start")
 		g.end()
 	})
-	j := runSharedJobs(c)
+	j := runSharedJobs(c, clientKinds)
 	j.checkDerivedKey(jobOptions{Per: 24 * 60 * 60})
 	if r.Version != "0.2.0" { // which has no cron schedules
 		j.checkDerivedKey(jobOptions{Cron: "30 2 * * *", Timezone: "Asia/Kolkata"})
 	}
 	j.checkEditedSchedule(r.AtLeast("0.4.0"))
-	runElection(c)
+	runElection(c, clientKinds)
 }
 
 // runClientSuites runs a release's Python and JavaScript tests below root against the working tree's

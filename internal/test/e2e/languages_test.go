@@ -46,7 +46,7 @@ type player struct {
 	turns  []turn
 }
 
-// TestClients makes ten processes in three languages, each with its own client library, contend for
+// TestClients makes eleven processes in four languages, each with its own client library, contend for
 // one lock around a file that checks fencing tokens. The leader is killed, and holders are paused
 // past their lease and resumed after another process has written. Holds must never overlap, stale
 // writes must be rejected, no write may be lost, and every process must get the lock.
@@ -54,12 +54,12 @@ func TestClients(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, buildBinary(t), 3)
 	c.start(c.Members...)
-	g := startTurns(t, c)
+	g := startTurns(t, c, append(slices.Clone(playerLanguages), "Java"))
 	g.waitForAllTurns("at the start")
 	pause(t.Context(), *flagHammer/2)
 	t.Logf("killed the leader; new leader after %v", c.changeLeader(true))
 	g.waitForAllTurns("under another leader")
-	for _, language := range []string{"Go", "Python", "JavaScript"} {
+	for _, language := range []string{"Go", "Python", "JavaScript", "Java"} {
 		stops := 0
 		for ; !g.hasRejectedWrite(language); stops++ {
 			g.stopHolder(language)
@@ -71,7 +71,7 @@ func TestClients(t *testing.T) {
 	g.end()
 }
 
-// game holds the ten players and the ledger file.
+// game holds the players and the ledger file.
 type game struct {
 	t       *testing.T
 	ledger  string
@@ -80,14 +80,19 @@ type game struct {
 	over    chan struct{}
 }
 
-func startTurns(t *testing.T, c *cluster) *game {
+// playerLanguages are the players that work with released nodes.
+var playerLanguages = []string{
+	"Go", "Python", "JavaScript", "Go", "Python", "JavaScript", "Go", "Python", "JavaScript", "Python",
+}
+
+func startTurns(t *testing.T, c *cluster, languages []string) *game {
 	t.Helper()
 	const name = "turns"
 	g := &game{t: t, ledger: filepath.Join(t.TempDir(), "ledger.db"), over: make(chan struct{})}
 	if _, err := inLedger(g.ledger, "CREATE TABLE ledger (number INTEGER, fence INTEGER); INSERT INTO ledger VALUES (0, 0)"); err != nil {
 		t.Fatal(err)
 	}
-	for i, language := range []string{"Go", "Python", "JavaScript", "Go", "Python", "JavaScript", "Go", "Python", "JavaScript", "Python"} {
+	for i, language := range languages {
 		p := &player{language: language, owner: fmt.Sprintf("%s-%d", language, i)}
 		args := []string{c.HTTPURLs(), name, g.ledger, p.owner}
 		switch language {
@@ -97,6 +102,8 @@ func startTurns(t *testing.T, c *cluster) *game {
 			cmd := exec.Command("python3", append([]string{"testdata/clients/turns.py"}, args...)...)
 			cmd.Env = append(os.Environ(), "PYTHONPATH="+clientsFolder+"/python", "PYTHONDONTWRITEBYTECODE=1")
 			p.child = startProcess(t, withLogin(cmd, c.Profile, c.Profile.App))
+		case "Java":
+			p.child = c.startJavaProgram("turns", args...)
 		case "JavaScript":
 			cmd := exec.Command("node", append([]string{"testdata/clients/turns.mjs"}, args...)...)
 			p.child = startProcess(t, withLogin(cmd, c.Profile, c.Profile.App))

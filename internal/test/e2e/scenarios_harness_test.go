@@ -65,6 +65,7 @@ type clientScenario struct {
 	dropEvents         bool     // NATS clients receive no session events, like HTTP clients
 	links              bool     // each actor reaches the first node only through its own actorLink
 	defaults           bool     // the actors receive no TTL, wait or timeout
+	java               bool     // the Java client joins the shipped clients
 }
 
 // scenarioRun is a scenario with its own cluster.
@@ -208,7 +209,11 @@ type actorOptions struct {
 
 // actorsOf returns an actor for each client and form that the scenario selects.
 func (scenario clientScenario) actorsOf(clients clientSet) (actors []*actor) {
-	for _, kind := range clients.kinds() {
+	kinds := clients.kinds()
+	if scenario.java {
+		kinds = append(kinds, javaClient)
+	}
+	for _, kind := range kinds {
 		for _, form := range []string{lockForm, electionForm, jobForm} {
 			a := &actor{kind: kind, form: form, name: string(kind) + "-" + form}
 			if clients.has(form) && (scenario.actors == nil || scenario.actors(a)) {
@@ -261,6 +266,11 @@ func (s *scenarioRun) command(a *actor) *exec.Cmd {
 	switch a.kind {
 	case cliClient:
 		return s.cliCommand(a)
+	case javaClient:
+		options.Connect = nil
+		cmd := a.command(javaFolder+"/actor.sh", encode(options))
+		cmd.Env = append(cmd.Environ(), connectVariables(s.connect)...)
+		return cmd
 	case javaScriptClient:
 		return a.command("node", "testdata/clients/actor.mjs", encode(options))
 	case goClient:
