@@ -15,10 +15,12 @@ import net.javacrumbs.shedlock.core.LockProvider;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.autoconfigure.ssl.SslAutoConfiguration;
-import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.core.io.ClassPathResource;
 
 class ConfigurationTest {
@@ -124,12 +126,18 @@ class ConfigurationTest {
         .run(context -> assertThat(context).hasSingleBean(Coordd.class).doesNotHaveBean(CoorddLockProvider.class));
   }
 
+  @EnableAutoConfiguration
+  static final class Minimal {
+    public static void main(String[] args) throws InterruptedException {
+      try (ConfigurableApplicationContext context = SpringApplication.run(Minimal.class)) {
+        context.getBean(Coordd.class).ping();
+      }
+    }
+  }
+
   @Test
-  void shedLockAndActuatorAreOptional() {
-    Node.application().withClassLoader(new FilteredClassLoader("net.javacrumbs", "org.springframework.boot.health",
-            "org.springframework.boot.actuate"))
-        .run(context -> assertThat(context).hasSingleBean(Coordd.class).doesNotHaveBean("coorddLockProvider")
-            .doesNotHaveBean("coorddHealthIndicator"));
+  void shedLockAndActuatorAreOptional() throws Exception {
+    Node.runJava(Minimal.class, variables(), "shedlock-", "spring-boot-health-", "spring-boot-actuator-");
   }
 
   @Test

@@ -112,12 +112,7 @@ class LockProviderTest {
 
   @Test
   void lockAtLeastForOutlastsACrash() throws Exception {
-    ProcessBuilder command = new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-cp",
-        System.getProperty("java.class.path"), Crash.class.getName()).redirectErrorStream(true);
-    command.environment().putAll(ConfigurationTest.variables("COORDD_TTL", "1s"));
-    Process crash = command.start();
-    List<String> output = crash.inputReader().lines().toList();
-    assertThat(crash.waitFor()).as("exit code after %s", output).isZero();
+    List<String> output = Node.runJava(Crash.class, ConfigurationTest.variables("COORDD_TTL", "1s"));
     Instant requested = Instant.parse(output.stream().filter(line -> line.matches("\\d.*Z")).findFirst().orElseThrow());
     rival.lock("crash", Node.PATIENCE);
     assertThat(Instant.now()).as("time of the rival's grant").isAfter(requested.plusSeconds(4));

@@ -5,6 +5,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
 import io.github.coordd.Coordd;
+import java.io.File;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.net.URI;
@@ -17,8 +18,11 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Base64;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.ssl.SslBundle;
 import org.springframework.boot.ssl.pem.PemSslStoreBundle;
@@ -95,6 +99,21 @@ final class Node {
   static ApplicationContextRunner application() {
     return application(Map.of()).withPropertyValues("coordd.addresses=" + URL, "coordd.ca=" + CA,
         "coordd.user=" + USER, "coordd.password=" + PASSWORD, "coordd.timeout=" + PATIENCE);
+  }
+
+  /** Runs a program without the JARs whose names contain one of the given parts, and returns its output. */
+  static List<String> runJava(Class<?> program, Map<String, String> variables, String... without) throws Exception {
+    String classPath = Stream.of(System.getProperty("java.class.path").split(File.pathSeparator))
+        .filter(entry -> Stream.of(without).noneMatch(new File(entry).getName()::contains))
+        .collect(Collectors.joining(File.pathSeparator));
+    ProcessBuilder command =
+        new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-cp", classPath, program.getName());
+    command.environment().keySet().removeIf(name -> name.startsWith("COORDD_"));
+    command.environment().putAll(variables);
+    Process process = command.redirectErrorStream(true).start();
+    List<String> output = process.inputReader().lines().toList();
+    assertThat(process.waitFor()).as("exit code of %s after %s", program.getSimpleName(), output).isZero();
+    return output;
   }
 
   /** Returns the first holder of a lock. */
