@@ -53,6 +53,15 @@ func (w *worker) startJava(node int) error {
 	}
 	w.javaNode = node
 	cells := slices.DeleteFunc(slices.Clone(w.Cells), func(c cell) bool { return !c.isJava() })
+	if w.Profile != "" {
+		// jcmd's signal would end a JVM that has not finished its startup.
+		if err := w.java.warmUp(w.javaRun(cells[0], 0)); err != nil {
+			return err
+		}
+		if err := w.startRecorders(); err != nil {
+			return err
+		}
+	}
 	end := time.Now().Add(w.JIT)
 	for i := 0; time.Now().Before(end); i++ {
 		if err := w.java.warmUp(w.javaRun(cells[i%len(cells)], min(jitSlice, time.Until(end)))); err != nil {

@@ -13,17 +13,36 @@ import (
 	"strconv"
 )
 
+// profiledJVMs returns the process IDs of the client and, if it is a JVM, the leader.
+func (w *worker) profiledJVMs() map[string]int {
+	jvms := map[string]int{"client": w.java.cmd.Process.Pid}
+	if _, ok := w.sys.(*zkSys); ok {
+		jvms["leader"] = w.sys.PIDs()[w.javaNode]
+	}
+	return jvms
+}
+
+// startRecorders starts a recording that nothing reads. A JVM's first recording discards compiled
+// code, so it must begin before the warm-up.
+func (w *worker) startRecorders() error {
+	for _, pid := range w.profiledJVMs() {
+		if err := jcmd(pid, "JFR.configure", `repositorypath="`+filepath.Join(w.Dir, "jfr")+`"`); err != nil {
+			return err
+		}
+		if err := jcmd(pid, "JFR.start", "settings=profile"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // profileJava measures a run while it records CPU profiles of the client and the leader.
 func (w *worker) profileJava(ctx context.Context, c cell, run scriptRun) (Result, error) {
 	if err := os.MkdirAll(w.Profile, 0o755); err != nil {
 		return Result{}, err
 	}
 	base := filepath.Join(w.Profile, fmt.Sprintf("%s-%s-%d-round%d-", w.System, c.Workload, c.Count, w.Round))
-	jvms := map[string]int{"client": w.java.cmd.Process.Pid}
-	goServer, isGo := w.sys.(*coorddSys)
-	if !isGo {
-		jvms["leader"] = w.sys.PIDs()[w.javaNode]
-	}
+	jvms := w.profiledJVMs()
 	for _, pid := range jvms {
 		err := jcmd(pid, "JFR.start", "name=peerbench", "settings=profile", "jdk.ExecutionSample#period=2ms")
 		if err != nil {
@@ -31,7 +50,7 @@ func (w *worker) profileJava(ctx context.Context, c cell, run scriptRun) (Result
 		}
 	}
 	saved := make(chan error, 1)
-	if isGo {
+	if goServer, ok := w.sys.(*coorddSys); ok {
 		go func() { saved <- goServer.saveCPUProfile(w.javaNode, run.Seconds, base+"leader.pprof") }()
 	} else {
 		saved <- nil
