@@ -123,35 +123,32 @@ final class Acquisition {
     Call call = new Call(Lane.ORDINARY, "POST", path, body, isJob ? "state" : "token", policy);
     call.query = query;
     call.pollTtl = policy.waits() ? ttl : 0;
-    call.withdrawal = () -> {
+    call.withdraw = () -> {
       Policy untilExpiry = Policy.ofCall(Math.max(ttl, context.settings.timeout()));
       Call withdrawal = new Call(Lane.RELEASE, "DELETE", path, body, "state", untilExpiry);
       withdrawal.query = query;
-      withdrawal.future.thenAccept(result -> Hold.warnIfUnreleased(context, name, result.failure()));
-      return withdrawal.header("Idempotency-Key", key);
+      context.release(name, withdrawal.header("Idempotency-Key", key));
     };
     return call.header("Idempotency-Key", key);
   }
 
   /** Starts the renewals, or releases the grant and returns why it cannot be used. */
   private Failure start(Hold hold, Call.Result grant) throws InterruptedException {
-    Failure failure = Failure.of(Failure.Kind.LOST, "NOT_HELD", "the lock \"" + name + "\" ended before its first use");
+    boolean started = false;
     try {
       long lease = Json.millis(response, "expires_in");
-      // A job may have run since a grant that has no time left.
-      if (lease > 0) {
-        // The lease counts from the request, so a wait has used a part of it.
-        boolean due = Clock.SYSTEM.read().since(grant.sent()) > lease / 3;
-        Call.Result first = due ? send(hold.renewal(policy, Clock.now() + lease), 0) : grant;
-        if (first.failure() == null && hold.start(first)) {
-          failure = null;
-        } else if (first.failure() != null || context.isClosing()) {
-          failure = first.failure() != null ? first.failure() : Failure.CLOSED;
-        }
+      // The lease counts from the request, so a wait has used a part of it. A grant without any time left
+      // is never renewed, because its job may have run since.
+      boolean due = lease > 0 && Clock.SYSTEM.read().since(grant.sent()) > lease / 3;
+      Call.Result first = due ? send(hold.renewal(policy, Clock.now() + lease), 0) : grant;
+      started = first.failure() == null && hold.start(first);
+      if (started || first.failure() != null) {
+        return first.failure();
       }
-      return failure;
+      return context.isClosing() ? Failure.CLOSED
+          : Failure.of(Failure.Kind.LOST, "NOT_HELD", "the lock \"" + name + "\" ended before its first use");
     } finally {
-      if (failure != null) {
+      if (!started) {
         hold.discard(isJob);
       }
     }

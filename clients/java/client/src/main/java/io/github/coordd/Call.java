@@ -45,8 +45,8 @@ final class Call {
   long pollTtl;
   /** The end of a renewal's lease, or 0. */
   long leaseEnd;
-  /** Creates the request that ends whatever this one may hold or wait for. */
-  Supplier<Call> withdrawal;
+  /** Submits the request that ends whatever this one may hold or wait for. */
+  Runnable withdraw = () -> {};
   /** The call cannot share a request. */
   boolean alone;
 

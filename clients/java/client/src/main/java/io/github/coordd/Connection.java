@@ -8,11 +8,13 @@ import java.net.InetSocketAddress;
 import java.net.Proxy;
 import java.net.Socket;
 import java.net.SocketException;
+import java.security.GeneralSecurityException;
 import java.security.cert.CertificateException;
 import java.util.Map;
 import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLSocket;
+import javax.net.ssl.SSLSocketFactory;
 import org.apache.hc.core5.http.ClassicHttpRequest;
 import org.apache.hc.core5.http.ClassicHttpResponse;
 import org.apache.hc.core5.http.Header;
@@ -48,14 +50,15 @@ final class Connection {
   }
 
   /** Connects unless the connection is open. The turn selects the first IP address to try. */
-  void open(long turn) throws IOException {
+  void open(long turn) throws IOException, GeneralSecurityException {
     if (http != null) {
       return;
     }
     connect(turn);
     Socket stream = socket;
     if (endpoint.secure) {
-      SSLSocket tls = (SSLSocket) settings.tls().factory().createSocket(socket, endpoint.name, endpoint.port, true);
+      SSLSocketFactory factory = settings.tls().context().getSocketFactory();
+      SSLSocket tls = (SSLSocket) factory.createSocket(socket, endpoint.name, endpoint.port, true);
       SSLParameters parameters = tls.getSSLParameters();
       parameters.setEndpointIdentificationAlgorithm("HTTPS");
       tls.setSSLParameters(parameters);

@@ -36,6 +36,17 @@ final class Context {
     return transport.run(new Call(Lane.ORDINARY, method, path, body, field, policy)).orThrow();
   }
 
+  /** Submits a release or a withdrawal, whose failure no caller receives. */
+  void release(String name, Call call) {
+    call.future.thenAccept(result -> {
+      if (result.failure() != null && !result.failure().endsHold()) {
+        scheduler.locked(() -> scheduler.warn(Lane.RELEASE,
+            "failed to release \"" + name + "\", which expires after its TTL: " + result.failure().message()));
+      }
+    });
+    transport.submit(call, 0);
+  }
+
   boolean isClosing() {
     return closing.get();
   }

@@ -222,7 +222,7 @@ public final class Coordd implements AutoCloseable {
 
     /** Sets the holder's name that other clients see. The default is the host and the process ID. */
     public Builder owner(String owner) {
-      this.owner = Arguments.text("owner", owner);
+      this.owner = Settings.owner("owner", owner);
       return this;
     }
 

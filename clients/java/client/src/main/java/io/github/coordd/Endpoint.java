@@ -49,10 +49,11 @@ final class Endpoint {
   private long plainUntil;
   private int sharedFailures;
   private long sharedFailedAt;
+  private Lane failedLane;
 
   Endpoint(String what, String url) {
     Matcher parts = URL.matcher(url);
-    String shown = url.replaceFirst("^(\\w+://)?.*@", "$1"); // without the login
+    String shown = url.replaceFirst("^(\\w+://)?.*@", "$1").replaceFirst(":[^/\\d].*", ":..."); // without a password
     Arguments.require(parts.matches(), what, shown, "must be a URL such as https://coordd.example.org:8411");
     secure = parts.group("scheme").equalsIgnoreCase("https");
     host = parts.group("host");
@@ -101,12 +102,16 @@ final class Endpoint {
     return Clock.now() >= plainUntil && (sharedFailures < MAX_SHARED_FAILURES - 1 || aliveAt > sharedFailedAt);
   }
 
-  void onSharedResponse() {
-    sharedFailures = 0;
+  void onSharedResponse(Lane lane) {
+    // Quick requests succeed behind a buffering proxy too.
+    if (lane == Lane.LONG_POLL || failedLane != Lane.LONG_POLL) {
+      sharedFailures = 0;
+    }
   }
 
   /** Counts a shared request without a response. A proxy may block or buffer the route. */
-  void onSharedFailure(long aliveAt) {
+  void onSharedFailure(Lane lane, long aliveAt) {
+    failedLane = lane;
     boolean nodeResponds = aliveAt > sharedFailedAt;
     sharedFailures = Math.min(sharedFailures + 1, nodeResponds ? MAX_SHARED_FAILURES : MAX_SHARED_FAILURES - 1);
     sharedFailedAt = Clock.now();

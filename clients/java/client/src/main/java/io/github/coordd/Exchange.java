@@ -26,6 +26,7 @@ import org.apache.hc.core5.http.HttpException;
  */
 final class Exchange {
   private static final long HANDSHAKE_PATIENCE = 2000;
+  private static final long HEAD_PATIENCE = 1500;
 
   final Lane lane;
   final long route;
@@ -97,7 +98,10 @@ final class Exchange {
   }
 
   void checkTimeout(long now) {
-    if (ended || now < progressAt + patience) {
+    // A node sends the head of a shared response at once, but a buffering proxy only with the last result.
+    boolean awaitsHead = lane == Lane.LONG_POLL && isShared() && sent != null && !hasHead;
+    long limit = awaitsHead ? Math.min(patience, HEAD_PATIENCE + 3 * router.latency) : patience;
+    if (ended || now < progressAt + limit) {
       return;
     }
     lanes.slowHandshakes += sent == null ? 1 : 0;
@@ -108,9 +112,9 @@ final class Exchange {
       }
     }
     String step = sent == null ? "the connection" : "the request";
-    Failure failure = Failure.outage(sent != null, step + " timed out after " + Json.seconds(patience), null);
+    Failure failure = Failure.outage(sent != null, step + " timed out after " + Json.seconds(limit), null);
     connection.close();
-    if (router.servedAt > now - patience / 2) {
+    if (router.servedAt > now - limit / 2) {
       fail(failure); // the route serves other requests
     } else {
       failRoute(failure);
@@ -127,7 +131,7 @@ final class Exchange {
 
   void fail(Failure failure) {
     if (!ended && isShared() && sent != null && !hasHead) {
-      endpoint.onSharedFailure(router.aliveAt);
+      endpoint.onSharedFailure(lane, router.aliveAt);
     }
     end(call -> transport.onFailure(this, call, failure));
   }
@@ -232,7 +236,7 @@ final class Exchange {
     }
     lanes.scheduler.locked(() -> {
       hasHead = true;
-      endpoint.onSharedResponse();
+      endpoint.onSharedResponse(lane);
       onHead(id, status);
     });
     BufferedReader lines = new BufferedReader(new InputStreamReader(response.getEntity().getContent(), UTF_8));
@@ -267,8 +271,10 @@ final class Exchange {
     router.cluster = Objects.requireNonNullElse(router.cluster, id);
     if (!router.cluster.equals(id)) {
       hasHead = true;
-      failRoute(Failure.of(Kind.OTHER_CLUSTER, "WRONG_CLUSTER", "the node belongs to the cluster " + id + ", not to "
-          + router.cluster + "; after a restore, create a new client"));
+      String message = "the node belongs to the cluster " + id + ", not to " + router.cluster
+          + "; correct the address, or create a new client after a restore";
+      lanes.scheduler.warn(endpoint, "the client skips " + endpoint + ": " + message);
+      failRoute(Failure.of(Kind.OTHER_CLUSTER, "WRONG_CLUSTER", message));
     }
   }
 

@@ -28,7 +28,6 @@ public final class Hold implements AutoCloseable {
   private final String spentKey;
   private final long ttl;
   private final long earliestRelease;
-  private final AtomicBoolean released = new AtomicBoolean();
   private final AtomicInteger runningCallbacks = new AtomicInteger();
   private volatile Lease lease;
   private volatile Failure loss;
@@ -41,6 +40,7 @@ public final class Hold implements AutoCloseable {
   private long renewAfter;
   private Call renewal;
   private Scheduler.Timer timer;
+  private boolean released;
 
   Hold(Context context, Acquisition acquisition, Call.Result grant, String spentKey) {
     this.context = context;
@@ -100,9 +100,7 @@ public final class Hold implements AutoCloseable {
    */
   @Override
   public void close() {
-    if (stop()) {
-      release(request("DELETE", "", null, ttl));
-    }
+    finish(release());
   }
 
   @Override
@@ -139,31 +137,34 @@ public final class Hold implements AutoCloseable {
 
   /** Releases a grant that the caller never received. */
   void discard(boolean isJob) {
-    context.transport.submit(isJob ? failure("start canceled") : request("DELETE", "", null, ttl), 0);
+    context.release(name, isJob ? failure("start canceled") : release());
   }
 
   /** Records the failure of a job, and releases its lock. */
   void fail(String reason) {
-    if (stop()) {
-      release(failure(reason));
-    }
+    finish(failure(reason));
   }
 
   /** Marks a job's run and releases its lock, in one request. Returns null, or why the mark is unconfirmed. */
   Failure complete(JsonObject parameters) {
-    long left = left();
-    if (!stop() || loss != null) {
-      releaseLater(failure("LockLost"));
+    Call done = request("POST", "/done", parameters, left());
+    Runnable send = () -> {
+      if (loss == null) {
+        context.transport.submit(done, 0);
+      } else {
+        releaseOnce(failure("LockLost"));
+      }
+    };
+    if (!stop(send) || loss != null) {
+      report();
       return Failure.of(Failure.Kind.LOST, "NOT_HELD", lostException().getMessage());
     }
-    Call done = request("POST", "/done", parameters, left);
-    context.transport.submit(done, 0);
     Failure failure = Threads.uninterruptibly(() -> context.transport.await(done, Clock.NEVER)).failure();
     if (failure != null && failure.endsHold()) {
       scheduler.locked(() -> recordLoss(failure));
     } else if (failure != null) {
       boolean rejected = failure.kind() != Failure.Kind.OUTAGE;
-      releaseLater(rejected ? failure("mark rejected: " + failure.code()) : request("DELETE", "", null, ttl));
+      context.release(name, rejected ? failure("mark rejected: " + failure.code()) : release());
     }
     report();
     return failure;
@@ -179,7 +180,7 @@ public final class Hold implements AutoCloseable {
   }
 
   void releaseForClose() {
-    releaseLater(request("DELETE", "", null, ttl));
+    scheduler.locked(() -> releaseOnce(release()));
     report();
   }
 
@@ -269,21 +270,30 @@ public final class Hold implements AutoCloseable {
     }
   }
 
-  /** Ends the holder's use of the hold, and reports whether this call did so. */
-  private boolean stop() {
+  /**
+   * Ends the holder's use of the hold, and reports whether this call did so. The last request is submitted
+   * in the same step, so that a closing client finds either the hold or the request.
+   */
+  private boolean stop(Runnable submit) {
     AtomicBoolean first = new AtomicBoolean();
     scheduler.locked(() -> {
-      left();
-      first.set(!closed);
-      closed = true;
-      stopRenewals();
+      if (!closed) {
+        left();
+        closed = true;
+        stopRenewals();
+        submit.run();
+        first.set(true);
+      }
     });
     return first.get();
   }
 
-  private void release(Call call) {
+  private void finish(Call call) {
+    if (!stop(() -> releaseOnce(call))) {
+      return;
+    }
     // After a loss, the cluster may still count the hold, but the caller need not wait for an outage to end.
-    if (releaseLater(call) && loss == null) {
+    if (loss == null && Clock.now() >= earliestRelease) {
       long until = Clock.now() + context.settings.timeout();
       Call.Result result = Threads.uninterruptibly(() -> context.transport.await(call, until));
       // After the lease, the lock may have expired when the work was already complete.
@@ -298,26 +308,18 @@ public final class Hold implements AutoCloseable {
     }
   }
 
-  /** Sends the only release of the hold, not before minHold. Reports whether the request is on its way. */
-  private boolean releaseLater(Call call) {
-    if (released.getAndSet(true)) {
-      return false;
-    }
+  private void releaseOnce(Call call) {
     long delay = earliestRelease - Clock.now();
-    if (delay > 0) {
-      scheduler.locked(() -> scheduler.unlessStopped(delay, () -> context.transport.submit(call, 0)));
-      return false;
+    if (!released && delay > 0) {
+      scheduler.unlessStopped(delay, () -> context.release(name, call));
+    } else if (!released) {
+      context.release(name, call);
     }
-    call.future.thenAccept(result -> warnIfUnreleased(context, name, result.failure()));
-    context.transport.submit(call, 0);
-    return true;
+    released = true;
   }
 
-  static void warnIfUnreleased(Context context, String name, Failure failure) {
-    if (failure != null && !failure.endsHold()) {
-      context.scheduler.locked(() -> context.scheduler.warn(Kind.RELEASE,
-          "failed to release \"" + name + "\", which expires after its TTL: " + failure.message()));
-    }
+  private Call release() {
+    return request("DELETE", "", null, ttl);
   }
 
   private Call failure(String reason) {

@@ -22,7 +22,7 @@ public final class JobOptions {
 
   /** Runs the job once in each period, by the leader's clock. Use this with a fixed delay or rate. */
   public static JobOptions per(Duration period) {
-    long millis = Arguments.millis("period", period, 1000, Clock.NEVER - 1);
+    long millis = Arguments.millis("period", period, 1000, 366 * Arguments.DAY);
     return new JobOptions(LockOptions.exclusive(), Json.of("per", Json.seconds(millis)));
   }
 
@@ -42,7 +42,7 @@ public final class JobOptions {
 
   /** Sets how long the cluster remembers a completed run. */
   public JobOptions keep(Duration keep) {
-    return with("keep", Json.seconds(Arguments.millis("keep", keep, 1, Clock.NEVER - 1)));
+    return with("keep", Json.seconds(Arguments.millis("keep", keep, 1000, 3660 * Arguments.DAY)));
   }
 
   /** Makes all keys with the same scheduled time one run, so that an edited schedule repeats no run. */

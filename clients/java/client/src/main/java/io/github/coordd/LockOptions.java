@@ -1,5 +1,7 @@
 package io.github.coordd;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import com.google.gson.JsonObject;
 import io.github.coordd.HookEvent.Mode;
 import java.time.Duration;
@@ -76,9 +78,9 @@ public final class LockOptions {
     return with("max_hold", Arguments.millis("maxHold", maxHold, 1, Clock.NEVER - 1));
   }
 
-  /** Keeps the lock unavailable for this time after an expiry or a forced release. */
+  /** Keeps the lock unavailable for this time, up to 24 h, after an expiry or a forced release. */
   public LockOptions delay(Duration delay) {
-    return with("delay", Arguments.millis("delay", delay, 0, Clock.NEVER - 1));
+    return with("delay", Arguments.millis("delay", delay, 0, Arguments.DAY));
   }
 
   /** Attaches keys and values that other clients see, up to 4 KiB. */
@@ -86,6 +88,8 @@ public final class LockOptions {
     JsonObject entries = new JsonObject();
     metadata.forEach((key, value) ->
         entries.addProperty(Arguments.text("metadata key", key), Arguments.text("metadata value", value)));
+    int bytes = metadata.entrySet().stream().mapToInt(e -> (e.getKey() + e.getValue()).getBytes(UTF_8).length).sum();
+    Arguments.require(bytes <= 4096, "size of the metadata", bytes, "must be at most 4096 bytes");
     JsonObject changed = parameters();
     changed.add("metadata", entries);
     return new LockOptions(mode, waitLimit, ttl, minHold, changed);

@@ -1,6 +1,7 @@
 package io.github.coordd;
 
 import java.io.IOException;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -34,7 +35,8 @@ record Settings(List<Endpoint> endpoints, Tls tls, ExecutorService resolver, Str
     String namespace = options.namespace != null ? options.namespace : options.variable("COORDD_NAMESPACE");
     String owner = options.owner != null ? options.owner : options.variable("COORDD_OWNER");
     return new Settings(endpoints, new Tls(options.sslContext, ca, certificate, key), Threads.pool("dns", 3),
-        namespace == null ? null : namespace("COORDD_NAMESPACE", namespace), owner == null ? defaultOwner() : owner,
+        namespace == null ? null : namespace("COORDD_NAMESPACE", namespace),
+        owner == null ? defaultOwner() : owner("COORDD_OWNER", owner),
         options.timeout != 0 ? options.timeout : duration(options, "COORDD_TIMEOUT", 1, 5000),
         options.ttl != 0 ? options.ttl : duration(options, "COORDD_TTL", 1000, 15_000), options.hook);
   }
@@ -42,6 +44,12 @@ record Settings(List<Endpoint> endpoints, Tls tls, ExecutorService resolver, Str
   static String namespace(String what, String name) {
     Arguments.require(name.matches("[\\w-]{1,64}"), what, name, "must be 1 to 64 characters from A-Za-z0-9_-");
     return name;
+  }
+
+  static String owner(String what, String owner) {
+    boolean fits = Arguments.text(what, owner).getBytes(StandardCharsets.UTF_8).length <= 256;
+    Arguments.require(fits, what, owner, "must be at most 256 bytes");
+    return owner;
   }
 
   private static void reject(boolean invalid, String message) {

@@ -25,7 +25,6 @@ import java.util.regex.Pattern;
 import javax.net.ssl.KeyManager;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
-import javax.net.ssl.SSLSocketFactory;
 import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 
@@ -70,7 +69,7 @@ final class Tls {
   }
 
   /** Keeps the previous context while the files are invalid, as in the middle of a rotation. */
-  synchronized SSLSocketFactory factory() {
+  synchronized SSLContext context() throws GeneralSecurityException {
     try {
       reload();
       warned = "";
@@ -80,7 +79,7 @@ final class Tls {
         Scheduler.LOG.log(System.Logger.Level.WARNING, "the client keeps its previous certificates: " + warned);
       }
     }
-    return context == null ? (SSLSocketFactory) SSLSocketFactory.getDefault() : context.getSocketFactory();
+    return context == null ? SSLContext.getDefault() : context;
   }
 
   private void reload() {
@@ -155,8 +154,10 @@ final class Tls {
       Signature signature = Signature.getInstance(
           algorithm.equals("EC") ? "SHA256withECDSA" : algorithm.equals("RSA") ? "SHA256withRSA" : algorithm);
       signature.initSign(loaded);
+      signature.update((byte) 0);
       byte[] signed = signature.sign();
       signature.initVerify(certified);
+      signature.update((byte) 0);
       if (signature.verify(signed)) {
         return loaded;
       }

@@ -85,8 +85,8 @@ final class Transport {
     scheduler.locked(() -> {
       if (!call.isDone()) {
         fail(call, Failure.CANCELED);
-      } else if (call.result.failure() == null && call.withdrawal != null) {
-        submit(call.withdrawal.get(), 0);
+      } else if (call.result.failure() == null) {
+        call.withdraw.run();
       }
     });
   }
@@ -226,8 +226,8 @@ final class Transport {
 
   private void fail(Call call, Failure failure) {
     // The withdrawal comes first, so that a close finds it.
-    if (call.withdrawal != null && (call.inFlight || call.uncertain || call.hasPlace)) {
-      submit(call.withdrawal.get(), 0);
+    if (call.inFlight || call.uncertain || call.hasPlace) {
+      call.withdraw.run();
     }
     finish(call, new Call.Result(null, null, failure));
   }
