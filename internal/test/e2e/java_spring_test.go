@@ -31,7 +31,8 @@ func TestJavaSpring(t *testing.T) {
 	repository := springRepository(t)
 	source := shell{t: t, dir: t.TempDir()}
 	source.copyTree("clients/java", "internal/test/e2e/testdata/spring")
-	springMaven(t, repository, source.path("clients/java"), "install", "-Dmaven.test.skip", "-pl", "spring-boot-starter", "-am")
+	springMaven(t, repository, source.path("clients/java"),
+		"install", "-Dmaven.test.skip", "-pl", "spring-boot-starter", "-am")
 
 	// The starter's own tests define the versions: its properties first, then those of its profile.
 	pom := source.read("clients/java/spring-boot-starter/pom.xml")
@@ -43,7 +44,8 @@ func TestJavaSpring(t *testing.T) {
 			app := source.in(t)
 			testenv.Must(t, os.CopyFS(app.dir, os.DirFS(source.path("internal/test/e2e/testdata/spring"))))
 			app.write("pom.xml", strings.NewReplacer("BOOT_VERSION", versions(boot)[0][1],
-				"SHEDLOCK_VERSION", versions("shedlock")[i][1], "COORDD_VERSION", clientVersion(t)).Replace(app.read("pom.xml")))
+				"SHEDLOCK_VERSION", versions("shedlock")[i][1], "COORDD_VERSION", clientVersion(t),
+			).Replace(app.read("pom.xml")))
 			springMaven(t, repository, app.dir, "package")
 			t.Parallel() // only now, because Maven does not lock its repository
 			runSpringFaults(t, binary, app)
