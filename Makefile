@@ -121,6 +121,9 @@ PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 DIST := dist
 # `make release`, `push-image` and `push-chart`: the registry and namespace, such as ghcr.io/coordd.
 REGISTRY ?=
+# Maven, which uses the JDK of JAVA_HOME or PATH.
+MVN ?= mvn
+HAS_JAVA = command -v javac >/dev/null && $(MVN) -version 2>/dev/null | grep -qE 'Java version: (1[7-9]|[2-9][0-9])'
 # `make dist-clients`: a Python with the modules build, setuptools and wheel.
 PYTHON ?= /usr/bin/python3
 
@@ -209,6 +212,9 @@ help: ## list the targets
 build: ## build the static binary bin/coordd
 	$(BUILD) -o bin/coordd ./cmd/coordd
 
+build-java: ## compile the Java client, its tests and its conformance actor (needs a JDK and Maven)
+	$(MVN) -q -f clients/java -pl client test-compile
+
 image: ## build the binary and from it the container image IMAGE:VERSION, also tagged latest (needs a Docker engine)
 	@rm -rf bin/image && mkdir -p bin/image && mkdir -m 0700 bin/image/data && cp LICENSE bin/image/
 	GOOS=linux $(BUILD) -o bin/image/coordd ./cmd/coordd
@@ -232,7 +238,7 @@ pictures: ## take the console screenshots for docs/, and more into PICTURES (nee
 	cd internal/daemon/console/browser && $(GO) test -tags pictures -count=1 -timeout 20m -run '^TestPictures' . -args -pictures='$(abspath $(PICTURES))'
 
 clean: ## remove build outputs
-	rm -rf bin dist .tools
+	rm -rf bin dist .tools clients/java/target clients/java/*/target bench/peers/java/target bench/peers/java/*/target
 
 ##@ Test tiers
 
@@ -280,6 +286,7 @@ test-long: ## the long forms: race and integration tiers, end to end, 10^9 IDs, 
 	$(MAKE) test-integration
 	$(MAKE) test-e2e E2E_DURATION=30m E2E_OTHERS=5m E2E_HAMMER=3m
 	$(MAKE) test-clients E2E_HAMMER=3m
+	$(MAKE) test-java-conformance test-spring
 	$(MAKE) test-clients-released
 	$(MAKE) test-proxies PROXY_FAULTS=40
 	$(MAKE) test-once
@@ -362,8 +369,12 @@ lint-clients: ## flake8 and eslint on the clients, their tests, and the end-to-e
 	tsc -p bench/peers/scripts
 	cd clients/js && NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs . && tsc
 
+# The compiler treats its warnings as errors in every build.
+lint-java: ## Checkstyle on the Java client, the starter, their tests, and the end-to-end and benchmark programs (needs a JDK and Maven)
+	$(MVN) -q -f clients/java checkstyle:check
+
 lint-shell: ## shellcheck on the scripts for CI, benchmarks, releases and packages
-	shellcheck .ci/run internal/tools/*.sh bench/peers/*.sh deploy/helm/*.sh clients/versions/*.sh
+	shellcheck .ci/run internal/tools/*.sh bench/peers/*.sh deploy/helm/*.sh clients/versions/*.sh clients/java/*.sh
 	shellcheck internal/tools/dist/*.sh deploy/packages/*.sh deploy/systemd/*.sh
 
 lint-workflows: ## actionlint on .github/workflows, with shellcheck if it is installed
@@ -396,8 +407,9 @@ test-upgrade: ## each release, built from git history, is upgraded node by node 
 	$(GO) test -tags e2e -count=1 -timeout 60m -parallel 5 -v -run '^TestUpgrade' ./internal/test/e2e -args -upgrade.pairs=$(UPGRADE_PAIRS) -upgrade.pace=$(UPGRADE_PACE)
 
 # The suites mostly wait for leases to expire, so two run at a time.
-test-clients: ## lint-clients, test-python, test-js and test-languages (needs Debian packages: see .ci/run)
+test-clients: ## lint-clients, test-python, test-js and test-languages, then lint-java and test-java (needs Debian packages: see .ci/run)
 	$(MAKE) -j2 --output-sync lint-clients test-python test-js test-languages
+	$(MAKE) lint-java test-java
 
 test-python: build ## the tests of clients/python, also under uWSGI, gunicorn, gevent, eventlet, Celery and APScheduler
 	python3 clients/python/tests/parallel.py
@@ -405,7 +417,20 @@ test-python: build ## the tests of clients/python, also under uWSGI, gunicorn, g
 test-js: build ## the tests of clients/js, also bundled by esbuild
 	cd clients/js && node --test --test-concurrency=8 test/*.test.mjs $(if $(COORDD_TEST_VERSIONS),test/versions/*.test.mjs)
 
-test-languages: ## Go, Python and JavaScript share a lock, an election and jobs under faults; the scenario table; the safety scenarios; the error table; installation; the documented examples
+test-java: build ## the tests of clients/java: the client and the Spring Boot starter (needs a JDK, Maven and openssl)
+	$(MVN) -q -f clients/java test
+
+test-java-conformance: build-java ## test-conformance for the Java client
+	$(MAKE) test-conformance CLIENT=clients/java/actor.sh
+
+test-spring: build ## the starter on Spring Boot 3; two instances of an application on Spring Boot 3 and 4 run a job through a leader kill and a crash
+	$(MVN) -q -f clients/java -P boot3 -Dtest='io.github.coordd.spring.*Test' -Dsurefire.failIfNoSpecifiedTests=false test
+	$(GO) test -tags e2e -count=1 -timeout 30m -v -run '^TestJavaSpring' ./internal/test/e2e
+
+test-java-newest: ## test-java, test-java-conformance and test-spring on a current JDK, with virtual threads (needs Linux and micromamba)
+	clients/versions/run.sh java $(MAKE) test-java test-java-conformance test-spring
+
+test-languages: build-java ## Go, Python, JavaScript and Java share a lock, an election and jobs under faults; the scenario table; the safety scenarios; the error table; installation; the documented examples
 	$(GO) test -tags e2e -count=1 -timeout 60m -parallel 3 -v -run '^TestClients' -skip '^TestClientsReleased' ./internal/test/e2e -args -e2e.hammer=$(E2E_HAMMER)
 
 # lts has the Python of newest. For the other two, test-fences runs all fence tests.
@@ -463,7 +488,7 @@ test-http3: lint/examples/http3 ## examples/http3: the transport conformance sui
 test-bench-ids: ## bench/ids: other libraries read coordd's UUIDs, and each of its benchmarks runs
 	cd bench/ids && $(GO) vet . && $(GO) test -count=1 -timeout 15m -bench . -benchtime 100x .
 
-test-bench-peers: lint/bench/peers ## bench/peers: tests of the driver, and a short run of the cells (Linux; compiles etcd; needs python3 and node)
+test-bench-peers: lint/bench/peers ## bench/peers: tests of the driver, and a short run of the cells (Linux; compiles etcd; needs python3, node, a JDK and Maven)
 	cd bench/peers && $(GO) test -count=1 -timeout 30m .
 
 test-bench-raft: lint/bench/raft ## bench/raft: each Raft library replicates a short load (Linux)
@@ -548,7 +573,7 @@ test-compose: ## the cluster of deploy/compose: containers killed, partitioned, 
 test-proxies: ## the configurations in deploy/ under nginx and HAProxy: check each rule, then run HTTP callers while nodes with slow disks are killed (needs nginx, haproxy, strace)
 	$(GO) test -tags e2e -count=1 -timeout 60m -v -run '^TestProxy' ./internal/test/e2e -args -proxy.faults=$(PROXY_FAULTS)
 
-test-topologies: ## clients in three languages keep their locks through node faults, over a URL list, a DNS name, nginx, HAProxy and a simulated Service (needs root, ip, nft, nginx with its stream module, haproxy, python3, node)
+test-topologies: build-java ## clients in four languages keep their locks through node faults, over a URL list, a DNS name, nginx, HAProxy and a simulated Service (needs root, ip, nft, nginx with its stream module, haproxy, python3, node, a JDK, Maven)
 	$(GO) test -tags e2e -count=1 -timeout 30m -v -run '^TestTopologies$$' ./internal/test/e2e
 
 test-alerts: ## a real Prometheus scrapes real nodes: each alert fires on its fault, and rules and dashboards use existing metrics (some need root and strace)
@@ -575,6 +600,9 @@ bench-transport: build ## compare peer transports: heartbeat, throughput, CPU ti
 bench-peers: ## compare with etcd and the commit RELEASED, for docs/benchmarks.md (needs python3, node and full git history)
 	bench/peers/build.sh $(sort $(RELEASED) $(CLIENT_BASELINE))
 	CLIENT_BASELINE=$(CLIENT_BASELINE) ROUNDS=$(BENCH_ROUNDS) bench/peers/measure.sh $(RELEASED) $(BENCH_PARTS)
+
+bench-java: ## compare the Java client with Curator on ZooKeeper (needs a JDK and Maven)
+	bench/peers/java.sh full
 
 bench-http: build ## compare the HTTP API with NATS: locks, reads and IDs per second, and CPU time
 	cd bench/peers && $(GO) build -o ../../bin/peerbench .
@@ -608,7 +636,7 @@ set-version: ## write the version TO, such as 1.2.3, to the file VERSION, the cl
 set-client-version: ## make the modules in pkg/client/*/ require the client of HEAD, which must be on main
 	GO='$(GO)' internal/tools/client-version.sh set
 
-dist: build ## static binaries of PLATFORMS in dist/, with archives, .deb and .rpm packages, single-file clients, SBOMs and checksums, reproducibly
+dist: build ## static binaries of PLATFORMS in dist/, with archives, .deb and .rpm packages, single-file clients, JARs, SBOMs and checksums, reproducibly
 	@rm -rf $(DIST) && mkdir -p $(DIST)/extra/completions
 	@for p in $(PLATFORMS); do GOOS=$${p%/*} GOARCH=$${p#*/} $(BUILD) -o $(DIST)/coordd-$${p%/*}-$${p#*/} ./cmd/coordd || exit 1; done
 	@for s in bash zsh fish; do bin/coordd completion $$s > $(DIST)/extra/completions/coordd.$$s || exit 1; done
@@ -616,6 +644,15 @@ dist: build ## static binaries of PLATFORMS in dist/, with archives, .deb and .r
 	@nfpm=$$($(GO) tool -modfile=tools/nfpm/go.mod -n nfpm) && $(GO) run ./internal/tools/dist -version $(VERSION) -out $(DIST) \
 	  -nfpm "$$nfpm" -add .=$(DIST)/extra $(foreach p,$(PLATFORMS),$(DIST)/coordd-$(subst /,-,$(p)))
 	@rm -r $(DIST)/extra
+	@if $(HAS_JAVA); then $(MAKE) --no-print-directory dist-java; else echo 'SKIPPED: the JARs need Maven and a JDK 17 or later'; fi
+
+# A JAR records the modes of its files, so the build uses a copy with fixed modes.
+dist-java: ## add the JARs of the Java client and the starter to DIST, with sources, Javadoc and POMs (needs a JDK and Maven)
+	@rm -rf bin/java && mkdir -p bin/java $(DIST) && tar -c --exclude target -C clients/java . | tar -x -C bin/java && chmod -R u=rwX,go=rX bin/java
+	@umask 022 && $(MVN) -q -f bin/java -P dist -Dmaven.test.skip package
+	@cp bin/java/*/target/coordd-*.jar $(DIST) && v=$$(cat VERSION) && cp bin/java/pom.xml $(DIST)/coordd-parent-$$v.pom && \
+	  for m in client spring-boot-starter; do cp bin/java/$$m/pom.xml $(DIST)/coordd-$$m-$$v.pom || exit 1; done
+	@cd $(DIST) && shasum -a 256 *.jar *.pom | tee -a SHA256SUMS
 
 chart: ## package the Helm chart into DIST, for the image IMAGE:VERSION (compiles Helm)
 	@rm -rf bin/chart && mkdir -p bin && cp -R deploy/helm/coordd bin/chart
@@ -637,6 +674,7 @@ dist-clients: ## add the Python wheel and source archive and the npm package to 
 release: ## at a release tag, build every artifact in dist/; the chart refers to the image in REGISTRY
 	$(GO) run ./internal/tools/version check '$(VERSION)'
 	@test "$$(git describe --tags --dirty --match '$(VERSION)')" = '$(VERSION)' || { echo 'cannot release: this is not a clean checkout of the tag $(VERSION)' >&2; exit 1; }
+	@$(HAS_JAVA) || { echo 'cannot release: the JARs need Maven and a JDK 17 or later' >&2; exit 1; }
 	$(MAKE) dist
 	$(MAKE) dist-clients
 	$(MAKE) chart VERSION=$(number) IMAGE=$(registry)/coordd

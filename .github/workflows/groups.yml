@@ -45,7 +45,7 @@ jobs:
           dockerd --host "$DOCKER_HOST" >/var/log/dockerd.log 2>&1 &
           timeout 60 sh -c 'until docker version; do sleep 1; done'
       - name: Install micromamba
-        if: matrix.group == 'versions'
+        if: matrix.group == 'versions' || matrix.group == 'java'
         uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-version: 2.9.0-0

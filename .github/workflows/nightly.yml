@@ -13,4 +13,4 @@ jobs:
   groups:
     uses: ./.github/workflows/groups.yml
     with:
-      groups: '["modules", "versions", "faults", "nats", "deploy", "explore"]'
+      groups: '["modules", "java", "versions", "faults", "nats", "deploy", "explore"]'

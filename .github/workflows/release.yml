@@ -25,7 +25,7 @@ jobs:
           go-version: "1.26"
           check-latest: true
           cache: false # a release must not depend on what another run stored
-      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends python3-build python3-setuptools python3-wheel
+      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends python3-build python3-setuptools python3-wheel maven
       - run: make release VERSION="$TAG" REGISTRY="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
       - uses: actions/upload-artifact@v4
         with:

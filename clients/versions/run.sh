@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
 # Runs a command with pinned versions of Python, Node and the libraries that applications use with
 # the clients. The first run installs them into .tools/versions, which needs Linux and micromamba.
-# mysqlclient is compiled, which needs gcc, pkg-config and libmariadb-dev.
+# mysqlclient is compiled, which needs gcc, pkg-config and libmariadb-dev. The environment java has
+# only a current JDK.
 #
 # To update the pins, edit the runtimes below and the files requirements.in and package.json, run
 # `run.sh --lock oldest|newest`, and update "Tested versions" in docs/reference/clients.md.
 set -euo pipefail
 
 usage() {
-  echo "usage: $0 oldest|lts|newest COMMAND..." >&2
+  echo "usage: $0 oldest|lts|newest|java COMMAND..." >&2
   echo "       $0 --lock oldest|newest" >&2
   exit 2
 }
@@ -22,12 +23,13 @@ case $environment in
 oldest) python=3.9.23 node=18.20.5 libraries=oldest ;;
 lts) python=3.15.1 node=24.16.0 libraries=newest ;;
 newest) python=3.15.1 node=26.10.0 libraries=newest ;;
+java) jdk=25.0.2 libraries=none ;;
 *) usage ;;
 esac
 uv=0.14.0
 
 # The oldest libraries also run on Debian 12's runtimes.
-if [ "$1" != --lock ] && ! command -v micromamba >/dev/null; then
+if [ "$1" != --lock ] && [ "$1" != java ] && ! command -v micromamba >/dev/null; then
   echo "SKIPPED: the pinned runtimes need micromamba; using the system's, with the oldest libraries" >&2
   python=system
   libraries=oldest
@@ -84,6 +86,12 @@ install_npm() {
 }
 
 digest() { sha256sum <"$pins/$1" | cut -c 1-12; }
+
+if [ "$1" = java ]; then
+  use "jdk-$jdk" install_runtime "openjdk==$jdk" java javac
+  export JAVA_HOME=$tools/jdk-$jdk/conda/lib/jvm
+  exec "${@:2}"
+fi
 
 if [ "$python" != system ]; then
   use "python-$python" install_runtime "python==$python" python3

@@ -20,5 +20,8 @@ count() { grep -c -e "$1" "$work/one/dist/SHA256SUMS" || true; }
 for format in deb rpm; do
   [ "$(count "\.$format$")" = "$(count '-linux-.*\.tar\.gz$')" ] || { echo "SHA256SUMS lacks a .$format for a Linux platform"; exit 1; }
 done
+if command -v mvn >/dev/null; then
+  [ "$(count '\.jar$')" = 6 ] || { echo "SHA256SUMS lacks a JAR, its sources or its Javadoc"; exit 1; }
+fi
 cat "$work/one/dist/SHA256SUMS"
 echo "the builds are identical"

@@ -24,6 +24,11 @@ var locations = []location{
 	{"clients/js/package.json", `^  "version": "(.*)",$`},
 	{"clients/python/pyproject.toml", `^version = "(.*)"$`},
 	{"clients/python/coordd/__init__.py", `^__version__ = "(.*)"$`},
+	{"clients/java/pom.xml", `^  <version>(.*)</version>$`},
+	{"clients/java/client/pom.xml", `^    <version>(.*)</version>$`},
+	{"clients/java/spring-boot-starter/pom.xml", `^    <version>(.*)</version>$`},
+	{"bench/peers/java/worker/pom.xml", `^    <version>(.*)</version>$`},
+	{"docs/java.md", `coordd-client</artifactId>\n  <version>(.*)</version>$`},
 	{"deploy/helm/coordd/Chart.yaml", `^version: (.*)$`},
 	{"deploy/helm/coordd/Chart.yaml", `^appVersion: "(.*)"$`},
 }
