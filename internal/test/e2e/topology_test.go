@@ -39,7 +39,7 @@ type contenders struct {
 	title   string
 	holder  *actor
 	standby *actor // campaigns in a loop
-	watcher *actor // observes in a loop
+	watcher *actor // observes in a loop; nil for Java, which has no observer
 	waiter  *actor // repeats a wait with a limit
 
 	waits   int       // that the waiter has begun
@@ -114,7 +114,7 @@ func newTopologyRun(t *testing.T, binary string) *topologyRun {
 
 	r := &topologyRun{scenarioRun: s, site: site, stalls: startStallMeter(t, actorNiceness)}
 	for _, topology := range site.topologies() {
-		for _, kind := range []clientKind{goClient, pythonClient, javaScriptClient} {
+		for _, kind := range []clientKind{goClient, pythonClient, javaScriptClient, javaClient} {
 			r.groups = append(r.groups, r.startContenders(topology, kind))
 		}
 	}
@@ -138,13 +138,15 @@ func (r *topologyRun) startContenders(via topology, kind clientKind) *contenders
 		title:   fmt.Sprintf("%s over %s", kind, via.name),
 		holder:  start(lockForm, 0),
 		standby: start(electionForm, 0),
-		watcher: start(observerForm, 0),
 		waiter:  start(lockForm, limitedWait),
 	}
-	r.run([]*actor{g.holder, g.standby, g.watcher, g.waiter}, prints("ready"))
+	r.run([]*actor{g.holder, g.standby, g.waiter}, prints("ready"))
 	r.run([]*actor{g.holder}, startCall, works)
 	r.run([]*actor{g.standby}, startCall, queueHas(1))
-	r.run([]*actor{g.watcher}, startCall, prints("observed"))
+	if kind != javaClient {
+		g.watcher = start(observerForm, 0)
+		r.run([]*actor{g.watcher}, prints("ready"), startCall, prints("observed"))
+	}
 	return g
 }
 
@@ -196,7 +198,7 @@ func (g *contenders) checkUndisturbed() error {
 		return fmt.Errorf("the holder lost its lock, want no loss\n%s", g.holder.process.Tail())
 	case g.standby.ended():
 		return fmt.Errorf("the standby's loop ended, want retries\n%s", g.standby.process.Tail())
-	case g.watcher.ended():
+	case g.watcher != nil && g.watcher.ended():
 		return fmt.Errorf("the observer's loop ended, want retries\n%s", g.watcher.process.Tail())
 	case len(g.standby.printed("working")) > 0:
 		return errors.New("the standby was elected, want the holder to keep its lock")
@@ -268,6 +270,9 @@ func (r *topologyRun) handOver() {
 	})
 	r.eachGroup(func(g *contenders) error {
 		r.run([]*actor{g.standby}, works)
+		if g.watcher == nil {
+			return nil
+		}
 		return testenv.Poll("the observer", func() error {
 			if fences := g.watcher.printed("observed"); !slices.Contains(fences, fmt.Sprint(g.standby.fence)) {
 				return fmt.Errorf("the observer reported the fences %v, want %d", fences, g.standby.fence)
