@@ -9,6 +9,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.PriorityQueue;
 import java.util.Queue;
+import java.util.function.Predicate;
 
 /**
  * Gives queued calls a connection, and watches the requests in flight. A lone call is a plain request,
@@ -18,6 +19,7 @@ final class Lanes {
   private static final int MAX_OPERATIONS = 1024;
   private static final int MAX_BYTES = 256 * 1024;
   private static final int MAX_EXTRA_RENEWALS = 256;
+  private static final long ADMISSION = 10;
   private static final long TICK = 50;
   private static final long STALL = 200;
   private static final long PROBE_AFTER = 300;
@@ -38,6 +40,8 @@ final class Lanes {
   private final Deque<Worker> idle = new ArrayDeque<>(); // a stack, so that surplus workers end
   private long route; // of the idle connections and the polls
   private int extraRenewals;
+  private long pollEndedAt = -ADMISSION;
+  private Scheduler.Timer admission;
   private Scheduler.Timer tick;
   private boolean closed;
 
@@ -52,12 +56,12 @@ final class Lanes {
   }
 
   void add(Call call) {
-    // With a connection to spare, a wait needs no separate request to enter the lock's queue.
-    boolean hasRoom = isFree(Lane.SHORT_POLL) && queues.get(Lane.SHORT_POLL).isEmpty();
-    if (call.pollTtl > 0 && !call.hasPlace && call.lane == Lane.ORDINARY && hasRoom) {
+    call.queuedAt = Clock.now();
+    // If a connection is free now or soon, a wait needs no separate request to enter the lock's queue.
+    boolean soon = call.queuedAt < pollEndedAt + ADMISSION;
+    if (call.pollTtl > 0 && !call.hasPlace && call.lane == Lane.ORDINARY && (soon || isFree(Lane.SHORT_POLL))) {
       call.lane = Lane.SHORT_POLL;
     }
-    call.queuedAt = Clock.now();
     queues.get(call.lane).add(call);
   }
 
@@ -78,10 +82,14 @@ final class Lanes {
         start(new Exchange(this, lane, route, takeBatch(lane, queue)));
       }
     });
+    if (admission == null && first(Lane.SHORT_POLL) != null) {
+      admission = scheduler.after(ADMISSION, this::admitWaits);
+    }
   }
 
   void onEnd(Exchange exchange, Worker worker) {
     exchanges.remove(exchange);
+    pollEndedAt = exchange.lane == Lane.SHORT_POLL ? Clock.now() : pollEndedAt;
     active[exchange.lane.ordinal()]--;
     worker.disconnectUnless(router.current);
     if (closed) {
@@ -182,6 +190,29 @@ final class Lanes {
     }
   }
 
+  /**
+   * Moves the waits that found no short poll. A new one enters the lock's queue without a poll, so that it
+   * keeps its order of arrival. A queued one may have the grant that all polling waits are behind.
+   */
+  private void admitWaits() {
+    admission = null;
+    long due = Clock.now() - ADMISSION;
+    move(Lane.SHORT_POLL, Lane.ORDINARY, call -> call.queuedAt <= due && !call.hasPlace);
+    move(Lane.SHORT_POLL, Lane.LONG_POLL, call -> call.queuedAt <= due && isFree(Lane.LONG_POLL));
+    dispatch();
+  }
+
+  private void move(Lane from, Lane to, Predicate<Call> selected) {
+    for (Call call : queues.get(from)) {
+      if (selected.test(call)) {
+        call.lane = to;
+        call.hasPolled |= call.hasPlace;
+        queues.get(to).add(call);
+      }
+    }
+    queues.get(from).removeIf(call -> call.lane != from);
+  }
+
   /** Makes room in a full lane. If nothing fits, a wait renews its place without a poll. */
   private void relievePolls(Lane lane, long now) {
     Call waiting = first(lane);
@@ -193,12 +224,7 @@ final class Lanes {
     if (lane == Lane.LONG_POLL && shares(waiting) && smallest.pendingBytes() <= MAX_BYTES / 2) {
       smallest.resend();
     } else if (now >= waiting.queuedAt + OVERFLOW_AFTER) {
-      for (Call call : queues.get(lane)) {
-        call.lane = Lane.ORDINARY;
-        call.hasPolled = true;
-        queues.get(Lane.ORDINARY).add(call);
-      }
-      queues.get(lane).clear();
+      move(lane, Lane.ORDINARY, call -> true);
     }
   }
 }
