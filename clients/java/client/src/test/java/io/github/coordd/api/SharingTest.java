@@ -13,32 +13,21 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.parallel.Execution;
-import org.junit.jupiter.api.parallel.ExecutionMode;
-import org.junit.jupiter.api.parallel.Isolated;
 
-/** The limits of shared requests. The tests need much CPU time, and their leases are real. */
-@Isolated
-@Execution(ExecutionMode.CONCURRENT)
+/** The limits of shared requests. */
 class SharingTest extends NodeFixture {
   private static final Duration TTL = Duration.ofSeconds(15);
   private static final LockOptions OPTIONS = LockOptions.exclusive().ttl(TTL);
 
   @Test
-  void holdsOutlastBlockedRoute() throws Exception {
-    // Three plain connections would need more than a lease for one round of renewals.
-    keepsHolds(400, exchange -> Proxy.respond(exchange, 403, "<html>Forbidden</html>"));
-  }
-
-  @Test
   void holdsOutlastFailingRoute() throws Exception {
-    keepsHolds(30, exchange -> Proxy.respond(exchange, 502, "<html>Bad Gateway</html>"));
+    keepsHolds(this, 30, exchange -> Proxy.respond(exchange, 502, "<html>Bad Gateway</html>"));
   }
 
   @Test
   void holdsOutlastFullNode() throws Exception {
     String busy = "{\"error\": {\"code\": \"BUSY\", \"number\": 429, \"retryable\": true, \"message\": \"full\"}}";
-    keepsHolds(30, exchange -> Proxy.respond(exchange, 429, busy));
+    keepsHolds(this, 30, exchange -> Proxy.respond(exchange, 429, busy));
   }
 
   @Test
@@ -57,16 +46,16 @@ class SharingTest extends NodeFixture {
     keepsOrder(client, 600, OPTIONS.metadata(Map.of("padding", "x".repeat(4000))));
   }
 
-  private void keepsHolds(int count, HttpHandler operations) throws Exception {
+  static void keepsHolds(NodeFixture test, int count, HttpHandler operations) throws Exception {
     AtomicInteger shared = new AtomicInteger();
-    try (Proxy proxy = new Proxy(node); Coordd proxied = builder(proxy.address()).build()) {
+    try (Proxy proxy = new Proxy(test.node); Coordd proxied = test.builder(proxy.address()).build()) {
       proxy.handle(Proxy.OPERATIONS, exchange -> {
         shared.incrementAndGet();
         operations.handle(exchange);
       });
       List<Call<Hold>> calls = new ArrayList<>();
       for (int i = 0; i < count; i++) {
-        String lock = name + "-" + i;
+        String lock = test.name + "-" + i;
         calls.add(new Call<>(() -> proxied.lock(lock, OPTIONS)));
       }
       for (Call<Hold> call : calls) {
@@ -78,7 +67,7 @@ class SharingTest extends NodeFixture {
       }
     }
     assertTrue(shared.get() > 0, "the client sent no shared request, want at least one");
-    assertEquals(List.of(), node.holders(name + "-" + (count - 1)), "the holders after the close");
+    assertEquals(List.of(), test.node.holders(test.name + "-" + (count - 1)), "the holders after the close");
   }
 
   /** Returns the time to serve the waiters. A place that expired would move behind the last waiter. */
