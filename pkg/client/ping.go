@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 
 	"google.golang.org/protobuf/proto"
 
@@ -44,7 +45,8 @@ func (c *Client) ping(ctx context.Context) error {
 		}
 		c.totalsDenied.Store(permissionDenied(err))
 	}
-	err := send(verb.SessionKeepalive, &coorddv1.SessionKeepaliveRequest{Session: 1, Cluster: c.clusterID()}, false)
+	renewal := &coorddv1.SessionKeepaliveRequest{Session: math.MaxInt64, Cluster: c.clusterID()}
+	err := send(verb.SessionKeepalive, renewal, false)
 	switch {
 	case sessionGone(err):
 		return nil

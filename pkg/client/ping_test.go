@@ -20,6 +20,8 @@ func TestPingFollowsTheLeader(t *testing.T) {
 		if writes := len(r.Seen("session.keepalive")) + len(r.Seen("session.open")); writes > 0 {
 			t.Errorf("Ping sent %d writes, want none", writes)
 		}
+		_, err := c.Lock(t.Context(), "first") // the fallback must not select this session
+		check(t, err)
 		r.Script(func(m Message) Fate { return Fate{NoResponders: m.Verb == "namespace.totals"} }) // as 0.2.0
 		check(t, c.Ping(t.Context()))
 		check(t, c.Close())

@@ -16,6 +16,8 @@ const { maxTimeout } = require('./transport.cjs')
 
 /** @typedef {import('./transport.cjs').Request} Request */
 
+const noSession = '/sessions/9223372036854775807' // session IDs count from 1
+
 /** @param {unknown} err */
 const lacksPermission = err => hasCode(err, 'DENIED') && classify(err) !== 'login'
 
@@ -91,7 +93,7 @@ class Pinger {
   /** @param {Request} request */
   async #renewWithoutSecret(request) {
     try {
-      await this.#context.request('PUT', '/sessions/1', request)
+      await this.#context.request('PUT', noSession, request)
     } catch (err) {
       // Only a leader reports these errors.
       if (!hasCode(err, 'SESSION_UNKNOWN', 'SESSION_EXPIRED')) throw err

@@ -23,6 +23,7 @@ test('ping', { timeout: 180_000 }, async t => {
       '  - {user: limited, password: secret, namespaces: [default], names: [mine]}\n' +
       '  - {user: reader, password: secret, namespaces: [default], read_only: true}\n')
     for (const pid of await nodes.pids()) process.kill(pid, 'SIGHUP')
+    await c.lock('first', { ttl: '1h' }) // the fallback must not select this session
     for (const [user, unused] of [['limited', 'GET'], ['reader', 'PUT']]) {
       const proxy = await recordingProxy(t, nodes)
       const logIn = more => nodes.client(t, proxy.address, { user, password: 'secret', ...more })

@@ -14,6 +14,8 @@ from ._node import Json
 from ._runner import NoThread, can_join
 from ._runtime import reraise_interrupt
 from ._steps import Steps, run
+
+_NO_SESSION = f"/sessions/{2**63 - 1}"  # session IDs count from 1
 from ._time import monotonic
 from ._transport import _Request
 
@@ -77,7 +79,7 @@ class Pinger:
 
     def _renew(self, call: Call, timeout: float) -> Steps[None]:
         try:
-            yield from self._send(call, timeout, "PUT", "/sessions/1",
+            yield from self._send(call, timeout, "PUT", _NO_SESSION,
                                   lambda response: response["ttl"])
         except CoorddError as err:
             reraise_interrupt(err)

@@ -54,6 +54,11 @@ class ClusterPingTest(ClusterTest):
         with urllib.request.urlopen(f"http://{http}/api/v1/totals", timeout=TIMEOUT) as response:
             totals = json.load(response)
         self.assertEqual((int(totals["locks"]), int(totals["sessions"])), (0, 0))
+        with coordd.connect(f"http://{http}", timeout=TIMEOUT) as c, c.lock("first"):
+            with mock.patch.object(c._pinger, "_read", side_effect=AssertionError(
+                    "the renewal selected the cluster's first session, want none")):
+                c._pinger._renews = True
+                c.ping()
 
 
 class ScriptedPingTest(ScriptedTest):

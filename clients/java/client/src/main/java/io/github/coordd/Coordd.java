@@ -130,7 +130,7 @@ public final class Coordd implements AutoCloseable {
       }
     }
     // A user with `names` cannot read the totals. Only a leader reports that this session does not exist.
-    Call.Result renewal = ping("PUT", "/sessions/1", policy);
+    Call.Result renewal = ping("PUT", "/sessions/" + Long.MAX_VALUE, policy);
     pingsWithRenewal = renewal.failure() == null || !renewal.failure().lacksPermission();
     if (renewal.failure() != null && renewal.failure().kind() != Failure.Kind.LOST) {
       renewal.orThrow();

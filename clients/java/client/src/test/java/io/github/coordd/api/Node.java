@@ -68,7 +68,7 @@ final class Node implements AutoCloseable {
   private final Description description;
   private final HttpClient http;
 
-  private Node() throws IOException, GeneralSecurityException {
+  private Node() throws IOException, GeneralSecurityException, InterruptedException {
     String binary = System.getenv().getOrDefault("COORDD", ROOT.resolve("bin/coordd").toString());
     Path log = directory.resolve("testcluster.log");
     launcher = new ProcessBuilder("go", "run", "./internal/test/testenv/testcluster",
@@ -82,12 +82,13 @@ final class Node implements AutoCloseable {
     }
     description = new Gson().fromJson(line, Description.class);
     http = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).sslContext(sslContext()).build();
+    operate("POST", "/sessions?ttl=1h"); // a ping must not select the cluster's first session
   }
 
   private static Node start() {
     try {
       return new Node();
-    } catch (IOException | GeneralSecurityException e) {
+    } catch (IOException | GeneralSecurityException | InterruptedException e) {
       throw new IllegalStateException("failed to start a node", e);
     }
   }
