@@ -75,7 +75,7 @@ final class Acquisition {
     LocalQueues.Queue queue = context.localQueues.join(name);
     boolean hasPlace = false;
     try {
-      hasPlace = block(() -> queue.enter(policy.limit));
+      hasPlace = interruptible ? queue.enter(policy.limit) : Threads.uninterruptibly(() -> queue.enter(policy.limit));
       if (hasPlace) {
         return acquire();
       }
@@ -159,15 +159,6 @@ final class Acquisition {
       throw new InterruptedException();
     }
     context.transport.submit(call, delay);
-    try {
-      return block(() -> context.transport.await(call, Clock.NEVER));
-    } catch (InterruptedException e) {
-      context.transport.abandon(call);
-      throw e;
-    }
-  }
-
-  private <T> T block(Threads.Blocking<T> wait) throws InterruptedException {
-    return interruptible ? wait.get() : Threads.uninterruptibly(wait);
+    return interruptible ? context.transport.await(call) : call.future.join();
   }
 }

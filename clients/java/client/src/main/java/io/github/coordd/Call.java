@@ -53,6 +53,8 @@ final class Call {
   long rank;
   long queuedAt = Clock.NEVER; // in a lane
   Result result;
+  Scheduler.Timer timer;
+  Scheduler.Timer callerTimer;
   Failure lastFailure; // since the last response
   /** The latest failure at each address, since the last response. */
   final Map<Endpoint, Failure> failures = new LinkedHashMap<>();

@@ -7,8 +7,10 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 
 /**
@@ -159,7 +161,7 @@ public final class Hold implements AutoCloseable {
       report();
       return Failure.of(Failure.Kind.LOST, "NOT_HELD", lostException().getMessage());
     }
-    Failure failure = Threads.uninterruptibly(() -> context.transport.await(done, Clock.NEVER)).failure();
+    Failure failure = done.future.join().failure();
     if (failure != null && failure.endsHold()) {
       scheduler.locked(() -> recordLoss(failure));
     } else if (failure != null) {
@@ -289,18 +291,22 @@ public final class Hold implements AutoCloseable {
   }
 
   private void finish(Call call) {
-    if (!stop(() -> releaseOnce(call))) {
+    AtomicReference<CompletableFuture<Call.Result>> response = new AtomicReference<>();
+    Runnable submit = () -> {
+      // After a loss, the cluster may still count the hold, but the caller need not wait for an outage to end.
+      if (loss == null && Clock.now() >= earliestRelease) {
+        response.set(context.transport.withinTimeout(call));
+      }
+      releaseOnce(call);
+    };
+    if (!stop(submit)) {
       return;
     }
-    // After a loss, the cluster may still count the hold, but the caller need not wait for an outage to end.
-    if (loss == null && Clock.now() >= earliestRelease) {
-      long until = Clock.now() + context.settings.timeout();
-      Call.Result result = Threads.uninterruptibly(() -> context.transport.await(call, until));
-      // After the lease, the lock may have expired when the work was already complete.
-      boolean revoked = result != null && result.failure() != null && result.failure().endsHold();
-      if (revoked && lease.left(Clock.SYSTEM.read()) > 0) {
-        scheduler.locked(() -> recordLoss(result.failure()));
-      }
+    Call.Result result = response.get() == null ? null : response.get().join();
+    boolean revoked = result != null && result.failure() != null && result.failure().endsHold();
+    // After the lease, the lock may have expired when the work was already complete.
+    if (revoked && lease.left(Clock.SYSTEM.read()) > 0) {
+      scheduler.locked(() -> recordLoss(result.failure()));
     }
     report();
     if (loss != null) {
@@ -327,7 +333,8 @@ public final class Hold implements AutoCloseable {
   }
 
   private Call request(String method, String suffix, JsonObject body, long retryTime) {
-    Policy policy = Policy.ofCall(Math.max(retryTime, context.settings.timeout()));
+    long deferral = Math.max(0, earliestRelease - Clock.now());
+    Policy policy = Policy.ofCall(deferral + Math.max(retryTime, context.settings.timeout()));
     Call call = new Call(Lane.RELEASE, method, path + suffix, body, "state", policy);
     return call.header("Coordd-Token", token).header("Idempotency-Release", spentKey);
   }

@@ -18,7 +18,11 @@ final class LocalQueues {
 
     /** Waits for a place until a time. */
     boolean enter(long limit) throws InterruptedException {
-      return places.tryAcquire(limit - Clock.now(), TimeUnit.MILLISECONDS);
+      if (limit < Clock.NEVER) {
+        return places.tryAcquire(limit - Clock.now(), TimeUnit.MILLISECONDS);
+      }
+      places.acquire();
+      return true;
     }
   }
 

@@ -5,16 +5,16 @@ import io.github.coordd.Failure.Kind;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ThreadLocalRandom;
-import java.util.concurrent.TimeUnit;
-import java.util.concurrent.TimeoutException;
 
 /** Retries calls until they have a result. Methods that do not take the scheduler's lock require it. */
 final class Transport {
   private static final long MIN_BACKOFF = 10;
   private static final long MAX_BACKOFF = 500;
   private static final long STALL = 250;
+  private static final long RECHECK = 200;
   private static final int BALANCER_ATTEMPTS = 5; // one address may lead to several clusters
 
   final Router router;
@@ -40,12 +40,7 @@ final class Transport {
       throw new InterruptedException();
     }
     submit(call, 0);
-    try {
-      return await(call, Clock.NEVER);
-    } catch (InterruptedException e) {
-      abandon(call);
-      throw e;
-    }
+    return await(call);
   }
 
   void submit(Call call, long delay) {
@@ -56,28 +51,32 @@ final class Transport {
       }
       calls.add(call);
       call.rank = call.lane == Lane.RENEWAL ? call.leaseEnd : ranks++;
+      watchDeadline(call);
       enqueue(call, delay);
       lanes.dispatch();
     });
   }
 
-  /** Returns the result of a call, and enforces its deadline. Returns null at the time {@code until}. */
-  Call.Result await(Call call, long until) throws InterruptedException {
-    long wakeAt = call.policy.deadline();
-    while (Clock.now() < until) {
-      try {
-        return call.future.get(Math.min(wakeAt, until) - Clock.now(), TimeUnit.MILLISECONDS);
-      } catch (ExecutionException e) {
-        throw new IllegalStateException(e);
-      } catch (TimeoutException e) {
-        // After a stall of the process, the response may be waiting in its socket.
-        if (Clock.now() < wakeAt + STALL) {
-          scheduler.locked(() -> expire(call));
-        }
-        wakeAt = Math.max(call.policy.deadline(), Clock.now() + STALL);
-      }
+  /**
+   * Returns the result of a call. The client's timer enforces the deadline, because canceled timed waits of
+   * virtual threads can stall all timers of JDK 25 before 25.0.3.
+   */
+  Call.Result await(Call call) throws InterruptedException {
+    try {
+      return call.future.get();
+    } catch (ExecutionException e) {
+      throw new IllegalStateException(e);
+    } catch (InterruptedException e) {
+      abandon(call);
+      throw e;
     }
-    return call.future.getNow(null);
+  }
+
+  /** Returns the result of a call, or null after the timeout. The call then continues. */
+  CompletableFuture<Call.Result> withinTimeout(Call call) {
+    CompletableFuture<Call.Result> bounded = call.future.copy();
+    call.callerTimer = scheduler.after(timeout, () -> scheduler.defer(() -> bounded.complete(null)));
+    return bounded;
   }
 
   /** Cancels a call whose result no caller will read. */
@@ -206,15 +205,21 @@ final class Transport {
     }
   }
 
+  private void watchDeadline(Call call) {
+    if (call.policy.deadline() < Clock.NEVER) {
+      call.timer = scheduler.after(Math.max(call.policy.deadline() - Clock.now(), RECHECK), () -> expire(call));
+    }
+  }
+
   private void expire(Call call) {
     if (call.queuedAt != Clock.NEVER) {
       onDequeued(call);
       call.queuedAt = Clock.now();
     }
-    if (call.isDone() || Clock.now() < call.policy.deadline()) {
-      return;
-    }
-    if (call.lastFailure != null) {
+    // After a stall of the process, the response may be waiting in its socket.
+    if (Clock.now() < call.policy.deadline() || Clock.now() > call.timer.at() + STALL) {
+      watchDeadline(call);
+    } else if (call.lastFailure != null) {
       fail(call, call.explain(call.lastFailure));
     } else if (call.policy.waits() && router.servedAt >= call.policy.limit) {
       fail(call, Failure.waitTimeout(call.policy.subject));
@@ -235,6 +240,8 @@ final class Transport {
   private void finish(Call call, Call.Result result) {
     call.result = result;
     calls.remove(call);
+    scheduler.cancel(call.timer);
+    scheduler.cancel(call.callerTimer);
     scheduler.defer(() -> call.future.complete(result));
   }
 }

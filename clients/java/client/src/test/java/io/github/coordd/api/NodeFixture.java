@@ -2,7 +2,6 @@ package io.github.coordd.api;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
-import static org.junit.jupiter.api.Assertions.fail;
 
 import io.github.coordd.Coordd;
 import io.github.coordd.Hold;
@@ -10,6 +9,7 @@ import io.github.coordd.LockOptions;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.SynchronousQueue;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.TestInfo;
@@ -94,9 +94,8 @@ abstract class NodeFixture {
     assertTrue(elapsed.compareTo(least) >= 0, what + " ended after " + elapsed + ", want at least " + least);
   }
 
-  /** Blocks until the thread is interrupted. */
+  /** Blocks until the thread is interrupted. A canceled sleep can stall the timers of JDK 25 before 25.0.3. */
   static <T> T sleepUntilInterrupted() throws InterruptedException {
-    Thread.sleep(Call.PATIENCE.toMillis());
-    return fail("the function slept for " + Call.PATIENCE + ", want an interrupt");
+    return new SynchronousQueue<T>().take();
   }
 }
