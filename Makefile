@@ -427,8 +427,9 @@ test-spring: build ## the starter on Spring Boot 3; two instances of an applicat
 	$(MVN) -q -f clients/java -P boot3 -Dtest='io.github.coordd.spring.*Test' -Dsurefire.failIfNoSpecifiedTests=false test
 	$(GO) test -tags e2e -count=1 -timeout 30m -v -run '^TestJavaSpring' ./internal/test/e2e
 
-test-java-newest: ## test-java, test-java-conformance and test-spring on a current JDK, with virtual threads (needs Linux and micromamba)
+test-java-newest: ## those three targets and Java's part of test-languages on a current JDK, with virtual threads (needs Linux and micromamba)
 	clients/versions/run.sh java $(MAKE) test-java test-java-conformance test-spring
+	clients/versions/run.sh java $(GO) test -tags e2e -count=1 -timeout 30m -parallel 3 -v -run '^TestClients(Java.*|Certificate.*|Election|Jobs)?$$' ./internal/test/e2e
 
 test-languages: build-java ## Go, Python, JavaScript and Java share a lock, an election and jobs under faults; the scenario table; the safety scenarios; the error table; installation; the documented examples
 	$(GO) test -tags e2e -count=1 -timeout 60m -parallel 3 -v -run '^TestClients' -skip '^TestClientsReleased' ./internal/test/e2e -args -e2e.hammer=$(E2E_HAMMER)

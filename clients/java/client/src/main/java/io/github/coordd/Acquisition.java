@@ -76,11 +76,7 @@ final class Acquisition {
     boolean hasPlace = false;
     try {
       hasPlace = interruptible ? queue.enter(policy.limit) : Threads.uninterruptibly(() -> queue.enter(policy.limit));
-      if (hasPlace) {
-        return acquire();
-      }
-      Failure outage = context.transport.router.failure;
-      throw (outage == null ? Failure.waitTimeout(policy.subject) : outage).toException();
+      return acquire(); // also at the limit, because only the cluster knows whether the lock is free
     } finally {
       context.localQueues.leave(name, hasPlace);
     }

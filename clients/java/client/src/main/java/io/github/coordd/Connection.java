@@ -140,11 +140,13 @@ final class Connection {
       }
     }
     if (error instanceof HttpException) {
-      return Failure.foreign("the response is not HTTP: " + error.getMessage(), error);
+      boolean nats = String.valueOf(error.getMessage()).contains("INFO {");
+      return Failure.foreign(nats ? "the port serves NATS: use the node's HTTP port"
+          : "the response is not HTTP: " + error.getMessage(), error);
     }
     // A closed or reset handshake has a subclass or a cause.
     if (!sent && error.getClass() == SSLException.class && error.getCause() == null) {
-      return Failure.foreign("the address does not serve TLS: " + error.getMessage(), error);
+      return Failure.foreign("the port does not serve HTTPS: check the scheme, and use the node's HTTP port", error);
     }
     return Failure.outage(sent, error.toString(), error);
   }

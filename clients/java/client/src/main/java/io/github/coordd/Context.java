@@ -39,9 +39,10 @@ final class Context {
   /** Submits a release or a withdrawal, whose failure no caller receives. */
   void release(String name, Call call) {
     call.future.thenAccept(result -> {
-      if (result.failure() != null && !result.failure().endsHold()) {
-        scheduler.locked(() -> scheduler.warn(Lane.RELEASE,
-            "failed to release \"" + name + "\", which expires after its TTL: " + result.failure().message()));
+      Failure failure = result.failure();
+      if (failure != null && !failure.endsHold()) {
+        String message = "failed to release \"" + name + "\"; a hold or wait expires after its TTL: ";
+        scheduler.locked(() -> scheduler.warn(Lane.RELEASE, message + failure.message()));
       }
     });
     transport.submit(call, 0);

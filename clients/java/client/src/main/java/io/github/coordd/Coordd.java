@@ -62,7 +62,7 @@ public final class Coordd implements AutoCloseable {
     return tryLock(name, LockOptions.exclusive());
   }
 
-  /** Waits for an exclusive lock. The result is empty only if another holder has the lock at the limit. */
+  /** Waits for an exclusive lock. The result is empty if the cluster responds but grants no lock in time. */
   public Optional<Hold> tryLock(String name, Duration wait) throws InterruptedException {
     return tryLock(name, LockOptions.exclusive().waitUpTo(wait));
   }

@@ -27,7 +27,7 @@ import java.util.regex.Pattern;
 final class Endpoint {
   // java.net.URI rejects host names with an underscore, which containers have.
   private static final Pattern URL = Pattern.compile("(?<scheme>(?i)https?)://"
-      + "(?:(?<user>[^:/@]*)(?::(?<password>[^/]*))?@)?"
+      + "(?:(?<user>(?:[^:/@%]|%\\p{XDigit}{2})*+)(?::(?<password>(?:[^/@%]|%\\p{XDigit}{2})*+))?@)?"
       + "(?<host>[\\w.-]+|\\[[\\w:.%]+])(?::(?<port>\\d{1,5}))?(?<path>(?:/[\\w.~%-]+)*?)(?:/api/v1)?/?");
   private static final long LOOKUP_PATIENCE = 100;
   private static final long PLAIN_TIME = 30_000;
@@ -51,10 +51,11 @@ final class Endpoint {
   private long sharedFailedAt;
   private Lane failedLane;
 
-  Endpoint(String what, String url) {
+  /** An error quotes {@code shown} instead of the URL. */
+  Endpoint(String what, String url, String shown) {
     Matcher parts = URL.matcher(url);
-    String shown = url.replaceFirst("^(\\w+://)?.*@", "$1").replaceFirst(":[^/\\d].*", ":..."); // without a password
-    Arguments.require(parts.matches(), what, shown, "must be a URL such as https://coordd.example.org:8411");
+    Arguments.require(parts.matches(), what, shown,
+        "must be a URL such as https://coordd.example.org:8411, with any login percent-encoded");
     secure = parts.group("scheme").equalsIgnoreCase("https");
     host = parts.group("host");
     port = parts.group("port") == null ? (secure ? 443 : 80) : Integer.parseInt(parts.group("port"));

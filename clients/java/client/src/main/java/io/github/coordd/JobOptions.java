@@ -4,9 +4,12 @@ import com.google.gson.JsonObject;
 import java.time.Duration;
 import java.time.ZoneId;
 import java.time.ZoneOffset;
+import java.util.regex.Pattern;
 
 /** Selects the run of a job. Options are immutable: each method returns a copy. */
 public final class JobOptions {
+  private static final Pattern QUARTZ_ONLY = Pattern.compile("#|\\b(\\d*L|LW|\\d+W)\\b");
+
   final LockOptions lock;
   final JsonObject parameters;
 
@@ -31,7 +34,11 @@ public final class JobOptions {
    * of the two day fields, because Quartz and Spring differ from cron there.
    */
   public static JobOptions cron(String expression) {
-    Arguments.require(!Arguments.text("cron", expression).isBlank(), "cron", expression, "must not be empty");
+    int fields = Arguments.text("cron", expression).strip().split("\\s+").length;
+    Arguments.require(expression.strip().startsWith("@") || fields == 5 || fields == 6, "cron", expression,
+        "must have five fields, or six with the seconds first");
+    Arguments.require(!QUARTZ_ONLY.matcher(expression).find(), "cron", expression,
+        "L, W and # are not supported: use the scheduled time as the key");
     return new JobOptions(LockOptions.exclusive(), Json.of("cron", expression));
   }
 

@@ -73,9 +73,9 @@ public final class LockOptions {
     return new LockOptions(mode, waitLimit, ttl, Arguments.millis("minHold", minHold, 0, Arguments.DAY), parameters);
   }
 
-  /** Ends the hold after this time despite renewals, for work that may hang. */
+  /** Ends the hold after this time, at least 1 s, despite renewals, for work that may hang. */
   public LockOptions maxHold(Duration maxHold) {
-    return with("max_hold", Arguments.millis("maxHold", maxHold, 1, Clock.NEVER - 1));
+    return with("max_hold", Arguments.millis("maxHold", maxHold, 1000, Clock.NEVER - 1));
   }
 
   /** Keeps the lock unavailable for this time, up to 24 h, after an expiry or a forced release. */
@@ -98,6 +98,14 @@ public final class LockOptions {
   /** Returns a copy of the request's parameters. */
   JsonObject parameters() {
     return parameters.deepCopy();
+  }
+
+  /** Reports whether a hold with these options has all rights of one with the other options. */
+  boolean covers(LockOptions other) {
+    if (mode == Mode.SEMAPHORE && other.mode == mode) {
+      return parameters.get("count").getAsInt() >= other.parameters.get("count").getAsInt();
+    }
+    return mode == other.mode || mode == Mode.EXCLUSIVE;
   }
 
   long waitOr(long fallback) {

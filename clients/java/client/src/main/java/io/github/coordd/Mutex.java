@@ -7,18 +7,21 @@ import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.Lock;
 
 /**
- * A lock that is reentrant per thread. All mutexes of a client with the same name and mode are the same
- * lock. An outage throws {@link UnavailableException}, also from {@code tryLock}.
+ * A lock that is reentrant per thread. All mutexes of a client with the same name are the same lock. An
+ * exclusive holder can also enter as a reader, but an upgrade throws {@link IllegalStateException}. An
+ * outage throws {@link UnavailableException}, also from {@code tryLock}.
  */
 public final class Mutex implements Lock {
-  record Owner(Thread thread, String name, HookEvent.Mode mode) {}
+  record Owner(Thread thread, String name) {}
 
   static final class Entry {
     private final Hold hold;
+    private final LockOptions options;
     private long depth = 1;
 
-    Entry(Hold hold) {
+    Entry(Hold hold, LockOptions options) {
       this.hold = hold;
+      this.options = options;
     }
   }
 
@@ -92,12 +95,16 @@ public final class Mutex implements Lock {
     Entry entry = entries.get(owner());
     if (entry != null) {
       entry.hold.check();
+      if (!entry.options.covers(options)) {
+        throw new IllegalStateException("the thread would wait for itself: it holds \"" + name + "\" as "
+            + entry.options.mode + ", and must unlock before it requests another mode or more permits");
+      }
       entry.depth++;
       return true;
     }
     Acquisition acquisition = new Acquisition(context, "locks", name, options, wait);
     acquisition.interruptible = interruptible;
-    entries.put(owner(), new Entry(acquisition.run()));
+    entries.put(owner(), new Entry(acquisition.run(), options));
     return true;
   }
 
@@ -110,6 +117,6 @@ public final class Mutex implements Lock {
   }
 
   private Owner owner() {
-    return new Owner(Thread.currentThread(), name, options.mode);
+    return new Owner(Thread.currentThread(), name);
   }
 }

@@ -65,6 +65,9 @@ final class Once {
         hold.fail(e.getClass().getName().replaceFirst(".*\\.", "")); // a message could contain secrets
       } catch (LockLostException loss) {
         loss.addSuppressed(e);
+        if (e instanceof InterruptedException && !interrupted) {
+          Thread.currentThread().interrupt(); // the loss must not hide the caller's stop
+        }
         if (!(e instanceof Error)) {
           throw loss;
         }
@@ -87,12 +90,16 @@ final class Once {
       throws E, InterruptedException {
     running = Thread.currentThread();
     hold.onLost(loss -> interrupt());
+    boolean consumed = false;
     try {
       hold.check(); // a slow hook or logger may have outlasted the lease
       String scheduled = Json.text(start, "scheduled_at");
       return work.run(new Job(span.key, Optional.of(scheduled).filter(t -> !t.isEmpty()).map(Instant::parse), hold));
+    } catch (InterruptedException e) {
+      consumed = true;
+      throw e;
     } finally {
-      endInterrupts();
+      endInterrupts(consumed);
     }
   }
 
@@ -103,10 +110,10 @@ final class Once {
     }
   }
 
-  /** Clears the interrupt of a loss, which LockLostException reports instead. */
-  private synchronized void endInterrupts() {
+  /** Clears the interrupt of a loss, which LockLostException reports. If the function consumed it, a flag is new. */
+  private synchronized void endInterrupts(boolean consumed) {
     running = null;
-    if (interrupted) {
+    if (interrupted && !consumed) {
       Thread.interrupted();
     }
   }

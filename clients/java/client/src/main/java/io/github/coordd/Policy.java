@@ -81,7 +81,7 @@ final class Policy {
   /** Returns the backoff before an acquisition begins again with a new key, or NEVER if it fails. */
   long restartAfter(Failure failure) {
     long left = limit - Clock.now();
-    if (left <= 0) {
+    if (left <= (waits() ? 0 : RESTART_BACKOFF)) {
       return Clock.NEVER;
     }
     if (failure.isLocked()) {
@@ -100,7 +100,7 @@ final class Policy {
       }
     }
     if (waits() && !failure.isLocked() && reported.add(failure.kind())) {
-      scheduler.warn(failure.kind(), subject + " was interrupted; retrying: " + failure.message());
+      scheduler.warn(failure.kind(), subject + " is delayed; retrying: " + failure.message());
     }
   }
 

@@ -27,7 +27,7 @@ final class Router {
   /** The last time at which the cluster served a request, or rejected it for a reason of its own. */
   long servedAt;
   /** The latest failure of a route since that time. */
-  volatile Failure failure;
+  Failure failure;
   /** New requests wait until this time, because all routes have failed. */
   long retryAt;
   /** The average response time of the requests that do not wait. */

@@ -78,7 +78,9 @@ record Settings(List<Endpoint> endpoints, Tls tls, ExecutorService resolver, Str
     }
     List<Endpoint> endpoints = new ArrayList<>();
     for (String url : urls.split(",", -1)) {
-      Endpoint endpoint = new Endpoint(options.addresses != null ? "address" : "COORDD_HTTP_URL", url.strip());
+      // A comma in a password splits the URL, so no part of a list with a login may appear in an error.
+      String shown = urls.contains("@") ? "number " + (endpoints.size() + 1) : url;
+      Endpoint endpoint = new Endpoint(options.addresses != null ? "address" : "COORDD_HTTP_URL", url.strip(), shown);
       reject(tlsOption != null && !endpoint.secure,
           tlsOption + " requires TLS, but an address is " + endpoint + ": use https://");
       endpoints.add(endpoint);

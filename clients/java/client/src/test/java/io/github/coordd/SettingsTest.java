@@ -68,6 +68,7 @@ class SettingsTest {
   void errorQuotesNoSecret() {
     for (Map<String, String> variables : List.of(Map.of("COORDD_HTTP_URL", "https://ann:se/cret@a"),
         Map.of("COORDD_HTTP_URL", "https://ann:secret@a:99999"), Map.of("COORDD_HTTP_URL", "https://ann:secret,1@a"),
+        Map.of("COORDD_HTTP_URL", "https://ann:12secret,x@a"), Map.of("COORDD_HTTP_URL", "https://ann:%secret@a"),
         Map.of("COORDD_TLS_CERT", "-----BEGIN secret"))) {
       String message = assertRejects("COORDD_", () -> Coordd.builder().environment(variables).build());
       assertFalse(message.contains("cret"), "the message is " + message + ", want no secret");
@@ -84,6 +85,12 @@ class SettingsTest {
     assertRejects("count", () -> LockOptions.semaphore(2, 3));
     assertRejects("minHold", () -> LockOptions.exclusive().minHold(Duration.ofHours(2)).maxHold(Duration.ofHours(1)));
     assertRejects("metadata", () -> LockOptions.exclusive().metadata(Map.of("key", "v".repeat(4096))));
+    assertRejects("maxHold", () -> LockOptions.exclusive().maxHold(Duration.ofMillis(1)));
+    assertRejects("five fields", () -> JobOptions.cron("0 0 2 * * * 2027"));
+    for (String quartz : List.of("0 0 9 ? * MON#2", "0 0 9 L * ?", "0 0 9 15W * ?", "0 0 9 ? * 6L")) {
+      assertRejects("not supported", () -> JobOptions.cron(quartz));
+    }
+    JobOptions.cron("0 9 * JUL WED");
     assertRejects("zone", () -> JobOptions.cron("0 2 * * *", ZoneId.of("+05:30")));
     assertRejects("byTime", () -> JobOptions.per(Duration.ofHours(1)).byTime(true));
     assertRejects("mode", () -> JobOptions.key("key").lock(LockOptions.shared()));

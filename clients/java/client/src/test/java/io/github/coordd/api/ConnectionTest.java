@@ -45,6 +45,26 @@ class ConnectionTest extends NodeFixture {
   }
 
   @Test
+  void localQueueReportsOutage() throws Exception {
+    try (ServerSocket silent = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
+        Coordd unreachable = builder("https://localhost:" + silent.getLocalPort()).timeout(SHORT_WAIT).build()) {
+      List<Call<?>> calls = new ArrayList<>();
+      for (int i = 0; i < 1100; i++) {
+        calls.add(new Call<>(() -> unreachable.tryLock(name, SHORT_WAIT)));
+      }
+      calls.forEach(call -> call.failsWith(UnavailableException.class));
+    }
+  }
+
+  @Test
+  void natsPortIsNamed() {
+    try (Coordd misdirected = Coordd.builder().addresses(node.natsAddress()).timeout(Call.PATIENCE).build()) {
+      String message = assertThrows(CoorddException.class, misdirected::ping).getMessage();
+      assertTrue(message.contains("serves NATS"), "ping failed with " + message + ", want the port's service");
+    }
+  }
+
+  @Test
   void sslContextReplacesCaFile() throws Exception {
     Coordd.Builder builder = Coordd.builder().addresses(node.address()).timeout(Call.PATIENCE);
     builder.sslContext(node.sslContext()).login(node.app().user(), node.app().password());

@@ -104,6 +104,35 @@ class JobTest extends NodeFixture {
   }
 
   @Test
+  void lossDoesNotHideCallersInterrupt() throws Exception {
+    Call<Boolean> call = new Call<>(() -> {
+      assertThrows(LockLostException.class, () -> client.once(name, KEY, job -> {
+        node.forceRelease(job.hold());
+        Thread.currentThread().interrupt();
+        return sleepUntilInterrupted();
+      }));
+      return true;
+    });
+    assertTrue(call.endedInterrupted(), "once cleared the caller's interrupt flag, want it set");
+  }
+
+  @Test
+  void interruptAfterLossIsKept() throws Exception {
+    Call<Boolean> call = new Call<>(() -> {
+      assertThrows(LockLostException.class, () -> client.once(name, KEY.lock(RENEWED_SOON), job -> {
+        try {
+          node.forceRelease(job.hold());
+          return sleepUntilInterrupted();
+        } finally {
+          Thread.currentThread().interrupt(); // the caller's stop, during the function's cleanup
+        }
+      }));
+      return true;
+    });
+    assertTrue(call.endedInterrupted(), "once cleared the caller's interrupt flag, want it set");
+  }
+
+  @Test
   void unnoticedLossIsNotReportedAsDone() throws Exception {
     assertThrows(LockLostException.class, () -> client.once(name, KEY, job -> {
       node.forceRelease(job.hold());

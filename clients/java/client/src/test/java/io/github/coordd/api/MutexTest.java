@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.coordd.Hold;
 import io.github.coordd.LockLostException;
+import io.github.coordd.LockOptions;
 import io.github.coordd.Mutex;
 import java.util.Optional;
 import java.util.concurrent.Executors;
@@ -39,6 +40,22 @@ class MutexTest extends NodeFixture {
     assertFalse(new Call<>(mutex::tryLock).get(), "tryLock returned true in another thread, want false");
     new Call<>(Executors.callable(mutex::unlock)).failsWith(IllegalMonitorStateException.class);
     assertHeldBy(mutex.hold());
+  }
+
+  @Test
+  void threadNeverWaitsForItself() throws Exception {
+    Mutex writer = client.mutex(name);
+    Mutex reader = client.mutex(name, LockOptions.shared());
+    writer.lock();
+    reader.lock();
+    writer.unlock();
+    assertHeldBy(reader.hold());
+    reader.unlock();
+
+    reader.lock();
+    assertThrows(IllegalStateException.class, writer::lock);
+    reader.unlock();
+    assertFree();
   }
 
   @Test

@@ -108,6 +108,11 @@ final class Node implements AutoCloseable {
     return description.nodes().get(0).get("http_url").getAsString();
   }
 
+  /** Returns the NATS port as an HTTP URL. */
+  String natsAddress() {
+    return description.nodes().get(0).get("nats_url").getAsString().replaceFirst("^\\w+", "http");
+  }
+
   Path ca() {
     return Path.of(description.profile().ca());
   }

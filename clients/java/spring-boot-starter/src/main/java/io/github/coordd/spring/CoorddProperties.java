@@ -38,6 +38,11 @@ record CoorddProperties(List<String> addresses, String ca, String certificate, S
     Assert.isTrue(isSet(certificate) || !isSet(key), "coordd.key requires coordd.certificate");
     Assert.isTrue(!isSet(sslBundle) || !isSet(ca) && !isSet(certificate),
         "coordd.ssl-bundle excludes coordd.ca and coordd.certificate");
+    // Spring binds a placeholder as text if its variable is unset.
+    for (String value : new String[] {user, password, owner}) {
+      Assert.isTrue(value == null || !value.matches("\\$\\{[\\w.-]+}"), () -> "a coordd property refers to " + value
+          + ", which is not set");
+    }
     Coordd.Builder builder = Coordd.builder().environment(variables);
     String keyFile = isSet(key) ? key : variables.get("COORDD_TLS_KEY");
     apply("addresses", addresses == null ? null : String.join(",", addresses), builder::addresses);

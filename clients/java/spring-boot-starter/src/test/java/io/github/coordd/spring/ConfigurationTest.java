@@ -85,6 +85,7 @@ class ConfigurationTest {
       coordd.ssl-bundle=nodes                            | coordd.ssl-bundle excludes coordd.ca
       coordd.ssl-bundle=missing,coordd.ca=               | invalid coordd.ssl-bundle
       coordd.password=                                   | coordd.user and coordd.password
+      coordd.password=${APP_PASSWORD}                    | refers to ${APP_PASSWORD}
       coordd.namespace=a/b                               | a/b
       coordd.timeout=soon                                | invalid coordd.timeout
       coordd.timeout=30                                  | 30 needs a unit
