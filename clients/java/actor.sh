@@ -9,6 +9,7 @@ dependencies=$(cat "$target/runtime.classpath")
 
 # The suite starts dozens of actors at once, and kills them, so the flags favor a quick start, little
 # memory and no temporary files.
+# shellcheck disable=SC2016 # The log format has dollar signs.
 exec "${JAVA_HOME:+$JAVA_HOME/bin/}java" \
 	-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData -Xms16m -Xmx160m -Xss256k \
 	'-Djava.util.logging.SimpleFormatter.format=%1$tT.%1$tL %4$s %5$s%6$s%n' \
