@@ -14,10 +14,10 @@ from ._node import Json
 from ._runner import NoThread, can_join
 from ._runtime import reraise_interrupt
 from ._steps import Steps, run
-
-_NO_SESSION = f"/sessions/{2**63 - 1}"  # session IDs count from 1
 from ._time import monotonic
 from ._transport import _Request
+
+_NO_SESSION = f"/sessions/{2**63 - 1}"  # session IDs count from 1
 
 
 class _PingRequest(_Request):
