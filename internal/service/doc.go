@@ -45,6 +45,7 @@
 //
 //  1. The leader adds a tap: a subscription to "coord.>" that the other NATS servers do not see.
 //     Without it, NATS would silently discard the requests that are still on a route after step 2.
+//     The leader then probes each member, so that no delivery that began without the tap remains.
 //  2. The leader unsubscribes. New requests get "no responders", and clients retry after a short
 //     backoff.
 //  3. The leader probes each member. Routes preserve order, so the response follows that member's
@@ -55,5 +56,6 @@
 //
 // Each wait is limited to 500 ms. There is no tap with external NATS, or while a client subscribes
 // to all of "coord.>". A leader that is deposed, or whose disk stalls, skips the sequence. In these
-// cases a request can wait for its attempt timeout.
+// cases a request can wait for its attempt timeout. So can a request that a member's NATS server
+// matches before step 2, and forwards after step 3.
 package service

@@ -31,6 +31,9 @@ func (r *leadership) stopListening() (cleanUp func()) {
 // drainSubscriptions ends the subscriptions and the tap, which may be nil, and handles the requests
 // that they have received.
 func (r *leadership) drainSubscriptions(t *routeTap) {
+	if t != nil {
+		t.flushRoutes() // the server may be delivering a request that it matched before the tap began
+	}
 	r.endSubscriptions((*nats.Subscription).Drain, r.s.cfg.Timing.Drain/4)
 	r.receivers.Wait()
 	if t == nil {
@@ -115,22 +118,31 @@ func (s *Service) routedPeers() (names []string) {
 // record notes a request that one of the leader's own subscriptions delivered.
 func (t *routeTap) record(msg *nats.Msg) { t.handled.Store(requestKey{msg.Subject, msg.Reply}, nil) }
 
+// flushRoutes waits until this node's server has delivered what the other servers have forwarded. A
+// route preserves order, so a probe and its response follow all earlier messages. A server that
+// stalls between matching a request and forwarding it can still lose that request.
+func (t *routeTap) flushRoutes() {
+	ctx, cancel := context.WithTimeout(t.r.ctx, t.r.s.cfg.Timing.Drain/4)
+	defer cancel()
+	var probes sync.WaitGroup
+	for i, name := range t.peers {
+		probes.Go(func() {
+			if _, err := t.r.s.probeNode(ctx, name); err != nil {
+				t.peers[i] = "" // its clients retry, and the leader does not wait for it again
+			}
+		})
+	}
+	probes.Wait()
+	t.peers = slices.DeleteFunc(t.peers, func(name string) bool { return name == "" })
+}
+
 // finish ends the tap and returns the messages that only the tap received. The leader must have
 // unsubscribed, and its receivers must have exited.
 func (t *routeTap) finish() (missed []*nats.Msg) {
-	r, timeout := t.r, t.r.s.cfg.Timing.Drain/4
-	// A route preserves order. A member's server receives the probe after the unsubscriptions, and
-	// sends the response after the last request that it forwarded.
-	ctx, cancel := context.WithTimeout(r.ctx, timeout)
-	defer cancel()
-	var probes sync.WaitGroup
-	for _, name := range t.peers {
-		probes.Go(func() { _, _ = r.s.probeNode(ctx, name) }) // on failure, that member's clients retry
-	}
-	probes.Wait()
+	t.flushRoutes()
 	_ = t.sub.Drain() // fails only on a closed connection
-	r.s.conns.flush(timeout)
-	r.tap.Store(nil)
+	t.r.s.conns.flush(t.r.s.cfg.Timing.Drain / 4)
+	t.r.tap.Store(nil)
 	for len(t.queue) > 0 {
 		msg := <-t.queue
 		if _, duplicate := t.handled.Load(requestKey{msg.Subject, msg.Reply}); !duplicate {

@@ -67,8 +67,8 @@ func TestStopRespondsToEveryRequest(t *testing.T) {
 	b.awaitResponses(anyNode, 200)
 }
 
-// The test plays n2. A request that it sends just before its probe response is one that was in
-// flight on the route when the leader unsubscribed.
+// The test plays n2. A request that it sends just before a probe response is one that was in flight
+// on the route when the leader started the tap, or when the leader unsubscribed.
 func TestLeaderHandlesRequestsInFlightOnRoutesOnce(t *testing.T) {
 	t.Parallel()
 	tm := longDrain
@@ -91,18 +91,26 @@ func TestLeaderHandlesRequestsInFlightOnRoutesOnce(t *testing.T) {
 
 	done := make(chan struct{})
 	go func() { defer close(done); r.drainSubscriptions(tap) }()
-	probe := b.Message(probes)
-	for strings.HasPrefix(probe.Reply, b.s.prober.inbox) { // a periodic probe
-		probe = b.Message(probes)
+	var late []*nats.Subscription
+	for i, subscribed := range []bool{true, false} {
+		probe := b.Message(probes)
+		for strings.HasPrefix(probe.Reply, b.s.prober.inbox) { // a periodic probe
+			probe = b.Message(probes)
+		}
+		if got := r.listening(); got != subscribed {
+			t.Fatalf("probe %d: the leader is subscribed: got %v, want %v", i+1, got, subscribed)
+		}
+		late = append(late, b.burst("lock.get.x", 1))
+		check(t, probe.Respond(raw(&coorddv1.ProbeReply{Name: "n2"})))
 	}
-	late := b.burst("lock.get.x", 1)
-	check(t, probe.Respond(raw(&coorddv1.ProbeReply{Name: "n2"})))
 	<-done
-	if msg := b.Message(late); len(msg.Data) == 0 {
-		t.Errorf("the late request got %v", msg.Header)
+	for i, inbox := range late {
+		if msg := b.Message(inbox); len(msg.Data) == 0 {
+			t.Errorf("the request before probe response %d got %v, want the leader's response", i+1, msg.Header)
+		}
 	}
-	if reads := b.node.reads.Load(); reads != 2 {
-		t.Errorf("the leader executed %d reads for 2 requests", reads)
+	if reads := b.node.reads.Load(); reads != 3 {
+		t.Errorf("the leader executed %d reads for 3 requests", reads)
 	}
 }
 
