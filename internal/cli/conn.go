@@ -20,6 +20,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/gateway/rolling"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
 	"github.com/coordd/coordd/internal/protocol/verb"
@@ -227,7 +228,7 @@ func (c *clientFlags) withClientFrom(
 	}
 	ctx := cmd.Context()
 	var lookedUp atomic.Pointer[natsconn.Namespaces]
-	cl, err := connect(natsconn.WithLookupHandler(ctx, lookedUp.Store))
+	cl, err := connect(callopt.With(ctx, func(o *callopt.Options) { o.OnLookup = lookedUp.Store }))
 	if err != nil {
 		return err
 	}

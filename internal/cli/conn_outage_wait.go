@@ -8,6 +8,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/compat"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
 	retries "github.com/coordd/coordd/internal/protocol/retry"
@@ -68,7 +69,7 @@ func (w *outageWait) hint() string {
 
 // withRetryReports returns a context that makes the client library report its own retries to w.
 func (w *outageWait) withRetryReports(ctx context.Context) context.Context {
-	return retries.WithNotice(ctx, w.report)
+	return callopt.With(ctx, func(o *callopt.Options) { o.OnOutage = w.report })
 }
 
 // retry calls attempt until it succeeds, fails for a reason other than an outage, or the wait time

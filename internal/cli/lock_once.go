@@ -20,6 +20,7 @@ import (
 	"github.com/coordd/coordd/internal/base/scalar"
 	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/gateway/rolling"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/compat"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
@@ -121,7 +122,9 @@ func (o *onceFlags) reportRejectedSession(ctx context.Context, cl *client.Client
 func (o *onceFlags) begin(
 	ctx context.Context, s jobStarter, name string, opts []client.LockOption,
 ) (_ client.Hold, err error) {
-	ctx = verb.WithWarningHandler(ctx, func(warning string) { o.warn(name, warning) })
+	ctx = callopt.With(ctx, func(call *callopt.Options) {
+		call.OnWarning = func(warning string) { o.warn(name, warning) }
+	})
 	o.warn(name, scalar.JobKeyWarning(o.key)) // a leader of 0.5.0 or earlier does not check the key
 	// A retry after an outage keeps the period's key and the schedule's start time.
 	if o.per != 0 && o.key == "" {
@@ -130,7 +133,7 @@ func (o *onceFlags) begin(
 			return nil, err
 		}
 	}
-	ctx = verb.WithWaited(ctx, time.Since(o.started))
+	ctx = callopt.With(ctx, func(call *callopt.Options) { call.Waited = time.Since(o.started) })
 	if o.cron != "" {
 		opts = append(opts, client.Cron(o.cron, o.timezone))
 	}

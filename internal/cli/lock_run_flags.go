@@ -17,9 +17,9 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/daemon/flagvalue"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
-	retries "github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -195,7 +195,7 @@ func (c *clientFlags) acquire(ctx context.Context, name string, o *lockRunFlags)
 		opts = append(opts, client.WithOwner(o.owner))
 	}
 	w := newOutageWait(os.Stderr, o.waitForever, o.waitFor)
-	cl, err := w.connect(retries.WithGrace(ctx, o.grace), c, opts...)
+	cl, err := w.connect(callopt.With(ctx, func(call *callopt.Options) { call.Grace = o.grace }), c, opts...)
 	if err != nil {
 		return nil, o.remapExitCode(err)
 	}

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/health"
-	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -44,7 +44,7 @@ func observeMembership(ctx context.Context, o *client.Operator) (*membership, er
 func requestTestWrite(ctx context.Context, o *client.Operator, leader string) (*coorddv1.NodeStatus, error) {
 	limited, cancel := context.WithTimeout(ctx, testWriteTimeout)
 	defer cancel()
-	status, err := o.Node(verb.WithTestWrite(limited), leader)
+	status, err := o.Node(callopt.With(limited, func(call *callopt.Options) { call.TestWrite = true }), leader)
 	switch code := codeOf(err); {
 	case err == nil:
 		return status, nil

@@ -15,7 +15,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/cli/supervise"
-	retries "github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -171,7 +171,7 @@ func (c *clientFlags) reserveNumber(ctx context.Context, name string, o *lockRun
 	if o.owner != "" {
 		opts = append(opts, client.WithOwner(o.owner))
 	}
-	cl, err := c.connect(retries.WithGrace(ctx, o.grace), opts...)
+	cl, err := c.connect(callopt.With(ctx, func(call *callopt.Options) { call.Grace = o.grace }), opts...)
 	if err != nil {
 		return nil, err
 	}

@@ -17,7 +17,7 @@ import (
 
 	"github.com/coordd/coordd/internal/cli/supervise"
 	"github.com/coordd/coordd/internal/daemon/flagvalue"
-	retries "github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/shard"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -194,7 +194,8 @@ func (w *shardWorker) handleSignals(sigs <-chan os.Signal, done <-chan struct{})
 
 // work connects and runs the worker until ctx ends.
 func (w *shardWorker) work(ctx context.Context) error {
-	cl, err := w.c.connect(retries.WithGrace(ctx, w.grace), client.WithTTL(w.ttl),
+	withGrace := callopt.With(ctx, func(o *callopt.Options) { o.Grace = w.grace })
+	cl, err := w.c.connect(withGrace, client.WithTTL(w.ttl),
 		client.WithLogger(shardLogger{hclog.NewNullLogger(), w.errOut}))
 	if err != nil {
 		return err
@@ -205,8 +206,8 @@ func (w *shardWorker) work(ctx context.Context) error {
 	if w.name != "" {
 		opts = append(opts, client.ShardWorker(w.name))
 	}
-	reporting := retries.WithNotice(ctx, func(cause error) {
-		fmt.Fprintf(w.errOut, "coordd: still waiting; retrying after error: %v\n", cause)
+	reporting := callopt.With(ctx, func(o *callopt.Options) {
+		o.OnOutage = func(err error) { fmt.Fprintf(w.errOut, "coordd: still waiting; retrying after error: %v\n", err) }
 	})
 	err = cl.Shards(w.group, w.count, opts...).Run(reporting, func(ctx context.Context, n int, l *client.Lock) error {
 		namespace, err := cl.Namespace(ctx)

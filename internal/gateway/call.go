@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -36,7 +37,8 @@ type call struct {
 	long    bool                    // the request may wait or stream
 	cancel  context.CancelCauseFunc // cancels ctx; nil for a short request
 	wait    *waitContext            // the source of ctx for a lock wait; otherwise nil
-	relay   retry.RelayContext      // wraps ctx while the route is served
+	relay   retry.Relay             // the retry policy of the requests to the leader
+	options callopt.Context         // wraps ctx while the route is served
 	buffer  [256]byte               // for a short response body
 
 	operation *operation // nil unless the call shares a request

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
@@ -18,10 +18,10 @@ func (g *Gateway) noQuorum() bool { return g.cfg.NoQuorum != nil && g.cfg.NoQuor
 // immediately.
 func (g *Gateway) shouldFailFast() bool { return g.ctx.Err() != nil || g.noQuorum() }
 
-// failFast returns a context that makes the client stop waiting for a leader once futile reports
-// true.
+// failFast returns a context that makes the client stop waiting for a leader once shouldFailFast
+// reports true.
 func (g *Gateway) failFast(ctx context.Context) context.Context {
-	return retry.WithFailFast(ctx, g.shouldFailFast)
+	return callopt.With(ctx, func(o *callopt.Options) { o.FailFast = g.shouldFailFast })
 }
 
 // requireQuorum rejects a request that needs the leader while this node has no quorum. Nothing has

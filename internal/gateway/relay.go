@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
@@ -20,22 +21,20 @@ const throttledHeader = verb.ThrottledHeader
 
 // beginRelay sets the retry policy for the requests that the call sends to the leader.
 func (c *call) beginRelay() error {
-	relay := &c.relay.Relay
 	if values := c.r.Header[throttledHeader]; len(values) > 0 {
 		n, err := strconv.ParseUint(values[0], 10, 32)
 		if err != nil {
 			return badRequest("invalid %s %.20q: must be a count, such as 0", throttledHeader, values[0])
 		}
-		relay.CallerRetries = true
+		c.relay.CallerRetries = true
 		if n > 0 {
-			relay.Prioritize()
+			c.relay.Prioritize()
 		}
 	}
 	if !c.route.releases() {
-		relay.Caller = c.r.Context()
+		c.relay.Caller = c.r.Context()
 	}
-	c.relay.Context = c.ctx
-	c.ctx = &c.relay
+	c.ctx = c.options.Init(c.ctx, func(o *callopt.Options) { o.Relay = &c.relay })
 	return nil
 }
 

@@ -12,7 +12,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/gateway/hold"
-	"github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -98,7 +98,7 @@ func resumeSession(c *call) error {
 // session afterwards.
 func (c *call) executeOnce(key *idempotencyKey, v *verb.Spec, name string, in, out proto.Message) error {
 	if v.Upkeep {
-		c.ctx = retry.WithUpkeep(c.ctx)
+		c.ctx = callopt.With(c.ctx, func(o *callopt.Options) { o.Upkeep = true })
 	}
 	open, s := &coorddv1.SessionOpenRequest{Owner: onceOwner}, new(coorddv1.SessionOpenReply)
 	cleansUp := v.CleansUp(in)

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 )
 
 // saveSnapshot streams a snapshot from the leader. If the transfer fails midway, the server closes
@@ -18,7 +18,7 @@ func saveSnapshot(c *call) error {
 		return err
 	}
 	// A caller that states no format may be a backup job of an earlier release.
-	ctx := verb.WithSnapshotFormat(c.ctx, request.GetFormat())
+	ctx := callopt.With(c.ctx, func(o *callopt.Options) { o.SnapshotFormat = request.GetFormat() })
 	d := &download{c: c}
 	_, err := c.operator().SaveSnapshot(ctx, d, d.send)
 	return cmp.Or(err, d.err)

@@ -14,8 +14,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/natsconn"
-	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -64,8 +64,8 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg.grace = retry.Grace(ctx)
-	cfg.onLookup = natsconn.LookupHandler(ctx)
+	cfg.grace = callopt.Of(ctx).Grace
+	cfg.onLookup = callopt.Of(ctx).OnLookup
 	servers, err := natsconn.ParseURLs(url)
 	if err != nil {
 		return nil, localError(coorddv1.CodeBadRequest, "failed to parse NATS URL: %v", err)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 )
 
 // renewalsWhile gives every keepalive the fate f while the condition holds.
@@ -88,7 +88,8 @@ func TestRenewalPrecedesGracePeriod(t *testing.T) {
 	const grace, failover, step = 3 * time.Second, 5 * time.Second, 100 * time.Millisecond
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
-		c, err := Connect(retry.WithGrace(t.Context(), grace), inProcessURL, WithNATSOptions(nats.InProcessServer(r.front)))
+		ctx := callopt.With(t.Context(), func(o *callopt.Options) { o.Grace = grace })
+		c, err := Connect(ctx, inProcessURL, WithNATSOptions(nats.InProcessServer(r.front)))
 		check(t, err)
 		defer c.Close()
 		l, err := c.Lock(t.Context(), "x")

@@ -12,7 +12,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
-	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
 
@@ -33,7 +33,7 @@ const (
 func (o *Operator) Node(ctx context.Context, name string) (*coorddv1.NodeStatus, error) {
 	r := &coorddv1.NodeStatus{}
 	q := requestOptions{subject: o.cfg.prefix + subjects.Node(name, "status"), anyNode: true}
-	return r, o.roundTrip(ctx, q, &coorddv1.StatusRequest{TestWrite: verb.WantsTestWrite(ctx)}, r)
+	return r, o.roundTrip(ctx, q, &coorddv1.StatusRequest{TestWrite: callopt.Of(ctx).TestWrite}, r)
 }
 
 // Activity is like [Operator.Node], and includes the node's activity over the last few minutes.

@@ -12,6 +12,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
@@ -125,7 +126,7 @@ func (p *primitives) BeginJob(ctx context.Context, name, key string, opts ...Loc
 		return nil, err
 	}
 	start := &jobStart{jobReader: p.newJobReader(name, *o.jobOptions()), key: key, chosenKey: key, options: o}
-	start.began -= verb.Waited(ctx)
+	start.began -= callopt.Of(ctx).Waited
 	if err := start.validate(); err != nil {
 		return nil, err
 	}

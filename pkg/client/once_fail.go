@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
@@ -170,7 +170,8 @@ func (b *jobStart) abandon(l *Lock, err error) {
 	j := &Job{Lock: l, recording: b.recording || c.hasVerb(verb.LockFail)}
 	if !j.recording && l.Valid() == nil {
 		// A cluster starts recording with its first job, which may be this one.
-		r, probeErr := b.p.requestOnce(retry.WithUpkeep(ctx), b.name, &coorddv1.LockOnceRequest{Key: verb.ProbeKey})
+		probeCtx := callopt.With(ctx, func(o *callopt.Options) { o.Upkeep = true })
+		r, probeErr := b.p.requestOnce(probeCtx, b.name, &coorddv1.LockOnceRequest{Key: verb.ProbeKey})
 		j.recording = probeErr == nil && r.GetRecording()
 	}
 	// The caller receives err. On failure, the release continues in the background.

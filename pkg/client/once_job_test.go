@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
@@ -219,7 +220,9 @@ func TestJobRunsByTimeAtOldLeaderWithOneWarning(t *testing.T) {
 			return "k", nil
 		})
 		var warnings []string
-		ctx := verb.WithWarningHandler(t.Context(), func(w string) { warnings = append(warnings, w) })
+		ctx := callopt.With(t.Context(), func(o *callopt.Options) {
+			o.OnWarning = func(w string) { warnings = append(warnings, w) }
+		})
 		q := c.newJobReader("job", jobOptions{cron: &cronSchedule{expr: "@daily"}, byTime: new(true)})
 		for range 2 {
 			if key, err := q.resolveKey(ctx); key != "k" || err != nil {
@@ -241,7 +244,9 @@ func TestJobWarnsIfMarkedAfterCancellation(t *testing.T) {
 		var warnings []string
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		ctx = verb.WithWarningHandler(ctx, func(w string) { warnings = append(warnings, w) })
+		ctx = callopt.With(ctx, func(o *callopt.Options) {
+			o.OnWarning = func(w string) { warnings = append(warnings, w) }
+		})
 		_, err := c.Once(ctx, "job", "finished", jobSucceeds)
 		check(t, err)
 		_, err = c.Once(ctx, "job", "canceled", func(context.Context, *Lock) error {

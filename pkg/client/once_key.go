@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
@@ -155,8 +156,9 @@ func (q *jobReader) warn(ctx context.Context, key, warning string) {
 // no error.
 func (c *config) warnAboutJob(ctx context.Context, name, key, warning string) {
 	c.log.Warn(warning, "lock", name, "key", key)
-	handled := verb.ReportWarning(ctx, warning)
-	if !handled {
+	if handle := callopt.Of(ctx).OnWarning; handle != nil {
+		handle(warning)
+	} else {
 		c.logFallback(ctx, slog.LevelWarn, warning, "lock", name, "key", key)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 )
 
 // withOnceLeader returns a client whose lock.once requests go to respond.
@@ -83,7 +83,9 @@ func TestJobPeriodKeyReportsWarning(t *testing.T) {
 		check(t, nc.Flush())
 
 		var got string
-		ctx := verb.WithWarningHandler(t.Context(), func(warning string) { got = warning })
+		ctx := callopt.With(t.Context(), func(o *callopt.Options) {
+			o.OnWarning = func(warning string) { got = warning }
+		})
 		_, err = connectTo(t, srv).PeriodKey(ctx, "job", time.Hour)
 		check(t, err)
 		if got != want {

@@ -12,6 +12,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/health"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
@@ -347,7 +348,7 @@ func (o *Operator) saveOnce(ctx context.Context, w io.WriterAt, progress func(go
 	}
 	req := &coorddv1.SnapshotSaveRequest{
 		Snapshot: fmt.Sprintf("%016x", rand.Uint64()),
-		Format:   verb.SnapshotFormatOf(ctx),
+		Format:   callopt.Of(ctx).SnapshotFormat,
 	}
 	q := requestOptions{limit: max(o.cfg.timeout, longestSave)}
 	route := o.route(verb.SnapshotSave, "")

@@ -37,9 +37,9 @@ type config struct {
 	metadata     map[string]string
 	timeout      time.Duration
 	drift        float64
-	grace        time.Duration // see retry.WithGrace
+	grace        time.Duration // see callopt.Options
 
-	onLookup func(*natsconn.Namespaces) // see natsconn.WithLookupHandler; may be nil
+	onLookup func(*natsconn.Namespaces) // see callopt.Options; may be nil
 
 	log       hclog.Logger
 	hasLogger bool // the program passed WithLogger

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/compat"
 	"github.com/coordd/coordd/internal/protocol/retry"
 )
@@ -43,7 +44,7 @@ func (w *waiter) logInterruption(ctx context.Context, cause error) {
 	}
 	cfg := &w.c.cfg
 	switch class := retry.ClassOf(cause); {
-	case retry.HasNotice(ctx): // the caller prints its own message
+	case callopt.Of(ctx).OnOutage != nil: // the caller prints its own message
 	case class == retry.Quota || class == retry.Login: // an operator may have to act
 		cfg.warnAlways(ctx, message, "error", cause)
 	case w.policy != retryByDefault:
@@ -59,7 +60,7 @@ func (w *waiter) logInterruption(ctx context.Context, cause error) {
 
 // withHint names the setting in the error of a wait that the setting would have ended earlier.
 func (w *waiter) withHint(ctx context.Context, err error) error {
-	if w.policy != retryByDefault || !w.needsHint || retry.HasNotice(ctx) {
+	if w.policy != retryByDefault || !w.needsHint || callopt.Of(ctx).OnOutage != nil {
 		return err
 	}
 	w.needsHint = false // an error can be explained twice

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
 )
@@ -78,7 +79,9 @@ func (w *waiter) report(ctx context.Context, cause error) {
 	if w.causes.IsNew(cause) {
 		w.needsHint = true
 		w.logInterruption(ctx, cause)
-		retry.Notify(ctx, cause)
+		if notify := callopt.Of(ctx).OnOutage; notify != nil {
+			notify(cause)
+		}
 	}
 }
 

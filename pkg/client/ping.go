@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
@@ -17,7 +17,7 @@ import (
 // client's namespace, and a leader with a quorum responds. Ping retries an outage until ctx is done or
 // the client timeout expires. It opens no session, and rate limits and quotas do not apply to it.
 func (c *Client) Ping(ctx context.Context) error {
-	if err := c.ping(retry.WithUpkeep(ctx)); err != nil {
+	if err := c.ping(callopt.With(ctx, func(o *callopt.Options) { o.Upkeep = true })); err != nil {
 		return fmt.Errorf("ping failed: %w", err)
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/internal/protocol/session"
 	"github.com/coordd/coordd/internal/protocol/verb"
@@ -69,7 +70,7 @@ func (r *request) header(ctx context.Context, relay *retry.Relay) nats.Header {
 	if header := r.renewal.header(); header != nil {
 		return header
 	}
-	if retry.IsUpkeep(ctx) {
+	if callopt.Of(ctx).Upkeep {
 		return nats.Header{verb.UrgentHeader: {"true"}}
 	}
 	var priority string
@@ -274,7 +275,7 @@ func (a *pendingRequest) attempt(ctx context.Context) error {
 		return fmt.Errorf("client is %w", ErrClosed)
 	default:
 	}
-	relay := retry.RelayOf(ctx)
+	relay := callopt.Of(ctx).Relay
 	if relay != nil && a.out.lastErr != nil && a.out.pending == 0 && relay.Abandons(retry.ClassOf(a.out.lastErr)) {
 		return a.out.lastErr
 	}
@@ -380,7 +381,7 @@ func (a *pendingRequest) handleResponse(ctx context.Context, got response) (fina
 		a.out.pending--
 		return a.reject(got.denied)
 	}
-	relay := retry.RelayOf(ctx)
+	relay := callopt.Of(ctx).Relay
 	noLeader := noResponders(got.msg)
 	if noLeader {
 		a.out.pending--
@@ -389,7 +390,8 @@ func (a *pendingRequest) handleResponse(ctx context.Context, got response) (fina
 		}
 		a.fail(ErrNoLeader, true)
 		a.recordFailure(ctx, got.attempt)
-		if a.rejection == nil && a.out.pending == 0 && retry.ShouldFailFast(ctx) {
+		failFast := callopt.Of(ctx).FailFast
+		if a.rejection == nil && a.out.pending == 0 && failFast != nil && failFast() {
 			return true, ErrNoLeader
 		}
 	} else if e := replyError(got.msg); e == nil {

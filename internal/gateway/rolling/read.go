@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/protocol/version"
@@ -75,7 +76,8 @@ func sendIfServed(
 	ctx context.Context, op *client.Operator, v *verb.Spec, name string, in, out proto.Message,
 ) (served bool, err error) {
 	var noResponders atomic.Bool
-	noRetry := retry.WithFailFast(ctx, func() bool { noResponders.Store(true); return true })
+	failFast := func() bool { noResponders.Store(true); return true }
+	noRetry := callopt.With(ctx, func(o *callopt.Options) { o.FailFast = failFast })
 	err = Send(noRetry, op, v, name, in, out)
 	return !noResponders.Load() || !errors.Is(err, client.ErrNoLeader), err
 }

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
-	"github.com/coordd/coordd/internal/protocol/retry"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/shard"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/protocol/version"
@@ -52,7 +52,7 @@ func requireAnnouncement(ctx context.Context, op *client.Operator, v *verb.Spec)
 func requireJobRecords(ctx context.Context, op *client.Operator, v *verb.Spec, name string) error {
 	probeCtx := ctx
 	if v.Upkeep { // the rate limit must not reject a release through its probe
-		probeCtx = retry.WithUpkeep(ctx)
+		probeCtx = callopt.With(ctx, func(o *callopt.Options) { o.Upkeep = true })
 	}
 	recording, err := probeJobRecords(probeCtx, op, name)
 	switch {

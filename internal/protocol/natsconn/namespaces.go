@@ -1,7 +1,6 @@
 package natsconn
 
 import (
-	"context"
 	"strings"
 
 	"github.com/nats-io/nats.go"
@@ -36,20 +35,6 @@ type Namespaces struct {
 
 // Several reports whether the user can read more than one namespace.
 func (n *Namespaces) Several() bool { return n.ReadsAll || len(n.Permitted) > 1 }
-
-type lookupKey struct{}
-
-// WithLookupHandler returns a context for client.Connect. The client calls handle when it has looked
-// up its namespace, which it does only for a request that needs one.
-func WithLookupHandler(ctx context.Context, handle func(*Namespaces)) context.Context {
-	return context.WithValue(ctx, lookupKey{}, handle)
-}
-
-// LookupHandler returns the handler of [WithLookupHandler], or nil.
-func LookupHandler(ctx context.Context) func(*Namespaces) {
-	handle, _ := ctx.Value(lookupKey{}).(func(*Namespaces))
-	return handle
-}
 
 // LacksLookup reports whether nc is connected to a server that does not serve [NamespacesSubject]. It
 // returns false while that is unknown.

@@ -79,26 +79,3 @@ func (r *Relay) Retries(e *coorddv1.Error) bool {
 	}
 	return true
 }
-
-// RelayContext attaches a Relay to a context. The gateway embeds it in its state of a request, which
-// saves an allocation.
-type RelayContext struct {
-	context.Context
-	Relay
-}
-
-type relayKey struct{}
-
-// Value implements context.Context.
-func (c *RelayContext) Value(key any) any {
-	if key == (relayKey{}) {
-		return &c.Relay
-	}
-	return c.Context.Value(key)
-}
-
-// RelayOf returns the Relay of the HTTP request that ctx belongs to, or nil.
-func RelayOf(ctx context.Context) *Relay {
-	r, _ := ctx.Value(relayKey{}).(*Relay)
-	return r
-}

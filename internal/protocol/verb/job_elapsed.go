@@ -1,7 +1,6 @@
 package verb
 
 import (
-	"context"
 	"strings"
 	"time"
 )
@@ -22,17 +21,4 @@ func HasScheduledTime(key string) bool {
 	text, _, found := strings.Cut(key, "/")
 	_, err := time.Parse(time.RFC3339, text)
 	return found && err == nil
-}
-
-type waitedKey struct{}
-
-// WithWaited records that a job's start has already waited for d, for example for a connection.
-func WithWaited(ctx context.Context, d time.Duration) context.Context {
-	return context.WithValue(ctx, waitedKey{}, d)
-}
-
-// Waited returns the duration from WithWaited, or 0.
-func Waited(ctx context.Context) time.Duration {
-	d, _ := ctx.Value(waitedKey{}).(time.Duration)
-	return d
 }

@@ -13,7 +13,7 @@ import (
 // currentVersionUsers are the files that may depend on the formats of the current release.
 var currentVersionUsers = []string{
 	// These files state what the binary supports.
-	"internal/daemon/datadir/new_cluster.go", "internal/daemon/raft.go", "internal/protocol/verb/snapshot_format.go",
+	"internal/daemon/datadir/new_cluster.go", "internal/daemon/raft.go", "internal/protocol/callopt/options.go",
 	"internal/service/peer_request.go", "internal/service/snapshot_save.go",
 	// These files bound a codec.
 	"internal/machine/command_codec.go", "internal/machine/job_record.go", "internal/machine/snapshot_blocks.go",
