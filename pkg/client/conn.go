@@ -69,11 +69,11 @@ type conn struct {
 	move             plannedMove
 	repairer         natsconn.Repairer
 	affinity         *leaderAffinity // nil unless the client owns the connection
-	gate             *connectGate    // nil unless the client owns the connection
+	limiter          *connectLimiter // nil unless the client owns the connection
 
 	failing atomic.Int64 // requests that are being retried
 	overdue atomic.Int64 // renewals that are being retried
-	// serverResponded is the gate's record of the current server; nil without a gate.
+	// serverResponded is the limiter's record of the current server; nil without a limiter.
 	serverResponded atomic.Pointer[atomic.Int64]
 	leaveQueue      atomic.Pointer[func()] // frees the reconnect queue's slot
 
@@ -165,7 +165,7 @@ func (cn *conn) stop() {
 	}
 	cn.wg.Wait()
 	cn.endReconnect()
-	cn.gate.release()
+	cn.limiter.release()
 }
 
 // watchStatus wakes all pending requests after a reconnect, because requests sent over the old
@@ -187,7 +187,7 @@ func (cn *conn) watchStatus(changes <-chan nats.Status) {
 			cn.affinity.reconnect.connected(cn.nc().ConnectedUrl())
 			cn.endReconnect()
 			cn.affinity.pool.record(cn.nc())
-			if cn.affinity.client.Load() != nil { // Connect has set the gate
+			if cn.affinity.client.Load() != nil { // Connect has set the limiter
 				cn.recordServer()
 			}
 		}

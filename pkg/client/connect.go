@@ -94,16 +94,16 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 		}
 	}
 	cfg.nats = append(slices.Clip(cfg.nats), observeDialErrors(onDialError), a.pool.option)
-	key := gateKey(url, cfg)
-	gate := acquireGate(key)
-	defer gate.release()
-	leave, err := gate.enter(ctx, cfg)
+	key := limiterKey(url, cfg)
+	limiter := acquireLimiter(key)
+	defer limiter.release()
+	leave, err := limiter.enter(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
 	nc, err := dial(ctx, url, cfg, new(memberVerifier).option(servers),
 		nats.ErrorHandler(onError), nats.ReconnectToServer(a.selectServer),
-		nats.LameDuckModeHandler(onLameDuck), nats.PingInterval(gate.pingInterval()))
+		nats.LameDuckModeHandler(onLameDuck), nats.PingInterval(limiter.pingInterval()))
 	leave()
 	if err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 		nc.Close()
 		return nil, err
 	}
-	c.conn.gate = acquireGate(key) // no session exists yet that could read the field
+	c.conn.limiter = acquireLimiter(key) // no session exists yet that could read the field
 	a.client.Store(c)
 	c.conn.recordServer()
 	return c, nil

@@ -128,16 +128,17 @@ func (cn *conn) starved(waited time.Duration) bool {
 	return (cn.clock.Now().Mono-began)*schedulerPasses > waited
 }
 
-// recordServerResponse records in a crowded gate that the current server reaches a leader.
+// recordServerResponse records that the current server reaches a leader, if the process has many
+// clients.
 func (cn *conn) recordServerResponse() {
-	if at := cn.serverResponded.Load(); at != nil && cn.gate.crowded() {
+	if at := cn.serverResponded.Load(); at != nil && cn.limiter.hasManyClients() {
 		at.Store(time.Now().UnixNano())
 	}
 }
 
-// recordServer selects the gate's entry for the current server.
+// recordServer selects the limiter's entry for the current server.
 func (cn *conn) recordServer() {
-	at, _ := cn.gate.respondedAt.LoadOrStore(cn.nc().ConnectedUrlRedacted(), new(atomic.Int64))
+	at, _ := cn.limiter.respondedAt.LoadOrStore(cn.nc().ConnectedUrlRedacted(), new(atomic.Int64))
 	cn.serverResponded.Store(at.(*atomic.Int64))
 }
 
@@ -150,4 +151,4 @@ func (cn *conn) serverIsOnlySlow(d time.Duration) bool {
 }
 
 // inFailingCrowd reports whether many clients of this process are retrying.
-func (cn *conn) inFailingCrowd() bool { return cn.gate.failingClients() > fewClients }
+func (cn *conn) inFailingCrowd() bool { return cn.limiter.failingClients() > fewClients }

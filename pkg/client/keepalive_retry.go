@@ -36,14 +36,14 @@ func (p *pendingRenewal) failed(error, bool) {
 	if !p.overdue {
 		p.overdue = true
 		p.conn.overdue.Add(1)
-		p.conn.gate.addOverdue(1)
+		p.conn.limiter.addOverdue(1)
 	}
 }
 
 func (p *pendingRenewal) end() {
 	if p.overdue {
 		p.conn.overdue.Add(-1)
-		p.conn.gate.addOverdue(-1)
+		p.conn.limiter.addOverdue(-1)
 	}
 }
 

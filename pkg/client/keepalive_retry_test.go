@@ -135,61 +135,61 @@ func TestConnectWaitsForOverdueRenewals(t *testing.T) {
 	})
 }
 
-func TestConnectGateLimitsConcurrentDials(t *testing.T) {
+func TestConnectLimiterLimitsConcurrentDials(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		cfg, err := newConfig(nil)
 		check(t, err)
-		g, began := acquireGate(t.Name()), time.Now()
+		limiter, began := acquireLimiter(t.Name()), time.Now()
 		for i := range maxDials + 1 {
-			leave, err := g.enter(t.Context(), cfg)
+			leave, err := limiter.enter(t.Context(), cfg)
 			check(t, err)
 			defer leave()
 			if waited := time.Since(began); (waited >= dialSlot) != (i == maxDials) {
 				t.Fatalf("call %d waited for %v", i, waited)
 			}
 		}
-		if g.release(); gates.byURL[t.Name()] != nil {
-			t.Error("the gate outlives its users")
+		if limiter.release(); limiters.byURL[t.Name()] != nil {
+			t.Error("the limiter outlives its users")
 		}
 	})
 }
 
-func TestConnectGateSpacesDialsAfterOverload(t *testing.T) {
+func TestConnectLimiterSpacesDialsAfterOverload(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		g := acquireGate(t.Name())
-		defer g.release()
-		g.addOverdue(maxOverdue)
-		g.addOverdue(-maxOverdue)
+		limiter := acquireLimiter(t.Name())
+		defer limiter.release()
+		limiter.addOverdue(maxOverdue)
+		limiter.addOverdue(-maxOverdue)
 		for _, step := range []struct {
 			after time.Duration
 			want  bool
 		}{{0, false}, {overloadCooldown, true}, {0, false}, {slowStartSpacing, true}, {slowStartPeriod, true}, {0, true}} {
-			if time.Sleep(step.after); g.tryEnter() != step.want {
+			if time.Sleep(step.after); limiter.tryEnter() != step.want {
 				t.Fatalf("after another %v: admitted is %v", step.after, !step.want)
 			}
 		}
 	})
 }
 
-func TestConnectWaitsAtGateForLongTimeout(t *testing.T) {
+func TestConnectWaitsAtLimiterForLongTimeout(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
-		g := acquireGate(inProcessURL)
-		defer g.release()
-		g.addOverdue(maxOverdue)
-		time.AfterFunc(2*acceptQueueTimeout, func() { g.addOverdue(-maxOverdue) })
+		limiter := acquireLimiter(inProcessURL)
+		defer limiter.release()
+		limiter.addOverdue(maxOverdue)
+		time.AfterFunc(2*acceptQueueTimeout, func() { limiter.addOverdue(-maxOverdue) })
 		c, err := Connect(t.Context(), inProcessURL, WithTimeout(3*acceptQueueTimeout), WithNATSOptions(nats.InProcessServer(r.front)))
 		check(t, err)
 		check(t, c.Close())
 	})
 }
 
-func TestConnectInBackgroundSkipsGate(t *testing.T) {
+func TestConnectInBackgroundSkipsLimiter(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t)
-		g := acquireGate(inProcessURL)
-		defer g.release()
-		g.addOverdue(maxOverdue)
+		limiter := acquireLimiter(inProcessURL)
+		defer limiter.release()
+		limiter.addOverdue(maxOverdue)
 		c, err := Connect(t.Context(), inProcessURL, WithNATSOptions(nats.InProcessServer(r.front), nats.RetryOnFailedConnect(true)))
 		check(t, err)
 		check(t, c.Close())

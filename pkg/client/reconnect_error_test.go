@@ -112,7 +112,7 @@ func TestReconnectErrorPrefersFailedHandshake(t *testing.T) {
 func TestConnectIgnoresOverdueRenewalsOfOtherCluster(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := startNATS(t, &server.Options{})
-		connectTo(t, s).conn.gate.addOverdue(maxOverdue)
+		connectTo(t, s).conn.limiter.addOverdue(maxOverdue)
 		began := time.Now()
 		connectTo(t, s, WithSubjectPrefix("green"))
 		connectTo(t, s, WithNATSOptions(nats.UserInfo("green", "secret")))

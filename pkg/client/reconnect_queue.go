@@ -89,7 +89,7 @@ func (q *reconnectQueue) backlogged() bool {
 func (c *Client) awaitReconnect() {
 	cn := c.conn
 	cn.endReconnect()
-	if !cn.gate.crowded() || !clock.IsRealTime(c.clock) {
+	if !cn.limiter.hasManyClients() || !clock.IsRealTime(c.clock) {
 		return
 	}
 	timeout := session.LongestReconnectWait
@@ -98,7 +98,7 @@ func (c *Client) awaitReconnect() {
 		timeout = min(timeout, session.ReconnectWait(s.ttl, s.lease.remaining()))
 	}
 	c.mu.Unlock()
-	leave := cn.gate.reconnects.enter(timeout, c.closing)
+	leave := cn.limiter.reconnects.enter(timeout, c.closing)
 	cn.leaveQueue.Store(&leave)
 }
 

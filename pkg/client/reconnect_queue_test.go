@@ -75,7 +75,7 @@ func TestCrowdStaysOnServerThatRespondsToOthers(t *testing.T) {
 		c := connectEither(t, r.front, r.front)
 		_, err := c.NewSession(t.Context())
 		check(t, err)
-		c.conn.gate.failing.Add(fewClients + 1)
+		c.conn.limiter.failing.Add(fewClients + 1)
 		r.Script(renewalsWhile(func() bool { return c.conn.nc().ConnectedUrl() == inProcessURL }, Fate{NoResponders: true}))
 		for range 11 {
 			c.conn.serverResponded.Load().Store(time.Now().UnixNano())
@@ -95,7 +95,7 @@ func TestRenewalsSlowDownInAFailingCrowd(t *testing.T) {
 		l, err := c.Lock(t.Context(), "x")
 		check(t, err)
 		const others = 10_000
-		c.conn.gate.failing.Add(others)
+		c.conn.limiter.failing.Add(others)
 		var outage atomic.Bool
 		outage.Store(true)
 		r.Script(renewalsWhile(outage.Load, Fate{NoResponders: true}))
@@ -106,7 +106,7 @@ func TestRenewalsSlowDownInAFailingCrowd(t *testing.T) {
 		outage.Store(false)
 		time.Sleep(10 * time.Second)
 		check(t, l.Valid())
-		if n := c.conn.gate.failing.Add(-others); n != 0 {
+		if n := c.conn.limiter.failing.Add(-others); n != 0 {
 			t.Errorf("%d clients count as failing after the outage", n)
 		}
 	})

@@ -343,7 +343,7 @@ func (a *pendingRequest) backOff(backoff time.Duration) {
 // crowdInterval returns the minimum time between two attempts, given how many clients of this
 // process are retrying.
 func (a *pendingRequest) crowdInterval() time.Duration {
-	interval := session.CrowdInterval(a.conn.gate.failingClients())
+	interval := session.CrowdInterval(a.conn.limiter.failingClients())
 	if interval == 0 || a.r.renewal == nil {
 		return min(interval, session.LongestCrowdInterval)
 	}

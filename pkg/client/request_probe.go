@@ -10,7 +10,7 @@ import (
 // newProbe returns the session.Probe of a new request. A request with its own timeout, such as a
 // renewal, never probes. Neither does a process with many clients, which would all probe at once.
 func (cn *conn) newProbe(r *request) session.Probe {
-	if !cn.owned || r.firstTimeout != 0 || cn.gate.crowded() || !clock.IsRealTime(cn.clock) {
+	if !cn.owned || r.firstTimeout != 0 || cn.limiter.hasManyClients() || !clock.IsRealTime(cn.clock) {
 		return session.Probe{}
 	}
 	cn.failover.mu.Lock()

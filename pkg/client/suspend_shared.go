@@ -17,14 +17,14 @@ type sharedDetector struct {
 	stop    context.CancelFunc
 }
 
-// shareDetector adds the client to its gate's detector, and reports false if the client needs its
+// shareDetector adds the client to its limiter's detector, and reports false if the client needs its
 // own.
 func (c *Client) shareDetector() bool {
-	g := c.conn.gate
-	if !g.crowded() || !clock.IsRealTime(c.clock) {
+	limiter := c.conn.limiter
+	if !limiter.hasManyClients() || !clock.IsRealTime(c.clock) {
 		return false
 	}
-	g.detector.add(c)
+	limiter.detector.add(c)
 	return true
 }
 

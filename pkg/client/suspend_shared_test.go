@@ -56,7 +56,7 @@ func TestManyClientsShareSuspendDetector(t *testing.T) {
 			_, err := c.NewSession(t.Context())
 			check(t, err)
 		}
-		if n := len(c.conn.gate.detector.clients); n != 2 {
+		if n := len(c.conn.limiter.detector.clients); n != 2 {
 			t.Errorf("%d clients share the detector, want 2", n)
 		}
 	})

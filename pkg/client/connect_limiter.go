@@ -28,10 +28,10 @@ const (
 	// For slowStartPeriod after an overload, new connections are slowStartSpacing apart. At full
 	// speed, thousands would be open before their renewals show the next overload.
 	slowStartPeriod, slowStartSpacing = 30 * time.Second, 10 * time.Millisecond
-	// longestGateBackoff is the maximum interval at which a waiting call polls the gate.
-	longestGateBackoff = time.Second
-	// fewClients is the number of clients up to which a gate's clients share no goroutine or
-	// channel, which keeps them usable in synctest bubbles.
+	// longestLimiterBackoff is the maximum interval at which a waiting call polls the limiter.
+	longestLimiterBackoff = time.Second
+	// fewClients is the number of clients up to which a limiter's clients share no goroutine
+	// or channel, which keeps them usable in synctest bubbles.
 	fewClients = 64
 	// A client pings its server every pingInterval. In a process with thousands of clients, the
 	// pings would cost half as much CPU as the renewals, which detect a failed server sooner. Each
@@ -39,15 +39,15 @@ const (
 	pingInterval, pingSpacing, longestPingInterval = 5 * time.Second, 5 * time.Millisecond, 30 * time.Second
 )
 
-// connectGate gives the renewals of a process priority over its new connections to the same
+// connectLimiter gives the renewals of a process priority over its new connections to the same
 // cluster. A connection costs both sides many times as much CPU as a renewal, and neither the Go
 // scheduler nor the NATS server can prioritize one over the other.
 //
-// Waiting calls poll, because the clients of a gate may run in different synctest bubbles, which
-// cannot share a channel.
-type connectGate struct {
+// Waiting calls poll, because the clients of a limiter may run in different synctest bubbles,
+// which cannot share a channel.
+type connectLimiter struct {
 	key     string
-	users   atomic.Int64 // changed under gates.mu
+	users   atomic.Int64 // changed under limiters.mu
 	dials   atomic.Int64
 	overdue atomic.Int64 // pending renewals with a failed attempt
 	failing atomic.Int64 // clients that are retrying a request
@@ -60,14 +60,14 @@ type connectGate struct {
 	reconnects reconnectQueue
 }
 
-var gates = struct {
+var limiters = struct {
 	mu    sync.Mutex
-	byURL map[string]*connectGate
-}{byURL: make(map[string]*connectGate)}
+	byURL map[string]*connectLimiter
+}{byURL: make(map[string]*connectLimiter)}
 
-// gateKey identifies a cluster before the connection exists. Clusters that share NATS servers
+// limiterKey identifies a cluster before the connection exists. Clusters that share NATS servers
 // differ in their subject prefix or in their account, which the user determines.
-func gateKey(url string, cfg config) string {
+func limiterKey(url string, cfg config) string {
 	o := resolveOptions(cfg.nats)
 	user := o.User + o.Nkey
 	if o.UserJWT != nil {
@@ -76,56 +76,57 @@ func gateKey(url string, cfg config) string {
 	return strings.TrimSpace(url + " " + cfg.prefix + " " + user)
 }
 
-// acquireGate returns the gate for a key from gateKey. The caller must call release.
-func acquireGate(key string) *connectGate {
-	gates.mu.Lock()
-	defer gates.mu.Unlock()
-	g := gates.byURL[key]
-	if g == nil {
-		g = &connectGate{key: key}
-		gates.byURL[key] = g
+// acquireLimiter returns the limiter for a key from limiterKey. The caller must call release.
+func acquireLimiter(key string) *connectLimiter {
+	limiters.mu.Lock()
+	defer limiters.mu.Unlock()
+	l := limiters.byURL[key]
+	if l == nil {
+		l = &connectLimiter{key: key}
+		limiters.byURL[key] = l
 	}
-	g.users.Add(1)
-	return g
+	l.users.Add(1)
+	return l
 }
 
-// release drops a reference. A client on the caller's connection has a nil gate.
-func (g *connectGate) release() {
-	if g == nil {
+// release drops a reference. A client on the caller's connection has a nil limiter.
+func (l *connectLimiter) release() {
+	if l == nil {
 		return
 	}
-	gates.mu.Lock()
-	defer gates.mu.Unlock()
-	if g.users.Add(-1) == 0 {
-		delete(gates.byURL, g.key)
+	limiters.mu.Lock()
+	defer limiters.mu.Unlock()
+	if l.users.Add(-1) == 0 {
+		delete(limiters.byURL, l.key)
 	}
 }
 
-func (g *connectGate) crowded() bool { return g != nil && g.users.Load() > fewClients }
+// hasManyClients reports whether more than fewClients clients share the limiter.
+func (l *connectLimiter) hasManyClients() bool { return l != nil && l.users.Load() > fewClients }
 
 // pingInterval returns the ping interval for a new client.
-func (g *connectGate) pingInterval() time.Duration {
-	return min(max(pingInterval, time.Duration(g.users.Load())*pingSpacing), longestPingInterval)
+func (l *connectLimiter) pingInterval() time.Duration {
+	return min(max(pingInterval, time.Duration(l.users.Load())*pingSpacing), longestPingInterval)
 }
 
-// addFailing counts a request that is being retried. Each client counts once at its gate.
+// addFailing counts a request that is being retried. Each client counts once at its limiter.
 func (cn *conn) addFailing(n int64) {
-	if now := cn.failing.Add(n); cn.gate != nil && (now == 0 || now == n) {
-		cn.gate.failing.Add(n)
+	if now := cn.failing.Add(n); cn.limiter != nil && (now == 0 || now == n) {
+		cn.limiter.failing.Add(n)
 	}
 }
 
 // failingClients returns the number of clients that are retrying a request.
-func (g *connectGate) failingClients() int {
-	if g == nil {
+func (l *connectLimiter) failingClients() int {
+	if l == nil {
 		return 0
 	}
-	return int(g.failing.Load())
+	return int(l.failing.Load())
 }
 
-func (g *connectGate) addOverdue(n int64) {
-	if g != nil && g.overdue.Add(n) >= maxOverdue {
-		g.overloadedAt.Store(time.Now().UnixNano())
+func (l *connectLimiter) addOverdue(n int64) {
+	if l != nil && l.overdue.Add(n) >= maxOverdue {
+		l.overloadedAt.Store(time.Now().UnixNano())
 	}
 }
 
@@ -137,20 +138,20 @@ func within(at *atomic.Int64, d time.Duration) bool {
 
 // enter waits until a new connection is allowed, for the client timeout but at least
 // acceptQueueTimeout. The caller must call leave after dialing.
-func (g *connectGate) enter(ctx context.Context, cfg config) (leave func(), err error) {
+func (l *connectLimiter) enter(ctx context.Context, cfg config) (leave func(), err error) {
 	clk := cfg.clock
 	if !clock.IsRealTime(clk) { // a virtual clock would not end the wait
 		return func() {}, nil
 	}
 	began := clk.Now().Mono
-	for backoff := firstBackoff; !g.tryEnter(); backoff = min(2*backoff, longestGateBackoff) {
+	for backoff := firstBackoff; !l.tryEnter(); backoff = min(2*backoff, longestLimiterBackoff) {
 		if backoff == firstBackoff && resolveOptions(cfg.nats).RetryOnFailedConnect {
 			return func() {}, nil
 		}
 		if ctx.Err() != nil || clk.Now().Mono-began >= max(cfg.timeout, acceptQueueTimeout) {
 			err := fmt.Errorf("failed to connect: this process has %d overdue session renewals "+
 				"and %d connection attempts in flight; retry later: %w: %w",
-				g.overdue.Load(), g.dials.Load(), ErrBusy, ErrNoLeader)
+				l.overdue.Load(), l.dials.Load(), ErrBusy, ErrNoLeader)
 			if ctx.Err() != nil {
 				err = chain(err, ctx.Err())
 			}
@@ -158,7 +159,7 @@ func (g *connectGate) enter(ctx context.Context, cfg config) (leave func(), err 
 		}
 		clock.Sleep(clk, jitter(backoff), ctx.Done())
 	}
-	free := sync.OnceFunc(func() { g.dials.Add(-1) })
+	free := sync.OnceFunc(func() { l.dials.Add(-1) })
 	slot := clk.AfterFunc(dialSlot, free)
 	return func() {
 		slot.Stop()
@@ -176,14 +177,14 @@ func resolveOptions(options []nats.Option) nats.Options {
 	return o
 }
 
-func (g *connectGate) tryEnter() bool {
-	for g.overdue.Load() < maxOverdue && !within(&g.overloadedAt, overloadCooldown) && !g.reconnects.backlogged() {
-		n := g.dials.Load()
-		if n >= maxDials || within(&g.overloadedAt, slowStartPeriod) && within(&g.enteredAt, slowStartSpacing) {
+func (l *connectLimiter) tryEnter() bool {
+	for l.overdue.Load() < maxOverdue && !within(&l.overloadedAt, overloadCooldown) && !l.reconnects.backlogged() {
+		n := l.dials.Load()
+		if n >= maxDials || within(&l.overloadedAt, slowStartPeriod) && within(&l.enteredAt, slowStartSpacing) {
 			break
 		}
-		if g.dials.CompareAndSwap(n, n+1) {
-			g.enteredAt.Store(time.Now().UnixNano())
+		if l.dials.CompareAndSwap(n, n+1) {
+			l.enteredAt.Store(time.Now().UnixNano())
 			return true
 		}
 	}
