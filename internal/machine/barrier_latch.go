@@ -6,15 +6,15 @@ import (
 	"github.com/coordd/coordd/pkg/locks"
 )
 
-// gate is the interface shared by the barrier and latch tables.
-type gate interface {
+// partyTable is the interface shared by the barrier and latch tables.
+type partyTable interface {
 	Len() int
 	Party(key string, arrival uint64) (*locks.Party, bool)
 	Leave(key string, arrival uint64) (*locks.Party, bool)
 }
 
-// gate returns the barrier or latch table for the given ticket kind.
-func (m *Machine) gate(kind ticketKind) gate {
+// partyTable returns the barrier or latch table for the given ticket kind.
+func (m *Machine) partyTable(kind ticketKind) partyTable {
 	if kind == forBarrier {
 		return &m.barriers
 	}
@@ -48,7 +48,7 @@ func (m *Machine) barrierWait(s *session, c *Command, hash uint64) (Reply, bool)
 	b, ok := m.barriers.Get(key)
 	if ok {
 		arrived = uint64(b.Waiting)
-	} else if r, ok := m.gateQuota(s); !ok {
+	} else if r, ok := m.barrierLatchQuota(s); !ok {
 		return r, false
 	}
 	mustWait := arrived+1 < w.Parties && (!ok || b.Parties == w.Parties)
@@ -70,7 +70,7 @@ func (m *Machine) barrierWait(s *session, c *Command, hash uint64) (Reply, bool)
 		Since:   m.now,
 		Until:   until,
 	})
-	s.in.countGates(key, m.barriers.Len()-before)
+	s.in.countBarriersAndLatches(key, m.barriers.Len()-before)
 	switch state {
 	case locks.BarrierMismatch:
 		return m.fail(CodeLimitMismatch, "barrier %q is waiting for %d parties, but the request specifies %d",
@@ -117,7 +117,7 @@ func (m *Machine) latchWait(s *session, c *Command, hash uint64) (Reply, bool) {
 	case w.Wait == 0:
 		return m.fail(CodeWaitTimeout, "latch is not open"), false
 	case !ok:
-		if r, ok := m.gateQuota(s); !ok {
+		if r, ok := m.barrierLatchQuota(s); !ok {
 			return r, false
 		}
 	}
@@ -129,7 +129,7 @@ func (m *Machine) latchWait(s *session, c *Command, hash uint64) (Reply, bool) {
 	}
 	before, until := m.latches.Len(), m.waitEnd(w.Wait)
 	arrival, _ := m.latches.Wait(key, locks.Party{Session: s.id, Ticket: c.Seq, Since: m.now, Until: until})
-	s.in.countGates(key, m.latches.Len()-before)
+	s.in.countBarriersAndLatches(key, m.latches.Len()-before)
 	return m.waitAt(s, &ticket{
 		session: s.id,
 		seq:     c.Seq,
@@ -192,7 +192,7 @@ func (m *Machine) latchSet(s *session, c *Command) Reply {
 	key := keyOf(c.Namespace, c.Name)
 	in := c.Body.(*LatchSet)
 	if _, ok := m.latches.Get(key); !ok && in.Count > 0 {
-		if r, ok := m.gateQuota(s); !ok {
+		if r, ok := m.barrierLatchQuota(s); !ok {
 			return r
 		}
 		if short := s.in.lacksBytes(namedCharge(key)); short != nil {
@@ -201,7 +201,7 @@ func (m *Machine) latchSet(s *session, c *Command) Reply {
 	}
 	before := m.latches.Len()
 	passed := m.latches.Set(key, in.Count)
-	s.in.countGates(key, m.latches.Len()-before)
+	s.in.countBarriersAndLatches(key, m.latches.Len()-before)
 	m.pass(passed)
 	return Reply{Index: m.index, Latch: in.Count}
 }

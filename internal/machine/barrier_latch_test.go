@@ -312,9 +312,9 @@ func TestNamespaceQuotas(t *testing.T) {
 		"namespace ns has 2000000 holds":   {func(s *space) { s.holds = MaxHoldsPerNamespace }, want{}.of("x")},
 		"namespace ns has 1999999 holds":   {func(s *space) { s.holds = MaxHoldsPerNamespace - 1 }, allCommand(0, "x", "y")},
 		"namespace ns has 1000000 waiters": {func(s *space) { s.waiters = MaxWaitersPerNamespace }, barrierCommand("x", 2, noLimit)},
-		"has 10000 barriers and latches":   {func(s *space) { s.gates = MaxGatesPerNamespace }, latchSetCommand("x", 2)},
-		"ns has 10000 barriers and latch":  {func(s *space) { s.gates = MaxGatesPerNamespace }, latchWaitCommand("x", noLimit)},
-		"namespace ns has 10000 barriers":  {func(s *space) { s.gates = MaxGatesPerNamespace }, barrierCommand("x", 2, noLimit)},
+		"has 10000 barriers and latches":   {func(s *space) { s.barriersAndLatches = MaxBarriersAndLatches }, latchSetCommand("x", 2)},
+		"ns has 10000 barriers and latch":  {func(s *space) { s.barriersAndLatches = MaxBarriersAndLatches }, latchWaitCommand("x", noLimit)},
+		"namespace ns has 10000 barriers":  {func(s *space) { s.barriersAndLatches = MaxBarriersAndLatches }, barrierCommand("x", 2, noLimit)},
 	} {
 		r := newRig(t)
 		a := r.open("a", time.Hour)

@@ -70,7 +70,7 @@ type checker struct {
 	err             error
 	due             int // expected number of indexed deadlines
 	granted, queued int
-	atGates         int
+	parties         int
 	in              map[string]*space // actual counts per namespace
 }
 
@@ -217,10 +217,10 @@ func (c *checker) tickets() {
 		}
 		return c.err == nil
 	})
-	if c.queued != m.locks.Waiting() || c.atGates != m.barriers.Waiting()+m.latches.Waiting() {
+	if c.queued != m.locks.Waiting() || c.parties != m.barriers.Waiting()+m.latches.Waiting() {
 		c.fail("%d tickets wait for locks but the queues have %d; "+
 			"%d wait at barriers and latches but the tables have %d",
-			c.queued, m.locks.Waiting(), c.atGates, m.barriers.Waiting()+m.latches.Waiting())
+			c.queued, m.locks.Waiting(), c.parties, m.barriers.Waiting()+m.latches.Waiting())
 	}
 }
 
@@ -258,10 +258,10 @@ func (c *checker) placesOf(t *ticket) {
 	if t.until != locks.Forever {
 		c.indexed(due{at: t.until, kind: dueWait, a: t.session, b: t.seq})
 	}
-	if t.isGate() {
-		c.atGates++
-		if p, ok := c.m.gate(t.kind).Party(t.key, t.arrival); !ok || p.Session != t.session || p.Ticket != t.seq ||
-			p.Until != t.until {
+	if t.isBarrierOrLatch() {
+		c.parties++
+		if p, ok := c.m.partyTable(t.kind).Party(t.key, t.arrival); !ok || p.Session != t.session ||
+			p.Ticket != t.seq || p.Until != t.until {
 			c.fail("ticket %d of session %d waits at %q, but the table has %+v", t.seq, t.session, t.key, p)
 		}
 		return
@@ -375,8 +375,8 @@ func (c *checker) sequences() {
 // spaces checks the per-namespace counters against the actual state.
 func (c *checker) spaces() {
 	m := c.m
-	m.barriers.All("", func(b *locks.Barrier) bool { c.space(keyNamespace(b.Key)).gates++; return true })
-	m.latches.All("", func(l *locks.Latch) bool { c.space(keyNamespace(l.Key)).gates++; return true })
+	m.barriers.All("", func(b *locks.Barrier) bool { c.space(keyNamespace(b.Key)).barriersAndLatches++; return true })
+	m.latches.All("", func(l *locks.Latch) bool { c.space(keyNamespace(l.Key)).barriersAndLatches++; return true })
 	if len(c.in) != len(m.spaces) {
 		c.fail("%d namespaces are in use, but %d have counters", len(c.in), len(m.spaces))
 	}
@@ -394,7 +394,7 @@ func (c *checker) spaces() {
 			c.fail("namespace %s counts %+v, but has %+v", ns, counts, has)
 		}
 		if has.sessions > MaxSessionsPerNamespace+SpareBriefSessions+SpareRetainedSessions ||
-			has.gates > MaxGatesPerNamespace ||
+			has.barriersAndLatches > MaxBarriersAndLatches ||
 			has.seqs > MaxSequencesPerNamespace || has.pools > MaxPoolsPerNamespace ||
 			has.remembered > MaxRememberedPerNamespace+SpareBlockedKeys || has.spent > MaxSpentPerNamespace {
 			c.fail("namespace %s exceeds a quota: %+v", ns, has)

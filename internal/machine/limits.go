@@ -66,8 +66,8 @@ const (
 	MaxHoldsPerNamespace = 2_000_000
 	// MaxWaitersPerNamespace limits the waiters in one namespace.
 	MaxWaitersPerNamespace = 1_000_000
-	// MaxGatesPerNamespace limits the barriers and latches in one namespace.
-	MaxGatesPerNamespace = 10_000
+	// MaxBarriersAndLatches limits the barriers and latches in one namespace.
+	MaxBarriersAndLatches = 10_000
 	// MaxSequences limits the sequences in the cluster.
 	MaxSequences = 100_000
 	// MaxSequencesPerNamespace limits the sequences in one namespace.

@@ -320,11 +320,11 @@ func (m *Machine) grantTo(grants []locks.Grant) {
 // leave removes a queued ticket from its queues, barrier or latch. It grants nothing:
 // grantUnblocked does that once all departing waiters are removed. The caller must end the ticket.
 func (m *Machine) leave(s *session, t *ticket, reason string) bool {
-	if t.isGate() {
-		g := m.gate(t.kind)
-		before := g.Len()
-		_, ok := g.Leave(t.key, t.arrival)
-		s.in.countGates(t.key, g.Len()-before)
+	if t.isBarrierOrLatch() {
+		table := m.partyTable(t.kind)
+		before := table.Len()
+		_, ok := table.Leave(t.key, t.arrival)
+		s.in.countBarriersAndLatches(t.key, table.Len()-before)
 		if ok {
 			s.in.chargeWaiters(-partyCharge(t.key))
 		}

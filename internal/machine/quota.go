@@ -3,18 +3,18 @@ package machine
 // space holds the usage counters of a namespace. It is derived from the state and is not part of
 // any view.
 type space struct {
-	name       string
-	sessions   int
-	seqs       int
-	holds      int // including delayed holds
-	waiters    int // queue positions, plus tickets at barriers and latches
-	gates      int // barriers and latches
-	pools      int
-	remembered int // retained acquire records, plus groups of spent nonces
-	spent      int // spent nonces
-	numbers    int // reserved or returned numbers
-	jobs       int // job records
-	groups     int // records of shard groups
+	name               string
+	sessions           int
+	seqs               int
+	holds              int // including delayed holds
+	waiters            int // queue positions, plus tickets at barriers and latches
+	barriersAndLatches int // barriers and latches
+	pools              int
+	remembered         int // retained acquire records, plus groups of spent nonces
+	spent              int // spent nonces
+	numbers            int // reserved or returned numbers
+	jobs               int // job records
+	groups             int // records of shard groups
 
 	cleanups     cleanupCounts // the cleanup sessions among sessions
 	earlyCancels int           // the part of remembered that blocks keys without a request
@@ -22,10 +22,10 @@ type space struct {
 	bytes        int64 // the charges of all objects; see quota_bytes.go
 	replyBytes   int64 // the part of bytes that cached replies are charged
 	sessionBytes int64 // the part that sessions are charged
-	recordBytes  int64 // the part that outlives sessions: marks, records, sequences, pools and gates
+	recordBytes  int64 // the part that outlives sessions: marks, records, sequences, pools, barriers and latches
 	valueBytes   int64 // the length of the values of all holds
 
-	holdBytes, waiterBytes, takeBytes, gateBytes int64 // only for bytesByKind
+	holdBytes, waiterBytes, takeBytes, barrierLatchBytes int64 // only for bytesByKind
 
 	quota *Amounts // caches quotaTable.of
 }
@@ -98,11 +98,11 @@ func (m *Machine) sessionQuotaExceeded(s *session) Reply {
 	return m.fail(CodeQuota, "quota exceeded: the session has %d holds and waiters", s.holds+s.waits)
 }
 
-// gateQuota rejects a new barrier or latch that would exceed the quota.
-func (m *Machine) gateQuota(s *session) (Reply, bool) {
-	if s.in.gates >= MaxGatesPerNamespace {
+// barrierLatchQuota rejects a new barrier or latch that would exceed the quota.
+func (m *Machine) barrierLatchQuota(s *session) (Reply, bool) {
+	if s.in.barriersAndLatches >= MaxBarriersAndLatches {
 		return m.fail(CodeQuota, "quota exceeded: namespace %s has %d barriers and latches",
-			s.namespace, s.in.gates), false
+			s.namespace, s.in.barriersAndLatches), false
 	}
 	return Reply{}, true
 }

@@ -167,10 +167,10 @@ func (sp *space) chargeReplies(n int64) {
 	sp.replyBytes += n
 }
 
-// countGates counts n new barriers or latches with the given key. n may be negative.
-func (sp *space) countGates(key string, n int) {
-	sp.gates += n
-	sp.gateBytes += int64(n) * namedCharge(key)
+// countBarriersAndLatches counts n new barriers or latches with the given key. n may be negative.
+func (sp *space) countBarriersAndLatches(key string, n int) {
+	sp.barriersAndLatches += n
+	sp.barrierLatchBytes += int64(n) * namedCharge(key)
 	sp.chargeRecord(int64(n) * namedCharge(key))
 }
 
@@ -198,7 +198,7 @@ func (m *Machine) recountBytes() {
 		sp.holdBytes = 0
 		sp.waiterBytes = 0
 		sp.takeBytes = 0
-		sp.gateBytes = 0
+		sp.barrierLatchBytes = 0
 		sp.cleanups = cleanupCounts{}
 		sp.earlyCancels = 0
 		sp.numbers = 0
@@ -222,8 +222,8 @@ func (s *state) countBytes(in func(ns string) *space) {
 		in(keyNamespace(key)).chargeWaiters(n)
 		return true
 	}
-	gate := func(key string) bool {
-		in(keyNamespace(key)).gateBytes += namedCharge(key)
+	chargeBarrierOrLatch := func(key string) bool {
+		in(keyNamespace(key)).barrierLatchBytes += namedCharge(key)
 		return record(key, namedCharge(key))
 	}
 	s.sessions.Scan(func(_ uint64, ss *session) bool {
@@ -236,7 +236,7 @@ func (s *state) countBytes(in func(ns string) *space) {
 		switch {
 		case t.ended():
 			add(t.key, endedCharge(t.key, t.reason))
-		case t.isGate():
+		case t.isBarrierOrLatch():
 			waiter(t.key, partyCharge(t.key))
 		}
 		return true
@@ -265,8 +265,8 @@ func (s *state) countBytes(in func(ns string) *space) {
 		in(g.namespace).bytes += int64(len(g.ids)) * spentBytes
 		return true
 	})
-	s.barriers.All("", func(b *locks.Barrier) bool { return gate(b.Key) })
-	s.latches.All("", func(l *locks.Latch) bool { return gate(l.Key) })
+	s.barriers.All("", func(b *locks.Barrier) bool { return chargeBarrierOrLatch(b.Key) })
+	s.latches.All("", func(l *locks.Latch) bool { return chargeBarrierOrLatch(l.Key) })
 	s.seqs.Ascend("", func(key string, q idgen.Sequence) bool {
 		in(keyNamespace(key)).numbers += openNumbers(&q)
 		return record(key, sequenceCharge(key, &q))

@@ -122,9 +122,9 @@ func (m *Machine) isHeldBy(s *session, key string, fence uint64) bool {
 }
 
 // partyShortage checks a request that would wait at a barrier or latch.
-func (sp *space) partyShortage(key string, gateExists bool) *shortage {
+func (sp *space) partyShortage(key string, exists bool) *shortage {
 	bytes := partyCharge(key)
-	if !gateExists {
+	if !exists {
 		bytes += namedCharge(key)
 	}
 	return sp.lacksObjects(ResourceWaiters, sp.waiters, 1, bytes)

@@ -64,8 +64,8 @@ func (s *state) bytesByKind(sp *space) BytesByKind {
 		BytesOfMarks:       int64(marks),
 		BytesOfJobs:        int64(jobs),
 		BytesOfShardGroups: int64(groups),
-		BytesOfSequences:   sp.recordBytes - int64(marks+jobs+groups) - sp.gateBytes,
-		BytesOfLatches:     sp.gateBytes,
+		BytesOfSequences:   sp.recordBytes - int64(marks+jobs+groups) - sp.barrierLatchBytes,
+		BytesOfLatches:     sp.barrierLatchBytes,
 	}
 	rest := sp.bytes
 	for _, n := range b {

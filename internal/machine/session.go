@@ -441,7 +441,7 @@ func (m *Machine) sessionReply(s *session) Reply {
 			continue
 		}
 		w := Wait{Name: t.name(), Seq: t.seq, State: t.state, Names: t.names()}
-		if t.state == TicketQueued && !t.isGate() {
+		if t.state == TicketQueued && !t.isBarrierOrLatch() {
 			w.Position = m.locks.Position(t.key, t.arrival)
 		}
 		r.Waits = append(r.Waits, w)

@@ -58,7 +58,7 @@ type SessionLock struct {
 func (v *View) SessionLocks(id uint64, after string, limit int) []SessionLock {
 	var found []SessionLock
 	v.s.tickets.Ascend(&ticket{session: id}, func(t *ticket) bool {
-		if t.session != id || t.ended() || t.isGate() {
+		if t.session != id || t.ended() || t.isBarrierOrLatch() {
 			return t.session == id
 		}
 		for i := range t.places() {

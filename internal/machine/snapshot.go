@@ -37,7 +37,7 @@ const (
 	recWaiter   byte = 7
 	recEnd      byte = 8
 	recBarrier  byte = 9
-	recAtGate   byte = 10 // a waiter at the preceding barrier or latch
+	recParty    byte = 10 // a waiter at the preceding barrier or latch
 	recLatch    byte = 11
 	recTimeline byte = 12
 	recOpen     byte = 13 // a reserved or returned number from a gapless sequence
@@ -161,7 +161,7 @@ func (s *state) record(r *recorder) {
 		}
 		return !r.stopped
 	})
-	s.gateRecords(r)
+	s.barrierLatchRecords(r)
 	var buf timelineBuffer
 	s.timelines.all.Scan(func(key string, ref timelineRef) bool {
 		rec := r.begin(recTimeline)
@@ -212,9 +212,9 @@ func (s *state) sessionRecords(r *recorder, ss *session) bool {
 	return !r.stopped
 }
 
-func (s *state) gateRecords(r *recorder) {
+func (s *state) barrierLatchRecords(r *recorder) {
 	party := func(p *locks.Party) bool {
-		rec := r.begin(recAtGate)
+		rec := r.begin(recParty)
 		partyFields(&rec, p)
 		return r.end(rec)
 	}

@@ -144,8 +144,8 @@ func mayFollow(last, kind byte) bool {
 		return false
 	case kind == recEnd:
 		return true
-	case kind == recAtGate:
-		return last == recBarrier || last == recLatch || last == recAtGate
+	case kind == recParty:
+		return last == recBarrier || last == recLatch || last == recParty
 	case kind == recSlot:
 		return last == recPool || last == recSlot
 	case last == recSlot:
@@ -154,8 +154,8 @@ func mayFollow(last, kind byte) bool {
 		return kind == recSession || kind >= last
 	case last == recWaiter:
 		return kind >= recLock
-	case last == recAtGate:
-		return kind == recBarrier || kind > recAtGate
+	case last == recParty:
+		return kind == recBarrier || kind > recParty
 	}
 	return kind >= last
 }
@@ -205,7 +205,7 @@ func (l *loader) record(kind byte, f *fields) error {
 		if r.err == nil {
 			l.lock = key
 			l.isLatch = false
-			m.space(keyNamespace(key)).gates++
+			m.space(keyNamespace(key)).barriersAndLatches++
 			return m.barriers.PutBarrier(key, parties)
 		}
 	case recLatch:
@@ -216,10 +216,10 @@ func (l *loader) record(kind byte, f *fields) error {
 		if r.err == nil {
 			l.lock = key
 			l.isLatch = true
-			m.space(keyNamespace(key)).gates++
+			m.space(keyNamespace(key)).barriersAndLatches++
 			return m.latches.PutLatch(key, count, isSet)
 		}
-	case recAtGate:
+	case recParty:
 		p := &locks.Party{Key: l.lock}
 		partyFields(f, p)
 		switch {

@@ -109,7 +109,7 @@ func skipRecord(kind byte, f *fields) {
 		r.string() // key
 		r.uint()   // count
 		r.bool()   // set
-	case recAtGate:
+	case recParty:
 		partyFields(f, new(locks.Party))
 	case recTimeline:
 		r.string() // key

@@ -67,11 +67,11 @@ func namesOf(keys []string) []string {
 	return names
 }
 
-// isGate reports whether the ticket is for a barrier or latch, and thus never has holds.
-func (t *ticket) isGate() bool { return t.kind == forBarrier || t.kind == forLatch }
+// isBarrierOrLatch reports whether the ticket is for a barrier or latch, and thus never has holds.
+func (t *ticket) isBarrierOrLatch() bool { return t.kind == forBarrier || t.kind == forLatch }
 
 // holds reports whether the ticket holds any locks.
-func (t *ticket) holds() bool { return t.state == TicketGranted && !t.isGate() }
+func (t *ticket) holds() bool { return t.state == TicketGranted && !t.isBarrierOrLatch() }
 
 // ended reports whether the ticket is neither holding nor waiting.
 func (t *ticket) ended() bool { return t.state != TicketQueued && !t.holds() }
@@ -153,7 +153,7 @@ func (m *Machine) ticketReply(t *ticket) Reply {
 	switch t.state {
 	case TicketQueued:
 		r.Lock = &LockReply{State: StateQueued}
-		if !t.isGate() {
+		if !t.isBarrierOrLatch() {
 			r.Lock.Position = m.locks.Position(t.key, t.arrival)
 			r.Lock.Holders = m.holders(t.key)
 		}

@@ -103,7 +103,7 @@ var limits = []struct {
 		{"Job records per cluster", "internal/machine.MaxJobBytes", bytesOf, "as for a namespace"},
 		{"Job records per namespace", "internal/machine.MaxJobBytesPerNamespace", bytesOf,
 			"the namespace's unscheduled records are evicted; then histories shrink and new jobs run unrecorded"},
-		{"Barriers and latches per namespace", "internal/machine.MaxGatesPerNamespace", number, "`QUOTA`"},
+		{"Barriers and latches per namespace", "internal/machine.MaxBarriersAndLatches", number, "`QUOTA`"},
 		{"Sequences per cluster", "internal/machine.MaxSequences", number, "`QUOTA`"},
 		{"Sequences per namespace", "internal/machine.MaxSequencesPerNamespace", number, "`QUOTA`"},
 		{"Worker pools per cluster", "internal/machine.MaxPools", number, "`QUOTA`"},
