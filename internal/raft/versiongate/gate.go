@@ -15,7 +15,7 @@ type Format interface {
 	SnapshotVersion(r io.Reader) (uint32, error)
 }
 
-// Machine is a state machine that enables the gate in its node.
+// Machine is a state machine that enables the version check in its node.
 type Machine interface{ VersionFormat() Format }
 
 // Lowest returns the highest command version, at most limit, that all members support. A member

@@ -58,7 +58,7 @@ func (n *Node) announcement() announcement {
 		Standby:     n.announceStandby.Load(),
 		Uptime:      n.clock.now(),
 	}
-	if n.gate.holds {
+	if n.versions.holds {
 		a.Supports = n.cfg.Version
 		a.Version = 0
 	}
@@ -137,7 +137,7 @@ func matchesIncarnation(m *raft.Member, in raft.Incarnation) bool {
 func (n *Node) admit(ctx context.Context, a *announcement) (raft.Configuration, error) {
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
-	record, err := n.gated(a, n.announcementEditUnlessRemoved(a))
+	record, err := n.withVersionCheck(a, n.announcementEditUnlessRemoved(a))
 	if err == nil {
 		_, err = n.change(ctx, false, record)
 	}

@@ -91,7 +91,7 @@ func (l *loop) change(c *change, now time.Duration) {
 // edited returns the configuration that c proposes after conf.
 func (l *loop) edited(c *change, conf raft.Configuration) (raft.Configuration, error) {
 	next, err := c.edit(conf)
-	if err == nil && l.n.gate.holds {
+	if err == nil && l.n.versions.holds {
 		next = versiongate.Keep(&conf, next, l.n.cfg.Version)
 	}
 	return next, err
@@ -123,7 +123,7 @@ func (l *loop) tryChange(c *change, now time.Duration) (over bool) {
 	index, err = l.core.ProposeConfChange(next, now)
 	switch {
 	case err == nil:
-		l.n.gate.configured(&next) // proposals may arrive before the loop publishes the change
+		l.n.versions.configured(&next) // proposals may arrive before the loop publishes the change
 		l.recordRemovals(&conf, &next, now)
 		if c.operator {
 			l.lastOperatorChange = logPoint{index, core.Term}

@@ -84,7 +84,7 @@ func newLoop(n *Node, from *restored) (*loop, error) {
 	}
 	l.disk.limit = n.cfg.AppendStallLimit
 	l.config, l.configIndex = core.Config()
-	n.gate.configured(&l.config)
+	n.versions.configured(&l.config)
 	l.soft.ConfigIndex = l.configIndex
 	l.standby = n.cfg.Standby
 	n.announceStandby.Store(n.cfg.Standby)
@@ -275,7 +275,7 @@ func (l *loop) propose(ps []proposal) {
 	case err == nil:
 		for i := range ps {
 			l.pending.Push(pending{Index: first + uint64(i), Term: term, Value: ps[i].done})
-			l.n.gate.proposed(first+uint64(i), ps[i].data)
+			l.n.versions.proposed(first+uint64(i), ps[i].data)
 		}
 		return
 	case len(ps) > 1 && (errors.Is(err, raft.ErrBusy) || errors.Is(err, raft.ErrTooLarge)):
@@ -338,7 +338,7 @@ func (l *loop) processOutput(now time.Duration) {
 		l.n.send(out.Send)
 	}
 	if out.Append != nil {
-		l.n.gate.appended(out.Append.Entries)
+		l.n.versions.appended(out.Append.Entries)
 		l.disk.submitted(out.Append, now)
 		l.n.append.queue.push(pipeline.Item{Batch: *out.Append})
 	}

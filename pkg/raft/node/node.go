@@ -42,7 +42,7 @@ type Node struct {
 	clusterCheck     *clusterCheck
 
 	metadata   atomic.Pointer[map[string]string] // set by SetMetadata; if nil, cfg.Metadata applies
-	gate       versionGate
+	versions   versionChecker
 	witness    witness
 	markSeen   chan struct{} // signals a new mark of a peer, or a new leader
 	rejections rejectionLog
@@ -157,7 +157,7 @@ func (n *Node) open() error {
 		return fmt.Errorf("%w, but followers need a snapshot for the entries up to index %d: set Config.Snapshots",
 			ErrNoSnapshots, base)
 	}
-	if err := n.openGate(); err != nil {
+	if err := n.initVersionCheck(); err != nil {
 		return err
 	}
 	l, err := newLoop(n, &from)

@@ -160,7 +160,7 @@ func (l *loop) logRole(old raft.SoftState) {
 func (l *loop) reconfigure() {
 	old, recorded := l.config, l.configIndex > 0
 	l.config, l.configIndex = l.core.Config()
-	l.n.gate.configured(&l.config)
+	l.n.versions.configured(&l.config)
 	l.followStandby(old, recorded)
 	for _, m := range l.config.Members {
 		if _, existed := old.Member(m.ID); !existed {

@@ -20,20 +20,20 @@ const (
 	newCommand             = "needs version 2"
 )
 
-// gatedFakeMachine is a fakeMachine in which newCommand needs newVersion, in the log and in
+// versionedFakeMachine is a fakeMachine in which newCommand needs newVersion, in the log and in
 // snapshots.
-type gatedFakeMachine struct{ *fakeMachine }
+type versionedFakeMachine struct{ *fakeMachine }
 
-func (v gatedFakeMachine) VersionFormat() versiongate.Format { return v }
+func (v versionedFakeMachine) VersionFormat() versiongate.Format { return v }
 
-func (gatedFakeMachine) EntryVersion(data []byte) uint32 {
+func (versionedFakeMachine) EntryVersion(data []byte) uint32 {
 	if bytes.Contains(data, []byte(newCommand)) {
 		return newVersion
 	}
 	return oldVersion
 }
 
-func (v gatedFakeMachine) SnapshotVersion(r io.Reader) (uint32, error) {
+func (v versionedFakeMachine) SnapshotVersion(r io.Reader) (uint32, error) {
 	var restored fakeMachine
 	if err := restored.Restore(r); err != nil {
 		return 0, err
@@ -48,7 +48,7 @@ func (v gatedFakeMachine) SnapshotVersion(r io.Reader) (uint32, error) {
 // runs sets the version, and optionally the join addresses, of the nodes that start next.
 func (c *cluster) runs(version uint32, join ...string) {
 	c.change = func(cfg *Config) {
-		cfg.Version, cfg.Address, cfg.StateMachine = version, fmt.Sprintf("host%d", cfg.ID), gatedFakeMachine{cfg.StateMachine.(*fakeMachine)}
+		cfg.Version, cfg.Address, cfg.StateMachine = version, fmt.Sprintf("host%d", cfg.ID), versionedFakeMachine{cfg.StateMachine.(*fakeMachine)}
 		if len(join) > 0 {
 			cfg.Members, cfg.Join = nil, join
 		}
@@ -79,7 +79,7 @@ func (c *cluster) expectTooOld(l, old *member) {
 	c.propose(l, newCommand)
 }
 
-func TestVersionGateRejectsOldNodeAtJoin(t *testing.T) {
+func TestVersionCheckRejectsOldNodeAtJoin(t *testing.T) {
 	for name, prepare := range map[string]func(*cluster, *member) *member{
 		"command in the log": func(_ *cluster, l *member) *member { return l },
 		"command in the log of a restarted leader": func(c *cluster, l *member) *member {
@@ -109,7 +109,7 @@ func TestVersionGateRejectsOldNodeAtJoin(t *testing.T) {
 	}
 }
 
-func TestVersionGateRejectsOldNodeAfterReplace(t *testing.T) {
+func TestVersionCheckRejectsOldNodeAfterReplace(t *testing.T) {
 	for name, join := range map[string][]string{"join": {"host1", "host2", "host3"}, "static members": nil} {
 		t.Run(name, func(t *testing.T) {
 			virtual(t, func(t *testing.T) {
@@ -138,7 +138,7 @@ func TestVersionGateRejectsOldNodeAfterReplace(t *testing.T) {
 }
 
 // An upgraded cluster can be rolled back until it has used a newer command.
-func TestVersionGateBlocksCommandsAfterOldNodeJoins(t *testing.T) {
+func TestVersionCheckBlocksCommandsAfterOldNodeJoins(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c, l := upgraded(t, 1)
 		c.propose(l, "old command")
@@ -155,13 +155,13 @@ func TestVersionGateBlocksCommandsAfterOldNodeJoins(t *testing.T) {
 }
 
 // If a command and an admission arrive in the same turn, only the first may succeed.
-func TestVersionGateAdmissionRacesWithCommand(t *testing.T) {
+func TestVersionCheckAdmissionRacesWithCommand(t *testing.T) {
 	for _, commandFirst := range []bool{true, false} {
 		t.Run(fmt.Sprint("command first: ", commandFirst), func(t *testing.T) {
 			virtual(t, func(t *testing.T) {
 				c, l := upgraded(t, 3)
 				a := &announcement{ID: 4, Name: "n4", Incarnation: raft.Incarnation{4}, Address: "host4", Version: oldVersion}
-				record, err := l.gated(a, l.announcementEdit(a))
+				record, err := l.withVersionCheck(a, l.announcementEdit(a))
 				must(t, err)
 				admission, proposed := &change{edit: record, result: make(chan changeResult, 1)}, make(chan error, 1)
 				l.in.call(func(now time.Duration) {
@@ -211,8 +211,8 @@ func TestLowestVersionChecksLatestConfiguration(t *testing.T) {
 	}
 }
 
-// holdingFakeMachine is a gatedFakeMachine whose cluster holds the version limit.
-type holdingFakeMachine struct{ gatedFakeMachine }
+// holdingFakeMachine is a versionedFakeMachine whose cluster holds the version limit.
+type holdingFakeMachine struct{ versionedFakeMachine }
 
 func (holdingFakeMachine) HoldVersion(func(context.Context, *raft.Configuration, uint32) error) {}
 
@@ -222,7 +222,7 @@ func (c *cluster) holds(join ...string) {
 	configure := c.change
 	c.change = func(cfg *Config) {
 		configure(cfg)
-		cfg.StateMachine = holdingFakeMachine{cfg.StateMachine.(gatedFakeMachine)}
+		cfg.StateMachine = holdingFakeMachine{cfg.StateMachine.(versionedFakeMachine)}
 	}
 }
 

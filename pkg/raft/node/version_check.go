@@ -17,11 +17,11 @@ import (
 // errNewerCommand rejects a command that was encoded before an older member was admitted.
 var errNewerCommand = fmt.Errorf("%w: command version is not supported by all members", raft.ErrBusy)
 
-// versionGate applies the rules of package versiongate. The loop checks both proposals and
+// versionChecker applies the rules of package versiongate. The loop checks both proposals and
 // admissions, so it cannot concurrently admit an old node and accept a command that the node does
 // not support.
-type versionGate struct {
-	format versiongate.Format // nil if the gate is disabled
+type versionChecker struct {
+	format versiongate.Format // nil if the check is disabled
 	holds  bool               // the state machine is a versionHolder
 
 	// The loop owns these fields.
@@ -45,17 +45,18 @@ type snapshotVersion struct {
 	version uint32
 }
 
-// openGate enables the gate if the state machine supports it, and reads the versions in the log.
-func (n *Node) openGate() error {
+// initVersionCheck enables the check if the state machine supports it, and reads the versions in
+// the log.
+func (n *Node) initVersionCheck() error {
 	m, ok := n.cfg.StateMachine.(versiongate.Machine)
 	if !ok {
 		return nil
 	}
-	g := &n.gate
-	g.format = m.VersionFormat()
-	g.logged = newRetryLog()
+	v := &n.versions
+	v.format = m.VersionFormat()
+	v.logged = newRetryLog()
 	if holder, ok := m.(versionHolder); ok {
-		g.holds = true
+		v.holds = true
 		holder.HoldVersion(n.finishUpgrade)
 	}
 	for next := n.startupState.Base.Last + 1; next <= n.startupState.Last; {
@@ -63,40 +64,40 @@ func (n *Node) openGate() error {
 		if err != nil {
 			return fmt.Errorf("failed to read the command versions of entries %d to %d: %w", next, n.startupState.Last, err)
 		}
-		g.appended(entries)
+		v.appended(entries)
 		next += uint64(len(entries))
 	}
 	return nil
 }
 
-func (g *versionGate) appended(entries []raft.Entry) {
-	if g.format != nil {
-		g.log.Append(entries, g.format.EntryVersion)
+func (v *versionChecker) appended(entries []raft.Entry) {
+	if v.format != nil {
+		v.log.Append(entries, v.format.EntryVersion)
 	}
 }
 
 // proposed records a command's version immediately, because the core outputs the entry only at the
 // end of the turn.
-func (g *versionGate) proposed(index uint64, data []byte) {
-	if g.format != nil {
-		g.log.Add(index, g.format.EntryVersion(data))
+func (v *versionChecker) proposed(index uint64, data []byte) {
+	if v.format != nil {
+		v.log.Add(index, v.format.EntryVersion(data))
 	}
 }
 
-func (g *versionGate) configured(c *raft.Configuration) {
-	g.limit = versiongate.Lowest(math.MaxUint32, c.Members)
+func (v *versionChecker) configured(c *raft.Configuration) {
+	v.limit = versiongate.Lowest(math.MaxUint32, c.Members)
 }
 
 // readable rejects proposals whose command version is not supported by every member, and returns
 // the remaining proposals.
 func (l *loop) readable(ps []proposal) []proposal {
-	g := &l.n.gate
-	if g.format == nil {
+	v := &l.n.versions
+	if v.format == nil {
 		return ps
 	}
 	kept := ps[:0]
 	for _, p := range ps {
-		if g.format.EntryVersion(p.data) > g.limit {
+		if v.format.EntryVersion(p.data) > v.limit {
 			l.failProposal(p.done, errNewerCommand)
 		} else {
 			kept = append(kept, p)
@@ -107,17 +108,17 @@ func (l *loop) readable(ps []proposal) []proposal {
 
 // ignores reports whether the message comes from a learner that must not receive the log yet.
 func (l *loop) ignores(m *raft.Message) bool {
-	g := &l.n.gate
-	return g.format != nil && l.soft.Role == raft.Leader &&
-		(versiongate.Ignores(&l.config, l.configIndex, m) || versiongate.Withholds(&l.config, &g.log, l.n.base.Load(), m))
+	v := &l.n.versions
+	return v.format != nil && l.soft.Role == raft.Leader &&
+		(versiongate.Ignores(&l.config, l.configIndex, m) || versiongate.Withholds(&l.config, &v.log, l.n.base.Load(), m))
 }
 
-// gated returns an edit that runs record and then checks the announced version.
-func (n *Node) gated(a *announcement, record edit) (edit, error) {
+// withVersionCheck returns an edit that runs record and then checks the announced version.
+func (n *Node) withVersionCheck(a *announcement, record edit) (edit, error) {
 	// Skip the check if the node is at least as new as the leader, because the log and snapshots
 	// never require a newer version than the leader's.
 	supported := cmp.Or(a.Supports, a.Version)
-	if n.gate.format == nil || supported == 0 || supported >= n.cfg.Version {
+	if n.versions.format == nil || supported == 0 || supported >= n.cfg.Version {
 		return record, nil
 	}
 	snapshot, err := n.readSnapshotVersion()
@@ -134,7 +135,7 @@ func (n *Node) gated(a *announcement, record edit) (edit, error) {
 		if n.newestSnapshot().Index != snapshot.index {
 			return c, fmt.Errorf("%w: the leader took a snapshot during the version check", raft.ErrBusy)
 		}
-		return next, versiongate.Admit(cmp.Or(a.Name, a.ID.String()), supported, snapshot.version, &n.gate.log, base)
+		return next, versiongate.Admit(cmp.Or(a.Name, a.ID.String()), supported, snapshot.version, &n.versions.log, base)
 	}, nil
 }
 
@@ -177,32 +178,32 @@ func (n *Node) newestSnapshot() raft.SnapshotMeta {
 // readSnapshotVersion returns the command version required by the latest snapshot. The result is
 // cached, because a rejected node keeps retrying.
 func (n *Node) readSnapshotVersion() (snapshotVersion, error) {
-	g := &n.gate
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	v := &n.versions
+	v.mu.Lock()
+	defer v.mu.Unlock()
 	meta := n.newestSnapshot()
 	if meta.Index == 0 {
 		return snapshotVersion{}, nil
 	}
-	if meta.Index != g.snapshot.index {
+	if meta.Index != v.snapshot.index {
 		r, err := n.cfg.Snapshots.Open(meta.Index, meta.Term)
 		if err != nil {
 			return snapshotVersion{}, err
 		}
-		version, err := g.format.SnapshotVersion(r)
+		version, err := v.format.SnapshotVersion(r)
 		if err := errors.Join(err, r.Close()); err != nil {
 			return snapshotVersion{}, err
 		}
-		g.snapshot = snapshotVersion{meta.Index, version}
+		v.snapshot = snapshotVersion{meta.Index, version}
 	}
-	return g.snapshot, nil
+	return v.snapshot, nil
 }
 
 // logTooOld logs a rejection, and repeats the message at most once per joinLogInterval.
 func (n *Node) logTooOld(a *announcement, err error) {
-	n.gate.mu.Lock()
-	defer n.gate.mu.Unlock()
-	if n.gate.logged.Allow(time.Now(), a.Address, err.Error()) {
+	n.versions.mu.Lock()
+	defer n.versions.mu.Unlock()
+	if n.versions.logged.Allow(time.Now(), a.Address, err.Error()) {
 		n.cfg.Logger.Error("rejected node because its version is too old",
 			"peer", a.Name, "address", a.Address, "reason", err)
 	}
