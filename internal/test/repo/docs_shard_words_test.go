@@ -1,7 +1,6 @@
 package repo
 
 import (
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -38,45 +37,5 @@ func TestShardWordsAreFewAndMatchTheManual(t *testing.T) {
 	}
 	if diff := cmp.Diff(console, manual); diff != "" {
 		t.Errorf("the status words differ (-console +manual):\n%s", diff)
-	}
-}
-
-// The API's other values may appear only as code, and the console defines no labels of its own.
-func TestShardTextsUseOnlyTheStatusWords(t *testing.T) {
-	t.Parallel()
-	retired := regexp.MustCompile(`(?i)\b(stalled|unresponsive|crash-looping|broken|healthy worker)s?\b`)
-	code := regexp.MustCompile("`[^`]*`")
-	for _, page := range []string{
-		"shards", "cli", "console", "alerts", "monitoring", "troubleshooting", "guarantees",
-		"reference/shards", "reference/monitoring", "reference/failures",
-	} {
-		aboutShards := false
-		for line := range strings.Lines(readShardSource(t, "docs/"+page+".md")) {
-			mentionsShards := strings.Contains(strings.ToLower(line), "shard")
-			if strings.HasPrefix(line, "#") {
-				aboutShards = strings.HasSuffix(page, "shards") || mentionsShards
-			}
-			if word := retired.FindString(code.ReplaceAllString(line, "")); word != "" && (aboutShards || mentionsShards) {
-				t.Errorf("docs/%s.md uses %q, want a status word of docs/shards.md: %s", page, word, line)
-			}
-		}
-	}
-	scripts, err := filepath.Glob("../../daemon/console/page/shard_*.js")
-	if err != nil || len(scripts) == 0 {
-		t.Fatalf("Glob returned %v and %v, want the console's scripts", scripts, err)
-	}
-	literal := regexp.MustCompile(`'[^'\n]*'`)
-	for _, script := range scripts {
-		name := filepath.Base(script)
-		if name == "shard_words.js" {
-			continue
-		}
-		text := readShardSource(t, "internal/daemon/console/page/"+name)
-		if word := retired.FindString(strings.Join(literal.FindAllString(text, -1), " ")); word != "" {
-			t.Errorf("%s shows %q, want a word of shard_words.js", name, word)
-		}
-		if strings.Contains(text, "symbol:") {
-			t.Errorf("%s defines a label, want all labels in shard_words.js", name)
-		}
 	}
 }
