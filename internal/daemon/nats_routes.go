@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/pkg/raft"
-	"github.com/coordd/coordd/pkg/raft/node"
 )
 
 const (
@@ -64,7 +64,7 @@ func (d *Daemon) NATSReloadPending() bool { return d.identifying.Load() }
 // followMembers updates the routes if the membership has changed, and returns the current routes.
 func (d *Daemon) followMembers(have []string) []string {
 	st := d.node.Status()
-	desired, err := routesOf(effectiveConfig(&st).Members, st.ID)
+	desired, err := routesOf(peers.EffectiveConfig(&st).Members, st.ID)
 	if err != nil || len(desired) == 0 || slices.Equal(desired, have) {
 		return have // no other members yet: keep the configured routes
 	}
@@ -80,7 +80,7 @@ func (d *Daemon) followMembers(have []string) []string {
 // the existing route to that member would stay open. It returns the current member names.
 func (d *Daemon) followNames(have []string) []string {
 	st := d.node.Status()
-	now := config.MemberNames(effectiveConfig(&st).Members)
+	now := config.MemberNames(peers.EffectiveConfig(&st).Members)
 	if !slices.ContainsFunc(have, func(name string) bool { return !slices.Contains(now, name) }) {
 		return now
 	}
@@ -132,10 +132,3 @@ func routesOf(members []raft.Member, self raft.MemberID) ([]string, error) {
 	return slices.Compact(routes), err
 }
 
-// effectiveConfig returns the configuration in effect: the proposed one if any, else the active one.
-func effectiveConfig(st *node.Status) *raft.Configuration {
-	if st.Proposed != nil {
-		return st.Proposed
-	}
-	return &st.Active
-}

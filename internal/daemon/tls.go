@@ -11,6 +11,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/base/certchain"
 	"github.com/coordd/coordd/internal/daemon/config"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport/credentials"
 )
@@ -109,6 +110,6 @@ func (d *Daemon) isListed(name string) bool {
 		return true
 	}
 	st := n.Status()
-	members := effectiveConfig(&st).Members
+	members := peers.EffectiveConfig(&st).Members
 	return len(members) == 0 || slices.ContainsFunc(members, func(m raft.Member) bool { return m.Name == name })
 }

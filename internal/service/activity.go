@@ -11,6 +11,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/base/latency"
+	"github.com/coordd/coordd/internal/service/peers"
 )
 
 // A node keeps ten minutes of activity statistics.
@@ -18,11 +19,6 @@ const (
 	activityStep  = 5 * time.Second
 	activitySteps = 120
 )
-
-// commitHeader, in a probe response, carries the commit latency that the sender measured in the
-// current and the previous step, so that the history outlives the leader. Each value is "START P50
-// P99" in nanoseconds, where START is a Unix time. An idle leader sends no such header.
-const commitHeader = "Coordd-Commit"
 
 // activity records a node's recent activity in fixed time steps. It does not use a timer: the next
 // update or read closes any elapsed steps.
@@ -94,7 +90,7 @@ func (a *activity) stepAt(start, now time.Time) (int, *stepStats) {
 	return step, nil
 }
 
-// report returns the values of commitHeader.
+// report returns the commit latencies for the header of a probe response.
 func (a *activity) report(now time.Time) (values []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -111,7 +107,7 @@ func (a *activity) report(now time.Time) (values []string) {
 	return values
 }
 
-// recordRemote records the values of another node's commitHeader.
+// recordRemote records the values that another node's report returned.
 func (a *activity) recordRemote(now time.Time, values []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -148,15 +144,14 @@ func (a *activity) restore(now time.Time, from *coorddv1.Activity) {
 // restart does not erase the history.
 func (s *Service) restoreActivity() {
 	for !s.HasLeader() {
-		select {
-		case <-s.ctx.Done():
+		// The interval is short, because the next member may stop once this one is ready.
+		if !peers.Sleep(s.ctx, s.cfg.Timing.ProbeInterval/20) {
 			return
-		case <-time.After(s.cfg.Timing.ProbeInterval / 20): // the next member may stop once this one is ready
 		}
 	}
 	st := s.node.Status()
-	for _, m := range effectiveConfig(&st).Members {
-		if history := new(coorddv1.Activity); m.ID != st.ID && s.requestPeer(s.ctx, m.ID, activityRequest, history) {
+	for _, m := range peers.EffectiveConfig(&st).Members {
+		if history := new(coorddv1.Activity); m.ID != st.ID && s.QueryPeer(s.ctx, m.ID, activityRequest, history) {
 			s.sm.activity.restore(time.Now(), history)
 		}
 	}

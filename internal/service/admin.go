@@ -50,15 +50,6 @@ func bindAdmin[Req proto.Message](v *verb.Spec, timeout time.Duration, enabled f
 		}}
 }
 
-// effectiveConfig returns the configuration that Raft counts quorums in. It may be uncommitted, so
-// it never confirms a change.
-func effectiveConfig(st *node.Status) *raft.Configuration {
-	if st.Proposed != nil {
-		return st.Proposed
-	}
-	return &st.Active
-}
-
 // handleAdmin returns the handler for an admin verb.
 func (r *leadership) handleAdmin(v *verb.Spec, admin *adminHandler) receiver {
 	s := r.s

@@ -10,6 +10,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/raft"
@@ -28,12 +29,7 @@ func (r *leadership) closeClockGap() {
 	}
 	s.cfg.Logger.Warn("failed to confirm the leader's clock; retrying", "error", err)
 	s.wg.Go(func() {
-		for {
-			select {
-			case <-r.ctx.Done():
-				return
-			case <-time.After(policy.ClockBackoff):
-			}
+		for peers.Sleep(r.ctx, policy.ClockBackoff) {
 			if r.confirmClock(elected) == nil {
 				return
 			}
@@ -55,7 +51,7 @@ func (r *leadership) confirmClock(elected idgen.Moment) error {
 		return err
 	}
 	st := s.node.Status()
-	voters := effectiveConfig(&st).Voters()
+	voters := peers.EffectiveConfig(&st).Voters()
 	gap.Elected = elected
 	gap.Now = s.moment()
 	gap.Voters = len(voters)
@@ -115,7 +111,7 @@ func (r *leadership) pollClocks(gap policy.ClockGap, self raft.MemberID, voters 
 		}
 		r.s.wg.Go(func() {
 			st := new(coorddv1.NodeStatus)
-			if !r.s.requestPeer(r.ctx, id, statusRequest, st) || st.WallClock == nil {
+			if !r.s.QueryPeer(r.ctx, id, peers.StatusRequest, st) || st.WallClock == nil {
 				responses <- response{from: id}
 				return
 			}
@@ -138,12 +134,7 @@ func (r *leadership) pollClocks(gap policy.ClockGap, self raft.MemberID, voters 
 // because a wrong clock stops snowflakes, timestamps and jobs. It returns when leadership ends.
 func (r *leadership) watchClock() {
 	var watch policy.ClockWatch
-	for delay := time.Duration(0); ; {
-		select {
-		case <-r.ctx.Done():
-			return
-		case <-time.After(delay):
-		}
+	for delay := time.Duration(0); peers.Sleep(r.ctx, delay); {
 		delay = r.compareClocks(&watch)
 	}
 }
@@ -156,7 +147,7 @@ func (r *leadership) compareClocks(watch *policy.ClockWatch) time.Duration {
 		return policy.ClockBackoff
 	}
 	st := s.node.Status()
-	voters := effectiveConfig(&st).Voters()
+	voters := peers.EffectiveConfig(&st).Voters()
 	gap := policy.ClockGap{Now: now, Voters: len(voters)}
 	clocks := r.pollClocks(gap, st.ID, voters)
 	if gap.Confirmed(clocks.values()) {
@@ -165,7 +156,7 @@ func (r *leadership) compareClocks(watch *policy.ClockWatch) time.Duration {
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, transferTimeout)
 	defer cancel()
-	to := s.prober.healthyMember(ctx, func(id raft.MemberID) bool { return gap.Outvoted(clocks[id], clocks.values()) })
+	to := s.HealthyMember(ctx, func(id raft.MemberID) bool { return gap.Outvoted(clocks[id], clocks.values()) })
 	if to == 0 {
 		return policy.ClockBackoff
 	}

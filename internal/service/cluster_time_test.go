@@ -13,6 +13,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
@@ -83,7 +84,7 @@ func (p *peerClocks) tune(f *fakeNode, c *Config) {
 	}})
 	respondToProbes(c.Conn, "n2")
 	c.RequestPeer = func(_ context.Context, to raft.MemberID, body []byte) ([]byte, error) {
-		if to == 3 || string(body) != string(statusRequest) {
+		if to == 3 || string(body) != string(peers.StatusRequest) {
 			return nil, errors.New("unreachable")
 		}
 		wall := f.wall() // the learner always agrees, and must not count
@@ -151,7 +152,7 @@ func TestLeaderWithWrongClockHandsOver(t *testing.T) {
 					f.skew.Store(int64(10 * time.Minute))
 				}
 				c.RequestPeer = func(_ context.Context, _ raft.MemberID, body []byte) ([]byte, error) {
-					if string(body) == string(healthRequest) {
+					if string(body) == string(peers.HealthRequest) {
 						return proto.Marshal(&coorddv1.ProbeReply{Healthy: true})
 					}
 					responses.Add(1)
@@ -176,7 +177,7 @@ func TestPeerStatusReportsTheClockOfEntries(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{}, frozenWall)
 	b.node.skew.Store(int64(outage))
-	body, err := b.s.HandlePeerRequest(t.Context(), 2, statusRequest)
+	body, err := b.s.HandlePeerRequest(t.Context(), 2, peers.StatusRequest)
 	check(t, err)
 	var st coorddv1.NodeStatus
 	check(t, proto.Unmarshal(body, &st))

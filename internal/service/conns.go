@@ -2,24 +2,18 @@ package service
 
 import (
 	"fmt"
-	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/service/peers"
 )
-
-// conn holds a connection to NATS, which natsRecovery can replace.
-type conn = atomic.Pointer[nats.Conn]
 
 // connections are the connections to the NATS server. Messages queue on each one, so
 // with a single connection a flooding client would delay all other traffic, including the probes,
 // and the leader would appear unreachable.
-type connections [connCount]*conn
+type connections [connCount]*peers.Conn
 
 const (
 	connFirst    = iota // Config.Conn: responses, keepalives and other requests about an existing session
@@ -50,7 +44,7 @@ func (s *Service) openConns() error {
 			s.conns.close(s.cfg.Conn)
 			return fmt.Errorf("service: %w", err)
 		}
-		s.conns[i] = new(conn)
+		s.conns[i] = new(peers.Conn)
 		s.conns[i].Store(nc)
 	}
 	s.internalConn = s.conns[connInternal]
@@ -63,28 +57,6 @@ func (l *connections) close(except *nats.Conn) {
 			nc.Close()
 		}
 	}
-}
-
-// flush waits until the server has processed all subscription changes, and reports whether it has.
-func (l *connections) flush(timeout time.Duration) bool {
-	var wg sync.WaitGroup
-	var done [connCount]bool
-	for i, c := range l {
-		wg.Go(func() { done[i] = c.Load().IsConnected() && c.Load().FlushTimeout(timeout) == nil })
-	}
-	wg.Wait()
-	return !slices.Contains(done[:], false)
-}
-
-// Conn returns the node's current connection to NATS.
-func (s *Service) Conn() *nats.Conn { return s.nc.Load() }
-
-// publish sends a message to clients, unless they may be another cluster's.
-func (s *Service) publish(c *conn, msg *nats.Msg) error {
-	if s.link.muted.Load() {
-		return nil
-	}
-	return c.Load().PublishMsg(msg)
 }
 
 // pendingKeepalives is the queue capacity for keepalives. After an outage, all sessions renew at
@@ -100,7 +72,7 @@ func queueCapacity(v *verb.Spec) int {
 }
 
 // forVerb returns the connection on which a client verb is subscribed.
-func (l *connections) forVerb(v *verb.Spec) *conn {
+func (l *connections) forVerb(v *verb.Spec) *peers.Conn {
 	switch {
 	case v == verb.SessionOpen:
 		return l[connCommands]

@@ -5,12 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/version"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/internal/service/policy"
+	"github.com/coordd/coordd/pkg/raft"
 )
 
 // The interval at which a node repeats a change that lacks a leader or a quorum.
@@ -91,22 +92,18 @@ func (s *Service) recordDefaults(ctx context.Context) error {
 		return errors.New("this node does not lead a cluster that has finished its upgrade")
 	}
 	st := s.node.Status()
-	conf := effectiveConfig(&st)
+	conf := peers.EffectiveConfig(&st)
 	voters := conf.Voters()
-	survey, cancel := context.WithTimeout(ctx, max(peerRequestTimeout, s.cfg.ElectionTimeoutMax))
+	survey, cancel := context.WithTimeout(ctx, max(peers.RequestTimeout, s.cfg.ElectionTimeoutMax))
 	defer cancel()
 	reports := make([]policy.DefaultsReport, len(conf.Members))
 	errs := make([]error, len(conf.Members))
-	var wg sync.WaitGroup
-	for i, m := range conf.Members {
+	peers.Parallel(conf.Members, func(i int, m raft.Member) {
 		reports[i].Voter = slices.Contains(voters, m.ID)
-		wg.Go(func() {
-			if body, err := s.cfg.RequestPeer(survey, m.ID, defaultsRequest); err == nil {
-				errs[i] = json.Unmarshal(body, &reports[i].Changes)
-			}
-		})
-	}
-	wg.Wait()
+		if body, err := s.cfg.RequestPeer(survey, m.ID, defaultsRequest); err == nil {
+			errs[i] = json.Unmarshal(body, &reports[i].Changes)
+		}
+	})
 	agreed := policy.AgreedDefaults(s.sm.UserDefaults(), reports)
 	if err := errors.Join(errs...); err != nil || len(agreed) == 0 {
 		return err

@@ -4,7 +4,8 @@
 // waits for its turn in intake.go, package handler decodes it, and it passes the limits in
 // admission.go. Reads wait in read_gate.go. batcher.go combines commands into log entries, fsm.go
 // applies them, and responder.go publishes the responses. leader*.go start, end and transfer
-// leadership. Package policy makes the decisions that are shared with the simulator.
+// leadership. Package policy makes the decisions that are shared with the simulator. Package peers
+// probes the other members and holds the subscriptions; Service embeds its Monitor.
 //
 // Guarantees:
 //

@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/internal/service/policy"
 )
 
@@ -41,7 +42,7 @@ func newFollowerReader(s *Service) *followerReader {
 }
 
 // subscriptions creates the queues of the reads.
-func (r *followerReader) subscriptions() (subs []*subscription) {
+func (r *followerReader) subscriptions() (subs []*peers.Subscription) {
 	for _, v := range anyVerbs {
 		queue := make(chan *nats.Msg, pendingMessages)
 		r.queues = append(r.queues, queue)
@@ -56,7 +57,7 @@ func (r *followerReader) subscriptions() (subs []*subscription) {
 			group = ""
 		}
 		for _, subject := range on {
-			subs = append(subs, &subscription{conn: r.s.conns[connReads], subject: subject, group: group, queue: queue})
+			subs = append(subs, &peers.Subscription{Conn: r.s.conns[connReads], Subject: subject, Group: group, Queue: queue})
 		}
 	}
 	return subs
@@ -119,7 +120,7 @@ func (r *followerReader) handle(v *verb.Spec, msg *nats.Msg, behind int) {
 		return
 	}
 	switch bad := s.parseRequest(c, msg, parseSubject); {
-	case v.Scope == verb.AnyNode && bad.GetCode() == coorddv1.CodeWrongCluster && s.clusterID() == "":
+	case v.Scope == verb.AnyNode && bad.GetCode() == coorddv1.CodeWrongCluster && s.Cluster() == "":
 		// A node that does not know its cluster ID yet cannot validate the ID in the request.
 		s.responder.reject(c, r.errorFor(policy.ReadRecovering))
 	case bad != nil:

@@ -10,6 +10,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -26,13 +27,14 @@ func (f follower) Status() node.Status {
 	return st
 }
 
-func TestFollowerYieldsWithItsLeader(t *testing.T) {
+func TestFollowerUnsubscribesWhileItYields(t *testing.T) {
 	t.Parallel()
 	b := startBench(t, Limits{}, Timing{}, func(f *fakeNode, c *Config) {
 		f.follows.Store(true)
 		c.Node, c.ExternalNATS = follower{f}, true
 	})
-	own, serving := b.s.clusterID(), durationpb.New(time.Hour)
+	check(t, b.s.Conn().FlushTimeout(testenv.Timeout)) // the server has the subscription to beacons
+	own, serving := b.s.Cluster(), durationpb.New(time.Hour)
 	for _, step := range []struct {
 		name, cluster string
 		age           *durationpb.Duration
@@ -45,10 +47,8 @@ func TestFollowerYieldsWithItsLeader(t *testing.T) {
 		{"its own leader has yielded", own, nil, false},
 		{"its own leader has resumed", own, serving, true},
 	} {
-		b.s.foreign.handleBeacon(&nats.Msg{Data: raw(&coorddv1.NodeStatus{Uptime: step.age, Cluster: &coorddv1.ClusterInfo{Id: step.cluster}})})
-		if err := b.s.NATSYielded(); (err == nil) != step.responds {
-			t.Fatalf("NATSYielded returned %v when %s, want an error: %v", err, step.name, !step.responds)
-		}
+		beacon := &coorddv1.NodeStatus{Uptime: step.age, Cluster: &coorddv1.ClusterInfo{Id: step.cluster}}
+		check(t, b.Conn.Publish(verb.BeaconSubject, raw(beacon)))
 		testenv.Eventually(t, "the status subscription to match when "+step.name, func() bool {
 			_, err := b.Conn.Request(subjects.ClusterStatus, nil, time.Second)
 			return step.responds && err == nil || !step.responds && errors.Is(err, nats.ErrNoResponders)

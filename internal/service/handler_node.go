@@ -19,7 +19,7 @@ func (n handlerNode) Settings() handler.Settings {
 		BatchCommands: c.Limits.BatchCommands, ClockDrift: c.Timing.ClockDrift, ClockGuard: c.Timing.ClockGuard}
 }
 
-func (n handlerNode) ClusterID() string         { return n.s.clusterID() }
+func (n handlerNode) ClusterID() string         { return n.s.Cluster() }
 func (n handlerNode) Now(stateTime int64) int64 { return n.s.now(stateTime) }
 func (n handlerNode) MaxResponseBytes() int     { return n.s.maxResponseBytes() }
 

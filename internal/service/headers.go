@@ -2,7 +2,6 @@ package service
 
 import (
 	"strconv"
-	"strings"
 
 	"github.com/nats-io/nats.go"
 
@@ -13,20 +12,9 @@ import (
 // longestHeader limits the error text in a header. The body has the full text.
 const longestHeader = 200
 
-// ascii replaces characters that are unsafe in a header. Some NATS clients in other languages
-// disconnect or stop receiving when they get one.
-func ascii(s string) string {
-	return strings.Map(func(r rune) rune {
-		if r < ' ' || r > '~' {
-			return '?'
-		}
-		return r
-	}, s)
-}
-
 // errorHeader builds the error headers that NATS tools recognize. The body has the unmodified text.
 func errorHeader(e *coorddv1.Error) nats.Header {
-	text := ascii(e.Code + ": " + document.SingleLine(e.Message))
+	text := document.ASCII(e.Code + ": " + document.SingleLine(e.Message))
 	if len(text) > longestHeader {
 		text = text[:longestHeader]
 	}
@@ -51,7 +39,7 @@ func traceOf(msg *nats.Msg) string {
 	if t == "" {
 		t = msg.Header.Get(traceHeaderHTTP)
 	}
-	if len(t) > longestTrace || ascii(t) != t {
+	if len(t) > longestTrace || document.ASCII(t) != t {
 		return ""
 	}
 	return t

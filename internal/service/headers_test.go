@@ -8,6 +8,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
@@ -21,7 +22,7 @@ func TestErrorHeadersAreASCII(t *testing.T) {
 		msg, err := b.Conn.Request(base+"lock.release."+name, []byte(`{"fence":"7"}`), testenv.Timeout)
 		check(t, err)
 		text := msg.Header.Get(coorddv1.ErrorHeader)
-		if text == "" || ascii(text) != text || len(text) > longestHeader {
+		if text == "" || document.ASCII(text) != text || len(text) > longestHeader {
 			t.Errorf("%s: the header is %q", name, text)
 		}
 	}

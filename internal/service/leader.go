@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/machine"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -35,7 +36,7 @@ type leadership struct {
 	tap           atomic.Pointer[routeTap] // nil unless the leader is unsubscribing
 
 	mu           sync.Mutex
-	subs         []*subscription
+	subs         []*peers.Subscription
 	handlers     []subjectHandler // one for each of subs
 	unsubscribed chan struct{}    // closed when the subscriptions end
 
@@ -87,16 +88,7 @@ func (s *Service) lead(leading context.Context) {
 	wg.Wait()
 	// Back off so that a leader that cannot start serving does not retry in a tight loop.
 	if leading.Err() == nil && s.ctx.Err() == nil {
-		s.sleep(policy.RetryBackoff)
-	}
-}
-
-func (s *Service) sleep(d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-s.ctx.Done():
-	case <-t.C:
+		peers.Sleep(s.ctx, policy.RetryBackoff)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/internal/service/peers"
 )
 
 // stopListening unsubscribes a leader that steps down voluntarily, and admits every request that
@@ -98,7 +99,7 @@ func (r *leadership) startTap() *routeTap {
 		t.cleanUp()
 		return nil
 	}
-	r.s.conns.flush(s.cfg.Timing.Drain / 4)
+	r.s.Link.Flush(s.cfg.Timing.Drain / 4)
 	return t
 }
 
@@ -106,7 +107,7 @@ func (r *leadership) startTap() *routeTap {
 func (s *Service) routedPeers() (names []string) {
 	st := s.node.Status()
 	for i := range st.Peers {
-		m, ok := effectiveConfig(&st).Member(st.Peers[i].ID)
+		m, ok := peers.EffectiveConfig(&st).Member(st.Peers[i].ID)
 		if ok && m.ID != st.ID && s.inContact(&st.Peers[i]) &&
 			s.hasSubscribers(s.addPrefix(subjects.Node(m.Name, "probe"))) {
 			names = append(names, m.Name)
@@ -124,15 +125,11 @@ func (t *routeTap) record(msg *nats.Msg) { t.handled.Store(requestKey{msg.Subjec
 func (t *routeTap) flushRoutes() {
 	ctx, cancel := context.WithTimeout(t.r.ctx, t.r.s.cfg.Timing.Drain/4)
 	defer cancel()
-	var probes sync.WaitGroup
-	for i, name := range t.peers {
-		probes.Go(func() {
-			if _, err := t.r.s.probeNode(ctx, name); err != nil {
-				t.peers[i] = "" // its clients retry, and the leader does not wait for it again
-			}
-		})
-	}
-	probes.Wait()
+	peers.Parallel(t.peers, func(i int, name string) {
+		if _, err := t.r.s.ProbeNode(ctx, name); err != nil {
+			t.peers[i] = "" // its clients retry, and the leader does not wait for it again
+		}
+	})
 	t.peers = slices.DeleteFunc(t.peers, func(name string) bool { return name == "" })
 }
 
@@ -141,7 +138,7 @@ func (t *routeTap) flushRoutes() {
 func (t *routeTap) finish() (missed []*nats.Msg) {
 	t.flushRoutes()
 	_ = t.sub.Drain() // fails only on a closed connection
-	t.r.s.conns.flush(t.r.s.cfg.Timing.Drain / 4)
+	t.r.s.Link.Flush(t.r.s.cfg.Timing.Drain / 4)
 	t.r.tap.Store(nil)
 	for len(t.queue) > 0 {
 		msg := <-t.queue

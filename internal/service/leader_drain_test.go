@@ -94,7 +94,7 @@ func TestLeaderHandlesRequestsInFlightOnRoutesOnce(t *testing.T) {
 	var late []*nats.Subscription
 	for i, subscribed := range []bool{true, false} {
 		probe := b.Message(probes)
-		for strings.HasPrefix(probe.Reply, b.s.prober.inbox) { // a periodic probe
+		for strings.HasSuffix(probe.Reply, "_n2") { // a periodic probe
 			probe = b.Message(probes)
 		}
 		if got := r.listening(); got != subscribed {

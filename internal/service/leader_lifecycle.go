@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/idgen"
 )
@@ -26,14 +27,14 @@ func (r *leadership) run() error {
 		case <-next.C:
 		}
 		serving := r.serving.Load()
-		connected := s.prober.healthy() || serving && !s.prober.lost()
+		connected := s.NATSHealthy() || serving && !s.CutOff()
 		if connected {
 			lastConnected = time.Now()
 		}
 		action, delay := lifecycle.Next(time.Since(s.started), s.cfg.Timing.NATSLost, connected, serving)
 		switch action {
 		case policy.Nothing:
-			if interval := s.cfg.Timing.ProbeInterval; serving && s.prober.errorAfter(interval) == nil {
+			if interval := s.cfg.Timing.ProbeInterval; serving && s.NATSErrorAfter(interval) == nil {
 				delay = max(delay, interval) // no earlier check could find a fault
 			}
 		case policy.InitDomain:
@@ -52,12 +53,12 @@ func (r *leadership) run() error {
 				return err
 			}
 			s.wg.Go(r.watchClock)
-			notify(s.replicas.elected)
+			notify(s.sm.hasher.changed)
 		case policy.Serve:
 			r.serve()
 		case policy.Stop:
 			s.cfg.Logger.Warn("other members are unreachable over NATS; pausing expiry",
-				"for", s.cfg.Timing.NATSLost, "error", s.prober.errorAfter(0))
+				"for", s.cfg.Timing.NATSLost, "error", s.NATSErrorAfter(0))
 			r.stopped = true
 			// If this entry fails to commit, no later entry in this term can commit either, so
 			// nothing expires.
@@ -73,7 +74,7 @@ func (r *leadership) run() error {
 // another cluster.
 func (r *leadership) listen() error {
 	s := r.s
-	for ; s.foreign.blocksLeader(); s.sleep(policy.RetryBackoff) {
+	for ; s.BlocksLeader(); peers.Sleep(s.ctx, policy.RetryBackoff) {
 		if err := r.stopCause(); err != nil {
 			return err
 		}
@@ -100,7 +101,7 @@ func (r *leadership) listen() error {
 func (r *leadership) serve() {
 	log := r.s.cfg.Logger
 	switch {
-	case !r.s.prober.reachable(r.ctx):
+	case !r.s.AwaitReachable(r.ctx):
 		if r.stopCause() == nil {
 			log.Warn("not yet reachable through the other members' NATS servers; expiry remains paused")
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/internal/protocol/health"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -65,9 +66,9 @@ func (r *leadership) handOver(unreachable time.Duration) {
 	s := r.s
 	ctx, cancel := context.WithTimeout(r.ctx, transferTimeout)
 	defer cancel()
-	to := s.prober.healthyMember(ctx, anyMember)
+	to := s.HealthyMember(ctx, func(raft.MemberID) bool { return true })
 	// Overload delays every member's routes, and a transfer would prolong it.
-	if to == 0 || s.prober.hasLateResponses() && unreachable < slowRoutesLimit*s.cfg.Timing.NATSLost {
+	if to == 0 || s.HasLateResponses() && unreachable < slowRoutesLimit*s.cfg.Timing.NATSLost {
 		return
 	}
 	r.handOverTo(ctx, to, "transferring leadership to a member that is reachable over NATS")
@@ -76,9 +77,9 @@ func (r *leadership) handOver(unreachable time.Duration) {
 // handOverTo logs the reason with its fields, and transfers leadership.
 func (r *leadership) handOverTo(ctx context.Context, to raft.MemberID, reason string, fields ...any) {
 	st := r.s.node.Status()
-	successor, _ := effectiveConfig(&st).Member(to)
+	successor, _ := peers.EffectiveConfig(&st).Member(to)
 	r.s.cfg.Logger.Warn(reason, append([]any{"to", to.String(), "name", successor.Name}, fields...)...)
-	r.s.prober.noteHandover(to)
+	r.s.NoteHandover(to)
 	// The end of the leadership is the goal, and also cancels the wait for the successor.
 	if err := r.transfer(ctx, to); err != nil && r.ctx.Err() == nil {
 		r.s.cfg.Logger.Warn("leadership transfer failed", "error", err)
@@ -97,9 +98,9 @@ func (s *Service) TransferLeadership(ctx context.Context) error {
 // healthySuccessor returns the target for a transfer that names none. The result is 0, which leaves
 // the choice to Raft, unless Raft could choose an unhealthy member over a healthy one.
 func (s *Service) healthySuccessor(ctx context.Context) (to raft.MemberID) {
-	ctx, cancel := context.WithTimeout(ctx, peerRequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 	defer cancel()
-	c := s.survey(ctx, isComplete)
+	c := s.Survey(ctx, peers.IsComplete)
 	successors := c.Successors()
 	unfit := func(m *health.Member) bool {
 		return m.Name != c.Leader && m.CanCampaign() && !slices.Contains(successors, m.Name)
@@ -215,4 +216,17 @@ func (s *Service) transferFailure(st *node.Status, name string, to raft.MemberID
 		}
 	}
 	return target + " is not currently eligible to lead"
+}
+
+// handOverDiverged transfers leadership to a healthy successor. Without one, this node remains the
+// leader until the next comparison.
+func (r *leadership) handOverDiverged(successors []raft.MemberID) {
+	s := r.s
+	ctx, cancel := context.WithTimeout(r.ctx, transferTimeout)
+	defer cancel()
+	to := s.HealthyMember(ctx, func(id raft.MemberID) bool { return slices.Contains(successors, id) })
+	if to == 0 {
+		return
+	}
+	r.handOverTo(ctx, to, "transferring leadership to a member with the majority's state")
 }

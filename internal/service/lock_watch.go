@@ -148,14 +148,14 @@ func (w *watcher) publish(c *machine.Change) {
 		w.s.cfg.Logger.Error("failed to encode lock transition", "subject", subject, "error", err)
 		return
 	}
-	if err := w.s.publish(w.s.nc, &nats.Msg{Subject: subject, Header: w.s.clusterHeader(), Data: body}); err != nil {
+	if err := w.s.Link.Publish(w.s.nc, &nats.Msg{Subject: subject, Header: w.s.clusterHeader(), Data: body}); err != nil {
 		w.s.cfg.Logger.Debug("failed to publish lock transition", "subject", subject, "error", err)
 	}
 }
 
 // clusterHeader returns a new header that lets a watcher detect a replaced cluster.
 func (s *Service) clusterHeader() nats.Header {
-	return nats.Header{verb.ClusterHeader: {s.clusterID()}}
+	return nats.Header{verb.ClusterHeader: {s.Cluster()}}
 }
 
 // hasSubscribers reports whether a subject has subscribers. It returns true if that is unknown.

@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/protocol/memberevent"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -97,7 +98,7 @@ func (o *memberMonitor) poll() (settled bool) {
 		Kind:    coorddv1.MemberEvent_STATE,
 		Leader:  s.cfg.Name,
 		Term:    st.Term,
-		Cluster: s.clusterID(),
+		Cluster: s.Cluster(),
 	}
 	settled = true
 	o.ready = make(map[raft.MemberID]raft.Incarnation)
@@ -133,7 +134,7 @@ func (o *memberMonitor) conditionOf(st *node.Status, m *raft.Member) (c conditio
 		c.ready = true
 	} else {
 		var health coorddv1.ProbeReply
-		responded := s.requestPeer(o.r.ctx, m.ID, healthRequest, &health)
+		responded := s.QueryPeer(o.r.ctx, m.ID, peers.HealthRequest, &health)
 		c.reachable = responded || heardFrom(&p)
 		c.ready = responded && health.Healthy && !health.GetCatchingUp() && !(m.Learner && m.Promote)
 	}
@@ -165,7 +166,7 @@ func (o *memberMonitor) publish(e *coorddv1.MemberEvent) {
 	s := o.r.s
 	body, err := document.Encode(e, true)
 	if err == nil {
-		err = s.publish(s.internalConn, &nats.Msg{Subject: s.addPrefix(subjects.Members), Data: body})
+		err = s.Link.Publish(s.internalConn, &nats.Msg{Subject: s.addPrefix(subjects.Members), Data: body})
 	}
 	if err != nil {
 		s.cfg.Logger.Debug("failed to publish member event", "error", err)

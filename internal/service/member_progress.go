@@ -79,7 +79,8 @@ func (p *progressTracker) testWrite(ctx context.Context, except raft.MemberID) {
 	defer cancel()
 	var links sync.WaitGroup
 	defer links.Wait()
-	links.Go(func() { s.requestLinkProbes(ctx, except) })
+	tested := func(peer *node.PeerStatus) bool { return peer.ID != except && s.inContact(peer) }
+	links.Go(func() { s.RequestLinkProbes(ctx, tested) })
 	st := s.node.Status()
 	index := st.Last + 1
 	known := p.behind(&st)
@@ -90,7 +91,7 @@ func (p *progressTracker) testWrite(ctx context.Context, except raft.MemberID) {
 		}
 	})
 	awaited := func(peer node.PeerStatus) bool {
-		return peer.Match < index && s.inContact(&peer) && peer.ID != except && !slices.Contains(known, peer.Name)
+		return peer.Match < index && tested(&peer) && !slices.Contains(known, peer.Name)
 	}
 	awaitsOwnDisk := func() bool { return st.Durable < index && !st.Full && !slices.Contains(known, st.Name) }
 	poll := time.NewTicker(changePollInterval)

@@ -8,6 +8,7 @@ import (
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/protocol/health"
 	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -21,7 +22,7 @@ const quorumTestTimeout = health.MaxLinkDelay + 200*time.Millisecond
 // CheckLeave returns an error if the quorum needs this member.
 func (s *Service) CheckLeave(ctx context.Context) error {
 	if st := s.node.Status(); st.Leader != 0 && s.cfg.RequestPeer != nil {
-		ctx, cancel := context.WithTimeout(ctx, health.MaxDelay+peerRequestTimeout)
+		ctx, cancel := context.WithTimeout(ctx, health.MaxDelay+peers.RequestTimeout)
 		defer cancel()
 		if _, err := s.cfg.RequestPeer(ctx, st.Leader, testWriteRequest); err != nil {
 			s.cfg.Logger.Debug("failed to request a test write", "error", err) // 0.4.0 rejects the request
@@ -62,5 +63,5 @@ func (s *Service) checkChange(ctx context.Context, m *raft.Member, check func(*h
 
 // awaitQuorum surveys the members until check passes or ctx ends, and returns the last result.
 func (s *Service) awaitQuorum(ctx context.Context, check func(*health.Cluster) error) error {
-	return check(s.survey(ctx, func(c *health.Cluster) bool { return c.LeaderStatus() != nil && check(c) == nil }))
+	return check(s.Survey(ctx, func(c *health.Cluster) bool { return c.LeaderStatus() != nil && check(c) == nil }))
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -75,7 +76,7 @@ func memberIn(c *raft.Configuration, name string) (raft.Member, *coorddv1.Error)
 		return c.Members[i], nil
 	}
 	return raft.Member{}, handler.Errorf(coorddv1.CodeNotFound, "member %s not found; the members are %s",
-		document.Quote(name), strings.Join(memberNames(c), ", "))
+		document.Quote(name), strings.Join(peers.MemberNames(c), ", "))
 }
 
 // member describes a member from this node's point of view.
@@ -117,7 +118,7 @@ func (s *Service) probedMember(ctx context.Context, st *node.Status, m *raft.Mem
 	out := s.member(st, m)
 	p, tracked := peerOf(st, m.ID)
 	if m.ID != st.ID && (!tracked || out.Reachable && !heardFrom(&p)) {
-		ctx, cancel := context.WithTimeout(ctx, peerRequestTimeout)
+		ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 		defer cancel()
 		out.Reachable = s.cfg.Members.Answers(ctx, m.ID)
 	}
@@ -126,7 +127,7 @@ func (s *Service) probedMember(ctx context.Context, st *node.Status, m *raft.Mem
 
 // members lists the effective configuration for the status, sorted by name.
 func (s *Service) members(st *node.Status) (out []*coorddv1.Member) {
-	members := effectiveConfig(st).Members
+	members := peers.EffectiveConfig(st).Members
 	for i := range members {
 		out = append(out, s.member(st, &members[i]))
 	}

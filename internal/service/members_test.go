@@ -17,6 +17,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/protocol/health"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -182,11 +183,11 @@ func makeHealthy(st *coorddv1.NodeStatus) {
 
 // requestStatus responds to the survey for each member, if the members are reachable.
 func (f *fakeMembers) requestStatus(_ context.Context, to raft.MemberID, request []byte) ([]byte, error) {
-	if !f.reachable.Load() || !slices.Equal(request, fullStatusRequest) {
+	if !f.reachable.Load() || !slices.Equal(request, peers.FullStatusRequest) {
 		return nil, errors.New("no response")
 	}
 	st := f.node.Status()
-	m, _ := effectiveConfig(&st).Member(to)
+	m, _ := peers.EffectiveConfig(&st).Member(to)
 	status := &coorddv1.NodeStatus{Name: m.Name, Reachable: true, Leader: st.LeaderName}
 	makeHealthy(status)
 	return proto.Marshal(status)

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/micro"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/service/peers"
 )
 
 // discovery registers the node as a micro service named coordd, so that `nats micro ls` finds it,
@@ -43,14 +44,14 @@ func newDiscovery(s *Service) *discovery {
 
 // subscriptions returns those for this node's status and for service discovery. Only subjects that
 // every node serves are listed as endpoints, because the leader's subscriptions are transient.
-func (d *discovery) subscriptions() (subs []*subscription) {
+func (d *discovery) subscriptions() (subs []*peers.Subscription) {
 	for name, subject := range map[string]string{
 		"node-status":    d.s.addPrefix(subjects.Node(d.s.cfg.Name, "status")),
 		"cluster-status": d.s.addPrefix(subjects.ClusterStatus),
 	} {
 		e := &micro.EndpointStats{Name: name, Subject: subject}
 		d.endpoints = append(d.endpoints, e)
-		subs = append(subs, d.s.on(subject, func(msg *nats.Msg) { d.handleStatus(e, msg) }))
+		subs = append(subs, d.s.On(subject, func(msg *nats.Msg) { d.handleStatus(e, msg) }))
 	}
 	for verb, build := range map[micro.Verb]func() any{
 		micro.PingVerb:  d.ping,
@@ -60,7 +61,7 @@ func (d *discovery) subscriptions() (subs []*subscription) {
 		all := micro.APIPrefix + "." + verb.String()
 		byName := all + "." + d.identity.Name
 		for _, subject := range []string{all, byName, byName + "." + d.identity.ID} {
-			subs = append(subs, d.s.on(subject, func(msg *nats.Msg) { d.respond(msg, build) }))
+			subs = append(subs, d.s.On(subject, func(msg *nats.Msg) { d.respond(msg, build) }))
 		}
 	}
 	return subs
@@ -83,8 +84,8 @@ func (d *discovery) respond(msg *nats.Msg, with func() any) {
 func (d *discovery) handleStatus(e *micro.EndpointStats, msg *nats.Msg) {
 	begin := time.Now()
 	bad := d.s.respondStatus(msg)
-	if bad == nil && msg.Subject == d.s.addPrefix(subjects.ClusterStatus) {
-		d.s.statusProxy.put(msg)
+	if bad == nil && d.s.cfg.RequestPeer != nil && msg.Subject == d.s.addPrefix(subjects.ClusterStatus) {
+		d.s.ProxyStatus(msg)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

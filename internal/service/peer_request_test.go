@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/service/peers"
 )
 
 func TestPeerStatusOmitsBroadcastTime(t *testing.T) {
@@ -15,7 +16,7 @@ func TestPeerStatusOmitsBroadcastTime(t *testing.T) {
 	b := newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
 		c.Describe = func(st *coorddv1.NodeStatus) { st.BroadcastP99 = durationpb.New(time.Millisecond) }
 	})
-	body, err := b.s.HandlePeerRequest(t.Context(), 2, statusRequest)
+	body, err := b.s.HandlePeerRequest(t.Context(), 2, peers.StatusRequest)
 	check(t, err)
 	st := new(coorddv1.NodeStatus)
 	check(t, proto.Unmarshal(body, st))
@@ -29,7 +30,7 @@ func TestPeerStatusOmitsTLS(t *testing.T) {
 	b := newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
 		c.Describe = func(st *coorddv1.NodeStatus) { st.Tls = &coorddv1.TLSStatus{Fingerprint: "01"} }
 	})
-	body, err := b.s.HandlePeerRequest(t.Context(), 2, statusRequest)
+	body, err := b.s.HandlePeerRequest(t.Context(), 2, peers.StatusRequest)
 	check(t, err)
 	st := new(coorddv1.NodeStatus)
 	check(t, proto.Unmarshal(body, st))
@@ -43,7 +44,7 @@ func TestPeerStatusOmitsUnusableFiles(t *testing.T) {
 	b := newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
 		c.Describe = func(st *coorddv1.NodeStatus) { st.UnusableFiles = []string{"users"} }
 	})
-	body, err := b.s.HandlePeerRequest(t.Context(), 2, statusRequest)
+	body, err := b.s.HandlePeerRequest(t.Context(), 2, peers.StatusRequest)
 	check(t, err)
 	st := new(coorddv1.NodeStatus)
 	check(t, proto.Unmarshal(body, st))
@@ -58,7 +59,7 @@ func TestRelayedStatusHasCheckOfNextStart(t *testing.T) {
 	b := newBench(t, Limits{}, Timing{}, func(_ *fakeNode, c *Config) {
 		c.DescribeRestart = func(st *coorddv1.NodeStatus, _ time.Duration) { st.UnusableFiles = []string{"users"} }
 	})
-	body, err := b.s.HandlePeerRequest(t.Context(), 2, fullStatusRequest)
+	body, err := b.s.HandlePeerRequest(t.Context(), 2, peers.FullStatusRequest)
 	check(t, err)
 	st := new(coorddv1.NodeStatus)
 	check(t, proto.Unmarshal(body, st))

@@ -335,7 +335,7 @@ func (a *responder) transmit(msg *nats.Msg, trace string) {
 		}
 		msg.Header[traceHeader] = []string{trace}
 	}
-	if err := a.s.publish(a.s.nc, msg); err != nil {
+	if err := a.s.Link.Publish(a.s.nc, msg); err != nil {
 		a.s.cfg.Logger.Debug("failed to send response", "subject", msg.Subject, "error", err)
 	}
 }

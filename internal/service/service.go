@@ -1,11 +1,8 @@
 package service
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,19 +10,20 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/pkg/idgen"
-	"github.com/coordd/coordd/pkg/raft"
 )
 
 // Service serves NATS requests for one node.
 type Service struct {
+	*peers.Monitor
+
 	cfg          Config
 	node         Node
 	sm           *StateMachine
-	nc           *conn
-	internalConn *conn // for traffic other than client requests
+	nc           *peers.Conn
+	internalConn *peers.Conn // for traffic other than client requests
 	conns        connections
-	link         natsLink
 	started      time.Time
 
 	queues                       map[*verb.Spec]chan *nats.Msg // see newRequestQueues
@@ -36,12 +34,6 @@ type Service struct {
 	shardCache                   shardCache
 	followerReads                *followerReader
 	watches                      *watcher
-	prober                       *prober
-	foreign                      *foreignDetector
-	statusProxy                  *statusProxy
-	replicas                     *replicaChecker
-	healthCache                  healthCache
-	linkProbes                   linkProbes
 	clients                      *clientLimiter
 	rate                         *rateLimiter // per-namespace request limit
 	admission                    sessionAdmission
@@ -49,8 +41,7 @@ type Service struct {
 	saver                        *snapshotSaver
 	admins                       atomic.Int64 // admin requests in flight
 
-	leadership atomic.Pointer[leadership] // nil unless this node is the leader
-	cluster    atomic.Pointer[string]
+	leadership atomic.Pointer[leadership]  // nil unless this node is the leader
 	clockBase  atomic.Pointer[idgen.Clock] // wall clock time when this node became leader, or nil
 
 	ctx    context.Context // cancelled when Stop is called
@@ -59,7 +50,7 @@ type Service struct {
 
 	watching sync.WaitGroup // tracks the watcher goroutine
 
-	subs       []*subscription
+	subs       []*peers.Subscription
 	stopReader func() // nil before Start
 	stopOnce   sync.Once
 
@@ -75,24 +66,24 @@ func New(cfg Config) (*Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	yieldedTo, err := os.ReadFile(cfg.YieldFile)
-	if err != nil && !os.IsNotExist(err) {
-		return nil, fmt.Errorf("service: %w", err)
-	}
 	s := &Service{
 		cfg:     cfg,
 		node:    cfg.Node,
 		sm:      cfg.StateMachine,
-		nc:      new(conn),
-		link:    natsLink{denied: make(map[string]time.Time)},
+		nc:      new(peers.Conn),
 		started: time.Now(),
 	}
 	s.clients = newClientLimiter(&cfg.Limits)
 	if err := s.openConns(); err != nil {
 		return nil, err
 	}
-	s.link.muted.Store(cfg.ExternalNATS)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.Monitor, err = peers.New(s.ctx, s.monitorConfig())
+	if err != nil {
+		s.cancel()
+		s.conns.close(cfg.Conn)
+		return nil, err
+	}
 	s.queues = newRequestQueues()
 	s.undecoded.pool.Capacity = undecodedBytes
 	s.undecodedRenewals.pool.Capacity = undecodedBytes
@@ -102,13 +93,6 @@ func New(cfg Config) (*Service, error) {
 	s.responder = newResponder(s)
 	s.followerReads = newFollowerReader(s)
 	s.watches = newWatcher(s)
-	s.prober = newProber(s)
-	for _, c := range slices.Compact(slices.Clone(s.conns[:])) {
-		s.watchErrors(c.Load())
-	}
-	s.foreign = &foreignDetector{s: s, inbox: cfg.Conn.NewInbox(), yieldedTo: string(yieldedTo)}
-	s.statusProxy = newStatusProxy(s)
-	s.replicas = newReplicaChecker(s)
 	s.rate = newRateLimiter(cfg.Limits.RequestsPerSecond)
 	s.saver = &snapshotSaver{write: cfg.SaveSnapshot, open: cfg.Scratch}
 	s.sm.leader.Store(new(func() (uint64, string) {
@@ -116,6 +100,46 @@ func New(cfg Config) (*Service, error) {
 		return st.Term, st.LeaderName
 	}))
 	return s, nil
+}
+
+func (s *Service) monitorConfig() peers.Config {
+	return peers.Config{
+		Node:              s.node,
+		Name:              s.cfg.Name,
+		ClusterName:       s.cfg.ClusterName,
+		SubjectPrefix:     s.cfg.SubjectPrefix,
+		ExternalNATS:      s.cfg.ExternalNATS,
+		YieldFile:         s.cfg.YieldFile,
+		RequestPeer:       s.cfg.RequestPeer,
+		Logger:            s.cfg.Logger,
+		ProbeInterval:     s.cfg.Timing.ProbeInterval,
+		NATSLost:          s.cfg.Timing.NATSLost,
+		Conns:             s.conns[:],
+		Conn:              s.nc,
+		InternalConn:      s.internalConn,
+		Serving:           s.Serving,
+		Status:            s.basicStatus,
+		Members:           s.members,
+		Hashes:            s.sm.hasher.hashes,
+		ReportCommits:     s.sm.activity.report,
+		RecordCommits:     s.sm.activity.recordRemote,
+		ValidReplySubject: s.validReplySubject,
+		AfterProbes: func() {
+			if r := s.leadership.Load(); r != nil {
+				r.progress.sample(time.Now(), s.node.Status().Commit)
+			}
+		},
+		OnMute: func() {
+			if r := s.leadership.Load(); r != nil {
+				r.cancel()
+			}
+		},
+		AwaitHandover: func(ctx context.Context) {
+			if r := s.leadership.Load(); r != nil && r.beginTransition(ctx) == nil {
+				r.endTransition()
+			}
+		},
+	}
 }
 
 // Start subscribes to the subjects that every node serves and starts tracking leadership. It does
@@ -129,16 +153,11 @@ func (s *Service) Start() error {
 	s.responder.start()
 	s.stopReader = s.followerReads.start()
 	s.watching.Go(s.watches.run)
-	s.wg.Go(s.prober.run)
-	s.wg.Go((&natsRecovery{s: s}).run)
-	s.wg.Go(s.statusProxy.run)
+	s.StartProbes(&s.wg)
 	s.wg.Go(s.restoreActivity)
 	s.wg.Go(func() { s.sm.hasher.run(s.ctx, s.cfg.Logger) })
-	s.wg.Go(s.replicas.run)
+	s.wg.Go(s.watchReplicas)
 	s.wg.Go(s.syncDefaults)
-	if s.cfg.ExternalNATS {
-		s.wg.Go(s.foreign.run)
-	}
 	s.wg.Go(s.followLeadership)
 	return nil
 }
@@ -173,7 +192,7 @@ func (s *Service) Stop(ctx context.Context) error {
 		s.responder.stop(s.cfg.Timing.Drain)
 		s.watches.close()
 		s.watching.Wait()
-		s.conns.flush(time.Second) // the final responses
+		s.Link.Flush(time.Second) // the final responses
 		s.conns.close(s.cfg.Conn)
 	})
 	return err
@@ -185,35 +204,6 @@ func (s *Service) Serving() bool {
 	r := s.leadership.Load()
 	return r != nil && r.serving.Load()
 }
-
-// NATSHealthy reports whether this node could serve clients over NATS; see prober.check.
-func (s *Service) NATSHealthy() bool { return s.prober.healthy() }
-
-// NATSError returns the reason that this node could not serve clients over NATS, or nil. Unlike
-// NATSHealthy, it reports even a brief disconnection.
-func (s *Service) NATSError() error {
-	err := cmp.Or(s.NATSYielded(), s.prober.errorAfter(0))
-	if err == nil && !s.Conn().IsConnected() { // last, because the call blocks during a connection attempt
-		return errNotConnected
-	}
-	return err
-}
-
-// CutOff reports whether a quorum has been unreachable over NATS for Timing.NATSLost. A starting
-// node is neither healthy nor cut off.
-func (s *Service) CutOff() bool { return s.prober.lost() }
-
-// LeaderContact returns the time since this node last heard from a leader. ok is false if the node
-// has had no leader since it started.
-func (s *Service) LeaderContact() (age time.Duration, ok bool) {
-	s.prober.noteLeader()
-	s.prober.mu.Lock()
-	defer s.prober.mu.Unlock()
-	return time.Since(s.prober.leaderSeen), !s.prober.leaderSeen.Equal(s.started)
-}
-
-// HasLeader reports whether this node knows a leader.
-func (s *Service) HasLeader() bool { return s.node.Status().Leader != 0 }
 
 // AuthRequired reports whether the NATS server requires clients to authenticate.
 func (s *Service) AuthRequired() bool { return s.Conn().AuthRequired() }
@@ -234,26 +224,8 @@ func (s *Service) now(stateTime int64) int64 {
 	return stateTime
 }
 
-// Cluster returns the cluster's ID, which is empty while unknown.
-func (s *Service) Cluster() string { return s.clusterID() }
-
 // Applied returns the index of the last entry that this node has applied.
 func (s *Service) Applied() uint64 { return s.sm.index.Load() }
-
-// clusterID returns the cluster's ID in hexadecimal, or "" while it is unknown.
-func (s *Service) clusterID() string {
-	if id := s.cluster.Load(); id != nil {
-		return *id
-	}
-	var none raft.ClusterID
-	id := s.node.Status().ClusterID
-	if id == none {
-		return ""
-	}
-	text := id.String()
-	s.cluster.Store(&text)
-	return text
-}
 
 // maxResponseBytes returns the size of the largest response that the NATS server accepts.
 func (s *Service) maxResponseBytes() int {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -28,7 +28,7 @@ func runSnapshotCompact(
 	ctx context.Context, r *leadership, m *coorddv1.SnapshotCompactRequest,
 ) (proto.Message, *coorddv1.Error) {
 	s, st := r.s, r.s.node.Status()
-	members := slices.SortedFunc(slices.Values(effectiveConfig(&st).Members), func(a, b raft.Member) int {
+	members := slices.SortedFunc(slices.Values(peers.EffectiveConfig(&st).Members), func(a, b raft.Member) int {
 		return strings.Compare(a.Name, b.Name)
 	})
 	if m.Member != "" {
@@ -39,11 +39,7 @@ func runSnapshotCompact(
 		members = []raft.Member{one}
 	}
 	logs, errs := make([]*coorddv1.CompactedLog, len(members)), make([]error, len(members))
-	var wg sync.WaitGroup
-	for i := range members {
-		wg.Go(func() { logs[i], errs[i] = s.compactMember(ctx, &st, &members[i]) })
-	}
-	wg.Wait()
+	peers.Parallel(members, func(i int, m raft.Member) { logs[i], errs[i] = s.compactMember(ctx, &st, &m) })
 	if s.ctx.Err() != nil {
 		return nil, nil // the client retries at the next leader
 	}

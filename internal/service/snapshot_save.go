@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/service/peers"
 )
 
 func init() {
@@ -176,12 +177,12 @@ func (v *snapshotSaver) stop() {
 func (s *Service) announceBackup(ctx context.Context) {
 	st := s.node.Status()
 	var wg sync.WaitGroup
-	for _, m := range effectiveConfig(&st).Members {
+	for _, m := range peers.EffectiveConfig(&st).Members {
 		if m.ID == st.ID {
 			continue
 		}
 		wg.Go(func() {
-			if !s.requestPeer(ctx, m.ID, backupRequest, new(coorddv1.SnapshotSaveReply)) {
+			if !s.QueryPeer(ctx, m.ID, backupRequest, new(coorddv1.SnapshotSaveReply)) {
 				s.cfg.Logger.Debug("member did not acknowledge the backup", "member", m.Name)
 			}
 		})

@@ -11,7 +11,7 @@ import (
 // staleReadAge returns the age of a stale read. The time since the leader's last message is too
 // low if this node lags, or if its leader has lost the quorum.
 func (s *Service) staleReadAge() time.Duration {
-	age := s.leaderAge()
+	age, _ := s.LeaderContact()
 	n, ok := s.node.(*node.Node)
 	if !ok {
 		return age

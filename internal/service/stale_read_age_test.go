@@ -6,6 +6,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
+	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -27,7 +30,9 @@ func TestStaleReadAgeGrowsOnLeaderWithoutQuorum(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		leader := nodes[1].Status().Leader
-		s := &Service{node: nodes[leader]}
+		s, err := New(Config{Node: nodes[leader], StateMachine: NewStateMachine(machine.NewReplica()),
+			Conn: new(nats.Conn), Name: "a", ClusterName: "test"})
+		testenv.Must(t, err)
 		if age := s.staleReadAge(); age != 0 {
 			t.Errorf("staleReadAge with a quorum returned %v, want 0", age)
 		}

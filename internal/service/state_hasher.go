@@ -20,11 +20,15 @@ const (
 	recordsPerClockRead = 64
 )
 
+// After its start and after each hash, a member compares repeatedly, because the others connect and
+// finish hashing later.
+const compareBackoffMin, compareBackoffMax = 100 * time.Millisecond, time.Minute
+
 // stateHasher hashes views of the state, off the applier goroutine.
 type stateHasher struct {
 	interval time.Duration
 	queued   chan struct{} // signals that pending is set
-	changed  chan struct{} // signals that history has changed
+	changed  chan struct{} // signals a new hash or an election to watchReplicas
 
 	mu      sync.Mutex
 	pending machine.Reader // a newer view replaces one that is still waiting
@@ -105,5 +109,23 @@ func paced(ctx context.Context) func() bool {
 		time.Sleep(hashRest)
 		resumed = time.Now()
 		return ctx.Err() == nil
+	}
+}
+
+// watchReplicas compares the state hashes of the members. A leader that has diverged hands over.
+func (s *Service) watchReplicas() {
+	for backoff := compareBackoffMin; ; {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-s.sm.hasher.changed:
+			backoff = compareBackoffMin
+		case <-time.After(backoff):
+			backoff = min(2*backoff, compareBackoffMax)
+		}
+		successors := s.CompareReplicas()
+		if r := s.leadership.Load(); r != nil && len(successors) > 0 {
+			r.handOverDiverged(successors)
+		}
 	}
 }

@@ -2,17 +2,16 @@ package service
 
 import (
 	"os"
-	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/raft/remedy"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
@@ -37,7 +36,7 @@ func (s *Service) respondStatus(msg *nats.Msg) *coorddv1.Error {
 	asJSON := document.IsJSON(msg.Data)
 	var request coorddv1.StatusRequest
 	if bad := document.Decode(msg.Data, &request); bad != nil {
-		s.publishStatus(&nats.Msg{Subject: msg.Reply, Header: errorHeader(bad)}, &coorddv1.ErrorReply{Error: bad}, asJSON)
+		s.PublishStatus(&nats.Msg{Subject: msg.Reply, Header: errorHeader(bad)}, &coorddv1.ErrorReply{Error: bad}, asJSON)
 		return bad
 	}
 	respond := func() {
@@ -46,7 +45,7 @@ func (s *Service) respondStatus(msg *nats.Msg) *coorddv1.Error {
 		if request.Activity {
 			st.Activity = s.sm.activity.message(time.Now())
 		}
-		s.publishStatus(nats.NewMsg(msg.Reply), st, asJSON)
+		s.PublishStatus(nats.NewMsg(msg.Reply), st, asJSON)
 	}
 	if r := s.leadership.Load(); r != nil && request.TestWrite {
 		r.progress.afterTestWrite(respond)
@@ -56,22 +55,12 @@ func (s *Service) respondStatus(msg *nats.Msg) *coorddv1.Error {
 	return nil
 }
 
-func (s *Service) publishStatus(response *nats.Msg, m proto.Message, asJSON bool) {
-	body, err := document.Encode(m, asJSON)
-	if err != nil {
-		s.cfg.Logger.Error("failed to encode status", "error", err)
-		return
-	}
-	response.Data = body
-	_ = s.publish(s.internalConn, response) // the caller reports a missing response
-}
-
 // Status returns this node's view of itself and the cluster.
 func (s *Service) Status() *coorddv1.NodeStatus { return s.statusWithin(restartCheckTimeout) }
 
 func (s *Service) statusWithin(limit time.Duration) *coorddv1.NodeStatus {
 	st := s.basicStatus()
-	st.NatsDenied = s.deniedSubjects()
+	st.NatsDenied = s.DeniedSubjects()
 	st.NatsDenied = st.NatsDenied[:min(len(st.NatsDenied), 3)]
 	if err := s.NATSShared(); err != nil {
 		st.NatsConflict = new(err.Error())
@@ -85,23 +74,24 @@ func (s *Service) statusWithin(limit time.Duration) *coorddv1.NodeStatus {
 // basicStatus returns the status without the check of the next start.
 func (s *Service) basicStatus() *coorddv1.NodeStatus {
 	st := s.node.Status()
+	leaderAge, _ := s.LeaderContact()
 	m := &coorddv1.NodeStatus{
 		Name: s.cfg.Name, Id: st.ID.String(), Role: st.Role.String(), Pid: int64(os.Getpid()), Term: st.Term,
 		LastIndex: st.Last, CommitIndex: st.Commit, AppliedIndex: st.Applied, Lag: st.Commit - min(st.Applied, st.Commit),
 		Version: s.cfg.Version, Uptime: durationpb.New(time.Since(s.started).Round(time.Millisecond)),
 		NatsConnected: s.NATSError() == nil, Recovering: st.Recovering, Reachable: true,
-		Leader: st.LeaderName, LeaderContact: durationpb.New(s.leaderAge()),
-		Cluster: &coorddv1.ClusterInfo{Id: s.clusterID(), Name: s.cfg.ClusterName, Leader: st.LeaderName, Term: st.Term},
+		Leader: st.LeaderName, LeaderContact: durationpb.New(leaderAge),
+		Cluster: &coorddv1.ClusterInfo{Id: s.Cluster(), Name: s.cfg.ClusterName, Leader: st.LeaderName, Term: st.Term},
 	}
-	m.Active = memberNames(&st.Active)
+	m.Active = peers.MemberNames(&st.Active)
 	m.Members = s.members(&st)
 	m.ClusterVersion = st.ClusterVersion
 	m.Upgrade = s.UpgradeStatus()
 	m.Replica = s.ReplicaStatus()
 	if st.Proposed != nil {
-		m.Proposed = memberNames(st.Proposed)
+		m.Proposed = peers.MemberNames(st.Proposed)
 	}
-	if me, ok := effectiveConfig(&st).Member(st.ID); ok {
+	if me, ok := peers.EffectiveConfig(&st).Member(st.ID); ok {
 		m.Peer = me.Address
 		m.Role = roleOf(st.Role, &me)
 	}
@@ -140,7 +130,7 @@ func (s *Service) basicStatus() *coorddv1.NodeStatus {
 	if s.cfg.Describe != nil {
 		s.cfg.Describe(m)
 	}
-	s.markSilentLinks(m)
+	s.MarkSilentLinks(m)
 	return m
 }
 
@@ -158,14 +148,6 @@ func roleOf(r raft.Role, m *raft.Member) string {
 		return raft.Standby.String()
 	}
 	return r.String()
-}
-
-func memberNames(c *raft.Configuration) (names []string) {
-	for i := range c.Members {
-		names = append(names, c.Members[i].Name)
-	}
-	slices.Sort(names)
-	return names
 }
 
 // inspectInto adds the fields that come from the state machine, unless the applier is too busy. The

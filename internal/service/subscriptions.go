@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/protocol/verb"
+	"github.com/coordd/coordd/internal/service/peers"
 )
 
 const (
@@ -43,41 +44,23 @@ func newRequestQueues() map[*verb.Spec]chan *nats.Msg {
 	return queues
 }
 
-// requiredSubjects stand for the subscriptions without which a leader serves no lock. Their namespace
-// is invalid, so every node can hold them, and learns of a denial before it leads.
-var requiredSubjects = []string{
-	verb.SessionOpen.Subject("~", ""), verb.SessionKeepalive.Subject("~", ""),
-	verb.LockAcquire.Subject("~", "") + ".>", verb.LockRelease.Subject("~", "") + ".>",
-}
-
-// on returns a subscription on the internal connection.
-func (s *Service) on(subject string, handle nats.MsgHandler) *subscription {
-	return &subscription{conn: s.internalConn, subject: subject, handle: handle}
-}
-
 // subscribeNode subscribes to the subjects that every node serves, including followers.
 func (s *Service) subscribeNode() error {
-	s.subs = slices.Concat(s.foreign.subscriptions(), []*subscription{
-		s.on(s.prober.inbox+".*", s.prober.receive),
-		s.on(s.addPrefix(subjects.Node(s.cfg.Name, "probe")), s.prober.respond),
-	}, s.followerReads.subscriptions(), newDiscovery(s).subscriptions())
-	for _, subject := range requiredSubjects {
-		s.subs = append(s.subs, s.on(s.addPrefix(subject), func(*nats.Msg) {}))
-	}
-	return s.link.add(s.subs...)
+	s.subs = s.NodeSubscriptions(slices.Concat(s.followerReads.subscriptions(), newDiscovery(s).subscriptions()))
+	return s.Link.Add(s.subs...)
 }
 
 // unsubscribeNode ends the node's subscriptions. On return, the queues of the follower reads hold
 // every read that the server has accepted.
 func (s *Service) unsubscribeNode() {
-	s.link.end(s.subs, func(sub *nats.Subscription) error {
+	s.Link.End(s.subs, func(sub *nats.Subscription) error {
 		if sub.Type() == nats.ChanSubscription {
 			return sub.Drain()
 		}
 		return sub.Unsubscribe()
 	})
 	s.subs = nil
-	s.conns.flush(s.cfg.Timing.Drain / 4)
+	s.Link.Flush(s.cfg.Timing.Drain / 4)
 }
 
 // subscribe subscribes this leader to commands. It does not use a queue group, because a stalled
@@ -91,13 +74,13 @@ func (r *leadership) subscribe() error {
 	unsubscribed := make(chan struct{})
 	r.unsubscribed = unsubscribed
 	r.handlers = nil
-	add := func(c *conn, v *verb.Spec, h receiver, shed func(*nats.Msg), subjects ...string) {
+	add := func(c *peers.Conn, v *verb.Spec, h receiver, shed func(*nats.Msg), subjects ...string) {
 		queue := r.s.queues[v]
 		discardQueued(queue) // late deliveries to an earlier leadership
 		for _, subject := range subjects {
-			sub := &subscription{conn: c, subject: r.s.addPrefix(subject), queue: queue}
+			sub := &peers.Subscription{Conn: c, Subject: r.s.addPrefix(subject), Queue: queue}
 			r.subs = append(r.subs, sub)
-			r.handlers = append(r.handlers, subjectHandler{sub.subject, h})
+			r.handlers = append(r.handlers, subjectHandler{sub.Subject, h})
 		}
 		r.receivers.Go(func() { r.receive(v, unsubscribed, h, shed) })
 	}
@@ -133,14 +116,14 @@ func (r *leadership) subscribe() error {
 		}
 		add(r.s.conns.forVerb(v), v, r.handle(v), r.shedUndecoded(v), on...)
 	}
-	if err := r.s.link.add(r.subs...); err != nil {
+	if err := r.s.Link.Add(r.subs...); err != nil {
 		r.endSubscriptionsLocked((*nats.Subscription).Unsubscribe, unsubscribeTimeout)
 		return err
 	}
 	// A connection that is down restores its subscriptions when it reconnects, which the probe
 	// detects.
-	r.s.conns.flush(r.s.cfg.Timing.NATSLost)
-	r.s.prober.subscribed()
+	r.s.Link.Flush(r.s.cfg.Timing.NATSLost)
+	r.s.NoteSubscribed()
 	return nil
 }
 
@@ -187,8 +170,8 @@ func (r *leadership) endSubscriptionsLocked(end func(*nats.Subscription) error, 
 	if r.subs == nil {
 		return
 	}
-	r.s.link.end(r.subs, end)
+	r.s.Link.End(r.subs, end)
 	r.subs = nil
-	r.s.conns.flush(timeout)
+	r.s.Link.Flush(timeout)
 	close(r.unsubscribed)
 }

@@ -19,7 +19,7 @@ func TestLeaderServesIDListOnlyWithAllOtherVerbs(t *testing.T) {
 	})
 	r := b.s.leadership.Load()
 	r.mu.Lock()
-	subscribedLast := r.subs[len(r.subs)-1].subject
+	subscribedLast := r.subs[len(r.subs)-1].Subject
 	r.mu.Unlock()
 	var ended []string
 	r.endSubscriptions(func(sub *nats.Subscription) error {

@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/raft/versiongate"
 	"github.com/coordd/coordd/internal/service/handler"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -132,15 +133,13 @@ func (s *Service) raiseLimit(ctx context.Context, to uint32) error {
 		return errors.New("the node does not hold a version limit")
 	}
 	st := s.node.Status()
-	conf := effectiveConfig(&st)
+	conf := peers.EffectiveConfig(&st)
 	problems := make([]string, len(conf.Members))
-	var wg sync.WaitGroup
-	for i := range conf.Members {
-		if m := &conf.Members[i]; m.ID != st.ID && versiongate.MustConfirm(m) {
-			wg.Go(func() { problems[i] = s.confirmVersion(ctx, m, to) })
+	peers.Parallel(conf.Members, func(i int, m raft.Member) {
+		if m.ID != st.ID && versiongate.MustConfirm(&m) {
+			problems[i] = s.confirmVersion(ctx, &m, to)
 		}
-	}
-	wg.Wait()
+	})
 	problems = slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
 	if len(problems) > 0 {
 		slices.Sort(problems)
@@ -163,13 +162,13 @@ func (s *Service) confirmVersion(ctx context.Context, m *raft.Member, to uint32)
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
-	body, err := s.cfg.RequestPeer(ctx, m.ID, versionRequest)
+	body, err := s.cfg.RequestPeer(ctx, m.ID, peers.VersionRequest)
 	if supported, _ := binary.Uvarint(body); err == nil && supported >= uint64(to) {
 		return ""
 	}
 	// Releases up to 0.4.0 reject that request. The status names the release.
 	status := new(coorddv1.NodeStatus)
-	if !s.requestPeer(ctx, m.ID, statusRequest, status) {
+	if !s.QueryPeer(ctx, m.ID, peers.StatusRequest, status) {
 		return silent
 	}
 	return fmt.Sprintf("member %s runs an earlier release (%s), so upgrade that member", m.Name, status.Version)
@@ -199,10 +198,8 @@ func (r *leadership) watchUpgrade() {
 				s.cfg.Logger.Warn("failed to finish the upgrade; retrying", "error", err)
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !peers.Sleep(ctx, delay) {
 			return
-		case <-time.After(delay):
 		}
 	}
 }

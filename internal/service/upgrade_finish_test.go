@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/raft/versiongate"
+	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -43,11 +44,11 @@ func newHeldBench(t *testing.T, limit uint32) (*bench, *atomic.Value) {
 		})
 		cfg.RequestPeer = func(_ context.Context, _ raft.MemberID, body []byte) ([]byte, error) {
 			switch name := release.Load().(string); {
-			case name == "0.5.0" && string(body) == string(versionRequest):
+			case name == "0.5.0" && string(body) == string(peers.VersionRequest):
 				return binary.AppendUvarint(nil, version.V050), nil
-			case name == "dev" && string(body) == string(versionRequest):
+			case name == "dev" && string(body) == string(peers.VersionRequest):
 				return binary.AppendUvarint(nil, machine.CommandVersion), nil
-			case name != "" && string(body) == string(statusRequest):
+			case name != "" && string(body) == string(peers.StatusRequest):
 				return document.Encode(&coorddv1.NodeStatus{Version: name}, false)
 			}
 			return nil, errors.New("no response")

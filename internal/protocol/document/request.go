@@ -200,3 +200,14 @@ func Quote(s string) string {
 func badRequest(format string, args ...any) *coorddv1.Error {
 	return coorddv1.NewError(coorddv1.CodeBadRequest, fmt.Sprintf(format, args...))
 }
+
+// ASCII replaces characters that are unsafe in a header. Some NATS clients in other languages
+// disconnect or stop receiving when they get one.
+func ASCII(s string) string {
+	return strings.Map(func(r rune) rune {
+		if r < ' ' || r > '~' {
+			return '?'
+		}
+		return r
+	}, s)
+}

@@ -1,4 +1,4 @@
-package service
+package peers
 
 import (
 	"context"
@@ -46,10 +46,10 @@ func TestCheckLinks(t *testing.T) {
 			}
 			return proto.Marshal(test.status)
 		}
-		s := &Service{cfg: Config{Name: "n1", RequestPeer: request}}
+		m := &Monitor{cfg: Config{Name: "n1", RequestPeer: request}}
 		st := &node.Status{ID: 1, Leader: 2}
 		st.Active.Members = []raft.Member{{ID: 1, Name: "n1"}, {ID: 2, Name: "n2"}, {ID: 3, Name: "n3", Learner: test.learner}}
-		if got := fmt.Sprint(s.CheckLinks(t.Context(), st)); !strings.Contains(got, test.want) {
+		if got := fmt.Sprint(m.CheckLinks(t.Context(), st)); !strings.Contains(got, test.want) {
 			t.Errorf("%s: CheckLinks = %s, want %s", name, got, test.want)
 		}
 	}

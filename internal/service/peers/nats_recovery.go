@@ -1,4 +1,4 @@
-package service
+package peers
 
 import (
 	"context"
@@ -17,7 +17,7 @@ const repairDelay, optionalRepairDelay = 15 * time.Second, 10 * time.Minute
 
 // natsRecovery repairs the losses that nats.go leaves to its caller or notices too late.
 type natsRecovery struct {
-	s *Service
+	m *Monitor
 
 	retried    time.Time // last retry of the denied subscriptions
 	lostAt     time.Time // zero unless another server might help
@@ -31,32 +31,32 @@ type natsRecovery struct {
 func (r *natsRecovery) run() {
 	for {
 		select {
-		case <-r.s.ctx.Done():
+		case <-r.m.ctx.Done():
 			return
-		case <-r.s.prober.probed:
+		case <-r.m.probed:
 		}
 		if err := errors.Join(r.redial(), r.resubscribe(), r.changeServer()); err != nil {
-			r.s.cfg.Logger.Warn("failed to restore the use of NATS; retrying", "error", err)
-			r.s.sleep(r.s.cfg.Timing.ProbeInterval)
+			r.m.cfg.Logger.Warn("failed to restore the use of NATS; retrying", "error", err)
+			Sleep(r.m.ctx, r.m.cfg.ProbeInterval)
 		}
 	}
 }
 
 // due reports whether to repeat the last attempt. The delay grows with the age of the fault.
 func (r *natsRecovery) due(last, began time.Time, longest time.Duration) bool {
-	return time.Since(last) > max(2*r.s.cfg.Timing.ProbeInterval, min(time.Since(began)/8, longest))
+	return time.Since(last) > max(2*r.m.cfg.ProbeInterval, min(time.Since(began)/8, longest))
 }
 
 // redial replaces the connections that nats.go has closed for good, as it does after a violation of
 // max_payload. A server announces that limit only to new connections, so the node also dials to
 // learn whether a lowered limit was restored.
 func (r *natsRecovery) redial() error {
-	s := r.s
-	if limit := s.Conn().MaxPayload(); limit >= r.payload {
+	m := r.m
+	if limit := m.Conn().MaxPayload(); limit >= r.payload {
 		r.payload = limit
 		r.payloadSet = time.Now()
 	}
-	for _, c := range s.conns {
+	for _, c := range m.cfg.Conns {
 		old := c.Load()
 		closed := old.IsClosed() && r.due(r.redialed, r.payloadSet, 0)
 		lowered := old.IsConnected() && old.MaxPayload() < r.payload && r.due(r.redialed, r.payloadSet, repairDelay)
@@ -72,40 +72,40 @@ func (r *natsRecovery) redial() error {
 			next.Close()
 			continue
 		}
-		s.cfg.Logger.Warn("replacing the connection to NATS", "error", old.LastError(), "max_payload", next.MaxPayload())
+		m.cfg.Logger.Warn("replacing the connection to NATS", "error", old.LastError(), "max_payload", next.MaxPayload())
 		c.Store(next)
 		old.Close()
-		return s.link.renew(func(sub *subscription) bool { return sub.conn == c })
+		return m.Link.renew(func(sub *Subscription) bool { return sub.Conn == c })
 	}
 	return nil
 }
 
 // resubscribe retries the denied subscriptions. It keeps the connection, which may serve clients.
 func (r *natsRecovery) resubscribe() error {
-	s := r.s
-	denied, since := s.link.denials()
+	m := r.m
+	denied, since := m.Link.denials()
 	longest := optionalRepairDelay
-	if !s.prober.healthy() {
+	if !m.NATSHealthy() {
 		longest = 0
-	} else if len(s.deniedSubjects()) > 0 {
+	} else if len(m.DeniedSubjects()) > 0 {
 		longest = repairDelay
 	}
 	if len(denied) == 0 || !r.due(r.retried, since, longest) {
 		return nil
 	}
 	r.retried = time.Now()
-	err := s.link.retry(denied, s.nc)
-	if err == nil && s.conns.flush(s.cfg.Timing.NATSLost) {
-		s.sleep(s.cfg.Timing.ProbeInterval / 2) // nats.go reports rejections on another goroutine
-		s.link.forget(r.retried)
+	err := m.Link.retry(denied, m.cfg.Conn)
+	if err == nil && m.Link.Flush(m.cfg.NATSLost) {
+		Sleep(m.ctx, m.cfg.ProbeInterval/2) // nats.go reports rejections on another goroutine
+		m.Link.forget(r.retried)
 	}
 	return err
 }
 
-// deniedSubjects describes the subjects that NATS rejects, apart from the optional ones.
-func (s *Service) deniedSubjects() []string {
-	denied, _ := s.link.denials()
-	if at := s.prober.responseDenied.Load(); at != nil && time.Since(*at) < repairDelay {
+// DeniedSubjects describes the subjects that NATS rejects, apart from the optional ones.
+func (m *Monitor) DeniedSubjects() []string {
+	denied, _ := m.Link.denials()
+	if at := m.responseDenied.Load(); at != nil && time.Since(*at) < repairDelay {
 		denied = append(denied, "the subjects of some responses or events (see its log)")
 	}
 	return slices.DeleteFunc(denied, natsserver.IsOptional)
@@ -113,24 +113,24 @@ func (s *Service) deniedSubjects() []string {
 
 // changeServer leaves an external server through which the node cannot serve.
 func (r *natsRecovery) changeServer() error {
-	s, now := r.s, time.Now()
-	if !s.cfg.ExternalNATS || s.link.muted.Load() {
+	m, now := r.m, time.Now()
+	if !m.cfg.ExternalNATS || m.Link.muted.Load() {
 		return nil
 	}
-	s.prober.checkIsolation()
-	fault := s.prober.errorDespiteDelay()
+	m.checkIsolation()
+	fault := m.errorDespiteDelay()
 	peersMissing := errors.Is(fault, errNoNATSQuorum)
 	// Overload delays responses on any server. Without a leader, the other members are probably down.
-	if fault == nil || !s.prober.lost() || peersMissing && !s.HasLeader() || !s.Conn().IsConnected() {
+	if fault == nil || !m.CutOff() || peersMissing && !m.HasLeader() || !m.Conn().IsConnected() {
 		r.lostAt = time.Time{}
 		return nil
 	}
 	if r.lostAt.IsZero() {
 		r.lostAt = now
-		r.moveAt = now.Add(s.cfg.Timing.ProbeInterval) // a leader first tries to hand over
+		r.moveAt = now.Add(m.cfg.ProbeInterval) // a leader first tries to hand over
 		// The other members may be the ones that must move.
 		if peersMissing {
-			r.moveAt = r.moveAt.Add(s.cfg.Timing.ProbeInterval + rand.N(s.cfg.Timing.ProbeInterval))
+			r.moveAt = r.moveAt.Add(m.cfg.ProbeInterval + rand.N(m.cfg.ProbeInterval))
 		}
 	}
 	if now.Before(r.moveAt) {
@@ -138,25 +138,23 @@ func (r *natsRecovery) changeServer() error {
 	}
 	// A connection attempt blocks all calls to nats.go, which a handover needs. The wait is bounded,
 	// because a new leader's transition waits for the silent server.
-	ctx, cancel := context.WithTimeout(s.ctx, s.cfg.Timing.ProbeInterval)
+	ctx, cancel := context.WithTimeout(m.ctx, m.cfg.ProbeInterval)
 	defer cancel()
-	if l := s.leadership.Load(); l != nil && l.beginTransition(ctx) == nil {
-		l.endTransition()
-	}
-	s.cfg.Logger.Warn("reconnecting to NATS", "server", s.Conn().ConnectedServerName(), "error", fault)
-	r.moveAt = now.Add(s.cfg.Timing.ProbeInterval + rand.N(min(now.Sub(r.lostAt), repairDelay)))
+	m.cfg.AwaitHandover(ctx)
+	m.cfg.Logger.Warn("reconnecting to NATS", "server", m.Conn().ConnectedServerName(), "error", fault)
+	r.moveAt = now.Add(m.cfg.ProbeInterval + rand.N(min(now.Sub(r.lostAt), repairDelay)))
 	r.payload = 0 // redial must not return to this server for its limit
-	err := s.Conn().ForceReconnect()
-	s.sleep(s.cfg.Timing.ProbeInterval) // a prompt reconnect does not reset the backoff
+	err := m.Conn().ForceReconnect()
+	Sleep(m.ctx, m.cfg.ProbeInterval) // a prompt reconnect does not reset the backoff
 	return err
 }
 
-// watchErrors passes the errors of a connection, and of its replacements, to the service.
-func (s *Service) watchErrors(nc *nats.Conn) {
+// watchErrors passes the errors of a connection, and of its replacements, to the Monitor.
+func (m *Monitor) watchErrors(nc *nats.Conn) {
 	log := nc.ErrorHandler()
 	nc.SetErrorHandler(func(nc *nats.Conn, sub *nats.Subscription, err error) {
-		s.link.noteError(err)
-		s.prober.noteError(err)
+		m.Link.noteError(err)
+		m.noteError(err)
 		log(nc, sub, err)
 	})
 }

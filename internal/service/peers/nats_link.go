@@ -1,4 +1,4 @@
-package service
+package peers
 
 import (
 	"errors"
@@ -14,28 +14,32 @@ import (
 	"github.com/coordd/coordd/internal/protocol/natsconn"
 )
 
-// subscriptionLimit is the key in natsLink.denied for a rejection by the server's limit, which names
+// subscriptionLimit is the key in Link.denied for a rejection by the server's limit, which names
 // no subject.
 const subscriptionLimit = "any further subject (max_subscriptions)"
 
-// subscription is a subscription that the node wants, whether or not the server has it.
-type subscription struct {
-	conn           *conn
-	subject, group string
-	queue          chan *nats.Msg
-	handle         nats.MsgHandler // used if queue is nil
+// Conn holds a connection to NATS, which the Monitor can replace.
+type Conn = atomic.Pointer[nats.Conn]
+
+// Subscription is a subscription that the node wants, whether or not the server has it.
+type Subscription struct {
+	Conn           *Conn
+	Subject, Group string
+	Queue          chan *nats.Msg
+	Handle         nats.MsgHandler // used if Queue is nil
 	whileMuted     bool
 	active         *nats.Subscription // nil while the node is not subscribed
 }
 
-// natsLink holds the node's subscriptions, so that it can renew them. NATS drops a subscription that
+// Link holds the node's subscriptions, so that it can renew them. NATS drops a subscription that
 // a permission or a limit forbids, and does not restore it after a correction.
-type natsLink struct {
+type Link struct {
+	conns []*Conn
 	// muted is set while the subjects may belong to another cluster.
 	muted atomic.Bool
 
 	mu   sync.Mutex // held during calls to nats.go, which block while it connects
-	subs []*subscription
+	subs []*Subscription
 	peak int // highest length of subs, which a former leader will need again
 
 	deniedMu    sync.Mutex
@@ -43,8 +47,23 @@ type natsLink struct {
 	deniedSince time.Time            // when denied last gained a subject
 }
 
-// add subscribes. The caller must call end even after an error.
-func (l *natsLink) add(subs ...*subscription) error {
+// Publish sends a message to clients, unless they may be another cluster's.
+func (l *Link) Publish(c *Conn, msg *nats.Msg) error {
+	if l.muted.Load() {
+		return nil
+	}
+	return c.Load().PublishMsg(msg)
+}
+
+// Flush waits until the server has processed all subscription changes, and reports whether it has.
+func (l *Link) Flush(timeout time.Duration) bool {
+	done := make([]bool, len(l.conns))
+	Parallel(l.conns, func(i int, c *Conn) { done[i] = c.Load().IsConnected() && c.Load().FlushTimeout(timeout) == nil })
+	return !slices.Contains(done, false)
+}
+
+// Add subscribes. The caller must call End even after an error.
+func (l *Link) Add(subs ...*Subscription) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.subs = append(l.subs, subs...)
@@ -52,12 +71,12 @@ func (l *natsLink) add(subs ...*subscription) error {
 	return l.activateLocked(subs)
 }
 
-// end calls stop for each of subs that is active. The reverse order preserves what a caller concludes
-// from one verb about another.
-func (l *natsLink) end(subs []*subscription, stop func(*nats.Subscription) error) {
+// End calls stop for each of subs that is active. The reverse order preserves what a caller
+// concludes from one verb about another.
+func (l *Link) End(subs []*Subscription, stop func(*nats.Subscription) error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.subs = slices.DeleteFunc(l.subs, func(sub *subscription) bool { return slices.Contains(subs, sub) })
+	l.subs = slices.DeleteFunc(l.subs, func(sub *Subscription) bool { return slices.Contains(subs, sub) })
 	for _, sub := range slices.Backward(subs) {
 		if sub.active != nil {
 			_ = stop(sub.active) // fails only on a closed connection, which has no subscriptions
@@ -66,7 +85,7 @@ func (l *natsLink) end(subs []*subscription, stop func(*nats.Subscription) error
 }
 
 // renew ends the subscriptions that match, and starts those that the node needs now.
-func (l *natsLink) renew(match func(*subscription) bool) error {
+func (l *Link) renew(match func(*Subscription) bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, sub := range l.subs {
@@ -78,25 +97,25 @@ func (l *natsLink) renew(match func(*subscription) bool) error {
 	return l.activateLocked(l.subs)
 }
 
-func (l *natsLink) activateLocked(subs []*subscription) error {
+func (l *Link) activateLocked(subs []*Subscription) error {
 	for _, sub := range subs {
 		var err error
-		switch nc := sub.conn.Load(); {
+		switch nc := sub.Conn.Load(); {
 		case sub.active != nil, l.muted.Load() && !sub.whileMuted:
-		case sub.queue != nil:
-			sub.active, err = nc.ChanQueueSubscribe(sub.subject, sub.group, sub.queue)
+		case sub.Queue != nil:
+			sub.active, err = nc.ChanQueueSubscribe(sub.Subject, sub.Group, sub.Queue)
 		default:
-			sub.active, err = nc.Subscribe(sub.subject, sub.handle)
+			sub.active, err = nc.Subscribe(sub.Subject, sub.Handle)
 		}
 		if err != nil && !errors.Is(err, nats.ErrConnectionClosed) { // the next connection subscribes
-			return fmt.Errorf("failed to subscribe to %s: %w", sub.subject, err)
+			return fmt.Errorf("failed to subscribe to %s: %w", sub.Subject, err)
 		}
 	}
 	return nil
 }
 
 // noteError records an error of the server if it rejects a subscription.
-func (l *natsLink) noteError(err error) {
+func (l *Link) noteError(err error) {
 	subject := natsconn.DeniedSubscription(err)
 	if errors.Is(err, nats.ErrMaxSubscriptionsExceeded) {
 		subject = subscriptionLimit
@@ -113,7 +132,7 @@ func (l *natsLink) noteError(err error) {
 }
 
 // denials returns the sorted subjects that the server rejects, and when the last one was added.
-func (l *natsLink) denials() (subjects []string, since time.Time) {
+func (l *Link) denials() (subjects []string, since time.Time) {
 	l.deniedMu.Lock()
 	defer l.deniedMu.Unlock()
 	return slices.Sorted(maps.Keys(l.denied)), l.deniedSince
@@ -121,9 +140,9 @@ func (l *natsLink) denials() (subjects []string, since time.Time) {
 
 // retry subscribes to the denied subjects again. After a rejection by the limit, it also tests on c
 // that the server has room for the subscriptions of a leader.
-func (l *natsLink) retry(denied []string, c *conn) error {
+func (l *Link) retry(denied []string, c *Conn) error {
 	limited := slices.Contains(denied, subscriptionLimit)
-	err := l.renew(func(sub *subscription) bool { return limited || slices.Contains(denied, sub.subject) })
+	err := l.renew(func(sub *Subscription) bool { return limited || slices.Contains(denied, sub.Subject) })
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i := len(l.subs); limited && err == nil && i < l.peak; i++ {
@@ -135,7 +154,7 @@ func (l *natsLink) retry(denied []string, c *conn) error {
 }
 
 // forget drops the rejections that the server has not repeated since a retry began.
-func (l *natsLink) forget(retried time.Time) {
+func (l *Link) forget(retried time.Time) {
 	l.deniedMu.Lock()
 	defer l.deniedMu.Unlock()
 	maps.DeleteFunc(l.denied, func(_ string, at time.Time) bool { return at.Before(retried) })

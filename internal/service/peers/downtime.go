@@ -1,4 +1,4 @@
-package service
+package peers
 
 import (
 	"fmt"
@@ -48,11 +48,11 @@ func newSightings() *sightings {
 func (s *sightings) track(names []string, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, m := range []map[string]sighting{s.own, s.all} {
-		maps.DeleteFunc(m, func(name string, _ sighting) bool { return !slices.Contains(names, name) })
+	for _, member := range []map[string]sighting{s.own, s.all} {
+		maps.DeleteFunc(member, func(name string, _ sighting) bool { return !slices.Contains(names, name) })
 		for _, name := range names {
-			if _, ok := m[name]; !ok {
-				m[name] = sighting{at: now}
+			if _, ok := member[name]; !ok {
+				member[name] = sighting{at: now}
 			}
 		}
 	}
@@ -104,7 +104,7 @@ func (s *sightings) lastSeen(name string) sighting {
 // LastSeen returns when a member last responded to a probe from this node or one of its peers. If
 // the member never responded, exact is false, and the member has been down since at least that
 // time. The time is zero for an unknown member.
-func (s *Service) LastSeen(name string) (at time.Time, exact bool) {
-	seen := s.prober.sightings.lastSeen(name)
+func (m *Monitor) LastSeen(name string) (at time.Time, exact bool) {
+	seen := m.sightings.lastSeen(name)
 	return seen.at, seen.exact
 }

@@ -1,4 +1,4 @@
-package service
+package peers
 
 import (
 	"errors"
@@ -43,7 +43,7 @@ const (
 // older one or take over during its outage. Every node of the other cluster yields: it sends and
 // receives only beacons. So does a starting node, until it has had the chance to hear one.
 type foreignDetector struct {
-	s        *Service
+	m        *Monitor
 	inbox    string
 	listened atomic.Bool // the other leaders have had time to respond to a request for beacons
 	muting   sync.Mutex  // serializes update
@@ -62,236 +62,237 @@ type foreignDetector struct {
 }
 
 // subscriptions returns those for beacons and for capture probe responses.
-func (n *foreignDetector) subscriptions() []*subscription {
-	if !n.s.cfg.ExternalNATS {
+func (d *foreignDetector) subscriptions() []*Subscription {
+	if !d.m.cfg.ExternalNATS {
 		return nil
 	}
-	beacons := n.s.on(n.s.addPrefix(verb.BeaconSubject), n.handleBeacon)
+	beacons := d.m.On(d.m.addPrefix(verb.BeaconSubject), d.handleBeacon)
 	beacons.whileMuted = true
-	return []*subscription{beacons, n.s.on(n.inbox, n.handleCaptureReply)}
+	return []*Subscription{beacons, d.m.On(d.inbox, d.handleCaptureReply)}
 }
 
 // run requests the beacons of other leaders once NATS is reachable, and then sends this node's.
-func (n *foreignDetector) run() {
-	s := n.s
-	for s.ctx.Err() == nil && (n.publish(nil) != nil || !s.conns.flush(s.cfg.Timing.NATSLost)) {
-		s.sleep(policy.RetryBackoff)
+func (d *foreignDetector) run() {
+	m := d.m
+	for m.ctx.Err() == nil && (d.publish(nil) != nil || !m.Link.Flush(m.cfg.NATSLost)) {
+		Sleep(m.ctx, policy.RetryBackoff)
 	}
-	n.mu.Lock()
+	d.mu.Lock()
 	wait := ageTolerance
-	if n.yieldedTo != "" { // the other cluster may be slow, or in an election
+	if d.yieldedTo != "" { // the other cluster may be slow, or in an election
 		wait += beaconInterval
 	}
-	n.mu.Unlock()
-	s.sleep(wait)
-	n.listened.Store(true)
-	for ; s.ctx.Err() == nil; s.sleep(beaconInterval) {
-		n.update()
-		n.sendBeacon()
+	d.mu.Unlock()
+	Sleep(m.ctx, wait)
+	d.listened.Store(true)
+	for ; m.ctx.Err() == nil; Sleep(m.ctx, beaconInterval) {
+		d.update()
+		d.sendBeacon()
 	}
 }
 
-func (n *foreignDetector) publish(beacon []byte) error {
-	return n.s.internalConn.Load().Publish(n.s.addPrefix(verb.BeaconSubject), beacon)
+func (d *foreignDetector) publish(beacon []byte) error {
+	return d.m.cfg.InternalConn.Load().Publish(d.m.addPrefix(verb.BeaconSubject), beacon)
 }
 
 // update mutes or unmutes the node, and announces a change.
-func (n *foreignDetector) update() {
-	n.muting.Lock()
-	defer n.muting.Unlock()
-	s := n.s
-	mute := !n.listened.Load() || s.NATSYielded() != nil
-	if s.link.muted.Swap(mute) == mute {
+func (d *foreignDetector) update() {
+	d.muting.Lock()
+	defer d.muting.Unlock()
+	m := d.m
+	mute := !d.listened.Load() || m.NATSYielded() != nil
+	if m.Link.muted.Swap(mute) == mute {
 		return
 	}
-	if r := s.leadership.Load(); r != nil && mute {
-		r.cancel()
+	if mute {
+		m.cfg.OnMute()
 	}
-	n.sendBeacon()
-	if err := s.link.renew(func(sub *subscription) bool { return mute && !sub.whileMuted }); err != nil {
-		s.cfg.Logger.Error("failed to resume serving", "error", err)
+	d.sendBeacon()
+	if err := m.Link.renew(func(sub *Subscription) bool { return mute && !sub.whileMuted }); err != nil {
+		m.cfg.Logger.Error("failed to resume serving", "error", err)
 	}
 }
 
-// blocksLeader reports whether a new leader must wait. A leader that cannot reach NATS proceeds
-// muted, so that it can hand over.
-func (n *foreignDetector) blocksLeader() bool {
-	if !n.s.cfg.ExternalNATS {
+// BlocksLeader reports whether a new leader must wait, because the subjects may belong to another
+// cluster. A leader that cannot reach NATS proceeds muted, so that it can hand over.
+func (m *Monitor) BlocksLeader() bool {
+	if !m.cfg.ExternalNATS {
 		return false
 	}
-	n.update()
-	return n.s.link.muted.Load() && (n.listened.Load() || !n.s.prober.lost())
+	m.foreign.update()
+	return m.Link.muted.Load() && (m.foreign.listened.Load() || !m.CutOff())
 }
 
 // sendBeacon announces a leader. One that has yielded omits its cluster time, so that no cluster of
 // any release yields to it.
-func (n *foreignDetector) sendBeacon() {
-	s := n.s
-	age, leads := s.node.ClusterTime()
-	if !leads || !n.listened.Load() {
+func (d *foreignDetector) sendBeacon() {
+	m := d.m
+	age, leads := m.cfg.Node.ClusterTime()
+	if !leads || !d.listened.Load() {
 		return
 	}
-	beacon := &coorddv1.NodeStatus{Name: s.cfg.Name,
-		Cluster: &coorddv1.ClusterInfo{Id: s.clusterID(), Name: s.cfg.ClusterName}}
-	if s.NATSYielded() == nil {
+	beacon := &coorddv1.NodeStatus{Name: m.cfg.Name,
+		Cluster: &coorddv1.ClusterInfo{Id: m.Cluster(), Name: m.cfg.ClusterName}}
+	if m.NATSYielded() == nil {
 		beacon.Uptime = durationpb.New(time.Duration(age))
 	}
 	body, err := document.Encode(beacon, false)
-	if err != nil || n.publish(body) != nil {
+	if err != nil || d.publish(body) != nil {
 		return // the next beacon follows the reconnect
 	}
-	n.mu.Lock()
-	due := time.Since(n.lastCaptureCheck) >= captureCheckInterval && s.Serving()
+	d.mu.Lock()
+	due := time.Since(d.lastCaptureCheck) >= captureCheckInterval && m.cfg.Serving()
 	if due {
-		n.lastCaptureCheck = time.Now()
-		n.stream = ""
+		d.lastCaptureCheck = time.Now()
+		d.stream = ""
 	}
-	n.mu.Unlock()
+	d.mu.Unlock()
 	if due {
-		_ = s.publish(s.internalConn, &nats.Msg{Subject: s.addPrefix(captureProbeSubject), Reply: n.inbox})
+		_ = m.Link.Publish(m.cfg.InternalConn, &nats.Msg{Subject: m.addPrefix(captureProbeSubject), Reply: d.inbox})
 	}
 }
 
 // handleBeacon processes a leader's beacon. An empty message is a request for a beacon.
-func (n *foreignDetector) handleBeacon(msg *nats.Msg) {
+func (d *foreignDetector) handleBeacon(msg *nats.Msg) {
 	if len(msg.Data) == 0 {
-		n.sendBeacon()
+		d.sendBeacon()
 		return
 	}
 	from := new(coorddv1.NodeStatus)
 	if document.Decode(msg.Data, from) != nil || from.GetCluster().GetId() == "" {
 		return
 	}
-	id := n.s.clusterID()
-	own := from.Cluster.Id == id || id == "" && from.Cluster.Name == n.s.cfg.ClusterName
-	n.mu.Lock()
+	id := d.m.Cluster()
+	own := from.Cluster.Id == id || id == "" && from.Cluster.Name == d.m.cfg.ClusterName
+	d.mu.Lock()
 	switch {
 	case own:
-		n.ownYielded = from.Uptime == nil
-		n.ownSeen = time.Now()
+		d.ownYielded = from.Uptime == nil
+		d.ownSeen = time.Now()
 	case from.Uptime == nil:
-		n.yielder = from
-		n.yielderSeen = time.Now()
-		if n.other.GetCluster().GetId() == from.Cluster.Id && !n.mustYieldLocked() {
-			n.other = nil
+		d.yielder = from
+		d.yielderSeen = time.Now()
+		if d.other.GetCluster().GetId() == from.Cluster.Id && !d.mustYieldLocked() {
+			d.other = nil
 		}
 	default:
-		n.trackLocked(from)
+		d.trackLocked(from)
 	}
-	n.logOnceLocked(n.conflictLocked())
-	n.mu.Unlock()
-	n.update()
-	n.recordYield()
+	d.logOnceLocked(d.conflictLocked())
+	d.mu.Unlock()
+	d.update()
+	d.recordYield()
 }
 
 // recordYield makes the decision to yield outlast a restart. The other cluster's time pauses during
 // an outage, so a later comparison could favor this one.
-func (n *foreignDetector) recordYield() {
-	_, leads := n.s.node.ClusterTime()
-	n.mu.Lock()
-	id := n.other.GetCluster().GetId()
-	changed := id != "" && id != n.yieldedTo && (leads || n.ownYielded) && n.mustYieldLocked()
+func (d *foreignDetector) recordYield() {
+	_, leads := d.m.cfg.Node.ClusterTime()
+	d.mu.Lock()
+	id := d.other.GetCluster().GetId()
+	changed := id != "" && id != d.yieldedTo && (leads || d.ownYielded) && d.mustYieldLocked()
 	if changed {
-		n.yieldedTo = id
+		d.yieldedTo = id
 	}
-	n.mu.Unlock()
-	if path := n.s.cfg.YieldFile; changed && path != "" {
+	d.mu.Unlock()
+	if path := d.m.cfg.YieldFile; changed && path != "" {
 		if err := os.WriteFile(path, []byte(id), 0o600); err != nil {
-			n.s.cfg.Logger.Error("failed to record that this cluster has yielded", "error", err)
+			d.m.cfg.Logger.Error("failed to record that this cluster has yielded", "error", err)
 		}
 	}
 }
 
 // trackLocked records the beacon of another cluster that is serving.
-func (n *foreignDetector) trackLocked(other *coorddv1.NodeStatus) {
+func (d *foreignDetector) trackLocked(other *coorddv1.NodeStatus) {
 	// If there are several foreign clusters, track the oldest.
-	if n.other == nil || time.Since(n.lastSeen) > foreignLeaderTTL ||
-		n.other.GetCluster().GetId() == other.GetCluster().GetId() ||
-		n.other.GetUptime().AsDuration() < other.GetUptime().AsDuration() {
-		n.other = other
-		n.lastSeen = time.Now()
+	if d.other == nil || time.Since(d.lastSeen) > foreignLeaderTTL ||
+		d.other.GetCluster().GetId() == other.GetCluster().GetId() ||
+		d.other.GetUptime().AsDuration() < other.GetUptime().AsDuration() {
+		d.other = other
+		d.lastSeen = time.Now()
 	}
 }
 
 // mustYieldLocked reports whether this node belongs to the younger of two clusters. Only a leader
-// knows its cluster's age. Other nodes follow its beacons, or yield if they hear only another leader.
-func (n *foreignDetector) mustYieldLocked() bool {
-	age, leads := n.s.node.ClusterTime()
+// knows its cluster's age. Other nodes follow its beacons, or yield if they hear only another
+// leader.
+func (d *foreignDetector) mustYieldLocked() bool {
+	age, leads := d.m.cfg.Node.ClusterTime()
 	switch {
-	case !leads && n.ownYielded && time.Since(n.ownSeen) < yieldTTL:
+	case !leads && d.ownYielded && time.Since(d.ownSeen) < yieldTTL:
 		return true
-	case n.other == nil || time.Since(n.lastSeen) >= yieldTTL:
+	case d.other == nil || time.Since(d.lastSeen) >= yieldTTL:
 		return false
 	case !leads:
-		return n.lastSeen.Sub(n.ownSeen) > 3*beaconInterval
-	case n.other.Cluster.Id == n.yieldedTo:
+		return d.lastSeen.Sub(d.ownSeen) > 3*beaconInterval
+	case d.other.Cluster.Id == d.yieldedTo:
 		return true
 	}
-	older := n.other.GetUptime().AsDuration() + time.Since(n.lastSeen) - time.Duration(age)
+	older := d.other.GetUptime().AsDuration() + time.Since(d.lastSeen) - time.Duration(age)
 	if older.Abs() < ageTolerance {
-		return n.s.clusterID() > n.other.GetCluster().GetId()
+		return d.m.Cluster() > d.other.GetCluster().GetId()
 	}
 	return older > 0
 }
 
 // handleCaptureReply processes the response to a capture probe: a JetStream acknowledgment or "no
 // responders".
-func (n *foreignDetector) handleCaptureReply(msg *nats.Msg) {
+func (d *foreignDetector) handleCaptureReply(msg *nats.Msg) {
 	stream := coorddv1.CapturedBy(msg.Data)
 	if stream == "" {
 		return
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.stream = stream
-	n.logOnceLocked(n.conflictLocked())
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.stream = stream
+	d.logOnceLocked(d.conflictLocked())
 }
 
 // logOnceLocked logs err unless it is the same as the last error logged.
-func (n *foreignDetector) logOnceLocked(err error) {
-	if err != nil && err.Error() != n.lastLogged {
-		n.lastLogged = err.Error()
-		n.s.cfg.Logger.Error("detected another responder on this cluster's subjects", "error", err)
+func (d *foreignDetector) logOnceLocked(err error) {
+	if err != nil && err.Error() != d.lastLogged {
+		d.lastLogged = err.Error()
+		d.m.cfg.Logger.Error("detected another responder on this cluster's subjects", "error", err)
 	}
 }
 
-func (n *foreignDetector) conflictLocked() error {
+func (d *foreignDetector) conflictLocked() error {
 	describe := func(o *coorddv1.NodeStatus, state string) error {
 		return fmt.Errorf("leader %s of another cluster, %s (%s), %s the same NATS subjects; "+
 			"set --subject-prefix for one cluster and its clients, or move it to a separate NATS account",
-			document.Quote(o.GetName()), document.Quote(o.GetCluster().GetName()), ascii(o.GetCluster().GetId()), state)
+			document.Quote(o.GetName()), document.Quote(o.GetCluster().GetName()), document.ASCII(o.GetCluster().GetId()), state)
 	}
-	if n.other != nil && (time.Since(n.lastSeen) < foreignLeaderTTL || n.mustYieldLocked()) {
-		return describe(n.other, "is responding on")
+	if d.other != nil && (time.Since(d.lastSeen) < foreignLeaderTTL || d.mustYieldLocked()) {
+		return describe(d.other, "is responding on")
 	}
-	if n.mustYieldLocked() {
+	if d.mustYieldLocked() {
 		return errors.New("this node's leader has yielded to another cluster on the same NATS subjects")
 	}
-	if time.Since(n.yielderSeen) < foreignLeaderTTL {
-		return describe(n.yielder, "has yielded, but is configured for")
+	if time.Since(d.yielderSeen) < foreignLeaderTTL {
+		return describe(d.yielder, "has yielded, but is configured for")
 	}
-	if n.stream != "" {
+	if d.stream != "" {
 		return fmt.Errorf("JetStream stream %s captures coordd's subjects, so JetStream responds to "+
-			"clients before coordd does; remove those subjects from the stream", document.Quote(n.stream))
+			"clients before coordd does; remove those subjects from the stream", document.Quote(d.stream))
 	}
 	return nil
 }
 
 // NATSShared returns an error that identifies another responder to this cluster's subjects on an
 // external NATS, or nil if none was detected.
-func (s *Service) NATSShared() error {
-	s.foreign.mu.Lock()
-	defer s.foreign.mu.Unlock()
-	return s.foreign.conflictLocked()
+func (m *Monitor) NATSShared() error {
+	m.foreign.mu.Lock()
+	defer m.foreign.mu.Unlock()
+	return m.foreign.conflictLocked()
 }
 
 // NATSYielded is like NATSShared, but returns an error only if this node has yielded to the other
 // cluster.
-func (s *Service) NATSYielded() error {
-	s.foreign.mu.Lock()
-	defer s.foreign.mu.Unlock()
-	if !s.foreign.mustYieldLocked() {
+func (m *Monitor) NATSYielded() error {
+	m.foreign.mu.Lock()
+	defer m.foreign.mu.Unlock()
+	if !m.foreign.mustYieldLocked() {
 		return nil
 	}
-	return s.foreign.conflictLocked()
+	return m.foreign.conflictLocked()
 }
