@@ -5,7 +5,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/health"
-	"github.com/coordd/coordd/internal/raft/versiongate"
+	"github.com/coordd/coordd/internal/raft/versioncheck"
 )
 
 // This file holds the matches on status texts that released nodes require. The texts must not change.
@@ -33,5 +33,5 @@ func bootstrapFlagsDiffer(n *coorddv1.NodeStatus) bool {
 // rejectedAsTooOld reports whether the leader rejected n because of its release. Such a node can
 // only relay the leader's text.
 func rejectedAsTooOld(n *coorddv1.NodeStatus) bool {
-	return strings.Contains(n.GetJoining(), versiongate.ErrTooOld.Error())
+	return strings.Contains(n.GetJoining(), versioncheck.ErrTooOld.Error())
 }

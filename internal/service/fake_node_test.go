@@ -13,7 +13,7 @@ import (
 
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/natsserver"
-	"github.com/coordd/coordd/internal/raft/versiongate"
+	"github.com/coordd/coordd/internal/raft/versioncheck"
 	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
@@ -184,7 +184,7 @@ func (f *fakeNode) commit(c *raft.Configuration) {
 
 func (f *fakeNode) LowestVersion() uint32 {
 	st := f.Status()
-	return versiongate.Lowest(f.ClusterVersion(), peers.EffectiveConfig(&st).Members)
+	return versioncheck.Lowest(f.ClusterVersion(), peers.EffectiveConfig(&st).Members)
 }
 func (f *fakeNode) ClusterTime() (int64, bool) { return f.now(), true }
 func (f *fakeNode) ClusterVersion() uint32     { return f.version.Load() }

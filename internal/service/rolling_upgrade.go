@@ -10,16 +10,16 @@ import (
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/protocol/version"
-	"github.com/coordd/coordd/internal/raft/versiongate"
+	"github.com/coordd/coordd/internal/raft/versioncheck"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
-var _ versiongate.Machine = (*StateMachine)(nil)
+var _ versioncheck.Machine = (*StateMachine)(nil)
 
-// VersionFormat implements versiongate.Machine, so the node rejects members that are too old.
-func (*StateMachine) VersionFormat() versiongate.Format { return versionFormat{} }
+// VersionFormat implements versioncheck.Machine, so the node rejects members that are too old.
+func (*StateMachine) VersionFormat() versioncheck.Format { return versionFormat{} }
 
 type versionFormat struct{}
 

@@ -16,7 +16,7 @@ import (
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/protocol/version"
-	"github.com/coordd/coordd/internal/raft/versiongate"
+	"github.com/coordd/coordd/internal/raft/versioncheck"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/internal/service/policy"
@@ -37,7 +37,7 @@ const (
 		"because that command cannot read the backups of a finished cluster"
 )
 
-// limitRaiser commits the result of versiongate.Finish.
+// limitRaiser commits the result of versioncheck.Finish.
 type limitRaiser = func(ctx context.Context, confirmed *raft.Configuration, to uint32) error
 
 // HoldVersion is called by the Raft node, which then raises the version limit only through raise.
@@ -136,7 +136,7 @@ func (s *Service) raiseLimit(ctx context.Context, to uint32) error {
 	conf := peers.EffectiveConfig(&st)
 	problems := make([]string, len(conf.Members))
 	peers.Parallel(conf.Members, func(i int, m raft.Member) {
-		if m.ID != st.ID && versiongate.MustConfirm(&m) {
+		if m.ID != st.ID && versioncheck.MustConfirm(&m) {
 			problems[i] = s.confirmVersion(ctx, &m, to)
 		}
 	})

@@ -15,7 +15,7 @@ import (
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/protocol/version"
-	"github.com/coordd/coordd/internal/raft/versiongate"
+	"github.com/coordd/coordd/internal/raft/versioncheck"
 	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
@@ -38,7 +38,7 @@ func newHeldBench(t *testing.T, limit uint32) (*bench, *atomic.Value) {
 	return newBench(t, Limits{}, Timing{}, func(f *fakeNode, cfg *Config) {
 		f.setLimit(limit)
 		cfg.StateMachine.HoldVersion(func(_ context.Context, confirmed *raft.Configuration, to uint32) error {
-			next, err := versiongate.Finish(*f.config.Load(), confirmed, to)
+			next, err := versioncheck.Finish(*f.config.Load(), confirmed, to)
 			f.setLimit(next.Version)
 			return err
 		})

@@ -9,7 +9,7 @@ import (
 
 	"github.com/coordd/coordd/internal/daemon/config"
 	"github.com/coordd/coordd/internal/machine"
-	"github.com/coordd/coordd/internal/raft/versiongate"
+	"github.com/coordd/coordd/internal/raft/versioncheck"
 	"github.com/coordd/coordd/internal/service/missed"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
@@ -108,7 +108,7 @@ func (s *seed) create(ctx context.Context, dir string) (*NewCluster, error) {
 	defer snaps.Close()
 	// The new cluster inherits the version limit, so that a restore does not finish an upgrade.
 	old := &s.recovery.Meta.Config
-	old.Version = versiongate.Held(old, 0, machine.CommandVersion)
+	old.Version = versioncheck.Held(old, 0, machine.CommandVersion)
 	meta, err := s.recovery.CreateCluster(ctx, s.member, log, snaps)
 	if err != nil {
 		return nil, err

@@ -22,7 +22,7 @@ var pure = []string{
 	"internal/gateway/hold", "internal/service/policy", "internal/machine", "internal/machine/ring",
 	"internal/protocol/fenceset", "internal/protocol/health", "internal/protocol/session",
 	"internal/protocol/shard", "internal/protocol/shard/worker", "internal/protocol/version",
-	"internal/raft/bootstrap", "internal/raft/memberplan", "internal/raft/statehash", "internal/raft/versiongate",
+	"internal/raft/bootstrap", "internal/raft/memberplan", "internal/raft/statehash", "internal/raft/versioncheck",
 	"internal/base/fair", "internal/base/latency",
 }
 

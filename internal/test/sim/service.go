@@ -6,7 +6,7 @@ import (
 
 	replicated "github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/version"
-	"github.com/coordd/coordd/internal/raft/versiongate"
+	"github.com/coordd/coordd/internal/raft/versioncheck"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/pipeline"
@@ -277,10 +277,10 @@ func (r *leadership) entry(calls []*message) {
 // start.
 func (n *node) commandVersion() uint32 {
 	if n.w.upgrade != nil {
-		return versiongate.Lowest(min(n.conf().Version, n.program.version), n.conf().Members)
+		return versioncheck.Lowest(min(n.conf().Version, n.program.version), n.conf().Members)
 	}
 	if n.w.gated {
-		return versiongate.Lowest(n.conf().Version, n.conf().Members)
+		return versioncheck.Lowest(n.conf().Version, n.conf().Members)
 	}
 	if n.w.rolling {
 		return n.conf().Version + n.w.firstVersion()

@@ -5,7 +5,7 @@ import (
 
 	replicated "github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/version"
-	"github.com/coordd/coordd/internal/raft/versiongate"
+	"github.com/coordd/coordd/internal/raft/versioncheck"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -179,11 +179,11 @@ func (n *node) keepingLimit(next raft.Configuration) raft.Configuration {
 	if !n.holdsLimit() {
 		return next
 	}
-	return versiongate.Keep(n.conf(), next, n.program.version)
+	return versioncheck.Keep(n.conf(), next, n.program.version)
 }
 
 func (n *node) upgradeState() (state policy.UpgradeState, reached uint32) {
-	limit := versiongate.Lowest(n.machine.config.Version, n.conf().Members)
+	limit := versioncheck.Lowest(n.machine.config.Version, n.conf().Members)
 	return policy.Upgrade(limit, n.machine.service.Live().Version())
 }
 
@@ -223,7 +223,7 @@ func (r *leadership) raiseLimit(to uint32) {
 	var responded [maxID + 1]raft.Incarnation
 	for _, m := range confirmed.Members {
 		switch peer := w.byID[m.ID]; {
-		case !versiongate.MustConfirm(&m):
+		case !versioncheck.MustConfirm(&m):
 		case peer == nil || !peer.awake() || !m.Incarnation.IsZero() && m.Incarnation != peer.incarnation:
 			w.operated("finish rejected: silent member")
 			return
@@ -236,7 +236,7 @@ func (r *leadership) raiseLimit(to uint32) {
 	}
 	r.later(n.program.rnd.between(0, 80*time.Millisecond), func() {
 		current, _ := n.core.Config()
-		next, err := versiongate.Finish(current, &confirmed, to)
+		next, err := versioncheck.Finish(current, &confirmed, to)
 		if err != nil {
 			w.operated("finish rejected: member changed")
 			return

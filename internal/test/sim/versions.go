@@ -7,7 +7,7 @@ import (
 
 	replicated "github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/version"
-	"github.com/coordd/coordd/internal/raft/versiongate"
+	"github.com/coordd/coordd/internal/raft/versioncheck"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -32,7 +32,7 @@ var versionOps = []string{
 type program struct {
 	rnd     stream
 	version uint32 // highest command version that the node supports
-	log     versiongate.Log
+	log     versioncheck.Log
 }
 
 // install chooses the release for a new data directory. The bootstrap members run the current one,
@@ -64,7 +64,7 @@ func (n *node) openGate() {
 	if !n.w.gated {
 		return
 	}
-	n.program.log = versiongate.Log{}
+	n.program.log = versioncheck.Log{}
 	for i := n.log.base + 1; i <= n.log.last(); i++ {
 		n.program.log.Append([]raft.Entry{*n.disk.entry(i)}, replicated.EntryVersion)
 	}
@@ -89,7 +89,7 @@ func (n *node) report() {
 	m, listed := conf.Member(n.id)
 	version := p.version
 	if n.holdsLimit() {
-		version = versiongate.Held(&conf, n.id, p.version)
+		version = versioncheck.Held(&conf, n.id, p.version)
 	}
 	if !listed || w.lost(&m) && m.Incarnation != n.incarnation || m.Version == version {
 		return
@@ -97,7 +97,7 @@ func (n *node) report() {
 	// A leader checks only nodes that are older than its own release.
 	checked := w.upgrade == nil || p.version < l.program.version
 	snapshot := l.snapshotNeeds()
-	if err := versiongate.Admit(m.Name, p.version, snapshot, &l.program.log, l.log.base); checked && err != nil {
+	if err := versioncheck.Admit(m.Name, p.version, snapshot, &l.program.log, l.log.base); checked && err != nil {
 		w.note("node %d rejects node %d: %v", l.id, n.id, err)
 		l.countRejection(p.version, snapshot)
 		if !w.faulty || p.rnd.chance(4) {
@@ -111,7 +111,7 @@ func (n *node) report() {
 		w.fail("node %d cannot record the version of node %d: %v", l.id, n.id, err)
 	}
 	if m.Learner {
-		versiongate.Bind(&next, n.id, n.incarnation)
+		versioncheck.Bind(&next, n.id, n.incarnation)
 	}
 	_, err = l.core.ProposeConfChange(l.keepingLimit(next), l.clock())
 	switch {
@@ -197,11 +197,11 @@ func (n *node) ignores(m *raft.Message) bool {
 	if !n.w.gated || n.soft.Role != raft.Leader {
 		return false
 	}
-	if versiongate.Ignores(n.conf(), n.inEffect().index, m) {
+	if versioncheck.Ignores(n.conf(), n.inEffect().index, m) {
 		n.w.operated("message of an unreported learner dropped")
 		return true
 	}
-	return versiongate.Withholds(n.conf(), &n.program.log, n.log.base, m)
+	return versioncheck.Withholds(n.conf(), &n.program.log, n.log.base, m)
 }
 
 // checkEncoding checks that only the cluster version or a reported version blocks a command.

@@ -12,7 +12,7 @@ import (
 	"github.com/coordd/coordd/internal/base/dns"
 	"github.com/coordd/coordd/internal/base/loglimit"
 	"github.com/coordd/coordd/internal/raft/remedy"
-	"github.com/coordd/coordd/internal/raft/versiongate"
+	"github.com/coordd/coordd/internal/raft/versioncheck"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
 )
@@ -36,7 +36,7 @@ type announcement struct {
 	UpdateOnly bool `json:"update_only,omitempty"`
 	// Uptime is how long the sender has been running. Releases before 0.4.0 ignore the field.
 	Uptime time.Duration `json:"uptime,omitempty"`
-	// Supports replaces Version if the cluster holds its version limit; see versiongate.Held.
+	// Supports replaces Version if the cluster holds its version limit; see versioncheck.Held.
 	// Releases before 0.5.0 ignore the field.
 	Supports uint32 `json:"supports,omitempty"`
 }
@@ -102,7 +102,7 @@ func (a *announcement) versionIn(c *raft.Configuration) uint32 {
 	if a.Supports == 0 {
 		return a.Version
 	}
-	return versiongate.Held(c, a.ID, a.Supports)
+	return versioncheck.Held(c, a.ID, a.Supports)
 }
 
 // apply updates m, which is the sender's record for c, and reports whether anything changed.
@@ -141,7 +141,7 @@ func (n *Node) admit(ctx context.Context, a *announcement) (raft.Configuration, 
 	if err == nil {
 		_, err = n.change(ctx, false, record)
 	}
-	if errors.Is(err, versiongate.ErrTooOld) {
+	if errors.Is(err, versioncheck.ErrTooOld) {
 		n.logTooOld(a, err)
 	}
 	if errors.Is(err, errOtherDirectory) {
@@ -179,7 +179,7 @@ func (a *announcement) record(c raft.Configuration) (raft.Configuration, error) 
 	}
 	next, err := c.Updated(m)
 	if err == nil && m.Learner && a.versionIn(&c) != 0 {
-		versiongate.Bind(&next, a.ID, a.Incarnation)
+		versioncheck.Bind(&next, a.ID, a.Incarnation)
 	}
 	if err == nil && a.Standby {
 		next, err = next.WithStandby(m.ID, true)

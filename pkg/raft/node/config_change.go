@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/internal/raft/versiongate"
+	"github.com/coordd/coordd/internal/raft/versioncheck"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -92,7 +92,7 @@ func (l *loop) change(c *change, now time.Duration) {
 func (l *loop) edited(c *change, conf raft.Configuration) (raft.Configuration, error) {
 	next, err := c.edit(conf)
 	if err == nil && l.n.versions.holds {
-		next = versiongate.Keep(&conf, next, l.n.cfg.Version)
+		next = versioncheck.Keep(&conf, next, l.n.cfg.Version)
 	}
 	return next, err
 }

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/coordd/coordd/internal/raft/versiongate"
+	"github.com/coordd/coordd/internal/raft/versioncheck"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -203,7 +203,7 @@ func (n *Node) ClusterVersion() uint32 { return n.version.Load() }
 func (n *Node) LowestVersion() uint32 {
 	version := n.version.Load()
 	s := n.status.Load()
-	return versiongate.Lowest(version, cmp.Or(s.Proposed, &s.Active).Members)
+	return versioncheck.Lowest(version, cmp.Or(s.Proposed, &s.Active).Members)
 }
 
 // followStandby gives the configuration precedence over Config.Standby once the configuration

@@ -10,22 +10,22 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/base/loglimit"
-	"github.com/coordd/coordd/internal/raft/versiongate"
+	"github.com/coordd/coordd/internal/raft/versioncheck"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
 // errNewerCommand rejects a command that was encoded before an older member was admitted.
 var errNewerCommand = fmt.Errorf("%w: command version is not supported by all members", raft.ErrBusy)
 
-// versionChecker applies the rules of package versiongate. The loop checks both proposals and
+// versionChecker applies the rules of package versioncheck. The loop checks both proposals and
 // admissions, so it cannot concurrently admit an old node and accept a command that the node does
 // not support.
 type versionChecker struct {
-	format versiongate.Format // nil if the check is disabled
-	holds  bool               // the state machine is a versionHolder
+	format versioncheck.Format // nil if the check is disabled
+	holds  bool                // the state machine is a versionHolder
 
 	// The loop owns these fields.
-	log   versiongate.Log
+	log   versioncheck.Log
 	limit uint32 // highest version that all members of the current configuration support
 
 	mu       sync.Mutex
@@ -33,7 +33,7 @@ type versionChecker struct {
 	logged   loglimit.Limiter
 }
 
-// versionHolder is a versiongate.Machine whose cluster keeps its version limit until the machine's
+// versionHolder is a versioncheck.Machine whose cluster keeps its version limit until the machine's
 // owner calls finish. The node calls HoldVersion once, before it starts.
 type versionHolder interface {
 	HoldVersion(finish func(ctx context.Context, confirmed *raft.Configuration, to uint32) error)
@@ -48,7 +48,7 @@ type snapshotVersion struct {
 // initVersionCheck enables the check if the state machine supports it, and reads the versions in
 // the log.
 func (n *Node) initVersionCheck() error {
-	m, ok := n.cfg.StateMachine.(versiongate.Machine)
+	m, ok := n.cfg.StateMachine.(versioncheck.Machine)
 	if !ok {
 		return nil
 	}
@@ -85,7 +85,7 @@ func (v *versionChecker) proposed(index uint64, data []byte) {
 }
 
 func (v *versionChecker) configured(c *raft.Configuration) {
-	v.limit = versiongate.Lowest(math.MaxUint32, c.Members)
+	v.limit = versioncheck.Lowest(math.MaxUint32, c.Members)
 }
 
 // readable rejects proposals whose command version is not supported by every member, and returns
@@ -110,7 +110,7 @@ func (l *loop) readable(ps []proposal) []proposal {
 func (l *loop) ignores(m *raft.Message) bool {
 	v := &l.n.versions
 	return v.format != nil && l.soft.Role == raft.Leader &&
-		(versiongate.Ignores(&l.config, l.configIndex, m) || versiongate.Withholds(&l.config, &v.log, l.n.base.Load(), m))
+		(versioncheck.Ignores(&l.config, l.configIndex, m) || versioncheck.Withholds(&l.config, &v.log, l.n.base.Load(), m))
 }
 
 // withVersionCheck returns an edit that runs record and then checks the announced version.
@@ -135,14 +135,14 @@ func (n *Node) withVersionCheck(a *announcement, record edit) (edit, error) {
 		if n.newestSnapshot().Index != snapshot.index {
 			return c, fmt.Errorf("%w: the leader took a snapshot during the version check", raft.ErrBusy)
 		}
-		return next, versiongate.Admit(cmp.Or(a.Name, a.ID.String()), supported, snapshot.version, &n.versions.log, base)
+		return next, versioncheck.Admit(cmp.Or(a.Name, a.ID.String()), supported, snapshot.version, &n.versions.log, base)
 	}, nil
 }
 
-// finishUpgrade commits the result of versiongate.Finish. This member must be the leader.
+// finishUpgrade commits the result of versioncheck.Finish. This member must be the leader.
 func (n *Node) finishUpgrade(ctx context.Context, confirmed *raft.Configuration, to uint32) error {
 	_, err := n.change(ctx, false, func(c raft.Configuration) (raft.Configuration, error) {
-		return versiongate.Finish(c, confirmed, to)
+		return versioncheck.Finish(c, confirmed, to)
 	})
 	return err
 }

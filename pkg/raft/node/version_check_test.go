@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/raft/versiongate"
+	"github.com/coordd/coordd/internal/raft/versioncheck"
 	"github.com/coordd/coordd/pkg/raft"
 )
 
@@ -24,7 +24,7 @@ const (
 // snapshots.
 type versionedFakeMachine struct{ *fakeMachine }
 
-func (v versionedFakeMachine) VersionFormat() versiongate.Format { return v }
+func (v versionedFakeMachine) VersionFormat() versioncheck.Format { return v }
 
 func (versionedFakeMachine) EntryVersion(data []byte) uint32 {
 	if bytes.Contains(data, []byte(newCommand)) {
@@ -177,7 +177,7 @@ func TestVersionCheckAdmissionRacesWithCommand(t *testing.T) {
 				})
 				var wantCommand, wantAdmission error = errNewerCommand, nil
 				if commandFirst {
-					wantCommand, wantAdmission = nil, versiongate.ErrTooOld
+					wantCommand, wantAdmission = nil, versioncheck.ErrTooOld
 				}
 				if command, admitted := <-proposed, (<-admission.result).err; !errors.Is(command, wantCommand) || !errors.Is(admitted, wantAdmission) {
 					t.Errorf("command: %v, want %v; admission: %v, want %v", command, wantCommand, admitted, wantAdmission)

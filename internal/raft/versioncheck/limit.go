@@ -1,4 +1,4 @@
-package versiongate
+package versioncheck
 
 import (
 	"fmt"
